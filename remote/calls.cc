@@ -306,6 +306,7 @@ void Worker::on_reply(uint64_t id, View body) {
     OMX_DEBUG("{}: {} = {} (restart {})", t->tid.value, call_name(call.nr), reply->head.result, reply->head.restart);
     if (call.nr == SYS_epoll_ctl && reply->head.result == -EPERM) t->process->lane.epoll = static_cast<int>(call.args[0]);
     hear_of_others(*t, call.nr);
+    if (!reply->head.restart) t->told = 0;
     if (reply->head.restart == kComeHome) return come_home(*t, call, reply->attachment);
     if (t->left_at_home) return answer_at_rest(*t, call, reply->head);
     bool refused = reply->head.result < 0 || reply->head.restart;

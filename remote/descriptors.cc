@@ -26,11 +26,12 @@ bool Worker::tells_descriptor_call(Thread& t, uint64_t notification, uint32_t nr
     auto& p = *t.process;
     auto number = static_cast<int>(args[0]), other = static_cast<int>(args[1]);
     bool closes = nr == SYS_close;
-    if ((!closes && nr != SYS_dup2) || !p.open->contains(number) || !may_tell_descriptors(p)) return false;
+    if ((!closes && nr != SYS_dup2) || !p.open->contains(number) || !may_tell_descriptors(p) || !t.may_run_ahead()) return false;
     constexpr int kStandard = 2;                   // no limit of open files is below those
     if (!closes && (other < 0 || (other > kStandard && !p.open->contains(other)))) return false;
     drop_ahead(p);
     calls_to_tell_.push_back({t.tid, nr, {args[0], args[1]}});
+    t.told++;
     note_descriptors(p, nr, args);
     if (closes) p.next_number = std::exchange(p.opened_last, std::nullopt);
     int result = closes ? 0 : other;

@@ -78,6 +78,7 @@ struct GuestThread {
     HomeTid tid;
     GuestProcess* process = nullptr;
     GuestCall call;
+    size_t told = 0;                             // calls that it hasn't waited for since its last reply
     uint64_t timed_ns = 0;                       // the CPU time at which it got its last signal of setitimer's timers
     bool exiting = false;                        // has called exit; nothing of its code runs any more
     bool clones_unseen = false;                  // it doesn't stop behind one: see quick_threads.cc
@@ -114,6 +115,9 @@ struct GuestThread {
     bool at_rest = false, left_at_home = false;
     std::optional<ReplyHead> answered;
     std::vector<PendingSignal> undelivered;
+
+    // Else it waits for its deputy, which may have all of those still to make. Behind an open three more may be told (ahead.cc).
+    bool may_run_ahead() const { return told < kMostTold / 8; }
 };
 
 // System V shared memory.

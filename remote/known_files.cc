@@ -62,7 +62,7 @@ bool Worker::opens_known_file(Thread& t, uint64_t notification, uint32_t nr, con
     auto& p = *t.process;
     bool opens = nr == SYS_openat || nr == SYS_open, apart = p.lane.alone && !p.lane.may_share && !p.lender.value && p.threads.size() == 1;
     auto known = opens ? known_files_.find(std::exchange(found_file_, {})) : known_files_.end();
-    if (known == known_files_.end() || !p.next_number || !apart || p.lane.state == GuestLane::State::on) return false;
+    if (known == known_files_.end() || !p.next_number || !apart || !t.may_run_ahead() || p.lane.state == GuestLane::State::on) return false;
     uint64_t path = args[nr == SYS_openat], flags = args[nr == SYS_openat ? 2 : 1];
     auto told = FileAhead::decode(View(known->second));
     if ((flags & ~uint64_t{O_CLOEXEC | O_NOCTTY}) || !told || (told->lib && !contents_.known(told->lib->file))) return false;
@@ -74,6 +74,7 @@ bool Worker::opens_known_file(Thread& t, uint64_t notification, uint32_t nr, con
     TextMemory text(known->first, GuestAddr(path));
     if (!encode_call(t.tid, call.nr, call.args, text, w)) return false;
     calls_to_tell_.push_back(std::move(call));
+    t.told++;
     Reply reply{.head = {.result = number}, .attachment = View(known->second)};
     note_ahead(t, {.notification = notification, .nr = nr, .args = args}, reply);
     if (p.ahead && p.ahead->lib) contents_.want(p.ahead->lib->file, [&](Result<SharedFd> content) { p.ahead->lib->content = *content; });

@@ -296,7 +296,7 @@ bool Worker::tells_action(Thread& t, const CallArgs& args) {
     auto& p = *t.process;
     auto signal = static_cast<int>(args[0]);
     bool is_plain = signal >= 1 && signal <= 64 && signal != SIGKILL && signal != SIGSTOP && signal != SIGTRAP && args[3] == sizeof(uint64_t);
-    if (!p.may_tell || !is_plain || !args[1] || p.lane.state == GuestLane::State::on || p.frozen) return false;
+    if (!p.may_tell || !t.may_run_ahead() || !is_plain || !args[1] || p.lane.state == GuestLane::State::on || p.frozen) return false;
     ToldCall call{t.tid, SYS_rt_sigaction, {args[0], args[1], 0, args[3]}};
     Writer w(call.body);
     SignalAction action;
@@ -304,6 +304,7 @@ bool Worker::tells_action(Thread& t, const CallArgs& args) {
     bool readable = p.memory.read(GuestAddr(args[1]), std::as_writable_bytes(std::span(&action, 1))) == sizeof action;
     if (!readable || !encode_call(t.tid, call.nr, call.args, p.memory, w)) return false;
     calls_to_tell_.push_back(std::move(call));
+    t.told++;
     note_handler(p, args);
     return true;
 }

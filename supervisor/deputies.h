@@ -11,6 +11,7 @@
 #include "supervisor/long_writes.h"
 #include "supervisor/new_program.h"
 #include "supervisor/slots.h"
+#include "supervisor/told_calls.h"
 #include <sys/stat.h>
 #include <sys/user.h>
 #include <array>
@@ -76,9 +77,6 @@ struct ActiveCall {
     std::string text;                        // for --trace
 };
 
-// What a call takes along that a guest has made already.
-using ToldMemory = std::array<char, 32>;
-
 struct DeputyThread {
     enum class State {
         unborn,       // announced by its parent's clone, not stopped yet
@@ -105,10 +103,7 @@ struct DeputyThread {
     bool sets_actions = false;                             // likewise: what its process does at signals
     std::optional<ReplyHead> held_reply;                   // of a call that sent a signal: see answer_senders
     std::optional<uint64_t> new_mask;                      // of its guest, to be set before the next call
-    std::vector<SlotOp> done_already;                      // by its guest, likewise: segments detached, libraries closed
-    size_t told_at = 0;                                    // where the last memory lies that one of them has taken along
-    // Of files opened among them: the operation's place, and the number that the guest has. Those posted, and those to be.
-    std::vector<std::pair<size_t, int>> opens_to_check, told_opens;
+    ToldCalls told;                                        // by its guest, likewise: segments detached, libraries closed
     bool trap_blocked = false;                             // SIGTRAP, by its guest: see mend_trap
     std::vector<siginfo_t> faults;                         // blocked ones that an int3 has brought out: see put_faults_back
     bool parked = false;                                   // not resumed behind a signal: see resume_behind

@@ -130,6 +130,7 @@ private:
     static std::vector<SlotOp> moving_vdso(uint64_t from, uint64_t to);
     void start_clone(Thread&, const CallHead&, const CallOrigin&);
     void see_it_end(HomeTid);
+    void wait_for_deputy(HomeTid, bool (*is_at_it)(const Thread&));
     void start_thread_exit(Thread&, const CallHead&, const CallOrigin&);
     void say_what_it_may_lock(Thread&, const CallHead&, const CallOrigin&);
     void start_mmap(Thread&, const CallHead&, const CallOrigin&, bool opened = false);
@@ -458,11 +459,12 @@ private:
     static Result<UniqueFd> borrow_descriptor(const Thread&, int number);
     Result<FileKey> register_file(const Process&, UniqueFd);
     void on_told(Thread&, const CallHead&, View body);
-    uint64_t told_data(Thread&, const ToldMemory&);
+    static void follow_in_file(Thread&, const SlotOp&);
+    std::vector<SlotOp> take_told(Thread&);
     bool note_action(Thread&, const CallHead&, View body);
     bool promises(Thread&, int file, const FileAhead&, const std::string& path);
     bool open_promised(Thread&, const CallHead&, View body);
-    void check_told_opens(Thread&);
+    void check_told(Thread&);
     void see_to_told();
     void see_to_told(Thread&);
     bool may_tell_ahead(const Process&) const;
@@ -572,7 +574,7 @@ private:
     std::vector<HomePid> sending_;                             // whose memory is on its way out
     std::unordered_set<HomePid> came_home_;                    // whose guests the node has not yet said to be gone
     std::unordered_set<pid_t> unseen_;                         // children taken back whose SIGCHLD may still come
-    HomeTid told_by_;                                          // whose `done_already` waits for a call to go along with
+    HomeTid told_by_;                                          // whose told calls wait for a call to go along with
     std::vector<HomeTid> senders_;                             // threads whose reply is held
     struct NamedFile { UniqueFd fd; bool fetched = false; };   // `fetched`: it has been counted
     std::unordered_map<uint64_t, NamedFile> files_;            // by handle

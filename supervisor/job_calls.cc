@@ -39,11 +39,12 @@ bool stops_its_caller(uint32_t nr) {
 }
 
 // What its guest has done already is made ahead of it, in one hand-over to the deputy. For others it is made first.
-bool takes_told_along(uint32_t nr, size_t done) {
+bool takes_told_along(const DeputyThread& t, uint32_t nr) {
     constexpr size_t kFew = 8;
+    if (t.process->threads.size() > 1) return false;               // see see_to_told
     switch (nr) {
         case SYS_openat: case SYS_access: case SYS_newfstatat: case SYS_readlink: case SYS_faccessat2: case SYS_pipe: case SYS_pipe2:
-        case SYS_close: case SYS_dup2: case SYS_wait4: return done <= kFew;
+        case SYS_close: case SYS_dup2: case SYS_wait4: return t.told.waiting.size() <= kFew;
         default: return false;
     }
 }
@@ -72,8 +73,8 @@ bool changes_descriptors(const DeputyProcess& p) {
 void Job::on_call(const CallOrigin& from, View body) {
     auto head = peek_call(body);
     if (!head) return link_lost(head.error());
-    auto t = thread(head->tid);
     if (told_by_ != HomeTid() && head->tid != told_by_) see_to_told();
+    auto t = thread(head->tid);
     if (auto lane = lanes_.find(from.lane); t && lane && lane->process != t->process->pid)
         return link_lost({fmt::format("thread {} called over another process's lane", head->tid.value)});
     if (!t || t->state == Thread::State::ended || t->process->ending) return;  // crossed its end on the way
@@ -90,7 +91,7 @@ void Job::on_call(const CallOrigin& from, View body) {
     bool two_halves = t->process->stopped && has_two_halves(head->nr, head->args);
     if (two_halves && head->nr == SYS_clone)                   // see finishes_its_call
         return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
-    if (!t->done_already.empty() && !takes_told_along(head->nr, t->done_already.size())) see_to_told(*t);
+    if (!takes_told_along(*t, head->nr)) see_to_told(*t);
     bool free = t->state == Thread::State::idle && !t->active_for_guest();
     if (free && !t->process->undo) {
         start_call(*t, from, body);
@@ -106,63 +107,6 @@ void Job::on_call(const CallOrigin& from, View body) {
     if (may_keep(body.size()))
         t->waiting.emplace(from, Bytes(body.begin(), body.end()));  // its deputy isn't ready yet
     if (head->nr == SYS_exit) see_it_end(head->tid);               // only something of ours is in its way
-}
-
-// What its guest has done already, without waiting for us. Mostly a call comes right behind it and takes it along.
-void Job::on_told(Thread& t, const CallHead& head, View body) {
-    if (decide({.program = t.process->program, .call = head.nr, .node = setup_.node_name}) != Verdict::allow)
-        return link_lost({fmt::format("{} without asking, which policy forbids", call_name(head.nr))});
-    switch (head.nr) {
-        case SYS_readlink: return on_looked_up(static_cast<uint32_t>(head.args[1]), head.args[0]);
-        case SYS_shmdt: on_detached(t, head); break;
-        case SYS_rt_sigaction:
-            if (!note_action(t, head, body)) return link_lost({"an action for a signal that makes no sense"});
-            break;
-        case SYS_openat:
-            if (!open_promised(t, head, body)) return link_lost({"a file opened that it wasn't told of"});
-            break;
-        case SYS_close: case SYS_dup2: t.done_already.push_back(op(head.nr, {head.args[0], head.args[1]})); break;
-        case SYS_lseek:
-            if (auto file = borrow_descriptor(t, static_cast<int>(head.args[0])))
-                lseek(file->get(), static_cast<off_t>(head.args[1]), head.args[2] == SEEK_SET ? SEEK_SET : SEEK_CUR);
-            break;
-        case SYS_fcntl:
-            if (auto file = borrow_descriptor(t, static_cast<int>(head.args[0])); file && head.args[1] == F_SETFL)
-                fcntl(file->get(), F_SETFL, head.args[2]);
-            break;
-        default: return link_lost({"a call without a number"});
-    }
-    if (t.done_already.size() > OMX_MAX_OWN_OPS) return link_lost({"too much that a guest has done without waiting"});
-    auto& count = stats_.calls[head.nr];
-    count.count++, count.told++;
-    told_by_ = t.tid;
-    if (!link_.has_buffered_frame()) see_to_told();
-}
-
-// For a call that its guest has made already: behind all that is of ours or of its guest's there, for each of the next ones another place.
-uint64_t Job::told_data(Thread& t, const ToldMemory& data) {
-    constexpr size_t kBehindOthers = OMX_PAGE / 2;
-    t.told_at = (t.told_at + data.size()) % (OMX_PAGE - kBehindOthers);
-    return own_data(t, data.data(), data.size(), kBehindOthers + t.told_at);
-}
-
-bool Job::note_action(Thread& t, const CallHead& head, View body) {
-    own_arena_.reset();
-    auto call = decode_call(body, own_arena_);
-    ToldMemory action;
-    static_assert(sizeof(SignalAction) == sizeof action);
-    if (!call || call->in_bytes != sizeof action) return false;
-    std::memcpy(action.data(), reinterpret_cast<const void*>(call->deputy[1]), sizeof action);
-    t.done_already.push_back(op(SYS_rt_sigaction, {head.args[0], told_data(t, action), 0, sizeof(uint64_t)}));
-    return true;
-}
-
-void Job::see_to_told() {
-    if (auto t = thread(std::exchange(told_by_, {}))) see_to_told(*t);
-}
-
-void Job::see_to_told(Thread& t) {
-    if (!t.done_already.empty() && t.state == Thread::State::idle) run_waiting(t);
 }
 
 bool Job::may_keep(size_t bytes) {
@@ -305,13 +249,13 @@ void Job::start_plain_call(Thread& t, const CallHead& head, const CallOrigin& fr
         t.process->keeps_its_node = head.args[5] == kKeepsItsNode;
     }
     std::vector<SlotOp>& ops = active.arena->before;
-    auto done = std::exchange(t.done_already, {});
-    t.opens_to_check = std::exchange(t.told_opens, {});
+    if (t.told.waiting.size() + ops.size() + 1 + active.arena->after.size() > OMX_MAX_OPS)
+        return answer_without_deputy(head, from, {.result = -ENOMEM});
+    auto done = take_told(t);
     ops.insert(ops.begin(), done.begin(), done.end());
     active.guest_op = static_cast<unsigned>(ops.size());
     ops.push_back(op(head.nr, active.call.deputy, OMX_OP_GUEST_CALL));
     ops.insert(ops.end(), active.arena->after.begin(), active.arena->after.end());
-    if (ops.size() > OMX_MAX_OPS) return answer_without_deputy(head, from, {.result = -ENOMEM});
     bool stops = stops_its_caller(head.nr), waits = waited_last_time(t, head);
     t.active = std::move(active);
     post(t, ops, stops || waits);
@@ -395,7 +339,7 @@ void Job::collect(Thread& t) {
     t.state = Thread::State::idle;
     if (std::exchange(t.stops_when_ready, false)) interrupt(t);
     if (!t.active) return;
-    if (!t.opens_to_check.empty()) check_told_opens(t);
+    if (!t.told.posted.empty()) check_told(t);
     take_answers(t);
     if (t.process->homecoming) return collect_at_home(t);
     if (t.process->departure) return collect_leaving(t);
@@ -530,10 +474,9 @@ void Job::run_waiting(Thread& t) {
         post(t, {op(SYS_rt_sigprocmask, {SIG_SETMASK, own_data(t, &*mask, sizeof *mask), 0, 8})}, false);
         return wait_inline(t, 300) ? collect(t) : void();
     }
-    if (!t.done_already.empty()) {
+    if (!t.told.waiting.empty()) {
         t.active.emplace();
-        t.opens_to_check = std::exchange(t.told_opens, {});
-        post(t, std::exchange(t.done_already, {}), false);
+        post(t, take_told(t), false);
         return wait_inline(t, 300) ? collect(t) : void();
     }
     if (!t.waiting) return go_on_emptying(t);

@@ -236,7 +236,7 @@ void Job::make_room(Process& p) {
         if (!h.state_of(tid)) return cannot_come_home(p, fmt::format("thread {} is not in its image", tid.value));
         if (t->active && t->active->from.ours()) return;         // may be taking old memory away: see go_on_emptying
         if (t->state != Thread::State::idle || t->active) continue;
-        if (!t->done_already.empty()) return run_waiting(*t);    // by its guest, when its deputy was at something else
+        if (!t->told.waiting.empty()) return run_waiting(*t);    // by its guest, when its deputy was at something else
         lead = t.get();
     }
     if (threads != h.image->threads.size()) return cannot_come_home(p, "its threads are not those of its image");

@@ -26,7 +26,7 @@ uint64_t ipc_namespace(const std::string& pid) {
 bool counts_change(const auto& threads) {
     return std::ranges::any_of(threads, [](auto& each) {
         auto& t = *each.second;
-        if (!t.active) return !t.done_already.empty();
+        if (!t.active) return !t.told.waiting.empty();
         return t.active->from.ours() || t.active->call.nr == SYS_shmat || t.active->call.nr == SYS_clone;
     });
 }
@@ -87,7 +87,7 @@ void Job::on_detached(Thread& t, const CallHead& head) {
     for (auto told : head.args) {
         if (!told) continue;
         auto place = shared_.segments().detached(t.process->pid, static_cast<int>((told >> 1) - 1), told & 1);
-        if (place) t.done_already.push_back(op(SYS_shmdt, {place->at}));
+        if (place) t.told.waiting.push_back({op(SYS_shmdt, {place->at})});
     }
 }
 
@@ -135,13 +135,13 @@ Status Job::plan_segments(Process& p) {
 void Job::attach_again(Process& p, const Homecoming& h) {
     auto idle = std::ranges::find(p.threads, Thread::State::idle, [](auto& t) { return t.second->state; });
     if (h.segments.empty() || idle == p.threads.end()) return;
-    auto& ops = idle->second->done_already;
+    auto& ops = idle->second->told.waiting;
     for (auto& place : h.segments) {
         shared_.segments().attached(place);
-        ops.push_back(op(SYS_shmat, {static_cast<uint64_t>(place.id), place.at, place.writable ? 0u : uint64_t{SHM_RDONLY}}));
+        ops.push_back({op(SYS_shmat, {static_cast<uint64_t>(place.id), place.at, place.writable ? 0u : uint64_t{SHM_RDONLY}})});
     }
     for (auto& g : h.image->regions)
-        if (g.kind == RegionKind::shared_file) ops.push_back(op(SYS_munmap, {g.start, g.end - g.start}));
+        if (g.kind == RegionKind::shared_file) ops.push_back({op(SYS_munmap, {g.start, g.end - g.start})});
 }
 
 }  // namespace omx

@@ -227,6 +227,7 @@ void Job::run_forced(Thread& t) {
         return;
     }
     auto ops = std::exchange(t.forced, {});
+    t.told = {};
     t.active.reset();
     t.active.emplace();
     post(t, ops, true);
@@ -289,13 +290,16 @@ void Job::start_thread_exit(Thread& t, const CallHead& head, const CallOrigin& f
 }
 
 // Its guest doesn't wait for that: what comes next must find it ended (C1), and reaped, or /proc lists it; but a main thread
-// isn't before all others. Not if it stops first, for whatever reason.
+// isn't before all others.
 void Job::see_it_end(HomeTid tid) {
-    auto busy = [](Thread* t) {
-        bool ends = t && (t->state == Thread::State::calling ||
-                          (t->state == Thread::State::ended && t->tid.value != t->process->pid.value));
-        return ends && !t->process->stopped && t->process->held.empty();
-    };
+    wait_for_deputy(tid, [](const Thread& t) {
+        return t.state == Thread::State::calling || (t.state == Thread::State::ended && t.tid.value != t.process->pid.value);
+    });
+}
+
+// Sees to its stops, and to nothing else, while `is_at_it`. Not while its process is stopped or held: that may last.
+void Job::wait_for_deputy(HomeTid tid, bool (*is_at_it)(const Thread&)) {
+    auto busy = [&](Thread* t) { return t && is_at_it(*t) && !t->process->stopped && t->process->held.empty(); };
     int status = 0;
     while (busy(thread(tid)) && waitpid(tid.value, &status, __WALL) == tid.value) {
         if (WIFSTOPPED(status)) on_stop(tid, status);

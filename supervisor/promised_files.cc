@@ -77,19 +77,10 @@ bool Job::open_promised(Thread& t, const CallHead& head, View body) {
     auto file = promised_.find(path);
     if (!file) return false;
     if (file->key) kept_.keep(t.process->pid, *file->key, file->fd.get());
-    ToldMemory where{};
+    ToldCall::Memory where{};
     snprintf(where.data(), where.size(), "/proc/%d/fd/%d", getpid(), file->fd.get());
-    t.told_opens.emplace_back(t.done_already.size(), static_cast<int>(head.args[5]));
-    t.done_already.push_back(op(SYS_openat, {head.args[0], told_data(t, where), head.args[2], 0}));
+    t.told.waiting.push_back({op(SYS_openat, {head.args[0], 0, head.args[2], 0}), where, static_cast<int>(head.args[5])});
     return true;
-}
-
-// A deputy has done what its guest had done already.
-void Job::check_told_opens(Thread& t) {
-    auto& slot = t.process->slots->slot(t.slot);
-    for (auto [at, number] : std::exchange(t.opens_to_check, {}))
-        if (slot.ops[at].result != number)
-            link_lost({fmt::format("the node has opened a file as descriptor {}, which gives {} here", number, slot.ops[at].result)});
 }
 
 }  // namespace omx
