@@ -80,6 +80,7 @@ void Worker::on_exec_event(Thread& t) {
     auto threads = p.threads;
     for (pid_t tid : threads) call_over(*guests_.thread(HomeTid(tid)));
     auto& leader = guests_.only_leader_left(p);
+    tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kOptions);          // they outlast an exec: see make_without_stop
     p.stage = Process::Stage::restoring;
     p.installed = std::make_shared<InstalledFiles>();
     p.open = std::make_shared<std::set<int>>();
