@@ -61,6 +61,13 @@ bool write_thread(HomeTid tid, const ThreadState& s) {
            ptrace(PTRACE_SETREGSET, tid.value, NT_PRSTATUS, &io) == 0;
 }
 
+std::vector<siginfo_t> queued_signals(HomeTid tid, SignalQueue queue, size_t most) {
+    std::vector<siginfo_t> all;
+    __ptrace_peeksiginfo_args which{.flags = queue == SignalQueue::of_process ? uint32_t{PTRACE_PEEKSIGINFO_SHARED} : 0, .nr = 1};
+    for (siginfo_t info; which.off < most && ptrace(PTRACE_PEEKSIGINFO, tid.value, &which, &info) == 1; which.off++) all.push_back(info);
+    return all;
+}
+
 void abort_restartable_sequence(ThreadState& s, GuestMemory& memory) {
     constexpr uint64_t kDescriptorAt = 8;                   // struct rseq: cpu_id_start, cpu_id, rseq_cs
     uint64_t descriptor = 0;

@@ -78,6 +78,11 @@ bool only_waits(uint32_t nr, const CallArgs& args, const std::function<bool(uint
     }
 }
 
+bool has_own_mask(uint32_t nr) {
+    return nr == SYS_rt_sigsuspend || nr == SYS_ppoll || nr == SYS_pselect6 || nr == SYS_epoll_pwait ||
+           nr == SYS_epoll_pwait2 || nr == SYS_io_pgetevents;
+}
+
 bool waits_for_lock(uint32_t nr, const CallArgs& args) {
     auto what = static_cast<int>(args[1]);
     if (nr == SYS_flock) return !(what & (LOCK_NB | LOCK_UN));

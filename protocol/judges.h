@@ -17,6 +17,8 @@ bool has_two_halves(uint32_t nr, const CallArgs&);
 bool only_waits(uint32_t nr, const CallArgs&, const std::function<bool(uint64_t address)>& takes_time);
 // The same of locks on files; but these are waited for again behind a handler that restarts calls.
 bool waits_for_lock(uint32_t nr, const CallArgs&);
+// Whether it may wait under a mask of signals that is not its thread's.
+bool has_own_mask(uint32_t nr);
 // Until one of them ends or stops: not if it only looks.
 bool waits_for_children(uint32_t nr, const CallArgs&);
 // Whether it waits for the very child of which a signal tells: then it returns with that child, and natively no handler's

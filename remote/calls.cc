@@ -179,6 +179,7 @@ void Worker::begin_call(Thread& t, uint64_t notification, uint32_t nr, const Cal
     if (looked_up_here(t, notification, nr, args) || opens_known_file(t, notification, nr, args)) return;
     bool ends = nr == SYS_exit || nr == SYS_exit_group;
     if (placement.place != Place::local && !(ends && hides_from_signals(t))) tell_mask(t);
+    if (placement.place == Place::forward && hands_back_first(t, call)) return;
     switch (placement.place) {
         case Place::local:
             if (row_is_noted(nr)) note_sleep(t, nr, args);
@@ -345,14 +346,17 @@ void Worker::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
 
 // What is to be done here when home's half of a call has succeeded.
 void Worker::after_call(Thread& t, const GuestCall& call, int64_t result) {
-    if (call.nr == SYS_openat || call.nr == SYS_open) t.process->opened_last = static_cast<int>(result);
+    bool sees_closes = t.process->lane.state != GuestLane::State::on;
+    if (sees_closes && (call.nr == SYS_openat || call.nr == SYS_open)) t.process->opened_last = static_cast<int>(result);
     if (call.nr == SYS_close) t.process->next_number = std::exchange(t.process->opened_last, std::nullopt);
     follow_descriptors(t, call, result);
     switch (call.nr) {
         case SYS_rt_sigprocmask: return follow_mask(t, call.args);
-        case SYS_rt_sigaction: return note_handler(*t.process, call.args);
+        case SYS_rt_sigaction: return note_handler(t, call.args);
+        case SYS_rt_sigpending: return note_pending_call(t, call);
+        case SYS_signalfd: case SYS_signalfd4: note_pending_call(t, call); [[fallthrough]];
         case SYS_timer_create: case SYS_timer_settime: case SYS_timer_delete:
-        case SYS_rt_sigtimedwait: case SYS_signalfd: case SYS_signalfd4: return note_timer_call(t, call.nr, call.args);
+        case SYS_rt_sigtimedwait: return note_timer_call(t, call.nr, call.args);
         case SYS_timer_gettime: return correct_time_left(t, call.args);
         case SYS_setrlimit: case SYS_prlimit64: return follow_limit(t, call);
         default: return add_cpu_time(t, call, result);

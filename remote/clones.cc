@@ -261,6 +261,7 @@ void Worker::finish_clone_if_ready() {
         p.stage = Process::Stage::running;
         p.listener = parent.listener;
         p.core = parent.core;
+        p.read_signals = parent.read_signals;
         if (!(c.args.flags & CLONE_CLEAR_SIGHAND)) p.handlers = parent.handlers;
         if (c.args.flags & CLONE_VM) p.space = parent.space;
         if ((c.args.flags & CLONE_VM) && (c.args.flags & CLONE_VFORK)) p.lender = parent.pid;

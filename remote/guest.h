@@ -37,6 +37,7 @@ struct GuestCall {
     CallArgs args{};
     std::chrono::steady_clock::time_point since{};                // it left
     bool is_long = false;              // its answer hasn't come as soon as most do
+    bool before_handler = false;       // none of the thread's own: see asks_for_next_signal
 };
 
 // How a stopped thread is to go on.
@@ -100,6 +101,9 @@ struct GuestThread {
     std::deque<PendingSignal> held_back;         // signals that came while its call was on its lane
     std::optional<MaskedCall> masked_call;       // what it was before it was turned into rt_sigsuspend
     uint64_t mask = 0, mask_at_home = 0;         // blocked signals here, and as home was told
+    bool more_signals = false;                   // home blocks others until the one that it has sent has its handler: see pending.cc
+    uint64_t to_hand_back = 0;                   // signals, at its next stop
+    std::optional<uint64_t> mask_behind_handing_back;
     // It is to make a call again that was interrupted for its journey, and this is how that was to end: see ends_what_it_met.
     struct { uint64_t rip = 0, nr = 0; uint16_t interrupted = 0; } made_again;
     bool restart_is_ours = false;                // that it ends with -ERESTARTSYS was our answer: its call had begun
@@ -180,11 +184,12 @@ struct GuestProcess {
     bool killed = false;
     std::deque<PendingSignal> signals;           // sent to it natively, not yet seen at a delivery stop
     std::unordered_map<int, siginfo_t> last_signal;
-    // What a signal's handler blocks while it runs, by number. `seen`: that one has been entered since it was set.
+    uint64_t read_signals = 0;                   // for which it has made a signalfd
     struct Handler {
-        GuestAddr code;
-        uint64_t blocks = 0;
-        bool once = false, seen = false;
+        SignalAction action;
+        HomeTid set_by{};
+        uint64_t set_at = 0;                     // that thread's call site then
+        bool seen = false;                       // it has been entered since, and is still there
     };
     std::map<int, Handler> handlers;
     CpuAccount cpu;

@@ -432,21 +432,13 @@ void Worker::collect_pending(Process& p, Image& image) {
         if (real_siginfo(p, of, info) == SignalSource::home) p.homing->signals.push_back({of, info});
         image.pending.push_back({of, info});
     };
-    auto peek = [&](HomeTid tid, uint32_t flags, HomeTid of) {
-        siginfo_t info{};
-        for (uint64_t at = 0;; at++) {
-            struct { uint64_t offset; uint32_t flags; int32_t count; } which{at, flags, 1};
-            if (ptrace(static_cast<__ptrace_request>(PTRACE_PEEKSIGINFO), tid.value, &which, &info) != 1) return;
-            add(of, info);
-        }
-    };
-    peek(HomeTid(*p.threads.begin()), PTRACE_PEEKSIGINFO_SHARED, HomeTid());
-    for (pid_t tid : p.threads) {
+    for (pid_t tid : p.threads) {                      // in the order in which they would be handled
         auto& t = *guests_.thread(HomeTid(tid));
-        peek(t.tid, 0, t.tid);
-        for (auto& s : t.undelivered) image.pending.push_back(s);
         for (auto& s : t.held_back) image.pending.push_back(s);
+        for (auto& s : t.undelivered) image.pending.push_back(s);
+        for (auto& info : queued_signals(t.tid, SignalQueue::of_thread)) add(t.tid, info);
     }
+    for (auto& info : queued_signals(HomeTid(*p.threads.begin()), SignalQueue::of_process)) add(HomeTid(), info);
     p.signals.clear();                                 // what the kernel doesn't have, nobody waits for
 }
 

@@ -296,6 +296,7 @@ void Worker::start_image(Process& p, uint64_t notification, const CallArgs& args
     p.memory.replaced(p.space);
     p.locks_future = r.image.locks_future;
     p.core = r.image.core;
+    note_handlers(p, r.image);
     p.lender = HomePid(), p.by_default.reset();
     p.lane.has_island = r.plan->has_island;
     // See map_shared.

@@ -337,10 +337,8 @@ void Worker::hold_nothing_back(Thread& t) {
     auto& p = *t.process;
     p.memory.through(t.tid);
     write_object(p.memory, OMX_LANE_DEFER, uint32_t{0});
-    for (auto& s : std::exchange(t.held_back, {})) {
-        p.signals.push_back(s);
-        syscall(SYS_tgkill, p.pid.value, t.tid.value, s.info.si_signo);
-    }
+    p.signals.insert(p.signals.begin(), t.held_back.begin(), t.held_back.end());
+    for (auto& s : std::exchange(t.held_back, {})) syscall(SYS_tgkill, p.pid.value, t.tid.value, s.info.si_signo);
 }
 
 void Worker::let_out_who_waits() {

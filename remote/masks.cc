@@ -27,7 +27,7 @@ bool Worker::mask_stays_here(Thread& t, const CallArgs& args) {
 
 // Blocking more needs no answer: the link keeps the order.
 void Worker::tell_mask(Thread& t) {
-    if (t.mask == t.mask_at_home) return;
+    if (!std::exchange(t.more_signals, false) && t.mask == t.mask_at_home) return;
     t.mask_at_home = t.mask;
     weigh_gates(*t.process);
     link_.send(FrameType::mask, 0, MaskFrame{t.tid, t.mask});

@@ -7,6 +7,9 @@ namespace omx {
 
 constexpr uint64_t bit(int signal) { return uint64_t{1} << (signal - 1); }
 constexpr uint64_t kNeverBlocked = bit(SIGKILL) | bit(SIGSTOP);
+constexpr int kFirstRealTime = 32;             // these queue; of the others at most one of a kind is pending
+
+constexpr bool ignored_by_default(int s) { return s == SIGCHLD || s == SIGURG || s == SIGWINCH || s == SIGCONT; }
 
 // Signals 32 and 33 are the C library's own. No program's mask has them, unless it is made by hand; glibc's last mask of
 // a thread doesn't have the second.

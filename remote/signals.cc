@@ -19,14 +19,8 @@
 namespace omx {
 namespace {
 
-constexpr int kFirstRealTime = 32;
 // What pid 1 of this namespace sent, and nobody else does: guests' own kill goes home.
 bool ours(const siginfo_t& info) { return (info.si_code == SI_USER || info.si_code == SI_TKILL) && info.si_pid == 1; }
-
-bool has_own_mask(uint32_t nr) {
-    return nr == SYS_rt_sigsuspend || nr == SYS_ppoll || nr == SYS_pselect6 || nr == SYS_epoll_pwait ||
-           nr == SYS_epoll_pwait2 || nr == SYS_io_pgetevents;
-}
 
 bool is_of_timer(const siginfo_t& a, const siginfo_t& b) {
     return a.si_code == SI_TIMER && b.si_code == SI_TIMER && a.si_timerid == b.si_timerid;
@@ -59,7 +53,9 @@ HomeTid Worker::who_is_timed(Process& p, int signal) {
 HomeTid Worker::who_takes(const Process& p, HomeTid at_home, int signal) {
     auto t = p.threads.size() > 1 ? guests_.thread(at_home) : nullptr;
     if (!t || t->process != &p || t->exiting) return HomeTid();
-    return (t->call.id && has_own_mask(t->call.nr)) || !(t->mask & bit(signal)) ? at_home : HomeTid();
+    auto is_ahead = [&](auto& s) { return s.info.si_signo == signal && s.tid == HomeTid(); };
+    if (signal >= kFirstRealTime && std::ranges::any_of(p.signals, is_ahead)) return HomeTid();          // a thread's own would overtake it
+    return t->more_signals || (t->call.id && has_own_mask(t->call.nr)) || !(t->mask & bit(signal)) ? at_home : HomeTid();
 }
 
 // Ours has chosen among several, perhaps one that is in a call at home. Who isn't looks for it, too.
@@ -218,10 +214,10 @@ void Worker::on_delivery(Thread& t, int signal) {
         return;
     }
     t.goes_on_waiting = false;
-    auto mask = mask_in_handler(t, signal, regs);
+    auto mask = t.more_signals ? std::nullopt : mask_in_handler(t, signal, regs);
     if (t.masked_call && regs.orig_rax == SYS_rt_sigsuspend && !p.homing) {
         auto call = *std::exchange(t.masked_call, std::nullopt);
-        regs.rdi = call.first, regs.rsi = call.second;
+        regs.orig_rax = call.nr, regs.rdi = call.first, regs.rsi = call.second;          // made again if no handler is left
         tracee::set_registers(t.tid, regs);
     }
     if (dies_at_home(t, info, from_home)) return;
@@ -234,7 +230,8 @@ void Worker::on_delivery(Thread& t, int signal) {
         if (t.mask != t.mask_at_home) turn_lane_off(p);            // as behind a step
         return resume(t, {PTRACE_CONT, signal});
     }
-    // A step into a handler ends before its first instruction.
+    // A step into a handler ends before its first instruction. Without one it might end behind a call and other stops, and kill.
+    if (!p.handlers.contains(signal) && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal))) return resume(t, {PTRACE_CONT, signal});
     t.entering_handler = signal;
     resume(t, {PTRACE_SINGLESTEP, signal});
 }
@@ -274,62 +271,12 @@ bool Worker::begin_again_what_never_began(Thread& t, user_regs_struct& regs, con
 
 // ---- masks ----
 
-// Who spawns a program (posix_spawn) gives the child the default action for each of 62 signals, nearly all of which have it already:
-// home needn't hear that. Its flags, which then differ there, are gone when it executes.
-bool Worker::action_stays(Thread& t, const CallArgs& args) {
-    auto& p = *t.process;
-    SignalAction action;
-    auto signal = args[0];
-    if (!p.lender.value || !args[1] || args[3] != sizeof action.mask || signal < 1 || signal > 64 || signal == SIGCHLD) return false;
-    p.memory.through(t.tid);
-    if (p.memory.read(GuestAddr(args[1]), std::as_writable_bytes(std::span(&action, 1))) != sizeof action || action.handler) return false;
-    if (!p.by_default) {
-        TaskStatus now(t.tid);
-        p.by_default = now.exists() ? ~(now.mask("SigIgn") | now.mask("SigCgt")) : 0;
-    }
-    return *p.by_default & bit(static_cast<int>(signal));
-}
-
-// Home's half of an action can't fail where ours doesn't, and who could know of it hears that behind home: so nobody waits for that.
-// But a lane's next call would be another way there, and SIGTRAP is no signal as others to a deputy.
-bool Worker::tells_action(Thread& t, const CallArgs& args) {
-    auto& p = *t.process;
-    auto signal = static_cast<int>(args[0]);
-    bool is_plain = signal >= 1 && signal <= 64 && signal != SIGKILL && signal != SIGSTOP && signal != SIGTRAP && args[3] == sizeof(uint64_t);
-    if (!p.may_tell || !t.may_run_ahead() || !is_plain || !args[1] || p.lane.state == GuestLane::State::on || p.frozen) return false;
-    ToldCall call{t.tid, SYS_rt_sigaction, {args[0], args[1], 0, args[3]}};
-    Writer w(call.body);
-    SignalAction action;
-    p.memory.through(t.tid);
-    bool readable = p.memory.read(GuestAddr(args[1]), std::as_writable_bytes(std::span(&action, 1))) == sizeof action;
-    if (!readable || !encode_call(t.tid, call.nr, call.args, p.memory, w)) return false;
-    calls_to_tell_.push_back(std::move(call));
-    t.told++;
-    note_handler(p, args);
-    return true;
-}
-
-// Home's half has made this rt_sigaction, and ours follows.
-void Worker::note_handler(Process& p, const CallArgs& args) {
-    SignalAction action;
-    if (!args[1]) return;
-    int signal = static_cast<int>(args[0]);
-    p.by_default.reset();
-    p.handlers.erase(signal);
-    p.memory.through(HomeTid(p.pid.value));
-    if (p.memory.read(GuestAddr(args[1]), std::as_writable_bytes(std::span(&action, 1))) != sizeof action) return;
-    if (action.handler <= 1) return;                               // SIG_DFL, SIG_IGN
-    uint64_t itself = action.flags & SA_NODEFER ? 0 : bit(signal);
-    bool once = action.flags & SA_RESETHAND;
-    p.handlers[signal] = {GuestAddr(action.handler), (action.mask | itself) & ~kNeverBlocked, once, false};
-}
-
 // As signal_delivered() makes it in the kernel's signal.c. A stop for each signal only to look would make it late. nullopt:
 // not known. That it is the handler's turn is known once it has been seen since it was set: another thread's rt_sigaction
 // may not have taken effect when the signal comes.
 std::optional<uint64_t> Worker::mask_in_handler(Thread& t, int signal, const user_regs_struct& regs) {
     auto handler = t.process->handlers.find(signal);
-    if (handler == t.process->handlers.end() || !handler->second.seen || handler->second.once) return std::nullopt;
+    if (handler == t.process->handlers.end() || !handler->second.seen) return std::nullopt;
     uint64_t mask = 0;
     if (regs.orig_rax == SYS_rt_sigsuspend) {
         t.process->memory.through(t.tid);
@@ -338,7 +285,8 @@ std::optional<uint64_t> Worker::mask_in_handler(Thread& t, int signal, const use
     } else if (has_own_mask(static_cast<uint32_t>(regs.orig_rax)) || !tracee::signal_mask(t.tid, mask)) {
         return std::nullopt;           // of who waits under another mask the kernel tells the one that comes back afterwards
     }
-    return (mask | handler->second.blocks) & ~kNeverBlocked;
+    auto& action = handler->second.action;
+    return (mask | action.mask | (action.flags & SA_NODEFER ? 0 : bit(signal))) & ~kNeverBlocked;
 }
 
 // A handler has a mask of its own, which the kernel sets and rt_sigreturn takes back. As long as the handler makes no
@@ -352,11 +300,14 @@ void Worker::on_handler_entered(Thread& t, int signal) {
         OMX_DEBUG("{}: in a handler with mask {:#x}", t.tid.value, t.mask);
     user_regs_struct regs;
     auto known = t.process->handlers.find(signal);
-    if (known != t.process->handlers.end() && tracee::registers(t.tid, regs))
-        known->second.seen = known->second.code == GuestAddr(regs.rip);
+    if (known != t.process->handlers.end() && tracee::registers(t.tid, regs)) {
+        bool entered = known->second.action.handler == regs.rip;
+        if (entered && known->second.action.flags & SA_RESETHAND) use_up_handler(t, signal, regs.rsp);
+        else known->second.seen = entered;
+    }
     weigh_gates(*t.process);
     if (t.mask != t.mask_at_home) turn_lane_off(*t.process);       // its first call comes by us: tell_mask
-    resume(t);
+    if (!t.more_signals || !asks_for_next_signal(t)) resume(t);
 }
 
 void Worker::on_sigreturn(Thread& t) {
@@ -379,7 +330,9 @@ void Worker::on_sigreturn(Thread& t) {
 // Our own PTRACE_INTERRUPT: for a freeze, or to make the kernel restart an interrupted call.
 void Worker::on_interrupted(Thread& t) {
     if (t.process->lane.has_island) on_lane_stop(t);
+    auto to_hand_back = std::exchange(t.to_hand_back, 0);
     if (t.process->homing) return rest(t, {});
+    if (to_hand_back && !t.process->frozen) return begin_handing_back(t, to_hand_back);
     disturb_clone(t);
     if (t.lazy_mapping) return begin_lazy_mapping(t);
     if (auto mask = std::exchange(t.temporary_mask, std::nullopt); mask && signal_waits(t, *mask)) become_sigsuspend(t);

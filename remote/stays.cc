@@ -47,7 +47,9 @@ void Worker::on_stays(const KillFrame& frame) {
         t.answered.reset();
         t.temporary_mask.reset(), t.lazy_mapping.reset();        // of calls that it makes again
         note_made_again(t, true);
+        auto later = std::ssize(p->signals);
         for (auto& signal : std::exchange(t.undelivered, {})) on_signal({p->pid, signal.tid, signal.info});
+        std::ranges::rotate(p->signals, p->signals.begin() + later);
         wait_again(t);
         resume(t);
     }

@@ -31,6 +31,7 @@ void Worker::on_stop(Thread& t, int status) {
     int event = status >> 16, signal = WSTOPSIG(status);
     OMX_DEBUG("{}: stopped, event {}, signal {}", t.tid.value, event, signal);
     if (t.injected) return on_injected_stop(t, status);
+    if (t.mask_behind_handing_back && hands_back(t, status)) return;
     if (t.process->landing && is_landing(t, status)) return;
     if (t.process->arrival) return;                           // until home says that it may go on
     int entering_handler = std::exchange(t.entering_handler, 0);
@@ -67,6 +68,7 @@ void Worker::on_trace_stop(Thread& t) {
 // What home said to a call that is held in a stop.
 void Worker::held_reply(Thread& t, const GuestCall& call, const Reply& reply) {
     if (call.nr == SYS_clone) return on_clone_reply(t, reply);
+    if (call.before_handler) return on_next_signal(t, reply);
     if (reply.head.restart) return rerun_held_call(t);
     if ((call.nr == SYS_execve || call.nr == SYS_execveat) && reply.head.result == 0) return begin_exec(t);
     if (call.nr == SYS_rt_sigprocmask) {             // see on_sigreturn

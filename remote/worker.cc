@@ -71,6 +71,7 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::names: return with(&Worker::on_names);
         case FrameType::reply: return on_reply(f.id, f.body);
         case FrameType::image: return with(&Worker::on_image);
+        case FrameType::mask: return with(&Worker::on_more_signals);
         case FrameType::signal: return with(&Worker::on_signal);
         case FrameType::kill: return with(&Worker::on_kill);
         case FrameType::freeze: return with(&Worker::on_freeze);

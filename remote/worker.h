@@ -10,6 +10,8 @@
 //   clones.cc   new threads and processes with the numbers that home gave them
 //   execs.cc    execve: a guest becomes a stub again
 //   signals.cc  signals, interrupted calls, freezing
+//   pending.cc  … and those that are blocked
+//   actions.cc  … and what is to be done at them
 //   cpu_accounts.cc, cpu_timers.cc   CPU time: told, limited, measured by timers
 //   homing.cc   a guest's way home
 //   stays.cc    … or not
@@ -415,12 +417,22 @@ private:
     enum class SignalSource { other, home, told_before };      // the last: with one that it merged with
     static SignalSource real_siginfo(Process&, HomeTid wanted, siginfo_t&);
     static std::optional<uint64_t> mask_in_handler(Thread&, int signal, const user_regs_struct&);
-    static void note_handler(Process&, const CallArgs&);
+    static void note_handler(Thread&, const CallArgs&);
+    static void note_handlers(Process&, const Image&);
+    void use_up_handler(Thread&, int signal, uint64_t stack);
+    bool tell_action(Thread&, int signal, GuestAddr action, bool used_up = false);
     void on_handler_entered(Thread&, int signal);
     static bool begin_again_what_never_began(Thread&, user_regs_struct&, const siginfo_t& met);
     static void put_into_call(const Thread&, user_regs_struct&);
     static bool ends_what_it_met(const Thread&, user_regs_struct&, const siginfo_t&);
     void on_sigreturn(Thread&);
+    void on_more_signals(const MaskFrame&);
+    bool asks_for_next_signal(Thread&);
+    void on_next_signal(Thread&, const Reply&);
+    static void note_pending_call(Thread&, const GuestCall&);
+    static bool hands_back_first(Thread&, const GuestCall&);
+    static void begin_handing_back(Thread&, uint64_t wanted);
+    bool hands_back(Thread&, int status);
     void tell_mask(Thread&);
     static bool hides_from_signals(const Thread&);
     static bool action_stays(Thread&, const CallArgs&);

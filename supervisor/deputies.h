@@ -17,6 +17,7 @@
 #include <array>
 #include <chrono>
 #include <sys/resource.h>
+#include <map>
 #include <memory>
 #include <optional>
 #include <unordered_map>
@@ -133,6 +134,7 @@ struct DeputyThread {
     std::optional<Aside> aside;                            // a call that it has stepped out of, for other work
     bool to_step_aside = false;                            // at its next stop
     bool asked_to_leave_call = false;                      // at its next stop
+    std::map<int, ptrdiff_t> put_back;                     // how many of each real-time signal: see put_signals_in_order
     bool going_home = false;                               // behind the operations at hand
     std::optional<std::chrono::steady_clock::time_point> sleeps_until;     // of a sleep that began elsewhere
     std::optional<SleepsHere> sleeps_here;
@@ -175,6 +177,9 @@ struct DeputyProcess {
     struct Actions { uint64_t ignored, handled; };
     std::optional<Vdsos> vdsos;               // where they are, once somebody has asked while it is at home
     std::optional<Actions> actions;           // by signal, if they are known: see Job::actions_of
+    // Signals that are ignored since their handler has run (SA_RESETHAND). The deputy has it still: to set the default would discard
+    // one that is pending.
+    uint64_t used_up = 0;
     std::optional<SignalAction> trap_action;  // its guest's for SIGTRAP, if not the default one
     bool closed_to_us = false;                // a thread of it couldn't be traced later on: see take_on_thread
     std::vector<ListedDirectory> listed;      // that it read last, over its lane; the last one first
@@ -213,7 +218,7 @@ struct DeputyProcess {
         away = away_now;
         why = std::move(reason);
         since = std::chrono::steady_clock::now();
-        actions.reset();
+        actions.reset(), used_up = 0;
         vdsos.reset();
         names_from.reset();
     }

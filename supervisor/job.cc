@@ -135,6 +135,8 @@ void Job::on_frame(const Frame& f) {
             return with(&Job::on_lost);
         case FrameType::mask:
             return with(&Job::on_mask);
+        case FrameType::signal:
+            return with(&Job::on_handed_back);
         case FrameType::undo:
             return with(&Job::on_undo);
         case FrameType::raise:

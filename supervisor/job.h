@@ -344,7 +344,7 @@ private:
     void go_back(Thread&);
     void go_back(Process&);
     static bool met_signals(const Thread&);
-    static bool queues(const Thread&, const PendingSignal&);
+    bool put_signals_in_order(Thread&);
     bool put_traps_back(Thread&);
     std::optional<int> stop_where_calls_restart(HomeTid);
     void leave_blob(Thread&);
@@ -459,6 +459,7 @@ private:
     static Result<UniqueFd> borrow_descriptor(const Thread&, int number);
     Result<FileKey> register_file(const Process&, UniqueFd);
     void on_told(Thread&, const CallHead&, View body);
+    void on_handed_back(const SignalFrame&);
     static void follow_in_file(Thread&, const SlotOp&);
     std::vector<SlotOp> take_told(Thread&);
     bool note_action(Thread&, const CallHead&, View body);

@@ -16,6 +16,7 @@
 #include "protocol/judges.h"
 #include "protocol/trace.h"
 #include "remote/kernel_abi.h"
+#include "remote/masks.h"
 #include "supervisor/job.h"
 
 namespace omx {
@@ -297,6 +298,9 @@ void Job::post(Thread& t, const std::vector<SlotOp>& ops, bool async) {
     t.changes_descriptors = descriptors_.before(t.process->pid, ops);
     t.sets_actions = std::ranges::find(ops, uint32_t{SYS_rt_sigaction}, &SlotOp::nr) != ops.end();
     if (t.sets_actions) t.process->actions.reset();
+    for (auto& o : ops)
+        if (o.nr == SYS_rt_sigaction && o.args[1] && ignored_by_default(static_cast<int>(o.args[0])))
+            t.process->used_up &= ~bit(static_cast<int>(o.args[0]));
     auto& slot = t.process->slots->slot(t.slot);
     std::copy(ops.begin(), ops.end(), ops_of(slot));
     if (t.active) slot.ops[t.active->guest_op].result = -ENOMEM;  // stays if what must come before it fails

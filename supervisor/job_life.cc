@@ -374,6 +374,7 @@ void Job::on_new_tracee(HomeTid child) {
         shared_.segments().inherit(parent->process->pid, added.pid);
         added.emptying = parent->process->emptying;
         added.trap_action = parent->process->trap_action;
+        added.used_up = parent->process->used_up;
         auto& t = add_thread(added, child, 0);
         t.state = Thread::State::preparing;
         t.made_by = parent->tid;

@@ -9,6 +9,7 @@
 #include "loader/thread_state.h"
 #include "protocol/judges.h"
 #include "remote/kernel_abi.h"
+#include "remote/masks.h"
 #include "supervisor/job.h"
 #include "supervisor/socket_waits.h"
 
@@ -19,12 +20,29 @@ using namespace std::chrono;
 namespace {
 constexpr uint16_t kRestartNoHand = 514;  // ERESTARTNOHAND: EINTR if a handler runs
 
-bool ignored_by_default(int s) { return s == SIGCHLD || s == SIGURG || s == SIGWINCH || s == SIGCONT; }
 bool stops_by_default(int s) { return s == SIGSTOP || s == SIGTSTP || s == SIGTTIN || s == SIGTTOU; }
 
 // Not at what is done ahead of its guest's call, or behind it.
 bool is_at_guests_own(const DeputyThread& t, const user_regs_struct& regs) {
     return regs.r14 == SlotMemory::slot_address(t.slot).value + OMX_OPS + t.active->guest_op * sizeof(SlotOp);
+}
+
+// A call may let several signals through at once. Natively the handler of the first has its mask before the kernel chooses the next, and
+// what that blocks stays pending. So the others are blocked here until the node has told that mask (remote/pending.cc). Gives the deputy's
+// mask then; nullopt: there are none. Timers and storms of one kind don't count: their guest would do nothing but ask for the next.
+std::optional<uint64_t> block_those_behind(const DeputyThread& t, const siginfo_t& first) {
+    constexpr size_t kLookedAt = 64;
+    if (t.state != DeputyThread::State::calling || !t.active_for_guest() || t.active->from.lane || t.active->made_again) return std::nullopt;
+    if (t.active->call.nr != SYS_rt_sigprocmask && !has_own_mask(t.active->call.nr)) return std::nullopt;
+    uint64_t behind = 0, mask = 0;
+    for (auto queue : {SignalQueue::of_thread, SignalQueue::of_process})
+        for (auto& s : queued_signals(t.tid, queue, kLookedAt)) {
+            bool storms = s.si_signo == first.si_signo && s.si_signo < kFirstRealTime && s.si_code == first.si_code && s.si_code != SI_QUEUE;
+            if (!storms && s.si_code != SI_TIMER && s.si_code != SI_KERNEL) behind |= bit(s.si_signo);
+        }
+    if (behind) behind &= ~(TaskStatus(t.tid).mask("SigBlk") | kNeverBlocked | bit(SIGTRAP));
+    if (!behind || !tracee::signal_mask(t.tid, mask) || !tracee::set_signal_mask(t.tid, mask | behind)) return std::nullopt;
+    return mask | behind;
 }
 }  // namespace
 
@@ -43,7 +61,7 @@ DeputyProcess::Actions Job::actions_of(Process& p, int signal) {
 Job::Disposition Job::disposition(Process& p, int signal) {
     auto actions = actions_of(p, signal);
     uint64_t bit = uint64_t{1} << (signal - 1);
-    if (actions.ignored & bit) return Disposition::ignored;
+    if ((actions.ignored | p.used_up) & bit) return Disposition::ignored;
     if (actions.handled & bit) return Disposition::handled;
     if (ignored_by_default(signal)) return Disposition::ignored;
     return stops_by_default(signal) ? Disposition::stops : Disposition::fatal;
@@ -140,6 +158,7 @@ void Job::on_signal(HomeTid tid, const siginfo_t& info) {
         t.met_on_its_way.push_back(info);              // its guest stands in front of that call still
     } else {
         Link::Together together(link_);
+        if (auto mask = block_those_behind(t, info); mask && link_up_) link_.send(FrameType::mask, 0, MaskFrame{tid, *mask});
         deliver_to_guest(t, info);
         if (t.aside && !waits_for_child(t.aside->call.call.nr, t.aside->call.call.guest, info)) answer_aside(t);
         if (!returns_with_child(t, info)) {
@@ -179,7 +198,6 @@ void Job::answer_interrupted(Thread& t) {
 // the call returns.)
 void Job::resume_behind(Thread& t, const siginfo_t& info) {
     constexpr unsigned kMany = 16;
-    constexpr int kFirstRealTime = 32;
     bool merges = info.si_signo < kFirstRealTime || info.si_code == SI_TIMER;
     bool calls = t.state == Thread::State::calling;
     t.parked = merges && !calls && t.process->signals_on_their_way > kMany;

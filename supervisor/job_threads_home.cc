@@ -9,6 +9,7 @@
 
 #include "loader/thread_state.h"
 #include "remote/guest_process_memory.h"
+#include "remote/masks.h"
 #include "supervisor/job.h"
 
 namespace omx {
@@ -112,22 +113,23 @@ void Job::note_sleeps(Process& p) {
 
 namespace {
 // The kernel lets nobody but the main thread queue a signal as somebody else's for the whole process (do_rt_sigqueueinfo() in its
-// signal.c compares with the caller's own number).
+// signal.c compares with the caller's own number). But there a real-time signal would be behind later ones that wait already.
 bool for_all(const DeputyThread& t, const PendingSignal& signal) {
+    if (signal.info.si_signo >= kFirstRealTime && t.process->threads.size() == 1) return false;
     return signal.tid == HomeTid() && t.tid.value == t.process->pid.value;
 }
-}  // namespace
 
 // Whether it is this thread that puts a signal back which has come on the way. One for the process is also for whoever can take it,
 // who then has it for himself: the main thread may sleep on for long. But SIGTRAP isn't taken off the list (put_traps_back), and
 // must not come twice.
-bool Job::queues(const Thread& t, const PendingSignal& signal) {
+bool queues(const DeputyThread& t, const PendingSignal& signal) {
     if (signal.tid != HomeTid()) return signal.tid == t.tid;
     auto& h = *t.process->homecoming;
     bool alone = t.tid == h.lead && !h.state_of(HomeTid(t.process->pid.value));
-    bool can_take = !(h.state_of(t.tid)->blocked >> (signal.info.si_signo - 1) & 1);
-    return for_all(t, signal) || alone || (can_take && signal.info.si_signo != SIGTRAP);
+    bool can_take = !(h.state_of(t.tid)->blocked & bit(signal.info.si_signo));
+    return t.tid.value == t.process->pid.value || alone || (can_take && signal.info.si_signo != SIGTRAP);
 }
+}  // namespace
 
 // What is left of a sleep is begun by the thread itself, with everything blocked, and interrupted at once: then it has what its
 // kernel needs to go on with it (restart_syscall(2)). False: see make_call.
@@ -180,6 +182,7 @@ void Job::go_back(Thread& t) {
             auto pid = static_cast<uint64_t>(p.pid.value), tid = static_cast<uint64_t>(t.tid.value);
             ops.push_back(for_all(t, signal) ? op(SYS_rt_sigqueueinfo, {pid, number, info})
                                               : op(SYS_rt_tgsigqueueinfo, {pid, tid, number, info}));
+            if (!for_all(t, signal) && number >= kFirstRealTime) t.put_back[signal.info.si_signo]++;
             return true;
         });
     };
@@ -223,6 +226,27 @@ bool Job::put_traps_back(Thread& t) {
     return true;
 }
 
+// Real-time signals that have come back from the node are older than those of their kind that were waiting here: these are taken, and
+// queued once more. False: see make_call.
+bool Job::put_signals_in_order(Thread& t) {
+    auto offset = tracee::syscall_offset_in_vdso();
+    user_regs_struct regs;
+    if (t.put_back.empty() || !offset || !tracee::registers(t.tid, regs)) return true;
+    regs.rip = t.process->homecoming->vdso_at + *offset, regs.orig_rax = ~uint64_t{0};
+    auto queued = queued_signals(t.tid, SignalQueue::of_thread);
+    for (auto [signal, older] : std::exchange(t.put_back, {})) {
+        struct Asked { uint64_t set; timespec no_time; } asked{bit(signal), {}};
+        auto take = regs, queue = regs;
+        take.rax = SYS_rt_sigtimedwait, take.rdi = own_data(t, &asked, sizeof asked), take.rsi = take.rdi + sizeof asked;
+        take.rdx = take.rdi + offsetof(Asked, no_time), take.r10 = sizeof asked.set;
+        queue.rax = SYS_rt_tgsigqueueinfo, queue.rdi = static_cast<uint64_t>(t.process->pid.value);
+        queue.rsi = static_cast<uint64_t>(t.tid.value), queue.rdx = static_cast<uint64_t>(signal), queue.r10 = take.rsi;
+        for (auto later = std::ranges::count(queued, signal, &siginfo_t::si_signo) - older; later > 0; later--)
+            if (!make_call(t.tid, take) || !make_call(t.tid, queue)) return false;
+    }
+    return true;
+}
+
 // From a stop at a call's end to one where the kernel looks at signals: only there it restarts what was interrupted. Everything is
 // blocked. Gives its wait status; nullopt: it has stopped for something else, or ended, and that has been seen to.
 std::optional<int> Job::stop_where_calls_restart(HomeTid tid) {
@@ -250,7 +274,7 @@ void Job::leave_blob(Thread& t) {
     auto tid = t.tid;
     if (!h.runs_since) h.runs_since = steady_clock::now();
     tracee::set_signal_mask(tid, ~uint64_t{0});
-    if (!put_traps_back(t) || !takes_up_sleep(t, s)) return;
+    if (!put_traps_back(t) || !put_signals_in_order(t) || !takes_up_sleep(t, s)) return;
     // Its other threads run already: one may execute another program at any moment, or end the process.
     if (last && !take_blob_away(t)) return;
     auto status = stop_where_calls_restart(tid);

@@ -3,6 +3,7 @@
 #include <sys/syscall.h>
 
 #include "policy/policy.h"
+#include "remote/masks.h"
 #include "supervisor/job.h"
 
 namespace omx {
@@ -34,14 +35,31 @@ void Job::on_told(Thread& t, const CallHead& head, View body) {
 }
 
 bool Job::note_action(Thread& t, const CallHead& head, View body) {
+    if (auto signal = static_cast<int>(head.args[0]); head.args[5] && ignored_by_default(signal)) {
+        t.process->used_up |= bit(signal);
+        return true;
+    }
     own_arena_.reset();
     auto call = decode_call(body, own_arena_);
-    ToldCall::Memory action;
-    static_assert(sizeof(SignalAction) == sizeof action);
-    if (!call || call->in_bytes != sizeof action) return false;
-    std::memcpy(action.data(), reinterpret_cast<const void*>(call->deputy[1]), sizeof action);
+    ToldCall::Memory action{};
+    static_assert(sizeof(SignalAction) <= sizeof action);
+    if (!call || call->in_bytes != sizeof(SignalAction)) return false;
+    std::memcpy(action.data(), reinterpret_cast<const void*>(call->deputy[1]), sizeof(SignalAction));
     t.told.waiting.push_back({op(SYS_rt_sigaction, {head.args[0], 0, 0, sizeof(uint64_t)}), action});
     return true;
+}
+
+// It has found its thread blocking it (remote/pending.cc). Only to itself may a thread queue what claims to be somebody else's; there it is
+// also ahead of later ones of its kind that wait for the process.
+void Job::on_handed_back(const SignalFrame& f) {
+    auto t = thread(f.tid);
+    if (!t || t->process->pid != f.pid || !t->process->away) return;
+    if (t->told.waiting.size() >= kMostTold) return link_lost({"too many signals handed back"});
+    auto number = [](int n) { return static_cast<uint64_t>(n); };
+    ToldCall call{.op = op(SYS_rt_tgsigqueueinfo, {number(f.pid.value), number(f.tid.value), number(f.info.si_signo)}), .pointer = 3};
+    std::memcpy(call.memory.emplace().data(), &f.info, sizeof(ToldCall::Memory));
+    t->told.waiting.push_back(call);
+    see_to_told(*t);
 }
 
 // Position and flags are the open file's, so a copy of the descriptor will do, if there is that file yet.
@@ -53,14 +71,15 @@ void Job::follow_in_file(Thread& t, const SlotOp& call) {
 // Of those that wait as many as one hand-over takes. They are to be the first operations that its deputy is posted next.
 std::vector<SlotOp> Job::take_told(Thread& t) {
     constexpr size_t kBehindOthers = OMX_PAGE / 2, kBytes = sizeof(ToldCall::Memory);
-    static_assert(kBehindOthers + OMX_MAX_OPS * kBytes <= OMX_PAGE - sizeof(SignalAction));          // see mend_trap
+    constexpr size_t kAtOnce = (OMX_PAGE - kBehindOthers - sizeof(siginfo_t)) / kBytes;              // see put_faults_back
+    static_assert(kAtOnce <= OMX_MAX_OPS);
     auto& [waiting, posted] = t.told;
-    auto end = waiting.begin() + std::min<ptrdiff_t>(std::ssize(waiting), OMX_MAX_OPS);
+    auto end = waiting.begin() + std::min<ptrdiff_t>(std::ssize(waiting), kAtOnce);
     posted.assign(waiting.begin(), end);
     waiting.erase(waiting.begin(), end);
     std::vector<SlotOp> ops;
     for (auto& call : posted) {
-        if (call.memory) call.op.args[1] = own_data(t, call.memory->data(), kBytes, kBehindOthers + ops.size() * kBytes);
+        if (call.memory) call.op.args[call.pointer] = own_data(t, call.memory->data(), kBytes, kBehindOthers + ops.size() * kBytes);
         ops.push_back(call.op);
     }
     return ops;

@@ -10,10 +10,11 @@
 namespace omx {
 
 struct ToldCall {
-    using Memory = std::array<char, 32>;
+    using Memory = std::array<char, 48>;     // of a siginfo the kernel keeps no more
     SlotOp op;
-    std::optional<Memory> memory{};      // to which its second argument is to point
+    std::optional<Memory> memory{};      // to which an argument is to point
     std::optional<int> opens{};          // the descriptor that the guest has got by it
+    unsigned pointer = 1;                // that argument
 };
 
 struct ToldCalls {

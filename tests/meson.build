@@ -86,7 +86,8 @@ endforeach
 # (time_outs), signals that merged on their way (timer_overruns), policies of mappings (memory_policies), a terabyte of
 # shared memory that is looked through page by page (reserves_memory), a program that has just been written through a
 # shared mapping (shared_file_and_programs: one in some hundred runs), who attached a segment last (system_v_memory), the
-# lock of a file that only a mapping keeps open (mapping_keeps_its_file_open), and in clocks_here_and_there who of two is
+# lock of a file that only a mapping keeps open (mapping_keeps_its_file_open), which of several signals comes first
+# (uses_signals_at_random), and in clocks_here_and_there who of two is
 # away: it may be some microseconds ahead.
 not_recalled = needs_outsiders + ['clocks', 'clocks_agree', 'clocks_here_and_there', 'comes_home_with_its_time',
   'cpu_clocks',
@@ -94,7 +95,7 @@ not_recalled = needs_outsiders + ['clocks', 'clocks_agree', 'clocks_here_and_the
   'memory_policies', 'proc_command_line', 'proc_maps',
   'proc_of_others', 'proc_status', 'reserves_memory', 'shared_file_and_programs',
   'sleeps_on_cpu_clocks', 'system_v_memory', 'time_outs', 'timer_overruns', 'traces_a_child', 'traces_beside_who_waits',
-  'traces_its_family', 'traces_two_children']
+  'traces_its_family', 'traces_two_children', 'uses_signals_at_random']
 recalled = []
 recalled_guests = []
 foreach name, guest : guests
@@ -149,7 +150,7 @@ endforeach
 staying = ['alarms_end_reads', 'alarms_while_it_waits', 'attaches_all_the_time', 'big_files_and_threads', 'big_files_mapped', 'big_transfers',
   'event_descriptors', 'fork_tree', 'goes_on_without_its_main_thread', 'has_memory_where_its_deputy_is', 'keeps_busy',
   'keeps_its_segments', 'kills_between_processes', 'long_streams', 'maps_one_library_after_another', 'masks_of_handlers', 'pipeline',
-  'readiness', 'reads_its_own_maps', 'robust_mutexes', 'signals_interrupt', 'sleeps_until', 'temporary_masks',
+  'queued_signals_keep_their_order', 'readiness', 'reads_its_own_maps', 'robust_mutexes', 'signals_interrupt', 'sleeps_until', 'temporary_masks',
   'threads_that_block', 'timers_in_threads', 'timers_without_pause', 'vforks', 'waits', 'waits_for_a_lock',
   'waits_for_its_own_threads']
 staying_guests = []
