@@ -1,12 +1,27 @@
 // What a guest has done already, without waiting for home: its deputy follows, ahead of whatever could show the difference (C1).
 #include <fcntl.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
+
+#include <atomic>
 
 #include "policy/policy.h"
 #include "remote/masks.h"
 #include "supervisor/job.h"
 
 namespace omx {
+
+namespace {
+constexpr int64_t kNotMade = INT64_MIN;
+
+// Those that went along with a call of its guest's, which may last: nothing tells when they are over.
+bool is_at_told_calls(const DeputyThread* t) {
+    if (!t || t->state != DeputyThread::State::calling || t->told.posted.empty()) return false;
+    auto& p = *t->process;
+    auto& last = p.slots->slot(t->slot).ops[t->told.posted.size() - 1];
+    return !p.stopped && p.held.empty() && !p.undo && std::atomic_ref(last.result).load() == kNotMade;
+}
+}  // namespace
 
 // Mostly a call comes right behind it and takes it along.
 void Job::on_told(Thread& t, const CallHead& head, View body) {
@@ -31,7 +46,7 @@ void Job::on_told(Thread& t, const CallHead& head, View body) {
     auto& count = stats_.calls[head.nr];
     count.count++, count.told++;
     told_by_ = t.tid;
-    if (!link_.has_buffered_frame()) see_to_told();
+    if (!link_.has_buffered_frame()) see_to_told(t);
 }
 
 bool Job::note_action(Thread& t, const CallHead& head, View body) {
@@ -80,7 +95,7 @@ std::vector<SlotOp> Job::take_told(Thread& t) {
     std::vector<SlotOp> ops;
     for (auto& call : posted) {
         if (call.memory) call.op.args[call.pointer] = own_data(t, call.memory->data(), kBytes, kBehindOthers + ops.size() * kBytes);
-        ops.push_back(call.op);
+        ops.emplace_back(call.op).result = kNotMade;
     }
     return ops;
 }
@@ -97,14 +112,21 @@ void Job::see_to_told(Thread& t) {
     if (!t.told.waiting.empty() && t.state == Thread::State::idle) run_waiting(t);
 }
 
-// Of who was the last to tell. His own next call waits for his deputy anyway; but another thread may have heard from him through
-// memory, and has a deputy of its own. None of these calls waits for anything but a CPU.
+// Of who was the last to tell. His own next call waits for his deputy anyway; but another thread, or process, may have heard from him
+// through memory, and has a deputy of its own. None of these calls waits for anything but a CPU.
 void Job::see_to_told() {
     auto tid = std::exchange(told_by_, {});
     if (auto t = thread(tid)) see_to_told(*t);
     wait_for_deputy(tid, [](const Thread& t) {
-        return t.process->threads.size() > 1 && !t.told.all_made() && t.state == Thread::State::calling && !t.active_for_guest();
+        return !t.told.all_made() && t.state == Thread::State::calling && !t.active_for_guest();
     });
+    constexpr unsigned kLooks = 16, kRestUs = 50;
+    for (unsigned looks = 0; is_at_told_calls(thread(tid)); looks++) {
+        int status = 0;
+        if (waitpid(tid.value, &status, __WALL | WNOHANG) != tid.value) looks < kLooks ? sched_yield() : usleep(kRestUs);
+        else if (WIFSTOPPED(status)) on_stop(tid, status);
+        else on_thread_ended(tid, status);
+    }
 }
 
 }  // namespace omx
