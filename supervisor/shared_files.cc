@@ -9,6 +9,7 @@
 #include <sys/vfs.h>
 
 #include <algorithm>
+#include <filesystem>
 
 #include "supervisor/bus_guard.h"
 #include "supervisor/outsiders.h"
@@ -177,7 +178,7 @@ void SharedFiles::tell(Link& link, bool files_too) {
     for (auto& [handle, file] : files_) {
         auto& f = *file;
         if (f.grants == 0 || f.being_granted || f.over) continue;
-        if (!files_too && f.watch >= 0) continue;
+        if (!files_too && f.tells_changes) continue;
         Bytes now(f.segment < 0 ? 0 : f.twin.size());
         bool changed = f.segment < 0 ? file_has_changed(f, link, now)
                                      : segments_.read(f.segment, now) && !f.twin.same(now.data());
@@ -249,6 +250,9 @@ void SharedFiles::watch(File& f) {
     if (!events_) events_.reset(inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
     auto path = fmt::format("/proc/self/fd/{}", f.fd.get());
     f.watch = inotify_add_watch(events_.get(), path.c_str(), IN_MODIFY | IN_OPEN);
+    // What is done by the descriptor that memfd_create has given makes no event on newer kernels (FMODE_NONOTIFY).
+    std::error_code gone;
+    f.tells_changes = f.watch >= 0 && !std::filesystem::read_symlink(path, gone).native().starts_with("/memfd:");
 }
 
 bool SharedFiles::on_events(Link& link) {

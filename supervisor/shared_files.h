@@ -29,6 +29,7 @@ public:
         uint32_t awaited = 0;
         bool being_granted = false;              // the answer that has its content is about to leave
         int watch = -1;                          // of inotify
+        bool tells_changes = false;              // by that
         bool opened = false;                     // by somebody, who may map it, since it was looked at
         bool over = false;                       // who has it mapped has been told to come home
         std::vector<uint64_t> changed_in;        // for each byte: the frame in which home last told of it
