@@ -14,6 +14,8 @@ namespace {
 constexpr unsigned kEntries = 256;
 constexpr uint64_t kNobody = ~uint64_t{0};        // completions of cancellations
 constexpr uint64_t kChildren = kNobody - 1;
+// Linux 6.15, which liburing 2.3 doesn't know. Else an idle node looks as if a whole CPU waited for a disk.
+constexpr unsigned kHasNoIowait = 1u << 17, kNoIowait = 1u << 7;
 
 // The cookie of a poll: which descriptor and direction, and which of all polls ever armed there.
 struct Cookie {
@@ -157,7 +159,11 @@ bool UringLoop::arm_queued() {
 int UringLoop::submit_and_wait(int64_t timeout_us) {
     io_uring_cqe* cqe = nullptr;
     int result;
-    if (timeout_us < 0) {
+    if (timeout_us < 0 && ring_.features & kHasNoIowait) {
+        ring_.sq.sqe_head = ring_.sq.sqe_tail;
+        io_uring_smp_store_release(ring_.sq.ktail, ring_.sq.sqe_tail);
+        result = io_uring_enter(static_cast<unsigned>(ring_.ring_fd), io_uring_sq_ready(&ring_), 1, IORING_ENTER_GETEVENTS | kNoIowait, nullptr);
+    } else if (timeout_us < 0) {
         result = io_uring_submit_and_wait(&ring_, 1);
     } else if (timeout_us == 0) {
         result = io_uring_submit_and_get_events(&ring_);

@@ -1,13 +1,14 @@
 #include "remote/worker.h"
 #include "loader/scheduling.h"
 #include "remote/debug.h"
+#include <algorithm>
 #include <csignal>
 #include <sys/wait.h>
 
 namespace omx {
 
 namespace {
-constexpr int64_t kTellLaterUs = 1000;       // much longer than a thread that runs takes to come to its handler
+constexpr std::chrono::milliseconds kTellLater{1};       // much longer than a thread that runs takes to come to its handler
 }
 
 Worker::Worker(WorkerSetup setup, Loop& loop, Link& link)
@@ -36,9 +37,9 @@ Status Worker::run() {
         bool more = send_ahead();
         auto next = sending_.empty() ? nullptr : guests_.process(sending_.front());
         more |= next && way_of_pages(*next).queued_bytes() == 0;         // else it says when it takes more
-        auto turn = loop_.run_once(more ? 0 : has_more_to_tell() ? kTellLaterUs : -1);
+        tell_in_time();
+        auto turn = loop_.run_once(more ? 0 : -1);
         if (!turn) return std::unexpected(turn.error());
-        if (!*turn) tell_the_rest();
         if (waits_for_home && link_.counters().frames_in != frames)
             spinner_.slept(Spinner::Clock::now() - idle_since);
         if (!more) OMX_TRY(spin_for_reply());
@@ -46,6 +47,17 @@ Status Worker::run() {
     end_everything();
     if (ended_->code == ECONNRESET) return {};
     return std::unexpected(*ended_);
+}
+
+// What no call takes along. To set a timer, and to take it back, is an exit of a virtual machine each: so there is one for many waits,
+// and none to say that signals are here, which home needs to know only of a call. But calls over a lane don't come by us.
+void Worker::tell_in_time() {
+    auto has_lane = [&](HomePid pid) {
+        auto p = guests_.process(pid);
+        return p && p->lane.state == GuestLane::State::on;
+    };
+    bool is_due = !calls_to_tell_.empty() || contents_.has_to_tell() || std::ranges::any_of(about_to_stop_, has_lane);
+    if (is_due && !time_to_tell_.is_set() && !time_to_tell_.ring_in(kTellLater)) tell_the_rest();
 }
 
 // ---- frames ----

@@ -102,6 +102,7 @@ private:
         return !about_to_stop_.empty() || !calls_to_tell_.empty() || contents_.has_to_tell();
     }
     void tell_the_rest();
+    void tell_in_time();
     struct ToldCall { HomeTid tid; uint32_t nr; CallArgs args; Bytes body{}; };         // `body`: of the frame, if memory goes along
     void tell(const ToldCall&);
     void begin_life_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
@@ -541,6 +542,7 @@ private:
     std::vector<SchedulingFrame> early_scheduling_;
     void catch_up(Process&);
     std::unordered_map<HomePid, EndedUse> ended_use_;            // until somebody has waited for them, or they are back
+    Alarm time_to_tell_{loop_, [this] { tell_the_rest(); }};
     Alarm cpu_look_{loop_, [this] { look_at_cpu_timers(); }};
     uint64_t last_call_ = 0, last_restore_ = 0, last_wanted_ = 0;
     uint64_t calls_on_the_way_ = 0, long_calls_ = 0;             // the latter among the former
