@@ -105,9 +105,7 @@ Vdsos vdsos_of(HomeTid tid) {
     return found;
 }
 
-Status step_out_of_vdsos(std::span<const HomeTid> threads) {
-    if (threads.empty()) return {};
-    auto vdsos = vdsos_of(threads.front());
+Status step_out_of_vdsos(std::span<const HomeTid> threads, const Vdsos& vdsos) {
     for (auto tid : threads) {
         user_regs_struct regs;
         if (!registers(tid, regs) || !vdsos.hold(regs)) continue;

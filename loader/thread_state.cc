@@ -20,12 +20,10 @@ bool registers(HomeTid tid, user_regs_struct& regs) {
     return ptrace(PTRACE_GETREGSET, tid.value, NT_PRSTATUS, &io) == 0;
 }
 
-
 Bytes xstate_of(HomeTid tid) {
-    Bytes xstate(kMostXstateBytes);
+    std::array<std::byte, kMostXstateBytes> xstate;
     iovec io{xstate.data(), xstate.size()};
-    xstate.resize(ptrace(PTRACE_GETREGSET, tid.value, NT_X86_XSTATE, &io) == 0 ? io.iov_len : 0);
-    return xstate;
+    return Bytes(xstate.data(), xstate.data() + (ptrace(PTRACE_GETREGSET, tid.value, NT_X86_XSTATE, &io) == 0 ? io.iov_len : 0));
 }
 
 }  // namespace
@@ -48,8 +46,9 @@ ThreadState read_thread(HomeTid tid) {
 // Where the state was taken the CPU may have had fewer features, never more (E): its vectors are a part of ours.
 bool write_thread(HomeTid tid, const ThreadState& s) {
     if (!s.xstate.empty()) {
-        Bytes ours = xstate_of(tid);
-        std::ranges::fill(ours, std::byte{0});
+        static size_t bytes = 0;                            // the same for all tasks of a machine
+        if (!bytes) bytes = xstate_of(tid).size();
+        Bytes ours(bytes);
         std::copy_n(s.xstate.begin(), std::min(s.xstate.size(), ours.size()), ours.begin());
         iovec io{ours.data(), ours.size()};
         ptrace(PTRACE_SETREGSET, tid.value, NT_X86_XSTATE, &io);

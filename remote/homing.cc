@@ -60,7 +60,8 @@ void Worker::bring_home(Process& p, const std::string& reason, const std::string
     if (p.homing || p.killed || has_next_program(p.pid)) return;
     std::vector<HomePid> all{p.pid};
     // A parent in vfork can't come to rest before its child is gone; the child brings nobody along, nor is brought.
-    auto shared = p.lender.value ? std::vector<uint64_t>() : shared_memory_of(p.pid);
+    bool has_company = !p.lender.value && guests_.processes().size() > 1;
+    auto shared = has_company ? shared_memory_of(p.pid) : std::vector<uint64_t>();
     for (size_t i = 0; !shared.empty() && i < all.size(); i++)
         for (auto& [pid, other] : guests_.processes()) {
             if (other->killed || other->lender.value || has_next_program(pid)) continue;
@@ -319,7 +320,7 @@ Status Worker::send_home(Process& p) {
     std::vector<HomeTid> threads(p.threads.begin(), p.threads.end());
     auto& last = p.homing->dies_of;
     if (last && is_fault(last->info)) std::erase(threads, last->tid);        // it gets no further
-    OMX_TRY(step_out_of_vdsos(threads));
+    OMX_TRY(step_out_of_vdsos(threads, p.vdsos));
     auto capture = capture_guest(p.pid, through, [this](FileId id) { return file_of(id); }, not_missed(p),
                                  p.homing->dies_of ? Sharing::ends : Sharing::goes_on);
     if (!capture) return std::unexpected(capture.error());

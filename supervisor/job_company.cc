@@ -110,6 +110,7 @@ void Job::stop_to_leave(Process& p) {
 
 void Job::come_to_rest(Process& p) {
     p.departure->step = Step::stopping;
+    p.vdsos = vdsos_of(HomeTid(p.pid.value));                      // while it runs: of many mappings that takes long
     for (auto& [tid, t] : p.threads) {
         t->asleep = asleep(tid);
         t->state = Thread::State::home;

@@ -207,7 +207,7 @@ bool Job::fill(const Homecoming& h, uint64_t address, View data) {
         memory.through(h.lead);
         auto n = memory.write(GuestAddr(at), own);
         auto rest = own.subspan(n);
-        return pwrite(h.memory.get(), rest.data(), rest.size(), static_cast<off_t>(at + n)) == std::ssize(rest);
+        return rest.empty() || pwrite(h.memory.get(), rest.data(), rest.size(), static_cast<off_t>(at + n)) == std::ssize(rest);
     });
 }
 

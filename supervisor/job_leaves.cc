@@ -85,7 +85,7 @@ Status Job::take_image(Process& p) {
     for (auto& [tid, t] : p.threads)
         if (tid != tids.front()) tids.push_back(tid);
     if (!thread(tids.front())) return fail(std::string(kLeaderless));
-    OMX_TRY(step_out_of_vdsos(tids));
+    OMX_TRY(step_out_of_vdsos(tids, p.vdsos ? *p.vdsos : vdsos_of(tids.front())));
     auto capture = capture_at_home(p.pid, *d.company->others, registrar, is_steady);
     if (!capture) return std::unexpected(capture.error());
     OMX_TRY(leave_room_for_deputy(capture->image.regions));
