@@ -101,10 +101,11 @@ void Worker::put_in_front_of_held_call(Thread& t) {
     tracee::set_registers(t.tid, regs);
 }
 
-// The only way a stop ends. While a process is frozen its threads stay where they stop.
+// The only way a stop ends. While a process is frozen its threads stay where they stop; but all other clones wait for
+// one of which home has made its half, and SIGCONT may be to come from who asks for the next.
 void Worker::resume(Thread& t, Resume how) {
     if (t.process->homing) return rest(t, how);
-    if (t.process->frozen) { t.held = how; return; }
+    if (t.process->frozen && !has_to_clone(t)) { t.held = how; return; }
     bool done = tracee::request(how.request, t.tid, 0, how.signal);
     if (how.signal) t.restart_is_ours = false;             // its handler ends that call, or begins it anew
     OMX_DEBUG("{}: resumed by {} with signal {}: {}", t.tid.value, how.request, how.signal,
