@@ -1,6 +1,7 @@
 #include "loader/leave_vdsos.h"
 #include "loader/blobs.h"
 #include "loader/capture.h"
+#include "loader/next_stop.h"
 #include "loader/our_vdso.h"
 #include <algorithm>
 #include <chrono>
@@ -49,12 +50,8 @@ bool is_event(int signal_and_event) { return signal_and_event >> 8 && signal_and
 
 // nullopt: it ends or has ended, of which the tracer's loop is still to hear.
 std::optional<int> next_stop(HomeTid tid) {
-    siginfo_t end{};
-    int status = 0;
-    if (waitid(P_PID, static_cast<id_t>(tid.value), &end, WEXITED | WSTOPPED | WNOWAIT | __WALL) < 0) return std::nullopt;
-    bool stopped = end.si_code == CLD_TRAPPED || end.si_code == CLD_STOPPED;
-    if (!stopped || is_event(end.si_status)) return std::nullopt;
-    return waitpid(tid.value, &status, __WALL) == tid.value ? std::optional(status) : std::nullopt;
+    auto status = await_stop(tid);
+    return status && !is_event(*status >> 8) ? take_stop(tid) : std::nullopt;
 }
 
 // Behind one instruction.

@@ -8,6 +8,7 @@
 //   image_done  they are here, and so are its other threads: the main one has made them, with their numbers from home.
 //   go_on       its process at home is a deputy now. Until then it was whole there, and could have stayed.
 #include "remote/arrivals.h"
+#include "loader/next_stop.h"
 #include "loader/task_status.h"
 #include "loader/restore.h"
 #include "loader/thread_state.h"
@@ -96,11 +97,9 @@ namespace {
 
 // Until the filter holds it at a call.
 bool run_to_held_call(HomeTid tid) {
-    for (int status = 0; status >> 16 != PTRACE_EVENT_SECCOMP;)
-        if (!tracee::request(PTRACE_CONT, tid) || waitpid(tid.value, &status, __WALL) != tid.value ||
-            !WIFSTOPPED(status))
-            return false;
-    return true;
+    std::optional<int> status = 0;
+    while (status && *status >> 16 != PTRACE_EVENT_SECCOMP) status = tracee::request(PTRACE_CONT, tid) ? take_stop(tid) : std::nullopt;
+    return status.has_value();
 }
 
 }  // namespace
@@ -125,11 +124,9 @@ Status Worker::make_threads(Thread& leader, std::span<const ThreadState> threads
 // A thread's registers are to be set at a stop outside of any call.
 bool Worker::leave_call(Thread& t) {
     user_regs_struct regs;
-    int status = 0;
     if (!tracee::registers(t.tid, regs)) return false;
     regs.orig_rax = ~uint64_t{0};
-    return tracee::set_registers(t.tid, regs) && tracee::interrupt(t.tid) && tracee::request(PTRACE_CONT, t.tid) &&
-           waitpid(t.tid.value, &status, __WALL) == t.tid.value && WIFSTOPPED(status);
+    return tracee::set_registers(t.tid, regs) && tracee::interrupt(t.tid) && tracee::request(PTRACE_CONT, t.tid) && take_stop(t.tid);
 }
 
 Status Worker::make_thread(Thread& leader, const ThreadState& s) {
@@ -139,13 +136,11 @@ Status Worker::make_thread(Thread& leader, const ThreadState& s) {
     if (guests_.thread(s.tid)) return fail(fmt::format("the number {} is taken on this node", s.tid.value));
     OMX_TRY(choose_next_id(setup_.ns_last_pid.get(), s.tid.value));
     user_regs_struct regs{};
-    int status = 0;
     bool made = tracee::registers(leader.tid, regs);
     regs.rip = p.system_call + 2, regs.orig_rax = SYS_clone;
     regs.rdi = flags | (s.clear_child_tid ? CLONE_CHILD_CLEARTID : 0);
     regs.rsi = regs.rdx = 0, regs.r10 = s.clear_child_tid, regs.r8 = s.regs.fs_base;
-    made = made && tracee::set_registers(leader.tid, regs) && run_to_held_call(leader.tid) &&
-           waitpid(s.tid.value, &status, __WALL) == s.tid.value && WIFSTOPPED(status) &&
+    made = made && tracee::set_registers(leader.tid, regs) && run_to_held_call(leader.tid) && take_stop(s.tid) &&
            tracee::request(PTRACE_SETOPTIONS, s.tid, 0, tracee::kOptions);
     if (!made) return fail(fmt::format("this node can't make a thread with the number {}", s.tid.value));
     auto& t = guests_.add_thread(p, s.tid);
@@ -223,10 +218,8 @@ bool Worker::sleeps_on(Thread& t, const ThreadState& s, int64_t since) {
     regs.rax = SYS_clock_nanosleep, regs.rdi = CLOCK_MONOTONIC, regs.rsi = TIMER_ABSTIME;
     regs.rdx = t.process->clocks + lent->offset(), regs.r10 = 0;
     if (!tracee::set_registers(t.tid, regs)) return false;
-    for (int status = 0; status >> 8 != (SIGTRAP | 0x80);)         // an interrupt may come first
-        if (!tracee::request(PTRACE_SYSCALL, t.tid) || waitpid(t.tid.value, &status, __WALL) != t.tid.value ||
-            !WIFSTOPPED(status))
-            return false;
+    for (std::optional<int> status = 0; *status >> 8 != (SIGTRAP | 0x80);)         // an interrupt may come first
+        if (!tracee::request(PTRACE_SYSCALL, t.tid) || !(status = take_stop(t.tid))) return false;
     t.lent_moment = std::move(lent);
     auto& r = s.regs;
     t.sleep = {r.rip + 2,

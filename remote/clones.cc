@@ -6,6 +6,7 @@
 // guest waits for its children at home. (With CLONE_PARENT the kernel takes the exit signal from the caller's own,
 // which exec of the stub has made SIGCHLD: the worker hears of every end.)
 #include "protocol/judges.h"
+#include "loader/next_stop.h"
 #include "remote/debug.h"
 #include "remote/masks.h"
 #include "remote/worker.h"
@@ -194,9 +195,7 @@ void Worker::disturb_clone(const Thread& t) {
 // process may take the kernel milliseconds to make.)
 void Worker::see_it_made(HomeTid caller) {
     auto wait_for = [this](HomeTid tid) {
-        int status;
-        rusage usage;
-        if (wait4(tid.value, &status, __WALL, &usage) == tid.value) on_wait(tid, status, usage);
+        if (auto status = take_stop(tid)) on_wait(tid, *status, {});
     };
     wait_for(caller);
     bool has_child = clone_ && clone_->caller == caller && clone_->event_child != HomeTid();

@@ -12,6 +12,7 @@
 #include "loader/blobs.h"
 #include "loader/guest_capture.h"
 #include "loader/leave_vdsos.h"
+#include "loader/next_stop.h"
 #include "loader/restore.h"
 #include "loader/send_pages.h"
 #include "loader/task_status.h"
@@ -489,10 +490,7 @@ std::optional<int64_t> Worker::make_call(Thread& t, uint64_t instruction, uint64
     if (!tracee::set_registers(t.tid, regs)) return std::nullopt;
     // An interrupt that was still pending stops it once more before the instruction.
     for (int tries = 0; tries < 4; tries++) {
-        int status = 0;
-        if (!tracee::request(PTRACE_SINGLESTEP, t.tid) || waitpid(t.tid.value, &status, __WALL) != t.tid.value ||
-            !WIFSTOPPED(status) || !tracee::registers(t.tid, regs))
-            return std::nullopt;
+        if (!tracee::request(PTRACE_SINGLESTEP, t.tid) || !take_stop(t.tid) || !tracee::registers(t.tid, regs)) return std::nullopt;
         if (regs.rip == instruction + 2) return static_cast<int64_t>(regs.rax);
     }
     return std::nullopt;
@@ -506,11 +504,9 @@ bool Worker::make_calls(Thread& t, uint64_t list, size_t count) {
     regs.r12 = list, regs.r13 = count, regs.r14 = 0;
     if (!tracee::set_registers(t.tid, regs)) return false;
     for (int tries = 0; tries < 4; tries++) {                         // as above
-        int status = 0;
-        if (!tracee::request(PTRACE_CONT, t.tid) || waitpid(t.tid.value, &status, __WALL) != t.tid.value ||
-            !WIFSTOPPED(status) || !tracee::registers(t.tid, regs))
-            return false;
-        if (status >> 8 == SIGTRAP && regs.r13 == 0) return static_cast<int64_t>(regs.r14) >= 0;
+        auto status = tracee::request(PTRACE_CONT, t.tid) ? take_stop(t.tid) : std::nullopt;
+        if (!status || !tracee::registers(t.tid, regs)) return false;
+        if (*status >> 8 == SIGTRAP && regs.r13 == 0) return static_cast<int64_t>(regs.r14) >= 0;
     }
     return false;
 }

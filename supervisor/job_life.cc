@@ -494,6 +494,7 @@ void Job::take_memfd(Thread& t, const user_regs_struct& regs) {
     auto slots = SlotMemory::make(std::move(memfd));
     if (!slots) return give_up(slots.error().what);
     p.slots = std::move(*slots);
+    for (auto& [tid, other] : p.threads) other->slot = 0;          // not those of an earlier journey: it may be killed before make_slots
     tracee::resume(t.tid);
 }
 

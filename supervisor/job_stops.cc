@@ -301,7 +301,10 @@ void Job::see_it_end(HomeTid tid) {
 void Job::wait_for_deputy(HomeTid tid, bool (*is_at_it)(const Thread&)) {
     auto busy = [&](Thread* t) { return t && is_at_it(*t) && !t->process->stopped && t->process->held.empty(); };
     int status = 0;
-    while (busy(thread(tid)) && waitpid(tid.value, &status, __WALL) == tid.value) {
+    while (busy(thread(tid))) {
+        auto t = thread(tid);
+        bool is_main = tid.value == t->process->pid.value;
+        if (is_main ? !tracee::wait_stop(tid, status) : waitpid(tid.value, &status, __WALL) != tid.value) return;
         if (WIFSTOPPED(status)) on_stop(tid, status);
         else on_thread_ended(tid, status);
     }

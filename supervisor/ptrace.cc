@@ -4,6 +4,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "loader/next_stop.h"
 #include "loader/task_status.h"
 #include "loader/vdso_symbols.h"
 
@@ -44,12 +45,11 @@ bool set_signal_mask(HomeTid t, uint64_t m) { return request(PTRACE_SETSIGMASK, 
 bool detach(HomeTid t) { return request(PTRACE_DETACH, t, nullptr, nullptr); }
 bool is_ours(HomeTid t) { return TaskStatus(t).number("TracerPid") == static_cast<uint64_t>(getpid()); }
 
+// SIGKILL takes a thread out of any stop, and on to the one at its exit: that may be the one from which we have let it go on.
 bool wait_stop(HomeTid t, int& status) {
-    for (;;) {
-        pid_t got = waitpid(t.value, &status, __WALL);
-        if (got == t.value) return WIFSTOPPED(status);
-        if (got < 0 && errno != EINTR) return false;
-    }
+    auto stop = take_stop(t);
+    status = stop.value_or(W_STOPCODE(SIGTRAP | PTRACE_EVENT_EXIT << 8));
+    return stop || is_ours(t);
 }
 
 std::optional<uint64_t> syscall_offset_in_vdso() {

@@ -118,6 +118,15 @@ foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_u
     depends: [omxsup, recalled_guests], suite: way, timeout: 900)
 endforeach
 
+# Moved without a pause, so that whatever happens to them does so in the middle of a journey.
+hurried = ['is_killed_at_any_moment', 'uses_descriptors_at_random', 'uses_memory_at_random', 'uses_processes_at_random']
+hurried_guests = []
+foreach name : hurried
+  hurried_guests += guests[name]
+endforeach
+test('guests hurried', runner, args: ['guest'] + hurried + ['--modes=hurried', '--users=root', '--times=4'] + run_arguments,
+  depends: [omxsup, hurried_guests], suite: 'moved', timeout: 600)
+
 # A node with a way to go: where one connection could overtake another.
 far = ['exec_keeps', 'executes_while_its_main_thread_forks', 'file_status', 'files', 'forks', 'kills_between_processes', 'lists_in_parts',
   'many_names', 'masks_of_handlers', 'orphans', 'pipes', 'signal_handlers', 'signal_masks',

@@ -18,7 +18,7 @@ from .outcome import Outcome, files_below
 MODES = {"native": None, "home": ["--home"], "remote": ["--on"], "local": ["--local-node"],
          "epoll": ["--on", "--link=epoll"], "lanes": ["--on"], "lazy": ["--on"], "recalled": ["--on"],
          "moved": ["--on"], "onward": ["--on"], "travelling": ["--on"], "disturbed": ["--on"],
-         "moved-and-disturbed": ["--on"], "no-room": ["--on", "--no-room"], "spread": ["--on", "--spread"], "spread-and-travelling": ["--on", "--spread"],
+         "moved-and-disturbed": ["--on"], "hurried": ["--on"], "no-room": ["--on", "--no-room"], "spread": ["--on", "--spread"], "spread-and-travelling": ["--on", "--spread"],
          "broken": ["--on", "--grace=20"],
          "moved-and-broken": ["--on", "--grace=20"], "onward-and-broken": ["--on", "--grace=20"],
          "far": ["--on"], "moved-and-far": ["--on"]}
@@ -141,6 +141,8 @@ class Stage:
                     other.start()
                 if mode in ("recalled", "no-room", "moved", "moved-and-broken", "moved-and-disturbed", "moved-and-far", "without-precopy", "without-quiet-clones"):
                     self._move(process, and_back=mode not in ("recalled", "no-room"))
+                elif mode == "hurried":
+                    self._move(process, and_back=True, hurried=True)
                 elif mode.startswith("onward"):
                     nodes = {"testnode": self.network or self.node(), "other": self.node(name="other")}
                     self._move(process, and_back=False, nodes=nodes)
@@ -157,20 +159,20 @@ class Stage:
             outcome = Outcome(out.read(), err.read(), status, files_below(self.work))
         return outcome, left
 
-    def _move(self, process, and_back, nodes=None):
+    def _move(self, process, and_back, nodes=None, hurried=False):
         """Until it ends: now and then one of the job's processes, its first one or another, comes home, or leaves; or it goes to
-        another one of `nodes`."""
+        another one of `nodes`. `hurried`: without a pause, and the first one stays at home, where it acts unseen by its supervisor."""
         chance = random.Random(self.seed)
         end = time.monotonic() + self.timeout_s
         while process.poll() is None and time.monotonic() < end:
             with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(chance.uniform(0, 0.03))
+                process.wait(chance.uniform(0, 0.001 if hurried else 0.03))
             supervisor = processes.tracer_of(process.pid)
             try:
                 places = mover.places(supervisor, self.timeout_s) if supervisor else {}
             except TimeoutError:
                 raise TimedOut(f"{supervisor} answers nobody\n{self._autopsy(process, b'', b'')}") from None
-            ours = sorted(pid for pid, place in places.items() if and_back or place != "home")
+            ours = sorted(pid for pid, place in places.items() if place != "home" or (and_back and not (hurried and pid == process.pid)))
             if not ours:
                 continue
             pid = chance.choice(ours)
