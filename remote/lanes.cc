@@ -351,6 +351,7 @@ void Worker::let_out_who_waits() {
 
 // It ended, and nothing waits for it any more. The guest may earn another one.
 void Worker::forget_lane(Process& p) {
+    drop_ahead(p);                                       // it may have read that file, or closed it, over the lane
     p.lane.state = GuestLane::State::none;
     tell_island(p);
     p.lane.socket.reset();

@@ -119,7 +119,8 @@ foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_u
 endforeach
 
 # Moved without a pause, so that whatever happens to them does so in the middle of a journey.
-hurried = ['is_killed_at_any_moment', 'uses_descriptors_at_random', 'uses_memory_at_random', 'uses_processes_at_random']
+hurried = ['is_killed_at_any_moment', 'uses_descriptors_at_random', 'uses_files_at_random', 'uses_memory_at_random',
+  'uses_processes_at_random']
 hurried_guests = []
 foreach name : hurried
   hurried_guests += guests[name]
@@ -174,7 +175,7 @@ broken = {
   'broken': ['big_files_mapped', 'big_transfers', 'exec_keeps', 'files', 'fork_tree', 'forks', 'hot_calls',
     'hot_calls_and_signals', 'long_reads', 'long_streams', 'many_calls', 'mapped_files', 'pipes', 'readiness',
     'shared_file_and_calls', 'signals_interrupt', 'signals_while_threads_begin_and_end', 'threads',
-    'threads_that_block'],
+    'threads_that_block', 'uses_files_at_random'],
   'moved-and-broken': ['comes_home_and_leaves_again', 'comes_home_with_threads', 'keeps_busy', 'long_streams',
     'signals_interrupt', 'takes_shared_files_along'],
 }

@@ -21,6 +21,8 @@ static void hear_bytes(const char *bytes, long n) {
 static void hear_facts(int result, const struct stat *s) {
     if (hear(result) == 0) hear(s->st_mode), hear(S_ISREG(s->st_mode) ? s->st_size + s->st_nlink : 0);
 }
+// All event descriptors of a machine are one inode, with one lock.
+static int is_file(int fd) { return fcntl(fd, F_GETFL) & 0100000; }          // O_LARGEFILE, which open adds
 
 static int step(void) {
     static const int flags[] = {O_RDONLY, O_RDONLY, O_RDWR | O_CREAT, O_WRONLY | O_CREAT | O_APPEND, O_RDWR | O_TRUNC, O_PATH};
@@ -51,8 +53,8 @@ static int step(void) {
         case 26: hear(rename(name, second)); break;
         case 27: hear(n % 3 ? mkdir(name, 0755) : n % 2 ? symlink(strlen(second) == 1 ? second : "none", name) : link(second, name)); break;
         case 28: hear(ftruncate(fd, n)); break;
-        case 29: hear(flock(fd, locks[n % 3] | LOCK_NB)); break;
-        case 30: case 31: hear(fcntl(fd, F_SETLK, &(struct flock){.l_type = (short)(n % 3)})); break;
+        case 29: if (is_file(fd)) hear(flock(fd, locks[n % 3] | LOCK_NB)); break;
+        case 30: case 31: if (is_file(fd)) hear(fcntl(fd, F_SETLK, &(struct flock){.l_type = (short)(n % 3)})); break;
         case 32: hear(shutdown(fd, n % 3)); break;
         default: hear(close_range(lowest + numbers, ~0u, 0));
     }
