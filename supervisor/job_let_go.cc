@@ -34,6 +34,7 @@ void Job::settle_at_home(Process& p) {
     tracee::die_with_supervisor(tid, false);
     switch (hold) {
         case Hold::keep:
+            thread(tid)->state = Thread::State::home;
             tracee::resume(tid);
             return;
         case Hold::let_go:

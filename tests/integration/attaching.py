@@ -63,6 +63,23 @@ def case_attached_process_does_the_same_elsewhere(ctx):
     end_of_attach(ctx, attached)
 
 
+def case_program_executed_at_home_stands_still_when_it_is_stopped(ctx):
+    echoes = "echo away; read line; exec sh -c 'echo home; read line; echo $line'"
+    process = ctx.start([ctx.stage.omxsup, "run", "--on", ctx.stage.node().address, "--", "sh", "-c", echoes])
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    ask(ctx, "migrate", process.pid, "home")
+    os.write(process.stdin.fileno(), b"\n")
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    os.kill(process.pid, signal.SIGSTOP)
+    os.waitid(os.P_PID, process.pid, os.WSTOPPED)
+    for _ in range(2):                                 # its supervisor has seen to the stop by then
+        place_of(ctx, process.pid)
+    ctx.expect(state_of(process.pid) in "tT", f"its state is {state_of(process.pid)}")
+    os.kill(process.pid, signal.SIGCONT)
+    out, _ = process.communicate(b"on\n", timeout=ctx.stage.timeout_s)
+    ctx.expect(out == b"on\n", f"it said {out!r}")
+
+
 def case_attached_process_moves_there_and_back(ctx):
     """In the middle of a call that waits. What it says is the same, and in the end nobody has anything to do with it."""
     process = ctx.start([ctx.guest("outsider")])
