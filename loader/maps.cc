@@ -5,6 +5,7 @@
 #include "loader/smaps.h"
 #include "loader/task_status.h"
 #include "loader/text_scan.h"
+#include "loader/vdso_symbols.h"
 #include <algorithm>
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -12,6 +13,8 @@
 
 namespace omx {
 namespace {
+
+constexpr uint32_t kMayHaveGuards = trait::watched << 1;           // never in an image either
 
 // The kernel writes a newline in a path as \012 and nothing else escaped; the caller compares inodes, so that a path
 // that really has these four characters is found out there.
@@ -63,7 +66,7 @@ uint32_t traits_of(std::string_view flags) {
         {flag("nh"), trait::no_huge_pages}, {flag("mg"), trait::mergeable}, {flag("dd"), trait::dont_dump},
         {flag("lo"), trait::locked}, {flag("lf"), trait::locked_on_fault}, {flag("gd"), trait::grows_down},
         {flag("nr"), trait::no_reserve}, {flag("sr"), trait::sequential}, {flag("rr"), trait::random},
-        {flag("sl"), trait::sealed}, {flag("uw"), trait::watched}};
+        {flag("sl"), trait::sealed}, {flag("uw"), trait::watched}, {flag("gu"), kMayHaveGuards}};
     uint32_t traits = trait::never_written;
     for (TextScan s(flags); !s.rest().empty(); s.skip(' ')) {
         auto text = s.word();
@@ -133,6 +136,12 @@ std::vector<MapsEntry> cut_at_guards(std::vector<MapsEntry> entries, const std::
     }
     return pieces;
 }
+
+// To look for them is to walk all page tables. Since Linux 6.19 a mapping says whether it has ever had one.
+bool may_have_guards(const std::vector<MapsEntry>& entries) {
+    constexpr uint32_t kTells = 6 << 16 | 19 << 8;
+    return kernel_version() < kTells || std::ranges::any_of(entries, [](auto& e) { return e.traits & kMayHaveGuards; });
+}
 }  // namespace
 
 // Piece by piece: of ten thousand mappings this is 7 MB, and to make room for those takes half as long as to read them.
@@ -148,6 +157,7 @@ Result<std::vector<MapsEntry>> read_smaps(const ProcDir& process) {
         std::string_view text(buffer.data(), used);
         auto end = n == 0 ? used : text.find('\n', std::min(text.rfind(kFlags), used)) + 1;    // of the last whole one
         OMX_TRY(add_entries(text.substr(0, end), entries));
+        if (n == 0 && !may_have_guards(entries)) return entries;
         if (n == 0) return cut_at_guards(std::move(entries), guards_of(process));
         std::ranges::copy(text.substr(end), buffer.begin());
         used -= end;
