@@ -176,7 +176,7 @@ struct DeputyProcess {
     bool identity_unsure = false;             // … by the call that it makes: to be looked at behind it
     struct Actions { uint64_t ignored, handled; };
     std::optional<Vdsos> vdsos;               // where they are, once somebody has asked while it is at home
-    std::optional<Actions> actions;           // by signal, if they are known: see Job::actions_of
+    std::optional<Actions> actions;           // by signal, if they are known: see actions_of
     // Signals that are ignored since their handler has run (SA_RESETHAND). The deputy has it still: to set the default would discard
     // one that is pending.
     uint64_t used_up = 0;

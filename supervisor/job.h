@@ -103,7 +103,6 @@ private:
     static void hand_over(Slot&, uint32_t state);
     void post(Thread&, const std::vector<SlotOp>&, bool async);
     void post_ours(Thread&, const std::vector<SlotOp>&);
-    static bool waited_last_time(const Thread&, const CallHead&);
     bool wait_inline(Thread&, int64_t patience_us);
     void run_waiting(Thread&);
     void go_on_emptying(Thread&);
@@ -207,11 +206,9 @@ private:
     void died_before_it_was_ready(Thread&);
 
     // --- signals ---
-    static void end_what_begins_again(Thread&, const siginfo_t&);
     bool reads_clock_first(Thread&, int signal);
     void on_signal(HomeTid, const siginfo_t&);
     enum class Disposition { ignored, handled, stops, fatal };
-    static DeputyProcess::Actions actions_of(Process&, int signal);
     static Disposition disposition(Process&, int signal);
     static bool misses_signals(const CallHead&);
     void answer_not_begun(const Thread&, const CallHead&, const CallOrigin&, View body);
@@ -221,7 +218,6 @@ private:
     static uint16_t restart_of_not_begun(Thread&, const HomeCall&);
     static bool would_wait(const Thread&, const HomeCall&);
     void interrupt_call(Thread&);
-    static void resume_behind(Thread&, const siginfo_t&);
     static void unblock_after_call(const Thread& caller, HomeTid);
     static void unpark(Thread&);
     void wait_on(Thread&, int signal);
@@ -242,7 +238,6 @@ private:
     bool signal_on_its_way(const HomeCall&);
     void answer_senders();
     void answer_interrupted(Thread&);
-    static bool returns_with_child(const Thread&, const siginfo_t&);
     void deliver_to_guest(Thread&, const siginfo_t&);
     void on_signal_arrived(View body);
     void on_raise(const SignalFrame&);

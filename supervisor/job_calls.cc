@@ -69,6 +69,11 @@ bool changes_descriptors(const DeputyProcess& p) {
         return t.second->state == DeputyThread::State::calling && t.second->changes_descriptors;
     });
 }
+
+// A client that waits for each answer, a server for each request: to watch them at it would keep all others waiting.
+bool waited_last_time(const DeputyThread& t, const CallHead& head) {
+    return may_block(head.nr, head.args) && t.waited.nr == head.nr && t.waited.first == head.args[0];
+}
 }  // namespace
 
 void Job::on_call(const CallOrigin& from, View body) {
@@ -274,11 +279,6 @@ void Job::start_plain_call(Thread& t, const CallHead& head, const CallOrigin& fr
     stats_.run_async++;
     t.waited = {head.nr, head.args[0]};
     if (t.process->wanted_home) leave_calls(*t.process, Leaving::of_lanes);
-}
-
-// A client that waits for each answer, a server for each request: to watch them at it would keep all others waiting.
-bool Job::waited_last_time(const Thread& t, const CallHead& head) {
-    return may_block(head.nr, head.args) && t.waited.nr == head.nr && t.waited.first == head.args[0];
 }
 
 // ---- slots ----

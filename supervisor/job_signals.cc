@@ -44,12 +44,11 @@ std::optional<uint64_t> block_those_behind(const DeputyThread& t, const siginfo_
     if (!behind || !tracee::signal_mask(t.tid, mask) || !tracee::set_signal_mask(t.tid, mask | behind)) return std::nullopt;
     return mask | behind;
 }
-}  // namespace
 
 // As long as no deputy of it sets one, a process's actions stay as they were read last: to read them takes longer than all
 // else that a signal needs here. SIGTRAP's is changed by other ways, too (see mend_trap).
-DeputyProcess::Actions Job::actions_of(Process& p, int signal) {
-    auto sets_them = [](auto& t) { return t.second->state == Thread::State::calling && t.second->sets_actions; };
+DeputyProcess::Actions actions_of(DeputyProcess& p, int signal) {
+    auto sets_them = [](auto& t) { return t.second->state == DeputyThread::State::calling && t.second->sets_actions; };
     bool known = p.away && signal != SIGTRAP && std::ranges::none_of(p.threads, sets_them);
     if (known && p.actions) return *p.actions;
     TaskStatus status(p.pid);
@@ -58,19 +57,10 @@ DeputyProcess::Actions Job::actions_of(Process& p, int signal) {
     return now;
 }
 
-Job::Disposition Job::disposition(Process& p, int signal) {
-    auto actions = actions_of(p, signal);
-    uint64_t bit = uint64_t{1} << (signal - 1);
-    if ((actions.ignored | p.used_up) & bit) return Disposition::ignored;
-    if (actions.handled & bit) return Disposition::handled;
-    if (ignored_by_default(signal)) return Disposition::ignored;
-    return stops_by_default(signal) ? Disposition::stops : Disposition::fatal;
-}
-
 // Between the kernel's decision to make an interrupted call again and that call a signal's handler would run and end
 // nothing. Natively the thread would never have been there: it is put back into its call. But who has been woken from his
 // wait for the child that this tells of makes it again.
-void Job::end_what_begins_again(Thread& t, const siginfo_t& met) {
+void end_what_begins_again(DeputyThread& t, const siginfo_t& met) {
     auto& at = t.interrupted_at;
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return;
@@ -87,6 +77,42 @@ void Job::end_what_begins_again(Thread& t, const siginfo_t& met) {
     if (returns) regs.rax = static_cast<uint64_t>(-int64_t{abi::kErestartNoIntr});
     else regs.rip = at.rip, regs.rax = at.rax, regs.orig_rax = at.orig_rax;
     tracee::set_registers(t.tid, regs);
+}
+
+// Whoever has woken it before: it makes its wait again, and finds that child.
+bool returns_with_child(const DeputyThread& t, const siginfo_t& info) {
+    return t.state == DeputyThread::State::calling && t.active_for_guest() &&
+           waits_for_child(t.active->call.nr, t.active->call.guest, info);
+}
+
+// A timer's next signal may be due before the last one has left: then a deputy would go from one stop to the next and
+// make no call any more, and nobody else's stop would be seen. So a call that has met many ends first, with the signal
+// blocked, and a deputy without a call that has sent many waits until the node has them. Natively one would be pending
+// meanwhile, and the timer would count the others. (Queued real-time signals are each somebody's: they all come before
+// the call returns.)
+void resume_behind(DeputyThread& t, const siginfo_t& info) {
+    constexpr unsigned kMany = 16;
+    bool merges = info.si_signo < kFirstRealTime || info.si_code == SI_TIMER;
+    bool calls = t.state == DeputyThread::State::calling;
+    t.parked = merges && !calls && t.process->signals_on_their_way > kMany;
+    if (t.parked) return;
+    uint64_t bit = uint64_t{1} << (info.si_signo - 1), mask = 0;
+    t.signals_met += calls;
+    if (merges && calls && t.signals_met > kMany && tracee::signal_mask(t.tid, mask)) {
+        tracee::set_signal_mask(t.tid, mask | bit);
+        t.blocked_for_call |= bit;
+    }
+    tracee::resume(t.tid);
+}
+}  // namespace
+
+Job::Disposition Job::disposition(Process& p, int signal) {
+    auto actions = actions_of(p, signal);
+    uint64_t bit = uint64_t{1} << (signal - 1);
+    if ((actions.ignored | p.used_up) & bit) return Disposition::ignored;
+    if (actions.handled & bit) return Disposition::handled;
+    if (ignored_by_default(signal)) return Disposition::ignored;
+    return stops_by_default(signal) ? Disposition::stops : Disposition::fatal;
 }
 
 // The handler may return on another machine.
@@ -170,12 +196,6 @@ void Job::on_signal(HomeTid tid, const siginfo_t& info) {
     resume_behind(t, info);
 }
 
-// Whoever has woken it before: it makes its wait again, and finds that child.
-bool Job::returns_with_child(const Thread& t, const siginfo_t& info) {
-    return t.state == Thread::State::calling && t.active_for_guest() &&
-           waits_for_child(t.active->call.nr, t.active->call.guest, info);
-}
-
 // How a call ends is known as soon as the kernel has interrupted it. Its guest needn't wait for the deputy to come out
 // of the operations behind it: what it calls next does (on_call).
 void Job::answer_interrupted(Thread& t) {
@@ -189,26 +209,6 @@ void Job::answer_interrupted(Thread& t) {
     std::atomic_ref(op.result).store(-EINTR);
     reply(t, {-EINTR, active.restart});
     t.active.emplace();
-}
-
-// A timer's next signal may be due before the last one has left: then a deputy would go from one stop to the next and
-// make no call any more, and nobody else's stop would be seen. So a call that has met many ends first, with the signal
-// blocked, and a deputy without a call that has sent many waits until the node has them. Natively one would be pending
-// meanwhile, and the timer would count the others. (Queued real-time signals are each somebody's: they all come before
-// the call returns.)
-void Job::resume_behind(Thread& t, const siginfo_t& info) {
-    constexpr unsigned kMany = 16;
-    bool merges = info.si_signo < kFirstRealTime || info.si_code == SI_TIMER;
-    bool calls = t.state == Thread::State::calling;
-    t.parked = merges && !calls && t.process->signals_on_their_way > kMany;
-    if (t.parked) return;
-    uint64_t bit = uint64_t{1} << (info.si_signo - 1), mask = 0;
-    t.signals_met += calls;
-    if (merges && calls && t.signals_met > kMany && tracee::signal_mask(t.tid, mask)) {
-        tracee::set_signal_mask(t.tid, mask | bit);
-        t.blocked_for_call |= bit;
-    }
-    tracee::resume(t.tid);
 }
 
 // At the stop that ends its call, or at the first one of what the call has made. A mask that the call has set is right.
