@@ -1,4 +1,4 @@
-// Two processes and a thread take turns, by a word in memory, at whatever a die says with a few names and descriptors, and tell the sum of
+// Processes and threads take turns, by memory or a socket, at whatever a die says with a few names and descriptors, and tell the sum of
 // all that they have heard. `uses_descriptors_at_random SEED FAMILIES` throws another die; with $EACH it tells of each step.
 #include "dice.h"
 #include <linux/futex.h>
@@ -8,7 +8,7 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
-enum { lowest = 3, numbers = 8, players = 3, rounds = 30 };
+enum { lowest = 3, numbers = 8, players = 3, rounds = 30, ball = 500 };
 static int *turn;
 
 static const char *any_name(void) {
@@ -56,7 +56,7 @@ static int step(void) {
         case 29: if (is_file(fd)) hear(flock(fd, locks[n % 3] | LOCK_NB)); break;
         case 30: case 31: if (is_file(fd)) hear(fcntl(fd, F_SETLK, &(struct flock){.l_type = (short)(n % 3)})); break;
         case 32: hear(shutdown(fd, n % 3)); break;
-        default: hear(close_range(lowest + numbers, ~0u, 0));
+        default: hear(close_range(lowest + numbers, ball - 1, 0));
     }
     return what;
 }
@@ -70,11 +70,24 @@ static void *plays(void *player) {
     return NULL;
 }
 
+// Who shares no memory has more of his calls answered on the node, or gets a lane.
+static int play_apart(int seed) {
+    int ends[2];
+    char byte;
+    socketpair(AF_UNIX, SOCK_STREAM, 0, ends);
+    int is_child = fork() == 0;
+    dup2(ends[is_child], ball), close(ends[0]), close(ends[1]);
+    if (is_child) die = ~die, write(ball, "", 1);
+    for (int round = 0; round < 3 * rounds; round++) read(ball, &byte, 1), walk(roll(8)), write(ball, "", 1);
+    return wait(NULL), tell_sum(is_child ? -seed : seed);
+}
+
 static int family(int seed) {
     char directory[16];
     pthread_t thread;
     sprintf(directory, "%d", seed), mkdir(directory, 0755), chdir(directory);
     die = seed, walk(60);
+    if (seed % 2) return play_apart(seed);
     turn = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (fork() == 0) return die = ~die, plays((void *)2), tell_sum(-seed);
     pthread_create(&thread, NULL, plays, (void *)1), plays(0), pthread_join(thread, NULL), wait(NULL);
