@@ -7,5 +7,5 @@ remote_lib = static_library('remote',
   'segments.cc', 'shared_copies.cc', 'shared_maps.cc',
   'session.cc', 'pass_socket.cc', 'scheduling.cc', 'newcomers.cc', 'next_thread.cc', 'quick_threads.cc',
   'node.cc',
-  include_directories: root_include, dependencies: [protocol_dep, loader_dep, seccomp_dep])
+  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, loader_dep, seccomp_dep])
 remote_dep = declare_dependency(link_with: remote_lib, dependencies: [protocol_dep, loader_dep, seccomp_dep])

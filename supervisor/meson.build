@@ -71,7 +71,7 @@ supervisor_lib = static_library('supervisor',
   'slots.cc',
   'stats.cc',
   'supervise.cc',
-  include_directories: root_include, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
+  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 supervisor_dep = declare_dependency(link_with: supervisor_lib, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 
 omxsup = executable('omxsup',
