@@ -17,37 +17,29 @@ public:
     }
     ~UringBell() override { if (open_) io_uring_queue_exit(&ring_); }
 
+    // One request at a time. One that has gone off finds nothing if the news has been taken since, and then waits on by itself:
+    // another one each time would leave thousands, all of which each stop wakes.
     void listen() override {
         if (!rang()) return;
-        if (auto poll = io_uring_get_sqe(&ring_)) {          // else the last one was never taken: it goes now
-            if (signals_) io_uring_prep_poll_add(poll, signals_.get(), POLLIN);
-            else prepare_wait_for_children(poll);
-            io_uring_sqe_set_data64(poll, ++poll_);
+        if (listens_) io_uring_get_events(&ring_);
+        if (auto over = io_uring_cq_ready(&ring_)) io_uring_cq_advance(&ring_, over), listens_ = false;
+        if (listens_) return;
+        if (auto request = io_uring_get_sqe(&ring_)) {       // else the last one was never taken: it goes now
+            if (signals_) io_uring_prep_poll_add(request, signals_.get(), POLLIN);
+            else prepare_wait_for_children(request);
         }
         listens_ = io_uring_submit_and_get_events(&ring_) == 1;
-        forget_the_last();
     }
 
-    // A poll that goes off puts its work off until we call the kernel, and says so in the ring.
+    // A request that goes off puts its work off until we call the kernel, and says so in the ring.
     bool rang() const override {
         return !listens_ || io_uring_cq_ready(&ring_) > 0 || (IO_URING_READ_ONCE(*ring_.sq.kflags) & IORING_SQ_TASKRUN);
     }
 
 private:
-    // The poll before this one may have completed only now, behind it or before it.
-    void forget_the_last() {
-        bool rings = false;
-        unsigned head, count = 0;
-        io_uring_cqe* cqe;
-        io_uring_for_each_cqe(&ring_, head, cqe) count++, rings |= cqe->user_data == poll_;
-        io_uring_cq_advance(&ring_, count);
-        listens_ = listens_ && !rings;
-    }
-
     UniqueFd signals_;                   // if they are what tells
     io_uring ring_{};
     bool open_ = false, listens_ = false;
-    uint64_t poll_ = 0;
 };
 
 }  // namespace

@@ -6,6 +6,8 @@
 #include "protocol/unique_fd.h"
 #include <doctest/doctest.h>
 #include <fcntl.h>
+#include <filesystem>
+#include <fstream>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
@@ -401,6 +403,40 @@ TEST_CASE("bell: it rings for who stops or ends once it listens, and for who had
         REQUIRE(bell->rang());               // until it listens again
         forget_signals_of_children(signals_of_children().get());
     }
+    kill(waits.pid, SIGKILL);
+    CHECK(waitpid(waits.pid, nullptr, 0) == waits.pid);
+}
+
+namespace {
+// In all rings of this process: taken by the kernel, and not completed.
+long requests_under_way() {
+    long requests = 0;
+    for (auto& file : std::filesystem::directory_iterator("/proc/self/fdinfo")) {
+        std::ifstream facts(file.path());
+        for (std::string name, value; facts >> name && std::getline(facts, value);)
+            requests += name == "SqHead:" ? std::stol(value) : name == "CqTail:" ? -std::stol(value) : 0;
+    }
+    return requests;
+}
+}  // namespace
+
+TEST_CASE("bell: news that is taken before it listens again leaves no request behind") {
+    BlockedChildSignals blocked;
+    auto bell = Bell::of_children();
+    if (!bell) {
+        MESSAGE("skipped: no io_uring that shows in memory that something has come");
+        return;
+    }
+    Child waits([] { pause(); });
+    bell->listen();
+    auto before = requests_under_way();
+    for (int round = 0; round < 20; round++) {
+        Child ends([] {});
+        REQUIRE(waitpid(ends.pid, nullptr, 0) == ends.pid);
+        forget_signals_of_children(signals_of_children().get());
+        bell->listen();
+    }
+    CHECK(requests_under_way() == before);
     kill(waits.pid, SIGKILL);
     CHECK(waitpid(waits.pid, nullptr, 0) == waits.pid);
 }
