@@ -73,6 +73,8 @@ public:
         failed();
         return false;
     }
+    // Whether wait() would look at all, now.
+    bool worth_it();
     // For `ready`: on this CPU, since the last look. He may have something to say by another way than is waited for.
     bool somebody_ran() const { return somebody_ran_; }
     std::chrono::microseconds budget() const { return budget_; }
@@ -85,7 +87,6 @@ private:
     static constexpr std::chrono::milliseconds kHoldOffLoaded{10}, kLookAtLoad{5};
     static constexpr int kPauses = 24, kFailuresToStop = 4;
 
-    bool worth_it();
     static void yield_once();
     bool machine_is_loaded();
     void succeeded() {

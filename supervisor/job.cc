@@ -58,6 +58,7 @@ Status Job::run() {
     Spinner::Clock::time_point burst_at{};
     while (goes_on() && !may_end()) {
         heard_at_.reset();
+        while (!watched_.empty()) stop_watching(watched_.back());
         answer_senders();
         tell_askers();
         tend_next_node();

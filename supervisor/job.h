@@ -1,31 +1,5 @@
-// A job as its supervisor runs it: one thread, one loop over the link and the ptrace stops of its processes.
-//   job.cc          the loop, frames in, ends of processes
-//   job_calls.cc    a guest's call: checked, laid out, posted, collected, answered
-//   job_life.cc     exec, clone: how deputies come to be
-//   job_let_go.cc   programs that stay at home
-//   job_spread.cc   programs that begin on another node
-//   job_stops.cc    ptrace stops sorted out
-//   job_signals.cc  what a signal at a deputy means
-//   job_undo.cc     a clone taken back
-//   job_scheduling.cc  nice values, scheduling classes, CPUs: the node is told
-//   job_home.cc     a guest comes home: its memory
-//   job_threads_home.cc  … its threads
-//   job_state_home.cc  … and what the kernel keeps for it
-//   job_stays.cc    … or can't
-//   job_borrowed.cc  … as the child of a vfork
-//   job_cores.cc    … to leave a core file
-//   job_asked_home.cc  … because it is asked to
-//   job_leaves.cc  a process leaves home, in the middle of its life
-//   job_precopy.cc  … with most of its memory ahead of it
-//   job_company.cc  … with all who share memory with it
-//   job_moves_on.cc  … or goes from one node to another
-//   job_control.cc  what people ask for: ps, migrate, detach
-//   job_files.cc    files that the node fetches
-//   job_memory.cc   whether a guest may reach for another one's memory
-//   job_proc.cc     what is read under /proc about processes that are away
-//   job_rejoins.cc  the link's connection, or a lane's, ends: what goes on
-//   job_shared.cc   files that guests have mapped shared
-//   job_segments.cc  … and System V shared memory that they have attached
+// A job as its supervisor runs it: one thread, one loop over the link and the ptrace stops of its processes. Each kind of event has
+// a file of its own, job_*.cc: README.md says which.
 #pragma once
 #include "loader/capture.h"
 #include "loader/image.h"
@@ -69,6 +43,7 @@ private:
     void answer_first_questions(int link, const std::function<bool()>& hear, int questions);
     Status spin();
     bool hear();
+    void heard_over(uint64_t lane);
     bool hear_link();
     bool hear_lane(uint64_t number);
     void on_lane_ask(const LaneAsk&);
@@ -104,6 +79,9 @@ private:
     void post(Thread&, const std::vector<SlotOp>&, bool async);
     void post_ours(Thread&, const std::vector<SlotOp>&);
     bool wait_inline(Thread&, int64_t patience_us);
+    static bool leave_to_report(Thread&);
+    bool collect_watched();
+    bool stop_watching(HomeTid);
     void run_waiting(Thread&);
     void go_on_emptying(Thread&);
     void go_on_emptying();
@@ -579,7 +557,8 @@ private:
     Spinner spinner_, deputy_spinner_{std::chrono::microseconds(30)};
     uint64_t last_heard_ = 0;                 // the lane that the last frame came over; 0: the link
     std::optional<Spinner::Clock::time_point> heard_at_;       // first in this turn
-    unsigned looks_ = 0;
+    uint64_t looks_ = 0;                      // since that was another one
+    std::vector<HomeTid> watched_;            // in calls that may wait, and not told yet to report when they are over
     std::unique_ptr<Bell> children_bell_;
     bool may_have_bell_ = loop_.kind() == std::string_view("io_uring");
     OwnArena own_arena_;

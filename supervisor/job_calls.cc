@@ -36,7 +36,7 @@ bool changes_identity(uint32_t nr, const CallArgs& args) {
 
 // Calls that make a signal or a ptrace stop of the very thread: the supervisor must be in its loop to see it.
 bool stops_its_caller(uint32_t nr) {
-    return changed_by(nr) == Changes::signals || nr == SYS_rt_sigprocmask || nr == SYS_execve || nr == SYS_execveat;
+    return changed_by(nr) == Changes::signals || nr == SYS_execve || nr == SYS_execveat;
 }
 
 // What its guest has done already is made ahead of it, in one hand-over to the deputy. For others it is made first.
@@ -262,10 +262,13 @@ void Job::start_plain_call(Thread& t, const CallHead& head, const CallOrigin& fr
     active.guest_op = static_cast<unsigned>(ops.size());
     ops.push_back(op(head.nr, active.call.deputy, OMX_OP_GUEST_CALL));
     ops.insert(ops.end(), active.arena->after.begin(), active.arena->after.end());
-    bool stops = stops_its_caller(head.nr), waits = waited_last_time(t, head);
+    bool stops = stops_its_caller(head.nr);
+    bool may_last = head.nr == SYS_rt_sigprocmask || (may_block(head.nr, head.args) && spinner_.worth_it());
+    bool waits = !may_last && waited_last_time(t, head);
     t.active = std::move(active);
     post(t, ops, stops || waits);
-    if (stops) {
+    if (stops || may_last) {
+        if (!stops) watched_.push_back(t.tid);         // a mask may let a signal through, for which it stops
         stats_.run_async++;
         return;
     }
@@ -335,8 +338,13 @@ bool Job::wait_inline(Thread& t, int64_t patience_us) {
         futex(slot.state, FUTEX_WAIT, OMX_POSTED_WATCHED, &timeout);
     }
     deputy_spinner_.slept(Spinner::Clock::now() - slept_at);
+    return !leave_to_report(t);
+}
+
+// False: it is done already.
+bool Job::leave_to_report(Thread& t) {
     uint32_t expected = OMX_POSTED_WATCHED;
-    return !state.compare_exchange_strong(expected, OMX_POSTED_ASYNC);
+    return std::atomic_ref(t.process->slots->slot(t.slot).state).compare_exchange_strong(expected, OMX_POSTED_ASYNC);
 }
 
 void Job::collect(Thread& t) {

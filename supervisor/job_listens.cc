@@ -2,6 +2,8 @@
 // who have news must wait.
 #include <poll.h>
 
+#include <atomic>
+
 #include "supervisor/job.h"
 
 namespace omx {
@@ -17,10 +19,10 @@ void Job::answer_first_questions(int fd, const std::function<bool()>& hear, int 
         if (!spinner_.wait(hear) && (poll(&link, 1, kPatienceMs) != 1 || !hear())) return;
 }
 
-// An answer has left: in a burst the next call is only microseconds away, and comes where the last one came. Others
-// must not starve meanwhile: now and then the loop is asked.
+// An answer has left: in a burst the next call is only microseconds away, and mostly comes where the last one came. The loop knows
+// of all others. To ask it has whoever calls next wake a poll: so that is done only now and then, unless they take turns.
 Status Job::spin() {
-    constexpr unsigned kLooksPerTurn = 16;
+    constexpr unsigned kLooksPerTurn = 16, kLately = 256;
     constexpr uint64_t kMuch = 64 << 10;         // the memory of a process that comes home is nothing but news, for a second or more
     Status fine;
     auto take_turn = [&] {
@@ -29,7 +31,9 @@ Status Job::spin() {
         return !ran || *ran;
     };
     auto news = [&] {
-        if (!lanes_.empty() && ++looks_ % kLooksPerTurn == 0 && take_turn()) return true;
+        if (collect_watched()) return true;
+        bool others = ++looks_ < kLately || looks_ % kLooksPerTurn == 0;
+        if (!lanes_.empty() && others && take_turn()) return true;
         answer_senders();
         auto bytes = link_.counters().bytes_in;
         if (!hear()) return hear_children();
@@ -42,6 +46,40 @@ Status Job::spin() {
     }
     return fine;
 }
+
+// ---- calls that may wait ----
+//
+// The two ends of a pipe, or a server and its clients, wait for each other all the time, and never for long. To wait for one of them
+// would keep the other from being served, and a deputy's report by a stop takes as long as the rest of its call. So while we look
+// for frames we look at their slots, too.
+
+// True: one of them is over.
+bool Job::collect_watched() {
+    if (watched_.empty()) return false;
+    auto long_ago = Spinner::Clock::now() - spinner_.budget();
+    auto is_due = [&](HomeTid tid) {
+        auto t = thread(tid);
+        if (!t || !t->active || t->active->since < long_ago) return true;
+        return std::atomic_ref(t->process->slots->slot(t->slot).state).load() != OMX_POSTED_WATCHED;
+    };
+    auto due = std::ranges::find_if(watched_, is_due);
+    return due != watched_.end() && stop_watching(*due);
+}
+
+// Before we sleep, and before any stop of that thread is seen to: from then on it reports by itself. True: it was done.
+bool Job::stop_watching(HomeTid tid) {
+    bool done = false;
+    while (std::erase(watched_, tid)) {                  // what has waited behind that call begins, too
+        auto t = thread(tid);
+        if (!t || t->state != Thread::State::calling || leave_to_report(*t)) break;
+        stats_.run_inline++, stats_.run_async--;
+        collect(*t);
+        done = true;
+    }
+    return done;
+}
+
+// ---- children ----
 
 // A bell takes some 50 µs to make: worth it for a process that calls much, which is who has a lane.
 bool Job::hear_children() {
@@ -60,6 +98,10 @@ bool Job::hear() {
     return last_heard_ ? hear_lane(last_heard_) : hear_link();
 }
 
+void Job::heard_over(uint64_t lane) {
+    if (std::exchange(last_heard_, lane) != lane) looks_ = 0;
+}
+
 bool Job::hear_link() {
     if (!heard_at_) heard_at_ = Spinner::Clock::now();
     bool any = false;
@@ -67,7 +109,7 @@ bool Job::hear_link() {
         auto bytes = link_.counters().bytes_in;
         auto frame = link_.receive();
         if (!frame) return link_broke(frame.error()), true;
-        if (link_.counters().bytes_in != bytes || *frame) any = true, last_heard_ = 0;
+        if (link_.counters().bytes_in != bytes || *frame) any = true, heard_over(0);
         if (!*frame) break;
         on_frame(**frame);
         check_limits(link_);
@@ -85,7 +127,7 @@ bool Job::hear_lane(uint64_t number) {
         auto bytes = lane->link.counters().bytes_in;
         auto frame = lane->link.receive();
         if (!frame) return lanes_.end(*lane), true;
-        if (lane->link.counters().bytes_in != bytes || *frame) any = true, last_heard_ = number;
+        if (lane->link.counters().bytes_in != bytes || *frame) any = true, heard_over(number);
         if (!*frame) break;
         if ((*frame)->type != FrameType::call) {
             link_lost({fmt::format("the node sent a {} frame over a lane", name((*frame)->type))});

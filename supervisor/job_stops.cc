@@ -57,6 +57,8 @@ void Job::ask_to_stop_again(HomeTid tid, int status) {
 
 void Job::on_stop(HomeTid tid, int status) {
     int signal = WSTOPSIG(status);
+    if (tracee::event_of(status) == PTRACE_EVENT_EXIT) std::erase(watched_, tid);
+    stop_watching(tid);
     ask_to_stop_again(tid, status);
     switch (tracee::event_of(status)) {
         case PTRACE_EVENT_FORK:

@@ -89,19 +89,21 @@ static inline uint64_t yield(void) {
 
 /* As protocol/spin.h, which says why. Returns what the last receive did. */
 static long spin(unsigned char* to, size_t room, uint64_t patience) {
-    uint64_t start = cycles(), yielded = start;
-    if (yield() > lane->somebody_ran_cycles) goto shared;
+    enum { turn = 33, yield_every = 3 }; /* times somebody_ran_cycles */
+    uint64_t start = cycles(), yield_at = start;
     for (uint64_t now = start; now - start < patience; now = cycles()) {
+        if (now >= yield_at) {
+            uint64_t away = yield();
+            if (away > lane->somebody_ran_cycles * turn) goto shared;
+            yield_at = away > lane->somebody_ran_cycles ? 0 : now + lane->somebody_ran_cycles * yield_every;
+        } else {
+            for (int i = 0; i < 16; i++) __builtin_ia32_pause();
+        }
         long n = receive(to, room, dont_wait);
         if (n != -eagain) {
             lane->failures = 0;
             lane->hold_off = lane->hold_off_cycles;
             return n;
-        }
-        for (int i = 0; i < 16; i++) __builtin_ia32_pause();
-        if (now - yielded > lane->somebody_ran_cycles * 3) {
-            if (yield() > lane->somebody_ran_cycles) goto shared;
-            yielded = cycles();
         }
     }
     lane->failures++;

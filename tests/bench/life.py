@@ -87,6 +87,15 @@ def beside_a_blocked_one(bed, where):
     report(f"a call beside one that blocks, against one beside none{where}", value, "1", beside_us=beside, alone_us=alone)
 
 
+def taking_turns(bed, where):
+    """As the programs of a pipeline do. Of the four calls of a turn two wait for the other process."""
+    def once():
+        us, trip = beside_round_trips(bed, "turns", 8000 // FEW)
+        return us / trip, us, trip
+    value, us, trip = median_of(ROUNDS, once)
+    report(f"a byte from one guest to another and back, by pipes, round trips{where}", value, "", "", us=us, pingpong_us=trip)
+
+
 def signals(bed, where):
     """Who computes keeps his CPU awake. That of who is paused has to be woken, on any way there: so of him it is beyond one that
     does that, too."""
@@ -145,4 +154,5 @@ def all_of(bed, where, wanted):
     if wanted("forks"): forkers(bed, where)
     if wanted("callers"): calling_at_once(bed, where)
     if wanted("beside"): beside_a_blocked_one(bed, where)
+    if wanted("turns"): taking_turns(bed, where)
     if wanted("signals"): signals(bed, where)

@@ -5,6 +5,7 @@
 //   forkers P N            P processes that do that at once: how many forks a second they all make
 //   callers T N MS         T threads that make N calls each, which last MS milliseconds at home (0: next to nothing)
 //   beside N BLOCKED        N calls while another thread waits, in a read (BLOCKED) or for a mutex
+//   turns N                N times a byte goes through a pipe to a child, and back through another
 //   handle N WAIT          handles N signals that say when they were sent: while it computes, or (WAIT) is paused
 //   signal N COMMAND…      runs it and sends it N signals, each after the last was handled (runs outside the job)
 //   idle N                 N programs executed by one, each blocked in a read; says so by one line when all of them are
@@ -119,6 +120,24 @@ static int beside(int n, int blocks) {
     return pthread_join(blocked, &ended) != 0 || ended != p || report(ns, n);
 }
 
+static int turns(int n) {
+    int64_t *ns = times(n);
+    int there[2], back[2];
+    char c = 0;
+    if (pipe(there) != 0 || pipe(back) != 0) return 2;
+    if (fork() == 0) {
+        for (close(there[1]); read(there[0], &c, 1) == 1 && write(back[1], &c, 1) == 1;) {}
+        _exit(0);
+    }
+    for (int i = 0; i < n; i++) {
+        int64_t at = now_ns();
+        if (write(there[1], &c, 1) != 1 || read(back[0], &c, 1) != 1) return 2;
+        ns[i] = now_ns() - at;
+    }
+    close(there[1]);
+    return wait(NULL) < 0 || report(ns, n);
+}
+
 static int64_t *taken;
 static volatile sig_atomic_t handled;
 static void on_signal(int signal, siginfo_t *info, void *context) {
@@ -201,6 +220,7 @@ int main(int argc, char **argv) {
     const char *what = argc > 1 ? argv[1] : "";
     if (!strcmp(what, "threads") && argc > 2) return threads(atoi(argv[2]));
     if (!strcmp(what, "forks") && argc > 2) return forks(atoi(argv[2]));
+    if (!strcmp(what, "turns") && argc > 2) return turns(atoi(argv[2]));
     if (!strcmp(what, "forkers") && argc > 3) return forkers(atoi(argv[2]), atoi(argv[3]));
     if (!strcmp(what, "callers") && argc > 4) return callers(atoi(argv[2]), atoi(argv[3]), atoi(argv[4]));
     if (!strcmp(what, "beside") && argc > 3) return beside(atoi(argv[2]), atoi(argv[3]));
