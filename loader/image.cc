@@ -8,7 +8,7 @@ namespace {
 
 // Smallest encoded sizes: a count is refused before anything is allocated for it.
 constexpr size_t kFileBytes = 40, kRegionBytes = 37, kThreadBytes = sizeof(user_regs_struct), kContentBytes = 12;
-constexpr size_t kActionBytes = 33, kPendingBytes = sizeof(pid_t) + sizeof(siginfo_t), kTimerBytes = 21;
+constexpr size_t kActionBytes = 33, kPendingBytes = sizeof(pid_t) + sizeof(siginfo_t), kTimerBytes = 42;
 
 void put_thread(Writer& w, const ThreadState& t) {
     w.put(t.tid.value);
@@ -101,6 +101,11 @@ void put_cpu_timers(Writer& w, const std::vector<CpuTimerState>& timers) {
         w.put(t.number);
         w.put(t.left_ns);
         w.put(t.interval_ns);
+        w.put(t.clock);
+        w.put(t.signal);
+        w.put(t.value);
+        w.put(t.thread.value);
+        w.put(uint8_t{t.silent});
     }
 }
 
@@ -110,6 +115,11 @@ CpuTimerState get_cpu_timer(Reader& r) {
     t.number = r.get<int32_t>();
     t.left_ns = r.get<uint64_t>();
     t.interval_ns = r.get<uint64_t>();
+    t.clock = r.get<int32_t>();
+    t.signal = r.get<int32_t>();
+    t.value = r.get<uint64_t>();
+    t.thread = HomeTid(r.get<pid_t>());
+    t.silent = r.get<uint8_t>();
     return t;
 }
 

@@ -70,16 +70,22 @@ struct ThreadState {
 // A signal that had not reached its process yet. tid 0: any of its threads may take it.
 struct PendingSignal { HomeTid tid; siginfo_t info; };
 
-// A timer that counts the process's CPU time and is set, or its limit of CPU time, which acts like one.
+// A timer that counts the process's CPU time, or its limit of CPU time, which acts like one.
 struct CpuTimerState {
+    static constexpr uint64_t kMostNs = INT64_MAX / 2;             // a clock's present may be added
     enum class Kind : uint8_t {
         posix,              // of timer_create: `number` is its id
         interval,           // of setitimer: ITIMER_VIRTUAL, ITIMER_PROF
-        limit,              // RLIMIT_CPU: the signal that it raises
+        limit,              // RLIMIT_CPU, on the way home: the signal that it raises
     };
     Kind kind = Kind::posix;
     int32_t number = 0;
-    uint64_t left_ns = 0, interval_ns = 0;
+    uint64_t left_ns = 0, interval_ns = 0;                         // 0 left: it isn't set
+    // What timer_create was given:
+    int32_t clock = 0, signal = 0;
+    uint64_t value = 0;                                            // sigev_value
+    HomeTid thread{};                                              // SIGEV_THREAD_ID's; 0: the signal is for the process
+    bool silent = false;                                           // SIGEV_NONE
 };
 
 struct SignalAction { uint64_t handler = 0, flags = 0, restorer = 0, mask = 0; };

@@ -1,15 +1,15 @@
 #include "loader/image_check.h"
+#include "loader/cpu_timers.h"
 #include <algorithm>
 #include <csignal>
 #include <elf.h>
-#include <limits>
 #include <sys/mman.h>
 #include <sys/time.h>
 
 namespace omx {
 namespace {
 
-constexpr uint64_t kMostNs = std::numeric_limits<int64_t>::max() / 2;      // a clock's present may be added
+constexpr uint64_t kMostNs = CpuTimerState::kMostNs;
 
 bool user_address(uint64_t a) { return a >= kUserStart && a < kUserEnd; }
 bool zero_or_user(uint64_t a) { return a == 0 || user_address(a); }
@@ -118,9 +118,10 @@ Status check_auxv(const Bytes& auxv) {
 bool good_action(const SignalAction& a) { return a.handler <= 1 || user_address(a.handler); }
 
 bool good_timer(const CpuTimerState& t) {
-    if (!t.left_ns || t.left_ns > kMostNs || t.interval_ns > kMostNs || t.number < 0) return false;
+    if (t.left_ns > kMostNs || t.interval_ns > kMostNs || t.number < 0) return false;
     switch (t.kind) {
-        case CpuTimerState::Kind::posix: return true;
+        case CpuTimerState::Kind::posix:
+            return cpu_clock(t.clock, {}, {}) && t.thread.value >= 0 && (t.silent || (t.signal >= 1 && t.signal <= 64));
         case CpuTimerState::Kind::interval: return t.number == ITIMER_VIRTUAL || t.number == ITIMER_PROF;
         case CpuTimerState::Kind::limit: return t.number == SIGXCPU || t.number == SIGKILL;
     }

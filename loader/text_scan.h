@@ -15,6 +15,11 @@ public:
         left_.remove_prefix(1);
         return true;
     }
+    bool skip(std::string_view text) {
+        if (!left_.starts_with(text)) return false;
+        left_.remove_prefix(text.size());
+        return true;
+    }
     // Up to the next space, which stays.
     std::string_view word() {
         std::string_view w = left_.substr(0, left_.find(' '));

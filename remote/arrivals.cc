@@ -175,6 +175,7 @@ void Worker::on_go_on(const KillFrame& frame) {
     auto arrival = std::move(p->arrival);
     OMX_DEBUG("{}: goes on", p->pid.value);
     look_at_shared();
+    take_up_cpu_timers(*p, arrival->cpu_timers);
     std::vector<Thread*> awake;
     for (auto& s : arrival->threads) {
         auto t = guests_.thread(s.tid);

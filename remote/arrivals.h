@@ -38,6 +38,7 @@ struct GoingAhead {
 struct Arrival {
     std::vector<ThreadState> threads;      // as they were at home; the first is the main one
     int64_t monotonic = 0;                 // what its clock showed there when it stood still
+    std::vector<CpuTimerState> cpu_timers;
     std::vector<SharedFd> memory;          // that it shares, and
     std::vector<SharedPart> shared;        // where it has that
     std::vector<LazyRegion> lazy;

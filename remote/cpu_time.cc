@@ -12,12 +12,6 @@ namespace {
 
 constexpr uint64_t kNsPerSecond = 1'000'000'000;
 
-// Bits of a clockid_t below zero: what it counts, whether of one thread; above them the complement of the number.
-constexpr int32_t kCountsMask = 3, kOneThread = 4, kBehindDescriptor = 3;
-clockid_t clock_of(HomePid pid, CpuClock::Counts counts) {
-    return static_cast<clockid_t>(~static_cast<uint32_t>(pid.value) << 3 | static_cast<uint32_t>(counts));
-}
-
 std::string read_proc(HomePid pid, HomeTid tid, std::string_view file) {
     auto path = tid.value ? fmt::format("/proc/{}/task/{}/{}", pid.value, tid.value, file)
                           : fmt::format("/proc/{}/{}", pid.value, file);
@@ -91,16 +85,6 @@ void add_to(rusage& r, const CpuUse& use) {
     r.ru_majflt += use.major_faults;
 }
 
-std::optional<CpuClock> cpu_clock(int32_t id, HomePid caller, HomeTid calling_thread) {
-    if (id == CLOCK_PROCESS_CPUTIME_ID) return CpuClock{.pid = caller, .tid = HomeTid()};
-    if (id == CLOCK_THREAD_CPUTIME_ID) return CpuClock{.pid = caller, .tid = calling_thread};
-    if (id >= 0 || (id & kCountsMask) == kBehindDescriptor) return std::nullopt;
-    int32_t number = ~(id >> 3);
-    auto counts = static_cast<CpuClock::Counts>(id & kCountsMask);
-    if (id & kOneThread) return CpuClock{caller, number ? HomeTid(number) : calling_thread, counts};
-    return CpuClock{number ? HomePid(number) : caller, HomeTid(), counts};
-}
-
 std::optional<uint64_t> read_cpu_clock(const CpuClock& clock, uint64_t restoring_ns) {
     uint64_t ns = 0;
     if (clock.tid.value) {
@@ -110,7 +94,7 @@ std::optional<uint64_t> read_cpu_clock(const CpuClock& clock, uint64_t restoring
         if (clock.tid.value != clock.pid.value) return ns;             // only the leader has been restored
     } else {
         timespec t;
-        if (clock_gettime(clock_of(clock.pid, clock.counts), &t) < 0) return std::nullopt;
+        if (clock_gettime(id_of(clock), &t) < 0) return std::nullopt;
         ns = static_cast<uint64_t>(t.tv_sec) * kNsPerSecond + static_cast<uint64_t>(t.tv_nsec);
     }
     return ns - std::min(ns, restoring_ns);

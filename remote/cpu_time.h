@@ -1,7 +1,7 @@
 // CPU time that guests have used on this machine, as its kernel counts it. A program's CPU time is this and what its
 // deputy has used at home; the worker adds the two where a guest asks (cpu_time.cc) or has set a timer (cpu_timers.cc).
 #pragma once
-#include "protocol/types.h"
+#include "loader/cpu_timers.h"
 #include <optional>
 #include <sys/resource.h>
 #include <sys/time.h>
@@ -17,15 +17,6 @@ struct CpuUse {
 };
 CpuUse cpu_use(const rusage&);
 void add_to(rusage&, const CpuUse&);
-
-// A CPU clock as a clockid_t names it: of a process (tid 0) or of one thread.
-struct CpuClock {
-    HomePid pid;                     // 0 if a thread is named: whose it is has to be found out
-    HomeTid tid;
-    enum class Counts : uint8_t { user_and_system, user, precise } counts = Counts::precise;
-};
-// nullopt: it is no CPU clock.
-std::optional<CpuClock> cpu_clock(int32_t id, HomePid caller, HomeTid calling_thread);
 
 // Nanoseconds, less what making and restoring the process has cost; nullopt: it is gone.
 std::optional<uint64_t> read_cpu_clock(const CpuClock&, uint64_t restoring_ns);

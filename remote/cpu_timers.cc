@@ -3,6 +3,7 @@
 // n threads can't use more than n seconds in one, so that it need not look again before what is left of a timer,
 // divided by n, has passed. When a timer has run out home raises the signal, in the deputy.
 #include "remote/debug.h"
+#include "remote/masks.h"
 #include "remote/worker.h"
 #include <algorithm>
 #include <cstring>
@@ -81,6 +82,15 @@ void as_the_kernels(siginfo_t& info) {
 namespace {
 // Or on its way, with its timers.
 bool is_home(const GuestProcess& p) { return p.homing && p.homing->step >= Homing::Step::captured; }
+
+CpuTimer& interval_timer_of(GuestProcess& p, int32_t which) {
+    bool of_user = which == ITIMER_VIRTUAL;
+    auto& timer = p.cpu_timers[interval_timer(which)];
+    timer.clock = {p.pid, HomeTid(), of_user ? CpuClock::Counts::user : CpuClock::Counts::user_and_system};
+    timer.notify.sigev_notify = SIGEV_SIGNAL;
+    timer.notify.sigev_signo = of_user ? SIGVTALRM : SIGPROF;
+    return timer;
+}
 }  // namespace
 
 // Home has made it: from now on it is looked after here, if what it measures is here.
@@ -187,12 +197,7 @@ void Worker::start_cpu_timer(CpuTimer& timer, const itimerspec& wanted, uint64_t
 int64_t Worker::interval_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
     p.memory.through(t.tid);
-    auto which = static_cast<int32_t>(args[0]);
-    bool of_user = which == ITIMER_VIRTUAL;
-    auto& timer = p.cpu_timers[interval_timer(which)];
-    timer.clock = {p.pid, HomeTid(), of_user ? CpuClock::Counts::user : CpuClock::Counts::user_and_system};
-    timer.notify.sigev_notify = SIGEV_SIGNAL;
-    timer.notify.sigev_signo = of_user ? SIGVTALRM : SIGPROF;
+    auto& timer = interval_timer_of(p, static_cast<int32_t>(args[0]));
     auto now_ns = read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0);
     auto before = to_itimerval(time_left(timer, now_ns));
     if (nr == SYS_getitimer) return write_to(p.memory, args[1], before) ? 0 : -EFAULT;
@@ -231,14 +236,18 @@ std::optional<uint64_t> Worker::look_at(Process& p, int32_t id, CpuTimer& timer)
     return std::max({(*timer.expires_ns - *now) / threads, idle, kSoonestNs});
 }
 
-// Those that are set, and what is left of a limit, which counts from another beginning at home.
+// With what is left of them, and of a limit, which counts from another beginning at home.
 void Worker::collect_cpu_timers(Process& p, Image& image) {
     using Kind = CpuTimerState::Kind;
+    uint64_t raised = 0;
     for (auto& [id, timer] : p.cpu_timers) {
-        if (!timer.expires_ns || timer.notify.sigev_notify == SIGEV_NONE) continue;
         auto left = to_ns(time_left(timer, read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0)).it_value);
-        if (id >= 0) image.cpu_timers.push_back({Kind::posix, id, left, timer.interval_ns});
-        else image.cpu_timers.push_back({Kind::interval, interval_timer(id), left, timer.interval_ns});
+        auto& how = timer.notify;
+        image.cpu_timers.push_back({id >= 0 ? Kind::posix : Kind::interval, id >= 0 ? id : interval_timer(id),
+                                    std::min(left, CpuTimerState::kMostNs), std::min(timer.interval_ns, CpuTimerState::kMostNs),
+                                    id_of(timer.clock), how.sigev_signo, reinterpret_cast<uint64_t>(how.sigev_value.sival_ptr),
+                                    timer.thread, how.sigev_notify == SIGEV_NONE});
+        if (left && how.sigev_notify != SIGEV_NONE) raised |= bit(how.sigev_signo);
     }
     rlimit limit{};
     auto used = read_cpu_clock({p.pid, HomeTid()}, 0);
@@ -247,9 +256,29 @@ void Worker::collect_cpu_timers(Process& p, Image& image) {
         auto end = to_ns({static_cast<time_t>(std::min<rlim_t>(seconds, std::numeric_limits<time_t>::max())), 0});
         return end > *used ? end - *used : 1;
     };
-    if (limit.rlim_cur != RLIM_INFINITY)                 // its signal comes again each second
+    // Who has been home before has timers for that, which know better. The soft one's signal comes again each second.
+    if (limit.rlim_cur != RLIM_INFINITY && !(raised & bit(SIGXCPU)))
         image.cpu_timers.push_back({Kind::limit, SIGXCPU, left_of(limit.rlim_cur), kNsPerSecond});
-    if (limit.rlim_max != RLIM_INFINITY) image.cpu_timers.push_back({Kind::limit, SIGKILL, left_of(limit.rlim_max), 0});
+    if (limit.rlim_max != RLIM_INFINITY && !(raised & bit(SIGKILL)))
+        image.cpu_timers.push_back({Kind::limit, SIGKILL, left_of(limit.rlim_max), 0});
+}
+
+// Of a process that has arrived, with all its threads.
+void Worker::take_up_cpu_timers(Process& p, std::span<const CpuTimerState> timers) {
+    for (auto& its : timers) {
+        bool posix = its.kind == CpuTimerState::Kind::posix;
+        if (!posix && (its.kind != CpuTimerState::Kind::interval || (!its.left_ns && !its.interval_ns))) continue;
+        auto& timer = posix ? p.cpu_timers[its.number] : interval_timer_of(p, its.number);
+        if (posix) {
+            timer.clock = *cpu_clock(its.clock, p.pid, HomeTid(p.pid.value));
+            timer.notify.sigev_notify = its.silent ? SIGEV_NONE : SIGEV_SIGNAL, timer.notify.sigev_signo = its.signal;
+            timer.notify.sigev_value.sival_ptr = reinterpret_cast<void*>(its.value);
+            timer.thread = its.thread;
+            p.overruns[its.number].reset();
+        }
+        auto now_ns = read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0);
+        start_cpu_timer(timer, {to_timespec(its.interval_ns), to_timespec(its.left_ns)}, now_ns, std::nullopt);
+    }
 }
 
 void Worker::look_at_cpu_timers() {

@@ -257,7 +257,7 @@ Status Worker::hand_plan(Process& p, Restore& r, uint64_t notification) {
 
 namespace {
 std::unique_ptr<Arrival> arrival_of(Restore& r) {
-    auto arrival = std::make_unique<Arrival>(std::move(r.image.threads), r.monotonic);
+    auto arrival = std::make_unique<Arrival>(std::move(r.image.threads), r.monotonic, std::move(r.image.cpu_timers));
     for (auto& g : r.image.regions) {
         if (g.file >= 0 && r.lazy[static_cast<size_t>(g.file)])
             arrival->lazy.push_back({g.start, g.end, r.lazy[static_cast<size_t>(g.file)]});

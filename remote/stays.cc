@@ -55,6 +55,7 @@ void Worker::on_stays(const KillFrame& frame) {
     }
     if (leaderless) guests_.add_thread(*p, HomeTid(p->pid.value)).exiting = true;
     p->frozen = frozen;
+    look_at_cpu_timers();
     if (then) bring_home(*p, then->first, then->second);
 }
 

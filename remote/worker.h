@@ -491,6 +491,7 @@ private:
     void note_timer_call(Thread&, uint32_t nr, const CallArgs&);
     std::optional<int64_t> cpu_timer_call(Thread&, uint32_t nr, const CallArgs&);
     void collect_cpu_timers(Process&, Image&);
+    void take_up_cpu_timers(Process&, std::span<const CpuTimerState>);
     int64_t set_cpu_timer(Thread&, CpuTimer&, const CallArgs&, uint64_t now_ns);
     std::optional<uint64_t> look_at(Process&, int32_t id, CpuTimer&);
     void look_at_cpu_timers();

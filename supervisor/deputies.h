@@ -145,6 +145,7 @@ struct DeputyThread {
     // meanwhile have met it there, and end it as soon as it is made again.
     uint16_t interrupted = 0;
     std::vector<siginfo_t> met_on_its_way;
+    bool stops_timers = false;                             // and is told what was left of them
     bool asked = false;                                    // what only it can ask the kernel: see questions
 
     bool active_for_guest() const { return active && !active->from.ours(); }
@@ -238,5 +239,10 @@ struct Debugger {
     std::vector<HomePid> others;
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
 };
+
+// job_timers.cc
+Result<std::vector<CpuTimerState>> cpu_timers_of(const DeputyProcess&);
+void start_cpu_timers_again(DeputyThread& lead, Image&);
+void stop_cpu_timers_again(DeputyThread& lead, const Homecoming&);
 
 }  // namespace omx

@@ -71,6 +71,7 @@ struct Homecoming {
     UniqueFd memory;                     // /proc/PID/mem
     std::vector<SharedPart> shared;      // where it has memory that it shares
     std::unique_ptr<Borrowed> borrowed;  // none: it is its own
+    std::vector<CpuTimerState> timers_set;         // by its deputy
     std::vector<Segments::Place> segments;         // System V's, as its deputy had them for it
     bool opened = false;                 // it has closed itself to us (PR_SET_DUMPABLE, 0), and will be again
     UniqueFd files_to;                   // over which the deputy gets descriptors; its own end is number `files_at`

@@ -349,6 +349,8 @@ private:
     Result<std::vector<SlotOp>> make_slots(Process&);
     Result<std::vector<SlotOp>> enter_slots(Process&);
     static std::vector<SlotOp> questions(Thread&);
+    static std::vector<SlotOp> stop_cpu_timers(Thread& lead);
+    static void note_stopped_timers(Thread& lead, Image&);
     void take_answers(Thread&);
     void collect_leaving(Thread&);
     void run_errands(Process&);

@@ -12,11 +12,9 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
-#include <sys/time.h>
 
 #include <algorithm>
 #include <filesystem>
-#include <fstream>
 
 #include "loader/image_check.h"
 #include "loader/leave_vdsos.h"
@@ -63,11 +61,6 @@ Status may_leave(HomePid pid) {
         if (its != std::filesystem::read_symlink(fmt::format("/proc/self/ns/{}", space), gone))
             return fail(fmt::format("it is in a {} namespace of its own", std::string_view(space).substr(0, 4)));
     }
-    // Those of its CPU time would see home's part only. "ClockID: -6" and the like, or CLOCK_PROCESS_CPUTIME_ID.
-    std::ifstream timers(fmt::format("/proc/{}/timers", pid.value));
-    for (std::string line; std::getline(timers, line);)
-        if (line.starts_with("ClockID: -") || line == "ClockID: 2" || line == "ClockID: 3")
-            return fail("it has a timer of its CPU time");
     return {};
 }
 
@@ -95,6 +88,9 @@ Status Job::take_image(Process& p) {
         if (in_place) d.in_place = std::move(*in_place);           // else all goes once more
     }
     auto& image = d.capture.image;
+    auto timers = cpu_timers_of(p);
+    if (!timers) return std::unexpected(timers.error());
+    image.cpu_timers = std::move(*timers);
     for (auto& memory : d.capture.memory) {
         auto [name, is_new] = d.company->memory.try_emplace(memory.id, next_file_);
         if (is_new) next_file_++;
@@ -211,6 +207,7 @@ Status Job::set_out(Process& p) {
     d.errands.push_back([this, &lead] { return ask_for_actions(lead); });
     d.errands.push_back([this, &lead] { return take_actions(lead); });
     d.errands.push_back([this, &p] { return make_slots(p); });
+    d.errands.push_back([&lead] { return stop_cpu_timers(lead); });
     d.errands.push_back([this, &p] { return enter_slots(p); });
     tracee::die_with_supervisor(lead.tid, true);
     tracee::resume(lead.tid);
@@ -233,8 +230,10 @@ std::vector<SlotOp> Job::questions(Thread& t) {
 
 // Also of one that stays after all: it needs them to go back.
 void Job::take_answers(Thread& t) {
-    if (!std::exchange(t.asked, false)) return;
     auto& p = *t.process;
+    if (std::exchange(t.stops_timers, false) && (p.departure || p.homecoming))
+        note_stopped_timers(t, p.departure ? p.departure->capture.image : *p.homecoming->image);
+    if (!std::exchange(t.asked, false)) return;
     auto s = p.departure ? p.departure->state_of(t.tid) : p.homecoming ? p.homecoming->state_of(t.tid) : nullptr;
     if (!s) return;
     Asked asked;
@@ -264,9 +263,7 @@ void Job::read_actions(Thread& lead, Image& image) {
 
 Result<std::vector<SlotOp>> Job::take_actions(Thread& lead) {
     read_actions(lead, lead.process->departure->capture.image);
-    auto at = own_place(lead);
-    return Ops{op(SYS_brk, {0}), op(SYS_getitimer, {ITIMER_VIRTUAL, at}),
-               op(SYS_getitimer, {ITIMER_PROF, at + sizeof(itimerval)})};
+    return Ops{op(SYS_brk, {0})};
 }
 
 // The other threads' places, which the main one maps.
@@ -274,11 +271,6 @@ Result<std::vector<SlotOp>> Job::make_slots(Process& p) {
     auto& image = p.departure->capture.image;
     auto& slots = *p.slots;
     auto end = static_cast<uint64_t>(slots.slot(0).ops[0].result);
-    std::array<itimerval, 2> timers;
-    auto& lead = *thread(HomeTid(p.pid.value));
-    std::memcpy(timers.data(), in_slot(lead, own_place(lead), sizeof timers), sizeof timers);
-    if (std::ranges::any_of(timers, [](auto& t) { return t.it_value.tv_sec || t.it_value.tv_usec; }))
-        return fail("it has a timer of its CPU time");
     image.mm.brk = std::max(image.mm.start_brk, end);
     unsigned last = 0;
     for (auto& [tid, t] : p.threads) {

@@ -249,7 +249,8 @@ Result<Image> Job::next_image(Process& p) {
     auto& h = *p.homecoming;
     auto image = *h.image;
     if (processes_.size() != 1) return fail("it has made another process meanwhile");
-    if (!image.cpu_timers.empty()) return fail("it has a timer of its CPU time");
+    if (std::ranges::count(image.cpu_timers, CpuTimerState::Kind::limit, &CpuTimerState::kind))
+        return fail("its CPU time is limited");
     OMX_TRY(may_leave(p.pid));
     for (auto& g : image.regions) {
         if (g.traits & trait::sealed) return fail("its memory is sealed");

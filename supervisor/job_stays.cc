@@ -76,6 +76,7 @@ void Job::stay_there(Process& p) {
     if (h->files_at >= 0) p.emptying.push_back(op(SYS_close, {static_cast<uint64_t>(h->files_at)}));
     if (h->opened) p.emptying.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 0}));
     if (h->files_before) prlimit(p.pid.value, RLIMIT_NOFILE, &*h->files_before, nullptr);
+    if (auto lead = thread(h->lead)) stop_cpu_timers_again(*lead, *h);
     has_errands(p.pid);
     p.coming_ahead.reset();
     bool moved_on = h->reason == kMovesOn;

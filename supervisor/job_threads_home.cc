@@ -162,6 +162,8 @@ void Job::go_back(Thread& t) {
     auto& s = *h.state_of(t.tid);
     if (t.late_reply) finish_call_at_home(t, s);
     t.new_mask.reset();
+    if (t.tid == h.lead) start_cpu_timers_again(t, *h.image);
+    if (!t.told.waiting.empty()) return run_waiting(t);            // and then here again
     struct {
         uint64_t all = ~(uint64_t{1} << (SIGTRAP - 1));  // an int3 ends the operations: see mend_trap
         stack_t stack{};

@@ -158,7 +158,7 @@ endforeach
 
 # Asked home all the time, where there is no room for them.
 staying = ['alarms_end_reads', 'alarms_while_it_waits', 'attaches_all_the_time', 'big_files_and_threads', 'big_files_mapped', 'big_transfers',
-  'event_descriptors', 'fork_tree', 'goes_on_without_its_main_thread', 'has_memory_where_its_deputy_is', 'keeps_busy',
+  'counts_its_cpu_time', 'event_descriptors', 'fork_tree', 'goes_on_without_its_main_thread', 'has_memory_where_its_deputy_is', 'keeps_busy',
   'keeps_its_segments', 'kills_between_processes', 'long_streams', 'maps_one_library_after_another', 'masks_of_handlers', 'pipeline',
   'queued_signals_keep_their_order', 'readiness', 'reads_its_own_maps', 'robust_mutexes', 'signals_interrupt', 'sleeps_until', 'temporary_masks',
   'threads_that_block', 'timers_in_threads', 'timers_without_pause', 'vforks', 'waits', 'waits_for_a_lock',
@@ -212,6 +212,6 @@ foreach name : cases
     depends: [omxsup, guests['keeps_busy'], guests['outsider'], guests['executes_by_its_threads'], guests['executes_when_it_is_traced'],
       guests['has_memory_where_its_deputy_is'], guests['many_forks'], guests['many_threads'],
       guests['takes_shared_files_along'], guests['clone_flags'], guests['comes_home_in_a_vfork'], guests['maps_what_has_no_name'],
-      guests['memory_policies'], guests['namespaces_of_its_own'], guests['system_v_memory']],
+      guests['counts_its_cpu_time'], guests['memory_policies'], guests['namespaces_of_its_own'], guests['system_v_memory']],
     suite: 'cases', timeout: 300)
 endforeach

@@ -138,3 +138,31 @@ def case_next_node_that_dies_at_any_moment(ctx):
         got = process.returncode, out, err
         ctx.expect(got == native, f"after {delay_ms} ms: {got}, natively {native}")
     ctx.expect(stayed, "it was always there before")
+
+
+def case_timers_of_cpu_time_go_wherever_their_process_does(ctx):
+    """Also back to it, if it can't leave after all."""
+    process = ctx.start([ctx.guest("counts_its_cpu_time"), "by input"])
+    def counts(where):
+        os.write(process.stdin.fileno(), b".")
+        said = read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+        ctx.expect(said == b"all ring: 1, values 3, all time counts: 1\n", f"{where}: {said!r}")
+    counts("at home")
+    fake = FakeNode(os.path.join(ctx.stage.directory, "fake"))
+    asked = ctx.start([ctx.stage.omxsup, "migrate", str(process.pid), fake.address])
+    fake.take_link()
+    fake.expect(EXPECT)
+    fake.link.send(EXPECTED, struct.pack("<ib", process.pid, 0))
+    fake.expect(ARRIVAL)
+    fake.link.send(IMAGE_DONE, struct.pack("<i", process.pid) + text(b"no room"))
+    ctx.expect(asked.wait(ctx.stage.timeout_s) == 125, "it is away")
+    fake.close()
+    fake.link.socket.close()
+    counts("it has stayed")
+    first, other = ctx.stage.node(), others_node(ctx)
+    for place in first.address, other.address, "home", other.address:
+        ask(ctx, "migrate", process.pid, place)
+        counts(place)
+    ask(ctx, "detach", process.pid)
+    counts("let go")
+    ctx.end(process, b"")
