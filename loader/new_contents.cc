@@ -158,7 +158,9 @@ void NewContents::add(std::string owner, const FileKey& key, UniqueFd file) {
     auto& i = *impl_;
     {
         std::lock_guard lock(i.mutex);
-        if (i.waiting.size() >= kWaitingAtMost) return;
+        uint64_t bytes = key.bytes;                // which are memory, too, and on a busy machine wait for long
+        for (auto& offer : i.waiting) bytes += offer.key.bytes;
+        if (i.waiting.size() >= kWaitingAtMost || bytes > i.limit_bytes) return;
         i.waiting.push_back({std::move(owner), key, std::move(file)});
     }
     if (!i.thread.joinable()) i.thread = std::jthread([&i](std::stop_token stop) { i.work(std::move(stop)); });

@@ -8,7 +8,7 @@
 namespace omx {
 namespace {
 
-constexpr size_t kMemoEntries = 256;
+constexpr size_t kMemoEntries = 256;                    // and of all together no more bytes than one may have: they are memory
 
 Result<UniqueFd> fresh_memfd() {
     UniqueFd fd(memfd_create("omxsup", MFD_CLOEXEC | MFD_ALLOW_SEALING));
@@ -60,6 +60,9 @@ bool Contents::take_offered() {
 }
 
 void Contents::remember(const FileKey& key, SharedFd file) {
+    uint64_t bytes = key.bytes;
+    auto fits = [&](auto& m) { return (bytes += m.first.bytes) <= kMaxFileBytes; };
+    memo_.erase(memo_.begin(), std::find_if_not(memo_.rbegin(), memo_.rend(), fits).base());
     if (memo_.size() >= kMemoEntries) memo_.erase(memo_.begin());
     memo_.emplace_back(key, std::move(file));
 }
