@@ -81,9 +81,11 @@ bool Job::stop_watching(HomeTid tid) {
 
 // ---- children ----
 
-// A bell takes some 50 µs to make: worth it for a process that calls much, which is who has a lane.
+// A bell takes some 50 µs to make: worth it for a process that calls much, which is who has a lane, and where the kernel has
+// many to look through when it is asked.
 bool Job::hear_children() {
-    if (!children_bell_ && !lanes_.empty() && std::exchange(may_have_bell_, false))
+    constexpr size_t kMany = 16;
+    if (!children_bell_ && (!lanes_.empty() || threads_.size() > kMany) && std::exchange(may_have_bell_, false))
         children_bell_ = Bell::of_children();
     if (children_bell_ && !children_bell_->rang()) return false;
     bool news = on_children();

@@ -338,6 +338,11 @@ bool will_be_delivered(const DeputyThread& t) {
 bool will_be_delivered_to_one(const DeputyProcess& p) {
     return std::ranges::any_of(p.threads, [](auto& t) { return will_be_delivered(*t.second); });
 }
+
+// What is pending for a whole process any of its threads tells: of hundreds not each is asked then.
+bool process_will_get_one(const DeputyProcess& p) {
+    return p.away && TaskStatus(p.pid).mask("ShdPnd") && will_be_delivered_to_one(p);
+}
 }  // namespace
 
 // Whether the call's signals are still to be seen at deputies of this job.
@@ -352,13 +357,11 @@ bool Job::signal_on_its_way(const HomeCall& call) {
         }
         case SYS_kill:
         case SYS_rt_sigqueueinfo:
-            if (auto to = process(HomePid(number(0)))) return will_be_delivered_to_one(*to);
-            if (number(0) > 0) return false;
-            break;
+            if (auto to = process(HomePid(number(0)))) return process_will_get_one(*to);
+            return number(0) <= 0 && std::ranges::any_of(processes_, [](auto& p) { return process_will_get_one(*p.second); });
         default:
-            break;
+            return std::ranges::any_of(processes_, [](auto& p) { return will_be_delivered_to_one(*p.second); });
     }
-    return std::ranges::any_of(processes_, [](auto& p) { return will_be_delivered_to_one(*p.second); });
 }
 
 // When kill() returns, the signal is pending, and who gets it acts on it before anything that the sender does next. The
