@@ -433,6 +433,8 @@ private:
     static bool is_steady(int file);
     static Result<UniqueFd> borrow_descriptor(const Thread&, int number);
     Result<FileKey> register_file(const Process&, UniqueFd);
+    void ask_what_is_mapped(const Process&);
+    void on_what_is_mapped(uint64_t question, std::string_view maps);
     void on_told(Thread&, const CallHead&, View body);
     void on_handed_back(const SignalFrame&);
     static void follow_in_file(Thread&, const SlotOp&);

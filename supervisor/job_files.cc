@@ -46,10 +46,25 @@ Result<UniqueFd> Job::borrow_descriptor(const Thread& t, int number) {
 Result<FileKey> Job::register_file(const Process& p, UniqueFd file) {
     auto key = key_of(file.get());
     if (!key) return key;
-    kept_.keep(p.pid, *key, file.get());
     key->handle = next_file_++;
+    kept_.keep(p.pid, *key, file.get());
     files_[key->handle].fd = std::move(file);
+    if (kept_.has_many_new(p.pid)) ask_what_is_mapped(p);
     return key;
+}
+
+// See kept_files.h.
+void Job::ask_what_is_mapped(const Process& p) {
+    auto lives = std::ranges::find_if(p.threads, [](auto& t) { return t.second->state != Thread::State::ended; });
+    if (!p.away || p.homecoming || p.image_on_its_way || !link_up_ || broken_ || lives == p.threads.end()) return;
+    auto question = ++last_proc_call_ << 32;                       // of no thread
+    kept_.ask(p.pid, question);
+    link_.send(FrameType::proc_ask, question, ProcAsk{.pid = p.pid, .task = lives->first,
+                                                      .file = static_cast<uint8_t>(ProcFile::maps), .data = {}});
+}
+
+void Job::on_what_is_mapped(uint64_t question, std::string_view text) {
+    if (auto maps = parse_maps(text)) kept_.sweep(question, *maps, [this](uint64_t handle) { return files_.contains(handle); });
 }
 
 // What is answered on the node is not seen here; and files tell another identity of other owners than us.

@@ -180,7 +180,9 @@ void Job::on_proc_told(uint64_t id, const ProcTold& told) {
     auto text = std::string_view(reinterpret_cast<const char*>(told.data.data()), told.data.size());
     if (auto listed = listed_.extract(id))
         return tell_one(listed.mapped().client, std::move(listed.mapped().placed), text);
-    auto t = thread(HomeTid(static_cast<pid_t>(id & 0x7fffffff)));
+    HomeTid reader(static_cast<pid_t>(id & 0x7fffffff));
+    if (id && !reader.value) return on_what_is_mapped(id, text);
+    auto t = thread(reader);
     if (!t || !t->active || !t->active->proc || t->active->proc->id != id) return;        // it has ended meanwhile
     if (t->process->ending || !t->process->held.empty()) return;
     auto& proc = *t->active->proc;

@@ -36,11 +36,13 @@ void Job::tell_scheduling(Thread& t) {
     link_.send(FrameType::scheduling, 0, SchedulingFrame{t.tid, t.scheduling});
 }
 
-// As long as anything is away.
+// As long as anything is away: for what changes without a word to us.
 void Job::look_at_scheduling() {
     constexpr int kShareOfTime = 1000;
     auto began = steady_clock::now();
     for (auto& [tid, t] : threads_) tell_scheduling(*t);
+    for (auto& [pid, p] : processes_)
+        if (kept_.has_removed(pid)) ask_what_is_mapped(*p);
     if (count_away() == 0) return;
     auto pause = std::max<nanoseconds>(seconds(1), kShareOfTime * (steady_clock::now() - began));
     scheduling_look_.ring_in(pause);

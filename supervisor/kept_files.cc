@@ -3,60 +3,105 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <limits.h>
+#include <sys/stat.h>
 #include <unistd.h>
+
+#include <algorithm>
+#include <set>
 
 namespace omx {
 
+KeptFiles::Files& KeptFiles::OfProcess::own() {
+    if (files.use_count() > 1) files = std::make_shared<Files>(*files);
+    return *files;
+}
+
+const KeptFiles::Files& KeptFiles::files_of(HomePid pid) const {
+    static const Files none;
+    auto its = of_.find(pid);
+    return its == of_.end() ? none : *its->second.files;
+}
+
 void KeptFiles::keep(HomePid pid, const FileKey& key, int fd) {
-    auto& files = of_[pid];
-    auto id = identity(key);
-    if (files && files->contains(id)) return;
-    auto& known = open_[id];
+    auto& known = open_[{key.device, key.inode}];
     auto file = known.lock();
-    if (!file) {
+    auto now = file ? key_of(file->get()) : fail("");
+    if (!now || identity(*now) != identity(key)) {                 // a file server may have given that number to another one
         UniqueFd own(open(fmt::format("/proc/self/fd/{}", fd).c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
         if (!own) return;
         file = std::make_shared<UniqueFd>(std::move(own));
         known = file;
     }
-    if (!files) files = std::make_shared<Files>();
-    else if (files.use_count() > 1) files = std::make_shared<Files>(*files);
-    files->emplace(id, std::move(file));
+    auto& its = of_[pid];
+    its.new_ones += its.own().insert_or_assign(identity(key), File{std::move(file), key.handle}).second;
 }
 
 void KeptFiles::inherit(HomePid parent, HomePid child) {
-    auto theirs = of_.find(parent);
-    if (theirs == of_.end()) return;
-    auto files = theirs->second;
-    of_.insert_or_assign(child, std::move(files));
+    if (auto theirs = of_.find(parent); theirs != of_.end()) of_.insert_or_assign(child, OfProcess{.files = theirs->second.files});
 }
 
 void KeptFiles::forget(HomePid pid) {
-    if (of_.erase(pid) == 0) return;
+    if (of_.erase(pid)) forget_closed();
+}
+
+void KeptFiles::forget_closed() {
     std::erase_if(open_, [](auto& f) { return f.second.expired(); });
 }
 
 std::vector<int> KeptFiles::of(HomePid pid) const {
     std::vector<int> all;
-    auto files = of_.find(pid);
-    if (files != of_.end() && files->second)
-        for (auto& [id, file] : *files->second) all.push_back(file->get());
+    for (auto& [id, file] : files_of(pid))
+        if (all.empty() || all.back() != file.fd->get()) all.push_back(file.fd->get());
     return all;
 }
 
 int KeptFiles::find(HomePid pid, const FileKey& key) const {
-    auto files = of_.find(pid);
-    if (files == of_.end() || !files->second) return -1;
-    auto file = files->second->find(identity(key));
-    return file == files->second->end() ? -1 : file->second->get();
+    auto& files = files_of(pid);
+    auto file = files.find(identity(key));
+    return file == files.end() ? -1 : file->second.fd->get();
 }
 
 std::string KeptFiles::path_of(HomePid pid, uint64_t device, uint64_t inode) const {
-    auto files = of_.find(pid);
-    if (files == of_.end() || !files->second) return {};
-    auto at = files->second->lower_bound({device, inode, INT64_MIN, INT64_MIN, 0});
-    if (at == files->second->end() || std::get<0>(at->first) != device || std::get<1>(at->first) != inode) return {};
-    return link_of_descriptor(at->second->get());
+    auto& files = files_of(pid);
+    FileId id{device, inode};
+    auto at = files.lower_bound({id, INT64_MIN, INT64_MIN, 0});
+    return at == files.end() || std::get<FileId>(at->first) != id ? "" : link_of_descriptor(at->second.fd->get());
+}
+
+// Who has thousands is asked less often: the answer is as long.
+bool KeptFiles::has_many_new(HomePid pid) const {
+    constexpr size_t kMany = 48;
+    auto its = of_.find(pid);
+    return its != of_.end() && its->second.new_ones >= std::max(kMany, its->second.were_mapped / 2);
+}
+
+// No file server is asked.
+bool KeptFiles::has_removed(HomePid pid) const {
+    constexpr uint64_t kBigBytes = 4 << 20;
+    return std::ranges::any_of(files_of(pid), [](auto& file) {
+        struct statx facts;
+        return std::get<uint64_t>(file.first) >= kBigBytes &&
+               statx(file.second.fd->get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_NLINK, &facts) == 0 && facts.stx_nlink == 0;
+    });
+}
+
+void KeptFiles::ask(HomePid pid, uint64_t question) {
+    auto& its = of_[pid];
+    its.question = question, its.new_ones = 0;
+}
+
+void KeptFiles::sweep(uint64_t question, std::span<const MapsEntry> maps, const std::function<bool(uint64_t)>& is_on_its_way) {
+    auto its = std::ranges::find(of_, question, [](auto& each) { return each.second.question; });
+    if (its == of_.end() || maps.empty()) return;
+    std::set<FileId> mapped;
+    for (auto& e : maps) mapped.insert(e.id());
+    auto& files = its->second.own();
+    for (auto at = files.begin(); at != files.end();) {
+        bool missed = !mapped.contains(std::get<FileId>(at->first)) && !is_on_its_way(at->second.handle);
+        at = std::exchange(at->second.missed, missed) && missed ? files.erase(at) : std::next(at);
+    }
+    its->second.were_mapped = mapped.size();
+    forget_closed();
 }
 
 std::string link_of_descriptor(int fd) {

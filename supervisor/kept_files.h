@@ -1,12 +1,17 @@
 // The files that processes of the job have mapped on a node, kept open at home: a process that comes home maps them
 // again, whatever has become of their names. Natively a mapping keeps its file alive just so.
+//
+// That one is unmapped only the node's kernel hears. So the node is asked what a process still has, whenever that has mapped some more,
+// and while a big one that has been removed takes up room on its disk.
 #pragma once
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
 #include <unordered_map>
 #include <vector>
 
+#include "loader/capture.h"
 #include "protocol/frames.h"
 #include "protocol/unique_fd.h"
 
@@ -28,12 +33,32 @@ public:
     // What the kernel calls it now, as in /proc/PID/maps. Empty: not kept.
     std::string path_of(HomePid, uint64_t device, uint64_t inode) const;
 
+    bool has_many_new(HomePid) const;          // since the node was asked last
+    bool has_removed(HomePid) const;
+    void ask(HomePid, uint64_t question);
+    // The answer to that one. `is_on_its_way`: by handle, what the node is still about to map.
+    void sweep(uint64_t question, std::span<const MapsEntry>, const std::function<bool(uint64_t)>& is_on_its_way);
+
 private:
-    using Identity = std::tuple<uint64_t, uint64_t, int64_t, int64_t, uint64_t>;
-    static Identity identity(const FileKey& k) { return {k.device, k.inode, k.mtime_ns, k.ctime_ns, k.bytes}; }
-    using Files = std::map<Identity, std::shared_ptr<UniqueFd>>;
-    std::unordered_map<HomePid, std::shared_ptr<Files>> of_;    // a forked child's is its parent's until one maps more
-    std::map<Identity, std::weak_ptr<UniqueFd>> open_;
+    using Identity = std::tuple<FileId, int64_t, int64_t, uint64_t>;
+    static Identity identity(const FileKey& k) { return {{k.device, k.inode}, k.mtime_ns, k.ctime_ns, k.bytes}; }
+    struct File {
+        std::shared_ptr<UniqueFd> fd;
+        uint64_t handle = 0;
+        bool missed = false;                   // in the last answer: its thread may not have had its turn yet
+    };
+    using Files = std::map<Identity, File>;
+    struct OfProcess {
+        std::shared_ptr<Files> files = std::make_shared<Files>();      // a forked child's are its parent's until either changes them
+        size_t were_mapped = 0, new_ones = 0;
+        uint64_t question = 0;
+        Files& own();
+    };
+    const Files& files_of(HomePid) const;
+    void forget_closed();
+
+    std::unordered_map<HomePid, OfProcess> of_;
+    std::map<FileId, std::weak_ptr<UniqueFd>> open_;
 };
 
 }  // namespace omx

@@ -1,10 +1,11 @@
 """Cases of big mapped files, whose pages come from home where a guest touches them."""
+import contextlib
 import json
 import os
 import re
 import signal
 
-from context import FAR_MODES, guest_of, state_of, tracer_of, wait_for_state, wait_until
+from context import FAR_MODES, guest_of, read_line, state_of, tracer_of, wait_for_state, wait_until
 from harness import processes
 
 
@@ -92,3 +93,38 @@ def case_big_file_on_a_node_without_userfaultfd(ctx):
     told = json.load(open(stats))
     ctx.expect(told["came_home"] == {"mmap": 1}, f"{told['came_home']}")
     ctx.expect("20.0 GiB" in told["processes"][0]["reason"], f"{told['processes']}")
+
+
+MAPS_AND_UNMAPS = """import mmap, os, sys
+def mapped(name, size):
+    with open(name, "w+b") as file:
+        file.write(name.encode()), file.truncate(size), file.flush()
+        os.unlink(name)
+        return mmap.mmap(file.fileno(), size, mmap.MAP_PRIVATE)
+stays = mapped("stays", 4096)
+for i in range(1000): mapped(f"small{i}", 4096).close()
+print("small", flush=True), sys.stdin.readline()
+mapped("big", 8 << 20).close()
+print("big", flush=True), sys.stdin.readline()
+print(stays[:5], "/stays (deleted)" in open("/proc/self/maps").read())
+"""
+
+
+def case_files_that_are_mapped_no_more_are_let_go_of_at_home(ctx):
+    """Else the supervisor would run out of descriptors, and a disk out of room."""
+    def held():
+        directory, names = f"/proc/{tracer_of(process.pid)}/fd", []
+        for number in os.listdir(directory):
+            with contextlib.suppress(FileNotFoundError):
+                names.append(os.path.basename(os.readlink(f"{directory}/{number}")))
+        return names
+    process = ctx.start(ctx.stage.words("remote", ["python3", "-c", MAPS_AND_UNMAPS]))
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    small = sum(name.startswith("small") for name in held())
+    ctx.expect(small < 300, f"{small} of 1000 files are still open")
+    os.write(process.stdin.fileno(), b"\n")
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    wait_until(ctx, lambda: "big (deleted)" not in held(), "a big file that has been removed is still open")
+    ctx.run_beside([ctx.stage.omxsup, "migrate", str(process.pid), "home"])
+    got = ctx.end(process, b"\n")
+    ctx.expect(got == (0, b"b'stays' True\n", b""), f"at home again: {got}")
