@@ -483,6 +483,7 @@ void Job::forget(HomeTid tid) {
     bool left_behind = (p->away && !p->guest_gone && link_up_) || p->borrowed || leaving;
     if (left_behind) end_what_is_left(*p);
     breaks_away(*p);
+    if (!setup_.stats_file) stats_.processes.clear();              // a job may make millions
     late_images_.erase(p->pid);
     descriptors_.forget(p->pid);
     lanes_.drop_of(p->pid);

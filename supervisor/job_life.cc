@@ -1,15 +1,10 @@
 // How deputies come to be: a process that has just exec'ed is captured and emptied; a deputy's clone makes another.
 #include <fcntl.h>
-#include <linux/magic.h>
 #include <linux/sched.h>
 #include <sys/auxv.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
-#include <sys/prctl.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
-#include <sys/sysmacros.h>
-#include <sys/vfs.h>
 #include <sys/wait.h>
 
 #include <algorithm>
@@ -20,7 +15,7 @@
 #include "loader/task_status.h"
 #include "protocol/judges.h"
 #include "supervisor/job.h"
-#include "supervisor/outsiders.h"
+#include "supervisor/spare_descriptors.h"
 
 namespace omx {
 
@@ -219,8 +214,10 @@ struct Job::ThreadClone {
     uint64_t all = ~uint64_t{0}, mask = 0;
 };
 
+// None: there is no room for another one.
 std::vector<SlotOp> Job::clone_ops(Thread& t, const CallHead& head, ActiveCall& active) {
     uint64_t flags = head.args[0];
+    if (!(flags & CLONE_THREAD) && !can_spare_descriptor(WantedFor::process)) return {};
     if (!(flags & CLONE_THREAD)) return {process_clone_op(t, flags)};
     if (!(flags & CLONE_SIGHAND)) return {op(SYS_clone, {CLONE_THREAD})};      // EINVAL
     auto& slots = *t.process->slots;
@@ -487,6 +484,7 @@ void Job::take_memfd(Thread& t, const user_regs_struct& regs) {
     if (fd == -EMFILE && make_room_for_memfd(t, regs)) return tracee::resume(t.tid), void();
     if (fd < 0) return give_up(fmt::format("a deputy can't make its slots: {}", strerror(static_cast<int>(-fd))));
     p.pidfd = UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, p.pid.value, 0)));
+    if (!p.pidfd && errno == EMFILE) return give_up("its supervisor has no descriptor left (ulimit -Hn)");
     UniqueFd memfd(static_cast<int>(syscall(SYS_pidfd_getfd, p.pidfd.get(), fd, 0)));
     // Killed meanwhile, its table is gone: its end is seen to elsewhere.
     if (!memfd && (errno == EBADF || errno == ESRCH)) return tracee::resume(t.tid), void();
@@ -519,82 +517,6 @@ void Job::thread_ready(Thread& t) {
     if (!t.forced.empty() || std::exchange(t.stops_when_ready, false)) interrupt(t);
     if (t.state == Thread::State::idle) run_waiting(t);
     if (auto maker = thread(t.made_by)) finish_clone_if_ready(*maker);
-}
-
-// ---- memory ----
-
-// The memory is the node's, the right to lock it the process's here, whatever it has lowered or given up by now.
-void Job::say_what_it_may_lock(Thread& t, const CallHead& head, const CallOrigin& from) {
-    auto dir = ProcDir::open(HomePid(t.tid.value));
-    auto bytes = dir ? lockable_bytes(*dir) : std::unexpected(dir.error());
-    if (!bytes) return answer_without_deputy(head, from, {.result = -EAGAIN});
-    t.active = ActiveCall{.from = from, .since = std::chrono::steady_clock::now()};
-    t.active->call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
-    if (setup_.trace_file) t.active->text = fmt::format("{}(…)", call_name(head.nr));
-    reply(t, {0, 0}, std::as_bytes(std::span(&*bytes, 1)), "supervisor");
-}
-
-// The deputy tries the mapping and undoes it, so that every error is the kernel's own; the node gets the file's key. One
-// that has closed itself to us (PR_SET_DUMPABLE, 0) has to be `opened` for as long as we take the file from it.
-void Job::start_mmap(Thread& t, const CallHead& head, const CallOrigin& from, bool opened) {
-    ActiveCall active{.from = from, .opened = opened, .since = std::chrono::steady_clock::now()};
-    active.call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
-    if (setup_.trace_file)
-        active.text = fmt::format("mmap({:#x}, {}, {}, {:#x}, {}, {:#x})", head.args[0], head.args[1], head.args[2],
-                                  head.args[3], static_cast<int>(head.args[4]), head.args[5]);
-    constexpr uint64_t place_flags = MAP_FIXED | MAP_FIXED_NOREPLACE | MAP_POPULATE | MAP_LOCKED | MAP_GROWSDOWN;
-    std::vector<SlotOp> ops;
-    if (opened) ops.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 1}));
-    active.guest_op = static_cast<unsigned>(ops.size());
-    ops.push_back(op(SYS_mmap,
-                     {0, head.args[1], head.args[2], head.args[3] & ~place_flags, head.args[4], head.args[5]},
-                     OMX_OP_STOP_ON_ERROR));
-    ops.push_back(op(SYS_munmap, {0, head.args[1]}, OMX_OP_RESULT_AS_ARG0));
-    t.active = std::move(active);
-    post(t, ops, false);
-    if (wait_inline(t, 300)) collect(t);
-}
-
-// A copy may stand for the file only where nobody can change it unseen: by this descriptor or as another user (F25).
-bool Job::is_steady(int file) {
-    struct stat st;
-    return fstat(file, &st) == 0 && S_ISREG(st.st_mode) && st.st_uid == 0 && !(st.st_mode & (S_IWGRP | S_IWOTH)) &&
-           (fcntl(file, F_GETFL) & O_ACCMODE) == O_RDONLY && !somebody_has_it_to_write(file);
-}
-
-void Job::finish_mmap(Thread& t, const ReplyHead& head) {
-    bool opened = t.active->opened;
-    answer_mmap(t, head);
-    if (!opened || t.state != Thread::State::idle || t.active) return;
-    bool needed = std::ranges::any_of(t.process->threads,
-                                      [](auto& other) { return other.second->active && other.second->active->opened; });
-    if (!needed) post_ours(t, {op(SYS_prctl, {PR_SET_DUMPABLE, 0})});
-}
-
-void Job::answer_mmap(Thread& t, const ReplyHead& head) {
-    if (head.result < 0 && head.result > -4096) return reply(t, head);
-    auto args = t.active->call.guest;
-    constexpr std::string_view kHuge = "huge pages are reserved at home, the node may have none";
-    if (args[3] & MAP_ANONYMOUS) return reply(t, {0, kComeHome}, std::as_bytes(std::span(kHuge)));
-    auto number = static_cast<int>(args[4]);
-    auto file = borrow_descriptor(t, number);
-    if (!file && file.error().code == EPERM) {
-        if (t.active->opened) return reply(t, {-EAGAIN, 0});  // it closes itself again and again
-        return start_mmap(t, {.tid = t.tid, .nr = SYS_mmap, .args = args}, CallOrigin(t.active->from), true);
-    }
-    if (!file) return reply(t, {-EBADF, 0});  // closed meanwhile by another thread
-    struct stat st {};
-    struct statfs fs;                                  // asked only where its pages may be: a file server would be, too
-    bool zeroes = fstat(file->get(), &st) == 0 && S_ISCHR(st.st_mode) && st.st_rdev == makedev(1, 5);
-    if (st.st_blksize > (1 << 20) && fstatfs(file->get(), &fs) == 0 && fs.f_type == HUGETLBFS_MAGIC)
-        return reply(t, {0, kComeHome}, std::as_bytes(std::span(kHuge)));
-    if (zeroes) return answer_with_zeroes(t, SharedFiles::may_write(file->get()));
-    if ((args[3] & MAP_SHARED) && !is_steady(file->get())) return share_file(t, std::move(*file));
-    auto key = register_file(*t.process, std::move(*file));
-    if (key && args[5] >= key->bytes) key = fail("what it maps is behind the end of a file that may grow");
-    if (!key) return reply(t, {0, kComeHome}, std::as_bytes(std::span(key.error().what)));
-    Bytes attachment = encode_frame(*key);
-    reply(t, {0, 0}, View(attachment));
 }
 
 }  // namespace omx

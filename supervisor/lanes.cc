@@ -1,12 +1,12 @@
 #include "supervisor/lanes.h"
 
-#include <sys/resource.h>
 #include <sys/socket.h>
 
 #include <algorithm>
 
 #include "remote/newcomers.h"
 #include "remote/pass_socket.h"
+#include "supervisor/spare_descriptors.h"
 
 namespace omx {
 
@@ -29,10 +29,7 @@ Result<UniqueFd> connect_beside(int link) {
 }  // namespace
 
 Lanes::Lanes(Loop& loop, const Link& link, UniqueFd door, const SessionToken& token, Handler on_readable)
-    : loop_(loop), link_(link), door_(std::move(door)), token_(token), on_readable_(std::move(on_readable)) {
-    rlimit limit{};
-    descriptors_ = getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit.rlim_cur : 0;
-}
+    : loop_(loop), link_(link), door_(std::move(door)), token_(token), on_readable_(std::move(on_readable)) {}
 
 Result<UniqueFd> Lanes::connect(UniqueFd& nodes_end) {
     if (!door_) return connect_beside(link_.fd());
@@ -43,12 +40,10 @@ Result<UniqueFd> Lanes::connect(UniqueFd& nodes_end) {
 }
 
 void Lanes::open(const LaneAsk& ask) {
-    if (lanes_.size() >= kMost) return;
+    if (lanes_.size() >= kMost || !can_spare_descriptor(WantedFor::lane)) return;
     UniqueFd nodes_end;
     auto socket = connect(nodes_end);
     if (!socket) return;
-    // A comfort: it must not take the descriptors that new processes need. The lowest free number is given out.
-    if (static_cast<uint64_t>(socket->get()) >= descriptors_ / 2) return;
     auto lane = std::make_shared<Lane>(ask, std::move(*socket), loop_);
     lane->link.keep_unseen();
     lane->link.send(FrameType::lane, 0, JoinHello{.token = token_, .number = ask.lane});

@@ -62,7 +62,6 @@ private:
     UniqueFd door_;
     SessionToken token_;
     Handler on_readable_;
-    uint64_t descriptors_;      // how many we may have
     uint64_t last_ = 0;         // numbers of our own: the node's may come twice
     std::map<uint64_t, std::shared_ptr<Lane>> lanes_;
     size_t ended_ = 0;          // of these

@@ -9,6 +9,7 @@
 #include <ctime>
 
 #include "supervisor/job.h"
+#include "supervisor/spare_descriptors.h"
 
 namespace omx {
 
@@ -19,12 +20,19 @@ bool is_same_file(int one, int other) {
 }
 }  // namespace
 
+bool PromisedFiles::is_opened_again(const std::string& path) {
+    constexpr size_t most = 1 << 16;
+    if (opened_.size() >= most) opened_.clear();
+    return !opened_.insert(path).second;
+}
+
 bool PromisedFiles::promise(const std::string& path, int fd, const std::optional<FileKey>& key) {
     constexpr size_t most = 1024, most_former = 256;
     static const bool can_be_opened = prctl(PR_GET_DUMPABLE) == 1;         // else /proc/PID/fd is root's (proc(5))
     auto known = files_.find(path);
     if (!can_be_opened || (files_.size() >= most && known == files_.end())) return false;
     if (known != files_.end() && is_same_file(known->second.fd.get(), fd)) return known->second.key = key, true;
+    if (!can_spare_descriptor(WantedFor::promised_file)) return false;
     UniqueFd own(open(fmt::format("/proc/self/fd/{}", fd).c_str(), O_PATH | O_CLOEXEC));
     if (!own) return false;
     if (known != files_.end()) former_.push_back(std::move(known->second.fd));

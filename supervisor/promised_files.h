@@ -20,7 +20,7 @@ public:
         std::optional<FileKey> key;              // if it may be mapped
     };
     // Whether it has been opened before in this job: what is opened once isn't worth a promise.
-    bool is_opened_again(const std::string& path) { return !opened_.insert(path).second; }
+    bool is_opened_again(const std::string& path);
     // `fd` is open on the file that lies there. False: there are enough, or a deputy couldn't open them.
     bool promise(const std::string& path, int fd, const std::optional<FileKey>&);
     // nullptr: it was never promised.

@@ -18,3 +18,27 @@ def case_a_thousand_children_at_once(ctx):
 
 def case_a_storm_of_threads(ctx):
     expect_as_natively(ctx, ctx.guest("many_threads"), "1000", "500")
+
+
+WANTS_MUCH = """import collections, os, subprocess
+headers = [os.path.join(at, name) for at, _, names in os.walk("/usr/include") for name in names][:600]
+for _ in range(3):
+    for first in range(0, len(headers), 40): subprocess.run(["cat", *headers[first:first + 40]], stdout=subprocess.DEVNULL)
+hold, let_go = os.pipe()
+children = 0
+try:
+    while children < 200:
+        if os.fork() == 0: os.close(let_go), os.read(hold, 1), os._exit(0)
+        children += 1
+except BlockingIOError:
+    pass
+os.close(let_go)
+print(children > 30, {os.wait()[1] for _ in range(children)})
+"""
+
+
+def case_a_supervisor_with_few_descriptors(ctx):
+    """Files that are opened again and again leave room for processes, and one too many isn't made."""
+    words = ctx.stage.words("remote", ["python3", "-c", WANTS_MUCH])
+    got = ctx.run(["prlimit", "--nofile=256", *words])
+    ctx.expect(got == (0, b"True {0}\n", b""), f"{got}")
