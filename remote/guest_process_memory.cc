@@ -53,16 +53,17 @@ size_t ProcessMemory::writable(GuestAddr at, size_t bytes) {
     Mapping m{};
     while (reached < end && mapping_at(reached, m) && m.writable) reached = m.end;
     reached = std::min(reached, end);
-    look_for_missing(at.value, reached - at.value);
+    look_for_missing(at.value, reached - at.value, true);
     return reached - at.value;
 }
 
-void ProcessMemory::look_for_missing(uint64_t at, uint64_t bytes) {
+void ProcessMemory::look_for_missing(uint64_t at, uint64_t bytes, bool to_write) {
     if (!space_ || space_->empty() || missing_) return;
     uint64_t end = at + std::min<uint64_t>(bytes, kUserEnd - at);
     Mapping m{};
     for (; at < end && mapping_at(at, m); at = m.end) {
         auto lazy = lazily_mapped(GuestAddr(at), std::min(end, m.end) - at);
+        if (lazy && to_write) lazy->file->keep_all();
         if (!lazy || lazy->file->here(lazy->from, lazy->end)) continue;
         missing_ = std::move(lazy);
         return;

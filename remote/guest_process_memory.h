@@ -37,7 +37,7 @@ public:
 
 private:
     struct Mapping { uint64_t start, end; bool writable; uint64_t device, inode, offset; };
-    void look_for_missing(uint64_t at, uint64_t bytes);
+    void look_for_missing(uint64_t at, uint64_t bytes, bool to_write = false);
     bool mapping_at(uint64_t address, Mapping&);     // the one that covers it
     bool mapping_from_text(uint64_t address, Mapping&);
 

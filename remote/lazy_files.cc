@@ -2,6 +2,7 @@
 #include "remote/debug.h"
 #include <algorithm>
 #include <fcntl.h>
+#include <fstream>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -17,6 +18,17 @@ constexpr size_t kStreams = 8;
 
 uint64_t page_up(uint64_t at) { return (at + kPageBytes - 1) & ~(kPageBytes - 1); }
 
+// Less than a sixteenth is to be had (proc_meminfo(5)).
+bool memory_is_short() {
+    std::ifstream facts("/proc/meminfo");
+    uint64_t all = 0, kib = 0;
+    for (std::string name, unit; facts >> name >> kib >> unit;) {
+        if (name == "MemTotal:") all = kib;
+        if (name == "MemAvailable:") return kib < all / 16;
+    }
+    return false;
+}
+
 }  // namespace
 
 LazyFile::LazyFile(LazyFiles& files, const FileKey& key, UniqueFd memfd, UniqueFd reader)
@@ -27,6 +39,10 @@ LazyFile::LazyFile(LazyFiles& files, const FileKey& key, UniqueFd memfd, UniqueF
 
 LazyFile::~LazyFile() {
     for (auto& [id, request] : requests_) files_.requests_.erase(id);
+    std::erase_if(files_.pieces_, [&](auto& piece) {
+        if (piece.file == this) files_.bytes_ -= piece.end - piece.from;
+        return piece.file == this;
+    });
     files_.link_.send(FrameType::file_done, 0, FileDone{key_.handle});
 }
 
@@ -109,8 +125,14 @@ Status LazyFile::put(Request& r, View data, bool last) {
     View now = last ? data : data.first(data.size() / kPageBytes * kPageBytes);
     if (pwrite(memfd_.get(), now.data(), now.size(), static_cast<off_t>(at)) != static_cast<ssize_t>(now.size()))
         return fail_errno(fmt::format("this node has no room for {} bytes of a mapped file", now.size()));
+    files_.note({this, at, page_up(at + now.size())});
     if (!r.rest.empty()) r.rest.erase(r.rest.begin(), r.rest.begin() + static_cast<ptrdiff_t>(now.size()));
     return {};
+}
+
+// Who waits needs all that he has asked for at once.
+bool LazyFile::is_needed(uint64_t from, uint64_t end) const {
+    return keeps_all_ || std::ranges::any_of(waiters_, [&](auto& w) { return w.from < end && w.end > from; });
 }
 
 void LazyFile::tell_waiters(const Status& how, uint64_t from, uint64_t end) {
@@ -145,6 +167,34 @@ const FileKey* LazyFiles::file_of(uint64_t inode) const {
     for (auto& known : files_)
         if (auto file = known.lock(); file && file->inode_ == inode) return &file->key_;
     return nullptr;
+}
+
+void LazyFiles::note(Piece piece) {
+    constexpr uint64_t kLookEvery = 32 << 20, kLeast = 256 << 20;
+    uint64_t bytes = piece.end - piece.from;
+    if (bytes == 0) return;
+    drop_down_to(most_bytes_ - std::min(most_bytes_, bytes));
+    if ((bytes_since_look_ += bytes) >= kLookEvery) {
+        bytes_since_look_ = 0;
+        if (bytes_ > kLeast && memory_is_short()) drop_down_to(std::max(kLeast, bytes_ - 4 * kLookEvery));
+    }
+    pieces_.push_back(piece);
+    bytes_ += bytes;
+}
+
+// Pages that a guest has written to are its own, and stay (unmap_mapping_range() without even_cows).
+void LazyFiles::drop_down_to(uint64_t bytes) {
+    for (auto left = pieces_.size(); left > 0 && bytes_ > bytes; left--) {
+        auto [file, from, end] = pieces_.front();
+        pieces_.pop_front();
+        if (file->is_needed(from, end)) {
+            if (!file->keeps_all_) pieces_.push_back({file, from, end});
+            else bytes_ -= end - from;                                 // it is memory like any other now
+            continue;
+        }
+        fallocate(file->memfd_.get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, static_cast<off_t>(from), static_cast<off_t>(end - from));
+        bytes_ -= end - from;
+    }
 }
 
 Status LazyFiles::on_data(uint64_t request, const FileData& data) {

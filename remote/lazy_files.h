@@ -1,7 +1,11 @@
 // Big files of home's that are mapped without having been fetched: sparse memfds, whose holes are filled when somebody
 // needs what belongs there. The kernel knows what is there (SEEK_HOLE), so nobody else keeps a record of it.
+//
+// A file may be bigger than this machine's memory. Natively the kernel drops pages that it can read again; of a memfd it can't know
+// that. So what came first is made a hole again when memory gets short.
 #pragma once
 #include "protocol/link.h"
+#include <deque>
 #include <functional>
 #include <memory>
 #include <unordered_map>
@@ -25,6 +29,8 @@ public:
     // `done` is called when these bytes are here: before want() returns if they are, else from LazyFiles::on_data().
     void want(uint64_t from, uint64_t end, Done done);
     bool wanted() const { return !waiters_.empty(); }
+    // What is here stays so: a call's answer is to be written to it, and can't wait for a hole.
+    void keep_all() { keeps_all_ = true; }
 
 private:
     friend class LazyFiles;
@@ -43,6 +49,7 @@ private:
     uint64_t end_of_request(uint64_t hole, uint64_t begin, uint64_t wanted);
     uint64_t window_at(uint64_t at);
     Status put(Request&, View data, bool last);
+    bool is_needed(uint64_t from, uint64_t end) const;
     void tell_waiters(const Status&, uint64_t from, uint64_t end);
 
     LazyFiles& files_;
@@ -51,12 +58,14 @@ private:
     uint64_t device_ = 0, inode_ = 0, size_;
     std::unordered_map<uint64_t, Request> requests_;
     std::vector<Waiter> waiters_;
+    bool keeps_all_ = false;
     std::vector<Stream> streams_;                         // the one used last is at the end
 };
 
 class LazyFiles {
 public:
-    explicit LazyFiles(Link& link) : link_(link) {}
+    // `most_bytes`: of all of them that are here at once, however much memory is free.
+    explicit LazyFiles(Link& link, uint64_t most_bytes = UINT64_MAX) : link_(link), most_bytes_(most_bytes) {}
 
     // One for all guests of the job here, if its content is the same.
     Result<std::shared_ptr<LazyFile>> open(const FileKey&);
@@ -70,8 +79,13 @@ public:
 private:
     friend class LazyFile;
     static constexpr uint64_t kOurs = uint64_t{1} << 63;
+    struct Piece { LazyFile* file; uint64_t from, end; };          // whole pages
+    void note(Piece);
+    void drop_down_to(uint64_t bytes);
 
     Link& link_;
+    uint64_t most_bytes_, bytes_ = 0, bytes_since_look_ = 0;
+    std::deque<Piece> pieces_;                            // that are here, the oldest first
     std::vector<std::weak_ptr<LazyFile>> files_;
     std::unordered_map<uint64_t, LazyFile*> requests_;
     uint64_t next_request_ = kOurs;

@@ -20,6 +20,7 @@ struct NodeOptions {
     std::string link = "auto";                 // auto, io_uring or epoll: how event loops wait
     uint64_t cache_bytes = 1024ull << 20;      // file contents kept for further guests
     uint64_t lazy_above = 128ull << 20;        // files bigger than that are mapped without being fetched (docs/design.md)
+    uint64_t lazy_bytes = UINT64_MAX;          // of those, that one job may have here at once
     bool all_cpus = false;                     // guests may use CPUs whose numbers their home doesn't have
     std::string lanes = "auto";                // off, or always: also for guests that make few calls (tests)
     unsigned patience_s = kPatienceSeconds;

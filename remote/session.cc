@@ -156,7 +156,7 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     auto lazily = lazy_mappings_work();
     if (!lazily) OMX_DEBUG("big files are fetched whole: {}", lazily.error().what);
     w.userfaultfd = lazily && !foregoes(options, "userfaultfd");
-    w.lazy_above = options.lazy_above;
+    w.lazy_above = options.lazy_above, w.lazy_bytes = options.lazy_bytes;
     auto scheduling = SchedulingHere::of_this_node(options.all_cpus);
     if (!scheduling) return std::unexpected(scheduling.error());
     w.scheduling = std::move(*scheduling);

@@ -13,7 +13,8 @@ constexpr std::chrono::milliseconds kTellLater{1};       // much longer than a t
 
 Worker::Worker(WorkerSetup setup, Loop& loop, Link& link)
     : setup_(std::move(setup)), loop_(loop), link_(link), clocks_(std::move(setup_.clocks)),
-      contents_(link, std::move(setup_.cache), std::move(setup_.big_pages)), lazy_files_(link), shared_copies_(link) {}
+      contents_(link, std::move(setup_.cache), std::move(setup_.big_pages)),
+      lazy_files_(link, setup_.lazy_bytes), shared_copies_(link) {}
 
 Worker::~Worker() { end_everything(); }
 

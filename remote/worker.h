@@ -61,6 +61,7 @@ struct WorkerSetup {
     bool sync_wake_up = true, waitid = true, procmap_query = true, userfaultfd = true, lends_memory = true, precopy = true,
          load = true, quiet_clones = true;                               // if the kernel has them
     uint64_t lazy_above = 0;       // bytes of a file that is mapped without being fetched as a whole
+    uint64_t lazy_bytes = UINT64_MAX;
     std::string lacking;           // names of features that home's CPU has and this one hasn't
 };
 

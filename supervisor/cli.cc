@@ -105,6 +105,8 @@ CLI::App* add_node(CLI::App& app, Parsed& p) {
         ->transform(CLI::AsSizeValue(false));
     node->add_option("--lazy-above", p.node.lazy_above, "Mapped files bigger than that are fetched as they are touched")
         ->transform(CLI::AsSizeValue(false));
+    node->add_option("--lazy-bytes", p.node.lazy_bytes, "Of those a job keeps so much here (default: until memory gets short)")
+        ->transform(CLI::AsSizeValue(false));
     node->add_option("--without", p.node.without)->delimiter(',')->check(CLI::IsMember(kForegone))->group("");
     node->add_option("--test-skew", p.skew)->delimiter(',')->expected(1, 2)->group("");      // likewise
     node->add_flag("--ignore-cpu", p.node.ignore_cpu)->group("");      // tests only

@@ -128,3 +128,25 @@ def case_files_that_are_mapped_no_more_are_let_go_of_at_home(ctx):
     ctx.run_beside([ctx.stage.omxsup, "migrate", str(process.pid), "home"])
     got = ctx.end(process, b"\n")
     ctx.expect(got == (0, b"b'stays' True\n", b""), f"at home again: {got}")
+
+
+READS_ALL_TWICE = """import hashlib, mmap, os, sys
+with open("big", "w+b") as file:
+    for i in range(48): file.write(hashlib.shake_128(bytes([i])).digest(1 << 20))
+    file.flush()
+    memory = mmap.mmap(file.fileno(), 0, mmap.MAP_PRIVATE)
+memory[5000:5003] = b"own"
+for _ in range(2): print(hashlib.sha256(memory).hexdigest(), memory[5000:5003])
+with open("copy", "wb") as copy: copy.write(memoryview(memory)[1 << 20:3 << 20])
+print(hashlib.sha256(open("copy", "rb").read()).hexdigest())
+"""
+
+
+def case_a_mapped_file_may_be_bigger_than_the_nodes_room(ctx):
+    native = ctx.run(["python3", "-c", READS_ALL_TWICE])
+    node = ctx.stage.node(("--lazy-above=1M", "--lazy-bytes=16M"))
+    got = ctx.run([ctx.stage.omxsup, "run", "--on", node.address, "--stats=stats", "--", "python3", "-c", READS_ALL_TWICE])
+    ctx.expect(got == native, f"{got}, natively {native}")
+    with open(os.path.join(ctx.stage.work, "stats")) as file:
+        stats = json.load(file)
+    ctx.expect(not stats["came_home"] and stats["file_bytes_fetched"] > 90 << 20, f"nothing came twice: {stats}")

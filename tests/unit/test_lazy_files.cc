@@ -178,3 +178,29 @@ TEST_CASE("guests share a big file while its content is the same, and home may c
     CHECK(FileDone::decode(frame->body)->handle == 1);
     CHECK(f.answer(asked));                                       // it was on its way
 }
+
+TEST_CASE("of big files the oldest pieces go when there are too many, and come again when they are touched") {
+    Fixture f;
+    f.files = std::make_unique<LazyFiles>(*f.node, 128 * kKib);
+    uint64_t bytes = 100 * kMib + 5;
+    auto file = *f.files->open({.handle = 1, .bytes = bytes});
+    for (uint64_t at : {bytes - 1, 10 * kMib, 20 * kMib, 30 * kMib}) CHECK(f.answer(f.touch(*file, at)));
+    CHECK_FALSE(file->here(bytes - 1, bytes));                     // no page that holds zeroes is left of its end
+    CHECK_FALSE(file->here(10 * kMib, 10 * kMib + 1));
+    CHECK(file->here(20 * kMib, 20 * kMib + 64 * kKib));
+    CHECK(file->here(30 * kMib, 30 * kMib + 64 * kKib));
+    CHECK(f.answer(f.touch(*file, bytes - 1)));
+    CHECK(text_at(*file, static_cast<off_t>(bytes - 5), 9) == "xxxxx");
+}
+
+TEST_CASE("who waits for more of a big file than may be here gets all of it") {
+    Fixture f;
+    f.files = std::make_unique<LazyFiles>(*f.node, 64 * kKib);
+    auto file = *f.files->open({.handle = 1, .bytes = 100 * kMib});
+    bool came = false;
+    file->want(0, kMib, [&](Status got) { came = got.has_value(); });
+    auto asked = f.asked();
+    for (uint64_t at = 0; at < kMib; at += 64 * kKib) CHECK(f.answer(asked, at, std::string(64 * kKib, 'x'), at + 64 * kKib == kMib));
+    CHECK(came);
+    CHECK(file->here(0, kMib));
+}
