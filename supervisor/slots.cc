@@ -38,21 +38,30 @@ Status leaves_room(const Image& image) {
 Result<std::unique_ptr<SlotMemory>> SlotMemory::make(UniqueFd memfd) {
     if (ftruncate(memfd.get(), OMX_BIG_OFFSET + OMX_PAGE) != 0)
         return fail_errno("can't size a deputy's slots (does a file size limit, ulimit -f, forbid it?)");
-    void* p = mmap(nullptr, size_t{kMaxSlots} * OMX_SLOT_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE,
-                   memfd.get(), 0);
-    if (p == MAP_FAILED) return fail_errno("can't map a deputy's slots");
-    return std::unique_ptr<SlotMemory>(new SlotMemory(std::move(memfd), static_cast<std::byte*>(p)));
+    std::unique_ptr<SlotMemory> slots(new SlotMemory(std::move(memfd)));
+    if (!slots->map_more()) return fail_errno("can't map a deputy's slots");
+    return slots;
+}
+
+// As many again. Those that we have stay where they are, and room for all that there could be is more than `ulimit -v` may allow.
+bool SlotMemory::map_more() {
+    size_t have = ours_.size(), more = std::max<size_t>(have, 1);
+    void* p = mmap(nullptr, more * OMX_SLOT_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE, memfd_.get(),
+                   static_cast<off_t>(have * OMX_SLOT_BYTES));
+    for (size_t i = 0; p != MAP_FAILED && i < more; i++) ours_.push_back(static_cast<std::byte*>(p) + i * OMX_SLOT_BYTES);
+    return p != MAP_FAILED;
 }
 
 SlotMemory::~SlotMemory() {
-    munmap(base_, size_t{kMaxSlots} * OMX_SLOT_BYTES);
+    for (size_t have = 0; have < ours_.size(); have += std::max<size_t>(have, 1))
+        munmap(ours_[have], std::max<size_t>(have, 1) * OMX_SLOT_BYTES);
     if (kept_.ours) munmap(kept_.ours, kept_.bytes);
 }
 
 std::optional<unsigned> SlotMemory::take_slot() {
     auto free = std::find(used_.begin(), used_.end(), false);
     auto index = static_cast<unsigned>(free - used_.begin());
-    if (index >= kMaxSlots) return std::nullopt;
+    if (index >= kMaxSlots || (index == ours_.size() && !map_more())) return std::nullopt;
     if (free == used_.end())
         used_.push_back(true);
     else

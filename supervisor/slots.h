@@ -16,14 +16,14 @@ namespace omx {
 
 class SlotMemory {
 public:
-    static constexpr unsigned kMaxSlots = 4096;
+    static constexpr unsigned kMaxSlots = 16000;     // fewer than a job may have threads: JobLimits
     // Sizes the memfd and maps it. Slot 0 and one page of the big area are mapped by the blob itself.
     static Result<std::unique_ptr<SlotMemory>> make(UniqueFd memfd);
     ~SlotMemory();
     SlotMemory(const SlotMemory&) = delete;
 
-    Slot& slot(unsigned index) { return *reinterpret_cast<Slot*>(base_ + size_t{index} * OMX_SLOT_BYTES); }
-    std::byte* slot_data(unsigned index) { return base_ + size_t{index} * OMX_SLOT_BYTES + OMX_PAGE; }
+    Slot& slot(unsigned index) { return *reinterpret_cast<Slot*>(ours_.at(index)); }
+    std::byte* slot_data(unsigned index) { return ours_.at(index) + OMX_PAGE; }
     static DeputyAddr slot_address(unsigned index) {
         return DeputyAddr(OMX_SLOTS_BASE + uint64_t{index} * OMX_SLOT_BYTES);
     }
@@ -44,9 +44,10 @@ public:
     std::vector<SlotOp> growth_for(const Big&);
 
 private:
-    SlotMemory(UniqueFd memfd, std::byte* base) : memfd_(std::move(memfd)), base_(base) {}
+    explicit SlotMemory(UniqueFd memfd) : memfd_(std::move(memfd)) {}
+    bool map_more();
     UniqueFd memfd_;
-    std::byte* base_;
+    std::vector<std::byte*> ours_;           // where we have each slot
     std::vector<bool> used_{true};
     unsigned slots_mapped_ = 1;              // in the deputy
     uint64_t big_mapped_ = OMX_PAGE;         // in the deputy

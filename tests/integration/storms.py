@@ -1,4 +1,5 @@
 """Cases of many beginnings and ends, in a row and at once. The guest programs do the same with few, in all modes."""
+from context import read_line
 
 
 def expect_as_natively(ctx, *command):
@@ -42,3 +43,12 @@ def case_a_supervisor_with_few_descriptors(ctx):
     words = ctx.stage.words("remote", ["python3", "-c", WANTS_MUCH])
     got = ctx.run(["prlimit", "--nofile=256", *words])
     ctx.expect(got == (0, b"True {0}\n", b""), f"{got}")
+
+
+def case_a_supervisor_with_a_limit_of_memory(ctx):
+    """It has its user's, as on a cluster's login node, and a hundred processes to look after."""
+    words = ctx.stage.words("remote", ["sh", "-c", "exec 3<&0; for i in $(seq 100); do cat <&3 & done; echo all; wait; echo over"])
+    process = ctx.start(["prlimit", f"--as={2 << 30}", *words])
+    said = read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    got = ctx.end(process, b"")
+    ctx.expect((said, got) == (b"all\n", (0, b"over\n", b"")), f"{said!r} {got}")
