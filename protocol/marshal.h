@@ -15,8 +15,9 @@
 // n bytes, then the attachment.
 //
 // More than kMaxPayload bytes in one direction don't fit a frame. Reads, writes, sends and receives of more are made
-// shorter (as the kernel itself does beyond 2 GiB): they return a short count. recvmmsg and sendmmsg handle fewer
-// messages. Any other buffer is laid out up to there, before a guard page.
+// shorter (as the kernel itself does beyond 2 GiB): they return a short count, unless the worker makes several of one
+// (remote/long_transfers.cc). recvmmsg and sendmmsg handle fewer messages. Any other buffer is laid out up to there, before a
+// guard page.
 #pragma once
 #include "protocol/frames.h"
 #include "protocol/guest_memory.h"

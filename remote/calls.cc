@@ -122,6 +122,7 @@ bool Worker::take_notification(Listener& l) {
     t->call_site = n->data.instruction_pointer;
     t->maps_shared = 0;
     t->attaches = false;
+    t->transfer.reset();
     t->restart_is_ours = false;
     if (t->made_again.nr != nr || t->made_again.rip + 2 != t->call_site) t->made_again = {};
     put_in_time_left(*t, nr, args);
@@ -189,6 +190,7 @@ void Worker::begin_call(Thread& t, uint64_t notification, uint32_t nr, const Cal
             if (answered_here(t, notification, nr, args)) return;
             [[fallthrough]];
         case Place::forward: case Place::tell:
+            if (begins_long_transfer(t, call)) return;
             if (news_) heat(t, notification, nr, args);
             forward(t, notification, nr, args);
             return;
@@ -331,6 +333,7 @@ void Worker::call_over(Thread& t) {
 
 void Worker::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
     auto& listener = *t.process->listener;
+    if (t.transfer) return go_on_transferring(t, call.notification, reply.head);
     if (reply.head.restart) return interrupt_call(t, call, reply.head.restart);
     t.made_again = {};
     bool failed = reply.head.result < 0 && reply.head.result > -4096;

@@ -11,6 +11,7 @@
 #include "remote/guest_process_memory.h"
 #include "remote/ahead.h"
 #include "remote/lane.h"
+#include "remote/long_transfers.h"
 #include "remote/neighbours.h"
 #include "remote/homing.h"
 #include "remote/listener.h"
@@ -79,6 +80,7 @@ struct GuestThread {
     HomeTid tid;
     GuestProcess* process = nullptr;
     GuestCall call;
+    std::optional<LongTransfer> transfer;        // of which that is a piece
     size_t told = 0;                             // calls that it hasn't waited for since its last reply
     uint64_t timed_ns = 0;                       // the CPU time at which it got its last signal of setitimer's timers
     bool exiting = false;                        // has called exit; nothing of its code runs any more

@@ -189,7 +189,7 @@ void Worker::stop_for_home(Thread& t) {
 
 void Worker::leave_call_at_home(Thread& t) {
     auto& call = t.call;
-    if (!call.id || !call.notification || call.both || has_two_halves(call.nr, call.args)) return;
+    if (!call.id || !call.notification || call.both || t.transfer || has_two_halves(call.nr, call.args)) return;
     t.left_at_home = true;
     t.process->listener->answer(call.notification, -abi::kErestartNoIntr);
 }
@@ -206,6 +206,7 @@ void Worker::begin_on_the_way(Thread& t, uint64_t notification, uint32_t nr, con
         t.process->listener->answer(notification, -abi::kErestartNoIntr);
         return;
     }
+    if (begins_long_transfer(t, {.notification = notification, .nr = nr, .args = args})) return;
     tell_mask(t);
     if (forward(t, notification, nr, args)) leave_call_at_home(t);
 }

@@ -218,6 +218,7 @@ void Worker::wait_for_content(Thread& t, uint64_t notification, const ProcessMem
                            if (!thread || thread->content_wanted != wanted || thread->process->killed) return;
                            thread->content_wanted = 0;
                            if (!got) return lose(*thread->process, SYS_mmap, {}, got.error().what);
+                           if (thread->transfer) return transfer_piece(*thread, notification);
                            begin_again(*thread, notification);
                        });
 }

@@ -139,6 +139,7 @@ memory[5000:5003] = b"own"
 for _ in range(2): print(hashlib.sha256(memory).hexdigest(), memory[5000:5003])
 with open("copy", "wb") as copy: copy.write(memoryview(memory)[1 << 20:3 << 20])
 print(hashlib.sha256(open("copy", "rb").read()).hexdigest())
+print(os.writev(os.open("copy", os.O_WRONLY), [memory, memory]), hashlib.sha256(open("copy", "rb").read()).hexdigest())
 """
 
 
