@@ -190,7 +190,7 @@ void Worker::begin_call(Thread& t, uint64_t notification, uint32_t nr, const Cal
             if (answered_here(t, notification, nr, args)) return;
             [[fallthrough]];
         case Place::forward: case Place::tell:
-            if (begins_long_transfer(t, call)) return;
+            if (begins_shorter_write(t, call) || begins_long_transfer(t, call)) return;
             if (news_) heat(t, notification, nr, args);
             forward(t, notification, nr, args);
             return;
@@ -334,7 +334,9 @@ void Worker::call_over(Thread& t) {
 void Worker::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
     auto& listener = *t.process->listener;
     if (t.transfer) return go_on_transferring(t, call.notification, reply.head);
+    if (reply.head.restart && !reply.attachment.empty()) t.overtaken_write.overtaken({call.nr, call.args}, t.process->memory);
     if (reply.head.restart) return interrupt_call(t, call, reply.head.restart);
+    t.overtaken_write.made({call.nr, call.args}, reply.head.result);
     t.made_again = {};
     bool failed = reply.head.result < 0 && reply.head.result > -4096;
     bool copies = call.nr == SYS_process_vm_readv || call.nr == SYS_process_vm_writev;

@@ -13,6 +13,7 @@
 #include "remote/lane.h"
 #include "remote/long_transfers.h"
 #include "remote/neighbours.h"
+#include "remote/overtaken_write.h"
 #include "remote/homing.h"
 #include "remote/listener.h"
 #include "remote/stub.h"
@@ -81,6 +82,7 @@ struct GuestThread {
     GuestProcess* process = nullptr;
     GuestCall call;
     std::optional<LongTransfer> transfer;        // of which that is a piece
+    OvertakenWrite overtaken_write;
     size_t told = 0;                             // calls that it hasn't waited for since its last reply
     uint64_t timed_ns = 0;                       // the CPU time at which it got its last signal of setitimer's timers
     bool exiting = false;                        // has called exit; nothing of its code runs any more

@@ -23,21 +23,21 @@ constexpr Kind kKinds[] = {
     {SYS_preadv2, false, true, true, true},   {SYS_pwritev2, true, true, true, true},
 };
 
-std::vector<LongTransfer::Buffer> buffers_of(const Kind& kind, const CallArgs& args, GuestMemory& memory) {
-    if (!kind.vectors) return {{args[1], args[2]}};
-    std::vector<LongTransfer::Buffer> buffers(args[2] <= IOV_MAX ? args[2] : 0);
+}  // namespace
+
+std::vector<LongTransfer::Buffer> LongTransfer::buffers_of(const CallArgs& args, bool vectors, GuestMemory& memory) {
+    if (!vectors) return {{args[1], args[2]}};
+    std::vector<Buffer> buffers(args[2] <= IOV_MAX ? args[2] : 0);
     auto bytes = std::as_writable_bytes(std::span(buffers));
     if (memory.read(GuestAddr(args[1]), bytes) != bytes.size()) buffers.clear();
     return buffers;
 }
 
-}  // namespace
-
 std::optional<LongTransfer> LongTransfer::of(const Call& call, GuestMemory& memory) {
     auto& args = call.args;
     auto kind = std::ranges::find(kKinds, call.nr, &Kind::nr);
     if (kind == std::end(kKinds) || (!kind->vectors && args[2] <= kMaxPayload) || (kind->has_flags && args[5])) return std::nullopt;
-    auto buffers = buffers_of(*kind, args, memory);
+    auto buffers = buffers_of(args, kind->vectors, memory);
     uint64_t all = 0;
     for (auto& [at, bytes] : buffers) {
         if (bytes && !marshal::user_range(at, bytes)) return std::nullopt;

@@ -4,6 +4,7 @@
 #include "protocol/table.h"
 #include <deque>
 #include <optional>
+#include <vector>
 
 namespace omx {
 
@@ -11,6 +12,8 @@ struct LongTransfer {
     struct Buffer { uint64_t at = 0, bytes = 0; };       // an iovec
     struct Call { uint32_t nr = 0; CallArgs args{}; };
 
+    // Of read, write and their kin, which name one or, with `vectors`, many. Empty: they can't be read.
+    static std::vector<Buffer> buffers_of(const CallArgs&, bool vectors, GuestMemory&);
     // nullopt: the call is another one, or a short one, or one that the kernel refuses as a whole.
     static std::optional<LongTransfer> of(const Call&, GuestMemory&);
     Call next_piece() const;

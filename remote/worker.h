@@ -108,6 +108,7 @@ private:
     void tell(const ToldCall&);
     void begin_life_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     bool forward(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, bool both = false);
+    bool begins_shorter_write(Thread&, const GuestCall&);
     bool begins_long_transfer(Thread&, const GuestCall&);
     void transfer_piece(Thread&, uint64_t notification);
     void go_on_transferring(Thread&, uint64_t notification, const ReplyHead&);

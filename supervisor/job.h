@@ -91,7 +91,7 @@ private:
     void reply(Thread&, const ReplyHead&, View attachment = {}, std::string_view where = "deputy");
     Writer begin_reply(const CallOrigin&);
     void send_reply(const CallOrigin&, View tail = {}, PagePipe* pages = nullptr);
-    void answer_without_deputy(const CallHead&, const CallOrigin&, const ReplyHead&);
+    void answer_without_deputy(const CallHead&, const CallOrigin&, const ReplyHead&, View attachment = {});
     void refuse_call(Thread&, const CallHead&, std::string_view why);
     static bool leads_to_own_numbers(const Thread&, const CallHead&);
     void send_caller_home(Thread&, const CallHead&, const CallOrigin&, std::string_view why);
@@ -194,6 +194,8 @@ private:
     using FindOurs = std::function<const std::byte*(uint64_t address)>;           // where a call's argument lies
     static uint16_t restart_of_not_begun(const Thread&, const HomeCall&, const FindOurs&);
     static uint16_t restart_of_not_begun(Thread&, const HomeCall&);
+    enum class Sink { other, file, stream };
+    static Sink sink_of_long_write(const Thread&, const CallHead&, View body);
     static bool would_wait(const Thread&, const HomeCall&);
     void interrupt_call(Thread&);
     static void unblock_after_call(const Thread& caller, HomeTid);

@@ -93,7 +93,8 @@ void Job::on_call(const CallOrigin& from, View body) {
     // The call and a signal have crossed: nothing would interrupt it any more. It begins anew, behind the handler; but a wait
     // is over then, or an alarm that rings as it begins would be lost.
     // Likewise if it would block the signal, which then would be pending where nobody at home sees it.
-    if (t->process->signals_on_their_way && misses_signals(*head)) return answer_not_begun(*t, *head, from, body);
+    if (t->process->signals_on_their_way && misses_signals(*head) && sink_of_long_write(*t, *head, body) != Sink::file)
+        return answer_not_begun(*t, *head, from, body);
     bool two_halves = t->process->stopped && has_two_halves(head->nr, head->args);
     if (two_halves && head->nr == SYS_clone)                   // see finishes_its_call
         return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
@@ -447,10 +448,10 @@ void Job::send_reply(const CallOrigin& to, View tail, PagePipe* pages) {
 }
 
 // An answer that no deputy had to be asked for.
-void Job::answer_without_deputy(const CallHead& head, const CallOrigin& from, const ReplyHead& reply) {
+void Job::answer_without_deputy(const CallHead& head, const CallOrigin& from, const ReplyHead& reply, View attachment) {
     HomeCall call{.tid = head.tid, .nr = head.nr, .guest = head.args};
     auto w = begin_reply(from);
-    encode_reply(call, reply, w);
+    encode_reply(call, reply, w, attachment);
     send_reply(from);
     if (setup_.trace_file)
         trace(head.tid, std::string(call_name(head.nr)) + "(…)", head.nr, reply.result, "supervisor");

@@ -1,9 +1,12 @@
 // Calls that have met a signal before their deputy could begin them. For their guests they have begun: home may have been
 // busy, or memory travelling, for longer than it took an alarm to ring.
 #include <fcntl.h>
+#include <linux/major.h>
 #include <poll.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 
 #include <cstring>
 #include <fstream>
@@ -17,6 +20,8 @@
 namespace omx {
 
 namespace {
+constexpr size_t kLongWriteBytes = 16 << 10;           // a shorter one is as fast as any other call
+
 // What a call on a descriptor waits for; 0: it is none that does, or it doesn't want to.
 short waits_for(uint32_t nr, const CallArgs& args) {
     auto unless = [](uint64_t flags, short events) { return flags & MSG_DONTWAIT ? short{0} : events; };
@@ -73,6 +78,21 @@ bool Job::misses_signals(const CallHead& head) {
            (may_block(head.nr, head.args) || head.nr == SYS_rt_sigprocmask);
 }
 
+// A write may travel for longer than a timer takes to ring again, and would never begin. A file keeps nobody waiting, so it may
+// begin in front of the handler. A stream may take less than it is given if a handler runs (remote/overtaken_write.h).
+Job::Sink Job::sink_of_long_write(const Thread& t, const CallHead& head, View body) {
+    if (body.size() <= kLongWriteBytes || waits_for(head.nr, {}) != POLLOUT) return Sink::other;
+    auto file = borrow_descriptor(t, static_cast<int>(head.args[0]));
+    struct stat facts;
+    if (!file || fstat(file->get(), &facts) < 0) return Sink::other;
+    bool is_null = S_ISCHR(facts.st_mode) && major(facts.st_rdev) == MEM_MAJOR;
+    if (S_ISREG(facts.st_mode) || S_ISBLK(facts.st_mode) || is_null) return Sink::file;
+    int type = 0;
+    socklen_t bytes = sizeof type;
+    if (S_ISSOCK(facts.st_mode)) getsockopt(file->get(), SOL_SOCKET, SO_TYPE, &type, &bytes);
+    return type == SOCK_STREAM || S_ISFIFO(facts.st_mode) || isatty(file->get()) ? Sink::stream : Sink::other;
+}
+
 void Job::answer_not_begun(const Thread& t, const CallHead& head, const CallOrigin& from, View body) {
     not_begun_arena_.reset();
     auto call = decode_call(body, not_begun_arena_);
@@ -80,7 +100,10 @@ void Job::answer_not_begun(const Thread& t, const CallHead& head, const CallOrig
     auto ours = [&](uint64_t at) {
         return at == not_begun_arena_.bad_address().value ? nullptr : reinterpret_cast<const std::byte*>(at);
     };
-    answer_without_deputy(head, from, {.result = -EINTR, .restart = restart_of_not_begun(t, *call, ours)});
+    static constexpr std::byte kMayBeShorter{1};
+    bool to_stream = !from.lane && sink_of_long_write(t, head, body) == Sink::stream;
+    answer_without_deputy(head, from, {.result = -EINTR, .restart = restart_of_not_begun(t, *call, ours)},
+                          View(&kMayBeShorter, to_stream ? 1 : 0));
 }
 
 // The same of a call that is here and waits for its deputy, which has just been seen to get the signal.
