@@ -1,6 +1,5 @@
 """Processes that were running before omxsup knew of them."""
 import contextlib
-import itertools
 import json
 import os
 import random
@@ -12,9 +11,8 @@ import subprocess
 import time
 
 from context import guest_of, read_line, tracer_of, wait_until
-from fake_node import FakeNode
 from harness import processes
-from harness.frames import ARRIVAL, ASK, EXPECT, EXPECTED, IMAGE_DONE, KILL, PAGES, PROTOCOL_VERSION, READY, frame, text
+from harness.frames import ASK, PROTOCOL_VERSION, frame, text
 
 
 def attach(ctx, pid, *options):
@@ -487,104 +485,6 @@ def case_moved_hundreds_of_times(ctx):
     ctx.expect(sum(stage.moves.values()) >= wanted or ctx.complaints, f"only {stage.moves}")
     if ctx.complaints:
         ctx.complaints.append(f"seed {stage.seed - 1}")
-
-
-def case_killed_while_its_family_leaves(ctx):
-    """At any moment: the others go on, here or there, with all that they share."""
-    script = """import mmap, os, sys, time
-memory = mmap.mmap(-1, 3 << 20)
-workers = []
-for i in range(3):
-    pid = os.fork()
-    if pid == 0:
-        for n in range(1, 201):
-            memory[i << 20] = n % 256
-            time.sleep(0.001)
-        while i == 1: time.sleep(1)
-        memory[(i << 20) + 5] = 1
-        os._exit(i)
-    workers.append(pid)
-print(*workers, flush=True)
-ends = [os.waitpid(pid, 0)[1] for pid in workers]
-print([(memory[i << 20], memory[(i << 20) + 5]) if end < 0x10000 and end & 127 == 0 else "killed" for i, end in enumerate(ends)])"""
-    for delay_ms in range(0, 60, 3):
-        process = ctx.start(["python3", "-c", script])
-        workers = list(map(int, read_line(process.stdout.fileno(), ctx.stage.timeout_s).split()))
-        attached = attach(ctx, process.pid)
-        time.sleep(delay_ms / 1000)                  # the moment that is tried
-        os.kill(workers[1], signal.SIGKILL)
-        out, err = process.communicate(timeout=ctx.stage.timeout_s)
-        ctx.expect((process.returncode, out) == (0, b"[(200, 1), 'killed', (200, 1)]\n"),
-                   f"after {delay_ms} ms: {process.returncode} {out!r} {err!r}")
-        attached.communicate(timeout=ctx.stage.timeout_s)
-
-
-def case_node_speaks_late(ctx):
-    """Of a journey that was called off. The process has begun another one by then, or is at home for good."""
-    node = FakeNode(os.path.join(ctx.stage.directory, "fake"))
-    process = ctx.start(["bash", "-c", f"{ctx.guest('outsider')}; true"])
-    pid = int(read_line(process.stdout.fileno(), ctx.stage.timeout_s).split()[1])
-    words = [ctx.stage.omxsup, "attach", str(process.pid), "--to=" + node.address, "--family"]
-    attached = ctx.start(words, stdin=subprocess.DEVNULL)
-    node.take_link()
-    node.take_arrival()                                            # the shell, which keeps the job alive
-    said = struct.pack("<i", pid)
-    node.expect(EXPECT)
-    ask(ctx, "migrate", pid, "home")
-    asked = ctx.start([ctx.stage.omxsup, "migrate", str(pid), "fake"])
-    node.expect(EXPECT)
-    node.link.send(EXPECTED, said + b"\0")
-    node.expect(ARRIVAL)
-    node.link.send(EXPECTED, said + b"\0")                          # the second one's answer: no room yet
-    node.link.send(READY, said + text(b""))
-    node.expect(PAGES)
-    ask(ctx, "migrate", pid, "home")
-    node.expect(KILL)
-    node.link.send(IMAGE_DONE, said + text(b"no room"))            # sent before that was heard
-    ctx.expect(asked.wait(ctx.stage.timeout_s) == 125, "it is away")
-    asked = ctx.start([ctx.stage.omxsup, "migrate", str(pid), "fake"])
-    node.take_arrival()
-    ctx.expect(asked.wait(ctx.stage.timeout_s) == 0, "it can't leave any more")
-    node.close()
-    node.link.socket.close()
-    attached.communicate(timeout=ctx.stage.timeout_s)
-    process.communicate(timeout=ctx.stage.timeout_s)
-
-
-def case_node_that_dies_while_somebody_leaves(ctx):
-    """At any moment: who has not got there yet goes on at home as if nobody had asked."""
-    guests = [[ctx.guest(name)] for name in ("keeps_busy", "takes_shared_files_along", "works_with_its_family")]
-    natives = [ctx.run(guest) for guest in guests]
-    stayed = 0
-    for delay_ms, (guest, native) in zip(range(0, 60, 3), itertools.cycle(zip(guests, natives))):
-        node = ctx.stage.node()
-        process = ctx.start(guest)
-        words = [ctx.stage.omxsup, "attach", str(process.pid), f"--to={node.address}"]
-        attached = ctx.start(words, stdin=subprocess.DEVNULL)
-        time.sleep(delay_ms / 1000)                  # the moment that is tried
-        ctx.stage.lose(node)
-        out, err = process.communicate(timeout=ctx.stage.timeout_s)
-        said, _ = attached.communicate(timeout=ctx.stage.timeout_s)
-        if b"is away" in said:                      # its memory died with the node
-            with contextlib.suppress(FileNotFoundError):
-                os.unlink(f"/dev/shm/sem.guest-{process.pid}")      # or who gets this number finds it
-            continue
-        stayed += 1
-        got = process.returncode, out, err
-        ctx.expect(got == native, f"after {delay_ms} ms: {got}, natively {native}")
-    ctx.expect(stayed, "all had left before")
-
-
-def case_who_cannot_come_home_goes_on_where_it_is(ctx):
-    guest = ctx.guest("has_memory_where_its_deputy_is")
-    native = ctx.run([guest])
-    process = ctx.start(ctx.stage.words("remote", [guest]))
-    first = read_line(process.stdout.fileno(), ctx.stage.timeout_s)                    # it has that memory now
-    for words in ["migrate", process.pid, "home"], ["detach", process.pid]:
-        status, _, err = ctx.run_beside([ctx.stage.omxsup, *map(str, words)])
-        ctx.expect(status == 125 and b"can't come home" in err, f"{words[0]}: {status} {err!r}")
-    status, out, err = ctx.end(process)
-    ctx.expect((status, first + out, err) == native, f"{status} {first + out!r} {err!r}, natively {native}")
 
 
 def case_let_go_with_its_parents_memory(ctx):

@@ -361,8 +361,9 @@ def case_listening_beyond_loopback_needs_a_word(ctx):
 def run(options, name, user, stage):
     ctx = Context(options, user, stage)
     function = "case_" + name
-    for module in ("cases", "attaching", "away", "big_files", "cores", "failures", "movers", "names", "onward", "other_cpus", "programs",
-                   "rejoining", "scheduling", "several_nodes", "shared_files", "storms", "terminals", "waiting", "wire"):
+    for module in ("cases", "attaching", "away", "big_files", "broken_journeys", "cores", "failures", "movers", "names", "onward",
+                   "other_cpus", "programs", "rejoining", "scheduling", "several_nodes", "shared_files", "storms", "terminals",
+                   "waiting", "wire"):
         case = getattr(importlib.import_module(module), function, None)
         if case:
             return ctx.complaints + (case(ctx) or [])
