@@ -224,10 +224,9 @@ def case_keys_of_a_terminal(ctx):
 
 
 def case_terminal_of_a_job(ctx):
-    script = "tty | cut -c1-9; stty -echo; read x; echo \"got $x\""
+    script = "stty -echo; tty | cut -c1-9; read x; echo \"got $x\""
     _, master = in_terminal(ctx, ctx.stage.words("remote", ["sh", "-c", script]))
     ctx.expect(read_line(master, ctx.stage.timeout_s) == b"/dev/pts/\r\n", "no terminal")
-    time.sleep(0.1)
     os.write(master, b"typed\n")
     said = read_line(master, ctx.stage.timeout_s)
     ctx.expect(said == b"got typed\r\n", f"said {said!r}")

@@ -71,11 +71,13 @@ def case_person_is_told_of_a_broken_link(ctx):
         master, slave = pty.openpty()
         process = ctx.start(words, **({"stderr": slave} if terminal else {}))
         os.close(slave)
-        time.sleep(0.8)
+        if terminal:
+            told = b"".join(read_line(master, ctx.stage.timeout_s) for _ in range(2))
+        else:
+            time.sleep(0.8)                                      # nothing tells of a break here: that is what is tried
         out, err = process.communicate(b"well\n", timeout=ctx.stage.timeout_s)
         ctx.expect((process.returncode, out) == (0, b"well\n"), f"{process.returncode} {out!r} {err!r}")
         if terminal:
-            told = os.read(master, 65536)
             both = rb"omxsup: the link to node testnode is broken \([^\n]+\): [^\n]+\r\nomxsup: the link [^\n]+ is back\r\n"
             ctx.expect(re.match(both, told), f"a person is told {told!r}")
         else:
