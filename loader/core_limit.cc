@@ -10,7 +10,7 @@ namespace {
 // A limit is for files: what goes to a program, or to a socket, isn't held to it.
 uint64_t least_limit() {
     constexpr uint64_t kHeadOfCore = 4096;
-    static const UniqueFd pattern(open("/proc/sys/kernel/core_pattern", O_RDONLY | O_CLOEXEC));
+    UniqueFd pattern(open("/proc/sys/kernel/core_pattern", O_RDONLY | O_CLOEXEC));
     char first = 0;
     bool known = pattern && pread(pattern.get(), &first, 1, 0) == 1;
     return known && (first == '|' || first == '@') ? 0 : kHeadOfCore;

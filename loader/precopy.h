@@ -26,6 +26,8 @@ public:
     // Sends some. `done`: the process may be stopped, since little is left, or it writes too fast for us; all has left by then.
     enum class Next : uint8_t { at_once, when_link_takes_more, done };
     Next send_some(Link&);
+    // Nothing more is sent, and nothing of what has been counts.
+    void give_up() { missed_some_ = true, round_.reset(); }
     uint64_t bytes() const { return bytes_; }          // that have been sent
     // It stands still. Of its `own` pages those stay that the other side lacks; the result is where that one has the rest.
     // `watched`: its mappings that are still those which are watched, as /proc/PID/smaps says.

@@ -382,7 +382,7 @@ void fields(auto& a, Of<ClockFrame> auto& f) {
 void fields(auto& a, Of<AskFrame> auto& f) {
     if (!a.version(f.version)) return;
     a(f.wish), a(f.pid), a.text("place", f.place, kMaxNameBytes);
-    a.require(f.wish >= Wish::list && f.wish <= Wish::next_node, "wish", "is none that there is");
+    a.require(f.wish >= Wish::list && f.wish <= Wish::call_off, "wish", "is none that there is");
     a.require(f.pid.value >= 0, "pid", "is negative");
 }
 void fields(auto& a, Of<PlacedFrame> auto& f) {

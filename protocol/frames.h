@@ -13,7 +13,7 @@
 
 namespace omx {
 
-constexpr uint32_t kProtocolVersion = 24;
+constexpr uint32_t kProtocolVersion = 25;
 constexpr size_t kMostTold = 1024;           // calls of one thread that nobody waits for, between two that have a reply
 constexpr uint32_t kMaxFrameBytes = 64u << 20;     // bounds what is allocated before a frame is understood
 
@@ -356,7 +356,8 @@ struct FileKey {
 };
 
 // What a command wants of a supervisor, of process `pid` (0: of all). Of another version the number alone is decoded.
-enum class Wish : uint8_t { list = 1, home = 2, detach = 3, away = 4, next_node = 5 };
+// `whose`: only whether it is of this job. `call_off`: the journey that was asked for over this connection, if that can be.
+enum class Wish : uint8_t { list = 1, home = 2, detach = 3, away = 4, next_node = 5, whose = 6, call_off = 7 };
 struct AskFrame {
     uint32_t version = kProtocolVersion;
     Wish wish = Wish::list;

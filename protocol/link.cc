@@ -56,10 +56,10 @@ Bytes joined(std::span<const iovec> pieces) {
 }  // namespace
 
 struct Link::Impl {
-    Impl(std::unique_ptr<Channel> c, Loop& l) : channel(std::move(c)), loop(l) {}
+    Impl(std::unique_ptr<Channel> c, Loop& l) : channel(std::move(c)), loop(&l) {}
 
     std::unique_ptr<Channel> channel;
-    Loop& loop;
+    Loop* loop;
     SendQueue queue;
     ReceiveBuffer buffer;
     LinkCounters counters;
@@ -219,14 +219,14 @@ void Link::Impl::send_queued() {
 void Link::Impl::watch() {
     if (watching || send_error) return;
     watching = true;
-    loop.watch_writable(channel->fd(), [this] { writable(); });
+    loop->watch_writable(channel->fd(), [this] { writable(); });
 }
 
 void Link::Impl::writable() {
     send_queued();
     if (!queue.empty() && !send_error) return;
     watching = false;
-    loop.unwatch_writable(channel->fd());      // ends this handler's closure: nothing of it is used from here on
+    loop->unwatch_writable(channel->fd());      // ends this handler's closure: nothing of it is used from here on
 }
 
 // ---- receiving ----
@@ -273,7 +273,7 @@ Result<std::optional<Frame>> Link::Impl::receive() {
 Link::Link(std::unique_ptr<Channel> channel, Loop& loop) : impl_(std::make_unique<Impl>(std::move(channel), loop)) {}
 
 Link::~Link() {
-    if (impl_->watching) impl_->loop.unwatch_writable(impl_->channel->fd());
+    if (impl_->watching) impl_->loop->unwatch_writable(impl_->channel->fd());
 }
 
 void Link::lead_each_by(FrameType type, std::function<Bytes()> body) { leader_ = type, leader_body_ = std::move(body); }
@@ -388,7 +388,7 @@ Status Link::resume(std::unique_ptr<Channel> channel, uint64_t frames_there, Vie
     auto& link = *impl_;
     if (!link.unseen || !link.unseen->seen_exactly(frames_there))
         return std::unexpected(Error{fmt::format("the peer can't have received {} frames", frames_there), EPROTO});
-    if (std::exchange(link.watching, false)) link.loop.unwatch_writable(link.channel->fd());
+    if (std::exchange(link.watching, false)) link.loop->unwatch_writable(link.channel->fd());
     link.channel = std::move(channel);
     link.send_error.reset();
     link.receive_error.reset();
@@ -400,6 +400,15 @@ Status Link::resume(std::unique_ptr<Channel> channel, uint64_t frames_there, Vie
     link.send_queued();
     if (!link.queue.empty()) link.watch();
     return {};
+}
+
+void Link::prepare_for_fork() {
+    if (impl_->unseen) impl_->unseen->copy_pages();
+}
+
+void Link::go_on_in(Loop& loop) {
+    impl_->loop = &loop;
+    if (std::exchange(impl_->watching, false)) impl_->watch();
 }
 
 size_t Link::kept_bytes() const { return queued_bytes() + (impl_->unseen ? impl_->unseen->bytes() : 0); }

@@ -139,6 +139,10 @@ public:
     Status resume(std::unique_ptr<Channel>, uint64_t frames_there, View greeting = {});
     size_t kept_bytes() const;           // queued ones included
     void swap(Link& other) { std::swap(impl_, other.impl_); }      // while nothing is Together on either
+    // For a forked child to go on with it: then it needs no descriptor but fd(). The child names its own loop; the parent, if it
+    // leaves it to the child, destroys it without another word.
+    void prepare_for_fork();
+    void go_on_in(Loop&);
     // Of what was sent, the frames that the other end doesn't have yet, as far as we know. They are forgotten.
     std::deque<Bytes> take_unseen();
 

@@ -76,6 +76,18 @@ std::unique_ptr<PagePipe> UnseenFrames::share(const PagePipe& pages) {
     return shared->share(pages) ? std::move(shared) : nullptr;
 }
 
+void UnseenFrames::copy_pages() {
+    for (auto& block : blocks_) {
+        auto pages = std::move(block.pages);
+        if (!pages) continue;
+        auto head = block.bytes.size();
+        bytes_ += pages->bytes();
+        block.bytes.resize(head + pages->bytes());
+        pages->take(block.bytes.data() + head);
+    }
+    spare_pages_.reset(), used_pages_.reset();
+}
+
 bool UnseenFrames::seen(uint16_t frames) {
     return seen_exactly(seen_ + static_cast<uint16_t>(frames - static_cast<uint16_t>(seen_)));
 }
@@ -99,6 +111,7 @@ void UnseenFrames::drop_first() {
 }
 
 std::deque<Bytes> UnseenFrames::take() {
+    copy_pages();
     std::deque<Bytes> frames;
     for (auto& block : blocks_)
         while (block.begin < block.bytes.size()) {
@@ -106,12 +119,7 @@ std::deque<Bytes> UnseenFrames::take() {
             auto& frame = frames.emplace_back(block.bytes.begin() + static_cast<ptrdiff_t>(block.begin),
                                               block.bytes.begin() + static_cast<ptrdiff_t>(end));
             block.begin = end;
-            if (end < block.bytes.size()) continue;
-            frame.insert(frame.end(), block.body.begin(), block.body.end());
-            if (!block.pages) continue;
-            auto whole = frame.size(), rest = block.pages->bytes();
-            frame.resize(whole + rest);
-            block.pages->take(frame.data() + whole);
+            if (end == block.bytes.size()) frame.insert(frame.end(), block.body.begin(), block.body.end());
         }
     blocks_.clear();
     count_ = bytes_ = 0;

@@ -22,6 +22,9 @@ public:
     // The same pages once more, to be added when they have left; null: there is no room for them.
     std::unique_ptr<PagePipe> share(const PagePipe&);
 
+    // Out of their pipes, all of which are closed.
+    void copy_pages();
+
     // The other end has received so many frames, modulo 2^16. False: so many it can't have.
     bool seen(uint16_t frames);
     // … so many exactly.

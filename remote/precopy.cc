@@ -81,8 +81,8 @@ void Worker::stop_behind_its_memory(Process& p) {
 void Worker::on_expected(const ExpectedFrame& expected) {
     auto p = guests_.process(expected.pid);
     if (!p || !p->going_ahead || p->homing) return;
-    if (!expected.has_rooms) return stop_behind_its_memory(*p);
     auto& ahead = *p->going_ahead;
+    if (!expected.has_rooms) return ahead.watch ? ahead.watch->give_up() : stop_behind_its_memory(*p);
     ahead.since = steady_clock::now();
     if (p->userfault) watch_going_ahead(*p, std::move(p->userfault));
     ahead.to_be_watched = !ahead.watch;

@@ -5,11 +5,13 @@
 
 #include <algorithm>
 #include <charconv>
+#include <csignal>
 #include <fstream>
 
 #include "loader/task_status.h"
 #include "supervisor/control.h"
 #include "supervisor/movers.h"
+#include "supervisor/progress.h"
 #include "supervisor/run.h"
 #include "supervisor/stats.h"
 
@@ -32,7 +34,8 @@ Result<std::unique_ptr<Link>> reach(pid_t supervisor, Loop& loop) {
     return std::make_unique<Link>(plain_channel(std::move(socket)), loop);
 }
 
-std::vector<pid_t> supervisors() {
+// All of them, or those that say they have one of these as a resident.
+std::vector<pid_t> supervisors(std::span<const HomePid> residents = {}) {
     std::vector<pid_t> found;
     std::ifstream sockets("/proc/net/unix");
     for (std::string line; std::getline(sockets, line);) {
@@ -40,7 +43,9 @@ std::vector<pid_t> supervisors() {
         pid_t pid = 0;
         if (at == line.npos) continue;
         auto begin = line.data() + at + 8, end = line.data() + line.size();
-        if (std::from_chars(begin, end, pid).ptr == end && pid > 0) found.push_back(pid);
+        std::string_view rest(std::from_chars(begin, end, pid).ptr, end);
+        auto is_named = [&](HomePid resident) { return rest == fmt::format("/{}", resident.value); };
+        if (pid > 0 && (residents.empty() ? rest.empty() : std::ranges::any_of(residents, is_named))) found.push_back(pid);
     }
     std::ranges::sort(found);                      // a listening socket, and one for each connection
     found.erase(std::ranges::unique(found).begin(), found.end());
@@ -90,8 +95,12 @@ void print_table(const std::vector<PlacedFrame>& processes) {
 
 // ---- moving ----
 
-// However long it takes.
-Result<MovedFrame> next_word(Link& link) {
+volatile sig_atomic_t interrupts = 0;
+
+// However long it takes. An interrupt is let through only while we wait, or it might come just before.
+Result<MovedFrame> next_word(Link& link, HomePid pid, bool& called_off) {
+    sigset_t interrupt, usual;
+    sigemptyset(&interrupt), sigaddset(&interrupt, SIGINT);
     for (;;) {
         auto frame = link.receive();
         if (!frame) return fail(fmt::format("its supervisor has ended: {}", frame.error().what));
@@ -99,15 +108,20 @@ Result<MovedFrame> next_word(Link& link) {
             if ((*frame)->type == FrameType::moved) return MovedFrame::decode((*frame)->body);
             return fail(fmt::format("its supervisor answers with a {} frame", name((*frame)->type)));
         }
+        sigprocmask(SIG_BLOCK, &interrupt, &usual);
+        if (interrupts && !std::exchange(called_off, true)) link.send(FrameType::ask, 0, AskFrame{.wish = Wish::call_off, .pid = pid});
         pollfd ready{link.fd(), POLLIN, 0};
-        poll(&ready, 1, -1);
+        ppoll(&ready, 1, nullptr, &usual);
+        sigprocmask(SIG_SETMASK, &usual, nullptr);
     }
 }
 
-void show(const MovedFrame& m, bool last) {
-    if (!isatty(STDERR_FILENO)) return;
-    auto text = last ? "" : fmt::format("{}, {:.1f} MiB", m.text, static_cast<double>(m.bytes) / (1 << 20));
-    fmt::print(stderr, "\r\033[K{}", text);
+// About: pages of files count, which don't travel, and some pages travel twice. 0: nobody sees a line for which it is needed.
+uint64_t bytes_to_travel(HomePid pid, pid_t supervisor, Loop& loop) {
+    std::vector<PlacedFrame> all;
+    if (isatty(STDERR_FILENO)) take_processes(supervisor, loop, all);
+    auto its = std::ranges::find(all, pid, &PlacedFrame::pid);
+    return its == all.end() ? 0 : its->resident_bytes;
 }
 
 }  // namespace
@@ -132,19 +146,46 @@ std::optional<pid_t> supervisor_of(HomePid pid) {
     return static_cast<pid_t>(tracer);
 }
 
+std::optional<pid_t> job_of(HomePid pid) {
+    if (auto tracer = supervisor_of(pid)) return tracer;
+    std::vector<HomePid> line{pid};                // of its ancestors
+    while (auto parent = TaskStatus(line.back()).number("PPid").value_or(0)) line.emplace_back(static_cast<pid_t>(parent));
+    auto loop = Loop::make(LoopKind::epoll);
+    for (auto supervisor : loop ? supervisors(line) : std::vector<pid_t>()) {
+        auto link = reach(supervisor, **loop);
+        if (!link) continue;
+        (*link)->send(FrameType::ask, 0, AskFrame{.wish = Wish::whose, .pid = pid});
+        auto frame = (*link)->receive_wait(kAnswerMs);
+        auto said = frame && frame->type == FrameType::moved ? MovedFrame::decode(frame->body) : fail("");
+        if (said && said->step == MovedFrame::Step::done) return supervisor;
+    }
+    return std::nullopt;
+}
+
+void let_interrupt_call_off() {
+    struct sigaction call_off{}, now{};
+    call_off.sa_handler = [](int) { interrupts = 1; };
+    call_off.sa_flags = SA_RESTART | static_cast<int>(SA_RESETHAND);
+    if (sigaction(SIGINT, nullptr, &now) == 0 && now.sa_handler != SIG_IGN) sigaction(SIGINT, &call_off, nullptr);
+}
+
+bool was_interrupted() { return interrupts; }
+
 Result<MovedFrame> ask_to_move(HomePid pid, Wish wish, const std::string& place) {
     if (!TaskStatus(pid).exists()) return fail(fmt::format("there is no process {}", pid.value));
-    auto supervisor = supervisor_of(pid);
+    auto supervisor = job_of(pid);
     if (!supervisor) return fail(fmt::format("process {} is in no job of omxsup", pid.value));
     auto loop = Loop::make(LoopKind::epoll);
     if (!loop) return std::unexpected(loop.error());
     auto link = reach(*supervisor, **loop);
     if (!link) return std::unexpected(link.error());
+    Progress progress(bytes_to_travel(pid, *supervisor, **loop));
     (*link)->send(FrameType::ask, 0, AskFrame{.wish = wish, .pid = pid, .place = place});
-    for (;;) {
-        auto moved = next_word(**link);
+    for (bool called_off = false;;) {
+        auto moved = next_word(**link, pid, called_off);
         bool last = !moved || moved->step != MovedFrame::Step::under_way;
-        if (moved) show(*moved, last);
+        if (isatty(STDERR_FILENO))
+            fmt::print(stderr, "\r\033[K{}", last ? "" : progress.line(*moved, std::chrono::steady_clock::now(), columns_of(STDERR_FILENO)));
         if (moved && moved->step == MovedFrame::Step::failed)
             return fail(fmt::format("process {}: {}", pid.value, moved->text));
         if (last) return moved;

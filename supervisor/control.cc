@@ -11,8 +11,8 @@ constexpr size_t kMostClients = 64;
 constexpr ptrdiff_t kMostOthers = 16;                          // others must not take the owner's places
 }  // namespace
 
-ControlAddress::ControlAddress(pid_t supervisor) {
-    auto name = fmt::format("omxsup/{}", supervisor);
+ControlAddress::ControlAddress(pid_t supervisor, HomePid resident) {
+    auto name = resident.value ? fmt::format("omxsup/{}/{}", supervisor, resident.value) : fmt::format("omxsup/{}", supervisor);
     name.copy(address_.sun_path + 1, sizeof address_.sun_path - 1);
     size_ = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + name.size());
 }

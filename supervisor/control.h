@@ -13,15 +13,27 @@
 namespace omx {
 
 // In the abstract namespace: nothing is left behind by a supervisor that is killed. Whoever connects asks the kernel
-// who is at the other end.
+// who is at the other end. With a resident (residents.h) it is the name of a socket that only says whom to ask for that one.
 struct ControlAddress {
-    explicit ControlAddress(pid_t supervisor);
+    explicit ControlAddress(pid_t supervisor, HomePid resident = {});
     const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&address_); }
     socklen_t size() const { return size_; }
 
 private:
     sockaddr_un address_{.sun_family = AF_UNIX, .sun_path = {}};
     socklen_t size_;
+};
+
+// Somebody who waits for a journey.
+struct Asker {
+    uint64_t client;
+    HomePid pid;
+    Wish wish;
+    uint64_t bytes = 0, still_us = 0;                      // of its journey, as last seen
+    std::chrono::steady_clock::time_point told{};
+    std::string place{};                                   // which node
+    unsigned tries = 0;
+    bool waits = false;                                    // to leave, until it is home as a whole
 };
 
 class Control {

@@ -45,6 +45,13 @@ struct ComingAhead {
     uint64_t bytes = 0;
 };
 
+struct FileToHand {
+    uint32_t index;          // in the image
+    int fd;                  // of ours
+    bool for_readers;        // of what can't become writable
+};
+using FilesToHand = std::vector<FileToHand>;
+
 struct Homecoming {
     enum class Step {
         announced,  // its guest stands still; replies and signals stay here

@@ -30,13 +30,16 @@ Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loo
     signals_ = UniqueFd(signalfd(-1, &ours, SFD_CLOEXEC | SFD_NONBLOCK));
     signal(SIGIO, SIG_IGN);     // of a lease that somebody wants us to give up: see outsiders.cc
     (void)control_.open();                       // who starts us may ask for something at once
-    for (auto& held : setup_.held) {
-        auto& p = *processes_.emplace(held.pid, std::make_unique<Process>()).first->second;
-        p.pid = held.pid;
-        if (held.runs) p.program = program_of(p.pid), p.is_now(false, "it was running here");
-        for (auto tid : held.threads)
-            add_thread(p, tid, 0).state = held.runs ? Thread::State::home : Thread::State::unborn;
-    }
+    for (auto& held : setup_.held) take_on(held);
+}
+
+Job::Process& Job::take_on(const HeldProcess& held) {
+    auto& p = *processes_.emplace(held.pid, std::make_unique<Process>()).first->second;
+    p.pid = held.pid;
+    p.untraced_before = held.runs;
+    if (held.runs) p.program = program_of(p.pid), p.is_now(false, "it was running here");
+    for (auto tid : held.threads) add_thread(p, tid, 0).state = held.runs ? Thread::State::home : Thread::State::unborn;
+    return p;
 }
 
 Status Job::run() {
@@ -60,8 +63,7 @@ Status Job::run() {
         heard_at_.reset();
         while (!watched_.empty()) stop_watching(watched_.back());
         answer_senders();
-        tell_askers();
-        tend_next_node();
+        tend_journeys();
         let_debuggers_go_on();
         auto idle_since = Spinner::Clock::now();
         go_on_emptying();
@@ -248,6 +250,7 @@ void Job::end_job(const std::string& line, const std::string& line_of_each) {
     line_of_each_ = line_of_each;
     loop_.unwatch_readable(link_.fd());
     lanes_.drop_all();
+    residents_.clear();
     if (!line.empty()) say(line);
     std::vector<Process*> away, travelling;
     for (auto& [pid, p] : processes_) {
@@ -407,10 +410,10 @@ void Job::end_guest_with_line(Process& p, const std::string& line) {
     send_kill(p);
 }
 
-void Job::send_kill(Process& p) {
+void Job::send_kill(Process& p, Link::Priority priority) {
     if (p.kill_sent || p.guest_gone || !link_up_) return;
     p.kill_sent = true;
-    if (!late_images_.contains(p.pid)) link_.send(FrameType::kill, 0, KillFrame{p.pid});
+    if (!late_images_.contains(p.pid)) link_.send(FrameType::kill, 0, KillFrame{p.pid}, priority);
 }
 
 // The last data page of a slot is ours: guests' buffers are laid out from the front, and what we write here is for a
@@ -476,7 +479,8 @@ void Job::forget(HomeTid tid) {
     threads_.erase(tid);
     p->threads.erase(tid);
     if (!p->threads.empty()) return;
-    if (threads_.empty() && !setup_.colleagues) let_others_go_first();
+    if (p->settles && link_up_) residents_.add(placed(*p), std::move(p->left_asleep));
+    else if (threads_.empty() && !setup_.colleagues) let_others_go_first();
     // SIGKILL takes a thread out of any stop, and on to the one at its exit. If that happens just before we let it go
     // on from the first, it is the second that it goes on from, unseen: no request names the stop that it is meant for.
     bool leaving = p->departure && p->departure->step >= Departure::Step::told;

@@ -13,6 +13,7 @@
 #include "supervisor/control.h"
 #include "supervisor/deputies.h"
 #include "supervisor/descriptors.h"
+#include "supervisor/handover.h"
 #include "supervisor/job_setup.h"
 #include "supervisor/kept_files.h"
 #include "supervisor/known_names.h"
@@ -22,6 +23,7 @@
 #include "supervisor/proc_texts.h"
 #include "supervisor/ptrace.h"
 #include "supervisor/reconnection.h"
+#include "supervisor/residents.h"
 #include "supervisor/shared_files.h"
 #include "supervisor/stats.h"
 #include <csignal>
@@ -236,7 +238,7 @@ private:
     static bool used_up_its_time(HomePid, const GoneFrame&);
     void end_with_line(Process&, const std::string& line);
     void end_guest_with_line(Process&, const std::string& line);
-    void send_kill(Process&);
+    void send_kill(Process&, Link::Priority = Link::Priority::urgent);
     static uint64_t own_data(Thread&, const void*, size_t bytes, size_t offset = 0);
     static uint64_t own_place(const Thread&);
     void run_now(Process&, std::vector<SlotOp>);
@@ -254,6 +256,7 @@ private:
 
     // --- the way home ---
     static constexpr std::string_view kAsked = "it was asked to come home";
+    static constexpr std::string_view kCalledOff = "its journey was called off";
     void ask_home(Process&, std::string_view reason);
     void stay_like_parent(Process&);
     enum class Leaving { all, of_lanes };
@@ -289,12 +292,6 @@ private:
     void plan_actions(Process&);
     void plan_cpu_timers(Process&);
     Result<int> file_for(Process&, const FileKey&, uint64_t bytes);
-    struct FileToHand {
-        uint32_t index;          // in the image
-        int fd;                  // of ours
-        bool for_readers;        // of what can't become writable
-    };
-    using FilesToHand = std::vector<FileToHand>;
     Result<std::vector<SlotOp>> take_file_socket(Process&);
     Result<std::vector<SlotOp>> hand_files(Process&, const FilesToHand&);
     Result<std::vector<SlotOp>> map_files(Process&, const FilesToHand&);
@@ -303,7 +300,7 @@ private:
     void memory_is_whole(Process&);
     void go_on_when_due(Process&);
     void go_on_who_is_due();
-    void end_what_is_left(Process&);
+    void end_what_is_left(Process&, Link::Priority = Link::Priority::urgent);
     void end_guest_of(HomePid);
     static void note_borrowed(Homecoming&);
     static void note_pages(Borrowed&, const PagesFrame&);
@@ -330,6 +327,7 @@ private:
 
     // --- the way out ---
     static constexpr std::string_view kLeaderless = "its main thread has ended";   // and will never stop again
+    static constexpr std::string_view kReadsClock = "a signal's handler has interrupted it while it read a clock";
     std::vector<HomePid> who_leaves_with(HomePid) const;
     std::string_view why_not_now(const Process&) const;
     std::string send_away(Process&);
@@ -403,8 +401,20 @@ private:
     Status put_in_front(const Thread&, ThreadState&);
     void on_next_has_it(const ImageDone&);
     void has_moved_on(Process&);
+    void go_on_there(Process&, NextNode&, Homecoming&, std::span<const StandingThread> = {});
     void take_up_link(NextNode&);
+    std::unique_ptr<NextNode> drop_next_node();
     bool is_made_already(Thread&, const CallHead&, const CallOrigin&, View body);
+
+    // --- … leaving its job ---
+    bool leaves_others_behind() const;
+    Status may_part(const Process&) const;
+    bool stand_still(HomePid, std::vector<StandingThread>&);
+    void go_on_from(std::span<const StandingThread>);
+    void part_with(HomePid);
+    void has_parted(Process&);
+    [[noreturn]] void supervise_alone(std::span<StandingThread>, UniqueFd word);
+    void take_from(Job& former, Process&);
 
     // --- memory of others ---
     void start_memory_check(Thread&, const CallHead&, const CallOrigin&);
@@ -424,12 +434,18 @@ private:
 
     // --- what people ask for ---
     void on_ask(uint64_t client, const AskFrame&);
+    void call_off(uint64_t client);
     void tell_all(uint64_t client);
     PlacedFrame placed(Process&);
     void tell_one(uint64_t client, PlacedFrame, std::optional<std::string_view> use_there);
     void detach_at_home(Process&);
     void tell_how_far(HomePid, uint64_t bytes, std::chrono::nanoseconds stood_still);
     void tell_askers();
+    void tend_journeys() { tend_next_node(), tell_askers(), settle_who_is_home(); }
+    void settle_when_home(const Process&);
+    void settle_who_is_home();
+    Status take_back_residents(HomePid);
+    void answer_at_once(uint64_t client, const AskFrame&);
 
     // --- files ---
     static bool is_steady(int file);
@@ -489,6 +505,7 @@ private:
 
     Thread* thread(HomeTid);
     Process* process(HomePid);
+    Process& take_on(const HeldProcess&);
     Thread& add_thread(Process&, HomeTid, unsigned slot);
     void say(std::string_view line);
 
@@ -497,25 +514,18 @@ private:
     Link& link_;
     Lanes lanes_;
     Control control_;
-    struct Asker {
-        uint64_t client;
-        HomePid pid;
-        Wish wish;
-        uint64_t bytes = 0, still_us = 0;                      // of its journey, as last seen
-        std::chrono::steady_clock::time_point told{};
-        std::string place{};                                   // which node
-        bool waits = false;                                    // to leave, until it is home as a whole
-    };
     MovedFrame how_far(const Asker&);
     bool may_leave_later(Process&);
     static bool runs_at_home(const Process&);
     std::vector<Asker> askers_;
+    Residents residents_{loop_};
+    std::set<HomePid> to_settle_;                              // who become such as soon as they are home
     bool link_up_ = true;                                      // or will be again: see broken_
     std::optional<Error> broken_;                              // why its connection has ended, until there is another one
     std::optional<Reconnection> reconnection_;
     std::optional<AddressWatch> addresses_;
     std::string line_of_each_;                                 // with which processes that were away end when it isn't
-    std::unique_ptr<NextNode> next_;                           // to which its only process is to go
+    std::unique_ptr<NextNode> next_;                           // to which one of its processes is to go
     std::string why_not_next_;                                 // it hasn't, the last time
     JobStats stats_;
     LinkCounters former_links_;

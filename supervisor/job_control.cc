@@ -34,11 +34,13 @@ Use use_of(std::string_view stat) {
 
 void Job::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::list) return tell_all(client);
+    if (ask.wish == Wish::call_off) return call_off(client);
     auto p = process(ask.pid);
-    if (!p || p->ending || !link_up_)
-        return control_.refuse(client, p ? "it is about to end" : "it is no process of this job");
+    if (!p && !residents_.find(ask.pid)) return control_.refuse(client, "it is no process of this job");
     if (ask.wish == Wish::detach && !control_.is_owner(client))
         return control_.refuse(client, "only its owner can let go of it");
+    if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
+    if ((p && p->ending) || !link_up_) return control_.refuse(client, "it is about to end");
     if (ask.wish == Wish::away) {
         bool ours = ask.place.empty() || ask.place == setup_.node_name || ask.place == setup_.node_address;
         if (!ours && !control_.is_owner(client))
@@ -49,6 +51,8 @@ void Job::on_ask(uint64_t client, const AskFrame& ask) {
             return control_.send(client, FrameType::moved, MovedFrame{
                 .step = MovedFrame::Step::other_node, .text = address.empty() ? setup_.node_name : address});
         }
+        if (auto held = take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
+        if (p = process(ask.pid); !p) return control_.refuse(client, "it has ended");
         if (may_leave_later(*p)) return askers_.push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .waits = true});
         if (auto refused = send_away(*p); !refused.empty()) return control_.refuse(client, refused);
     } else if (ask.wish == Wish::next_node) {
@@ -56,11 +60,35 @@ void Job::on_ask(uint64_t client, const AskFrame& ask) {
         if (!refused.empty()) return control_.refuse(client, refused);
     } else {
         p->to_be_let_go |= ask.wish == Wish::detach;
+        p->settles &= ask.wish != Wish::detach;
+        p->called_off = false;
         ask_home(*p, kAsked);
         if (p->departure) stay(*p, kAsked);
+        if (ask.wish == Wish::home) settle_when_home(*p);
     }
     askers_.push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place});
     if (ask.wish == Wish::detach) detach_at_home(*p);
+}
+
+// Nothing has to travel: it is one of the residents, or somebody only wants to know whether it is ours.
+void Job::answer_at_once(uint64_t client, const AskFrame& ask) {
+    if (ask.wish == Wish::next_node) return control_.refuse(client, "it is at home");
+    if (ask.wish == Wish::detach) residents_.remove(ask.pid, true);
+    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done});
+}
+
+// The process goes on where it was, and who has asked hears so; or it is too late for that, and he hears that it is there.
+void Job::call_off(uint64_t client) {
+    auto asker = std::ranges::find(askers_, client, &Asker::client);
+    auto p = asker == askers_.end() ? nullptr : process(asker->pid);
+    if (!p) return;
+    if (asker->wish == Wish::next_node && moves_on(p->pid)) stay_on_node(std::string(kCalledOff));
+    if (asker->wish == Wish::away && p->departure) stay(*p, kCalledOff);
+    if (asker->waits) control_.refuse(client, std::string(kCalledOff)), askers_.erase(asker);
+    else if (asker->wish != Wish::away && p->away && p->wanted_home && !asked_to_end_) {
+        p->called_off = true;                                      // see lead_on
+        if (p->coming_ahead && !p->homecoming) link_.send(FrameType::expected, 0, ExpectedFrame{p->pid, false});
+    }
 }
 
 // It is at home, but for threads that are in calls of their deputies' still.
@@ -81,6 +109,7 @@ bool Job::runs_at_home(const Process& p) {
 
 // What those use that are away, the node has to be asked.
 void Job::tell_all(uint64_t client) {
+    for (auto& said : residents_.all()) tell_one(client, std::move(said), std::nullopt);
     for (auto& [pid, p] : processes_) {
         if (!is_leader(pid)) continue;
         auto said = placed(*p);
@@ -111,9 +140,8 @@ PlacedFrame Job::placed(Process& p) {
 void Job::tell_one(uint64_t client, PlacedFrame said, std::optional<std::string_view> use_there) {
     auto dir = ProcDir::open(said.pid);
     auto home = dir ? dir->read_text("stat") : std::unexpected(dir.error());
-    if (auto t = thread(HomeTid(said.pid.value)); t && home) {
-        auto text = proc_text(*t, ProcFile::stat, *home, use_there, false);
-        auto use = use_of(text);
+    if (auto t = thread(HomeTid(said.pid.value)); home) {
+        auto use = use_of(t ? proc_text(*t, ProcFile::stat, *home, use_there, false) : *home);
         said.cpu_ms = use.cpu_ms, said.resident_bytes = use.resident_bytes;
     }
     control_.send(client, FrameType::placed, said);
@@ -174,7 +202,10 @@ MovedFrame Job::how_far(const Asker& a) {
     if (p && a.wish == Wish::detach && !(p->to_be_let_go && std::ranges::all_of(p->threads, ended)))
         return is(Step::under_way, "");
     if (others_bring_shared_memory(a.pid)) return is(Step::under_way, "who shares memory with it comes, too");
-    bool gone = !p && (a.wish != Wish::detach || !is_leader(a.pid));
+    auto is_held_up = [](auto& t) { return t.second->long_write || t.second->state == Thread::State::ended; };
+    bool settles = p && p->is_in_its_own_code() && !p->borrowed && (p->settles || to_settle_.contains(a.pid));
+    if (settles && !std::ranges::all_of(p->threads, is_held_up)) return is(Step::under_way, "");
+    bool gone = !p && (a.wish == Wish::detach ? !is_leader(a.pid) : !residents_.has(a.pid));
     return gone ? is(Step::failed, "it has ended") : is(Step::done, "");
 }
 
@@ -192,6 +223,8 @@ void Job::tell_askers() {
             auto& d = *p->departure;
             tell_how_far(a.pid, d.bytes, d.step == Departure::Step::expected ? runs : steady_clock::now() - d.since);
         }
+        constexpr unsigned kTries = 10;                            // such a handler is soon over, and none begins now that it is traced
+        if (p && a.wish == Wish::away && p->is_in_its_own_code() && p->why.ends_with(kReadsClock)) a.waits = ++a.tries < kTries;
         if (p && a.waits && !p->homecoming) {
             a.waits = false;
             if (auto refused = send_away(*p); !refused.empty()) return control_.refuse(a.client, refused), true;

@@ -76,12 +76,6 @@ bool lie_in(const std::vector<Region>& regions, uint64_t at, uint64_t end) {
     return true;
 }
 
-// It has closed itself to others of its user, as ssh-agent does: to its tracer, too, unless that is privileged.
-bool is_closed(HomeTid tid) {
-    UniqueFd memory(open(fmt::format("/proc/{}/mem", tid.value).c_str(), O_RDWR | O_CLOEXEC));
-    return !memory && (errno == EACCES || errno == EPERM);
-}
-
 // Ancillary data for one message of descriptors.
 struct FileMessage {
     alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int) * kFilesPerPost)];
@@ -245,7 +239,7 @@ void Job::make_room(Process& p) {
     h.step = Step::mapping;
     h.lead = lead->tid;
     plan_ops(h, std::exchange(p.emptying, {}));          // what was there before it left last
-    h.opened = is_closed(h.lead);
+    h.opened = tracee::is_closed(h.lead);
     if (h.opened) h.work.push_back([] { return Ops{op(SYS_prctl, {PR_SET_DUMPABLE, 1})}; });
     h.work.push_back([this, &p]() -> Result<Ops> {
         OMX_TRY(plan_mapping(p));
@@ -536,6 +530,7 @@ void Job::lead_on(Process& p) {
     if (*posted) return;
     if (moves_on(p.pid)) return send_next_image(p);
     if (setup_.no_room && h.may_stay()) return cannot_come_home(p, "a test wants it so");
+    if (std::exchange(p.called_off, false) && h.reason == kAsked && h.may_stay()) return cannot_come_home(p, kCalledOff);
     h.step = Step::filling;
     link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
 }
@@ -547,8 +542,8 @@ void Job::lead_done(Process& p) {
 }
 
 // On the node: its threads stand still.
-void Job::end_what_is_left(Process& p) {
-    send_kill(p);
+void Job::end_what_is_left(Process& p, Link::Priority priority) {
+    send_kill(p, priority);
     p.kill_sent = false;  // the next one is for its next program
     came_home_.insert(p.pid);
 }

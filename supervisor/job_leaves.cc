@@ -78,7 +78,10 @@ Status Job::take_image(Process& p) {
     for (auto& [tid, t] : p.threads)
         if (tid != tids.front()) tids.push_back(tid);
     if (!thread(tids.front())) return fail(std::string(kLeaderless));
-    OMX_TRY(step_out_of_vdsos(tids, p.vdsos ? *p.vdsos : vdsos_of(tids.front())));
+    auto vdsos = p.vdsos ? *p.vdsos : vdsos_of(tids.front());
+    auto would_return_there = [&](HomeTid tid) { return is_in_handler_over(tid, vdsos); };
+    if (p.untraced_before && std::ranges::any_of(tids, would_return_there)) return fail(std::string(kReadsClock));
+    OMX_TRY(step_out_of_vdsos(tids, vdsos));
     auto capture = capture_at_home(p.pid, *d.company->others, registrar, is_steady);
     if (!capture) return std::unexpected(capture.error());
     OMX_TRY(leave_room_for_deputy(capture->image.regions));
@@ -377,7 +380,7 @@ void Job::has_left(Process& p) {
     auto d = std::move(p.departure);
     p.is_now(true, "");
     p.moves++;
-    p.guest_gone = p.kill_sent = false;
+    p.guest_gone = p.kill_sent = p.untraced_before = false;
     p.actions.reset();                                             // it may have changed them at home
     tell_how_far(p.pid, d->bytes, steady_clock::now() - d->since);
     stats_.processes.push_back({p.pid.value, p.program, "left", "", 0, 0, 0, 0});
@@ -434,10 +437,11 @@ void Job::stay_here(Process& p, std::string_view why) {
         return;
     }
     auto d = std::move(p.departure);
-    p.why = fmt::format("{}{}", p.wanted_home ? "" : "it can't leave: ", why);
+    p.why = fmt::format("{}{}", p.wanted_home || why == kCalledOff ? "" : "it can't leave: ", why);
     if (d->step < Step::told)
         for (auto handle : d->files) files_.erase(handle);
-    if ((d->step >= Step::told || d->has_rooms) && !p.guest_gone) end_what_is_left(p);
+    // Behind those of its pages that are under way: none of them may be taken for one of its next journey.
+    if ((d->step >= Step::told || d->has_rooms) && !p.guest_gone) end_what_is_left(p, Link::Priority::bulk);
     p.guest_gone = false;
     auto& h = *(p.homecoming = std::make_unique<Homecoming>());
     h.reason = p.why;

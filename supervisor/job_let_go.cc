@@ -69,6 +69,7 @@ void return_with_child(HomeTid tid) {
 void Job::let_go(Thread& t) {
     auto tid = t.tid;
     if (is_last(t)) write_stats();
+    if (t.sleeps_here) t.process->left_asleep.emplace(tid, *t.sleeps_here);
     return_with_child(tid);
     tracee::detach(tid);
     forget(tid);
@@ -166,7 +167,7 @@ void Job::on_asked_to_end() {
         _exit(1);  // EXITKILL ends those that are away
     }
     asked_to_end_ = true;
-    for (auto& [pid, p] : processes_) ask_home(*p, kAsked);
+    for (auto& [pid, p] : processes_) p->called_off = false, ask_home(*p, kAsked);
     if (away)
         say(fmt::format("asked to end: {} process{} home; asked again before that, it ends them", away,
                         away == 1 ? " comes" : "es come"));
@@ -176,9 +177,10 @@ void Job::on_asked_to_end() {
 
 // A journey can't be: whoever is at home goes on without us, or as soon as he is out of our code. Others may be away.
 void Job::let_go_who_is_home() {
+    residents_.clear();
     for (auto& [pid, p] : processes_) {
         if (p->away) continue;
-        p->to_be_let_go = true;
+        p->to_be_let_go = true, p->settles = false;
         detach_at_home(*p);
     }
 }

@@ -33,7 +33,7 @@ Status Job::spin() {
     auto news = [&] {
         if (collect_watched()) return true;
         bool others = ++looks_ < kLately || looks_ % kLooksPerTurn == 0;
-        if (!lanes_.empty() && others && take_turn()) return true;
+        if ((!lanes_.empty() || next_) && others && take_turn()) return true;
         answer_senders();
         auto bytes = link_.counters().bytes_in;
         if (!hear()) return hear_children();
@@ -41,6 +41,7 @@ Status Job::spin() {
         return true;
     };
     while (fine && link_up_ && !processes_.empty() && link_.queued_bytes() == 0 && spinner_.wait(news)) {
+        tend_journeys();
         go_on_emptying();
         send_files();
     }
@@ -107,7 +108,7 @@ void Job::heard_over(uint64_t lane) {
 bool Job::hear_link() {
     if (!heard_at_) heard_at_ = Spinner::Clock::now();
     bool any = false;
-    while (link_up_ && !broken_ && (!processes_.empty() || setup_.colleagues)) {
+    while (link_up_ && !broken_ && (!processes_.empty() || setup_.colleagues || !residents_.empty())) {
         auto bytes = link_.counters().bytes_in;
         auto frame = link_.receive();
         if (!frame) return link_broke(frame.error()), true;

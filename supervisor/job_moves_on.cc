@@ -1,6 +1,6 @@
-// A process goes from the node that it is on to another one, and its job with it: nobody else is in it. To the first node that
-// looks like a way home (remote/homing.cc), to the next one like the way from there (remote/arrivals.cc). But its memory doesn't
-// come here, its deputy stays what it is, and a call that can't be left goes on.
+// A process goes from the node that it is on to another one, and its job with it, or, if others are in that, to a job of its own
+// (job_parts.cc). To the first node that looks like a way home (remote/homing.cc), to the next one like the way from there
+// (remote/arrivals.cc). But its memory doesn't come here, its deputy stays what it is, and a call that can't be left goes on.
 //
 //   hello       the next node is greeted, and fetches what the process maps, which still runs.
 //   neighbour   the first one connects to it, for the contents of its memory (remote/onward.cc); else they pass here.
@@ -10,6 +10,7 @@
 //
 // Until then it is whole where it was; whatever fails, it goes on there (job_stays.cc).
 #include <fcntl.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
@@ -52,7 +53,7 @@ bool Job::moves_on(HomePid pid) const { return next_ && next_->pid == pid; }
 
 // Why it can't, if that is clear at once.
 std::string Job::send_on(const Process& p, const std::string& place) {
-    if (!p.away || processes_.size() != 1 || setup_.colleagues) return "it isn't alone in its job";
+    if (!p.away) return "it is at home";
     if (next_ || p.homecoming || p.coming_ahead || p.wanted_home || broken_) return "it is on its way already";
     auto address = Address::parse(place);
     if (!address) return address.error().what;
@@ -184,18 +185,25 @@ void Job::tend_next_node() {
     if (!next_) return;
     auto p = process(next_->pid);
     if (!p || !p->away || p->ending || p->guest_gone) return stay_on_node("it has ended");
+    auto is_idle = [](auto& t) { return t.second->state == Thread::State::idle; };
+    if (next_->has_it && std::ranges::all_of(p->threads, is_idle)) return part_with(p->pid);
     if (!next_->arrival.empty() && next_->link.queued_bytes() == 0)
         next_->link.send(FrameType::arrival, 0, View(std::exchange(next_->arrival, {})));
 }
 
-// The next node gets nothing of it, or nothing more.
-void Job::stay_on_node(std::string why) {
+std::unique_ptr<NextNode> Job::drop_next_node() {
     auto next = std::move(next_);
-    if (!next) return;
     loop_.unwatch_readable(next->link.fd());
-    say_job_is_over(next->link);
     std::erase_if(transfers_, [&](auto& t) { return next->files.contains(t.handle); });
     for (auto handle : next->files) files_.erase(handle);
+    return next;
+}
+
+// The next node gets nothing of it, or nothing more.
+void Job::stay_on_node(std::string why) {
+    if (!next_) return;
+    auto next = drop_next_node();
+    say_job_is_over(next->link);
     why_not_next_ = why;
     auto p = process(next->pid);
     if (p && p->homecoming && p->homecoming->reason == kMovesOn && p->homecoming->image) cannot_come_home(*p, why);
@@ -228,6 +236,9 @@ void Job::ask_for_next_image(Process& p, Thread* lead) {
     h.step = Homecoming::Step::mapping;
     h.lead = lead->tid;
     plan_actions(p);
+    // Yama: ours is no ancestor, but a supervisor that we make may trace whom we may.
+    auto ours = static_cast<uint64_t>(getpid());
+    if (leaves_others_behind()) plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, ours}, OMX_OP_MAY_FAIL)});
     h.work.push_back([this, lead] { return ask_for_actions(*lead); });
     lead_on(p);
 }
@@ -248,7 +259,7 @@ void Job::send_next_image(Process& p) {
 Result<Image> Job::next_image(Process& p) {
     auto& h = *p.homecoming;
     auto image = *h.image;
-    if (processes_.size() != 1) return fail("it has made another process meanwhile");
+    if (leaves_others_behind()) OMX_TRY(may_part(p));
     if (std::ranges::count(image.cpu_timers, CpuTimerState::Kind::limit, &CpuTimerState::kind))
         return fail("its CPU time is limited");
     OMX_TRY(may_leave(p.pid));
@@ -325,7 +336,10 @@ void Job::on_next_has_it(const ImageDone& done) {
     if (!done.error.empty()) return stay_on_node(fmt::format("node {}: {}", next_->hello.host, done.error));
     bool could = p && p->homecoming && p->homecoming->step == Homecoming::Step::filling && next_->arrival.empty();
     if (!could) return stay_on_node("the next node says that it has a process which it can't have yet");
-    has_moved_on(*p);
+    if (p->kill_sent || !p->held.empty()) return stay_on_node("it has ended");     // of which this node knows nothing
+    if (!leaves_others_behind()) return has_moved_on(*p);
+    if (auto may = may_part(*p); !may) return stay_on_node(may.error().what);
+    next_->has_it = true;                                          // see tend_next_node
 }
 
 // From here on it lives there.
@@ -336,13 +350,19 @@ void Job::has_moved_on(Process& p) {
     loop_.unwatch_readable(next->link.fd());
     link_.swap(next->link);
     known_names_.forget();
+    tell_how_far(p.pid, next->bytes, h->stood_still());
+    go_on_there(p, *next, *h);
+    take_up_link(*next);
+}
+
+// The link is that node's. `standing`: its threads, if they have just been taken hold of.
+void Job::go_on_there(Process& p, NextNode& next, Homecoming& h, std::span<const StandingThread> standing) {
     p.is_now(true, "");
     p.moves++;
     p.signals_on_their_way = 0;                                    // to the former node, which has nothing more to say
-    tell_how_far(p.pid, next->bytes, h->stood_still());
-    for (auto& [at, data] : next->brought)
+    for (auto& [at, data] : next.brought)
         link_.send(FrameType::written, 0, PagesFrame{.pid = p.pid, .address = at.value, .last = false, .data = View(data)});
-    for (auto& stands : next->threads) {
+    for (auto& stands : next.threads) {
         auto t = thread(stands.tid);
         if (!t) continue;
         t->interrupted = stands.interrupted;
@@ -354,12 +374,14 @@ void Job::has_moved_on(Process& p) {
         if (!stands.calls) t->late_reply.reset();
         else if (t->active_for_guest()) t->active->made_again = true;
     }
-    auto signals = std::move(h->image->pending);
-    std::ranges::move(h->signals, std::back_inserter(signals));
+    auto signals = std::move(h.image->pending);
+    std::ranges::move(h.signals, std::back_inserter(signals));
     tell_of_signals(p, signals);
     if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
     link_.send(FrameType::go_on, 0, KillFrame{p.pid});
-    take_up_link(*next);
+    auto pid = p.pid;
+    go_on_from(standing);
+    if (!process(pid)) return;
     for (auto& [tid, t] : p.threads)
         if (t->state == Thread::State::idle) run_waiting(*t);
     if (p.stopped)                                                 // its deputy has worked for the journey all the same

@@ -147,7 +147,7 @@ void Job::make_rooms(Thread& t) {
         }
         return post_ours(t, ops);
     }
-    tell_rooms(p, has_mapped(p.pid, ahead->rooms));
+    tell_rooms(p, !p.called_off && has_mapped(p.pid, ahead->rooms));
 }
 
 void Job::on_pages_ahead(const PagesFrame& pages) {

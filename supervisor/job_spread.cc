@@ -43,14 +43,14 @@ void Job::meet_colleagues() {
 
 // A job on several nodes may still start something on this one.
 bool Job::goes_on() {
-    if (!setup_.colleagues) return !processes_.empty();
+    if (!setup_.colleagues) return !processes_.empty() || !residents_.empty();
     for (auto& program : setup_.colleagues->left_behind()) take_over(program);
     auto works = [](auto& t) {
         auto& [tid, thread] = t;
         bool begins = thread->process->handed || thread->state == Thread::State::preparing;
         return begins || (thread->process->away && thread->state == Thread::State::idle);
     };
-    setup_.colleagues->tell(processes_.size(), static_cast<size_t>(std::ranges::count_if(threads_, works)));
+    setup_.colleagues->tell(processes_.size() + !residents_.empty(), static_cast<size_t>(std::ranges::count_if(threads_, works)));
     return !processes_.empty() || (link_up_ && setup_.colleagues->job_goes_on());
 }
 

@@ -81,7 +81,7 @@ void Job::stay_there(Process& p) {
     p.coming_ahead.reset();
     bool moved_on = h->reason == kMovesOn;
     if (!moved_on) p.wanted_home = p.to_be_let_go = false;
-    p.why = fmt::format("it can't {}: {}", moved_on ? "go to another node" : "come home", h->stays);
+    p.why = h->stays == kCalledOff ? h->stays : fmt::format("it can't {}: {}", moved_on ? "go to another node" : "come home", h->stays);
     if (asked_to_end_) say(fmt::format("{} {}", p.program, p.why));
     for (auto& [tid, t] : p.threads) {
         t->sleeps_until.reset();

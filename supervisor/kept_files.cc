@@ -40,6 +40,10 @@ void KeptFiles::inherit(HomePid parent, HomePid child) {
     if (auto theirs = of_.find(parent); theirs != of_.end()) of_.insert_or_assign(child, OfProcess{.files = theirs->second.files});
 }
 
+void KeptFiles::take_from(const KeptFiles& others, HomePid pid) {
+    for (auto& [id, file] : of_[pid].own() = others.files_of(pid)) open_[std::get<FileId>(id)] = file.fd;
+}
+
 void KeptFiles::forget(HomePid pid) {
     if (of_.erase(pid)) forget_closed();
 }

@@ -26,6 +26,7 @@ public:
     // of the process's own must not live longer than natively (its locks, its right to write).
     void keep(HomePid, const FileKey&, int fd);
     void inherit(HomePid parent, HomePid child);
+    void take_from(const KeptFiles& others, HomePid);
     void forget(HomePid);
     std::vector<int> of(HomePid) const;        // all of its
     // -1: not kept.

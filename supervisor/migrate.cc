@@ -15,7 +15,7 @@ Result<MovedFrame> take_along(HomePid pid, const Address& node, int connection) 
     return there ? ask_to_move(pid, Wish::next_node, *there) : std::unexpected(there.error());
 }
 
-// A job has one node. So who is to go to another one and isn't alone in his job, or is in none yet, gets one of his own.
+// By way of home, to a job of his own: who is at home, in a job or in none yet, or can't go straight.
 Result<MovedFrame> move_to_other_node(HomePid pid, const std::string& to, const std::string& node_of_job) {
     if (!Address::parse(to))
         return fail(fmt::format("process {}: {}; any other node is named by its address, HOST:PORT", pid.value,
@@ -27,7 +27,7 @@ Result<MovedFrame> move(const MoveOptions& o) {
     HomePid pid(o.pid);
     if (o.detach) return ask_to_move(pid, Wish::detach);
     if (o.to == "home") return ask_to_move(pid, Wish::home);
-    if (!supervisor_of(pid)) return move_to_other_node(pid, o.to, "");
+    if (!job_of(pid)) return move_to_other_node(pid, o.to, "");
     auto moved = ask_to_move(pid, Wish::away, o.to);
     if (!moved || moved->step != MovedFrame::Step::other_node) return moved;
     auto node = Address::parse(moved->text) ? moved->text : o.to;
@@ -35,7 +35,7 @@ Result<MovedFrame> move(const MoveOptions& o) {
     if (!address) return move_to_other_node(pid, node, moved->text);
     auto connection = connect_to(*address, kConnectMs);
     if (!connection) return std::unexpected(connection.error());
-    if (auto on = take_along(pid, *address, connection->get())) return on;
+    if (auto on = take_along(pid, *address, connection->get()); on || was_interrupted()) return on;
     connection->reset();
     return move_to_other_node(pid, node, moved->text);
 }
@@ -43,9 +43,11 @@ Result<MovedFrame> move(const MoveOptions& o) {
 }  // namespace
 
 int move_main(const MoveOptions& o) {
+    let_interrupt_call_off();
     auto moved = move(o);
     if (!moved) {
         fmt::print(stderr, "omxsup: {}\n", moved.error().what);
+        if (was_interrupted()) raise(SIGINT);
         return kExitOurFailure;
     }
     say_it_moved(HomePid(o.pid), o.detach ? "let go" : o.to == "home" ? "home" : "on " + o.to, *moved);

@@ -1,5 +1,6 @@
 #include "supervisor/ptrace.h"
 
+#include <fcntl.h>
 #include <sys/ptrace.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -7,6 +8,7 @@
 #include "loader/next_stop.h"
 #include "loader/task_status.h"
 #include "loader/vdso_symbols.h"
+#include "protocol/unique_fd.h"
 
 namespace omx::tracee {
 
@@ -44,6 +46,11 @@ bool signal_mask(HomeTid t, uint64_t& m) { return request(PTRACE_GETSIGMASK, t, 
 bool set_signal_mask(HomeTid t, uint64_t m) { return request(PTRACE_SETSIGMASK, t, number(sizeof m), &m); }
 bool detach(HomeTid t) { return request(PTRACE_DETACH, t, nullptr, nullptr); }
 bool is_ours(HomeTid t) { return TaskStatus(t).number("TracerPid") == static_cast<uint64_t>(getpid()); }
+
+bool is_closed(HomeTid t) {
+    UniqueFd memory(open(fmt::format("/proc/{}/mem", t.value).c_str(), O_RDWR | O_CLOEXEC));
+    return !memory && (errno == EACCES || errno == EPERM);
+}
 
 // SIGKILL takes a thread out of any stop, and on to the one at its exit: that may be the one from which we have let it go on.
 bool wait_stop(HomeTid t, int& status) {

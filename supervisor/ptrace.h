@@ -27,6 +27,8 @@ bool signal_mask(HomeTid, uint64_t&);
 bool set_signal_mask(HomeTid, uint64_t);
 bool detach(HomeTid);
 bool is_ours(HomeTid);         // we trace it, by what /proc says
+// It has closed itself to others of its user, as ssh-agent does: to its tracer, too, unless that is privileged.
+bool is_closed(HomeTid);
 
 // Waits for the next stop of one thread. False: it is gone. Used only where the stop is certain to come at once.
 bool wait_stop(HomeTid, int& status);

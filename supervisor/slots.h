@@ -22,6 +22,7 @@ public:
     ~SlotMemory();
     SlotMemory(const SlotMemory&) = delete;
 
+    int fd() const { return memfd_.get(); }
     Slot& slot(unsigned index) { return *reinterpret_cast<Slot*>(ours_.at(index)); }
     std::byte* slot_data(unsigned index) { return ours_.at(index) + OMX_PAGE; }
     static DeputyAddr slot_address(unsigned index) {

@@ -316,6 +316,9 @@ Result<HomePid> start_supervisor(const RunOptions& o, const TakeHold& hold, Supe
     Stack stack;
     if (!stack.valid()) return fail_errno("no memory for a stack");
     Start start{o, hold, colleagues, d.numbers(), stack.top()};
+    // Else our exec would clear the C library's note of our number, which is the supervisor's too (set_tid_address(2)). Its locks take
+    // a 0 there for their own, and are broken for a copy of it that has another (job_parts.cc).
+    if (memory == SupervisorMemory::ours) bare_call(SYS_set_tid_address, 0);
     OMX_TRY(make_supervisor(start, memory));
     d.go_read.reset();
     d.word_write.reset();

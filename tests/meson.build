@@ -105,9 +105,11 @@ foreach name, guest : guests
   endif
 endforeach
 # timers_until sees if a node's first look at home's clocks was some 50 µs off, as it may be on a busy machine: one of a hundred
-# runs that go from node to node, each of which begins with such a look. A socket's own time-out begins anew at each move.
+# runs that go from node to node, each of which begins with such a look; and the clock of a single thread begins anew there, by
+# which comes_home_with_cpu_timers measures. A socket's own time-out begins anew at each move.
 anew = ['time_outs_of_sockets']
-foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_until'], 'disturbed': []}
+foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_until', 'comes_home_with_cpu_timers'],
+    'settling': anew, 'disturbed': []}
   travellers = []
   foreach name : recalled
     if name not in but
@@ -209,7 +211,8 @@ foreach way, user : {'moved': 'root', 'travelling': 'nobody'}
 endforeach
 foreach name : cases
   test(name.replace('_', ' '), runner, args: ['case', name] + run_arguments,
-    depends: [omxsup, guests['keeps_busy'], guests['outsider'], guests['executes_by_its_threads'], guests['executes_when_it_is_traced'],
+    depends: [omxsup, guests['keeps_busy'], guests['keeps_its_memory'], guests['outsider'],
+      guests['executes_by_its_threads'], guests['executes_when_it_is_traced'],
       guests['has_memory_where_its_deputy_is'], guests['many_forks'], guests['many_threads'],
       guests['takes_shared_files_along'], guests['clone_flags'], guests['comes_home_in_a_vfork'], guests['maps_what_has_no_name'],
       guests['counts_its_cpu_time'], guests['memory_policies'], guests['namespaces_of_its_own'], guests['system_v_memory']],

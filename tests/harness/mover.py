@@ -6,7 +6,7 @@ import time
 
 from .frames import ASK, MOVED, PLACED, PROTOCOL_VERSION, frame, text
 
-LIST, HOME, AWAY, NEXT_NODE = 1, 2, 4, 5
+LIST, HOME, AWAY, NEXT_NODE, WHOSE = 1, 2, 4, 5, 6
 UNDER_WAY, DONE = 0, 1
 
 

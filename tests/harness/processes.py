@@ -24,13 +24,34 @@ def _read(pid, name):
 
 def tracer_of(pid):
     """Of a job's process that is its supervisor. 0: nobody traces it, or it has ended."""
-    return int((_read(pid, "status").partition("TracerPid:")[2].split() or [0])[0])
+    return int(_field(pid, "TracerPid"))
 
 
 def ignores(pid, number):
     """A signal whose default action is none. Pending it would be seen."""
     masks = dict(line.split(":\t") for line in _read(pid, "status").splitlines() if line.startswith(("SigBlk", "SigCgt")))
     return bool(masks) and not any(int(mask, 16) >> (number - 1) & 1 for mask in masks.values())
+
+
+def _field(pid, name):
+    return (_read(pid, "status").partition(f"\n{name}:")[2].split() or ["0"])[0]
+
+
+def name_of(pid):
+    return _read(pid, "comm")
+
+
+def has_ended(pid):
+    return _field(pid, "State") in "0ZX"
+
+
+def handles(pid, number):
+    return int(_field(pid, "SigCgt"), 16) >> (number - 1) & 1
+
+
+def sleeps_of(pid):
+    """How often it has begun to wait for something."""
+    return int(_field(pid, "voluntary_ctxt_switches"))
 
 
 def _parents():

@@ -17,7 +17,7 @@ from .outcome import Outcome, files_below
 
 MODES = {"native": None, "home": ["--home"], "remote": ["--on"], "local": ["--local-node"],
          "epoll": ["--on", "--link=epoll"], "lanes": ["--on"], "lazy": ["--on"], "recalled": ["--on"],
-         "moved": ["--on"], "onward": ["--on"], "travelling": ["--on"], "disturbed": ["--on"],
+         "moved": ["--on"], "settling": ["--on"], "onward": ["--on"], "travelling": ["--on"], "disturbed": ["--on"],
          "moved-and-disturbed": ["--on"], "hurried": ["--on"], "no-room": ["--on", "--no-room"], "spread": ["--on", "--spread"], "spread-and-travelling": ["--on", "--spread"],
          "broken": ["--on", "--grace=20"],
          "moved-and-broken": ["--on", "--grace=20"], "onward-and-broken": ["--on", "--grace=20"],
@@ -25,13 +25,16 @@ MODES = {"native": None, "home": ["--home"], "remote": ["--on"], "local": ["--lo
 # What a mode asks of its node. `lanes`: every guest gets its own lane at once, and every call site is rewritten at its
 # first use (docs/lanes.md); otherwise only long-running ones do. `lazy`: data files are mapped as big ones are, however
 # small. `recalled`: at random moments one of its processes is asked to come home. `moved`: likewise, and who is home has
-# to leave again. `onward`: it goes from node to node, if it is alone. `no-room`: as `recalled`, but home can't take in anybody who may as well stay. `travelling`: among home and two nodes. `disturbed`: signals that they ignore are sent to its processes all
+# to leave again. `onward`: it goes from node to node. `no-room`: as `recalled`, but home can't take in anybody who may as well stay. `travelling`: among home and two nodes. `disturbed`: signals that they ignore are sent to its processes all
 # the time. `spread`: each program begins on another one of two nodes. `broken`: its connections end at random moments
 # (breaker.py). `far`: what is said over one connection overtakes what was said over another (distance.py). `without-X`: as if the
 # kernel lacked X.
 NODE_OPTIONS = {"epoll": ("--link=epoll",), "lazy": ("--lazy-above=0",),
                 **dict.fromkeys(("lanes", "broken", "moved-and-broken", "onward-and-broken", "far", "moved-and-far"),
                                 ("--lanes=always",))}
+# Who is brought home is let go of, unless --stats wants to see it to its end. `settling` is `moved` without that.
+MOVED_AND_TRACED = ("recalled", "no-room", "moved", "moved-and-broken", "moved-and-disturbed", "moved-and-far", "hurried",
+                    "without-precopy", "without-quiet-clones")
 NETWORKS = {"broken": BreakingNetwork, "far": DistantNetwork}
 # `skewed`: a node that was started a day later than home (it sees so; all guests' clocks are home's all the same).
 # `hour-ahead`: a node that takes home's CLOCK_REALTIME to be an hour ahead of its own. It isn't, on one machine: whoever
@@ -109,6 +112,8 @@ class Stage:
             if "--spread" in options:
                 addresses.append(self.node(under=("env",)).address)
             options[options.index("--on")] = "--on=" + ",".join(addresses)
+        if mode in MOVED_AND_TRACED:
+            options.append("--stats=/dev/null")
         return [self.omxsup, "run", *options, *more_options, "--", *command]
 
     def fresh_work(self):
@@ -139,10 +144,8 @@ class Stage:
                 if mode == "moved-and-disturbed":
                     other = threading.Thread(target=self._disturb, args=(process,))
                     other.start()
-                if mode in ("recalled", "no-room", "moved", "moved-and-broken", "moved-and-disturbed", "moved-and-far", "without-precopy", "without-quiet-clones"):
-                    self._move(process, and_back=mode not in ("recalled", "no-room"))
-                elif mode == "hurried":
-                    self._move(process, and_back=True, hurried=True)
+                if mode in (*MOVED_AND_TRACED, "settling"):
+                    self._move(process, and_back=mode not in ("recalled", "no-room"), hurried=mode == "hurried")
                 elif mode.startswith("onward"):
                     nodes = {"testnode": self.network or self.node(), "other": self.node(name="other")}
                     self._move(process, and_back=False, nodes=nodes)
@@ -164,10 +167,12 @@ class Stage:
         another one of `nodes`. `hurried`: without a pause, and the first one stays at home, where it acts unseen by its supervisor."""
         chance = random.Random(self.seed)
         end = time.monotonic() + self.timeout_s
+        supervisor = 0
         while process.poll() is None and time.monotonic() < end:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(chance.uniform(0, 0.001 if hurried else 0.03))
-            supervisor = processes.tracer_of(process.pid)
+            whose = chance.choice([process.pid, *sorted(processes.descendants(process.pid))]) if nodes else process.pid
+            supervisor = processes.tracer_of(whose) or supervisor
             try:
                 places = mover.places(supervisor, self.timeout_s) if supervisor else {}
             except TimeoutError:
@@ -202,13 +207,15 @@ class Stage:
         """Until it ends: now and then one of its processes goes home, or to one of two nodes. Who goes to another node than
         its job's leaves its job and has one of its own, and so has what it starts from then on."""
         chance = random.Random(self.seed)
-        nodes = [self.node(), self.node(under=("env",))]
+        nodes, begun = [self.node(), self.node(under=("env",))], False
         end = time.monotonic() + self.timeout_s
         while process.poll() is None and time.monotonic() < end:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(chance.uniform(0, 0.1))
             ours = sorted(pid for pid in (process.pid, *processes.descendants(process.pid)) if processes.tracer_of(pid))
-            if not ours:
+            begun = begun or bool(ours)
+            ours = sorted({process.pid, *ours})                    # which may have been let go of at home
+            if not begun:
                 continue
             place = chance.choice(["home", *(node.address for node in nodes)])
             mover = self.start([self.omxsup, "migrate", str(chance.choice(ours)), place], stdout=subprocess.PIPE,

@@ -156,7 +156,8 @@ def case_let_go_while_it_makes_a_thread(ctx):
     """One that nobody has seen stop yet, and that executes another program later: it is free, too. Two at once, or it would have
     begun before its maker can be let go."""
     for _ in range(20):
-        several = [ctx.start(ctx.stage.words("remote", [ctx.guest("executes_by_its_threads"), "150", "1"])) for _ in range(2)]
+        several = [ctx.start(ctx.stage.words("remote", [ctx.guest("executes_by_its_threads"), "150", "1"], ["--stats=/dev/null"]))
+                   for _ in range(2)]
         for process in several:
             wait_until(ctx, lambda: place_of(ctx, process.pid), "it is in no job")
             ask(ctx, "migrate", process.pid, "home")

@@ -361,8 +361,8 @@ def run(options, name, user, stage):
     ctx = Context(options, user, stage)
     function = "case_" + name
     for module in ("cases", "attaching", "away", "big_files", "broken_journeys", "cores", "failures", "movers", "names", "onward",
-                   "other_cpus", "programs", "rejoining", "scheduling", "several_nodes", "shared_files", "storms", "terminals",
-                   "waiting", "wire"):
+                   "other_cpus", "programs", "rejoining", "scheduling", "settling", "several_nodes", "shared_files", "steps",
+                   "storms", "terminals", "waiting", "wire"):
         case = getattr(importlib.import_module(module), function, None)
         if case:
             return ctx.complaints + (case(ctx) or [])

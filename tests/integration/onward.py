@@ -1,4 +1,4 @@
-"""A process goes from one node to another, and takes its job along."""
+"""A process goes from one node to another, and takes its job along, or parts from it."""
 import json
 import os
 import signal
@@ -28,12 +28,12 @@ def others_node(ctx, listen=None):
     return node
 
 
-def start_with_memory(ctx, node):
+def start_with_memory(ctx, node, under=()):
     """A program that has so much of its own, is asked for its sum at each line, and says at its end what it is."""
     code = (f"import hashlib, os, sys\nmemory = bytearray(os.urandom({MEBIBYTES} << 20))\n"
             "while True:\n    print(hashlib.sha256(memory).hexdigest(), flush=True)\n    if not sys.stdin.readline(): break\n"
             "    memory[12345] ^= 1; memory[12345] ^= 1")
-    words = [ctx.stage.omxsup, "run", "--stats=stats", "--on=" + node.address, "--", "/usr/bin/python3", "-c", code]
+    words = [ctx.stage.omxsup, "run", "--stats=stats", "--on=" + node.address, "--", *under, "/usr/bin/python3", "-c", code]
     process = ctx.start(words)
     return process, read_line(process.stdout.fileno(), ctx.stage.timeout_s)
 
@@ -61,6 +61,23 @@ def case_a_process_goes_straight_to_another_node(ctx):
     ctx.expect(place_of(ctx, process.pid) == "other", "it isn't there")
     ctx.expect(tracer_of(process.pid) == supervisor, "it has left its job")
     wait_until(ctx, lambda: guest_of(process.pid) in processes.descendants(other.pid), "its guest is elsewhere")
+    through_home = went_by_home(ctx, process, memory)
+    ctx.expect(through_home < MEBIBYTES / 2, f"{through_home} MiB went by home")
+
+
+def case_a_process_goes_straight_and_leaves_others_behind(ctx):
+    """Its new supervisor keeps nothing of the old one's, which may end before it."""
+    first, other = ctx.stage.node(), others_node(ctx)
+    process, memory = start_with_memory(ctx, first, under=("sh", "-c", '"$@"; exit', "sh"))
+    child, = processes.descendants(process.pid)
+    supervisor = tracer_of(child)
+    said = ask(ctx, "migrate", child, other.address)
+    ctx.expect("MiB travelled" in said and float(said.split()[-3]) >= MEBIBYTES, f"migrate said {said!r}")
+    ctx.expect((place_of(ctx, process.pid), place_of(ctx, child)) == ("testnode", "other"), "they aren't on two nodes")
+    ctx.expect(tracer_of(child) not in (0, supervisor), "it has no supervisor of its own")
+    ask(ctx, "detach", process.pid)
+    works_there = lambda: "omxsup-worker" in map(processes.name_of, processes.descendants(first.pid))
+    wait_until(ctx, lambda: processes.has_ended(supervisor) and not works_there(), "its former job goes on")
     through_home = went_by_home(ctx, process, memory)
     ctx.expect(through_home < MEBIBYTES / 2, f"{through_home} MiB went by home")
 
