@@ -182,8 +182,11 @@ void Worker::has_landed(Process& p) {
 }
 
 void Worker::stop_for_home(Thread& t) {
-    if (auto how = std::exchange(t.held, std::nullopt)) return rest(t, *how);      // its process is frozen
+    auto held = std::exchange(t.held, std::nullopt);                               // its process is frozen
+    if (held && !t.lent_moment) return rest(t, *held);
     tracee::interrupt(t.tid);
+    // At the beginning of a wait, with arguments of ours. They are put back at its end, which comes at once (timed_calls.cc).
+    if (held) tracee::request(held->request, t.tid);
     leave_call_at_home(t);
 }
 

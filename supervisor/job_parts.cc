@@ -68,7 +68,8 @@ void Job::part_with(HomePid pid) {
     char taken = 0;
     while (read(word.get(), &taken, 1) < 0 && errno == EINTR) {}
     if (taken) return has_parted(*process(pid));
-    if (!take_hold(threads) && !TaskStatus(pid).has_ended() && kill(pid.value, SIGKILL) == 0)
+    auto dies = [](const TaskStatus& s) { return s.has_ended() || s.pending() >> (SIGKILL - 1) & 1; };
+    if (!take_hold(threads) && !dies(TaskStatus(pid)) && kill(pid.value, SIGKILL) == 0)
         say(fmt::format("{} was on its way to another node, and no supervisor can trace it any more", process(pid)->program));
     for (auto& t : threads)
         if (!t.status) forget(t.tid);

@@ -1,6 +1,5 @@
 // Who has been brought home to stay is let go of, and taken hold of again when he is to leave: see residents.h.
 #include <algorithm>
-#include <fstream>
 
 #include "loader/common_files.h"
 #include "supervisor/job.h"
@@ -8,18 +7,9 @@
 
 namespace omx {
 
-namespace {
-// Yama's other settings allow it to ancestors only, and a supervisor is nobody's.
-bool may_seize_strangers() {
-    int scope = 0;
-    std::ifstream("/proc/sys/kernel/yama/ptrace_scope") >> scope;
-    return scope == 0 || may_trace_anybody();
-}
-}  // namespace
-
 // Not if it couldn't be had back; and --stats and --trace have to see all, to the end.
 void Job::settle_when_home(const Process& p) {
-    if (!setup_.stats_file && !setup_.trace_file && may_seize_strangers()) to_settle_.insert(p.pid);
+    if (!setup_.stats_file && !setup_.trace_file && (privileged_ || ptrace_scope() == 0)) to_settle_.insert(p.pid);
 }
 
 // In each turn of the loop.

@@ -1,6 +1,7 @@
 #include "supervisor/seizing.h"
 
 #include <sys/ptrace.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/ucontext.h>
@@ -12,6 +13,7 @@
 #include <fstream>
 
 #include "loader/task_status.h"
+#include "supervisor/new_program.h"
 #include "supervisor/ptrace.h"
 
 namespace omx {
@@ -78,7 +80,29 @@ private:
     sigset_t mask_before_{};
 };
 
+// What the kernel asks, in its order: ptrace(2), "Ptrace access mode checking". With the remedy.
+std::optional<std::string> why_not_to_be_traced(HomePid pid) {
+    struct stat memory{};
+    auto user = TaskStatus(pid).number("Uid").value_or(0);
+    bool privileged = may_trace_anybody();
+    if (!privileged && user != getuid()) return fmt::format("belongs to user {}: that user can move it, or root", user);
+    if (!privileged && stat(fmt::format("/proc/{}/mem", pid.value).c_str(), &memory) == 0 && memory.st_uid != user)
+        return "is not dumpable (it has privileges, or has closed itself by prctl): only root can move it";
+    int scope = ptrace_scope();
+    if (scope == 0 || (privileged && scope < 3)) return std::nullopt;
+    return fmt::format("can't be traced, for kernel.yama.ptrace_scope is {}: {}", scope,
+                       scope == 1   ? "start it by `omxsup run`, or ask as root, or `sysctl kernel.yama.ptrace_scope=0`"
+                       : scope == 2 ? "ask as root, or `sysctl kernel.yama.ptrace_scope=0`"
+                                    : "that lasts until the machine starts anew with another setting");
+}
+
 }  // namespace
+
+int ptrace_scope() {
+    int scope = 0;
+    std::ifstream("/proc/sys/kernel/yama/ptrace_scope") >> scope;
+    return scope;
+}
 
 // Each thread by itself; those that are made meanwhile by one that is held already are held from the start.
 Result<HeldProcess> hold_running(HomePid pid) {
@@ -100,7 +124,7 @@ Result<HeldProcess> hold_running(HomePid pid) {
             more = true;
             if (seized || ours) held.threads.push_back(tid);
             else if (++refused <= kRefusals) continue;
-            else if (!ended) return std::unexpected(seized.error());
+            else if (!ended) return fails(why_not_to_be_traced(pid).value_or("can't be traced: " + std::string(std::strerror(seized.error().code))));
             else return fails(held.threads.empty() ? "has ended" : "can't leave: its main thread has ended");
         }
         if (!Seizing::some_have_ended()) continue;

@@ -115,6 +115,11 @@ int main(int argc, char **argv) {
     pid_t pid = has_twin ? clone(twin, stack + sizeof stack, CLONE_VM | SIGCHLD, NULL) : 0;
     SAY("ready %d\n", getpid());
     for (volatile long i = 0; argc > 1 && strcmp(argv[1], "compute") == 0; ++i) {}
+    struct timespec rest = {0};
+    if (argc > 1 && strcmp(argv[1], "sleep") == 0) {
+        TRY(nanosleep(&(struct timespec){1000, 0}, &rest));
+        IS(rest.tv_sec > 800 && rest.tv_sec < 1000);
+    }
     ssize_t n = read(0, &c, 1);
     SAY("read %zd\n", n);
     may_end = 1;

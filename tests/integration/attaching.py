@@ -406,6 +406,19 @@ print(len(m))"""
     ctx.expect_failure([ctx.stage.omxsup, "attach", "999999999", "--to=unix:/none"], 125)
 
 
+def case_who_may_not_trace_is_told_what_is_missing(ctx):
+    if ctx.user.uid == 0:
+        return
+    closes = "import ctypes, sys; ctypes.CDLL(None).prctl(4, 0); print(flush=True); sys.stdin.read()"
+    process = ctx.start(["python3", "-c", closes])
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    others = [(os.getpid(), b"belongs to user 0")] if os.getuid() == 0 else []
+    for pid, remedy in [(process.pid, b"is not dumpable"), *others]:
+        err = refused(ctx, "attach", pid, "--to=" + ctx.stage.node().address)
+        ctx.expect(remedy in err and b"root" in err, f"it says {err!r}")
+    ctx.end(process, b"")
+
+
 def case_whose_memory_is_anothers_stays(ctx):
     """It would go, and the other one with it."""
     process = ctx.start([ctx.guest("outsider"), "twin"])

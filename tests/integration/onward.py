@@ -7,7 +7,7 @@ import threading
 import time
 
 from attaching import ask, place_of
-from context import guest_of, read_line, tracer_of, wait_until
+from context import guest_of, read_line, state_of, tracer_of, wait_until
 from fake_node import FakeNode
 from harness import mover, processes
 from harness.frames import ARRIVAL, EXPECT, EXPECTED, IMAGE_DONE, PAGES, READY, USED, text
@@ -155,6 +155,23 @@ def case_next_node_that_dies_at_any_moment(ctx):
         got = process.returncode, out, err
         ctx.expect(got == native, f"after {delay_ms} ms: {got}, natively {native}")
     ctx.expect(stayed, "it was always there before")
+
+
+def case_sleep_that_has_travelled_is_stopped_and_travels_on(ctx):
+    other = others_node(ctx)
+    for place in "home", ctx.stage.node().address:
+        process = ctx.outsider("remote", "sleep")
+        wait_until(ctx, lambda: "nanosleep" in processes.describe(guest_of(process.pid)), "it doesn't sleep")
+        ask(ctx, "migrate", process.pid, other.address)
+        os.kill(process.pid, signal.SIGSTOP)
+        os.waitpid(process.pid, os.WUNTRACED)
+        wait_until(ctx, lambda: state_of(guest_of(process.pid)) == "t", "its guest isn't stopped")
+        ask(ctx, "migrate", process.pid, place)
+        os.kill(process.pid, signal.SIGCONT)
+        os.kill(process.pid, signal.SIGUSR1)
+        status, out, err = ctx.end(process, b"x")
+        is_woken = b"EINTR" in out and b"< 1000: yes" in out
+        ctx.expect((status, err) == (5, b"") and is_woken, f"{place}: {status} {out!r} {err!r}")
 
 
 def case_timers_of_cpu_time_go_wherever_their_process_does(ctx):
