@@ -16,6 +16,7 @@
 #include "remote/debug.h"
 #include "remote/worker.h"
 #include <algorithm>
+#include <fcntl.h>
 #include <sched.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -162,8 +163,9 @@ Status Worker::set_up_thread(Thread& t, const ThreadState& s) {
     if (s.altstack_size) data.calls[count++] = {SYS_sigaltstack, {p.scratch, 0}};
     if (s.robust_list) data.calls[count++] = {SYS_set_robust_list, {s.robust_list, s.robust_list_size}};
     if (s.rseq) data.calls[count++] = {SYS_rseq, {s.rseq, s.rseq_size, 0, s.rseq_signature}};
-    p.memory.through(t.tid);
-    bool fine = count == 0 || (p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span(&data, 1))) &&
+    auto& memory = p.arrival->written;             // to open it takes as long as all else here
+    if (!memory) memory.reset(open(fmt::format("/proc/{}/mem", p.pid.value).c_str(), O_WRONLY | O_CLOEXEC));
+    bool fine = count == 0 || (pwrite(memory.get(), &data, sizeof data, static_cast<off_t>(p.scratch)) == sizeof data &&
                                make_calls(t, p.scratch + offsetof(decltype(data), calls), count));
     if (!fine || !write_thread(t.tid, s)) return fail(fmt::format("thread {} can't be set up here", t.tid.value));
     return {};

@@ -43,6 +43,7 @@ struct Arrival {
     std::vector<SharedPart> shared;        // where it has that
     std::vector<LazyRegion> lazy;
     std::vector<SignalFrame> signals;      // that it has met on its way
+    UniqueFd written;                      // its /proc/PID/mem, by which its threads are set up
 };
 
 }  // namespace omx

@@ -1,5 +1,6 @@
 #include "supervisor/interrupted_calls.h"
 
+#include <fcntl.h>
 #include <sched.h>
 #include <sys/syscall.h>
 
@@ -14,6 +15,7 @@
 #include "loader/thread_state.h"
 #include "protocol/judges.h"
 #include "protocol/table.h"
+#include "protocol/unique_fd.h"
 #include "remote/kernel_abi.h"
 #include "supervisor/socket_waits.h"
 
@@ -42,6 +44,15 @@ std::optional<Scheduled> scheduled(const std::string& task) {
         if (into) found += std::from_chars(line.data() + at, line.data() + line.size(), *into).ec == std::errc();
     }
     return found == 2 ? std::optional(s) : std::nullopt;
+}
+
+// Of hundreds of threads nearly all wait where nobody will ask for how long, and to find that out takes four more files.
+bool may_count_time(HomeTid tid) {
+    UniqueFd file(open(fmt::format("/proc/{}/syscall", tid.value).c_str(), O_RDONLY | O_CLOEXEC));
+    char text[16];
+    int nr = -1;
+    std::from_chars(text, text + std::max<ssize_t>(0, read(file.get(), text, sizeof text)), nr);
+    return nr != SYS_futex && nr != SYS_pause && nr != SYS_wait4 && nr != SYS_waitid && nr != SYS_rt_sigsuspend;
 }
 
 // Where a task ran last: field 39 of /proc/PID/stat, the 37th behind its name.
@@ -147,7 +158,7 @@ std::optional<nanoseconds> time_given(const TimeOut& limit, const user_regs_stru
 }  // namespace
 
 std::optional<Asleep> asleep(HomeTid tid) {
-    if (TaskStatus(tid).state() != 'S') return std::nullopt;
+    if (!may_count_time(tid) || TaskStatus(tid).state() != 'S') return std::nullopt;
     auto then = scheduled(std::to_string(tid.value));
     auto cpu = last_cpu(tid);
     OnCpu there(cpu.value_or(0));

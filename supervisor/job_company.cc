@@ -128,11 +128,12 @@ void Job::rest_to_leave(Thread& t) {
 void Job::leave_if_all_rest(Process& p) {
     if (!p.departure || p.departure->step != Step::stopping) return;
     auto rests = [](auto& t) { return t.second->state == Thread::State::resting; };
-    bool more = std::ranges::all_of(p.threads, rests) && tasks_of(p.pid).size() > p.threads.size();
+    auto count = [](const Process& each) { return TaskStatus(each.pid).number("Threads").value_or(0); };
+    bool more = std::ranges::all_of(p.threads, rests) && count(p) > p.threads.size();
     if (more && has_kernels_threads(p.pid)) return stay(p, kHasRing);
     auto all_rest = [&](Process* each) {
         return each->departure->step == Step::stopping && std::ranges::all_of(each->threads, rests) &&
-               tasks_of(each->pid).size() == each->threads.size();
+               count(*each) == each->threads.size();
     };
     if (!std::ranges::all_of(company_of(p), all_rest) || takes_newcomers_along(p)) return;
     p.departure->company->others.emplace(p.departure->company->all);

@@ -153,12 +153,11 @@ void Job::tell_one(uint64_t client, PlacedFrame said, std::optional<std::string_
 // go when it is out of it: stay_here, leave_blob.
 void Job::detach_at_home(Process& p) {
     if (!p.is_in_its_own_code()) return;
-    for (auto tid : tasks_of(p.pid)) {
-        auto t = thread(tid);
-        if (!t || t->to_stop) continue;
-        t->asleep = asleep(tid);
-        interrupt(*t);
-    }
+    std::vector<Thread*> running;
+    for (auto tid : tasks_of(p.pid))
+        if (auto t = thread(tid); t && !t->to_stop) running.push_back(t);
+    for (auto t : running) t->asleep = asleep(t->tid);             // while none of them stands still
+    for (auto t : running) interrupt(*t);
     taken_over_look_.ring_in(look_again_in_);      // the main thread may be nobody's any more
 }
 

@@ -14,6 +14,16 @@ def rounds_of_trips(bed, words, runs):
         return (trips(runs + 2) - trips(2)) / runs
 
 
+def calls_of_homes(bed, words):
+    """Of one run, those that the table places at home: as many round trips as there would be if the node answered none of them
+    itself. With --trace it doesn't."""
+    with tempfile.TemporaryDirectory() as d:
+        def lines(n):
+            bed.home([OMXSUP, "run", "--on", bed.node, "--trace=trace", "--", WORK, "elapsed", str(n), *words], cwd=d)
+            return len(open(os.path.join(d, "trace"), "rb").readlines())
+        return lines(3) - lines(2)
+
+
 @contextlib.contextmanager
 def library(directory):
     """A file with contents of its own, older than what the cache takes for unsettled."""
@@ -68,3 +78,5 @@ def programs(bed, where):
             ratio, away, native, trips, trip = median_of(ROUNDS, once)
             report(f"{name}, against native and its round trips{where}", ratio, "<= 1.15", away_ms=away,
                    native_ms=native, trips=trips, pingpong_us=trip)
+            calls = calls_of_homes(bed, words)
+            report(f"… and a round trip for each call of home's, made or saved{where}", away / (native + calls * trip / 1e3), "", calls=calls)

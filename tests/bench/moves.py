@@ -79,6 +79,23 @@ def moving_by_criu(bed, mib):
     return median_of(ROUNDS, once)
 
 
+def after_detach(bed):
+    """Of the same work, done by a process that has been away and let go of, and by one that never was: (ratio, native seconds)"""
+    def work(was_away):
+        line = ("import os, sys, time\nprint(flush=True); sys.stdin.readline(); start = time.monotonic()\n"
+                "for _ in range(1000000): os.getppid(); time.monotonic()\nprint(time.monotonic() - start)")
+        here = lambda *words: bed.hosts.command(1, bed.home_cpu, list(words))
+        with subprocess.Popen(here("/usr/bin/python3", "-c", line), stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+            process.stdout.readline()
+            for words in (["migrate", str(process.pid), bed.node], ["detach", str(process.pid)]) if was_away else ():
+                subprocess.run(here(OMXSUP, *words), check=True, stdout=subprocess.DEVNULL)
+            return float(process.communicate(b"\n")[0])
+    def once():
+        native = work(False)
+        return work(True) / native, native
+    return median_of(3 * ROUNDS, once)
+
+
 def all_of(bed, where, wanted):
     if not wanted("moves"):
         return
@@ -86,6 +103,8 @@ def all_of(bed, where, wanted):
                              ("10,000 mappings", (2, 0, 10000), "<= 100")):
         both, there, back, *_ = moving(bed, *size)
         report(f"moves: {name}, there and back, stands still{where}", both, goal, "ms", there_ms=there, back_ms=back)
+    ratio, seconds = after_detach(bed)
+    report(f"moves: calls and clocks after detach, against native{where}", ratio, "1.00", native_s=seconds)
     mib = 256 if args.quick else 1024
     stream = bed.pingpong("--stream")["stream_mb_s"]
     _, there, back, *took = moving(bed, mib)
