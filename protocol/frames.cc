@@ -394,6 +394,7 @@ void fields(auto& a, Of<PlacedFrame> auto& f) {
 }
 void fields(auto& a, Of<MovedFrame> auto& f) {
     a(f.step), a(f.bytes), a(f.still_us), a.text("text", f.text, kMaxReasonBytes);
+    a.list("asleep", f.asleep, kMostAsleep, [&](auto& s) { a(s.tid), a(s.stack), a(s.code), a(s.nr), a(s.until_ns); });
     a.require(f.step <= MovedFrame::Step::other_node, "step", "is none that there is");
 }
 

@@ -379,12 +379,21 @@ struct PlacedFrame {
     void encode(Writer&) const;
     static Result<PlacedFrame> decode(View);
 };
+// A thread in a sleep that its kernel goes on with, and of which nobody else could find out when it is over
+// (supervisor/interrupted_calls.h).
+struct LeftAsleep {
+    HomeTid tid;
+    uint64_t stack = 0, code = 0, nr = 0;
+    uint64_t until_ns = 0;      // CLOCK_MONOTONIC
+};
+constexpr size_t kMostAsleep = 1 << 14;
 struct MovedFrame {
     enum class Step : uint8_t { under_way, done, failed, other_node };
     Step step = Step::under_way;
     uint64_t bytes = 0;         // of its memory that have come
     uint64_t still_us = 0;      // for so long it has stood still
     std::string text;           // what is waited for; why it failed; the address of the job's node that was named, or else the name of its own
+    std::vector<LeftAsleep> asleep;    // of who has been let go of, for a supervisor that takes it on next
     void encode(Writer&) const;
     static Result<MovedFrame> decode(View);
 };

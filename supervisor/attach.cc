@@ -23,8 +23,11 @@ namespace {
 
 // Out of the job that it is in, if any.
 Result<HeldProcess> take_over(HomePid pid) {
-    if (auto job = job_of(pid); job && job != getpid()) OMX_TRY(ask_to_move(pid, Wish::detach));
-    return hold_running(pid);
+    auto job = job_of(pid);
+    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach) : MovedFrame{};
+    auto held = let_go ? hold_running(pid) : std::unexpected(let_go.error());
+    if (held) held->asleep = std::move(let_go->asleep);
+    return held;
 }
 
 std::vector<HomePid> family_of(HomePid root) {

@@ -32,6 +32,7 @@ struct Asker {
     uint64_t bytes = 0, still_us = 0;                      // of its journey, as last seen
     std::chrono::steady_clock::time_point told{};
     std::string place{};                                   // which node
+    std::vector<LeftAsleep> asleep{};                      // when it has been let go of
     unsigned tries = 0;
     bool waits = false;                                    // to leave, until it is home as a whole
 };

@@ -210,7 +210,7 @@ struct DeputyProcess {
     // It is wanted at home for good, and then not to be traced any more: see job_asked_home.cc.
     bool wanted_home = false, to_be_let_go = false;
     bool settles = false;                     // … but to be the job's still: see residents.h
-    std::map<HomeTid, SleepsHere> left_asleep;    // of its threads that have been let go of
+    std::vector<LeftAsleep> left_asleep;      // of its threads that have been let go of
     bool untraced_before = false;             // it has run so, and not left since: see is_in_handler_over
     bool called_off = false;                  // who has asked for that wants it no more
     // For people who ask where it is: since when, why, and how many calls have been made for it.

@@ -16,7 +16,9 @@
 #include "protocol/judges.h"
 #include "protocol/table.h"
 #include "protocol/unique_fd.h"
+#include "remote/guest_process_memory.h"
 #include "remote/kernel_abi.h"
+#include "supervisor/ptrace.h"
 #include "supervisor/socket_waits.h"
 
 namespace omx {
@@ -46,12 +48,18 @@ std::optional<Scheduled> scheduled(const std::string& task) {
     return found == 2 ? std::optional(s) : std::nullopt;
 }
 
-// Of hundreds of threads nearly all wait where nobody will ask for how long, and to find that out takes four more files.
-bool may_count_time(HomeTid tid) {
+// The call that a task waits in; -1: none, or it runs.
+int call_of(HomeTid tid) {
     UniqueFd file(open(fmt::format("/proc/{}/syscall", tid.value).c_str(), O_RDONLY | O_CLOEXEC));
     char text[16];
     int nr = -1;
     std::from_chars(text, text + std::max<ssize_t>(0, read(file.get(), text, sizeof text)), nr);
+    return nr;
+}
+
+// Of hundreds of threads nearly all wait where nobody will ask for how long, and to find that out takes four more files.
+bool may_count_time(HomeTid tid) {
+    int nr = call_of(tid);
     return nr != SYS_futex && nr != SYS_pause && nr != SYS_wait4 && nr != SYS_waitid && nr != SYS_rt_sigsuspend;
 }
 
@@ -230,6 +238,25 @@ Result<uint16_t> put_in_front_of_call(ThreadState& s, GuestMemory& memory, const
     if (number == SYS_nanosleep) note_sleep(s, memory, r.rdi, r.rsi, waited);
     if (number == SYS_clock_nanosleep && !(r.rsi & TIMER_ABSTIME)) note_sleep(s, memory, r.rdx, r.r10, waited);
     return meant;
+}
+
+std::optional<LeftAsleep> sleep_of(HomeTid tid, const std::optional<SleepsHere>& known, const Waited& waited) {
+    ThreadState s{.tid = tid};
+    ProcessMemory memory;
+    memory.through(tid);
+    if (!tracee::registers(tid, s.regs)) return std::nullopt;
+    auto left = left_of_sleep(known, s.regs);
+    if (!left && static_cast<int64_t>(s.regs.rax) != -abi::kErestartBlock) return std::nullopt;
+    if (!put_in_front_of_call(s, memory, waited) || !s.sleep_ns) return std::nullopt;
+    auto until = steady_clock::now().time_since_epoch() + left.value_or(nanoseconds(s.sleep_ns));
+    return LeftAsleep{tid, s.regs.rsp, s.regs.rip + 2, s.regs.rax, static_cast<uint64_t>(nanoseconds(until).count())};
+}
+
+// One that has been resumed is a restart_syscall(2), and a later one at the same place isn't. It may be on its way there.
+std::optional<SleepsHere> if_still_in(const LeftAsleep& sleep) {
+    int nr = call_of(sleep.tid);
+    if (nr != SYS_restart_syscall && nr != -1) return std::nullopt;
+    return SleepsHere{sleep.stack, sleep.code, sleep.nr, steady_clock::time_point(nanoseconds(sleep.until_ns))};
 }
 
 bool go_on_waiting(HomeTid tid, user_regs_struct& r, GuestMemory& memory, const Waited& waited,

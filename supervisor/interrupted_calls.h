@@ -5,6 +5,7 @@
 #include <optional>
 
 #include "loader/image.h"
+#include "protocol/frames.h"
 #include "protocol/guest_memory.h"
 
 namespace omx {
@@ -44,6 +45,10 @@ uint16_t as_if_begun_anew(uint16_t interrupted);
 // errno (EINTR, ERESTARTSYS …); 0: it was outside of a call, or behind one that is over, and nothing has changed.
 using Waited = std::function<std::optional<std::chrono::nanoseconds>()>;
 Result<uint16_t> put_in_front_of_call(ThreadState&, GuestMemory&, const Waited&);
+// Of a stopped thread that is to go on right there, untraced: the relative sleep that it is in, if any. And for its next tracer, if it
+// is in that one still.
+std::optional<LeftAsleep> sleep_of(HomeTid, const std::optional<SleepsHere>&, const Waited&);
+std::optional<SleepsHere> if_still_in(const LeftAsleep&);
 // A wait with a time-out that was made to go on, perhaps more than once.
 struct WaitsOn {
     uint64_t stack = 0, code = 0;        // where its thread stands in it

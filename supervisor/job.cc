@@ -39,6 +39,8 @@ Job::Process& Job::take_on(const HeldProcess& held) {
     p.untraced_before = held.runs;
     if (held.runs) p.program = program_of(p.pid), p.is_now(false, "it was running here");
     for (auto tid : held.threads) add_thread(p, tid, 0).state = held.runs ? Thread::State::home : Thread::State::unborn;
+    for (auto& sleep : held.asleep)
+        if (p.threads.contains(sleep.tid)) thread(sleep.tid)->sleeps_here = if_still_in(sleep);
     return p;
 }
 
@@ -479,6 +481,8 @@ void Job::forget(HomeTid tid) {
     threads_.erase(tid);
     p->threads.erase(tid);
     if (!p->threads.empty()) return;
+    for (auto& a : askers_)
+        if (a.pid == p->pid && a.wish == Wish::detach) a.asleep = p->left_asleep;
     if (p->settles && link_up_) residents_.add(placed(*p), std::move(p->left_asleep));
     else if (threads_.empty() && !setup_.colleagues) let_others_go_first();
     // SIGKILL takes a thread out of any stop, and on to the one at its exit. If that happens just before we let it go

@@ -73,8 +73,8 @@ void Job::on_ask(uint64_t client, const AskFrame& ask) {
 // Nothing has to travel: it is one of the residents, or somebody only wants to know whether it is ours.
 void Job::answer_at_once(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::next_node) return control_.refuse(client, "it is at home");
+    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .asleep = residents_.asleep_of(ask.pid)});
     if (ask.wish == Wish::detach) residents_.remove(ask.pid, true);
-    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done});
 }
 
 // The process goes on where it was, and who has asked hears so; or it is too late for that, and he hears that it is there.
@@ -171,7 +171,7 @@ void Job::tell_how_far(HomePid pid, uint64_t bytes, nanoseconds stood_still) {
 MovedFrame Job::how_far(const Asker& a) {
     using Step = MovedFrame::Step;
     auto p = process(a.pid);
-    MovedFrame said{.bytes = a.bytes, .still_us = a.still_us};
+    MovedFrame said{.bytes = a.bytes, .still_us = a.still_us, .asleep = a.asleep};
     auto is = [&](Step step, std::string_view text) { return said.step = step, said.text = text, said; };
     if (p && p->departure) {
         auto step = p->departure->step;

@@ -69,7 +69,7 @@ void return_with_child(HomeTid tid) {
 void Job::let_go(Thread& t) {
     auto tid = t.tid;
     if (is_last(t)) write_stats();
-    if (t.sleeps_here) t.process->left_asleep.emplace(tid, *t.sleeps_here);
+    if (auto sleep = sleep_of(tid, t.sleeps_here, [&] { return slept(t); })) t.process->left_asleep.push_back(*sleep);
     return_with_child(tid);
     tracee::detach(tid);
     forget(tid);

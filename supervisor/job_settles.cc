@@ -43,9 +43,8 @@ Status Job::take_back_residents(HomePid pid) {
         auto held = hold_running(each);
         if (!held && each == pid) return std::unexpected(held.error());
         if (!held) continue;                                       // it has ended, or keeps the others here
+        held->asleep = residents_.asleep_of(each);
         auto& p = take_on(*held);
-        for (auto& [tid, sleep] : residents_.sleeps_of(each))
-            if (p.threads.contains(tid)) thread(tid)->sleeps_here = sleep;
         residents_.remove(each);
         p.why = was->why, p.moves = was->moves, p.calls = p.looked_at.calls = was->calls;
         settle_when_home(p);

@@ -17,6 +17,7 @@ struct HeldProcess {
     HomePid pid;
     std::vector<HomeTid> threads;
     bool runs = false;               // in the middle of its life; else it is about to exec the command
+    std::vector<LeftAsleep> asleep;  // as who has let go of it has said
 };
 
 // Sent to a supervisor, it lets go of all who are at home.

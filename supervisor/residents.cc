@@ -41,7 +41,7 @@ Residents::Resident* Residents::watch(HomePid pid) {
     return &residents_.emplace(pid, Resident{.end = std::move(end)}).first->second;
 }
 
-void Residents::add(PlacedFrame said, Sleeps sleeps) {
+void Residents::add(PlacedFrame said, std::vector<LeftAsleep> asleep) {
     remove(said.pid);
     auto resident = watch(said.pid);
     if (!resident) return;
@@ -49,19 +49,8 @@ void Residents::add(PlacedFrame said, Sleeps sleeps) {
     resident->sign.reset(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
     (void)bind(resident->sign.get(), name.get(), name.size());
     resident->children = children_of(said.pid);
-    resident->sleeps = std::move(sleeps);
+    resident->asleep = std::move(asleep);
     resident->said = std::move(said);
-}
-
-// A sleep that has been resumed is a restart_syscall(2), and a later one at the same place isn't.
-Residents::Sleeps Residents::sleeps_of(HomePid pid) const {
-    auto sleeps = has(pid) ? residents_.at(pid).sleeps : Sleeps();
-    std::erase_if(sleeps, [](auto& sleep) {
-        std::string call;
-        std::ifstream(fmt::format("/proc/{}/syscall", sleep.first.value)) >> call;
-        return call != std::to_string(SYS_restart_syscall) && call != "running";
-    });
-    return sleeps;
 }
 
 void Residents::remove(HomePid pid, bool for_good) {

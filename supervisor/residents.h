@@ -8,25 +8,22 @@
 
 #include "protocol/frames.h"
 #include "protocol/loop.h"
-#include "supervisor/interrupted_calls.h"
 
 namespace omx {
 
 class Residents {
 public:
-    using Sleeps = std::map<HomeTid, SleepsHere>;
     explicit Residents(Loop& loop) : loop_(loop) {}
     ~Residents() { clear(); }
 
     // Until it ends, or is removed. With it count the descendants that nobody of omxsup's traces, and that it starts from now on.
-    void add(PlacedFrame, Sleeps);
+    void add(PlacedFrame, std::vector<LeftAsleep>);
     // `for_good`: it isn't the job's any more, not as somebody's descendant either.
     void remove(HomePid, bool for_good = false);
     void clear();
     bool empty() const;
     bool has(HomePid pid) const { return residents_.contains(pid); }
-    // Those in which its threads are still.
-    Sleeps sleeps_of(HomePid) const;
+    std::vector<LeftAsleep> asleep_of(HomePid pid) const { return has(pid) ? residents_.at(pid).asleep : std::vector<LeftAsleep>(); }
 
     std::vector<PlacedFrame> all() const;
     std::optional<PlacedFrame> find(HomePid) const;
@@ -35,7 +32,7 @@ private:
     struct Resident {
         UniqueFd end;                          // its pidfd
         UniqueFd sign;                         // by which commands find its job: see ControlAddress
-        Sleeps sleeps;
+        std::vector<LeftAsleep> asleep;
         std::optional<PlacedFrame> said;       // none: it has been removed for good
         std::vector<HomePid> children;         // that it had before
         std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();

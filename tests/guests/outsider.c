@@ -120,6 +120,7 @@ int main(int argc, char **argv) {
         TRY(nanosleep(&(struct timespec){1000, 0}, &rest));
         IS(rest.tv_sec > 800 && rest.tv_sec < 1000);
     }
+    if (argc > 1 && strcmp(argv[1], "nap") == 0) TRY(usleep(1500000));
     ssize_t n = read(0, &c, 1);
     SAY("read %zd\n", n);
     may_end = 1;

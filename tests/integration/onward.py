@@ -1,6 +1,8 @@
 """A process goes from one node to another, and takes its job along, or parts from it."""
+import itertools
 import json
 import os
+import select
 import signal
 import struct
 import threading
@@ -172,6 +174,17 @@ def case_sleep_that_has_travelled_is_stopped_and_travels_on(ctx):
         status, out, err = ctx.end(process, b"x")
         is_woken = b"EINTR" in out and b"< 1000: yes" in out
         ctx.expect((status, err) == (5, b"") and is_woken, f"{place}: {status} {out!r} {err!r}")
+
+
+def case_sleep_ends_though_its_process_goes_from_job_to_job(ctx):
+    """One whose rest its program doesn't ask for, so that only who has held it knows. It never stays for as long as that takes."""
+    places = itertools.cycle(["home", others_node(ctx).address, "home", ctx.stage.node().address])
+    process = ctx.outsider("remote", "nap")
+    end = time.monotonic() + ctx.stage.timeout_s
+    while not select.select([process.stdout], [], [], 0.1)[0] and time.monotonic() < end:
+        ask(ctx, "migrate", process.pid, next(places))
+    ctx.expect(time.monotonic() < end, "it sleeps on and on")
+    ctx.end(process, b"x")
 
 
 def case_timers_of_cpu_time_go_wherever_their_process_does(ctx):
