@@ -169,6 +169,7 @@ struct DeputyProcess {
     bool ending = false;                      // exit or a fatal signal has been let through
     bool guest_gone = false;
     bool told_to_die = false;                 // its guest, by a signal that leaves a core: see may_leave_core
+    int dumps_for = 0;                        // such a signal, which it has been let go on with at home: see interrupt
     bool kill_sent = false;
     bool stopped = false;                     // by job control: nothing is run for it (F5)
     HomeTid unborn_of;                        // whose clone made it, until that one's guest is told: not yet on the node

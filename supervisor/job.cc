@@ -457,9 +457,11 @@ void Job::run_now(Process& p, std::vector<SlotOp> ops) {
     unpark(t);
 }
 
-// It will come to on_event_stop, wherever it is.
+// It will come to on_event_stop, wherever it is; or to its exit. A kernel that is writing a core file gives that up when it is
+// interrupted (seen on Linux 7.3), and who does that ends anyway, unless it has set a handler in the last moment.
 bool Job::interrupt(Thread& t) {
     t.to_stop = true;
+    if (int signal = t.process->dumps_for; signal && disposition(*t.process, signal) == Disposition::fatal) return true;
     return tracee::interrupt(t.tid);
 }
 

@@ -139,6 +139,7 @@ void Job::on_signal(HomeTid tid, const siginfo_t& info) {
         auto meaning = disposition(p, signal);
         if (meaning == Disposition::handled && reads_clock_first(t, signal)) return;
         if (meaning == Disposition::fatal && dies_when_all_are_home(p, tid, signal)) return;
+        if (meaning == Disposition::fatal && leaves_core(signal)) p.dumps_for = signal;
         if (meaning != Disposition::ignored) end_long_write(t), t.sleeps_here.reset();
         if (signal != SIGCONT && meaning == Disposition::ignored) wait_on_at_home(t);
         else end_what_begins_again(t, info);

@@ -299,6 +299,7 @@ void Job::leave_blob(Thread& t) {
             shared_memory_.clear();
     }
     if (dies.value) return last ? go_on_at_home(p, dies) : void();
+    if (deadly && last) p.dumps_for = deadly->signal;
     if (deadly) return last ? go_on_at_home(p, deadly->tid, deadly->signal) : void();
     if (!goes_free) return on_event_stop(tid, *status);  // it goes on, unless its whole process has been stopped
     if (debugs && waits_to_debug(t, regs)) return;

@@ -132,6 +132,7 @@ Result<HeldProcess> hold_running(HomePid pid) {
         more = true;
     }
     if (held.threads.empty()) return fails("has ended");
+    if (TaskStatus(pid).number("CoreDumping").value_or(0)) return fails("is just leaving a core file");      // see Job::interrupt
     return held;
 }
 
