@@ -25,8 +25,9 @@ namespace {
 Result<HeldProcess> take_over(HomePid pid) {
     auto job = job_of(pid);
     auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach) : MovedFrame{};
-    auto held = let_go ? hold_running(pid) : std::unexpected(let_go.error());
-    if (held) held->asleep = std::move(let_go->asleep);
+    if (!let_go) return std::unexpected(let_go.error());
+    HeldProcess held{.pid = pid, .runs = true, .asleep = std::move(let_go->asleep)};
+    OMX_TRY(hold_running(held));
     return held;
 }
 

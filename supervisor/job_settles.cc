@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "loader/common_files.h"
+#include "loader/task_status.h"
 #include "supervisor/job.h"
 #include "supervisor/seizing.h"
 
@@ -37,19 +38,26 @@ Status Job::take_back_residents(HomePid pid) {
     for (auto& [other, p] : processes_)
         if (!p->away) at_home.push_back(other);
     auto mappings = shared_mappings_of(at_home);
+    Status its;
     for (auto each : who_travels_with(pid, mappings)) {
         auto was = std::ranges::find(residents, each, &PlacedFrame::pid);
         if (was == residents.end()) continue;
-        auto held = hold_running(each);
-        if (!held && each == pid) return std::unexpected(held.error());
-        if (!held) continue;                                       // it has ended, or keeps the others here
-        held->asleep = residents_.asleep_of(each);
-        auto& p = take_on(*held);
+        HeldProcess held{.pid = each, .runs = true, .asleep = residents_.asleep_of(each)};
+        auto whole = hold_running(held);                           // of another one: it has ended, or keeps them all here
+        if (each == pid) its = whole;
+        if (held.threads.empty()) continue;
+        auto& p = take_on(held);
         residents_.remove(each);
         p.why = was->why, p.moves = was->moves, p.calls = p.looked_at.calls = was->calls;
-        settle_when_home(p);
+        p.to_be_let_go = p.settles = !whole;
+        if (whole) settle_when_home(p);
+        else if (!TaskStatus(each).number("CoreDumping").value_or(0)) detach_at_home(p);
     }
-    return {};
+    // What they have started stays the job's without them.
+    auto others = residents_.all();
+    for (auto& each : residents)
+        if (!process(each.pid) && std::ranges::find(others, each.pid, &PlacedFrame::pid) == others.end()) residents_.add(each, {});
+    return its;
 }
 
 }  // namespace omx

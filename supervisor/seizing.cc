@@ -105,14 +105,14 @@ int ptrace_scope() {
 }
 
 // Each thread by itself; those that are made meanwhile by one that is held already are held from the start.
-Result<HeldProcess> hold_running(HomePid pid) {
+Status hold_running(HeldProcess& held) {
+    auto pid = held.pid;
     if (auto tracer = TaskStatus(pid).number("TracerPid").value_or(0); tracer && !tracee::is_ours(HomeTid(pid.value)))
         return fail(fmt::format("process {} is traced by process {}", pid.value, tracer));
     // Some 2 ms: who is just executing a program can't be traced for a moment, or seems to have no main thread any more.
     constexpr int kRefusals = 50;
     int refused = 0;
     auto fails = [&](std::string_view how) { return fail(fmt::format("process {} {}", pid.value, how)); };
-    HeldProcess held{.pid = pid, .runs = true};
     Seizing seizing(pid);
     for (bool more = true; std::exchange(more, false);) {
         for (auto tid : tasks_of(pid)) {
@@ -133,7 +133,7 @@ Result<HeldProcess> hold_running(HomePid pid) {
     }
     if (held.threads.empty()) return fails("has ended");
     if (TaskStatus(pid).number("CoreDumping").value_or(0)) return fails("is just leaving a core file");      // see Job::interrupt
-    return held;
+    return {};
 }
 
 std::vector<HomePid> children_of(HomePid pid) {

@@ -6,8 +6,9 @@
 
 namespace omx {
 
-// Seizes all its threads, without stopping them. The error says what is in the way; some may be ours then.
-Result<HeldProcess> hold_running(HomePid);
+// Seizes all threads of `held.pid`, without stopping them, and lists them there. The error says what is in the way; those that are
+// listed are ours all the same.
+Status hold_running(HeldProcess& held);
 
 // Yama's setting; 0 without it. Any other lets ordinary users trace only their descendants, and who has named them.
 int ptrace_scope();

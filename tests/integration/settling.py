@@ -54,6 +54,8 @@ def case_what_a_process_starts_at_home_is_its_jobs(ctx):
     os.write(process.stdin.fileno(), b"\n")
     child = int(read_line(process.stdout.fileno(), ctx.stage.timeout_s).split()[1])
     ctx.expect((place_of(ctx, child), tracer_of(child)) == ("home", 0), f"ps says {listed(ctx, child)}")
+    for place in "testnode", "home":
+        ask(ctx, "migrate", process.pid, place)
     ask(ctx, "migrate", child, "testnode")
     ctx.expect(tracer_of(child) == supervisor and guest_of(child) != child, "it isn't on its job's node")
     ask(ctx, "migrate", child, "home")
@@ -63,6 +65,25 @@ def case_what_a_process_starts_at_home_is_its_jobs(ctx):
     wait_until(ctx, lambda: processes.has_ended(supervisor), "the supervisor of nobody stays")
     ended = ctx.end(process, b"x")
     ctx.expect(ended == (0, b"read 1\n5\n", b""), f"{ended}")
+
+
+def case_who_cannot_be_had_back_as_a_whole_is_let_go_again(ctx):
+    """Its main thread has ended meanwhile. The other one executes a program then, which is nothing to its supervisor."""
+    needs_strangers(ctx)
+    code = ("import ctypes, os, sys, threading\nprint(flush=True); sys.stdin.readline()\n"
+            "threading.Thread(target=lambda: (sys.stdin.readline(), os.execlp('echo', 'echo', 'executed'))).start()\n"
+            "ctypes.CDLL(None).pthread_exit(None)")
+    process = ctx.start(ctx.stage.words("remote", ["/usr/bin/python3", "-c", code]))
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    ask(ctx, "migrate", process.pid, "home")
+    os.write(process.stdin.fileno(), b"\n")
+    wait_until(ctx, lambda: processes.has_ended(process.pid), "its main thread goes on")
+    err = refused(ctx, "migrate", process.pid, "testnode")
+    ctx.expect(b"main thread has ended" in err, f"migrate says {err!r}")
+    wait_until(ctx, lambda: not any(map(tracer_of, os.listdir(f"/proc/{process.pid}/task"))), "a thread of it is traced still")
+    ctx.expect(place_of(ctx, process.pid) == "home", "it isn't its job's any more")
+    ended = ctx.end(process, b"\n")
+    ctx.expect(ended == (0, b"executed\n", b""), f"{ended}")
 
 
 def case_job_that_is_counted_stays_traced_at_home(ctx):
