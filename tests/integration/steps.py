@@ -8,6 +8,7 @@ import os
 import re
 import signal
 import subprocess
+import threading
 
 from attaching import ask
 from context import read_line, tracer_of, wait_until
@@ -43,9 +44,15 @@ class Journey:
     def go(self, act):
         """What `omxsup migrate` has ended with."""
         name, to_node = self.step
-        self.wire.arm(getattr(frames, name.upper()), to_node, act)
+        is_asked = threading.Event()                               # the first frame may be quicker than we know by whom
+        self.wire.arm(getattr(frames, name.upper()), to_node, lambda: (is_asked.wait(), act()))
         self.asked = self.ctx.start([self.ctx.stage.omxsup, "migrate", str(self.pid), "home" if self.way == "home" else self.wire.address])
-        self.asked.communicate(timeout=self.ctx.stage.timeout_s)
+        is_asked.set()
+        try:
+            self.asked.communicate(timeout=self.ctx.stage.timeout_s)
+        except subprocess.TimeoutExpired:
+            there = "\n".join(map(processes.describe, processes.descendants()))
+            raise RuntimeError(f"{self.way}, at {name}: migrate doesn't end\n{there}") from None
         self.expect(self.wire.tripped.wait(self.ctx.stage.timeout_s), "there was no such step")
         return self.asked.returncode
 
