@@ -166,6 +166,7 @@ struct DeputyProcess {
     // Its image is on its way: calls that still come are of threads that the exec has ended, and get no answer.
     bool image_on_its_way = false;
     unsigned signals_on_their_way = 0;        // sent to the guest; the node hasn't yet said that it has them
+    std::chrono::steady_clock::time_point signalled_at;        // last, any thread of it: see was_woken_in_vain
     bool ending = false;                      // exit or a fatal signal has been let through
     bool guest_gone = false;
     bool told_to_die = false;                 // its guest, by a signal that leaves a core: see may_leave_core
@@ -244,6 +245,9 @@ struct Debugger {
     std::vector<HomePid> others;
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
 };
+
+// job_signals.cc
+bool is_at_guests_own(const DeputyThread&, const user_regs_struct&);
 
 // job_timers.cc
 Result<std::vector<CpuTimerState>> cpu_timers_of(const DeputyProcess&);

@@ -206,7 +206,9 @@ private:
     bool waits_on_at_socket(Thread&, std::chrono::nanoseconds longest);
     void end_socket_waits();
     static bool handled_signal_waits(const Thread&);
-    static bool deputy_writes_on(Thread&);
+    void deputy_writes_on(Thread&);
+    bool was_woken_in_vain(Thread&);
+    bool rest_of_call(Thread&, user_regs_struct&);
     static bool writes_on_at_home(Thread&, const user_regs_struct&);
     void on_part_written(Thread&);
     static void end_long_write(Thread&);

@@ -353,6 +353,7 @@ void Job::collect(Thread& t) {
     if (std::exchange(t.stops_when_ready, false)) interrupt(t);
     if (!t.active) return;
     if (!t.told.posted.empty()) check_told(t);
+    if (was_woken_in_vain(t)) return;
     take_answers(t);
     if (t.process->homecoming) return collect_at_home(t);
     if (t.process->departure) return collect_leaving(t);

@@ -11,7 +11,6 @@
 #include "remote/kernel_abi.h"
 #include "remote/masks.h"
 #include "supervisor/job.h"
-#include "supervisor/socket_waits.h"
 
 namespace omx {
 
@@ -21,11 +20,6 @@ namespace {
 constexpr uint16_t kRestartNoHand = 514;  // ERESTARTNOHAND: EINTR if a handler runs
 
 bool stops_by_default(int s) { return s == SIGSTOP || s == SIGTSTP || s == SIGTTIN || s == SIGTTOU; }
-
-// Not at what is done ahead of its guest's call, or behind it.
-bool is_at_guests_own(const DeputyThread& t, const user_regs_struct& regs) {
-    return regs.r14 == SlotMemory::slot_address(t.slot).value + OMX_OPS + t.active->guest_op * sizeof(SlotOp);
-}
 
 // A call may let several signals through at once. Natively the handler of the first has its mask before the kernel chooses the next, and
 // what that blocks stays pending. So the others are blocked here until the node has told that mask (remote/pending.cc). Gives the deputy's
@@ -106,6 +100,11 @@ void resume_behind(DeputyThread& t, const siginfo_t& info) {
 }
 }  // namespace
 
+// Not at what is done ahead of its guest's call, or behind it.
+bool is_at_guests_own(const DeputyThread& t, const user_regs_struct& regs) {
+    return regs.r14 == SlotMemory::slot_address(t.slot).value + OMX_OPS + t.active->guest_op * sizeof(SlotOp);
+}
+
 Job::Disposition Job::disposition(Process& p, int signal) {
     auto actions = actions_of(p, signal);
     uint64_t bit = uint64_t{1} << (signal - 1);
@@ -134,6 +133,7 @@ void Job::on_signal(HomeTid tid, const siginfo_t& info) {
     int signal = info.si_signo;
     auto& t = *thread(tid);
     auto& p = *t.process;
+    p.signalled_at = steady_clock::now();
     bool on_the_way = (p.homecoming || p.departure) && t.state != Thread::State::home;
     if (!p.away && !on_the_way) {
         auto meaning = disposition(p, signal);
@@ -223,81 +223,6 @@ void Job::unblock_after_call(const Thread& caller, HomeTid tid) {
 
 void Job::unpark(Thread& t) {
     if (std::exchange(t.parked, false)) tracee::resume(t.tid);
-}
-
-// Untraced nobody would have been woken by an ignored signal. The kernel restarts most calls by itself, but these say
-// EINTR. (After SIGCONT they say so natively, too.) They go on with what is left of their time.
-void Job::wait_on(Thread& t, int signal) {
-    user_regs_struct regs;
-    if (t.state != Thread::State::calling || !t.active_for_guest()) return;
-    if (!tracee::registers(t.tid, regs) || regs.rip != blob_address(omx_blob_called)) return;
-    auto code = -static_cast<int64_t>(regs.rax);
-    bool again = static_cast<int64_t>(regs.orig_rax) >= 0 && begins_again(code) && is_at_guests_own(t, regs);
-    if (again) t.active->woken = static_cast<uint16_t>(code);
-    if (signal == SIGCONT) return;
-    if (t.signals_met || deputy_writes_on(t) || static_cast<int64_t>(regs.rax) != -EINTR) return;      // met: it is over
-    auto at_socket = socket_wait(t.tid, regs.orig_rax, regs.rdi);
-    switch (regs.orig_rax) {
-        case SYS_epoll_wait: case SYS_epoll_pwait: case SYS_epoll_pwait2: case SYS_rt_sigtimedwait: case SYS_semop:
-        case SYS_semtimedop: break;
-        default: if (!at_socket) return;
-    }
-    if (handled_signal_waits(t)) return;
-    if (at_socket) {
-        if (!waits_on_at_socket(t, at_socket->longest)) {
-            regs.rax = static_cast<uint64_t>(-int64_t{at_socket->when_over}), regs.orig_rax = ~uint64_t{0};
-            tracee::set_registers(t.tid, regs);
-            return;
-        }
-    } else if (regs.orig_rax == SYS_epoll_wait || regs.orig_rax == SYS_epoll_pwait) {
-        auto timeout = static_cast<int32_t>(t.active->call.guest[3]);
-        auto left = ceil<milliseconds>(time_left(t, milliseconds(timeout)));
-        if (timeout > 0) regs.r10 = static_cast<uint64_t>(left.count());
-    } else if (regs.orig_rax != SYS_semop) {
-        shorten(t, regs.orig_rax == SYS_rt_sigtimedwait ? regs.rdx : regs.r10);
-    }
-    t.active->woken = kRestartNoHand;
-    regs.rax = std::exchange(regs.orig_rax, ~uint64_t{0});
-    regs.rip -= 2;
-    tracee::set_registers(t.tid, regs);
-}
-
-// The socket knows only the whole time-out, with which the call begins again: so we look when it is over. False: it is.
-bool Job::waits_on_at_socket(Thread& t, nanoseconds longest) {
-    auto left = time_left(t, longest);
-    if (left.count() == 0) return false;
-    t.active->over_at = t.active->since + longest;
-    if (!socket_waits_look_.is_set()) socket_waits_look_.ring_in(left);
-    return true;
-}
-
-void Job::end_socket_waits() {
-    auto now = steady_clock::now();
-    auto next = steady_clock::time_point::max();
-    for (auto& [tid, t] : threads_) {
-        if (t->state != Thread::State::calling || !t->active || !t->active->over_at) continue;
-        if (*t->active->over_at > now) next = std::min(next, *t->active->over_at);
-        else interrupt(*t);                                    // see on_event_stop
-    }
-    if (next != steady_clock::time_point::max()) socket_waits_look_.ring_in(next - now);
-}
-
-// Of the time that its call was given when it began.
-nanoseconds Job::time_left(const Thread& t, nanoseconds given) {
-    return std::max(nanoseconds(0), t.active->since + given - steady_clock::now());
-}
-
-void Job::shorten(Thread& t, uint64_t address) {
-    auto at = address ? in_slot(t, address, sizeof(timespec)) : nullptr;
-    if (!at) return;
-    timespec timeout;
-    std::memcpy(&timeout, at, sizeof timeout);
-    constexpr int64_t longest = 1'000'000'000;                 // seconds; beyond it nobody will see a difference
-    if (timeout.tv_sec > longest) return;
-    if (!t.active->given) t.active->given = seconds(timeout.tv_sec) + nanoseconds(timeout.tv_nsec);
-    auto left = time_left(t, *t.active->given);
-    timeout = {.tv_sec = left / seconds(1), .tv_nsec = (left % seconds(1)).count()};
-    std::memcpy(at, &timeout, sizeof timeout);
 }
 
 // Another one, that is to interrupt the call.

@@ -9,6 +9,8 @@
 #include <algorithm>
 #include <fstream>
 
+#include "supervisor/socket_waits.h"
+
 namespace omx {
 
 namespace {
@@ -20,6 +22,7 @@ bool takes_all(HomePid pid, int number, bool reads) {
     if (stat(fmt::format("/proc/{}/fd/{}", pid.value, number).c_str(), &file) != 0) return false;
     if (reads) return S_ISCHR(file.st_mode) && major(file.st_rdev) == kMemoryDevices;
     if (!S_ISFIFO(file.st_mode) && !S_ISSOCK(file.st_mode) && !S_ISCHR(file.st_mode)) return false;
+    if (S_ISSOCK(file.st_mode) && !is_whole_stream(pid, number)) return false;
     std::ifstream info(fmt::format("/proc/{}/fdinfo/{}", pid.value, number));
     for (std::string name; info >> name;)
         if (unsigned flags; name == "flags:" && info >> std::oct >> flags) return !(flags & O_NONBLOCK);
@@ -39,19 +42,27 @@ void put_pieces(const LongWrite& w, const std::vector<iovec>& pieces, ProcessMem
 
 }  // namespace
 
+bool may_be_cut_short(const user_regs_struct& regs) {
+    constexpr uint64_t kPage = 4096;                       // /dev/zero and its like look for signals behind each
+    if (static_cast<int64_t>(regs.rax) <= 0 || (regs.rax >= regs.rdx && regs.orig_rax != SYS_writev)) return false;
+    switch (regs.orig_rax) {
+        case SYS_write: case SYS_writev: return true;
+        case SYS_read: return regs.rax % kPage == 0;
+        case SYS_sendto: return !(regs.r10 & MSG_DONTWAIT);
+        case SYS_recvfrom: return (regs.r10 & (MSG_WAITALL | MSG_PEEK | MSG_DONTWAIT)) == MSG_WAITALL;
+        default: return false;
+    }
+}
+
 std::optional<LongWrite> woken_from_write(HomePid pid, const user_regs_struct& regs, ProcessMemory& memory) {
-    auto written = static_cast<int64_t>(regs.rax), call = static_cast<int64_t>(regs.orig_rax);
-    bool reads = call == SYS_read;
-    bool waits = reads || call == SYS_write || call == SYS_writev || (call == SYS_sendto && !(regs.r10 & MSG_DONTWAIT)) ||
-                 (call == SYS_recvfrom && (regs.r10 & (MSG_WAITALL | MSG_PEEK | MSG_DONTWAIT)) == MSG_WAITALL);
-    if (written <= 0 || !waits) return std::nullopt;
-    LongWrite w{.regs = regs, .pieces = {}, .total = regs.rdx, .done = static_cast<uint64_t>(written)};
-    if (call == SYS_writev) {
+    if (!may_be_cut_short(regs)) return std::nullopt;
+    LongWrite w{.regs = regs, .pieces = {}, .total = regs.rdx, .done = regs.rax};
+    if (regs.orig_rax == SYS_writev) {
         w.pieces = pieces_at(regs.rsi, regs.rdx, memory);
         w.total = 0;
         for (auto& piece : w.pieces) w.total += piece.iov_len;
     }
-    if (w.done >= w.total || !takes_all(pid, static_cast<int>(regs.rdi), reads)) return std::nullopt;
+    if (w.done >= w.total || !takes_all(pid, static_cast<int>(regs.rdi), regs.orig_rax == SYS_read)) return std::nullopt;
     return w;
 }
 

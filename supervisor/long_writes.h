@@ -20,7 +20,9 @@ struct LongWrite {
     uint64_t total = 0, done = 0;        // bytes
 };
 
-// Of a thread that stands behind a system call. nullopt: it is over, or it was none that waits.
+// Of a thread that stands behind a system call: by its registers alone,
+bool may_be_cut_short(const user_regs_struct&);
+// and by its file, too. nullopt: it is over, or it was none that waits.
 std::optional<LongWrite> woken_from_write(HomePid, const user_regs_struct&, ProcessMemory&);
 // Elsewhere, from its beginning: who reads what never ends.
 bool can_begin_anew(const LongWrite&);

@@ -1,5 +1,6 @@
 #include "supervisor/socket_waits.h"
 
+#include <poll.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
@@ -24,14 +25,18 @@ int option_for(uint64_t nr) {
         default: return 0;
     }
 }
+
+UniqueFd copy_of(HomePid pid, int number) {
+    UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
+    return UniqueFd(pidfd ? static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), number, 0)) : -1);
+}
 }  // namespace
 
 std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) {
     int option = option_for(nr);
     if (!option) return std::nullopt;
     auto process = TaskStatus(tid).number("Tgid").value_or(tid.value);
-    UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, process, 0)));
-    UniqueFd file(pidfd ? static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), static_cast<int>(first), 0)) : -1);
+    auto file = copy_of(HomePid(static_cast<pid_t>(process)), static_cast<int>(first));
     timeval limit{};
     socklen_t bytes = sizeof limit;
     if (!file || getsockopt(file.get(), SOL_SOCKET, option, &limit, &bytes) < 0) return std::nullopt;
@@ -39,6 +44,15 @@ std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) 
     auto longest = std::chrono::seconds(std::min(limit.tv_sec, kThirtyYears)) + std::chrono::microseconds(limit.tv_usec);
     if (longest.count() == 0) return std::nullopt;
     return SocketWait{longest, nr == SYS_connect ? EINPROGRESS : EAGAIN};
+}
+
+bool is_whole_stream(HomePid pid, int number) {
+    auto file = copy_of(pid, number);
+    int type = 0;
+    socklen_t bytes = sizeof type;
+    pollfd look{file.get(), 0, 0};
+    return getsockopt(file.get(), SOL_SOCKET, SO_TYPE, &type, &bytes) == 0 && type == SOCK_STREAM &&
+           !(poll(&look, 1, 0) > 0 && look.revents & POLLERR);
 }
 
 }  // namespace omx

@@ -15,4 +15,7 @@ struct SocketWait {
 // Of a thread's call with that first argument. nullopt: it doesn't wait at a socket, or for ever.
 std::optional<SocketWait> socket_wait(HomeTid, uint64_t nr, uint64_t first);
 
+// Whether a socket of a process takes and gives bytes without bounds of messages, and no error waits there to be told.
+bool is_whole_stream(HomePid, int number);
+
 }  // namespace omx

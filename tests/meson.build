@@ -32,9 +32,12 @@ executable('move_work', 'bench/move_work.c', c_args: ['-O2'], dependencies: thre
 subdir('guests')
 runner = find_program('run')
 run_arguments = ['--build', meson.project_build_root()]
+# At home a thread that is woken in vain isn't seen (docs/limits.md).
+only_away = ['waits_while_others_take_signals']
 foreach name, guest : guests
   if name not in needs_outsiders
-    test('guest ' + name.replace('_', ' '), runner, args: ['guest', name] + run_arguments,
+    modes = name in only_away ? ['--modes=remote,far'] : []
+    test('guest ' + name.replace('_', ' '), runner, args: ['guest', name] + modes + run_arguments,
       depends: [omxsup, guest], suite: 'guests', timeout: 300)
   endif
 endforeach
@@ -89,7 +92,7 @@ endforeach
 # lock of a file that only a mapping keeps open (mapping_keeps_its_file_open), which of several signals comes first
 # (uses_signals_at_random), and in clocks_here_and_there who of two is
 # away: it may be some microseconds ahead.
-not_recalled = needs_outsiders + ['clocks', 'clocks_agree', 'clocks_here_and_there', 'comes_home_with_its_time',
+not_recalled = needs_outsiders + only_away + ['clocks', 'clocks_agree', 'clocks_here_and_there', 'comes_home_with_its_time',
   'cpu_clocks',
   'cpu_timers', 'interval_timers', 'limits_of_memory', 'mapping_keeps_its_file_open', 'memory_of_others',
   'memory_policies', 'proc_command_line', 'proc_maps',

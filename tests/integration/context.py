@@ -106,8 +106,9 @@ def cpu_ticks(pids):
     return ticks
 
 
-def guest_of(pid):
-    """The process on the node, here the same machine, that has this number in its namespace. Itself if none has."""
+def guests_of(pid):
+    """The processes on nodes, here the same machine, that have this number in their namespaces."""
+    found = []
     for other in processes.descendants():
         try:
             with open(f"/proc/{other}/status") as f:
@@ -115,8 +116,18 @@ def guest_of(pid):
         except OSError:
             continue                    # it has ended
         if len(numbers) > 1 and int(numbers[-1]) == pid:
-            return other
-    return pid
+            found.append(other)
+    return found
+
+
+def guest_of(pid):
+    """Itself if it has none. What it has left on a node, or what a node has made for it in vain, takes a moment to end."""
+    end = time.monotonic() + processes.PATIENCE_S
+    while len(found := guests_of(pid)) > 1:
+        if time.monotonic() > end:
+            raise TimeoutError(f"{pid} is on several nodes, as {found}")
+        time.sleep(0.005)
+    return found[0] if found else pid
 
 
 def state_of(pid):
