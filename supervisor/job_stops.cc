@@ -100,9 +100,12 @@ void Job::on_clone_event(HomeTid parent) {
     unsigned long child = 0;
     tracee::event_message(parent, child);
     HomeTid made(static_cast<pid_t>(child));
-    if (!thread(made) && !ended_early_.erase(made)) announced_[made] = parent;
-    if (auto t = thread(parent); t && t->active) t->active->has_made = true;
-    if (auto t = thread(parent)) go_on_at_home(*t->process, parent);
+    auto t = thread(parent);
+    // What is made at home runs without this news, and may have ended long before it: its number would stay announced for ever.
+    bool is_awaited = !t || t->state != Thread::State::home;
+    if (!thread(made) && !ended_early_.erase(made) && is_awaited) announced_[made] = parent;
+    if (t && t->active) t->active->has_made = true;
+    if (t) go_on_at_home(*t->process, parent);
     else tracee::resume(parent);
     if (stopped_early_.contains(made)) on_new_tracee(made);
 }

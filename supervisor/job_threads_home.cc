@@ -112,11 +112,13 @@ void Job::note_sleeps(Process& p) {
 }
 
 namespace {
-// The kernel lets nobody but the main thread queue a signal as somebody else's for the whole process (do_rt_sigqueueinfo() in its
-// signal.c compares with the caller's own number). But there a real-time signal would be behind later ones that wait already.
+// Whether a signal is put back for the whole process. There a real-time signal would be behind later ones that wait already; but a
+// thread that libc has made block everything may be about to end, and would take along what has met its deputy, which didn't know.
+// It is sent to the thread's own number: the kernel lets nobody claim another sender for any other (do_rt_sigqueueinfo() in its signal.c).
 bool for_all(const DeputyThread& t, const PendingSignal& signal) {
     if (signal.info.si_signo >= kFirstRealTime && t.process->threads.size() == 1) return false;
-    return signal.tid == HomeTid() && t.tid.value == t.process->pid.value;
+    if (signal.tid == HomeTid()) return t.tid.value == t.process->pid.value;
+    return signal.info.si_code != SI_TKILL && is_a_librarys(t.process->homecoming->state_of(t.tid)->blocked);
 }
 
 // Whether it is this thread that puts a signal back which has come on the way. One for the process is also for whoever can take it,
@@ -182,7 +184,7 @@ void Job::go_back(Thread& t) {
             auto info = place(offsetof(decltype(data), signals) + signals++ * sizeof(siginfo_t));
             auto number = static_cast<uint64_t>(signal.info.si_signo);
             auto pid = static_cast<uint64_t>(p.pid.value), tid = static_cast<uint64_t>(t.tid.value);
-            ops.push_back(for_all(t, signal) ? op(SYS_rt_sigqueueinfo, {pid, number, info})
+            ops.push_back(for_all(t, signal) ? op(SYS_rt_sigqueueinfo, {tid, number, info})
                                               : op(SYS_rt_tgsigqueueinfo, {pid, tid, number, info}));
             if (!for_all(t, signal) && number >= kFirstRealTime) t.put_back[signal.info.si_signo]++;
             return true;
@@ -220,9 +222,9 @@ bool Job::put_traps_back(Thread& t) {
             auto info = own_data(t, &signal.info, sizeof signal.info);
             auto pid = static_cast<uint64_t>(t.process->pid.value), tid = static_cast<uint64_t>(t.tid.value);
             regs.rip = h.vdso_at + *offset, regs.orig_rax = ~uint64_t{0};
-            regs.rdi = pid, regs.rsi = SIGTRAP, regs.rdx = info, regs.rax = SYS_rt_sigqueueinfo;
+            regs.rdi = tid, regs.rsi = SIGTRAP, regs.rdx = info, regs.rax = SYS_rt_sigqueueinfo;
             if (!for_all(t, signal))
-                regs.rsi = tid, regs.rdx = SIGTRAP, regs.r10 = info, regs.rax = SYS_rt_tgsigqueueinfo;
+                regs.rdi = pid, regs.rsi = tid, regs.rdx = SIGTRAP, regs.r10 = info, regs.rax = SYS_rt_tgsigqueueinfo;
             if (!make_call(t.tid, regs)) return false;
         }
     return true;

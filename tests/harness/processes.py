@@ -90,6 +90,16 @@ def describe(pid):
             f"syscall={_read(pid, 'syscall').split(' ')[0]} cmdline={_read(pid, 'cmdline')[:100]}")
 
 
+def describe_threads(pid):
+    """Those beside its main one, some at most."""
+    try:
+        others = sorted(set(map(int, os.listdir(f"/proc/{pid}/task"))) - {pid})
+    except OSError:
+        return []
+    return [f"    thread {tid} ({_field(tid, 'State')}, traced by {tracer_of(tid)}) wchan={_read(tid, 'wchan')} "
+            f"syscall={_read(tid, 'syscall').split(' ')[0]}" for tid in others[:8]]
+
+
 def kill_all(pids):
     for pid in pids:
         try:
