@@ -21,6 +21,7 @@ fmt_dep = declare_dependency()      # headers; protocol/fmt_library.cc has the r
 seccomp_dep = dependency('libseccomp', static: true)
 uring_dep = dependency('liburing', static: true)
 hash_dep = dependency('nettle', static: true)
+digest_dep = dependency('libxxhash').partial_dependency(includes: true)      # all of it is in its header
 sanitized = get_option('b_sanitize') != 'none'
 add_project_link_arguments(sanitized ? [] : ['-static'], '-no-pie', language: 'cpp')
 cli11_dep = dependency('CLI11')

@@ -41,7 +41,7 @@ loader_lib = static_library('loader', blobs,
   # images
   'image.cc', 'image_check.cc', 'maps.cc', 'proc_files.cc', 'task_status.cc', 'warm_up.cc', 'mapped_files.cc', 'own_pages.cc',
   'capture.cc', 'guest_capture.cc', 'home_capture.cc', 'common_files.cc', 'core_limit.cc', 'cpu_timers.cc', 'our_vdso.cc',
-  'vdso_detours.cc', 'page_source.cc', 'precopy.cc', 'send_pages.cc', 'proc_view.cc', 'thread_state.cc',
+  'vdso_detours.cc', 'page_digests.cc', 'page_source.cc', 'precopy.cc', 'send_pages.cc', 'proc_view.cc', 'thread_state.cc',
   'leave_vdsos.cc', 'next_stop.cc', 'shared_parts.cc',
   # restoring
   'address_gaps.cc', 'node_vdso.cc', 'plan_writer.cc', 'restore.cc', 'island_file.cc', 'signal_frame.cc',
@@ -49,5 +49,5 @@ loader_lib = static_library('loader', blobs,
   # what a node keeps and shows
   'big_page_files.cc', 'cache_client.cc', 'cache_socket.cc', 'cpu.cc', 'scheduling.cc', 'file_cache.cc',
   'new_contents.cc',
-  include_directories: root_include, dependencies: [protocol_dep, hash_dep])
+  include_directories: root_include, dependencies: [protocol_dep, hash_dep, digest_dep])
 loader_dep = declare_dependency(link_with: loader_lib, dependencies: [protocol_dep, hash_dep])

@@ -1,9 +1,12 @@
 // Which pages of an address range are of which kinds, empty page tables skipped: PAGEMAP_SCAN, an ioctl of /proc/PID/pagemap
 // (linux/fs.h of Linux 6.7; older kernels say ENOTTY).
 #pragma once
+#include "loader/address_gaps.h"
 #include <cstddef>
 #include <cstdint>
+#include <span>
 #include <sys/ioctl.h>
+#include <vector>
 
 namespace omx {
 
@@ -21,6 +24,19 @@ struct PageScan {
     int next(int pagemap, ScannedRegion (&found)[kRegions]) {
         regions = reinterpret_cast<uint64_t>(found);
         return ioctl(pagemap, _IOWR('f', 16, PageScan), this);
+    }
+    // Adds all that it finds up to `end`. False: errno says why.
+    bool all(int pagemap, std::vector<AddressRange>& found) {
+        ScannedRegion some[kRegions];
+        for (; start < end; start = walked_to) {
+            int count = next(pagemap, some);
+            if (count < 0) return false;
+            for (auto& r : std::span(some).first(static_cast<size_t>(count))) {
+                if (!found.empty() && found.back().end == r.start) found.back().end = r.end;
+                else found.push_back({r.start, r.end});
+            }
+        }
+        return true;
     }
 };
 

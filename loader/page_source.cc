@@ -1,5 +1,6 @@
 #include "loader/page_source.h"
 #include "loader/image_check.h"
+#include "loader/page_digests.h"
 #include "loader/page_scan.h"
 #include "loader/proc_files.h"
 #include <algorithm>
@@ -28,14 +29,42 @@ std::vector<PageRange> joined(const std::vector<PageRange>& ranges) {
     std::vector<PageRange> out;
     for (auto& r : ranges) {
         bool goes_on = !out.empty() && out.back().end == r.start && out.back().everything == r.everything &&
-                       out.back().of_file == r.of_file && out.back().written_only == r.written_only;
+                       out.back().of_file == r.of_file && out.back().written_only == r.written_only && out.back().there == r.there;
         if (goes_on) out.back().end = r.end;
         else out.push_back(r);
     }
     return out;
 }
 
+// Of at most kWords pages from `range`'s start on, which moves behind them: those of whose words `counts` says so.
+Status read_words(int pagemap, AddressRange& range, bool (*counts)(uint64_t), std::vector<AddressRange>& found) {
+    std::vector<uint64_t> words(std::min<size_t>((range.end - range.start) / kPage, kWords));
+    auto bytes = words.size() * sizeof(uint64_t);
+    auto got = ::pread(pagemap, words.data(), bytes, static_cast<off_t>(range.start / kPage * sizeof(uint64_t)));
+    if (got != static_cast<ssize_t>(bytes)) return fail_errno("page map", got < 0 ? errno : EIO);
+    for (auto word : words) {
+        auto page = std::exchange(range.start, range.start + kPage);
+        if (!counts(word)) continue;
+        if (found.empty() || found.back().end != page) found.push_back({page, page});
+        found.back().end = range.start;
+    }
+    return {};
+}
+
+bool is_there(uint64_t word) {
+    constexpr uint64_t present = 1ull << 63, swapped = 1ull << 62;
+    return word & (present | swapped);
+}
+
 }  // namespace
+
+Result<std::vector<AddressRange>> pages_in(int pagemap, AddressRange range, bool may_scan) {
+    std::vector<AddressRange> found;
+    PageScan scan{.start = range.start, .end = range.end, .any_of = PageScan::kPresent | PageScan::kSwapped};
+    if (may_scan && scan.all(pagemap, found)) return found;
+    for (found.clear(); range.start < range.end;) OMX_TRY(read_words(pagemap, range, is_there, found));
+    return found;
+}
 
 std::vector<AddressRange> guards_of(const ProcDir& process) {
     std::vector<AddressRange> guards;
@@ -52,8 +81,8 @@ std::vector<AddressRange> guards_of(const ProcDir& process) {
 }
 
 bool is_own_page(uint64_t word) {
-    constexpr uint64_t present = 1ull << 63, swapped = 1ull << 62, file_or_shared = 1ull << 61;
-    return (word & (present | swapped)) && !(word & file_or_shared);
+    constexpr uint64_t file_or_shared = 1ull << 61;
+    return is_there(word) && !(word & file_or_shared);
 }
 
 Result<PageSource> PageSource::open(HomeTid tid, std::vector<PageRange> ranges) {
@@ -71,13 +100,16 @@ Status PageSource::look_ahead() {
     auto& range = ranges_[range_];
     at_ = std::max(at_, range.start);
     found_.clear(), next_found_ = 0;
-    everything_ = range.everything, of_file_ = range.of_file;
+    everything_ = range.everything, of_file_ = range.of_file, there_ = range.there;
     if (range.everything) {
         found_.push_back({std::exchange(at_, range.end), range.end});
     } else {
         auto scanned = can_scan_ ? scan() : Result<bool>(false);
         if (!scanned) return std::unexpected(scanned.error());
-        if (!*scanned) OMX_TRY(read_words());
+        if (AddressRange rest{at_, range.end}; !*scanned) {
+            OMX_TRY(read_words(pagemap_.get(), rest, is_own_page, found_));
+            at_ = rest.start;
+        }
     }
     if (at_ >= range.end) range_++, at_ = 0;
     return {};
@@ -96,20 +128,6 @@ Result<bool> PageSource::scan() {
     for (auto& r : std::span(found).first(static_cast<size_t>(count))) found_.push_back({r.start, r.end});
     at_ = scan.walked_to;
     return true;
-}
-
-Status PageSource::read_words() {
-    std::vector<uint64_t> words(std::min<size_t>((ranges_[range_].end - at_) / kPage, kWords));
-    auto bytes = words.size() * sizeof(uint64_t);
-    auto got = ::pread(pagemap_.get(), words.data(), bytes, static_cast<off_t>(at_ / kPage * sizeof(uint64_t)));
-    if (got != static_cast<ssize_t>(bytes)) return fail_errno("page map", got < 0 ? errno : EIO);
-    for (auto word : words) {
-        auto page = std::exchange(at_, at_ + kPage);
-        if (!is_own_page(word)) continue;
-        if (found_.empty() || found_.back().end != page) found_.push_back({page, page});
-        found_.back().end = at_;
-    }
-    return {};
 }
 
 // Its page, and no child's since a fork.
@@ -136,8 +154,24 @@ Result<size_t> PageSource::read(uint64_t address, size_t bytes) {
     return static_cast<size_t>(got) / kPage * kPage;
 }
 
+// Of what has been read. The page behind it has been compared, too.
+PageSource::Run PageSource::next_news() {
+    Run news;
+    for (auto& [at, rest] = to_compare_; !rest.empty();) {
+        Run page{std::exchange(at, at + kPage), std::exchange(rest, rest.subspan(kPage)).first(kPage)};
+        if (!there_->is_news(page.address, page.bytes)) {
+            if (!news.bytes.empty()) break;
+        } else {
+            news = news.bytes.empty() ? page : Run{news.address, View(news.bytes.data(), news.bytes.size() + kPage)};
+        }
+    }
+    return news;
+}
+
 Result<std::optional<PageSource::Run>> PageSource::next(size_t most_bytes) {
-    for (;;) {
+    constexpr size_t kComparedAtOnce = 1 << 20;    // a fifth of a millisecond: others want to be served, too
+    for (size_t compared = 0;;) {
+        if (auto news = next_news(); !news.bytes.empty() || compared >= kComparedAtOnce) return news;
         if (next_found_ == found_.size()) {
             if (range_ == ranges_.size()) return std::nullopt;
             OMX_TRY(look_ahead());
@@ -149,6 +183,7 @@ Result<std::optional<PageSource::Run>> PageSource::next(size_t most_bytes) {
         Run run{pages.start, View(buffer_).first(*got)};
         pages.start += std::max<uint64_t>(*got, kPage);
         if (pages.start >= pages.end) next_found_++;
+        if (there_) compared += run.bytes.size(), to_compare_ = std::exchange(run, {});
         if (!of_file_) trim(run);
         if (!run.bytes.empty()) return run;
     }

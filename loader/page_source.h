@@ -5,11 +5,13 @@
 #include "protocol/result.h"
 #include "protocol/types.h"
 #include "protocol/unique_fd.h"
+#include <memory>
 #include <optional>
 #include <vector>
 
 namespace omx {
 
+class PageDigests;
 class ProcDir;
 
 // Pages that nobody may touch, by MADV_GUARD_INSTALL: no mapping of their own shows them. None on kernels that don't tell
@@ -21,7 +23,11 @@ struct PageRange {
     bool everything = false;           // shared memory: the page tables don't tell what is in it
     bool of_file = false;              // where a page of zeroes isn't what would be there by itself
     bool written_only = false;         // since a Precopy has looked last
+    std::shared_ptr<PageDigests> there{};          // what the other side has of them already
 };
+
+// The pages in a range that are there, or swapped out. `pagemap`: the process's file of that name.
+Result<std::vector<AddressRange>> pages_in(int pagemap, AddressRange, bool may_scan = true);
 
 // A word of /proc/PID/pagemap says that a page of the process's own is there, or swapped out: not a file's, not shared.
 bool is_own_page(uint64_t pagemap_word);
@@ -31,7 +37,7 @@ public:
     static Result<PageSource> open(HomeTid, std::vector<PageRange>);
     struct Run { uint64_t address = 0; View bytes; };      // valid until the next one is asked for
     // The next run of at most `most_bytes`, without pages of zeroes at its ends, but for those of files. nullopt: that
-    // was all.
+    // was all. An empty one: it has compared pages for a while, and the other side has them all.
     Result<std::optional<Run>> next(size_t most_bytes);
 
 private:
@@ -39,8 +45,8 @@ private:
         : tid_(tid), memory_(std::move(memory)), pagemap_(std::move(pagemap)), ranges_(std::move(ranges)) {}
     Status look_ahead();
     Result<bool> scan();
-    Status read_words();
     Result<size_t> read(uint64_t address, size_t bytes);
+    Run next_news();
     bool has_alone(uint64_t address) const;
 
     HomeTid tid_;
@@ -51,6 +57,8 @@ private:
     std::vector<AddressRange> found_;  // pages there that are to be sent
     size_t next_found_ = 0;
     bool everything_ = false, of_file_ = false;    // of the range that they are in
+    std::shared_ptr<PageDigests> there_;           // likewise
+    Run to_compare_;                               // in buffer_
     bool can_scan_ = true;             // PAGEMAP_SCAN, Linux 6.7
     Bytes buffer_;
 };

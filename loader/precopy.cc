@@ -1,4 +1,5 @@
 #include "loader/precopy.h"
+#include "loader/page_digests.h"
 #include "loader/page_scan.h"
 #include "loader/send_pages.h"
 #include "loader/smaps.h"
@@ -28,19 +29,6 @@ uint64_t bytes_of(const Ranges& ranges) {
     uint64_t bytes = 0;
     for (auto& r : ranges) bytes += r.end - r.start;
     return bytes;
-}
-
-Status scan(int pagemap, PageScan scan, Ranges& found) {
-    ScannedRegion regions[PageScan::kRegions];
-    for (; scan.start < scan.end; scan.start = scan.walked_to) {
-        int count = scan.next(pagemap, regions);
-        if (count < 0) return fail_errno("page map");
-        for (auto& r : std::span(regions).first(static_cast<size_t>(count))) {
-            if (!found.empty() && found.back().end == r.start) found.back().end = r.end;
-            else found.push_back({r.start, r.end});
-        }
-    }
-    return {};
 }
 
 Ranges united(const Ranges& a, const Ranges& b) {
@@ -93,6 +81,15 @@ bool may_have_room(const MapsEntry& e) {
     return anonymous && e.prot != 0 && !(e.traits & kOthers) && e.end - e.start >= kBigMapping;
 }
 
+bool watches(int userfault, const std::vector<Room>& rooms) {
+    uffdio_api api{.api = UFFD_API, .features = kWritersGoOn, .ioctls = 0};
+    return ioctl(userfault, UFFDIO_API, &api) == 0 && std::ranges::all_of(rooms, [&](auto& room) {
+        uffdio_register watch{.range = {.start = room.range.start, .len = room.range.end - room.range.start},
+                              .mode = UFFDIO_REGISTER_MODE_WP, .ioctls = 0};
+        return ioctl(userfault, UFFDIO_REGISTER, &watch) == 0;
+    });
+}
+
 }  // namespace
 
 std::vector<Room> rooms_for(HomePid pid) {
@@ -105,12 +102,12 @@ std::vector<Room> rooms_for(HomePid pid) {
     std::vector<Room> rooms;
     uint64_t all = 0;
     for (auto& e : *maps) {
-        Ranges there;
         if (!may_have_room(e) || rooms.size() == kMostRooms) continue;
         if (!rooms.empty() && e.start < rooms.back().range.end) continue;      // it runs, and joins mappings while we read of them
-        if (!scan(pagemap->get(), {.start = e.start, .end = e.end, .any_of = kThere}, there)) return {};
-        if (bytes_of(there) < kBigMapping) continue;
-        all += bytes_of(there);
+        auto there = pages_in(pagemap->get(), {e.start, e.end});
+        if (!there) return {};
+        if (bytes_of(*there) < kBigMapping) continue;
+        all += bytes_of(*there);
         rooms.push_back({{e.start, e.end}, (e.traits & trait::no_reserve) != 0});
     }
     if (all < kWorthIt) rooms.clear();
@@ -131,21 +128,19 @@ Result<Precopy> Precopy::begin(HomePid pid, UniqueFd userfault, std::vector<Room
     if (!process) return std::unexpected(process.error());
     auto pagemap = process->open_file("pagemap", O_RDONLY);
     if (!pagemap) return std::unexpected(pagemap.error());
-    uffdio_api api{.api = UFFD_API, .features = kWritersGoOn, .ioctls = 0};
-    if (ioctl(userfault.get(), UFFDIO_API, &api) < 0) return fail_errno("watching its memory");
-    for (auto& [range, no_reserve] : rooms) {
-        uffdio_register watch{.range = {.start = range.start, .len = range.end - range.start},
-                              .mode = UFFDIO_REGISTER_MODE_WP, .ioctls = 0};
-        if (ioctl(userfault.get(), UFFDIO_REGISTER, &watch) < 0) return fail_errno("watching its memory");
-    }
-    return Precopy(pid, std::move(userfault), std::move(*pagemap), std::move(rooms));
+    if (reads_past_page_tables(pid) || !watches(userfault.get(), rooms)) userfault.reset();
+    Precopy precopy(pid, std::move(userfault), std::move(*pagemap), std::move(rooms));
+    if (!precopy.userfault_) precopy.digests_ = std::make_shared<PageDigests>();
+    return precopy;
 }
 
 Result<std::vector<AddressRange>> Precopy::written(uint64_t flags) const {
     Ranges found;
-    for (auto& room : rooms_)
-        OMX_TRY(scan(pagemap_.get(), {.flags = flags, .start = room.range.start, .end = room.range.end,
-                                      .all_of = rounds_ ? PageScan::kWritten : 0, .any_of = kThere}, found));
+    for (auto& room : rooms_) {
+        PageScan scan{.flags = flags, .start = room.range.start, .end = room.range.end,
+                      .all_of = rounds_ ? PageScan::kWritten : 0, .any_of = kThere};
+        if (!scan.all(pagemap_.get(), found)) return fail_errno("page map");
+    }
     return found;
 }
 
@@ -154,7 +149,7 @@ Precopy::Next Precopy::send_some(Link& link) {
     constexpr size_t kQueued = 4 << 20;
     if (!round_) {
         if (link.queued_bytes() > 0) return Next::when_link_takes_more;
-        auto pages = next_round();
+        auto pages = digests_ ? next_round_of_digests() : next_round();
         if (!pages || pages->empty()) return Next::done;
         auto source = PageSource::open(HomeTid(pid_.value), std::move(*pages));
         if (!source) return missed_some_ = true, Next::done;
@@ -168,13 +163,17 @@ Precopy::Next Precopy::send_some(Link& link) {
     return link.queued_bytes() < kQueued ? Next::at_once : Next::when_link_takes_more;
 }
 
+// Another round, of so many bytes.
+bool Precopy::pays(uint64_t bytes) const {
+    return bytes > kLittle && (!last_bytes_ || bytes < last_bytes_ / 4 * 3) && rounds_ < kMostRounds && !missed_some_;
+}
+
 // None: that's enough.
 Result<std::vector<PageRange>> Precopy::next_round() {
     auto left = written(0);
     if (!left) return std::unexpected(left.error());
     auto bytes = bytes_of(*left);
-    bool pays = bytes > kLittle && (rounds_ == 0 || bytes < last_bytes_ / 4 * 3) && rounds_ < kMostRounds;
-    if (!pays || missed_some_) return std::vector<PageRange>();
+    if (!pays(bytes)) return std::vector<PageRange>();
     auto pages = written(PageScan::kProtect);
     if (!pages) return missed_some_ = true, std::unexpected(pages.error());
     missed_some_ = reads_past_page_tables(pid_);               // and was at it, perhaps, when they were protected
@@ -185,28 +184,66 @@ Result<std::vector<PageRange>> Precopy::next_round() {
     return round;
 }
 
-Result<std::vector<AddressRange>> Precopy::settle(std::vector<PageRange>& own, std::span<const AddressRange> watched) const {
+// How much a round has is known only behind it: the next is taken to be like the last.
+Result<std::vector<PageRange>> Precopy::next_round_of_digests() {
+    std::vector<PageRange> round;
+    auto bytes = bytes_ - std::exchange(bytes_before_round_, bytes_);
+    if (missed_some_ || (rounds_ > 0 && !pays(bytes))) return round;
+    last_bytes_ = bytes, rounds_++;
+    Ranges all;
+    for (auto& room : rooms_) {
+        auto pages = pages_in(pagemap_.get(), room.range);
+        if (!pages) return std::unexpected(pages.error());
+        std::ranges::copy(*pages, std::back_inserter(all));
+    }
+    sent_ = united(sent_, all);
+    for (auto& r : all) round.push_back({.start = r.start, .end = r.end, .everything = true, .there = digests_});
+    return round;
+}
+
+// Whatever has become of the mappings that were there: this one can be made of its rooms, and has zeroes where it has no page.
+bool Precopy::fits_its_rooms(const PageRange& r, std::span<const Region> regions) const {
+    auto g = std::ranges::lower_bound(regions, r.start, {}, &Region::start);
+    if (r.everything || g == regions.end() || g->start != r.start || g->kind != RegionKind::anonymous) return false;
+    auto first = std::ranges::upper_bound(rooms_, r.start, {}, [](auto& room) { return room.range.end; });
+    auto last = std::find_if(first, rooms_.end(), [&](auto& room) { return room.range.start >= r.end; });
+    auto is_alike = [&](auto& room) { return room.no_reserve == ((g->traits & trait::no_reserve) != 0); };
+    return first != last && std::all_of(first, last, is_alike) && !(g->traits & trait::grows_down);
+}
+
+// Of what a room and a mapping have in `common`. What was sent and isn't `there` any more is mapped anew, or made zeroes.
+void Precopy::note_in_place(AddressRange common, const Ranges& there, Ranges& in_place, std::vector<PageRange>& zeroes) const {
+    for (auto& given_back : without(sent_, there, common)) {
+        if (given_back.end - given_back.start < kWorthMapping) {
+            zeroes.push_back({.start = given_back.start, .end = given_back.end, .everything = true, .of_file = true});
+            continue;
+        }
+        if (common.start < given_back.start) in_place.push_back({common.start, given_back.start});
+        common.start = given_back.end;
+    }
+    if (common.start < common.end) in_place.push_back(common);
+}
+
+Result<std::vector<AddressRange>> Precopy::settle(std::vector<PageRange>& own, std::span<const AddressRange> watched,
+                                                  std::span<const Region> regions) const {
     if (missed_some_) return Ranges();
     Ranges in_place;
-    std::vector<PageRange> zeroes, rest = own;
-    for (auto& r : rest) {
-        if (!std::ranges::binary_search(watched, r.start, {}, &AddressRange::start)) continue;
-        Ranges there;
-        OMX_TRY(scan(pagemap_.get(), {.start = r.start, .end = r.end, .any_of = kThere}, there));
+    std::vector<PageRange> zeroes, rest;
+    for (auto r : own) {
+        if (!(digests_ ? fits_its_rooms(r, regions) : std::ranges::binary_search(watched, r.start, {}, &AddressRange::start))) {
+            rest.push_back(r);
+            continue;
+        }
+        auto there = pages_in(pagemap_.get(), {r.start, r.end});
+        if (!there) return std::unexpected(there.error());
         for (auto& [room, no_reserve] : rooms_) {
             AddressRange common{std::max(r.start, room.start), std::min(r.end, room.end)};
             if (common.start >= common.end) continue;
             r.written_only = r.of_file = true;                 // a page of zeroes may have been another when it was sent
-            for (auto& given_back : without(sent_, there, common)) {
-                if (given_back.end - given_back.start < kWorthMapping) {
-                    zeroes.push_back({.start = given_back.start, .end = given_back.end, .everything = true, .of_file = true});
-                    continue;
-                }
-                if (common.start < given_back.start) in_place.push_back({common.start, given_back.start});
-                common.start = given_back.end;
-            }
-            if (common.start < common.end) in_place.push_back(common);
+            note_in_place(common, *there, in_place, zeroes);
         }
+        if (!digests_) rest.push_back(r);
+        else for (auto [start, end] : *there) rest.push_back({.start = start, .end = end, .everything = true, .there = digests_});
     }
     if (in_place.size() > kMostInPlace) return Ranges();
     own = std::move(rest);

@@ -13,6 +13,7 @@ Result<PagesSent> send_some(PageSource& source, HomePid pid, Link& link, FrameTy
     for (bool small = true; small && sent.bytes < kRunBytes && !sent.last;) {
         auto run = source.next(kRunBytes);
         if (!run) return std::unexpected(run.error());
+        if (*run && (*run)->bytes.empty()) break;
         PagesFrame pages{.pid = pid, .last = !*run};
         if (*run) pages.address = (*run)->address, pages.data = (*run)->bytes;
         small = pages.data.size() < kSmallBytes;

@@ -348,7 +348,7 @@ Status Worker::send_home(Process& p) {
     std::vector<AddressRange> in_place;
     p.homing->ahead = std::move(p.going_ahead);        // which watches it until all has gone
     if (auto& ahead = p.homing->ahead; ahead && ahead->all_gone && ahead->reason == p.homing->reason) {
-        auto there = ahead->watch->settle(capture->own, capture->watched);
+        auto there = ahead->watch->settle(capture->own, capture->watched, image.regions);
         if (there) in_place = std::move(*there);       // else all goes once more
     }
     p.homing->own = std::move(capture->own);

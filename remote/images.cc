@@ -226,7 +226,7 @@ void Worker::on_stub_call(Thread& t, uint64_t notification, uint32_t nr, const C
     auto& p = *t.process;
     if (nr == kStubReady) return start_image(p, notification, args);
     if (nr != kStubWantsPlan) { p.listener->proceed(notification); return; }
-    if (auto watch = static_cast<int64_t>(args[1]); setup_.precopy && watch >= 0)
+    if (auto watch = static_cast<int64_t>(args[1]); setup_.precopy && setup_.write_tracking && watch >= 0)
         p.userfault = take_descriptor(t.tid, static_cast<int>(watch)).value_or(UniqueFd());
     if (p.rooms && p.awaited && !p.rooms->given) return give_rooms(p, notification);
     if (p.rooms && p.rooms->decided) rooms_decided(p, args[0] == 0);

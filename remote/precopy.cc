@@ -4,7 +4,7 @@
 // where they are.
 // To home: who is asked to come asks home to have room for it. What watches its memory the stub has made before it became that
 // process (loader/stub/stub.c); where it hasn't, as in a child that has executed nothing, one of its threads does now. Nobody waits
-// for a thread that is in a call: its process comes as it is then.
+// for a thread that is in a call: its memory is compared then.
 #include "loader/thread_state.h"
 #include "remote/debug.h"
 #include "remote/island_state.h"
@@ -84,7 +84,7 @@ void Worker::on_expected(const ExpectedFrame& expected) {
     auto& ahead = *p->going_ahead;
     if (!expected.has_rooms) return ahead.watch ? ahead.watch->give_up() : stop_behind_its_memory(*p);
     ahead.since = steady_clock::now();
-    if (p->userfault) watch_going_ahead(*p, std::move(p->userfault));
+    if (p->userfault || !setup_.write_tracking) watch_going_ahead(*p, std::move(p->userfault));
     ahead.to_be_watched = !ahead.watch;
     look_who_goes_ahead();
 }
@@ -110,7 +110,10 @@ void Worker::look_who_goes_ahead() {
     }
     if (again && !ahead_look_.is_set()) ahead_look_.ring_in(kAgain);
     for (auto pid : late)
-        if (auto p = guests_.process(pid); p && p->going_ahead) stop_behind_its_memory(*p);
+        if (auto p = guests_.process(pid); p && p->going_ahead) {
+            if (std::exchange(p->going_ahead->to_be_watched, false)) watch_going_ahead(*p, UniqueFd());
+            if (!p->going_ahead->watch) stop_behind_its_memory(*p);
+        }
 }
 
 // At a stop of our making.
@@ -141,16 +144,16 @@ void Worker::make_userfault(Thread& t) {
         resume(thread);
     };
     inject(t, SYS_userfaultfd, {O_CLOEXEC | UFFD_USER_MODE_ONLY}, [this, go_on](Thread& thread, int64_t number) {
-        if (number < 0) return go_on(thread, 0);
-        watch_going_ahead(*thread.process, take_descriptor(thread.tid, static_cast<int>(number)));
+        if (number < 0) return watch_going_ahead(*thread.process, UniqueFd()), go_on(thread, 0);
+        watch_going_ahead(*thread.process, take_descriptor(thread.tid, static_cast<int>(number)).value_or(UniqueFd()));
         inject(thread, SYS_close, {static_cast<uint64_t>(number)}, go_on);
     });
 }
 
-void Worker::watch_going_ahead(Process& p, Result<UniqueFd> userfault) {
+void Worker::watch_going_ahead(Process& p, UniqueFd userfault) {
     auto& ahead = p.going_ahead;
-    if (!ahead || !userfault) return;
-    auto watch = Precopy::begin(p.pid, std::move(*userfault), ahead->rooms);
+    if (!ahead || ahead->watch) return;
+    auto watch = Precopy::begin(p.pid, std::move(userfault), ahead->rooms);
     if (watch) ahead->watch = std::move(*watch), ahead_.push_back(p.pid);
     else OMX_DEBUG("{}: can't be watched: {}", p.pid.value, watch.error().what);
 }

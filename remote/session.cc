@@ -153,6 +153,7 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     w.load = !foregoes(options, "load");
     w.quiet_clones = !foregoes(options, "quiet-clones");
     w.precopy = !foregoes(options, "precopy");
+    w.write_tracking = !foregoes(options, "write-tracking");
     auto lazily = lazy_mappings_work();
     if (!lazily) OMX_DEBUG("big files are fetched whole: {}", lazily.error().what);
     w.userfaultfd = lazily && !foregoes(options, "userfaultfd");

@@ -59,7 +59,7 @@ struct WorkerSetup {
     unsigned patience_s = kPatienceSeconds;
     std::string lanes = "auto";    // auto, off, always
     bool sync_wake_up = true, waitid = true, procmap_query = true, userfaultfd = true, lends_memory = true, precopy = true,
-         load = true, quiet_clones = true;                               // if the kernel has them
+         write_tracking = true, load = true, quiet_clones = true;         // if the kernel has them
     uint64_t lazy_above = 0;       // bytes of a file that is mapped without being fetched as a whole
     uint64_t lazy_bytes = UINT64_MAX;
     std::string lacking;           // names of features that home's CPU has and this one hasn't
@@ -238,7 +238,7 @@ private:
     void look_who_goes_ahead();
     static bool can_make_userfault(const Thread&);
     void make_userfault(Thread&);
-    void watch_going_ahead(Process&, Result<UniqueFd> userfault);
+    void watch_going_ahead(Process&, UniqueFd userfault);
     bool send_ahead();
     void on_arrival(const ArrivalFrame&);
     bool fill(Process&, uint64_t address, View);

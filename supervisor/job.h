@@ -361,7 +361,7 @@ private:
     void on_ready(const ReadyFrame&);
     bool send_pages();
     void start_precopy(Process&);
-    std::optional<int> make_userfault(Thread&, uint64_t instruction, Result<UniqueFd>&);
+    std::optional<int> make_userfault(Thread&, uint64_t instruction, UniqueFd&);
     void watch_memory(Thread& lead, int status);
     bool precopy(Process&);
     void on_expect(const ExpectFrame&);

@@ -87,7 +87,7 @@ Status Job::take_image(Process& p) {
     OMX_TRY(leave_room_for_deputy(capture->image.regions));
     d.capture = std::move(*capture);
     if (d.watch) {
-        auto in_place = d.watch->settle(d.capture.own, d.capture.watched);
+        auto in_place = d.watch->settle(d.capture.own, d.capture.watched, d.capture.image.regions);
         if (in_place) d.in_place = std::move(*in_place);           // else all goes once more
     }
     auto& image = d.capture.image;

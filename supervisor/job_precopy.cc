@@ -35,10 +35,9 @@ std::optional<uint64_t> instruction_in(HomeTid tid) {
 }
 }  // namespace
 
-// Has a thread that stands still make a userfaultfd, which is ours then. It stands as it did afterwards; the wait status is that of
+// Has a thread that stands still make a userfaultfd, which is ours then, if it can. It stands as it did afterwards; the wait status is that of
 // the stop. nullopt: it doesn't stand there any more (see make_call).
-std::optional<int> Job::make_userfault(Thread& t, uint64_t instruction, Result<UniqueFd>& userfault) {
-    userfault = fail("it can't be watched");
+std::optional<int> Job::make_userfault(Thread& t, uint64_t instruction, UniqueFd& userfault) {
     auto before = read_thread(t.tid);
     ProcessMemory memory;
     memory.through(t.tid);
@@ -52,7 +51,7 @@ std::optional<int> Job::make_userfault(Thread& t, uint64_t instruction, Result<U
     tracee::registers(t.tid, behind);
     auto number = static_cast<int64_t>(behind.rax);
     if (number >= 0) {
-        userfault = borrow_descriptor(t, static_cast<int>(number));
+        userfault = borrow_descriptor(t, static_cast<int>(number)).value_or(UniqueFd());
         call.rax = SYS_close, call.rdi = behind.rax;
         if (!make_call(t.tid, call)) return std::nullopt;
     }
@@ -68,7 +67,7 @@ void Job::watch_memory(Thread& lead, int status) {
     auto tid = lead.tid;
     auto& d = *p.departure;
     d.precopy = Departure::Precopying::no;
-    Result<UniqueFd> userfault = fail("it can't be asked for one");
+    UniqueFd userfault;
     auto instruction = instruction_in(tid);
     if (bool by_job_control = WSTOPSIG(status) != SIGTRAP; !by_job_control && instruction) {
         wait_on_at_home(lead);
@@ -76,7 +75,7 @@ void Job::watch_memory(Thread& lead, int status) {
         if (!stands) return;
         status = *stands;
     }
-    auto watch = userfault ? Precopy::begin(p.pid, std::move(*userfault), d.rooms) : std::unexpected(userfault.error());
+    auto watch = Precopy::begin(p.pid, std::move(userfault), d.rooms);
     if (watch) {
         d.precopy = Departure::Precopying::goes_on;
         d.watch = std::move(*watch);

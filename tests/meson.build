@@ -56,7 +56,7 @@ foreach way : ['epoll', 'lazy', 'without-procmap-query', 'without-sync-wake-up',
 endforeach
 
 # These move.
-moving_guests = {'without-precopy': ['changes_all_its_memory'],
+moving_guests = {'without-precopy': ['changes_all_its_memory'], 'without-write-tracking': ['changes_all_its_memory'],
   'without-quiet-clones': ['executes_while_its_main_thread_forks', 'many_threads', 'threads_and_fork', 'threads_and_masks']}
 foreach way, names : moving_guests
   programs = []

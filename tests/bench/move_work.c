@@ -1,6 +1,8 @@
 // A process of a given size that never rests: it writes a byte every 100 µs, and whoever reads them from outside sees
-// for how long it stood still. `move_work MIB THREADS MAPPINGS`; it ends when nobody reads any more.
+// for how long it stood still. `move_work MIB THREADS MAPPINGS [direct]`; it ends when nobody reads any more. `direct`: with a file open
+// past the page tables, so that no kernel is trusted to tell what it has written.
 #define _GNU_SOURCE
+#include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
 #include <string.h>
@@ -13,6 +15,7 @@ static void *waits(void *unused) { return pause(), unused; }
 int main(int argc, char **argv) {
     size_t bytes = argc > 1 ? (size_t)atol(argv[1]) << 20 : 0;
     int threads = argc > 2 ? atoi(argv[2]) : 0, mappings = argc > 3 ? atoi(argv[3]) : 0;
+    if (argc > 4 && open(argv[0], O_RDONLY | O_DIRECT) < 0) return perror("O_DIRECT"), 1;
     char *memory = bytes ? mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0) : NULL;
     for (size_t at = 0; at < bytes; at += 64) memory[at] = (char)(at >> 12 | 1);
     for (int i = 0; i < threads; ++i) {

@@ -29,9 +29,9 @@ class Ticks:
 
 
 @contextlib.contextmanager
-def ticking(bed, mib, threads=0, mappings=0):
+def ticking(bed, mib, threads=0, mappings=0, *more):
     """The process, as big as it gets, and its ticks. As CRIU wants it: in a session of its own, its files from its own mounts."""
-    alone = ["sh", "-c", 'exec "$0" "$@" < /dev/null 2> /dev/null', MOVED, *map(str, (mib, threads, mappings))]
+    alone = ["sh", "-c", 'exec "$0" "$@" < /dev/null 2> /dev/null', MOVED, *map(str, (mib, threads, mappings, *more))]
     with subprocess.Popen(bed.hosts.command(1, bed.home_cpu, alone), stdout=subprocess.PIPE, env=bed.env,
                           start_new_session=True) as process:
         ticks = None
@@ -44,7 +44,7 @@ def ticking(bed, mib, threads=0, mappings=0):
             if ticks: ticks.reader.join()           # until the last one who writes has ended
 
 
-def moving(bed, mib, threads=0, mappings=0, other="home"):
+def moving(bed, *kind, other="home"):
     """Between the bed's node and home, or another node. (ms that it stood still on both ways, there, and back, and ms that all of
     it took there, and back)"""
     def ask(*asked):                                # where its supervisor is: its door is one of that host's
@@ -53,7 +53,7 @@ def moving(bed, mib, threads=0, mappings=0, other="home"):
         subprocess.run(words, check=True, stdout=subprocess.DEVNULL)
         took.append((time.monotonic() - start) * 1e3)
     took = []
-    with ticking(bed, mib, threads, mappings) as (process, ticks):
+    with ticking(bed, *kind) as (process, ticks):
         attach = bed.hosts.command(1, bed.home_cpu, [OMXSUP, "attach", str(process.pid), "--to", bed.node])
         attached = subprocess.Popen(attach, stdout=subprocess.PIPE, env=bed.env)
         attached.stdout.readline()                  # the first way there, which fetches what the program maps
@@ -110,9 +110,12 @@ def all_of(bed, where, wanted):
     _, there, back, *took = moving(bed, mib)
     with Bed(bed.hosts, without=["precopy"]) as bare:
         _, *whole, _, _ = moving(bare, mib)
-    for way, ms, in_all, stopped in zip(("there", "back"), (there, back), took, whole):
+    with Bed(bed.hosts, without=["write-tracking"]) as old:
+        _, *by_digests, _, _ = moving(old, mib, 0, 0, "direct")
+    for way, ms, in_all, stopped, compared in zip(("there", "back"), (there, back), took, whole, by_digests):
         rate = mib * 1.048576 / stopped * 1e3
         report(f"moves: {mib} MiB {way}, stands still{where}", ms, "", "ms", in_all_ms=in_all)
+        report(f"moves: {mib} MiB {way} where no kernel tells of writes, stands still{where}", compared, "", "ms")
         report(f"moves: {mib} MiB {way} without pre-copy, against the stream{where}", rate / stream, ">= 0.8", stream_mb_s=stream,
                still_ms=stopped)
     with Bed(bed.hosts, node_cpu=bed.home_cpu) as other:

@@ -1,5 +1,6 @@
 // A process with much memory keeps changing it in every way there is, while it goes to and fro: writes, reads of files into it,
 // pages given back, mappings moved, replaced, protected, grown, and a heap. What it knows of each page stays true.
+// In its second half it has a file open with O_DIRECT, if it can: then not the kernel tells what it has written.
 #include "guest.h"
 #include <stdbool.h>
 
@@ -58,6 +59,7 @@ int main(void) {
     size_t words = 0;
     int found = 0;
     for (int step = 1; step <= STEPS; step++) {
+        if (step == STEPS / 2) open("direct", O_RDWR | O_CREAT | O_DIRECT, 0600);
         change(step);
         if (step % 4 == 0) guest_sleep_ms(1);
         if (step % 100) continue;

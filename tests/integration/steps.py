@@ -95,12 +95,7 @@ def journeys(ctx, *ways, is_given_up=lambda way, step: False):
     """Only of the user that we are: see Tripwire. A node waits for a link that is given up as for any other: then not for long."""
     for way in ways if ctx.user.uid == os.getuid() else ():
         for step in JOURNEYS[way]:
-            if step[0] != "pages_ahead" or has_precopy():
-                yield Journey(ctx, way, step, 1 if is_given_up(way, step) else 60)
-
-
-def has_precopy():
-    return tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 7)
+            yield Journey(ctx, way, step, 1 if is_given_up(way, step) else 60)
 
 
 def lose(ctx, node):

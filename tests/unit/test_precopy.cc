@@ -64,11 +64,12 @@ struct Copy {
     }
 };
 
-std::optional<Precopy> precopy_of(const Memory& m) {
-    UniqueFd userfault(static_cast<int>(syscall(SYS_userfaultfd, O_CLOEXEC | UFFD_USER_MODE_ONLY)));
+// By digests, too, where the kernel can't watch.
+Precopy precopy_of(const Memory& m, bool watched) {
+    UniqueFd userfault(watched ? static_cast<int>(syscall(SYS_userfaultfd, O_CLOEXEC | UFFD_USER_MODE_ONLY)) : -1);
     auto precopy = Precopy::begin(self, std::move(userfault), {{m.range, false}});
-    if (!precopy) MESSAGE("skipped: " << precopy.error().what);
-    return precopy ? std::optional(std::move(*precopy)) : std::nullopt;
+    REQUIRE(precopy);
+    return std::move(*precopy);
 }
 
 std::vector<AddressRange> watched_mappings() {
@@ -80,53 +81,96 @@ std::vector<AddressRange> watched_mappings() {
     return watched;
 }
 
+// As when it stands still. Gives how many bytes have travelled then.
+size_t take_rest(const Memory& memory, const Precopy& precopy, Copy& copy, uint32_t traits = 0) {
+    std::vector<PageRange> own;
+    std::vector<Region> regions;
+    for (auto& e : maps_of(HomeTid(self.value)))
+        if (e.start < memory.range.end && memory.range.start < e.end) {
+            own.push_back({std::max(e.start, memory.range.start), std::min(e.end, memory.range.end)});
+            regions.push_back({.start = own.back().start, .end = own.back().end, .traits = traits});
+        }
+    auto in_place = precopy.settle(own, watched_mappings(), regions);
+    REQUIRE(in_place);
+    copy.keep_only(*in_place);
+    auto rest = PageSource::open(HomeTid(self.value), own);
+    REQUIRE(rest);
+    size_t bytes = 0;
+    for (auto run = rest->next(kBytes); run && *run; run = rest->next(kBytes))
+        if (auto& [address, pages] = **run; !pages.empty()) copy.put(address, pages), bytes += pages.size();
+    CHECK(std::memcmp(copy.bytes.data(), memory.at, kBytes) == 0);
+    return bytes;
+}
+
 }  // namespace
 
 TEST_CASE("the other side ends with the same memory, whatever was written and given back on the way") {
     Memory memory;
-    auto precopy = precopy_of(memory);
-    if (!precopy) return;
+    bool watched = false;
+    SUBCASE("the kernel tells what has been written") { watched = true; }
+    SUBCASE("digests do") {}
+    auto precopy = precopy_of(memory, watched);
     Copy copy(memory.range);
     size_t step = 0;
-    copy.take_ahead(*precopy, [&] {
+    copy.take_ahead(precopy, [&] {
         step++;
         memory.page(step * 7 % kPages) = static_cast<char>('b' + step % 20);
         madvise(memory.at + step * 13 % kPages * kPage, kPage, MADV_DONTNEED);
     });
-    CHECK(precopy->bytes() >= kBytes);
+    CHECK(precopy.bytes() >= kBytes - step * kPage);
     memory.page(9) = 'z';
     std::memset(memory.at + 100 * kPage, 0, 20 * kPage);
     madvise(memory.at + 1000 * kPage, 500 * kPage, MADV_DONTNEED);
     constexpr int anew = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED;
     mmap(memory.at + 2000 * kPage, 10 * kPage, PROT_READ | PROT_WRITE, anew, -1, 0);
     memory.page(2003) = 'n';
-
-    std::vector<PageRange> own;
-    for (auto& e : maps_of(HomeTid(self.value)))
-        if (e.start < memory.range.end && memory.range.start < e.end)
-            own.push_back({std::max(e.start, memory.range.start), std::min(e.end, memory.range.end)});
-    auto in_place = precopy->settle(own, watched_mappings());
-    REQUIRE(in_place);
-    copy.keep_only(*in_place);
-    auto rest = PageSource::open(HomeTid(self.value), own);
-    REQUIRE(rest);
-    size_t more = 0;
-    for (auto run = rest->next(kBytes); run && *run; run = rest->next(kBytes))
-        copy.put((*run)->address, (*run)->bytes), more += (*run)->bytes.size();
-    CHECK(std::memcmp(copy.bytes.data(), memory.at, kBytes) == 0);
-    CHECK(more < kBytes / 2);
+    CHECK(take_rest(memory, precopy, copy) < kBytes / 2);
 }
 
-TEST_CASE("all of it is sent again if a file is open that is read past the page tables") {
+TEST_CASE("by digests only those pages travel again whose bytes have changed") {
     Memory memory;
-    auto precopy = precopy_of(memory);
-    UniqueFd direct(open("/proc/self/exe", O_RDONLY | O_DIRECT | O_CLOEXEC));
-    if (!precopy || !direct) return;
+    auto precopy = precopy_of(memory, false);
     Copy copy(memory.range);
-    copy.take_ahead(*precopy, [] {});
-    std::vector<PageRange> own{{memory.range.start, memory.range.end}};
-    auto in_place = precopy->settle(own, watched_mappings());
-    REQUIRE(in_place);
-    CHECK(in_place->empty());
-    CHECK(!own.front().written_only);
+    copy.take_ahead(precopy, [] {});
+    CHECK(precopy.bytes() == kBytes);
+    memory.page(0) = memory.page(2) = memory.page(3) = memory.page(kPages - 1) = 'b';
+    memory.page(7) = 0;
+    memory.page(1000) = 'a';
+    SUBCASE("in a mapping like its room") { CHECK(take_rest(memory, precopy, copy) == 5 * kPage); }
+    SUBCASE("in one of another kind all do") { CHECK(take_rest(memory, precopy, copy, trait::no_reserve) >= kBytes - kPage); }
+}
+
+TEST_CASE("the kernel isn't trusted to tell what has been written if a file is open that is read past the page tables") {
+    Memory memory;
+    Copy copy(memory.range);
+    UniqueFd direct;
+    auto open_it = [&] { direct.reset(open("/proc/self/exe", O_RDONLY | O_DIRECT | O_CLOEXEC)); };
+    open_it();
+    if (!direct) { MESSAGE("skipped: this file system knows no O_DIRECT"); return; }
+    SUBCASE("from the beginning: digests do") {
+        auto precopy = precopy_of(memory, true);
+        CHECK(watched_mappings().empty());
+        copy.take_ahead(precopy, [] {});
+        CHECK(take_rest(memory, precopy, copy) == 0);
+    }
+    SUBCASE("later: all of it is sent again") {
+        direct.reset();
+        auto precopy = precopy_of(memory, true);
+        open_it();
+        copy.take_ahead(precopy, [] {});
+        CHECK(take_rest(memory, precopy, copy) == (watched_mappings().empty() ? 0 : kBytes));
+    }
+}
+
+TEST_CASE("the words of the page map tell of the same pages as its scan") {
+    Memory memory;
+    for (size_t i : {0u, 5u, 6u, 4000u}) madvise(memory.at + i * kPage, kPage, MADV_DONTNEED);
+    UniqueFd pagemap(open("/proc/self/pagemap", O_RDONLY | O_CLOEXEC));
+    for (bool may_scan : {true, false}) {
+        std::vector<uint64_t> bounds;
+        auto pages = pages_in(pagemap.get(), memory.range, may_scan);
+        for (auto [start, end] : pages.value())
+            for (auto at : {start, end}) bounds.push_back((at - memory.range.start) / kPage);
+        CHECK(bounds == std::vector<uint64_t>{1, 5, 7, 4000, 4001, kPages});
+    }
 }
