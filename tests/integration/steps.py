@@ -135,6 +135,23 @@ def case_former_node_dies_at_every_step(ctx):
         journey.is_whole(journey.node) if arrived else has_died_with_its_node(journey)
 
 
+def case_former_node_dies_at_every_step_with_who_stays_behind(ctx):
+    for journey in journeys(ctx, "parting"):
+        journey.go(lambda: lose(ctx, journey.first))
+        journey.process.wait(ctx.stage.timeout_s)
+        status, out, err = journey.end(b"x")
+        journey.expect(status == 125 and re.fullmatch(rb"(omxsup: [^\n]+\n)+", err), f"its shell has ended with {status} {err!r}")
+        journey.expect(out == b"whole\n" or not (out or journey.is_committed()), f"it has said {out!r}")
+
+
+def case_supervisor_dies_at_every_step_with_who_stays_behind(ctx):
+    """Who has got one of its own lives on."""
+    for journey in journeys(ctx, "parting", is_given_up=lambda *_: True):
+        journey.go(lambda: os.kill(journey.supervisor, signal.SIGKILL))
+        ended = journey.end(b"x")
+        journey.expect(ended == (-signal.SIGKILL, b"whole\n" if journey.is_committed() else b"", b""), f"{ended}")
+
+
 def case_supervisor_dies_at_every_step(ctx):
     """Who runs at home still goes on. A deputy is nothing without it, and no guest is left."""
     for journey in journeys(ctx, "out", "home", "onward", is_given_up=lambda *_: True):
