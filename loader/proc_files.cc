@@ -1,4 +1,5 @@
 #include "loader/proc_files.h"
+#include "loader/task_stat.h"
 #include "loader/text_scan.h"
 #include <algorithm>
 #include <elf.h>
@@ -79,23 +80,16 @@ std::string name_in_stat(std::string_view text) {
 }
 
 Result<MmFields> parse_stat(std::string_view text) {
-    // The second field is the name in parentheses and may hold anything; the last ')' ends it.
-    size_t name_end = text.rfind(')');
-    if (name_end == text.npos) return fail("process status: no name");
-    TextScan s(text.substr(name_end + 1));
+    if (text.rfind(')') == text.npos) return fail("process status: no name");
+    TaskStat stat{std::string(text)};
     MmFields m;
     struct { int field; uint64_t* to; } const wanted[] = {      // numbers as in proc_pid_stat(5)
         {26, &m.start_code}, {27, &m.end_code}, {28, &m.start_stack}, {45, &m.start_data}, {46, &m.end_data},
         {47, &m.start_brk}, {48, &m.arg_start}, {49, &m.arg_end}, {50, &m.env_start}, {51, &m.env_end}};
-    int field = 2;
     for (const auto& want : wanted) {
-        std::string_view word;
-        while (field < want.field && s.skip(' ')) {
-            word = s.word();
-            field++;
-        }
-        if (field != want.field || !TextScan(word).decimal(*want.to))
-            return fail(fmt::format("process status: field {} is missing", want.field));
+        auto number = stat.number(want.field);
+        if (!number) return fail(fmt::format("process status: field {} is missing", want.field));
+        *want.to = *number;
     }
     m.brk = m.start_brk;
     return m;

@@ -1,4 +1,5 @@
 #include "remote/cpu_time.h"
+#include "loader/task_stat.h"
 #include "loader/text_scan.h"
 #include <algorithm>
 #include <fmt/format.h>
@@ -22,17 +23,8 @@ std::string read_proc(HomePid pid, HomeTid tid, std::string_view file) {
 struct Stat { uint64_t minor_faults = 0, major_faults = 0, user_ticks = 0, system_ticks = 0; };
 
 Stat read_stat(HomePid pid, HomeTid tid) {
-    auto text = read_proc(pid, tid, "stat");
-    Stat stat;
-    TextScan scan(std::string_view(text).substr(std::min(text.size(), text.rfind(')') + 1)));
-    for (int field = 3; field <= 15 && scan.skip(' '); field++) {      // numbers as in proc_pid_stat(5)
-        auto word = TextScan(scan.word());
-        if (field == 10) word.decimal(stat.minor_faults);
-        if (field == 12) word.decimal(stat.major_faults);
-        if (field == 14) word.decimal(stat.user_ticks);
-        if (field == 15) word.decimal(stat.system_ticks);
-    }
-    return stat;
+    TaskStat stat(pid, tid);
+    return {stat[TaskStat::minor_faults], stat[TaskStat::major_faults], stat[TaskStat::user], stat[TaskStat::system]};
 }
 
 int64_t max_rss_kib(HomePid pid) {

@@ -9,8 +9,8 @@
 #include <ctime>
 #include <fstream>
 #include <span>
-#include <sstream>
 
+#include "loader/task_stat.h"
 #include "loader/task_status.h"
 #include "loader/thread_state.h"
 #include "protocol/judges.h"
@@ -63,16 +63,9 @@ bool may_count_time(HomeTid tid) {
     return nr != SYS_futex && nr != SYS_pause && nr != SYS_wait4 && nr != SYS_waitid && nr != SYS_rt_sigsuspend;
 }
 
-// Where a task ran last: field 39 of /proc/PID/stat, the 37th behind its name.
 std::optional<size_t> last_cpu(HomeTid tid) {
-    std::ifstream file(fmt::format("/proc/{}/stat", tid.value));
-    std::string text(std::istreambuf_iterator<char>(file), {});
-    std::istringstream fields(text.substr(std::min(text.size(), text.rfind(')') + 1)));
-    std::string field;
-    for (int i = 0; i < 37; i++) fields >> field;
-    size_t cpu = 0;
-    bool is_one = std::from_chars(field.data(), field.data() + field.size(), cpu).ec == std::errc();
-    return is_one && cpu < CPU_SETSIZE ? std::optional(cpu) : std::nullopt;
+    auto cpu = TaskStat(HomePid(tid.value)).number(TaskStat::last_cpu);
+    return cpu < uint64_t{CPU_SETSIZE} ? cpu : std::nullopt;
 }
 
 // Each CPU has a scheduler's clock of its own, without the time that interrupts and other virtual machines have taken:

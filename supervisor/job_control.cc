@@ -1,10 +1,8 @@
 // What people ask a running job for: where its processes are, and to have one back (control.h is the door).
 #include <sys/syscall.h>
 
-#include <iterator>
-#include <sstream>
-
 #include "loader/proc_files.h"
+#include "loader/task_stat.h"
 #include "loader/task_status.h"
 #include "supervisor/job.h"
 
@@ -19,17 +17,6 @@ uint64_t passed(steady_clock::time_point since, auto unit) {
 
 // Whether there is such a process, still.
 bool is_leader(HomePid pid) { return UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0))).valid(); }
-// Of /proc/PID/stat: proc(5). A name may have spaces and parentheses.
-struct Use { uint64_t cpu_ms = 0, resident_bytes = 0; };
-Use use_of(std::string_view stat) {
-    constexpr size_t kUser = 11, kSystem = 12, kResident = 21;         // counted from the state, behind the name
-    std::istringstream fields(std::string(stat.substr(std::min(stat.rfind(')') + 1, stat.size()))));
-    std::vector<std::string> field{std::istream_iterator<std::string>(fields), {}};
-    auto number = [&](size_t i) { return i < field.size() ? std::strtoull(field[i].c_str(), nullptr, 10) : 0; };
-    auto ticks_s = static_cast<uint64_t>(sysconf(_SC_CLK_TCK));
-    return {(number(kUser) + number(kSystem)) * 1000 / ticks_s,
-            number(kResident) * static_cast<uint64_t>(sysconf(_SC_PAGESIZE))};
-}
 }  // namespace
 
 void Job::on_ask(uint64_t client, const AskFrame& ask) {
@@ -141,8 +128,9 @@ void Job::tell_one(uint64_t client, PlacedFrame said, std::optional<std::string_
     auto dir = ProcDir::open(said.pid);
     auto home = dir ? dir->read_text("stat") : std::unexpected(dir.error());
     if (auto t = thread(HomeTid(said.pid.value)); home) {
-        auto use = use_of(t ? proc_text(*t, ProcFile::stat, *home, use_there, false) : *home);
-        said.cpu_ms = use.cpu_ms, said.resident_bytes = use.resident_bytes;
+        TaskStat stat(t ? proc_text(*t, ProcFile::stat, *home, use_there, false) : *home);
+        said.cpu_ms = (stat[TaskStat::user] + stat[TaskStat::system]) * 1000 / static_cast<uint64_t>(sysconf(_SC_CLK_TCK));
+        said.resident_bytes = stat[TaskStat::resident] * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
     }
     control_.send(client, FrameType::placed, said);
     if (use_there && std::ranges::none_of(listed_, [&](auto& l) { return l.second.client == client; }))

@@ -1,4 +1,5 @@
 // What restores images, makes things faster or roomier; most of it has a substitute.
+#include "loader/task_stat.h"
 #include "protocol/unique_fd.h"
 #include "protocol/loop.h"
 #include "remote/kernel_abi.h"
@@ -10,7 +11,6 @@
 #include <fmt/format.h>
 #include <fstream>
 #include <linux/prctl.h>
-#include <sstream>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -31,24 +31,13 @@ Finding kernel() {
     return found(fmt::format("{} {}", u.sysname, u.release));
 }
 
-// Fields of /proc/self/stat behind the name in parentheses; the first is number 3 in proc(5)'s count.
-std::vector<uint64_t> stat_fields() {
-    std::ifstream file("/proc/self/stat");
-    std::stringstream text;
-    text << file.rdbuf();
-    std::istringstream rest(text.str().substr(text.str().rfind(')') + 1));
-    std::vector<uint64_t> fields(3);
-    for (std::string word; rest >> word;) fields.push_back(std::strtoull(word.c_str(), nullptr, 10));
-    return fields;
-}
-
 // Sets what is set already: it succeeds where a restored guest's break and argument area can be put in place.
 Finding memory_map_fields() {
-    auto f = stat_fields();
+    TaskStat f{HomePid(getpid())};
     prctl_mm_map map{};
-    map.start_code = f.at(26), map.end_code = f.at(27), map.start_stack = f.at(28);
-    map.start_data = f.at(45), map.end_data = f.at(46), map.start_brk = f.at(47);
-    map.arg_start = f.at(48), map.arg_end = f.at(49), map.env_start = f.at(50), map.env_end = f.at(51);
+    map.start_code = f[26], map.end_code = f[27], map.start_stack = f[28];
+    map.start_data = f[45], map.end_data = f[46], map.start_brk = f[47];
+    map.arg_start = f[48], map.arg_end = f[49], map.env_start = f[50], map.env_end = f[51];
     map.brk = static_cast<uint64_t>(syscall(SYS_brk, 0));
     map.exe_fd = ~0u;
     if (prctl(PR_SET_MM, PR_SET_MM_MAP, &map, sizeof map, 0) == 0) return found();
@@ -59,7 +48,7 @@ Finding mapping_query() {
     UniqueFd maps(open("/proc/self/maps", O_RDONLY | O_CLOEXEC));
     abi::ProcmapQuery query{};
     query.size = sizeof query;
-    query.query_addr = reinterpret_cast<uint64_t>(&stat_fields);
+    query.query_addr = reinterpret_cast<uint64_t>(&memory_map_fields);
     if (ioctl(maps.get(), abi::kProcmapQuery, &query) == 0) return found();
     return degraded("/proc/PID/maps is read as text where a buffer's limits are asked", "kernel 6.11 or newer");
 }

@@ -4,9 +4,8 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <fstream>
-#include <sstream>
 
+#include "loader/task_stat.h"
 #include "loader/task_status.h"
 #include "supervisor/asking.h"
 #include "supervisor/control.h"
@@ -18,16 +17,10 @@ namespace omx {
 using namespace std::chrono;
 
 namespace {
-// Field 22 of /proc/PID/stat says when it began, in ticks of CLOCK_BOOTTIME: proc(5).
 uint64_t age_ms(HomePid pid) {
-    constexpr int kBehindName = 20;
-    std::string stat, field;
-    std::getline(std::ifstream(fmt::format("/proc/{}/stat", pid.value)), stat, '\0');
-    std::istringstream fields(stat.substr(stat.rfind(')') + 1));
-    for (int i = 0; i < kBehindName; i++) fields >> field;
     timespec now{};
     clock_gettime(CLOCK_BOOTTIME, &now);
-    auto began_ms = std::atoll(field.c_str()) * 1000 / sysconf(_SC_CLK_TCK);
+    auto began_ms = static_cast<int64_t>(TaskStat(pid)[TaskStat::began]) * 1000 / sysconf(_SC_CLK_TCK);
     return static_cast<uint64_t>(std::max<int64_t>(0, now.tv_sec * 1000 + now.tv_nsec / 1'000'000 - began_ms));
 }
 }  // namespace

@@ -1,3 +1,4 @@
+#include "loader/task_stat.h"
 #include "loader/task_status.h"
 #include <csignal>
 #include <doctest/doctest.h>
@@ -41,4 +42,14 @@ TEST_CASE("the status of a task that has ended says so, and then nothing") {
     CHECK(!gone.exists());
     CHECK(gone.state() == 0);
     CHECK(gone.pending() == 0);
+}
+
+TEST_CASE("the numbers of a task's stat are counted from behind its name, whatever that is") {
+    TaskStat stat("7 (a) 1 (b) S 1 7 7 0 -1 4194304 88\n");
+    CHECK(stat[TaskStat::minor_faults] == 88);
+    CHECK(stat.number(4) == 1u);
+    CHECK(!stat.number(8));
+    CHECK(!stat.number(TaskStat::major_faults));
+    CHECK(!TaskStat("").number(4));
+    CHECK(TaskStat(HomePid(getpid()))[4] == static_cast<uint64_t>(getppid()));
 }
