@@ -177,11 +177,11 @@ bool was_still_asleep(HomeTid tid, const Asleep& then) {
     return now && static_cast<uint64_t>(now->sleeps) <= then.sleeps + 1;
 }
 
-std::optional<nanoseconds> left_of_sleep(const std::optional<SleepsHere>& sleep, user_regs_struct& r) {
+std::optional<nanoseconds> left_of_sleep(const std::optional<SleepsHere>& sleep, user_regs_struct& r, steady_clock::time_point at) {
     if (!sleep || static_cast<int64_t>(r.orig_rax) < 0 || r.rsp != sleep->stack) return std::nullopt;
     bool in_call = static_cast<int64_t>(r.rax) == -abi::kErestartBlock && r.rip == sleep->code;
     bool in_front = r.rax == SYS_restart_syscall && r.rip + 2 == sleep->code;
-    auto left = sleep->until - steady_clock::now();
+    auto left = sleep->until - at;
     if ((!in_call && !in_front) || left.count() <= 0) return std::nullopt;
     r.orig_rax = sleep->nr;
     return left;
@@ -238,10 +238,11 @@ std::optional<LeftAsleep> sleep_of(HomeTid tid, const std::optional<SleepsHere>&
     ProcessMemory memory;
     memory.through(tid);
     if (!tracee::registers(tid, s.regs)) return std::nullopt;
-    auto left = left_of_sleep(known, s.regs);
+    auto now = steady_clock::now();
+    auto left = left_of_sleep(known, s.regs, now);
     if (!left && static_cast<int64_t>(s.regs.rax) != -abi::kErestartBlock) return std::nullopt;
     if (!put_in_front_of_call(s, memory, waited) || !s.sleep_ns) return std::nullopt;
-    auto until = steady_clock::now().time_since_epoch() + left.value_or(nanoseconds(s.sleep_ns));
+    auto until = now.time_since_epoch() + left.value_or(nanoseconds(s.sleep_ns));
     return LeftAsleep{tid, s.regs.rsp, s.regs.rip + 2, s.regs.rax, static_cast<uint64_t>(nanoseconds(until).count())};
 }
 

@@ -29,8 +29,9 @@ struct SleepsHere {
     uint64_t stack, code, nr;            // where its thread stands in it, and as which call it began
     std::chrono::steady_clock::time_point until;
 };
-// What is left for a thread that stands so; nullopt: it isn't in that sleep. The registers then say what it began as.
-std::optional<std::chrono::nanoseconds> left_of_sleep(const std::optional<SleepsHere>&, user_regs_struct&);
+// What was left `at` a moment for a thread that stands so; nullopt: it isn't in that sleep. The registers then say what it began as.
+std::optional<std::chrono::nanoseconds> left_of_sleep(const std::optional<SleepsHere>&, user_regs_struct&,
+                                                      std::chrono::steady_clock::time_point at);
 
 // Whether the kernel makes a call again that ends so (ERESTARTSYS …).
 constexpr bool begins_again(int64_t code) { return code == 512 || code == 513 || code == 514 || code == 516; }

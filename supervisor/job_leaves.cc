@@ -69,6 +69,7 @@ Status may_leave(HomePid pid) {
 Status Job::take_image(Process& p) {
     auto& d = *p.departure;
     d.monotonic = home_clocks(0).monotonic;
+    steady_clock::time_point moment{nanoseconds(d.monotonic)};     // from which the node counts what is left of sleeps
     auto registrar = [&](UniqueFd file, const std::string&) {
         auto key = register_file(p, std::move(file));
         if (key) d.files.push_back(key->handle);
@@ -111,7 +112,7 @@ Status Job::take_image(Process& p) {
         if (woken && !can_begin_anew(*woken))
             return fail("it writes more than there is room for, and nobody has read it yet");
         if (woken) s.regs = begun_anew(*woken);
-        auto left = left_of_sleep(thread(tid)->sleeps_here, s.regs);
+        auto left = left_of_sleep(thread(tid)->sleeps_here, s.regs, moment);
         auto interrupted = put_in_front_of_call(s, memory, [&] { return slept(*thread(tid)); });
         if (!interrupted) return std::unexpected(interrupted.error());
         if (s.sleep_ns && left) s.sleep_ns = static_cast<uint64_t>(left->count());

@@ -104,6 +104,15 @@ TEST_CASE("a sleep's rest is what the kernel has told the program, else what has
     CHECK(itself.sleep_ns == 0);
 }
 
+TEST_CASE("what is left of a sleep that has travelled counts from the moment that is named, however late one asks") {
+    steady_clock::time_point moment(seconds(5));
+    auto s = behind(SYS_restart_syscall, -516);
+    SleepsHere sleep{s.regs.rsp, s.regs.rip, SYS_nanosleep, moment + seconds(1)};
+    CHECK(!left_of_sleep(sleep, s.regs, moment + seconds(2)));
+    CHECK(left_of_sleep(sleep, s.regs, moment) == seconds(1));
+    CHECK(s.regs.orig_rax == SYS_nanosleep);
+}
+
 TEST_CASE("what a resumed wait was stands in the code in front of it") {
     OwnMemory memory;
     const unsigned char code[] = {0xb8, SYS_poll, 0, 0, 0, 0x0f, 0x05},
