@@ -118,7 +118,8 @@ namespace {
 bool for_all(const DeputyThread& t, const PendingSignal& signal) {
     if (signal.info.si_signo >= kFirstRealTime && t.process->threads.size() == 1) return false;
     if (signal.tid == HomeTid()) return t.tid.value == t.process->pid.value;
-    return signal.info.si_code != SI_TKILL && is_a_librarys(t.process->homecoming->state_of(t.tid)->blocked);
+    bool is_its_own = signal.info.si_code == SI_TKILL || signal.info.si_signo == kFirstRealTime;      // of glibc's thread for timers
+    return !is_its_own && is_a_librarys(t.process->homecoming->state_of(t.tid)->blocked);
 }
 
 // Whether it is this thread that puts a signal back which has come on the way. One for the process is also for whoever can take it,

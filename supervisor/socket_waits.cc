@@ -10,7 +10,7 @@
 #include <cerrno>
 
 #include "loader/task_status.h"
-#include "protocol/unique_fd.h"
+#include "remote/lazy_space.h"
 
 namespace omx {
 
@@ -25,18 +25,13 @@ int option_for(uint64_t nr) {
         default: return 0;
     }
 }
-
-UniqueFd copy_of(HomePid pid, int number) {
-    UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
-    return UniqueFd(pidfd ? static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), number, 0)) : -1);
-}
 }  // namespace
 
 std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) {
     int option = option_for(nr);
     if (!option) return std::nullopt;
     auto process = TaskStatus(tid).number("Tgid").value_or(tid.value);
-    auto file = copy_of(HomePid(static_cast<pid_t>(process)), static_cast<int>(first));
+    auto file = take_descriptor(HomeTid(static_cast<pid_t>(process)), static_cast<int>(first)).value_or(UniqueFd());
     timeval limit{};
     socklen_t bytes = sizeof limit;
     if (!file || getsockopt(file.get(), SOL_SOCKET, option, &limit, &bytes) < 0) return std::nullopt;
@@ -47,7 +42,7 @@ std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) 
 }
 
 bool is_whole_stream(HomePid pid, int number) {
-    auto file = copy_of(pid, number);
+    auto file = take_descriptor(HomeTid(pid.value), number).value_or(UniqueFd());
     int type = 0;
     socklen_t bytes = sizeof type;
     pollfd look{file.get(), 0, 0};
