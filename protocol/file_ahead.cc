@@ -12,6 +12,13 @@ bool is_list(View names) {
 }
 }  // namespace
 
+bool FileAhead::holds_for(uint64_t open_flags) const {
+    constexpr uint64_t large_file = 0100000;             // every file's here; glibc's O_LARGEFILE is 0
+    auto kept = open_flags & ~(O_CLOEXEC | O_NOCTTY | large_file);
+    uint64_t harmless = is_directory() ? O_DIRECTORY | O_NONBLOCK : 0;
+    return !(kept & ~harmless) && kept == (static_cast<uint32_t>(flags) & ~large_file);
+}
+
 void FileAhead::encode(Writer& w) const {
     w.put(facts);
     w.put(flags);

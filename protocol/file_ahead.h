@@ -24,6 +24,8 @@ struct FileAhead {
     std::string path;
     // With O_DIRECT a read may be refused for where its buffer lies.
     static bool reads_only(uint64_t open_flags) { return !(open_flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_DIRECT)); }
+    // Whether another open, with these flags, gives just the same: to read a file, or to list a directory as opendir(3) does.
+    bool holds_for(uint64_t open_flags) const;
     bool is_directory() const { return S_ISDIR(facts.st_mode); }
     bool is_whole() const { return !beginning.empty() && (is_directory() || beginning.size() == static_cast<size_t>(facts.st_size)); }
     void encode(Writer&) const;

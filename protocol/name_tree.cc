@@ -37,9 +37,8 @@ struct NameTree::Walk {
     }
     Found ask_for(std::string_view name) const { return {.unknown = path().append("/").append(name)}; }
     Found arrived() const {
-        Found here{.kind = NameKind::directory};
+        Found here{.kind = NameKind::directory, .path = path()};
         if (!way.empty() && way.back().at->facts) here.facts = &*way.back().at->facts;
-        else here.path = path();
         return here;
     }
 };

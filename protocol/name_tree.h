@@ -19,7 +19,7 @@ public:
         bool through_link = false;        // one lay on the way
         std::string_view target{};        // of a link; this and the next until it is told of anew
         const struct stat* facts = nullptr;
-        std::string path{};               // of a file, or of a directory without facts
+        std::string path{};               // of a file or directory
         std::string unknown{};            // the path of the first name on the way that home has to look at; empty: it can't help
     };
     // As the kernel walks it (path_resolution(7)). `from`: where a relative path begins; empty: not known.

@@ -57,7 +57,8 @@ void Worker::note_ahead(Thread& t, const GuestCall& call, const Reply& reply) {
     if (!told) return link_ended(told.error());
     if (p.lane.may_share && ++p.lane.opened % kOpensToLook == 0) is_alone(p);           // a shell forks more than it opens
     p.may_tell = true;
-    bool only_reads = !reads && told->plain && FileAhead::reads_only(call.args[call.nr == SYS_openat ? 2 : 1]);
+    auto open_flags = call.args[call.nr == SYS_openat ? 2 : 1];
+    bool only_reads = !reads && told->plain && FileAhead::reads_only(open_flags);
     if (only_reads && p.lane.state != GuestLane::State::on) p.open->insert(static_cast<int>(reply.head.result));
     if (!reads) note_known_file(*told, reply.attachment);
     bool knows_no_better = p.lane.alone && !p.lane.may_share && !p.lender.value;
@@ -75,7 +76,7 @@ void Worker::note_ahead(Thread& t, const GuestCall& call, const Reply& reply) {
     a.facts = told->facts, a.size = S_ISREG(told->facts.st_mode) ? told->facts.st_size : 0, a.until = until;
     a.plain = told->plain;
     if (!reads) a.flags = a.flags_at_home = told->flags;
-    if (!reads) a.read_only = only_reads;
+    if (!reads) a.read_only = only_reads, a.close_on_exec = (open_flags & O_CLOEXEC) != 0;
     if (!reads) a.is_directory = told->is_directory(), a.listed = 0;
     if (!reads || told->lib) a.beginning.assign(told->beginning.begin(), told->beginning.end()), a.is_whole = told->is_whole();
     if (!told->lib) return;
@@ -118,8 +119,7 @@ void Worker::tell_flags(Ahead& a) {
 // The program's next file mostly gets the same number.
 void Worker::close_ahead(Process& p, uint64_t notification) {
     auto& a = *p.ahead;
-    if (auto last = std::exchange(p.opened_last, std::nullopt); last == a.number) p.next_number = last;
-    else p.next_number.reset();
+    p.free_numbers.closed(a.number);
     p.open->erase(a.number);
     a.untold = 0, a.flags = a.flags_at_home, a.list_goes_on.reset();
     calls_to_tell_.push_back({a.tid, SYS_close, {static_cast<uint64_t>(a.number)}});
@@ -220,6 +220,7 @@ std::optional<int64_t> Worker::listed_ahead(Process& p, const CallArgs& args) {
 std::optional<int64_t> Worker::flags_ahead(Ahead& a, const CallArgs& args) {
     constexpr int settable = O_APPEND | O_NONBLOCK | O_DIRECT | O_NOATIME | O_ASYNC;
     if (args[1] == F_GETFL) return a.flags;
+    if (args[1] == F_GETFD && a.close_on_exec) return *a.close_on_exec ? FD_CLOEXEC : 0;
     auto flags = (static_cast<int>(args[2]) & settable) | (a.flags & ~settable);
     if (args[1] != F_SETFL || !a.plain || ((flags ^ a.flags) & ~O_NONBLOCK)) return std::nullopt;
     a.flags = flags;

@@ -21,6 +21,7 @@ struct Ahead {
     std::optional<uint64_t> list_goes_on;        // … and where home's file must follow to
     bool plain = false;                          // a file or directory as others
     int32_t flags = 0, flags_at_home = 0;        // F_GETFL
+    std::optional<bool> close_on_exec;           // F_GETFD
     bool read_only = false;                      // and a file: to close it can't fail
     struct Library {
         FileKey file;

@@ -338,6 +338,7 @@ void Worker::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
     if (reply.head.restart) return interrupt_call(t, call, reply.head.restart);
     t.overtaken_write.made({call.nr, call.args}, reply.head.result);
     t.made_again = {};
+    follow_numbers(*t.process, call, reply.head.result);
     bool failed = reply.head.result < 0 && reply.head.result > -4096;
     bool copies = call.nr == SYS_process_vm_readv || call.nr == SYS_process_vm_writev;
     if (copies && !failed) return finish_memory_copy(t, call);
@@ -351,9 +352,6 @@ void Worker::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
 
 // What is to be done here when home's half of a call has succeeded.
 void Worker::after_call(Thread& t, const GuestCall& call, int64_t result) {
-    bool sees_closes = t.process->lane.state != GuestLane::State::on;
-    if (sees_closes && (call.nr == SYS_openat || call.nr == SYS_open)) t.process->opened_last = static_cast<int>(result);
-    if (call.nr == SYS_close) t.process->next_number = std::exchange(t.process->opened_last, std::nullopt);
     follow_descriptors(t, call, result);
     switch (call.nr) {
         case SYS_rt_sigprocmask: return follow_mask(t, call.args);

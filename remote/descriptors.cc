@@ -8,12 +8,26 @@
 
 namespace omx {
 
+namespace {
+bool opens_or_closes(uint32_t nr) { return nr == SYS_openat || nr == SYS_open || nr == SYS_close; }
+}  // namespace
+
 // Home is asked for this.
 void Worker::note_descriptors(Process& p, uint32_t nr, const CallArgs& args) {
+    bool of_flags = nr == SYS_fcntl && (args[1] == F_GETFD || args[1] == F_SETFD || args[1] == F_GETFL);
     bool only_asks = (nr == SYS_prlimit64 && !args[2]) || (nr == SYS_ioctl && args[1] == TCGETS);
-    if (leaves_numbers(nr) || only_asks) return;
-    p.next_number.reset();
-    if (nr != SYS_close || p.opened_last != static_cast<int>(args[0])) p.opened_last.reset();
+    if (opens_or_closes(nr)) p.free_numbers.ask();
+    else if (!leaves_numbers(nr) && !only_asks && !of_flags) p.free_numbers = {};
+}
+
+// … and has answered.
+void Worker::follow_numbers(Process& p, const GuestCall& call, int64_t result) {
+    if (!opens_or_closes(call.nr)) return;
+    p.free_numbers.answered();
+    bool sees_all_in_order = p.lane.state != GuestLane::State::on && p.threads.size() == 1 && p.open.use_count() == 1;
+    if (!sees_all_in_order) p.free_numbers = {};
+    else if (call.nr == SYS_close) p.free_numbers.closed(static_cast<int>(call.args[0]));
+    else if (result >= 0) p.free_numbers.opened(static_cast<int>(result));
 }
 
 // Of a table that this process has alone: home has a deputy for each process, and they go by no common order.
@@ -32,8 +46,8 @@ bool Worker::tells_descriptor_call(Thread& t, uint64_t notification, uint32_t nr
     drop_ahead(p);
     calls_to_tell_.push_back({t.tid, nr, {args[0], args[1]}});
     t.told++;
-    note_descriptors(p, nr, args);
-    if (closes) p.next_number = std::exchange(p.opened_last, std::nullopt);
+    if (closes) p.free_numbers.closed(number);
+    else p.free_numbers = {};
     int result = closes ? 0 : other;
     follow_descriptors(t, {.notification = notification, .nr = nr, .args = args}, result);
     p.listener->answer(notification, result);

@@ -7,6 +7,7 @@
 #include "protocol/marshal.h"
 #include "remote/arrivals.h"
 #include "remote/cpu_timers.h"
+#include "remote/free_numbers.h"
 #include "remote/guest_clocks.h"
 #include "remote/guest_process_memory.h"
 #include "remote/ahead.h"
@@ -159,9 +160,7 @@ struct GuestProcess {
     uint64_t system_call = 0, scratch = 0;       // an instruction there, and room for arguments
     GuestLane lane;
     std::unique_ptr<Ahead> ahead;
-    // Of its descriptors, as far as nothing else has happened to them since: the last that it has opened, and what the next one will
-    // be as it has closed that. See known_files.cc.
-    std::optional<int> opened_last, next_number;
+    FreeNumbers free_numbers;                    // see known_files.cc
     bool may_tell = false;                       // home needn't be asked for what it only has to know
     // Who it is, as programs ask for it: user, effective user, group, effective group. Nobody else can change that.
     std::optional<std::array<uint32_t, 4>> ids;

@@ -1,9 +1,8 @@
-// Files that guests open again and again, and that stay as they are: a compiler's headers, libraries, what a locale consists of. Home has
-// told of them with its answer to an open (FileAhead::path), and takes the name back when that is over (names.h). So the next guest gets
-// his descriptor here, and home hears of it behind all that it is told anyway (supervisor/promised_files.h).
+// Files that guests open again and again, and that stay as they are: a compiler's headers, libraries, the directories of an interpreter's
+// modules. Home has told of them with its answer to an open (FileAhead::path), and takes the name back when that is over (names.h). So
+// the next guest gets his descriptor here, and home hears of it behind all that it is told anyway (supervisor/promised_files.h).
 //
-// Its number is known to who has just closed the one that he opened last, and nothing has happened to his descriptors since: an open
-// gives the lowest that is free.
+// Its number has to be known, too: free_numbers.h.
 #include "remote/worker.h"
 #include <algorithm>
 #include <fcntl.h>
@@ -38,7 +37,8 @@ void Worker::note_known_file(const FileAhead& told, View body) {
     if (told.path.empty()) return;
     auto known = known_files_.find(told.path);
     if (known != known_files_.end() && known->second.data() == body.data()) return;                 // it comes from here
-    if (names_.find(told.path, "", true).kind != NameKind::file) return;                            // taken back already
+    auto name = names_.find(told.path, "", true);
+    if (told.is_directory() ? !name.facts : name.kind != NameKind::file) return;                    // taken back already
     if (known_bytes_ + body.size() > kMostBytes) known_files_.clear(), known_bytes_ = 0, known = known_files_.end();
     if (known != known_files_.end()) known_bytes_ -= known->second.size();
     known_files_.insert_or_assign(told.path, Bytes(body.begin(), body.end()));
@@ -62,12 +62,12 @@ bool Worker::opens_known_file(Thread& t, uint64_t notification, uint32_t nr, con
     auto& p = *t.process;
     bool opens = nr == SYS_openat || nr == SYS_open, apart = p.lane.alone && !p.lane.may_share && !p.lender.value && p.threads.size() == 1;
     auto known = opens ? known_files_.find(std::exchange(found_file_, {})) : known_files_.end();
-    if (known == known_files_.end() || !p.next_number || !apart || !t.may_run_ahead() || p.lane.state == GuestLane::State::on) return false;
+    auto free = p.free_numbers.lowest();
+    if (known == known_files_.end() || !free || !apart || !t.may_run_ahead() || p.lane.state == GuestLane::State::on) return false;
     uint64_t path = args[nr == SYS_openat], flags = args[nr == SYS_openat ? 2 : 1];
     auto told = FileAhead::decode(View(known->second));
-    if ((flags & ~uint64_t{O_CLOEXEC | O_NOCTTY}) || !told || (told->lib && !contents_.known(told->lib->file))) return false;
-    auto number = *std::exchange(p.next_number, std::nullopt);
-    p.opened_last = number;
+    if (!told || !told->holds_for(flags) || (told->lib && !contents_.known(told->lib->file))) return false;
+    auto number = *free;
     // As home's deputy is to know it, by the path that it was promised at.
     ToldCall call{t.tid, SYS_openat, {static_cast<uint64_t>(AT_FDCWD), path, flags, 0, 0, static_cast<uint64_t>(number)}};
     Writer w(call.body);
@@ -75,6 +75,7 @@ bool Worker::opens_known_file(Thread& t, uint64_t notification, uint32_t nr, con
     if (!encode_call(t.tid, call.nr, call.args, text, w)) return false;
     calls_to_tell_.push_back(std::move(call));
     t.told++;
+    p.free_numbers.opened(number);
     Reply reply{.head = {.result = number}, .attachment = View(known->second)};
     note_ahead(t, {.notification = notification, .nr = nr, .args = args}, reply);
     if (p.ahead && p.ahead->lib) contents_.want(p.ahead->lib->file, [&](Result<SharedFd> content) { p.ahead->lib->content = *content; });

@@ -154,7 +154,7 @@ bool Worker::turn_lane_on(Process& p, uint64_t notification) {
     lane.on = OMX_ON_LANE | (p.lane.looks_up ? OMX_ON_NAMES : 0);
     if (!write_object(p.memory, OMX_ISLAND_DATA, lane)) return false;
     p.lane.state = GuestLane::State::on;
-    p.next_number.reset(), p.opened_last.reset();
+    p.free_numbers = {};
     p.lane.epoll = -1, p.open->clear();               // we don't see what it closes
     forget_files(p);
     for (pid_t tid : p.threads) guests_.thread(HomeTid(tid))->made_again = {};       // we don't see what it calls

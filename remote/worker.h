@@ -260,6 +260,7 @@ private:
     void release_installed(Thread&, const GuestCall&);
     static bool may_tell_descriptors(const Process&);
     static void note_descriptors(Process&, uint32_t nr, const CallArgs&);
+    static void follow_numbers(Process&, const GuestCall&, int64_t result);
     bool tells_descriptor_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     void follow_descriptors(Thread&, const GuestCall&, int64_t result);
     void release_closed(Process&, uint64_t notification);

@@ -159,12 +159,13 @@ Bytes Job::what_opener_asks_next(Thread& t, int64_t result) {
     ahead.flags = fcntl(copy.get(), F_GETFL);
     Bytes beginning;
     if (!ahead.plain || !FileAhead::reads_only(call.guest[call.nr == SYS_openat ? 2 : 1])) return encode_frame(ahead);
+    auto path = link_of_descriptor(copy.get());
     if (!is_file) {
         bool is_small = ahead.facts.st_size <= static_cast<off_t>(FileAhead::kMostBytes);
         if (is_small && take_list(copy.get(), beginning)) ahead.beginning = View(beginning);
+        if (promises(t, copy.get(), ahead, path)) ahead.path = path;
         return encode_frame(ahead);
     }
-    auto path = link_of_descriptor(copy.get());
     bool is_locale = path.contains("/locale/");
     bool is_library = (is_locale || path.contains(".so")) && add_library(p, ahead, copy.get(), beginning, is_locale);
     bool is_small = !is_library && ahead.facts.st_size > 0 && ahead.facts.st_size <= static_cast<off_t>(FileAhead::kMostBytes);

@@ -101,7 +101,7 @@ void KnownNames::asked(std::string_view path, const std::string& directory, cons
     for (unsigned step = 0; step < kStepsToFind; step++) {
         auto found = tree_.find(path, directory, question.follows);
         bool wants_facts = question.wants == NameQuestion::Wants::facts;
-        if (found.kind == NameKind::directory && wants_facts && !found.path.empty()) return tell_facts(found.path);
+        if (found.kind == NameKind::directory && wants_facts && !found.facts && !found.path.empty()) return tell_facts(found.path);
         if (found.kind != NameKind::unknown || found.unknown.empty() || !look_at(found.unknown)) return;
     }
 }
@@ -190,6 +190,10 @@ bool KnownNames::hold_for_now(const struct stat& facts) {
 }
 
 bool KnownNames::watches(const std::string& path, const struct stat& facts) {
+    if (S_ISDIR(facts.st_mode)) {                        // whatever changes its list changes its facts
+        asked(path, "", {.wants = NameQuestion::Wants::facts});
+        return tree_.find(path, "", false).facts != nullptr;
+    }
     auto [in, name] = split(path);
     auto d = changes_ && tree_.knows(in, name) ? watched(in) : nullptr;
     if (!d || d->is_read_unseen || !hold_for_now(facts)) return false;

@@ -25,7 +25,7 @@ public:
     void asked(std::string_view path, const std::string& directory, const NameQuestion&);
     bool in_use() const { return static_cast<bool>(changes_); }
     void may_use(HomePid pid, const std::string& directory) { news_.pid = pid, news_.directory = directory; }
-    // Of a file at `path`, which has no link on its way and has been asked for. True: from now on the name is taken back when somebody
+    // Of a file or directory at `path`, which has no link on its way and has been asked for. True: from now on the name is taken back when somebody
     // writes to it, or changes what is said of it. As long as these facts can hold, that is.
     bool watches(const std::string& path, const struct stat& facts);
     // Looks what has changed. Costs one system call if nothing has, and none before anything was told.
