@@ -73,7 +73,7 @@ NameTree::Found NameTree::find(Walk& walk, std::string_view path, std::string_vi
             case NameKind::unknown: return walk.ask_for(name);
             case NameKind::nothing: return {.kind = NameKind::nothing};
             case NameKind::file:
-                if (is_last) return {.kind = NameKind::file, .path = walk.path().append("/").append(name)};
+                if (is_last) return {.kind = NameKind::file, .facts = n.facts ? &*n.facts : nullptr, .path = walk.path().append("/").append(name)};
                 return {.kind = NameKind::nothing, .through_file = true};
             case NameKind::directory: walk.way.push_back({found->first, &n}); break;
             case NameKind::link:

@@ -16,10 +16,12 @@ bool is_name(std::string_view name) {
     return !name.empty() && name.size() <= NAME_MAX && name != "." && name != ".." && !name.contains('/') && !name.contains('\0');
 }
 
+bool may_have_facts(NameKind kind) { return kind == NameKind::directory || kind == NameKind::file; }
+
 bool makes_sense(const ToldName& n) {
     bool leads_somewhere = !n.target.empty() && n.target.size() <= kLongestPath;
     return is_name(n.name) && n.kind <= NameKind::directory && (n.kind == NameKind::link ? leads_somewhere : n.target.empty()) &&
-           (!n.facts || (n.kind == NameKind::directory && S_ISDIR(n.facts->st_mode)));
+           (!n.facts || (n.kind == NameKind::directory ? S_ISDIR(n.facts->st_mode) : S_ISREG(n.facts->st_mode)));
 }
 
 }  // namespace
@@ -36,7 +38,7 @@ void NamesFrame::encode(Writer& w) const {
             w.put(n.kind);
             w.text(n.name);
             if (n.kind == NameKind::link) w.text(n.target);
-            if (n.kind == NameKind::directory) w.put(static_cast<uint8_t>(n.facts.has_value()));
+            if (may_have_facts(n.kind)) w.put(static_cast<uint8_t>(n.facts.has_value()));
             if (n.facts) w.put(*n.facts);
         }
     }
@@ -61,7 +63,7 @@ Result<NamesFrame> NamesFrame::decode(View body) {
             name.kind = in.get<NameKind>();
             name.name = in.text();
             if (name.kind == NameKind::link) name.target = in.text();
-            if (name.kind == NameKind::directory && in.get<uint8_t>()) name.facts = in.get<struct stat>();
+            if (may_have_facts(name.kind) && in.get<uint8_t>()) name.facts = in.get<struct stat>();
             if (!makes_sense(name)) in.refuse();
         }
     }

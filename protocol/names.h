@@ -26,7 +26,7 @@ struct ToldName {
     std::string name;             // one part of a path
     NameKind kind = NameKind::unknown;
     std::string target{};         // of a link: never empty
-    std::optional<struct stat> facts{};       // of a directory, if somebody has asked for them
+    std::optional<struct stat> facts{};       // of a directory or an installed file, if somebody has asked for them
 };
 
 struct ToldDirectory {

@@ -16,13 +16,13 @@ class NameBoard {
 public:
     // Of this process; nullptr: there are no islands, and nothing is kept.
     explicit NameBoard(omx_news* news = nullptr) : names_(news ? news->names : nullptr) {}
-    // `path` leads through no link. `error`: with which every question for it ends (ENOENT, ENOTDIR); 0: it is there.
-    void put(std::string_view path, uint16_t error);
+    // `path` leads through no link. `error`: with which every question for it ends (ENOENT, ENOTDIR); 0: it is there, perhaps with facts.
+    void put(std::string_view path, uint16_t error, const struct stat* facts = nullptr);
     void take_back(const ToldDirectory&);                       // whatever is told anew, and all that lies below it
     void clear();
 
 private:
-    void write(omx_name&, std::string_view path, uint32_t hash, uint16_t error);
+    void write(omx_name&, std::string_view path, uint32_t hash, uint16_t error, const struct stat* facts = nullptr);
     omx_name* names_;
     std::vector<uint16_t> used_;                                // places that may have a name
 };

@@ -47,7 +47,7 @@ std::optional<int64_t> Worker::known_by_name(Thread& t, uint32_t nr, const CallA
     auto found = names_.find(path, *p.names_from, question->follows);
     if (found.kind == NameKind::unknown) return std::nullopt;
     uint16_t error = found.kind != NameKind::nothing ? 0 : found.through_file ? ENOTDIR : ENOENT;
-    if (!found.through_link && found.kind != NameKind::link) board_.put(path, error);
+    if (!found.through_link && found.kind != NameKind::link) board_.put(path, error, found.facts);
     if (error) return -int64_t{error};
     auto given = [&](View bytes, int64_t result) {
         return p.memory.write(GuestAddr(question->to), bytes) == bytes.size() ? std::optional(result) : std::nullopt;

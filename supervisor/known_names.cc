@@ -19,7 +19,7 @@ namespace omx {
 
 namespace {
 constexpr unsigned kFewQuestions = 16;                 // whoever asks for less costs nobody a watch
-constexpr size_t kMostDirectories = 2048, kMostNames = 1 << 16, kMostListed = 1024;
+constexpr size_t kMostDirectories = 2048, kMostFiles = 2048, kMostNames = 1 << 16, kMostListed = 1024;
 constexpr uint64_t kMostBytesToList = 32 << 10, kBytesForAsk = 2048;          // a directory of 4 KiB may have 200 names
 constexpr unsigned kAsksToList = 2, kMostChanges = 32;
 constexpr unsigned kStepsToFind = 64;
@@ -52,6 +52,18 @@ NameKind kind_of_mode(mode_t mode) { return S_ISDIR(mode) ? NameKind::directory 
 bool facts_of(const std::string& path, struct statx& facts) {
     constexpr int how = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
     return statx(AT_FDCWD, path.c_str(), how, STATX_TYPE | STATX_MODE | STATX_SIZE | STATX_MNT_ID, &facts) == 0;
+}
+
+// A file can be mounted, too, from a file system of any kind.
+bool is_mounted_there(const std::string& path, const std::string& directory) {
+    struct statx file, around;
+    return !facts_of(path, file) || !facts_of(directory, around) || file.stx_mnt_id != around.stx_mnt_id;
+}
+
+// Only root can write to it, and hasn't for long: so hardly anybody has it mapped to do so unseen.
+bool is_installed(const struct stat& facts) {
+    constexpr time_t hour = 3600;
+    return S_ISREG(facts.st_mode) && facts.st_uid == 0 && !(facts.st_mode & (S_IWGRP | S_IWOTH)) && facts.st_mtime + hour < time(nullptr);
 }
 }  // namespace
 
@@ -100,8 +112,8 @@ void KnownNames::asked(std::string_view path, const std::string& directory, cons
     if (tree_.size() > kMostNames || directories_.size() > kMostDirectories) forget();
     for (unsigned step = 0; step < kStepsToFind; step++) {
         auto found = tree_.find(path, directory, question.follows);
-        bool wants_facts = question.wants == NameQuestion::Wants::facts;
-        if (found.kind == NameKind::directory && wants_facts && !found.facts && !found.path.empty()) return tell_facts(found.path);
+        bool wants_facts = question.wants == NameQuestion::Wants::facts && !found.facts && !found.path.empty();
+        if (wants_facts) return found.kind == NameKind::directory ? tell_facts(found.path) : tell_facts_of_file(found.path);
         if (found.kind != NameKind::unknown || found.unknown.empty() || !look_at(found.unknown)) return;
     }
 }
@@ -197,12 +209,30 @@ bool KnownNames::watches(const std::string& path, const struct stat& facts) {
     auto [in, name] = split(path);
     auto d = changes_ && tree_.knows(in, name) ? watched(in) : nullptr;
     if (!d || d->is_read_unseen || !hold_for_now(facts)) return false;
-    if (files_.contains(path)) return true;
-    int watch = inotify_add_watch(changes_.get(), path.c_str(), IN_MODIFY | IN_ATTRIB | IN_DONT_FOLLOW);
+    return files_.contains(path) || watch_file(path, 0);
+}
+
+// Stores through a mapping raise no event, but the end of the mapping does: its file is closed then. Another name may have the same watch.
+bool KnownNames::watch_file(const std::string& path, uint32_t also) {
+    int watch = inotify_add_watch(changes_.get(), path.c_str(), IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | also | IN_DONT_FOLLOW | IN_MASK_ADD);
     if (watch < 0) return false;
     paths_[watch].push_back(path);
     files_[path] = watch;
     return true;
+}
+
+// An interpreter asks for the source of each module, and doesn't read it: so whoever does may change its time of access.
+void KnownNames::tell_facts_of_file(const std::string& path) {
+    if (asked_for_facts_.size() >= kMostNames) asked_for_facts_.clear();
+    if (asked_for_facts_.insert(path).second) return;                    // most are asked for once
+    struct stat facts;
+    auto is_so = [&] { return lstat(path.c_str(), &facts) == 0 && is_installed(facts); };
+    auto [in, name] = split(path);
+    auto d = watched(in);
+    if (!d || !is_so() || is_mounted_there(path, in)) return;
+    bool holds = files_.contains(path) ? !d->is_read_unseen && hold_for_now(facts)
+                                       : files_.size() < kMostFiles && watch_file(path, IN_OPEN | IN_ACCESS) && is_so();
+    if (holds) tell(in, {{.name = name, .kind = NameKind::file, .facts = facts}});
 }
 
 // It, and all below it.

@@ -60,6 +60,8 @@ private:
     std::optional<Directory> may_tell_of(uint64_t mount);
     bool hold_for_now(const struct stat&);
     void tell_facts(const std::string& directory);
+    void tell_facts_of_file(const std::string& path);
+    bool watch_file(const std::string& path, uint32_t also);
     void drop_facts(const std::string& directory);
 
     UniqueFd changes_, mounts_;               // inotify; mountinfo, which can be polled (proc(5))
@@ -72,6 +74,7 @@ private:
     std::unordered_map<int, std::vector<std::string>> paths_;       // by watch: one directory may lie at several places
     std::map<std::string, int> files_;        // that are watched themselves: by which watch
     std::unordered_set<std::string> busy_;    // directories that aren't worth a list
+    std::unordered_set<std::string> asked_for_facts_;
     NamesFrame news_;
 };
 

@@ -312,7 +312,7 @@ static int read_answer(struct reply_head* reply, uint64_t bytes) {
 }
 
 /* The name's error; -1: it isn't known. The worker may write there meanwhile. */
-static int find_name(const char* path) {
+static int find_name(const char* path, struct omx_facts* facts) {
     uint32_t hash = OMX_HASH_BEGIN;
     uint16_t length = 0;
     if (path[0] != '/') return -1;
@@ -327,16 +327,22 @@ static int find_name(const char* path) {
         uint16_t same = 0;
         while (same < length && name->path[same] == path[same]) same++;
         int error = name->error;
+        if (facts) copy(facts, (const void*)&name->facts, sizeof *facts);
         if (same == length && name->changes == changes) return error;
     }
     return -1;
+}
+
+static void give(uint64_t to, const void* from, size_t bytes) {
+    must_be_writable(to, bytes);
+    copy((void*)to, from, bytes);
 }
 
 /* Questions that what lies at a name answers, as NameQuestion (protocol/names.h) has them. 0: this one, it doesn't. */
 static int look_up(const struct omx_lane_frame* f, int64_t* result) {
     enum { nr_open = 2, nr_stat = 4, nr_lstat = 6, nr_access = 21, nr_readlink = 89, nr_openat = 257 };
     enum { makes_files = 020000100, flags_of_stat = 0x900, modes = 7, einval = 22 };
-    uint64_t path = f->rdi;
+    uint64_t path = f->rdi, facts_to = f->rsi;
     enum omx_look look = OMX_LOOK_STAT;
     int if_there = 0; /* what it ends with then; 0: there is more to say */
     switch (f->rax) {
@@ -351,7 +357,7 @@ static int look_up(const struct omx_lane_frame* f, int64_t* result) {
         case nr_stat: case nr_lstat: break;
         case nr_newfstatat:
             if ((uint32_t)f->r10 & ~(uint32_t)flags_of_stat) return 0;
-            path = f->rsi;
+            path = f->rsi, facts_to = f->rdx;
             break;
         case nr_open:
             if (f->rsi & makes_files) return 0;
@@ -363,8 +369,11 @@ static int look_up(const struct omx_lane_frame* f, int64_t* result) {
             break;
         default: return 0;
     }
-    int error = find_name((const char*)path);
-    if (error < 0 || (error == 0 && !if_there && !(look == OMX_LOOK_ACCESS && (uint32_t)f->rsi == 0))) return 0;
+    struct omx_facts facts;
+    int error = find_name((const char*)path, look == OMX_LOOK_STAT ? &facts : 0);
+    if (error < 0) return 0;
+    if (error == 0 && look == OMX_LOOK_STAT && facts.words[1]) give(facts_to, &facts, sizeof facts);
+    else if (error == 0 && !if_there && !(look == OMX_LOOK_ACCESS && (uint32_t)f->rsi == 0)) return 0;
     *result = error ? -error : if_there;
     lane->looked_up[look]++;
     return 1;
@@ -384,11 +393,6 @@ static const struct omx_entry* find_entry(const char* name) {
 }
 
 static int is_over(uint64_t since) { return cycles() - since > lane->somebody_ran_cycles * OMX_AHEAD_HOLDS; }
-
-static void give(uint64_t to, const void* from, size_t bytes) {
-    must_be_writable(to, bytes);
-    copy((void*)to, from, bytes);
-}
 
 /* fstatat of one of the entries that home has told of. 0: it has to be asked. */
 static int look_at_entry(const struct omx_lane_frame* f, int64_t* result) {

@@ -30,9 +30,9 @@
 #define OMX_ISLAND_STUBS_BYTES 0x1000
 #define OMX_ISLAND_ALL_CODE_BYTES (OMX_ISLAND_STUBS + OMX_ISLAND_STUBS_BYTES - OMX_ISLAND_CODE)
 #define OMX_ISLAND_NEWS (OMX_ISLAND_BASE + 0xd000) /* struct omx_news, shared with the worker, read only */
-#define OMX_ISLAND_CONTENT (OMX_ISLAND_BASE + 0x2e000) /* of that file, private */
+#define OMX_ISLAND_CONTENT (OMX_ISLAND_BASE + 0x52000) /* of that file, private */
 #define OMX_ISLAND_CONTENT_BYTES 0x8000
-#define OMX_ISLAND_BYTES 0x36000
+#define OMX_ISLAND_BYTES 0x5a000
 
 /* A call site is `syscall` (2 bytes) and a comparison of rax (6 bytes) or eax (5); it becomes `mov $door, %ecx; jmp *%rcx`,
  * and a nop if there is room.
@@ -148,6 +148,9 @@ struct omx_name {
     uint16_t length; /* 0: none */
     uint16_t error; /* with which a question for it ends; 0: it is there, and no link */
     char path[OMX_NAME_LONGEST];
+    struct omx_facts {
+        uint64_t words[18]; /* struct stat; its second is the inode, 0: they aren't known */
+    } facts;
 };
 
 /* Shared with all guests of a worker. */

@@ -1,5 +1,6 @@
 #include "protocol/dirents.h"
 #include "protocol/file_ahead.h"
+#include "remote/free_numbers.h"
 #include <dirent.h>
 #include <doctest/doctest.h>
 
@@ -64,4 +65,37 @@ TEST_CASE("a directory has as many names as its list") {
     // One that ends in the middle of a name is none.
     ahead.beginning = View(list).first(list.size() - 1);
     CHECK_FALSE(FileAhead::decode(View(encode_frame(ahead))));
+}
+
+TEST_CASE("what home has said holds only for an open that gives the same") {
+    constexpr int large_file = 0100000, as_opendir = O_DIRECTORY | O_NONBLOCK;
+    FileAhead file{.flags = large_file, .beginning = {}, .lib = {}, .path = {}}, directory = file;
+    directory.facts.st_mode = S_IFDIR, directory.flags |= as_opendir;
+    CHECK(file.holds_for(O_RDONLY | O_CLOEXEC));
+    CHECK_FALSE(file.holds_for(O_RDWR));
+    CHECK_FALSE(file.holds_for(as_opendir));
+    CHECK(directory.holds_for(as_opendir | O_CLOEXEC));
+    CHECK_FALSE(directory.holds_for(O_RDONLY));
+}
+
+TEST_CASE("the next descriptor is known to who has closed one that an open has given him, or a lower one") {
+    FreeNumbers numbers;
+    numbers.closed(0);
+    CHECK_FALSE(numbers.lowest());
+    numbers.opened(5), numbers.closed(9);
+    CHECK_FALSE(numbers.lowest());
+    numbers.closed(5), numbers.closed(3);
+    CHECK(numbers.lowest() == 3);
+    numbers.opened(3);
+    CHECK(numbers.lowest() == 5);
+    SUBCASE("not while home is asked") {
+        numbers.ask();
+        CHECK_FALSE(numbers.lowest());
+        numbers.answered();
+        CHECK(numbers.lowest() == 5);
+    }
+    SUBCASE("nor behind an answer that was never seen") {
+        numbers.ask(), numbers.ask(), numbers.answered();
+        CHECK_FALSE(numbers.lowest());
+    }
 }

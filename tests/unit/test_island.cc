@@ -359,6 +359,14 @@ TEST_CASE("questions for names on the board are answered on the island, all othe
     CHECK(island.call(SYS_getppid) == getppid());
     CHECK(island.lane().calls == 0);
 
+    struct stat told{};
+    told.st_ino = 7, told.st_size = 12;
+    board.put("/home/old", 0, &told);
+    CHECK(ask(SYS_lstat, "/home/old", &facts, 0L) == 0);
+    CHECK(std::memcmp(&facts, &told, sizeof told) == 0);
+    board.take_back({"/home", false, {{.name = "old", .kind = NameKind::directory, .facts = told}}});
+    CHECK(ask(SYS_lstat, "/home/old", &facts, 0L) == made);
+
     board.clear();
     CHECK(ask(SYS_readlink, "/home/there", room, 64L) == made);
 }

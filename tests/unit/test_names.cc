@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <filesystem>
 #include <fstream>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -226,6 +227,12 @@ TEST_CASE("names: a file that is watched is taken back by whatever changes it, u
     REQUIRE(truncate((d / "other").c_str(), 1) == 0);
     CHECK_FALSE(is_told());
     REQUIRE(watched());
+    auto mapped = static_cast<char*>(mmap(nullptr, 1, PROT_WRITE, MAP_SHARED, UniqueFd(open((d / "file").c_str(), O_RDWR)).get(), 0));
+    REQUIRE(mapped != MAP_FAILED);
+    *mapped = '!';
+    munmap(mapped, 1);
+    CHECK_FALSE(is_told());
+    REQUIRE(watched());
     REQUIRE(chmod((d / "file").c_str(), 0400) == 0);
     CHECK_FALSE(is_told());
     REQUIRE(watched());
@@ -254,4 +261,18 @@ TEST_CASE("names: news that make no sense are refused") {
     for (auto name : {"", ".", "..", "a/b"}) CHECK(refused(of({"/", false, {{name, NameKind::file}}})));
     CHECK(refused(of({"/", false, {{"a", NameKind::link, ""}}})));
     CHECK(refused(of({"/", false, {{"a", static_cast<NameKind>(9)}}})));
+}
+
+TEST_CASE("names: the facts of an installed file are told at the second question, until somebody opens it") {
+    Node node;
+    ask_a_little(node);
+    std::string file = std::filesystem::canonical("/usr/include/sysexits.h");
+    auto told = [&] { return node.find(file, true, NameQuestion::Wants::facts).facts; };
+    REQUIRE(node.kind(file) == NameKind::file);
+    CHECK_FALSE(told());
+    REQUIRE(told());
+    CHECK(told()->st_size == static_cast<off_t>(std::filesystem::file_size(file)));
+    std::ifstream opened(file);
+    node.hear();
+    CHECK_FALSE(node.tree.find(file, "", true).facts);
 }
