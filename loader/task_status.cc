@@ -45,6 +45,12 @@ char TaskStatus::state() const {
     return text.empty() ? 0 : text.front();
 }
 
+bool TaskStatus::has_filter_of_its_own() const {
+    static const TaskStatus ours{HomePid(getpid())};
+    auto filters = [](const TaskStatus& s) { return std::pair(s.number("Seccomp").value_or(0), s.number("Seccomp_filters")); };
+    return filters(*this).first != 0 && filters(*this) != filters(ours);
+}
+
 bool TaskStatus::has_ended() const { return state() == 0 || state() == 'Z' || state() == 'X'; }
 
 std::vector<HomePid> all_processes() {

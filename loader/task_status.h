@@ -25,6 +25,8 @@ public:
     uint64_t mask(std::string_view field) const { return value(field, 16).value_or(0); }
     // Signals that wait for it, its process's included.
     uint64_t pending() const { return mask("SigPnd") | mask("ShdPnd"); }
+    // A filter for its system calls beyond those that we have, too: a container's, or a service's, is everybody's in it.
+    bool has_filter_of_its_own() const;
 
 private:
     std::string_view behind(std::string_view field) const;

@@ -52,7 +52,7 @@ bool asks_for(int signal) { return signal != SIGKILL && signal != SIGSTOP; }
 
 Status may_leave(HomePid pid) {
     TaskStatus status(pid);
-    if (status.number("Seccomp").value_or(0)) return fail("it has a system call filter");
+    if (status.has_filter_of_its_own()) return fail("it has a system call filter");
     // The int3s of a new deputy would unblock it and let it through.
     if (status.pending() >> (SIGTRAP - 1) & 1) return fail("a SIGTRAP is pending");
     for (auto space : {"pid", "pid_for_children", "time", "time_for_children"}) {

@@ -105,7 +105,7 @@ std::string raised_by(int executable, HomePid pid) {
 }
 
 // Why no program of this process can leave; empty: nothing is in the way. A guest asks its node for its numbers and the
-// time, and the deputy's own calls must not meet a filter.
+// time, and the deputy's own calls must not meet a filter that was made for another program.
 std::string bound_to_home(HomePid pid) {
     auto space = [](HomePid of, const char* name) {
         struct stat facts;
@@ -114,7 +114,7 @@ std::string bound_to_home(HomePid pid) {
     static const std::array ours{std::pair("pid", space(HomePid(getpid()), "pid")), std::pair("time", space(HomePid(getpid()), "time"))};
     for (auto& [name, number] : ours)
         if (auto its = space(pid, name); its && number && its != number) return fmt::format("it is in a {} namespace of its own", name);
-    if (TaskStatus(pid).number("Seccomp") != 0) return "it has a filter for its system calls";
+    if (TaskStatus(pid).has_filter_of_its_own()) return "it has a filter for its system calls";
     return {};
 }
 

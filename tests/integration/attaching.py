@@ -513,3 +513,25 @@ def case_let_go_with_its_parents_memory(ctx):
         ctx.run_beside([ctx.stage.omxsup, "detach", str(child)])                       # it may just have ended
     got = ctx.end(process)
     ctx.expect(got == native, f"{got}, natively {native}")
+
+
+def case_a_filter_that_all_have_keeps_nobody_at_home(ctx):
+    """As in a container. One more is the program's own."""
+    within, node = ctx.guest("in_a_container"), ctx.stage.node().address
+    script = "echo begun; read line; (echo $line) | cat"
+    job = ctx.start([within, ctx.stage.omxsup, "run", "--on", node, "--", "sh", "-c", script])
+    stranger, own = ctx.start([within, "sh", "-c", script]), ctx.start([within, within, "sh", "-c", script])
+    for process in job, stranger, own:
+        read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    ctx.expect(place_of(ctx, job.pid) not in ("home", None), "the job has stayed at home")
+    for place in "home", node:
+        ask(ctx, "migrate", job.pid, place)
+    status, _, err = ctx.run_beside([within, ctx.stage.omxsup, "attach", str(own.pid), f"--to={node}"])
+    ctx.expect(status == 125 and b"filter" in err, f"with a filter of its own: {status} {err!r}")
+    attached = ctx.start([within, ctx.stage.omxsup, "attach", str(stranger.pid), f"--to={node}"], stdin=subprocess.DEVNULL)
+    line = read_line(attached.stdout.fileno(), ctx.stage.timeout_s)
+    ctx.expect(b"is away" in line, f"attach said {line!r}")
+    for process in job, stranger, own:
+        out, err = process.communicate(b"done\n", timeout=ctx.stage.timeout_s)
+        ctx.expect((process.returncode, out, err) == (0, b"done\n", b""), f"{process.returncode} {out!r} {err!r}")
+    end_of_attach(ctx, attached)
