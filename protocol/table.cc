@@ -49,6 +49,8 @@ static_assert(std::ranges::all_of(table, [](const Row& r) {
 }), "a row that is neither forward nor local says why");
 
 constexpr Placement kUnknown{Place::home, "omxsup does not know this call"};
+// Linux adds some five a year. Programs use numbers like these to ask whether an emulator is there, as Julia does of rr.
+constexpr uint32_t kNoKernelsFrom = 1000, kOfX32 = 0x40000000;
 
 }  // namespace
 
@@ -81,7 +83,7 @@ Form form_of(const Row& row, const CallArgs& args) {
 
 Placement place_of(uint32_t nr, const CallArgs& args) {
     const Row* row = find_row(nr);
-    if (!row) return kUnknown;
+    if (!row) return nr >= kNoKernelsFrom && nr < kOfX32 ? Placement{Place::local, {}} : kUnknown;
     if (row->judge) return row->judge(args);
     Form form = form_of(*row, args);
     if (form.variant) return {form.variant->place, form.variant->why};

@@ -2,6 +2,7 @@
 #include "protocol/judges.h"
 #include "protocol/marshal_sizes.h"
 #include "remote/debug.h"
+#include "remote/libuv.h"
 #include "remote/worker.h"
 #include <asm/ioctls.h>
 #include <csignal>
@@ -199,7 +200,10 @@ void Worker::begin_call(Thread& t, uint64_t notification, uint32_t nr, const Cal
             forward(t, notification, nr, args, true);
             return;
         case Place::life: return begin_life_call(t, notification, nr, args);
-        case Place::home: return go_home_for(t, notification, nr, args, placement.why);
+        case Place::home:
+            if (is_libuvs_wish_for_a_ring(t.tid, nr, args, t.process->memory, contents_))
+                return void(t.process->listener->answer(notification, -ENOSYS));
+            return go_home_for(t, notification, nr, args, placement.why);
         case Place::memory_of: return begin_memory_call(t, notification, nr, args, placement.why);
         case Place::deny: return lose(*t.process, nr, args, placement.why);
     }

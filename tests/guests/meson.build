@@ -9,5 +9,5 @@ guests = {}
 foreach source : guest_sources
   name = source.split('.')[0]
   guests += {name: executable(name, source, dependencies: [threads_dep, libm],
-    c_args: ['-O1'] + wrong_on_purpose, override_options: ['warning_level=2', 'b_sanitize=none'])}
+    export_dynamic: name == 'does_as_libuv_does', c_args: ['-O1'] + wrong_on_purpose, override_options: ['warning_level=2', 'b_sanitize=none'])}
 endforeach

@@ -2,7 +2,8 @@
 import json
 import os
 
-STAYS = ["clone_flags", "maps_what_has_no_name", "memory_policies", "namespaces_of_its_own", "system_v_memory"]
+STAYS = ["calls_without_a_number", "clone_flags", "does_as_libuv_does", "maps_what_has_no_name", "memory_policies",
+         "namespaces_of_its_own", "system_v_memory"]
 
 
 def case_stays_away(ctx):
@@ -13,3 +14,9 @@ def case_stays_away(ctx):
         with open(stats) as f:
             came_home = json.load(f)["came_home"]
         ctx.expect(came_home == {}, f"{name} came home for {came_home}")
+
+
+def case_who_is_not_libuv_gets_his_ring(ctx):
+    asks = ["/usr/bin/python3", "-c", "import ctypes; print(ctypes.CDLL(None).syscall(425, 256, ctypes.create_string_buffer(120)))"]
+    native, away = ctx.run(asks), ctx.run([ctx.stage.omxsup, "run", "--on=" + ctx.stage.node().address, "--", *asks])
+    ctx.expect(away == native, f"{away}, natively {native}")

@@ -41,6 +41,7 @@ TEST_CASE("rows ascend, and each is found by its number") {
     CHECK(find_row(400) == nullptr);
     CHECK(find_row(0xffffffff) == nullptr);
     CHECK(place_of(400, {}).place == Place::home);
+    CHECK(place_of(1008, {}).place == Place::local);
 }
 
 TEST_CASE("subtables ascend, and say why where they do not forward") {
