@@ -107,6 +107,7 @@ struct Image {
     uint32_t personality = 0;
     uint8_t borrows = 0;                     // 1: its memory is its parent's, which waits in a vfork
     uint32_t locks_future = 0;               // as given to mlockall: what will be mapped is locked
+    uint32_t barriers = 0;                   // on the way to a node: the commands by which it has registered with membarrier(2)
     uint64_t handled = 0;                    // on the way home: the signals that have a handler; [signo - 1]
     uint32_t kernel_version = 0;             // home's LINUX_VERSION_CODE, for the note in our vDSO; 0: not known
     std::string name;                        // comm, at most 15 bytes

@@ -8,6 +8,7 @@
 #include "loader/signal_frame.h"
 #include "loader/stub/clock_page.h"
 #include "loader/vdso_symbols.h"
+#include "protocol/judges.h"
 #include <algorithm>
 #include <asm/prctl.h>
 #include <fcntl.h>
@@ -144,6 +145,7 @@ public:
         add_layout();
         add_names();
         add_signals();
+        add_barriers();
         add_thread(image_.threads[0]);
         add_limits();
         lock_future();
@@ -326,6 +328,12 @@ private:
             if (actions[i].handler | actions[i].flags)             // what a handler for once leaves behind
                 plan_.call(fmt::format("setting the action of signal {}", i + 1), SYS_rt_sigaction,
                            {i + 1, plan_.data(actions[i]), 0, 8});
+    }
+
+    // While it has one thread: with more, each takes the kernel some milliseconds.
+    void add_barriers() {
+        for (uint32_t left = image_.barriers & kBarrierRegistrations; left; left &= left - 1)
+            plan_.call("registering for a barrier", SYS_membarrier, {left & -left}, OMX_MAY_FAIL);
     }
 
     void add_thread(const ThreadState& t) {

@@ -142,6 +142,11 @@ Placement place_setns(const CallArgs& args) {
     return args[1] & kNamespacesOfTheNode ? home_for_namespace : forward;
 }
 
+Placement place_membarrier(const CallArgs& args) {
+    if (!(args[0] & kBarrierRegistrations)) return {Place::local, {}};
+    return {Place::both, "home remembers it over every move"};
+}
+
 Placement place_personality(const CallArgs& args) {
     if (static_cast<uint32_t>(args[0]) == 0xffffffff) return forward;      // only asks
     return {Place::both, "it changes how memory is laid out on the node, too"};

@@ -33,6 +33,8 @@ inline constexpr std::string_view kOwnNumbers = "the node's kernel would tell it
 Placement place_clone(const CallArgs&);
 Placement place_unshare(const CallArgs&);
 Placement place_setns(const CallArgs&);
+inline constexpr uint32_t kBarrierRegistrations = 0x154;           // all MEMBARRIER_CMD_REGISTER_…
+Placement place_membarrier(const CallArgs&);
 Placement place_personality(const CallArgs&);
 Placement place_setrlimit(const CallArgs&);
 Placement place_prlimit(const CallArgs&);

@@ -11,6 +11,7 @@ namespace omx::words {
 inline constexpr When anonymous_small_pages[] = {{3, 0x20 | 0x2000 | 0x40000, 0x20}};
 // 0x1001 to 0x1004: set and get fs and gs. And what glibc asks at every start, and no kernel has ever answered.
 inline constexpr When segments[] = {{0, 0xfffffff8, 0x1000}, {0, 0xffffffff, 0x3001}};
+inline constexpr When barriers[] = {{0, kBarrierRegistrations, 0}};
 inline constexpr When own_list[] = {{0, 0xffffffff, 0}};
 // Those of the guests' time namespace: monotonic, its coarse one, boottime and its alarm clock.
 inline constexpr When steady_clocks[] = {
@@ -51,7 +52,8 @@ inline constexpr Row memory_rows[] = {
     row(216, "remap_file_pages", home, {address, size, protection, size, hex})
         .because("it rearranges a shared mapping of a file"),
     row(323, "userfaultfd", home, {hex}).because("faults of the guest would have to reach a descriptor at home"),
-    row(324, "membarrier", local, {num, hex, num}),
+    row(324, "membarrier", both, {num, hex, num}).allowed_when(barriers).by(place_membarrier)
+        .because("who registers for a barrier does so at home, too, which remembers it over every move"),
     row(329, "pkey_mprotect", local, {address, size, protection, num}),
     row(330, "pkey_alloc", local, {hex, hex}),
     row(331, "pkey_free", local, {num}),

@@ -26,6 +26,7 @@
 #include "protocol/judges.h"
 #include "remote/guest_process_memory.h"
 #include "remote/kernel_abi.h"
+#include "supervisor/barriers.h"
 #include "supervisor/home_clocks.h"
 #include "supervisor/interrupted_calls.h"
 #include "supervisor/job.h"
@@ -267,14 +268,17 @@ void Job::read_actions(Thread& lead, Image& image) {
 
 Result<std::vector<SlotOp>> Job::take_actions(Thread& lead) {
     read_actions(lead, lead.process->departure->capture.image);
-    return Ops{op(SYS_brk, {0})};
+    auto ops = asking_for_barriers();
+    ops.push_back(op(SYS_brk, {0}));
+    return ops;
 }
 
 // The other threads' places, which the main one maps.
 Result<std::vector<SlotOp>> Job::make_slots(Process& p) {
     auto& image = p.departure->capture.image;
     auto& slots = *p.slots;
-    auto end = static_cast<uint64_t>(slots.slot(0).ops[0].result);
+    image.barriers = barriers_told(slots.slot(0).ops);
+    auto end = static_cast<uint64_t>(slots.slot(0).ops[kBarrierQuestions.size()].result);
     image.mm.brk = std::max(image.mm.start_brk, end);
     unsigned last = 0;
     for (auto& [tid, t] : p.threads) {

@@ -20,6 +20,7 @@
 #include "loader/image_check.h"
 #include "loader/scheduling.h"
 #include "protocol/reasons.h"
+#include "supervisor/barriers.h"
 #include "supervisor/greeting.h"
 #include "supervisor/home_clocks.h"
 #include "supervisor/interrupted_calls.h"
@@ -239,7 +240,11 @@ void Job::ask_for_next_image(Process& p, Thread* lead) {
     // Yama: ours is no ancestor, but a supervisor that we make may trace whom we may.
     auto ours = static_cast<uint64_t>(getpid());
     if (leaves_others_behind()) plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, ours}, OMX_OP_MAY_FAIL)});
-    h.work.push_back([this, lead] { return ask_for_actions(*lead); });
+    plan_ops(h, asking_for_barriers());
+    h.work.push_back([this, &h, lead] {
+        h.image->barriers = barriers_told(lead->process->slots->slot(lead->slot).ops);
+        return ask_for_actions(*lead);
+    });
     lead_on(p);
 }
 

@@ -39,7 +39,7 @@ Image sample() {
     i.core = {.soft = 8192, .least = 4096};
     i.cpu_timers = {{CpuTimerState::Kind::posix, 3, 1000, 0, CLOCK_PROCESS_CPUTIME_ID, SIGUSR1, 7},
                     {CpuTimerState::Kind::limit, SIGXCPU, 5, 1'000'000'000}};
-    i.personality = 0x40000;
+    i.personality = 0x40000, i.barriers = 0x50;
     i.kernel_version = 0x60c00;
     i.name = "a name of 15 ch";
     return i;
@@ -64,6 +64,7 @@ TEST_CASE("an image comes back from its encoding") {
     CHECK(d->pid == i.pid);
     CHECK(d->name == i.name);
     CHECK(d->personality == i.personality);
+    CHECK(d->barriers == i.barriers);
     CHECK(d->kernel_version == i.kernel_version);
     CHECK(d->auxv == i.auxv);
     CHECK(std::memcmp(&d->mm, &i.mm, sizeof i.mm) == 0);
