@@ -39,7 +39,7 @@ endforeach
 
 loader_lib = static_library('loader', blobs,
   # images
-  'image.cc', 'image_check.cc', 'maps.cc', 'proc_files.cc', 'dynamic_names.cc', 'task_stat.cc', 'task_status.cc', 'warm_up.cc',
+  'image.cc', 'image_check.cc', 'maps.cc', 'proc_files.cc', 'dynamic_names.cc', 'resumed_call.cc', 'task_stat.cc', 'task_status.cc', 'warm_up.cc',
   'mapped_files.cc', 'own_pages.cc',
   'capture.cc', 'guest_capture.cc', 'home_capture.cc', 'common_files.cc', 'core_limit.cc', 'cpu_timers.cc', 'our_vdso.cc',
   'vdso_detours.cc', 'page_digests.cc', 'page_source.cc', 'precopy.cc', 'send_pages.cc', 'proc_view.cc', 'thread_state.cc',

@@ -9,6 +9,7 @@
 //   pages     in bulk, when home has mapped everything.
 //   kill      home has it all: what is left here ends unseen.
 #include "remote/homing.h"
+#include "loader/resumed_call.h"
 #include "loader/blobs.h"
 #include "loader/guest_capture.h"
 #include "loader/leave_vdsos.h"
@@ -427,6 +428,7 @@ ThreadState Worker::state_of(Thread& t) {
     }
     end_what_never_began(t, s.regs);                   // or home knows better
     t.process->memory.through(t.tid);
+    if (s.regs.orig_rax == SYS_restart_syscall && resumed_call(s.regs, t.process->memory) == SYS_futex) s.regs.orig_rax = SYS_futex;
     abort_restartable_sequence(s, t.process->memory);
     return s;
 }

@@ -10,6 +10,7 @@
 #include <fstream>
 #include <span>
 
+#include "loader/resumed_call.h"
 #include "loader/task_stat.h"
 #include "loader/task_status.h"
 #include "loader/thread_state.h"
@@ -90,16 +91,6 @@ private:
 bool interrupted(int64_t result) {
     return result == -abi::kErestartSys || result == -abi::kErestartNoIntr || result == -abi::kErestartNoHand ||
            result == -abi::kErestartBlock || result == -EINTR;
-}
-
-// A wait that has been resumed once has the number of restart_syscall. What it was is in the code in front of it:
-// nearly all say "mov $number, %eax; syscall".
-std::optional<uint64_t> number_in_code(GuestMemory& memory, uint64_t behind_call) {
-    struct [[gnu::packed]] { uint8_t move; uint32_t number; uint16_t call; } code{};
-    auto bytes = std::as_writable_bytes(std::span(&code, 1));
-    bool there = memory.read(GuestAddr(behind_call - sizeof code), bytes) == sizeof code;
-    if (!there || code.move != 0xb8 || code.call != 0x050f) return std::nullopt;
-    return uint64_t{code.number};
 }
 
 uint64_t less(uint64_t timeout_ms, const Waited& waited) {
@@ -220,7 +211,7 @@ Result<uint16_t> put_in_front_of_call(ThreadState& s, GuestMemory& memory, const
     if (!in_call) return 0;
     auto meant = static_cast<uint16_t>(-static_cast<int64_t>(r.rax));
     if (number == SYS_restart_syscall) {
-        auto first = number_in_code(memory, r.rip);
+        auto first = resumed_call(r, memory);
         if (!first) return fail(fmt::format("thread {} is in a wait that can't be begun anew", s.tid.value));
         number = *first;
     }

@@ -535,3 +535,33 @@ def case_a_filter_that_all_have_keeps_nobody_at_home(ctx):
         out, err = process.communicate(b"done\n", timeout=ctx.stage.timeout_s)
         ctx.expect((process.returncode, out, err) == (0, b"done\n", b""), f"{process.returncode} {out!r} {err!r}")
     end_of_attach(ctx, attached)
+
+
+WAITS_BY_SYSCALL = """
+import ctypes, struct, threading
+call, word, minute = ctypes.CDLL(None).syscall, ctypes.c_int(7), struct.pack("qq", 60, 0)
+threading.Thread(target=call, args=(230, 1, 0, minute, 0), daemon=True).start()
+waiter = threading.Thread(target=lambda: print("futex", call(202, ctypes.byref(word), 128, 7, minute)))
+waiter.start()
+print("poll", call(7, ctypes.create_string_buffer(struct.pack("ihh", 0, 1, 0)), 1, 60000))
+while waiter.is_alive(): call(202, ctypes.byref(word), 129, 1), waiter.join(0.01)
+"""
+
+
+def case_waits_that_were_stopped_once_travel(ctx):
+    """The kernel has resumed them, and doesn't tell any more what they are."""
+    process = ctx.start(["/usr/bin/python3", "-c", WAITS_BY_SYSCALL])
+
+    def calls():
+        tasks = f"/proc/{process.pid}/task"
+        return sorted(open(f"{tasks}/{task}/syscall").read().split()[0] for task in os.listdir(tasks))
+    wait_until(ctx, lambda: calls() == ["202", "230", "7"], "it doesn't wait")
+    os.kill(process.pid, signal.SIGSTOP)
+    os.waitpid(process.pid, os.WUNTRACED)
+    os.kill(process.pid, signal.SIGCONT)
+    wait_until(ctx, lambda: calls() == ["219"] * 3, "its waits aren't resumed")
+    first, other = ctx.stage.node().address, ctx.stage.node(name="other").address
+    for place in first, "home", first, other:
+        ask(ctx, "migrate", process.pid, place)
+    out, err = process.communicate(b"x", timeout=ctx.stage.timeout_s)
+    ctx.expect((process.returncode, out, err) == (0, b"poll 1\nfutex 0\n", b""), f"{process.returncode} {out!r} {err!r}")

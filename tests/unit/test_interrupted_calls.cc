@@ -3,6 +3,7 @@
 #include <doctest/doctest.h>
 #include <poll.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -19,8 +20,8 @@ namespace {
 // This process's own memory, as if it were a guest's.
 struct OwnMemory : GuestMemory {
     size_t read(GuestAddr from, std::span<std::byte> out) override {
-        std::memcpy(out.data(), reinterpret_cast<void*>(from.value), out.size());
-        return out.size();
+        iovec to{out.data(), out.size()}, own{reinterpret_cast<void*>(from.value), out.size()};
+        return process_vm_readv(getpid(), &to, 1, &own, 1, 0) > 0 ? out.size() : 0;
     }
     size_t write(GuestAddr, View) override { return 0; }
     size_t writable(GuestAddr, size_t) override { return 0; }
@@ -113,15 +114,32 @@ TEST_CASE("what is left of a sleep that has travelled counts from the moment tha
     CHECK(s.regs.orig_rax == SYS_nanosleep);
 }
 
-TEST_CASE("what a resumed wait was stands in the code in front of it") {
+TEST_CASE("what a resumed wait was stands in the code in front of it, or follows from its arguments") {
     OwnMemory memory;
-    const unsigned char code[] = {0xb8, SYS_poll, 0, 0, 0, 0x0f, 0x05},
-                        other[] = {0x90, 0x90, 0x90, 0x89, 0xf8, 0x0f, 0x05};
-    auto poll = behind(SYS_restart_syscall, -516), unknown = poll;
-    poll.regs.rip = address_of(code + sizeof code), unknown.regs.rip = address_of(other + sizeof other);
-    CHECK(put_in_front_of_call(poll, memory, not_asked));
-    CHECK(poll.regs.rax == SYS_poll);
-    CHECK_FALSE(put_in_front_of_call(unknown, memory, not_asked));
+    static const unsigned char says_poll[] = {0xb8, SYS_poll, 0, 0, 0, 0x0f, 0x05}, silent[] = {0x90, 0x90, 0x90, 0x89, 0xf8, 0x0f, 0x05};
+    auto call_of = [&](std::array<uint64_t, 4> args, const unsigned char* code = nullptr) {
+        auto s = behind(SYS_restart_syscall, -516);
+        s.regs.rip = address_of((code ? code : silent) + sizeof silent);
+        s.regs.rdi = args[0], s.regs.rsi = args[1], s.regs.rdx = args[2], s.regs.r10 = args[3];
+        return put_in_front_of_call(s, memory, not_asked) ? static_cast<int>(s.regs.rax) : -1;
+    };
+    timespec given{5, 0}, left{};
+    std::array<pollfd, 128> polled{{{3, POLLIN, 0}}};
+    uint32_t value = 7;
+    uint64_t time = address_of(&given), rest = address_of(&left), list = address_of(&polled), word = address_of(&value);
+    constexpr uint64_t wait = 128, wait_until = 137;
+    CHECK(call_of({word, wait, 7, time}) == SYS_futex);
+    CHECK(call_of({word, wait_until, 7, time}) == SYS_futex);
+    CHECK(call_of({list, 1, 500, time}) == SYS_poll);
+    CHECK(call_of({list, 128, 500, 0}) == SYS_poll);
+    CHECK(call_of({0, 0, 500, time}) == SYS_poll);
+    CHECK(call_of({CLOCK_REALTIME, 0, time, 0}) == SYS_clock_nanosleep);
+    CHECK(call_of({CLOCK_MONOTONIC, 0, time, rest}) == SYS_clock_nanosleep);
+    CHECK(call_of({time, rest, 0, time}) == SYS_nanosleep);
+    // A poll of 128, or a futex whose word has just changed; a sleep, or a poll of none.
+    CHECK(call_of({list, 128, 500, time}) == -1);
+    CHECK(call_of({time, 0, 500, 0}) == -1);
+    CHECK(call_of({time, 0, 500, 0}, says_poll) == SYS_poll);
 }
 
 TEST_CASE("the kernel tells for how long a process has been asleep") {
