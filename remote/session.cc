@@ -206,6 +206,7 @@ Result<Readiness> get_ready(const SessionSetup& setup, const NodeOptions& option
     prctl(PR_SET_NAME, "omxsup-spare");
     for (int s = 1; s < NSIG; s++) std::signal(s, SIG_DFL);     // nobody's nohup is a guest's
     std::signal(SIGPIPE, SIG_IGN);
+    std::signal(SIGXFSZ, SIG_IGN);
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, nullptr);

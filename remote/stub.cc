@@ -16,10 +16,10 @@ namespace {
 // The stub's last words if something fails; the worker says them for it. It has no memory of its own to speak from.
 constexpr int kNoFilter = 101, kNoExec = 102, kNoStart = 103;
 
-// Signal handlers end with exec; ignored signals would stay ignored, and the worker ignores one (session.cc).
+// Signal handlers end with exec; ignored signals would stay ignored, and the worker ignores two (session.cc).
 void reset_signals() {
     std::array<uint64_t, 4> default_action{};
-    bare_call(SYS_rt_sigaction, SIGPIPE, default_action.data(), 0, 8);
+    for (int signal : {SIGPIPE, SIGXFSZ}) bare_call(SYS_rt_sigaction, signal, default_action.data(), 0, 8);
     uint64_t none = 0;
     bare_call(SYS_rt_sigprocmask, SIG_SETMASK, &none, 0, 8);
 }

@@ -52,6 +52,7 @@ bool asks_for(int signal) { return signal != SIGKILL && signal != SIGSTOP; }
 }  // namespace
 
 Status may_leave(HomePid pid) {
+    OMX_TRY(may_make_slots());
     TaskStatus status(pid);
     if (status.has_filter_of_its_own()) return fail("it has a system call filter");
     // The int3s of a new deputy would unblock it and let it through.

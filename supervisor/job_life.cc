@@ -150,6 +150,7 @@ Result<Image> Job::capture(Process& p, HomeTid) {
     if (!image) return image;
     OMX_TRY(leave_room_for_deputy(image->regions));
     OMX_TRY(leaves_room(*image));
+    OMX_TRY(may_make_slots());
     return image;
 }
 

@@ -19,7 +19,7 @@
 #define OMX_SEGMENTS_SPAN 0x001000000000
 #define OMX_BIG_BASE 0x610000000000       /* temporary room for buffers that no slot holds (F23) */
 #define OMX_BIG_SPAN 0x010000000000
-#define OMX_BIG_OFFSET 0x010000000000     /* its offset in the memfd */
+#define OMX_BIG_OFFSET 0x000040000000     /* its offset in the memfd, behind all slots: a limit of file sizes counts for that, too */
 #define OMX_PAGE 0x1000
 
 /* Slot::state */

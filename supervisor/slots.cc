@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
@@ -25,6 +26,13 @@ Status leave_room_for_deputy(const std::vector<Region>& regions) {
             if (g.start < start + bytes && start < g.end)
                 return fail(fmt::format("memory at {:x} is where its deputy's is", g.start));
     return {};
+}
+
+Status may_make_slots() {
+    static_assert(uint64_t{SlotMemory::kMaxSlots} * OMX_SLOT_BYTES <= OMX_BIG_OFFSET);
+    rlimit file_size{};
+    if (getrlimit(RLIMIT_FSIZE, &file_size) == 0 && file_size.rlim_cur >= uint64_t{2} * OMX_BIG_OFFSET) return {};
+    return fail("omxsup may not make files of 2 GiB (ulimit -f), and its deputy's memory counts as one");
 }
 
 Status leaves_room(const Image& image) {

@@ -91,5 +91,7 @@ SlotOp op(uint32_t nr, std::array<uint64_t, 6> args, uint32_t flags = 0);
 Status leave_room_for_deputy(const std::vector<Region>&);
 // Both halves of a guest map something besides its own memory, and its limit counts that: who has little left could tell.
 Status leaves_room(const Image&);
+// Asked before a process becomes a deputy, which dies without them.
+Status may_make_slots();
 
 }  // namespace omx

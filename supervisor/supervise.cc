@@ -132,6 +132,7 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
     let_go_of_everything(kept);
     sigprocmask(SIG_SETMASK, &blocked, nullptr);  // all were, for who was in between: see make_supervisor
     prctl(PR_SET_NAME, "omxsup");
+    std::signal(SIGXFSZ, SIG_IGN);                // a memfd beyond the limit of file sizes is an error like others
     std::signal(SIGPIPE, SIG_IGN);                // who waits for our word may have been killed: the node must still hear ours
     raise_limit_of_files();
     bool is_waited_for = hold != nullptr;

@@ -565,3 +565,19 @@ def case_waits_that_were_stopped_once_travel(ctx):
         ask(ctx, "migrate", process.pid, place)
     out, err = process.communicate(b"x", timeout=ctx.stage.timeout_s)
     ctx.expect((process.returncode, out, err) == (0, b"poll 1\nfutex 0\n", b""), f"{process.returncode} {out!r} {err!r}")
+
+
+def case_a_limit_of_file_sizes_loses_nothing(ctx):
+    """A deputy's memory is a file. Under a low limit a process stays at home, and it is said why."""
+    node, script = ctx.stage.node().address, "echo begun; read line; echo $line"
+    for limit, leaves in (100 << 20, False), (4 << 30, True):
+        limited = ["prlimit", f"--fsize={limit}", ctx.stage.omxsup]
+        job, stranger = ctx.start([*limited, "run", "--on", node, "--", "sh", "-c", script]), ctx.start(["sh", "-c", script])
+        for process in job, stranger:
+            read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+        ctx.expect((place_of(ctx, job.pid) != "home") == leaves, f"{limit}: the job is at {place_of(ctx, job.pid)}")
+        status, _, err = ctx.run_beside([*limited, "migrate", str(stranger.pid), node])
+        ctx.expect(status == 0 if leaves else status == 125 and b"ulimit -f" in err, f"{limit}: {status} {err!r}")
+        for process in job, stranger:
+            out, err = process.communicate(b"done\n", timeout=ctx.stage.timeout_s)
+            ctx.expect((process.returncode, out, err) == (0, b"done\n", b""), f"{limit}: {process.returncode} {out!r} {err!r}")
