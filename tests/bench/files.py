@@ -65,7 +65,7 @@ def mapping(bed, where):
             report(f"mapping and touching a cached {LIBRARY_MIB} MiB library{where}", ratio, "<= 1.1", away_us=away, native_us=native)
         with library(d, LIBRARY_MIB << 20) as path:
             ratio, away, native = mapped_again(bed, path)
-            report(f"… one that home has just written in one piece, in huge pages{where}", ratio, "", away_us=away, native_us=native)
+            report(f"… one that home has just written in one piece, in huge pages{where}", ratio, "<= 1.1", away_us=away, native_us=native)
         def first(prepare):
             with library(d, LIBRARY_MIB << 20) as fresh:
                 native, _ = touched(bed.home, fresh)
@@ -74,10 +74,10 @@ def mapping(bed, where):
                 away, _ = touched(bed.away, fresh)
                 transfer = LIBRARY_MIB * (1 << 20) / stream / 1e3
                 return (away - native) / transfer, away, native, transfer, stream
-        for name, goal, prepare in (("first use of it on a node, without the touching, in transfers", "<= 1.1", use_free_memory),
-                                    ("… into memory that may have lain idle", "", lambda _: None)):
+        for name, prepare in (("first use of it on a node, without the touching, in transfers", use_free_memory),
+                              ("… into memory that may have lain idle", lambda _: None)):
             ratio, away, native, transfer, stream = median_of(3 * ROUNDS, lambda: first(prepare))
-            report(name + where, ratio, goal, away_ms=away, native_ms=native, transfer_ms=transfer, stream_mb_s=stream)
+            report(name + where, ratio, "<= 1.1", away_ms=away, native_ms=native, transfer_ms=transfer, stream_mb_s=stream)
 
 
 def programs(bed, where):
@@ -98,4 +98,4 @@ def programs(bed, where):
             ratio, away, native, trip = median_of(2 * ROUNDS - 1, once)
             report(f"{name}, against native and a round trip for each call of home's{where}", ratio, "<= 1.15", away_ms=away,
                    native_ms=native, calls=calls, pingpong_us=trip)
-            report(f"… against native and only the round trips that are left{where}", away / (native + trips * trip / 1e3), "", trips=trips)
+            report(f"… against native and only the round trips that are left{where}", away / (native + trips * trip / 1e3), "<= 1.15", trips=trips)
