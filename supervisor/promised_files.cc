@@ -53,8 +53,14 @@ bool has_lain_there(const struct stat& facts) {
     return facts.st_ctim.tv_sec + seconds < time(nullptr);
 }
 
-// Whose rights its user can't take away between the node's open and the deputy's.
-bool is_roots(const struct stat& facts) { return facts.st_uid == 0; }
+// Its user can't take its rights away between the node's open and the deputy's; and nobody wants to unmount what we keep open.
+bool is_systems_directory(const struct stat& facts) {
+    static const auto system = [] {
+        struct stat usr;
+        return stat("/usr", &usr) == 0 ? usr.st_dev : 0;
+    }();
+    return facts.st_uid == 0 && facts.st_dev == system;
+}
 
 bool same(const struct stat& x, const struct stat& y) {
     auto moments = [](const struct stat& s) {
@@ -70,7 +76,8 @@ bool Job::promises(Thread& t, int file, const FileAhead& ahead, const std::strin
     auto question = NameQuestion::of(call.nr, call.deputy);
     bool only_reads = ahead.holds_for(call.guest[call.nr == SYS_openat ? 2 : 1]);
     bool is_known = only_reads && (ahead.lib || ahead.is_whole()) && known_names_.in_use() && promised_.is_opened_again(path);
-    if (!question || !is_known || !has_lain_there(ahead.facts) || !(ahead.is_directory() ? is_roots(ahead.facts) : is_steady(file))) return false;
+    if (!question || !is_known || !has_lain_there(ahead.facts)) return false;
+    if (!(ahead.is_directory() ? is_systems_directory(ahead.facts) : is_steady(file))) return false;
     // As it was asked for, so that the node knows the links on its way; from where a process is, the node finds it by itself.
     auto text = in_slot(t, question->path, 1);
     bool from_root = text && *text == std::byte{'/'};
