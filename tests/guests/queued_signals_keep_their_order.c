@@ -24,11 +24,13 @@ int main(void) {
 
     sigset_t it;
     sigemptyset(&it), sigaddset(&it, SIGRTMIN);
-    for (next = out_of_order = 0; next < many;) {
+    int late = 0;
+    next = out_of_order = 0;
+    for (int sent = 0; sent < many; late += next != sent) {
         sigprocmask(SIG_BLOCK, &it, NULL);
-        for (int i = 0; i < at_once; i++) pthread_sigqueue(pthread_self(), SIGRTMIN, (union sigval){next + i});
+        for (int i = 0; i < at_once; i++) pthread_sigqueue(pthread_self(), SIGRTMIN, (union sigval){sent++});
         sigprocmask(SIG_UNBLOCK, &it, NULL);
     }
-    SAY("from itself: %d, %d out of order\n", next, out_of_order);
+    SAY("from itself: %d, %d out of order, %d times late\n", next, out_of_order, late);
     return 0;
 }
