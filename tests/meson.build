@@ -113,7 +113,9 @@ endforeach
 anew = ['time_outs_of_sockets']
 # These look for a signal in the very moment at which a wait is let go of (docs/limits.md). The last one has found it.
 when_let_go = ['alarms_end_reads', 'alarms_while_it_waits', 'waits_end_with_their_child']
-foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_until', 'comes_home_with_cpu_timers'],
+# On the next node the rest of them may come a moment late (docs/limits.md).
+late_there = ['unblocked_signals_come_at_once']
+foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_until', 'comes_home_with_cpu_timers'] + late_there,
     'settling': anew + when_let_go, 'disturbed': []}
   travellers = []
   foreach name : recalled
@@ -168,7 +170,7 @@ staying = ['alarms_end_reads', 'alarms_while_it_waits', 'attaches_all_the_time',
   'counts_its_cpu_time', 'event_descriptors', 'fork_tree', 'goes_on_without_its_main_thread', 'has_memory_where_its_deputy_is', 'keeps_busy',
   'keeps_its_segments', 'kills_between_processes', 'long_streams', 'maps_one_library_after_another', 'masks_of_handlers', 'pipeline',
   'queued_signals_keep_their_order', 'readiness', 'reads_its_own_maps', 'robust_mutexes', 'signals_interrupt', 'sleeps_until', 'temporary_masks',
-  'threads_that_block', 'timers_in_threads', 'timers_without_pause', 'vforks', 'waits', 'waits_for_a_lock',
+  'threads_that_block', 'timers_in_threads', 'timers_without_pause', 'unblocked_signals_come_at_once', 'vforks', 'waits', 'waits_for_a_lock',
   'waits_for_its_own_threads']
 staying_guests = []
 foreach name : staying

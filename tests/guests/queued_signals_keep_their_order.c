@@ -24,13 +24,13 @@ int main(void) {
 
     sigset_t it;
     sigemptyset(&it), sigaddset(&it, SIGRTMIN);
-    int late = 0;
     next = out_of_order = 0;
-    for (int sent = 0; sent < many; late += next != sent) {
+    for (int sent = 0; sent < many;) {
         sigprocmask(SIG_BLOCK, &it, NULL);
         for (int i = 0; i < at_once; i++) pthread_sigqueue(pthread_self(), SIGRTMIN, (union sigval){sent++});
         sigprocmask(SIG_UNBLOCK, &it, NULL);
+        while (next != sent) umask(0);           // when they come is for unblocked_signals_come_at_once to say
     }
-    SAY("from itself: %d, %d out of order, %d times late\n", next, out_of_order, late);
+    SAY("from itself: %d, %d out of order\n", next, out_of_order);
     return 0;
 }
