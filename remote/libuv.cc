@@ -41,7 +41,7 @@ bool is_libuvs_wish_for_a_ring(HomeTid tid, uint32_t nr, const CallArgs& args, P
     auto stack = nr == SYS_io_uring_setup && (entries == kForEpoll || entries == kForFiles) ? stack_pointer(tid) : std::nullopt;
     uint64_t caller = 0;
     memory.through(tid);
-    if (!stack || memory.read(*stack, std::as_writable_bytes(std::span(&caller, 1))) != sizeof caller) return false;
+    if (!stack || !read_object(memory, stack->value, caller)) return false;
     auto maps = maps_of(tid);
     auto code = std::ranges::find_if(maps, [&](auto& e) { return e.start <= caller && caller < e.end && (e.prot & PROT_EXEC); });
     auto key = code == maps.end() ? nullptr : contents.file_of(code->id());
