@@ -111,6 +111,7 @@ void Job::answer_who_stays(Thread& t, const std::vector<PendingSignal>& met) {
         Writer w(late.body);
         encode_reply({}, {.result = -EINTR, .restart = abi::kErestartNoIntr}, w);
     }
+    tell_shared();                                                 // as ahead of every answer: see begin_reply
     link_.send(FrameType::reply, late.id, View(late.body));
 }
 

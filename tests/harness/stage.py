@@ -136,8 +136,8 @@ class Stage:
         # Core files would differ. Who wants one allows it.
         resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
 
-    def run(self, mode, command):
-        words = self.words(mode, command)
+    def run(self, mode, command, under=()):
+        words = [*under, *self.words(mode, command)]
         self.fresh_work()
         with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
             process = self.start(words, stdin=subprocess.DEVNULL, stdout=out, stderr=err)

@@ -79,3 +79,13 @@ def case_shared_file_mapped_by_others(ctx):
             where = ended(ctx, process, mode)
             why = f"a file that process {other.pid} has mapped shared, too, can't be on two machines at once"
             ctx.expect(any(place == "came home" and why in reason for place, reason in where), f"{mode}: {where}")
+
+
+def case_shared_memory_is_ahead_of_messages_without_inotify(ctx):
+    """Then nothing but the answers themselves brings what has changed, also to who was to move and stays."""
+    crowded, guest = [ctx.guest("in_a_container"), "--crowded"], [ctx.guest("memory_before_messages")]
+    native, _ = ctx.stage.run("native", guest)
+    for mode in "no-room", "onward", "moved":
+        for ctx.stage.seed in range(5):
+            got, left = ctx.stage.run(mode, guest, under=crowded)
+            ctx.expect(got == native and not left, f"{mode}: {got}, natively {native}; {left}")
