@@ -21,6 +21,7 @@ void put_thread(Writer& w, const ThreadState& t) {
     w.put(t.rseq_signature);
     for (uint64_t v : {t.call, t.sleep_ns, t.sleep_rest}) w.put(v);
     w.put(t.interrupted);
+    w.put(uint8_t{t.more_signals});
     t.scheduling.encode(w);
 }
 
@@ -37,6 +38,7 @@ ThreadState get_thread(Reader& r) {
     t.rseq_signature = r.get<uint32_t>();
     for (uint64_t* v : {&t.call, &t.sleep_ns, &t.sleep_rest}) *v = r.get<uint64_t>();
     t.interrupted = r.get<uint16_t>();
+    t.more_signals = r.get<uint8_t>() != 0;
     t.scheduling = Scheduling::read(r);
     return t;
 }

@@ -13,7 +13,7 @@
 
 namespace omx {
 
-constexpr uint32_t kProtocolVersion = 26;
+constexpr uint32_t kProtocolVersion = 27;
 constexpr size_t kMostTold = 1024;           // calls of one thread that nobody waits for, between two that have a reply
 constexpr uint32_t kMaxFrameBytes = 64u << 20;     // bounds what is allocated before a frame is understood
 

@@ -183,10 +183,12 @@ void Worker::on_go_on(const KillFrame& frame) {
         auto t = guests_.thread(s.tid);
         if (!t || sleeps_on(*t, s, arrival->monotonic)) continue;
         t->made_again = {s.regs.rip, s.regs.rax, s.interrupted};
+        t->more_signals = s.more_signals;
         awake.push_back(t);
     }
     for (auto& signal : arrival->signals) on_signal(signal);       // they end a sleep, and come before anything else
-    for (auto t : awake) resume(*t);
+    for (auto t : awake)
+        if (!t->more_signals || t->has_signal_to_take() || !asks_for_next_signal(*t)) resume(*t);
 }
 
 // A signal that has come on its way, or comes before the call is made again here, would run its handler in front of that

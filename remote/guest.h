@@ -107,6 +107,7 @@ struct GuestThread {
     std::optional<MaskedCall> masked_call;       // what it was before it was turned into rt_sigsuspend
     uint64_t mask = 0, mask_at_home = 0;         // blocked signals here, and as home was told
     bool more_signals = false;                   // home blocks others until the one that it has sent has its handler: see pending.cc
+    bool has_signal_to_take() const;             // one that has been sent to it here, and that its mask lets through
     uint64_t to_hand_back = 0;                   // signals, at its next stop
     std::optional<uint64_t> mask_behind_handing_back;
     // It is to make a call again that was interrupted for its journey, and this is how that was to end: see ends_what_it_met.

@@ -416,6 +416,7 @@ void Worker::end_what_never_began(Thread& t, user_regs_struct& regs) {
 ThreadState Worker::state_of(Thread& t) {
     auto s = read_thread(t.tid);
     s.call = t.left_at_home ? t.call.id : 0;
+    s.more_signals = t.more_signals;
     take_answer(t, s.regs);
     become_what_was_masked(t, s.regs);
     put_into_call(t, s.regs);

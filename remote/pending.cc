@@ -9,6 +9,7 @@
 #include "remote/debug.h"
 #include "remote/masks.h"
 #include "remote/worker.h"
+#include <algorithm>
 #include <sys/syscall.h>
 
 namespace omx {
@@ -30,6 +31,11 @@ uint64_t blocked_here(const GuestThread& t) {
 }  // namespace
 
 // ---- one by one ----
+
+bool GuestThread::has_signal_to_take() const {
+    auto comes = [&](auto& s) { return (s.tid == tid || process->threads.size() == 1) && !(mask & bit(s.info.si_signo)); };
+    return std::ranges::any_of(process->signals, comes);
+}
 
 void Worker::on_more_signals(const MaskFrame& frame) {
     if (auto t = guests_.thread(frame.tid)) t->more_signals = true;

@@ -495,8 +495,7 @@ void Worker::wait_again(Thread& t) {
     if (tracee::signal_mask(t.tid, t.mask)) {
         t.mask_at_home = ~t.mask;
         // Who is about to get the first of several asks for the next in its handler (pending.cc): else they would come when they like.
-        auto comes = [&](auto& s) { return (s.tid == t.tid || t.process->threads.size() == 1) && !(t.mask & bit(s.info.si_signo)); };
-        if (!t.more_signals || std::ranges::none_of(t.process->signals, comes)) tell_mask(t);
+        if (!t.more_signals || !t.has_signal_to_take()) tell_mask(t);
     }
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs) || !has_own_mask(static_cast<uint32_t>(regs.orig_rax))) return;

@@ -295,7 +295,12 @@ Result<Image> Job::next_image(Process& p) {
     read_actions(*thread(h.lead), image);
     image.handled = 0, image.pending.clear();                      // those come by themselves
     next_->threads.clear(), next_->brought.clear();
-    for (auto& s : image.threads) OMX_TRY(put_in_front(*thread(s.tid), s));
+    for (auto& s : image.threads) {
+        OMX_TRY(put_in_front(*thread(s.tid), s));
+        auto& stands = next_->threads.back();
+        // Who makes a call again tells its mask with that.
+        stands.more_signals = s.more_signals &= !stands.calls && !stands.interrupted && !s.sleep_ns;
+    }
     OMX_TRY(check_image(image));
     return image;
 }
@@ -374,7 +379,8 @@ void Job::go_on_there(Process& p, NextNode& next, Homecoming& h, std::span<const
         t->scheduling = std::move(stands.scheduling);
         tell_scheduling(*t);
         unpark(*t);
-        t->new_mask = stands.blocked, t->blocked_for_call = 0;
+        if (!stands.more_signals) t->new_mask = stands.blocked;
+        t->blocked_for_call = 0;
         t->waiting.reset();                                        // it hadn't begun: see put_in_front
         if (!stands.calls) t->late_reply.reset();
         else if (t->active_for_guest()) t->active->made_again = true;

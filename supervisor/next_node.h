@@ -32,6 +32,7 @@ struct NextNode {
         uint64_t blocked = 0;
         uint16_t interrupted = 0;        // see DeputyThread
         bool calls = false;              // its call goes on here, and is made again there
+        bool more_signals = false;       // see ThreadState
         Scheduling scheduling{};         // which may change until then: by that very call
     };
     std::vector<Stands> threads;

@@ -113,9 +113,7 @@ endforeach
 anew = ['time_outs_of_sockets']
 # These look for a signal in the very moment at which a wait is let go of (docs/limits.md). The last one has found it.
 when_let_go = ['alarms_end_reads', 'alarms_while_it_waits', 'waits_end_with_their_child']
-# On the next node the rest of them may come a moment late (docs/limits.md).
-late_there = ['unblocked_signals_come_at_once']
-foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_until', 'comes_home_with_cpu_timers'] + late_there,
+foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_until', 'comes_home_with_cpu_timers'],
     'settling': anew + when_let_go, 'disturbed': []}
   travellers = []
   foreach name : recalled
@@ -222,6 +220,7 @@ foreach name : cases
       guests['executes_by_its_threads'], guests['executes_when_it_is_traced'],
       guests['has_memory_where_its_deputy_is'], guests['many_forks'], guests['many_threads'],
       guests['takes_shared_files_along'], guests['clone_flags'], guests['comes_home_in_a_vfork'], guests['maps_what_has_no_name'],
-      guests['counts_its_cpu_time'], guests['memory_policies'], guests['namespaces_of_its_own'], guests['system_v_memory']],
+      guests['counts_its_cpu_time'], guests['memory_policies'], guests['namespaces_of_its_own'], guests['system_v_memory'],
+      guests['in_a_container'], guests['memory_before_messages']],
     suite: 'cases', timeout: 300)
 endforeach
