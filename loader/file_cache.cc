@@ -49,9 +49,11 @@ struct FileCache::Impl {
     std::list<std::map<Identity, ContentHash>::iterator> oldest;   // identities in the order they came
     std::vector<Identity> last_used;                          // the last one at the end
     NewContents new_contents;
+    std::map<Identity, std::weak_ptr<const UniqueFd>> waiting;     // what that has been given
 
     Impl(uint64_t limit, std::optional<BigPageFiles> files) : limit_bytes(limit), new_contents(limit, std::move(files)) {}
     UniqueFd find(const Identity&);
+    void add(const std::string& owner, const FileKey&, UniqueFd);
     void store(NewContents::Taken);
     UniqueFd use(std::list<CachedContent>::iterator);
     void drop(std::list<CachedContent>::iterator);
@@ -68,8 +70,7 @@ void FileCache::Impl::drop(std::list<CachedContent>::iterator content) {
 // Hands a content out and makes it the most recent. A worker may have taken away its permissions (it made the memfd):
 // then it is of no use to anybody.
 UniqueFd FileCache::Impl::use(std::list<CachedContent>::iterator content) {
-    // A new open file description: whoever gets it shares no offset with others and can't write to it.
-    UniqueFd file(open(fmt::format("/proc/self/fd/{}", content->file.get()).c_str(), O_RDONLY | O_CLOEXEC));
+    auto file = reader_of(content->file.get());
     if (file) contents.splice(contents.begin(), contents, content);
     else drop(content);
     return file;
@@ -81,8 +82,11 @@ void FileCache::Impl::note_use(const Identity& identity) {
     last_used.push_back(identity);
 }
 
-// An invalid descriptor: not here.
+// An invalid descriptor: not here. On a node that computes, hashing may wait for minutes: until then the owner's other jobs get the
+// worker's own file. No guest can change that one, and a worker that would could as well have handed over a lie.
 UniqueFd FileCache::Impl::find(const Identity& identity) {
+    if (auto given = waiting.find(identity); given != waiting.end())
+        if (auto file = given->second.lock()) return reader_of(file->get());
     auto known = by_identity.find(identity);
     if (known == by_identity.end()) return {};
     auto content = by_hash.find(known->second);
@@ -95,6 +99,13 @@ void FileCache::Impl::remember(Identity identity, const ContentHash& hash) {
     if (oldest.size() <= kMaxIdentities) return;
     by_identity.erase(oldest.front());
     oldest.pop_front();
+}
+
+void FileCache::Impl::add(const std::string& owner, const FileKey& key, UniqueFd file) {
+    std::erase_if(waiting, [](auto& given) { return given.second.expired(); });
+    if (!check_offer(key, file.get())) return;
+    auto shared = std::make_shared<const UniqueFd>(std::move(file));
+    if (waiting.try_emplace(Identity::of(owner, key), shared).second) new_contents.add(owner, key, std::move(shared));
 }
 
 void FileCache::Impl::store(NewContents::Taken taken) {
@@ -139,7 +150,7 @@ Status FileCache::serve(int socket, const std::string& owner) {
     auto request = CacheRequest::decode(data);
     if (!request) return std::unexpected(request.error());
     if (request->operation == CacheOperation::store) {
-        if (file && !files_lost && request->key.cacheable) impl_->new_contents.add(owner, request->key, std::move(file));
+        if (file && !files_lost && request->key.cacheable) impl_->add(owner, request->key, std::move(file));
         return {};
     }
     auto identity = Identity::of(owner, request->key);

@@ -21,7 +21,7 @@ public:
     // Sends a worker whose home is known by now what that home's jobs have used last: they begin with the same programs and
     // libraries, and to look for each takes longer than to run some. Never blocks.
     void offer(int socket, const std::string& owner);
-    // Readable when new contents are ready to be taken in: from then on they are found.
+    // Readable when new contents are ready to be taken in. Until then they are found as their workers have them.
     int news() const;
     void take_in();
     uint64_t bytes_held() const;       // whole pages; what guests still map of dropped files is not counted

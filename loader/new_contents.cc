@@ -21,16 +21,6 @@ constexpr uint64_t kPageBytes = 4096;
 constexpr size_t kPieceBytes = 256u << 10;     // read at once
 constexpr size_t kWaitingAtMost = 256;         // each holds a descriptor of the daemon
 
-Status check_kind(int fd) {
-    // Files of hugetlbfs can't be mapped at every offset a guest may want.
-    struct statfs system{};
-    struct stat status{};
-    if (fstatfs(fd, &system) != 0 || system.f_type != TMPFS_MAGIC || fstat(fd, &status) != 0 ||
-        !S_ISREG(status.st_mode))
-        return fail("the content to be cached is not a memfd");
-    return {};
-}
-
 Status seal(int fd) {
     int present = fcntl(fd, F_GET_SEALS);
     if (present >= 0 && (present & kSeals) == kSeals) return {};
@@ -80,29 +70,37 @@ Result<CachedContent> copy_in_big_pages(const BigPageFiles& files, int fd, uint6
     return CachedContent{*hash, std::move(copy->reader)};
 }
 
-// A new open file description: whoever gets it shares no offset with others and can't write to it.
 Result<CachedContent> as_it_is(int fd, uint64_t bytes, const std::stop_token& stop) {
     auto hash = hash_of(fd, bytes, stop, [](View, uint64_t) { return Status(); });
     if (!hash) return std::unexpected(hash.error());
-    UniqueFd reader(open(fmt::format("/proc/self/fd/{}", fd).c_str(), O_RDONLY | O_CLOEXEC));
+    auto reader = reader_of(fd);
     if (!reader) return fail_errno("opening a content to be cached again, read-only");
     return CachedContent{*hash, std::move(reader)};
 }
 
 }  // namespace
 
+Status check_offer(const FileKey& key, int file) {
+    // Files of hugetlbfs can't be mapped at every offset a guest may want.
+    struct statfs system{};
+    struct stat status{};
+    if (fstatfs(file, &system) != 0 || system.f_type != TMPFS_MAGIC || fstat(file, &status) != 0 || !S_ISREG(status.st_mode))
+        return fail("the content to be cached is not a memfd");
+    if (static_cast<uint64_t>(status.st_size) != key.bytes)
+        return fail(fmt::format("the content to be cached has {} bytes, its key says {}", status.st_size, key.bytes));
+    return {};
+}
+
+UniqueFd reader_of(int file) { return UniqueFd(open(fmt::format("/proc/self/fd/{}", file).c_str(), O_RDONLY | O_CLOEXEC)); }
+
 // What its worker could still change counts as what it is when it is copied. What was sealed is safe as it is; a copy is
 // quicker to map for all who come later.
 Result<CachedContent> take_content(const FileKey& key, int file, uint64_t limit_bytes, const BigPageFiles* big_pages,
                              std::stop_token stop) {
-    OMX_TRY(check_kind(file));
+    OMX_TRY(check_offer(key, file));
     auto sealed = seal(file);
     if (!sealed && !big_pages) return std::unexpected(sealed.error());
-    struct stat status{};
-    if (fstat(file, &status) != 0) return fail_errno("fstat of the content to be cached");
-    auto bytes = static_cast<uint64_t>(status.st_size);
-    if (bytes != key.bytes)
-        return fail(fmt::format("the content to be cached has {} bytes, its key says {}", bytes, key.bytes));
+    auto bytes = key.bytes;
     auto held = std::max(kPageBytes, (bytes + kPageBytes - 1) / kPageBytes * kPageBytes);
     if (held > limit_bytes) return fail("the content to be cached is bigger than the cache may become");
     Result<CachedContent> content = fail("no big pages");
@@ -116,7 +114,7 @@ struct NewContents::Impl {
     struct Offer {
         std::string owner;
         FileKey key;
-        UniqueFd file;
+        std::shared_ptr<const UniqueFd> file;
     };
 
     const uint64_t limit_bytes;
@@ -141,10 +139,10 @@ void NewContents::Impl::work(std::stop_token stop) {
         auto offer = std::move(waiting.front());
         waiting.pop_front();
         lock.unlock();
-        auto content = take_content(offer.key, offer.file.get(), limit_bytes, big_pages ? &*big_pages : nullptr, stop);
+        auto content = take_content(offer.key, offer.file->get(), limit_bytes, big_pages ? &*big_pages : nullptr, stop);
         if (!content) continue;
         lock.lock();
-        ready.push_back({std::move(offer.owner), offer.key, std::move(*content)});
+        ready.push_back({std::move(offer.owner), offer.key, std::move(*content), std::move(offer.file)});
         eventfd_write(news.get(), 1);
     }
 }
@@ -154,7 +152,7 @@ NewContents::NewContents(uint64_t limit_bytes, std::optional<BigPageFiles> files
 NewContents::~NewContents() = default;
 int NewContents::fd() const { return impl_->news.get(); }
 
-void NewContents::add(std::string owner, const FileKey& key, UniqueFd file) {
+void NewContents::add(std::string owner, const FileKey& key, std::shared_ptr<const UniqueFd> file) {
     auto& i = *impl_;
     {
         std::lock_guard lock(i.mutex);

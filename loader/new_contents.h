@@ -21,6 +21,11 @@ struct CachedContent {
     uint64_t held_bytes = 0;                            // whole pages, at least one: empty files cost as much
 };
 
+// A file in memory, of the size that its key says.
+Status check_offer(const FileKey&, int file);
+// A new open file description: whoever gets it shares no offset with others and can't write to it.
+UniqueFd reader_of(int file);
+
 // From a memfd made with MFD_ALLOW_SEALING and not mapped writable any more, which is sealed, or from any file on a tmpfs,
 // if there are big pages for a copy. Nothing that its worker says is believed but the size, which must be right.
 Result<CachedContent> take_content(const FileKey&, int file, uint64_t limit_bytes, const BigPageFiles*, std::stop_token = {});
@@ -31,12 +36,13 @@ public:
         std::string owner;
         FileKey key;
         CachedContent content;
+        std::shared_ptr<const UniqueFd> offered;        // what it was made of
     };
 
     NewContents(uint64_t limit_bytes, std::optional<BigPageFiles>);
     ~NewContents();                                     // what is still waiting is let go
-    // Too many at once, or unsuitable: nobody will find it in the cache, that is all.
-    void add(std::string owner, const FileKey&, UniqueFd file);
+    // Too many at once, or unsuitable: nobody will find it in the cache, that is all. `file` is held until then, or until it is taken.
+    void add(std::string owner, const FileKey&, std::shared_ptr<const UniqueFd> file);
     std::vector<Taken> take();                          // those that are ready
     int fd() const;                                     // readable when there are some
 

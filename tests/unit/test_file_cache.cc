@@ -390,8 +390,24 @@ TEST_CASE("file cache: neither a worker nor the daemon's end waits for what is b
         REQUIRE(ftruncate(huge.get(), bytes) == 0);
         REQUIRE(worker.client->store(key(1, bytes), huge));
         REQUIRE(cache.serve(worker.daemon_end.get(), worker.owner));
-        CHECK_FALSE(worker.find(key(1, bytes))->valid());
+        CHECK_FALSE(worker.find(key(2, bytes))->valid());
         CHECK(cache.contents_held() == 0);
     }
     CHECK(open_descriptors() == before);
+}
+
+TEST_CASE("file cache: what waits to be taken in is found by its owner alone, and waits once") {
+    FileCache cache(kLimit);
+    Worker anna(cache, "1000@home"), bert(cache, "1001@home");
+    auto first = memfd("four"), again = memfd("four"), wrong = memfd("longer");
+    for (auto [inode, file] : {std::pair{1u, &first}, {1u, &again}, {2u, &wrong}}) {
+        REQUIRE(anna.client->store(key(inode, 4), *file));
+        REQUIRE(cache.serve(anna.daemon_end.get(), anna.owner));
+    }
+    auto found = anna.find(key(1, 4));
+    CHECK(same_file(found->get(), first.get()));
+    CHECK((fcntl(found->get(), F_GETFL) & O_ACCMODE) == O_RDONLY);
+    CHECK_FALSE(bert.find(key(1, 4))->valid());
+    CHECK_FALSE(anna.find(key(2, 4))->valid());
+    CHECK(cache.contents_held() == 0);
 }
