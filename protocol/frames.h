@@ -197,6 +197,8 @@ struct FileData {
     void encode_head(Writer&) const;
     View tail() const { return data; }
     static Result<FileData> decode(View);
+    static constexpr size_t kHeadBytes = 25;
+    static Result<FileData> decode(View body, View tail);       // of a Frame that may have been received in place
 };
 struct FileDone { uint64_t handle = 0; void encode(Writer&) const; static Result<FileDone> decode(View); };
 struct FreezeFrame {

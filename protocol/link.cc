@@ -1,4 +1,5 @@
 #include "protocol/link.h"
+#include "protocol/frames_in_place.h"
 #include "protocol/receive_buffer.h"
 #include "protocol/send_queue.h"
 #include "protocol/unseen_frames.h"
@@ -62,6 +63,7 @@ struct Link::Impl {
     Loop* loop;
     SendQueue queue;
     ReceiveBuffer buffer;
+    FramesInPlace in_place;
     LinkCounters counters;
     bool watching = false;              // for writability
     unsigned held = 0;                  // Togethers alive
@@ -83,7 +85,10 @@ struct Link::Impl {
     void send_queued();
     void watch();
     void writable();
+    Result<std::optional<Frame>> counted(const FrameHeader&, Frame);
     Result<std::optional<Frame>> parse();
+    Result<size_t> receive(std::span<std::byte> room);
+    Result<std::optional<Frame>> receive_in_place();
     Result<std::optional<Frame>> receive();
     std::unexpected<Error> broken(Error);
 };
@@ -236,36 +241,60 @@ std::unexpected<Error> Link::Impl::broken(Error why) {
     return std::unexpected(std::move(why));
 }
 
+Result<std::optional<Frame>> Link::Impl::counted(const FrameHeader& header, Frame frame) {
+    if (unseen && !unseen->seen(header.seen))
+        return broken({"the link's peer has received frames that never were sent", EPROTO});
+    ++counters.frames_in;
+    return frame;
+}
+
 Result<std::optional<Frame>> Link::Impl::parse() {
     auto header = buffer.peek();
     if (!header) return std::nullopt;
     if (auto what = complaint(*header, unseen.has_value())) return broken(std::move(*what));
     auto body = buffer.take(*header);
-    if (!body) return std::nullopt;
-    if (unseen && !unseen->seen(header->seen))
-        return broken({"the link's peer has received frames that never were sent", EPROTO});
-    ++counters.frames_in;
-    return Frame{static_cast<FrameType>(header->type), header->id, *body};
+    if (!body) return in_place.take_from(buffer), std::nullopt;
+    in_place.clear();
+    return counted(*header, {static_cast<FrameType>(header->type), header->id, *body});
+}
+
+// 0: nothing has arrived.
+Result<size_t> Link::Impl::receive(std::span<std::byte> room) {
+    auto got = channel->receive(room.data(), room.size());
+    if (got > 0) {
+        ++counters.receives;
+        counters.bytes_in += static_cast<uint64_t>(got);
+        return static_cast<size_t>(got);
+    }
+    bool within = buffer.unread() || in_place.has_begun();
+    if (got == 0) return broken(gone(within ? "the peer closed it within a frame" : "the peer closed it"));
+    if (got != -EAGAIN) return broken(gone(std::strerror(static_cast<int>(-got))));
+    if (send_error) return broken(*send_error);
+    return 0;
+}
+
+Result<std::optional<Frame>> Link::Impl::receive_in_place() {
+    auto got = receive(in_place.room());
+    if (!got) return std::unexpected(got.error());
+    in_place.arrived(*got);
+    if (!in_place.room().empty()) return std::nullopt;
+    return counted(in_place.header(), in_place.finish());
 }
 
 Result<std::optional<Frame>> Link::Impl::receive() {
     if (receive_error) return std::unexpected(*receive_error);
     auto frame = parse();
     if (!frame || *frame) return frame;
+    if (in_place.has_begun()) return receive_in_place();
     auto header = buffer.peek();
     auto room = buffer.room(sizeof(FrameHeader) + (header ? header->length : 0));
     if (room.empty()) return broken({"out of memory for a frame of the link", ENOMEM});
-    auto got = channel->receive(room.data(), room.size());
-    if (got > 0) {
-        ++counters.receives;
-        counters.bytes_in += static_cast<uint64_t>(got);
-        buffer.arrived(static_cast<size_t>(got));
-        return parse();
-    }
-    if (got == 0) return broken(gone(buffer.unread() ? "the peer closed it within a frame" : "the peer closed it"));
-    if (got != -EAGAIN) return broken(gone(std::strerror(static_cast<int>(-got))));
-    if (send_error) return broken(*send_error);
-    return std::nullopt;
+    auto got = receive(in_place.part_of(room, buffer));
+    if (!got) return std::unexpected(got.error());
+    if (*got == 0) return std::nullopt;
+    buffer.arrived(*got);
+    frame = parse();
+    return in_place.has_begun() ? receive_in_place() : frame;
 }
 
 // ---- the class itself ----
@@ -349,6 +378,8 @@ Result<std::optional<Frame>> Link::receive() {
     return impl_->receive();
 }
 
+void Link::receive_in_place(FrameType type, size_t head_bytes, Place place) { impl_->in_place = {type, head_bytes, std::move(place)}; }
+
 Result<Frame> Link::receive_wait(int timeout_ms) {
     auto deadline = Clock::now() + std::chrono::milliseconds(timeout_ms);
     for (;;) {
@@ -393,6 +424,7 @@ Status Link::resume(std::unique_ptr<Channel> channel, uint64_t frames_there, Vie
     link.send_error.reset();
     link.receive_error.reset();
     link.buffer.clear();
+    link.in_place.clear();
     iovec first{const_cast<std::byte*>(greeting.data()), greeting.size()};
     if (!greeting.empty()) link.hand_over(&first, 1);          // a new socket has room for it
     link.queue.again(link.unseen->take());

@@ -62,6 +62,7 @@ struct Frame {
     FrameType type;
     uint64_t id;
     View body;           // valid until the next receive() of the same link
+    View tail{};         // the end of its body, if that has been received in place: then `body` is the rest
 };
 
 // bytes: what the socket took or gave, headers included. frames_out: accepted by send(); frames_in: given by receive().
@@ -121,7 +122,12 @@ public:
     // unless resume() ends it.
     // Handle a burst without a receive too many: do { receive() … } while (has_buffered_frame()).
     Result<std::optional<Frame>> receive();
-    // Same, but waits up to timeout_ms by poll(2): for the handshake only.
+    // Of big frames of this type all but the body's first `head_bytes` is received where `place` says, which saves a copy. It is
+    // given the frame's id and how many bytes those are, and gives just so many, or none. They must be there until that frame has
+    // come, or the link is resumed: then it is asked again.
+    using Place = std::function<std::span<std::byte>(uint64_t id, size_t bytes)>;
+    void receive_in_place(FrameType, size_t head_bytes, Place);
+    // As receive(), but waits up to timeout_ms by poll(2): for the handshake only.
     Result<Frame> receive_wait(int timeout_ms);
     bool has_buffered_frame() const;     // receive() will give one without asking the kernel
     size_t queued_bytes() const;         // not yet taken by the socket; bulk senders keep it small

@@ -36,6 +36,13 @@ public:
         return body;
     }
 
+    // All that there is of a frame whose rest goes elsewhere. Valid until room().
+    View take_unread() {
+        View all(data_.get() + begin_, unread());
+        begin_ = end_;
+        return all;
+    }
+
     // Room to receive into, enough for the rest of a frame of `frame_bytes` (header included) and often for more.
     // Empty: out of memory. The memory that a big frame will need is only reserved; pages come as its bytes do.
     std::span<std::byte> room(size_t frame_bytes) {

@@ -29,7 +29,9 @@ Result<UniqueFd> seal(UniqueFd file) {
 }  // namespace
 
 Contents::Contents(Link& link, std::optional<CacheClient> cache, std::optional<BigPageFiles> big_pages)
-    : link_(link), cache_(std::move(cache)), big_pages_(std::move(big_pages)) {}
+    : link_(link), cache_(std::move(cache)), big_pages_(std::move(big_pages)) {
+    link_.receive_in_place(FrameType::file_data, FileData::kHeadBytes, [this](uint64_t id, size_t bytes) { return place_for(id, bytes); });
+}
 
 SharedFd Contents::known(const FileKey& key) {
     if (!key.cacheable) return nullptr;
@@ -108,6 +110,26 @@ void Contents::tell() {
     for (auto handle : std::exchange(done_with_, {})) link_.send(FrameType::file_done, 0, FileDone{handle});
 }
 
+void Contents::Unmap::operator()(std::byte* memory) const { munmap(memory, bytes); }
+
+// Of its next piece. A write would be one more copy, and the kernel clears the rest of a big page behind each first one. Small pages
+// cost more by faults than that. Populated first: then a lack of memory is an error here, and on_data says so.
+std::span<std::byte> Contents::place_for(uint64_t request, size_t bytes) {
+    constexpr uint64_t kBigPage = 2 << 20, kPage = 4096;
+    auto it = fetches_.find(request);
+    if (it == fetches_.end()) return {};
+    auto& f = it->second;
+    if (!f.file.reader || f.key.bytes < kBigPage || bytes > f.key.bytes - f.received || f.received % kPage) return {};
+    if (!f.mapped) {
+        void* memory = mmap(nullptr, f.key.bytes, PROT_READ | PROT_WRITE, MAP_SHARED, f.file.writer.get(), 0);
+        if (memory == MAP_FAILED) return {};
+        madvise(memory, f.key.bytes, MADV_DONTFORK);
+        f.mapped = {static_cast<std::byte*>(memory), Unmap{f.key.bytes}};
+    }
+    std::span place(f.mapped.get() + f.received, bytes);
+    return madvise(place.data(), bytes, MADV_POPULATE_WRITE) == 0 ? place : std::span<std::byte>();
+}
+
 Status Contents::on_data(uint64_t request, const FileData& data) {
     auto it = fetches_.find(request);
     if (it == fetches_.end()) return {};                                     // given up meanwhile
@@ -117,8 +139,9 @@ Status Contents::on_data(uint64_t request, const FileData& data) {
     bool failed = data.error != 0;
     Error why =
         failed ? Error{fmt::format("home can't read the file: {}", std::strerror(data.error)), data.error} : Error{};
-    if (!failed && pwrite(f.file.writer.get(), data.data.data(), data.data.size(), static_cast<off_t>(f.received)) !=
-                       static_cast<ssize_t>(data.data.size())) {
+    bool is_there = f.mapped && data.data.data() == f.mapped.get() + f.received;
+    if (!failed && !is_there &&
+        pwrite(f.file.writer.get(), data.data.data(), data.data.size(), static_cast<off_t>(f.received)) != std::ssize(data.data)) {
         failed = true;
         why = {fmt::format("this node has no room for a file of {} bytes: {}", f.key.bytes, std::strerror(errno)),
                errno};
@@ -133,6 +156,7 @@ Status Contents::on_data(uint64_t request, const FileData& data) {
 }
 
 void Contents::finish(Fetch& f) {
+    f.mapped.reset();
     auto file = sealed(f.key, std::move(f.file), f.received == f.key.bytes);
     if (!file) return fail_all(f, file.error());
     link_.send(FrameType::file_done, 0, FileDone{f.key.handle});

@@ -19,6 +19,8 @@ public:
     static constexpr uint64_t kMaxFileBytes = 2ull << 30;
     using Done = std::function<void(Result<SharedFd>)>;
     Contents(Link&, std::optional<CacheClient>, std::optional<BigPageFiles> = {});
+    Contents(const Contents&) = delete;                   // the link asks it where pieces go
+    ~Contents() { link_.receive_in_place(FrameType::file_data, 0, {}); }
 
     // `done` is called when the content is here: before want() returns if it was on this node, else from on_data().
     void want(const FileKey&, Done done);
@@ -32,12 +34,18 @@ public:
     const FileKey* file_of(FileId) const;
 
 private:
+    struct Unmap {
+        size_t bytes;
+        void operator()(std::byte*) const;
+    };
     struct Fetch {
         FileKey key;
         BigPageFiles::File file;
         uint64_t received = 0;
         std::vector<Done> waiting;
+        std::unique_ptr<std::byte, Unmap> mapped{};       // all of a big one
     };
+    std::span<std::byte> place_for(uint64_t request, size_t bytes);
     void remember(const FileKey&, SharedFd);
     bool take_offered();
     void note_file(const FileKey&, const SharedFd&);

@@ -110,7 +110,7 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::shared: return with(&Worker::on_shared);
         case FrameType::shared_over: return with(&Worker::on_shared_over);
         case FrameType::file_data: {
-            auto m = FileData::decode(f.body);
+            auto m = FileData::decode(f.body, f.tail);
             if (!m) return link_ended(m.error());
             auto fine = LazyFiles::ours(f.id) ? lazy_files_.on_data(f.id, *m) : contents_.on_data(f.id, *m);
             if (!fine) link_ended(fine.error());

@@ -45,6 +45,8 @@ struct End {
     std::unique_ptr<Link> link;
     uint64_t urgent_sent = 0, bulk_sent = 0, urgent_got = 0, bulk_got = 0;
     UniqueFd file;
+    Bytes place;                                             // for the ends of big bulk frames, now and then
+    uint64_t in_place = 0;
 
     void send(Random& random) {
         size_t size = random() % 8 ? random() % 200 : random() % 300'000;
@@ -79,7 +81,10 @@ struct End {
             if ((*frame)->type == FrameType::seen) continue;
             auto& next = (*frame)->type == FrameType::ping ? urgent_got : bulk_got;
             REQUIRE((*frame)->id == next);
-            REQUIRE(std::ranges::equal((*frame)->body, content(next, (*frame)->body.size() - sizeof next)));
+            Bytes body((*frame)->body.begin(), (*frame)->body.end());
+            std::ranges::copy((*frame)->tail, std::back_inserter(body));
+            REQUIRE(body == content(next, body.size() - sizeof next));
+            in_place += (*frame)->tail.data() == place.data() && !place.empty();
             ++next;
         }
     }
@@ -96,6 +101,10 @@ struct Ends {
         b.link = std::make_unique<Link>(std::move(y), *loop);
         for (auto end : {&a, &b}) {
             end->link->keep_unseen();
+            end->link->receive_in_place(FrameType::file_data, 25, [end](uint64_t id, size_t bytes) {
+                end->place.assign(id % 3 ? bytes : 0, std::byte{});
+                return std::span(end->place);
+            });
             end->file.reset(memfd_create("pages", MFD_CLOEXEC));
         }
     }
@@ -159,7 +168,19 @@ TEST_CASE("rejoin: whenever connections break, every frame arrives once and in o
         }
         ends.reconnect();
         ends.finish();
+        CHECK(ends.a.in_place + ends.b.in_place > 0);
     }
+}
+
+TEST_CASE("rejoin: a piece of a file that was received in place is decoded with its end, if that is as long as it says") {
+    Bytes head, data(100'000, std::byte{7});
+    Writer w(head);
+    FileData{.handle = 3, .offset = 4096, .data = View(data)}.encode_head(w);
+    CHECK(head.size() == FileData::kHeadBytes);
+    auto piece = FileData::decode(View(head), View(data));
+    REQUIRE(piece);
+    CHECK((piece->offset == 4096 && piece->data.data() == data.data() && piece->data.size() == data.size()));
+    CHECK_FALSE(FileData::decode(View(head), View(data).first(99'999)));
 }
 
 TEST_CASE("rejoin: who only listens says now and then what it has received") {
