@@ -132,8 +132,6 @@ private:
         if (everybody_else_.have_no_part_in(e, process_, file.get())) return add_memory_to_share(e, g);
         if (!file) return stays(e, "is shared, of something that can't be opened again");
         if (find_other(e, g)) capture_.common.push_back({others_.size() - 1, std::move(file), !read_only});
-        auto index = static_cast<size_t>(g.file - kOthers);
-        std::ranges::find(capture_.common, index, &CommonFile::index)->executable |= (e.prot & PROT_EXEC) != 0;
         return add(g, RegionKind::shared_file);
     }
 

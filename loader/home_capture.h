@@ -14,7 +14,7 @@ namespace omx {
 struct CommonFile {
     size_t index = 0;
     UniqueFd file;                     // opened with the rights of its mappings
-    bool writable = false, executable = false;
+    bool writable = false;
 };
 
 // Memory that it shares with others and that has no file: its key, number `index`, is to get the inode that they all name it by.

@@ -17,9 +17,8 @@ void Job::answer_with_zeroes(Thread& t, bool writable) {
 
 // Its mmap has been tried, and succeeds. What is told meanwhile must not be missing in the content.
 void Job::share_file(Thread& t, UniqueFd file) {
-    bool executable = t.active->call.guest[2] & PROT_EXEC;
     bool writable = SharedFiles::may_write(file.get());
-    auto shared = shared_.share(std::move(file), executable, next_file_);
+    auto shared = shared_.share(std::move(file), next_file_);
     if (!shared) return reply(t, {0, kComeHome}, std::as_bytes(std::span(shared.error().what)));
     tell_shared();
     auto [key, grant] = shared_.grant(**shared, writable);
@@ -35,7 +34,7 @@ void Job::share_file(Thread& t, UniqueFd file) {
 Status Job::share_files(Process& p) {
     auto& d = *p.departure;
     for (auto& c : d.capture.common) {
-        auto f = shared_.share(std::move(c.file), c.executable, next_file_, d.company->all);
+        auto f = shared_.share(std::move(c.file), next_file_, d.company->all);
         if (!f) return std::unexpected(f.error());
         d.shared.push_back(shared_.await(**f));
         d.capture.image.files[c.index] = {.handle = (*f)->handle, .device = (*f)->device, .inode = (*f)->inode};

@@ -89,11 +89,9 @@ SharedFiles::File& SharedFiles::segment(int id, uint64_t space, uint64_t bytes, 
     return f;
 }
 
-Result<SharedFiles::File*> SharedFiles::share(UniqueFd file, bool executable, uint64_t& next_handle,
-                                              const std::vector<HomePid>& leaving) {
+Result<SharedFiles::File*> SharedFiles::share(UniqueFd file, uint64_t& next_handle, const std::vector<HomePid>& leaving) {
     struct stat st;
     if (fstat(file.get(), &st) < 0 || !S_ISREG(st.st_mode)) return fail("only a file can be shared with a node");
-    if (executable) return fail("code in a file mapped shared can't be on two machines at once");
     if (!one_page_cache(file.get())) return fail("a file of such a file system can't be shared with a node");
     if (static_cast<uint64_t>(st.st_size) > kMaxSharedBytes)
         return fail(fmt::format("a file mapped shared of more than {} KiB can't be on two machines at once",

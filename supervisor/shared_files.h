@@ -42,8 +42,7 @@ public:
     // `file` is a guest's own descriptor, with which it has just mapped `file` shared, or the file of such a mapping of
     // those who are `leaving`. An error says why it can't be shared with a node. `next_handle` is used up if the file is
     // a new one.
-    Result<File*> share(UniqueFd file, bool executable, uint64_t& next_handle,
-                        const std::vector<HomePid>& leaving = {});
+    Result<File*> share(UniqueFd file, uint64_t& next_handle, const std::vector<HomePid>& leaving = {});
     static bool may_write(int fd);
     // Of a file system where stores into a mapping and write() meet in one page cache, and nobody on another machine has
     // the file, too.
