@@ -155,6 +155,7 @@ void Image::encode(Writer& w) const {
     w.put(borrows);
     w.put(locks_future);
     w.put(barriers);
+    w.put(keys);
     w.put(handled);
     w.put(kernel_version);
     w.text(name);
@@ -190,6 +191,7 @@ Result<Image> Image::decode(View body) {
     i.borrows = r.get<uint8_t>();
     i.locks_future = r.get<uint32_t>();
     i.barriers = r.get<uint32_t>();
+    i.keys = r.get<uint16_t>();
     i.handled = r.get<uint64_t>();
     i.kernel_version = r.get<uint32_t>();
     i.name = r.text();

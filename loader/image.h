@@ -20,7 +20,8 @@ enum class RegionKind : uint8_t {
 namespace trait {
 constexpr uint32_t dont_fork = 1, wipe_on_fork = 2, huge_pages = 4, no_huge_pages = 8, mergeable = 16, dont_dump = 32,
                    locked = 64, locked_on_fault = 128, grows_down = 256, no_reserve = 512, sequential = 1024,
-                   random = 2048, sealed = 4096, never_written = 8192, guard = 16384, all = 32767;
+                   random = 2048, sealed = 4096, never_written = 8192, guard = 16384;
+constexpr uint32_t first_of_key = 1 << 24, all = 32767 | 15 * first_of_key;     // four bits are its protection key
 constexpr uint32_t watched = 32768;     // by a userfaultfd, for writes: never in an image
 }
 // What madvise(2) has to be told for some of them. A kernel that doesn't know one does without: none changes contents.
@@ -34,6 +35,7 @@ struct Region {
     int32_t file = -1;                  // index into Image::files when kind is of a file
     uint64_t file_offset = 0;           // bytes
     uint32_t traits = 0;                // of trait::; none in the image of a new program
+    uint32_t key() const { return traits / trait::first_of_key; }
 };
 
 // Bytes that differ from what the region would hold by itself (zeroes, or the file's content). Page-wise, but a run
@@ -110,6 +112,7 @@ struct Image {
     uint8_t borrows = 0;                     // 1: its memory is its parent's, which waits in a vfork
     uint32_t locks_future = 0;               // as given to mlockall: what will be mapped is locked
     uint32_t barriers = 0;                   // on the way to a node: the commands by which it has registered with membarrier(2)
+    uint16_t keys = 0;                       // the protection keys that it has allocated; [key]
     uint64_t handled = 0;                    // on the way home: the signals that have a handler; [signo - 1]
     uint32_t kernel_version = 0;             // home's LINUX_VERSION_CODE, for the note in our vDSO; 0: not known
     std::string name;                        // comm, at most 15 bytes

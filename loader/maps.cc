@@ -82,18 +82,28 @@ uint32_t traits_of(std::string_view flags) {
 // The flags are the last of two dozen fields behind each line that a map without them has, too.
 constexpr std::string_view kFlags = "VmFlags:";
 
+// Where the CPU has keys, "ProtectionKey:         3" is the last of the `fields` before them.
+uint32_t key_of(std::string_view fields) {
+    constexpr std::string_view kKey = "ProtectionKey:";
+    auto line = fields.substr(fields.rfind('\n') + 1);
+    uint32_t key = 0;
+    if (line.starts_with(kKey)) TextScan(line.substr(line.rfind(' ') + 1)).decimal(key);
+    return key % 16;
+}
+
 Status add_entries(std::string_view text, std::vector<MapsEntry>& entries) {
     while (!text.empty()) {
         size_t end = text.find('\n');
         std::string_view line = text.substr(0, end);
         MapsEntry e{};
         if (parse_line(line, e)) {
-            entries.push_back(std::move(e));
             end = std::min(text.find(kFlags, line.size()), text.size()) - 1;
+            e.traits = key_of(text.substr(0, end)) * trait::first_of_key;
+            entries.push_back(std::move(e));
         } else if (entries.empty()) {
             return fail(fmt::format("memory map: can't read the line \"{}\"", line));
         } else if (line.starts_with(kFlags)) {
-            entries.back().traits = traits_of(line.substr(kFlags.size()));
+            entries.back().traits |= traits_of(line.substr(kFlags.size()));
         }
         text.remove_prefix(end == text.npos ? text.size() : end + 1);
     }

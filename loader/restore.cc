@@ -5,6 +5,7 @@
 #include "loader/island/island.h"
 #include "loader/node_vdso.h"
 #include "loader/plan_writer.h"
+#include "loader/protection_keys.h"
 #include "loader/signal_frame.h"
 #include "loader/stub/clock_page.h"
 #include "loader/vdso_symbols.h"
@@ -138,7 +139,10 @@ public:
         OMX_TRY(allow_locks());
         move_vdso();
         if (node.clocks >= 0) add_clocks(all, node.clocks);
+        add_keys("taking a protection key", taking_all_keys);
         OMX_TRY(add_regions());
+        add_keys("giving memory its protection key", giving_regions_their_keys);
+        add_keys("giving a protection key back", giving_back_other_keys, OMX_MAY_FAIL);
         bool has_island = node.island_code >= 0;
         if (has_island) add_island(all, node);
         add_landing();
@@ -241,6 +245,11 @@ private:
         // What can't be read is locked all the same, and makes the call fail.
         uint64_t how = g.traits & trait::locked_on_fault ? MLOCK_ONFAULT : 0;
         if (g.traits & trait::locked) plan_.call(text(g, "locking"), SYS_mlock2, {g.start, g.end - g.start, how}, OMX_MAY_FAIL);
+    }
+
+    void add_keys(const char* doing, std::vector<KeyCall> (*calls)(const Image&), uint32_t flags = 0) {
+        if (!uses_protection_keys(image_)) return;
+        for (auto [nr, a] : calls(image_)) plan_.call(doing, nr, {a[0], a[1], a[2], a[3]}, flags);
     }
 
     // Last, or what the plan itself maps would be.
@@ -387,7 +396,7 @@ private:
 
 // An upper bound: every region and content may want four operations and round up its data.
 uint64_t plan_bytes(const Image& image, size_t in_place) {
-    uint64_t bytes = plan_overhead_bytes(4 * (image.regions.size() + image.contents.size()) + in_place + 128);
+    uint64_t bytes = plan_overhead_bytes(4 * (image.regions.size() + image.contents.size()) + in_place + 160);
     bytes += in_place * sizeof(omx_piece);
     for (const auto& c : image.contents) bytes += c.data.size() + 64;
     return page_up(bytes + image.auxv.size() + 64 * 64 + our_vdso().size() + 16 * kPage);

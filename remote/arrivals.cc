@@ -166,7 +166,7 @@ Status Worker::set_up_thread(Thread& t, const ThreadState& s) {
     auto& memory = p.arrival->written;             // to open it takes as long as all else here
     if (!memory) memory.reset(open(fmt::format("/proc/{}/mem", p.pid.value).c_str(), O_WRONLY | O_CLOEXEC));
     bool fine = count == 0 || (pwrite(memory.get(), &data, sizeof data, static_cast<off_t>(p.scratch)) == sizeof data &&
-                               make_calls(t, p.scratch + offsetof(decltype(data), calls), count));
+                               make_calls(t, p.scratch + offsetof(decltype(data), calls), count) >= 0);
     if (!fine || !write_thread(t.tid, s)) return fail(fmt::format("thread {} can't be set up here", t.tid.value));
     return {};
 }

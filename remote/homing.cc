@@ -462,6 +462,7 @@ Status Worker::ask_the_kernel(Process& p, GuestCapture& capture) {
     auto first = guests_.thread(HomeTid(*p.threads.begin()));
     if (auto brk = make_call(*first, instruction, SYS_brk, {0}); brk && *brk > 0)
         image.mm.brk = std::max(image.mm.start_brk, static_cast<uint64_t>(*brk));
+    image.keys = ask_for_keys(*first);
     struct {
         stack_t stack{};
         uint64_t exit_word = 0;
@@ -473,7 +474,7 @@ Status Worker::ask_the_kernel(Process& p, GuestCapture& capture) {
     if (!p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span(questions))))
         return fail("its memory can't be written");
     for (auto& s : image.threads) {
-        bool told = make_calls(*guests_.thread(s.tid), p.scratch, questions.size());
+        bool told = make_calls(*guests_.thread(s.tid), p.scratch, questions.size()) >= 0;
         p.memory.through(s.tid);
         if (!told || p.memory.read(GuestAddr(scratch), into) != into.size())
             return fail("its alternate signal stack can't be asked for");
@@ -484,38 +485,6 @@ Status Worker::ask_the_kernel(Process& p, GuestCapture& capture) {
     p.memory.through(HomeTid(*p.threads.begin()));
     if (p.memory.write(GuestAddr(scratch), before) != before.size()) return fail("its memory can't be written");
     return {};
-}
-
-// Makes a thread at rest make a call that its filter lets through, here and now: nothing else of its process goes on. It
-// doesn't go on from there afterwards, its registers have been taken before.
-std::optional<int64_t> Worker::make_call(Thread& t, uint64_t instruction, uint64_t nr, const CallArgs& args) {
-    user_regs_struct regs;
-    if (!tracee::registers(t.tid, regs) || !tracee::set_signal_mask(t.tid, tracee::kAllButTrap))
-        return std::nullopt;
-    regs.rip = instruction, regs.rax = nr, regs.orig_rax = ~uint64_t{0};
-    regs.rdi = args[0], regs.rsi = args[1], regs.rdx = args[2], regs.r10 = args[3];
-    if (!tracee::set_registers(t.tid, regs)) return std::nullopt;
-    // An interrupt that was still pending stops it once more before the instruction.
-    for (int tries = 0; tries < 4; tries++) {
-        if (!tracee::request(PTRACE_SINGLESTEP, t.tid) || !take_stop(t.tid) || !tracee::registers(t.tid, regs)) return std::nullopt;
-        if (regs.rip == instruction + 2) return static_cast<int64_t>(regs.rax);
-    }
-    return std::nullopt;
-}
-
-// Several in one go (ListedCall). False: one has failed, or the thread has ended.
-bool Worker::make_calls(Thread& t, uint64_t list, size_t count) {
-    user_regs_struct regs;
-    if (!tracee::registers(t.tid, regs) || !tracee::set_signal_mask(t.tid, tracee::kAllButTrap)) return false;
-    regs.rip = t.process->system_call + kListedCalls, regs.orig_rax = ~uint64_t{0};
-    regs.r12 = list, regs.r13 = count, regs.r14 = 0;
-    if (!tracee::set_registers(t.tid, regs)) return false;
-    for (int tries = 0; tries < 4; tries++) {                         // as above
-        auto status = tracee::request(PTRACE_CONT, t.tid) ? take_stop(t.tid) : std::nullopt;
-        if (!status || !tracee::registers(t.tid, regs)) return false;
-        if (*status >> 8 == SIGTRAP && regs.r13 == 0) return static_cast<int64_t>(regs.r14) >= 0;
-    }
-    return false;
 }
 
 // By the child of a vfork that has gone home, into the memory that its parent will go on with here; or by calls that were over

@@ -1,6 +1,6 @@
 remote_lib = static_library('remote',
   'debug.cc', 'sandbox.cc', 'filter.cc', 'listener.cc', 'guest_process_memory.cc', 'guest.cc', 'contents.cc', 'stub.cc',
-  'worker.cc', 'calls.cc', 'long_transfers.cc', 'overtaken_write.cc', 'libuv.cc',
+  'worker.cc', 'calls.cc', 'calls_at_rest.cc', 'long_transfers.cc', 'overtaken_write.cc', 'libuv.cc',
   'files.cc', 'descriptors.cc', 'ahead.cc', 'names.cc', 'name_board.cc', 'known_files.cc', 'lazy_files.cc', 'lazy_space.cc', 'lazy_maps.cc', 'images.cc', 'homing.cc', 'stays.cc', 'precopy.cc', 'onward.cc', 'neighbours.cc',
   'arrivals.cc', 'stops.cc', 'clones.cc', 'execs.cc', 'signals.cc', 'pending.cc', 'actions.cc', 'masks.cc', 'mask_gates.cc', 'cores.cc',
   'guest_clocks.cc', 'timed_calls.cc', 'sleeps.cc', 'cpu_time.cc', 'cpu_accounts.cc', 'cpu_timers.cc', 'limits.cc',

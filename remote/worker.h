@@ -222,7 +222,8 @@ private:
     void collect_pending(Process&, Image&);
     Status ask_the_kernel(Process&, GuestCapture&);
     static std::optional<int64_t> make_call(Thread&, uint64_t instruction, uint64_t nr, const CallArgs&);
-    static bool make_calls(Thread&, uint64_t list, size_t count);
+    static std::optional<int64_t> make_calls(Thread&, uint64_t list, size_t count);
+    uint16_t ask_for_keys(Thread&);
     void send_pages();
 
     // --- from home, in the middle of its life ---

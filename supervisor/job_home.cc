@@ -22,6 +22,7 @@
 #include "remote/guest_process_memory.h"
 #include "supervisor/home_clocks.h"
 #include "supervisor/job.h"
+#include "supervisor/key_ops.h"
 #include "supervisor/locked_files.h"
 
 namespace omx {
@@ -273,6 +274,7 @@ Status Job::plan_mapping(Process& p) {
         if (g.kind == RegionKind::stack || in_stack) OMX_TRY(plan_stack(*here, g, stack));
         else if (g.file < 0) map_what_lacks(g, there, plain);
     }
+    if (has_protection_keys()) plan_ops(h, key_ops(taking_all_keys(*h.image)));
     plan_ops(h, std::move(plain));
     OMX_TRY(plan_segments(p));
     OMX_TRY(plan_files(p));

@@ -30,6 +30,7 @@
 #include "supervisor/home_clocks.h"
 #include "supervisor/interrupted_calls.h"
 #include "supervisor/job.h"
+#include "supervisor/key_ops.h"
 
 namespace omx {
 
@@ -271,6 +272,7 @@ Result<std::vector<SlotOp>> Job::take_actions(Thread& lead) {
     read_actions(lead, lead.process->departure->capture.image);
     auto ops = asking_for_barriers();
     ops.push_back(op(SYS_brk, {0}));
+    std::ranges::move(key_ops(asking_for_keys()), std::back_inserter(ops));
     return ops;
 }
 
@@ -281,6 +283,7 @@ Result<std::vector<SlotOp>> Job::make_slots(Process& p) {
     image.barriers = barriers_told(slots.slot(0).ops);
     auto end = static_cast<uint64_t>(slots.slot(0).ops[kBarrierQuestions.size()].result);
     image.mm.brk = std::max(image.mm.start_brk, end);
+    image.keys = keys_told(&slots.slot(0).ops[kBarrierQuestions.size() + 1]);
     unsigned last = 0;
     for (auto& [tid, t] : p.threads) {
         if (tid.value == p.pid.value) continue;

@@ -6,6 +6,7 @@
 
 #include "loader/task_status.h"
 #include "supervisor/job.h"
+#include "supervisor/key_ops.h"
 
 namespace omx {
 
@@ -17,6 +18,10 @@ constexpr uint32_t kMseal = 462;                                 // Linux 6.10
 // Whatever this kernel doesn't know, or this process may not do here, is left out: none of it changes what memory holds.
 void Job::plan_traits(Process& p) {
     auto& h = *p.homecoming;
+    if (has_protection_keys()) {                                   // also if it has none: its deputy has those that it left with
+        plan_ops(h, key_ops(giving_regions_their_keys(*h.image), 0));
+        plan_ops(h, key_ops(giving_back_other_keys(*h.image)));
+    }
     Ops ops;
     for (auto& g : h.image->regions) {
         if (g.kind == RegionKind::vdso) continue;

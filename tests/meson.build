@@ -94,7 +94,7 @@ endforeach
 # away: it may be some microseconds ahead.
 not_recalled = needs_outsiders + only_away + ['clocks', 'clocks_agree', 'clocks_here_and_there', 'comes_home_with_its_time',
   'cpu_clocks',
-  'cpu_timers', 'interval_timers', 'limits_of_memory', 'mapping_keeps_its_file_open', 'memory_of_others',
+  'cpu_timers', 'interval_timers', 'keeps_its_protection_keys', 'limits_of_memory', 'mapping_keeps_its_file_open', 'memory_of_others',
   'memory_policies', 'proc_command_line', 'proc_maps',
   'proc_of_others', 'proc_status', 'reserves_memory', 'shared_file_and_programs',
   'sleeps_on_cpu_clocks', 'system_v_memory', 'time_outs', 'timer_overruns', 'traces_a_child', 'traces_beside_who_waits',
@@ -124,6 +124,10 @@ foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_u
   test('guests ' + way, runner, args: ['guest'] + travellers + ['--modes=' + way, '--users=root'] + run_arguments,
     depends: [omxsup, recalled_guests], suite: way, timeout: 900)
 endforeach
+
+# On its own, since it is skipped where the CPU has none.
+test('protection keys move along', runner, args: ['guest', 'keeps_its_protection_keys', '--modes=moved,onward,no-room'] + run_arguments,
+  depends: [omxsup, guests['keeps_its_protection_keys']], suite: 'moved', timeout: 300)
 
 # Moved without a pause, so that whatever happens to them does so in the middle of a journey.
 hurried = ['is_killed_at_any_moment', 'uses_descriptors_at_random', 'uses_files_at_random', 'uses_memory_at_random',

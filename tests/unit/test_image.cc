@@ -39,7 +39,7 @@ Image sample() {
     i.core = {.soft = 8192, .least = 4096};
     i.cpu_timers = {{CpuTimerState::Kind::posix, 3, 1000, 0, CLOCK_PROCESS_CPUTIME_ID, SIGUSR1, 7},
                     {CpuTimerState::Kind::limit, SIGXCPU, 5, 1'000'000'000}};
-    i.personality = 0x40000, i.barriers = 0x50;
+    i.personality = 0x40000, i.barriers = 0x50, i.keys = 0x8006;
     i.kernel_version = 0x60c00;
     i.name = "a name of 15 ch";
     return i;
@@ -80,6 +80,7 @@ TEST_CASE("an image comes back from its encoding") {
     CHECK(d->regions[1].file_offset == 0x1000);
     CHECK(d->regions[4].kind == RegionKind::stack);
     CHECK(d->regions[2].traits == i.regions[2].traits);
+    CHECK(d->keys == i.keys);
     REQUIRE(d->files.size() == 1);
     CHECK(d->files[0].same_content(i.files[0]));
     REQUIRE(d->cpu_timers.size() == 2);
