@@ -115,6 +115,7 @@ bool Worker::take_notification(Listener& l) {
         on_lane_exit(*t, n->id);
         return true;
     }
+    if (t->process->homing) tracee::interrupt(tid);                                    // it may have been let go on: see rest
     if (t->process->homing && !goes_ahead_home(*t, nr, args)) {                        // it begins anew at home
         l.answer(n->id, -abi::kErestartNoIntr);
         return true;
