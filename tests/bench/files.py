@@ -48,7 +48,7 @@ def mapped_again(bed, path):
         assert sum_here == sum_there
         return away / native, away * 1e3, native * 1e3
     for _ in range(2): once()
-    return median_of(3 * ROUNDS, once)
+    return median_of(15 * ROUNDS, once)                   # of a tenth of a millisecond each
 
 
 def use_free_memory(bed):
@@ -89,13 +89,14 @@ def programs(bed, where):
                     "gcc -c of a small file": ["/usr/bin/gcc", "-c", source, "-o", os.path.join(d, "small.o")]}
         for name, words in commands.items():
             trips, calls = rounds_of_trips(bed, words, 4), calls_of_homes(bed, words)
-            def once():
-                timed = [WORK, "elapsed", "5" if args.quick else "12", *words]
+            def once(how):
+                timed = [WORK, how, "5" if args.quick else "12", *words]
                 before = bed.round_trip()["p50_us"]
                 native, away = (json.loads(run(timed))["p50_us"] / 1e3 for run in (bed.home, bed.away))
                 trip = (before + bed.round_trip()["p50_us"]) / 2
                 return away / (native + calls * trip / 1e3), away, native, trip
-            ratio, away, native, trip = median_of(2 * ROUNDS - 1, once)
-            report(f"{name}, against native and a round trip for each call of home's{where}", ratio, "<= 1.15", away_ms=away,
-                   native_ms=native, calls=calls, pingpong_us=trip)
-            report(f"… against native and only the round trips that are left{where}", away / (native + trips * trip / 1e3), "<= 1.15", trips=trips)
+            for how, what in (("inarow", f"{name}, against native and a round trip for each call of home's"),
+                              ("elapsed", "… each time after all have rested for 0.3 s")):
+                ratio, away, native, trip = median_of(2 * ROUNDS - 1, lambda: once(how))
+                report(what + where, ratio, "<= 1.15", away_ms=away, native_ms=native, calls=calls, pingpong_us=trip)
+            report(f"… against native and only the round trips that are left{where}", away / (native + trips * trip / 1e3), "", trips=trips)

@@ -10,6 +10,7 @@
 //   bigrewrite FILE MIB    the same over what is there
 //   maptouch FILE          maps it privately, touches every page, checks their sum
 //   elapsed N COMMAND…     runs it N times: how long each took, with pauses (runs outside the job)
+//   inarow N COMMAND…      likewise, without
 //   shared N FILES PAGES   N calls without, then with so many files (./shared.*) of so many pages each mapped shared
 //   block                  one read of standard input, however long it takes
 #define _GNU_SOURCE
@@ -136,7 +137,7 @@ static int maptouch(const char *path) {
     printf("{\"ms\": %.3f, \"sum\": %ld}\n", (now_ns() - t) / 1e6, (long)sum);
     return 0;
 }
-static int elapsed(int n, char **command) {
+static int elapsed(int n, useconds_t pause_us, char **command) {
     int64_t *ns = malloc((size_t)n * sizeof *ns);
     for (int i = 0; i < n; i++) {
         int64_t t = now_ns();
@@ -148,7 +149,7 @@ static int elapsed(int n, char **command) {
         }
         if (waitpid(pid, &status, 0) != pid || status != 0) return 2;
         ns[i] = now_ns() - t;
-        usleep(300000);     // not waiting for an event: the next job comes some time after this one
+        if (pause_us) usleep(pause_us);     // not waiting for an event: the next job comes some time after this one
     }
     return report(ns, n);
 }
@@ -166,7 +167,8 @@ int main(int argc, char **argv) {
         return big(argv[2], atoi(argv[3]), 1, O_WRONLY | O_CREAT | O_TRUNC);
     if (!strcmp(what, "bigrewrite") && argc > 3) return big(argv[2], atoi(argv[3]), 1, O_WRONLY);
     if (!strcmp(what, "maptouch") && argc > 2) return maptouch(argv[2]);
-    if (!strcmp(what, "elapsed") && argc > 3) return elapsed(atoi(argv[2]), argv + 3);
+    if (!strcmp(what, "elapsed") && argc > 3) return elapsed(atoi(argv[2]), 300000, argv + 3);
+    if (!strcmp(what, "inarow") && argc > 3) return elapsed(atoi(argv[2]), 0, argv + 3);
     if (!strcmp(what, "block")) { char c; return read(0, &c, 1) < 0; }
     fprintf(stderr, "usage: see the source\n");
     return 2;
