@@ -31,7 +31,8 @@ bool uses_protection_keys(const Image& image) {
 std::vector<KeyCall> asking_for_keys() {
     constexpr uint64_t kNowhere = 1ull << 62;
     std::vector<KeyCall> calls;
-    for (uint64_t key = 1; key < kKeys && has_protection_keys(); key++) calls.push_back({SYS_pkey_mprotect, {kNowhere, kPage, PROT_NONE, key}});
+    for (uint64_t key = 1; key < kKeys && has_protection_keys(); key++)
+        calls.push_back({SYS_pkey_mprotect, {kNowhere, kPage, PROT_NONE, key}});
     return calls;
 }
 

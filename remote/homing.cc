@@ -241,7 +241,8 @@ void Worker::rest(Thread& t, Resume how) {
         tracee::set_registers(t.tid, regs);
         // Our interrupt has taken back a call before we saw it. It is made again, and we stop it then: see goes_ahead_home.
         bool may_go = !how.signal && !t.at_rest && !t.process->frozen;
-        if (may_go && goes_ahead_home(t, static_cast<uint32_t>(regs.orig_rax), call_arguments(regs))) return void(tracee::request(PTRACE_CONT, t.tid));
+        if (may_go && goes_ahead_home(t, static_cast<uint32_t>(regs.orig_rax), call_arguments(regs)))
+            return void(tracee::request(PTRACE_CONT, t.tid));
     }
     if (comes && !is_fault(info)) t.undelivered.push_back({t.tid, info});
     t.at_rest = true;
