@@ -475,6 +475,7 @@ private:
     void tell_of_entries(Thread&, int64_t result);
     void tell_of_opened(Thread&, int64_t result);
     Bytes news_of_names();
+    void watch_names();
     void on_looked_up(uint32_t nr, uint64_t number);
     void on_file_get(uint64_t id, const FileGet&);
     void on_file_done(const FileDone&);
@@ -560,6 +561,7 @@ private:
     std::map<uint64_t, Listed> listed_;       // by the question to the node what it uses there
     bool shared_watched_ = false;
     Alarm opened_look_{loop_, [this] { look_at_shared(); }};
+    Alarm names_look_{loop_, [this] { watch_names(); }};
     std::unordered_map<uint64_t, ComingMemory> shared_memory_;   // by the node's inode
     std::unordered_map<HomePid, Bytes> late_images_;           // of programs executed before that
     std::vector<HomePid> half_empty_;                          // whose old memory is still to be taken away

@@ -61,8 +61,22 @@ void Job::tell_of_names(Thread& t, int64_t result) {
     known_names_.may_use(p.pid, directory);
 }
 
+// Who waits for a file by asking again and again hears nothing else from us, ahead of which he could be told. Changes come in bursts,
+// and mostly some answer takes them along: so a moment later. Mounts can't be waited for by the loop, which would use up their event.
+void Job::watch_names() {
+    constexpr std::chrono::milliseconds kSoon{5}, kNowAndThen{1000};
+    if (!link_up_) return;
+    names_look_.ring_in(kNowAndThen);
+    link_.send_leader();
+    loop_.watch_readable(known_names_.changes(), [this, kSoon] {
+        names_look_.ring_in(kSoon);
+        loop_.unwatch_readable(known_names_.changes());
+    });
+}
+
 // For the link, ahead of each frame.
 Bytes Job::news_of_names() {
+    if (known_names_.in_use() && !names_look_.is_set()) names_look_.ring_in(std::chrono::milliseconds(1));
     known_names_.look();
     if (!known_names_.has_news()) return {};
     auto news = known_names_.take_news();

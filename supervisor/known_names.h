@@ -30,6 +30,7 @@ public:
     bool watches(const std::string& path, const struct stat& facts);
     // Looks what has changed. Costs one system call if nothing has, and none before anything was told.
     void look();
+    int changes() const { return changes_.get(); }       // readable when there is something to look at, but for mounts
     bool has_news() const { return news_.afresh || news_.moved || news_.pid.value || !news_.told.empty(); }
     // Since the last time, in order.
     NamesFrame take_news() { return std::exchange(news_, {}); }

@@ -4,7 +4,7 @@ import random
 import shutil
 import subprocess
 
-from context import FAR_MODES
+from context import FAR_MODES, read_line
 
 PARTS = ["a", "b", "c"]
 
@@ -78,3 +78,17 @@ def case_another_directory_of_that_name(ctx):
         guest.stdin.close()
         guest.wait(timeout=ctx.stage.timeout_s)
         shutil.rmtree(top)
+
+
+def case_a_file_that_is_waited_for_is_seen(ctx):
+    """By who asks for nothing else meanwhile, and has long been answered by his node."""
+    script = ("import os\nfor there in False, True:\n    for _ in range(1000): os.path.exists('awaited')\n"
+              "    print(flush=True)\n    while os.path.exists('awaited') == there: pass\n")
+    path = os.path.join(ctx.stage.work, "awaited")
+    for mode in FAR_MODES:
+        process = ctx.start(ctx.stage.words(mode, ["/usr/bin/python3", "-c", script]))
+        for act in lambda: open(path, "x").close(), lambda: os.unlink(path):
+            read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+            act()
+        got = ctx.end(process)
+        ctx.expect(got == (0, b"", b""), f"{mode}: {got}")
