@@ -1,5 +1,6 @@
 #include "loader/cpu_timers.h"
 #include "loader/text_scan.h"
+#include <algorithm>
 #include <csignal>
 #include <ctime>
 
@@ -54,6 +55,20 @@ Result<std::vector<CpuTimerState>> parse_cpu_timers(std::string_view text, HomeP
         timers.push_back(timer);
     }
     return timers;
+}
+
+void add_limit_timers(std::vector<CpuTimerState>& timers, const rlimit& limit, uint64_t used_ns) {
+    constexpr uint64_t second = 1'000'000'000;
+    auto add = [&](int signal, rlim_t seconds, uint64_t interval_ns) {
+        auto raises_it = [&](auto& t) {
+            return t.left_ns && !t.silent && (t.kind == CpuTimerState::Kind::limit ? t.number : t.signal) == signal;
+        };
+        if (seconds > CpuTimerState::kMostNs / second || std::ranges::any_of(timers, raises_it)) return;
+        auto end_ns = seconds * second;
+        timers.push_back({CpuTimerState::Kind::limit, signal, end_ns > used_ns ? end_ns - used_ns : 1, interval_ns});
+    };
+    if (limit.rlim_cur < limit.rlim_max) add(SIGXCPU, limit.rlim_cur, second);         // it comes again each second
+    add(SIGKILL, limit.rlim_max, 0);
 }
 
 }  // namespace omx

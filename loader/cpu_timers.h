@@ -3,6 +3,7 @@
 #pragma once
 #include "loader/image.h"
 #include <optional>
+#include <sys/resource.h>
 
 namespace omx {
 
@@ -20,5 +21,9 @@ int32_t id_of(const CpuClock&);
 // Those that timer_create has made, as if none were set: what is left of them only the process can ask. Fails with the reason why
 // a node couldn't keep one. `threads`: how many it has.
 Result<std::vector<CpuTimerState>> parse_cpu_timers(std::string_view text, HomePid, size_t threads);
+
+// Adds what a limit of CPU time still allows a process that has used so much: each kernel counts from zero. Not where a timer
+// raises its signal already, as that of an earlier move does, which knows better.
+void add_limit_timers(std::vector<CpuTimerState>&, const rlimit&, uint64_t used_ns);
 
 }  // namespace omx

@@ -80,7 +80,7 @@ struct CpuTimerState {
     enum class Kind : uint8_t {
         posix,              // of timer_create: `number` is its id
         interval,           // of setitimer: ITIMER_VIRTUAL, ITIMER_PROF
-        limit,              // RLIMIT_CPU, on the way home: the signal that it raises
+        limit,              // RLIMIT_CPU: `number` is the signal that it raises
     };
     Kind kind = Kind::posix;
     int32_t number = 0;

@@ -91,6 +91,13 @@ CpuTimer& interval_timer_of(GuestProcess& p, int32_t which) {
     timer.notify.sigev_signo = of_user ? SIGVTALRM : SIGPROF;
     return timer;
 }
+
+CpuTimer& limit_timer_of(GuestProcess& p, int32_t signal) {
+    auto& timer = p.cpu_timers[limit_timer(signal)];
+    timer.clock = {p.pid, HomeTid()};
+    timer.notify.sigev_notify = SIGEV_SIGNAL, timer.notify.sigev_signo = signal;
+    return timer;
+}
 }  // namespace
 
 // Home has made it: from now on it is looked after here, if what it measures is here.
@@ -239,36 +246,30 @@ std::optional<uint64_t> Worker::look_at(Process& p, int32_t id, CpuTimer& timer)
 // With what is left of them, and of a limit, which counts from another beginning at home.
 void Worker::collect_cpu_timers(Process& p, Image& image) {
     using Kind = CpuTimerState::Kind;
-    uint64_t raised = 0;
     for (auto& [id, timer] : p.cpu_timers) {
         auto left = to_ns(time_left(timer, read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0)).it_value);
         auto& how = timer.notify;
-        image.cpu_timers.push_back({id >= 0 ? Kind::posix : Kind::interval, id >= 0 ? id : interval_timer(id),
-                                    std::min(left, CpuTimerState::kMostNs), std::min(timer.interval_ns, CpuTimerState::kMostNs),
-                                    id_of(timer.clock), how.sigev_signo, reinterpret_cast<uint64_t>(how.sigev_value.sival_ptr),
-                                    timer.thread, how.sigev_notify == SIGEV_NONE});
-        if (left && how.sigev_notify != SIGEV_NONE) raised |= bit(how.sigev_signo);
+        auto [kind, number] = id >= 0                              ? std::pair(Kind::posix, id)
+                              : id == limit_timer(how.sigev_signo) ? std::pair(Kind::limit, how.sigev_signo)
+                                                                   : std::pair(Kind::interval, interval_timer(id));
+        image.cpu_timers.push_back({kind, number, std::min(left, CpuTimerState::kMostNs),
+                                    std::min(timer.interval_ns, CpuTimerState::kMostNs), id_of(timer.clock), how.sigev_signo,
+                                    reinterpret_cast<uint64_t>(how.sigev_value.sival_ptr), timer.thread, how.sigev_notify == SIGEV_NONE});
     }
     rlimit limit{};
     auto used = read_cpu_clock({p.pid, HomeTid()}, 0);
-    if (!used || prlimit(p.pid.value, RLIMIT_CPU, nullptr, &limit) < 0) return;
-    auto left_of = [&](rlim_t seconds) {
-        auto end = to_ns({static_cast<time_t>(std::min<rlim_t>(seconds, std::numeric_limits<time_t>::max())), 0});
-        return end > *used ? end - *used : 1;
-    };
-    // Who has been home before has timers for that, which know better. The soft one's signal comes again each second.
-    if (limit.rlim_cur != RLIM_INFINITY && !(raised & bit(SIGXCPU)))
-        image.cpu_timers.push_back({Kind::limit, SIGXCPU, left_of(limit.rlim_cur), kNsPerSecond});
-    if (limit.rlim_max != RLIM_INFINITY && !(raised & bit(SIGKILL)))
-        image.cpu_timers.push_back({Kind::limit, SIGKILL, left_of(limit.rlim_max), 0});
+    if (used && prlimit(p.pid.value, RLIMIT_CPU, nullptr, &limit) == 0) add_limit_timers(image.cpu_timers, limit, *used);
 }
 
 // Of a process that has arrived, with all its threads.
 void Worker::take_up_cpu_timers(Process& p, std::span<const CpuTimerState> timers) {
     for (auto& its : timers) {
-        bool posix = its.kind == CpuTimerState::Kind::posix;
-        if (!posix && (its.kind != CpuTimerState::Kind::interval || (!its.left_ns && !its.interval_ns))) continue;
-        auto& timer = posix ? p.cpu_timers[its.number] : interval_timer_of(p, its.number);
+        using Kind = CpuTimerState::Kind;
+        bool posix = its.kind == Kind::posix;
+        if (!posix && !its.left_ns && !its.interval_ns) continue;
+        auto& timer = posix                     ? p.cpu_timers[its.number]
+                      : its.kind == Kind::limit ? limit_timer_of(p, its.number)
+                                                : interval_timer_of(p, its.number);
         if (posix) {
             timer.clock = *cpu_clock(its.clock, p.pid, HomeTid(p.pid.value));
             timer.notify.sigev_notify = its.silent ? SIGEV_NONE : SIGEV_SIGNAL, timer.notify.sigev_signo = its.signal;

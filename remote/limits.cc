@@ -69,9 +69,12 @@ void Worker::follow_limit(Thread& t, const GuestCall& call) {
     auto wanted = std::exchange(t.wanted_limit, std::nullopt);
     bool any_process = call.nr == SYS_prlimit64;
     auto resource = static_cast<uint32_t>(call.args[any_process ? 1 : 0]);
-    if (!wanted || call.both) return;
+    if (!wanted) return;
     HomePid pid(any_process && call.args[0] ? static_cast<pid_t>(call.args[0]) : t.process->pid.value);
     auto p = guests_.process(pid);
+    if (p && resource == RLIMIT_CPU)                               // what was left of the old one says nothing now
+        for (int signal : {SIGXCPU, SIGKILL}) p->cpu_timers.erase(limit_timer(signal));
+    if (call.both) return;
     if (p && resource == RLIMIT_CORE) p->core.soft = wanted->rlim_cur;
     if (p && is_kept_here(resource)) limit(pid, resource, wanted->rlim_cur, wanted->rlim_max);
 }

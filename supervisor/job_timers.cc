@@ -1,5 +1,5 @@
 // Timers of CPU time count where their process runs: the node keeps them while it is away (remote/cpu_timers.cc), and at home they
-// are not set then. A limit of CPU time is such a timer once its process has come home: the kernel's own counts from zero there, and
+// are not set then. A limit of CPU time is such a timer once its process has moved: each kernel's own counts from zero, and
 // its number is not ours to change.
 #include <sys/syscall.h>
 #include <sys/time.h>
@@ -77,7 +77,7 @@ std::vector<SlotOp> Job::stop_cpu_timers(Thread& lead) {
     return ops;
 }
 
-// What was left of them.
+// What was left of them, and of its limit.
 void Job::note_stopped_timers(Thread& lead, Image& image) {
     auto at = own_place(lead);
     for (auto& timer : image.cpu_timers) {
@@ -89,11 +89,17 @@ void Job::note_stopped_timers(Thread& lead, Image& image) {
         };
         timer.left_ns = ns(was.it_value), timer.interval_ns = ns(was.it_interval);
     }
+    auto pid = lead.process->pid;
+    rlimit limit{};
+    timespec used{};
+    if (prlimit(pid.value, RLIMIT_CPU, nullptr, &limit) == 0 && clock_gettime(id_of({pid, HomeTid()}), &used) == 0)
+        add_limit_timers(image.cpu_timers, limit, static_cast<uint64_t>(used.tv_sec) * kSecond + static_cast<uint64_t>(used.tv_nsec));
 }
 
 // It stays at home after all. Its main thread sets them on its way out of the deputy's code.
 void start_cpu_timers_again(DeputyThread& lead, Image& image) {
     for (auto& timer : std::exchange(image.cpu_timers, {})) {
+        if (timer.kind == Kind::limit) continue;                   // the kernel's own has gone on
         if (timer.left_ns || timer.interval_ns) lead.told.waiting.push_back(set_call(timer, setting_of(timer)));
     }
 }

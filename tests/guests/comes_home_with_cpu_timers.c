@@ -8,10 +8,15 @@
 static volatile sig_atomic_t hits[65];
 static void handler(int signal) { hits[signal]++; }
 
+// The clock loses its time away whenever its thread comes home (docs/limits.md): only its steps forward count.
 static double used(void) {
+    static double last, sum;
     struct timespec t;
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-    return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
+    double now = (double)t.tv_sec + (double)t.tv_nsec / 1e9;
+    if (now > last) sum += now - last;
+    last = now;
+    return sum;
 }
 static void burn(double seconds) {
     for (double start = used(); used() < start + seconds;)

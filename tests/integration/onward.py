@@ -187,6 +187,19 @@ def case_sleep_ends_though_its_process_goes_from_job_to_job(ctx):
     ctx.end(process, b"x")
 
 
+def case_a_limit_of_cpu_time_counts_what_was_used_before_the_move(ctx):
+    code = ("import resource, signal, sys, time\nwarned = []\nsignal.signal(signal.SIGXCPU, lambda *_: warned.append(1))\n"
+            "resource.setrlimit(resource.RLIMIT_CPU, (2, 9))\nwhile time.process_time() < 1.2: sum(range(100000))\n"
+            "print(flush=True); sys.stdin.readline()\nwhile not warned: sum(range(100000))\nprint(time.process_time(), flush=True)")
+    process = ctx.start(["/usr/bin/python3", "-c", code])
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    ask(ctx, "migrate", process.pid, ctx.stage.node().address)
+    os.write(process.stdin.fileno(), b"\n")
+    used = float(read_line(process.stdout.fileno(), ctx.stage.timeout_s))
+    ctx.expect(1.95 < used < 2.8, f"a limit of 2 s has warned after {used} s")
+    ctx.end(process, b"")
+
+
 def case_timers_of_cpu_time_go_wherever_their_process_does(ctx):
     """Also back to it, if it can't leave after all."""
     process = ctx.start([ctx.guest("counts_its_cpu_time"), "by input"])
