@@ -123,6 +123,7 @@ Result<GuestCapture> capture_guest(HomePid pid, HomeTid through, const ContentFi
     auto maps = read_smaps(*process);
     if (!maps) return std::unexpected(maps.error());
     auto vdso = find_our_vdso(*process, *maps);
+    capture.own.reserve(maps->size()), capture.image.regions.reserve(maps->size());
     Regions regions(capture, find, vdso, sharing);
     auto missed = [&](const MapsEntry& e) {
         return std::ranges::none_of(nodes, [&](auto& r) { return r.start <= e.start && e.end <= r.end; });

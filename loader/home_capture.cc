@@ -201,6 +201,7 @@ Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegis
     auto maps = read_smaps(*process);
     if (!maps) return std::unexpected(maps.error());
     auto ours = find_our_vdso(*process, *maps);
+    capture.own.reserve(maps->size()), capture.image.regions.reserve(maps->size() + 1);
     Regions regions(capture, *process, others, registrar, steady, ours);
     for (const auto& e : *maps) OMX_TRY(regions.add(e));
     regions.finish();

@@ -127,7 +127,8 @@ CpuTimerState get_cpu_timer(Reader& r) {
 
 void get_lists(Reader& r, Image& i) {
     for (size_t n = get_count(r, kFileBytes); n > 0 && r.ok(); n--) i.files.push_back(FileKey::read(r));
-    for (size_t n = get_count(r, kRegionBytes); n > 0 && r.ok(); n--) i.regions.push_back(get_region(r));
+    i.regions.resize(get_count(r, kRegionBytes));
+    for (auto& g : i.regions) g = get_region(r);
     for (size_t n = get_count(r, kThreadBytes); n > 0 && r.ok(); n--) i.threads.push_back(get_thread(r));
     for (size_t n = get_count(r, kPendingBytes); n > 0 && r.ok(); n--) {
         auto tid = HomeTid(r.get<pid_t>());

@@ -91,13 +91,19 @@ uint32_t key_of(std::string_view fields) {
     return key % 16;
 }
 
+// The fields are of a fixed width, as a rule: so the flags are where they were the last time.
+size_t find_flags(std::string_view fields, size_t& last_time) {
+    if (!fields.substr(std::min(last_time, fields.size())).starts_with(kFlags)) last_time = fields.find(kFlags);
+    return std::min(last_time, fields.size());
+}
+
 Status add_entries(std::string_view text, std::vector<MapsEntry>& entries) {
-    while (!text.empty()) {
+    for (size_t flags_at = 0; !text.empty();) {
         size_t end = text.find('\n');
         std::string_view line = text.substr(0, end);
         MapsEntry e{};
-        if (parse_line(line, e)) {
-            end = std::min(text.find(kFlags, line.size()), text.size()) - 1;
+        if (!line.starts_with(kFlags) && parse_line(line, e)) {
+            end = line.size() + find_flags(text.substr(line.size()), flags_at) - 1;
             e.traits = key_of(text.substr(0, end)) * trait::first_of_key;
             entries.push_back(std::move(e));
         } else if (entries.empty()) {
@@ -156,6 +162,7 @@ bool may_have_guards(const std::vector<MapsEntry>& entries) {
 
 // Piece by piece: of ten thousand mappings this is 7 MB, and to make room for those takes half as long as to read them.
 Result<std::vector<MapsEntry>> read_smaps(const ProcDir& process) {
+    constexpr size_t kMany = 500, kMostAsARule = 65530;            // vm.max_map_count
     auto file = process.open_file("smaps", O_RDONLY);
     if (!file) return std::unexpected(file.error());
     std::vector<MapsEntry> entries;
@@ -164,6 +171,8 @@ Result<std::vector<MapsEntry>> read_smaps(const ProcDir& process) {
         auto n = ::read(file->get(), buffer.data() + used, buffer.size() - used);
         if (n < 0) return fail_errno("memory map");
         used += static_cast<size_t>(n);
+        if (n > 0 && used < buffer.size() / 2) continue;           // a read gives a page at most
+        if (entries.size() > kMany) entries.reserve(kMostAsARule);  // pages that aren't used cost nothing, to move ten thousand does
         std::string_view text(buffer.data(), used);
         auto end = n == 0 ? used : text.find('\n', std::min(text.rfind(kFlags), used)) + 1;    // of the last whole one
         OMX_TRY(add_entries(text.substr(0, end), entries));

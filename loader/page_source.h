@@ -2,6 +2,7 @@
 #pragma once
 #include "loader/address_gaps.h"
 #include "protocol/bytes.h"
+#include "protocol/page_buffer.h"
 #include "protocol/result.h"
 #include "protocol/types.h"
 #include "protocol/unique_fd.h"
@@ -39,6 +40,8 @@ public:
     // The next run of at most `most_bytes`, without pages of zeroes at its ends, but for those of files. nullopt: that
     // was all. An empty one: it has compared pages for a while, and the other side has them all.
     Result<std::optional<Run>> next(size_t most_bytes);
+    // Where the last run lies, if nothing else in there is needed any more: it may be taken, or exchanged for another.
+    PageBuffer* spent_buffer() { return to_compare_.bytes.empty() ? &buffer_ : nullptr; }
 
 private:
     PageSource(HomeTid tid, UniqueFd memory, UniqueFd pagemap, std::vector<PageRange> ranges)
@@ -60,7 +63,7 @@ private:
     std::shared_ptr<PageDigests> there_;           // likewise
     Run to_compare_;                               // in buffer_
     bool can_scan_ = true;             // PAGEMAP_SCAN, Linux 6.7
-    Bytes buffer_;
+    PageBuffer buffer_;
 };
 
 }  // namespace omx

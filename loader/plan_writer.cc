@@ -33,7 +33,10 @@ uint64_t plan_overhead_bytes(size_t operations) {
            kRunnerStackBytes + 2 * kPage;
 }
 
-PlanWriter::PlanWriter(uint64_t address) {
+std::string Doing::text() const { return where.end ? fmt::format("{} {:x}-{:x}", what, where.start, where.end) : what; }
+
+PlanWriter::PlanWriter(uint64_t address, size_t expected_operations) {
+    operations_.reserve(expected_operations), doings_.reserve(expected_operations);
     View code = runner_code();
     OMX_CHECK(code.size() <= kPage, "the runner's code is where the filter knows it");
     header_.magic = OMX_PLAN_MAGIC;
@@ -58,26 +61,26 @@ uint64_t PlanWriter::data(View bytes) {
     return at;
 }
 
-void PlanWriter::operation(omx_operation o, std::string text) {
+void PlanWriter::operation(omx_operation o, Doing doing) {
     operations_.push_back(o);
-    texts_.push_back(std::move(text));
+    doings_.push_back(doing);
 }
 
-void PlanWriter::call(std::string text, long number, std::array<uint64_t, 6> args, uint32_t flags) {
+void PlanWriter::call(Doing doing, long number, std::array<uint64_t, 6> args, uint32_t flags) {
     omx_operation o{.kind = OMX_CALL, .flags = flags, .number = static_cast<uint64_t>(number), .args = {}};
     std::copy(args.begin(), args.end(), o.args);
-    operation(o, std::move(text));
+    operation(o, doing);
 }
 
-void PlanWriter::copy(std::string text, uint64_t to, View bytes) {
-    operation({.kind = OMX_COPY, .flags = 0, .number = 0, .args = {to, data(bytes), bytes.size()}}, std::move(text));
+void PlanWriter::copy(Doing doing, uint64_t to, View bytes) {
+    operation({.kind = OMX_COPY, .flags = 0, .number = 0, .args = {to, data(bytes), bytes.size()}}, doing);
 }
 
 Result<Plan> PlanWriter::finish(uint64_t most_bytes) {
     header_.operation_count = operations_.size();
-    header_.operations = data(std::as_bytes(std::span(operations_)));
-    align(kPage);
-    header_.bytes = file_.size() + kRunnerStackBytes;
+    header_.operations = align(64);
+    auto operations = std::as_bytes(std::span(operations_));
+    header_.bytes = up_to_page(file_.size() + operations.size()) + kRunnerStackBytes;
     header_.stack_top = header_.address + header_.bytes - 8;        // as after a call instruction
     header_.parking = header_.address + header_.bytes;
     std::memcpy(file_.data(), &header_, sizeof header_);
@@ -89,7 +92,8 @@ Result<Plan> PlanWriter::finish(uint64_t most_bytes) {
     // The stack's pages are a hole behind the data.
     if (::ftruncate(plan.memfd.get(), static_cast<off_t>(header_.bytes)) != 0) return fail_errno("plan of the restore");
     OMX_TRY(write_all(plan.memfd.get(), file_));
-    plan.operations = std::move(texts_);
+    OMX_TRY(write_all(plan.memfd.get(), operations));
+    plan.operations = std::move(doings_);
     return plan;
 }
 

@@ -28,6 +28,7 @@ namespace omx {
 namespace {
 
 constexpr uint64_t kGiB = 1ull << 30;
+constexpr size_t kOtherOperations = 160;           // of a plan, at most: those that are not about a region
 
 // The runner's last steps, in a page that stays: munmap(rdi, rsi) takes the plan away, rt_sigreturn goes to the guest.
 constexpr unsigned char kLandingCode[] = {
@@ -124,7 +125,8 @@ Status place_plan(AddressGaps& taken, Places& p) {
 class Planner {
 public:
     Planner(const Image& image, const Places& places, std::span<const AddressRange> in_place)
-        : image_(image), places_(places), in_place_(in_place), clock_(node_vdso().functions), plan_(places.plan) {
+        : image_(image), places_(places), in_place_(in_place), clock_(node_vdso().functions),
+          plan_(places.plan, image.regions.size() + image.contents.size() * 2 + kOtherOperations) {
         for (auto& piece : in_place) there_.take(piece.start, piece.end);
     }
 
@@ -200,9 +202,7 @@ private:
         return {};
     }
 
-    static std::string text(const Region& g, std::string_view doing) {
-        return fmt::format("{} {:x}-{:x}", doing, g.start, g.end);
-    }
+    static Doing text(const Region& g, const char* doing) { return {doing, {g.start, g.end}}; }
 
     uint64_t number_of_file(const Region& g, uint32_t prot) {
         bool reads = g.kind == RegionKind::shared_anonymous && (g.traits & trait::never_written) && !(prot & PROT_WRITE);
@@ -335,8 +335,7 @@ private:
             plan_.call("blocking signals", SYS_rt_sigprocmask, {SIG_SETMASK, plan_.data(~uint64_t{0}), 0, 8});
         for (size_t i = 0; i < actions.size(); i++)
             if (actions[i].handler | actions[i].flags)             // what a handler for once leaves behind
-                plan_.call(fmt::format("setting the action of signal {}", i + 1), SYS_rt_sigaction,
-                           {i + 1, plan_.data(actions[i]), 0, 8});
+                plan_.call("setting the action of a signal", SYS_rt_sigaction, {i + 1, plan_.data(actions[i]), 0, 8});
     }
 
     // While it has one thread: with more, each takes the kernel some milliseconds.
@@ -396,7 +395,7 @@ private:
 
 // An upper bound: every region and content may want four operations and round up its data.
 uint64_t plan_bytes(const Image& image, size_t in_place) {
-    uint64_t bytes = plan_overhead_bytes(4 * (image.regions.size() + image.contents.size()) + in_place + 160);
+    uint64_t bytes = plan_overhead_bytes(4 * (image.regions.size() + image.contents.size()) + in_place + kOtherOperations);
     bytes += in_place * sizeof(omx_piece);
     for (const auto& c : image.contents) bytes += c.data.size() + 64;
     return page_up(bytes + image.auxv.size() + 64 * 64 + our_vdso().size() + 16 * kPage);

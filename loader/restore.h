@@ -34,6 +34,14 @@ View stub_elf();
 struct ListedCall { uint64_t number = 0; std::array<uint64_t, 4> args{}; };
 constexpr uint64_t kListedCalls = 19;
 
+// What an operation of a plan is for. There may be ten thousand, of which one at most is ever put into words.
+struct Doing {
+    Doing(const char* its_what, AddressRange its_where = {}) : what(its_what), where(its_where) {}
+    std::string text() const;
+    const char* what;
+    AddressRange where;
+};
+
 struct Plan {
     UniqueFd memfd;
     std::vector<int> files;        // borrowed descriptors, in Image::files order, then the node's
@@ -46,7 +54,7 @@ struct Plan {
     uint64_t scratch = 0;                   // a few hundred bytes that only we write to, once its code runs
     // Where the way into the guest is, between kStubReady and its own code: the plan and what stays of it.
     std::array<AddressRange, 2> way_in{};
-    std::vector<std::string> operations;    // text of each operation, for the error message of kStubReady
+    std::vector<Doing> operations;          // for the error message of kStubReady
 };
 // What every guest of a node maps besides its image; borrowed descriptors, -1: it doesn't. `island_code`,
 // `island_news`: island_file(), and the page shared with the worker; the guest has the island only if nothing of its

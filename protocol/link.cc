@@ -365,6 +365,26 @@ void Link::give(FrameType type, uint64_t id, Bytes& body) {
     link.watch();
 }
 
+// Only the other end's word says when its pages may be written to again: without that they are copied.
+void Link::lend(FrameType type, uint64_t id, View body, View tail, PageBuffer& buffer) {
+    send_leader();
+    auto& link = *impl_;
+    bool at_once = link.unseen && !tail.empty() && !link.held && link.queue.empty() && !link.send_error;
+    if (!at_once || !link.unseen->pipe_for_borrowed().fill(tail)) return send(type, id, body, Priority::bulk, tail);
+    auto& pages = link.unseen->pipe_for_borrowed();
+    ++link.counters.frames_out;
+    FrameHeader header{static_cast<uint32_t>(body.size() + tail.size()), static_cast<uint16_t>(type), link.seen(), id};
+    iovec pieces[] = {{&header, sizeof header}, {const_cast<std::byte*>(body.data()), body.size()},
+                      {const_cast<std::byte*>(tail.data()), tail.size()}};
+    size_t taken = link.hand_over(pieces, 2, true);
+    if (taken == sizeof header + body.size()) link.hand_over(pages, type == FrameType::pages ? kBigFramePatience : kBulkPatience);
+    if (pages.bytes() == 0) return link.unseen->borrow(joined(std::span(pieces).first(2)), tail, buffer);
+    link.queue.push(pieces, taken + tail.size() - pages.bytes(), false);
+    pages.clear();
+    buffer = {};                                               // the socket may hold some of it
+    link.watch();
+}
+
 Link::Together::Together(Link& link) : link_(link) { link_.impl_->held++; }
 
 Link::Together::~Together() {

@@ -4,6 +4,7 @@
 #pragma once
 #include "protocol/frames.h"
 #include "protocol/loop.h"
+#include "protocol/page_buffer.h"
 #include "protocol/page_pipe.h"
 #include "protocol/unique_fd.h"
 #include <deque>
@@ -90,6 +91,9 @@ public:
     // Urgent, and a big body that may have to be kept (keep_unseen) isn't copied but taken: another buffer is left in its
     // place.
     void give(FrameType, uint64_t id, Bytes& body);
+    // Bulk, and `tail` lies in `buffer`, from which the socket reads it without a copy if it can. Then the buffer is taken, and another
+    // one or an empty one is left in its place.
+    void lend(FrameType, uint64_t id, View body, View tail, PageBuffer& buffer);
     template <class F> requires requires(const F& f, Writer& w) { f.encode(w); }
     void send(FrameType type, uint64_t id, const F& message, Priority p = Priority::urgent) {
         scratch_.clear();

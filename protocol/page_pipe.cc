@@ -1,5 +1,6 @@
 #include "protocol/page_pipe.h"
 #include <fcntl.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 namespace omx {
@@ -61,14 +62,25 @@ bool PagePipe::fill(int file, uint64_t at, size_t bytes) {
     return true;
 }
 
+bool PagePipe::fill(View memory) {
+    clear();
+    if (!open()) return false;
+    iovec all{const_cast<std::byte*>(memory.data()), memory.size()};
+    return holds(vmsplice(in_.get(), &all, 1, SPLICE_F_NONBLOCK), memory.size());
+}
+
+// Behind the call that was to put them in. A part is of no use.
+bool PagePipe::holds(ssize_t got, size_t wanted) {
+    bytes_ = got > 0 ? static_cast<size_t>(got) : 0;
+    if (bytes_ == wanted) return true;
+    clear();
+    return false;
+}
+
 bool PagePipe::share(const PagePipe& other) {
     clear();
     if (!open()) return false;
-    auto got = tee(other.out_.get(), in_.get(), other.bytes_, SPLICE_F_NONBLOCK);
-    bytes_ = got > 0 ? static_cast<size_t>(got) : 0;
-    if (bytes_ == other.bytes_) return true;
-    clear();
-    return false;
+    return holds(tee(other.out_.get(), in_.get(), other.bytes_, SPLICE_F_NONBLOCK), other.bytes_);
 }
 
 void PagePipe::take(std::byte* to) {

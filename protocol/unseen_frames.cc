@@ -71,6 +71,26 @@ void UnseenFrames::take_over(const FrameHeader& header, Bytes& body) {
     ++count_;
 }
 
+void UnseenFrames::borrow(Bytes head, View tail, PageBuffer& buffer) {
+    bytes_ += head.size() + tail.size();
+    blocks_.push_back({.bytes = std::move(head), .borrowed = std::move(buffer), .tail = tail});
+    ++count_, ++borrowed_;
+    if (spare_buffers_.empty()) return;
+    buffer = std::move(spare_buffers_.back());
+    spare_buffers_.pop_back();
+}
+
+PagePipe& UnseenFrames::pipe_for_borrowed() {
+    if (!borrowed_pipe_) borrowed_pipe_ = std::make_unique<PagePipe>();
+    return *borrowed_pipe_;
+}
+
+void UnseenFrames::end_borrowing() {
+    borrowed_ = 0;
+    spare_buffers_.clear();
+    borrowed_pipe_.reset();
+}
+
 std::unique_ptr<PagePipe> UnseenFrames::share(const PagePipe& pages) {
     auto shared = spare_pages_ ? std::move(spare_pages_) : std::make_unique<PagePipe>();
     return shared->share(pages) ? std::move(shared) : nullptr;
@@ -78,6 +98,8 @@ std::unique_ptr<PagePipe> UnseenFrames::share(const PagePipe& pages) {
 
 void UnseenFrames::copy_pages() {
     for (auto& block : blocks_) {
+        Writer(block.bytes).raw(block.tail.data(), block.tail.size());
+        block.tail = {}, block.borrowed = {};
         auto pages = std::move(block.pages);
         if (!pages) continue;
         auto head = block.bytes.size();
@@ -86,6 +108,7 @@ void UnseenFrames::copy_pages() {
         pages->take(block.bytes.data() + head);
     }
     spare_pages_.reset(), used_pages_.reset();
+    end_borrowing();
 }
 
 bool UnseenFrames::seen(uint16_t frames) {
@@ -95,6 +118,7 @@ bool UnseenFrames::seen(uint16_t frames) {
 bool UnseenFrames::seen_exactly(uint64_t frames) {
     if (frames < seen_ || frames - seen_ > count_) return false;
     for (; seen_ < frames; ++seen_, --count_) drop_first();
+    if (borrowed_ == 0 && borrowed_pipe_) end_borrowing();
     return true;
 }
 
@@ -104,7 +128,8 @@ void UnseenFrames::drop_first() {
     bytes_ -= end - std::exchange(block.begin, end);
     if (block.begin < block.bytes.size()) return;
     if (block.pages) used_pages_ = std::move(block.pages);
-    bytes_ -= block.body.size();
+    if (!block.tail.empty()) spare_buffers_.push_back(std::move(block.borrowed)), --borrowed_;
+    bytes_ -= block.body.size() + block.tail.size();
     if (block.body.capacity() <= kSpareBytes && !block.body.empty()) spare_body_ = std::move(block.body);
     if (block.bytes.capacity() >= kBlockBytes) keep(std::move(block.bytes));
     blocks_.pop_front();

@@ -4,6 +4,7 @@
 // Most frames are small and over in microseconds: they lie one behind the other in memory that is used again and again.
 #pragma once
 #include "protocol/frames.h"
+#include "protocol/page_buffer.h"
 #include "protocol/page_pipe.h"
 #include <deque>
 #include <memory>
@@ -19,10 +20,14 @@ public:
     void add(Bytes frame, std::unique_ptr<PagePipe> pages = nullptr);
     // One whose body is taken, without a copy; a buffer that isn't needed any more is left in its place.
     void take_over(const FrameHeader&, Bytes& body);
+    // One that ends with `tail`, which lies in `buffer`. That is taken; one that the other end is done with is left in its place, or none.
+    void borrow(Bytes head, View tail, PageBuffer& buffer);
+    // The way of such a tail to the socket. It is closed when the last of them has been seen.
+    PagePipe& pipe_for_borrowed();
     // The same pages once more, to be added when they have left; null: there is no room for them.
     std::unique_ptr<PagePipe> share(const PagePipe&);
 
-    // Out of their pipes, all of which are closed.
+    // Out of their pipes, all of which are closed, and out of borrowed buffers.
     void copy_pages();
 
     // The other end has received so many frames, modulo 2^16. False: so many it can't have.
@@ -43,11 +48,14 @@ private:
         size_t begin = 0;
         std::unique_ptr<PagePipe> pages{};
         Bytes body{};
+        PageBuffer borrowed{};
+        View tail{};                          // in there
         size_t end_of_first() const;
-        bool is_full(size_t more) const { return pages || !body.empty() || bytes.capacity() - bytes.size() < more; }
+        bool is_full(size_t more) const { return pages || !body.empty() || !tail.empty() || bytes.capacity() - bytes.size() < more; }
     };
     void drop_first();
     void let_go_of_pages();
+    void end_borrowing();
     Bytes memory_for(size_t bytes);
     void keep(Bytes memory);
 
@@ -59,6 +67,9 @@ private:
     size_t spare_bytes_ = 0;
     Bytes spare_body_;
     std::unique_ptr<PagePipe> spare_pages_, used_pages_;
+    size_t borrowed_ = 0;                     // blocks with such a buffer; while there are some:
+    std::vector<PageBuffer> spare_buffers_;
+    std::unique_ptr<PagePipe> borrowed_pipe_;
 };
 
 }  // namespace omx

@@ -281,7 +281,7 @@ void Worker::start_image(Process& p, uint64_t notification, const CallArgs& args
     auto& r = *it->second;
     if (args[0] != 0) {
         auto operation =
-            args[1] < r.plan->operations.size() ? r.plan->operations[args[1]] : fmt::format("operation {}", args[1]);
+            args[1] < r.plan->operations.size() ? r.plan->operations[args[1]].text() : fmt::format("operation {}", args[1]);
         return image_failed(
             p.pid, fmt::format("{}: {}", operation, std::strerror(static_cast<int>(-static_cast<int64_t>(args[0])))));
     }

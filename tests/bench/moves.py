@@ -1,5 +1,5 @@
 """How long a process stands still while it moves, seen by who reads what it writes all the time."""
-import contextlib, os, subprocess, threading, time
+import contextlib, os, re, subprocess, threading, time
 
 from bed import BUILD, Bed, OMXSUP, ROUNDS, args, median_of, report
 from criu import Criu
@@ -46,13 +46,14 @@ def ticking(bed, mib, threads=0, mappings=0, *more):
 
 def moving(bed, *kind, other="home"):
     """Between the bed's node and home, or another node. (ms that it stood still on both ways, there, and back, and ms that all of
-    it took there, and back)"""
+    it took there, and back, and MiB that travelled there, and back)"""
     def ask(*asked):                                # where its supervisor is: its door is one of that host's
         words = bed.hosts.command(1, bed.home_cpu, [OMXSUP, *map(str, asked)])
         start = time.monotonic()
-        subprocess.run(words, check=True, stdout=subprocess.DEVNULL)
+        said = subprocess.run(words, check=True, stdout=subprocess.PIPE, text=True).stdout
         took.append((time.monotonic() - start) * 1e3)
-    took = []
+        travelled.append(float(re.search(r"([\d.]+) MiB travelled", said)[1]))
+    took, travelled = [], []
     with ticking(bed, *kind) as (process, ticks):
         attach = bed.hosts.command(1, bed.home_cpu, [OMXSUP, "attach", str(process.pid), "--to", bed.node])
         attached = subprocess.Popen(attach, stdout=subprocess.PIPE, env=bed.env)
@@ -61,7 +62,7 @@ def moving(bed, *kind, other="home"):
         def there_and_back():
             back = ticks.longest_while(lambda: ask("migrate", process.pid, other))
             there = ticks.longest_while(lambda: ask("migrate", process.pid, bed.node))
-            return there + back, there, back, took[-1], took[-2]
+            return there + back, there, back, took[-1], took[-2], travelled[-1], travelled[-2]
         try:
             return median_of(ROUNDS, there_and_back)
         finally:
@@ -96,6 +97,15 @@ def after_detach(bed):
     return median_of(3 * ROUNDS, once)
 
 
+def stop_and_copy(bed, how, mib, *kind):
+    """Of a process all of whose memory travels while it stands still, against the stream before and after."""
+    before, (_, there, back, _, _, *travelled), after = bed.pingpong("--stream"), moving(bed, mib, *kind), bed.pingpong("--stream")
+    stream = (before["stream_mb_s"] + after["stream_mb_s"]) / 2
+    for way, ms, in_all in zip(("there", "back"), (there, back), travelled):
+        report(f"moves: {mib} MiB {way}, against the stream, {how}", mib * 1.048576 / ms * 1e3 / stream, ">= 0.8", stream_mb_s=stream,
+               still_ms=ms, travelled_mib=in_all)
+
+
 def all_of(bed, where, wanted):
     if not wanted("moves"):
         return
@@ -106,23 +116,21 @@ def all_of(bed, where, wanted):
     ratio, seconds = after_detach(bed)
     report(f"moves: calls and clocks after detach, against native{where}", ratio, "1.00", native_s=seconds)
     mib = 256 if args.quick else 1024
-    stream = bed.pingpong("--stream")["stream_mb_s"]
     _, there, back, *took = moving(bed, mib)
-    with Bed(bed.hosts, without=["precopy"]) as bare:
-        _, *whole, _, _ = moving(bare, mib)
     with Bed(bed.hosts, without=["write-tracking"]) as old:
-        _, *by_digests, _, _ = moving(old, mib, 0, 0, "direct")
-    for way, ms, in_all, stopped, compared in zip(("there", "back"), (there, back), took, whole, by_digests):
-        rate = mib * 1.048576 / stopped * 1e3
+        by_digests = moving(old, mib, 0, 0, "direct")[1:3]
+    for way, ms, in_all, compared in zip(("there", "back"), (there, back), took, by_digests):
         report(f"moves: {mib} MiB {way}, stands still{where}", ms, "", "ms", in_all_ms=in_all)
         report(f"moves: {mib} MiB {way} where no kernel tells of writes, stands still{where}", compared, "", "ms")
-        report(f"moves: {mib} MiB {way} without pre-copy, against the stream{where}", rate / stream, ">= 0.8", stream_mb_s=stream,
-               still_ms=stopped)
+    # Its first round was in vain, but has made the pages there: twice its size travels.
+    stop_and_copy(bed, f"rewriting all of it{where}", mib, 4, 0, "rewrites")
+    with Bed(bed.hosts, without=["precopy"]) as bare:
+        stop_and_copy(bare, f"without pre-copy{where}", mib)
     with Bed(bed.hosts, node_cpu=bed.home_cpu) as other:
         for name, *size in (("a small process (2 MiB)", 2), ("200 threads", 2, 200), ("10,000 mappings", 2, 0, 10000),
                             (f"{mib} MiB", mib)):
             _, there, back, *took = moving(bed, *size, other=other.node)
-            report(f"moves: {name}, from node to node, stands still{where}", (there + back) / 2, "", "ms", in_all_ms=sum(took) / 2)
+            report(f"moves: {name}, from node to node, stands still{where}", (there + back) / 2, "", "ms", in_all_ms=sum(took[:2]) / 2)
     for size in (64, mib) if args.criu else ():
         ours, (still, took) = moving(bed, size)[1], moving_by_criu(bed, size)
         report(f"moves: {size} MiB there, standing still against CRIU{where}", ours / still, "< 1", ours_ms=ours, criu_ms=still,

@@ -46,11 +46,13 @@ struct End {
     uint64_t urgent_sent = 0, bulk_sent = 0, urgent_got = 0, bulk_got = 0;
     UniqueFd file;
     Bytes place;                                             // for the ends of big bulk frames, now and then
-    uint64_t in_place = 0;
+    uint64_t in_place = 0, used_again = 0;
+    PageBuffer buffer;
 
     void send(Random& random) {
         size_t size = random() % 8 ? random() % 200 : random() % 300'000;
         if (random() % 16 == 0) return send_pages();
+        if (random() % 6 == 0) return lend(size);
         if (random() % 8 == 0) {
             auto body = content(urgent_sent, size + 100'000);
             return link->give(FrameType::ping, urgent_sent++, body);
@@ -68,6 +70,16 @@ struct End {
         REQUIRE(pages.fill(file.get(), 100, whole.size() - 100));
         link->send(FrameType::ping, urgent_sent++, View(whole).first(100), pages);
         file.reset(memfd_create("pages", MFD_CLOEXEC));      // what the first one holds may have to leave once more
+    }
+    // A frame whose end lies in a buffer, which is written over as soon as it is ours again.
+    void lend(size_t size) {
+        auto whole = content(bulk_sent, 100 + size);
+        if (buffer.bytes().empty()) buffer = PageBuffer(320'000);
+        auto tail = buffer.bytes().first(whole.size() - 100);
+        std::ranges::copy(View(whole).subspan(100), tail.begin());
+        link->lend(FrameType::file_data, bulk_sent++, View(whole).first(100), tail, buffer);
+        used_again += !buffer.bytes().empty() && buffer.bytes().data() != tail.data();
+        std::ranges::fill(buffer.bytes(), std::byte{0xee});
     }
     // False: its connection has ended.
     bool receive() {
@@ -94,8 +106,9 @@ struct Ends {
     Random random;
     std::unique_ptr<Loop> loop = std::move(*Loop::make(LoopKind::epoll));
     End a, b;
+    bool stutters;
 
-    explicit Ends(unsigned seed) : random(seed) {
+    explicit Ends(unsigned seed, bool its_stutters = true) : random(seed), stutters(its_stutters) {
         auto [x, y] = connection();
         a.link = std::make_unique<Link>(std::move(x), *loop);
         b.link = std::make_unique<Link>(std::move(y), *loop);
@@ -111,6 +124,7 @@ struct Ends {
     std::pair<std::unique_ptr<Channel>, std::unique_ptr<Channel>> connection() {
         int ends[2];
         REQUIRE(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0);
+        if (!stutters) return {plain_channel(UniqueFd(ends[0])), plain_channel(UniqueFd(ends[1]))};
         return {std::make_unique<Stutterer>(UniqueFd(ends[0]), random),
                 std::make_unique<Stutterer>(UniqueFd(ends[1]), random)};
     }
@@ -169,6 +183,19 @@ TEST_CASE("rejoin: whenever connections break, every frame arrives once and in o
         ends.reconnect();
         ends.finish();
         CHECK(ends.a.in_place + ends.b.in_place > 0);
+    }
+}
+
+TEST_CASE("rejoin: buffers that were lent come back when their frames have been received, and not before") {
+    for (unsigned seed = 1; seed <= 3; ++seed) {
+        Ends ends(seed, false);
+        for (int step = 0; step < 300; ++step) {
+            ends.a.lend(ends.random() % 2 ? 60'000 : 300'000);         // the socket takes a part of the latter
+            if (ends.random() % 2) ends.b.send(ends.random);
+            if (ends.random() % 2) ends.finish();
+        }
+        ends.finish();
+        CHECK(ends.a.used_again > 0);
     }
 }
 

@@ -169,7 +169,7 @@ private:
         auto error = static_cast<int>(n.data.args[0]);
         size_t index = n.data.args[1];
         if (error && index < plan_.operations.size())
-            outcome_.error = fmt::format("{}: {}", plan_.operations[index], std::strerror(-error));
+            outcome_.error = fmt::format("{}: {}", plan_.operations[index].text(), std::strerror(-error));
         for (int fd : {0, 1, 2}) add_fd(n, output_.get(), fd);
     }
 
