@@ -52,11 +52,11 @@ void Worker::on_listener(Listener& l) {
 
 // While calls come in bursts home's answer is nearer than a sleep is short. With several guests' calls on their way there
 // is always something to be done: the loop does it, and is asked now and then, for others make calls meanwhile. Calls that
-// wait for something (a pipe's data, a child's end) don't count.
+// wait for something (a pipe's data, a child's end) don't count. Pages are sent by the loop alone.
 Status Worker::spin_for_reply() {
     const unsigned looks_per_turn = guests_.several() ? 3 : 16;      // others may call meanwhile
     Status fine;
-    while (fine && !ended_ && (clock_asked_ || calls_on_the_way_ - long_calls_ == 1)) {
+    while (fine && !ended_ && sending_.empty() && ahead_.empty() && (clock_asked_ || calls_on_the_way_ - long_calls_ == 1)) {
         auto frames = link_.counters().frames_in;
         auto news = [&] {
             if (spinner_.somebody_ran() || ++looks_ % looks_per_turn == 0) {

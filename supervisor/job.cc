@@ -61,7 +61,7 @@ Status Job::run() {
     if (setup_.colleagues) meet_colleagues();
     on_children();  // stops from before SIGCHLD was blocked
     Spinner::Clock::time_point burst_at{};
-    while (goes_on() && !may_end()) {
+    for (bool in_burst = false; goes_on() && !may_end();) {
         heard_at_.reset();
         while (!watched_.empty()) stop_watching(watched_.back());
         answer_senders();
@@ -71,12 +71,14 @@ Status Job::run() {
         go_on_emptying();
         bool more = send_files();
         more |= send_pages();
-        auto ran = loop_.run_once(more ? 0 : -1);
+        auto ran = loop_.run_once(more || in_burst ? 0 : -1);
         if (!ran) return std::unexpected(ran.error());
         if (heard_at_) spinner_.slept(*heard_at_ - idle_since), burst_at = *heard_at_;
         // What was asked for may have taken some turns of deputies. Until the burst is over the node wakes nobody.
-        bool burst = Spinner::Clock::now() - burst_at < spinner_.budget();
-        if (burst && link_.queued_bytes() == 0) OMX_TRY(spin());    // else the loop hears when the socket takes more
+        in_burst |= Spinner::Clock::now() - burst_at < spinner_.budget();
+        auto spun = in_burst ? spin() : false;
+        if (!spun) return std::unexpected(spun.error());
+        in_burst = *spun;
     }
     stay_on_node("its job is over");
     tell_askers();

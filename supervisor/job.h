@@ -43,7 +43,7 @@ private:
 
     // --- frames ---
     void answer_first_questions(int link, const std::function<bool()>& hear, int questions);
-    Status spin();
+    Result<bool> spin();
     bool hear();
     void heard_over(uint64_t lane);
     bool hear_link();

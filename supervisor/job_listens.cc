@@ -21,7 +21,9 @@ void Job::answer_first_questions(int fd, const std::function<bool()>& hear, int 
 
 // An answer has left: in a burst the next call is only microseconds away, and mostly comes where the last one came. The loop knows
 // of all others. To ask it has whoever calls next wake a poll: so that is done only now and then, unless they take turns.
-Status Job::spin() {
+// A burst may never end, while commands, timers and signals wait for the loop. True: it goes on behind a turn of that.
+Result<bool> Job::spin() {
+    constexpr auto kLongest = std::chrono::milliseconds(5);
     constexpr unsigned kLooksPerTurn = 16, kLately = 256;
     constexpr uint64_t kMuch = 64 << 10;         // the memory of a process that comes home is nothing but news, for a second or more
     Status fine;
@@ -40,12 +42,15 @@ Status Job::spin() {
         if (link_.counters().bytes_in - bytes >= kMuch) take_turn();
         return true;
     };
-    while (fine && link_up_ && !processes_.empty() && link_.queued_bytes() == 0 && spinner_.wait(news)) {
+    auto until = Spinner::Clock::now() + kLongest;
+    while (fine && link_up_ && !processes_.empty() && link_.queued_bytes() == 0 && sending_.empty() && spinner_.wait(news)) {
         tend_journeys();
         go_on_emptying();
         send_files();
+        if (fine && Spinner::Clock::now() > until) return true;
     }
-    return fine;
+    OMX_TRY(fine);
+    return false;
 }
 
 // ---- calls that may wait ----

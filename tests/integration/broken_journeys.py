@@ -109,3 +109,22 @@ def case_who_cannot_come_home_goes_on_where_it_is(ctx):
         ctx.expect(status == 125 and b"can't come home" in err, f"{words[0]}: {status} {err!r}")
     status, out, err = ctx.end(process)
     ctx.expect((status, first + out, err) == native, f"{status} {first + out!r} {err!r}, natively {native}")
+
+
+def case_who_calls_without_pause_keeps_nobody_from_moving(ctx):
+    """Its supervisor looks for the next call instead of sleeping, and has commands to hear and pages to send all the same."""
+    script = """import os, sys, threading
+if os.fork() == 0:
+    threading.Thread(target=lambda: (sys.stdin.read(), os._exit(0))).start()
+    file = os.open("/dev/zero", os.O_RDONLY)
+    while True: os.lseek(file, 0, os.SEEK_SET)
+memory = b"x" * (100 << 20)
+print(flush=True)
+os.wait()"""
+    node = ctx.stage.node()
+    process = ctx.start(["env", "OMXSUP_SPIN_US=100000", ctx.stage.omxsup, "run", "--on=" + node.address, "--stats=/dev/null", "--",
+                         "/usr/bin/python3", "-c", script])
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    for place in "home", node.address, "home", node.address:
+        ask(ctx, "migrate", process.pid, place)
+    ctx.expect(ctx.end(process, b"") == (0, b"", b""), "it has not ended well")
