@@ -155,16 +155,37 @@ def case_supervisor_dies_at_every_step_with_who_stays_behind(ctx):
 def case_supervisor_dies_at_every_step(ctx):
     """Who runs at home still goes on. A deputy is nothing without it, and no guest is left."""
     for journey in journeys(ctx, "out", "home", "onward", is_given_up=lambda *_: True):
-        if journey.way == "home" and journey.is_committed():       # it is just becoming itself again: either may be
-            journey.end(b"x")
-            continue
         journey.go(lambda: (os.kill(journey.supervisor, signal.SIGKILL), journey.wire.close()))
         if journey.way == "out" and journey.step in OUT[:2]:
             journey.is_whole(None)
         else:
             ended = journey.end(b"x")
-            runs_at_home = journey.way == "out" and journey.step == OUT[2]
+            # Either may be while it runs on beside its memory, and while it is just becoming itself again.
+            runs_at_home = (journey.way, journey.step) in (("out", OUT[2]), ("home", HOME[-1]))
             journey.expect(ended == (-signal.SIGKILL, b"", b"") or runs_at_home and ended == (0, b"whole\n", b""), f"{ended}")
+
+
+def case_supervisor_or_its_copy_fails_at_every_step_of_their_fork(ctx):
+    """These are no frames but system calls (supervisor/job_parts.cc), at which strace strikes. Without a copy it goes by way of home."""
+    copy_fails = ["socketpair:error=EMFILE:when=1", "clone:error=EAGAIN:when=1", "setsid:signal=KILL:when=1"]
+    supervisor_dies = ["clone:signal=KILL", "shutdown:signal=KILL"]
+    for fault in copy_fails + supervisor_dies if ctx.user.uid == os.getuid() else ():
+        journey = Journey(ctx, "parting", ("image_done", False), 1)
+        tracers = []
+        def lie_in_wait():
+            call = fault.partition(":")[0]
+            tracers.append(ctx.start(["strace", "-f", "-e", f"trace={call}", "-e", f"inject={fault}", "-p", str(journey.supervisor)]))
+            read_line(tracers[0].stderr.fileno(), ctx.stage.timeout_s)             # "attached"
+        status = journey.go(lie_in_wait)
+        tracers[0].terminate()
+        struck = tracers[0].communicate(timeout=ctx.stage.timeout_s)[1]
+        if fault in copy_fails:
+            journey.expect(re.search(rb"INJECTED|killed by SIGKILL", struck), f"{fault} hasn't happened: {struck!r}")
+            journey.expect(status == 0, f"{fault}: migrate has ended with {status}")
+            journey.is_whole(journey.node)
+        else:
+            ended = journey.end(b"x")
+            journey.expect(ended == (-signal.SIGKILL, b"whole\n" if fault.startswith("shutdown") else b"", b""), f"{fault}: {ended}")
 
 
 def case_process_is_killed_at_every_step(ctx):
