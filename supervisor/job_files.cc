@@ -64,7 +64,9 @@ void Job::ask_what_is_mapped(const Process& p) {
 }
 
 void Job::on_what_is_mapped(uint64_t question, std::string_view text) {
-    if (auto maps = parse_maps(text)) kept_.sweep(question, *maps, [this](uint64_t handle) { return files_.contains(handle); });
+    auto maps = parse_maps(text);
+    auto stale = maps ? kept_.sweep(question, *maps, [this](uint64_t handle) { return files_.contains(handle); }) : std::nullopt;
+    if (auto p = stale ? process(*stale) : nullptr) ask_home(*p, "a file that it has mapped shared has been changed");
 }
 
 // What is answered on the node is not seen here; and files tell another identity of other owners than us.

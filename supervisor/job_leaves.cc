@@ -95,6 +95,8 @@ Status Job::take_image(Process& p) {
         if (in_place) d.in_place = std::move(*in_place);           // else all goes once more
     }
     auto& image = d.capture.image;
+    for (auto& g : image.regions)
+        if (g.kind == RegionKind::shared_file) kept_.watch(p.pid, image.files[static_cast<size_t>(g.file)]);
     auto timers = cpu_timers_of(p);
     if (!timers) return std::unexpected(timers.error());
     image.cpu_timers = std::move(*timers);

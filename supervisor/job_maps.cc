@@ -85,6 +85,7 @@ void Job::answer_mmap(Thread& t, const ReplyHead& head) {
     auto key = register_file(*t.process, std::move(*file));
     if (key && args[5] >= key->bytes) key = fail("what it maps is behind the end of a file that may grow");
     if (!key) return reply(t, {0, kComeHome}, std::as_bytes(std::span(key.error().what)));
+    if (args[3] & MAP_SHARED) kept_.watch(t.process->pid, *key);
     Bytes attachment = encode_frame(*key);
     reply(t, {0, 0}, View(attachment));
 }

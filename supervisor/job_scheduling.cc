@@ -42,7 +42,7 @@ void Job::look_at_scheduling() {
     auto began = steady_clock::now();
     for (auto& [tid, t] : threads_) tell_scheduling(*t);
     for (auto& [pid, p] : processes_)
-        if (kept_.has_removed(pid)) ask_what_is_mapped(*p);
+        if (kept_.has_removed(pid) || kept_.has_changed(pid)) ask_what_is_mapped(*p);
     if (count_away() == 0) return;
     auto pause = std::max<nanoseconds>(seconds(1), kShareOfTime * (steady_clock::now() - began));
     scheduling_look_.ring_in(pause);

@@ -33,8 +33,25 @@ void KeptFiles::keep(HomePid pid, const FileKey& key, int fd) {
         known = file;
     }
     auto& its = of_[pid];
-    its.new_ones += its.own().insert_or_assign(identity(key), File{std::move(file), key.handle}).second;
+    auto [kept, is_new] = its.own().try_emplace(identity(key));
+    kept->second = {.fd = std::move(file), .handle = key.handle, .watched = kept->second.watched};
+    its.new_ones += is_new;
 }
+
+void KeptFiles::watch(HomePid pid, const FileKey& key) {
+    if (find(pid, key) >= 0) of_[pid].own()[identity(key)].watched = true;
+}
+
+// Not by its ctime: a library that an update replaces only loses its name. A store through a mapping sets the mtime, too.
+bool KeptFiles::is_stale(const Files::value_type& file) {
+    auto& [id, mtime_ns, ctime_ns, bytes] = file.first;
+    struct statx now;
+    if (!file.second.watched) return false;
+    if (statx(file.second.fd->get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_MTIME | STATX_SIZE, &now) < 0) return false;
+    return now.stx_size != bytes || now.stx_mtime.tv_sec * 1'000'000'000 + now.stx_mtime.tv_nsec != mtime_ns;
+}
+
+bool KeptFiles::has_changed(HomePid pid) const { return std::ranges::any_of(files_of(pid), is_stale); }
 
 void KeptFiles::inherit(HomePid parent, HomePid child) {
     if (auto theirs = of_.find(parent); theirs != of_.end()) of_.insert_or_assign(child, OfProcess{.files = theirs->second.files});
@@ -94,18 +111,26 @@ void KeptFiles::ask(HomePid pid, uint64_t question) {
     its.question = question, its.new_ones = 0;
 }
 
-void KeptFiles::sweep(uint64_t question, std::span<const MapsEntry> maps, const std::function<bool(uint64_t)>& is_on_its_way) {
+std::optional<HomePid> KeptFiles::sweep(uint64_t question, std::span<const MapsEntry> maps,
+                                        const std::function<bool(uint64_t)>& is_on_its_way) {
     auto its = std::ranges::find(of_, question, [](auto& each) { return each.second.question; });
-    if (its == of_.end() || maps.empty()) return;
+    if (its == of_.end() || maps.empty()) return std::nullopt;
     std::set<FileId> mapped;
     for (auto& e : maps) mapped.insert(e.id());
     auto& files = its->second.own();
+    bool has_stale = false;
+    for (auto& file : files) {
+        if (!is_stale(file) || is_on_its_way(file.second.handle)) continue;
+        file.second.watched = false;
+        has_stale |= std::ranges::any_of(maps, [&](auto& e) { return e.shared && e.id() == std::get<FileId>(file.first); });
+    }
     for (auto at = files.begin(); at != files.end();) {
         bool missed = !mapped.contains(std::get<FileId>(at->first)) && !is_on_its_way(at->second.handle);
         at = std::exchange(at->second.missed, missed) && missed ? files.erase(at) : std::next(at);
     }
     its->second.were_mapped = mapped.size();
     forget_closed();
+    return has_stale ? std::optional(its->first) : std::nullopt;
 }
 
 std::string link_of_descriptor(int fd) {

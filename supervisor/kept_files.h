@@ -2,7 +2,7 @@
 // again, whatever has become of their names. Natively a mapping keeps its file alive just so.
 //
 // That one is unmapped only the node's kernel hears. So the node is asked what a process still has, whenever that has mapped some more,
-// and while a big one that has been removed takes up room on its disk.
+// and while a big one that has been removed takes up room on its disk, or one that it had mapped shared has changed.
 #pragma once
 #include <functional>
 #include <map>
@@ -25,6 +25,8 @@ public:
     // `fd` is open on the file of that key. Without effect if it can't be opened once more for reading: an open file
     // of the process's own must not live longer than natively (its locks, its right to write).
     void keep(HomePid, const FileKey&, int fd);
+    // … and it is mapped shared, as a copy: it looked steady (Job::is_steady), but root may change it all the same.
+    void watch(HomePid, const FileKey&);
     void inherit(HomePid parent, HomePid child);
     void take_from(const KeptFiles& others, HomePid);
     void forget(HomePid);
@@ -36,9 +38,11 @@ public:
 
     bool has_many_new(HomePid) const;          // since the node was asked last
     bool has_removed(HomePid) const;
+    bool has_changed(HomePid) const;           // one that is watched
     void ask(HomePid, uint64_t question);
-    // The answer to that one. `is_on_its_way`: by handle, what the node is still about to map.
-    void sweep(uint64_t question, std::span<const MapsEntry>, const std::function<bool(uint64_t)>& is_on_its_way);
+    // The answer to that one. `is_on_its_way`: by handle, what the node is still about to map. Gives who has a stale copy
+    // mapped shared, once.
+    std::optional<HomePid> sweep(uint64_t question, std::span<const MapsEntry>, const std::function<bool(uint64_t)>& is_on_its_way);
 
 private:
     using Identity = std::tuple<FileId, int64_t, int64_t, uint64_t>;
@@ -47,6 +51,7 @@ private:
         std::shared_ptr<UniqueFd> fd;
         uint64_t handle = 0;
         bool missed = false;                   // in the last answer: its thread may not have had its turn yet
+        bool watched = false;
     };
     using Files = std::map<Identity, File>;
     struct OfProcess {
@@ -55,6 +60,7 @@ private:
         uint64_t question = 0;
         Files& own();
     };
+    static bool is_stale(const Files::value_type&);
     const Files& files_of(HomePid) const;
     void forget_closed();
 

@@ -4,6 +4,7 @@ import mmap
 import os
 import signal
 
+from attaching import ask
 from context import FAR_MODES, read_line, wait_until
 
 
@@ -79,6 +80,25 @@ def case_shared_file_mapped_by_others(ctx):
             where = ended(ctx, process, mode)
             why = f"a file that process {other.pid} has mapped shared, too, can't be on two machines at once"
             ctx.expect(any(place == "came home" and why in reason for place, reason in where), f"{mode}: {where}")
+
+
+def case_file_of_root_that_is_changed_under_a_shared_mapping(ctx):
+    """The guest has a copy, as of a library. It has mapped it there, or brought it along."""
+    code = ("import mmap, os, sys\nmemory = mmap.mmap(os.open(sys.argv[1], os.O_RDONLY), 0, prot=mmap.PROT_READ)\n"
+            "print(flush=True)\nwhile not memory[0]: pass\nprint(memory[0], flush=True)")
+    for moves in (False, True) if os.getuid() == 0 else ():
+        path = fresh_file(ctx)
+        os.chown(path, 0, -1)
+        node = ctx.stage.node()
+        process = ctx.start([ctx.stage.omxsup, "run", "--on=" + node.address, "--stats=stats", "--", "/usr/bin/python3", "-c", code, path])
+        says(ctx, process, moves, b"\n")
+        for place in ("home", node.address) if moves else ():
+            ask(ctx, "migrate", process.pid, place)
+        with open(path, "r+b") as file:
+            file.write(b"\7")
+        says(ctx, process, moves, b"7\n")
+        where = ended(ctx, process, moves)
+        ctx.expect(("came home", "a file that it has mapped shared has been changed") in where, f"{where}")
 
 
 def case_shared_memory_is_ahead_of_messages_without_inotify(ctx):
