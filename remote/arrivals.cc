@@ -25,6 +25,17 @@ namespace omx {
 
 using namespace std::chrono;
 
+void be_first_to_die(HomePid pid, bool is_first) {
+    std::array<char, 8> ours{};
+    std::string_view score = "1000";
+    if (!is_first) {
+        UniqueFd own(open("/proc/self/oom_score_adj", O_RDONLY | O_CLOEXEC));
+        score = read(own.get(), ours.data(), ours.size() - 1) > 0 ? ours.data() : "0";
+    }
+    UniqueFd its(open(fmt::format("/proc/{}/oom_score_adj", pid.value).c_str(), O_WRONLY | O_CLOEXEC));
+    if (write(its.get(), score.data(), score.size()) < 0) { OMX_DEBUG("{}: its oom_score_adj can't be set", pid.value); }
+}
+
 // What can't be fetched is asked for once more by its image, which says so then.
 void Worker::on_expect(const ExpectFrame& frame) {
     if (!clocks_.may_settle()) return expected_early_.push_back(frame);
@@ -90,6 +101,7 @@ void Worker::make_threads(Process& p) {
         if (auto made = make_threads(leader, std::span(threads).subspan(1)); !made)
             return image_failed(p.pid, made.error().what);
     write_thread(leader.tid, threads.front());
+    be_first_to_die(p.pid, false);
     OMX_DEBUG("{}: is here, with {} threads", p.pid.value, threads.size());
     link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
 }

@@ -35,6 +35,10 @@ struct GoingAhead {
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
 };
 
+// While a process is filled with its memory it is still whole where it comes from. If this node runs out of memory then, the kernel
+// is to kill that one, not the biggest, which may have no other place (oom_score_adj, proc(5); no privilege is needed).
+void be_first_to_die(HomePid, bool is_first);
+
 struct Arrival {
     std::vector<ThreadState> threads;      // as they were at home; the first is the main one
     int64_t monotonic = 0;                 // what its clock showed there when it stood still

@@ -140,6 +140,7 @@ Status Contents::on_data(uint64_t request, const FileData& data) {
     Error why =
         failed ? Error{fmt::format("home can't read the file: {}", std::strerror(data.error)), data.error} : Error{};
     bool is_there = f.mapped && data.data.data() == f.mapped.get() + f.received;
+    errno = ENOSPC;                                                          // of a write that is short
     if (!failed && !is_there &&
         pwrite(f.file.writer.get(), data.data.data(), data.data.size(), static_cast<off_t>(f.received)) != std::ssize(data.data)) {
         failed = true;

@@ -177,6 +177,7 @@ bool Worker::is_landing(Thread& t, int status) {
 
 void Worker::has_landed(Process& p) {
     auto landed = *std::exchange(p.landing, std::nullopt);
+    if (p.arrival) be_first_to_die(p.pid, true);
     if (p.arrival && !p.arrival->lazy.empty()) return watch_arrivals_files(p);
     if (p.arrival) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, {}});
     if (landed.come) bring_home(p, *landed.come, "");

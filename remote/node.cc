@@ -3,6 +3,7 @@
 #include "protocol/link.h"
 #include "protocol/load.h"
 #include "protocol/loop.h"
+#include "protocol/stderr.h"
 #include "remote/debug.h"
 #include "remote/neighbours.h"
 #include "remote/newcomers.h"
@@ -135,8 +136,8 @@ Status Node::start() {
     loop_.watch_readable(listener_.get(), [this] { on_connection(); });
     loop_.watch_readable(cache_.news(), [this] { cache_.take_in(); });
     if (options_.insecure)
-        fmt::print(stderr, "omxsup node: --insecure: whoever reaches {} can run any program here as user {}\n",
-                   bound_address(listener_.get(), *address), geteuid());
+        print_to_stderr("omxsup node: --insecure: whoever reaches {} can run any program here as user {}\n",
+                        bound_address(listener_.get(), *address), geteuid());
     fmt::print("omxsup node {} listening on {}\n", node_name(options_), bound_address(listener_.get(), *address));
     std::fflush(stdout);
     return {};
@@ -242,7 +243,7 @@ void Node::make_spare() {
     auto cache = cache_socketpair();
     int news[2], doors[2], side_doors[2];
     if (!cache || pipe2(news, O_CLOEXEC | O_NONBLOCK) < 0) {
-        fmt::print(stderr, "omxsup node: no descriptors left\n");
+        print_to_stderr("omxsup node: no descriptors left\n");
         return;
     }
     UniqueFd news_reader(news[0]), news_writer(news[1]);
@@ -254,7 +255,7 @@ void Node::make_spare() {
     if (getrandom(token.data(), token.size(), 0) != static_cast<ssize_t>(token.size())) return;
     pid_t daemon = getpid(), pid = fork();
     if (pid < 0) {
-        fmt::print(stderr, "omxsup node: can't make a session: {}\n", strerror(errno));
+        print_to_stderr("omxsup node: can't make a session: {}\n", strerror(errno));
         return;
     }
     if (pid == 0) {
@@ -337,7 +338,7 @@ int node_main(const NodeOptions& options) {
         if (done) node.end_sessions();
     }
     if (done) return 0;
-    fmt::print(stderr, "omxsup: {}\n", done.error().what);
+    print_to_stderr("omxsup: {}\n", done.error().what);
     return kOurFailure;
 }
 

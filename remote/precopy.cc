@@ -31,6 +31,7 @@ void Worker::give_rooms(Process& p, uint64_t notification) {
                  p.listener->install(notification, file.get(), kPlanFd);
     if (!given) return rooms_decided(p, false);
     p.rooms->given = true;
+    be_first_to_die(p.pid, true);
     p.listener->answer(notification, OMX_ROOMS_FIRST);
 }
 

@@ -2,6 +2,7 @@
 #include "loader/cpu.h"
 #include "loader/node_vdso.h"
 #include "loader/warm_up.h"
+#include "protocol/stderr.h"
 #include "remote/debug.h"
 #include "remote/pass_socket.h"
 #include "remote/sandbox.h"
@@ -23,10 +24,7 @@ constexpr uint32_t kGreatestPidMax = 1u << 22;                 // of any Linux
 constexpr uint32_t kLongestGrace = 86400;                      // seconds
 constexpr int kHeapAhead = 512 << 10;
 
-void complain(const std::string& line) {
-    auto text = fmt::format("omxsup node: {}\n", line);
-    if (write(STDERR_FILENO, text.data(), text.size()) < 0) { /* nobody reads our log */ }
-}
+void complain(const std::string& line) { print_to_stderr("omxsup node: {}\n", line); }
 
 LoopKind loop_kind(const std::string& link) {
     if (link == "io_uring") return LoopKind::io_uring;

@@ -9,6 +9,7 @@
 #include <fstream>
 
 #include "loader/task_status.h"
+#include "protocol/stderr.h"
 #include "supervisor/control.h"
 #include "supervisor/movers.h"
 #include "supervisor/progress.h"
@@ -129,10 +130,10 @@ uint64_t bytes_to_travel(HomePid pid, pid_t supervisor, Loop& loop) {
 int ps_main(const PsOptions& o) {
     auto loop = Loop::make(LoopKind::epoll);
     if (!loop) {
-        fmt::print(stderr, "omxsup: {}\n", loop.error().what);
+        print_to_stderr("omxsup: {}\n", loop.error().what);
         return kExitOurFailure;
     }
-    if (auto policy = own_policy(); !policy) fmt::print(stderr, "omxsup: {}\n", policy.error().what);
+    if (auto policy = own_policy(); !policy) print_to_stderr("omxsup: {}\n", policy.error().what);
     std::vector<PlacedFrame> processes;
     for (auto supervisor : supervisors()) take_processes(supervisor, **loop, processes);
     std::ranges::sort(processes, {}, [](auto& p) { return p.pid.value; });
@@ -185,7 +186,7 @@ Result<MovedFrame> ask_to_move(HomePid pid, Wish wish, const std::string& place)
         auto moved = next_word(**link, pid, called_off);
         bool last = !moved || moved->step != MovedFrame::Step::under_way;
         if (isatty(STDERR_FILENO))
-            fmt::print(stderr, "\r\033[K{}", last ? "" : progress.line(*moved, std::chrono::steady_clock::now(), columns_of(STDERR_FILENO)));
+            print_to_stderr("\r\033[K{}", last ? "" : progress.line(*moved, std::chrono::steady_clock::now(), columns_of(STDERR_FILENO)));
         if (moved && moved->step == MovedFrame::Step::failed)
             return fail(fmt::format("process {}: {}", pid.value, moved->text));
         if (last) return moved;

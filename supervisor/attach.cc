@@ -13,6 +13,7 @@
 
 #include "loader/common_files.h"
 #include "loader/task_status.h"
+#include "protocol/stderr.h"
 #include "supervisor/asking.h"
 #include "supervisor/seizing.h"
 #include "supervisor/supervise.h"
@@ -83,7 +84,7 @@ Status may_be_attached(HomePid pid) {
 }
 
 int failed(std::string_view what) {
-    fmt::print(stderr, "omxsup: {}\n", what);
+    print_to_stderr("omxsup: {}\n", what);
     return kExitOurFailure;
 }
 

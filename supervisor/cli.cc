@@ -1,4 +1,5 @@
 #include "supervisor/cli.h"
+#include "protocol/stderr.h"
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <charconv>
@@ -221,7 +222,7 @@ struct {
 
 std::unexpected<Finished> wrong(std::string what) {
     for (char& c : what) c = c == '\n' ? ' ' : c;      // one line, whatever CLI11 has to say
-    fmt::print(stderr, "omxsup: {} (see omxsup --help)\n", what);
+    print_to_stderr("omxsup: {} (see omxsup --help)\n", what);
     return std::unexpected(Finished{kExitOurFailure});
 }
 

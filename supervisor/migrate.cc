@@ -1,5 +1,6 @@
 #include "supervisor/migrate.h"
 
+#include "protocol/stderr.h"
 #include "supervisor/asking.h"
 #include "supervisor/attach.h"
 #include "supervisor/greeting.h"
@@ -46,7 +47,7 @@ int move_main(const MoveOptions& o) {
     let_interrupt_call_off();
     auto moved = move(o);
     if (!moved) {
-        fmt::print(stderr, "omxsup: {}\n", moved.error().what);
+        print_to_stderr("omxsup: {}\n", moved.error().what);
         if (was_interrupted()) raise(SIGINT);
         return kExitOurFailure;
     }

@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <random>
 
+#include "protocol/stderr.h"
 #include "supervisor/command.h"
 #include "supervisor/stats.h"
 #include "supervisor/supervise.h"
@@ -19,7 +20,7 @@ namespace omx {
 namespace {
 
 int complain(std::string_view what, int status) {
-    fmt::print(stderr, "omxsup: {}\n", what);
+    print_to_stderr("omxsup: {}\n", what);
     return status;
 }
 

@@ -254,3 +254,14 @@ def case_link_that_is_cut(ctx):
         process = ctx.start([*far, "echo", "again"], preexec_fn=None)
         out, err = process.communicate(b"", timeout=ctx.stage.timeout_s)
         ctx.expect((process.returncode, out, err) == (0, b"again\n", b""), f"{process.returncode} {out!r} {err!r}")
+
+
+def case_nobody_can_be_told(ctx):
+    """Our status is the same, and a node serves on."""
+    with open("/dev/full", "w") as full:
+        for words in ["run", "--on=unix:/nowhere", "true"], ["migrate", "1", "home"], ["nonsense"]:
+            status = ctx.end(ctx.start([ctx.stage.omxsup, *words], stderr=full), b"")[0]
+            ctx.expect(status == 125, f"{words}: {status}")
+    node = ctx.stage.node(["--insecure"], under=("sh", "-c", 'exec "$@" 2> /dev/full', "sh"))
+    ran = ctx.run([ctx.stage.omxsup, "run", "--on=" + node.address, "echo", "served"])
+    ctx.expect(ran == (0, b"served\n", b""), f"{ran}")

@@ -24,6 +24,12 @@ JOURNEYS = {"out": OUT, "home": HOME, "onward": OUT, "parting": OUT}
 NUMBERS = itertools.count()
 
 
+def is_guest(pid, of):
+    """Or the stub that is to become it."""
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/status") as status:
+        return re.search(rf"NSpid:\t\d+\t{of}\n", status.read())
+
+
 class Journey:
     """Of a process with memory enough for some to go ahead. `parting`: its parent, a shell, stays behind."""
     def __init__(self, ctx, way, step, grace_s):
@@ -64,9 +70,7 @@ class Journey:
 
     def guests(self):
         """On which nodes it has a process. A stub that waits for it is none yet."""
-        def has_it(pid):
-            with contextlib.suppress(OSError), open(f"/proc/{pid}/status") as status:
-                return re.search(rf"NSpid:\t\d+\t{self.pid}\n", status.read()) and processes.name_of(pid) != "stub"
+        has_it = lambda pid: is_guest(pid, self.pid) and processes.name_of(pid) != "stub"
         return [node for node in {self.first, self.node} if any(map(has_it, processes.descendants(node.pid)))]
 
     def is_whole(self, on):
@@ -186,6 +190,19 @@ def case_supervisor_or_its_copy_fails_at_every_step_of_their_fork(ctx):
         else:
             ended = journey.end(b"x")
             journey.expect(ended == (-signal.SIGKILL, b"whole\n" if fault.startswith("shutdown") else b"", b""), f"{fault}: {ended}")
+
+
+def case_who_arrives_is_first_to_die_while_it_has_another_place(ctx):
+    """If the node runs out of memory."""
+    def score(journey):
+        there = [pid for pid in processes.descendants(journey.node.pid) if is_guest(pid, journey.pid) and not processes.has_ended(pid)]
+        return [open(f"/proc/{pid}/oom_score_adj").read() for pid in there]
+    usual = [open("/proc/self/oom_score_adj").read()]
+    for step, wanted in (("expected", ["1000\n"]), ("ready", ["1000\n"]), ("image_done", usual)) if ctx.user.uid == os.getuid() else ():
+        journey, seen = Journey(ctx, "out", (step, False), 60), []
+        journey.go(lambda: seen.extend(score(journey)))
+        journey.expect(seen == wanted, f"its score is {seen}")
+        journey.is_whole(journey.node)
 
 
 def case_process_is_killed_at_every_step(ctx):
