@@ -15,6 +15,7 @@
 #include "loader/shared_parts.h"
 #include "protocol/reasons.h"
 #include "protocol/unique_fd.h"
+#include "supervisor/memory_left.h"
 #include "supervisor/segments.h"
 #include "supervisor/slots.h"
 
@@ -41,7 +42,8 @@ struct ComingMemory {
 struct ComingAhead {
     std::vector<Room> rooms;
     bool made = false, told = false, there = false;
-    bool whole = true;                   // all that has come could be written
+    std::string_view trouble;            // why not all that has come has been written
+    MemoryBudget budget;
     uint64_t bytes = 0;
 };
 
@@ -90,6 +92,7 @@ struct Homecoming {
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
     std::optional<std::chrono::steady_clock::time_point> runs_since;     // the first of its threads
     uint64_t bytes = 0;                  // of its memory that have come
+    MemoryBudget budget;
     uint64_t vdso_at = 0, vdso_was = 0;  // where the machine's own vDSO has gone, and from where
 
     // Who had to come, for a call that only home can make, can't go on there; nor can one whose relatives are here with their

@@ -144,6 +144,7 @@ void Job::on_pages(const PagesFrame& pages) {
         if (!lie_in(h.image->regions, pages.address, pages.address + pages.data.size()))
             return link_lost({"the node sent memory home that the process doesn't have"});
         h.bytes += pages.data.size();
+        if (!h.budget.allows(p->pid, pages.data.size()) && h.may_stay()) return cannot_come_home(*p, kNoMemoryLeft);
         if (!fill(h, pages.address, pages.data)) return cannot_come_home(*p, "its memory can't be written");
         if (h.borrowed) note_pages(*h.borrowed, pages);
     }

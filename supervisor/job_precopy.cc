@@ -154,10 +154,13 @@ void Job::on_pages_ahead(const PagesFrame& pages) {
     if (!p || p->homecoming || !p->coming_ahead || !p->coming_ahead->there || pages.data.empty()) return;
     AddressRange range{pages.address, pages.address + pages.data.size()};
     if (!lie_in(p->coming_ahead->rooms, {&range, 1})) return link_lost({"the node sent memory ahead that it didn't announce"});
+    auto& ahead = *p->coming_ahead;
+    ahead.bytes += pages.data.size();
+    if (!ahead.trouble.empty()) return;
     ProcessMemory memory;
     memory.through(ending_thread(*p).tid);                         // its main one may have ended
-    p->coming_ahead->bytes += pages.data.size();
-    p->coming_ahead->whole &= memory.fill(GuestAddr(pages.address), pages.data);
+    if (!ahead.budget.allows(p->pid, pages.data.size())) ahead.trouble = kNoMemoryLeft;
+    else if (!memory.fill(GuestAddr(pages.address), pages.data)) ahead.trouble = "its memory can't be written";
 }
 
 // Rooms in which nothing has come go, and their regions are mapped as all others are. Who was made just when his parent's deputy
@@ -166,7 +169,7 @@ Status Job::plan_rooms(Process& p, const std::vector<MapsEntry>& maps) {
     auto& h = *p.homecoming;
     auto ahead = std::move(p.coming_ahead);
     p.still_watched.reset();
-    if (!h.in_place.empty() && !ahead->whole) return fail("its memory can't be written");
+    if (!h.in_place.empty() && !ahead->trouble.empty()) return fail(std::string(ahead->trouble));
     AddressGaps there;
     for (auto& piece : h.in_place) there.take(piece.start, piece.end);
     std::vector<SlotOp> ops;

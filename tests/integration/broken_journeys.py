@@ -2,12 +2,13 @@
 import contextlib
 import itertools
 import os
+import pathlib
 import signal
 import struct
 import subprocess
 import time
 
-from attaching import ask, attach
+from attaching import ask, attach, refused
 from context import read_line
 from fake_node import FakeNode
 from harness.frames import ARRIVAL, EXPECT, EXPECTED, IMAGE_DONE, KILL, PAGES, READY, text
@@ -128,3 +129,19 @@ os.wait()"""
     for place in "home", node.address, "home", node.address:
         ask(ctx, "migrate", process.pid, place)
     ctx.expect(ctx.end(process, b"") == (0, b"", b""), "it has not ended well")
+
+
+def case_who_is_asked_home_stays_away_while_memory_is_short_there(ctx):
+    """Whether its pages come ahead or not. What the kernel says of that is replaced, which takes root."""
+    for options in ((), ("--without=precopy",)) if ctx.user.uid == 0 else ():
+        told = pathlib.Path(ctx.stage.directory, "meminfo")
+        told.write_text("MemAvailable: 1000 kB\n")
+        process = ctx.start(["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /proc/meminfo && exec "$@"', str(told), ctx.stage.omxsup,
+                             "run", "--on=" + ctx.stage.node(options).address, "--", ctx.guest("keeps_its_memory"), "by input"])
+        read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+        said = refused(ctx, "migrate", process.pid, "home")
+        ctx.expect(b"not enough memory" in said, f"{options}: {said!r}")
+        told.write_text("MemAvailable: 1000000 kB\n")
+        ask(ctx, "migrate", process.pid, "home")
+        ended = ctx.end(process, b"x")
+        ctx.expect(ended == (0, b"whole\n", b""), f"{options}: {ended}")
