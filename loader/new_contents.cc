@@ -154,6 +154,11 @@ int NewContents::fd() const { return impl_->news.get(); }
 
 void NewContents::add(std::string owner, const FileKey& key, std::shared_ptr<const UniqueFd> file) {
     auto& i = *impl_;
+    try {
+        if (!i.thread.joinable()) i.thread = std::jthread([&i](std::stop_token stop) { i.work(std::move(stop)); });
+    } catch (const std::system_error&) {
+        return;                                    // at a limit of processes the node does without this file
+    }
     {
         std::lock_guard lock(i.mutex);
         uint64_t bytes = key.bytes;                // which are memory, too, and on a busy machine wait for long
@@ -161,7 +166,6 @@ void NewContents::add(std::string owner, const FileKey& key, std::shared_ptr<con
         if (i.waiting.size() >= kWaitingAtMost || bytes > i.limit_bytes) return;
         i.waiting.push_back({std::move(owner), key, std::move(file)});
     }
-    if (!i.thread.joinable()) i.thread = std::jthread([&i](std::stop_token stop) { i.work(std::move(stop)); });
     i.changed.notify_one();
 }
 

@@ -205,6 +205,7 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::neighboured: return "neighboured";
         case FrameType::join_pages: return "join_pages";
         case FrameType::passed: return "passed";
+        case FrameType::ending: return "ending";
         case FrameType::stays: return "stays";
     }
     return "unknown";
@@ -216,14 +217,13 @@ const char* name(FrameType type) { return name_of(type); }
 
 // Asked once per frame that arrives, so without looking at the names.
 bool known(FrameType type) {
-    static constexpr uint64_t set = [] {
-        uint64_t bits = 0;
-        for (unsigned n = 0; n < 64; ++n)
-            if (std::string_view(name_of(static_cast<FrameType>(n))) != "unknown") bits |= uint64_t{1} << n;
-        return bits;
+    static constexpr auto has_name = [] {
+        std::array<bool, 128> all{};
+        for (unsigned n = 0; n < all.size(); ++n) all[n] = std::string_view(name_of(static_cast<FrameType>(n))) != "unknown";
+        return all;
     }();
     auto n = static_cast<unsigned>(type);
-    return n < 64 && (set >> n & 1);
+    return n < has_name.size() && has_name[n];
 }
 
 namespace {

@@ -13,7 +13,7 @@
 
 namespace omx {
 
-constexpr uint32_t kProtocolVersion = 27;
+constexpr uint32_t kProtocolVersion = 28;
 constexpr size_t kMostTold = 1024;           // calls of one thread that nobody waits for, between two that have a reply
 constexpr uint32_t kMaxFrameBytes = 64u << 20;     // bounds what is allocated before a frame is understood
 
@@ -73,6 +73,7 @@ enum class FrameType : uint16_t {
     neighboured = 61, // node -> home: there is that connection, or can't be (body as of expected)
     join_pages = 62,  // node -> node, first on such a connection, instead of hello
     passed = 63,      // node -> home: so many bytes have gone over it
+    ending = 64,      // node -> home: it is to end, and waits until this job has left it
     // Between a supervisor and the commands that ask it for something (supervisor/control.h), on one machine:
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is

@@ -55,15 +55,16 @@ public:
     Node(const NodeOptions& options, Loop& loop)
         : options_(options), loop_(loop), cache_(options.cache_bytes, big_pages(options)),
           newcomers_(loop, [this](UniqueFd socket, FirstFrame first) {
-              if (ending_) return;
               first == FirstFrame::hello ? begin_job(std::move(socket)) : join_session(std::move(socket), first);
           }) {}
     Status start();
-    Status serve();            // until SIGTERM or SIGINT
+    Status serve();            // until it is asked to end and its jobs have gone home, or it is asked again
     void end_sessions();
 
 private:
     void on_signal();
+    void send_jobs_home();
+    size_t jobs() const;
     void on_connection();
     void begin_job(UniqueFd);
     void join_session(UniqueFd, FirstFrame);
@@ -86,7 +87,7 @@ private:
     pid_t spare_ = 0;
     UniqueFd spare_door_;
     Load load_;
-    bool ending_ = false;
+    unsigned asked_to_end_ = 0;                // times
 };
 
 // The kernel takes the file's being open as the wish: an idle CPU then polls instead of halting.
@@ -145,13 +146,13 @@ Status Node::start() {
 
 Status Node::serve() {
     auto look_again_us = kSpareDelayUs;
-    while (!ending_) {
+    while (asked_to_end_ == 0 || (asked_to_end_ == 1 && jobs() > 0)) {
         auto wait_us = newcomers_.look_at_clock();
         if (!spare_) wait_us = wait_us < 0 ? look_again_us : std::min(wait_us, look_again_us);
         auto turn = loop_.run_once(wait_us);
         if (!turn) return std::unexpected(turn.error());
         look_again_us = *turn ? kSpareDelayUs : kNextLookUs;
-        if (!*turn && !spare_ && has_free_cpu()) make_spare();
+        if (!*turn && !spare_ && !asked_to_end_ && has_free_cpu()) make_spare();
     }
     return {};
 }
@@ -165,8 +166,22 @@ bool Node::has_free_cpu() const {
 void Node::on_signal() {
     signalfd_siginfo info;
     while (read(signals_.get(), &info, sizeof info) == sizeof info)
-        if (info.ssi_signo != SIGCHLD) ending_ = true;
+        if (info.ssi_signo != SIGCHLD && ++asked_to_end_ == 1) send_jobs_home();
     reap();
+}
+
+// Nothing may be lost by a ^C. Until they have left they are served as ever: a link that is broken may be joined anew.
+void Node::send_jobs_home() {
+    for (auto& [pid, s] : sessions_) (void)pass_socket(s.side_door.get(), -1, 0, Joins::no_more);
+    if (auto count = jobs())
+        print_to_stderr("omxsup node: asked to end: waits for {} to go home; asked again before that, it ends what is here\n",
+                        count == 1 ? "1 job" : fmt::format("{} jobs", count));
+}
+
+// A session has told whose it is, or is about to.
+size_t Node::jobs() const {
+    auto has_job = [this](auto& s) { return s.first != spare_ && (s.second.news || !s.second.owner.empty()); };
+    return static_cast<size_t>(std::ranges::count_if(sessions_, has_job));
 }
 
 void Node::reap() {
@@ -180,7 +195,7 @@ void Node::reap() {
         sessions_.erase(it);
         if (pid == spare_) spare_ = 0;
         // Who runs one short job after the other is about to come with the next.
-        if (!spare_ && !ending_ && sessions_.empty()) make_spare();
+        if (!spare_ && !asked_to_end_ && sessions_.empty()) make_spare();
     }
 }
 
@@ -202,6 +217,7 @@ void Node::on_connection() {
 }
 
 void Node::begin_job(UniqueFd socket) {
+    if (asked_to_end_) return refuse(std::move(socket), "the node is ending");
     if (!spare_) make_spare();
     if (!spare_) return refuse(std::move(socket), "the node can't make another process or descriptor");
     auto passed = pass_socket(spare_door_.get(), socket.get());

@@ -13,12 +13,13 @@ void Worker::on_side_door() {
     if (taken.gone) loop_.unwatch_readable(setup_.side_door.get());      // the daemon has ended
     HomePid pid(static_cast<pid_t>(taken.number));
     if (!taken.gone && taken.as == Joins::pages_out) return take_way_out(std::move(taken.socket), pid);
+    if (!taken.gone && taken.as == Joins::no_more) return link_.send(FrameType::ending, 0, View());
     if (!taken.socket) return;
     switch (taken.as) {
         case Joins::lane: return take_lane(std::move(taken.socket), taken.number);
         case Joins::link: return go_on_over(std::move(taken.socket), taken.number);
         case Joins::pages_in: return take_way_in(std::move(taken.socket), pid);
-        case Joins::pages_out: return;
+        case Joins::pages_out: case Joins::no_more: return;
     }
 }
 

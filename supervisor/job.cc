@@ -192,6 +192,8 @@ void Job::on_frame(const Frame& f) {
             return with(&Job::on_clock_ask);
         case FrameType::ping:
             return link_.send(FrameType::pong, f.id, f.body);
+        case FrameType::ending:
+            return end_at_home(fmt::format("node {} is ending", setup_.node_name), "");
         case FrameType::pong:
             return on_signal_arrived(f.body);
         default:

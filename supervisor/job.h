@@ -164,6 +164,7 @@ private:
     static void go_on_at_home(const Process&, HomeTid, int signal = 0);
 
     void on_asked_to_end();
+    void end_at_home(std::string_view why, std::string_view warning);
     void let_go_who_is_home();
     size_t count_away() const;
     bool may_end() const;
@@ -545,7 +546,7 @@ private:
     std::chrono::milliseconds look_again_in_{1};
     std::vector<Debugger> debuggers_;
     UniqueFd signals_;                                         // signalfd of SIGCHLD and of what asks to end
-    bool asked_to_end_ = false;
+    bool asked_to_end_ = false, signalled_ = false;
     SharedFiles shared_{[this](HomePid pid) {
         auto p = process(pid);
         return p && (p->away || (p->departure && p->departure->step > Departure::Step::stopping));

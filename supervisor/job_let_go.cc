@@ -161,18 +161,20 @@ void Job::go_on_at_home(const Process& p, HomeTid tid, int signal) {
 // By SIGTERM, SIGINT or SIGHUP. Nothing may be lost by that (F15): what is at home goes on untraced, what is away comes
 // home and does so, too. Only a second one kills.
 void Job::on_asked_to_end() {
-    auto away = count_away();
-    if (asked_to_end_) {
+    if (std::exchange(signalled_, true)) {
         say_job_is_over(link_);
         _exit(1);  // EXITKILL ends those that are away
     }
+    end_at_home("asked to end", "; asked again before that, it ends them");
+}
+
+// Likewise when its node is to end.
+void Job::end_at_home(std::string_view why, std::string_view warning) {
+    auto away = count_away();
     asked_to_end_ = true;
     for (auto& [pid, p] : processes_) p->called_off = false, ask_home(*p, kAsked);
-    if (away)
-        say(fmt::format("asked to end: {} process{} home; asked again before that, it ends them", away,
-                        away == 1 ? " comes" : "es come"));
-    else
-        write_stats();
+    if (away) say(fmt::format("{}: {} process{} home{}", why, away, away == 1 ? " comes" : "es come", warning));
+    else write_stats();
 }
 
 // A journey can't be: whoever is at home goes on without us, or as soon as he is out of our code. Others may be away.

@@ -145,3 +145,36 @@ def case_who_is_asked_home_stays_away_while_memory_is_short_there(ctx):
         ask(ctx, "migrate", process.pid, "home")
         ended = ctx.end(process, b"x")
         ctx.expect(ended == (0, b"whole\n", b""), f"{options}: {ended}")
+
+
+def case_node_that_is_asked_to_end_sends_its_guests_home(ctx):
+    """Also one of the two nodes of a job."""
+    for spread in False, True:
+        node = ctx.stage.node(under=("nice", "-n", "0"))
+        places = ["--spread", f"--on={node.address},{ctx.stage.node().address}"] if spread else ["--on=" + node.address]
+        process = ctx.start([ctx.stage.omxsup, "run", *places, "--", "sh", "-c", '"$0" "by input" | env cat; echo over',
+                             ctx.guest("keeps_its_memory")])
+        read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+        ctx.complaints += node.stop()
+        ctx.stage.forget(node)
+        status, out, err = ctx.end(process, b"x")
+        ctx.expect((status, out) == (0, b"whole\nover\n") and (spread or b"is ending" in err), f"{spread}: {status} {out!r} {err!r}")
+
+
+def case_node_waits_for_who_cannot_go_home_until_it_is_asked_again(ctx):
+    node = ctx.stage.node(under=("nice", "-n", "0"))
+    run = [ctx.stage.omxsup, "run", "--on=" + node.address, "--grace=1"]
+    process = ctx.start([*run, "--no-room", "--", "cat"])
+    def answers():
+        os.write(process.stdin.fileno(), b"here\n")
+        ctx.expect(read_line(process.stdout.fileno(), ctx.stage.timeout_s) == b"here\n", "it doesn't answer")
+    answers()
+    node.process.send_signal(signal.SIGTERM)
+    said = [read_line(process.stderr.fileno(), ctx.stage.timeout_s) for _ in range(2)]
+    ctx.expect(b"can't come home" in said[1], f"{said}")
+    answers()
+    status, _, err = ctx.run_beside([*run, "true"])
+    ctx.expect(status == 125 and b"the node is ending" in err, f"another job: {status} {err!r}")
+    ctx.complaints += node.stop()
+    ctx.stage.forget(node)
+    ctx.expect(ctx.end(process)[0] == 125, "it has outlived its node")
