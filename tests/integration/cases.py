@@ -257,7 +257,7 @@ def case_node_asked_to_end_in_the_middle(ctx):
     process = ctx.outsider("remote")
     ctx.complaints += ctx.stage.node().stop()
     status, _, err = ctx.end(process)
-    ctx.expect(status == 125 and re.fullmatch(rb"omxsup: [^\n]+\n", err), f"status {status}, stderr {err!r}")
+    ctx.expect(status == 5 and re.fullmatch(rb"omxsup: [^\n]+ comes home\n", err), f"status {status}, stderr {err!r}")      # its own
     ctx.stage.nodes.clear()
 
 
