@@ -26,7 +26,7 @@ inline std::unexpected<Error> fail_errno(std::string_view what, int code = errno
     return std::unexpected(Error{fmt::format("{}: {}", what, std::strerror(code)), code});
 }
 
-// Where it says so: descriptor 2 at first, which a supervisor doesn't have.
+// Where it says so, and from then on of a crash: descriptor 2 at first, which a supervisor doesn't have.
 void say_bugs_to(int fd);
 [[noreturn]] void check_failed(const char* file, int line, const char* expression, const std::string& doing);
 

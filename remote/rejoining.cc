@@ -32,6 +32,7 @@ void Worker::link_broke(const Error& why) {
     OMX_DEBUG("the link is broken: {}", why.what);
     broken_ = why;
     loop_.unwatch_readable(link_.fd());
+    shutdown(link_.fd(), SHUT_RDWR);               // what failed may have been a call of ours, of which home would never learn
     end_lanes();
 }
 

@@ -68,4 +68,9 @@ void say_job_is_over(Link& link) {
     (void)link.flush(1000);
 }
 
+void say_farewell(Link& link) {
+    link.send(FrameType::over, 0, View());
+    (void)link.flush(20'000);
+}
+
 }  // namespace omx

@@ -20,5 +20,7 @@ Result<Hello> hello_of_node(const Frame& first, const std::string& node);
 
 // The last word. Without it a node waits for who may join a broken link anew.
 void say_job_is_over(Link&);
+// Likewise when we have nothing else to do any more: it may be behind pages, which a busy node takes its time to read.
+void say_farewell(Link&);
 
 }  // namespace omx

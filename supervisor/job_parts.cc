@@ -120,7 +120,7 @@ void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
     auto journey = std::move(p.homecoming);
     own.go_on_there(p, next, *journey, threads);
     bool done = own.run().has_value();
-    say_job_is_over(next.link);
+    say_farewell(next.link);
     _exit(done ? 0 : 1);
 }
 

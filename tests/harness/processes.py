@@ -7,6 +7,8 @@ import time
 PR_SET_CHILD_SUBREAPER = 36
 # For what takes milliseconds: only who waits in vain waits that long, however busy the machine is.
 PATIENCE_S = 30
+# Nobody else sees how they end. Some tests mean them to be killed: this is for whoever has to explain what is left over.
+failed_supervisors = []
 
 
 def adopt_orphans():
@@ -78,10 +80,13 @@ def reap(keep=()):
     """Collects orphans that ended. `keep`: children somebody else waits for."""
     for pid in descendants():
         if pid not in keep:
+            name = name_of(pid)
             try:
-                os.waitpid(pid, os.WNOHANG)
+                ended, status = os.waitpid(pid, os.WNOHANG)
             except ChildProcessError:
-                pass
+                continue
+            if ended and name == "omxsup" and status:
+                failed_supervisors.append(f"supervisor {pid} has ended with {os.waitstatus_to_exitcode(status)}")
 
 
 def describe(pid):

@@ -245,6 +245,8 @@ class Stage:
     def leftover_processes(self):
         left = processes.leftovers(self.node_pids())
         described = [f"left over: {processes.describe(pid).strip()}" for pid in left]
+        described += processes.failed_supervisors if left else []
+        processes.failed_supervisors.clear()
         processes.kill_all(left)
         processes.leftovers(self.node_pids())
         return described
