@@ -62,6 +62,9 @@ public:
     ssize_t receive(void* buffer, size_t size) override {
         return retried([&] { return ::recv(socket_.get(), buffer, size, MSG_DONTWAIT); });
     }
+    ssize_t receive_into(int pipe, size_t size) override {
+        return retried([&] { return splice(socket_.get(), nullptr, pipe, nullptr, size, SPLICE_F_NONBLOCK); });
+    }
     int fd() const override { return socket_.get(); }
 
 private:

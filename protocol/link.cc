@@ -87,7 +87,7 @@ struct Link::Impl {
     void writable();
     Result<std::optional<Frame>> counted(const FrameHeader&, Frame);
     Result<std::optional<Frame>> parse();
-    Result<size_t> receive(std::span<std::byte> room);
+    Result<size_t> received(ssize_t got);
     Result<std::optional<Frame>> receive_in_place();
     Result<std::optional<Frame>> receive();
     std::unexpected<Error> broken(Error);
@@ -259,8 +259,7 @@ Result<std::optional<Frame>> Link::Impl::parse() {
 }
 
 // 0: nothing has arrived.
-Result<size_t> Link::Impl::receive(std::span<std::byte> room) {
-    auto got = channel->receive(room.data(), room.size());
+Result<size_t> Link::Impl::received(ssize_t got) {
     if (got > 0) {
         ++counters.receives;
         counters.bytes_in += static_cast<uint64_t>(got);
@@ -274,11 +273,10 @@ Result<size_t> Link::Impl::receive(std::span<std::byte> room) {
 }
 
 Result<std::optional<Frame>> Link::Impl::receive_in_place() {
-    auto got = receive(in_place.room());
-    if (!got) return std::unexpected(got.error());
-    in_place.arrived(*got);
-    if (!in_place.room().empty()) return std::nullopt;
-    return counted(in_place.header(), in_place.finish());
+    if (auto got = received(in_place.receive(*channel)); !got) return std::unexpected(got.error());
+    if (in_place.has_begun()) return std::nullopt;
+    auto frame = counted(in_place.header(), in_place.frame());
+    return frame && (*frame)->tail.empty() ? std::nullopt : frame;         // an intake has it
 }
 
 Result<std::optional<Frame>> Link::Impl::receive() {
@@ -289,7 +287,8 @@ Result<std::optional<Frame>> Link::Impl::receive() {
     auto header = buffer.peek();
     auto room = buffer.room(sizeof(FrameHeader) + (header ? header->length : 0));
     if (room.empty()) return broken({"out of memory for a frame of the link", ENOMEM});
-    auto got = receive(in_place.part_of(room, buffer));
+    room = in_place.part_of(room, buffer);
+    auto got = received(channel->receive(room.data(), room.size()));
     if (!got) return std::unexpected(got.error());
     if (*got == 0) return std::nullopt;
     buffer.arrived(*got);
@@ -395,10 +394,18 @@ Link::Together::~Together() {
 
 Result<std::optional<Frame>> Link::receive() {
     if (impl_->unseen && impl_->much_is_unsaid()) send(FrameType::seen, 0, View());
-    return impl_->receive();
+    // Frames that an intake takes are nobody else's business: a pipe full of them before the caller has its next turn.
+    // None stays in there: on one machine those are the sender's own pages, which it uses again when we say that we have them (lend).
+    for (auto until = impl_->counters.bytes_in + PagePipe::kMostBytes / 8 * 7;;) {
+        auto frames = impl_->counters.frames_in;
+        auto frame = impl_->receive();
+        if (frame && !*frame && impl_->counters.frames_in != frames && impl_->counters.bytes_in < until) continue;
+        impl_->in_place.flush();
+        return frame;
+    }
 }
 
-void Link::receive_in_place(FrameType type, size_t head_bytes, Place place) { impl_->in_place = {type, head_bytes, std::move(place)}; }
+void Link::receive_in_place(FrameType type, size_t head_bytes, Place place) { impl_->in_place.add(type, head_bytes, std::move(place)); }
 
 Result<Frame> Link::receive_wait(int timeout_ms) {
     auto deadline = Clock::now() + std::chrono::milliseconds(timeout_ms);

@@ -44,6 +44,8 @@ public:
     // The same of what a pipe holds, without a copy. -EOPNOTSUPP: this channel must see the bytes.
     virtual ssize_t send_from(const PagePipe&) { return -EOPNOTSUPP; }
     virtual ssize_t receive(void* buffer, size_t size) = 0;
+    // The same into a pipe, without a copy. -EOPNOTSUPP as above; -EAGAIN also if the pipe is full.
+    virtual ssize_t receive_into(int /*pipe*/, size_t) { return -EOPNOTSUPP; }
     virtual int fd() const = 0;
 };
 // `patience_s`: a peer from whom nothing has come for so long, although it was asked, is gone.
@@ -76,6 +78,8 @@ struct LinkCounters {
         return *this;
     }
 };
+
+class PageIntake;
 
 class Link {
 public:
@@ -127,9 +131,11 @@ public:
     // Handle a burst without a receive too many: do { receive() … } while (has_buffered_frame()).
     Result<std::optional<Frame>> receive();
     // Of big frames of this type all but the body's first `head_bytes` is received where `place` says, which saves a copy. It is
-    // given the frame's id and how many bytes those are, and gives just so many, or none. They must be there until that frame has
-    // come, or the link is resumed: then it is asked again.
-    using Place = std::function<std::span<std::byte>(uint64_t id, size_t bytes)>;
+    // given the frame's id, that head, and how many bytes follow. It gives memory of just so many, which must be there until that frame has
+    // come, or the link is resumed: then it is asked again. Or an intake: then receive() never gives that frame, and should the
+    // intake be gone meanwhile, so is the rest. Or neither.
+    struct Where { std::span<std::byte> memory{}; std::shared_ptr<PageIntake> intake{}; };
+    using Place = std::function<Where(uint64_t id, View head, size_t bytes)>;
     void receive_in_place(FrameType, size_t head_bytes, Place);
     // As receive(), but waits up to timeout_ms by poll(2): for the handshake only.
     Result<Frame> receive_wait(int timeout_ms);

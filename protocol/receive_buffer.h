@@ -36,9 +36,11 @@ public:
         return body;
     }
 
-    // All that there is of a frame whose rest goes elsewhere. Valid until room().
+    // All that there is of a frame that isn't whole. Valid until room().
+    View begun() const { return {data_.get() + begin_, unread()}; }
+    // … whose rest goes elsewhere.
     View take_unread() {
-        View all(data_.get() + begin_, unread());
+        auto all = begun();
         begin_ = end_;
         return all;
     }

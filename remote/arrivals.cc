@@ -81,6 +81,7 @@ void Worker::on_pages(const PagesFrame& pages) {
     if (!pages.data.empty() && !fill(*p, pages.address, pages.data))
         return image_failed(p->pid, fmt::format("its memory at {:x} can't be written", pages.address));
     if (!pages.last) return;
+    if (!close_intake(*p)) return image_failed(p->pid, "its memory can't be written");
     stubs_waiting_.push_back(p->pid);              // numbers are chosen for one clone at a time
     start_waiting_stubs();
 }
@@ -97,6 +98,8 @@ bool Worker::fill(Process& p, uint64_t address, View data) {
 void Worker::make_threads(Process& p) {
     auto& leader = *guests_.thread(HomeTid(p.pid.value));
     auto& threads = p.arrival->threads;
+    if (p.arrival->lacks_rseq)
+        if (auto whole = set_up_thread(leader, threads.front()); !whole) return image_failed(p.pid, whole.error().what);
     if (threads.size() > 1)
         if (auto made = make_threads(leader, std::span(threads).subspan(1)); !made)
             return image_failed(p.pid, made.error().what);
@@ -162,6 +165,12 @@ Status Worker::make_thread(Thread& leader, const ThreadState& s) {
     return set_up_thread(t, s);
 }
 
+bool Worker::write_scratch(Process& p, View data) {
+    auto& memory = p.arrival->written;             // to open it takes as long as the calls that it is for
+    if (!memory) memory.reset(open(fmt::format("/proc/{}/mem", p.pid.value).c_str(), O_WRONLY | O_CLOEXEC));
+    return pwrite(memory.get(), data.data(), data.size(), static_cast<off_t>(p.scratch)) == std::ssize(data);
+}
+
 // What only the thread itself can tell the kernel, then what a tracer can.
 Status Worker::set_up_thread(Thread& t, const ThreadState& s) {
     auto& p = *t.process;
@@ -175,9 +184,7 @@ Status Worker::set_up_thread(Thread& t, const ThreadState& s) {
     if (s.altstack_size) data.calls[count++] = {SYS_sigaltstack, {p.scratch, 0}};
     if (s.robust_list) data.calls[count++] = {SYS_set_robust_list, {s.robust_list, s.robust_list_size}};
     if (s.rseq) data.calls[count++] = {SYS_rseq, {s.rseq, s.rseq_size, 0, s.rseq_signature}};
-    auto& memory = p.arrival->written;             // to open it takes as long as all else here
-    if (!memory) memory.reset(open(fmt::format("/proc/{}/mem", p.pid.value).c_str(), O_WRONLY | O_CLOEXEC));
-    bool fine = count == 0 || (pwrite(memory.get(), &data, sizeof data, static_cast<off_t>(p.scratch)) == sizeof data &&
+    bool fine = count == 0 || (write_scratch(p, std::as_bytes(std::span(&data, 1))) &&
                                make_calls(t, p.scratch + offsetof(decltype(data), calls), count) >= 0);
     if (!fine || !write_thread(t.tid, s)) return fail(fmt::format("thread {} can't be set up here", t.tid.value));
     return {};

@@ -4,6 +4,7 @@
 #include "loader/precopy.h"
 #include "loader/shared_parts.h"
 #include "protocol/frames.h"
+#include "protocol/page_intake.h"
 #include "remote/contents.h"
 #include "remote/lazy_files.h"
 #include <chrono>
@@ -47,6 +48,8 @@ struct Arrival {
     std::vector<SharedPart> shared;        // where it has that
     std::vector<LazyRegion> lazy;
     std::vector<SignalFrame> signals;      // that it has met on its way
+    std::shared_ptr<PageIntake> intake;
+    bool lacks_rseq = false;               // its main thread, as yet
     UniqueFd written;                      // its /proc/PID/mem, by which its threads are set up
 };
 

@@ -50,21 +50,39 @@ Result<FilterProgram> exported(void* ctx) {
     return program;
 }
 
-// Calls that are let through by where they come from, or the next question is asked.
-void add_calls_from(FilterProgram& program, std::initializer_list<uint32_t> numbers, uint32_t start, uint32_t bytes) {
-    constexpr uint32_t kIpLow = offsetof(seccomp_data, instruction_pointer), kIpHigh = kIpLow + 4;
+// Any other call skips so many instructions.
+void add_numbers(FilterProgram& program, std::initializer_list<uint32_t> numbers, uint8_t skipped) {
     auto left = static_cast<uint8_t>(numbers.size());
     program.push_back(BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)));
     for (uint32_t nr : numbers) {
         left--;
-        program.push_back(BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, nr, left, static_cast<uint8_t>(left ? 0 : 6)));
+        program.push_back(BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, nr, left, left ? uint8_t{0} : skipped));
     }
+}
+
+// Calls that are let through by where they come from, or the next question is asked.
+void add_calls_from(FilterProgram& program, std::initializer_list<uint32_t> numbers, uint32_t start, uint32_t bytes) {
+    constexpr uint32_t kIpLow = offsetof(seccomp_data, instruction_pointer), kIpHigh = kIpLow + 4;
+    add_numbers(program, numbers, 6);
     program.insert(program.end(), {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, kIpHigh),
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, 0, 0, 4),
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, kIpLow),
         BPF_JUMP(BPF_JMP | BPF_JGE | BPF_K, start, 0, 2),
         BPF_JUMP(BPF_JMP | BPF_JGE | BPF_K, start + bytes, 1, 0),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+    });
+}
+
+// Likewise by a mark in their fourth argument, which none of them has.
+void add_marked_calls(FilterProgram& program, std::initializer_list<uint32_t> numbers) {
+    constexpr uint32_t kLow = offsetof(seccomp_data, args) + 3 * sizeof(uint64_t), kHigh = kLow + 4;
+    add_numbers(program, numbers, 5);
+    program.insert(program.end(), {
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, kHigh),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, kOurOwnCall >> 32, 0, 3),
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, kLow),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, static_cast<uint32_t>(kOurOwnCall), 0, 1),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
     });
 }
@@ -81,6 +99,7 @@ void let_ours_through(FilterProgram& program) {
     add_calls_from(program, {SYS_sendto, SYS_sendmsg, SYS_recvfrom}, OMX_ISLAND_CODE, OMX_ISLAND_CODE_BYTES);
     add_calls_from(program, {SYS_rt_sigprocmask}, OMX_GATES, OMX_GATES_MOST * OMX_GATE_BYTES);
     add_calls_from(program, {SYS_mmap, SYS_prctl, SYS_close_range}, OMX_RUNNER_CODE, OMX_PLAN_PAGE);
+    add_marked_calls(program, {SYS_madvise, SYS_read, SYS_close});
     // What has no number is no call to the kernel, whatever is answered: it would restart none, and hand our -ERESTART… to the guest.
     program.insert(program.end(), {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),

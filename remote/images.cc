@@ -235,6 +235,10 @@ void Worker::on_stub_call(Thread& t, uint64_t notification, uint32_t nr, const C
     else hand_plan(p, notification);
 }
 
+namespace {
+bool reads_its_pages(const Restore& r) { return r.arrives && may_have_many_pages(r.image); }
+}  // namespace
+
 void Worker::hand_plan(Process& p, uint64_t notification) {
     p.wants_plan.reset();
     if (auto handed = hand_plan(p, *restores_.at(p.pid), notification); !handed) image_failed(p.pid, handed.error().what);
@@ -245,7 +249,11 @@ Status Worker::hand_plan(Process& p, Restore& r, uint64_t notification) {
     for (auto& f : r.files) files.push_back(f->get());
     NodeFiles own{.island_code = -1, .island_news = island_news_.get(), .clocks = clocks_.pages()};
     if (news_) own.island_code = island_code_.get();
+    // Who runs while its memory is half there (intake.cc) can't have an rseq area: the kernel would follow the pointer in it.
+    auto& rseq = r.image.threads.front().rseq;
+    auto its = std::exchange(rseq, reads_its_pages(r) ? 0 : rseq);
     auto plan = plan_restore(r.image, files, own, r.in_place);
+    rseq = its;
     if (!plan) return std::unexpected(plan.error());
     OMX_TRY(p.listener->install(notification, plan->memfd.get(), kPlanFd));
     for (size_t i = 0; i < plan->files.size(); i++)
@@ -311,6 +319,7 @@ void Worker::start_image(Process& p, uint64_t notification, const CallArgs& args
     if (!r.arrives) p.ids = ids_of(r.image.auxv);
     if (r.uses_names) p.names_from.emplace();             // where it is, home says when it asks from there
     if (r.arrives) p.arrival = arrival_of(r);
+    if (reads_its_pages(r)) p.arrival->lacks_rseq = true, give_intake(p, notification);
     restores_.erase(it);
     OMX_DEBUG("{}: {}", p.pid.value, p.arrival ? "has room" : "runs");
     if (p.arrival) tracee::interrupt(t.tid);

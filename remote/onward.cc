@@ -71,6 +71,7 @@ void Worker::take_way_in(UniqueFd socket, HomePid pid) {
     auto p = guests_.process(pid);
     if (!p || !p->awaited) return;
     p->neighbour = std::make_unique<Neighbour>(std::move(socket), setup_.patience_s, loop_, [this, pid] { on_way_in(pid); });
+    take_in_pages_of(p->neighbour->link);
     p->neighbour->link.send(FrameType::rejoined, 0, Rejoined{});
 }
 

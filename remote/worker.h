@@ -245,6 +245,11 @@ private:
     bool fill(Process&, uint64_t address, View);
     static bool leave_call(Thread&);
     void on_pages(const PagesFrame&);
+    void give_intake(Process&, uint64_t notification);
+    bool have_arrival_call(Process&, std::span<const ListedCall>);
+    static bool write_scratch(Process&, View);
+    void take_in_pages_of(Link&);
+    bool close_intake(Process&);
     void make_threads(Process&);
     Status make_threads(Thread& leader, std::span<const ThreadState>);
     Status make_thread(Thread& leader, const ThreadState&);

@@ -172,6 +172,7 @@ struct DeputyProcess {
     bool told_to_die = false;                 // its guest, by a signal that leaves a core: see may_leave_core
     int dumps_for = 0;                        // such a signal, which it has been let go on with at home: see interrupt
     bool kill_sent = false;
+    bool has_stub = false;              // the node has been told to expect it, and keeps a process for it until it arrives
     bool stopped = false;                     // by job control: nothing is run for it (F5)
     HomeTid unborn_of;                        // whose clone made it, until that one's guest is told: not yet on the node
     bool identity_changed = false;            // its uid, capabilities or limits may differ from the supervisor's (F22)

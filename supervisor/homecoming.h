@@ -13,6 +13,7 @@
 #include "loader/page_source.h"
 #include "loader/precopy.h"
 #include "loader/shared_parts.h"
+#include "protocol/page_intake.h"
 #include "protocol/reasons.h"
 #include "protocol/unique_fd.h"
 #include "supervisor/memory_left.h"
@@ -83,8 +84,9 @@ struct Homecoming {
     std::vector<CpuTimerState> timers_set;         // by its deputy
     std::vector<Segments::Place> segments;         // System V's, as its deputy had them for it
     bool opened = false;                 // it has closed itself to us (PR_SET_DUMPABLE, 0), and will be again
-    UniqueFd files_to;                   // over which the deputy gets descriptors; its own end is number `files_at`
-    int files_at = -1;
+    UniqueFd files_to;                   // over which the deputy gets descriptors
+    std::shared_ptr<PageIntake> intake;  // … and then pages
+    int own_descriptor = -1;             // its end of either
     std::optional<rlimit> files_before;  // how many it may have open, which is raised for that
     std::vector<UniqueFd> readers;       // of files that are mapped for reading only: such a mapping stays so
     int64_t monotonic = 0;               // what its clock showed last: it goes on when ours shows that
@@ -102,6 +104,7 @@ struct Homecoming {
         auto with_others = [](auto& g) { return g.kind == RegionKind::shared_anonymous; };
         return !dies.value && call.empty() && !borrowed && (!image || std::ranges::none_of(image->regions, with_others));
     }
+    bool fill(uint64_t address, View) const;       // False: its memory can't be written there
     std::chrono::nanoseconds stood_still() const { return runs_since.value_or(std::chrono::steady_clock::now()) - since; }
     ThreadState* state_of(HomeTid tid) {
         for (auto& t : image->threads)

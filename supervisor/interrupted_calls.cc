@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sched.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
@@ -201,6 +202,22 @@ void put_back_in_call(user_regs_struct& r, GuestMemory& memory) {
     auto how = resumes ? abi::kErestartBlock : waits ? abi::kErestartNoHand : abi::kErestartSys;
     r.rip += sizeof code;
     r.rax = static_cast<uint64_t>(-int64_t{how});
+}
+
+bool may_enter_again(HomeTid tid, user_regs_struct r) {
+    ProcessMemory memory;
+    memory.through(tid);
+    put_back_in_call(r, memory);
+    auto code = -static_cast<int64_t>(r.rax);
+    if (static_cast<int64_t>(r.orig_rax) < 0 || !begins_again(code) || code == abi::kErestartNoIntr) return false;
+    switch (r.orig_rax) {
+        case SYS_write: case SYS_writev: case SYS_sendto: case SYS_sendmsg: case SYS_sendmmsg: case SYS_sendfile: case SYS_splice:
+        case SYS_recvmmsg: return false;
+        case SYS_recvfrom: if (r.r10 & MSG_WAITALL) return false; break;
+        case SYS_recvmsg: if (r.rdx & MSG_WAITALL) return false; break;
+        default: break;
+    }
+    return !time_out_of(r.orig_rax) && !socket_wait(tid, r.orig_rax, r.rdi);
 }
 
 Result<uint16_t> put_in_front_of_call(ThreadState& s, GuestMemory& memory, const Waited& waited) {

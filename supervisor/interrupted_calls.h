@@ -24,6 +24,10 @@ bool was_still_asleep(HomeTid, const Asleep&);
 // yet, so that a signal that comes now ends the call.
 void put_back_in_call(user_regs_struct&, GuestMemory&);
 
+// Whether it was interrupted in a call which it will make again, and which doesn't show that it has been woken for nothing: the end of
+// being traced does that. Those that show it say EINTR, or come back with a part.
+bool may_enter_again(HomeTid, user_regs_struct);
+
 // In a sleep that began elsewhere, and that this kernel goes on with. When it is over only we know.
 struct SleepsHere {
     uint64_t stack, code, nr;            // where its thread stands in it, and as which call it began

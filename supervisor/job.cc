@@ -497,6 +497,7 @@ void Job::forget(HomeTid tid) {
     bool left_behind = (p->away && !p->guest_gone && link_up_) || p->borrowed || leaving;
     if (left_behind) end_what_is_left(*p);
     breaks_away(*p);
+    if (p->has_stub && link_up_) link_.send(FrameType::kill, 0, KillFrame{p->pid});
     if (!setup_.stats_file) stats_.processes.clear();              // a job may make millions
     late_images_.erase(p->pid);
     descriptors_.forget(p->pid);

@@ -152,6 +152,7 @@ private:
     static bool may_be_let_go(const Process&);
     void let_go(Process&);
     void let_go(Thread&);
+    bool enter_call_again(HomeTid);
     void look_for_taken_over();
     void let_go_for_debugger(HomePid, const std::string& reason);
     std::vector<HomePid> let_go_of_debugging_family(const Process&, bool is_debugged);
@@ -271,10 +272,11 @@ private:
     static std::optional<TimeLeft> time_left_of(const ActiveCall&);
     void on_leave(const LeaveFrame&);
     void on_homecoming(const HomecomingFrame&);
+    void plan_intake(Process&);
+    bool reads_pages(Process&, uint64_t address, size_t bytes);
     void on_pages(const PagesFrame&);
     static bool brings_shared_memory(const Process&);
     bool others_bring_shared_memory(HomePid) const;
-    static bool fill(const Homecoming&, uint64_t address, View);
     void cannot_come_home(Process&, std::string_view why);
     void on_stays(const ImageDone&);
     void stay_there(Process&);

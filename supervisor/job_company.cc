@@ -71,6 +71,7 @@ void Job::have_expected(Process& p) {
     auto all = company_of(p);
     bool others_stand = std::ranges::any_of(all, [](Process* each) { return each->departure->step != Step::expected; });
     if (!others_stand) p.departure->rooms = rooms_for(p.pid);
+    p.has_stub = true;
     link_.send(FrameType::expect, 0, ExpectFrame{p.pid, files_mapped_by(p.pid, registrar), p.departure->rooms});
 }
 

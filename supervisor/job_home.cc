@@ -1,6 +1,6 @@
 // A guest comes home (remote/homing.cc is the node's half): its deputy gets the memory back and is the whole process
-// again. Its memory: the deputy maps everything itself, by operations in its slots; contents are written by the
-// supervisor as a debugger does. Its threads: job_threads_home.cc.
+// again. Its memory: the deputy maps everything itself, by operations in its slots; its contents: job_pages.cc.
+// Its threads: job_threads_home.cc.
 #include <linux/prctl.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
@@ -13,7 +13,6 @@
 #include <filesystem>
 
 #include "loader/capture.h"
-#include "loader/common_files.h"
 #include "loader/guest_capture.h"
 #include "loader/node_vdso.h"
 #include "loader/proc_files.h"
@@ -30,7 +29,6 @@ namespace omx {
 namespace {
 constexpr size_t kOpsPerPost = 900, kFilesPerPost = 32;
 static_assert(kOpsPerPost <= OMX_MAX_OWN_OPS);
-constexpr int64_t kSecond = 1'000'000'000, kLongestHold = 60 * kSecond;
 using Ops = std::vector<SlotOp>;
 using Step = Homecoming::Step;
 
@@ -66,15 +64,6 @@ Status plan_stack(const MapsEntry& here, const Region& g, Ops& ops) {
     ops.push_back(op(SYS_madvise, {g.start, g.end - g.start, MADV_DONTNEED}));
     if (g.prot != here.prot) ops.push_back(op(SYS_mprotect, {g.start, g.end - g.start, g.prot}));
     return {};
-}
-
-// Which ascend: a run of pages may go over several that lie side by side.
-bool lie_in(const std::vector<Region>& regions, uint64_t at, uint64_t end) {
-    if (end < at) return false;
-    auto g = std::ranges::upper_bound(regions, at, {}, &Region::end);
-    for (; at < end; at = g++->end)
-        if (g == regions.end() || g->start > at || g->kind == RegionKind::vdso) return false;
-    return true;
 }
 
 // Ancillary data for one message of descriptors.
@@ -134,77 +123,6 @@ void Job::on_homecoming(const HomecomingFrame& frame) {
     if (h.dies.value || p->wanted_home || p->stopped) leave_calls(*p, Leaving::all);
     note_borrowed(h);
     make_room(*p);
-}
-
-void Job::on_pages(const PagesFrame& pages) {
-    auto p = process(pages.pid);
-    if (!p || !p->homecoming || p->homecoming->step != Step::filling || p->kill_sent) return;
-    auto& h = *p->homecoming;
-    if (!pages.data.empty()) {
-        if (!lie_in(h.image->regions, pages.address, pages.address + pages.data.size()))
-            return link_lost({"the node sent memory home that the process doesn't have"});
-        h.bytes += pages.data.size();
-        if (!h.budget.allows(p->pid, pages.data.size()) && h.may_stay()) return cannot_come_home(*p, kNoMemoryLeft);
-        if (!fill(h, pages.address, pages.data)) return cannot_come_home(*p, "its memory can't be written");
-        if (h.borrowed) note_pages(*h.borrowed, pages);
-    }
-    if (!pages.last) return;
-    h.all_here = true;
-    if (!p->held.empty()) return send_kill(*p);                    // see brings_shared_memory
-    go_on_when_due(*p);
-}
-
-// Others will go on with it, and it comes with this one alone. Who is killed meanwhile stands at its exit, where it still has
-// its memory, until all of it is there.
-bool Job::brings_shared_memory(const Process& p) {
-    if (!p.homecoming || p.homecoming->step != Step::filling || p.homecoming->all_here) return false;
-    return std::ranges::any_of(p.homecoming->image->regions, [](auto& g) {
-        return g.kind == RegionKind::shared_anonymous;
-    });
-}
-
-// Others have memory, or a file, that it has mapped shared: until they are here, to the last thread, it can't leave again.
-bool Job::others_bring_shared_memory(HomePid pid) const {
-    std::vector<const Homecoming*> coming;
-    for (auto& [other, p] : processes_)
-        if (other != pid && p->homecoming) coming.push_back(p->homecoming.get());
-    if (coming.empty()) return false;
-    auto mappings = shared_mappings_of({pid});
-    auto has = [&](const FileKey& key) {
-        FileId id{key.device, key.inode};
-        struct stat st;
-        auto memory = key.device == 0 ? shared_memory_.find(key.inode) : shared_memory_.end();
-        if (memory != shared_memory_.end() && fstat(memory->second.fd.get(), &st) == 0) id = {st.st_dev, st.st_ino};
-        return std::ranges::any_of(mappings[pid], [&](auto& m) { return m.written && m.id == id; });
-    };
-    return std::ranges::any_of(coming, [&](auto h) { return !h->image || std::ranges::any_of(h->image->files, has); });
-}
-
-// The node's clock may have run a little faster than ours since the job began, and no clock goes back, the coarse ones
-// included, which are some milliseconds behind.
-void Job::go_on_when_due(Process& p) {
-    timespec shown{};
-    clock_gettime(CLOCK_MONOTONIC_COARSE, &shown);
-    int64_t early = p.homecoming->monotonic - (shown.tv_sec * kSecond + shown.tv_nsec);
-    if (early <= 0 || early > kLongestHold) return memory_is_whole(p);
-    if (!due_.ring_in(std::chrono::nanoseconds(early))) return memory_is_whole(p);
-    early_.push_back(p.pid);
-}
-
-void Job::go_on_who_is_due() {
-    for (auto pid : std::exchange(early_, {}))
-        if (auto p = process(pid); p && p->homecoming && p->homecoming->all_here && !p->kill_sent)
-            go_on_when_due(*p);
-}
-
-bool Job::fill(const Homecoming& h, uint64_t address, View data) {
-    return fill_parts(h.shared, address, data, write_shared, [&](uint64_t at, View own) {
-        ProcessMemory memory;                                      // the faster way, where the process may write itself
-        memory.through(h.lead);
-        auto n = memory.write(GuestAddr(at), own);
-        auto rest = own.subspan(n);
-        return rest.empty() || pwrite(h.memory.get(), rest.data(), rest.size(), static_cast<off_t>(at + n)) == std::ssize(rest);
-    });
 }
 
 // ---- memory ----
@@ -284,6 +202,7 @@ Status Job::plan_mapping(Process& p) {
     OMX_TRY(plan_layout(p, *dir));
     plan_actions(p);
     plan_cpu_timers(p);
+    plan_intake(p);
     return {};
 }
 
@@ -432,7 +351,7 @@ Status Job::plan_files(Process& p) {
         h.work.push_back([this, &p, some] { return hand_files(p, some); });
         h.work.push_back([this, &p, some] { return map_files(p, some); });
     }
-    h.work.push_back([&h] { return Ops{op(SYS_close, {arg(std::exchange(h.files_at, -1))})}; });
+    h.work.push_back([&h] { return Ops{op(SYS_close, {arg(std::exchange(h.own_descriptor, -1))})}; });
     h.work.push_back(as_before);
     return {};
 }
@@ -442,7 +361,7 @@ Result<std::vector<SlotOp>> Job::take_file_socket(Process& p) {
     int ends[2];
     auto& lead = *thread(h.lead);
     std::memcpy(ends, in_slot(lead, own_place(lead), sizeof ends), sizeof ends);
-    h.files_at = ends[0];
+    h.own_descriptor = ends[0];
     auto end = borrow_descriptor(lead, ends[1]);
     if (!end) return fail(fmt::format("its files can't be handed over: {}", end.error().what));
     h.files_to = std::move(*end);
@@ -471,7 +390,7 @@ Result<std::vector<SlotOp>> Job::hand_files(Process& p, const FilesToHand& files
     inbox.header.msg_controllen = sizeof inbox.message.control;
     inbox.io = {reinterpret_cast<void*>(at + offsetof(Inbox, byte)), 1};
     own_data(*thread(h.lead), &inbox, sizeof inbox);
-    return Ops{op(SYS_recvmsg, {arg(h.files_at), at, MSG_CMSG_CLOEXEC})};
+    return Ops{op(SYS_recvmsg, {arg(h.own_descriptor), at, MSG_CMSG_CLOEXEC})};
 }
 
 Result<std::vector<SlotOp>> Job::map_files(Process& p, const FilesToHand& files) {
@@ -547,7 +466,7 @@ void Job::lead_done(Process& p) {
 // On the node: its threads stand still.
 void Job::end_what_is_left(Process& p, Link::Priority priority) {
     send_kill(p, priority);
-    p.kill_sent = false;  // the next one is for its next program
+    p.kill_sent = p.has_stub = false;  // the next one is for its next program
     came_home_.insert(p.pid);
 }
 
@@ -559,7 +478,7 @@ void Job::memory_is_whole(Process& p) {
         omx_clock clock = node_vdso().functions;
         for (auto f : {&clock.clock_gettime, &clock.gettimeofday, &clock.time, &clock.clock_getres, &clock.getcpu})
             if (*f) *f += h.vdso_at;
-        if (!fill(h, vdso->start, View(vdso_with(clock, kernel_version()))))
+        if (!h.fill(vdso->start, View(vdso_with(clock, kernel_version()))))
             return cannot_come_home(p, "its vDSO can't be written");
     }
     keep_who_shares_files_with(p);

@@ -6,8 +6,6 @@
 
 #include <algorithm>
 
-#include "loader/task_status.h"
-#include "remote/kernel_abi.h"
 #include "supervisor/exec_again.h"
 #include "supervisor/greeting.h"
 #include "supervisor/job.h"
@@ -52,25 +50,23 @@ bool Job::may_be_let_go(const Process& p) { return p.to_be_let_go && p.is_in_its
 
 void Job::let_go(Process& p) { let_go(*thread(HomeTid(p.pid.value))); }
 
-namespace {
-// It was stopped in a wait for a child, and one has ended since: untraced the kernel would run SIGCHLD's handler and end the
-// wait with EINTR, if that handler's flags say so.
-void return_with_child(HomeTid tid) {
+// Let go where the kernel looks at signals, a thread would handle one that comes before it runs again as if that had ended its
+// call: a wait for a child would say EINTR at that child's SIGCHLD. A moment later it would handle an alarm, and then wait for ever.
+// So it is let go at the entry of its call, which finds such signals pending. False: see make_call.
+bool Job::enter_call_again(HomeTid tid) {
+    siginfo_t stop{};
     user_regs_struct regs;
-    TaskStatus status(tid);
-    bool told = (status.pending() & ~status.mask("SigBlk")) >> (SIGCHLD - 1) & 1;
-    if (!told || !tracee::registers(tid, regs) || (regs.orig_rax != SYS_wait4 && regs.orig_rax != SYS_waitid)) return;
-    if (static_cast<int64_t>(regs.rax) != -abi::kErestartSys) return;
-    regs.rax = static_cast<uint64_t>(-int64_t{abi::kErestartNoIntr});
-    tracee::set_registers(tid, regs);
+    uint64_t mask = 0;
+    bool is_our_stop = tracee::signal_info(tid, stop) && stop.si_code == (SIGTRAP | PTRACE_EVENT_STOP << 8);
+    if (!is_our_stop || !tracee::registers(tid, regs) || !may_enter_again(tid, regs) || !tracee::signal_mask(tid, mask)) return true;
+    return tracee::set_signal_mask(tid, ~uint64_t{0}) && reach_call_stop(tid) && tracee::set_signal_mask(tid, mask);
 }
-}  // namespace
 
 void Job::let_go(Thread& t) {
     auto tid = t.tid;
     if (is_last(t)) write_stats();
     if (auto sleep = sleep_of(tid, t.sleeps_here, [&] { return slept(t); })) t.process->left_asleep.push_back(*sleep);
-    return_with_child(tid);
+    if (!enter_call_again(tid)) return;
     tracee::detach(tid);
     forget(tid);
 }

@@ -73,7 +73,7 @@ void Job::stay_there(Process& p) {
         if (t->state == Thread::State::calling) t->active->made_again = true;
     auto h = std::move(p.homecoming);
     if (h->image) p.emptying = empty_again(p, *h);
-    if (h->files_at >= 0) p.emptying.push_back(op(SYS_close, {static_cast<uint64_t>(h->files_at)}));
+    if (h->own_descriptor >= 0) p.emptying.push_back(op(SYS_close, {static_cast<uint64_t>(h->own_descriptor)}));
     if (h->opened) p.emptying.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 0}));
     if (h->files_before) prlimit(p.pid.value, RLIMIT_NOFILE, &*h->files_before, nullptr);
     if (auto lead = thread(h->lead)) stop_cpu_timers_again(*lead, *h);

@@ -59,7 +59,9 @@ void Job::collect_at_home(Thread& t) {
     if (h.step == Step::threads) return go_back(t);
     if (h.step == Step::announced) return make_room(p);
     if (h.step == Step::staying) return stay_there(p);
-    if (ours && h.step == Step::mapping && t.tid == h.lead) lead_done(p);
+    if (!ours || t.tid != h.lead) return;
+    if (h.step == Step::mapping) return lead_done(p);
+    if (h.step == Step::filling && h.all_here && !p.kill_sent) go_on_when_due(p);
 }
 
 // What a call has brought, as the node would have got it: its thread is free for other work, and the memory for it may

@@ -56,7 +56,8 @@ foreach way : ['epoll', 'lazy', 'without-procmap-query', 'without-sync-wake-up',
 endforeach
 
 # These move.
-moving_guests = {'without-precopy': ['changes_all_its_memory'], 'without-write-tracking': ['changes_all_its_memory'],
+moving_guests = {'without-precopy': ['changes_all_its_memory', 'much_memory_of_all_kinds'],
+  'without-write-tracking': ['changes_all_its_memory'],
   'without-quiet-clones': ['executes_while_its_main_thread_forks', 'many_threads', 'threads_and_fork', 'threads_and_masks']}
 foreach way, names : moving_guests
   programs = []
@@ -110,10 +111,8 @@ endforeach
 # timers_until sees if a node's first look at home's clocks was some 50 µs off, as it may be on a busy machine: one of a hundred
 # runs that go from node to node, each of which begins with such a look. A socket's own time-out begins anew at each move.
 anew = ['time_outs_of_sockets']
-# These look for a signal in the very moment at which a wait is let go of (docs/limits.md). The last two have found it.
-when_let_go = ['alarms_end_reads', 'alarms_while_it_waits', 'signal_handlers', 'waits_end_with_their_child']
 foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_until'],
-    'settling': anew + when_let_go, 'disturbed': []}
+    'settling': anew, 'disturbed': []}
   travellers = []
   foreach name : recalled
     if name not in but

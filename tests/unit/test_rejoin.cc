@@ -114,9 +114,9 @@ struct Ends {
         b.link = std::make_unique<Link>(std::move(y), *loop);
         for (auto end : {&a, &b}) {
             end->link->keep_unseen();
-            end->link->receive_in_place(FrameType::file_data, 25, [end](uint64_t id, size_t bytes) {
+            end->link->receive_in_place(FrameType::file_data, 25, [end](uint64_t id, View, size_t bytes) {
                 end->place.assign(id % 3 ? bytes : 0, std::byte{});
-                return std::span(end->place);
+                return Link::Where{.memory = end->place};
             });
             end->file.reset(memfd_create("pages", MFD_CLOEXEC));
         }
