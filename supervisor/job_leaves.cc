@@ -121,7 +121,6 @@ Status Job::take_image(Process& p) {
         auto interrupted = put_in_front_of_call(s, memory, [&] { return slept(*thread(tid)); });
         if (!interrupted) return std::unexpected(interrupted.error());
         if (s.sleep_ns && left) s.sleep_ns = static_cast<uint64_t>(left->count());
-        if (p.stopped && s.sleep_ns) return fail("it is stopped in the middle of a sleep (SIGCONT lets it go on)");
         bool home_makes_it = comes_back(s.regs);
         thread(tid)->interrupted = home_makes_it ? *interrupted : 0;
         if (*interrupted && !s.sleep_ns) s.interrupted = as_if_begun_anew(*interrupted);

@@ -226,3 +226,27 @@ def case_timers_of_cpu_time_go_wherever_their_process_does(ctx):
     ask(ctx, "detach", process.pid)
     counts("let go")
     ctx.end(process, b"")
+
+
+def case_process_that_is_stopped_in_a_sleep_travels(ctx):
+    """Two relative sleeps, of which one wants to know what is left. Neither ends early, nor says that it was interrupted."""
+    script = """import ctypes, threading, time
+libc, Time = ctypes.CDLL(None), ctypes.c_long * 2
+def sleeps(rest):
+    start = time.monotonic()
+    said.append((libc.nanosleep(Time(1, 500000000), rest), time.monotonic() - start >= 1.5))
+said, other = [], threading.Thread(target=sleeps, args=(Time(),))
+other.start(), sleeps(None), other.join(), print(said)"""
+    first, other = ctx.stage.node().address, ctx.stage.node(name="other").address
+    for places in [first], [first, "home"], [first, "home", first, other]:
+        process = ctx.start(["/usr/bin/python3", "-c", script])
+        tasks = f"/proc/{process.pid}/task"
+        wait_until(ctx, lambda: [open(f"{tasks}/{task}/syscall").read()[:4] for task in os.listdir(tasks)] == ["230 "] * 2, "it doesn't sleep")
+        os.kill(process.pid, signal.SIGSTOP)
+        os.waitpid(process.pid, os.WUNTRACED)
+        for place in places:
+            ask(ctx, "migrate", process.pid, place)
+            wait_until(ctx, lambda: state_of(process.pid) in "Tt", f"it isn't stopped at {place}")
+        os.kill(process.pid, signal.SIGCONT)
+        out, err = process.communicate(timeout=ctx.stage.timeout_s)
+        ctx.expect((process.returncode, out, err) == (0, b"[(0, True), (0, True)]\n", b""), f"{places}: {process.returncode} {out!r} {err!r}")

@@ -212,6 +212,28 @@ def case_process_is_killed_at_every_step(ctx):
         journey.expect((status, out) == (128 + signal.SIGKILL if journey.way == "parting" else -signal.SIGKILL, b""), f"{status} {out!r}")
 
 
+def case_no_stub_outlives_a_process_that_never_arrived(ctx):
+    """Its job goes on, and so does its worker."""
+    if ctx.user.uid != os.getuid():                                # see Tripwire
+        return
+    node = ctx.stage.node()
+    wire = Tripwire(node, os.path.join(ctx.stage.directory, f"wire{next(NUMBERS)}"))
+    job = ctx.start([ctx.stage.omxsup, "run", "--on=" + wire.address, "--", "sh", "-c", "sh -c 'echo $$; read line'; echo over; read line"])
+    pid = int(read_line(job.stdout.fileno(), ctx.stage.timeout_s))
+    ask(ctx, "migrate", pid, "home")
+    stubs, seen = lambda: [p for p in processes.descendants(node.pid) if is_guest(p, pid)], []
+
+    def strike():
+        seen.extend(stubs()), os.kill(pid, signal.SIGKILL)
+        wait_until(ctx, lambda: processes.has_ended(pid), "it doesn't end")
+    wire.arm(frames.EXPECTED, False, strike)
+    ctx.run_beside([ctx.stage.omxsup, "migrate", str(pid), wire.address])
+    ctx.expect(read_line(job.stdout.fileno(), ctx.stage.timeout_s) == b"over\n" and seen, "there was no stub")
+    wait_until(ctx, lambda: not stubs(), "its stub stays")
+    job.communicate(b"\n", timeout=ctx.stage.timeout_s)
+    wire.close()
+
+
 def case_journey_is_called_off_at_every_step(ctx):
     """By ^C. On the way home it is too late when its pages have been asked for."""
     def interrupt(journey):
