@@ -255,4 +255,10 @@ Result<std::vector<CpuTimerState>> cpu_timers_of(const DeputyProcess&);
 void start_cpu_timers_again(DeputyThread& lead, Image&);
 void stop_cpu_timers_again(DeputyThread& lead, const Homecoming&);
 
+// Where we have what lies at an address of a deputy's slot; null: not all of it lies there.
+std::byte* in_slot(DeputyThread&, uint64_t address, size_t bytes);
+// The address of the page of its slot that is ours; and of a copy of something in there.
+uint64_t own_place(const DeputyThread&);
+uint64_t own_data(DeputyThread&, const void*, size_t bytes, size_t offset = 0);
+
 }  // namespace omx

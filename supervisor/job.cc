@@ -424,14 +424,14 @@ void Job::send_kill(Process& p, Link::Priority priority) {
 
 // The last data page of a slot is ours: guests' buffers are laid out from the front, and what we write here is for a
 // deputy that makes no more calls of its guest's, or for one short call between two of them.
-uint64_t Job::own_data(Thread& t, const void* data, size_t bytes, size_t offset) {
+uint64_t own_data(DeputyThread& t, const void* data, size_t bytes, size_t offset) {
     uint64_t at = own_place(t) + offset;
     bytes = std::min<size_t>(bytes, OMX_PAGE - offset);
     std::memcpy(in_slot(t, at, bytes), data, bytes);
     return at;
 }
 
-uint64_t Job::own_place(const Thread& t) {
+uint64_t own_place(const DeputyThread& t) {
     return (SlotMemory::slot_address(t.slot) + (OMX_SLOT_BYTES - OMX_PAGE)).value;
 }
 

@@ -216,7 +216,6 @@ private:
     static void end_long_write(Thread&);
     static std::chrono::nanoseconds time_left(const Thread&, std::chrono::nanoseconds given);
     static void shorten(Thread&, uint64_t address);
-    static std::byte* in_slot(Thread&, uint64_t address, size_t bytes);
     static void note_trap(Thread&);
     bool mend_trap(Thread&, const user_regs_struct&, bool all_blocked = false);
     static bool waits_for_its_guest(Thread&, const siginfo_t&);
@@ -243,8 +242,6 @@ private:
     void end_with_line(Process&, const std::string& line);
     void end_guest_with_line(Process&, const std::string& line);
     void send_kill(Process&, Link::Priority = Link::Priority::urgent);
-    static uint64_t own_data(Thread&, const void*, size_t bytes, size_t offset = 0);
-    static uint64_t own_place(const Thread&);
     void run_now(Process&, std::vector<SlotOp>);
     bool interrupt(Thread&);
     void run_forced(Thread&);
@@ -273,6 +270,7 @@ private:
     void on_leave(const LeaveFrame&);
     void on_homecoming(const HomecomingFrame&);
     void plan_intake(Process&);
+    bool closes_own_descriptor(Process&);
     bool reads_pages(Process&, uint64_t address, size_t bytes);
     void on_pages(const PagesFrame&);
     static bool brings_shared_memory(const Process&);

@@ -37,7 +37,8 @@ std::vector<HomePid> Job::who_leaves_with(HomePid pid) const {
 std::string_view Job::why_not_now(const Process& p) const {
     if (p.departure) return "it is leaving already";
     if (p.homecoming || p.borrowed || p.image_on_its_way) return "it is on its way home";
-    if (p.ending || p.fresh || p.staying || !link_up_) return "it is about to end, or to execute another program";
+    bool killed_on_its_way = !p.away && p.slots;                   // its threads are still in the deputy's code
+    if (p.ending || killed_on_its_way || p.fresh || p.staying || !link_up_) return "it is about to end, or to execute another program";
     if (p.to_be_let_go) return "it is being let go";                // some of its threads may be nobody's already
     return {};
 }

@@ -124,14 +124,20 @@ bool Job::others_bring_shared_memory(HomePid pid) const {
     return std::ranges::any_of(coming, [&](auto h) { return !h->image || std::ranges::any_of(h->image->files, has); });
 }
 
-// First its deputy closes the pipe, whose number is the program's to use.
+// Before the program goes on, here or there: the number is its to use. True: not yet; see collect_at_home.
+bool Job::closes_own_descriptor(Process& p) {
+    auto& h = *p.homecoming;
+    auto lead = thread(h.lead);
+    if (!lead || lead->state == Thread::State::ended || h.own_descriptor < 0) return false;
+    if (lead->state == Thread::State::idle)
+        post_ours(*lead, {op(SYS_close, {static_cast<uint64_t>(std::exchange(h.own_descriptor, -1))})});
+    return true;
+}
+
 // The node's clock may have run a little faster than ours since the job began, and no clock goes back, the coarse ones
 // included, which are some milliseconds behind.
 void Job::go_on_when_due(Process& p) {
-    if (auto lead = thread(p.homecoming->lead); lead && p.homecoming->own_descriptor >= 0) {
-        if (lead->state != Thread::State::idle) return;            // see collect_at_home
-        return post_ours(*lead, {op(SYS_close, {static_cast<uint64_t>(std::exchange(p.homecoming->own_descriptor, -1))})});
-    }
+    if (closes_own_descriptor(p)) return;
     timespec shown{};
     clock_gettime(CLOCK_MONOTONIC_COARSE, &shown);
     int64_t early = p.homecoming->monotonic - (shown.tv_sec * kSecond + shown.tv_nsec);

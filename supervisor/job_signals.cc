@@ -387,7 +387,7 @@ void Job::release_held(Process& p) {
 // ---- SIGTRAP ----
 
 // The place in the slot's data where the deputy has `address`; nullptr: elsewhere.
-std::byte* Job::in_slot(Thread& t, uint64_t address, size_t bytes) {
+std::byte* in_slot(DeputyThread& t, uint64_t address, size_t bytes) {
     uint64_t at = address - (SlotMemory::slot_address(t.slot).value + OMX_PAGE);
     return at <= OMX_SLOT_BYTES - OMX_PAGE - bytes ? t.process->slots->slot_data(t.slot) + at : nullptr;
 }

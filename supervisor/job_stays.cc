@@ -68,12 +68,11 @@ std::vector<SlotOp> Job::empty_again(const Process& p, const Homecoming& h) {
 // home.
 void Job::stay_there(Process& p) {
     auto is_busy = [](auto& t) { return t.second->state == Thread::State::calling && !goes_on_alone(*t.second); };
-    if (std::ranges::any_of(p.threads, is_busy)) return;
+    if (std::ranges::any_of(p.threads, is_busy) || closes_own_descriptor(p)) return;
     for (auto& [tid, t] : p.threads)
         if (t->state == Thread::State::calling) t->active->made_again = true;
     auto h = std::move(p.homecoming);
     if (h->image) p.emptying = empty_again(p, *h);
-    if (h->own_descriptor >= 0) p.emptying.push_back(op(SYS_close, {static_cast<uint64_t>(h->own_descriptor)}));
     if (h->opened) p.emptying.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 0}));
     if (h->files_before) prlimit(p.pid.value, RLIMIT_NOFILE, &*h->files_before, nullptr);
     if (auto lead = thread(h->lead)) stop_cpu_timers_again(*lead, *h);

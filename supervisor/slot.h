@@ -38,7 +38,7 @@
 #define OMX_OP_BYTES 64
 #define OMX_MAX_OPS 63
 /* Operations of ours have no buffers that a guest's call would need: they may go on into the data area, but for its last
-   page (Job::own_data). */
+   page (own_data). */
 #define OMX_MAX_OWN_OPS ((OMX_SLOT_BYTES - OMX_PAGE - OMX_OPS) / OMX_OP_BYTES)
 
 /* Op::flags */

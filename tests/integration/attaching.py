@@ -10,7 +10,7 @@ import struct
 import subprocess
 import time
 
-from context import guest_of, read_line, tracer_of, wait_until
+from context import guest_of, read_line, state_of, tracer_of, wait_until
 from harness import processes
 from harness.frames import ASK, PROTOCOL_VERSION, frame, text
 
@@ -36,11 +36,6 @@ def refused(ctx, *words):
 
 def place_of(ctx, pid):
     return {p["pid"]: p["place"] for p in json.loads(ask(ctx, "ps", "--json"))}.get(pid)
-
-
-def state_of(pid):
-    with open(f"/proc/{pid}/stat") as stat:
-        return stat.read().rpartition(")")[2].split()[0]
 
 
 def end_of_attach(ctx, attached, wanted=0):
