@@ -102,6 +102,7 @@ void Job::on_pages(const PagesFrame& pages) {
 // its memory, until all of it is there.
 bool Job::brings_shared_memory(const Process& p) {
     if (!p.homecoming || p.homecoming->step != Step::filling || p.homecoming->all_here) return false;
+    if (p.homecoming->reason == kMovesOn) return false;            // nothing comes here, and it shares with nobody
     return std::ranges::any_of(p.homecoming->image->regions, [](auto& g) {
         return g.kind == RegionKind::shared_anonymous;
     });

@@ -128,7 +128,8 @@ test('protection keys move along', runner, args: ['guest', 'keeps_its_protection
   depends: [omxsup, guests['keeps_its_protection_keys']], suite: 'moved', timeout: 300)
 
 # Moved without a pause, so that whatever happens to them does so in the middle of a journey.
-hurried = ['is_killed_at_any_moment', 'uses_descriptors_at_random', 'uses_files_at_random', 'uses_memory_at_random',
+hurried = ['is_killed_at_any_moment', 'much_memory_is_killed_at_any_moment',
+  'uses_descriptors_at_random', 'uses_files_at_random', 'uses_memory_at_random',
   'uses_processes_at_random']
 hurried_guests = []
 foreach name : hurried
