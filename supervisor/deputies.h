@@ -196,7 +196,7 @@ struct DeputyProcess {
     // Threads held at a fatal signal or at their exit until the node confirms that nothing of the guest runs.
     struct Held { HomeTid tid; int signal; };
     std::vector<Held> held;
-    std::optional<int> dies_of;               // a signal, when its guest is gone, which couldn't come home for that
+    std::optional<int> dies_of;               // a signal, when its guest is gone: one of those, or one that it couldn't come home for
     std::optional<std::string> end_line;      // what it will say when the node has ended its guest
     std::optional<std::string> last_words;    // with which it ends as soon as it is a deputy,
     std::optional<int> last_status;           // or like its guest, which was quicker

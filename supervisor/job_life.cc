@@ -94,6 +94,12 @@ void Job::on_exec(HomeTid tid) {
 
 // A reason: it stays at home, or goes on with another node's supervisor.
 Judgement Job::judge_program(Process& p, bool was_away) {
+    // The thread that had taken a deadly signal is no more, and its guest is being killed: the new program gets that signal.
+    if (auto signal = std::exchange(p.dies_of, std::nullopt)) {
+        p.held.clear();
+        kill(p.pid.value, *signal);
+        return {Hold::keep, "it is about to end"};
+    }
     bool lets_go = asked_to_end_ || p.to_be_let_go;
     if (lets_go || p.wanted_home) return {lets_go ? Hold::let_go : Hold::keep, std::string(kAsked)};
     auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away);

@@ -366,6 +366,7 @@ void Job::interrupt_call(Thread& t) {
 
 void Job::kill_guest_first(Process& p, HomeTid tid, int signal) {
     p.held.push_back({tid, signal});
+    if (signal) p.dies_of = signal;
     if (!link_up_) return release_held(p);
     if (!brings_shared_memory(p)) send_kill(p);
     if (auto t = thread(tid); t && t->state == Thread::State::preparing) died_before_it_was_ready(*t);
