@@ -8,6 +8,7 @@
 
 #include "loader/capture.h"
 #include "loader/proc_files.h"
+#include "loader/task_status.h"
 #include "supervisor/job.h"
 
 namespace omx {
@@ -107,7 +108,7 @@ Result<bool> Job::park(HomeTid tid, HomePid for_whom) {
 
 void Job::take_over(const NewProgram& program) {
     if (auto seized = tracee::seize(program.pid); !seized) {
-        if (kill(program.pid.value, SIGKILL) == 0) say(seized.error().what);
+        if (!TaskStatus(program.pid).has_ended() && kill(program.pid.value, SIGKILL) == 0) say(seized.error().what);
         return;
     }
     auto& p = *processes_.emplace(program.pid, std::make_unique<Process>()).first->second;

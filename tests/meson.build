@@ -128,7 +128,7 @@ test('protection keys move along', runner, args: ['guest', 'keeps_its_protection
   depends: [omxsup, guests['keeps_its_protection_keys']], suite: 'moved', timeout: 300)
 
 # Moved without a pause, so that whatever happens to them does so in the middle of a journey.
-hurried = ['is_killed_at_any_moment', 'much_memory_is_killed_at_any_moment',
+hurried = ['busy_ones_end_at_any_moment', 'is_killed_at_any_moment', 'much_memory_is_killed_at_any_moment',
   'uses_descriptors_at_random', 'uses_files_at_random', 'uses_memory_at_random',
   'uses_processes_at_random']
 hurried_guests = []
@@ -151,7 +151,8 @@ test('guests far', runner, args: ['guest'] + far + ['--modes=far,moved-and-far',
   depends: [omxsup, far_guests], suite: 'far', timeout: 300)
 
 # One job on two nodes: each program begins on the other one.
-spread = ['comes_home_with_its_time', 'cpu_clocks', 'exec_by_descriptor', 'exec_failures', 'exec_keeps', 'exec_scripts',
+spread = ['busy_ones_end_at_any_moment', 'comes_home_with_its_time',
+  'cpu_clocks', 'exec_by_descriptor', 'exec_failures', 'exec_keeps', 'exec_scripts',
   'executes_what_cannot_leave', 'executes_while_it_comes_home', 'executes_while_its_main_thread_forks', 'fork_tree', 'forks',
   'interval_timers', 'kills_between_processes', 'pipeline', 'sessions', 'shared_file_and_programs', 'stopped_while_it_executes',
   'vforks', 'waits']
