@@ -1,4 +1,5 @@
 #include "loader/scheduling.h"
+#include "loader/task_status.h"
 #include "supervisor/job.h"
 
 #include <sys/prctl.h>
@@ -497,7 +498,8 @@ void Job::forget(HomeTid tid) {
     bool left_behind = (p->away && !p->guest_gone && link_up_) || p->borrowed || leaving;
     if (left_behind) end_what_is_left(*p);
     breaks_away(*p);
-    if (p->has_stub && link_up_) link_.send(FrameType::kill, 0, KillFrame{p->pid});
+    // Not of one that is only let go of: the node doesn't say when that stub is gone, and might take it for that of its next journey.
+    if (p->has_stub && link_up_ && TaskStatus(p->pid).has_ended()) link_.send(FrameType::kill, 0, KillFrame{p->pid});
     if (!setup_.stats_file) stats_.processes.clear();              // a job may make millions
     late_images_.erase(p->pid);
     descriptors_.forget(p->pid);
