@@ -18,13 +18,6 @@ bool all_zero(View page) {
     return page.front() == std::byte{0} && std::memcmp(page.data(), page.data() + 1, page.size() - 1) == 0;
 }
 
-// Pages of zeroes at both ends are there by themselves.
-void trim(PageSource::Run& run) {
-    auto& bytes = run.bytes;
-    while (!bytes.empty() && all_zero(bytes.first(kPage))) bytes = bytes.subspan(kPage), run.address += kPage;
-    while (!bytes.empty() && all_zero(bytes.last(kPage))) bytes = bytes.first(bytes.size() - kPage);
-}
-
 // Thousands of small mappings lie side by side, and each range costs a look into the page tables.
 std::vector<PageRange> joined(const std::vector<PageRange>& ranges) {
     std::vector<PageRange> out;
@@ -84,6 +77,11 @@ std::vector<AddressRange> guards_of(const ProcDir& process) {
 bool is_own_page(uint64_t word) {
     constexpr uint64_t file_or_shared = 1ull << 61;
     return is_there(word) && !(word & file_or_shared);
+}
+
+void PageSource::Run::trim() {
+    while (!bytes.empty() && all_zero(bytes.first(kPage))) bytes = bytes.subspan(kPage), address += kPage;
+    while (!bytes.empty() && all_zero(bytes.last(kPage))) bytes = bytes.first(bytes.size() - kPage);
 }
 
 Result<PageSource> PageSource::open(HomeTid tid, std::vector<PageRange> ranges) {
@@ -185,8 +183,9 @@ Result<std::optional<PageSource::Run>> PageSource::next(size_t most_bytes) {
         Run run{pages.start, buffer_.bytes().first(*got)};
         pages.start += std::max<uint64_t>(*got, kPage);
         if (pages.start >= pages.end) next_found_++;
+        if (shown_to_) shown_to_(run);
         if (there_) compared += run.bytes.size(), to_compare_ = std::exchange(run, {});
-        if (!of_file_) trim(run);
+        if (!of_file_) run.trim();
         if (!run.bytes.empty()) return run;
     }
 }

@@ -6,6 +6,7 @@
 #include "protocol/result.h"
 #include "protocol/types.h"
 #include "protocol/unique_fd.h"
+#include <functional>
 #include <memory>
 #include <optional>
 #include <vector>
@@ -36,12 +37,20 @@ bool is_own_page(uint64_t pagemap_word);
 class PageSource {
 public:
     static Result<PageSource> open(HomeTid, std::vector<PageRange>);
-    struct Run { uint64_t address = 0; View bytes; };      // valid until the next one is asked for
+    struct Run {                                           // valid until the next one is asked for
+        uint64_t address = 0;
+        View bytes;
+        void trim();                                       // pages of zeroes at both ends are there by themselves
+    };
+    // Is shown all that is read, in order, whether it is given or not.
+    void show(std::function<void(Run)> to) { shown_to_ = std::move(to); }
     // The next run of at most `most_bytes`, without pages of zeroes at its ends, but for those of files. nullopt: that
     // was all. An empty one: it has compared pages for a while, and the other side has them all.
     Result<std::optional<Run>> next(size_t most_bytes);
+    // Whether all that has been shown has been seen to.
+    bool is_between_reads() const { return to_compare_.bytes.empty(); }
     // Where the last run lies, if nothing else in there is needed any more: it may be taken, or exchanged for another.
-    PageBuffer* spent_buffer() { return to_compare_.bytes.empty() ? &buffer_ : nullptr; }
+    PageBuffer* spent_buffer() { return is_between_reads() ? &buffer_ : nullptr; }
 
 private:
     PageSource(HomeTid tid, UniqueFd memory, UniqueFd pagemap, std::vector<PageRange> ranges)
@@ -64,6 +73,7 @@ private:
     Run to_compare_;                               // in buffer_
     bool can_scan_ = true;             // PAGEMAP_SCAN, Linux 6.7
     PageBuffer buffer_;
+    std::function<void(Run)> shown_to_;
 };
 
 }  // namespace omx

@@ -1,5 +1,5 @@
 #include "loader/precopy.h"
-#include "loader/page_digests.h"
+#include "loader/image_check.h"
 #include "loader/page_scan.h"
 #include "loader/send_pages.h"
 #include "loader/smaps.h"
@@ -15,8 +15,6 @@
 namespace omx {
 namespace {
 
-using Ranges = std::vector<AddressRange>;          // ascending, apart
-
 constexpr uint64_t kWorthIt = 8 << 20, kBigMapping = 1 << 20;      // bytes of pages that are there
 constexpr uint64_t kLittle = 4 << 20;              // takes some milliseconds
 constexpr int kMostRounds = 8;
@@ -24,39 +22,6 @@ constexpr uint64_t kWorthMapping = 256 << 10;      // a hole: less is filled wit
 // What linux/userfaultfd.h of Debian 12 lacks. 6.7: writers needn't wait for us.
 constexpr uint64_t kWritersGoOn = 1 << 15;
 constexpr uint64_t kThere = PageScan::kPresent | PageScan::kSwapped;
-
-uint64_t bytes_of(const Ranges& ranges) {
-    uint64_t bytes = 0;
-    for (auto& r : ranges) bytes += r.end - r.start;
-    return bytes;
-}
-
-Ranges united(const Ranges& a, const Ranges& b) {
-    Ranges all, out;
-    std::ranges::merge(a, b, std::back_inserter(all), {}, &AddressRange::start, &AddressRange::start);
-    for (auto& r : all) {
-        if (!out.empty() && r.start <= out.back().end) out.back().end = std::max(out.back().end, r.end);
-        else out.push_back(r);
-    }
-    return out;
-}
-
-// The part of `a` that is within `r` and not in `b`.
-Ranges without(const Ranges& a, const Ranges& b, AddressRange r) {
-    Ranges out;
-    auto in_b = b.begin();
-    auto first = std::ranges::upper_bound(a, r.start, {}, &AddressRange::end);
-    for (; first != a.end() && first->start < r.end; ++first) {
-        uint64_t at = std::max(first->start, r.start), end = std::min(first->end, r.end);
-        for (; at < end; at = in_b->end) {
-            while (in_b != b.end() && in_b->end <= at) ++in_b;
-            uint64_t until = in_b == b.end() ? end : std::min(end, in_b->start);
-            if (at < until) out.push_back({at, until});
-            if (until == end) break;
-        }
-    }
-    return out;
-}
 
 // A disk writes into its memory by itself. "flags:	0140002", in octal.
 bool reads_past_page_tables(HomePid pid) {
@@ -81,6 +46,8 @@ bool may_have_room(const MapsEntry& e) {
     return anonymous && e.prot != 0 && !(e.traits & kOthers) && e.end - e.start >= kBigMapping;
 }
 
+uint64_t anonymous_bytes(HomePid pid) { return TaskStatus(pid).number("RssAnon").value_or(0) << 10; }
+
 bool watches(int userfault, const std::vector<Room>& rooms) {
     uffdio_api api{.api = UFFD_API, .features = kWritersGoOn, .ioctls = 0};
     return ioctl(userfault, UFFDIO_API, &api) == 0 && std::ranges::all_of(rooms, [&](auto& room) {
@@ -93,8 +60,7 @@ bool watches(int userfault, const std::vector<Room>& rooms) {
 }  // namespace
 
 std::vector<Room> rooms_for(HomePid pid) {
-    constexpr uint64_t kKib = 1024;
-    if (TaskStatus(pid).number("RssAnon").value_or(0) * kKib < kWorthIt) return {};
+    if (anonymous_bytes(pid) < kWorthIt) return {};
     auto process = ProcDir::open(pid);
     auto pagemap = process ? process->open_file("pagemap", O_RDONLY) : std::unexpected(process.error());
     auto maps = pagemap ? read_smaps(*process) : std::unexpected(pagemap.error());
@@ -114,6 +80,13 @@ std::vector<Room> rooms_for(HomePid pid) {
     return rooms;
 }
 
+std::vector<Room> rooms_in(std::span<const Region> regions) {
+    std::vector<Room> rooms;
+    for (auto& g : regions)
+        if (g.kind == RegionKind::anonymous && g.end - g.start >= kBigMapping) rooms.push_back({{g.start, g.end}, false});
+    return rooms;
+}
+
 bool lie_in(std::span<const Room> rooms, std::span<const AddressRange> pieces) {
     return std::ranges::all_of(pieces, [&](const AddressRange& piece) {
         auto at = piece.start;
@@ -123,18 +96,44 @@ bool lie_in(std::span<const Room> rooms, std::span<const AddressRange> pieces) {
     });
 }
 
-Result<Precopy> Precopy::begin(HomePid pid, UniqueFd userfault, std::vector<Room> rooms) {
+void OtherSide::holds(const HeldFrame& frame) {
+    AddressRange pages{frame.address, frame.address + frame.digests.size() * kPage};
+    if (frame.seed != seed || pages.start >= pages.end || !lie_in(rooms, {&pages, 1})) return;
+    if (!digests) digests = std::make_shared<PageDigests>(seed);
+    for (size_t i = 0; i < frame.digests.size(); i++) digests->there(pages.start + i * kPage) = frame.digests[i];
+    append(held, pages);
+}
+
+// All of them are read: where it has no page any more, the other side is to have zeroes.
+void OtherSide::compare_held(std::vector<PageRange>& own) const {
+    if (held.empty()) return;
+    auto there = united({}, held);
+    for (auto r : std::exchange(own, {}))
+        for (auto [start, end] : without({{r.start, r.end}}, there)) r.start = start, r.end = end, own.push_back(r);
+    for (auto [start, end] : there) own.push_back({.start = start, .end = end, .everything = true, .there = digests});
+}
+
+Precopy::Precopy(HomePid pid, UniqueFd pagemap, OtherSide other)
+    : pid_(pid), pagemap_(std::move(pagemap)), digests_(std::move(other.digests)), rooms_(std::move(other.rooms)),
+      sent_(united({}, std::move(other.held))), made_(sent_) {}
+
+Result<Precopy> Precopy::stop_and_copy(HomePid pid, OtherSide other) {
     auto process = ProcDir::open(pid);
     if (!process) return std::unexpected(process.error());
     auto pagemap = process->open_file("pagemap", O_RDONLY);
     if (!pagemap) return std::unexpected(pagemap.error());
-    if (reads_past_page_tables(pid) || !watches(userfault.get(), rooms)) userfault.reset();
-    Precopy precopy(pid, std::move(userfault), std::move(*pagemap), std::move(rooms));
-    if (!precopy.userfault_) precopy.digests_ = std::make_shared<PageDigests>();
+    return Precopy(pid, std::move(*pagemap), std::move(other));
+}
+
+Result<Precopy> Precopy::begin(HomePid pid, UniqueFd userfault, OtherSide other) {
+    if (reads_past_page_tables(pid) || !watches(userfault.get(), other.rooms)) userfault.reset();
+    if (!userfault && !other.digests) other.digests = std::make_shared<PageDigests>(other.seed);
+    auto precopy = stop_and_copy(pid, std::move(other));
+    if (precopy) precopy->userfault_ = std::move(userfault), precopy->has_rounds_ = true;
     return precopy;
 }
 
-Result<std::vector<AddressRange>> Precopy::written(uint64_t flags) const {
+Result<Ranges> Precopy::written(uint64_t flags) const {
     Ranges found;
     for (auto& room : rooms_) {
         PageScan scan{.flags = flags, .start = room.range.start, .end = room.range.end,
@@ -144,23 +143,64 @@ Result<std::vector<AddressRange>> Precopy::written(uint64_t flags) const {
     return found;
 }
 
+Result<Ranges> Precopy::all_pages() const {
+    Ranges all;
+    for (auto& room : rooms_) {
+        auto pages = pages_in(pagemap_.get(), room.range);
+        if (!pages) return pages;
+        for (auto& r : *pages) append(all, r);
+    }
+    return all;
+}
+
 // Frames of other kinds overtake pages: so whatever says that these are there is said when all have left.
 Precopy::Next Precopy::send_some(Link& link) {
     constexpr size_t kQueued = 4 << 20;
     if (!round_) {
         if (link.queued_bytes() > 0) return Next::when_link_takes_more;
-        auto pages = digests_ ? next_round_of_digests() : next_round();
+        auto pages = !has_rounds_ ? Ranges() : userfault_ ? next_round() : next_round_of_digests();
         if (!pages || pages->empty()) return Next::done;
-        auto source = PageSource::open(HomeTid(pid_.value), std::move(*pages));
-        if (!source) return missed_some_ = true, Next::done;
-        round_ = std::make_unique<PageSource>(std::move(*source));
+        if (++rounds_ == 1) kept_ = KeptPages(bytes_of(*pages) / 2 * 3);
+        sent_ = united(sent_, *pages);
+        round_pages_ = std::move(*pages), reached_ = read_ = 0, next_look_ = kLittle;
+        if (!open_round()) return Next::done;
     }
     if (link.queued_bytes() >= kQueued) return Next::when_link_takes_more;
+    if (userfault_ && read_ >= next_look_ && round_->is_between_reads() && !leave_out_rewritten()) return Next::done;
+    round_->show([this](auto run) { has_read(run); });
     auto sent = omx::send_some(*round_, pid_, link, FrameType::pages_ahead);
     if (!sent) return missed_some_ = true, Next::done; // what it has given back meanwhile is no error
     bytes_ += sent->bytes;
     if (sent->last) round_.reset();
+    if (sent->last && userfault_) digests_.reset();
     return link.queued_bytes() < kQueued ? Next::at_once : Next::when_link_takes_more;
+}
+
+bool Precopy::open_round() {
+    std::vector<PageRange> pages;
+    for (auto& r : round_pages_) pages.push_back({.start = r.start, .end = r.end, .everything = true, .of_file = rounds_ > 1, .there = digests_});
+    auto source = PageSource::open(HomeTid(pid_.value), std::move(pages));
+    if (source) round_ = std::make_unique<PageSource>(std::move(*source));
+    else give_up();
+    return source.has_value();
+}
+
+// They would be sent in vain, as nearly all of a simulation's. Nothing is lost by that: they count as written until they are protected anew.
+bool Precopy::leave_out_rewritten() {
+    next_look_ = 2 * read_;                            // a look takes 5 ms for each GiB
+    auto again = written(0);
+    if (!again) return true;
+    round_pages_ = without(round_pages_, *again, {reached_, UINT64_MAX});
+    return open_round();
+}
+
+// Rounds of digests read everything each time.
+void Precopy::has_read(PageSource::Run run) {
+    reached_ = run.address + run.bytes.size(), read_ += run.bytes.size();
+    if (rounds_ > 1 && !userfault_) return;
+    append(made_, {run.address, reached_});
+    if (rounds_ == 1) run.trim();
+    kept_.add(run.address, run.bytes);
 }
 
 // Another round, of so many bytes.
@@ -169,36 +209,32 @@ bool Precopy::pays(uint64_t bytes) const {
 }
 
 // None: that's enough.
-Result<std::vector<PageRange>> Precopy::next_round() {
+Result<Ranges> Precopy::next_round() {
     auto left = written(0);
-    if (!left) return std::unexpected(left.error());
+    if (!left) return left;
     auto bytes = bytes_of(*left);
-    if (!pays(bytes)) return std::vector<PageRange>();
+    if (!pays(bytes)) return Ranges();
     auto pages = written(PageScan::kProtect);
-    if (!pages) return missed_some_ = true, std::unexpected(pages.error());
-    missed_some_ = reads_past_page_tables(pid_);               // and was at it, perhaps, when they were protected
-    last_bytes_ = bytes, sent_ = united(sent_, *pages);
-    std::vector<PageRange> round;
-    for (auto& r : *pages) round.push_back({.start = r.start, .end = r.end, .everything = true, .of_file = rounds_ > 0});
-    rounds_++;
-    return round;
+    missed_some_ = !pages || reads_past_page_tables(pid_);     // and was at it, perhaps, when they were protected
+    last_bytes_ = bytes;
+    return pages;
 }
 
 // How much a round has is known only behind it: the next is taken to be like the last.
-Result<std::vector<PageRange>> Precopy::next_round_of_digests() {
-    std::vector<PageRange> round;
+Result<Ranges> Precopy::next_round_of_digests() {
     auto bytes = bytes_ - std::exchange(bytes_before_round_, bytes_);
-    if (missed_some_ || (rounds_ > 0 && !pays(bytes))) return round;
-    last_bytes_ = bytes, rounds_++;
-    Ranges all;
-    for (auto& room : rooms_) {
-        auto pages = pages_in(pagemap_.get(), room.range);
-        if (!pages) return std::unexpected(pages.error());
-        std::ranges::copy(*pages, std::back_inserter(all));
-    }
-    sent_ = united(sent_, all);
-    for (auto& r : all) round.push_back({.start = r.start, .end = r.end, .everything = true, .there = digests_});
-    return round;
+    if (missed_some_ || (rounds_ > 0 && !pays(bytes))) return Ranges();
+    last_bytes_ = bytes;
+    return all_pages();
+}
+
+// Not if that is more than it has: what has only been read is one and the same page of zeroes.
+Ranges Precopy::to_come() const {
+    auto left = userfault_ ? written(0) : all_pages();
+    if (missed_some_ || !left || (has_rounds_ && !userfault_)) return {};
+    auto pages = without(*left, united({}, made_));
+    if (pages.size() > kMostInPlace) pages.resize(kMostInPlace);
+    return bytes_of(pages) > kLittle && bytes_of(pages) <= anonymous_bytes(pid_) + kLittle ? pages : Ranges();
 }
 
 // Whatever has become of the mappings that were there: this one can be made of its rooms, and has zeroes where it has no page.
@@ -224,13 +260,12 @@ void Precopy::note_in_place(AddressRange common, const Ranges& there, Ranges& in
     if (common.start < common.end) in_place.push_back(common);
 }
 
-Result<std::vector<AddressRange>> Precopy::settle(std::vector<PageRange>& own, std::span<const AddressRange> watched,
-                                                  std::span<const Region> regions) const {
+Result<Ranges> Precopy::settle(std::vector<PageRange>& own, std::span<const AddressRange> watched, std::span<const Region> regions) const {
     if (missed_some_) return Ranges();
     Ranges in_place;
     std::vector<PageRange> zeroes, rest;
     for (auto r : own) {
-        if (!(digests_ ? fits_its_rooms(r, regions) : std::ranges::binary_search(watched, r.start, {}, &AddressRange::start))) {
+        if (!(userfault_ ? std::ranges::binary_search(watched, r.start, {}, &AddressRange::start) : fits_its_rooms(r, regions))) {
             rest.push_back(r);
             continue;
         }
@@ -239,10 +274,10 @@ Result<std::vector<AddressRange>> Precopy::settle(std::vector<PageRange>& own, s
         for (auto& [room, no_reserve] : rooms_) {
             AddressRange common{std::max(r.start, room.start), std::min(r.end, room.end)};
             if (common.start >= common.end) continue;
-            r.written_only = r.of_file = true;                 // a page of zeroes may have been another when it was sent
+            if (userfault_) r.written_only = r.of_file = true;     // a page of zeroes may have been another when it was sent
             note_in_place(common, *there, in_place, zeroes);
         }
-        if (!digests_) rest.push_back(r);
+        if (userfault_ || !digests_) rest.push_back(r);
         else for (auto [start, end] : *there) rest.push_back({.start = start, .end = end, .everything = true, .there = digests_});
     }
     if (in_place.size() > kMostInPlace) return Ranges();

@@ -15,7 +15,8 @@ constexpr size_t kMaxReasonBytes = 4096;       // a line for a person
 constexpr size_t kMaxCommandBytes = 128u << 10;
 constexpr int64_t kLongestUp = int64_t{1} << 61, kLatest = int64_t{1} << 62;        // ns: 73 years, the year 2116
 constexpr size_t kMostExpected = 1 << 16;      // files of one process
-constexpr size_t kMostShared = 1 << 10;
+constexpr size_t kMostShared = 1 << 10, kMostHeld = 1 << 14;
+constexpr uint64_t kPage = 4096;
 constexpr int kGreatestErrno = 4095;           // the kernel's own MAX_ERRNO
 
 void put_text(Writer& w, std::string_view s, size_t bound) { w.text(s.substr(0, bound)); }
@@ -207,6 +208,9 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::passed: return "passed";
         case FrameType::ending: return "ending";
         case FrameType::stays: return "stays";
+        case FrameType::held: return "held";
+        case FrameType::to_come: return "to_come";
+        case FrameType::moved_on: return "moved_on";
     }
     return "unknown";
 }
@@ -311,7 +315,6 @@ void fields(auto& a, Of<SharedOver> auto& f) { a(f.handle), a.text("reason", f.r
 
 // One behind the other.
 void range(auto& a, const char* field, auto& r, uint64_t& end) {
-    constexpr uint64_t kPage = 4096;
     a(r.start), a(r.end);
     a.require(r.start >= end && r.start < r.end && r.start % kPage == 0 && r.end % kPage == 0, field, "has no such range");
     end = r.end;
@@ -327,10 +330,21 @@ void fields(auto& a, Of<ExpectFrame> auto& f) {
     a.list("rooms", f.rooms, kMostRooms, [&](auto& room) {
         range(a, "rooms", room.range, end), a.flag("no_reserve", room.no_reserve);
     });
+    a(f.seed), a(f.former);
+}
+void fields(auto& a, Of<HeldFrame> auto& f) {
+    a.pid(f.pid), a(f.seed), a(f.address), a.require(f.address % kPage == 0, "address", "is no page's");
+    a.list("digests", f.digests, kMostHeld, [&](auto& digest) { a(digest); });
+}
+void fields(auto& a, Of<ToComeFrame> auto& f) {
+    uint64_t end = 0;
+    a.pid(f.pid), a.list("pages", f.pages, kMostInPlace, [&](auto& piece) { range(a, "pages", piece, end); });
 }
 void fields(auto& a, Of<NeighbourFrame> auto& f) { a.pid(f.pid), a(f.token), a.text("address", f.address, kMaxNameBytes); }
 void fields(auto& a, Of<PassedFrame> auto& f) { a.pid(f.pid), a(f.bytes); }
-void fields(auto& a, Of<ExpectedFrame> auto& f) { a.pid(f.pid), a.flag("has_rooms", f.has_rooms); }
+void fields(auto& a, Of<ExpectedFrame> auto& f) {
+    a.pid(f.pid), a.flag("has_rooms", f.has_rooms), a.flag("stop_and_copy", f.stop_and_copy);
+}
 void fields(auto& a, Of<ArrivalFrame> auto& f) {
     a.pid(f.pid), a.nanoseconds("monotonic", f.monotonic, kLongestUp);
     a.list("shared", f.shared, kMostShared, [&](auto& shared) {
@@ -445,6 +459,8 @@ OMX_FRAME(SharedFrame, shared)
 OMX_FRAME(SharedDone, shared_done)
 OMX_FRAME(SharedOver, shared_over)
 OMX_FRAME(ExpectFrame, expect)
+OMX_FRAME(HeldFrame, held)
+OMX_FRAME(ToComeFrame, to_come)
 OMX_FRAME(NeighbourFrame, neighbour)
 OMX_FRAME(PassedFrame, passed)
 OMX_FRAME(ExpectedFrame, expected)

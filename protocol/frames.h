@@ -13,7 +13,7 @@
 
 namespace omx {
 
-constexpr uint32_t kProtocolVersion = 28;
+constexpr uint32_t kProtocolVersion = 29;
 constexpr size_t kMostTold = 1024;           // calls of one thread that nobody waits for, between two that have a reply
 constexpr uint32_t kMaxFrameBytes = 64u << 20;     // bounds what is allocated before a frame is understood
 
@@ -74,6 +74,9 @@ enum class FrameType : uint16_t {
     join_pages = 62,  // node -> node, first on such a connection, instead of hello
     passed = 63,      // node -> home: so many bytes have gone over it
     ending = 64,      // node -> home: it is to end, and waits until this job has left it
+    held = 65,        // both ways, to where it comes from: these pages of it are here already, from an earlier journey
+    to_come = 66,     // both ways: for these pages it is going to stand still: make them now; answered by expected
+    moved_on = 67,    // home -> node: as over, but its process may come back: keep its pages while this connection is there
     // Between a supervisor and the commands that ask it for something (supervisor/control.h), on one machine:
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is
@@ -410,12 +413,31 @@ struct Room {
     bool no_reserve = false;    // as MAP_NORESERVE
 };
 constexpr size_t kMostRooms = 160, kMostInPlace = 1 << 14;
+using DigestSeed = std::array<uint8_t, 16>;
+using PageDigest = std::array<uint64_t, 2>;    // see loader/page_digests.h
 struct ExpectFrame {
     HomePid pid;
     std::vector<FileKey> files;
     std::vector<Room> rooms;
+    DigestSeed seed{};
+    SessionToken former{};      // of its last session on this node; zeroes: none
     void encode(Writer&) const;
     static Result<ExpectFrame> decode(View);
+};
+// One digest for each page from `address` on, by the `seed` of the expect that this answers. Without any: it is still at work.
+struct HeldFrame {
+    HomePid pid;
+    DigestSeed seed{};
+    uint64_t address = 0;
+    std::vector<PageDigest> digests{};
+    void encode(Writer&) const;
+    static Result<HeldFrame> decode(View);
+};
+struct ToComeFrame {
+    HomePid pid;
+    std::vector<AddressRange> pages;
+    void encode(Writer&) const;
+    static Result<ToComeFrame> decode(View);
 };
 // Where this guest goes next: the token of its session there, and the node's address as numbers.
 struct NeighbourFrame {
@@ -431,10 +453,10 @@ struct PassedFrame {
     void encode(Writer&) const;
     static Result<PassedFrame> decode(View);
 };
-// `has_rooms`: all of them.
+// `has_rooms`: all of them. `stop_and_copy`: it wants no pages ahead.
 struct ExpectedFrame {
     HomePid pid;
-    bool has_rooms = false;
+    bool has_rooms = false, stop_and_copy = false;
     void encode(Writer&) const;
     static Result<ExpectedFrame> decode(View);
 };

@@ -42,20 +42,18 @@ void Worker::on_expect(const ExpectFrame& frame) {
     auto missing = std::make_shared<size_t>(frame.files.size() + 2);
     auto one_more = [this, missing, pid = frame.pid] {
         if (--*missing > 0) return;
-        auto p = guests_.process(pid);
-        link_.send(FrameType::expected, 0, ExpectedFrame{pid, p && p->rooms && p->rooms->there});
+        link_.send(FrameType::expected, 0, ExpectedFrame{pid, has_rooms_for(pid, {}), !setup_.precopy});
     };
     for (auto& file : frame.files) contents_.want(file, [one_more](auto) { one_more(); });
     one_more();
     make_room_for(frame.pid);
     auto p = guests_.process(frame.pid);
-    bool can_have_rooms = setup_.precopy && !frame.rooms.empty() && p && p->awaited && !p->rooms;
+    bool can_have_rooms = setup_.rooms && !frame.rooms.empty() && p && p->awaited && !p->rooms;
     if (!can_have_rooms) {
-        if (p && p->rooms) p->rooms->there = false;    // those were others, of a journey that was called off
+        if (p && p->rooms) p->rooms->there = false, p->rooms->stop_filling();     // those were others, of a journey that was called off
         return one_more();
     }
-    p->rooms = std::make_unique<RoomsAhead>(frame.rooms);
-    p->rooms->decided = one_more;
+    p->rooms = std::make_unique<RoomsAhead>(frame, link_, one_more);
     if (p->wants_plan) give_rooms(*p, *std::exchange(p->wants_plan, std::nullopt));
 }
 

@@ -6,6 +6,7 @@
 #include "protocol/frames.h"
 #include "protocol/page_intake.h"
 #include "remote/contents.h"
+#include "remote/keeper.h"
 #include "remote/lazy_files.h"
 #include <chrono>
 #include <functional>
@@ -20,20 +21,34 @@ struct LazyRegion {
 
 // Its memory comes while it still runs there, before anything else of it (loader/precopy.h).
 struct RoomsAhead {
+    RoomsAhead(const ExpectFrame& expect, Link& link, std::function<void()> then)
+        : rooms(expect.rooms), former_token(expect.former), filler(std::make_unique<RoomFiller>(expect, link)), decided(std::move(then)) {}
+    void tell(bool are_there) {
+        there = are_there;
+        if (decided) std::exchange(decided, {})();
+    }
+    // Nothing more is written into them but what comes.
+    void stop_filling() { former.reset(), filler.reset(), decided = {}; }
+
     std::vector<Room> rooms;
+    SessionToken former_token;
+    std::unique_ptr<RoomFiller> filler;
+    std::unique_ptr<FormerSession> former;
     bool given = false;                    // the stub has been told of them
-    bool there = false;
-    std::function<void()> decided;         // once: they are there, or can't be
+    bool there = false;                    // and the other side knows all that is in them
+    std::function<void()> decided;         // once: they are there, or can't be; and again, for pages that are to come
 };
 
 // The other way: it is wanted at home.
 struct GoingAhead {
     std::string reason;
-    std::vector<Room> rooms;
+    OtherSide other;
     bool to_be_watched = false;            // home has room for them
+    bool stop_and_copy = false;
     std::optional<Precopy> watch;
+    bool waits_for_pages = false;          // that the other side makes
     bool all_gone = false;                 // it has been stopped behind that
-    std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
+    std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();    // of the other side's last word
 };
 
 // While a process is filled with its memory it is still whole where it comes from. If this node runs out of memory then, the kernel

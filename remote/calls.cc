@@ -56,7 +56,7 @@ void Worker::on_listener(Listener& l) {
 Status Worker::spin_for_reply() {
     const unsigned looks_per_turn = guests_.several() ? 3 : 16;      // others may call meanwhile
     Status fine;
-    while (fine && !ended_ && sending_.empty() && ahead_.empty() && (clock_asked_ || calls_on_the_way_ - long_calls_ == 1)) {
+    while (fine && !ended_ && !moves_memory() && (clock_asked_ || calls_on_the_way_ - long_calls_ == 1)) {
         auto frames = link_.counters().frames_in;
         auto news = [&] {
             if (spinner_.somebody_ran() || ++looks_ % looks_per_turn == 0) {

@@ -523,12 +523,19 @@ void Worker::on_ready(const ReadyFrame& ready) {
     }
     // One of them may run, and write to what they share at home, before the others' turn comes. Who goes elsewhere goes alone.
     if (h.reason != kMovesOn) leave_out_sent(h.own, h.regions, h.files, shared_sent_);
+    if (h.home) h.home->compare_held(h.own);
     auto pages = PageSource::open(HomeTid(*p->threads.begin()), std::move(h.own));
     if (!pages) return cannot_go_home(*p, pages.error().what);
     h.pages = std::move(*pages);
     h.step = Homing::Step::sending;
     sending_.push_back(p->pid);
     send_pages();
+}
+
+void Worker::has_sent_all(Process& p) {
+    auto& h = *p.homing;
+    h.step = Homing::Step::sent;
+    if (h.ahead && h.ahead->watch) keeper_.pages.keep(p.pid, h.ahead->watch->take_kept());
 }
 
 // In every turn of the loop some, unless the link is full. One after the other: what they share comes with the first, and
@@ -543,7 +550,7 @@ void Worker::send_pages() {
             auto sent = send_some(*p->homing->pages, pid, way, FrameType::pages, [&] { tell_what_passed(*p); });
             if (!sent) cannot_go_home(*p, sent.error().what);
             else if (!sent->last) return;
-            else p->homing->step = Homing::Step::sent;
+            else has_sent_all(*p);
         }
         std::erase(sending_, pid);
     }

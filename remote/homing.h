@@ -45,6 +45,7 @@ struct Homing {
     std::vector<StoodStill> stood;         // in case that it stays,
     std::deque<PendingSignal> signals;     // and GuestProcess::signals for that
     std::unique_ptr<GoingAhead> ahead;     // of its memory
+    std::optional<OtherSide> home;         // if none has gone ahead, and home has kept some
     std::optional<PageSource> pages;
 };
 

@@ -57,7 +57,10 @@ bool Worker::is_here(HomePid pid) {
 
 void Worker::take_in(std::unique_ptr<Restore> restore) {
     auto& r = *restore;
-    if (auto p = guests_.process(r.pid)) p->awaited = false;
+    if (auto p = guests_.process(r.pid)) {
+        p->awaited = false;
+        if (p->rooms) p->rooms->stop_filling();
+    }
     restores_[r.pid] = std::move(restore);
     auto image = Image::decode(View(r.body));
     if (!image) return image_failed(r.pid, image.error().what);
@@ -228,7 +231,7 @@ void Worker::on_stub_call(Thread& t, uint64_t notification, uint32_t nr, const C
     if (nr != kStubWantsPlan) { p.listener->proceed(notification); return; }
     if (auto watch = static_cast<int64_t>(args[1]); setup_.precopy && setup_.write_tracking && watch >= 0)
         p.userfault = take_descriptor(t.tid, static_cast<int>(watch)).value_or(UniqueFd());
-    if (p.rooms && p.awaited && !p.rooms->given) return give_rooms(p, notification);
+    if (p.rooms && p.awaited && p.rooms->filler && !p.rooms->given) return give_rooms(p, notification);
     if (p.rooms && p.rooms->decided) rooms_decided(p, args[0] == 0);
     auto it = restores_.find(p.pid);
     if (it == restores_.end() || !it->second->complete) p.wants_plan = notification;

@@ -74,6 +74,8 @@ private:
     void on_news(pid_t);
     void on_cache_request(pid_t);
     void on_wish(pid_t);
+    void introduce_former(const NeighbourFrame&, int side_door);
+    const Session* session_with(const SessionToken&) const;
     void drop_cache(Session&);
     void reap();
 
@@ -233,6 +235,11 @@ bool same_token(const SessionToken& a, const SessionToken& b) {
     return difference == 0;
 }
 
+const Session* Node::session_with(const SessionToken& token) const {
+    auto its = std::ranges::find_if(sessions_, [&](auto& s) { return s.second.side_door && same_token(s.second.token, token); });
+    return its == sessions_.end() ? nullptr : &its->second;
+}
+
 // Whatever is wrong with it: the connection is closed, and home goes on without a lane, or tries once more to go on with
 // its link. Only when there is nothing to go on with it must know that.
 void Node::join_session(UniqueFd socket, FirstFrame first) {
@@ -240,12 +247,8 @@ void Node::join_session(UniqueFd socket, FirstFrame first) {
     if (!hello || hello->version != kProtocolVersion) return;
     bool is_link = first == FirstFrame::rejoin;
     auto as = is_link ? Joins::link : first == FirstFrame::lane ? Joins::lane : Joins::pages_in;
-    for (auto& [pid, s] : sessions_)
-        if (s.side_door && same_token(s.token, hello->token)) {
-            (void)pass_socket(s.side_door.get(), socket.get(), hello->number, as);
-            return;
-        }
-    if (is_link) refuse(std::move(socket), "the job has ended here");
+    if (auto s = session_with(hello->token)) (void)pass_socket(s->side_door.get(), socket.get(), hello->number, as);
+    else if (is_link) refuse(std::move(socket), "the job has ended here");
 }
 
 // Waiting until the peer has read it is a child's business.
@@ -316,10 +319,21 @@ void Node::on_wish(pid_t pid) {
     int side_door = sessions_.at(pid).side_door.get();
     auto wish = take_wish(side_door);
     if (!wish) return loop_.unwatch_readable(side_door);
+    if (wish->address.empty()) return introduce_former(*wish, side_door);
     pid_t daemon = getpid(), child = fork();
     if (child == 0)
         _exit(die_with_parent(daemon) && keep_descriptors_only({&side_door, 1}) ? introduce(*wish, side_door) : 1);
     if (child < 0) (void)pass_socket(side_door, -1, static_cast<uint64_t>(wish->pid.value), Joins::pages_out);
+}
+
+// A process comes back. If its former session has ended, the new one finds that connection closed.
+void Node::introduce_former(const NeighbourFrame& wish, int side_door) {
+    int ends[2] = {-1, -1};
+    (void)socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends);
+    UniqueFd out(ends[0]), in(ends[1]);
+    auto number = static_cast<uint64_t>(wish.pid.value);
+    if (auto former = session_with(wish.token)) (void)pass_socket(former->side_door.get(), out.get(), number, Joins::kept_out);
+    (void)pass_socket(side_door, in.get(), number, Joins::kept_in);
 }
 
 void Node::drop_cache(Session& s) {

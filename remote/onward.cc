@@ -39,6 +39,7 @@ void Worker::tell_what_passed(const Process& p, uint64_t least) {
 
 // All that was sent ahead has left. Only when the next node has it can its image say so, which goes by home.
 void Worker::stop_when_all_is_there(Process& p) {
+    p.going_ahead->all_gone = true, p.going_ahead->waits_for_pages = false;
     auto& way = way_of_pages(p);
     if (&way == &link_) return stop_behind_its_memory(p);
     tell_what_passed(p);

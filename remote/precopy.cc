@@ -1,75 +1,32 @@
-// Memory that is on its way while its process still runs where it comes from (loader/precopy.h), both ways.
+// Memory that is on its way home, or to another node, while its process still runs here (loader/precopy.h).
 //
-// From home: a stub makes the rooms that are expected to be filled, before it has a plan (loader/stub/stub.c); the plan leaves them
-// where they are.
-// To home: who is asked to come asks home to have room for it. What watches its memory the stub has made before it became that
+// Who is asked to come asks the other side to have room for it. What watches its memory the stub has made before it became that
 // process (loader/stub/stub.c); where it hasn't, as in a child that has executed nothing, one of its threads does now. Nobody waits
 // for a thread that is in a call: its memory is compared then.
 #include "loader/thread_state.h"
+#include "protocol/reasons.h"
 #include "remote/debug.h"
 #include "remote/island_state.h"
 #include "remote/worker.h"
 #include <algorithm>
 #include <fcntl.h>
 #include <linux/userfaultfd.h>
-#include <sys/mman.h>
 #include <sys/syscall.h>
 
 namespace omx {
 
 using namespace std::chrono;
 
-// ---- from home ----
-
-// In place of its plan, which it asks for anew then.
-void Worker::give_rooms(Process& p, uint64_t notification) {
-    omx_rooms list{};
-    for (auto& [range, no_reserve] : p.rooms->rooms)
-        list.room[list.count++] = {range.start, range.end - range.start, no_reserve ? uint64_t{MAP_NORESERVE} : 0};
-    UniqueFd file(memfd_create("rooms", MFD_CLOEXEC));
-    bool given = write(file.get(), &list, sizeof list) == sizeof list &&
-                 p.listener->install(notification, file.get(), kPlanFd);
-    if (!given) return rooms_decided(p, false);
-    p.rooms->given = true;
-    be_first_to_die(p.pid, true);
-    p.listener->answer(notification, OMX_ROOMS_FIRST);
-}
-
-void Worker::rooms_decided(Process& p, bool there) {
-    p.rooms->there = there;
-    if (auto decided = std::exchange(p.rooms->decided, {})) decided();
-}
-
-bool Worker::has_rooms_for(HomePid pid, std::span<const AddressRange> pieces) {
-    auto p = guests_.process(pid);
-    return p && p->rooms && p->rooms->there && lie_in(p->rooms->rooms, pieces);
-}
-
-void Worker::on_pages_ahead(const PagesFrame& pages) {
-    auto p = guests_.process(pages.pid);
-    if (!p || p->killed || !p->awaited || pages.data.empty()) return;
-    AddressRange range{pages.address, pages.address + pages.data.size()};
-    if (!has_rooms_for(p->pid, {&range, 1}) || !p->memory.fill(GuestAddr(pages.address), pages.data)) refuse_awaited(p->pid);
-}
-
-// What has come of it is of no use: it goes on at home.
-void Worker::refuse_awaited(HomePid pid) {
-    if (auto p = guests_.process(pid)) p->awaited = false;         // home is told
-    image_failed(pid, "the node has no room for its memory (try again)");
-}
-
-// ---- to home ----
-
 // It is wanted there. Others that use its memory may keep it here for long (wait_to_be_alone).
 void Worker::begin_way_home(Process& p, const std::string& reason) {
     if (p.going_ahead) return;
     auto lends = [&](auto& other) { return other.second->lender == p.pid; };
-    bool may = setup_.precopy && !p.homing && !p.frozen && !p.lender.value && !shares_all_memory(p) &&
+    bool may = setup_.rooms && !p.homing && !p.frozen && !p.lender.value && !shares_all_memory(p) &&
                std::ranges::none_of(guests_.processes(), lends);
     auto rooms = may ? rooms_for(p.pid) : std::vector<Room>();
     if (rooms.empty()) return bring_home(p, reason, "");
-    p.going_ahead = std::make_unique<GoingAhead>(reason, rooms);
-    link_.send(FrameType::expect, 0, ExpectFrame{p.pid, {}, std::move(rooms)});
+    p.going_ahead = std::make_unique<GoingAhead>(reason, OtherSide{rooms});
+    link_.send(FrameType::expect, 0, ExpectFrame{p.pid, {}, std::move(rooms), p.going_ahead->other.seed});
     look_who_goes_ahead();
 }
 
@@ -79,13 +36,29 @@ void Worker::stop_behind_its_memory(Process& p) {
     bring_home(p, reason, "");
 }
 
+void Worker::on_held(const HeldFrame& held) {
+    auto p = guests_.process(held.pid);
+    if (auto h = p ? p->homing.get() : nullptr; h && h->step == Homing::Step::captured && h->reason != kMovesOn) {
+        if (!h->home) h->home = OtherSide{rooms_in(h->regions), held.seed};
+        return h->home->holds(held);
+    }
+    if (!p || !p->going_ahead) return;
+    p->going_ahead->since = steady_clock::now();
+    if (!p->going_ahead->watch) p->going_ahead->other.holds(held);
+}
+
+// Of its rooms; later, of the pages that are to come.
 void Worker::on_expected(const ExpectedFrame& expected) {
     auto p = guests_.process(expected.pid);
     if (!p || !p->going_ahead || p->homing) return;
     auto& ahead = *p->going_ahead;
-    if (!expected.has_rooms) return ahead.watch ? ahead.watch->give_up() : stop_behind_its_memory(*p);
+    if (!expected.has_rooms && !ahead.watch) return stop_behind_its_memory(*p);
+    if (!expected.has_rooms) ahead.watch->give_up();
+    if (ahead.waits_for_pages) return stop_when_all_is_there(*p);
+    if (ahead.watch) return;
     ahead.since = steady_clock::now();
-    if (p->userfault || !setup_.write_tracking) watch_going_ahead(*p, std::move(p->userfault));
+    ahead.stop_and_copy = expected.stop_and_copy || !setup_.precopy;
+    if (ahead.stop_and_copy || p->userfault || !setup_.write_tracking) watch_going_ahead(*p, std::move(p->userfault));
     ahead.to_be_watched = !ahead.watch;
     look_who_goes_ahead();
 }
@@ -96,7 +69,7 @@ void Worker::look_who_goes_ahead() {
     std::vector<HomePid> late;
     bool again = false;
     for (auto& [pid, p] : guests_.processes()) {
-        if (!p->going_ahead || p->going_ahead->watch || p->homing || p->killed) continue;
+        if (!p->going_ahead || p->homing || p->killed || (p->going_ahead->watch && !p->going_ahead->waits_for_pages)) continue;
         auto waited = steady_clock::now() - p->going_ahead->since;
         if (waited > (p->going_ahead->to_be_watched ? kPatience : kHomesPatience)) {
             late.push_back(pid);
@@ -114,6 +87,7 @@ void Worker::look_who_goes_ahead() {
         if (auto p = guests_.process(pid); p && p->going_ahead) {
             if (std::exchange(p->going_ahead->to_be_watched, false)) watch_going_ahead(*p, UniqueFd());
             if (!p->going_ahead->watch) stop_behind_its_memory(*p);
+            else if (p->going_ahead->waits_for_pages) stop_when_all_is_there(*p);
         }
 }
 
@@ -154,7 +128,7 @@ void Worker::make_userfault(Thread& t) {
 void Worker::watch_going_ahead(Process& p, UniqueFd userfault) {
     auto& ahead = p.going_ahead;
     if (!ahead || ahead->watch) return;
-    auto watch = Precopy::begin(p.pid, std::move(userfault), ahead->rooms);
+    auto watch = ahead->stop_and_copy ? Precopy::stop_and_copy(p.pid, ahead->other) : Precopy::begin(p.pid, std::move(userfault), ahead->other);
     if (watch) ahead->watch = std::move(*watch), ahead_.push_back(p.pid);
     else OMX_DEBUG("{}: can't be watched: {}", p.pid.value, watch.error().what);
 }
@@ -170,8 +144,11 @@ bool Worker::send_ahead() {
         more |= next == Precopy::Next::at_once;
         tell_what_passed(*p, 16 << 20);
         if (next != Precopy::Next::done) return false;
-        ahead.all_gone = true;
-        stop_when_all_is_there(*p);
+        auto to_come = ahead.watch->to_come();
+        if (to_come.empty()) return stop_when_all_is_there(*p), true;
+        link_.send(FrameType::to_come, 0, ToComeFrame{pid, std::move(to_come)});
+        ahead.waits_for_pages = true, ahead.to_be_watched = false, ahead.since = steady_clock::now();
+        ahead_look_.ring_in({});
         return true;
     });
     return more;

@@ -14,12 +14,15 @@ void Worker::on_side_door() {
     HomePid pid(static_cast<pid_t>(taken.number));
     if (!taken.gone && taken.as == Joins::pages_out) return take_way_out(std::move(taken.socket), pid);
     if (!taken.gone && taken.as == Joins::no_more) return link_.send(FrameType::ending, 0, View());
+    if (auto p = guests_.process(pid); taken.as == Joins::kept_in && p && p->rooms && p->rooms->former)
+        return p->rooms->former->connect(std::move(taken.socket));
     if (!taken.socket) return;
     switch (taken.as) {
         case Joins::lane: return take_lane(std::move(taken.socket), taken.number);
         case Joins::link: return go_on_over(std::move(taken.socket), taken.number);
         case Joins::pages_in: return take_way_in(std::move(taken.socket), pid);
-        case Joins::pages_out: case Joins::no_more: return;
+        case Joins::kept_out: return keeper_.hand_over(pid, std::move(taken.socket));
+        case Joins::pages_out: case Joins::kept_in: case Joins::no_more: return;
     }
 }
 

@@ -107,7 +107,7 @@ struct Readiness {
 };
 
 // Inside the sandbox. Everything that can fail before the first frame has been done.
-int serve(SessionSetup setup, const NodeOptions& options, Readiness ready) {
+int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estate& estate) {
     auto& [worker_setup, loop, ours] = ready;
     Link link(plain_channel(std::move(setup.socket), options.patience_s), *loop);
     auto home = read_hello(link);
@@ -135,6 +135,7 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready) {
     Worker worker(std::move(worker_setup), *loop, link);
     auto ended = worker.run();
     if (!ended) complain(fmt::format("job {} of {}: {}", home->job, home->host, ended.error().what));
+    estate = worker.estate();
     return ended ? 0 : 1;
 }
 
@@ -151,6 +152,7 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     w.load = !foregoes(options, "load");
     w.quiet_clones = !foregoes(options, "quiet-clones");
     w.precopy = !foregoes(options, "precopy");
+    w.rooms = !foregoes(options, "rooms");
     w.write_tracking = !foregoes(options, "write-tracking");
     auto lazily = lazy_mappings_work();
     if (!lazily) OMX_DEBUG("big files are fetched whole: {}", lazily.error().what);
@@ -223,7 +225,10 @@ Result<Readiness> get_ready(const SessionSetup& setup, const NodeOptions& option
     if (!setup.socket) _exit(0);               // the node has ended
     setup.door.reset();
     prctl(PR_SET_NAME, "omxsup-worker");
-    _exit(serve(std::move(setup), options, std::move(*ready)));
+    Estate estate;
+    int status = serve(std::move(setup), options, std::move(*ready), estate);
+    linger(std::move(estate));
+    _exit(status);
 }
 
 // Until the worker ends. SIGTERM ends it, and with pid 1 its whole namespace.

@@ -3,6 +3,7 @@
 #include "remote/debug.h"
 #include <algorithm>
 #include <csignal>
+#include <fcntl.h>
 #include <sys/wait.h>
 
 namespace omx {
@@ -37,6 +38,7 @@ Status Worker::run() {
         auto frames = link_.counters().frames_in;
         auto idle_since = Spinner::Clock::now();
         bool more = send_ahead();
+        more |= fill_rooms();
         auto next = sending_.empty() ? nullptr : guests_.process(sending_.front());
         more |= next && way_of_pages(*next).queued_bytes() == 0;         // else it says when it takes more
         tell_in_time();
@@ -49,6 +51,11 @@ Status Worker::run() {
     end_everything();
     if (ended_->code == ECONNRESET) return {};
     return std::unexpected(*ended_);
+}
+
+Estate Worker::estate() {
+    if (!moved_on_ || !setup_.has_daemon) return {};
+    return {keeper_.pages.take_all(), UniqueFd(fcntl(link_.fd(), F_DUPFD_CLOEXEC, 0)), std::move(setup_.side_door)};
 }
 
 // What no call takes along. To set a timer, and to take it back, is an exit of a virtual machine each: so there is one for many waits,
@@ -99,6 +106,8 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::pages: return with(&Worker::on_pages);
         case FrameType::pages_ahead: return with(&Worker::on_pages_ahead);
         case FrameType::expected: return with(&Worker::on_expected);
+        case FrameType::held: return with(&Worker::on_held);
+        case FrameType::to_come: return with(&Worker::on_to_come);
         case FrameType::neighbour: return with(&Worker::on_neighbour);
         case FrameType::go_on: return with(&Worker::on_go_on);
         case FrameType::proc_ask: {
@@ -119,6 +128,7 @@ void Worker::on_frame(const Frame& f) {
         }
         case FrameType::ping: return on_ping(f);
         case FrameType::lane_reply: return on_lane_reply(f.id, f.body);
+        case FrameType::moved_on: moved_on_ = true; [[fallthrough]];
         case FrameType::over: return link_ended({"home has said that the job is over", ECONNRESET});
         case FrameType::seen: return;                             // the link has seen to it
         default:

@@ -1,26 +1,5 @@
 // The worker: pid 1 of the guests' namespace, parent and tracer of all of them. One thread, one loop over the link,
-// the notification listeners and the ptrace stops. Its parts:
-//   worker.cc   the loop, frames in, the end of the link
-//   calls.cc    a guest's call: trapped, sent home, answered
-//   files.cc    mmap of home's files
-//   lazy_maps.cc  big ones, fetched where they are touched
-//   shared_maps.cc  those that guests map shared
-//   images.cc   taking in a process: stub, plan, start
-//   stops.cc    ptrace stops sorted out; ends
-//   clones.cc   new threads and processes with the numbers that home gave them
-//   execs.cc    execve: a guest becomes a stub again
-//   signals.cc  signals, interrupted calls, freezing
-//   pending.cc  … and those that are blocked
-//   actions.cc  … and what is to be done at them
-//   cpu_accounts.cc, cpu_timers.cc   CPU time: told, limited, measured by timers
-//   homing.cc   a guest's way home
-//   stays.cc    … or not
-//   onward.cc   … or to another node
-//   arrivals.cc  … and the way here, of who was running there
-//   lanes.cc    guests whose hot calls go home past us
-//   rejoining.cc  connections that end, and what goes on over the next one
-//   memory_calls.cc   calls on the memory of other guests
-//   proc_files.cc   what /proc says of guests, for those who read it
+// the notification listeners and the ptrace stops. Which file has which of its parts: README.md.
 #pragma once
 #include "loader/address_gaps.h"
 #include "loader/guest_capture.h"
@@ -59,7 +38,7 @@ struct WorkerSetup {
     unsigned patience_s = kPatienceSeconds;
     std::string lanes = "auto";    // auto, off, always
     bool sync_wake_up = true, waitid = true, procmap_query = true, userfaultfd = true, lends_memory = true, precopy = true,
-         write_tracking = true, load = true, quiet_clones = true;         // if the kernel has them
+         rooms = true, write_tracking = true, load = true, quiet_clones = true;         // if the kernel has them
     uint64_t lazy_above = 0;       // bytes of a file that is mapped without being fetched as a whole
     uint64_t lazy_bytes = UINT64_MAX;
     std::string lacking;           // names of features that home's CPU has and this one hasn't
@@ -71,6 +50,7 @@ public:
     ~Worker();
     // Until the link ends. No guest is left afterwards.
     Status run();
+    Estate estate();               // behind that; empty unless the job has moved on
 
 private:
     using Thread = GuestThread;
@@ -225,15 +205,20 @@ private:
     static std::optional<int64_t> make_calls(Thread&, uint64_t list, size_t count);
     uint16_t ask_for_keys(Thread&);
     void send_pages();
+    void has_sent_all(Process&);
 
     // --- from home, in the middle of its life ---
     void on_expect(const ExpectFrame&);
     void give_rooms(Process&, uint64_t notification);
-    static void rooms_decided(Process&, bool there);
+    void rooms_decided(Process&, bool there);
+    void on_to_come(const ToComeFrame&);
+    bool fill_rooms();
+    bool moves_memory() const { return !sending_.empty() || !ahead_.empty() || !filling_.empty(); }
     bool has_rooms_for(HomePid, std::span<const AddressRange>);
     void on_pages_ahead(const PagesFrame&);
     void refuse_awaited(HomePid);
     void begin_way_home(Process&, const std::string& reason);
+    void on_held(const HeldFrame&);
     void on_expected(const ExpectedFrame&);
     void stop_behind_its_memory(Process&);
     void look_who_goes_ahead();
@@ -544,7 +529,9 @@ private:
     MadeThread last_made_;                                       // nothing has been asked of home since
     std::deque<NextThread> next_threads_;                        // of the same maker
     Alarm ahead_look_{loop_, [this] { look_who_goes_ahead(); }};
-    std::vector<HomePid> ahead_;                 // whose memory is on its way home, while they run
+    std::vector<HomePid> ahead_, filling_;       // whose memory is on its way while they run: from here, to here
+    Keeper keeper_{loop_};
+    bool moved_on_ = false;
     Alarm next_thread_over_{loop_, [this] { next_thread_is_late(); }};
     std::unordered_set<uint64_t> lost_clones_;                   // calls whose caller has ended before home's answer
     // What home said to a process that is still being made here: its reply and these cross with its birth.

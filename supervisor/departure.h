@@ -49,9 +49,9 @@ struct Departure {
     std::shared_ptr<Company> company;    // itself included
     HomeCapture capture;
     bool expected_there = false;         // the node has what it maps
-    std::vector<Room> rooms;             // … and room for these, which go while it runs: see job_precopy.cc
+    OtherSide other;                     // … and room for what goes while it runs: see job_precopy.cc
     bool has_rooms = false;
-    enum class Precopying { no, starts, goes_on } precopy = Precopying::no;
+    enum class Precopying { no, starts, goes_on, waits_for_pages } precopy = Precopying::no;
     std::optional<Precopy> watch;
     std::vector<AddressRange> in_place;  // what needn't go any more
     std::vector<HomePid> neighbours;     // who had its memory or its descriptors, too, when it was asked to leave

@@ -10,6 +10,7 @@
 #include "supervisor/interrupted_calls.h"
 #include "supervisor/long_writes.h"
 #include "supervisor/new_program.h"
+#include "supervisor/next_node.h"
 #include "supervisor/slots.h"
 #include "supervisor/told_calls.h"
 #include <sys/stat.h>
@@ -233,6 +234,7 @@ struct DeputyProcess {
     std::unique_ptr<Homecoming> homecoming;
     std::unique_ptr<ComingAhead> coming_ahead;
     std::unique_ptr<Departure> departure;
+    std::vector<FormerNode> former_nodes;     // the last few
     bool is_in_its_own_code() const { return !away && !homecoming && !departure; }
     std::unique_ptr<Borrowed> borrowed;       // it is home, and its parent waits in a vfork on the node
     std::vector<SlotOp> emptying;             // what is left to take away of its memory

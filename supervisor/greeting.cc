@@ -63,14 +63,9 @@ Result<Hello> greet(Link& link, const std::string& node, const Hello& ours) {
     return hello;
 }
 
-void say_job_is_over(Link& link) {
-    link.send(FrameType::over, 0, View());
-    (void)link.flush(1000);
-}
-
-void say_farewell(Link& link) {
-    link.send(FrameType::over, 0, View());
-    (void)link.flush(20'000);
+void say_job_is_over(Link& link, FrameType word, int patience_ms) {
+    link.send(word, 0, View());
+    (void)link.flush(patience_ms);
 }
 
 }  // namespace omx

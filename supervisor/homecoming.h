@@ -12,11 +12,11 @@
 #include "loader/image.h"
 #include "loader/page_source.h"
 #include "loader/precopy.h"
+#include "loader/room_filler.h"
 #include "loader/shared_parts.h"
 #include "protocol/page_intake.h"
 #include "protocol/reasons.h"
 #include "protocol/unique_fd.h"
-#include "supervisor/memory_left.h"
 #include "supervisor/segments.h"
 #include "supervisor/slots.h"
 
@@ -42,9 +42,12 @@ struct ComingMemory {
 // It still runs on the node, and its memory comes (remote/precopy.cc). Its deputy has mapped these.
 struct ComingAhead {
     std::vector<Room> rooms;
-    bool made = false, told = false, there = false;
-    std::string_view trouble;            // why not all that has come has been written
-    MemoryBudget budget;
+    RoomFiller filler;
+    bool made = false, told = false;     // its deputy has been asked for them; it has nothing more to do for them
+    bool fills = false;                  // the node waits for that to end
+    bool there = false;                  // and it knows all that is in them
+    std::string_view trouble{};          // why not all that has come has been written
+    MemoryBudget budget{};
     uint64_t bytes = 0;
 };
 
@@ -77,6 +80,7 @@ struct Homecoming {
     HomeTid lead;                        // the thread that does it
     Errands work;
     std::vector<AddressRange> in_place;  // of its memory
+    std::optional<RoomFiller> filler;    // if none is, but some has been kept
     std::vector<uint32_t> whole;         // files that can't be mapped here: their pages travel
     UniqueFd memory;                     // /proc/PID/mem
     std::vector<SharedPart> shared;      // where it has memory that it shares

@@ -72,6 +72,7 @@ Status Job::run() {
         go_on_emptying();
         bool more = send_files();
         more |= send_pages();
+        more |= fill_rooms();
         auto ran = loop_.run_once(more || in_burst ? 0 : -1);
         if (!ran) return std::unexpected(ran.error());
         if (heard_at_) spinner_.slept(*heard_at_ - idle_since), burst_at = *heard_at_;
@@ -175,6 +176,10 @@ void Job::on_frame(const Frame& f) {
             return with(&Job::on_expect);
         case FrameType::expected:
             return with(&Job::on_expected);
+        case FrameType::held:
+            return with(&Job::on_held);
+        case FrameType::to_come:
+            return with(&Job::on_to_come);
         case FrameType::ready:
             return with(&Job::on_ready);
         case FrameType::shared:
@@ -505,6 +510,7 @@ void Job::forget(HomeTid tid) {
     descriptors_.forget(p->pid);
     lanes_.drop_of(p->pid);
     kept_.forget(p->pid);
+    keeper_.take(p->pid);
     shared_.segments().take(p->pid);
     proc_texts_.forget(p->pid);
     processes_.erase(p->pid);

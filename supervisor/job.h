@@ -2,7 +2,6 @@
 // a file of its own, job_*.cc: README.md says which.
 #pragma once
 #include "loader/capture.h"
-#include "loader/image.h"
 #include "loader/proc_files.h"
 #include "protocol/alarm.h"
 #include "protocol/bell.h"
@@ -19,12 +18,10 @@
 #include "supervisor/known_names.h"
 #include "supervisor/lanes.h"
 #include "supervisor/promised_files.h"
-#include "supervisor/next_node.h"
 #include "supervisor/proc_texts.h"
 #include "supervisor/ptrace.h"
 #include "supervisor/reconnection.h"
 #include "supervisor/residents.h"
-#include "supervisor/shared_files.h"
 #include "supervisor/stats.h"
 #include <csignal>
 #include <unordered_set>
@@ -361,7 +358,10 @@ private:
     Status is_alone(Process&);
     void on_ready(const ReadyFrame&);
     bool send_pages();
-    void start_precopy(Process&);
+    Departure* awaits_rooms(HomePid, bool node_has_some);
+    void on_held(const HeldFrame&);
+    void start_precopy(Process&, bool stop_and_copy);
+    void send_ahead(Process&, Result<Precopy>);
     std::optional<int> make_userfault(Thread&, uint64_t instruction, UniqueFd&);
     void watch_memory(Thread& lead, int status);
     bool precopy(Process&);
@@ -375,6 +375,8 @@ private:
     void answer_aside(Thread&);
     void keep_aside(Thread&);
     void tell_rooms(Process&, bool there);
+    void on_to_come(const ToComeFrame&);
+    bool fill_rooms();
     void on_pages_ahead(const PagesFrame&);
     Status plan_rooms(Process&, const std::vector<MapsEntry>&);
     void is_there(Process&);
@@ -403,6 +405,7 @@ private:
     Result<Image> next_image(Process&);
     Status put_in_front(const Thread&, ThreadState&);
     void on_next_has_it(const ImageDone&);
+    void note_former_node(Process&, const NextNode&, UniqueFd link);
     void has_moved_on(Process&);
     void go_on_there(Process&, NextNode&, Homecoming&, std::span<const StandingThread> = {});
     void take_up_link(NextNode&);
@@ -533,7 +536,6 @@ private:
     std::string why_not_next_;                                 // it hasn't, the last time
     JobStats stats_;
     LinkCounters former_links_;
-    bool stats_written_ = false;
     Spinner::Clock::time_point clocks_told_ = Spinner::Clock::now();
     UniqueFd clock_set_;                                       // readable when somebody has set CLOCK_REALTIME
     Alarm due_{loop_, [this] { go_on_who_is_due(); }};         // when who is in early_ may go on
@@ -546,7 +548,7 @@ private:
     std::chrono::milliseconds look_again_in_{1};
     std::vector<Debugger> debuggers_;
     UniqueFd signals_;                                         // signalfd of SIGCHLD and of what asks to end
-    bool asked_to_end_ = false, signalled_ = false;
+    bool asked_to_end_ = false, signalled_ = false, stats_written_ = false, shared_watched_ = false;
     SharedFiles shared_{[this](HomePid pid) {
         auto p = process(pid);
         return p && (p->away || (p->departure && p->departure->step > Departure::Step::stopping));
@@ -560,13 +562,13 @@ private:
     uint64_t last_proc_call_ = 0;
     struct Listed { uint64_t client; PlacedFrame placed; };
     std::map<uint64_t, Listed> listed_;       // by the question to the node what it uses there
-    bool shared_watched_ = false;
     Alarm opened_look_{loop_, [this] { look_at_shared(); }};
     Alarm names_look_{loop_, [this] { watch_names(); }};
     std::unordered_map<uint64_t, ComingMemory> shared_memory_;   // by the node's inode
     std::unordered_map<HomePid, Bytes> late_images_;           // of programs executed before that
     std::vector<HomePid> half_empty_;                          // whose old memory is still to be taken away
-    std::vector<HomePid> sending_;                             // whose memory is on its way out
+    std::vector<HomePid> sending_, filling_;                   // whose memory is on its way out; whose rooms we work in
+    PageKeeper keeper_{loop_};
     std::unordered_set<HomePid> came_home_;                    // whose guests the node has not yet said to be gone
     std::unordered_set<pid_t> unseen_;                         // children taken back whose SIGCHLD may still come
     HomeTid told_by_;                                          // whose told calls wait for a call to go along with

@@ -71,9 +71,10 @@ void Job::have_expected(Process& p) {
     auto registrar = [&](UniqueFd file, const std::string&) { return register_file(p, std::move(file)); };
     auto all = company_of(p);
     bool others_stand = std::ranges::any_of(all, [](Process* each) { return each->departure->step != Step::expected; });
-    if (!others_stand) p.departure->rooms = rooms_for(p.pid);
+    auto& other = p.departure->other;
+    if (!others_stand) other = OtherSide{rooms_for(p.pid)};
     p.has_stub = true;
-    link_.send(FrameType::expect, 0, ExpectFrame{p.pid, files_mapped_by(p.pid, registrar), p.departure->rooms});
+    link_.send(FrameType::expect, 0, ExpectFrame{p.pid, files_mapped_by(p.pid, registrar), other.rooms, other.seed});
 }
 
 // Who leaves with it, itself included, and hasn't ended meanwhile.
@@ -84,13 +85,14 @@ std::vector<Job::Process*> Job::company_of(const Process& p) {
     return all;
 }
 
+// Of its files and rooms; later, of the pages that are to come.
 void Job::on_expected(const ExpectedFrame& expected) {
-    auto p = process(expected.pid);
-    if (!p || !p->departure || p->departure->step != Step::expected) return;
-    auto& d = *p->departure;
-    d.expected_there = true, d.has_rooms = expected.has_rooms;
-    if (d.has_rooms) start_precopy(*p);
-    stop_to_leave(*p);
+    auto d = awaits_rooms(expected.pid, expected.has_rooms);
+    if (!d) return;
+    auto& p = *process(expected.pid);
+    if (d->precopy == Departure::Precopying::waits_for_pages) d->precopy = Departure::Precopying::no;
+    if (!std::exchange(d->expected_there, true) && expected.has_rooms) start_precopy(p, expected.stop_and_copy);
+    stop_to_leave(p);
 }
 
 // When the node has what all of them map, and nearly all of their memory.

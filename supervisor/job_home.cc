@@ -454,7 +454,10 @@ void Job::lead_on(Process& p) {
     if (setup_.no_room && h.may_stay()) return cannot_come_home(p, "a test wants it so");
     if (std::exchange(p.called_off, false) && h.reason == kAsked && h.may_stay()) return cannot_come_home(p, kCalledOff);
     h.step = Step::filling;
-    link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
+    auto kept = keeper_.take(p.pid);
+    if (kept.empty() || !h.in_place.empty()) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
+    h.filler.emplace(ExpectFrame{p.pid, {}, rooms_in(h.image->regions), new_digest_seed()}, link_).put_back(std::move(kept));
+    filling_.push_back(p.pid);
 }
 
 // It has done a piece.

@@ -399,6 +399,7 @@ void Job::has_left(Process& p) {
     if (!scheduling_look_.is_set()) look_at_scheduling();
     auto& lead = *thread(HomeTid(p.pid.value));
     p.emptying = emptying(d->capture.kept, d->capture.image);
+    if (d->watch) keeper_.keep(p.pid, d->watch->take_kept());
     p.still_watched = std::move(d->watch);
     has_errands(p.pid);
     tell_of_signals(p, d->signals);                                // ahead of the guest's next instruction

@@ -69,6 +69,7 @@ void Job::on_exec(HomeTid tid) {
     p->coming_ahead.reset();
     breaks_away(*p);
     kept_.forget(pid);
+    keeper_.take(pid), p->former_nodes.clear();
     shared_.segments().take(pid);
     proc_texts_.forget(pid);
     if (auto other = thread(HomeTid(static_cast<pid_t>(former)))) forget(other->tid);  // at home each has its record

@@ -43,7 +43,8 @@ Result<bool> Job::spin() {
         return true;
     };
     auto until = Spinner::Clock::now() + kLongest;
-    while (fine && link_up_ && !processes_.empty() && link_.queued_bytes() == 0 && sending_.empty() && spinner_.wait(news)) {
+    while (fine && link_up_ && !processes_.empty() && link_.queued_bytes() == 0 && sending_.empty() && filling_.empty() &&
+           spinner_.wait(news)) {
         tend_journeys();
         go_on_emptying();
         send_files();

@@ -48,6 +48,11 @@ public:
 private:
     std::vector<NextNode::Brought>& brought_;
 };
+
+SessionToken token_at(const std::vector<FormerNode>& nodes, const std::string& address) {
+    auto there = std::ranges::find(nodes, address, &FormerNode::address);
+    return there == nodes.end() ? SessionToken() : there->token;
+}
 }  // namespace
 
 bool Job::moves_on(HomePid pid) const { return next_ && next_->pid == pid; }
@@ -123,6 +128,7 @@ void Job::on_next_frame(const Frame& f) {
             return known ? on_file_get(f.id, *get) : stay_on_node("the next node asks for a file that it doesn't know");
         }
         case FrameType::file_done: return with(&Job::on_file_done);
+        case FrameType::held: return link_.send(f.type, 0, f.body);
         case FrameType::expected: return with(&Job::on_next_expects);
         // Home's half of this is there: no file need travel as memory.
         case FrameType::ready: return link_.send(FrameType::ready, 0, ReadyFrame{next_->pid, {}});
@@ -155,7 +161,13 @@ bool Job::pass_on(const Frame& f) {
     if (f.type == FrameType::expect) {
         auto expect = ExpectFrame::decode(f.body);
         if (!expect || expect->pid != next.pid) return false;
-        next.rooms = std::move(expect->rooms);
+        auto p = process(next.pid);
+        next.rooms = expect->rooms;
+        expect->former = p ? token_at(p->former_nodes, next.address) : SessionToken();
+        return next.link.send(f.type, 0, *expect), true;
+    } else if (f.type == FrameType::to_come) {
+        auto to_come = ToComeFrame::decode(f.body);
+        if (!to_come || to_come->pid != next.pid) return false;
     } else if (f.type == FrameType::passed) {
         auto passed = PassedFrame::decode(f.body);
         if (passed && passed->pid == next.pid) next.bytes = passed->bytes;
@@ -207,6 +219,7 @@ void Job::stay_on_node(std::string why) {
     say_job_is_over(next->link);
     why_not_next_ = why;
     auto p = process(next->pid);
+    if (p && !p->homecoming && !next->rooms.empty()) link_.send(FrameType::expected, 0, ExpectedFrame{p->pid, false});
     if (p && p->homecoming && p->homecoming->reason == kMovesOn && p->homecoming->image) cannot_come_home(*p, why);
 }
 
@@ -352,12 +365,22 @@ void Job::on_next_has_it(const ImageDone& done) {
     next_->has_it = true;                                          // see tend_next_node
 }
 
+// That node has sent memory ahead, and so keeps it.
+void Job::note_former_node(Process& p, const NextNode& next, UniqueFd link) {
+    constexpr size_t kMost = 4;
+    auto address = peer_address(link_.fd()).value_or(setup_.node_address);
+    std::erase_if(p.former_nodes, [&](auto& node) { return node.address == address || node.address == next.address; });
+    if (p.former_nodes.size() == kMost) p.former_nodes.erase(p.former_nodes.begin());
+    p.former_nodes.push_back({address, setup_.token, std::move(link)});
+}
+
 // From here on it lives there.
 void Job::has_moved_on(Process& p) {
     auto next = std::move(next_);
     auto h = std::move(p.homecoming);
     loop_.unwatch_readable(link_.fd());
     loop_.unwatch_readable(next->link.fd());
+    if (!next->rooms.empty()) note_former_node(p, *next, UniqueFd(fcntl(link_.fd(), F_DUPFD_CLOEXEC, 3)));
     link_.swap(next->link);
     known_names_.forget();
     tell_how_far(p.pid, next->bytes, h->stood_still());
@@ -414,7 +437,7 @@ void Job::take_up_link(NextNode& next) {
     std::erase_if(transfers_, [&](auto& t) { return !next.files.contains(t.handle); });
     std::erase_if(files_, [&](auto& f) { return !next.files.contains(f.first); });
     shared_.forget_all();                                          // of which it has nothing mapped any more: see next_image
-    say_job_is_over(next.link);
+    say_job_is_over(next.link, next.rooms.empty() ? FrameType::over : FrameType::moved_on);
     former_links_ += next.link.counters();
     for (auto& [question, listed] : listed_) {
         HomePid pid = listed.placed.pid;

@@ -55,7 +55,7 @@ void Job::plan_intake(Process& p) {
         if (!whose || !whose->homecoming || whose->kill_sent) return {};
         auto& its = *whose->homecoming;
         auto at = pages->address;
-        if (its.step != Step::filling || !its.intake || !its.intake->is_open()) return {};
+        if (its.step != Step::filling || its.filler || !its.intake || !its.intake->is_open()) return {};
         if (!lie_in(its.image->regions, at, at + bytes) || touches(its.shared, at, bytes)) return {};
         if (!its.budget.allows(whose->pid, bytes)) return {};
         its.bytes += bytes;
@@ -83,6 +83,7 @@ void Job::on_pages(const PagesFrame& pages) {
     auto p = process(pages.pid);
     if (!p || !p->homecoming || p->homecoming->step != Step::filling || p->kill_sent) return;
     auto& h = *p->homecoming;
+    if (h.filler) return link_lost({"the node sent memory home before it was asked for"});
     if (!pages.data.empty()) {
         if (!lie_in(h.image->regions, pages.address, pages.address + pages.data.size()))
             return link_lost({"the node sent memory home that the process doesn't have"});

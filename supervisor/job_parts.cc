@@ -101,6 +101,8 @@ void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
     for (int file : kept_.of(p.pid)) kept.insert(file);
     for (auto handle : next.files)
         if (files_.contains(handle)) kept.insert(files_.at(handle).fd.get());
+    if (!next.rooms.empty()) note_former_node(p, next, {});
+    for (auto& node : p.former_nodes) kept.insert(node.link.get());
     p.still_watched.reset();
     setsid();
     let_go_of_inherited(kept, p.slots->fd());
@@ -120,7 +122,7 @@ void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
     auto journey = std::move(p.homecoming);
     own.go_on_there(p, next, *journey, threads);
     bool done = own.run().has_value();
-    say_farewell(next.link);
+    say_job_is_over(next.link, FrameType::over, kFarewellMs);
     _exit(done ? 0 : 1);
 }
 
@@ -130,6 +132,8 @@ void Job::take_from(Job& former, Process& p) {
     for (auto& [tid, t] : p.threads) threads_[tid] = t.get();
     p.parent_at.reset();
     kept_.take_from(former.kept_, p.pid);
+    keeper_.keep(p.pid, former.keeper_.take(p.pid));
+    former.keeper_.take_all();
     for (auto& text : former.proc_texts_.take(p.pid)) proc_texts_.keep(p.pid, text.number, text.inode, std::move(text.text));
     for (auto handle : former.next_->files) files_.insert(former.files_.extract(handle));
     std::ranges::copy_if(former.transfers_, std::back_inserter(transfers_), [&](auto& t) { return files_.contains(t.handle); });

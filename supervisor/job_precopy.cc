@@ -16,13 +16,36 @@
 
 namespace omx {
 
+// The journey of which the node speaks, if that hasn't been called off. Else rooms that it has, which may be full by now, go.
+Departure* Job::awaits_rooms(HomePid pid, bool node_has_some) {
+    auto p = process(pid);
+    if (came_home_.contains(pid)) return nullptr;
+    if (p && p->departure) return p->departure->step == Departure::Step::expected ? p->departure.get() : nullptr;
+    if (node_has_some && p && p->is_in_its_own_code() && !p->image_on_its_way) end_what_is_left(*p);
+    if (node_has_some && !p) link_.send(FrameType::kill, 0, KillFrame{pid}), came_home_.insert(pid);
+    return nullptr;
+}
+
+void Job::on_held(const HeldFrame& held) {
+    if (auto d = awaits_rooms(held.pid, true); d && !d->expected_there) d->other.holds(held);
+}
+
 // The node has room for it. Only a thread of its own can make what watches its memory: at the next stop of the main one.
-void Job::start_precopy(Process& p) {
+void Job::start_precopy(Process& p, bool stop_and_copy) {
+    p.departure->has_rooms = true;
+    if (stop_and_copy) return send_ahead(p, Precopy::stop_and_copy(p.pid, p.departure->other));
     auto lead = thread(HomeTid(p.pid.value));
     if (!lead || p.stopped || lead->long_write || lead->state != Thread::State::home || TaskStatus(p.pid).has_ended()) return;
     p.departure->precopy = Departure::Precopying::starts;
     lead->asleep = asleep(lead->tid);
     interrupt(*lead);
+}
+
+void Job::send_ahead(Process& p, Result<Precopy> watch) {
+    if (!watch) return;
+    p.departure->precopy = Departure::Precopying::goes_on;
+    p.departure->watch = std::move(*watch);
+    sending_.push_back(p.pid);
 }
 
 namespace {
@@ -75,14 +98,8 @@ void Job::watch_memory(Thread& lead, int status) {
         if (!stands) return;
         status = *stands;
     }
-    auto watch = Precopy::begin(p.pid, std::move(userfault), d.rooms);
-    if (watch) {
-        d.precopy = Departure::Precopying::goes_on;
-        d.watch = std::move(*watch);
-        sending_.push_back(p.pid);
-    } else {
-        stop_to_leave(p);
-    }
+    send_ahead(p, Precopy::begin(p.pid, std::move(userfault), d.other));
+    stop_to_leave(p);
     on_event_stop(tid, status);
 }
 
@@ -92,7 +109,9 @@ bool Job::precopy(Process& p) {
     auto next = d.watch->send_some(link_);
     d.bytes = d.watch->bytes();
     if (next != Precopy::Next::done) return next == Precopy::Next::at_once;
-    d.precopy = Departure::Precopying::no;
+    auto to_come = d.watch->to_come();
+    d.precopy = to_come.empty() ? Departure::Precopying::no : Departure::Precopying::waits_for_pages;
+    if (!to_come.empty()) link_.send(FrameType::to_come, 0, ToComeFrame{p.pid, std::move(to_come)});
     stop_to_leave(p);
     return false;
 }
@@ -105,14 +124,48 @@ void Job::on_expect(const ExpectFrame& expect) {
     auto p = process(expect.pid);
     if (!p || !p->away || p->homecoming || p->image_on_its_way)
         return link_.send(FrameType::expected, 0, ExpectedFrame{expect.pid, false});
-    p->coming_ahead = std::make_unique<ComingAhead>(expect.rooms);
+    p->coming_ahead = std::make_unique<ComingAhead>(expect.rooms, RoomFiller(expect, link_));
     has_errands(p->pid);
 }
 
+// What has been kept of it goes into them first.
 void Job::tell_rooms(Process& p, bool there) {
     auto& ahead = *p.coming_ahead;
-    ahead.made = ahead.told = true, ahead.there = there;
-    link_.send(FrameType::expected, 0, ExpectedFrame{p.pid, there});
+    ahead.made = ahead.told = true, ahead.fills = there;
+    if (!there) return link_.send(FrameType::expected, 0, ExpectedFrame{p.pid, false});
+    ahead.filler.put_back(keeper_.take(p.pid));
+    filling_.push_back(p.pid);
+}
+
+void Job::on_to_come(const ToComeFrame& frame) {
+    auto p = process(frame.pid);
+    auto ahead = p ? p->coming_ahead.get() : nullptr;
+    if (!ahead || !ahead->there || !lie_in(ahead->rooms, frame.pages)) return link_.send(FrameType::expected, 0, ExpectedFrame{frame.pid, false});
+    ahead->filler.make(frame.pages);
+    if (!std::exchange(ahead->fills, true)) filling_.push_back(p->pid);
+}
+
+// In every turn of the loop. True: there is more to do at once.
+bool Job::fill_rooms() {
+    auto fills_ahead = [this](Process& p) {
+        auto& ahead = *p.coming_ahead;
+        if (!p.called_off && ahead.filler.step(ending_thread(p).tid)) return true;
+        ahead.fills = false, ahead.there |= !p.called_off;
+        return link_.send(FrameType::expected, 0, ExpectedFrame{p.pid, !p.called_off}), false;
+    };
+    auto fills_while_it_stands = [this](HomePid pid, Homecoming& h) {
+        if (!h.filler || h.step != Homecoming::Step::filling) return false;
+        if (h.filler->step(h.lead)) return true;
+        h.filler.reset();
+        return link_.send(FrameType::ready, 0, ReadyFrame{pid, h.whole}), false;
+    };
+    std::erase_if(filling_, [&](HomePid pid) {
+        auto p = process(pid);
+        if (!p || !link_up_) return true;
+        if (p->homecoming) return !fills_while_it_stands(pid, *p->homecoming);
+        return !p->coming_ahead || !p->coming_ahead->fills || !fills_ahead(*p);
+    });
+    return !filling_.empty();
 }
 
 namespace {
@@ -138,6 +191,8 @@ void Job::make_rooms(Thread& t) {
     if (!ahead || ahead->told || !link_up_) return;
     if (!std::exchange(ahead->made, true)) {
         std::vector<SlotOp> ops;
+        for (auto& e : maps_of(p.pid))                             // of a journey that came to nothing
+            if (is_room(e)) ops.push_back(op(SYS_munmap, {e.start, e.end - e.start}));
         for (auto& [range, no_reserve] : ahead->rooms) {
             uint64_t flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE | (no_reserve ? MAP_NORESERVE : 0);
             uint64_t bytes = range.end - range.start;

@@ -8,6 +8,13 @@
 
 namespace omx {
 
+// One that may keep pages of it (remote/keeper.h).
+struct FormerNode {
+    std::string address;                 // as numbers
+    SessionToken token;                  // of its session there,
+    UniqueFd link;                       // which lives as long as this is open; none: as long as its job
+};
+
 struct NextNode {
     NextNode(HomePid who, std::string where, std::unique_ptr<Channel> channel, Loop& loop)
         : pid(who), address(std::move(where)), link(std::move(channel), loop) {}

@@ -118,7 +118,7 @@ Status wait_for_leave(const Descriptors& d) {
 class Farewell {
 public:
     explicit Farewell(Link& link) : link_(link) {}
-    ~Farewell() { say_farewell(link_); }
+    ~Farewell() { say_job_is_over(link_, FrameType::over, kFarewellMs); }
 
 private:
     Link& link_;

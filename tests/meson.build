@@ -57,6 +57,7 @@ endforeach
 
 # These move.
 moving_guests = {'without-precopy': ['changes_all_its_memory', 'much_memory_of_all_kinds'],
+  'without-rooms': ['changes_all_its_memory', 'much_memory_of_all_kinds'],
   'without-write-tracking': ['changes_all_its_memory'],
   'without-quiet-clones': ['executes_while_its_main_thread_forks', 'many_threads', 'threads_and_fork', 'threads_and_masks']}
 foreach way, names : moving_guests

@@ -70,8 +70,19 @@ def moving(bed, *kind, other="home"):
             attached.wait()
 
 
+def leaving_first(bed, mib):
+    """(ms that it stands still on its way to a node that has nothing of it, ms that all of it takes)"""
+    def once():
+        with ticking(bed, mib) as (process, ticks):
+            words = bed.hosts.command(1, bed.home_cpu, [OMXSUP, "migrate", str(process.pid), bed.node])
+            start = time.monotonic()
+            still = ticks.longest_while(lambda: subprocess.run(words, check=True, stdout=subprocess.DEVNULL, env=bed.env))
+            return still, (time.monotonic() - start) * 1e3
+    return median_of(ROUNDS, once)
+
+
 def moving_by_criu(bed, mib):
-    """(ms that the same process stands still on its way there, ms that all of it takes)"""
+    """Likewise."""
     def once():
         with ticking(bed, mib) as (process, ticks), Criu(bed, process) as criu:
             took = []
@@ -116,22 +127,24 @@ def all_of(bed, where, wanted):
     ratio, seconds = after_detach(bed)
     report(f"moves: calls and clocks after detach, against native{where}", ratio, "1.00", native_s=seconds)
     mib = 256 if args.quick else 1024
-    _, there, back, *took = moving(bed, mib)
+    _, there, back, *took, travelled_there, travelled_back = moving(bed, mib)
     with Bed(bed.hosts, without=["write-tracking"]) as old:
         by_digests = moving(old, mib, 0, 0, "direct")[1:3]
     for way, ms, in_all, compared in zip(("there", "back"), (there, back), took, by_digests):
         report(f"moves: {mib} MiB {way}, stands still{where}", ms, "", "ms", in_all_ms=in_all)
         report(f"moves: {mib} MiB {way} where no kernel tells of writes, stands still{where}", compared, "", "ms")
-    # Its first round was in vain, but has made the pages there: twice its size travels.
+    report(f"moves: {mib} MiB, of which travel to where it has been{where}", (travelled_there + travelled_back) / 2, "", "MiB")
+    # Pre-copy soon gives up on this one.
     stop_and_copy(bed, f"rewriting all of it{where}", mib, 4, 0, "rewrites")
-    with Bed(bed.hosts, without=["precopy"]) as bare:
-        stop_and_copy(bare, f"without pre-copy{where}", mib)
+    # The latter is how it is for who must come home at once, and of whom nothing is kept there.
+    for lacking, how in ("precopy", "by stop-and-copy"), ("rooms", "into pages that aren't made ahead"):
+        with Bed(bed.hosts, without=[lacking]) as bare:
+            stop_and_copy(bare, how + where, mib)
     with Bed(bed.hosts, node_cpu=bed.home_cpu) as other:
         for name, *size in (("a small process (2 MiB)", 2), ("200 threads", 2, 200), ("10,000 mappings", 2, 0, 10000),
                             (f"{mib} MiB", mib)):
             _, there, back, *took = moving(bed, *size, other=other.node)
             report(f"moves: {name}, from node to node, stands still{where}", (there + back) / 2, "", "ms", in_all_ms=sum(took[:2]) / 2)
     for size in (64, mib) if args.criu else ():
-        ours, (still, took) = moving(bed, size)[1], moving_by_criu(bed, size)
-        report(f"moves: {size} MiB there, standing still against CRIU{where}", ours / still, "< 1", ours_ms=ours, criu_ms=still,
-               criu_in_all_ms=took)
+        for what, ours, criu in zip(("standing still", "in all"), leaving_first(bed, size), moving_by_criu(bed, size)):
+            report(f"moves: {size} MiB there, {what}, against CRIU{where}", ours / criu, "< 1", ours_ms=ours, criu_ms=criu)

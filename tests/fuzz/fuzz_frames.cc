@@ -68,7 +68,9 @@ bool try_grant(Random& random) {
 }
 
 bool try_decoders(Random& random) {
-    switch (random() % 40) {
+    switch (random() % 42) {
+        case 40: return try_body(HeldFrame{pid(random), {}, random() << 12, {{random(), random()}}}, random);
+        case 41: return try_body(ToComeFrame{pid(random), {{4096, 8192}, {8192, 4096 * (3 + random() % 100)}}}, random);
         case 38: return try_body(NeighbourFrame{.pid = pid(random), .address = some_text(random)}, random);
         case 39: return try_body(PassedFrame{pid(random), random()}, random);
         case 0: {

@@ -34,7 +34,7 @@ NODE_OPTIONS = {"epoll": ("--link=epoll",), "lazy": ("--lazy-above=0",),
                                 ("--lanes=always",))}
 # Who is brought home is let go of, unless --stats wants to see it to its end. `settling` is `moved` without that.
 MOVED_AND_TRACED = ("recalled", "no-room", "moved", "moved-and-broken", "moved-and-disturbed", "moved-and-far", "hurried",
-                    "without-precopy", "without-write-tracking", "without-quiet-clones")
+                    "without-precopy", "without-rooms", "without-write-tracking", "without-quiet-clones")
 NETWORKS = {"broken": BreakingNetwork, "far": DistantNetwork}
 # `skewed`: a node that was started a day later than home (it sees so; all guests' clocks are home's all the same).
 # `hour-ahead`: a node that takes home's CLOCK_REALTIME to be an hour ahead of its own. It isn't, on one machine: whoever
@@ -42,8 +42,8 @@ NETWORKS = {"broken": BreakingNetwork, "far": DistantNetwork}
 for mode, skew in {"skewed": "0,86400", "hour-ahead": "3600"}.items():
     MODES[mode] = ["--on"]
     NODE_OPTIONS[mode] = ("--test-skew=" + skew,)
-for what in ("procmap-query", "sync-wake-up", "waitid", "cache", "userfaultfd", "big-pages", "lent-memory", "precopy", "write-tracking",
-             "quiet-clones"):
+for what in ("procmap-query", "sync-wake-up", "waitid", "cache", "userfaultfd", "big-pages", "lent-memory", "precopy", "rooms",
+             "write-tracking", "quiet-clones"):
     MODES["without-" + what] = ["--on"]
     NODE_OPTIONS["without-" + what] = ("--without=" + what,)
 

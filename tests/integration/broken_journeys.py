@@ -58,9 +58,9 @@ def case_node_speaks_late(ctx):
     ask(ctx, "migrate", pid, "home")
     asked = ctx.start([ctx.stage.omxsup, "migrate", str(pid), "fake"])
     node.expect(EXPECT)
-    node.link.send(EXPECTED, said + b"\0")
+    node.link.send(EXPECTED, said + b"\0\0")
     node.expect(ARRIVAL)
-    node.link.send(EXPECTED, said + b"\0")                          # the second one's answer: no room yet
+    node.link.send(EXPECTED, said + b"\0\0")                        # the second one's answer: no room yet
     node.link.send(READY, said + text(b""))
     node.expect(PAGES)
     ask(ctx, "migrate", pid, "home")
@@ -133,7 +133,7 @@ os.wait()"""
 
 def case_who_is_asked_home_stays_away_while_memory_is_short_there(ctx):
     """Whether its pages come ahead or not. What the kernel says of that is replaced, which takes root."""
-    for options in ((), ("--without=precopy",)) if ctx.user.uid == 0 else ():
+    for options in ((), ("--without=precopy",), ("--without=rooms",)) if ctx.user.uid == 0 else ():
         told = pathlib.Path(ctx.stage.directory, "meminfo")
         told.write_text("MemAvailable: 1000 kB\n")
         process = ctx.start(["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /proc/meminfo && exec "$@"', str(told), ctx.stage.omxsup,

@@ -119,7 +119,7 @@ class FakeNode:
     def take_arrival(self):
         """A process that was running at home. It is never heard of again."""
         pid = struct.pack("<i", self.expect(EXPECT))
-        self.link.send(EXPECTED, pid + b"\0")                     # and no room for its memory while it runs
+        self.link.send(EXPECTED, pid + b"\0\0")                   # and no room for its memory while it runs
         self.expect(ARRIVAL)
         self.link.send(READY, pid + text(b""))
         self.expect(PAGES)

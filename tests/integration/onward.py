@@ -105,7 +105,7 @@ def case_next_node_that_fails_at_any_step(ctx):
 
     def up_to_arrival(node):
         first_words(node)
-        node.link.send(EXPECTED, struct.pack("<i", process.pid) + b"\0")
+        node.link.send(EXPECTED, struct.pack("<ibb", process.pid, 0, 0))
         node.accept().socket.close()                               # the other node's, for the memory: that comes by home now
         node.expect(USED), node.expect(ARRIVAL)
 
@@ -212,7 +212,7 @@ def case_timers_of_cpu_time_go_wherever_their_process_does(ctx):
     asked = ctx.start([ctx.stage.omxsup, "migrate", str(process.pid), fake.address])
     fake.take_link()
     fake.expect(EXPECT)
-    fake.link.send(EXPECTED, struct.pack("<ib", process.pid, 0))
+    fake.link.send(EXPECTED, struct.pack("<ibb", process.pid, 0, 0))
     fake.expect(ARRIVAL)
     fake.link.send(IMAGE_DONE, struct.pack("<i", process.pid) + text(b"no room"))
     ctx.expect(asked.wait(ctx.stage.timeout_s) == 125, "it is away")

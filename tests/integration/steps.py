@@ -21,6 +21,8 @@ OUT = [("expect", True), ("expected", False), ("pages_ahead", True), ("arrival",
 HOME = [("come", True), ("expect", False), ("expected", True), ("pages_ahead", False), ("leave", False), ("let_come", True),
         ("homecoming", False), ("ready", True), ("pages", False), ("kill", True)]
 JOURNEYS = {"out": OUT, "home": HOME, "onward": OUT, "parting": OUT}
+# Of some journeys only: who comes back, and by stop-and-copy.
+SELDOM = {"out": [("held", False), ("to_come", True)], "home": [("held", True), ("to_come", False)], "onward": [("to_come", True)]}
 NUMBERS = itertools.count()
 
 
@@ -34,7 +36,7 @@ class Journey:
     """Of a process with memory enough for some to go ahead. `parting`: its parent, a shell, stays behind."""
     def __init__(self, ctx, way, step, grace_s):
         self.ctx, self.way, self.step = ctx, way, step
-        self.first = ctx.stage.node()
+        self.first = ctx.stage.node(("--without=precopy",) if step[0] == "to_come" else ())
         self.node = ctx.stage.node(name="other") if way in ("onward", "parting") else self.first
         self.wire = Tripwire(self.node, os.path.join(ctx.stage.directory, f"wire{next(NUMBERS)}"))
         guest = [ctx.guest("keeps_its_memory"), "by input"]
@@ -44,8 +46,8 @@ class Journey:
         self.process = ctx.start([ctx.stage.omxsup, "run", "--on=" + place.address, f"--grace={grace_s}", "--", *guest])
         self.pid = int(read_line(self.process.stdout.fileno(), ctx.stage.timeout_s))
         self.supervisor = tracer_of(self.pid)
-        if way == "out":
-            ask(ctx, "migrate", self.pid, "home")
+        for before in ["home"] if way == "out" else ["home", self.wire.address] if step[0] == "held" else []:
+            ask(ctx, "migrate", self.pid, before)
 
     def go(self, act):
         """What `omxsup migrate` has ended with."""
@@ -98,7 +100,7 @@ class Journey:
 def journeys(ctx, *ways, is_given_up=lambda way, step: False):
     """Only of the user that we are: see Tripwire. A node waits for a link that is given up as for any other: then not for long."""
     for way in ways if ctx.user.uid == os.getuid() else ():
-        for step in JOURNEYS[way]:
+        for step in SELDOM.get(way, []) + JOURNEYS[way]:
             yield Journey(ctx, way, step, 1 if is_given_up(way, step) else 60)
 
 
@@ -160,7 +162,7 @@ def case_supervisor_dies_at_every_step(ctx):
     """Who runs at home still goes on. A deputy is nothing without it, and no guest is left."""
     for journey in journeys(ctx, "out", "home", "onward", is_given_up=lambda *_: True):
         journey.go(lambda: (os.kill(journey.supervisor, signal.SIGKILL), journey.wire.close()))
-        if journey.way == "out" and journey.step in OUT[:2]:
+        if journey.way == "out" and journey.step in OUT[:2] + SELDOM["out"]:
             journey.is_whole(None)
         else:
             ended = journey.end(b"x")
@@ -230,7 +232,7 @@ def case_no_stub_outlives_a_process_that_never_arrived(ctx):
     ctx.run_beside([ctx.stage.omxsup, "migrate", str(pid), wire.address])
     ctx.expect(read_line(job.stdout.fileno(), ctx.stage.timeout_s) == b"over\n" and seen, "there was no stub")
     wait_until(ctx, lambda: not stubs(), "its stub stays")
-    job.communicate(b"\n", timeout=ctx.stage.timeout_s)
+    ctx.end(job, b"\n")                                            # until the node has heard its last word
     wire.close()
 
 
@@ -249,6 +251,6 @@ def case_journey_is_called_off_at_every_step(ctx):
             journey.end(b"x")
             continue
         status = journey.go(lambda: interrupt(journey))
-        in_time = journey.way != "home" or journey.step in HOME[:-3]
+        in_time = journey.way != "home" or journey.step not in HOME[-3:]
         journey.expect(status == (-signal.SIGINT if in_time else 0), f"migrate has ended with {status}")
         journey.is_whole(journey.target() if status == 0 else journey.source())

@@ -168,6 +168,12 @@ TEST_CASE("life frames keep their numbers") {
         CHECK(!ExpectFrame::decode(View(encode_frame(expected))));
     }
     CHECK(round_trip(ExpectedFrame{HomePid(9), true}, body).has_rooms);
+    CHECK(round_trip(ExpectedFrame{HomePid(9), true, true}, body).stop_and_copy);
+    CHECK(round_trip(ExpectFrame{HomePid(9), {}, {}, {1}, {2}}, body).former == SessionToken{2});
+    CHECK(round_trip(HeldFrame{HomePid(9), {1}, 8192, {{5, 6}}}, body).digests == std::vector<PageDigest>{{5, 6}});
+    CHECK(!HeldFrame::decode(View(encode_frame(HeldFrame{HomePid(9), {1}, 8191}))));
+    CHECK(round_trip(ToComeFrame{HomePid(9), {{4096, 8192}}}, body).pages.at(0).end == 8192);
+    CHECK(!ToComeFrame::decode(View(encode_frame(ToComeFrame{HomePid(9), {{8192, 16384}, {4096, 8192}}}))));
     auto neighbour = round_trip(NeighbourFrame{HomePid(9), {3, 4}, "10.0.0.1:7117"}, body);
     CHECK(neighbour.pid == HomePid(9));
     CHECK(neighbour.token == SessionToken{3, 4});
@@ -339,7 +345,7 @@ TEST_CASE("lane frames keep token and number") {
 TEST_CASE("each frame type has a name and no other number has") {
     int names = 0;
     for (unsigned type = 0; type <= 0xffff; ++type) names += known(static_cast<FrameType>(type));
-    CHECK(names == 58);
+    CHECK(names == 61);
     CHECK(name(FrameType::file_data) == std::string("file_data"));
     CHECK(name(static_cast<FrameType>(999)) == std::string("unknown"));
 }

@@ -1,6 +1,7 @@
 // Memory that travels while it is written to: this process's own, to a copy that stands for the other side.
 #include "loader/image_check.h"
 #include "loader/precopy.h"
+#include "loader/room_filler.h"
 #include "loader/smaps.h"
 #include <cstring>
 #include <doctest/doctest.h>
@@ -65,9 +66,9 @@ struct Copy {
 };
 
 // By digests, too, where the kernel can't watch.
-Precopy precopy_of(const Memory& m, bool watched) {
+Precopy precopy_of(const Memory& m, bool watched, std::optional<OtherSide> other = {}) {
     UniqueFd userfault(watched ? static_cast<int>(syscall(SYS_userfaultfd, O_CLOEXEC | UFFD_USER_MODE_ONLY)) : -1);
-    auto precopy = Precopy::begin(self, std::move(userfault), {{m.range, false}});
+    auto precopy = Precopy::begin(self, std::move(userfault), other.value_or(OtherSide{{{m.range, false}}}));
     REQUIRE(precopy);
     return std::move(*precopy);
 }
@@ -81,7 +82,18 @@ std::vector<AddressRange> watched_mappings() {
     return watched;
 }
 
-// As when it stands still. Gives how many bytes have travelled then.
+// Gives how many bytes have travelled. The copy is whole afterwards.
+size_t take_pages(const Memory& memory, const std::vector<PageRange>& own, Copy& copy) {
+    auto rest = PageSource::open(HomeTid(self.value), own);
+    REQUIRE(rest);
+    size_t bytes = 0;
+    for (auto run = rest->next(kBytes); run && *run; run = rest->next(kBytes))
+        if (auto& [address, pages] = **run; !pages.empty()) copy.put(address, pages), bytes += pages.size();
+    CHECK(std::memcmp(copy.bytes.data(), memory.at, kBytes) == 0);
+    return bytes;
+}
+
+// As when it stands still.
 size_t take_rest(const Memory& memory, const Precopy& precopy, Copy& copy, uint32_t traits = 0) {
     std::vector<PageRange> own;
     std::vector<Region> regions;
@@ -93,13 +105,40 @@ size_t take_rest(const Memory& memory, const Precopy& precopy, Copy& copy, uint3
     auto in_place = precopy.settle(own, watched_mappings(), regions);
     REQUIRE(in_place);
     copy.keep_only(*in_place);
-    auto rest = PageSource::open(HomeTid(self.value), own);
-    REQUIRE(rest);
-    size_t bytes = 0;
-    for (auto run = rest->next(kBytes); run && *run; run = rest->next(kBytes))
-        if (auto& [address, pages] = **run; !pages.empty()) copy.put(address, pages), bytes += pages.size();
-    CHECK(std::memcmp(copy.bytes.data(), memory.at, kBytes) == 0);
-    return bytes;
+    return take_pages(memory, own, copy);
+}
+
+// The other side has all of it as it is now, and says so.
+OtherSide holding(const Memory& memory, Copy& copy) {
+    OtherSide other{{{memory.range, false}}};
+    PageDigests digests(other.seed);
+    View all = std::as_bytes(std::span(memory.at, kBytes));
+    copy.put(memory.range.start, all);
+    HeldFrame held{.pid = self, .seed = other.seed, .address = memory.range.start};
+    for (size_t i = 0; i < kPages; i++) held.digests.push_back(digests.digest_of(all.subspan(i * kPage, kPage)));
+    other.holds(held);
+    return other;
+}
+
+KeptPages kept_of(const Memory& memory) {
+    KeptPages kept(kBytes);
+    kept.add(memory.range.start, std::as_bytes(std::span(memory.at, kBytes)));
+    REQUIRE(!kept.empty());
+    return kept;
+}
+
+// What the side that it comes from hears of that.
+OtherSide fill_rooms(const Memory& memory, AddressRange room, auto order) {
+    Copy way(memory.range);
+    OtherSide other{{{room, false}}};
+    RoomFiller filler({self, {}, other.rooms, other.seed}, *way.out);
+    order(filler);
+    for (bool more = true; more || way.out->queued_bytes();) {
+        more = filler.step(HomeTid(self.value));
+        REQUIRE(way.loop->run_once(0));
+        for (auto frame = way.in->receive(); frame && *frame; frame = way.in->receive()) other.holds(HeldFrame::decode((*frame)->body).value());
+    }
+    return other;
 }
 
 }  // namespace
@@ -160,6 +199,118 @@ TEST_CASE("the kernel isn't trusted to tell what has been written if a file is o
         copy.take_ahead(precopy, [] {});
         CHECK(take_rest(memory, precopy, copy) == (watched_mappings().empty() ? 0 : kBytes));
     }
+}
+
+TEST_CASE("of what the other side holds from an earlier journey only that travels which has changed since") {
+    Memory memory;
+    Copy copy(memory.range);
+    auto other = holding(memory, copy);
+    memory.page(0) = memory.page(77) = 'b';
+    memory.page(78) = 0;
+    madvise(memory.at + 500 * kPage, 2 * kPage, MADV_DONTNEED);
+    madvise(memory.at + 1000 * kPage, 500 * kPage, MADV_DONTNEED);
+    std::optional<Precopy> precopy;
+    SUBCASE("ahead of it, where the kernel tells what is written meanwhile") { precopy = precopy_of(memory, true, other); }
+    SUBCASE("… or digests do") { precopy = precopy_of(memory, false, other); }
+    SUBCASE("while it stands still") { precopy = Precopy::stop_and_copy(self, other).value(); }
+    copy.take_ahead(*precopy, [] {});
+    memory.page(3000) = 'c';
+    CHECK(precopy->bytes() + take_rest(memory, *precopy, copy) == 6 * kPage);
+}
+
+TEST_CASE("… also of who stands still at once") {
+    Memory memory;
+    Copy copy(memory.range);
+    auto other = holding(memory, copy);
+    other.held = {{memory.range.start + 10 * kPage, memory.range.end - 20 * kPage}};
+    memory.page(77) = 'b';
+    madvise(memory.at + 500 * kPage, 2 * kPage, MADV_DONTNEED);
+    std::vector<PageRange> own{{memory.range.start, memory.range.end}};
+    other.compare_held(own);
+    CHECK(take_pages(memory, own, copy) == (10 + 20 + 3) * kPage);
+}
+
+TEST_CASE("what is said to be held is ignored if it is of another journey, or outside of the rooms") {
+    OtherSide other{{{{kPage, 3 * kPage}, false}}};
+    HeldFrame held{.pid = self, .seed = other.seed, .address = kPage, .digests = {{1, 2}, {3, 4}}};
+    SUBCASE("another seed") { held.seed[3] ^= 1; }
+    SUBCASE("a page too many") { held.digests.emplace_back(); }
+    SUBCASE("around the end of all addresses") { held.address = -kPage; }
+    other.holds(held);
+    CHECK(other.held.empty());
+}
+
+TEST_CASE("pages that have been written again before their turn don't go ahead, and the other side is to make them") {
+    Memory memory;
+    auto precopy = precopy_of(memory, true);
+    if (watched_mappings().empty()) { MESSAGE("skipped: this kernel doesn't tell what is written"); return; }
+    Copy copy(memory.range);
+    copy.take_ahead(precopy, [&] { for (size_t i = 0; i < kPages; i++) memory.page(i)++; });
+    CHECK(precopy.bytes() < kBytes / 3);
+    CHECK(bytes_of(precopy.to_come()) == kBytes - precopy.bytes());
+    CHECK(take_rest(memory, precopy, copy) == kBytes);
+}
+
+TEST_CASE("by stop-and-copy nothing goes ahead, and all pages are to come") {
+    Memory memory;
+    madvise(memory.at, 10 * kPage, MADV_DONTNEED);
+    auto precopy = Precopy::stop_and_copy(self, {{{memory.range, false}}}).value();
+    Copy copy(memory.range);
+    copy.take_ahead(precopy, [] {});
+    CHECK(precopy.bytes() == 0);
+    CHECK(bytes_of(precopy.to_come()) == kBytes - 10 * kPage);
+    CHECK(take_rest(memory, precopy, copy) == kBytes - 10 * kPage);
+}
+
+TEST_CASE("kept pages go back into the rooms, and what is told of them is true, also when the kernel has taken some") {
+    Memory memory;
+    auto kept = kept_of(memory);
+    bool taken = false;
+    SUBCASE("as they were") {}
+    SUBCASE("after a want of memory") {
+        taken = true;
+        for (auto& e : maps_of(HomeTid(self.value)))
+            if (e.inode == 0 && e.end - e.start == kBytes && e.start != memory.range.start)
+                madvise(reinterpret_cast<void*>(e.start), kBytes / 2, MADV_PAGEOUT);
+    }
+    madvise(memory.at, kBytes, MADV_DONTNEED);
+    AddressRange room{memory.range.start, memory.range.end - 3 * kPage};
+    auto other = fill_rooms(memory, room, [&](RoomFiller& filler) { filler.put_back(std::move(kept)); });
+    if (taken) CHECK(bytes_of(other.held) < kBytes / 4 * 3);
+    CHECK(memory.page(kPages - 1) == 0);
+    size_t untrue = 0;
+    for (size_t i = 0; other.digests && i < kPages; i++)
+        untrue += other.digests->is_news(room.start + i * kPage, std::as_bytes(std::span(memory.at + i * kPage, kPage)));
+    CHECK(untrue == 0);
+}
+
+TEST_CASE("pages that are to come are made, and no others") {
+    Memory memory;
+    madvise(memory.at, kBytes, MADV_NOHUGEPAGE), madvise(memory.at, kBytes, MADV_DONTNEED);
+    Ranges wanted{{memory.range.start + kPage, memory.range.start + 2000 * kPage}, {memory.range.end - kPage, memory.range.end}};
+    fill_rooms(memory, memory.range, [&](RoomFiller& filler) { filler.make(wanted); });
+    UniqueFd pagemap(open("/proc/self/pagemap", O_RDONLY | O_CLOEXEC));
+    auto made = pages_in(pagemap.get(), memory.range).value();
+    CHECK(without(made, wanted).empty());
+    CHECK(without(wanted, made).empty());
+}
+
+TEST_CASE("pages are kept until they are taken, or their time is over") {
+    Memory memory;
+    auto loop = std::move(*Loop::make(LoopKind::epoll));
+    PageKeeper keeper(*loop, std::chrono::milliseconds(1));
+    auto one_page = [&] {
+        KeptPages kept(kPage);
+        return kept.add(memory.range.start, std::as_bytes(std::span(memory.at, kPage))), std::move(kept);
+    };
+    keeper.keep(HomePid(5), one_page()), keeper.keep(HomePid(6), one_page());
+    CHECK(keeper.take(HomePid(7)).empty());
+    for (int turns = 0; !keeper.empty() && turns < 10; turns++) REQUIRE(loop->run_once(1'000'000));
+    CHECK(keeper.empty());
+    PageKeeper patient(*loop);
+    patient.keep(HomePid(5), one_page());
+    CHECK(patient.take(HomePid(5)).take().bytes.size() == kPage);
+    CHECK(patient.empty());
 }
 
 TEST_CASE("the words of the page map tell of the same pages as its scan") {

@@ -1,4 +1,4 @@
-#include "supervisor/memory_left.h"
+#include "loader/memory_left.h"
 
 #include <algorithm>
 #include <fstream>
