@@ -24,7 +24,8 @@ void let_interrupt_call_off();
 bool was_interrupted();
 
 // Waits until it is there, however long that takes; on a terminal it shows how far it is. `place`, for who is to go away, is a
-// node's name or address; empty: the node of its job. The answer is `done` or `other_node`: then nothing has happened.
+// node's name or address; empty: the node of its job. For who is to be let go, it is the number of his next supervisor, if any.
+// The answer is `done` or `other_node`: then nothing has happened.
 Result<MovedFrame> ask_to_move(HomePid, Wish, const std::string& place = {});
 // The line for people: "1234 is on HOST:PORT: stood still …".
 void say_it_moved(HomePid, std::string_view where, const MovedFrame&);

@@ -25,7 +25,7 @@ namespace {
 // Out of the job that it is in, if any.
 Result<HeldProcess> take_over(HomePid pid) {
     auto job = job_of(pid);
-    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach) : MovedFrame{};
+    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid())) : MovedFrame{};
     if (!let_go) return std::unexpected(let_go.error());
     HeldProcess held{.pid = pid, .runs = true, .asleep = std::move(let_go->asleep)};
     OMX_TRY(hold_running(held));

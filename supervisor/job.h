@@ -150,6 +150,8 @@ private:
     void let_go(Process&);
     void let_go(Thread&);
     bool enter_call_again(HomeTid);
+    bool name_next_tracer(Thread&);
+    std::optional<int64_t> call_in_place(HomeTid, uint64_t instruction, uint64_t nr, std::array<uint64_t, 2>, int& status);
     void look_for_taken_over();
     void let_go_for_debugger(HomePid, const std::string& reason);
     std::vector<HomePid> let_go_of_debugging_family(const Process&, bool is_debugged);
@@ -362,7 +364,6 @@ private:
     void on_held(const HeldFrame&);
     void start_precopy(Process&, bool stop_and_copy);
     void send_ahead(Process&, Result<Precopy>);
-    std::optional<int> make_userfault(Thread&, uint64_t instruction, UniqueFd&);
     void watch_memory(Thread& lead, int status);
     bool precopy(Process&);
     void on_expect(const ExpectFrame&);
@@ -498,7 +499,6 @@ private:
     void watch_shared();
     Status share_files(Process&);
     std::string_view shares_no_more(const Departure&) const;
-    static bool has_in_common(const Departure&, const Image&);
     void keep_who_shares_files_with(const Process&);
     void send_arrival(Process&, View image);
     void on_shared_events();

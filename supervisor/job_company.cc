@@ -187,6 +187,14 @@ void Job::breaks_away(Process& p) {
 
 // ---- the end of it ----
 
+namespace {
+bool has_in_common(const Departure& d, const Image& image) {
+    return std::ranges::any_of(d.shared, [&](auto& f) {
+        return std::ranges::find(image.files, f->handle, &FileKey::handle) != image.files.end();
+    });
+}
+}  // namespace
+
 // Why a file that it has mapped shared can't be on the node, too, any more. Who has it there and is on his way home will
 // have it here.
 std::string_view Job::shares_no_more(const Departure& d) const {
@@ -198,12 +206,6 @@ std::string_view Job::shares_no_more(const Departure& d) const {
     };
     if (d.shared.empty() || std::ranges::none_of(processes_, takes_one_home)) return {};
     return "a process that has mapped a file shared with it is on its way home";
-}
-
-bool Job::has_in_common(const Departure& d, const Image& image) {
-    return std::ranges::any_of(d.shared, [&](auto& f) {
-        return std::ranges::find(image.files, f->handle, &FileKey::handle) != image.files.end();
-    });
 }
 
 // It is home now, with files that others may be about to take away.

@@ -1,11 +1,15 @@
 // Programs that stay at home, from their exec on: those that can't leave go on there traced, for their children may
 // leave; those that being traced would change are let go for good, and with them all that they will start.
+#include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 
 #include <algorithm>
 
+#include "loader/task_status.h"
+#include "loader/thread_state.h"
+#include "remote/guest_process_memory.h"
 #include "supervisor/exec_again.h"
 #include "supervisor/greeting.h"
 #include "supervisor/job.h"
@@ -62,11 +66,24 @@ bool Job::enter_call_again(HomeTid tid) {
     return tracee::set_signal_mask(tid, ~uint64_t{0}) && reach_call_stop(tid) && tracee::set_signal_mask(tid, mask);
 }
 
+// Yama lets nobody take hold of a process but its ancestors and whom it has named, which only it can do. False: see make_call.
+bool Job::name_next_tracer(Thread& t) {
+    auto is_next = [&](auto& a) { return a.pid == t.process->pid && a.wish == Wish::detach && !a.place.empty(); };
+    auto next = std::ranges::find_if(askers_, is_next);
+    siginfo_t stop{};
+    if (next == askers_.end() || !tracee::signal_info(t.tid, stop) || stop.si_code >> 8 != PTRACE_EVENT_STOP) return true;
+    auto tracer = std::strtoull(std::exchange(next->place, {}).c_str(), nullptr, 10);
+    auto instruction = tracee::syscall_instruction_in(t.tid);
+    int status = 0;
+    if (!instruction || TaskStatus(t.tid).has_filter_of_its_own()) return true;
+    return call_in_place(t.tid, *instruction, SYS_prctl, {PR_SET_PTRACER, tracer}, status).has_value();
+}
+
 void Job::let_go(Thread& t) {
     auto tid = t.tid;
     if (is_last(t)) write_stats();
     if (auto sleep = sleep_of(tid, t.sleeps_here, [&] { return slept(t); })) t.process->left_asleep.push_back(*sleep);
-    if (!enter_call_again(tid)) return;
+    if (!name_next_tracer(t) || !enter_call_again(tid)) return;
     tracee::detach(tid);
     forget(tid);
 }
@@ -140,6 +157,27 @@ bool Job::reach_call_stop(HomeTid tid) {
 bool Job::make_call(HomeTid tid, const user_regs_struct& regs) {
     tracee::set_registers(tid, regs);
     return reach_call_stop(tid) && reach_call_stop(tid);
+}
+
+// Of a thread in its own code, at a stop where it looks at signals. It stands as it did afterwards, at a stop of that `status`.
+// Gives what the call has returned; nullopt: it doesn't stand there any more.
+std::optional<int64_t> Job::call_in_place(HomeTid tid, uint64_t instruction, uint64_t nr, std::array<uint64_t, 2> args, int& status) {
+    auto before = read_thread(tid);
+    ProcessMemory memory;
+    memory.through(tid);
+    abort_restartable_sequence(before, memory);
+    auto call = before.regs;
+    call.rip = instruction, call.orig_rax = ~uint64_t{0};
+    call.rax = nr, call.rdi = args[0], call.rsi = args[1];
+    tracee::set_signal_mask(tid, ~uint64_t{0});
+    if (!make_call(tid, call)) return std::nullopt;
+    tracee::registers(tid, call);
+    auto stands = stop_where_calls_restart(tid);
+    if (!stands) return std::nullopt;
+    status = *stands;
+    tracee::set_registers(tid, before.regs);
+    tracee::set_signal_mask(tid, before.blocked);
+    return static_cast<int64_t>(call.rax);
 }
 
 // Until its first call a program that was closed to us is watched for that call, whatever else it meets, and who has

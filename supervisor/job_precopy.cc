@@ -9,7 +9,6 @@
 
 #include "loader/capture.h"
 #include "loader/task_status.h"
-#include "loader/thread_state.h"
 #include "remote/guest_process_memory.h"
 #include "supervisor/interrupted_calls.h"
 #include "supervisor/job.h"
@@ -48,55 +47,19 @@ void Job::send_ahead(Process& p, Result<Precopy> watch) {
     sending_.push_back(p.pid);
 }
 
-namespace {
-// A system call instruction in it.
-std::optional<uint64_t> instruction_in(HomeTid tid) {
-    auto offset = tracee::syscall_offset_in_vdso();
-    for (auto& e : maps_of(tid))
-        if (e.is_vdso() && offset) return e.start + *offset;
-    return std::nullopt;
-}
-}  // namespace
-
-// Has a thread that stands still make a userfaultfd, which is ours then, if it can. It stands as it did afterwards; the wait status is that of
-// the stop. nullopt: it doesn't stand there any more (see make_call).
-std::optional<int> Job::make_userfault(Thread& t, uint64_t instruction, UniqueFd& userfault) {
-    auto before = read_thread(t.tid);
-    ProcessMemory memory;
-    memory.through(t.tid);
-    abort_restartable_sequence(before, memory);
-    auto call = before.regs;
-    call.rip = instruction, call.orig_rax = ~uint64_t{0};
-    call.rax = SYS_userfaultfd, call.rdi = O_CLOEXEC | UFFD_USER_MODE_ONLY;
-    tracee::set_signal_mask(t.tid, ~uint64_t{0});
-    if (!make_call(t.tid, call)) return std::nullopt;
-    user_regs_struct behind{};
-    tracee::registers(t.tid, behind);
-    auto number = static_cast<int64_t>(behind.rax);
-    if (number >= 0) {
-        userfault = borrow_descriptor(t, static_cast<int>(number)).value_or(UniqueFd());
-        call.rax = SYS_close, call.rdi = behind.rax;
-        if (!make_call(t.tid, call)) return std::nullopt;
-    }
-    auto status = stop_where_calls_restart(t.tid);
-    if (!status) return std::nullopt;
-    tracee::set_registers(t.tid, before.regs);
-    tracee::set_signal_mask(t.tid, before.blocked);
-    return status;
-}
-
 void Job::watch_memory(Thread& lead, int status) {
     auto& p = *lead.process;
     auto tid = lead.tid;
     auto& d = *p.departure;
     d.precopy = Departure::Precopying::no;
     UniqueFd userfault;
-    auto instruction = instruction_in(tid);
+    auto instruction = tracee::syscall_instruction_in(tid);
     if (bool by_job_control = WSTOPSIG(status) != SIGTRAP; !by_job_control && instruction) {
         wait_on_at_home(lead);
-        auto stands = make_userfault(lead, *instruction, userfault);
-        if (!stands) return;
-        status = *stands;
+        auto made = call_in_place(tid, *instruction, SYS_userfaultfd, {O_CLOEXEC | UFFD_USER_MODE_ONLY}, status);
+        if (!made) return;
+        if (*made >= 0) userfault = borrow_descriptor(lead, static_cast<int>(*made)).value_or(UniqueFd());
+        if (*made >= 0 && !call_in_place(tid, *instruction, SYS_close, {static_cast<uint64_t>(*made)}, status)) return;
     }
     send_ahead(p, Precopy::begin(p.pid, std::move(userfault), d.other));
     stop_to_leave(p);

@@ -5,6 +5,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "loader/capture.h"
 #include "loader/next_stop.h"
 #include "loader/task_status.h"
 #include "loader/vdso_symbols.h"
@@ -62,6 +63,13 @@ bool wait_stop(HomeTid t, int& status) {
 std::optional<uint64_t> syscall_offset_in_vdso() {
     static const auto offset = system_call_in(own_vdso());
     return offset;
+}
+
+std::optional<uint64_t> syscall_instruction_in(HomeTid tid) {
+    auto offset = syscall_offset_in_vdso();
+    for (auto& e : maps_of(tid))
+        if (e.is_vdso() && offset) return e.start + *offset;
+    return std::nullopt;
 }
 
 }  // namespace omx::tracee

@@ -35,6 +35,7 @@ bool wait_stop(HomeTid, int& status);
 
 // A system call instruction that is mapped in every process: the vDSO has one, at the same offset for all of a kernel.
 std::optional<uint64_t> syscall_offset_in_vdso();
+std::optional<uint64_t> syscall_instruction_in(HomeTid);       // where that is
 
 // A stop's parts.
 inline int event_of(int status) { return status >> 16; }
