@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <fstream>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 namespace omx {
@@ -13,12 +14,17 @@ namespace {
 constexpr uint64_t kHugePage = 2 << 20;
 constexpr uint64_t kPiece = 124 << 10;             // stays in the CPU's own cache
 
-// Where every mapping counts, used or not, ours would be missed by others (proc_sys_vm(5)).
+bool is_limited(__rlimit_resource what) {
+    rlimit limit{};
+    return getrlimit(what, &limit) < 0 || limit.rlim_cur != RLIM_INFINITY;
+}
+
+// Where every mapping counts, used or not, this one might be missed: by others (proc_sys_vm(5)), or by ourselves.
 bool can_spare(uint64_t bytes) {
     constexpr int kStrict = 2;
     int policy = 0;
     std::ifstream("/proc/sys/vm/overcommit_memory") >> policy;
-    return policy != kStrict && memory_left(HomePid(getpid())) / 2 >= bytes;
+    return policy != kStrict && !is_limited(RLIMIT_AS) && !is_limited(RLIMIT_DATA) && memory_left(HomePid(getpid())) / 2 >= bytes;
 }
 }  // namespace
 

@@ -26,7 +26,7 @@ bool Keeper::send_some() {
 }
 
 void linger(Estate estate) {
-    auto loop = estate.pages.empty() ? fail("nothing is kept") : Loop::make(LoopKind::epoll);
+    auto loop = estate.pages.empty() || !estate.link ? fail("nothing is kept") : Loop::make(LoopKind::epoll);
     if (!loop) return;
     prctl(PR_SET_NAME, "omxsup-keeper");
     Keeper keeper(**loop);

@@ -128,7 +128,11 @@ void Job::on_next_frame(const Frame& f) {
             return known ? on_file_get(f.id, *get) : stay_on_node("the next node asks for a file that it doesn't know");
         }
         case FrameType::file_done: return with(&Job::on_file_done);
-        case FrameType::held: return link_.send(f.type, 0, f.body);
+        case FrameType::held: {
+            auto held = HeldFrame::decode(f.body);
+            bool sound = held && held->pid == next_->pid;
+            return sound ? link_.send(f.type, 0, f.body) : stay_on_node("the next node holds pages that make no sense");
+        }
         case FrameType::expected: return with(&Job::on_next_expects);
         // Home's half of this is there: no file need travel as memory.
         case FrameType::ready: return link_.send(FrameType::ready, 0, ReadyFrame{next_->pid, {}});

@@ -56,9 +56,9 @@ foreach way : ['epoll', 'lazy', 'without-procmap-query', 'without-sync-wake-up',
 endforeach
 
 # These move.
-moving_guests = {'without-precopy': ['changes_all_its_memory', 'much_memory_of_all_kinds'],
+moving_guests = {'without-precopy': ['changes_all_its_memory', 'changes_little_of_its_memory', 'much_memory_of_all_kinds'],
   'without-rooms': ['changes_all_its_memory', 'much_memory_of_all_kinds'],
-  'without-write-tracking': ['changes_all_its_memory'],
+  'without-write-tracking': ['changes_all_its_memory', 'changes_little_of_its_memory'],
   'without-quiet-clones': ['executes_while_its_main_thread_forks', 'many_threads', 'threads_and_fork', 'threads_and_masks']}
 foreach way, names : moving_guests
   programs = []
@@ -129,7 +129,7 @@ test('protection keys move along', runner, args: ['guest', 'keeps_its_protection
   depends: [omxsup, guests['keeps_its_protection_keys']], suite: 'moved', timeout: 300)
 
 # Moved without a pause, so that whatever happens to them does so in the middle of a journey.
-hurried = ['busy_ones_end_at_any_moment', 'is_killed_at_any_moment', 'much_memory_is_killed_at_any_moment',
+hurried = ['busy_ones_end_at_any_moment', 'changes_little_of_its_memory', 'is_killed_at_any_moment', 'much_memory_is_killed_at_any_moment',
   'uses_descriptors_at_random', 'uses_files_at_random', 'uses_memory_at_random',
   'uses_processes_at_random']
 hurried_guests = []
