@@ -30,7 +30,7 @@ bool can_spare(uint64_t bytes) {
 
 void KeptPages::Unmap::operator()(std::byte* at) const { munmap(at, bytes); }
 
-KeptPages::KeptPages(uint64_t most_bytes) {
+KeptPages::KeptPages(uint64_t most_bytes, int one_part_in) : one_part_in_(one_part_in) {
     size_t bytes = (most_bytes + kHugePage - 1) / kHugePage * kHugePage, mapped = bytes + kHugePage;
     if (!can_spare(bytes)) return;
     void* at = mmap(nullptr, mapped, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
@@ -48,9 +48,9 @@ void KeptPages::advise_behind(uint64_t& advised, uint64_t reached, int advice) {
 }
 
 void KeptPages::add(uint64_t address, View pages) {
-    constexpr milliseconds kAnyway{200};
+    constexpr milliseconds kAnyway{100};
     auto begun = steady_clock::now();
-    if (pages.empty() || pages.size() > room_.size() - added_ || spent_ > (begun - since_) / 2 + kAnyway) return;
+    if (pages.empty() || pages.size() > room_.size() - added_ || spent_ > (begun - since_) / one_part_in_ + kAnyway) return;
     std::memcpy(room_.data() + added_, pages.data(), pages.size());
     if (runs_.empty() || runs_.back().end != address) runs_.push_back({address, address});
     runs_.back().end += pages.size(), added_ += pages.size();

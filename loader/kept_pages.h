@@ -13,10 +13,10 @@ namespace omx {
 class KeptPages {
 public:
     KeptPages() = default;
-    // With room for so many bytes; for none if this machine is short of memory.
-    explicit KeptPages(uint64_t most_bytes);
-    // Whole pages. Of the same address the later ones count. Some are left out where this would take more than half of the
-    // time: a link that fast brings them back as soon.
+    // With room for so many bytes; for none if this machine is short of memory. To keep them may take a tenth of a second, and beyond that
+    // one part in so many of the time: then some are left out. A link that fast brings them back as soon.
+    explicit KeptPages(uint64_t most_bytes, int one_part_in = 1);
+    // Whole pages. Of the same address the later ones count.
     void add(uint64_t address, View pages);
     bool empty() const { return runs_.empty(); }
     // The oldest of what is left, which is given back. A copy: it doesn't change any more. Valid until the next one; may be empty.
@@ -38,6 +38,7 @@ private:
     Bytes copy_;
     std::chrono::steady_clock::time_point since_ = std::chrono::steady_clock::now(), last_added_ = since_;
     std::chrono::nanoseconds spent_{};
+    int one_part_in_ = 1;
 };
 
 // Has them of each process for a hundred times as long as they took to send, but for `least`, and an hour at most.

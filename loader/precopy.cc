@@ -160,7 +160,8 @@ Precopy::Next Precopy::send_some(Link& link) {
         if (link.queued_bytes() > 0) return Next::when_link_takes_more;
         auto pages = !has_rounds_ ? Ranges() : userfault_ ? next_round() : next_round_of_digests();
         if (!pages || pages->empty()) return Next::done;
-        if (++rounds_ == 1) kept_ = KeptPages(bytes_of(*pages) / 2 * 3);
+        // Where the other side holds most of it, the time that this takes says nothing of the link.
+        if (++rounds_ == 1) kept_ = KeptPages(bytes_of(*pages) / 2 * 3, bytes_of(sent_) > bytes_of(*pages) / 2 ? 2 : 8);
         sent_ = united(sent_, *pages);
         round_pages_ = std::move(*pages), reached_ = read_ = 0, next_look_ = kLittle;
         if (!open_round()) return Next::done;

@@ -44,6 +44,17 @@ class Hosts:
             for k in "12":
                 subprocess.run(["ip", "netns", "del", NS + k])
 
+    @contextlib.contextmanager
+    def at_a_gigabit(self):
+        """Gives whether the cable could be made so slow."""
+        tc = lambda k, *words: subprocess.run(["tc", "-n", NS + k, "qdisc", *words], capture_output=True).returncode == 0
+        slow = [k for k in "12" if self.own and tc(k, *"add dev v0 root tbf rate 1gbit burst 256k latency 5ms".split())]
+        try:
+            yield len(slow) == 2
+        finally:
+            for k in slow:
+                tc(k, "del", "dev", "v0", "root")
+
     def command(self, host, cpu, words):
         prefix = ["ip", "netns", "exec", NS + str(host)] if self.own else []
         return prefix + ["taskset", "-c", str(cpu)] + words

@@ -1,5 +1,5 @@
 """How long a process stands still while it moves, seen by who reads what it writes all the time."""
-import contextlib, os, re, subprocess, threading, time
+import contextlib, itertools, os, re, subprocess, threading, time
 
 from bed import BUILD, Bed, OMXSUP, ROUNDS, args, median_of, report
 from criu import Criu
@@ -47,22 +47,14 @@ def ticking(bed, mib, threads=0, mappings=0, *more):
 def moving(bed, *kind, other="home"):
     """Between the bed's node and home, or another node. (ms that it stood still on both ways, there, and back, and ms that all of
     it took there, and back, and MiB that travelled there, and back)"""
-    def ask(*asked):                                # where its supervisor is: its door is one of that host's
-        words = bed.hosts.command(1, bed.home_cpu, [OMXSUP, *map(str, asked)])
-        start = time.monotonic()
-        said = subprocess.run(words, check=True, stdout=subprocess.PIPE, text=True).stdout
-        took.append((time.monotonic() - start) * 1e3)
-        travelled.append(float(re.search(r"([\d.]+) MiB travelled", said)[1]))
-    took, travelled = [], []
     with ticking(bed, *kind) as (process, ticks):
         attach = bed.hosts.command(1, bed.home_cpu, [OMXSUP, "attach", str(process.pid), "--to", bed.node])
         attached = subprocess.Popen(attach, stdout=subprocess.PIPE, env=bed.env)
         attached.stdout.readline()                  # the first way there, which fetches what the program maps
 
         def there_and_back():
-            back = ticks.longest_while(lambda: ask("migrate", process.pid, other))
-            there = ticks.longest_while(lambda: ask("migrate", process.pid, bed.node))
-            return there + back, there, back, took[-1], took[-2], travelled[-1], travelled[-2]
+            back, there = journey(bed, process, ticks, other), journey(bed, process, ticks, bed.node)
+            return there[0] + back[0], *itertools.chain(*zip(there, back))
         try:
             return median_of(ROUNDS, there_and_back)
         finally:
@@ -70,19 +62,34 @@ def moving(bed, *kind, other="home"):
             attached.wait()
 
 
+def journey(bed, process, ticks, place):
+    """(ms that it stands still, ms that all of it takes, MiB that travel)"""
+    words = bed.hosts.command(1, bed.home_cpu, [OMXSUP, "migrate", str(process.pid), place])   # a supervisor's door is one of its host's
+    start, said = time.monotonic(), []
+    still = ticks.longest_while(lambda: said.append(subprocess.check_output(words, env=bed.env, text=True)))
+    return still, (time.monotonic() - start) * 1e3, float(re.search(r"([\d.]+) MiB travelled", said[0])[1])
+
+
 def leaving_first(bed, mib):
-    """(ms that it stands still on its way to a node that has nothing of it, ms that all of it takes)"""
+    """To a node that has nothing of it."""
     def once():
         with ticking(bed, mib) as (process, ticks):
-            words = bed.hosts.command(1, bed.home_cpu, [OMXSUP, "migrate", str(process.pid), bed.node])
-            start = time.monotonic()
-            still = ticks.longest_while(lambda: subprocess.run(words, check=True, stdout=subprocess.DEVNULL, env=bed.env))
-            return still, (time.monotonic() - start) * 1e3
+            return journey(bed, process, ticks, bed.node)
     return median_of(ROUNDS, once)
 
 
+def coming_back(bed, mib, where):
+    with bed.hosts.at_a_gigabit() as is_slow, ticking(bed, mib) as it:
+        if not is_slow:
+            return print("moves: no slow cable without root and tc's tbf")
+        first, *later = [journey(bed, *it, place) for place in (bed.node, "home", bed.node)]
+    for way, (_, ms, travelled) in zip(("home", "there again"), later):
+        report(f"moves: {mib} MiB at 1 Gbit/s, {way}, against its first journey{where}", ms / first[1], "", in_all_ms=ms,
+               first_ms=first[1], travelled_mib=travelled)
+
+
 def moving_by_criu(bed, mib):
-    """Likewise."""
+    """(ms that the same process stands still on its way there, ms that all of it takes)"""
     def once():
         with ticking(bed, mib) as (process, ticks), Criu(bed, process) as criu:
             took = []
@@ -134,6 +141,7 @@ def all_of(bed, where, wanted):
         report(f"moves: {mib} MiB {way}, stands still{where}", ms, "", "ms", in_all_ms=in_all)
         report(f"moves: {mib} MiB {way} where no kernel tells of writes, stands still{where}", compared, "", "ms")
     report(f"moves: {mib} MiB, of which travel to where it has been{where}", (travelled_there + travelled_back) / 2, "", "MiB")
+    coming_back(bed, mib, where)
     # Pre-copy soon gives up on this one.
     stop_and_copy(bed, f"rewriting all of it{where}", mib, 4, 0, "rewrites")
     # The latter is how it is for who must come home at once, and of whom nothing is kept there.
