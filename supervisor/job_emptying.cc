@@ -69,6 +69,8 @@ void Job::go_on_emptying() {
 void Job::go_on_emptying(Thread& t) {
     auto& ops = t.process->emptying;
     if (t.tid.value != t.process->pid.value || !t.process->away) return;
+    auto forks = [](auto& each) { return each.second->active && each.second->active->call.nr == SYS_clone && !each.second->active->child_slot; };
+    if (!ops.empty() && std::ranges::any_of(t.process->threads, forks)) return;      // see start_clone
     if (ops.empty()) {
         t.process->still_watched.reset();
         make_rooms(t);

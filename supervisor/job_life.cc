@@ -257,9 +257,16 @@ void Job::start_clone(Thread& t, const CallHead& head, const CallOrigin& from) {
     if (ops.empty()) return answer_without_deputy(head, from, {.result = -EAGAIN});
     if (setup_.trace_file) active.text = fmt::format("clone({:#x})", head.args[0]);
     bool stops = !active.made_untraced;
+    // A new process takes over what is left of `emptying`: none of that may be under way while the kernel copies its parent.
+    auto lead = active.child_slot ? nullptr : thread(HomeTid(t.process->pid.value));
+    bool is_at_it = lead && lead->state == Thread::State::calling && lead->active && lead->active->from.ours();
+    uint32_t unwatched = OMX_POSTED_ASYNC;
+    bool is_done = is_at_it && std::atomic_ref(t.process->slots->slot(lead->slot).state).compare_exchange_strong(unwatched, OMX_POSTED_WATCHED) &&
+                   wait_inline(*lead, 50'000);
     t.active = std::move(active);
     post(t, ops, stops);
     if (!stops && wait_inline(t, 300)) collect(t);
+    if (is_done) collect(*lead);
 }
 
 // A deputy has made it untraced, with all signals blocked. False: it is made once more, as it couldn't be traced.

@@ -132,11 +132,21 @@ bool Job::fill_rooms() {
 }
 
 namespace {
-// Nothing else that a deputy has looks like that.
-bool is_room(const MapsEntry& e) {
+// A room, or a rest of its process's memory. See start_clone, whose patience has an end.
+bool is_more_than_deputy(const MapsEntry& e) {
     bool deputys = e.start < OMX_BIG_BASE + OMX_BIG_SPAN && e.end > OMX_BLOB_BASE;
-    bool nameless = e.path.empty() || e.path == "[heap]";          // by where it is
-    return !deputys && !e.shared && e.inode == 0 && nameless && e.prot == (PROT_READ | PROT_WRITE);
+    return !deputys && e.path != "[stack]" && !e.is_vdso() && !e.is_kernels_data();
+}
+
+bool is_room(const MapsEntry& e) { return is_more_than_deputy(e) && !e.shared && e.inode == 0 && e.prot == (PROT_READ | PROT_WRITE); }
+
+std::vector<SlotOp> unmapping_all_but(const Ranges& wanted, const std::vector<MapsEntry>& maps) {
+    Ranges all;
+    for (auto& e : maps)
+        if (is_more_than_deputy(e)) append(all, {e.start, e.end});
+    std::vector<SlotOp> ops;
+    for (auto [start, end] : without(all, wanted)) ops.push_back(op(SYS_munmap, {start, end - start}));
+    return ops;
 }
 
 bool has_mapped(HomePid pid, const std::vector<Room>& rooms) {
@@ -153,9 +163,8 @@ void Job::make_rooms(Thread& t) {
     auto& ahead = p.coming_ahead;
     if (!ahead || ahead->told || !link_up_) return;
     if (!std::exchange(ahead->made, true)) {
-        std::vector<SlotOp> ops;
-        for (auto& e : maps_of(p.pid))                             // of a journey that came to nothing
-            if (is_room(e)) ops.push_back(op(SYS_munmap, {e.start, e.end - e.start}));
+        auto ops = unmapping_all_but({}, maps_of(p.pid));
+        if (ops.size() + 2 * ahead->rooms.size() > OMX_MAX_OWN_OPS) return tell_rooms(p, false);
         for (auto& [range, no_reserve] : ahead->rooms) {
             uint64_t flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE | (no_reserve ? MAP_NORESERVE : 0);
             uint64_t bytes = range.end - range.start;
@@ -188,12 +197,7 @@ Status Job::plan_rooms(Process& p, const std::vector<MapsEntry>& maps) {
     auto ahead = std::move(p.coming_ahead);
     p.still_watched.reset();
     if (!h.in_place.empty() && !ahead->trouble.empty()) return fail(std::string(ahead->trouble));
-    AddressGaps there;
-    for (auto& piece : h.in_place) there.take(piece.start, piece.end);
-    std::vector<SlotOp> ops;
-    for (auto& e : maps)
-        if (is_room(e))
-            for (auto [start, end] : there.within(e.start, e.end)) ops.push_back(op(SYS_munmap, {start, end - start}));
+    auto ops = unmapping_all_but(h.in_place, maps);
     for (auto& piece : h.in_place) ops.push_back(op(SYS_madvise, {piece.start, piece.end - piece.start, MADV_DOFORK}));
     plan_ops(h, std::move(ops));
     return {};

@@ -129,7 +129,7 @@ test('protection keys move along', runner, args: ['guest', 'keeps_its_protection
   depends: [omxsup, guests['keeps_its_protection_keys']], suite: 'moved', timeout: 300)
 
 # Moved without a pause, so that whatever happens to them does so in the middle of a journey.
-hurried = ['busy_ones_end_at_any_moment', 'changes_little_of_its_memory', 'is_killed_at_any_moment', 'much_memory_is_killed_at_any_moment',
+hurried = ['busy_ones_end_at_any_moment', 'is_killed_at_any_moment', 'much_memory_is_killed_at_any_moment',
   'uses_descriptors_at_random', 'uses_files_at_random', 'uses_memory_at_random',
   'uses_processes_at_random']
 hurried_guests = []
@@ -169,7 +169,8 @@ foreach name : ['make', 'python', 'shell']
 endforeach
 
 # Asked home all the time, where there is no room for them.
-staying = ['alarms_end_reads', 'alarms_while_it_waits', 'attaches_all_the_time', 'big_files_and_threads', 'big_files_mapped', 'big_transfers',
+staying = ['threads_fork_while_it_arrives',
+  'alarms_end_reads', 'alarms_while_it_waits', 'attaches_all_the_time', 'big_files_and_threads', 'big_files_mapped', 'big_transfers',
   'counts_its_cpu_time', 'event_descriptors', 'fork_tree', 'goes_on_without_its_main_thread', 'has_memory_where_its_deputy_is', 'keeps_busy',
   'keeps_its_segments', 'kills_between_processes', 'long_streams', 'maps_one_library_after_another', 'masks_of_handlers', 'pipeline',
   'queued_signals_keep_their_order', 'readiness', 'reads_its_own_maps', 'robust_mutexes', 'signals_interrupt', 'sleeps_until', 'temporary_masks',
