@@ -27,7 +27,7 @@ void Job::on_undo(const UndoFrame& frame) {
     if (caller && caller->process == child) return take_back_thread(*caller, frame.call);
     if (!child || !child->away || child->ending || child->guest_gone) return;
     bool can = caller && caller->state == Thread::State::idle && !caller->process->undo && !caller->process->ending &&
-               caller->process != child && child->held.empty();
+               caller->process->held.empty() && caller->process != child && child->held.empty();
     if (!can) {                                // the caller is dying, or somebody has killed the child
         child->guest_gone = true;
         return child->held.empty() ? end_like_guest(*child, 0) : release_held(*child);
@@ -75,6 +75,7 @@ Job::Process* Job::undoer_of(HomeTid child) {
 
 // The child is held at its exit: it can't be waited for yet.
 void Job::hold_waiting_threads(Process& p) {
+    if (!p.held.empty()) return;               // it has been killed: who is held at his own exit never stops again
     std::vector<std::pair<HomeTid, int>> ended;
     for (auto& [tid, t] : p.threads) {
         if (t->state != Thread::State::calling || !t->active_for_guest()) continue;
