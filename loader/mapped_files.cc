@@ -1,5 +1,6 @@
 #include "loader/mapped_files.h"
 #include "loader/image_check.h"
+#include "loader/os/access_time.h"
 #include <fcntl.h>
 #include <fstream>
 #include <sstream>
@@ -49,6 +50,7 @@ UniqueFd MappedFiles::open(const MapsEntry& e) const {
     for (const auto& way : ways) {
         auto fd = process_.open_file(way.c_str(), O_RDONLY | O_NONBLOCK | O_NOCTTY);
         if (!fd) continue;
+        keep_access_time(fd->get());
         if (stats_like(fd->get(), e)) return std::move(*fd);
         others.push_back(std::move(*fd));
     }

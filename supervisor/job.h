@@ -573,7 +573,7 @@ private:
     std::unordered_set<pid_t> unseen_;                         // children taken back whose SIGCHLD may still come
     HomeTid told_by_;                                          // whose told calls wait for a call to go along with
     std::vector<HomeTid> senders_;                             // threads whose reply is held
-    struct NamedFile { UniqueFd fd; bool fetched = false; };   // `fetched`: it has been counted
+    struct NamedFile { UniqueFd fd; std::weak_ptr<UniqueFd> reader; bool fetched = false; };   // `fetched`: it has been counted
     std::unordered_map<uint64_t, NamedFile> files_;            // by handle
     std::vector<Transfer> transfers_;
     uint64_t next_file_ = 1;

@@ -47,8 +47,8 @@ Result<FileKey> Job::register_file(const Process& p, UniqueFd file) {
     auto key = key_of(file.get());
     if (!key) return key;
     key->handle = next_file_++;
-    kept_.keep(p.pid, *key, file.get());
-    files_[key->handle].fd = std::move(file);
+    auto reader = kept_.keep(p.pid, *key, file.get());
+    files_[key->handle] = {.fd = std::move(file), .reader = std::move(reader)};
     if (kept_.has_many_new(p.pid)) ask_what_is_mapped(p);
     return key;
 }
@@ -224,7 +224,9 @@ Link& Job::link_for(const Transfer& t) { return next_ && next_->files.contains(t
 // A piece of it, by reference to the file's own pages where that can be: a copy would need memory for itself and for what
 // the link has to keep, and to make that takes longer than to send it.
 FileData Job::send_piece(const Transfer& t, uint64_t bytes) {
-    int file = files_.at(t.handle).fd.get();
+    auto& named = files_.at(t.handle);
+    auto reader = named.reader.lock();                   // reading by the program's own open file would count as an access
+    int file = reader ? reader->get() : named.fd.get();
     FileData data{.handle = t.handle, .offset = t.at, .last = t.at + bytes >= t.end, .data = {}};
     if (file_pages_.has_room(t.at, bytes) && file_pages_.fill(file, t.at, bytes)) {
         data.data = View(static_cast<const std::byte*>(nullptr), bytes);        // its size counts: the rest is in the pipe

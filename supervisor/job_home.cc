@@ -15,6 +15,7 @@
 #include "loader/capture.h"
 #include "loader/guest_capture.h"
 #include "loader/node_vdso.h"
+#include "loader/os/access_time.h"
 #include "loader/proc_files.h"
 #include "loader/restore.h"
 #include "loader/vdso_symbols.h"
@@ -273,6 +274,7 @@ bool is_readers(const Region& g) {
 int reader_of(Homecoming& h, int fd) {
     UniqueFd reader(open(fmt::format("/proc/self/fd/{}", fd).c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
     if (!reader) return fd;
+    keep_access_time(reader.get());
     return h.readers.emplace_back(std::move(reader)).get();
 }
 

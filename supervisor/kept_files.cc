@@ -1,13 +1,15 @@
 #include "supervisor/kept_files.h"
 
 #include <fcntl.h>
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <limits.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <set>
+
+#include "loader/os/access_time.h"
 
 namespace omx {
 
@@ -22,13 +24,14 @@ const KeptFiles::Files& KeptFiles::files_of(HomePid pid) const {
     return its == of_.end() ? none : *its->second.files;
 }
 
-void KeptFiles::keep(HomePid pid, const FileKey& key, int fd) {
+std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd) {
     auto& known = open_[{key.device, key.inode}];
     auto file = known.lock();
     auto now = file ? key_of(file->get()) : fail("");
     if (!now || identity(*now) != identity(key)) {                 // a file server may have given that number to another one
         UniqueFd own(open(fmt::format("/proc/self/fd/{}", fd).c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-        if (!own) return;
+        if (!own) return {};
+        keep_access_time(own.get());
         file = std::make_shared<UniqueFd>(std::move(own));
         known = file;
     }
@@ -36,6 +39,7 @@ void KeptFiles::keep(HomePid pid, const FileKey& key, int fd) {
     auto [kept, is_new] = its.own().try_emplace(identity(key));
     kept->second = {.fd = std::move(file), .handle = key.handle, .watched = kept->second.watched};
     its.new_ones += is_new;
+    return known;
 }
 
 void KeptFiles::watch(HomePid pid, const FileKey& key) {

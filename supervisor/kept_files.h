@@ -24,7 +24,8 @@ class KeptFiles {
 public:
     // `fd` is open on the file of that key. Without effect if it can't be opened once more for reading: an open file
     // of the process's own must not live longer than natively (its locks, its right to write).
-    void keep(HomePid, const FileKey&, int fd);
+    // Returns our own open file, which can be read without changing the file's access time.
+    std::weak_ptr<UniqueFd> keep(HomePid, const FileKey&, int fd);
     // … and it is mapped shared, as a copy: it looked steady (Job::is_steady), but root may change it all the same.
     void watch(HomePid, const FileKey&);
     void inherit(HomePid parent, HomePid child);
