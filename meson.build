@@ -1,6 +1,6 @@
 project('omxsup', 'cpp', 'c',
   version: '0.1.0', license: 'GPL-2.0-or-later', meson_version: '>=1.0',
-  default_options: ['c_std=gnu11', 'warning_level=3', 'werror=true', 'buildtype=debugoptimized', 'b_ndebug=false'])
+  default_options: ['c_std=gnu11', 'warning_level=3', 'werror=true', 'optimization=2', 'debug=false', 'b_ndebug=false'])
 
 if host_machine.cpu_family() != 'x86_64' or host_machine.system() != 'linux'
   error('omxsup runs on x86-64 Linux only: it forwards that kernel interface and no other')
@@ -8,6 +8,10 @@ endif
 
 # Debian 12's meson has no word for C++23, its g++ does.
 add_project_arguments('-std=c++23', '-Wshadow', '-Wno-missing-field-initializers', language: 'cpp')
+# Line tables are enough for backtraces and addr2line. -Ddebug=true adds variables and types, at a third more compile time.
+if not get_option('debug')
+  add_project_arguments('-g1', language: ['c', 'cpp'])
+endif
 # At -O3 g++ 12 warns of overflows in fmt's and its own headers that can't be.
 if get_option('optimization') == '3'
   add_project_arguments('-Wno-stringop-overflow', '-Wno-restrict', language: 'cpp')

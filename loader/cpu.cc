@@ -1,5 +1,6 @@
 #include "loader/cpu.h"
 #include <cpuid.h>
+#include <fmt/format.h>
 #include <initializer_list>
 #include <span>
 #include <vector>

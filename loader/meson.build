@@ -51,5 +51,5 @@ loader_lib = static_library('loader', blobs,
   # what a node keeps and shows
   'big_page_files.cc', 'cache_client.cc', 'cache_socket.cc', 'cpu.cc', 'scheduling.cc', 'file_cache.cc',
   'new_contents.cc',
-  include_directories: root_include, dependencies: [protocol_dep, hash_dep, digest_dep])
+  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, hash_dep, digest_dep])
 loader_dep = declare_dependency(link_with: loader_lib, dependencies: [protocol_dep, hash_dep])

@@ -1,6 +1,6 @@
 #include "loader/task_stat.h"
 #include "loader/text_scan.h"
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <fstream>
 
 namespace omx {

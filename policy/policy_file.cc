@@ -3,7 +3,7 @@
 #define TOML_EXCEPTIONS 0
 #include <toml++/toml.h>
 
-#include <fmt/format.h>
+#include <fmt/core.h>
 
 namespace omx {
 

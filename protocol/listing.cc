@@ -1,7 +1,7 @@
 #include "protocol/listing.h"
 #include "protocol/table.h"
 #include <algorithm>
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <iterator>
 #include <map>
 

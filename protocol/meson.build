@@ -5,5 +5,5 @@ protocol_lib = static_library('protocol',
   'table.cc', 'judges.cc', 'subtables_ioctl.cc', 'subtables_file.cc', 'subtables_process.cc', 'subtables_network.cc',
   'marshal_sizes.cc', 'marshal_encode.cc', 'marshal_decode.cc', 'marshal_reply.cc',
   'trace.cc', 'trace_names.cc', 'listing.cc',
-  include_directories: root_include, dependencies: [fmt_dep, uring_dep])
+  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [fmt_dep, uring_dep])
 protocol_dep = declare_dependency(link_with: protocol_lib, include_directories: root_include, dependencies: [fmt_dep, uring_dep])

@@ -35,6 +35,12 @@ void tell_of_faults() {
 }
 }  // namespace
 
+std::unexpected<Error> fail(std::string what) { return std::unexpected(Error{std::move(what), 0}); }
+
+std::unexpected<Error> fail_errno(std::string_view what, int code) {
+    return std::unexpected(Error{fmt::format("{}: {}", what, std::strerror(code)), code});
+}
+
 // Of an exception that nobody catches the library tells on stderr, which may be nobody's.
 void say_bugs_to(int fd) {
     bugs_go_to = fd;

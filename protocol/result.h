@@ -5,7 +5,7 @@
 #include <cerrno>
 #include <cstring>
 #include <expected>
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <string>
 #include <utility>
 
@@ -20,11 +20,9 @@ struct Error {
 template <class T> using Result = std::expected<T, Error>;
 using Status = Result<void>;
 
-inline std::unexpected<Error> fail(std::string what) { return std::unexpected(Error{std::move(what), 0}); }
+std::unexpected<Error> fail(std::string what);
 // Appends strerror(errno); call it directly after the failed system call.
-inline std::unexpected<Error> fail_errno(std::string_view what, int code = errno) {
-    return std::unexpected(Error{fmt::format("{}: {}", what, std::strerror(code)), code});
-}
+std::unexpected<Error> fail_errno(std::string_view what, int code = errno);
 
 // Where it says so, and from then on of a crash: descriptor 2 at first, which a supervisor doesn't have.
 void say_bugs_to(int fd);

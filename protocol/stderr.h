@@ -1,6 +1,6 @@
 // fmt::print throws if it can't write. A terminal that is gone, or a log's disk that is full, must end no node and change no status.
 #pragma once
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <unistd.h>
 
 namespace omx {

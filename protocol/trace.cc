@@ -2,6 +2,7 @@
 #include "protocol/trace_names.h"
 #include <algorithm>
 #include <cstring>
+#include <fmt/format.h>
 #include <list>
 #include <sys/uio.h>
 

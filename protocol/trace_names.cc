@@ -1,7 +1,7 @@
 #include "protocol/trace_names.h"
 #include <cstring>
 #include <fcntl.h>
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <linux/sched.h>
 #include <span>
 #include <sys/mman.h>

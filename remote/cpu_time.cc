@@ -2,7 +2,7 @@
 #include "loader/task_stat.h"
 #include "loader/text_scan.h"
 #include <algorithm>
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <fstream>
 #include <iterator>
 #include <time.h>

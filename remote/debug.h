@@ -1,6 +1,6 @@
 // OMXSUP_DEBUG=1 in the node's environment: one line per event on stderr. Costs one predictable branch when off.
 #pragma once
-#include <fmt/format.h>
+#include <fmt/core.h>
 
 namespace omx {
 

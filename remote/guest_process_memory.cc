@@ -3,7 +3,7 @@
 #include "remote/kernel_abi.h"
 #include <algorithm>
 #include <fcntl.h>
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/sysmacros.h>

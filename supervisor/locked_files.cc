@@ -1,6 +1,6 @@
 #include "supervisor/locked_files.h"
 
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <sys/stat.h>
 
 #include <charconv>

@@ -1,7 +1,7 @@
 #include "protocol/listing.h"
 #include "supervisor/cli.h"
 #include <cstdio>
-#include <fmt/format.h>
+#include <fmt/core.h>
 
 namespace {
 

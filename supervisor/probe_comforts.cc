@@ -8,7 +8,7 @@
 #include <array>
 #include <cstring>
 #include <fcntl.h>
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <fstream>
 #include <linux/prctl.h>
 #include <sys/ioctl.h>

@@ -7,7 +7,7 @@
 #include <cstddef>
 #include <cstring>
 #include <fcntl.h>
-#include <fmt/format.h>
+#include <fmt/core.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <signal.h>

@@ -1,6 +1,6 @@
 #include "supervisor/stats.h"
 
-#include <fmt/format.h>
+#include <fmt/core.h>
 
 #include "protocol/table.h"
 
