@@ -6,17 +6,29 @@ unit_sources = run_command('sh', '-c', list, here, 'unit/test_*.cc', check: true
 fuzz_sources = run_command('sh', '-c', list, here, 'fuzz/fuzz_*.cc', check: true).stdout().split()
 bench_sources = run_command('sh', '-c', list, here, 'bench/*.cc', check: true).stdout().split()
 
+subdir('tiers')
+# The tests run Debian's Python as a guest, and a version manager's wrapper would add a quarter of a second to each.
+python = find_program('/usr/bin/python3', 'python3')
+
 everything = [protocol_dep, loader_dep, policy_dep, remote_dep, supervisor_dep, cli_dep, threads_dep]
 
-unit = executable('unit', 'unit/main.cc', unit_sources, dependencies: everything + [doctest_dep])
+# doctest's own code needs its header in another form than the precompiled one. The tests are not optimised, which halves their
+# compile time; the libraries that they test are.
+unit_main = static_library('unit_main', 'unit/main.cc', dependencies: doctest_dep, override_options: ['optimization=0'])
+unit = executable('unit', unit_sources, link_whole: unit_main, dependencies: everything + [doctest_dep],
+  cpp_pch: 'unit/pch/common.h', override_options: ['optimization=0'])
 test('unit tests', unit, suite: 'unit', timeout: 120)
+foreach title, group : {'dev without apt': 'WithoutApt', 'lint': 'Lint', 'test driver': 'Tiers'}
+  test(title, python, args: [files('tooling/test_tools.py'), group], suite: 'tooling', timeout: 300)
+endforeach
 
 # A fuzzer feeds its decoder for argv[1] seconds with whole, broken and random input; it prints its seed first.
 fuzz_seconds = get_option('fuzz_seconds')
 foreach source : fuzz_sources
   name = source.split('/')[-1].split('.')[0]
-  test(name.replace('_', ' ') + ' finds nothing', executable(name, source, dependencies: everything),
-    args: [fuzz_seconds.to_string()], suite: 'fuzz', timeout: 60 + fuzz_seconds)
+  test(name.replace('_', ' ') + ' finds nothing', find_program('sh'),
+    args: ['-c', 'exec "$0" "$1" "${OMXSUP_TEST_SEED:-1}"', executable(name, source, dependencies: everything), fuzz_seconds.to_string()],
+    suite: 'fuzz', timeout: 60 + fuzz_seconds)
 endforeach
 
 # Benchmarks are built with everything else, so that they stay true to the code, and run by ./dev bench.
@@ -30,17 +42,10 @@ executable('move_work', 'bench/move_work.c', c_args: ['-O2'], dependencies: thre
 
 # Whole programs, compared with what they do natively, as root and as an ordinary user (tests/README.md).
 subdir('guests')
-runner = find_program('run')
+runner = files('run')
 run_arguments = ['--build', meson.project_build_root()]
 # At home a thread that is woken in vain isn't seen (docs/limits.md).
 only_away = ['waits_while_others_take_signals']
-foreach name, guest : guests
-  if name not in needs_outsiders
-    modes = name in only_away ? ['--modes=remote,far'] : []
-    test('guest ' + name.replace('_', ' '), runner, args: ['guest', name] + modes + run_arguments,
-      depends: [omxsup, guest], suite: 'guests', timeout: 300)
-  endif
-endforeach
 
 # A handful of them in each degraded way (docs/kernels.md).
 some_guests = ['bad_pointers', 'buffers_at_guard_pages', 'exec_keeps', 'files', 'forks',
@@ -51,7 +56,7 @@ foreach name : some_guests
 endforeach
 foreach way : ['epoll', 'lazy', 'without-procmap-query', 'without-sync-wake-up', 'without-waitid', 'without-cache',
   'without-userfaultfd', 'without-big-pages', 'without-lent-memory']
-  test('guests ' + way.replace('-', ' '), runner, args: ['guest'] + some_guests + ['--modes=' + way] + run_arguments,
+  test('guests ' + way.replace('-', ' '), python, args: [runner, 'guest'] + some_guests + ['--modes=' + way] + run_arguments,
     depends: [omxsup, some_of_them], suite: 'fallbacks', timeout: 300)
 endforeach
 
@@ -65,7 +70,7 @@ foreach way, names : moving_guests
   foreach name : names
     programs += guests[name]
   endforeach
-  test('guests ' + way.replace('-', ' '), runner, args: ['guest'] + names + ['--modes=' + way] + run_arguments,
+  test('guests ' + way.replace('-', ' '), python, args: [runner, 'guest'] + names + ['--modes=' + way] + run_arguments,
     depends: [omxsup, programs], suite: 'fallbacks', timeout: 300)
 endforeach
 
@@ -82,7 +87,7 @@ foreach way, names : clock_guests
   endforeach
 endforeach
 foreach way, names : clock_guests
-  test('clocks ' + way.replace('-', ' '), runner, args: ['guest'] + names + ['--modes=' + way] + run_arguments,
+  test('clocks ' + way.replace('-', ' '), python, args: [runner, 'guest'] + names + ['--modes=' + way] + run_arguments,
     depends: [omxsup, clock_programs], suite: 'guests', timeout: 300)
 endforeach
 
@@ -101,31 +106,41 @@ not_recalled = needs_outsiders + only_away + ['clocks', 'clocks_agree', 'clocks_
   'proc_of_others', 'proc_status', 'reserves_memory', 'shared_file_and_programs',
   'sleeps_on_cpu_clocks', 'system_v_memory', 'time_outs', 'timer_overruns', 'traces_a_child', 'traces_beside_who_waits',
   'traces_its_family', 'traces_two_children', 'uses_signals_at_random']
-recalled = []
-recalled_guests = []
-foreach name, guest : guests
-  if name not in not_recalled
-    recalled += name
-    recalled_guests += guest
-  endif
-endforeach
 # timers_until sees if a node's first look at home's clocks was some 50 µs off, as it may be on a busy machine: one of a hundred
 # runs that go from node to node, each of which begins with such a look. A socket's own time-out begins anew at each move.
 anew = ['time_outs_of_sockets']
-foreach way, but : {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_until'],
-    'settling': anew, 'disturbed': []}
-  travellers = []
-  foreach name : recalled
-    if name not in but
-      travellers += name
+kinds_of_move = {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_until'], 'settling': anew, 'disturbed': []}
+
+# A guest runs in every mode and every kind of move, which takes a second or two. For a slow guest that is left to the soak:
+# ./dev test runs it at home, away and in one kind of move, and the kinds take turns.
+turn = 0
+foreach name, guest : guests
+  if name in needs_outsiders
+    continue
+  endif
+  moves = []
+  foreach way, but : kinds_of_move
+    if name not in not_recalled + but
+      moves += way
     endif
   endforeach
-  test('guests ' + way, runner, args: ['guest'] + travellers + ['--modes=' + way, '--users=root'] + run_arguments,
-    depends: [omxsup, recalled_guests], suite: way, timeout: 900)
+  title = 'guest ' + name.replace('_', ' ')
+  arguments = [runner, 'guest', name] + run_arguments
+  every_way = ['--moves=' + ','.join(moves)] + (name in only_away ? ['--modes=remote,far'] : [])
+  suites = ['guests'] + (name in waiting_guests ? ['waiting'] : [])
+  if name in busy_guests + waiting_guests
+    turn += 1
+    few_ways = ['--users=nobody', name in only_away ? '--modes=remote' : '--modes=home,remote']
+    few_ways += moves.length() > 0 ? ['--moves=' + moves[turn % moves.length()]] : []
+    test(title, python, args: arguments + few_ways, depends: [omxsup, guest], suite: suites, timeout: 300)
+    test(title + ' in every way', python, args: arguments + every_way, depends: [omxsup, guest], suite: ['soak'] + suites, timeout: 600)
+  else
+    test(title, python, args: arguments + every_way, depends: [omxsup, guest], suite: suites, timeout: 300)
+  endif
 endforeach
 
 # On its own, since it is skipped where the CPU has none.
-test('protection keys move along', runner, args: ['guest', 'keeps_its_protection_keys', '--modes=moved,onward,no-room'] + run_arguments,
+test('protection keys move along', python, args: [runner, 'guest', 'keeps_its_protection_keys', '--modes=moved,onward,no-room'] + run_arguments,
   depends: [omxsup, guests['keeps_its_protection_keys']], suite: 'moved', timeout: 300)
 
 # Moved without a pause, so that whatever happens to them does so in the middle of a journey.
@@ -136,7 +151,7 @@ hurried_guests = []
 foreach name : hurried
   hurried_guests += guests[name]
 endforeach
-test('guests hurried', runner, args: ['guest'] + hurried + ['--modes=hurried', '--users=root', '--times=4'] + run_arguments,
+test('guests hurried', python, args: [runner, 'guest'] + hurried + ['--modes=hurried', '--users=root', '--times=4'] + run_arguments,
   depends: [omxsup, hurried_guests], suite: 'moved', timeout: 600)
 
 # A node with a way to go: where one connection could overtake another.
@@ -148,7 +163,7 @@ far_guests = []
 foreach name : far
   far_guests += guests[name]
 endforeach
-test('guests far', runner, args: ['guest'] + far + ['--modes=far,moved-and-far', '--users=root'] + run_arguments,
+test('guests far', python, args: [runner, 'guest'] + far + ['--modes=far,moved-and-far', '--users=root'] + run_arguments,
   depends: [omxsup, far_guests], suite: 'far', timeout: 300)
 
 # One job on two nodes: each program begins on the other one.
@@ -161,10 +176,10 @@ spread_guests = []
 foreach name : spread
   spread_guests += guests[name]
 endforeach
-test('guests spread', runner, args: ['guest'] + spread + ['--modes=spread'] + run_arguments,
+test('guests spread', python, args: [runner, 'guest'] + spread + ['--modes=spread'] + run_arguments,
   depends: [omxsup, spread_guests], suite: 'spread', timeout: 300)
 foreach name : ['make', 'python', 'shell']
-  test(name + ' spread', runner, args: ['script', name, '--timeout=120', '--modes=spread,spread-and-travelling',
+  test(name + ' spread', python, args: [runner, 'script', name, '--timeout=120', '--modes=spread,spread-and-travelling',
     '--users=nobody'] + run_arguments, depends: omxsup, suite: ['programs', 'spread'], timeout: 900)
 endforeach
 
@@ -180,7 +195,7 @@ staying_guests = []
 foreach name : staying
   staying_guests += guests[name]
 endforeach
-test('guests no room', runner, args: ['guest'] + staying + ['--modes=no-room', '--users=root'] + run_arguments,
+test('guests no room', python, args: [runner, 'guest'] + staying + ['--modes=no-room', '--users=root'] + run_arguments,
   depends: [omxsup, staying_guests], suite: 'moved', timeout: 600)
 
 # Over a network whose connections end all the time.
@@ -199,8 +214,8 @@ foreach way, names : broken
   endforeach
 endforeach
 foreach way, names : broken
-  test('guests ' + way.replace('-', ' '), runner,
-    args: ['guest'] + names + ['--modes=' + way, '--users=root', '--timeout=120'] + run_arguments,
+  test('guests ' + way.replace('-', ' '), python,
+    args: [runner, 'guest'] + names + ['--modes=' + way, '--users=root', '--timeout=120'] + run_arguments,
     depends: [omxsup, broken_guests], suite: 'broken', timeout: 900)
 endforeach
 
@@ -210,18 +225,18 @@ scripts = run_command('sh', '-c', 'cd "$0" && ls -1 *.sh', here / 'integration',
 cases = run_command('sh', '-c', list_cases, here / 'integration', check: true).stdout().split()
 foreach script : scripts
   name = script.split('.')[0]
-  test(name.replace('_', ' ') + ' at home and away', runner, args: ['script', name, '--timeout=120'] + run_arguments,
+  test(name.replace('_', ' ') + ' at home and away', python, args: [runner, 'script', name, '--timeout=120'] + run_arguments,
     depends: omxsup, suite: 'programs', timeout: 900)
 endforeach
 foreach way, user : {'moved': 'root', 'travelling': 'nobody'}
   foreach script : scripts
     name = script.split('.')[0]
-    test(name.replace('_', ' ') + ' ' + way, runner, args: ['script', name, '--timeout=120', '--modes=' + way,
+    test(name.replace('_', ' ') + ' ' + way, python, args: [runner, 'script', name, '--timeout=120', '--modes=' + way,
       '--users=' + user] + run_arguments, depends: omxsup, suite: ['programs', way], timeout: 900)
   endforeach
 endforeach
 foreach name : cases
-  test(name.replace('_', ' '), runner, args: ['case', name] + run_arguments,
+  test(name.replace('_', ' '), python, args: [runner, 'case', name] + run_arguments,
     depends: [omxsup, guests['keeps_busy'], guests['keeps_its_memory'], guests['outsider'],
       guests['executes_by_its_threads'], guests['executes_when_it_is_traced'],
       guests['has_memory_where_its_deputy_is'], guests['many_forks'], guests['many_threads'],

@@ -5,7 +5,7 @@ import signal
 import subprocess
 import time
 
-from .processes import PATIENCE_S
+from .processes import PATIENCE_S, Child
 
 
 class Node:
@@ -15,7 +15,7 @@ class Node:
         self.address = listen or "unix:" + self.socket
         self.log_path = os.path.join(directory, "node.log")
         with open(self.log_path, "wb") as log:
-            self.process = subprocess.Popen(
+            self.process = Child(
                 [*under, omxsup, "node", "--listen", self.address, "--name", name, *options],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=directory, env=environment,
                 start_new_session=True, preexec_fn=user.become)

@@ -1,7 +1,10 @@
 """Every process a test starts stays below this one (it is their subreaper), so what is left over can be counted."""
+import contextlib
 import ctypes
 import os
+import select
 import signal
+import subprocess
 import time
 
 PR_SET_CHILD_SUBREAPER = 36
@@ -9,6 +12,18 @@ PR_SET_CHILD_SUBREAPER = 36
 PATIENCE_S = 30
 # Nobody else sees how they end. Some tests mean them to be killed: this is for whoever has to explain what is left over.
 failed_supervisors = []
+_harness = os.getpid()
+_outsiders = {}             # pid: the inode of its directory in /proc, which tells a reused pid apart
+
+
+class Child(subprocess.Popen):
+    """Popen polls while it waits with a time-out, at last every 50 ms. This one is woken by the exit."""
+    def wait(self, timeout=None):
+        if timeout is not None and self.poll() is None:
+            with contextlib.suppress(ProcessLookupError), open(os.pidfd_open(self.pid), "rb", 0) as pidfd:
+                if not select.select([pidfd], [], [], max(timeout, 0))[0]:
+                    raise subprocess.TimeoutExpired(self.args, timeout)
+        return super().wait(timeout)
 
 
 def adopt_orphans():
@@ -57,11 +72,20 @@ def sleeps_of(pid):
 
 
 def _parents():
-    parents = {}
-    for pid in filter(str.isdigit, os.listdir("/proc")):
-        stat = _read(pid, "stat")
-        if stat:
-            parents[int(pid)] = int(stat.rpartition(")")[2].split()[1])
+    """Maps pid to parent. A process outside our tree can never enter it, so its file is read only once."""
+    parents, outside = {}, set()
+    with os.scandir("/proc") as entries:
+        found = [(int(entry.name), entry.inode()) for entry in entries if entry.name.isdigit()]
+    for pid, inode in found:
+        if _outsiders.get(pid) == inode:
+            outside.add(pid)
+        elif stat := _read(pid, "stat"):
+            parents[pid] = int(stat.rpartition(")")[2].split()[1])
+    for pid, inode in found:
+        is_root = pid <= 2 and parents.get(pid) == 0            # init and kthreadd
+        if (is_root or parents.get(pid) in outside) and pid != _harness:
+            outside.add(pid)
+            _outsiders[pid] = inode
     return parents
 
 
@@ -117,10 +141,11 @@ def leftovers(expected, patience_s=PATIENCE_S):
     """Who is still there although nobody but `expected` should be. Ends take a moment: asks until it runs out."""
     end = time.monotonic() + patience_s
     # Made in advance, they belong to the node. A job's worker has another name, and its session lives no longer than it.
-    kept = "omxsup-spare", "omxsup-session"
+    kept, pause_s = ("omxsup-spare", "omxsup-session"), 0.002
     while True:
         reap(keep=expected)
         left = [pid for pid in descendants() if pid not in expected and _read(pid, "comm") not in kept]
         if not left or time.monotonic() > end:
             return left
-        time.sleep(0.01)
+        time.sleep(pause_s)
+        pause_s = min(2 * pause_s, 0.02)

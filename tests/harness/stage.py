@@ -126,7 +126,7 @@ class Stage:
     def start(self, words, **streams):
         how = {"cwd": self.work, "env": self.environment(), "start_new_session": True, "preexec_fn": self._prepare,
                "umask": 0o022}
-        return subprocess.Popen(words, **how | streams)
+        return processes.Child(words, **how | streams)
 
     def _prepare(self):
         self.user.become()

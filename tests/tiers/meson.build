@@ -1,0 +1,24 @@
+# Which tests are too slow to run in full in ./dev test, and which of them mostly wait. tests/README.md has the rules.
+add_test_setup('test', is_default: true, exclude_suites: ['soak'])
+add_test_setup('soak')
+
+# One run uses more than 0.2 s of CPU.
+busy_guests = '''
+  advises_on_memory attaches_all_the_time big_files_and_threads busy_ones_end_at_any_moment changes_all_its_memory
+  closes_before_it_says_so comes_home_with_cpu_timers comes_home_with_its_time counts_its_cpu_time cpu_clocks cpu_limit
+  cpu_timers dies_while_it_executes executes_while_it_comes_home hot_calls hot_calls_and_signals hot_sockets
+  interrupted_while_it_reads_clocks is_killed_while_it_forks_and_waits joins_and_splits_mappings keeps_its_locks
+  leaves_cores long_streams many_calls many_names much_memory_is_killed_at_any_moment queued_signals_keep_their_order
+  reads_devices_without_end reads_here_and_there reserves_much_and_shares_a_file stopped_while_it_executes
+  stopped_while_it_forks threads_fork_while_it_arrives timers_without_pause traces_beside_who_waits
+  transfers_all_at_once unblocked_signals_come_at_once uses_descriptors_at_random uses_files_at_random
+  uses_memory_at_random uses_processes_at_random uses_signals_at_random walks_while_it_changes
+  writes_while_a_timer_rings
+'''.split()
+
+# One run sleeps for about a second or more.
+waiting_guests = '''
+  alarms_end_reads alarms_while_it_waits changes_little_of_its_memory comes_home_asleep comes_home_with_signals
+  does_much_without_waiting is_killed_at_any_moment lists_again opens_again reads_on_in_known_files time_outs
+  time_outs_of_sockets timers waits_end_with_their_child waits_until
+'''.split()

@@ -1,0 +1,82 @@
+# shellcheck shell=bash
+# What ./dev needs, and how it gets it. With apt it installs what is missing; elsewhere it stops with a list.
+#
+# An entry is DEBIAN_PACKAGE:KIND:NAME. KIND says how to look for NAME without a package manager: as a program (with
+# alternatives separated by "|"), a header or a static library.
+
+# shellcheck disable=SC2034  # The three lists are used by ./dev.
+build_requirements=(
+    g++:program:c++ meson:program:meson ninja-build:program:ninja pkg-config:program:pkg-config python3:program:python3
+    libstdc++-12-dev:library:libstdc++.a libc6-dev:library:libc.a libseccomp-dev:library:libseccomp.a
+    liburing-dev:library:liburing.a nettle-dev:library:libnettle.a libfmt-dev:header:fmt/core.h
+    libcli11-dev:header:CLI/CLI.hpp doctest-dev:header:doctest/doctest.h libtomlplusplus-dev:header:toml++/toml.h
+    libxxhash-dev:header:xxhash.h
+)
+# The real programs that the tests run, and what the harness itself calls.
+test_requirements=(
+    bash:program:bash busybox-static:program:busybox bzip2:program:bzip2 coreutils:program:sort diffutils:program:diff
+    file:program:file findutils:program:find gawk:program:gawk gcc:program:gcc git:program:git grep:program:grep
+    gzip:program:gzip iproute2:program:ip make:program:make openssl:program:openssl less:program:less perl:program:perl
+    procps:program:ps rsync:program:rsync sed:program:sed sqlite3:program:sqlite3 strace:program:strace tar:program:tar
+    tmux:program:tmux util-linux:program:setpriv vim-tiny:program:vi xz-utils:program:xz
+)
+lint_requirements=(
+    'clang-format-19:program:clang-format-19|clang-format' 'clang-tidy-19:program:clang-tidy-19|clang-tidy'
+    flake8:program:flake8 mypy:program:mypy shellcheck:program:shellcheck git:program:git
+)
+
+has_program() {
+    local name
+    for name in ${1//|/ }; do
+        ! PATH=$PATH:/usr/sbin:/sbin command -v "$name" >/dev/null || return 0
+    done
+    return 1
+}
+
+has_header() {
+    printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX:-c++}" -E -x c++ - >/dev/null 2>&1
+}
+
+has_library() {
+    [[ $("${CXX:-c++}" -print-file-name="$1" 2>/dev/null) == /* ]]
+}
+
+stop_unless_present() {
+    local entry package kind name missing=()
+    for entry; do
+        IFS=: read -r package kind name <<<"$entry"
+        "has_$kind" "$name" || missing+=("$(printf '  %-8s %-22s %s' "$kind" "${name%%|*}" "$package")")
+    done
+    [ ${#missing[@]} != 0 ] || return 0
+    say "this machine has no apt, so install these with its package manager and run ./dev again."
+    say "The last column has Debian's name for the package. Libraries must be the static ones."
+    printf '%s\n' "${missing[@]}" >&2
+    return 1
+}
+
+# No network is touched and no package list is read while nothing is missing.
+install_with_apt() {
+    local installed package missing=() as_root=()
+    installed=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' "${@%%:*}" 2>/dev/null || true)
+    for package in "${@%%:*}"; do
+        [[ $'\n'$installed$'\n' == *$'\n'"installed $package"$'\n'* ]] || missing+=("$package")
+    done
+    [ ${#missing[@]} != 0 ] || return 0
+    [ "$EUID" = 0 ] || as_root=(sudo)
+    say "installing ${missing[*]}"
+    "${as_root[@]}" apt-get -q update >&2 &&
+        "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qy install --no-install-recommends \
+            "${missing[@]}" >&2 &&
+        return 0
+    say "could not install these packages. Ask root to install them, and run ./dev again: ${missing[*]}"
+    return 1
+}
+
+# require ENTRY...
+require() {
+    if command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; then
+        install_with_apt "$@"
+    else
+        stop_unless_present "$@"
+    fi
+}

@@ -1,0 +1,134 @@
+"""Tests of ./dev, the lint and the test driver, each on a small checkout or build directory of its own."""
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+import unittest
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+LINTERS = "clang-format-19", "clang-tidy-19", "flake8", "mypy", "shellcheck"
+
+
+class InDirectory(unittest.TestCase):
+    def setUp(self):
+        self.directory = pathlib.Path(tempfile.mkdtemp(prefix="omxsup-tools-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+
+    def write(self, name, text):
+        path = self.directory / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+
+    def call(self, *words, status=0, **how):
+        result = subprocess.run(words, cwd=self.directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                                **how)
+        self.assertEqual(result.returncode, status, result.stdout)
+        return result.stdout
+
+
+class WithoutApt(InDirectory):
+    def dev(self, command, programs, status):
+        for name in "dirname", *programs:
+            (self.directory / name).symlink_to(shutil.which(name))
+        return self.call(ROOT / "dev", *command, status=status, env={"PATH": str(self.directory)})
+
+    def test_lists_only_what_is_missing(self):
+        said = self.dev(["build"], ["c++", "python3", "pkg-config"], status=1)
+        self.assertEqual([line.split() for line in said.splitlines() if line.startswith(" ")],
+                         [["program", "meson", "meson"], ["program", "ninja", "ninja-build"]])
+
+    def test_run_names_headers_and_libraries_and_fails_as_omxsup_does(self):
+        said = self.dev(["run", "--", "true"], [], status=125)
+        self.assertRegex(said, r"library +libseccomp.a +libseccomp-dev")
+        self.assertRegex(said, r"header +fmt/core.h +libfmt-dev")
+        self.assertNotIn("command not found", said)
+
+
+class Lint(InDirectory):
+    """The checkout has one exempt file, which no linter would accept. The other entries are marked as gone."""
+    OLD = "tests/harness/user.py"
+
+    def setUp(self):
+        super().setUp()
+        for name in ".clang-format", ".clang-tidy", ".flake8":
+            shutil.copy(ROOT / name, self.directory)
+        originals = [line.split("\t")[0] for line in (ROOT / "tests/lint/exempt.txt").read_text().splitlines()]
+        self.listing = "".join(f"{name}\n" if name == self.OLD else f"{name}\t-\n" for name in originals)
+        self.write("tests/lint/exempt.txt", self.listing)
+        self.write(self.OLD, "import os,sys\n")
+        self.call("git", "init")
+        self.commit()
+
+    def commit(self):
+        self.call("git", "add", ".")
+        self.call("git", "-c", "user.name=test", "-c", "user.email=test@example.invalid", "-c", "commit.gpgsign=false",
+                  "commit", "-m", "Change")
+
+    def lint(self, *options, status=0):
+        return self.call(sys.executable, ROOT / "tests/lint/run", "--root", self.directory, *options, status=status)
+
+    def test_each_linter_rejects_its_mistake_and_nothing_else(self):
+        mistakes = {
+            ("clang-format-19", "policy/spaces.h"): "int  twice(int value);\n",
+            ("clang-tidy-19", "policy/same.cc"): "bool same(int value) { return value == value; }\n",
+            ("clang-tidy-19", "tests/guests/same.c"): "int same(int value) { return value == value; }\n",
+            ("flake8", "tests/unused.py"): "import os\n",
+            ("mypy", "examples/untyped.py"): "def twice(value):\n    return 2 * value\n",
+            ("shellcheck", "examples/no suffix"): "#!/bin/sh\nrm $1\n",
+        }
+        for (_, name), text in mistakes.items():
+            self.write(name, text)
+        self.write("policy/good.cc", "int twice(int value) { return 2 * value; }\n")
+        self.write("tests/untyped.py", "def twice(value):\n    return 2 * value\n")
+        rejections = {line for line in self.lint(status=1).splitlines() if " rejects " in line}
+        self.assertEqual(rejections, {f"{linter} rejects {name}:" for linter, name in mistakes})
+
+    def test_the_exemption_follows_a_file_that_moves(self):
+        self.lint()
+        self.call("git", "mv", self.OLD, "tests/first.py")
+        self.assertIn("--follow", self.lint(status=1))
+        self.lint("--follow")
+        self.commit()
+        self.call("git", "mv", "tests/first.py", "tests/second.py")
+        self.commit()
+        self.assertIn("tests/first.py -> tests/second.py", self.lint("--follow"))
+        self.write(self.OLD, "import os\n")
+        self.assertIn(f"flake8 rejects {self.OLD}", self.lint(status=1))
+
+    def test_the_list_cannot_grow(self):
+        self.write("tests/new.py", "import os\n")
+        self.write("tests/lint/exempt.txt", self.listing + "tests/new.py\n")
+        self.assertIn("cannot be made exempt", self.lint(status=1))
+
+
+class Tiers(InDirectory):
+    def driver(self, tests, *words, status):
+        setups = "".join(line for line in (ROOT / "tests/tiers/meson.build").read_text().splitlines(keepends=True)
+                         if line.startswith("add_test_setup"))
+        lines = [f"test('{name}', sh, args: ['-c', '{script}'], suite: {suites})" for name, script, suites in tests]
+        self.write("meson.build", "project('sample')\nsh = find_program('sh')\n" + setups + "\n".join(lines))
+        self.call("meson", "setup", "build")
+        return self.call(sys.executable, ROOT / "tests/tiers/run", *words, status=status).splitlines()
+
+    def test_totals_are_last_and_skipped_tests_are_named(self):
+        lines = self.driver([("good", "true", ["a"]), ("bad", "echo the reason; false", ["a"]),
+                             ("absent", "exit 77", ["waiting"]), ("long", "false", ["soak", "waiting"])],
+                            "build", status=1)
+        self.assertEqual(lines[-4:],
+                         ["  the reason", "failed: bad", "skipped: absent", "1 passed, 1 failed, 1 skipped"])
+
+    def test_a_name_that_matches_no_test_is_a_failure(self):
+        self.driver([("good", "true", ["a"])], "build", "god", status=1)
+
+    def test_the_soak_prints_the_seed_that_its_tests_get(self):
+        lines = self.driver([("long", "echo seed $OMXSUP_TEST_SEED,; false", ["soak"])],
+                            "--soak", "0.001", "build", status=1)
+        self.assertIn("  " + " ".join(lines[0].split()[1:3]), lines)
+
+
+if __name__ == "__main__":
+    if sys.argv[1:2] == ["Lint"] and not all(map(shutil.which, LINTERS)):
+        print("./dev lint installs the linters that this test needs.")
+        sys.exit(77)
+    unittest.main()

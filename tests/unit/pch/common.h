@@ -1,0 +1,12 @@
+// Precompiled for the unit tests: these headers take longer to parse than most tests do.
+#include <doctest/doctest.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <random>
+#include <thread>
+
+#include "loader/image.h"
+#include "protocol/link.h"
