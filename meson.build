@@ -8,7 +8,7 @@ endif
 
 # Debian 12's meson has no word for C++23, its g++ does.
 add_project_arguments('-std=c++23', '-Wshadow', '-Wno-missing-field-initializers', language: 'cpp')
-# Line tables are enough for backtraces and addr2line. -Ddebug=true adds variables and types, at a third more compile time.
+# Line tables are enough for backtraces and addr2line. -Ddebug=true adds variables and types, and compiles more slowly.
 if not get_option('debug')
   add_project_arguments('-g1', language: ['c', 'cpp'])
 endif

@@ -12,7 +12,7 @@ python = find_program('/usr/bin/python3', 'python3')
 
 everything = [protocol_dep, loader_dep, policy_dep, remote_dep, supervisor_dep, cli_dep, threads_dep]
 
-# doctest's own code needs its header in another form than the precompiled one. The tests are not optimised, which halves their
+# doctest's own code needs its header in another form than the precompiled one. The tests are not optimised, which saves
 # compile time; the libraries that they test are.
 unit_main = static_library('unit_main', 'unit/main.cc', dependencies: doctest_dep, override_options: ['optimization=0'])
 unit = executable('unit', unit_sources, link_whole: unit_main, dependencies: everything + [doctest_dep],
