@@ -151,8 +151,10 @@ hurried_guests = []
 foreach name : hurried
   hurried_guests += guests[name]
 endforeach
-test('guests hurried', python, args: [runner, 'guest'] + hurried + ['--modes=hurried', '--users=root', '--times=4'] + run_arguments,
-  depends: [omxsup, hurried_guests], suite: 'moved', timeout: 600)
+arguments = [runner, 'guest'] + hurried + ['--modes=hurried', '--users=root'] + run_arguments
+test('guests hurried', python, args: arguments, depends: [omxsup, hurried_guests], suite: 'moved', timeout: 600)
+test('guests hurried four times', python, args: arguments + ['--times=4'], depends: [omxsup, hurried_guests],
+  suite: ['soak', 'moved'], timeout: 600)
 
 # A node with a way to go: where one connection could overtake another.
 far = ['exec_keeps', 'executes_while_its_main_thread_forks', 'file_status', 'files', 'forks', 'kills_between_processes', 'lists_in_parts',
@@ -225,8 +227,10 @@ scripts = run_command('sh', '-c', 'cd "$0" && ls -1 *.sh', here / 'integration',
 cases = run_command('sh', '-c', list_cases, here / 'integration', check: true).stdout().split()
 foreach script : scripts
   name = script.split('.')[0]
-  test(name.replace('_', ' ') + ' at home and away', python, args: [runner, 'script', name, '--timeout=120'] + run_arguments,
+  arguments = [runner, 'script', name, '--timeout=120'] + run_arguments
+  test(name.replace('_', ' ') + ' at home and away', python, args: arguments + ['--modes=home,remote', '--users=nobody'],
     depends: omxsup, suite: 'programs', timeout: 900)
+  test(name.replace('_', ' ') + ' in every way', python, args: arguments, depends: omxsup, suite: ['soak', 'programs'], timeout: 900)
 endforeach
 foreach way, user : {'moved': 'root', 'travelling': 'nobody'}
   foreach script : scripts
@@ -235,13 +239,20 @@ foreach way, user : {'moved': 'root', 'travelling': 'nobody'}
       '--users=' + user] + run_arguments, depends: omxsup, suite: ['programs', way], timeout: 900)
   endforeach
 endforeach
+case_programs = [omxsup, guests['keeps_busy'], guests['keeps_its_memory'], guests['outsider'],
+  guests['executes_by_its_threads'], guests['executes_when_it_is_traced'],
+  guests['has_memory_where_its_deputy_is'], guests['many_forks'], guests['many_threads'],
+  guests['takes_shared_files_along'], guests['clone_flags'], guests['comes_home_in_a_vfork'], guests['maps_what_has_no_name'],
+  guests['counts_its_cpu_time'], guests['memory_policies'], guests['namespaces_of_its_own'], guests['system_v_memory'],
+  guests['in_a_container'], guests['memory_before_messages']]
 foreach name : cases
-  test(name.replace('_', ' '), python, args: [runner, 'case', name] + run_arguments,
-    depends: [omxsup, guests['keeps_busy'], guests['keeps_its_memory'], guests['outsider'],
-      guests['executes_by_its_threads'], guests['executes_when_it_is_traced'],
-      guests['has_memory_where_its_deputy_is'], guests['many_forks'], guests['many_threads'],
-      guests['takes_shared_files_along'], guests['clone_flags'], guests['comes_home_in_a_vfork'], guests['maps_what_has_no_name'],
-      guests['counts_its_cpu_time'], guests['memory_policies'], guests['namespaces_of_its_own'], guests['system_v_memory'],
-      guests['in_a_container'], guests['memory_before_messages']],
-    suite: 'cases', timeout: 300)
+  title = name.replace('_', ' ')
+  arguments = [runner, 'case', name] + run_arguments
+  suites = ['cases'] + (name in waiting_cases ? ['waiting'] : [])
+  if name in busy_cases + waiting_cases
+    test(title, python, args: arguments + ['--users=nobody'], depends: case_programs, suite: suites, timeout: 300)
+    test(title + ' as both users', python, args: arguments, depends: case_programs, suite: ['soak'] + suites, timeout: 600)
+  else
+    test(title, python, args: arguments, depends: case_programs, suite: suites, timeout: 300)
+  endif
 endforeach

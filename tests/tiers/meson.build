@@ -22,3 +22,20 @@ waiting_guests = '''
   does_much_without_waiting is_killed_at_any_moment lists_again opens_again reads_on_in_known_files time_outs
   time_outs_of_sockets timers waits_end_with_their_child waits_until
 '''.split()
+
+# Cases that take more than five seconds and do the same for root and for an ordinary user.
+busy_cases = '''
+  a_mapped_file_may_be_bigger_than_the_nodes_room a_storm_of_threads a_supervisor_with_few_descriptors
+  a_thousand_children_at_once all_travels_where_who_kept_it_is_gone_or_does_not_answer
+  attached_over_a_network_that_breaks attached_while_its_threads_execute interrupted_while_it_executes_programs
+  interrupted_while_it_starts killed_while_its_family_leaves let_go_in_the_midst_of_leaving
+  let_go_while_it_makes_a_thread moved_hundreds_of_times names_changed_by_others next_node_that_dies_at_any_moment
+  node_that_dies_while_somebody_leaves only_what_has_changed_travels_back_to_a_former_node
+  only_what_has_changed_travels_between_home_and_a_node programs_that_look_for_leaks
+  shared_memory_is_ahead_of_messages_without_inotify ten_thousand_forks_in_a_row
+'''.split()
+
+# Cases that spend nearly all of their time waiting for a time-out.
+waiting_cases = '''
+  node_that_asks_for_too_much person_is_told_of_a_broken_link process_that_is_stopped_in_a_sleep_travels
+'''.split()
