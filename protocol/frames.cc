@@ -211,6 +211,7 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::held: return "held";
         case FrameType::to_come: return "to_come";
         case FrameType::moved_on: return "moved_on";
+        case FrameType::daemon: return "daemon";
     }
     return "unknown";
 }
@@ -399,8 +400,11 @@ void fields(auto& a, Of<ClockFrame> auto& f) {
 
 void fields(auto& a, Of<AskFrame> auto& f) {
     if (!a.version(f.version)) return;
-    a(f.wish), a(f.pid), a.text("place", f.place, kMaxNameBytes);
-    a.require(f.wish >= Wish::list && f.wish <= Wish::call_off, "wish", "is none that there is");
+    constexpr uint8_t kByBalancer = 0x80;
+    auto code = static_cast<uint8_t>(std::to_underlying(f.wish) | (f.by_balancer ? kByBalancer : 0));
+    a(code), a(f.pid), a.text("place", f.place, kMaxNameBytes);
+    if constexpr (requires { f.by_balancer = true; }) f.by_balancer = code & kByBalancer, f.wish = Wish(code & ~kByBalancer);
+    a.require(f.wish >= Wish::list && f.wish <= Wish::balance, "wish", "is none that there is");
     a.require(f.pid.value >= 0, "pid", "is negative");
 }
 void fields(auto& a, Of<PlacedFrame> auto& f) {

@@ -81,6 +81,7 @@ enum class FrameType : uint16_t {
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is
     moved = 43,       // supervisor -> command: how far what was asked for is
+    daemon = 68,      // both ways between a daemon and its local clients (protocol/cluster/daemon_messages.h)
 };
 const char* name(FrameType);      // "unknown" for a number that is none of these
 bool known(FrameType);
@@ -366,12 +367,14 @@ struct FileKey {
 
 // What a command wants of a supervisor, of process `pid` (0: of all). Of another version the number alone is decoded.
 // `whose`: only whether it is of this job. `call_off`: the journey that was asked for over this connection, if that can be.
-enum class Wish : uint8_t { list = 1, home = 2, detach = 3, away = 4, next_node = 5, whose = 6, call_off = 7 };
+// `balance`: the balancer places it from now on.
+enum class Wish : uint8_t { list = 1, home = 2, detach = 3, away = 4, next_node = 5, whose = 6, call_off = 7, balance = 8 };
 struct AskFrame {
     uint32_t version = kProtocolVersion;
     Wish wish = Wish::list;
     HomePid pid;
     std::string place;          // of `away`: the node, by name or address; of `next_node`: its address as numbers
+    bool by_balancer = false;   // A user's request pins the process, and the balancer's does not. It is the wish's top bit.
     void encode(Writer&) const;
     static Result<AskFrame> decode(View);
 };

@@ -1,0 +1,189 @@
+#include "policy/cluster/balancer.h"
+
+#include <algorithm>
+#include <set>
+
+namespace omx {
+namespace {
+
+// Each move opens a link, and a node lets only so many connections wait.
+constexpr size_t kMaxMovesAtOnce = 48;
+constexpr double kWatchS = 1;
+constexpr double kAfterFailureS = 5, kAfterReturnS = 10, kAfterBadMoveS = 60;
+constexpr float kLeaseS = 30, kLeasePerCost = 20;
+
+// A move was bad if the process gets less done than before, and the node's load does not explain that.
+void judge_last_move(MigrationGroup& group, const Site& site, double now) {
+    constexpr double kTrialS = 4;
+    constexpr float kWorse = 0.7F, kUnexplained = 0.5F;
+    auto& first = *group.members.front();
+    if (!first.is_away() || first.before_move.cpu <= 0 || now - first.arrived < kTrialS) return;
+    auto before = std::exchange(first.before_move, {});
+    float progress = group.usage.user_cpu * site.speed;
+    float expected = before.demand * share_of(site) * site.speed * before.user_cpu / before.cpu;
+    first.recalled = progress < kWorse * before.user_cpu && progress < kUnexplained * expected;
+    group.workload.recalled |= first.recalled;
+}
+
+std::string base_name(const std::string& program) { return program.substr(program.rfind('/') + 1, kMaxNodeNameBytes); }
+
+}  // namespace
+
+Balancer::Balancer(NodeId self, std::string owner, Membership& membership, LoadLedger& ledger, Hooks hooks)
+    : self_(self),
+      owner_(std::move(owner)),
+      membership_(membership),
+      ledger_(ledger),
+      hooks_(std::move(hooks)),
+      view_(self, membership, ledger),
+      moves_(self, ledger, hooks_.send) {}
+
+void Balancer::decide(double now) {
+    expire_moves(now);
+    if (now >= next_watch_) watch_hosts(now);
+    auto home = ledger_.current();
+    bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = home.load});
+    if (home.leaving || history_.all().empty() || (!is_busy && !has_away_)) return;
+    auto snapshot = take_snapshot(view_, moves_, history_, now);
+    std::erase_if(snapshot.groups, [](auto& group) { return !group.held.empty(); });
+    std::vector<Workload> workloads;
+    for (auto& group : snapshot.groups) {
+        judge_last_move(group, snapshot.sites[group.workload.site], now);
+        workloads.push_back(group.workload);
+    }
+    for (const auto& move : plan_moves(workloads, snapshot.sites, kMaxMovesAtOnce - moves_.all().size()))
+        begin(move, snapshot.groups[move.workload], snapshot.sites, now);
+}
+
+// Gossip alone would tell too late that a node with our guests has become busy.
+void Balancer::watch_hosts(double now) {
+    next_watch_ = now + kWatchS * 0.9;
+    history_.forget_ended(now);
+    std::set<NodeId> hosts;
+    for (const auto& [pid, record] : history_.all())
+        if (record.client && record.is_away()) hosts.insert(record.node);
+    has_away_ = !hosts.empty();
+    for (auto id : hosts)
+        if (const auto* peer = membership_.find(id)) membership_.probe(peer->address, now);
+}
+
+void Balancer::begin(const PlannedMove& plan, const MigrationGroup& group, std::span<const Site> sites, double now) {
+    const auto &from = sites[group.workload.site], &to = sites[plan.target];
+    const auto& [reason, gain_s, cost_s] = plan.assessment;
+    auto& first = *group.members.front();
+    auto why = reason == MoveReason::recalled ? "it got less done there than before its move" : describe(reason);
+    auto others = group.members.size() > 1 ? fmt::format(" and {} more", group.members.size() - 1) : "";
+    auto name = [&](NodeId id) { return view_.name_of(id); };
+    Claim claim{.demand = std::min(group.workload.demand, kMaxClaimDemand),
+                .memory_mib = group.workload.memory_bytes / (1 << 20),
+                .lease_s = kLeaseS + kLeasePerCost * cost_s,
+                .text = fmt::format("process {} ({}){} of {} from {} to {}: {} (gain {:.1f} s, cost {:.2f} s)",
+                                    first.report.pid, base_name(first.report.program), others, owner_, name(from.id),
+                                    name(to.id), why, gain_s, cost_s)
+                            .substr(0, kMaxClaimTextBytes)};
+    auto end_at = [&](NodeId id, bool arrives, float bound) {
+        const auto* peer = membership_.find(id);
+        claim.arrives = arrives;
+        claim.bound = bound > 0 ? bound + view_.hidden_load(id) : 0;
+        return Move::End{id, peer ? peer->address : UdpAddress(), claim};
+    };
+    Move move{.source = end_at(from.id, false, plan.source_load - plan.source_slack),
+              .target = end_at(to.id, true, plan.target_load + plan.target_slack),
+              .reason = reason};
+    for (auto* record : group.members) {
+        move.pids.push_back(record->report.pid);
+        record->moving = true;
+        record->last_decision = {name(to.id), std::string(why), gain_s, cost_s};
+        record->last_error.clear();
+        record->decided = now;
+    }
+    first.before_move = group.usage;
+    first.before_move.user_cpu *= from.speed;
+    first.before_move.cpu *= from.speed;
+    moves_.begin(std::move(move), now);
+}
+
+void Balancer::on_verdict(NodeId from, const Verdict& verdict, double now) {
+    if (!moves_.awaits(from, verdict.move)) return;
+    if (!verdict.granted) return cancel(verdict.move, view_.name_of(from) + " declined, because its load had changed");
+    auto* move = moves_.on_granted(from, verdict.move, now);
+    if (!move) return;
+    // The verdict may have been the first datagram that describes the node.
+    const auto* target = membership_.find(move->target.node);
+    if (auto why = target ? view_.why_unusable(*target, now) : ""; !why.empty()) return cancel(verdict.move, why);
+    const auto* record = history_.find(move->pids.front());
+    if (!record || !record->client) return cancel(verdict.move, "its supervisor has gone");
+    auto address = move->target.node == self_ ? "" : move->target.address.text();
+    hooks_.propose(record->client, {verdict.move, record->report.pid, address});
+}
+
+void Balancer::on_outcome(const Outcome& outcome, double now) {
+    bool moved = outcome.error.empty();
+    auto move = moves_.finish(outcome.move, moved);
+    if (!move) return;
+    bool went_home = move->target.node == self_;
+    auto node = went_home ? move->source.node : move->target.node;
+    const auto& text = move->target.claim.text;
+    hooks_.log(moved ? "moved " + text : fmt::format("could not move {}: {}", text, outcome.error));
+    if (moved) view_.note_transfer(node, outcome.bytes, outcome.seconds);
+    if (outcome.node_fault) view_.bar(node, outcome.error, now);
+    has_away_ |= moved && !went_home;
+    float transfer_s = std::min(outcome.seconds, outcome.bytes / Site().bytes_per_s * 10);
+    for (auto* record : release(*move, outcome.error)) {
+        if (moved) {
+            record->arrive(went_home ? 0 : node, went_home ? "" : move->target.address.text(), move->reason, transfer_s,
+                           now);
+            record->avoided = 0;
+            if (move->reason == MoveReason::recalled || move->reason == MoveReason::does_io)
+                record->back_off("it was brought home because " + record->last_decision.reason, kAfterBadMoveS, now);
+        } else if (!outcome.node_fault) {
+            record->back_off("its last move failed: " + outcome.error, kAfterFailureS, now);
+            record->avoided = went_home ? 0 : node;
+        }
+    }
+}
+
+void Balancer::on_report(ClientId client, const Report& report, double now) {
+    for (auto [record, node] : history_.update(client, report, now)) {
+        const auto* peer = membership_.find(node);
+        auto reason = "it came home: " + record->report.reason;
+        hooks_.log(fmt::format("process {} ({}) of {} left {}: {}", record->report.pid,
+                               base_name(record->report.program), owner_, view_.name_of(node), reason));
+        if (peer && !peer->load.leaving) record->back_off(reason, kAfterReturnS, now);
+    }
+}
+
+void Balancer::expire_moves(double now) {
+    for (auto number : moves_.overdue(now)) {
+        const auto& move = moves_.all().at(number);
+        if (move.proposed) {
+            on_outcome({.move = number, .error = "its supervisor did not answer in time"}, now);
+            continue;
+        }
+        auto silent = move.target.granted ? move.source.node : move.target.node;
+        if (!move.target.granted) view_.bar(silent, "it did not answer", now);
+        cancel(number, view_.name_of(silent) + " did not answer");
+    }
+}
+
+void Balancer::cancel(uint64_t number, const std::string& why) {
+    if (auto move = moves_.finish(number, false)) release(*move, why);
+}
+
+std::vector<ProcessRecord*> Balancer::release(const Move& move, const std::string& error) {
+    std::vector<ProcessRecord*> records;
+    for (auto pid : move.pids) {
+        auto* record = history_.find(pid);
+        if (!record || !std::exchange(record->moving, false)) continue;
+        record->last_error = error;
+        if (!error.empty()) record->before_move = {};
+        records.push_back(record);
+    }
+    return records;
+}
+
+Explanation Balancer::why(int32_t pid, double now) {
+    return explain(take_snapshot(view_, moves_, history_, now), view_, membership_, pid, now);
+}
+
+}  // namespace omx

@@ -1,0 +1,46 @@
+// A home's side of load balancing: it plans moves for its own processes, and learns from how they turn out.
+#pragma once
+#include "policy/cluster/snapshot.h"
+
+namespace omx {
+
+class Balancer {
+public:
+    struct Hooks {
+        SendDatagram send;
+        std::function<void(ClientId, const Proposal&)> propose;
+        std::function<void(const std::string&)> log;
+    };
+    // `owner` says in the logs of other nodes whose processes these are.
+    Balancer(NodeId self, std::string owner, Membership&, LoadLedger&, Hooks);
+
+    void decide(double now);
+    void on_report(ClientId, const Report&, double now);
+    void on_disconnect(ClientId client) { history_.disconnect(client); }
+    void on_verdict(NodeId from, const Verdict&, double now);
+    void on_outcome(const Outcome&, double now);
+
+    [[nodiscard]] float demand_at_home() const { return history_.demand_at_home(); }
+    [[nodiscard]] const ClusterView& view() const { return view_; }
+    Explanation why(int32_t pid, double now);
+
+private:
+    void expire_moves(double now);
+    void watch_hosts(double now);
+    void begin(const PlannedMove&, const MigrationGroup&, std::span<const Site>, double now);
+    void cancel(uint64_t move, const std::string& why);
+    std::vector<ProcessRecord*> release(const Move&, const std::string& error);
+
+    NodeId self_;
+    std::string owner_;
+    Membership& membership_;
+    LoadLedger& ledger_;
+    Hooks hooks_;
+    ClusterView view_;
+    ProcessHistory history_;
+    MoveTracker moves_;
+    double next_watch_ = 0;
+    bool has_away_ = false;
+};
+
+}  // namespace omx

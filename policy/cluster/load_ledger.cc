@@ -1,0 +1,85 @@
+#include "policy/cluster/load_ledger.h"
+
+#include <algorithm>
+
+#include "policy/cluster/planner.h"
+
+namespace omx {
+namespace {
+
+constexpr double kWindowS = 2;
+constexpr size_t kMedianOf = 3;
+
+float change_by(const Claim& claim) { return claim.arrives ? claim.demand : -claim.demand; }
+
+}  // namespace
+
+void LoadLedger::record(const NodeLoad& measured, double now) {
+    latest_ = measured;
+    samples_.push_back({now, measured.load, measured.outside});
+    while (samples_.size() > kMedianOf && now - samples_[1].time >= kWindowS) samples_.pop_front();
+    std::erase_if(claims_, [now](auto& each) { return each.second.expires < now; });
+}
+
+float LoadLedger::claimed_load() const {
+    float sum = 0;
+    for (const auto& [key, granted] : claims_) sum += change_by(granted.claim);
+    return sum;
+}
+
+NodeLoad LoadLedger::current() const {
+    auto node = latest_;
+    if (samples_.size() >= kMedianOf) {
+        auto last = samples_.rbegin();
+        node.load =
+            std::clamp(last[0].load, std::min(last[1].load, last[2].load), std::max(last[1].load, last[2].load));
+    }
+    // Only load that lasts counts as the node's own users. A short command evicts no guest.
+    for (const auto& sample : samples_) node.outside = std::min(node.outside, sample.outside);
+    node.load = std::max(0.0F, node.load + claimed_load());
+    float free_mib = static_cast<float>(node.free_mib);
+    for (const auto& [key, granted] : claims_)
+        if (granted.claim.arrives) free_mib -= granted.claim.memory_mib;
+    node.free_mib = std::min(node.free_mib, static_cast<uint32_t>(std::clamp(free_mib, 0.0F, 4e9F)));
+    return node;
+}
+
+// The second highest sample, so that one stray sample does not count.
+float LoadLedger::peak_load() const {
+    float highest = 0, second = 0;
+    for (const auto& sample : samples_) {
+        second = std::max(second, std::min(highest, sample.load));
+        highest = std::max(highest, sample.load);
+    }
+    return second + claimed_load();
+}
+
+bool LoadLedger::grant(NodeId home, const Claim& claim, double now) {
+    if (claims_.contains({home, claim.move})) return true;
+    auto node = current();
+    bool squeezes_users = has_own_users(node.outside) &&
+                          is_overloaded({.cpus = static_cast<float>(node.cpus), .load = node.load + claim.demand});
+    bool has_room = !node.leaving && !squeezes_users && claim.memory_mib <= static_cast<float>(node.free_mib);
+    bool is_worthwhile = claim.arrives ? has_room && node.load <= claim.bound : node.load >= claim.bound;
+    if (!is_worthwhile || claims_.size() >= kMaxClaims) return false;
+    reserve(home, claim, now);
+    return true;
+}
+
+void LoadLedger::reserve(NodeId home, const Claim& claim, double now) {
+    claims_[{home, claim.move}] = {claim, now + std::min(claim.lease_s, kMaxLeaseS)};
+}
+
+std::optional<Claim> LoadLedger::settle(NodeId home, const Settlement& settlement) {
+    auto granted = claims_.extract({home, settlement.move});
+    if (!granted) return std::nullopt;
+    auto& claim = granted.mapped().claim;
+    if (settlement.moved) {
+        // The samples so far were taken without the move. Correcting them avoids a dip until new ones replace them.
+        for (auto& sample : samples_) sample.load = std::max(0.0F, sample.load + change_by(claim));
+        latest_.load = std::max(0.0F, latest_.load + change_by(claim));
+    }
+    return std::move(claim);
+}
+
+}  // namespace omx

@@ -1,0 +1,45 @@
+// A node's own load: recent samples, and the moves that it has agreed to but cannot measure yet.
+#pragma once
+#include <deque>
+#include <map>
+
+#include "protocol/cluster/datagram.h"
+
+namespace omx {
+
+class LoadLedger {
+public:
+    static constexpr size_t kMaxClaims = 4096;
+    static constexpr float kMaxLeaseS = 3600;
+
+    // `measured.load` and `measured.outside` are raw samples.
+    void record(const NodeLoad& measured, double now);
+    // Smoothed, and as if every granted move were over.
+    [[nodiscard]] NodeLoad current() const;
+    [[nodiscard]] float peak_load() const;
+
+    // Counts the move at once if it is still worthwhile. This keeps stale gossip from causing a herd.
+    bool grant(NodeId home, const Claim&, double now);
+    // Counts it in any case.
+    void reserve(NodeId home, const Claim&, double now);
+    // Returns the claim that this ends, if there was one.
+    std::optional<Claim> settle(NodeId home, const Settlement&);
+    [[nodiscard]] bool has_claims() const { return !claims_.empty(); }
+
+private:
+    struct Sample {
+        double time;
+        float load, outside;
+    };
+    struct Granted {
+        Claim claim;
+        double expires;
+    };
+    [[nodiscard]] float claimed_load() const;
+
+    NodeLoad latest_;
+    std::deque<Sample> samples_;
+    std::map<std::pair<NodeId, uint64_t>, Granted> claims_;
+};
+
+}  // namespace omx

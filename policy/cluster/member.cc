@@ -1,0 +1,59 @@
+#include "policy/cluster/member.h"
+
+namespace omx {
+namespace {
+
+constexpr double kBusyTickS = 0.25, kIdleTickS = 1;
+constexpr float kIdleLoad = 0.3F;
+
+}  // namespace
+
+ClusterMember::ClusterMember(Setup setup, Hooks hooks)
+    : setup_(std::move(setup)),
+      hooks_(std::move(hooks)),
+      membership_(setup_.id, setup_.id, std::bind_front(&ClusterMember::send, this), hooks_.judge, setup_.max_peers),
+      balancer_(setup_.id, setup_.user + "@" + setup_.description.name, membership_, ledger_,
+                {std::bind_front(&ClusterMember::send, this), hooks_.propose, hooks_.log}) {}
+
+double ClusterMember::tick(NodeLoad measured, double now) {
+    measured.outside = std::max(0.0F, measured.outside - balancer_.demand_at_home());
+    measured.leaving = measured_.leaving;
+    measured_ = measured;
+    ledger_.record(measured, now);
+    membership_.tick(now);
+    balancer_.decide(now);
+    return std::max(measured.load, ledger_.current().load) > kIdleLoad || ledger_.has_claims() ? kBusyTickS
+                                                                                               : kIdleTickS;
+}
+
+void ClusterMember::receive(const Datagram& datagram, const UdpAddress& from, double now) {
+    membership_.receive(datagram, from, now);
+    if (datagram.sender == setup_.id) return;
+    if (const auto* claim = std::get_if<Claim>(&datagram.body)) {
+        send(from, Verdict{claim->move, ledger_.grant(datagram.sender, *claim, now)});
+    } else if (const auto* verdict = std::get_if<Verdict>(&datagram.body)) {
+        balancer_.on_verdict(datagram.sender, *verdict, now);
+    } else if (const auto* settlement = std::get_if<Settlement>(&datagram.body)) {
+        auto settled = ledger_.settle(datagram.sender, *settlement);
+        if (settled && settlement->moved) hooks_.log("moved " + settled->text);
+    }
+}
+
+void ClusterMember::leave(double now) {
+    measured_.leaving = true;
+    ledger_.record(measured_, now);
+    membership_.announce(now);
+}
+
+NodeList ClusterMember::nodes(double now) const {
+    NodeList list{balancer_.view().rows(now)};
+    list.nodes.front().name = setup_.description.name;
+    if (measured_.leaving) list.nodes.front().unusable = "it has been stopped";
+    return list;
+}
+
+void ClusterMember::send(const UdpAddress& to, Datagram::Body body) {
+    hooks_.send(to, {setup_.id, ledger_.current(), setup_.description, std::move(body)});
+}
+
+}  // namespace omx

@@ -1,0 +1,48 @@
+// Everything that one daemon decides as a member of a cluster. It does no I/O and reads no clock, so the daemon and the
+// simulator run the same code. Times are seconds.
+#pragma once
+#include "policy/cluster/balancer.h"
+
+namespace omx {
+
+class ClusterMember {
+public:
+    struct Setup {
+        NodeId id = 0;
+        NodeDescription description;
+        std::string user;
+        size_t max_peers = Membership::kMaxPeers;
+    };
+    // None of these may call back into the member.
+    struct Hooks {
+        std::function<void(const UdpAddress&, const Datagram&)> send;
+        std::function<void(ClientId, const Proposal&)> propose;
+        std::function<void(const std::string&)> log;
+        Membership::Judge judge;
+    };
+    ClusterMember(Setup, Hooks);
+    ClusterMember(const ClusterMember&) = delete;
+    ClusterMember& operator=(const ClusterMember&) = delete;
+
+    // `measured.outside` is all of the load but the guests'. Returns the time until the next tick.
+    double tick(NodeLoad measured, double now);
+    void receive(const Datagram&, const UdpAddress& from, double now);
+    // From now on it admits nobody, and says so.
+    void leave(double now);
+
+    Membership& membership() { return membership_; }
+    Balancer& balancer() { return balancer_; }
+    [[nodiscard]] NodeList nodes(double now) const;
+
+private:
+    void send(const UdpAddress&, Datagram::Body);
+
+    Setup setup_;
+    Hooks hooks_;
+    LoadLedger ledger_;
+    Membership membership_;
+    Balancer balancer_;
+    NodeLoad measured_;
+};
+
+}  // namespace omx

@@ -1,0 +1,80 @@
+// The nodes that one daemon knows of, kept fresh by gossip. It does no I/O and reads no clock: times are seconds.
+#pragma once
+#include <functional>
+#include <map>
+#include <memory>
+#include <random>
+#include <unordered_map>
+
+#include "protocol/cluster/datagram.h"
+
+namespace omx {
+
+// Sends a message. The caller adds the sender's own load and description.
+using SendDatagram = std::function<void(const UdpAddress&, Datagram::Body)>;
+
+// What follows from a node's description for the guests of this home.
+struct NodeFit {
+    std::string name;
+    std::string obstacle;    // Empty: they can run there.
+    size_t usable_cpus = 0;  // 0: all that it lends.
+};
+
+struct Peer {
+    static constexpr double kNever = -1e9;
+    NodeId id = 0;
+    UdpAddress address;
+    NodeLoad load;
+    float round_trip_s = 0;     // 0: not measured yet.
+    double measured = kNever;   // When the node took these figures.
+    double contacted = kNever;  // When a datagram last came from the node itself.
+    std::unique_ptr<NodeFit> fit;
+};
+
+class Membership {
+public:
+    static constexpr size_t kMaxPeers = 2048;
+    using Judge = std::function<NodeFit(const NodeDescription&)>;
+
+    Membership(NodeId self, uint64_t seed, SendDatagram, Judge, size_t max_peers = kMaxPeers);
+
+    // An address to join by. It is retried for as long as the daemon runs.
+    void add_seed(const UdpAddress&);
+    // Does what is due. It should be called at least once a second.
+    void tick(double now);
+    // Learns from any datagram, and answers gossip and probes.
+    void receive(const Datagram&, const UdpAddress& from, double now);
+    void probe(const UdpAddress&, double now);
+    // Sends this node's state at once to some peers, which pass it on.
+    void announce(double now);
+
+    [[nodiscard]] const std::vector<Peer>& peers() const { return peers_; }
+    [[nodiscard]] const Peer* find(NodeId) const;
+    // Gossip takes longer to go round a bigger cluster, so the limit grows with it.
+    [[nodiscard]] bool is_fresh(const Peer&, double now) const;
+
+private:
+    void gossip(const UdpAddress&, double now);
+    void retry_lost(double now);
+    void introduce(double now);
+    [[nodiscard]] std::vector<GossipEntry> freshest(double now) const;
+    [[nodiscard]] std::vector<const Peer*> select(const std::function<bool(const Peer&)>&) const;
+    void merge(const std::vector<GossipEntry>&, const UdpAddress& from, double now);
+    Peer* update(NodeId, const UdpAddress&, const NodeLoad&, double measured, bool is_direct);
+    void remove(size_t index);
+
+    NodeId self_;
+    std::mt19937 random_;
+    SendDatagram send_;
+    Judge judge_;
+    size_t max_peers_;
+    std::vector<Peer> peers_;
+    std::unordered_map<NodeId, size_t> by_id_;
+    std::map<UdpAddress, NodeId> by_address_;
+    std::vector<UdpAddress> seeds_;
+    size_t next_seed_ = 0;
+    double next_round_ = Peer::kNever;
+    uint64_t rounds_ = 0;
+};
+
+}  // namespace omx

@@ -1,0 +1,218 @@
+#include "policy/cluster/planner.h"
+
+#include <algorithm>
+#include <numeric>
+
+namespace omx {
+namespace {
+
+// Loads are counts of threads. Comparing them at the half keeps noise from deciding, and equal loads from swapping.
+constexpr float kHalfThread = 0.5F;
+constexpr float kMinDemand = 0.5F;
+constexpr float kCallHandlingS = 20e-6F;
+constexpr float kFixedCostS = 0.05F;
+constexpr float kGainOverCost = 2;
+// Seconds of waiting for home in each CPU second. The gap between the two keeps a process from bouncing.
+constexpr float kMaxIoToLeave = 0.5F, kMaxIoToStayAway = 1;
+// A process at home is safe from a node's failure and frees that node. This share of its time is what that is worth.
+constexpr float kValueOfHome = 0.1F;
+constexpr float kMemoryHeadroom = 1.25F;
+constexpr size_t kShortlist = 96;
+
+float io_overhead(const Workload& work, const Site& site) {
+    return work.calls_per_cpu_s * (site.round_trip_s + kCallHandlingS) + work.bytes_per_cpu_s / site.bytes_per_s;
+}
+
+// Wall time for the work of one CPU second at home.
+float slowdown(const Workload& work, std::span<const Site> sites, size_t at, float load) {
+    const auto& site = sites[at];
+    return std::max(1.0F, load / site.cpus) / site.speed + (at == kHomeSite ? 0 : io_overhead(work, site));
+}
+
+bool has_room(const Site& site, float load, float demand) { return load + demand < site.cpus + kHalfThread; }
+
+bool must_yield(const Workload& work, const Site& site) {
+    return work.site != kHomeSite && work.demand >= kMinDemand && has_own_users(site.outside) && is_overloaded(site);
+}
+
+bool waits_for_home(const Workload& work, const Site& site) {
+    return work.site != kHomeSite && io_overhead(work, site) > kMaxIoToStayAway;
+}
+
+std::optional<MoveReason> obstacle(const Workload& work, const Site& node) {
+    if (!node.usable) return MoveReason::unusable;
+    if (node.id == work.avoided) return MoveReason::avoided;
+    if (work.memory_bytes * kMemoryHeadroom > node.free_bytes) return MoveReason::no_memory;
+    if (work.recalled || io_overhead(work, node) > kMaxIoToLeave) return MoveReason::io_bound;
+    if (has_own_users(node.outside) && !has_room(node, node.load, work.demand)) return MoveReason::in_use;
+    return std::nullopt;
+}
+
+bool returns_to_free_home(const Workload& work, std::span<const Site> sites, float here, float cost_s) {
+    const auto& home = sites[kHomeSite];
+    return has_room(home, std::max(home.load, home.peak_load), work.demand) && here >= 1 &&
+           work.remaining_s * kValueOfHome > cost_s;
+}
+
+MoveReason judge(const Workload& work, std::span<const Site> sites, size_t target, const Assessment& numbers) {
+    const auto &from = sites[work.site], &to = sites[target];
+    bool goes_home = target == kHomeSite;
+    if (goes_home && work.recalled) return MoveReason::recalled;
+    if (goes_home && waits_for_home(work, from)) return MoveReason::does_io;
+    if (work.demand < kMinDemand) return MoveReason::idle;
+    if (auto why = goes_home ? std::nullopt : obstacle(work, to)) return *why;
+    if (must_yield(work, from)) return MoveReason::yields;
+    float here = slowdown(work, sites, work.site, from.load);
+    auto wanted = MoveReason::faster;
+    if (goes_home && returns_to_free_home(work, sites, here, numbers.cost_s)) {
+        wanted = MoveReason::home_is_free;
+    } else {
+        if (!is_overloaded(from) && !goes_home) return MoveReason::not_overloaded;
+        if (slowdown(work, sites, target, to.load + work.demand + kHalfThread) >= here) return MoveReason::no_gain;
+        if (numbers.gain_s <= kGainOverCost * numbers.cost_s) return MoveReason::too_costly;
+    }
+    return work.resident ? MoveReason::resident : wanted;
+}
+
+// The nodes where one more thread would run fastest, fresher figures first. Workloads are tried against these only.
+std::vector<size_t> shortlist(std::span<const Site> sites) {
+    constexpr float kPenaltyPerSecond = 1e-3F;
+    std::vector<std::pair<float, uint32_t>> ranked;
+    ranked.reserve(sites.size());
+    for (uint32_t i = 1; i < sites.size(); i++) {
+        const auto& site = sites[i];
+        if (!site.usable || (has_own_users(site.outside) && !has_room(site, site.load, 1))) continue;
+        float time = std::max(1.0F, (site.load + 1) / site.cpus) / site.speed;
+        ranked.emplace_back(time + site.age_s * kPenaltyPerSecond, i);
+    }
+    auto end = ranked.begin() + static_cast<ptrdiff_t>(std::min(ranked.size(), kShortlist));
+    std::nth_element(ranked.begin(), end, ranked.end());
+    std::sort(ranked.begin(), end);
+    std::vector<size_t> best{kHomeSite};
+    std::transform(ranked.begin(), end, std::back_inserter(best), [](auto& each) { return each.second; });
+    return best;
+}
+
+float mean_pressure(std::span<const Site> sites) {
+    float load = 0, capacity = 0;
+    for (const auto& site : sites)
+        if (site.usable) load += site.load, capacity += site.cpus * site.speed;
+    return load / capacity;
+}
+
+std::optional<PlannedMove> best_move(const Workload& work, std::span<const Site> sites, std::span<size_t> targets) {
+    std::optional<PlannedMove> best;
+    float least = 0;
+    for (auto target : targets) {
+        if (target == work.site) continue;
+        auto assessment = assess(work, sites, target);
+        if (!is_move(assessment.reason)) continue;
+        float time = slowdown(work, sites, target, sites[target].load + work.demand);
+        if (best && time >= least) continue;
+        best = {.target = target, .assessment = assessment};
+        least = time;
+    }
+    return best;
+}
+
+void note_assumptions(PlannedMove& move, const Workload& work, const Site& from, const Site& to) {
+    constexpr float kNoise = 0.03F;
+    move.source_load = from.load;
+    move.target_load = to.load;
+    move.source_slack = std::max(kHalfThread, from.load * kNoise);
+    move.target_slack = std::max({kHalfThread, to.load * kNoise, to.cpus + kHalfThread - work.demand - to.load});
+    auto reason = move.assessment.reason;
+    if (reason == MoveReason::yields) move.source_slack = from.load - from.cpus - kHalfThread;
+    if (reason != MoveReason::faster && reason != MoveReason::yields) move.source_slack = from.load;
+}
+
+}  // namespace
+
+bool is_overloaded(const Site& site) { return site.load > site.cpus + kHalfThread; }
+
+float share_of(const Site& site) { return site.load > site.cpus ? site.cpus / site.load : 1; }
+
+bool has_own_users(float outside) { return outside >= kHalfThread; }
+
+Assessment assess(const Workload& work, std::span<const Site> sites, size_t target) {
+    const auto &from = sites[work.site], &to = sites[target];
+    float here = slowdown(work, sites, work.site, from.load);
+    float there = slowdown(work, sites, target, to.load + work.demand);
+    float rate = target == kHomeSite ? from.bytes_per_s : to.bytes_per_s;
+    Assessment result{.gain_s = std::max(0.0F, work.remaining_s * (1 - there / here)),
+                      .cost_s = kFixedCostS + work.memory_bytes / rate};
+    result.reason = judge(work, sites, target, result);
+    return result;
+}
+
+std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::span<Site> sites, size_t max_moves) {
+    // The cheapest moves for their gain go first: little memory, and a long life ahead.
+    std::vector<size_t> order(workloads.size());
+    std::iota(order.begin(), order.end(), 0);
+    std::ranges::stable_sort(order, std::greater(), [&](size_t i) {
+        return workloads[i].remaining_s / (kFixedCostS + workloads[i].memory_bytes / Site().bytes_per_s);
+    });
+    auto targets = shortlist(sites);
+    float mean = mean_pressure(sites);
+    std::vector<bool> relieved(sites.size());
+    std::vector<PlannedMove> moves;
+    for (auto index : order) {
+        if (moves.size() == max_moves) break;
+        const auto& work = workloads[index];
+        auto& from = sites[work.site];
+        if (work.site == kHomeSite && !is_overloaded(from)) continue;
+        auto move = best_move(work, sites, targets);
+        if (!move) continue;
+        // Going below the cluster's mean would take room that busier hosts need, and draw their processes here.
+        bool has_enough = relieved[work.site] && from.load / (from.cpus * from.speed) <= mean;
+        if (has_enough && move->assessment.reason == MoveReason::faster) continue;
+        auto& to = sites[move->target];
+        move->workload = index;
+        note_assumptions(*move, work, from, to);
+        moves.push_back(*move);
+        relieved[work.site] = true;
+        from.load = std::max(0.0F, from.load - work.demand);
+        to.load += work.demand;
+        to.peak_load += work.demand;
+        to.free_bytes -= work.memory_bytes;
+    }
+    return moves;
+}
+
+std::string_view describe(MoveReason reason) {
+    switch (reason) {
+        case MoveReason::faster:
+            return "it gets more CPU time there";
+        case MoveReason::home_is_free:
+            return "home has a free CPU";
+        case MoveReason::yields:
+            return "it yields to the node's own users";
+        case MoveReason::does_io:
+            return "it mostly waits for calls to home";
+        case MoveReason::recalled:
+            return "it has to go home";
+        case MoveReason::unusable:
+            return "the node is unusable";
+        case MoveReason::avoided:
+            return "its last move to this node failed";
+        case MoveReason::no_memory:
+            return "the node has too little free memory";
+        case MoveReason::in_use:
+            return "the node's own users need its CPUs";
+        case MoveReason::idle:
+            return "it mostly waits";
+        case MoveReason::io_bound:
+            return "it does too much I/O to run away from home";
+        case MoveReason::not_overloaded:
+            return "it has all the CPU time that it needs";
+        case MoveReason::no_gain:
+            return "it would run no faster there";
+        case MoveReason::too_costly:
+            return "the gain is less than twice the cost of the move";
+        case MoveReason::resident:
+            return "it has moved only a moment ago";
+    }
+    return {};
+}
+
+}  // namespace omx

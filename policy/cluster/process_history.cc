@@ -1,0 +1,111 @@
+#include "policy/cluster/process_history.h"
+
+#include <algorithm>
+
+namespace omx {
+namespace {
+
+constexpr double kMinResidenceS = 5, kResidencePerTransfer = 20, kMaxBackOffS = 1800;
+constexpr unsigned kMaxResidenceDoublings = 4;
+// A report that was under way during a move still names the old place.
+constexpr double kReportLagS = 1;
+constexpr double kForgetS = 15;
+constexpr float kMaxSmoothedDemandOfIdle = 0.25F;
+
+ProcessUsage smooth(const ProcessUsage& old, const ProcessUsage& now) {
+    auto mean = [&](float ProcessUsage::* field) { return (old.*field + now.*field) / 2; };
+    // Demand follows at once where a process starts or stops computing, because the plan counts whole threads.
+    bool jumps = std::min(old.demand, now.demand) < kMaxSmoothedDemandOfIdle;
+    return {jumps ? now.demand : mean(&ProcessUsage::demand), mean(&ProcessUsage::cpu), mean(&ProcessUsage::user_cpu),
+            mean(&ProcessUsage::calls), mean(&ProcessUsage::bytes)};
+}
+
+void take(ProcessRecord& record, ProcessReport report, double now) {
+    const auto& old = record.report;
+    bool same_program = report.program == old.program, same_place = report.node == old.node;
+    if (!report.measured) {
+        report.usage = old.usage;
+        report.memory_bytes = std::max(report.memory_bytes, old.memory_bytes);
+        report.measured = old.measured && same_program && same_place;
+    } else if (old.measured && same_program && same_place) {
+        report.usage = smooth(old.usage, report.usage);
+    }
+    // Only a process's age in its current program says how long it will go on.
+    float busy = static_cast<float>(now - record.reported) * std::min(1.0F, report.usage.demand);
+    if (!old.program.empty()) report.busy_s = same_program ? old.busy_s + busy : 0;
+    if (!same_place) record.node = 0;
+    if (!same_program) record.before_move = {};
+    if (report.node.empty()) record.recalled = false;
+    record.report = std::move(report);
+}
+
+}  // namespace
+
+void ProcessRecord::back_off(std::string reason, double base_s, double now) {
+    blocked_until = now + std::min(kMaxBackOffS, std::ldexp(base_s, static_cast<int>(std::min(setbacks++, 16U))));
+    blocked_reason = std::move(reason);
+}
+
+void ProcessRecord::arrive(NodeId at, std::string address, MoveReason reason, float transfer_s, double now) {
+    constexpr double kLongStay = 4;  // In residence times.
+    if (now - arrived > kLongStay * std::max(kMinResidenceS, resident_until - arrived))
+        quick_moves = 0;
+    else if (reason == MoveReason::faster)
+        quick_moves = std::min(quick_moves + 1, kMaxResidenceDoublings);
+    double residence_s = std::max(kMinResidenceS, kResidencePerTransfer * transfer_s);
+    resident_until = now + std::ldexp(residence_s, static_cast<int>(quick_moves));
+    arrived = now;
+    node = at;
+    report.node = std::move(address);
+    report.measured = false;
+    recalled = false;
+}
+
+std::vector<std::pair<ProcessRecord*, NodeId>> ProcessHistory::update(ClientId client, const Report& report,
+                                                                      double now) {
+    disconnect(client);
+    auto& pids = reported_by_[client];
+    std::vector<std::pair<ProcessRecord*, NodeId>> came_home;
+    for (const auto& process : report.processes) {
+        auto& record = records_[process.pid];
+        if (record.report.started != process.started) record = {};
+        record.client = client;
+        pids.push_back(process.pid);
+        bool may_be_outdated = now - record.arrived < kReportLagS && process.node != record.report.node;
+        if (!record.moving && !may_be_outdated) {
+            bool executed = process.program != record.report.program;
+            if (record.is_away() && process.node.empty() && !executed) came_home.emplace_back(&record, record.node);
+            take(record, process, now);
+        }
+        record.reported = now;
+    }
+    return came_home;
+}
+
+void ProcessHistory::disconnect(ClientId client) {
+    auto former = reported_by_.extract(client);
+    if (!former) return;
+    for (auto pid : former.mapped())
+        if (auto* record = find(pid); record && record->client == client) record->client = 0;
+}
+
+void ProcessHistory::forget_ended(double now) {
+    std::erase_if(records_, [now](auto& each) {
+        auto& record = each.second;
+        return !record.client && !record.moving && now - record.reported > kForgetS;
+    });
+}
+
+ProcessRecord* ProcessHistory::find(int32_t pid) {
+    auto found = records_.find(pid);
+    return found == records_.end() ? nullptr : &found->second;
+}
+
+float ProcessHistory::demand_at_home() const {
+    float demand = 0;
+    for (const auto& [pid, record] : records_)
+        if ((record.client || record.moving) && !record.is_away()) demand += record.report.usage.demand;
+    return demand;
+}
+
+}  // namespace omx

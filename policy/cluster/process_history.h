@@ -1,0 +1,57 @@
+// What a home's daemon remembers of each balanced process: its usage, its last move, and when it may move again.
+#pragma once
+#include <map>
+
+#include "policy/cluster/planner.h"
+#include "protocol/cluster/daemon_messages.h"
+
+namespace omx {
+
+// One connection of a supervisor to the daemon.
+using ClientId = uint64_t;
+
+struct ProcessRecord {
+    ProcessReport report;  // The latest, with its usage smoothed.
+    ClientId client = 0;   // 0: no supervisor has it now. It has ended, or is changing its supervisor.
+    double reported = 0;
+    NodeId node = 0;  // Where `report.node` leads. 0: home, or not found yet.
+
+    bool moving = false;
+    double arrived = -1e9;
+    double resident_until = 0;
+    unsigned quick_moves = 0;  // Moves in a row, each soon after the one before.
+    double blocked_until = 0;
+    std::string blocked_reason;
+    unsigned setbacks = 0;
+    NodeId avoided = 0;
+
+    ProcessUsage before_move;  // Its group's, at home's speed. Zero once the move has been judged.
+    bool recalled = false;
+
+    MoveRow last_decision;
+    std::string last_error;
+    double decided = 0;
+
+    [[nodiscard]] bool is_away() const { return !report.node.empty(); }
+    // Keeps it where it is for `base_s`, which doubles with each setback.
+    void back_off(std::string reason, double base_s, double now);
+    void arrive(NodeId, std::string address, MoveReason, float transfer_s, double now);
+};
+
+class ProcessHistory {
+public:
+    // Returns the processes that have come home without the balancer's asking, and the nodes that they were on.
+    std::vector<std::pair<ProcessRecord*, NodeId>> update(ClientId, const Report&, double now);
+    void disconnect(ClientId);
+    void forget_ended(double now);
+
+    ProcessRecord* find(int32_t pid);
+    std::map<int32_t, ProcessRecord>& all() { return records_; }
+    [[nodiscard]] float demand_at_home() const;
+
+private:
+    std::map<int32_t, ProcessRecord> records_;
+    std::map<ClientId, std::vector<int32_t>> reported_by_;
+};
+
+}  // namespace omx

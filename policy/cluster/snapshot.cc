@@ -1,0 +1,130 @@
+#include "policy/cluster/snapshot.h"
+
+#include <algorithm>
+
+namespace omx {
+namespace {
+
+constexpr double kReportValidS = 5;
+// After a failure and its back-off, the other nodes get their turn first.
+constexpr double kAvoidS = 2;
+// Most processes end sooner, and start-up says little about what a program does afterwards.
+constexpr float kMinAgeS = 0.8F;
+// A process that makes fewer calls than this and uses no CPU is asleep, not waiting for home.
+constexpr float kMinCallsPerS = 50, kMinCpu = 1e-3F;
+
+std::string why_held(const ProcessRecord& record, double now) {
+    if (record.moving || record.report.in_transit) return "it is moving";
+    if (!record.client || now - record.reported > kReportValidS) return "its supervisor does not report";
+    // A process that is away can still be evicted, so a setback there only makes it stay for longer.
+    if (record.blocked_until > now && !record.is_away())
+        return fmt::format("{}; it is considered again in {:.0f} s", record.blocked_reason, record.blocked_until - now);
+    return {};
+}
+
+void add(MigrationGroup& group, const ProcessRecord& record, const Site& site, double now) {
+    const auto& report = record.report;
+    auto& work = group.workload;
+    float demand = report.usage.demand;
+    if (record.is_away())
+        demand = std::min(static_cast<float>(report.threads), std::max(demand, report.usage.cpu / share_of(site)));
+    group.usage.demand += demand;
+    for (auto field : {&ProcessUsage::cpu, &ProcessUsage::user_cpu, &ProcessUsage::calls, &ProcessUsage::bytes})
+        group.usage.*field += report.usage.*field;
+    work.memory_bytes += report.memory_bytes;
+    work.remaining_s = std::max(work.remaining_s, report.busy_s);
+    work.resident |= std::max(record.resident_until, record.blocked_until) > now;
+    work.recalled |= record.recalled;
+    if (record.avoided && now < record.blocked_until + kAvoidS) work.avoided = record.avoided;
+    if (group.held.empty()) group.held = why_held(record, now);
+}
+
+void complete(MigrationGroup& group, std::span<const Site> sites, const ClusterView& view, double now) {
+    auto& first = *group.members.front();
+    auto& work = group.workload;
+    if (first.is_away() && !view.site_of(first.node)) first.node = view.node_at(first.report.node);
+    auto site = first.is_away() ? view.site_of(first.node) : kHomeSite;
+    work.site = site.value_or(kHomeSite);
+    for (const auto* record : group.members) add(group, *record, sites[work.site], now);
+    work.demand = group.usage.demand;
+    if (group.usage.cpu >= kMinCpu || group.usage.calls >= kMinCallsPerS) {
+        float cpu = std::max(group.usage.cpu, kMinCpu);
+        work.calls_per_cpu_s = first.is_away() && group.usage.calls < kMinCallsPerS ? 0 : group.usage.calls / cpu;
+        work.bytes_per_cpu_s = group.usage.bytes / cpu;
+    }
+    if (!group.held.empty()) return;
+    bool failed_to_leave_node = first.is_away() && !first.last_error.empty() && first.blocked_until > now;
+    if (!site)
+        group.held = "its node is not in this cluster; `omxsup migrate PID home` brings it back";
+    else if (failed_to_leave_node)
+        group.held = first.blocked_reason;
+    else if (std::ranges::none_of(group.members, [](auto* each) { return each->report.measured; }))
+        group.held = "its usage is being measured";
+    else if (!first.is_away() && work.remaining_s < kMinAgeS)
+        group.held = "it has computed for less than a second";
+}
+
+std::vector<MoveRow> passed_over(const Snapshot& snapshot, const Workload& work, const ClusterView& view,
+                                 const Membership& membership, double now) {
+    std::vector<MoveRow> rows;
+    for (size_t target = 0; target < snapshot.sites.size(); target++) {
+        const auto* peer = membership.find(snapshot.sites[target].id);
+        if (target == work.site || (peer && !view.is_listed(*peer, now))) continue;
+        auto assessment = assess(work, snapshot.sites, target);
+        auto reason = peer ? view.why_unusable(*peer, now) : "";
+        if (reason.empty()) reason = describe(assessment.reason);
+        rows.push_back({view.name_of(snapshot.sites[target].id), reason, assessment.gain_s, assessment.cost_s});
+    }
+    return rows;
+}
+
+}  // namespace
+
+Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, ProcessHistory& history, double now) {
+    Snapshot snapshot{.sites = view.sites(now)};
+    // A node's figures include a move only from its verdict on.
+    for (const auto& [number, move] : moves.all())
+        for (const auto* end : {&move.source, &move.target})
+            if (auto site = end->granted ? std::nullopt : view.site_of(end->node))
+                snapshot.sites[*site].load += end->claim.arrives ? end->claim.demand : -end->claim.demand;
+    std::map<std::pair<int32_t, std::string_view>, size_t> index;
+    for (auto& [pid, record] : history.all()) {
+        if (!record.client && !record.moving) continue;
+        auto [place, is_new] = index.try_emplace({record.report.group, record.report.node}, snapshot.groups.size());
+        if (is_new) snapshot.groups.emplace_back();
+        snapshot.groups[place->second].members.push_back(&record);
+    }
+    for (auto& group : snapshot.groups) complete(group, snapshot.sites, view, now);
+    return snapshot;
+}
+
+Explanation explain(const Snapshot& snapshot, const ClusterView& view, const Membership& membership, int32_t pid,
+                    double now) {
+    for (const auto& group : snapshot.groups) {
+        auto found = std::ranges::find(group.members, pid, [](auto* each) { return each->report.pid; });
+        if (found == group.members.end()) continue;
+        const auto& record = **found;
+        const auto& work = group.workload;
+        Explanation said{.known = true,
+                         .place = record.is_away() ? record.report.node : "home",
+                         .reason = group.held,
+                         .usage = group.usage,
+                         .memory_bytes = work.memory_bytes,
+                         .last = record.last_decision,
+                         .last_error = record.last_error,
+                         .last_age_s = static_cast<float>(now - record.decided),
+                         .passed_over = passed_over(snapshot, work, view, membership, now)};
+        if (work.site != kHomeSite) said.place = view.name_of(snapshot.sites[work.site].id);
+        for (const auto* member : group.members)
+            if (member != &record) said.group.push_back(member->report.pid);
+        auto best = std::ranges::max_element(said.passed_over, {}, &MoveRow::gain_s);
+        if (said.reason.empty())
+            said.reason = best == said.passed_over.end()
+                              ? "the cluster has no other node"
+                              : fmt::format("the best other place is {}, and {}", best->node, best->reason);
+        return said;
+    }
+    return {};
+}
+
+}  // namespace omx

@@ -1,0 +1,27 @@
+// The planner's input, made from what the daemon knows at one moment.
+#pragma once
+#include "policy/cluster/cluster_view.h"
+#include "policy/cluster/move_tracker.h"
+#include "policy/cluster/process_history.h"
+
+namespace omx {
+
+// Processes that share memory, or one process.
+struct MigrationGroup {
+    std::vector<ProcessRecord*> members;
+    ProcessUsage usage;  // Of all members.
+    Workload workload;
+    std::string held;  // Why it cannot move at all now. Empty: it is a candidate.
+};
+
+struct Snapshot {
+    std::vector<Site> sites;
+    std::vector<MigrationGroup> groups;
+};
+
+Snapshot take_snapshot(const ClusterView&, const MoveTracker&, ProcessHistory&, double now);
+
+// What `omxsup why` shows.
+Explanation explain(const Snapshot&, const ClusterView&, const Membership&, int32_t pid, double now);
+
+}  // namespace omx

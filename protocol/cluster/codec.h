@@ -1,0 +1,86 @@
+// Encodes the cluster's messages from their lists of fields. The decoder accepts any bytes without harm.
+#pragma once
+#include <array>
+#include <cmath>
+#include <optional>
+#include <tuple>
+#include <variant>
+
+#include "protocol/bytes.h"
+#include "protocol/text.h"
+
+// Lists the members of a message in wire order.
+#define OMX_FIELDS(...)                             \
+    auto fields() { return std::tie(__VA_ARGS__); } \
+    auto fields() const { return std::tie(__VA_ARGS__); }
+
+namespace omx::codec {
+
+constexpr size_t kMaxTextBytes = 1024;
+// Measurements are never negative, and this bound keeps their sums and products finite.
+constexpr float kMaxMeasure = 1e15F;
+
+template <class T>
+constexpr bool is_vector = false;
+template <class T>
+constexpr bool is_vector<std::vector<T>> = true;
+template <class T>
+constexpr bool is_variant = false;
+template <class... T>
+constexpr bool is_variant<std::variant<T...>> = true;
+
+template <class T>
+void put(Writer& out, const T& value) {
+    if constexpr (requires { value.fields(); }) {
+        std::apply([&](const auto&... field) { (put(out, field), ...); }, value.fields());
+    } else if constexpr (is_variant<T>) {
+        out.put(static_cast<uint8_t>(value.index()));
+        std::visit([&](const auto& chosen) { put(out, chosen); }, value);
+    } else if constexpr (is_vector<T>) {
+        out.put(static_cast<uint32_t>(value.size()));
+        for (const auto& each : value) put(out, each);
+    } else if constexpr (std::is_same_v<T, std::string>) {
+        out.text(std::string_view(value).substr(0, kMaxTextBytes));
+    } else if constexpr (std::is_same_v<T, float>) {
+        out.put(value > 0 ? std::min(value, kMaxMeasure) : 0.0F);
+    } else {
+        out.put(value);
+    }
+}
+
+template <class T>
+void get(Reader& in, T& value);
+
+template <size_t Index = 0, class Variant>
+void get_alternative(Reader& in, Variant& value, size_t index) {
+    if constexpr (Index == std::variant_size_v<Variant>)
+        in.refuse();
+    else if (index == Index)
+        get(in, value.template emplace<Index>());
+    else
+        get_alternative<Index + 1>(in, value, index);
+}
+
+template <class T>
+void get(Reader& in, T& value) {
+    if constexpr (requires { value.fields(); }) {
+        std::apply([&](auto&... field) { (get(in, field), ...); }, value.fields());
+    } else if constexpr (is_variant<T>) {
+        get_alternative(in, value, in.get<uint8_t>());
+    } else if constexpr (is_vector<T>) {
+        // The vector grows with what is really there, not with the count that the sender claims.
+        for (auto left = in.get<uint32_t>(); left > 0 && in.ok(); left--) get(in, value.emplace_back());
+    } else if constexpr (std::is_same_v<T, std::string>) {
+        value = printable(in.text());
+        if (value.size() > kMaxTextBytes) in.refuse();
+    } else if constexpr (std::is_same_v<T, bool>) {
+        value = in.get<uint8_t>() != 0;
+    } else {
+        value = in.get<T>();
+        if constexpr (std::is_same_v<T, float>) {
+            if (std::isnan(value) || value < 0 || value > kMaxMeasure) in.refuse();
+        }
+    }
+}
+
+}  // namespace omx::codec

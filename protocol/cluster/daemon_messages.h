@@ -1,0 +1,120 @@
+// What supervisors and commands exchange with the daemon of their own machine.
+#pragma once
+#include "protocol/cluster/codec.h"
+#include "protocol/result.h"
+
+namespace omx {
+
+// Rates are per second of wall time since the previous report.
+struct ProcessUsage {
+    float demand = 0;  // Runnable threads. Of a remote process only a lower bound is known.
+    float cpu = 0;
+    float user_cpu = 0;
+    float calls = 0;  // Those that have to go home when it is away.
+    float bytes = 0;  // Read and written.
+    OMX_FIELDS(demand, cpu, user_cpu, calls, bytes)
+};
+
+struct ProcessReport {
+    int32_t pid = 0;
+    uint64_t started = 0;  // Tells apart two processes that get the same pid.
+    int32_t group = 0;     // The lowest pid among the processes that share memory with it, itself included.
+    std::string program;
+    std::string node;    // The address of the node that it is on. Empty: it is at home.
+    std::string reason;  // Why it came home.
+    bool in_transit = false;
+    bool measured = false;  // `usage` is known.
+    ProcessUsage usage;
+    float busy_s = 0;  // How long it has been runnable in all.
+    float memory_bytes = 0;
+    uint32_t threads = 1;
+    OMX_FIELDS(pid, started, group, program, node, reason, in_transit, measured, usage, busy_s, memory_bytes, threads)
+};
+
+// Supervisor to daemon: all of its balanced processes.
+struct Report {
+    std::vector<ProcessReport> processes;
+    OMX_FIELDS(processes)
+};
+
+// Daemon to supervisor.
+struct Proposal {
+    uint64_t move = 0;
+    int32_t pid = 0;
+    std::string node;  // An address. Empty: home.
+    OMX_FIELDS(move, pid, node)
+};
+
+// To the daemon, when a proposal has been carried out or has failed.
+struct Outcome {
+    uint64_t move = 0;
+    std::string error;        // Empty: the process has moved.
+    bool node_fault = false;  // Other processes would fail to get there, too.
+    float bytes = 0;
+    float seconds = 0;
+    OMX_FIELDS(move, error, node_fault, bytes, seconds)
+};
+
+// Answered by a NodeList.
+struct NodesQuery {
+    OMX_FIELDS()
+};
+
+struct NodeRow {
+    std::string name;
+    std::string address;
+    bool is_home = false;
+    uint16_t cpus = 0;
+    uint16_t guests = 0;
+    uint32_t free_mib = 0;
+    float speed = 0;  // Relative to this machine.
+    float load = 0;
+    float outside = 0;
+    float age_s = 0;
+    std::string unusable;  // Empty: it can take guests from here.
+    OMX_FIELDS(name, address, is_home, cpus, guests, free_mib, speed, load, outside, age_s, unusable)
+};
+
+struct NodeList {
+    std::vector<NodeRow> nodes;
+    OMX_FIELDS(nodes)
+};
+
+// Answered by an Explanation.
+struct WhyQuery {
+    int32_t pid = 0;
+    OMX_FIELDS(pid)
+};
+
+// One move that was made or considered. Gain and cost are seconds.
+struct MoveRow {
+    std::string node;
+    std::string reason;
+    float gain_s = 0;
+    float cost_s = 0;
+    OMX_FIELDS(node, reason, gain_s, cost_s)
+};
+
+struct Explanation {
+    bool known = false;
+    std::string place;
+    std::string reason;
+    std::vector<int32_t> group;  // The other processes that move with it.
+    ProcessUsage usage;
+    float memory_bytes = 0;
+    MoveRow last;  // Its node is empty if there has been no decision.
+    std::string last_error;
+    float last_age_s = 0;
+    std::vector<MoveRow> passed_over;
+    OMX_FIELDS(known, place, reason, group, usage, memory_bytes, last, last_error, last_age_s, passed_over)
+};
+
+struct DaemonMessage {
+    static constexpr uint16_t kVersion = 1;
+    std::variant<Report, Proposal, Outcome, NodesQuery, NodeList, WhyQuery, Explanation> body;
+
+    void encode(Writer&) const;
+    static Result<DaemonMessage> decode(View);
+};
+
+}  // namespace omx

@@ -1,0 +1,129 @@
+#include "protocol/cluster/daemon_socket.h"
+
+#include <sys/socket.h>
+#include <sys/un.h>
+
+#include <cstdlib>
+
+namespace omx {
+namespace {
+
+constexpr int kPatienceMs = 5000;
+constexpr size_t kMaxQueuedBytes = 4 << 20;
+
+struct SocketName {
+    sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
+    socklen_t size = 0;
+    [[nodiscard]] const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&address); }
+};
+
+Result<SocketName> parse_name(const std::string& text) {
+    SocketName name;
+    if (text.size() >= sizeof name.address.sun_path)
+        return fail(fmt::format("$OMXSUP_DAEMON may have {} bytes at most", sizeof name.address.sun_path - 1));
+    text.copy(name.address.sun_path, text.size());
+    if (text.starts_with('@')) name.address.sun_path[0] = '\0';
+    name.size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + text.size());
+    return name;
+}
+
+UniqueFd new_socket() { return UniqueFd(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)); }
+
+bool is_trusted(int socket) {
+    auto user = peer_uid(socket);
+    return user && (*user == geteuid() || *user == 0);
+}
+
+Result<DaemonMessage> message_in(const Frame& frame) {
+    if (frame.type != FrameType::daemon) return fail(fmt::format("{} is no daemon's socket", daemon_socket_name()));
+    return DaemonMessage::decode(frame.body);
+}
+
+Result<DaemonMessage> exchange(const DaemonMessage& message, bool has_answer) {
+    auto socket = connect_to_daemon();
+    if (!socket) return std::unexpected(socket.error());
+    auto loop = Loop::make(LoopKind::epoll);
+    if (!loop) return std::unexpected(loop.error());
+    Link link(plain_channel(std::move(*socket)), **loop);
+    link.send(FrameType::daemon, 0, message);
+    OMX_TRY(link.flush(kPatienceMs));
+    if (!has_answer) return DaemonMessage{};
+    auto answer = link.receive_wait(kPatienceMs);
+    if (!answer) return fail("this machine's daemon does not answer: " + answer.error().what);
+    return message_in(*answer);
+}
+
+}  // namespace
+
+std::string daemon_socket_name() {
+    const char* named = std::getenv("OMXSUP_DAEMON");
+    std::string_view name = named ? named : "";
+    if (name.starts_with("unix:")) name.remove_prefix(5);
+    return name.empty() ? fmt::format("@omxsup-daemon/{}", geteuid()) : std::string(name);
+}
+
+Result<UniqueFd> listen_as_daemon() {
+    auto text = daemon_socket_name();
+    if (!text.starts_with('@')) return listen_on({.is_unix = true, .host = text});
+    auto name = parse_name(text);
+    if (!name) return std::unexpected(name.error());
+    auto socket = new_socket();
+    if (!socket || bind(socket.get(), name->get(), name->size) < 0 || listen(socket.get(), SOMAXCONN) < 0)
+        return fail_errno("can't listen on " + text);
+    return socket;
+}
+
+UniqueFd accept_daemon_client(int listener) {
+    UniqueFd socket(accept4(listener, nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
+    return socket && is_trusted(socket.get()) ? std::move(socket) : UniqueFd();
+}
+
+Result<UniqueFd> connect_to_daemon() {
+    auto text = daemon_socket_name();
+    auto name = parse_name(text);
+    if (!name) return std::unexpected(name.error());
+    auto socket = new_socket();
+    if (!socket || connect(socket.get(), name->get(), name->size) < 0) {
+        if (errno != ECONNREFUSED && errno != ENOENT) return fail_errno("can't reach the daemon at " + text);
+        return fail("this machine is in no cluster: start `omxsup node` here, or set $OMXSUP_DAEMON to its socket");
+    }
+    if (!is_trusted(socket.get())) return fail(fmt::format("the daemon at {} belongs to another user", text));
+    return socket;
+}
+
+DaemonChannel::DaemonChannel(UniqueFd socket, Loop& loop, OnMessage on_message, Loop::Handler on_end)
+    : loop_(loop),
+      link_(plain_channel(std::move(socket)), loop),
+      on_message_(std::move(on_message)),
+      on_end_(std::move(on_end)) {
+    loop_.watch_readable(link_.fd(), [this] { on_readable(); });
+}
+
+DaemonChannel::~DaemonChannel() { loop_.unwatch_readable(link_.fd()); }
+
+void DaemonChannel::send(const DaemonMessage& message) {
+    if (link_.queued_bytes() < kMaxQueuedBytes) link_.send(FrameType::daemon, 0, message);
+}
+
+void DaemonChannel::on_readable() {
+    do {
+        auto received = link_.receive();
+        auto frame = received.value_or(std::nullopt);
+        if (received && !frame) return;
+        auto message = frame ? message_in(*frame) : std::unexpected(received.error());
+        if (!message) {
+            loop_.unwatch_readable(link_.fd());
+            return std::exchange(on_end_, {})();
+        }
+        on_message_(*message);
+    } while (link_.has_buffered_frame());
+}
+
+Status tell_daemon(const DaemonMessage& message) {
+    OMX_TRY(exchange(message, false));
+    return {};
+}
+
+Result<DaemonMessage> ask_daemon(const DaemonMessage& message) { return exchange(message, true); }
+
+}  // namespace omx

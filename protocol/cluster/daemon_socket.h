@@ -1,0 +1,43 @@
+// The local socket of a daemon that is in a cluster. Both ends check the other's user.
+#pragma once
+#include "protocol/cluster/daemon_messages.h"
+#include "protocol/link.h"
+
+namespace omx {
+
+// $OMXSUP_DAEMON, else an abstract name for this user. An abstract name begins with '@'.
+std::string daemon_socket_name();
+
+Result<UniqueFd> listen_as_daemon();
+// The socket is invalid if no client waits, or if the client is neither our user nor root.
+UniqueFd accept_daemon_client(int listener);
+// Never waits. The error names the remedy.
+Result<UniqueFd> connect_to_daemon();
+
+// Messages over one such connection, for an event loop.
+class DaemonChannel {
+public:
+    using OnMessage = std::function<void(const DaemonMessage&)>;
+    // `on_end` is called once, and may destroy the channel. `on_message` may not.
+    DaemonChannel(UniqueFd, Loop&, OnMessage on_message, Loop::Handler on_end);
+    ~DaemonChannel();
+    DaemonChannel(const DaemonChannel&) = delete;
+    DaemonChannel& operator=(const DaemonChannel&) = delete;
+
+    // Drops the message while a peer that does not read has much queued.
+    void send(const DaemonMessage&);
+
+private:
+    void on_readable();
+
+    Loop& loop_;
+    Link link_;
+    OnMessage on_message_;
+    Loop::Handler on_end_;
+};
+
+// For commands: each uses a connection of its own, and waits five seconds at most.
+Status tell_daemon(const DaemonMessage&);
+Result<DaemonMessage> ask_daemon(const DaemonMessage&);
+
+}  // namespace omx
