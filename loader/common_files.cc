@@ -108,12 +108,17 @@ bool Others::have_no_part_in(const MapsEntry& e, const ProcDir& process, int fil
     return !open_->contains(e.id()) && !who_maps(e);
 }
 
+std::vector<SharedMapping> shared_among(const std::vector<MapsEntry>& maps) {
+    std::vector<SharedMapping> shared;
+    for (auto& e : maps)
+        if (e.shared && e.inode != 0) shared.push_back({e.id(), (e.prot & PROT_WRITE) || is_shared_anonymous(e), is_deleted(e)});
+    return shared;
+}
+
 SharedMappings shared_mappings_of(const std::vector<HomePid>& pids) {
     SharedMappings all;
     for (auto pid : pids)
-        for (auto& e : maps_of(pid))
-            if (e.shared && e.inode != 0)
-                all[pid].push_back({e.id(), (e.prot & PROT_WRITE) || is_shared_anonymous(e), is_deleted(e)});
+        if (auto shared = shared_among(maps_of(pid)); !shared.empty()) all[pid] = std::move(shared);
     return all;
 }
 

@@ -36,6 +36,7 @@ struct SharedMapping {
     bool nameless = false;
     bool parts(const SharedMapping& other) const { return id == other.id && (written || other.written); }
 };
+std::vector<SharedMapping> shared_among(const std::vector<MapsEntry>&);
 using SharedMappings = std::map<HomePid, std::vector<SharedMapping>>;
 SharedMappings shared_mappings_of(const std::vector<HomePid>&);
 // Who has to travel with a process because of them, itself included: taken out of `among`.

@@ -43,6 +43,7 @@ loader_lib = static_library('loader', blobs,
   'mapped_files.cc', 'own_pages.cc',
   'capture.cc', 'guest_capture.cc', 'home_capture.cc', 'common_files.cc', 'core_limit.cc', 'cpu_timers.cc', 'our_vdso.cc',
   'vdso_detours.cc', 'page_digests.cc', 'page_source.cc', 'precopy.cc', 'send_pages.cc', 'proc_view.cc', 'thread_state.cc',
+  'cpu_usage.cc', 'vector_state.cc',
   'address_ranges.cc', 'kept_pages.cc', 'room_filler.cc', 'memory_left.cc',
   'leave_vdsos.cc', 'protection_keys.cc', 'next_stop.cc', 'shared_parts.cc',
   # restoring

@@ -43,21 +43,22 @@ ThreadState read_thread(HomeTid tid) {
     return s;
 }
 
-// Where the state was taken the CPU may have had fewer features, never more (E): its vectors are a part of ours.
+// The state may be of a CPU with fewer components. One with more has been through fit_vector_state.
 bool write_thread(HomeTid tid, const ThreadState& s) {
+    bool has_vectors = true;
     if (!s.xstate.empty()) {
         static size_t bytes = 0;                            // the same for all tasks of a machine
         if (!bytes) bytes = xstate_of(tid).size();
         Bytes ours(bytes);
         std::copy_n(s.xstate.begin(), std::min(s.xstate.size(), ours.size()), ours.begin());
         iovec io{ours.data(), ours.size()};
-        ptrace(PTRACE_SETREGSET, tid.value, NT_X86_XSTATE, &io);
+        has_vectors = ptrace(PTRACE_SETREGSET, tid.value, NT_X86_XSTATE, &io) == 0;
     }
     auto regs = s.regs;
     iovec io{&regs, sizeof regs};
     auto mask = s.blocked;
     return ptrace(PTRACE_SETSIGMASK, tid.value, sizeof mask, &mask) == 0 &&
-           ptrace(PTRACE_SETREGSET, tid.value, NT_PRSTATUS, &io) == 0;
+           ptrace(PTRACE_SETREGSET, tid.value, NT_PRSTATUS, &io) == 0 && has_vectors;
 }
 
 std::vector<siginfo_t> queued_signals(HomeTid tid, SignalQueue queue, size_t most) {

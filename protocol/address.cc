@@ -1,4 +1,5 @@
 // Where a node listens, how home gets there, and who is at the other end.
+#include "protocol/cluster/datagram.h"
 #include "protocol/hosts.h"
 #include "protocol/link.h"
 #include <arpa/inet.h>
@@ -156,6 +157,11 @@ Result<Address> Address::parse(std::string_view text) {
         return fail(fmt::format("'{}': the port is a number from 0 to 65535", text));
     a.host = host;
     return a;
+}
+
+std::string with_default_port(std::string address) {
+    bool has_none = address.ends_with(']') || (!address.empty() && !address.contains(':'));
+    return has_none && !address.starts_with("unix:") ? fmt::format("{}:{}", address, kDefaultPort) : std::move(address);
 }
 
 std::string Address::text() const {

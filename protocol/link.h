@@ -25,6 +25,8 @@ struct Address {
     std::string text() const;
     bool loopback() const;      // true for unix sockets too: only this machine can connect
 };
+// Appends the default port to a HOST or [V6] that has none.
+std::string with_default_port(std::string address);
 // Both give non-blocking, close-on-exec sockets; their errors name the remedy.
 Result<UniqueFd> listen_on(const Address&);
 Result<UniqueFd> connect_to(const Address&, int timeout_ms);        // TCP_NODELAY set
@@ -33,6 +35,8 @@ Result<std::string> peer_address(int socket);
 // uid of the process at the other end: SO_PEERCRED for unix sockets; for loopback TCP the peer's socket is looked
 // up in /proc/net/tcp{,6}. An error means "not known".
 Result<uid_t> peer_uid(int socket);
+// Whether a UDP socket is bound to this loopback address, and every such socket is that user's.
+bool is_udp_socket_of(uid_t, const std::array<uint8_t, 16>& ip, uint16_t port);
 
 // The seam for a cipher: bytes in, bytes out, non-blocking. PlainChannel is the only one yet; TLS 1.3 comes later.
 class Channel {

@@ -6,6 +6,7 @@
 #include <cstdio>
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <sstream>
 #include <sys/socket.h>
 
 namespace omx {
@@ -116,6 +117,20 @@ Result<uid_t> unix_peer(int socket) {
 }
 
 }  // namespace
+
+bool is_udp_socket_of(uid_t user, const std::array<uint8_t, 16>& ip, uint16_t port) {
+    End sender{ip, port}, any_v6{{}, port}, any_v4 = any_v6;
+    any_v4.set_v4(any_v6.address.data());
+    bool found = false;
+    std::istringstream rows(read_all("/proc/net/udp").value_or("") + read_all("/proc/net/udp6").value_or(""));
+    for (std::string row; std::getline(rows, row);) {
+        Line line;
+        if (!parse_line(row, line) || (line.local != sender && line.local != any_v4 && line.local != any_v6)) continue;
+        if (line.uid != user) return false;
+        found = true;
+    }
+    return found && sender.loopback();
+}
 
 Result<uid_t> peer_uid(int socket) {
     int domain = 0;

@@ -14,6 +14,7 @@
 #include "loader/thread_state.h"
 #include "protocol/judges.h"
 #include "remote/debug.h"
+#include "remote/node_log.h"
 #include "remote/worker.h"
 #include <algorithm>
 #include <fcntl.h>
@@ -101,7 +102,7 @@ void Worker::make_threads(Process& p) {
     if (threads.size() > 1)
         if (auto made = make_threads(leader, std::span(threads).subspan(1)); !made)
             return image_failed(p.pid, made.error().what);
-    write_thread(leader.tid, threads.front());
+    if (!write_thread(leader.tid, threads.front())) return image_failed(p.pid, "its registers can't be set on this node");
     be_first_to_die(p.pid, false);
     OMX_DEBUG("{}: is here, with {} threads", p.pid.value, threads.size());
     link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
@@ -193,6 +194,7 @@ void Worker::on_go_on(const KillFrame& frame) {
     if (!p || p->killed || !p->arrival) return;
     auto arrival = std::move(p->arrival);
     OMX_DEBUG("{}: goes on", p->pid.value);
+    if (!setup_.owner.empty()) node_log(fmt::format("process {} of {} arrives", p->pid.value, setup_.owner));
     look_at_shared();
     take_up_cpu_timers(*p, arrival->cpu_timers);
     std::vector<Thread*> awake;

@@ -23,6 +23,7 @@
 #include "protocol/reasons.h"
 #include "remote/call_sites.h"
 #include "remote/debug.h"
+#include "remote/node_log.h"
 #include "remote/worker.h"
 #include <algorithm>
 #include <csignal>
@@ -289,6 +290,7 @@ void Worker::ask_to_leave(Process& p) {
         auto& h = *each->homing;
         h.step = Homing::Step::asked;
         link_.send(FrameType::leave, 0, LeaveFrame{pid, h.reason, h.call, h.dies_of ? h.dies_of->tid : HomeTid()});
+        if (!setup_.owner.empty()) node_log(fmt::format("process {} of {} leaves: {}", pid.value, setup_.owner, h.reason));
     }
 }
 

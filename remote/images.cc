@@ -2,6 +2,7 @@
 #include "remote/debug.h"
 #include "remote/worker.h"
 #include "loader/proc_files.h"
+#include "loader/vector_state.h"
 #include <algorithm>
 #include <csignal>
 #include <elf.h>
@@ -66,6 +67,8 @@ void Worker::take_in(std::unique_ptr<Restore> restore) {
     if (!image) return image_failed(r.pid, image.error().what);
     if (image->threads[0].tid.value != image->pid.value || (image->threads.size() > 1 && !r.arrives))
         return image_failed(r.pid, "a new program has one thread");
+    if (auto fits = fit_vector_state(*image, setup_.xsave_components, own_xsave_bytes()); !fits)
+        return image_failed(r.pid, fits.error().what);
     r.image = std::move(*image);
     r.files.resize(r.image.files.size());
     r.missing = r.files.size();

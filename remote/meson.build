@@ -9,5 +9,7 @@ remote_lib = static_library('remote',
   'segments.cc', 'shared_copies.cc', 'shared_maps.cc',
   'session.cc', 'pass_socket.cc', 'scheduling.cc', 'newcomers.cc', 'next_thread.cc', 'quick_threads.cc',
   'node.cc',
-  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, loader_dep, seccomp_dep])
-remote_dep = declare_dependency(link_with: remote_lib, dependencies: [protocol_dep, loader_dep, seccomp_dep])
+  'cluster/cluster_service.cc', 'cluster/discovery.cc', 'cluster/gossip_socket.cc', 'cluster/load_meter.cc',
+  'cluster/local_clients.cc', 'cluster/node_fit.cc', 'cluster/seed_resolver.cc',
+  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, loader_dep, policy_dep, seccomp_dep])
+remote_dep = declare_dependency(link_with: remote_lib, dependencies: [protocol_dep, loader_dep, policy_dep, seccomp_dep])

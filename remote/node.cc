@@ -1,9 +1,12 @@
 #include "remote/node.h"
+#include "loader/cpu_usage.h"
 #include "loader/file_cache.h"
+#include "loader/scheduling.h"
 #include "protocol/link.h"
 #include "protocol/load.h"
 #include "protocol/loop.h"
 #include "protocol/stderr.h"
+#include "remote/cluster/cluster_service.h"
 #include "remote/debug.h"
 #include "remote/neighbours.h"
 #include "remote/newcomers.h"
@@ -56,7 +59,8 @@ public:
         : options_(options), loop_(loop), cache_(options.cache_bytes, big_pages(options)),
           newcomers_(loop, [this](UniqueFd socket, FirstFrame first) {
               first == FirstFrame::hello ? begin_job(std::move(socket)) : join_session(std::move(socket), first);
-          }) {}
+          }),
+          cluster_(options, loop, [this] { return session_pids(); }) {}
     Status start();
     Status serve();            // until it is asked to end and its jobs have gone home, or it is asked again
     void end_sessions();
@@ -65,6 +69,7 @@ private:
     void on_signal();
     void send_jobs_home();
     size_t jobs() const;
+    std::vector<HomePid> session_pids() const;
     void on_connection();
     void begin_job(UniqueFd);
     void join_session(UniqueFd, FirstFrame);
@@ -83,6 +88,7 @@ private:
     Loop& loop_;
     FileCache cache_;
     Newcomers newcomers_;
+    ClusterService cluster_;
     UniqueFd listener_, signals_, latency_;
     std::map<pid_t, Session> sessions_;
     // Making namespaces takes milliseconds: one session, its worker locked in already, waits for the next connection.
@@ -112,8 +118,26 @@ std::string bound_address(int socket, const Address& wanted) {
     return real.text();
 }
 
+// Without --listen: all interfaces if the node may serve the network, else loopback.
+Result<Address> address_to_listen_on(const NodeOptions& options) {
+    if (!options.listen.empty()) return Address::parse(options.listen);
+    bool is_dual_stack = read_proc_file("/proc/sys/net/ipv6/bindv6only").starts_with('0');
+    return Address{.host = !options.insecure ? "127.0.0.1" : is_dual_stack ? "::" : "0.0.0.0", .port = kDefaultPort};
+}
+
+// Sessions and guests inherit the daemon's CPUs.
+Status lend_only(const std::string& list) {
+    if (list.empty()) return {};
+    auto wanted = parse_cpu_list(list);
+    if (!wanted || wanted->empty()) return fail(fmt::format("--cpus: '{}' is no list of CPUs, such as 0-3,8", printable(list)));
+    syscall(SYS_sched_setaffinity, 0, wanted->words().size() * sizeof(uint64_t), wanted->words().data());
+    auto now = scheduling_of(HomeTid());
+    if (now && now->cpus == *wanted) return {};
+    return fail(fmt::format("--cpus: this node may not use all of {}; `lscpu` shows the machine's CPUs", list));
+}
+
 Status Node::start() {
-    auto address = Address::parse(options_.listen);
+    auto address = address_to_listen_on(options_);
     if (!address) return std::unexpected(address.error());
     if (!address->loopback() && !options_.insecure)
         return fail(fmt::format("{} can be reached from other machines, whose users this node can't tell apart yet: "
@@ -135,11 +159,13 @@ Status Node::start() {
     auto listener = listen_on(*address);
     if (!listener) return std::unexpected(listener.error());
     listener_ = std::move(*listener);
+    OMX_TRY(cluster_.start(listener_.get()));
     loop_.watch_readable(signals_.get(), [this] { on_signal(); });
     loop_.watch_readable(listener_.get(), [this] { on_connection(); });
     loop_.watch_readable(cache_.news(), [this] { cache_.take_in(); });
     if (options_.insecure)
-        print_to_stderr("omxsup node: --insecure: whoever reaches {} can run any program here as user {}\n",
+        print_to_stderr("omxsup node: --insecure: whoever reaches {} can run any program here as user {}. "
+                        "Anyone on the network can join this node's cluster and act as its users\n",
                         bound_address(listener_.get(), *address), geteuid());
     fmt::print("omxsup node {} listening on {}\n", node_name(options_), bound_address(listener_.get(), *address));
     std::fflush(stdout);
@@ -174,6 +200,7 @@ void Node::on_signal() {
 
 // Nothing may be lost by a ^C. Until they have left they are served as ever: a link that is broken may be joined anew.
 void Node::send_jobs_home() {
+    cluster_.leave();
     for (auto& [pid, s] : sessions_) (void)pass_socket(s.side_door.get(), -1, 0, Joins::no_more);
     if (auto count = jobs())
         print_to_stderr("omxsup node: asked to end: waits for {} to go home; asked again before that, it ends what is here\n",
@@ -184,6 +211,13 @@ void Node::send_jobs_home() {
 size_t Node::jobs() const {
     auto has_job = [this](auto& s) { return s.first != spare_ && (s.second.news || !s.second.owner.empty()); };
     return static_cast<size_t>(std::ranges::count_if(sessions_, has_job));
+}
+
+std::vector<HomePid> Node::session_pids() const {
+    std::vector<HomePid> pids;
+    for (auto& [pid, s] : sessions_)
+        if (pid != spare_) pids.emplace_back(pid);
+    return pids;
 }
 
 void Node::reap() {
@@ -360,7 +394,7 @@ int node_main(const NodeOptions& options) {
                     : options.link == "io_uring" ? LoopKind::io_uring
                                                  : LoopKind::automatic;
     auto loop = Loop::make(kind);
-    Status done = loop ? Status() : Status(std::unexpected(loop.error()));
+    Status done = loop ? lend_only(options.cpus) : Status(std::unexpected(loop.error()));
     if (done) {
         Node node(options, **loop);
         done = node.start();

@@ -14,7 +14,10 @@ inline const std::vector<std::string> kForegone{"killable-recv", "procmap-query"
                                                  "quiet-clones"};
 
 struct NodeOptions {
-    std::string listen;                        // HOST:PORT (port 0: any free one), [V6]:PORT or unix:PATH
+    std::string listen;                        // HOST:PORT (port 0: any free one), [V6]:PORT or unix:PATH; empty: the default
+    std::vector<std::string> join;             // HOST:PORT of members of a cluster
+    bool discover = false;                     // find members by multicast
+    std::string cpus;                          // the CPUs to lend, as in 0-3,8; empty: all that the daemon may use
     std::string name;                          // empty: the host's name
     bool low_latency = false;                  // hold /dev/cpu_dma_latency at 0 so that idle CPUs wake fast
     bool insecure = false;                     // serve whoever connects, not only processes of our own user

@@ -1,9 +1,11 @@
 #include "remote/session.h"
 #include "loader/cpu.h"
 #include "loader/node_vdso.h"
+#include "loader/vector_state.h"
 #include "loader/warm_up.h"
 #include "protocol/stderr.h"
 #include "remote/debug.h"
+#include "remote/node_log.h"
 #include "remote/pass_socket.h"
 #include "remote/sandbox.h"
 #include "remote/scheduling.h"
@@ -124,6 +126,8 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estat
     worker_setup.grace = guests_grace(*home);
     worker_setup.lanes = options.lanes;
     worker_setup.lacking = features_beyond(home->cpu, ours.cpu);
+    worker_setup.xsave_components = xsave_components(ours.cpu);
+    auto owner = worker_setup.owner = setup.news ? fmt::format("user {}@{}", home->uid, home->host) : "";
     ours.cpus = static_cast<uint32_t>(worker_setup.scheduling->usable_cpus());
     ours.asked = worker_setup.clocks.now();
     ours.token = setup.token;
@@ -131,6 +135,7 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estat
     link.send(FrameType::hello, 0, ours);
     tell(setup.news, home->boot_id);                              // home waits for the hello, and the daemon for nothing
     setup.news.reset();
+    if (!owner.empty()) node_log(fmt::format("job {} of {} begins: {}", home->job, owner, home->command));
     OMX_DEBUG("job {} of {}: {} (loop: {})", home->job, home->host, home->command, loop->kind());
     Worker worker(std::move(worker_setup), *loop, link);
     auto ended = worker.run();

@@ -42,6 +42,8 @@ struct WorkerSetup {
     uint64_t lazy_above = 0;       // bytes of a file that is mapped without being fetched as a whole
     uint64_t lazy_bytes = UINT64_MAX;
     std::string lacking;           // names of features that home's CPU has and this one hasn't
+    uint64_t xsave_components = 0; // that this CPU has
+    std::string owner;             // of the job, for the node's log; empty: nothing is logged
 };
 
 class Worker {

@@ -163,6 +163,17 @@ std::optional<pid_t> job_of(HomePid pid) {
     return std::nullopt;
 }
 
+std::optional<StandingInJob> standing_in_job(HomePid pid) {
+    auto supervisor = job_of(pid);
+    auto loop = Loop::make(LoopKind::epoll);
+    std::vector<PlacedFrame> all;
+    if (supervisor && loop) take_processes(*supervisor, **loop, all);
+    auto its = std::ranges::find(all, pid, &PlacedFrame::pid);
+    if (its == all.end()) return std::nullopt;
+    auto whose = ask_to_move(pid, Wish::whose);
+    return StandingInJob{std::move(*its), whose && whose->text == kIsBalanced};
+}
+
 void let_interrupt_call_off() {
     struct sigaction call_off{}, now{};
     call_off.sa_handler = [](int) { interrupts = 1; };
@@ -172,7 +183,7 @@ void let_interrupt_call_off() {
 
 bool was_interrupted() { return interrupts; }
 
-Result<MovedFrame> ask_to_move(HomePid pid, Wish wish, const std::string& place) {
+Result<MovedFrame> ask_to_move(HomePid pid, Wish wish, const std::string& place, bool by_balancer) {
     if (!TaskStatus(pid).exists()) return fail(fmt::format("there is no process {}", pid.value));
     auto supervisor = job_of(pid);
     if (!supervisor) return fail(fmt::format("process {} is in no job of omxsup", pid.value));
@@ -181,7 +192,7 @@ Result<MovedFrame> ask_to_move(HomePid pid, Wish wish, const std::string& place)
     auto link = reach(*supervisor, **loop);
     if (!link) return std::unexpected(link.error());
     Progress progress(bytes_to_travel(pid, *supervisor, **loop));
-    (*link)->send(FrameType::ask, 0, AskFrame{.wish = wish, .pid = pid, .place = place});
+    (*link)->send(FrameType::ask, 0, AskFrame{.wish = wish, .pid = pid, .place = place, .by_balancer = by_balancer});
     for (bool called_off = false;;) {
         auto moved = next_word(**link, pid, called_off);
         bool last = !moved || moved->step != MovedFrame::Step::under_way;

@@ -13,6 +13,8 @@
 
 #include "loader/common_files.h"
 #include "loader/task_status.h"
+#include "policy/programs.h"
+#include "protocol/cluster/daemon_socket.h"
 #include "protocol/stderr.h"
 #include "supervisor/asking.h"
 #include "supervisor/seizing.h"
@@ -23,9 +25,9 @@ namespace omx {
 namespace {
 
 // Out of the job that it is in, if any.
-Result<HeldProcess> take_over(HomePid pid) {
+Result<HeldProcess> take_over(HomePid pid, bool by_balancer) {
     auto job = job_of(pid);
-    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid())) : MovedFrame{};
+    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), by_balancer) : MovedFrame{};
     if (!let_go) return std::unexpected(let_go.error());
     HeldProcess held{.pid = pid, .runs = true, .asleep = std::move(let_go->asleep)};
     OMX_TRY(hold_running(held));
@@ -51,16 +53,31 @@ SharedMappings inherited_memory(HomePid one) {
     return mappings;
 }
 
+// A process runs untraced between two supervisors. What it starts in that moment belongs to the job, too.
+void hold_new_descendants(std::vector<HeldProcess>& all, const std::vector<HomePid>& older) {
+    for (size_t i = 0; i < all.size(); i++)
+        for (auto child : children_of(all[i].pid)) {
+            if (std::ranges::find(older, child) != older.end() || TaskStatus(child).number("TracerPid") != 0) continue;
+            if (traces_others(program_of(child))) continue;
+            HeldProcess held{.pid = child, .runs = true};
+            (void)hold_running(held);
+            if (!held.threads.empty()) all.push_back(std::move(held));
+        }
+}
+
 // Itself, who shares such memory with it, and with `family` its descendants.
-Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family) {
-    auto first = take_over(root);                                  // which brings it home, with whom it shares memory
+Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool by_balancer) {
+    auto older = by_balancer ? children_of(root) : std::vector<HomePid>();
+    auto first = take_over(root, by_balancer);                     // which brings it home, with whom it shares memory
     if (!first) return std::unexpected(first.error());
     std::vector<HeldProcess> all{std::move(*first)};
+    if (by_balancer) hold_new_descendants(all, older);
     auto mappings = inherited_memory(root);
     auto wanted = who_travels_with(root, mappings);
     for (size_t i = 0; i < wanted.size(); i++) {
         if (i > 0) {
-            auto held = take_over(wanted[i]);
+            if (std::ranges::find(all, wanted[i], &HeldProcess::pid) != all.end()) continue;
+            auto held = take_over(wanted[i], by_balancer);
             if (!held) continue;                                   // it has ended, or is somebody else's
             all.push_back(std::move(*held));
         }
@@ -101,7 +118,12 @@ UniqueFd standard_error_of(HomePid pid) {
 std::atomic<int> supervisor_end = -1;              // its pidfd
 std::atomic<bool> to_end = false, interrupted = false;
 
-void ask_to_end() { syscall(SYS_pidfd_send_signal, supervisor_end.load(), SIGTERM, nullptr, 0); }
+std::atomic<int> tie_end = -1;                     // of a balanced job, which has many supervisors: see BalancingOptions
+
+void ask_to_end() {
+    if (tie_end >= 0) send(tie_end, "e", 1, MSG_NOSIGNAL | MSG_DONTWAIT);
+    else syscall(SYS_pidfd_send_signal, supervisor_end.load(), SIGTERM, nullptr, 0);
+}
 void bring_home() {
     if (!to_end.exchange(true)) ask_to_end();
 }
@@ -120,23 +142,46 @@ void pass_on_interrupts() {
         if (sigaction(signal, nullptr, &now) == 0 && now.sa_handler != SIG_IGN) sigaction(signal, &pass_on, nullptr);
 }
 
+int attach_to_balancer(AttachOptions o) {
+    HomePid pid(o.pid);
+    auto& balancing = o.job.balancing;
+    balancing.daemon = daemon_socket_name();
+    if (auto daemon = connect_to_daemon(balancing.daemon); !daemon)
+        return failed("attach: neither --to nor $OMXSUP_ON names a node, and " + daemon.error().what);
+    int ends[2];
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0) return failed(fail_errno("socketpair").error().what);
+    UniqueFd ours(ends[0]), theirs(ends[1]);
+    balancing.tie = theirs.get();
+    auto supervisor = start_supervisor(o.job, [&] { return hold_all(pid, o.family, false); }, SupervisorMemory::copy);
+    if (!supervisor) return failed(supervisor.error().what);
+    theirs.reset();
+    tie_end = ours.get();
+    pass_on_interrupts();
+    say_it_moved(pid, "balanced", {});
+    for (char none; read(ours.get(), &none, 1) < 0 && errno == EINTR;) {}
+    return 0;
+}
+
 }  // namespace
 
 Result<MovedFrame> take_on(HomePid pid, const RunOptions& job) {
     OMX_TRY(may_be_attached(pid));
-    auto supervisor = start_supervisor(job, [pid] { return hold_all(pid, false); }, SupervisorMemory::copy,
+    bool by_balancer = job.balancing.by_balancer;
+    auto supervisor = start_supervisor(job, [&] { return hold_all(pid, false, by_balancer); }, SupervisorMemory::copy,
                                        standard_error_of(pid));
     if (!supervisor) return std::unexpected(supervisor.error());
+    if (job.where == RunOptions::Where::home) return MovedFrame{.step = MovedFrame::Step::done};
     UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));
-    auto moved = ask_to_move(pid, Wish::away);
-    if (!moved) syscall(SYS_pidfd_send_signal, end.get(), kLetGo, nullptr, 0);
+    auto moved = ask_to_move(pid, Wish::away, {}, by_balancer);
+    if (!moved && !by_balancer) syscall(SYS_pidfd_send_signal, end.get(), kLetGo, nullptr, 0);
     return moved;
 }
 
 int attach_main(const AttachOptions& o) {
     HomePid pid(o.pid);
     if (auto may = may_be_attached(pid); !may) return failed(may.error().what);
-    auto supervisor = start_supervisor(o.job, [&] { return hold_all(pid, o.family); }, SupervisorMemory::copy);
+    if (o.job.where == RunOptions::Where::home) return attach_to_balancer(o);
+    auto supervisor = start_supervisor(o.job, [&] { return hold_all(pid, o.family, false); }, SupervisorMemory::copy);
     if (!supervisor) return failed(supervisor.error().what);
     UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));
     supervisor_end = end.get();

@@ -10,7 +10,7 @@ namespace omx {
 struct AttachOptions {
     pid_t pid = 0;
     bool family = false;           // its descendants, too
-    RunOptions job;                // where to, and how; `command` says what it is, for the node's log
+    RunOptions job;                // where to (home: where the balancer likes), and how; `command` says what it is, for the node's log
 };
 
 // Until the job has ended or been let go: 0. 125 with one line that says why, if the process could not be taken on or

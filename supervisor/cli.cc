@@ -18,6 +18,8 @@ struct Parsed {
     PsOptions ps;
     MoveOptions move;
     AttachOptions attach;
+    NodesOptions cluster;
+    WhyOptions why;
     std::string nodes;
     bool local_node = false, home = false, json = false, markdown = false;
     std::string stats, trace;            // empty: stderr
@@ -52,10 +54,11 @@ void add_grace_option(CLI::App& app, unsigned& seconds) {
 }
 
 CLI::App* add_run(CLI::App& app, Parsed& p) {
-    auto run = app.add_subcommand("run", "Run COMMAND on another node, or as told");
+    auto run = app.add_subcommand("run", "Run COMMAND in the cluster, or where you say");
     run->footer("omxsup run [OPTIONS] [--] COMMAND [ARG...]: COMMAND begins at the first word that is no option.\n"
-                "Without --on, --local-node and --home: the node named by $OMXSUP_ON if that is set, else home.");
-    auto on = run->add_option("--on", p.nodes, "Node to run on, or several: HOST:PORT or unix:PATH")
+                "Without --on, --local-node and --home: the node named by $OMXSUP_ON if that is set, else wherever\n"
+                "the balancer likes if this machine's node is in a cluster, else home.");
+    auto on = run->add_option("--on", p.nodes, "Node to run on, or several: HOST[:PORT] or unix:PATH")
                   ->type_name("ADDR[,ADDR...]");
     auto local = run->add_flag("--local-node", p.local_node, "Run on a node started on this machine for this job only");
     auto home = run->add_flag("--home", p.home, "Run here, untouched");
@@ -81,10 +84,10 @@ CLI::App* add_attach(CLI::App& app, Parsed& p) {
     auto attach = app.add_subcommand("attach", "Take on a process that runs already, and move it to another node");
     attach->footer(
         "It runs there until it ends or is brought home (migrate, detach). ^C brings it home and lets go of it.\n"
-        "Without --to and --local-node: the node named by $OMXSUP_ON.");
+        "Without --to and --local-node: the node named by $OMXSUP_ON if that is set, else wherever the balancer likes.");
     attach->add_option("PID", p.attach.pid, "Its number")->required()->check(is_pid);
     auto to =
-        attach->add_option("--to", p.attach.job.node, "Node to run on: HOST:PORT or unix:PATH")->type_name("ADDR");
+        attach->add_option("--to", p.attach.job.node, "Node to run on: HOST[:PORT] or unix:PATH")->type_name("ADDR");
     attach->add_flag("--local-node", p.local_node, "Run on a node started on this machine for this job only")
         ->excludes(to);
     attach->add_flag("--family", p.attach.family, "And all its descendants");
@@ -96,8 +99,15 @@ CLI::App* add_attach(CLI::App& app, Parsed& p) {
 }
 
 CLI::App* add_node(CLI::App& app, Parsed& p) {
-    auto node = app.add_subcommand("node", "Take in programs from other machines");
-    node->add_option("--listen", p.node.listen, "HOST:PORT or unix:PATH")->required()->type_name("ADDR");
+    auto node = app.add_subcommand("node", "Take in programs from other machines, and balance this one's jobs");
+    node->footer("The port is 7117 unless you name one. A node with --listen alone is in no cluster until another joins it.\n"
+                 "$OMXSUP_DAEMON names its local socket, where one user runs several nodes on a machine.");
+    node->add_option("--listen", p.node.listen, "HOST[:PORT] or unix:PATH (default: loopback; with --insecure all interfaces)")
+        ->type_name("ADDR");
+    node->add_option("--join", p.node.join, "Join the cluster that these nodes are in")
+        ->delimiter(',')->allow_extra_args(false)->type_name("HOST[:PORT],...");
+    node->add_flag("--discover", p.node.discover, "Find the cluster on the local network by multicast");
+    node->add_option("--cpus", p.node.cpus, "Lend only these CPUs, as in 0-3,8")->type_name("LIST");
     node->add_option("--name", p.node.name, "Name to show (default: the host's)");
     node->add_flag("--low-latency", p.node.low_latency, "Keep the CPUs out of deep sleep (needs /dev/cpu_dma_latency)");
     node->add_flag("--insecure", p.node.insecure, "Serve whoever connects; links aren't encrypted yet");
@@ -120,7 +130,7 @@ CLI::App* add_node(CLI::App& app, Parsed& p) {
 
 CLI::App* add_doctor(CLI::App& app, Parsed& p) {
     auto doctor = app.add_subcommand("doctor", "Try out what this kernel, and that node, offer");
-    doctor->add_option("NODE", p.doctor.node, "HOST:PORT or unix:PATH of a node to try");
+    doctor->add_option("NODE", p.doctor.node, "HOST[:PORT] or unix:PATH of a node to try");
     doctor->add_flag("--json", p.doctor.json, "Print JSON");
     return doctor;
 }
@@ -138,10 +148,23 @@ CLI::App* add_ps(CLI::App& app, Parsed& p) {
     return ps;
 }
 
+CLI::App* add_nodes(CLI::App& app, Parsed& p) {
+    auto nodes = app.add_subcommand("nodes", "Show the nodes of the cluster, and their load");
+    nodes->add_flag("--json", p.cluster.json, "Print JSON");
+    return nodes;
+}
+
+CLI::App* add_why(CLI::App& app, Parsed& p) {
+    auto why = app.add_subcommand("why", "Explain why a process is where it is");
+    why->add_option("PID", p.why.pid, "Its number, here")->required()->check(is_pid);
+    why->add_flag("--json", p.why.json, "Print JSON");
+    return why;
+}
+
 CLI::App* add_migrate(CLI::App& app, Parsed& p) {
-    auto migrate = app.add_subcommand("migrate", "Move a process home, or to a node");
+    auto migrate = app.add_subcommand("migrate", "Move a process home or to a node, or hand it to the balancer");
     migrate->add_option("PID", p.move.pid, "Its number, here")->required()->check(is_pid);
-    migrate->add_option("PLACE", p.move.to, "home, a node's address, or the name of its job's node")->required();
+    migrate->add_option("PLACE", p.move.to, "home, balance, or a node's name or address")->required();
     return migrate;
 }
 
@@ -178,6 +201,7 @@ std::string set_nodes(const std::string& list, RunOptions& run) {
     auto nodes = CLI::detail::split(list, ',');
     if (nodes.empty() || std::ranges::count(nodes, "")) return "run: --on needs an address";
     if (nodes.size() > kMostNodes) return fmt::format("run: a job has {} nodes at most", kMostNodes);
+    for (auto& node : nodes) node = with_default_port(node);
     run.node = nodes.front();
     run.more_nodes.assign(nodes.begin() + 1, nodes.end());
     return "";
@@ -204,13 +228,14 @@ std::string finish_run(const CLI::App& run, Parsed& p) {
     return p.run.command.empty() ? "run: a COMMAND is missing" : "";
 }
 
-std::string finish_attach(Parsed& p) {
+void finish_attach(Parsed& p) {
+    using Where = RunOptions::Where;
     auto& job = p.attach.job;
     const char* on = std::getenv("OMXSUP_ON");
     if (job.node.empty() && !p.local_node && on) job.node = std::string_view(on).substr(0, std::string_view(on).find(','));
-    job.where = p.local_node ? RunOptions::Where::local_node : RunOptions::Where::on;
+    job.node = with_default_port(job.node);
+    job.where = p.local_node ? Where::local_node : job.node.empty() ? Where::home : Where::on;
     job.command = {"attach", std::to_string(p.attach.pid)};
-    return job.node.empty() && !p.local_node ? "attach: --to names the node, and so does $OMXSUP_ON" : "";
 }
 
 struct {
@@ -218,7 +243,8 @@ struct {
     CLI::App* (*add)(CLI::App&, Parsed&);
 } constexpr kCommands[] = {{"run", add_run},           {"node", add_node},       {"doctor", add_doctor},
                            {"syscalls", add_syscalls}, {"ps", add_ps},           {"migrate", add_migrate},
-                           {"detach", add_detach},     {"attach", add_attach}};
+                           {"detach", add_detach},     {"attach", add_attach},   {"nodes", add_nodes},
+                           {"why", add_why}};
 
 std::unexpected<Finished> wrong(std::string what) {
     for (char& c : what) c = c == '\n' ? ' ' : c;      // one line, whatever CLI11 has to say
@@ -233,13 +259,19 @@ std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
         return std::move(p.run);
     }
     if (name == "attach") {
-        if (auto mistake = finish_attach(p); !mistake.empty()) return wrong(mistake);
+        finish_attach(p);
         return std::move(p.attach);
     }
     if (name == "node") {
         std::ranges::copy(p.skew, p.node.test_skew);
+        if (chosen.count("--listen") != 0 && p.node.listen.empty()) return wrong("node: --listen needs an address");
+        p.node.listen = with_default_port(p.node.listen);
+        for (auto& seed : p.node.join) seed = with_default_port(seed);
         return std::move(p.node);
     }
+    if (name == "nodes") return p.cluster;
+    if (name == "why") return p.why;
+    p.doctor.node = with_default_port(p.doctor.node);
     if (name == "doctor") return std::move(p.doctor);
     if (name == "ps") return p.ps;
     p.move.detach = name == "detach";

@@ -3,6 +3,7 @@
 #include "remote/node.h"
 #include "supervisor/asking.h"
 #include "supervisor/attach.h"
+#include "supervisor/cluster/commands.h"
 #include "supervisor/doctor.h"
 #include "supervisor/migrate.h"
 #include "supervisor/run.h"
@@ -17,7 +18,8 @@ struct SyscallsOptions {
 };
 
 using Invocation =
-    std::variant<RunOptions, NodeOptions, DoctorOptions, SyscallsOptions, PsOptions, MoveOptions, AttachOptions>;
+    std::variant<RunOptions, NodeOptions, DoctorOptions, SyscallsOptions, PsOptions, MoveOptions, AttachOptions,
+                 NodesOptions, WhyOptions>;
 
 // Nothing to do any more: help was asked for and given (0), or the arguments are wrong and one line said so (125).
 struct Finished { int status; };

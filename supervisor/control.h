@@ -24,6 +24,9 @@ private:
     socklen_t size_;
 };
 
+// The text of the answer to `whose` if the balancer places that process.
+constexpr const char* kIsBalanced = "balanced";
+
 // Somebody who waits for a journey.
 struct Asker {
     uint64_t client;

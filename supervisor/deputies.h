@@ -213,6 +213,7 @@ struct DeputyProcess {
     HomePid undone_by;                        // it is that child
     // It is wanted at home for good, and then not to be traced any more: see job_asked_home.cc.
     bool wanted_home = false, to_be_let_go = false;
+    bool balanced = false;                    // the balancer places it; its children inherit that
     bool settles = false;                     // … but to be the job's still: see residents.h
     std::vector<LeftAsleep> left_asleep;      // of its threads that have been let go of
     bool untraced_before = false;             // it has run so, and not left since: see is_in_handler_over

@@ -6,6 +6,8 @@
 namespace omx {
 
 constexpr int kConnectMs = 5000, kHelloMs = 10000;
+// The code of start_supervisor's error if the node could not be reached, or refused the job.
+constexpr int kNodeDoesNotGreet = EHOSTDOWN;
 
 // Of a file of /proc; empty if there is none.
 std::string first_line(const char* path);

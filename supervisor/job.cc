@@ -11,6 +11,7 @@
 
 #include <algorithm>
 
+#include "supervisor/cluster/balancer_client.h"
 #include "supervisor/home_clocks.h"
 
 namespace omx {
@@ -18,7 +19,7 @@ namespace omx {
 Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
       lanes_(loop, link, std::move(setup_.lane_door), setup_.token, [this](uint64_t lane) { hear_lane(lane); }),
       control_(loop, [this](uint64_t client, const AskFrame& ask) { on_ask(client, ask); }) {
-    stats_.node = setup_.node_name;
+    stats_.node = link_up_ ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     rlimit file_size{};
     direct_ =
@@ -31,8 +32,15 @@ Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loo
     signals_ = UniqueFd(signalfd(-1, &ours, SFD_CLOEXEC | SFD_NONBLOCK));
     signal(SIGIO, SIG_IGN);     // of a lease that somebody wants us to give up: see outsiders.cc
     (void)control_.open();                       // who starts us may ask for something at once
-    for (auto& held : setup_.held) take_on(held);
+    for (auto& held : setup_.held) {
+        auto& p = take_on(held);
+        p.balanced = !setup_.daemon.empty();
+        p.moves = setup_.moves;
+    }
+    if (!setup_.daemon.empty()) start_balancing(setup_.daemon);
 }
+
+Job::~Job() = default;
 
 Job::Process& Job::take_on(const HeldProcess& held) {
     auto& p = *processes_.emplace(held.pid, std::make_unique<Process>()).first->second;
@@ -52,13 +60,15 @@ Status Job::run() {
     if (setup_.messages) say_bugs_to(setup_.messages.get());
     OMX_TRY(loop_.watch_children([this] { on_children(); }));
     loop_.watch_readable(signals_.get(), [this] { on_own_signals(); });
-    loop_.watch_readable(link_.fd(), [this] { hear_link(); });
-    watch_clocks();
-    prepare_to_rejoin();
-    link_.lead_each_by(FrameType::names, [this] { return news_of_names(); });
-    answer_first_questions(link_.fd(), [this] { return hear_link(); }, 5);
-    for (auto& held : setup_.held)
-        if (!held.runs) link_.send(FrameType::expect, 0, ExpectFrame{held.pid, {}, {}});
+    if (link_up_) {
+        loop_.watch_readable(link_.fd(), [this] { hear_link(); });
+        watch_clocks();
+        prepare_to_rejoin();
+        link_.lead_each_by(FrameType::names, [this] { return news_of_names(); });
+        answer_first_questions(link_.fd(), [this] { return hear_link(); }, 5);
+        for (auto& held : setup_.held)
+            if (!held.runs) link_.send(FrameType::expect, 0, ExpectFrame{held.pid, {}, {}});
+    }
     if (setup_.colleagues) meet_colleagues();
     on_children();  // stops from before SIGCHLD was blocked
     Spinner::Clock::time_point burst_at{};
@@ -199,7 +209,7 @@ void Job::on_frame(const Frame& f) {
         case FrameType::ping:
             return link_.send(FrameType::pong, f.id, f.body);
         case FrameType::ending:
-            return end_at_home(fmt::format("node {} is ending", setup_.node_name), "");
+            return on_node_ending();
         case FrameType::pong:
             return on_signal_arrived(f.body);
         default:
@@ -262,7 +272,7 @@ void Job::end_job(const std::string& line, const std::string& line_of_each) {
     line_of_each_ = line_of_each;
     loop_.unwatch_readable(link_.fd());
     lanes_.drop_all();
-    residents_.clear();
+    if (!balancer_) residents_.clear();
     if (!line.empty()) say(line);
     std::vector<Process*> away, travelling;
     for (auto& [pid, p] : processes_) {
@@ -495,8 +505,8 @@ void Job::forget(HomeTid tid) {
     if (!p->threads.empty()) return;
     for (auto& a : askers_)
         if (a.pid == p->pid && a.wish == Wish::detach) a.asleep = p->left_asleep;
-    if (p->settles && link_up_) residents_.add(placed(*p), std::move(p->left_asleep));
-    else if (threads_.empty() && !setup_.colleagues) let_others_go_first();
+    if (p->settles && (link_up_ || balancer_)) residents_.add(placed(*p), std::move(p->left_asleep));
+    else if (threads_.empty() && !setup_.colleagues && !p->to_be_let_go) let_others_go_first();
     // SIGKILL takes a thread out of any stop, and on to the one at its exit. If that happens just before we let it go
     // on from the first, it is the second that it goes on from, unseen: no request names the stop that it is meant for.
     bool leaving = p->departure && p->departure->step >= Departure::Step::told;

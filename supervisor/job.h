@@ -9,6 +9,7 @@
 #include "protocol/link.h"
 #include "protocol/loop.h"
 #include "protocol/spin.h"
+#include "supervisor/cluster/balancing.h"
 #include "supervisor/control.h"
 #include "supervisor/deputies.h"
 #include "supervisor/descriptors.h"
@@ -28,9 +29,13 @@
 
 namespace omx {
 
+class BalancerClient;
+
 class Job {
 public:
+    // The link of a job that has no node has no descriptor.
     Job(JobSetup, Loop&, Link&);
+    ~Job();
     // Until the last process of the job has ended.
     Status run();
 
@@ -142,6 +147,15 @@ private:
     Result<bool> park(HomeTid, HomePid for_whom);
     void take_over(const NewProgram&);
     void begin_arrived(Process&, int status);
+
+    // --- the balancer ---
+    void start_balancing(const std::string& daemon);
+    std::vector<BalancedProcess> balanced_processes() const;
+    std::string node_as_numbers() const;
+    bool is_balanced_job() const;
+    void drop_idle_link();
+    void on_node_ending();
+    void unpin(uint64_t client, const AskFrame&);
 
     // --- programs that stay at home ---
     void stay_home(Process&, Judgement);
@@ -527,7 +541,8 @@ private:
     std::vector<Asker> askers_;
     Residents residents_{loop_};
     std::set<HomePid> to_settle_;                              // who become such as soon as they are home
-    bool link_up_ = true;                                      // or will be again: see broken_
+    std::unique_ptr<BalancerClient> balancer_;
+    bool link_up_ = link_.fd() >= 0;                           // or will be again: see broken_
     std::optional<Error> broken_;                              // why its connection has ended, until there is another one
     std::optional<Reconnection> reconnection_;
     std::optional<AddressWatch> addresses_;

@@ -45,6 +45,8 @@ void Job::stay_like_parent(Process& child) {
     auto number = [&](std::string_view field) { return static_cast<pid_t>(status.number(field).value_or(0)); };
     bool is_thread = number("Tgid") != child.pid.value;
     auto maker = process(HomePid(number(is_thread ? "Tgid" : "PPid")));
+    // An orphan's maker is not known any more.
+    child.balanced = maker ? maker->balanced : !setup_.daemon.empty();
     if (!maker || maker->away) return;
     child.why = maker->why;
     child.wanted_home = maker->wanted_home;

@@ -4,6 +4,7 @@
 #include "loader/proc_files.h"
 #include "loader/task_stat.h"
 #include "loader/task_status.h"
+#include "supervisor/cluster/balancer_client.h"
 #include "supervisor/job.h"
 
 namespace omx {
@@ -26,10 +27,14 @@ void Job::on_ask(uint64_t client, const AskFrame& ask) {
     if (!p && !residents_.find(ask.pid)) return control_.refuse(client, "it is no process of this job");
     if (ask.wish == Wish::detach && !control_.is_owner(client))
         return control_.refuse(client, "only its owner can let go of it");
+    if (ask.wish == Wish::balance) return unpin(client, ask);
+    if (ask.by_balancer && !(p && p->balanced)) return control_.refuse(client, "it has been pinned");
     if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
-    if ((p && p->ending) || !link_up_) return control_.refuse(client, "it is about to end");
+    if ((p && p->ending) || !(link_up_ || balancer_)) return control_.refuse(client, "it is about to end");
     if (ask.wish == Wish::away) {
-        bool ours = ask.place.empty() || ask.place == setup_.node_name || ask.place == setup_.node_address;
+        if (balancer_) balancer_->link_has_been_used();
+        if (!link_up_ && ask.place.empty()) return control_.refuse(client, "the link to its node is gone");
+        bool ours = link_up_ && (ask.place.empty() || ask.place == setup_.node_name || ask.place == setup_.node_address);
         if (!ours && !control_.is_owner(client))
             return control_.refuse(client, fmt::format("the node of its job is {}; only its owner can take it to another",
                                                        setup_.node_name));
@@ -40,18 +45,22 @@ void Job::on_ask(uint64_t client, const AskFrame& ask) {
         }
         if (auto held = take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
         if (p = process(ask.pid); !p) return control_.refuse(client, "it has ended");
+        p->balanced &= ask.by_balancer;
         if (may_leave_later(*p)) return askers_.push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .waits = true});
         if (auto refused = send_away(*p); !refused.empty()) return control_.refuse(client, refused);
     } else if (ask.wish == Wish::next_node) {
         auto refused = control_.is_owner(client) ? send_on(*p, ask.place) : "only its owner can take it to another node";
         if (!refused.empty()) return control_.refuse(client, refused);
+        p->balanced &= ask.by_balancer;
     } else {
+        p->balanced &= ask.by_balancer;
         p->to_be_let_go |= ask.wish == Wish::detach;
         p->settles &= ask.wish != Wish::detach;
         p->called_off = false;
-        ask_home(*p, kAsked);
+        if (!ask.by_balancer && !p->away && balancer_) p->why = kAsked;
+        ask_home(*p, ask.by_balancer ? "the balancer moved it" : kAsked);
         if (p->departure) stay(*p, kAsked);
-        if (ask.wish == Wish::home) settle_when_home(*p);
+        if (ask.wish == Wish::home && !ask.by_balancer) settle_when_home(*p);
     }
     askers_.push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place});
     if (ask.wish == Wish::detach) detach_at_home(*p);
@@ -60,7 +69,9 @@ void Job::on_ask(uint64_t client, const AskFrame& ask) {
 // Nothing has to travel: it is one of the residents, or somebody only wants to know whether it is ours.
 void Job::answer_at_once(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::next_node) return control_.refuse(client, "it is at home");
-    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .asleep = residents_.asleep_of(ask.pid)});
+    auto p = process(ask.pid);
+    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = p && p->balanced ? kIsBalanced : "",
+                                                       .asleep = residents_.asleep_of(ask.pid)});
     if (ask.wish == Wish::detach) residents_.remove(ask.pid, true);
 }
 
@@ -222,7 +233,7 @@ void Job::tell_askers() {
         // Who has attached it lets go of it now. What it executes until we hear of that isn't to leave either.
         auto& first = setup_.held;
         bool was_to_begin = a.wish == Wish::away && !first.empty() && first.front().runs && first.front().pid == a.pid;
-        if (said.step == Step::failed && was_to_begin && p && !p->away && p->moves == 0) p->to_be_let_go = true;
+        if (said.step == Step::failed && was_to_begin && p && !p->away && p->moves == 0 && !p->balanced) p->to_be_let_go = true;
         control_.send(a.client, FrameType::moved, said);
         return said.step != Step::under_way;
     });

@@ -102,8 +102,9 @@ Judgement Job::judge_program(Process& p, bool was_away) {
         return {Hold::keep, "it is about to end"};
     }
     bool lets_go = asked_to_end_ || p.to_be_let_go;
-    if (lets_go || p.wanted_home) return {lets_go ? Hold::let_go : Hold::keep, std::string(kAsked)};
-    auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away);
+    if (lets_go || (p.wanted_home && !p.balanced)) return {lets_go ? Hold::let_go : Hold::keep, std::string(kAsked)};
+    auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
+    if (p.balanced && judged.reason.empty()) judged.reason = "its program began here";
     bool stays = std::exchange(p.keeps_its_node, false) || !setup_.colleagues;
     if (judged.reason.empty() && !stays && node_for_next() != setup_.colleagues->own()) judged.hold = Hold::hand_over;
     return judged;
@@ -370,6 +371,7 @@ void Job::on_new_tracee(HomeTid child) {
         auto p = std::make_unique<Process>();
         p->pid = HomePid(child.value);
         p->program = parent->process->program;
+        p->balanced = parent->process->balanced;
         uint64_t flags = parent->active->call.guest[0];
         if (flags & CLONE_FS) parent->process->identity_changed = true;     // each may give the other another root
         p->identity_changed = parent->process->identity_changed || (flags & kNamespacesOfHome);

@@ -11,6 +11,7 @@
 #include <algorithm>
 
 #include "loader/task_status.h"
+#include "supervisor/cluster/balancer_client.h"
 #include "supervisor/greeting.h"
 #include "supervisor/handover.h"
 #include "supervisor/job.h"
@@ -97,7 +98,7 @@ void Job::has_parted(Process& p) {
 void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
     auto& next = *next_;
     auto& p = *process(next.pid);
-    std::set<int> kept{word.get(), next.link.fd(), setup_.messages.get(), p.slots->fd(), p.pidfd.get()};
+    std::set<int> kept{word.get(), next.link.fd(), setup_.messages.get(), p.slots->fd(), p.pidfd.get(), setup_.tie.get()};
     for (int file : kept_.of(p.pid)) kept.insert(file);
     for (auto handle : next.files)
         if (files_.contains(handle)) kept.insert(files_.at(handle).fd.get());
@@ -111,7 +112,8 @@ void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
     next.link.go_on_in(**loop);
     Job own({.node_name = next.hello.host, .node_address = next.address, .lanes = setup_.lanes,
              .messages = std::move(setup_.messages), .limits = setup_.limits, .grace = setup_.grace, .hello = setup_.hello,
-             .token = next.hello.token, .patience_s = setup_.patience_s, .node_cpus = next.hello.cpus},
+             .token = next.hello.token, .patience_s = setup_.patience_s, .node_cpus = next.hello.cpus,
+             .daemon = p.balanced ? balancer_->daemon() : "", .tie = std::move(setup_.tie)},
             **loop, next.link);
     own.take_from(*this, p);
     char none;

@@ -11,6 +11,7 @@
 #include <memory>
 
 #include "protocol/trace.h"
+#include "supervisor/cluster/balancer_client.h"
 #include "supervisor/job.h"
 
 namespace omx {
@@ -180,6 +181,7 @@ void Job::on_proc_told(uint64_t id, const ProcTold& told) {
     auto text = std::string_view(reinterpret_cast<const char*>(told.data.data()), told.data.size());
     if (auto listed = listed_.extract(id))
         return tell_one(listed.mapped().client, std::move(listed.mapped().placed), text);
+    if (balancer_ && balancer_->on_answer(id, text)) return;
     HomeTid reader(static_cast<pid_t>(id & 0x7fffffff));
     if (id && !reader.value) return on_what_is_mapped(id, text);
     auto t = thread(reader);

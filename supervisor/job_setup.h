@@ -39,6 +39,9 @@ struct JobSetup {
     Colleagues* colleagues = nullptr;    // of a job on several nodes
     unsigned node_cpus = 0;              // that its guests may use
     bool spread = false, no_room = false;                // see RunOptions
+    std::string daemon;              // of a job that the balancer places: see BalancingOptions
+    UniqueFd tie;
+    uint32_t moves = 0;
 };
 
 }  // namespace omx

@@ -1,5 +1,6 @@
 #include "protocol/listing.h"
 #include "supervisor/cli.h"
+#include "supervisor/cluster/mover.h"
 #include <cstdio>
 #include <fmt/core.h>
 
@@ -24,11 +25,14 @@ struct Dispatch {
     int operator()(const PsOptions& o) const { return ps_main(o); }
     int operator()(const MoveOptions& o) const { return move_main(o); }
     int operator()(const AttachOptions& o) const { return attach_main(o); }
+    int operator()(const NodesOptions& o) const { return nodes_main(o); }
+    int operator()(const WhyOptions& o) const { return why_main(o); }
 };
 
 }  // namespace
 
 int main(int argc, char** argv) {
+    if (argc == 2 && argv[1] == kMoverArgument) return mover_main();
     auto invocation = parse_command_line(argc, argv);
     if (!invocation) return invocation.error().status;
     return std::visit(Dispatch{}, *invocation);

@@ -80,6 +80,8 @@ supervisor_lib = static_library('supervisor',
   'slots.cc',
   'stats.cc',
   'supervise.cc',
+  'cluster/balancer_client.cc', 'cluster/job_balancing.cc', 'cluster/mover.cc', 'cluster/nodes_command.cc',
+  'cluster/usage_sampler.cc', 'cluster/why_command.cc',
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 supervisor_dep = declare_dependency(link_with: supervisor_lib, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 

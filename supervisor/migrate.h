@@ -4,13 +4,18 @@
 
 #include <string>
 
+#include "supervisor/run.h"
+
 namespace omx {
 
 struct MoveOptions {
     pid_t pid = 0;
-    std::string to = "home";       // or a node: that of its job by name or address, any other one by address
+    std::string to = "home";       // or "balance", or a node by name or address
     bool detach = false;
 };
+
+// To "home" or to a node. `job` has the settings for a new supervisor, should it need one.
+Result<MovedFrame> move_process(HomePid, const std::string& to, const RunOptions& job);
 
 // 0, or 125 with one line that says why.
 int move_main(const MoveOptions&);

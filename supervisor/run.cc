@@ -10,6 +10,8 @@
 #include <algorithm>
 #include <random>
 
+#include "loader/task_status.h"
+#include "protocol/cluster/daemon_socket.h"
 #include "protocol/stderr.h"
 #include "supervisor/command.h"
 #include "supervisor/stats.h"
@@ -40,6 +42,16 @@ int run_at_home(const RunOptions& o) {
     Command(o.command).become();
 }
 
+// A process has one tracer, so under strace or gdb the command stays as it is.
+bool can_be_balanced() {
+    return connect_to_daemon(daemon_socket_name()) && TaskStatus(HomePid(getpid())).number("TracerPid") == 0;
+}
+
+int run_balanced(RunOptions o) {
+    o.balancing.daemon = daemon_socket_name();
+    return run_main(o);
+}
+
 // One for each node. We begin with one of them, so that many jobs on the same nodes don't all begin on the first.
 Result<HomePid> start_supervisors(RunOptions o, const TakeHold& hold) {
     o.more_nodes.push_back(o.node);
@@ -66,13 +78,15 @@ Result<HomePid> start_supervisors(RunOptions o, const TakeHold& hold) {
 }  // namespace
 
 int run_main(const RunOptions& o) {
-    if (o.where == RunOptions::Where::home) return run_at_home(o);
+    bool at_home = o.where == RunOptions::Where::home;
+    if (at_home && o.balancing.daemon.empty()) return o.where_defaulted && can_be_balanced() ? run_balanced(o) : run_at_home(o);
     Command command(o.command);
     auto hold = [root = HomePid(getpid())]() -> Result<std::vector<HeldProcess>> {
         OMX_TRY(tracee::seize(root));
         return std::vector{HeldProcess{root, {HomeTid(root.value)}}};
     };
     auto held = o.more_nodes.empty() ? start_supervisor(o, hold, SupervisorMemory::ours) : start_supervisors(o, hold);
+    if (!held && at_home) return complain(held.error().what + ": the command runs here, unbalanced", 0), run_at_home(o);
     if (!held) return complain(held.error().what, kExitOurFailure);
     command.become();
 }

@@ -1,6 +1,7 @@
 // `omxsup run`: starts COMMAND as a job. The supervisor is forked off; the command is exec'ed in this very process.
 #pragma once
 #include "protocol/link.h"
+#include "supervisor/cluster/balancing.h"
 #include "supervisor/job_limits.h"
 #include <optional>
 #include <string>
@@ -11,7 +12,7 @@ namespace omx {
 constexpr size_t kMostNodes = 256;          // of a job
 
 struct RunOptions {
-    enum class Where { on, local_node, home };
+    enum class Where { on, local_node, home };   // a supervisor for `home` has no node
     Where where = Where::home;
     bool where_defaulted = false;          // neither an option nor $OMXSUP_ON said where
     std::string node;                      // HOST:PORT or unix:PATH; set if where is `on`
@@ -26,6 +27,7 @@ struct RunOptions {
     unsigned grace_s = 60;                 // for so long a link whose connection has ended is joined anew; 0: never
     JobLimits limits;
     std::vector<std::string> command;      // never empty
+    BalancingOptions balancing;
 };
 
 // What `omxsup` exits with when it isn't COMMAND that speaks. As env(1), timeout(1) and nohup(1) do it.

@@ -136,13 +136,4 @@ Status hold_running(HeldProcess& held) {
     return {};
 }
 
-std::vector<HomePid> children_of(HomePid pid) {
-    std::vector<HomePid> children;
-    for (auto tid : tasks_of(pid)) {
-        std::ifstream list(fmt::format("/proc/{}/task/{}/children", pid.value, tid.value));
-        for (pid_t child; list >> child;) children.emplace_back(child);
-    }
-    return children;
-}
-
 }  // namespace omx

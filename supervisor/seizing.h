@@ -2,6 +2,7 @@
 #pragma once
 #include <vector>
 
+#include "loader/cpu_usage.h"
 #include "supervisor/job_setup.h"
 
 namespace omx {
@@ -12,8 +13,5 @@ Status hold_running(HeldProcess& held);
 
 // Yama's setting; 0 without it. Any other lets ordinary users trace only their descendants, and who has named them.
 int ptrace_scope();
-
-// Of all its threads. Some may be missing while others end (proc(5)).
-std::vector<HomePid> children_of(HomePid);
 
 }  // namespace omx

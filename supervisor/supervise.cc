@@ -12,6 +12,7 @@
 #include <sys/syscall.h>
 
 #include "loader/bare_call.h"
+#include "protocol/descriptor_limit.h"
 #include "remote/node.h"
 #include "supervisor/greeting.h"
 
@@ -19,14 +20,18 @@ namespace omx {
 
 namespace {
 
+// In front of a supervisor's sentence, when its node is at fault.
+constexpr char kBlamesNode = '!';
+
 // The pipes between a supervisor and who starts it, and the files that it writes.
 struct Descriptors {
     UniqueFd go_read, go_write;      // to the supervisor: you may seize me
     UniqueFd word_read, word_write;  // from it: its pid, then "+" (go on) or a sentence
-    UniqueFd stats, trace, messages;
+    UniqueFd stats, trace, messages, tie;
 
-    std::array<int, 7> numbers() const {
-        return {go_read.get(), go_write.get(), word_read.get(), word_write.get(), stats.get(), trace.get(), messages.get()};
+    std::array<int, 8> numbers() const {
+        return {go_read.get(), go_write.get(), word_read.get(), word_write.get(), stats.get(), trace.get(), messages.get(),
+                tie.get()};
     }
 };
 
@@ -72,6 +77,7 @@ Result<NodeConnection> start_local_node(const RunOptions& o) {
 }
 
 Result<NodeConnection> connect_node(const RunOptions& o) {
+    if (o.where == RunOptions::Where::home) return NodeConnection{};
     if (o.where == RunOptions::Where::local_node) return start_local_node(o);
     auto address = Address::parse(o.node);
     if (!address) return std::unexpected(address.error());
@@ -100,14 +106,6 @@ void let_go_of_everything(const std::vector<UniqueFd*>& kept) {
     umask(022);
 }
 
-// Each process of the job and each file that the node fetches costs a descriptor; the shell's 1024 are soon used up.
-void raise_limit_of_files() {
-    rlimit files{};
-    if (getrlimit(RLIMIT_NOFILE, &files) != 0) return;
-    files.rlim_cur = files.rlim_max;
-    setrlimit(RLIMIT_NOFILE, &files);
-}
-
 Status wait_for_leave(const Descriptors& d) {
     pid_t self = getpid();
     if (write(d.word_write.get(), &self, sizeof self) != sizeof self) return fail_errno("write");
@@ -128,7 +126,7 @@ private:
 void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues, Descriptors d, const sigset_t& blocked) {
     d.go_write.reset();
     d.word_read.reset();
-    std::vector<UniqueFd*> kept{&d.go_read, &d.word_write, &d.stats, &d.trace, &d.messages};
+    std::vector<UniqueFd*> kept{&d.go_read, &d.word_write, &d.stats, &d.trace, &d.messages, &d.tie};
     if (colleagues) std::ranges::copy(colleagues->descriptors(), std::back_inserter(kept));
     let_go_of_everything(kept);
     sigprocmask(SIG_SETMASK, &blocked, nullptr);  // all were, for who was in between: see make_supervisor
@@ -150,15 +148,17 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
     auto loop = Loop::make(kind);
     if (!loop) return tell(loop.error().what);
     auto connection = connect_node(o);
-    if (!connection) return tell(connection.error().what);
+    auto blame_node = [&](const Error& why) { tell(is_waited_for ? kBlamesNode + why.what : why.what); };
+    if (!connection) return blame_node(connection.error());
     Link link(plain_channel(std::move(connection->link), o.patience_s), **loop);
     auto hello = hello_of_home(fmt::format("{}", fmt::join(o.command, " ")));
-    if (o.where == RunOptions::Where::on) hello.grace_s = o.grace_s;      // an embedded node has no door
-    if (hello.grace_s) link.keep_unseen();
-    auto node = greet(link, o.node, hello);
-    if (!node) return tell(node.error().what);
+    bool has_node = o.where != RunOptions::Where::home;
+    if (o.where != RunOptions::Where::local_node) hello.grace_s = o.grace_s;      // an embedded node has no door
+    if (has_node && hello.grace_s) link.keep_unseen();
+    auto node = has_node ? greet(link, o.node, hello) : Hello();
+    if (!node) return blame_node(node.error());
     std::optional<Farewell> farewell;
-    if (hello.grace_s) farewell.emplace(link);
+    if (has_node && hello.grace_s) farewell.emplace(link);
     // Last, because from here on our end is the original's: EXITKILL would keep it from telling why we failed.
     auto held = is_waited_for ? hold() : std::vector<HeldProcess>();
     if (!held) return tell(held.error().what);
@@ -179,7 +179,10 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
                    .colleagues = colleagues,
                    .node_cpus = node->cpus,
                    .spread = o.spread,
-                   .no_room = o.no_room};
+                   .no_room = o.no_room,
+                   .daemon = o.balancing.daemon,
+                   .tie = std::move(d.tie),
+                   .moves = o.balancing.moves};
     Job job(std::move(setup), **loop, link);
     if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more
     d.go_read.reset();
@@ -214,14 +217,14 @@ struct Start {
     const RunOptions& options;
     const TakeHold& hold;
     Colleagues* colleagues;
-    std::array<int, 7> descriptors;      // as in Descriptors; the supervisor has its own under the same numbers
+    std::array<int, 8> descriptors;      // as in Descriptors; the supervisor has its own under the same numbers
     void* stack;
     sigset_t signals{};                  // that are blocked, but for the moment in which it is made
 
     static int supervisor(void* start) {
         auto& s = *static_cast<Start*>(start);
         auto own = [&](size_t i) { return UniqueFd(s.descriptors[i]); };
-        supervise(s.options, s.hold, s.colleagues, {own(0), own(1), own(2), own(3), own(4), own(5), own(6)}, s.signals);
+        supervise(s.options, s.hold, s.colleagues, {own(0), own(1), own(2), own(3), own(4), own(5), own(6), own(7)}, s.signals);
         _exit(0);
     }
 
@@ -266,6 +269,9 @@ Status open_outputs(const RunOptions& o, Descriptors& d) {
     if (!trace) return std::unexpected(trace.error());
     d.stats = std::move(*stats);
     d.trace = std::move(*trace);
+    auto& given = o.balancing;
+    for (auto [fd, copy] : {std::pair(given.messages, &d.messages), {given.stats, &d.stats}, {given.trace, &d.trace}, {given.tie, &d.tie}})
+        if (fd >= 0) copy->reset(fcntl(fd, F_DUPFD_CLOEXEC, 3));
     return {};
 }
 
@@ -285,6 +291,7 @@ Result<HomePid> wait_until_held(const Descriptors& d) {
         if (n <= 0) break;  // its end
         length += static_cast<size_t>(n);
     }
+    if (length && buffer[0] == kBlamesNode) return std::unexpected(Error{{buffer + 1, length - 1}, kNodeDoesNotGreet});
     return fail(length ? std::string(buffer, length) : "the supervisor died");
 }
 
@@ -313,8 +320,8 @@ Result<HomePid> start_supervisor(const RunOptions& o, const TakeHold& hold, Supe
     Descriptors d;
     OMX_TRY(make_pipe(d.go_read, d.go_write));
     OMX_TRY(make_pipe(d.word_read, d.word_write));
-    OMX_TRY(open_outputs(o, d));
     d.messages = messages ? std::move(messages) : UniqueFd(fcntl(2, F_DUPFD_CLOEXEC, 3));
+    OMX_TRY(open_outputs(o, d));
     Stack stack;
     if (!stack.valid()) return fail_errno("no memory for a stack");
     Start start{o, hold, colleagues, d.numbers(), stack.top()};

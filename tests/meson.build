@@ -249,7 +249,10 @@ foreach name : cases
   title = name.replace('_', ' ')
   arguments = [runner, 'case', name] + run_arguments
   suites = ['cases'] + (name in waiting_cases ? ['waiting'] : [])
-  if name in busy_cases + waiting_cases
+  if name in alone_cases + long_alone_cases
+    test(title, python, args: arguments + ['--users=nobody'], depends: omxsup, is_parallel: false, timeout: 600,
+      suite: ['cases', 'alone'] + (name in long_alone_cases ? ['soak'] : []))
+  elif name in busy_cases + waiting_cases
     test(title, python, args: arguments + ['--users=nobody'], depends: case_programs, suite: suites, timeout: 300)
     test(title + ' as both users', python, args: arguments, depends: case_programs, suite: ['soak'] + suites, timeout: 600)
   else

@@ -103,7 +103,7 @@ void Balancer::begin(const PlannedMove& plan, const MigrationGroup& group, std::
     moves_.begin(std::move(move), now);
 }
 
-void Balancer::on_verdict(NodeId from, const Verdict& verdict, double now) {
+void Balancer::on_verdict(NodeId from, const ClaimVerdict& verdict, double now) {
     if (!moves_.awaits(from, verdict.move)) return;
     if (!verdict.granted) return cancel(verdict.move, view_.name_of(from) + " declined, because its load had changed");
     auto* move = moves_.on_granted(from, verdict.move, now);
@@ -117,7 +117,7 @@ void Balancer::on_verdict(NodeId from, const Verdict& verdict, double now) {
     hooks_.propose(record->client, {verdict.move, record->report.pid, address});
 }
 
-void Balancer::on_outcome(const Outcome& outcome, double now) {
+void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
     bool moved = outcome.error.empty();
     auto move = moves_.finish(outcome.move, moved);
     if (!move) return;

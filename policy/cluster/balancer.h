@@ -17,8 +17,8 @@ public:
     void decide(double now);
     void on_report(ClientId, const Report&, double now);
     void on_disconnect(ClientId client) { history_.disconnect(client); }
-    void on_verdict(NodeId from, const Verdict&, double now);
-    void on_outcome(const Outcome&, double now);
+    void on_verdict(NodeId from, const ClaimVerdict&, double now);
+    void on_outcome(const MoveOutcome&, double now);
 
     [[nodiscard]] float demand_at_home() const { return history_.demand_at_home(); }
     [[nodiscard]] const ClusterView& view() const { return view_; }

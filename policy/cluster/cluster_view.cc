@@ -95,7 +95,7 @@ bool ClusterView::is_listed(const Peer& peer, double now) const {
 
 std::vector<NodeRow> ClusterView::rows(double now) const {
     auto home = ledger_.current();
-    auto row_of = [&](const NodeLoad& node) {
+    auto row_of = [&](const NodeState& node) {
         return NodeRow{.cpus = node.cpus,
                        .guests = node.guests,
                        .free_mib = node.free_mib,

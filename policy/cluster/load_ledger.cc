@@ -14,7 +14,7 @@ float change_by(const Claim& claim) { return claim.arrives ? claim.demand : -cla
 
 }  // namespace
 
-void LoadLedger::record(const NodeLoad& measured, double now) {
+void LoadLedger::record(const NodeState& measured, double now) {
     latest_ = measured;
     samples_.push_back({now, measured.load, measured.outside});
     while (samples_.size() > kMedianOf && now - samples_[1].time >= kWindowS) samples_.pop_front();
@@ -27,7 +27,7 @@ float LoadLedger::claimed_load() const {
     return sum;
 }
 
-NodeLoad LoadLedger::current() const {
+NodeState LoadLedger::current() const {
     auto node = latest_;
     if (samples_.size() >= kMedianOf) {
         auto last = samples_.rbegin();

@@ -13,9 +13,9 @@ public:
     static constexpr float kMaxLeaseS = 3600;
 
     // `measured.load` and `measured.outside` are raw samples.
-    void record(const NodeLoad& measured, double now);
+    void record(const NodeState& measured, double now);
     // Smoothed, and as if every granted move were over.
-    [[nodiscard]] NodeLoad current() const;
+    [[nodiscard]] NodeState current() const;
     [[nodiscard]] float peak_load() const;
 
     // Counts the move at once if it is still worthwhile. This keeps stale gossip from causing a herd.
@@ -37,7 +37,7 @@ private:
     };
     [[nodiscard]] float claimed_load() const;
 
-    NodeLoad latest_;
+    NodeState latest_;
     std::deque<Sample> samples_;
     std::map<std::pair<NodeId, uint64_t>, Granted> claims_;
 };

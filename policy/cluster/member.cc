@@ -15,7 +15,7 @@ ClusterMember::ClusterMember(Setup setup, Hooks hooks)
       balancer_(setup_.id, setup_.user + "@" + setup_.description.name, membership_, ledger_,
                 {std::bind_front(&ClusterMember::send, this), hooks_.propose, hooks_.log}) {}
 
-double ClusterMember::tick(NodeLoad measured, double now) {
+double ClusterMember::tick(NodeState measured, double now) {
     measured.outside = std::max(0.0F, measured.outside - balancer_.demand_at_home());
     measured.leaving = measured_.leaving;
     measured_ = measured;
@@ -30,8 +30,8 @@ void ClusterMember::receive(const Datagram& datagram, const UdpAddress& from, do
     membership_.receive(datagram, from, now);
     if (datagram.sender == setup_.id) return;
     if (const auto* claim = std::get_if<Claim>(&datagram.body)) {
-        send(from, Verdict{claim->move, ledger_.grant(datagram.sender, *claim, now)});
-    } else if (const auto* verdict = std::get_if<Verdict>(&datagram.body)) {
+        send(from, ClaimVerdict{claim->move, ledger_.grant(datagram.sender, *claim, now)});
+    } else if (const auto* verdict = std::get_if<ClaimVerdict>(&datagram.body)) {
         balancer_.on_verdict(datagram.sender, *verdict, now);
     } else if (const auto* settlement = std::get_if<Settlement>(&datagram.body)) {
         auto settled = ledger_.settle(datagram.sender, *settlement);

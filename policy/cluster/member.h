@@ -25,7 +25,7 @@ public:
     ClusterMember& operator=(const ClusterMember&) = delete;
 
     // `measured.outside` is all of the load but the guests'. Returns the time until the next tick.
-    double tick(NodeLoad measured, double now);
+    double tick(NodeState measured, double now);
     void receive(const Datagram&, const UdpAddress& from, double now);
     // From now on it admits nobody, and says so.
     void leave(double now);
@@ -42,7 +42,7 @@ private:
     LoadLedger ledger_;
     Membership membership_;
     Balancer balancer_;
-    NodeLoad measured_;
+    NodeState measured_;
 };
 
 }  // namespace omx

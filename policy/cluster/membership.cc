@@ -95,7 +95,7 @@ void Membership::announce(double now) {
     for (const auto* peer : live) probe(peer->address, now);
 }
 
-void Membership::probe(const UdpAddress& to, double now) { send_(to, Probe{microseconds(now)}); }
+void Membership::probe(const UdpAddress& to, double now) { send_(to, GossipProbe{microseconds(now)}); }
 
 void Membership::gossip(const UdpAddress& to, double now) { send_(to, Gossip{microseconds(now), freshest(now)}); }
 
@@ -120,7 +120,7 @@ void Membership::receive(const Datagram& datagram, const UdpAddress& from, doubl
     bool is_new = !by_id_.contains(datagram.sender);
     auto* peer = update(datagram.sender, from, datagram.load, now, true);
     if (peer && !peer->fit) peer->fit = std::make_unique<NodeFit>(judge_(datagram.description));
-    if (const auto* reply = std::get_if<Reply>(&datagram.body)) {
+    if (const auto* reply = std::get_if<GossipReply>(&datagram.body)) {
         if (peer) note_round_trip(*peer, reply->sent_us, now);
         if (is_new && peers_.size() < kMaxGossipEntries) gossip(from, now);
         merge(reply->entries, from, now);
@@ -128,10 +128,10 @@ void Membership::receive(const Datagram& datagram, const UdpAddress& from, doubl
         // A sender that knows fewer nodes than we do has just joined, and gets our entries in return.
         auto entries = told->entries.size() < kMaxGossipEntries ? freshest(now) : std::vector<GossipEntry>();
         if (entries.size() <= told->entries.size()) entries.clear();
-        send_(from, Reply{told->sent_us, std::move(entries)});
+        send_(from, GossipReply{told->sent_us, std::move(entries)});
         merge(told->entries, from, now);
-    } else if (const auto* question = std::get_if<Probe>(&datagram.body)) {
-        send_(from, Reply{question->sent_us, {}});
+    } else if (const auto* question = std::get_if<GossipProbe>(&datagram.body)) {
+        send_(from, GossipReply{question->sent_us, {}});
     }
 }
 
@@ -144,7 +144,7 @@ void Membership::merge(const std::vector<GossipEntry>& entries, const UdpAddress
 }
 
 // Returns null if what is known already is newer.
-Peer* Membership::update(NodeId id, const UdpAddress& address, const NodeLoad& load, double measured, bool is_direct) {
+Peer* Membership::update(NodeId id, const UdpAddress& address, const NodeState& load, double measured, bool is_direct) {
     const auto* known = find(id);
     if (known && !is_direct && measured <= known->measured) return nullptr;
     bool takes_address = !known || (known->address != address && measured - known->contacted > kKeepAddressS);

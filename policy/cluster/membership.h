@@ -24,7 +24,7 @@ struct Peer {
     static constexpr double kNever = -1e9;
     NodeId id = 0;
     UdpAddress address;
-    NodeLoad load;
+    NodeState load;
     float round_trip_s = 0;     // 0: not measured yet.
     double measured = kNever;   // When the node took these figures.
     double contacted = kNever;  // When a datagram last came from the node itself.
@@ -60,7 +60,7 @@ private:
     [[nodiscard]] std::vector<GossipEntry> freshest(double now) const;
     [[nodiscard]] std::vector<const Peer*> select(const std::function<bool(const Peer&)>&) const;
     void merge(const std::vector<GossipEntry>&, const UdpAddress& from, double now);
-    Peer* update(NodeId, const UdpAddress&, const NodeLoad&, double measured, bool is_direct);
+    Peer* update(NodeId, const UdpAddress&, const NodeState&, double measured, bool is_direct);
     void remove(size_t index);
 
     NodeId self_;

@@ -41,12 +41,13 @@ struct Report {
 struct Proposal {
     uint64_t move = 0;
     int32_t pid = 0;
-    std::string node;  // An address. Empty: home.
-    OMX_FIELDS(move, pid, node)
+    std::string node;            // An address. Empty: home.
+    bool own_user_only = false;  // The node has to be a process of our user on this machine.
+    OMX_FIELDS(move, pid, node, own_user_only)
 };
 
 // To the daemon, when a proposal has been carried out or has failed.
-struct Outcome {
+struct MoveOutcome {
     uint64_t move = 0;
     std::string error;        // Empty: the process has moved.
     bool node_fault = false;  // Other processes would fail to get there, too.
@@ -111,7 +112,7 @@ struct Explanation {
 
 struct DaemonMessage {
     static constexpr uint16_t kVersion = 1;
-    std::variant<Report, Proposal, Outcome, NodesQuery, NodeList, WhyQuery, Explanation> body;
+    std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation> body;
 
     void encode(Writer&) const;
     static Result<DaemonMessage> decode(View);

@@ -4,6 +4,7 @@
 #include <sys/un.h>
 
 #include <cstdlib>
+#include <filesystem>
 
 namespace omx {
 namespace {
@@ -35,12 +36,12 @@ bool is_trusted(int socket) {
 }
 
 Result<DaemonMessage> message_in(const Frame& frame) {
-    if (frame.type != FrameType::daemon) return fail(fmt::format("{} is no daemon's socket", daemon_socket_name()));
+    if (frame.type != FrameType::daemon) return fail("$OMXSUP_DAEMON names no daemon's socket");
     return DaemonMessage::decode(frame.body);
 }
 
-Result<DaemonMessage> exchange(const DaemonMessage& message, bool has_answer) {
-    auto socket = connect_to_daemon();
+Result<DaemonMessage> exchange(const DaemonMessage& message, const std::string& name, bool has_answer) {
+    auto socket = connect_to_daemon(name);
     if (!socket) return std::unexpected(socket.error());
     auto loop = Loop::make(LoopKind::epoll);
     if (!loop) return std::unexpected(loop.error());
@@ -59,7 +60,9 @@ std::string daemon_socket_name() {
     const char* named = std::getenv("OMXSUP_DAEMON");
     std::string_view name = named ? named : "";
     if (name.starts_with("unix:")) name.remove_prefix(5);
-    return name.empty() ? fmt::format("@omxsup-daemon/{}", geteuid()) : std::string(name);
+    if (name.empty()) return fmt::format("@omxsup-daemon/{}", geteuid());
+    std::error_code no_directory;
+    return name.starts_with('@') ? std::string(name) : (std::filesystem::current_path(no_directory) / name).native();
 }
 
 Result<UniqueFd> listen_as_daemon() {
@@ -78,8 +81,7 @@ UniqueFd accept_daemon_client(int listener) {
     return socket && is_trusted(socket.get()) ? std::move(socket) : UniqueFd();
 }
 
-Result<UniqueFd> connect_to_daemon() {
-    auto text = daemon_socket_name();
+Result<UniqueFd> connect_to_daemon(const std::string& text) {
     auto name = parse_name(text);
     if (!name) return std::unexpected(name.error());
     auto socket = new_socket();
@@ -119,11 +121,18 @@ void DaemonChannel::on_readable() {
     } while (link_.has_buffered_frame());
 }
 
-Status tell_daemon(const DaemonMessage& message) {
-    OMX_TRY(exchange(message, false));
+Status tell_daemon(const DaemonMessage& message, const std::string& name) {
+    OMX_TRY(exchange(message, name, false));
     return {};
 }
 
-Result<DaemonMessage> ask_daemon(const DaemonMessage& message) { return exchange(message, true); }
+Result<DaemonMessage> ask_daemon(const DaemonMessage& message) { return exchange(message, daemon_socket_name(), true); }
+
+Result<std::vector<NodeRow>> nodes_of_cluster() {
+    auto answer = ask_daemon({NodesQuery{}});
+    if (!answer) return std::unexpected(answer.error());
+    if (auto* list = std::get_if<NodeList>(&answer->body)) return std::move(list->nodes);
+    return fail("the daemon's answer is no list of nodes");
+}
 
 }  // namespace omx

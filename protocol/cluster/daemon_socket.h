@@ -5,14 +5,14 @@
 
 namespace omx {
 
-// $OMXSUP_DAEMON, else an abstract name for this user. An abstract name begins with '@'.
+// $OMXSUP_DAEMON, else an abstract name for this user. An abstract name begins with '@'; a path is made absolute.
 std::string daemon_socket_name();
 
 Result<UniqueFd> listen_as_daemon();
 // The socket is invalid if no client waits, or if the client is neither our user nor root.
 UniqueFd accept_daemon_client(int listener);
 // Never waits. The error names the remedy.
-Result<UniqueFd> connect_to_daemon();
+Result<UniqueFd> connect_to_daemon(const std::string& name);
 
 // Messages over one such connection, for an event loop.
 class DaemonChannel {
@@ -37,7 +37,8 @@ private:
 };
 
 // For commands: each uses a connection of its own, and waits five seconds at most.
-Status tell_daemon(const DaemonMessage&);
+Status tell_daemon(const DaemonMessage&, const std::string& name);
 Result<DaemonMessage> ask_daemon(const DaemonMessage&);
+Result<std::vector<NodeRow>> nodes_of_cluster();
 
 }  // namespace omx

@@ -7,7 +7,7 @@ namespace {
 
 constexpr uint32_t kMagic = 0x47584d4f;  // "OMXG"
 
-bool is_plausible(const NodeLoad& node) {
+bool is_plausible(const NodeState& node) {
     constexpr float kMaxLoad = 1e7F, kMinSpeed = 1e-3F, kMaxSpeed = 1e3F;
     return node.cpus > 0 && node.load <= kMaxLoad && node.outside <= kMaxLoad && node.speed >= kMinSpeed &&
            node.speed <= kMaxSpeed;
@@ -21,7 +21,7 @@ bool is_plausible(const std::vector<GossipEntry>& entries) {
 
 bool is_plausible(const Datagram::Body& body) {
     if (const auto* gossip = std::get_if<Gossip>(&body)) return is_plausible(gossip->entries);
-    if (const auto* reply = std::get_if<Reply>(&body)) return is_plausible(reply->entries);
+    if (const auto* reply = std::get_if<GossipReply>(&body)) return is_plausible(reply->entries);
     const auto* claim = std::get_if<Claim>(&body);
     return !claim || (claim->text.size() <= kMaxClaimTextBytes && claim->demand <= kMaxClaimDemand);
 }

@@ -18,7 +18,7 @@ constexpr float kMaxClaimDemand = 1 << 15;
 // Drawn at random each time a daemon starts.
 using NodeId = uint64_t;
 
-struct NodeLoad {
+struct NodeState {
     float load = 0;     // Runnable threads on its CPUs, corrected for the moves that it has agreed to.
     float outside = 0;  // The part of the load that is neither a guest nor a balanced process.
     float speed = 1;    // Of one CPU.
@@ -43,30 +43,30 @@ struct GossipEntry {
     NodeId id = 0;
     UdpAddress address;
     uint16_t age = 0;
-    NodeLoad load;
+    NodeState load;
     OMX_FIELDS(id, address, age, load)
 };
 
-// Answered by a Reply. It is padded to the full size, so a forged sender gains no amplification.
+// Answered by a GossipReply. It is padded to the full size, so a forged sender gains no amplification.
 struct Gossip {
     uint64_t sent_us = 0;
     std::vector<GossipEntry> entries;
     OMX_FIELDS(sent_us, entries)
 };
 
-// Asks for the receiver's load and description alone. Answered by a Reply without entries.
-struct Probe {
+// Asks for the receiver's load and description alone. Answered by a GossipReply without entries.
+struct GossipProbe {
     uint64_t sent_us = 0;
     OMX_FIELDS(sent_us)
 };
 
-struct Reply {
+struct GossipReply {
     uint64_t sent_us = 0;  // Of the question, by the clock of the daemon that asked.
     std::vector<GossipEntry> entries;
     OMX_FIELDS(sent_us, entries)
 };
 
-// Home asks the target of a move to admit it, and the source to release it. Answered by a Verdict.
+// Home asks the target of a move to admit it, and the source to release it. Answered by a ClaimVerdict.
 struct Claim {
     uint64_t move = 0;
     bool arrives = false;
@@ -78,7 +78,7 @@ struct Claim {
     OMX_FIELDS(move, arrives, demand, bound, memory_mib, lease_s, text)
 };
 
-struct Verdict {
+struct ClaimVerdict {
     uint64_t move = 0;
     bool granted = false;
     OMX_FIELDS(move, granted)
@@ -92,9 +92,9 @@ struct Settlement {
 };
 
 struct Datagram {
-    using Body = std::variant<Gossip, Probe, Reply, Claim, Verdict, Settlement>;
+    using Body = std::variant<Gossip, GossipProbe, GossipReply, Claim, ClaimVerdict, Settlement>;
     NodeId sender = 0;
-    NodeLoad load;
+    NodeState load;
     NodeDescription description;
     Body body;
     OMX_FIELDS(sender, load, description, body)

@@ -75,7 +75,8 @@ class Stage:
     def environment(self):
         # A fixed one: the same output whoever calls, and nothing of the caller's leaks into a comparison.
         return {"PATH": "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "HOME": self.work, "LANG": "C.UTF-8",
-                "TZ": "UTC", "TMPDIR": self.work, "USER": self.user.name}
+                "TZ": "UTC", "TMPDIR": self.work, "USER": self.user.name,
+                "OMXSUP_DAEMON": os.path.join(self.directory, "daemon")}
 
     def node(self, options=(), under=(), name="testnode"):
         """With these options, and started by the command `under`."""

@@ -360,7 +360,7 @@ def case_listening_beyond_loopback_needs_a_word(ctx):
 def run(options, name, user, stage):
     ctx = Context(options, user, stage)
     function = "case_" + name
-    for module in ("cases", "attaching", "away", "big_files", "broken_journeys", "cores", "failures", "interface", "movers", "names", "onward", "returning",
+    for module in ("cases", "attaching", "away", "balancing", "membership", "big_files", "broken_journeys", "cores", "failures", "interface", "movers", "names", "onward", "returning",
                    "other_cpus", "programs", "rejoining", "scheduling", "settling", "several_nodes", "shared_files", "steps",
                    "storms", "terminals", "waiting", "wire"):
         case = getattr(importlib.import_module(module), function, None)

@@ -21,7 +21,10 @@ POLICY_V1 = os.path.join(os.path.dirname(__file__), "..", "samples", "policy-v1.
 
 FLAGS = {
     "run": "--on --local-node --home --stats --trace --limit --grace",
-    "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes",
+    "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes "
+            "--join --discover --cpus",
+    "nodes": "--json",
+    "why": "--json",
     "attach": "--to --local-node --family --grace",
     "doctor": "--json",
     "syscalls": "--json --markdown",
@@ -42,6 +45,11 @@ SYSCALL = typed(str, "name place why") | typed(bool, "by_arguments may_block") |
 SUBCOMMAND = typed(str, "name place why")
 FINDING = typed(str, "what state detail remedy")
 PS_ROW = typed(int, "pid since_ms moves cpu_ms resident_bytes calls calls_s") | typed(str, "place why program")
+NODE_ROW = (typed(str, "name address why") | typed(bool, "home usable") | typed(int, "cpus free_bytes guests age_ms")
+            | typed(float, "speed load outside_load"))
+WHY = (typed(int, "pid calls_s memory_bytes") | typed(str, "program place why") | typed(float, "runnable cpu")
+       | typed(list, "moves_with passed_over") | {"balanced": bool})
+WHY_NODE = typed(str, "node why") | typed(float, "gain_s cost_s")
 STATS = (typed(int, "round_trips execs run_by_supervisor run_inline run_async lanes calls_over_lanes files_fetched "
                     "file_reads file_bytes_fetched")
          | typed(dict, "link calls not_yet came_home") | {"node": str, "where_defaulted": bool, "processes": list})
@@ -138,7 +146,7 @@ def case_interface_of_help_and_usage(ctx):
     for command, known in FLAGS.items():
         flags = re.findall(r"^  (--[a-z-]+)", script.call(command, "--help")[0], re.MULTILINE)
         ctx.expect(set(flags) == set(known.split()), f"{command} has {flags}, but this test knows {known.split()}")
-    for command in "attach", "migrate", "detach":
+    for command in "attach", "migrate", "detach", "why":
         script.call(command, "--help", out="PID")
     for line in ("unknown", "run", "run --unknown true", "run --home --local-node true", "run --limit unknown=1 true",
                  "migrate 1", "detach one", "syscalls --json --markdown"):
@@ -218,6 +226,37 @@ def case_interface_of_a_node_that_ends(ctx):
     ctx.stage.lose(node)
     job.wait(ctx.stage.timeout_s)
     script.ends(job, FAILURE, err=ERROR_LINE)
+
+
+def case_interface_of_a_cluster(ctx):
+    script = Script(ctx)
+    script.fails("nodes", naming="no cluster")
+    script.fails("attach", os.getpid(), naming="--to" if ctx.user.uid == os.getuid() else "")
+    for options, naming in ((["--cpus", "x"], "--cpus"), (["--cpus", 8000], "--cpus"), (["--join", "a b"], "--join"),
+                            (["--join", "far.invalid"], "--insecure")):
+        script.fails("node", "--listen", "127.0.0.1:0", *options, naming=naming)
+    other = script.node("beta", env={"OMXSUP_DAEMON": os.path.join(ctx.stage.directory, "beta", "daemon")})
+    script.node("alpha", "--join", other.address, "--cpus", min(os.sched_getaffinity(0)))
+    wait_until(ctx, lambda: "beta" in script.call("nodes")[0], "nodes does not list the other node")
+    rows = json.loads(script.call("nodes", "--json")[0])
+    for row in rows:
+        script.has(row, NODE_ROW)
+    ctx.expect([(row["name"], row["home"]) for row in rows] == [("alpha", True), ("beta", False)], f"{rows}")
+    ctx.expect(rows[0]["cpus"] == 1, f"--cpus has no effect: {rows}")
+    job = script.job()
+    wait_until(ctx, lambda: "Passed over" in script.call("why", job.pid)[0], "why names no other node")
+    why = json.loads(script.call("why", job.pid, "--json")[0])
+    script.has(why, WHY)
+    script.has(why["passed_over"][0], WHY_NODE)
+    ctx.expect(why["last_decision"] is None and why["place"] == "home", f"{why}")
+    script.call("migrate", job.pid, "beta", out=" is on beta")
+    script.call("why", job.pid, out="is on beta.*pinned")
+    script.call("migrate", job.pid, "balance", out=" is balanced$")
+    script.ends(job, 7, given=b"\n")
+    script.fails("why", 1, naming="no job")
+    ctx.complaints += ctx.stage.leftover_processes()
+    for name in "alpha", "beta":
+        ctx.complaints += ctx.stage.nodes.pop(name).stop()
 
 
 def case_interface_of_where_a_job_runs(ctx):

@@ -37,5 +37,18 @@ busy_cases = '''
 
 # Cases that spend nearly all of their time waiting for a time-out.
 waiting_cases = '''
-  node_that_asks_for_too_much person_is_told_of_a_broken_link process_that_is_stopped_in_a_sleep_travels
+  many_daemons_join_by_one_address_and_heal_a_partition node_that_asks_for_too_much person_is_told_of_a_broken_link process_that_is_stopped_in_a_sleep_travels
+'''.split()
+
+# Cases that measure the load of the machine. They run after all others, one at a time, and as nobody.
+alone_cases = '''
+  a_node_that_restarts_is_used_again a_process_that_does_io_stays_at_home_or_returns attach_pin_and_balance
+  eight_processes_spread_and_stay guests_yield_to_a_nodes_own_users_and_return jobs_outlive_their_daemon_and_a_dead_node
+  processes_that_share_memory_move_as_one the_demo_shows_a_job_spread
+'''.split()
+
+# Likewise, but they take so long that only the soak runs them.
+long_alone_cases = '''
+  a_process_that_came_home_for_a_call_leaves_again a_python_sweep_uses_both_hosts ffmpeg_encodes_use_both_hosts
+  xz_under_xargs_uses_both_hosts
 '''.split()

@@ -81,7 +81,7 @@ TEST_CASE("wrong arguments are our failure, status 125") {
                                           {"run", "--home", "--local-node", "ls"}, {"run", "--on", "", "ls"},
                                           {"run", "--link", "carrier-pigeon", "ls"}, {"run", "--lanes", "fast", "ls"},
                                           {"run", "--limit", "patience=1", "ls"}, {"run", "--limit=files", "ls"},
-                                          {"node"}, {"nonsense"}, {"node", "--listen", "h:1", "more"},
+                                          {"node", "--listen", ""}, {"nonsense"}, {"node", "--listen", "h:1", "more"},
                                           {"node", "--listen", "h:1", "--without=everything"},
                                           {"syscalls", "--json", "--markdown"}}) {
         auto parsed = parse(words);

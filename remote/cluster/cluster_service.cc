@@ -1,0 +1,117 @@
+#include "remote/cluster/cluster_service.h"
+
+#include "loader/scheduling.h"
+#include "protocol/descriptor_limit.h"
+#include "protocol/monotonic.h"
+#include "remote/cluster/node_fit.h"
+#include "remote/node_log.h"
+
+namespace omx {
+namespace {
+
+using Seconds = std::chrono::duration<double>;
+
+NodeId new_node_id() {
+    std::random_device random;
+    return std::uniform_int_distribution<NodeId>(1)(random);
+}
+
+}  // namespace
+
+ClusterService::ClusterService(const NodeOptions& options, Loop& loop, Sessions sessions)
+    : options_(options),
+      loop_(loop),
+      sessions_(std::move(sessions)),
+      socket_(loop, !options.insecure, std::bind_front(&ClusterService::on_datagram, this)),
+      clients_(loop, std::bind_front(&ClusterService::on_message, this),
+               [this](ClientId client) { member_.balancer().on_disconnect(client); }),
+      member_({new_node_id(), describe_this_node(options), fmt::format("user {}", geteuid())},
+              hooks(describe_this_node(options))) {}
+
+ClusterMember::Hooks ClusterService::hooks(const NodeDescription& own) {
+    auto propose = [this](ClientId client, Proposal proposal) {
+        proposal.own_user_only = !options_.insecure;
+        clients_.send(client, {std::move(proposal)});
+    };
+    auto judge = [own, cpus = cpu_numbers().cpus](const NodeDescription& node) { return judge_fit(node, own, cpus); };
+    return {std::bind_front(&GossipSocket::send, &socket_), propose, node_log, judge};
+}
+
+Status ClusterService::start(int listener) {
+    bool is_asked = options_.listen.empty() || !options_.join.empty() || options_.discover;
+    auto opened = open_sockets(listener);
+    if (!is_asked) return {};  // A lone node takes jobs even if nobody can join it.
+    OMX_TRY(opened);
+    activate();
+    return {};
+}
+
+Status ClusterService::open_sockets(int listener) {
+    Endpoint own{.name = {}, .bytes = sizeof own.name};
+    if (getsockname(listener, reinterpret_cast<sockaddr*>(&own.name), &own.bytes) < 0) return fail_errno("getsockname");
+    if (own.family() == AF_UNIX) return fail("a node in a cluster needs a network address: --listen HOST[:PORT]");
+    OMX_TRY(socket_.bind(own));
+    address_ = UdpAddress::of(own);
+    std::vector<Address> seeds;
+    for (const auto& text : options_.join) {
+        auto seed = Address::parse(text);
+        if (!seed) return fail("--join: " + seed.error().what);
+        if (seed->is_unix || seed->port == 0) return fail(fmt::format("--join: '{}' is not HOST[:PORT]", text));
+        if (!seed->loopback() && address_.is_loopback())
+            return fail(
+                fmt::format("--join: {} can't be reached from loopback, where this node listens: say --insecure "
+                            "and listen on the network",
+                            text));
+        seeds.push_back(*seed);
+    }
+    seeds_.emplace(loop_, std::move(seeds), [this](const UdpAddress& seed) {
+        member_.membership().add_seed(seed);
+        if (member_.membership().peers().empty()) member_.membership().probe(seed, monotonic_seconds());
+    });
+    if (!options_.discover) return {};
+    return discovery_.emplace(loop_, !options_.insecure, socket_, address_, member_.membership()).start();
+}
+
+void ClusterService::activate() {
+    raise_limit_of_files();
+    meter_.emplace();
+    if (auto listens = clients_.listen(); !listens)
+        node_log(fmt::format("{}. This node takes guests but balances no jobs; $OMXSUP_DAEMON names another socket",
+                             listens.error().what));
+    tick();
+}
+
+void ClusterService::tick() {
+    if (!meter_) return;
+    auto load = meter_->measure(sessions_(), monotonic_seconds());
+    next_tick_.ring_in(
+        std::chrono::duration_cast<std::chrono::nanoseconds>(Seconds(member_.tick(load, monotonic_seconds()))));
+    if (seeds_) seeds_->tick(monotonic_seconds());
+    if (discovery_) discovery_->tick(monotonic_seconds());
+}
+
+void ClusterService::leave() {
+    if (meter_) member_.leave(monotonic_seconds());
+}
+
+void ClusterService::on_datagram(const Datagram& datagram, const UdpAddress& from) {
+    if (!meter_) activate();
+    member_.receive(datagram, from, monotonic_seconds());
+}
+
+void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
+    auto& balancer = member_.balancer();
+    if (const auto* report = std::get_if<Report>(&message.body)) {
+        balancer.on_report(client, *report, monotonic_seconds());
+    } else if (const auto* outcome = std::get_if<MoveOutcome>(&message.body)) {
+        balancer.on_outcome(*outcome, monotonic_seconds());
+    } else if (const auto* query = std::get_if<WhyQuery>(&message.body)) {
+        clients_.send(client, {balancer.why(query->pid, monotonic_seconds())});
+    } else if (std::holds_alternative<NodesQuery>(message.body)) {
+        auto list = member_.nodes(monotonic_seconds());
+        list.nodes.front().address = address_.text();
+        clients_.send(client, {std::move(list)});
+    }
+}
+
+}  // namespace omx

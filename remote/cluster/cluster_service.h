@@ -1,0 +1,43 @@
+// The daemon's part in a cluster. It connects a ClusterMember to sockets, timers and measurements.
+#pragma once
+#include "policy/cluster/member.h"
+#include "protocol/alarm.h"
+#include "remote/cluster/discovery.h"
+#include "remote/cluster/load_meter.h"
+#include "remote/cluster/local_clients.h"
+#include "remote/cluster/seed_resolver.h"
+#include "remote/node.h"
+
+namespace omx {
+
+class ClusterService {
+public:
+    using Sessions = std::function<std::vector<HomePid>()>;
+    ClusterService(const NodeOptions&, Loop&, Sessions);
+
+    // `listener` is the node's socket for jobs. A node that was given only --listen waits until another one joins it.
+    Status start(int listener);
+    void leave();
+
+private:
+    Status open_sockets(int listener);
+    void activate();
+    void tick();
+    void on_datagram(const Datagram&, const UdpAddress& from);
+    void on_message(ClientId, const DaemonMessage&);
+    ClusterMember::Hooks hooks(const NodeDescription& own);
+
+    const NodeOptions& options_;
+    Loop& loop_;
+    Sessions sessions_;
+    GossipSocket socket_;
+    UdpAddress address_;
+    LocalClients clients_;
+    ClusterMember member_;
+    std::optional<LoadMeter> meter_;  // It exists once the node is in a cluster.
+    std::optional<SeedResolver> seeds_;
+    std::optional<Discovery> discovery_;
+    Alarm next_tick_{loop_, [this] { tick(); }};
+};
+
+}  // namespace omx

@@ -1,0 +1,34 @@
+// A UDP socket for the datagrams between daemons.
+#pragma once
+#include "protocol/cluster/datagram.h"
+#include "protocol/loop.h"
+
+namespace omx {
+
+class GossipSocket {
+public:
+    using Handler = std::function<void(const Datagram&, const UdpAddress& from)>;
+    // With `own_user_only` it drops every datagram that is not from a socket of our user on this machine.
+    GossipSocket(Loop& loop, bool own_user_only, Handler handler)
+        : loop_(loop), own_user_only_(own_user_only), handler_(std::move(handler)) {}
+    ~GossipSocket() { loop_.unwatch_readable(socket_.get()); }
+    GossipSocket(const GossipSocket&) = delete;
+    GossipSocket& operator=(const GossipSocket&) = delete;
+
+    // Several sockets can be bound to one multicast address.
+    Status bind(const Endpoint&);
+    // Never waits. A datagram that cannot be sent is lost like any other.
+    void send(const UdpAddress&, const Datagram&) const;
+    [[nodiscard]] int fd() const { return socket_.get(); }
+
+private:
+    void on_readable();
+
+    Loop& loop_;
+    bool own_user_only_;
+    Handler handler_;
+    UniqueFd socket_;
+    int family_ = AF_INET;
+};
+
+}  // namespace omx

@@ -1,0 +1,168 @@
+#include "remote/cluster/load_meter.h"
+
+#include <algorithm>
+#include <numeric>
+#include <sstream>
+
+#include "loader/cpu_usage.h"
+#include "loader/memory_left.h"
+#include "loader/scheduling.h"
+#include "loader/task_stat.h"
+#include "loader/task_status.h"
+
+namespace omx {
+namespace {
+
+// Below this share of busy CPUs nothing waits, and busy time is the load.
+constexpr float kSaturated = 0.8F;
+
+double own_cpu_seconds() {
+    timespec used{};
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+    return static_cast<double>(used.tv_sec) + static_cast<double>(used.tv_nsec) / 1e9;
+}
+
+// Rounds of integer arithmetic in a nanosecond. The best of several runs leaves out interrupts.
+float measure_speed() {
+    constexpr int kRuns = 8, kRounds = 100'000;
+    double best = 1;
+    for (int run = 0; run < kRuns; run++) {
+        double start = own_cpu_seconds();
+        std::array<uint64_t, 4> lanes{1, 2, 3, 4};
+        for (int round = 0; round < kRounds; round++) {
+            for (auto& lane : lanes) lane = (lane ^ lane >> 29) * 0x9e3779b97f4a7c15;
+            asm volatile("" : "+r"(lanes[0]), "+r"(lanes[1]), "+r"(lanes[2]), "+r"(lanes[3]));
+        }
+        best = std::min(best, own_cpu_seconds() - start);
+    }
+    return static_cast<float>(std::clamp(kRounds / std::max(best * 1e9, 1.0), 0.01, 100.0));
+}
+
+uint64_t number_after(const std::string& text, std::string_view label) {
+    auto at = text.find(label);
+    return at == std::string::npos ? 0 : std::strtoull(text.c_str() + at + label.size(), nullptr, 10);
+}
+
+std::string stat_of(HomePid pid, HomeTid tid) {
+    return read_proc_file(fmt::format("/proc/{}/task/{}/stat", pid.value, tid.value));
+}
+
+float scan_runnable(const CpuSet& cpus) {
+    float count = 0;
+    for (auto pid : all_processes()) {
+        if (pid.value == getpid()) continue;
+        for (auto tid : tasks_of(pid))
+            if (auto stat = stat_of(pid, tid); is_runnable(stat) && cpus.contains(TaskStat(stat)[TaskStat::last_cpu]))
+                count++;
+    }
+    return count;
+}
+
+}  // namespace
+
+LoadMeter::LoadMeter() : speed_(measure_speed()) {}
+
+NodeState LoadMeter::measure(const std::vector<HomePid>& sessions, double now) {
+    auto own = scheduling_of(HomeTid());
+    auto cpus = own ? own->cpus : CpuSet::below(1);
+    auto stat = read_proc_file("/proc/stat");
+    measure_rarely(now);
+    NodeState node{.load = measure_busy_cpus(stat, cpus),
+                   .speed = speed_,
+                   .cpus = static_cast<uint16_t>(std::max<size_t>(1, cpus.size())),
+                   .free_mib = free_mib_};
+    std::vector<HomePid> tree;
+    for (auto session : sessions) {
+        for (auto worker : children_of(session)) {
+            auto guests = children_of(worker);
+            node.guests += static_cast<uint16_t>(guests.size());
+            tree.push_back(worker);
+            tree.insert(tree.end(), guests.begin(), guests.end());
+        }
+    }
+    auto guests = measure_guests(tree, now);
+    if (node.load >= kSaturated * static_cast<float>(node.cpus)) {
+        float runnable = count_runnable(stat, cpus, now), busy = node.load;
+        node.load = std::max({busy, runnable, guests.runnable});
+        // In a container the guests' rivals may be invisible. The share that the guests get still shows them.
+        if (runnable <= guests.runnable && guests.cpu_each > 0) {
+            float inferred = std::min(busy / guests.cpu_each, node.load + 16 * busy);
+            if (inferred > node.load * 1.15F) node.load = inferred;
+        }
+    }
+    node.outside = std::max(0.0F, node.load - guests.runnable);
+    return node;
+}
+
+float LoadMeter::measure_busy_cpus(const std::string& stat, const CpuSet& cpus) {
+    CpuTicks ticks;
+    online_cpus_ = 0;
+    std::istringstream lines(stat);
+    for (std::string line; std::getline(lines, line) && line.starts_with("cpu");) {
+        if (line.starts_with("cpu ")) continue;
+        online_cpus_++;
+        std::istringstream fields(line.substr(3));
+        uint64_t number = 0, user = 0, nice = 0, system = 0, idle = 0, iowait = 0, irq = 0, softirq = 0;
+        fields >> number >> user >> nice >> system >> idle >> iowait >> irq >> softirq;
+        if (!cpus.contains(number)) continue;
+        uint64_t busy = user + nice + system + irq + softirq;
+        ticks.busy += busy;
+        ticks.all += busy + idle + iowait;
+    }
+    auto before = std::exchange(ticks_, ticks);
+    if (before.all > 0 && ticks.all > before.all && ticks.busy >= before.busy) {
+        float share = static_cast<float>(ticks.busy - before.busy) / static_cast<float>(ticks.all - before.all);
+        busy_cpus_ = std::min(share, 1.0F) * static_cast<float>(cpus.size());
+    }
+    return busy_cpus_;
+}
+
+float LoadMeter::count_runnable(const std::string& stat, const CpuSet& cpus, double now) {
+    if (cpus.size() >= online_cpus_) return std::max(0.0F, static_cast<float>(number_after(stat, "procs_running")) - 1);
+    // Looking at every thread takes long on a big machine, so it gets a fiftieth of one CPU at most.
+    constexpr double kRestPerScan = 50;
+    if (now < next_scan_) return scanned_;
+    double start = own_cpu_seconds();
+    scanned_ = scan_runnable(cpus);
+    next_scan_ = now + kRestPerScan * (own_cpu_seconds() - start);
+    return scanned_;
+}
+
+LoadMeter::Guests LoadMeter::measure_guests(const std::vector<HomePid>& tree, double now) {
+    constexpr double kMinIntervalS = 0.1;
+    Guests guests;
+    std::map<HomeTid, double> running_s;
+    double used_s = 0, steady = 0;
+    for (auto pid : tree) {
+        for (auto tid : tasks_of(pid)) {
+            if (!is_runnable(stat_of(pid, tid))) continue;
+            guests.runnable++;
+            auto times = thread_times(pid, tid);
+            if (!times) continue;
+            running_s[tid] = times->running_s;
+            if (auto before = guests_running_s_.find(tid); before != guests_running_s_.end())
+                used_s += times->running_s - before->second, steady++;
+        }
+    }
+    double interval_s = now - std::exchange(guests_measured_, now);
+    bool is_same_set = steady == guests.runnable && running_s.size() == guests_running_s_.size();
+    if (steady > 0 && is_same_set && interval_s > kMinIntervalS)
+        guests.cpu_each = static_cast<float>(used_s / steady / interval_s);
+    guests_running_s_ = std::move(running_s);
+    return guests;
+}
+
+void LoadMeter::measure_rarely(double now) {
+    constexpr double kSpeedS = 60, kMemoryS = 2;
+    if (now >= next_speed_) {
+        // A CPU that was idle runs slowly at first, so the best figure so far is the true one.
+        speed_ = std::max(speed_, measure_speed());
+        next_speed_ = now + kSpeedS;
+    }
+    if (now < next_memory_) return;
+    next_memory_ = now + kMemoryS;
+    uint64_t available = number_after(read_proc_file("/proc/meminfo"), "MemAvailable:") << 10;
+    free_mib_ = static_cast<uint32_t>(std::min(available, memory_left(HomePid(getpid()))) >> 20);
+}
+
+}  // namespace omx

@@ -1,0 +1,36 @@
+// Measures the load on the CPUs that this daemon may use. docs/cluster.md explains the method.
+#pragma once
+#include <map>
+
+#include "protocol/cluster/datagram.h"
+
+namespace omx {
+
+class LoadMeter {
+public:
+    LoadMeter();
+    // `sessions` are the daemon's children. The result's `outside` is all of the load but the guests'.
+    NodeState measure(const std::vector<HomePid>& sessions, double now);
+
+private:
+    struct CpuTicks {
+        uint64_t busy = 0, all = 0;
+    };
+    struct Guests {
+        float runnable = 0;
+        float cpu_each = 0;  // What a thread that was runnable all the time got. 0: not known.
+    };
+    float measure_busy_cpus(const std::string& stat, const CpuSet&);
+    float count_runnable(const std::string& stat, const CpuSet&, double now);
+    Guests measure_guests(const std::vector<HomePid>&, double now);
+    void measure_rarely(double now);
+
+    CpuTicks ticks_;
+    size_t online_cpus_ = 0;
+    float busy_cpus_ = 0, scanned_ = 0, speed_ = 0;
+    uint32_t free_mib_ = 0;
+    double next_scan_ = 0, next_speed_ = 0, next_memory_ = 0, guests_measured_ = 0;
+    std::map<HomeTid, double> guests_running_s_;
+};
+
+}  // namespace omx

@@ -1,0 +1,35 @@
+// The supervisors and commands that are connected to the daemon's local socket.
+#pragma once
+#include <map>
+
+#include "policy/cluster/process_history.h"
+#include "protocol/cluster/daemon_socket.h"
+
+namespace omx {
+
+class LocalClients {
+public:
+    using OnMessage = std::function<void(ClientId, const DaemonMessage&)>;
+    using OnEnd = std::function<void(ClientId)>;
+    LocalClients(Loop& loop, OnMessage on_message, OnEnd on_end)
+        : loop_(loop), on_message_(std::move(on_message)), on_end_(std::move(on_end)) {}
+    ~LocalClients();
+    LocalClients(const LocalClients&) = delete;
+    LocalClients& operator=(const LocalClients&) = delete;
+
+    Status listen();
+    // Sends nothing to a client that has gone.
+    void send(ClientId, const DaemonMessage&);
+
+private:
+    void on_connection();
+
+    Loop& loop_;
+    OnMessage on_message_;
+    OnEnd on_end_;
+    UniqueFd listener_;
+    std::map<ClientId, DaemonChannel> clients_;
+    ClientId last_ = 0;
+};
+
+}  // namespace omx

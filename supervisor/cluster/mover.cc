@@ -1,0 +1,121 @@
+#include "supervisor/cluster/mover.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <spawn.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+
+#include <csignal>
+
+#include "loader/cpu_usage.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/monotonic.h"
+#include "supervisor/greeting.h"
+#include "supervisor/migrate.h"
+
+namespace omx {
+namespace {
+
+// Where a mover finds its descriptors.
+enum Slot : int { order_slot = 3, messages_slot, stats_slot, trace_slot, tie_slot, first_free_slot };
+
+int if_open(Slot slot) { return fcntl(slot, F_SETFD, FD_CLOEXEC) == 0 ? slot : -1; }
+
+// A node can act as its guests' user. Without --insecure it must therefore be a process of that user.
+Status check_owner(int connection) {
+    constexpr int kLookMs = 5;
+    // The kernel names the owner only once the node has accepted the connection.
+    for (int waited_ms = 0; waited_ms < kConnectMs; waited_ms += kLookMs) {
+        if (auto user = peer_uid(connection))
+            return *user == geteuid() ? Status() : fail(fmt::format("the node belongs to user {}", *user));
+        if (pollfd ended{connection, POLLIN, 0}; poll(&ended, 1, kLookMs) > 0) break;
+    }
+    return fail("the node is no process of this user");
+}
+
+Result<UniqueFd> reach(const Proposal& proposal) {
+    auto address = Address::parse(proposal.node);
+    auto connection = address ? connect_to(*address, kConnectMs) : std::unexpected(address.error());
+    if (connection && proposal.own_user_only) OMX_TRY(check_owner(connection->get()));
+    return connection;
+}
+
+RunOptions job_of(const MoverOrder& order) {
+    return {.lanes = order.lanes ? "auto" : "off",
+            .patience_s = order.patience_s,
+            .grace_s = order.grace_s,
+            .limits = order.limits,
+            .command = {order.program},
+            .balancing = {.daemon = order.daemon,
+                          .by_balancer = true,
+                          .moves = order.moves,
+                          .messages = if_open(messages_slot),
+                          .stats = if_open(stats_slot),
+                          .trace = if_open(trace_slot),
+                          .tie = if_open(tie_slot)}};
+}
+
+MoveOutcome carry_out(const Proposal& proposal, const RunOptions& job) {
+    MoveOutcome outcome{.move = proposal.move};
+    double start = monotonic_seconds();
+    auto reached = proposal.node.empty() ? UniqueFd() : reach(proposal);
+    auto moved = reached ? move_process(HomePid(proposal.pid), proposal.node.empty() ? "home" : proposal.node, job)
+                         : std::unexpected(reached.error());
+    if (moved) {
+        outcome.bytes = static_cast<float>(moved->bytes);
+        outcome.seconds = static_cast<float>(monotonic_seconds() - start);
+        return outcome;
+    }
+    std::string_view error = moved.error().what;
+    outcome.node_fault = !reached || moved.error().code == kNodeDoesNotGreet;
+    if (auto own = fmt::format("process {}: ", proposal.pid); error.starts_with(own)) error.remove_prefix(own.size());
+    outcome.error = error.empty() ? "it failed" : error;
+    return outcome;
+}
+
+}  // namespace
+
+Status start_mover(const MoverSetup& setup) {
+    Bytes bytes;
+    Writer out(bytes);
+    codec::put(out, setup.order);
+    UniqueFd order(memfd_create("omxsup-order", MFD_CLOEXEC));
+    if (!order || write(order.get(), bytes.data(), bytes.size()) != std::ssize(bytes))
+        return fail_errno("can't start a mover");
+    posix_spawn_file_actions_t actions;
+    posix_spawn_file_actions_init(&actions);
+    std::vector<UniqueFd> copies;  // Above the slots, so that filling one slot overwrites no other's source.
+    int slot = order_slot;
+    for (int fd : {order.get(), setup.messages, setup.stats, setup.trace, setup.tie}) {
+        const auto& copy = copies.emplace_back(fcntl(fd, F_DUPFD_CLOEXEC, first_free_slot));
+        if (copy) posix_spawn_file_actions_adddup2(&actions, copy.get(), slot);
+        slot++;
+    }
+    posix_spawnattr_t attributes;
+    posix_spawnattr_init(&attributes);
+    sigset_t none;
+    sigemptyset(&none);
+    posix_spawnattr_setsigmask(&attributes, &none);
+    posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
+    std::string name = "omxsup", argument(kMoverArgument);
+    std::array<char*, 3> words{name.data(), argument.data(), nullptr};
+    // This is the supervisor's own program even after an upgrade has replaced the file.
+    int error = posix_spawn(nullptr, "/proc/self/exe", &actions, &attributes, words.data(), environ);
+    posix_spawnattr_destroy(&attributes);
+    posix_spawn_file_actions_destroy(&actions);
+    return error ? fail_errno("can't start a mover", error) : Status();
+}
+
+int mover_main() {
+    prctl(PR_SET_NAME, "omxsup-mover");
+    auto bytes = read_proc_file(fmt::format("/proc/self/fd/{}", std::to_underlying(order_slot)));
+    close(order_slot);
+    Reader in(std::as_bytes(std::span(bytes)));
+    MoverOrder order;
+    codec::get(in, order);
+    if (!in.finished()) return kExitOurFailure;
+    return tell_daemon({carry_out(order.proposal, job_of(order))}, order.daemon) ? 0 : kExitOurFailure;
+}
+
+}  // namespace omx

@@ -1,0 +1,198 @@
+#include "supervisor/cluster/usage_sampler.h"
+
+#include <algorithm>
+
+#include "loader/cpu_usage.h"
+#include "loader/task_stat.h"
+
+namespace omx {
+namespace {
+
+constexpr int kThreadsField = 20;
+constexpr double kMinIntervalS = 0.2;
+
+double seconds(uint64_t ticks) { return static_cast<double>(ticks) / static_cast<double>(sysconf(_SC_CLK_TCK)); }
+
+double age_of(const TaskStat& stat) {
+    timespec up{};
+    clock_gettime(CLOCK_BOOTTIME, &up);
+    return static_cast<double>(up.tv_sec) + static_cast<double>(up.tv_nsec) / 1e9 - seconds(stat[TaskStat::began]);
+}
+
+double io_field(const std::string& text, std::string_view name) {
+    auto at = text.find(name);
+    return at == std::string::npos ? 0 : std::strtod(text.c_str() + at + name.size(), nullptr);
+}
+
+// The kernel counts only reads and writes. Much system time that page faults do not explain shows other calls.
+double calls_in(double system_s, double cpu_s, double faults) {
+    constexpr double kFaultS = 3e-6, kUsualShare = 0.25, kCallS = 5e-6;
+    return (system_s - faults * kFaultS - cpu_s * kUsualShare) / kCallS;
+}
+
+}  // namespace
+
+void UsageSampler::update(std::vector<BalancedProcess> processes, uint64_t call_bytes, double now) {
+    std::map<HomePid, Entry> entries;
+    uint64_t calls = 0;
+    for (auto& process : processes) {
+        auto known = entries_.extract(process.pid);
+        auto& entry = entries[process.pid] = known ? std::move(known.mapped()) : Entry();
+        bool has_moved = process.node != entry.process.node || process.moves != entry.process.moves;
+        if (has_moved || process.in_transit) entry.last.reset(), entry.report.measured = false;
+        calls += process.calls;
+        entry.process = std::move(process);
+        if (!entry.report.started) entry.report.started = TaskStat(entry.process.pid)[TaskStat::began];
+        if (entry.process.node.empty() && !entry.process.in_transit) sample_at_home(entry, now);
+    }
+    entries_ = std::move(entries);
+    // Bytes are counted for the job, so each call gets the average.
+    if (calls > calls_)
+        bytes_per_call_ = static_cast<float>(call_bytes - call_bytes_) / static_cast<float>(calls - calls_);
+    calls_ = calls;
+    call_bytes_ = call_bytes;
+}
+
+void UsageSampler::sample_at_home(Entry& entry, double now) {
+    auto pid = entry.process.pid;
+    auto text = read_proc_file(fmt::format("/proc/{}/stat", pid.value));
+    TaskStat stat(text);
+    auto& report = entry.report;
+    Counters counters{.time = now,
+                      .user_s = seconds(stat[TaskStat::user]),
+                      .system_s = seconds(stat[TaskStat::system]),
+                      .faults = static_cast<double>(stat[TaskStat::minor_faults])};
+    auto& last = entry.last;
+    if (last && !is_runnable(text) && counters.user_s == last->user_s && counters.system_s == last->system_s) {
+        last->time = now;  // Most processes sleep, and cost one read.
+        report.usage = {};
+        report.measured = true;
+        return;
+    }
+    for (auto tid : tasks_of(pid)) {
+        auto times = thread_times(pid, tid).value_or(ThreadTimes());
+        counters.running_s += times.running_s;
+        counters.runnable_s += times.running_s + times.waiting_s;
+    }
+    auto io = read_proc_file(fmt::format("/proc/{}/io", pid.value));
+    counters.calls = io_field(io, "syscr:") + io_field(io, "syscw:");
+    counters.bytes = io_field(io, "rchar:") + io_field(io, "wchar:");
+    TaskStatus status(pid);
+    counters.sleeps = static_cast<double>(status.number("voluntary_ctxt_switches").value_or(0));
+    report.threads = static_cast<uint32_t>(std::max<uint64_t>(1, stat[kThreadsField]));
+    report.memory_bytes =
+        static_cast<float>(status.number("RssAnon").value_or(0) + status.number("RssShmem").value_or(0)) * 1024;
+    report.busy_s = static_cast<float>(std::min(age_of(stat), std::max(counters.runnable_s, counters.user_s)));
+    report.measured = last && now - last->time >= kMinIntervalS;
+    if (last && report.measured) {
+        report.usage = usage_at_home(*last, counters);
+        // Waiting is counted only when it ends, which is rare on a long run queue. Never having slept is exact.
+        if (is_runnable(text) && counters.sleeps == last->sleeps)
+            report.usage.demand = std::max(report.usage.demand, 1.0F);
+        report.usage.demand = std::min(report.usage.demand, static_cast<float>(report.threads));
+    }
+    last = counters;
+}
+
+ProcessUsage UsageSampler::usage_at_home(const Counters& from, const Counters& to) {
+    double user_s = to.user_s - from.user_s, system_s = to.system_s - from.system_s, ticked_s = user_s + system_s;
+    // The threads' exact times miss those that have ended. The process's are whole, but come in ticks.
+    double cpu_s = std::max(to.running_s - from.running_s, ticked_s - seconds(2));
+    auto rate = [interval_s = to.time - from.time](double amount) { return static_cast<float>(amount / interval_s); };
+    return {.demand = rate(std::max(cpu_s, to.runnable_s - from.runnable_s)),
+            .cpu = rate(cpu_s),
+            .user_cpu = rate(ticked_s > 0 ? cpu_s * user_s / ticked_s : cpu_s),
+            .calls = rate(
+                std::max(to.calls - from.calls, calls_in(system_s - seconds(1), ticked_s, to.faults - from.faults))),
+            .bytes = rate(to.bytes - from.bytes)};
+}
+
+void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now) {
+    auto found = entries_.find(pid);
+    if (found == entries_.end() || found->second.process.node.empty() || text.empty()) return;
+    auto& [process, last, report, shared, is_grouped] = found->second;
+    TaskStat stat{std::string(text)};
+    Counters counters{.time = now,
+                      .user_s = seconds(stat[TaskStat::user]),
+                      .system_s = seconds(stat[TaskStat::system]),
+                      .calls = static_cast<double>(process.calls)};
+    report.threads = static_cast<uint32_t>(std::max<uint64_t>(1, stat[kThreadsField]));
+    report.memory_bytes = static_cast<float>(stat[TaskStat::resident]) * static_cast<float>(sysconf(_SC_PAGESIZE));
+    if (last && now - last->time < kMinIntervalS) return;
+    report.measured = last && !process.in_transit;
+    if (last) {
+        auto rate = [&](double amount) { return static_cast<float>(amount / (now - last->time)); };
+        float user = rate(counters.user_s - last->user_s), cpu = user + rate(counters.system_s - last->system_s);
+        float calls = rate(counters.calls - last->calls);
+        report.usage = {std::max(cpu, is_runnable(text) ? 1.0F : 0.0F), cpu, user, calls, calls * bytes_per_call_};
+    }
+    last = counters;
+}
+
+void UsageSampler::on_remote_maps(HomePid pid, std::string_view text) {
+    auto maps = parse_maps(text);
+    if (auto found = entries_.find(pid); found != entries_.end() && maps) found->second.shared = shared_among(*maps);
+}
+
+bool UsageSampler::take_regrouping_turn(double now) {
+    constexpr double kAgainS = 3;
+    constexpr float kBusy = 0.1F;
+    auto is_due = [&](auto& each) {
+        return each.second.report.usage.demand > kBusy && (!each.second.is_grouped || now >= next_regrouping_);
+    };
+    if (entries_.size() < 2 || std::ranges::none_of(entries_, is_due)) return false;
+    next_regrouping_ = now + kAgainS;
+    for (auto& [pid, entry] : entries_) {
+        entry.is_grouped = true;
+        if (entry.process.node.empty()) entry.shared = shared_among(maps_of(pid));
+    }
+    return true;
+}
+
+// Maps each process that shares memory to the first of its group.
+std::map<HomePid, HomePid> UsageSampler::groups(bool remote) const {
+    std::set<FileId> written;
+    for (const auto& [pid, entry] : entries_)
+        for (const auto& mapping : entry.shared)
+            if (mapping.written) written.insert(mapping.id);
+    SharedMappings mappings;
+    for (const auto& [pid, entry] : entries_)
+        for (const auto& mapping : entry.shared)
+            if (entry.process.node.empty() != remote && written.contains(mapping.id)) mappings[pid].push_back(mapping);
+    std::map<HomePid, HomePid> firsts;
+    while (!mappings.empty()) {
+        auto first = mappings.begin()->first;
+        for (auto member : who_travels_with(first, mappings)) firsts[member] = first;
+    }
+    return firsts;
+}
+
+Report UsageSampler::report() const {
+    auto firsts = groups(false);
+    firsts.merge(groups(true));
+    Report all;
+    for (const auto& [pid, entry] : entries_) {
+        auto& report = all.processes.emplace_back(entry.report);
+        report.pid = pid.value;
+        report.group = firsts.try_emplace(pid, pid).first->second.value;
+        report.program = entry.process.program;
+        report.node = entry.process.node;
+        report.reason = entry.process.reason;
+        report.in_transit = entry.process.in_transit;
+    }
+    return all;
+}
+
+std::vector<HomePid> UsageSampler::remote_processes() const {
+    std::vector<HomePid> pids;
+    for (const auto& [pid, entry] : entries_)
+        if (!entry.process.node.empty() && !entry.process.in_transit) pids.push_back(pid);
+    return pids;
+}
+
+const BalancedProcess* UsageSampler::find(HomePid pid) const {
+    auto found = entries_.find(pid);
+    return found == entries_.end() ? nullptr : &found->second.process;
+}
+
+}  // namespace omx

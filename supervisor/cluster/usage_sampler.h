@@ -1,0 +1,48 @@
+// Turns the counters of a job's processes into the rates that the balancer needs.
+#pragma once
+#include <map>
+
+#include "loader/common_files.h"
+#include "protocol/cluster/daemon_messages.h"
+#include "supervisor/cluster/balancing.h"
+
+namespace omx {
+
+class UsageSampler {
+public:
+    // Replaces the set of processes, and samples those at home. `call_bytes` is what all forwarded calls have carried.
+    void update(std::vector<BalancedProcess>, uint64_t call_bytes, double now);
+    // The node's /proc/PID/stat and /proc/PID/maps of a remote process.
+    void on_remote_stat(HomePid, std::string_view, double now);
+    void on_remote_maps(HomePid, std::string_view);
+    // Whether it is time to look again at which processes share memory.
+    bool take_regrouping_turn(double now);
+
+    [[nodiscard]] Report report() const;
+    [[nodiscard]] std::vector<HomePid> remote_processes() const;
+    [[nodiscard]] const BalancedProcess* find(HomePid) const;
+
+private:
+    struct Counters {
+        double time = 0;
+        double user_s = 0, system_s = 0, running_s = 0, runnable_s = 0;
+        double faults = 0, calls = 0, bytes = 0, sleeps = 0;
+    };
+    struct Entry {
+        BalancedProcess process;
+        std::optional<Counters> last;
+        ProcessReport report;
+        std::vector<SharedMapping> shared;
+        bool is_grouped = false;
+    };
+    static void sample_at_home(Entry&, double now);
+    static ProcessUsage usage_at_home(const Counters& from, const Counters& to);
+    [[nodiscard]] std::map<HomePid, HomePid> groups(bool remote) const;
+
+    std::map<HomePid, Entry> entries_;
+    double next_regrouping_ = 0;
+    uint64_t calls_ = 0, call_bytes_ = 0;
+    float bytes_per_call_ = 0;
+};
+
+}  // namespace omx
