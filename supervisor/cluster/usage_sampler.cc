@@ -10,6 +10,7 @@ namespace {
 
 constexpr int kThreadsField = 20;
 constexpr double kMinIntervalS = 0.2;
+constexpr float kBusy = 0.1F;
 
 double seconds(uint64_t ticks) { return static_cast<double>(ticks) / static_cast<double>(sysconf(_SC_CLK_TCK)); }
 
@@ -136,7 +137,6 @@ void UsageSampler::on_remote_maps(HomePid pid, std::string_view text) {
 
 bool UsageSampler::take_regrouping_turn(double now) {
     constexpr double kAgainS = 3;
-    constexpr float kBusy = 0.1F;
     auto is_due = [&](auto& each) {
         return each.second.report.usage.demand > kBusy && (!each.second.is_grouped || now >= next_regrouping_);
     };
@@ -174,6 +174,8 @@ Report UsageSampler::report() const {
     for (const auto& [pid, entry] : entries_) {
         auto& report = all.processes.emplace_back(entry.report);
         report.pid = pid.value;
+        // It must not become a candidate before it is known which processes would move with it.
+        report.measured &= entry.is_grouped || entries_.size() < 2 || report.usage.demand <= kBusy;
         report.group = firsts.try_emplace(pid, pid).first->second.value;
         report.program = entry.process.program;
         report.node = entry.process.node;

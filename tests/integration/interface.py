@@ -236,7 +236,7 @@ def case_interface_of_a_cluster(ctx):
                             (["--join", "far.invalid"], "--insecure")):
         script.fails("node", "--listen", "127.0.0.1:0", *options, naming=naming)
     other = script.node("beta", env={"OMXSUP_DAEMON": os.path.join(ctx.stage.directory, "beta", "daemon")})
-    script.node("alpha", "--join", other.address, "--cpus", min(os.sched_getaffinity(0)))
+    script.node("alpha", "--join", other.address, "--cpus", str(min(os.sched_getaffinity(0))))
     wait_until(ctx, lambda: "beta" in script.call("nodes")[0], "nodes does not list the other node")
     rows = json.loads(script.call("nodes", "--json")[0])
     for row in rows:

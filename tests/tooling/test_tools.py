@@ -84,6 +84,12 @@ class Lint(InDirectory):
         rejections = {line for line in self.lint(status=1).splitlines() if " rejects " in line}
         self.assertEqual(rejections, {f"{linter} rejects {name}:" for linter, name in mistakes})
 
+    def test_a_mistake_in_a_header_is_found_after_the_header_has_passed(self):
+        self.write("policy/same.h", "inline bool same(int one, int other) { return one == other; }\n")
+        self.lint()
+        self.write("policy/same.h", "inline bool same(int one) { return one == one; }\n")
+        self.assertRegex(self.lint(status=1), r"policy/same.h:1:.*misc-redundant-expression")
+
     def test_the_exemption_follows_a_file_that_moves(self):
         self.lint()
         self.call("git", "mv", self.OLD, "tests/first.py")
