@@ -5,7 +5,8 @@ set -euo pipefail
 omxsup=${1:-omxsup}
 
 cpus=()
-for range in $(awk '/^Cpus_allowed_list:/ { gsub(",", " "); $1 = ""; print }' /proc/self/status); do
+IFS=, read -ra ranges < <(awk '/^Cpus_allowed_list:/ { print $2 }' /proc/self/status)
+for range in "${ranges[@]}"; do
     mapfile -t -O "${#cpus[@]}" cpus < <(seq "${range%-*}" "${range#*-}")
 done
 if [ "${#cpus[@]}" -lt 2 ]; then

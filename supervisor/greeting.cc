@@ -4,6 +4,7 @@
 #include "supervisor/home_clocks.h"
 #include "loader/scheduling.h"
 #include <fstream>
+#include <poll.h>
 #include <sys/utsname.h>
 #include <unistd.h>
 
@@ -18,6 +19,20 @@ std::string first_line(const char* path) {
     std::string line;
     std::getline(file, line);
     return line;
+}
+
+Result<UniqueFd> reach_node(const std::string& text, bool own_user_only) {
+    constexpr int kLookMs = 5;
+    auto address = Address::parse(text);
+    auto connection = address ? connect_to(*address, kConnectMs) : std::unexpected(address.error());
+    if (!connection || !own_user_only) return connection;
+    // The kernel names the owner only once the node has accepted the connection.
+    auto user = peer_uid(connection->get());
+    pollfd ended{connection->get(), POLLIN, 0};
+    for (int waited_ms = 0; !user && waited_ms < kConnectMs && poll(&ended, 1, kLookMs) <= 0; waited_ms += kLookMs)
+        user = peer_uid(connection->get());
+    if (user && *user == geteuid()) return connection;
+    return fail(fmt::format("node {} is no process of this user", text));
 }
 
 Hello hello_of_home(std::string command) {

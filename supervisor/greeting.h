@@ -12,6 +12,9 @@ constexpr int kNodeDoesNotGreet = EHOSTDOWN;
 // Of a file of /proc; empty if there is none.
 std::string first_line(const char* path);
 
+// Connects without a greeting. A node can act as its guests' user, so `own_user_only` insists that it is a process of ours.
+Result<UniqueFd> reach_node(const std::string& address, bool own_user_only);
+
 Hello hello_of_home(std::string command);
 // Exchanges hellos, and tells the node what the clocks show here. `node` is the address, for the error, which is one
 // sentence for a person.

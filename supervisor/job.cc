@@ -37,7 +37,9 @@ Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loo
         p.balanced = !setup_.daemon.empty();
         p.moves = setup_.moves;
     }
-    if (!setup_.daemon.empty()) start_balancing(setup_.daemon);
+    if (setup_.daemon.empty()) return;
+    known_names_.do_without();                   // a user has 128 inotify instances, and a balanced job may have more supervisors
+    start_balancing(setup_.daemon);
 }
 
 Job::~Job() = default;

@@ -21,6 +21,8 @@ namespace omx {
 
 class KnownNames {
 public:
+    // Tells the node no names, and so uses none of the user's inotify instances.
+    void do_without() { gave_up_ = true; }
     // A process that sees what we see has asked this, in that working directory.
     void asked(std::string_view path, const std::string& directory, const NameQuestion&);
     bool in_use() const { return static_cast<bool>(changes_); }

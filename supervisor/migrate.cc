@@ -27,11 +27,15 @@ Result<MovedFrame> move_to_other_node(HomePid pid, const std::string& to, RunOpt
 }
 
 // A name is that of a node in the cluster, or else a host's.
-std::string address_of(const std::string& place) {
+Result<std::string> address_of(const std::string& place) {
     if (Address::parse(place)) return place;
     auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
     auto named = std::ranges::find_if(nodes, [&](auto& node) { return node.name == place && node.unusable.empty(); });
-    return named == nodes.end() || named->is_home ? with_default_port(place) : named->address;
+    if (named == nodes.end() || named->is_home) return with_default_port(place);
+    // A daemon on loopback has only its user's nodes, but another user can forge a datagram's sender there.
+    auto own = Address::parse(nodes.front().address);
+    if (own && own->loopback()) OMX_TRY(reach_node(named->address, true));
+    return named->address;
 }
 
 Result<MovedFrame> hand_to_balancer(HomePid pid, RunOptions job) {
@@ -56,10 +60,15 @@ Result<MovedFrame> move(const MoveOptions& o) {
 Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOptions& job) {
     bool by_balancer = job.balancing.by_balancer;
     if (to == "home") return ask_to_move(pid, Wish::home, {}, by_balancer);
-    if (!by_balancer && !job_of(pid)) return move_to_other_node(pid, address_of(to), job);
+    if (!by_balancer && !job_of(pid)) {
+        auto node = address_of(to);
+        return node ? move_to_other_node(pid, *node, job) : std::unexpected(node.error());
+    }
     auto moved = ask_to_move(pid, Wish::away, to, by_balancer);
     if (!moved || moved->step != MovedFrame::Step::other_node) return moved;
-    auto node = Address::parse(moved->text) ? moved->text : address_of(to);
+    auto found = Address::parse(moved->text) ? moved->text : address_of(to);
+    if (!found) return std::unexpected(found.error());
+    auto& node = *found;
     if (node != to && node != moved->text) return move_process(pid, node, job);       // it may be its job's node after all
     auto address = Address::parse(node);
     auto connection = address ? connect_to(*address, kConnectMs) : std::unexpected(address.error());

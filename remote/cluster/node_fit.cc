@@ -9,7 +9,7 @@ namespace omx {
 
 NodeDescription describe_this_node(const NodeOptions& options) {
     NodeDescription node{.name = printable(node_name(options).substr(0, kMaxNodeNameBytes)), .cpu = cpu_features()};
-    (void)change_features(node.cpu, options.test_cpu);
+    if (auto changed = change_features(node.cpu, options.test_cpu); !changed) node.cpu = cpu_features();
     if (auto own = scheduling_of(HomeTid()); own && !options.all_cpus) node.lent_cpus = own->cpus.words();
     node.lent_cpus.resize(std::min(node.lent_cpus.size(), kMaxLentCpuWords));
     return node;

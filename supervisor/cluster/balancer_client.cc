@@ -1,5 +1,7 @@
 #include "supervisor/cluster/balancer_client.h"
 
+#include <algorithm>
+
 #include "protocol/monotonic.h"
 
 namespace omx {

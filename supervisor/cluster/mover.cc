@@ -1,7 +1,6 @@
 #include "supervisor/cluster/mover.h"
 
 #include <fcntl.h>
-#include <poll.h>
 #include <spawn.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -22,25 +21,6 @@ enum Slot : int { order_slot = 3, messages_slot, stats_slot, trace_slot, tie_slo
 
 int if_open(Slot slot) { return fcntl(slot, F_SETFD, FD_CLOEXEC) == 0 ? slot : -1; }
 
-// A node can act as its guests' user. Without --insecure it must therefore be a process of that user.
-Status check_owner(int connection) {
-    constexpr int kLookMs = 5;
-    // The kernel names the owner only once the node has accepted the connection.
-    for (int waited_ms = 0; waited_ms < kConnectMs; waited_ms += kLookMs) {
-        if (auto user = peer_uid(connection))
-            return *user == geteuid() ? Status() : fail(fmt::format("the node belongs to user {}", *user));
-        if (pollfd ended{connection, POLLIN, 0}; poll(&ended, 1, kLookMs) > 0) break;
-    }
-    return fail("the node is no process of this user");
-}
-
-Result<UniqueFd> reach(const Proposal& proposal) {
-    auto address = Address::parse(proposal.node);
-    auto connection = address ? connect_to(*address, kConnectMs) : std::unexpected(address.error());
-    if (connection && proposal.own_user_only) OMX_TRY(check_owner(connection->get()));
-    return connection;
-}
-
 RunOptions job_of(const MoverOrder& order) {
     return {.lanes = order.lanes ? "auto" : "off",
             .patience_s = order.patience_s,
@@ -59,7 +39,7 @@ RunOptions job_of(const MoverOrder& order) {
 MoveOutcome carry_out(const Proposal& proposal, const RunOptions& job) {
     MoveOutcome outcome{.move = proposal.move};
     double start = monotonic_seconds();
-    auto reached = proposal.node.empty() ? UniqueFd() : reach(proposal);
+    auto reached = proposal.node.empty() ? UniqueFd() : reach_node(proposal.node, proposal.own_user_only);
     auto moved = reached ? move_process(HomePid(proposal.pid), proposal.node.empty() ? "home" : proposal.node, job)
                          : std::unexpected(reached.error());
     if (moved) {

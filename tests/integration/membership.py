@@ -94,15 +94,17 @@ def case_a_daemon_drops_strange_datagrams_and_other_users(ctx):
         chance = random.Random(ctx.stage.seed)
         with socket.socket(type=socket.SOCK_DGRAM) as stranger:
             for size in (0, 1, 6, 100, 1399, 1400, 1401, 60_000) * 20:
-                stranger.sendto((chance.choice([b"", b"OMXG\1\0"]) + chance.randbytes(size))[:size], ("127.0.0.1", 7117))
+                datagram = chance.choice([b"", b"OMXG\1\0"]) + chance.randbytes(size)
+                stranger.sendto(datagram[:size], ("127.0.0.1", 7117))
         other = User("daemon")
-        words = [shutil.copy(ctx.stage.omxsup, ctx.stage.directory + "/copy"), "node", "--listen=127.0.0.1:0", "--join=127.0.0.1", "--name=intruder"]
+        program = shutil.copy(ctx.stage.omxsup, ctx.stage.directory + "/copy")
+        words = [program, "node", "--listen=127.0.0.1:0", "--join=127.0.0.1", "--name=intruder"]
         cluster.keep(Daemon(ctx.stage, words, {}, preexec_fn=other.become))
         # This one asks later than the other user's, so both have been heard once it is known.
         cluster.daemon("--listen=127.0.0.1:0", "--join=127.0.0.1", "--name=own", OMXSUP_DAEMON="@own")
         names = await_value(cluster.usable_nodes, lambda known: "own" in known, "the user's own node")
         ctx.expect(names == ["here", "own"], f"the cluster has {names}")
-        asked = subprocess.run([words[0], "nodes"], env={"OMXSUP_DAEMON": f"@omxsup-daemon/{ctx.user.uid}"},
+        asked = subprocess.run([program, "nodes"], env={"OMXSUP_DAEMON": f"@omxsup-daemon/{ctx.user.uid}"},
                                preexec_fn=other.become, capture_output=True)
         ctx.expect(asked.returncode == 125 and not asked.stdout, f"another user is told {asked}")
         ctx.expect(daemon.stop() == 0, "the daemon has not survived")
