@@ -42,7 +42,7 @@ void Balancer::decide(double now) {
     expire_moves(now);
     if (now >= next_watch_) watch_hosts(now);
     auto home = ledger_.current();
-    bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = home.load});
+    bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = ledger_.lasting_load()});
     if (home.leaving || history_.all().empty() || (!is_busy && !has_away_)) return;
     auto snapshot = take_snapshot(view_, moves_, history_, now);
     std::erase_if(snapshot.groups, [](auto& group) { return !group.held.empty(); });

@@ -30,8 +30,10 @@ std::vector<Site> ClusterView::sites(double now) const {
     auto home = ledger_.current();
     std::vector<Site> sites;
     sites.reserve(membership_.peers().size() + 1);
-    sites.push_back(
-        {.id = self_, .cpus = static_cast<float>(home.cpus), .load = home.load, .peak_load = ledger_.peak_load()});
+    sites.push_back({.id = self_,
+                     .cpus = static_cast<float>(home.cpus),
+                     .load = ledger_.lasting_load(),
+                     .peak_load = ledger_.peak_load()});
     for (const auto& peer : membership_.peers()) {
         bool fits = !peer.fit || peer.fit->obstacle.empty();
         float hidden = load_elsewhere(peer);

@@ -27,16 +27,25 @@ float LoadLedger::claimed_load() const {
     return sum;
 }
 
+// Only load that lasts counts as the node's own users. A short command moves no process.
+float LoadLedger::lasting_outside() const {
+    return samples_.empty() ? 0 : std::ranges::min(samples_, {}, &Sample::outside).outside;
+}
+
+float LoadLedger::lasting_load() const {
+    float load = latest_.load;
+    if (samples_.size() >= kMedianOf) {
+        auto balanced = [last = samples_.rbegin()](int age) { return last[age].load - last[age].outside; };
+        float median = std::clamp(balanced(0), std::min(balanced(1), balanced(2)), std::max(balanced(1), balanced(2)));
+        load = median + lasting_outside();
+    }
+    return std::max(0.0F, load + claimed_load());
+}
+
 NodeLoad LoadLedger::current() const {
     auto node = latest_;
-    if (samples_.size() >= kMedianOf) {
-        auto last = samples_.rbegin();
-        node.load =
-            std::clamp(last[0].load, std::min(last[1].load, last[2].load), std::max(last[1].load, last[2].load));
-    }
-    // Only load that lasts counts as the node's own users. A short command evicts no guest.
-    for (const auto& sample : samples_) node.outside = std::min(node.outside, sample.outside);
-    node.load = std::max(0.0F, node.load + claimed_load());
+    node.load = std::max(lasting_load(), node.load + claimed_load());
+    node.outside = lasting_outside();
     float free_mib = static_cast<float>(node.free_mib);
     for (const auto& [key, granted] : claims_)
         if (granted.claim.arrives) free_mib -= granted.claim.memory_mib;
@@ -60,7 +69,7 @@ bool LoadLedger::grant(NodeId home, const Claim& claim, double now) {
     bool squeezes_users = has_own_users(node.outside) &&
                           is_overloaded({.cpus = static_cast<float>(node.cpus), .load = node.load + claim.demand});
     bool has_room = !node.leaving && !squeezes_users && claim.memory_mib <= static_cast<float>(node.free_mib);
-    bool is_worthwhile = claim.arrives ? has_room && node.load <= claim.bound : node.load >= claim.bound;
+    bool is_worthwhile = claim.arrives ? has_room && node.load <= claim.bound : lasting_load() >= claim.bound;
     if (!is_worthwhile || claims_.size() >= kMaxClaims) return false;
     reserve(home, claim, now);
     return true;

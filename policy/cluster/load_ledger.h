@@ -14,8 +14,10 @@ public:
 
     // `measured.load` and `measured.outside` are raw samples.
     void record(const NodeLoad& measured, double now);
-    // Smoothed, and as if every granted move were over.
+    // All three are as if every granted move were over. A move has to pay off with the lasting load at its source and
+    // the current one at its target, which is never lower. So a stray sample can delay a move, but not cause one.
     [[nodiscard]] NodeLoad current() const;
+    [[nodiscard]] float lasting_load() const;
     [[nodiscard]] float peak_load() const;
 
     // Counts the move at once if it is still worthwhile. This keeps stale gossip from causing a herd.
@@ -36,6 +38,7 @@ private:
         double expires;
     };
     [[nodiscard]] float claimed_load() const;
+    [[nodiscard]] float lasting_outside() const;
 
     NodeLoad latest_;
     std::deque<Sample> samples_;
