@@ -114,7 +114,9 @@ std::vector<GossipEntry> Membership::freshest(double now) const {
 
 void Membership::receive(const Datagram& datagram, const UdpAddress& from, double now) {
     if (datagram.sender == self_) {
+        // The address is our own, so whoever gossip has placed there is our former self.
         std::erase(seeds_, from);
+        if (auto former = by_address_.find(from); former != by_address_.end()) remove(by_id_.at(former->second));
         return;
     }
     bool is_new = !by_id_.contains(datagram.sender);
