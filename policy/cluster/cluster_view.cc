@@ -16,8 +16,7 @@ float relative_speed(float speed, float homes) {
 }
 
 float usable_cpus(const Peer& peer) {
-    bool is_confined = peer.fit && peer.fit->usable_cpus > 0 && peer.fit->usable_cpus < peer.load.cpus;
-    return static_cast<float>(is_confined ? peer.fit->usable_cpus : peer.load.cpus);
+    return peer.usable_cpus > 0 ? std::min(peer.usable_cpus, peer.load.cpus) : peer.load.cpus;
 }
 
 float load_elsewhere(const Peer& peer) {
@@ -35,7 +34,6 @@ std::vector<Site> ClusterView::sites(double now) const {
                      .load = ledger_.lasting_load(),
                      .peak_load = ledger_.peak_load()});
     for (const auto& peer : membership_.peers()) {
-        bool fits = !peer.fit || peer.fit->obstacle.empty();
         float hidden = load_elsewhere(peer);
         sites.push_back({.id = peer.id,
                          .cpus = usable_cpus(peer),
@@ -45,7 +43,7 @@ std::vector<Site> ClusterView::sites(double now) const {
                          .round_trip_s = peer.round_trip_s > 0 ? peer.round_trip_s : kUnknownRoundTripS,
                          .free_bytes = static_cast<float>(peer.load.free_mib) * kMib,
                          .age_s = static_cast<float>(now - peer.measured),
-                         .usable = fits && !peer.load.leaving && membership_.is_fresh(peer, now)});
+                         .usable = peer.fits && !peer.load.leaving && membership_.is_fresh(peer, now)});
     }
     for (const auto& [id, experience] : experiences_) {
         auto index = site_of(id);
@@ -84,7 +82,7 @@ std::string ClusterView::why_unusable(const Peer& peer, double now) const {
     if (peer.load.leaving) return "it has been stopped";
     if (!membership_.is_fresh(peer, now))
         return fmt::format("there is no news of it for {:.0f} s", now - peer.measured);
-    if (peer.fit && !peer.fit->obstacle.empty()) return peer.fit->obstacle;
+    if (!peer.fits) return peer.fit->obstacle;
     auto found = experiences_.find(peer.id);
     if (found == experiences_.end() || found->second.barred_until <= now) return {};
     return fmt::format("{}; it is tried again in {:.0f} s", found->second.reason, found->second.barred_until - now);

@@ -24,6 +24,12 @@ void note_round_trip(Peer& peer, uint64_t sent_us, double now) {
         peer.round_trip_s = peer.round_trip_s > 0 ? std::min(sample, peer.round_trip_s * kRise) : sample;
 }
 
+void note_fit(Peer& peer, NodeFit fit) {
+    peer.usable_cpus = static_cast<uint16_t>(std::min<size_t>(fit.usable_cpus, UINT16_MAX));
+    peer.fits = fit.obstacle.empty();
+    peer.fit = std::make_unique<NodeFit>(std::move(fit));
+}
+
 }  // namespace
 
 Membership::Membership(NodeId self, uint64_t seed, SendDatagram send, Judge judge, size_t max_peers)
@@ -121,7 +127,7 @@ void Membership::receive(const Datagram& datagram, const UdpAddress& from, doubl
     }
     bool is_new = !by_id_.contains(datagram.sender);
     auto* peer = update(datagram.sender, from, datagram.load, now, true);
-    if (peer && !peer->fit) peer->fit = std::make_unique<NodeFit>(judge_(datagram.description));
+    if (peer && !peer->fit) note_fit(*peer, judge_(datagram.description));
     if (const auto* reply = std::get_if<Reply>(&datagram.body)) {
         if (peer) note_round_trip(*peer, reply->sent_us, now);
         if (is_new && peers_.size() < kMaxGossipEntries) gossip(from, now);

@@ -28,6 +28,9 @@ struct Peer {
     float round_trip_s = 0;     // 0: not measured yet.
     double measured = kNever;   // When the node took these figures.
     double contacted = kNever;  // When a datagram last came from the node itself.
+    // Copied from `fit`, because following that pointer for every peer would be most of the cost of a decision.
+    uint16_t usable_cpus = 0;
+    bool fits = true;
     std::unique_ptr<NodeFit> fit;
 };
 

@@ -102,13 +102,15 @@ float mean_pressure(std::span<const Site> sites) {
 
 std::optional<PlannedMove> best_move(const Workload& work, std::span<const Site> sites, std::span<size_t> targets) {
     std::optional<PlannedMove> best;
-    float least = 0;
+    const auto& from = sites[work.site];
+    // Only a process that yields goes to another node without a gain. Home is the first target, and is always assessed.
+    float least = must_yield(work, from) ? INFINITY : slowdown(work, sites, work.site, from.load);
     for (auto target : targets) {
         if (target == work.site) continue;
+        float time = slowdown(work, sites, target, sites[target].load + work.demand);
+        if (target != kHomeSite && time >= least) continue;
         auto assessment = assess(work, sites, target);
         if (!is_move(assessment.reason)) continue;
-        float time = slowdown(work, sites, target, sites[target].load + work.demand);
-        if (best && time >= least) continue;
         best = {.target = target, .assessment = assessment};
         least = time;
     }
