@@ -11,7 +11,6 @@ constexpr float kHalfThread = 0.5F;
 constexpr float kMinDemand = 0.5F;
 constexpr float kCallHandlingS = 20e-6F;
 constexpr float kFixedCostS = 0.05F;
-constexpr float kGainOverCost = 2;
 // Seconds of waiting for home in each CPU second. The gap between the two keeps a process from bouncing.
 constexpr float kMaxIoToLeave = 0.5F, kMaxIoToStayAway = 1;
 // A process at home is safe from a node's failure and frees that node. This share of its time is what that is worth.
@@ -69,7 +68,8 @@ MoveReason judge(const Workload& work, std::span<const Site> sites, size_t targe
     } else {
         if (!is_overloaded(from) && !goes_home) return MoveReason::not_overloaded;
         if (slowdown(work, sites, target, to.load + work.demand + kHalfThread) >= here) return MoveReason::no_gain;
-        if (numbers.gain_s <= kGainOverCost * numbers.cost_s) return MoveReason::too_costly;
+        // The processes that stay behind gain too, which is the margin for a wrong guess of the remaining time.
+        if (numbers.gain_s <= numbers.cost_s) return MoveReason::too_costly;
     }
     return work.resident ? MoveReason::resident : wanted;
 }
@@ -210,7 +210,7 @@ std::string_view describe(MoveReason reason) {
         case MoveReason::no_gain:
             return "it would run no faster there";
         case MoveReason::too_costly:
-            return "the gain is less than twice the cost of the move";
+            return "the gain is less than the cost of the move";
         case MoveReason::resident:
             return "it has moved only a moment ago";
     }
