@@ -40,6 +40,7 @@ Balancer::Balancer(NodeId self, std::string owner, Membership& membership, LoadL
 
 void Balancer::decide(double now) {
     expire_moves(now);
+    moves_.repeat_unanswered();
     if (now >= next_watch_) watch_hosts(now);
     auto home = ledger_.current();
     bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = ledger_.lasting_load()});

@@ -21,6 +21,7 @@ public:
     void on_outcome(const Outcome&, double now);
 
     [[nodiscard]] float demand_at_home() const { return history_.demand_at_home(); }
+    [[nodiscard]] bool has_moves() const { return !moves_.all().empty(); }
     [[nodiscard]] const ClusterView& view() const { return view_; }
     Explanation why(int32_t pid, double now);
 

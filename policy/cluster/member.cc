@@ -22,8 +22,8 @@ double ClusterMember::tick(NodeLoad measured, double now) {
     ledger_.record(measured, now);
     membership_.tick(now);
     balancer_.decide(now);
-    return std::max(measured.load, ledger_.current().load) > kIdleLoad || ledger_.has_claims() ? kBusyTickS
-                                                                                               : kIdleTickS;
+    bool is_busy = ledger_.current().load > kIdleLoad || ledger_.has_claims() || balancer_.has_moves();
+    return is_busy ? kBusyTickS : kIdleTickS;
 }
 
 void ClusterMember::receive(const Datagram& datagram, const UdpAddress& from, double now) {

@@ -20,6 +20,12 @@ void MoveTracker::begin(Move planned, double now) {
     }
 }
 
+void MoveTracker::repeat_unanswered() {
+    for (const auto& [number, move] : moves_)
+        for (const auto* end : {&move.source, &move.target})
+            if (!end->granted) send_(end->address, end->claim);
+}
+
 bool MoveTracker::awaits(NodeId from, uint64_t number) const {
     auto found = moves_.find(number);
     if (found == moves_.end()) return false;

@@ -27,6 +27,8 @@ public:
 
     // Claims both ends. The claims' `move` fields are set here.
     void begin(Move, double now);
+    // A claim or its verdict may have been lost. A node counts a repeated claim once.
+    void repeat_unanswered();
     // Returns the move if that was the last answer that it needed.
     Move* on_granted(NodeId from, uint64_t move, double now);
     // Ends a move, and settles its claims.
