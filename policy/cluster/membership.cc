@@ -6,7 +6,8 @@ namespace omx {
 namespace {
 
 constexpr double kRoundS = 1;
-constexpr double kFreshS = 10, kFreshPerPeerS = 0.1;
+// The mean age of an entry grows by one round for every kMaxGossipEntries peers. The limit grows five times as fast.
+constexpr double kFreshS = 10, kFreshPerPeerS = 5 * kRoundS / kMaxGossipEntries;
 constexpr double kForgetS = 24 * 3600;
 // A node with several addresses keeps the one that it was last heard from for this long.
 constexpr double kKeepAddressS = 60;
