@@ -256,3 +256,5 @@ foreach name : cases
     test(title, python, args: arguments, depends: case_programs, suite: suites, timeout: 300)
   endif
 endforeach
+
+subdir('simulator')

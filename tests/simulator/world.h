@@ -1,0 +1,93 @@
+// Machines that share their CPUs equally among runnable threads, and the jobs on them. It makes no decisions.
+#pragma once
+#include <deque>
+#include <limits>
+
+#include "tests/simulator/clock.h"
+#include "tests/simulator/random.h"
+
+namespace omx::sim {
+
+constexpr double kLatencyS = 100e-6;
+constexpr double kLinkBytesPerS = 125e6;
+
+// One process, or several that share memory. Each has one thread.
+struct Program {
+    double work_s = std::numeric_limits<double>::infinity();  // CPU time at speed 1.
+    unsigned processes = 1;
+    double memory_bytes = 10e6;
+    double calls_per_cpu_s = 0;  // Away from home, each one waits for a round trip.
+};
+
+struct Job {
+    size_t id = 0;
+    Program program;
+    size_t home = 0, node = 0;
+    double started = 0;
+    double done_s = 0, cpu_s = 0, runnable_s = 0;  // As of the last update of its machine.
+    unsigned moves = 0;
+    bool moving = false, ended = false;
+
+    [[nodiscard]] bool is_away() const { return node != home; }
+    // The mean number of its threads that are runnable.
+    [[nodiscard]] double demand() const;
+};
+
+struct Machine {
+    unsigned cpus = 1;
+    double speed = 1;
+    double outside = 0;      // Runnable threads that belong to no job.
+    double guest_share = 1;  // Guests get only this part of their CPU time, for a reason that no load shows.
+    bool rejects_moves = false;
+};
+
+class World {
+public:
+    using OnJob = std::function<void(Job&)>;
+    using OnMoveEnd = std::function<void(bool moved)>;
+
+    World(const std::vector<Machine>&, uint64_t seed);
+    World(const World&) = delete;
+    World& operator=(const World&) = delete;
+
+    Job& start(size_t home, const Program& = {});
+    void end(Job&);
+    // The job keeps running at the source until the move is over.
+    void move(Job&, size_t target, OnMoveEnd);
+    void change(size_t node, const Machine&);
+    void change(Job&, const Program&);
+    // Brings the counters of the node's jobs up to the present.
+    void update(size_t node);
+
+    [[nodiscard]] size_t size() const { return nodes_.size(); }
+    [[nodiscard]] const Machine& machine(size_t node) const { return nodes_[node].machine; }
+    [[nodiscard]] const std::vector<Job*>& jobs_on(size_t node) const { return nodes_[node].jobs; }
+    [[nodiscard]] const std::deque<Job>& jobs() const { return jobs_; }
+    [[nodiscard]] double load(size_t node) const;
+    // The integral of the load over time, as of the last update.
+    [[nodiscard]] double load_seconds(size_t node) const { return nodes_[node].load_seconds; }
+    [[nodiscard]] size_t moves() const { return moves_; }
+    [[nodiscard]] size_t failed_moves() const { return failed_moves_; }
+
+    Clock clock;
+    Random random;
+    std::vector<OnJob> on_start, on_end;
+
+private:
+    struct Node {
+        Machine machine;
+        std::vector<Job*> jobs;
+        double updated = 0, load_seconds = 0;
+        uint64_t version = 0;  // A change of the node makes its scheduled end of a job obsolete.
+    };
+    [[nodiscard]] double cpu_rate(const Job&, double load) const;
+    void add(Job&, size_t node);
+    void remove(Job&);
+    void schedule_next_end(size_t node);
+
+    std::vector<Node> nodes_;
+    std::deque<Job> jobs_;
+    size_t moves_ = 0, failed_moves_ = 0;
+};
+
+}  // namespace omx::sim
