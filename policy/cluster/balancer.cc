@@ -40,9 +40,10 @@ Balancer::Balancer(NodeId self, std::string owner, Membership& membership, LoadL
 
 void Balancer::decide(double now) {
     expire_moves(now);
+    moves_.repeat_unanswered();
     if (now >= next_watch_) watch_hosts(now);
     auto home = ledger_.current();
-    bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = home.load});
+    bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = ledger_.lasting_load()});
     if (home.leaving || history_.all().empty() || (!is_busy && !has_away_)) return;
     auto snapshot = take_snapshot(view_, moves_, history_, now);
     std::erase_if(snapshot.groups, [](auto& group) { return !group.held.empty(); });
@@ -147,8 +148,8 @@ void Balancer::on_report(ClientId client, const Report& report, double now) {
     for (auto [record, node] : history_.update(client, report, now)) {
         const auto* peer = membership_.find(node);
         auto reason = "it came home: " + record->report.reason;
-        hooks_.log(fmt::format("process {} ({}) of {} left {}: {}", record->report.pid,
-                               base_name(record->report.program), owner_, view_.name_of(node), reason));
+        hooks_.log(fmt::format("process {} ({}) of {} came home from {}: {}", record->report.pid,
+                               base_name(record->report.program), owner_, view_.name_of(node), record->report.reason));
         if (peer && !peer->load.leaving) record->back_off(reason, kAfterReturnS, now);
     }
 }

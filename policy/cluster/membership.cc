@@ -6,7 +6,8 @@ namespace omx {
 namespace {
 
 constexpr double kRoundS = 1;
-constexpr double kFreshS = 10, kFreshPerPeerS = 0.1;
+// The mean age of an entry grows by one round for every kMaxGossipEntries peers. The limit grows five times as fast.
+constexpr double kFreshS = 10, kFreshPerPeerS = 5 * kRoundS / kMaxGossipEntries;
 constexpr double kForgetS = 24 * 3600;
 // A node with several addresses keeps the one that it was last heard from for this long.
 constexpr double kKeepAddressS = 60;
@@ -22,6 +23,12 @@ void note_round_trip(Peer& peer, uint64_t sent_us, double now) {
     float sample = std::max(kLeastS, static_cast<float>(microseconds(now) - sent_us) / 1e6F);
     if (sample < kMostS)
         peer.round_trip_s = peer.round_trip_s > 0 ? std::min(sample, peer.round_trip_s * kRise) : sample;
+}
+
+void note_fit(Peer& peer, NodeFit fit) {
+    peer.usable_cpus = static_cast<uint16_t>(std::min<size_t>(fit.usable_cpus, UINT16_MAX));
+    peer.fits = fit.obstacle.empty();
+    peer.fit = std::make_unique<NodeFit>(std::move(fit));
 }
 
 }  // namespace
@@ -114,12 +121,14 @@ std::vector<GossipEntry> Membership::freshest(double now) const {
 
 void Membership::receive(const Datagram& datagram, const UdpAddress& from, double now) {
     if (datagram.sender == self_) {
+        // The address is our own, so whoever gossip has placed there is our former self.
         std::erase(seeds_, from);
+        if (auto former = by_address_.find(from); former != by_address_.end()) remove(by_id_.at(former->second));
         return;
     }
     bool is_new = !by_id_.contains(datagram.sender);
     auto* peer = update(datagram.sender, from, datagram.load, now, true);
-    if (peer && !peer->fit) peer->fit = std::make_unique<NodeFit>(judge_(datagram.description));
+    if (peer && !peer->fit) note_fit(*peer, judge_(datagram.description));
     if (const auto* reply = std::get_if<GossipReply>(&datagram.body)) {
         if (peer) note_round_trip(*peer, reply->sent_us, now);
         if (is_new && peers_.size() < kMaxGossipEntries) gossip(from, now);

@@ -253,7 +253,7 @@ def case_process_of_no_job_is_moved(ctx):
     read_line(process.stdout.fileno(), ctx.stage.timeout_s)
     node = ctx.stage.node()
     err = refused(ctx, "migrate", process.pid, "testnode")
-    ctx.expect(b"in no job" in err, f"it doesn't say why: {err!r}")
+    ctx.expect(b"host 'testnode' can't be looked up" in err, f"it doesn't say why: {err!r}")
     ask(ctx, "migrate", process.pid, node.address)
     ctx.expect(place_of(ctx, process.pid) == "testnode", "it isn't on the node")
     ask(ctx, "detach", process.pid)

@@ -21,7 +21,7 @@ from hosts import as_user, node_on_another_host
 
 
 def case_arguments_that_make_no_sense(ctx):
-    for line in "", "run", "run --nonsense true", "run --home --local-node true", "node", "fly":
+    for line in "", "run", "run --nonsense true", "run --home --local-node true", "node --listen", "fly":
         ctx.expect_failure([ctx.stage.omxsup, *line.split()], 125)
     ctx.expect_failure([ctx.stage.omxsup, "run", "--on=nonsense", "true"], 125)
 
