@@ -15,6 +15,9 @@ float relative_speed(float speed, float homes) {
     return ratio < kSame && ratio * kSame > 1 ? 1 : ratio;
 }
 
+// A shell that starts short commands overlaps with them on the run queue. Such a fraction must not tip a decision.
+float whole_threads(float load) { return load > 1 ? std::floor(load + 0.25F) : load; }
+
 float usable_cpus(const Peer& peer) {
     return peer.usable_cpus > 0 ? std::min(peer.usable_cpus, peer.load.cpus) : peer.load.cpus;
 }
@@ -31,7 +34,7 @@ std::vector<Site> ClusterView::sites(double now) const {
     sites.reserve(membership_.peers().size() + 1);
     sites.push_back({.id = self_,
                      .cpus = static_cast<float>(home.cpus),
-                     .load = ledger_.lasting_load(),
+                     .load = whole_threads(ledger_.lasting_load()),
                      .peak_load = ledger_.peak_load()});
     for (const auto& peer : membership_.peers()) {
         float hidden = load_elsewhere(peer);

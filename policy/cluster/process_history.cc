@@ -63,8 +63,10 @@ void ProcessRecord::arrive(NodeId at, std::string address, MoveReason reason, fl
 
 std::vector<std::pair<ProcessRecord*, NodeId>> ProcessHistory::update(ClientId client, const Report& report,
                                                                       double now) {
-    disconnect(client);
-    auto& pids = reported_by_[client];
+    auto former = std::move(reported_by_[client]);
+    std::ranges::sort(former);
+    for (auto pid : former) release(client, pid);
+    auto& pids = reported_by_[client] = {};
     std::vector<std::pair<ProcessRecord*, NodeId>> came_home;
     for (const auto& process : report.processes) {
         auto& record = records_[process.pid];
@@ -73,8 +75,9 @@ std::vector<std::pair<ProcessRecord*, NodeId>> ProcessHistory::update(ClientId c
         pids.push_back(process.pid);
         bool may_be_outdated = now - record.arrived < kReportLagS && process.node != record.report.node;
         if (!record.moving && !may_be_outdated) {
-            bool executed = process.program != record.report.program;
-            if (record.is_away() && process.node.empty() && !executed) came_home.emplace_back(&record, record.node);
+            // One that was missing from the last report was pinned, so its user has moved it.
+            bool is_same = process.program == record.report.program && std::ranges::binary_search(former, process.pid);
+            if (record.is_away() && process.node.empty() && is_same) came_home.emplace_back(&record, record.node);
             take(record, process, now);
         }
         record.reported = now;
@@ -85,8 +88,11 @@ std::vector<std::pair<ProcessRecord*, NodeId>> ProcessHistory::update(ClientId c
 void ProcessHistory::disconnect(ClientId client) {
     auto former = reported_by_.extract(client);
     if (!former) return;
-    for (auto pid : former.mapped())
-        if (auto* record = find(pid); record && record->client == client) record->client = 0;
+    for (auto pid : former.mapped()) release(client, pid);
+}
+
+void ProcessHistory::release(ClientId client, int32_t pid) {
+    if (auto* record = find(pid); record && record->client == client) record->client = 0;
 }
 
 void ProcessHistory::forget_ended(double now) {

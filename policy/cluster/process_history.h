@@ -50,6 +50,8 @@ public:
     [[nodiscard]] float demand_at_home() const;
 
 private:
+    void release(ClientId, int32_t pid);
+
     std::map<int32_t, ProcessRecord> records_;
     std::map<ClientId, std::vector<int32_t>> reported_by_;
 };

@@ -132,7 +132,12 @@ void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now
 
 void UsageSampler::on_remote_maps(HomePid pid, std::string_view text) {
     auto maps = parse_maps(text);
-    if (auto found = entries_.find(pid); found != entries_.end() && maps) found->second.shared = shared_among(*maps);
+    auto found = entries_.find(pid);
+    if (found == entries_.end() || !maps) return;
+    // The node gives anonymous memory no identity. It is inherited, so those that share it have it at one address.
+    for (auto& mapping : *maps)
+        if (mapping.inode == 0) mapping.inode = mapping.start;
+    found->second.shared = shared_among(*maps);
 }
 
 bool UsageSampler::take_regrouping_turn(double now) {

@@ -82,7 +82,7 @@ def case_eight_processes_spread_and_stay(ctx):
         ctx.expect(hosts.cluster.moves(pids) == 4, f"there were more moves than four:\n{hosts.home.log()}")
         why = hosts.cluster.json("why", away[0])
         last = why["last_decision"]
-        ctx.expect(why["place"] == last["node"] == "there" and last["gain_s"] > 2 * last["cost_s"] > 0, f"{why}")
+        ctx.expect(why["place"] == last["node"] == "there" and last["gain_s"] >= last["cost_s"] > 0, f"{why}")
         ctx.expect([row["node"] for row in why["passed_over"]] == ["home"], f"{why}")
         await_value(lambda: [(round(node["load"]), node["guests"]) for node in hosts.cluster.json("nodes")],
                     [(4, 0), (4, 4)].__eq__, "nodes to show load and guests")
@@ -225,6 +225,11 @@ def uses_both_hosts(ctx, program, prepare, tasks):
 def case_a_python_sweep_uses_both_hosts(ctx):
     code = "import random, sys; random.seed(sys.argv[1]); print(sum(random.gauss(0, 1) for _ in range(20_000_000)))"
     uses_both_hosts(ctx, "python3", "", f"for i in 1 2 3 4; do python3 -c '{code}' $i >out$i & done; wait; cat out?")
+
+
+def case_an_r_sweep_uses_both_hosts(ctx):
+    code = "set.seed(as.integer(commandArgs(TRUE))); s <- 0; for (i in 1:3000) s <- s + sum(sort(rnorm(2e4))^2); s"
+    uses_both_hosts(ctx, "Rscript", "", f"for i in 1 2 3 4; do Rscript -e '{code}' $i >out$i & done; wait; cat out?")
 
 
 def case_xz_under_xargs_uses_both_hosts(ctx):

@@ -50,5 +50,5 @@ alone_cases = '''
 # Likewise, but they take so long that only the soak runs them.
 long_alone_cases = '''
   a_process_that_came_home_for_a_call_leaves_again a_python_sweep_uses_both_hosts ffmpeg_encodes_use_both_hosts
-  xz_under_xargs_uses_both_hosts
+  an_r_sweep_uses_both_hosts xz_under_xargs_uses_both_hosts
 '''.split()

@@ -45,7 +45,7 @@ TEST_CASE("a remote process's usage is the change between two answers of its nod
 
 TEST_CASE("only memory that one of them may write makes processes a group") {
     constexpr std::string_view kReadOnly = "1000-2000 r--s 00000000 08:01 7 /usr/lib/gconv-modules.cache\n";
-    auto shared = std::string(kReadOnly) + "3000-4000 rw-s 00000000 00:01 9 /dev/zero (deleted)\n";
+    auto shared = std::string(kReadOnly) + "3000-4000 rw-s 00000000 00:00 0 \n";
     UsageSampler sampler;
     sampler.update({remote(kFirst), remote(kSecond), remote(kThird)}, 0, 10);
     sampler.on_remote_maps(kFirst, shared);
