@@ -215,8 +215,7 @@ size_t Node::jobs() const {
 
 std::vector<HomePid> Node::session_pids() const {
     std::vector<HomePid> pids;
-    for (auto& [pid, s] : sessions_)
-        if (pid != spare_) pids.emplace_back(pid);
+    for (auto& [pid, s] : sessions_) pids.emplace_back(pid);
     return pids;
 }
 

@@ -16,13 +16,20 @@ constexpr float kLeaseS = 30, kLeasePerCost = 20;
 void judge_last_move(MigrationGroup& group, const Site& site, double now) {
     constexpr double kTrialS = 4;
     constexpr float kWorse = 0.7F, kUnexplained = 0.5F;
+    // CPU time comes in ticks, so a process with a small share needs a longer trial.
+    constexpr float kMinExpectedS = 0.3F;
     auto& first = *group.members.front();
-    if (!first.is_away() || first.before_move.cpu <= 0 || now - first.arrived < kTrialS) return;
-    auto before = std::exchange(first.before_move, {});
-    float progress = group.usage.user_cpu * site.speed;
-    float expected = before.demand * share_of(site) * site.speed * before.user_cpu / before.cpu;
-    first.recalled = progress < kWorse * before.user_cpu && progress < kUnexplained * expected;
+    auto& trial = first.trial;
+    if (!first.is_away() || trial.before.cpu <= 0) return;
+    auto interval_s = static_cast<float>(trial.judged > 0 ? now - trial.judged : 0);
+    trial.judged = now;
+    trial.done_s += interval_s * group.usage.user_cpu * site.speed;
+    trial.formerly_s += interval_s * trial.before.user_cpu;
+    trial.expected_s += interval_s * trial.before.demand * share_of(site) * site.speed * trial.before.user_cpu / trial.before.cpu;
+    if (now - first.arrived < kTrialS || trial.expected_s < kMinExpectedS) return;
+    first.recalled = trial.done_s < kWorse * trial.formerly_s && trial.done_s < kUnexplained * trial.expected_s;
     group.workload.recalled |= first.recalled;
+    trial = {};
 }
 
 std::string base_name(const std::string& program) { return program.substr(program.rfind('/') + 1, kMaxNodeNameBytes); }
@@ -47,9 +54,13 @@ void Balancer::decide(double now) {
     if (home.leaving || history_.all().empty() || (!is_busy && !has_away_)) return;
     auto snapshot = take_snapshot(view_, moves_, history_, now);
     std::erase_if(snapshot.groups, [](auto& group) { return !group.held.empty(); });
+    // A node's load is too high while processes arrive, since both their claims and the work of arriving count.
+    std::set<NodeId> filling;
+    for (const auto& [number, move] : moves_.all()) filling.insert(move.target.node);
     std::vector<Workload> workloads;
     for (auto& group : snapshot.groups) {
         judge_last_move(group, snapshot.sites[group.workload.site], now);
+        group.workload.resident |= filling.contains(snapshot.sites[group.workload.site].id);
         workloads.push_back(group.workload);
     }
     for (const auto& move : plan_moves(workloads, snapshot.sites, kMaxMovesAtOnce - moves_.all().size()))
@@ -98,9 +109,9 @@ void Balancer::begin(const PlannedMove& plan, const MigrationGroup& group, std::
         record->last_error.clear();
         record->decided = now;
     }
-    first.before_move = group.usage;
-    first.before_move.user_cpu *= from.speed;
-    first.before_move.cpu *= from.speed;
+    first.trial = {.before = group.usage};
+    first.trial.before.user_cpu *= from.speed;
+    first.trial.before.cpu *= from.speed;
     moves_.begin(std::move(move), now);
 }
 
@@ -177,7 +188,7 @@ std::vector<ProcessRecord*> Balancer::release(const Move& move, const std::strin
         auto* record = history_.find(pid);
         if (!record || !std::exchange(record->moving, false)) continue;
         record->last_error = error;
-        if (!error.empty()) record->before_move = {};
+        if (!error.empty()) record->trial = {};
         records.push_back(record);
     }
     return records;

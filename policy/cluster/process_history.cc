@@ -34,7 +34,7 @@ void take(ProcessRecord& record, ProcessReport report, double now) {
     float busy = static_cast<float>(now - record.reported) * std::min(1.0F, report.usage.demand);
     if (!old.program.empty()) report.busy_s = same_program ? old.busy_s + busy : 0;
     if (!same_place) record.node = 0;
-    if (!same_program) record.before_move = {};
+    if (!same_program) record.trial = {};
     if (report.node.empty()) record.recalled = false;
     record.report = std::move(report);
 }

@@ -10,6 +10,15 @@ namespace omx {
 // One connection of a supervisor to the daemon.
 using ClientId = uint64_t;
 
+// Compares a group's progress after a move with that before. Progress is user CPU time at home's speed.
+struct MoveTrial {
+    ProcessUsage before;  // Zero if no move is on trial.
+    double judged = 0;
+    float done_s = 0;
+    float formerly_s = 0;  // What it would have done at its former rate.
+    float expected_s = 0;  // What the node's load allows.
+};
+
 struct ProcessRecord {
     ProcessReport report;  // The latest, with its usage smoothed.
     ClientId client = 0;   // 0: no supervisor has it now. It has ended, or is changing its supervisor.
@@ -25,7 +34,7 @@ struct ProcessRecord {
     unsigned setbacks = 0;
     NodeId avoided = 0;
 
-    ProcessUsage before_move;  // Its group's, at home's speed. Zero once the move has been judged.
+    MoveTrial trial;
     bool recalled = false;
 
     MoveRow last_decision;

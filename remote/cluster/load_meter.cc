@@ -15,6 +15,9 @@ namespace {
 
 // Below this share of busy CPUs nothing waits, and busy time is the load.
 constexpr float kSaturated = 0.8F;
+// A difference between two counts is noise up to this share of the guests.
+constexpr float kCountingError = 0.15F;
+constexpr float kFewPerCpu = 8;
 
 double own_cpu_seconds() {
     timespec used{};
@@ -47,10 +50,10 @@ std::string stat_of(HomePid pid, HomeTid tid) {
     return read_proc_file(fmt::format("/proc/{}/task/{}/stat", pid.value, tid.value));
 }
 
-float scan_runnable(const CpuSet& cpus) {
+float scan_runnable(const CpuSet& cpus, const std::set<HomePid>& left_out) {
     float count = 0;
     for (auto pid : all_processes()) {
-        if (pid.value == getpid()) continue;
+        if (pid.value == getpid() || left_out.contains(pid)) continue;
         for (auto tid : tasks_of(pid))
             if (auto stat = stat_of(pid, tid); is_runnable(stat) && cpus.contains(TaskStat(stat)[TaskStat::last_cpu]))
                 count++;
@@ -71,26 +74,30 @@ NodeState LoadMeter::measure(const std::vector<HomePid>& sessions, double now) {
                    .speed = speed_,
                    .cpus = static_cast<uint16_t>(std::max<size_t>(1, cpus.size())),
                    .free_mib = free_mib_};
-    std::vector<HomePid> tree;
+    // Sessions and workers run only for moments, but wait long for those on a busy node. They would overstate its load.
+    std::set<HomePid> helpers(sessions.begin(), sessions.end()), tree;
     for (auto session : sessions) {
         for (auto worker : children_of(session)) {
             auto guests = children_of(worker);
             node.guests += static_cast<uint16_t>(guests.size());
-            tree.push_back(worker);
-            tree.insert(tree.end(), guests.begin(), guests.end());
+            helpers.insert(worker);
+            tree.insert(guests.begin(), guests.end());
         }
     }
     auto guests = measure_guests(tree, now);
-    if (node.load >= kSaturated * static_cast<float>(node.cpus)) {
-        float runnable = count_runnable(stat, cpus, now), busy = node.load;
-        node.load = std::max({busy, runnable, guests.runnable});
-        // In a container the guests' rivals may be invisible. The share that the guests get still shows them.
-        if (runnable <= guests.runnable && guests.cpu_each > 0) {
-            float inferred = std::min(busy / guests.cpu_each, node.load + 16 * busy);
-            if (inferred > node.load * 1.15F) node.load = inferred;
-        }
+    float busy = node.load, capacity = node.cpus;
+    float ours = guests.runnable;
+    for (auto pid : helpers) ours += is_runnable(stat_of(pid, HomeTid(pid.value))) ? 1 : 0;
+    tree.merge(helpers);
+    node.outside = std::max(0.0F, busy - ours);
+    if (busy < kSaturated * capacity) return node;
+    node.outside = std::max(node.outside, count_others(stat, cpus, ours, tree, now));
+    // In a container the guests' rivals may be invisible. The share that a few guests get still shows them.
+    if (node.outside == 0 && guests.cpu_each > 0 && guests.runnable <= kFewPerCpu * capacity) {
+        float unseen = std::min(busy / guests.cpu_each - guests.runnable, kFewPerCpu * capacity);
+        if (unseen > kCountingError * guests.runnable) node.outside = unseen;
     }
-    node.outside = std::max(0.0F, node.load - guests.runnable);
+    node.load = std::max(busy, guests.runnable + node.outside);
     return node;
 }
 
@@ -117,18 +124,23 @@ float LoadMeter::measure_busy_cpus(const std::string& stat, const CpuSet& cpus) 
     return busy_cpus_;
 }
 
-float LoadMeter::count_runnable(const std::string& stat, const CpuSet& cpus, double now) {
-    if (cpus.size() >= online_cpus_) return std::max(0.0F, static_cast<float>(number_after(stat, "procs_running")) - 1);
+float LoadMeter::count_others(const std::string& stat, const CpuSet& cpus, float guests, const std::set<HomePid>& tree,
+                              double now) {
+    if (cpus.size() >= online_cpus_) {
+        // The kernel's count includes this daemon, and is of another moment than that of the guests.
+        float others = static_cast<float>(number_after(stat, "procs_running")) - 1 - guests;
+        if (others <= 0 || others > kCountingError * guests) return std::max(others, 0.0F);
+    }
     // Looking at every thread takes long on a big machine, so it gets a fiftieth of one CPU at most.
     constexpr double kRestPerScan = 50;
     if (now < next_scan_) return scanned_;
     double start = own_cpu_seconds();
-    scanned_ = scan_runnable(cpus);
+    scanned_ = scan_runnable(cpus, tree);
     next_scan_ = now + kRestPerScan * (own_cpu_seconds() - start);
     return scanned_;
 }
 
-LoadMeter::Guests LoadMeter::measure_guests(const std::vector<HomePid>& tree, double now) {
+LoadMeter::Guests LoadMeter::measure_guests(const std::set<HomePid>& tree, double now) {
     constexpr double kMinIntervalS = 0.1;
     Guests guests;
     std::map<HomeTid, double> running_s;

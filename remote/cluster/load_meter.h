@@ -1,6 +1,7 @@
 // Measures the load on the CPUs that this daemon may use. docs/cluster.md explains the method.
 #pragma once
 #include <map>
+#include <set>
 
 #include "protocol/cluster/datagram.h"
 
@@ -21,8 +22,8 @@ private:
         float cpu_each = 0;  // What a thread that was runnable all the time got. 0: not known.
     };
     float measure_busy_cpus(const std::string& stat, const CpuSet&);
-    float count_runnable(const std::string& stat, const CpuSet&, double now);
-    Guests measure_guests(const std::vector<HomePid>&, double now);
+    float count_others(const std::string& stat, const CpuSet&, float guests, const std::set<HomePid>& tree, double now);
+    Guests measure_guests(const std::set<HomePid>& tree, double now);
     void measure_rarely(double now);
 
     CpuTicks ticks_;

@@ -14,8 +14,9 @@ from . import mover, processes
 from .network import BreakingNetwork, DistantNetwork
 from .node import Node
 from .outcome import Outcome, files_below
+from .random_balancer import RandomBalancer
 
-MODES = {"native": None, "home": ["--home"], "remote": ["--on"], "local": ["--local-node"],
+MODES = {"native": None, "home": ["--home"], "balanced": [], "remote": ["--on"], "local": ["--local-node"],
          "epoll": ["--on", "--link=epoll"], "lanes": ["--on"], "lazy": ["--on"], "recalled": ["--on"],
          "moved": ["--on"], "settling": ["--on"], "onward": ["--on"], "travelling": ["--on"], "disturbed": ["--on"],
          "moved-and-disturbed": ["--on"], "hurried": ["--on"], "no-room": ["--on", "--no-room"], "spread": ["--on", "--spread"], "spread-and-travelling": ["--on", "--spread"],
@@ -140,7 +141,7 @@ class Stage:
     def run(self, mode, command, under=()):
         words = [*under, *self.words(mode, command)]
         self.fresh_work()
-        with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
+        with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err, self._balancer(mode):
             process = self.start(words, stdin=subprocess.DEVNULL, stdout=out, stderr=err)
             try:
                 if mode == "moved-and-disturbed":
@@ -163,6 +164,12 @@ class Stage:
             out.seek(0), err.seek(0)
             outcome = Outcome(out.read(), err.read(), status, files_below(self.work))
         return outcome, left
+
+    def _balancer(self, mode):
+        if mode != "balanced":
+            return contextlib.nullcontext()
+        nodes = [self.node().address, self.node(name="other").address]
+        return RandomBalancer(self.environment()["OMXSUP_DAEMON"], nodes, self.seed, self.moves)
 
     def _move(self, process, and_back, nodes=None, hurried=False):
         """Until it ends: now and then one of the job's processes, its first one or another, comes home, or leaves; or it goes to
