@@ -232,6 +232,19 @@ foreach script : scripts
     depends: omxsup, suite: 'programs', timeout: 900)
   test(name.replace('_', ' ') + ' in every way', python, args: arguments, depends: omxsup, suite: ['soak', 'programs'], timeout: 900)
 endforeach
+# Jobs that begin at home, and that a stand-in for the daemon moves among home and two nodes.
+balanced_guests = []
+foreach name, guest : guests
+  balanced_guests += name in not_recalled + kinds_of_move['onward'] ? [] : [name]
+endforeach
+arguments = ['--modes=balanced', '--users=nobody', '--timeout=120'] + run_arguments
+test('guests balanced', python, args: [runner, 'guest', 'keeps_busy'] + some_guests + arguments, suite: 'balanced', timeout: 300)
+test('all guests balanced', python, args: [runner, 'guest'] + balanced_guests + arguments, suite: ['soak', 'balanced'], timeout: 900)
+foreach script : scripts
+  name = script.split('.')[0]
+  test(name.replace('_', ' ') + ' balanced', python, args: [runner, 'script', name] + arguments, depends: omxsup,
+    suite: ['programs', 'balanced'] + (name in ['make', 'python', 'shell'] ? [] : ['soak']), timeout: 900)
+endforeach
 foreach way, user : {'moved': 'root', 'travelling': 'nobody'}
   foreach script : scripts
     name = script.split('.')[0]
