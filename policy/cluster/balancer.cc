@@ -25,7 +25,8 @@ void judge_last_move(MigrationGroup& group, const Site& site, double now) {
     trial.judged = now;
     trial.done_s += interval_s * group.usage.user_cpu * site.speed;
     trial.formerly_s += interval_s * trial.before.user_cpu;
-    trial.expected_s += interval_s * trial.before.demand * share_of(site) * site.speed * trial.before.user_cpu / trial.before.cpu;
+    trial.expected_s +=
+        interval_s * trial.before.demand * share_of(site) * site.speed * trial.before.user_cpu / trial.before.cpu;
     if (now - first.arrived < kTrialS || trial.expected_s < kMinExpectedS) return;
     first.recalled = trial.done_s < kWorse * trial.formerly_s && trial.done_s < kUnexplained * trial.expected_s;
     group.workload.recalled |= first.recalled;
