@@ -75,7 +75,7 @@ bool is_accepted(const Datagram& datagram) { return Datagram::decode(datagram.en
 }  // namespace
 
 TEST_CASE("the cluster codec writes fields in order, little-endian and without padding") {
-    constexpr std::array<uint8_t, 18> kExpected{2, 1, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 2, 0, 0, 0, 'a', 'b'};
+    constexpr std::array<uint8_t, 19> kExpected{2, 1, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 2, 0, 0, 0, 'a', 'b', 0};
     CHECK(std::ranges::equal(encoded(Proposal{0x102, 3, "ab"}), std::as_bytes(std::span(kExpected))));
 }
 
