@@ -8,7 +8,7 @@ namespace {
 
 // Each move opens a link, and a node lets only so many connections wait.
 constexpr size_t kMaxMovesAtOnce = 48;
-constexpr double kWatchS = 1;
+constexpr double kWatchS = 1, kSettleS = 1.5;
 constexpr double kAfterFailureS = 5, kAfterReturnS = 10, kAfterBadMoveS = 60;
 constexpr float kLeaseS = 30, kLeasePerCost = 20;
 
@@ -31,6 +31,21 @@ void judge_last_move(MigrationGroup& group, const Site& site, double now) {
     first.recalled = trial.done_s < kWorse * trial.formerly_s && trial.done_s < kUnexplained * trial.expected_s;
     group.workload.recalled |= first.recalled;
     trial = {};
+}
+
+// Short commands look like more load than they are, because a shell and its child wait for the CPU together. The share
+// that the computing processes really get shows the true load, once it has settled after the last departure.
+void correct_home_load(Snapshot& snapshot, bool has_settled) {
+    auto& home = snapshot.sites[kHomeSite];
+    float demand = 0, cpu = 0;
+    for (const auto& group : snapshot.groups) {
+        if (group.workload.site != kHomeSite || group.usage.demand < 0.9F) continue;
+        demand += group.usage.demand;
+        cpu += group.usage.cpu;
+    }
+    if (cpu <= 0 || home.load < demand + 0.5F) return;
+    home.load = std::min(home.load, std::max(demand, std::floor(home.cpus * demand / cpu + 0.25F)));
+    for (auto& group : snapshot.groups) group.workload.resident |= !has_settled && group.workload.site == kHomeSite;
 }
 
 std::string base_name(const std::string& program) { return program.substr(program.rfind('/') + 1, kMaxNodeNameBytes); }
@@ -58,6 +73,8 @@ void Balancer::decide(double now) {
     // A node's load is too high while processes arrive, since both their claims and the work of arriving count.
     std::set<NodeId> filling;
     for (const auto& [number, move] : moves_.all()) filling.insert(move.target.node);
+    if (!moves_.all().empty()) last_moving_ = now;
+    correct_home_load(snapshot, now - last_moving_ > kSettleS);
     std::vector<Workload> workloads;
     for (auto& group : snapshot.groups) {
         judge_last_move(group, snapshot.sites[group.workload.site], now);
@@ -110,6 +127,7 @@ void Balancer::begin(const PlannedMove& plan, const MigrationGroup& group, std::
         record->last_error.clear();
         record->decided = now;
     }
+    last_moving_ = now;
     first.trial = {.before = group.usage};
     first.trial.before.user_cpu *= from.speed;
     first.trial.before.cpu *= from.speed;

@@ -40,7 +40,7 @@ private:
     ClusterView view_;
     ProcessHistory history_;
     MoveTracker moves_;
-    double next_watch_ = 0;
+    double next_watch_ = 0, last_moving_ = Peer::kNever;
     bool has_away_ = false;
 };
 
