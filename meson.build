@@ -21,7 +21,7 @@ root_include = include_directories('.')
 
 # omxsup is one file that needs no library: it runs on any machine, and a short command isn't half over before it begins.
 # At a fixed address, as relocating tables means copying their pages.
-fmt_dep = declare_dependency()      # headers; protocol/fmt_library.cc has the rest
+fmt_dep = declare_dependency()      # headers; protocol/base/fmt_library.cc has the rest
 seccomp_dep = dependency('libseccomp', static: true)
 uring_dep = dependency('liburing', static: true)
 hash_dep = dependency('nettle', static: true)

@@ -2,8 +2,8 @@
 // the machine's administrator says otherwise, a tmpfs of one's own (remote/sandbox) needn't ask. Mapping and touching
 // one takes a tenth of the time.
 #pragma once
-#include "protocol/result.h"
-#include "protocol/unique_fd.h"
+#include "protocol/base/result.h"
+#include "protocol/base/unique_fd.h"
 #include <array>
 
 namespace omx {

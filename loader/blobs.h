@@ -1,6 +1,6 @@
 // The freestanding pieces, embedded at build time (loader/meson.build).
 #pragma once
-#include "protocol/bytes.h"
+#include "protocol/base/bytes.h"
 
 namespace omx {
 

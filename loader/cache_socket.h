@@ -1,7 +1,7 @@
 // The messages between workers and the node's file cache: one packet each way, at most one descriptor with it.
 #pragma once
-#include "protocol/frames.h"
-#include "protocol/unique_fd.h"
+#include "protocol/wire/frames.h"
+#include "protocol/base/unique_fd.h"
 #include <optional>
 
 namespace omx {

@@ -3,8 +3,8 @@
 #pragma once
 #include "loader/cache_socket.h"
 #include "loader/new_contents.h"
-#include "protocol/frames.h"
-#include "protocol/unique_fd.h"
+#include "protocol/wire/frames.h"
+#include "protocol/base/unique_fd.h"
 #include <memory>
 #include <optional>
 

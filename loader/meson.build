@@ -39,18 +39,18 @@ endforeach
 
 loader_lib = static_library('loader', blobs,
   # images
-  'image.cc', 'image_check.cc', 'maps.cc', 'proc_files.cc', 'dynamic_names.cc', 'resumed_call.cc', 'task_stat.cc', 'task_status.cc', 'warm_up.cc',
-  'mapped_files.cc', 'own_pages.cc',
-  'capture.cc', 'guest_capture.cc', 'home_capture.cc', 'common_files.cc', 'core_limit.cc', 'cpu_timers.cc', 'our_vdso.cc',
-  'vdso_detours.cc', 'page_digests.cc', 'page_source.cc', 'precopy.cc', 'send_pages.cc', 'proc_view.cc', 'thread_state.cc',
-  'cpu_usage.cc', 'vector_state.cc',
-  'address_ranges.cc', 'kept_pages.cc', 'room_filler.cc', 'memory_left.cc',
-  'leave_vdsos.cc', 'protection_keys.cc', 'next_stop.cc', 'shared_parts.cc',
+  'image/image.cc', 'image/image_check.cc', 'procfs/maps.cc', 'procfs/proc_files.cc', 'os/dynamic_names.cc', 'tracing/resumed_call.cc', 'os/task_stat.cc', 'os/task_status.cc', 'procfs/warm_up.cc',
+  'dump/mapped_files.cc', 'dump/own_pages.cc',
+  'dump/capture.cc', 'dump/guest_capture.cc', 'dump/home_capture.cc', 'dump/common_files.cc', 'procfs/core_limit.cc', 'image/cpu_timers.cc', 'vdso/our_vdso.cc',
+  'vdso/vdso_detours.cc', 'pages/page_digests.cc', 'pages/page_source.cc', 'pages/precopy.cc', 'pages/send_pages.cc', 'dump/proc_view.cc', 'image/thread_state.cc',
+  'os/cpu_usage.cc', 'vector_state.cc',
+  'os/address_ranges.cc', 'pages/kept_pages.cc', 'pages/room_filler.cc', 'os/memory_left.cc',
+  'vdso/leave_vdsos.cc', 'image/protection_keys.cc', 'tracing/next_stop.cc', 'pages/shared_parts.cc',
   # restoring
-  'address_gaps.cc', 'node_vdso.cc', 'plan_writer.cc', 'restore.cc', 'island_file.cc', 'signal_frame.cc',
-  'vdso_symbols.cc',
+  'os/address_gaps.cc', 'vdso/node_vdso.cc', 'restore/plan_writer.cc', 'restore/restore.cc', 'restore/island_file.cc', 'restore/signal_frame.cc',
+  'os/vdso_symbols.cc',
   # what a node keeps and shows
-  'big_page_files.cc', 'cache_client.cc', 'cache_socket.cc', 'cpu.cc', 'scheduling.cc', 'file_cache.cc',
+  'big_page_files.cc', 'cache_client.cc', 'cache_socket.cc', 'os/cpu.cc', 'os/scheduling.cc', 'file_cache.cc',
   'new_contents.cc',
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, hash_dep, digest_dep])
 loader_dep = declare_dependency(link_with: loader_lib, dependencies: [protocol_dep, hash_dep])

@@ -2,8 +2,8 @@
 // the lowest priority: a guest is about to use that very file, and other workers wait for the daemon's answers.
 #pragma once
 #include "loader/big_page_files.h"
-#include "protocol/frames.h"
-#include "protocol/unique_fd.h"
+#include "protocol/wire/frames.h"
+#include "protocol/base/unique_fd.h"
 #include <array>
 #include <memory>
 #include <optional>

@@ -2,8 +2,8 @@
 
 #include <cpuid.h>
 
-#include "loader/cpu.h"
-#include "loader/protection_keys.h"
+#include "loader/os/cpu.h"
+#include "loader/image/protection_keys.h"
 
 namespace omx {
 namespace {

@@ -1,6 +1,6 @@
 // Checks a thread's XSAVE state against the CPU that is to hold it.
 #pragma once
-#include "loader/image.h"
+#include "loader/image/image.h"
 
 namespace omx {
 

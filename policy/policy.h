@@ -2,7 +2,7 @@
 // has allowed it and before a deputy runs it. Reading policy files comes later (docs/limits.md); the place where they
 // will act stands now, so that no call can grow a way around it.
 #pragma once
-#include "protocol/table.h"
+#include "protocol/syscalls/table.h"
 #include <string_view>
 
 namespace omx {

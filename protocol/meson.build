@@ -1,10 +1,10 @@
 protocol_lib = static_library('protocol',
-  'result.cc', 'load.cc', 'spin.cc', 'fmt_library.cc',
-  'frames.cc', 'file_ahead.cc', 'names.cc', 'name_tree.cc', 'scheduling.cc', 'loop.cc', 'alarm.cc', 'bell.cc', 'children.cc', 'loop_epoll.cc', 'loop_uring.cc', 'address.cc', 'hosts.cc', 'peer_uid.cc',
-  'channel.cc', 'link.cc', 'page_intake.cc', 'page_pipe.cc', 'unseen_frames.cc', 'twin.cc',
-  'table.cc', 'judges.cc', 'subtables_ioctl.cc', 'subtables_file.cc', 'subtables_process.cc', 'subtables_network.cc',
-  'marshal_sizes.cc', 'marshal_encode.cc', 'marshal_decode.cc', 'marshal_reply.cc',
-  'trace.cc', 'trace_names.cc', 'listing.cc', 'text.cc',
+  'base/result.cc', 'event/load.cc', 'event/spin.cc', 'base/fmt_library.cc',
+  'wire/frames.cc', 'metadata/file_ahead.cc', 'metadata/names.cc', 'metadata/name_tree.cc', 'wire/scheduling.cc', 'event/loop.cc', 'event/alarm.cc', 'event/bell.cc', 'event/children.cc', 'event/loop_epoll.cc', 'event/loop_uring.cc', 'transport/address.cc', 'transport/hosts.cc', 'transport/peer_uid.cc',
+  'transport/channel.cc', 'transport/link.cc', 'transport/page_intake.cc', 'transport/page_pipe.cc', 'transport/unseen_frames.cc', 'wire/twin.cc',
+  'syscalls/table.cc', 'syscalls/judges.cc', 'syscalls/subtables_ioctl.cc', 'syscalls/subtables_file.cc', 'syscalls/subtables_process.cc', 'syscalls/subtables_network.cc',
+  'syscalls/marshal_sizes.cc', 'syscalls/marshal_encode.cc', 'syscalls/marshal_decode.cc', 'syscalls/marshal_reply.cc',
+  'syscalls/trace.cc', 'syscalls/trace_names.cc', 'syscalls/listing.cc', 'base/text.cc',
   'cluster/daemon_messages.cc', 'cluster/daemon_socket.cc', 'cluster/datagram.cc', 'cluster/udp_address.cc',
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [fmt_dep, uring_dep])
 protocol_dep = declare_dependency(link_with: protocol_lib, include_directories: root_include, dependencies: [fmt_dep, uring_dep])

@@ -1,7 +1,7 @@
 // Calls that a thread makes for the worker while its process stands still, to tell or to set what only it can.
-#include "loader/next_stop.h"
-#include "loader/protection_keys.h"
-#include "loader/restore.h"
+#include "loader/tracing/next_stop.h"
+#include "loader/image/protection_keys.h"
+#include "loader/restore/restore.h"
 #include "remote/worker.h"
 #include <csignal>
 

@@ -1,8 +1,8 @@
 // One descriptor and a number over a unix socket of type SEQPACKET: how a link reaches a session and a worker that were
 // made before it came, and how what joins the session reaches them later.
 #pragma once
-#include "protocol/result.h"
-#include "protocol/unique_fd.h"
+#include "protocol/base/result.h"
+#include "protocol/base/unique_fd.h"
 
 namespace omx {
 

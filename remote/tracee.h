@@ -1,7 +1,7 @@
 // The few ptrace requests that the worker makes, by type. Any of them fails when the thread is gone (SIGKILL reaches a
 // stopped thread too): callers treat false as "its end will be reported", never as an error.
 #pragma once
-#include "protocol/types.h"
+#include "protocol/base/types.h"
 #include <csignal>
 #include <optional>
 #include <sys/ptrace.h>

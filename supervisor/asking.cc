@@ -1,4 +1,4 @@
-#include "supervisor/asking.h"
+#include "supervisor/control/asking.h"
 
 #include <poll.h>
 #include <unistd.h>
@@ -8,13 +8,13 @@
 #include <csignal>
 #include <fstream>
 
-#include "loader/task_status.h"
-#include "protocol/stderr.h"
-#include "supervisor/control.h"
-#include "supervisor/movers.h"
-#include "supervisor/progress.h"
+#include "loader/os/task_status.h"
+#include "protocol/base/stderr.h"
+#include "supervisor/control/control.h"
+#include "supervisor/control/movers.h"
+#include "supervisor/control/progress.h"
 #include "supervisor/run.h"
-#include "supervisor/stats.h"
+#include "supervisor/base/stats.h"
 
 namespace omx {
 

@@ -1,5 +1,5 @@
-#include "loader/scheduling.h"
-#include "loader/task_status.h"
+#include "loader/os/scheduling.h"
+#include "loader/os/task_status.h"
 #include "supervisor/job.h"
 
 #include <sys/prctl.h>
@@ -12,7 +12,7 @@
 #include <algorithm>
 
 #include "supervisor/cluster/balancer_client.h"
-#include "supervisor/home_clocks.h"
+#include "supervisor/base/home_clocks.h"
 
 namespace omx {
 

@@ -1,7 +1,7 @@
 // What a deputy does for a journey, there or back: one list of operations after the other, each made when the last is done.
 #include <cstring>
 
-#include "protocol/table.h"
+#include "protocol/syscalls/table.h"
 #include "supervisor/job.h"
 
 namespace omx {

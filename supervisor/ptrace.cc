@@ -5,11 +5,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "loader/capture.h"
-#include "loader/next_stop.h"
-#include "loader/task_status.h"
-#include "loader/vdso_symbols.h"
-#include "protocol/unique_fd.h"
+#include "loader/procfs/maps.h"
+#include "loader/tracing/next_stop.h"
+#include "loader/os/task_status.h"
+#include "loader/os/vdso_symbols.h"
+#include "protocol/base/unique_fd.h"
 
 namespace omx::tracee {
 

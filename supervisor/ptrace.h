@@ -1,8 +1,8 @@
 // The few ptrace requests the supervisor makes, each naming what it does to which thread. A tracee may die between any
 // two of them (SIGKILL): ESRCH is a normal outcome and returned as false; the exit arrives by waitpid.
 #pragma once
-#include "protocol/result.h"
-#include "protocol/types.h"
+#include "protocol/base/result.h"
+#include "protocol/base/types.h"
 #include <optional>
 #include <signal.h>
 #include <sys/user.h>

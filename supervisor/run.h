@@ -1,8 +1,8 @@
 // `omxsup run`: starts COMMAND as a job. The supervisor is forked off; the command is exec'ed in this very process.
 #pragma once
-#include "protocol/link.h"
-#include "supervisor/cluster/balancing.h"
-#include "supervisor/job_limits.h"
+#include "protocol/transport/link.h"
+#include "supervisor/base/balancing.h"
+#include "supervisor/base/job_limits.h"
 #include <optional>
 #include <string>
 #include <vector>

@@ -1,4 +1,4 @@
-// The island's assembler part. A stub (remote/call_sites.cc) comes here on the island's stack with the registers of a
+// The island's assembler part. A stub (remote/fastpath/call_sites.cc) comes here on the island's stack with the registers of a
 // system call; of those a call may change only rax, rcx and r11. Vector registers are never touched.
 #include "loader/island/island.h"
 

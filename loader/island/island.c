@@ -1,7 +1,7 @@
 /* The island's C part: one system call as a frame on the lane, and its answer. It runs on the island's stack with the
  * guest's registers saved, uses general registers only and no memory but the island's and what the call names.
  *
- * It may be stopped at any instruction. The worker then knows by phase and place what to do (remote/lanes.cc): before
+ * It may be stopped at any instruction. The worker then knows by phase and place what to do (remote/fastpath/fast_path.cc): before
  * the frame has left the call is begun anew, afterwards a signal waits until the answer is here. A pointer that
  * can't be used faults; the worker sees that too and has the call made by notification, which knows every subtlety. */
 #include "loader/island/island.h"
@@ -15,7 +15,7 @@ enum { no_signal = 0x4000, dont_wait = 0x40, tcgets = 0x5401 };
 enum { frame_call = 10, frame_lane_reply = 27 };
 enum { eagain = 11, eintr = 4, efault = 14, page = 4096, path_max = 4096 };
 
-/* As protocol/frames.h and protocol/marshal.h have them. */
+/* As protocol/wire/frames.h and protocol/syscalls/marshal.h have them. */
 struct frame_header {
     uint32_t length;
     uint16_t type, seen;
@@ -87,7 +87,7 @@ static inline uint64_t yield(void) {
     return cycles() - before;
 }
 
-/* As protocol/spin.h, which says why. Returns what the last receive did. */
+/* As protocol/event/spin.h, which says why. Returns what the last receive did. */
 static long spin(unsigned char* to, size_t room, uint64_t patience) {
     enum { turn = 33, yield_every = 3 }; /* times somebody_ran_cycles */
     uint64_t start = cycles(), yield_at = start;
@@ -338,7 +338,7 @@ static void give(uint64_t to, const void* from, size_t bytes) {
     copy((void*)to, from, bytes);
 }
 
-/* Questions that what lies at a name answers, as NameQuestion (protocol/names.h) has them. 0: this one, it doesn't. */
+/* Questions that what lies at a name answers, as NameQuestion (protocol/metadata/names.h) has them. 0: this one, it doesn't. */
 static int look_up(const struct omx_lane_frame* f, int64_t* result) {
     enum { nr_open = 2, nr_stat = 4, nr_lstat = 6, nr_access = 21, nr_readlink = 89, nr_openat = 257 };
     enum { makes_files = 020000100, flags_of_stat = 0x900, modes = 7, einval = 22 };

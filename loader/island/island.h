@@ -1,5 +1,5 @@
 /* The island: a few pages inside every guest where its hot system calls are forwarded without leaving the process.
- * A call site that has proved hot is rewritten by the worker (remote/call_sites.h) to jump to a stub here; the code
+ * A call site that has proved hot is rewritten by the worker (remote/fastpath/call_sites.h) to jump to a stub here; the code
  * (entry.S, island.c) writes the call's frame to a socket of the guest's own, its lane, and waits there for the answer.
  * See docs/lanes.md. Both ends are of one build: the layout may change freely. C11, C++ and assembler.
  *
@@ -21,7 +21,7 @@
 #define OMX_ISLAND_DATA_BYTES (OMX_ISLAND_ENTRIES + OMX_ISLAND_ENTRIES_BYTES - OMX_ISLAND_DATA)
 #define OMX_ISLAND_CODE (OMX_ISLAND_BASE + 0xa000) /* read and execute: this code, then the stubs */
 #define OMX_ISLAND_CODE_BYTES 0x1800
-#define OMX_GATES (OMX_ISLAND_CODE + OMX_ISLAND_CODE_BYTES) /* ways of rt_sigprocmask: remote/mask_gates.h */
+#define OMX_GATES (OMX_ISLAND_CODE + OMX_ISLAND_CODE_BYTES) /* ways of rt_sigprocmask: remote/process/mask_gates.h */
 #define OMX_GATE_BYTES 80
 #define OMX_GATES_MOST 16
 #define OMX_GATE_FALLS (OMX_GATES + OMX_GATES_MOST * OMX_GATE_BYTES) /* the same by notification, each */
@@ -103,7 +103,7 @@ enum omx_lane_kind {
 /* What is asked about a name. */
 enum omx_look { OMX_LOOK_READLINK, OMX_LOOK_ACCESS, OMX_LOOK_STAT, OMX_LOOK_OPEN, OMX_LOOKS };
 
-/* What the island must know of a call: a row of the table, boiled down (remote/lane_rows.h). */
+/* What the island must know of a call: a row of the table, boiled down (remote/fastpath/lane_rows.h). */
 struct omx_lane_row {
     uint8_t kind[6];
     uint8_t length_of[6]; /* which argument says how many bytes; 6: `bytes` does */
@@ -164,7 +164,7 @@ struct omx_news {
 #define OMX_HASH_BEGIN 2166136261u
 static inline uint32_t omx_hash(uint32_t hash, char c) { return (hash ^ (unsigned char)c) * 16777619u; }
 
-/* The file that was opened last, to be read only (supervisor/job_files.cc): true until anything else comes to the guest. */
+/* The file that was opened last, to be read only (supervisor/fs/prefetch.cc): true until anything else comes to the guest. */
 struct omx_file {
     uint32_t holds; /* 0: nothing does */
     int32_t fd;
@@ -176,7 +176,7 @@ struct omx_file {
     unsigned char facts[144]; /* struct stat */
 };
 
-/* Facts of the files that come next in a directory which the guest walks through (supervisor/job_entries.cc): true until anything
+/* Facts of the files that come next in a directory which the guest walks through (supervisor/fs/entries.cc): true until anything
  * else comes to it. */
 struct omx_entries {
     uint32_t bytes; /* of the list of struct omx_entry behind this; 0: none */

@@ -5,4 +5,4 @@
 #include <map>
 #include <memory>
 
-#include "loader/image.h"
+#include "loader/image/image.h"

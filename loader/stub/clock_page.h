@@ -1,5 +1,5 @@
 /* The page through which a worker tells its guests how far home's clocks are ahead of their CLOCK_MONOTONIC. All guests
- * of a job map it, read only; vdso/vdso.c reads it, remote/guest_clocks.cc writes it. C11 and C++.
+ * of a job map it, read only; vdso/vdso.c reads it, remote/base/guest_clocks.cc writes it. C11 and C++.
  *
  * CLOCK_MONOTONIC and CLOCK_BOOTTIME are home's by a time namespace, for the kernel too. CLOCK_REALTIME is in none: but
  * on one machine it is CLOCK_MONOTONIC plus a number that changes only when somebody sets the clock, and that number is
@@ -24,7 +24,7 @@ struct omx_clock_page {
     } clock[OMX_TOLD_CLOCKS];
 };
 
-/* Time-outs of calls that the worker has rewritten (remote/timed_calls.cc): behind the clocks, in the same pages. */
+/* Time-outs of calls that the worker has rewritten (remote/time/timekeeper.cc): behind the clocks, in the same pages. */
 #define OMX_CLOCK_BYTES 16384
 #define OMX_MOMENTS_AT 1024
 #define OMX_MOMENTS ((OMX_CLOCK_BYTES - OMX_MOMENTS_AT) / 16)

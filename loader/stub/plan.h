@@ -1,4 +1,4 @@
-/* The plan of a restore as it lies in its memfd: written by loader/plan_writer.cc on the node, read by stub.c and
+/* The plan of a restore as it lies in its memfd: written by loader/restore/plan_writer.cc on the node, read by stub.c and
  * runner.c inside the stub. Both ends are of one build, so the layout may change freely. C11 and C++.
  *
  *   header | runner's code (page aligned) | operations, their texts' data, runner's stack (page aligned)
@@ -24,7 +24,7 @@
 #define OMX_STUB_PLACE 0x3f0000ull
 #define OMX_STUB_END 0x400000ull
 
-/* The system call numbers that mean the worker, not Linux (loader/restore.h). */
+/* The system call numbers that mean the worker, not Linux (loader/restore/restore.h). */
 #define OMX_STUB_WANTS_PLAN 0x2f6d7801
 #define OMX_STUB_READY 0x2f6d7802
 #define OMX_PLAN_FD 3

@@ -6,8 +6,8 @@
 #include <tuple>
 #include <variant>
 
-#include "protocol/bytes.h"
-#include "protocol/text.h"
+#include "protocol/base/bytes.h"
+#include "protocol/base/text.h"
 
 // Lists the members of a message in wire order.
 #define OMX_FIELDS(...)                             \

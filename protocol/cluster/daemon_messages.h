@@ -1,7 +1,7 @@
 // What supervisors and commands exchange with the daemon of their own machine.
 #pragma once
 #include "protocol/cluster/codec.h"
-#include "protocol/result.h"
+#include "protocol/base/result.h"
 
 namespace omx {
 

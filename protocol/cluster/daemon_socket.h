@@ -1,7 +1,7 @@
 // The local socket of a daemon that is in a cluster. Both ends check the other's user.
 #pragma once
 #include "protocol/cluster/daemon_messages.h"
-#include "protocol/link.h"
+#include "protocol/transport/link.h"
 
 namespace omx {
 

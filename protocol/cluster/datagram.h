@@ -1,7 +1,7 @@
 // What daemons say to each other over UDP. docs/cluster.md describes the exchanges.
 #pragma once
 #include "protocol/cluster/udp_address.h"
-#include "protocol/frames.h"
+#include "protocol/wire/frames.h"
 
 namespace omx {
 

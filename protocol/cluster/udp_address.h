@@ -1,7 +1,7 @@
 // A daemon's numeric address. It gossips over UDP and takes jobs over TCP on the same port.
 #pragma once
 #include "protocol/cluster/codec.h"
-#include "protocol/hosts.h"
+#include "protocol/transport/hosts.h"
 
 namespace omx {
 

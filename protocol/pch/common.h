@@ -5,6 +5,6 @@
 #include <memory>
 #include <optional>
 
-#include "protocol/bytes.h"
-#include "protocol/result.h"
-#include "protocol/types.h"
+#include "protocol/base/bytes.h"
+#include "protocol/base/result.h"
+#include "protocol/base/types.h"

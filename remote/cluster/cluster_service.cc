@@ -1,10 +1,10 @@
 #include "remote/cluster/cluster_service.h"
 
-#include "loader/scheduling.h"
-#include "protocol/descriptor_limit.h"
-#include "protocol/monotonic.h"
+#include "loader/os/scheduling.h"
+#include "protocol/base/descriptor_limit.h"
+#include "protocol/base/monotonic.h"
 #include "remote/cluster/node_fit.h"
-#include "remote/node_log.h"
+#include "remote/base/node_log.h"
 
 namespace omx {
 namespace {

@@ -1,12 +1,12 @@
 // The daemon's part in a cluster. It connects a ClusterMember to sockets, timers and measurements.
 #pragma once
 #include "policy/cluster/member.h"
-#include "protocol/alarm.h"
+#include "protocol/event/alarm.h"
 #include "remote/cluster/discovery.h"
 #include "remote/cluster/load_meter.h"
 #include "remote/cluster/local_clients.h"
 #include "remote/cluster/seed_resolver.h"
-#include "remote/node.h"
+#include "remote/daemon/node.h"
 
 namespace omx {
 

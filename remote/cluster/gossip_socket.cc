@@ -1,6 +1,6 @@
 #include "remote/cluster/gossip_socket.h"
 
-#include "protocol/link.h"
+#include "protocol/transport/link.h"
 
 namespace omx {
 

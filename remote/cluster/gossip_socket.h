@@ -1,7 +1,7 @@
 // A UDP socket for the datagrams between daemons.
 #pragma once
 #include "protocol/cluster/datagram.h"
-#include "protocol/loop.h"
+#include "protocol/event/loop.h"
 
 namespace omx {
 

@@ -4,11 +4,11 @@
 #include <numeric>
 #include <sstream>
 
-#include "loader/cpu_usage.h"
-#include "loader/memory_left.h"
-#include "loader/scheduling.h"
-#include "loader/task_stat.h"
-#include "loader/task_status.h"
+#include "loader/os/cpu_usage.h"
+#include "loader/os/memory_left.h"
+#include "loader/os/scheduling.h"
+#include "loader/os/task_stat.h"
+#include "loader/os/task_status.h"
 
 namespace omx {
 namespace {

@@ -1,9 +1,9 @@
 #include "remote/cluster/node_fit.h"
 
-#include "loader/cpu.h"
-#include "loader/scheduling.h"
+#include "loader/os/cpu.h"
+#include "loader/os/scheduling.h"
 #include "loader/vector_state.h"
-#include "remote/session.h"
+#include "remote/daemon/session.h"
 
 namespace omx {
 

@@ -1,7 +1,7 @@
 // How this node describes itself to the cluster, and whether another node can run this machine's processes.
 #pragma once
 #include "policy/cluster/membership.h"
-#include "remote/node.h"
+#include "remote/daemon/node.h"
 
 namespace omx {
 

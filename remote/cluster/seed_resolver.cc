@@ -2,8 +2,8 @@
 
 #include <fcntl.h>
 
-#include "remote/node_log.h"
-#include "remote/sandbox.h"
+#include "remote/base/node_log.h"
+#include "remote/daemon/sandbox.h"
 
 namespace omx {
 

@@ -1,7 +1,7 @@
 // Turns the addresses of `--join` into numbers. A name service may be slow or down, so a child process asks it.
 #pragma once
 #include "protocol/cluster/udp_address.h"
-#include "protocol/link.h"
+#include "protocol/transport/link.h"
 
 namespace omx {
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "protocol/monotonic.h"
+#include "protocol/base/monotonic.h"
 
 namespace omx {
 namespace {

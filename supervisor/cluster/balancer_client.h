@@ -1,7 +1,7 @@
 // A supervisor's connection to its machine's daemon. It reports the balanced processes and has proposals carried out.
 #pragma once
-#include "loader/proc_view.h"
-#include "protocol/alarm.h"
+#include "loader/dump/proc_view.h"
+#include "protocol/event/alarm.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/cluster/mover.h"
 #include "supervisor/cluster/usage_sampler.h"

@@ -4,7 +4,7 @@
 #include <algorithm>
 
 #include "supervisor/cluster/balancer_client.h"
-#include "supervisor/greeting.h"
+#include "supervisor/session/greeting.h"
 #include "supervisor/job.h"
 
 namespace omx {

@@ -7,11 +7,11 @@
 
 #include <csignal>
 
-#include "loader/cpu_usage.h"
+#include "loader/os/cpu_usage.h"
 #include "protocol/cluster/daemon_socket.h"
-#include "protocol/monotonic.h"
-#include "supervisor/greeting.h"
-#include "supervisor/migrate.h"
+#include "protocol/base/monotonic.h"
+#include "supervisor/session/greeting.h"
+#include "supervisor/cli/migrate.h"
 
 namespace omx {
 namespace {

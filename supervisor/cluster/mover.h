@@ -2,7 +2,7 @@
 // supervisor never waits for a node, and moves that the balancer makes take the same paths as those of a user.
 #pragma once
 #include "protocol/cluster/daemon_messages.h"
-#include "supervisor/job_limits.h"
+#include "supervisor/base/job_limits.h"
 
 namespace omx {
 

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "loader/cpu_usage.h"
-#include "loader/task_stat.h"
+#include "loader/os/cpu_usage.h"
+#include "loader/os/task_stat.h"
 
 namespace omx {
 namespace {

@@ -2,9 +2,9 @@
 #pragma once
 #include <map>
 
-#include "loader/common_files.h"
+#include "loader/dump/common_files.h"
 #include "protocol/cluster/daemon_messages.h"
-#include "supervisor/cluster/balancing.h"
+#include "supervisor/base/balancing.h"
 
 namespace omx {
 

@@ -1,7 +1,7 @@
 // Feeds broken call frames to home's decoder and broken replies to the node's. fuzz_call SECONDS [SEED]
 // What the decoder accepts must hold only pointers that the arena gave, and be fit for a reply and for the trace.
-#include "protocol/marshal.h"
-#include "protocol/trace.h"
+#include "protocol/syscalls/marshal.h"
+#include "protocol/syscalls/trace.h"
 #include "tests/fuzz/mutate.h"
 #include <chrono>
 #include <cstdio>

@@ -1,9 +1,9 @@
 // Feeds broken bodies to every frame decoder and broken streams to a link. fuzz_frames SECONDS [SEED]
 #include "loader/cache_socket.h"
-#include "loader/cpu.h"
-#include "protocol/file_ahead.h"
-#include "protocol/link.h"
-#include "protocol/names.h"
+#include "loader/os/cpu.h"
+#include "protocol/metadata/file_ahead.h"
+#include "protocol/transport/link.h"
+#include "protocol/metadata/names.h"
 #include "tests/fuzz/mutate.h"
 #include <chrono>
 #include <cstdio>

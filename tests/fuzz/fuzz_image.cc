@@ -1,6 +1,6 @@
 // Feeds broken images to the decoder, and what it accepts to the plan maker. fuzz_image SECONDS [SEED]
-#include "loader/image.h"
-#include "loader/restore.h"
+#include "loader/image/image.h"
+#include "loader/restore/restore.h"
 #include "tests/fuzz/mutate.h"
 #include <chrono>
 #include <cstdio>

@@ -1,5 +1,5 @@
 // Feeds broken texts of /proc, the node's and home's, to what makes one of the two. fuzz_proc_view SECONDS [SEED]
-#include "loader/proc_view.h"
+#include "loader/dump/proc_view.h"
 #include "tests/fuzz/mutate.h"
 #include <chrono>
 #include <cstdio>

@@ -1,6 +1,6 @@
 // How fuzzers break what they feed. Each has words of its own, at the edges of what its decoder compares with.
 #pragma once
-#include "protocol/bytes.h"
+#include "protocol/base/bytes.h"
 #include <algorithm>
 #include <cstring>
 #include <random>

@@ -172,7 +172,7 @@ def case_supervisor_dies_at_every_step(ctx):
 
 
 def case_supervisor_or_its_copy_fails_at_every_step_of_their_fork(ctx):
-    """These are no frames but system calls (supervisor/job_parts.cc), at which strace strikes. Without a copy it goes by way of home."""
+    """These are no frames but system calls (supervisor/migration/parts.cc), at which strace strikes. Without a copy it goes by way of home."""
     copy_fails = ["socketpair:error=EMFILE:when=1", "clone:error=EAGAIN:when=1", "setsid:signal=KILL:when=1"]
     supervisor_dies = ["clone:signal=KILL", "shutdown:signal=KILL"]
     for fault in copy_fails + supervisor_dies if ctx.user.uid == os.getuid() else ():

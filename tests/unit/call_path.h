@@ -1,7 +1,7 @@
 // A guest's call on its whole way, in one process: encoded from this process's memory, laid out in an arena, really
 // made, and its answer written back. What comes out must be what the same call gives without the way.
 #pragma once
-#include "protocol/marshal.h"
+#include "protocol/syscalls/marshal.h"
 #include <cstdio>
 #include <doctest/doctest.h>
 #include <list>

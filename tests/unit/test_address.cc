@@ -1,5 +1,5 @@
-#include "protocol/hosts.h"
-#include "protocol/link.h"
+#include "protocol/transport/hosts.h"
+#include "protocol/transport/link.h"
 #include <doctest/doctest.h>
 #include <net/if.h>
 #include <poll.h>

@@ -2,7 +2,7 @@
 #include <doctest/doctest.h>
 
 #include "protocol/cluster/udp_address.h"
-#include "protocol/link.h"
+#include "protocol/transport/link.h"
 
 using namespace omx;
 

@@ -1,5 +1,5 @@
 #include "loader/cache_socket.h"
-#include "remote/contents.h"
+#include "remote/cache/contents.h"
 #include <doctest/doctest.h>
 #include <sys/socket.h>
 #include <sys/stat.h>

@@ -1,4 +1,4 @@
-#include "loader/cpu.h"
+#include "loader/os/cpu.h"
 #include <doctest/doctest.h>
 #include <sched.h>
 
@@ -6,7 +6,7 @@ using namespace omx;
 
 namespace {
 
-// The words of loader/cpu.cc, whose order is part of the protocol.
+// The words of loader/os/cpu.cc, whose order is part of the protocol.
 constexpr size_t k1ecx = 0, k7ebx = 2, k71eax = 5, kXcr0 = 9, kAvx10 = 15, kPlaceOfOpmask = 16;
 
 class EveryCpu {

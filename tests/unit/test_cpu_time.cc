@@ -1,4 +1,4 @@
-#include "remote/cpu_time.h"
+#include "remote/base/cpu_time.h"
 #include <doctest/doctest.h>
 #include <pthread.h>
 #include <sys/resource.h>

@@ -1,5 +1,5 @@
-#include "loader/cpu_timers.h"
-#include "loader/proc_files.h"
+#include "loader/image/cpu_timers.h"
+#include "loader/procfs/proc_files.h"
 #include <csignal>
 #include <doctest/doctest.h>
 #include <sys/syscall.h>

@@ -1,5 +1,5 @@
 // What the supervisor may know of a deputy's descriptors, and for how long.
-#include "supervisor/descriptors.h"
+#include "supervisor/calls/descriptors.h"
 #include <doctest/doctest.h>
 #include <fcntl.h>
 #include <sys/syscall.h>

@@ -1,6 +1,6 @@
-#include "protocol/dirents.h"
-#include "protocol/file_ahead.h"
-#include "remote/free_numbers.h"
+#include "protocol/base/dirents.h"
+#include "protocol/metadata/file_ahead.h"
+#include "remote/base/free_numbers.h"
 #include <dirent.h>
 #include <doctest/doctest.h>
 

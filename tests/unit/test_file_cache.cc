@@ -1,6 +1,6 @@
 #include "loader/cache_socket.h"
 #include "loader/file_cache.h"
-#include "remote/sandbox.h"
+#include "remote/daemon/sandbox.h"
 #include <dirent.h>
 #include <doctest/doctest.h>
 #include <fcntl.h>

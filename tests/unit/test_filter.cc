@@ -1,6 +1,6 @@
-#include "loader/restore.h"
-#include "protocol/table.h"
-#include "remote/filter.h"
+#include "loader/restore/restore.h"
+#include "protocol/syscalls/table.h"
+#include "remote/process/filter.h"
 #include "tests/unit/bpf_machine.h"
 #include <algorithm>
 #include <doctest/doctest.h>

@@ -1,5 +1,5 @@
 // Every frame survives its way, and every broken one is refused with a reason.
-#include "protocol/frames.h"
+#include "protocol/wire/frames.h"
 #include <doctest/doctest.h>
 
 using namespace omx;

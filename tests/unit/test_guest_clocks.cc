@@ -1,5 +1,5 @@
-#include "remote/guest_clocks.h"
-#include "supervisor/home_clocks.h"
+#include "remote/base/guest_clocks.h"
+#include "supervisor/base/home_clocks.h"
 #include <doctest/doctest.h>
 #include <unistd.h>
 

@@ -1,4 +1,4 @@
-#include "loader/image.h"
+#include "loader/image/image.h"
 #include <doctest/doctest.h>
 #include <elf.h>
 #include <functional>

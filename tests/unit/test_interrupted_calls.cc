@@ -1,4 +1,4 @@
-#include "supervisor/interrupted_calls.h"
+#include "supervisor/calls/interrupted_calls.h"
 
 #include <doctest/doctest.h>
 #include <poll.h>
@@ -10,7 +10,7 @@
 #include <csignal>
 #include <thread>
 
-#include "loader/task_status.h"
+#include "loader/os/task_status.h"
 
 using namespace omx;
 using namespace std::chrono;

@@ -1,12 +1,12 @@
 // The island's code, run in this very process: a call site of ours is rewritten as a guest's would be, and another
 // thread plays home at the other end of the lane.
 #include "loader/blobs.h"
-#include "loader/restore.h"
-#include "protocol/marshal.h"
-#include "remote/call_sites.h"
-#include "remote/island_state.h"
-#include "remote/lane_rows.h"
-#include "remote/name_board.h"
+#include "loader/restore/restore.h"
+#include "protocol/syscalls/marshal.h"
+#include "remote/fastpath/call_sites.h"
+#include "remote/process/island_state.h"
+#include "remote/fastpath/lane_rows.h"
+#include "remote/fs/name_board.h"
 #include <cstring>
 #include <fcntl.h>
 #include <doctest/doctest.h>

@@ -1,6 +1,6 @@
 // Lanes at home: how they begin, and that their end harms nobody.
-#include "supervisor/lanes.h"
-#include "remote/newcomers.h"
+#include "supervisor/session/lanes.h"
+#include "remote/daemon/newcomers.h"
 #include "remote/pass_socket.h"
 #include <doctest/doctest.h>
 #include <cstdlib>

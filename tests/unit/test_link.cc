@@ -1,5 +1,5 @@
-#include "protocol/link.h"
-#include "protocol/receive_buffer.h"
+#include "protocol/transport/link.h"
+#include "protocol/transport/receive_buffer.h"
 #include <doctest/doctest.h>
 #include <memory>
 #include <netinet/in.h>

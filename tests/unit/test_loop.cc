@@ -1,9 +1,9 @@
 // Both backends must behave alike: every case runs with each.
-#include "protocol/alarm.h"
-#include "protocol/bell.h"
-#include "protocol/children.h"
-#include "protocol/loop.h"
-#include "protocol/unique_fd.h"
+#include "protocol/event/alarm.h"
+#include "protocol/event/bell.h"
+#include "protocol/event/children.h"
+#include "protocol/event/loop.h"
+#include "protocol/base/unique_fd.h"
 #include <doctest/doctest.h>
 #include <fcntl.h>
 #include <filesystem>

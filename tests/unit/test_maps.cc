@@ -1,8 +1,8 @@
-#include "loader/address_gaps.h"
-#include "loader/capture.h"
-#include "loader/smaps.h"
-#include "loader/proc_files.h"
-#include "loader/vdso_symbols.h"
+#include "loader/os/address_gaps.h"
+#include "loader/procfs/maps.h"
+#include "loader/procfs/smaps.h"
+#include "loader/procfs/proc_files.h"
+#include "loader/os/vdso_symbols.h"
 #include "loader/blobs.h"
 #include <algorithm>
 #include <doctest/doctest.h>

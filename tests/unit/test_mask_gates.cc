@@ -1,4 +1,4 @@
-#include "remote/mask_gates.h"
+#include "remote/process/mask_gates.h"
 #include "remote/masks.h"
 #include <cstring>
 #include <doctest/doctest.h>

@@ -2,7 +2,7 @@
 #include <fstream>
 #include <unistd.h>
 
-#include "loader/memory_left.h"
+#include "loader/os/memory_left.h"
 
 using namespace omx;
 namespace fs = std::filesystem;

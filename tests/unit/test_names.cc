@@ -1,5 +1,5 @@
 // Names of home's files that a node answers itself: what both ends remember, and how home sees that they change.
-#include "supervisor/known_names.h"
+#include "supervisor/fs/known_names.h"
 #include <cstring>
 #include <doctest/doctest.h>
 #include <fcntl.h>

@@ -1,5 +1,5 @@
 // The way from a session to one on another node: it leads there and nowhere else.
-#include "remote/neighbours.h"
+#include "remote/peers/neighbours.h"
 #include "remote/pass_socket.h"
 #include <doctest/doctest.h>
 #include <filesystem>

@@ -1,5 +1,5 @@
 // Who connects to a node is looked at before anybody takes him in; and sockets find their way into a session.
-#include "remote/newcomers.h"
+#include "remote/daemon/newcomers.h"
 #include "remote/pass_socket.h"
 #include <doctest/doctest.h>
 #include <fcntl.h>

@@ -1,6 +1,6 @@
 // Pages that go from a link into a process by way of a pipe. The process is played by the test.
-#include "protocol/link.h"
-#include "protocol/page_intake.h"
+#include "protocol/transport/link.h"
+#include "protocol/transport/page_intake.h"
 #include <algorithm>
 #include <doctest/doctest.h>
 #include <fcntl.h>

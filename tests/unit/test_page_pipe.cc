@@ -1,5 +1,5 @@
 // Pages of a file on their way over a link, and what happens where they can't go that way.
-#include "protocol/link.h"
+#include "protocol/transport/link.h"
 #include <doctest/doctest.h>
 #include <sys/mman.h>
 #include <sys/socket.h>

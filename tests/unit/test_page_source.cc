@@ -1,6 +1,6 @@
 // Which pages of a process travel, read out of a child of ours.
-#include "loader/image_check.h"
-#include "loader/page_source.h"
+#include "loader/image/image_check.h"
+#include "loader/pages/page_source.h"
 #include <csignal>
 #include <cstring>
 #include <doctest/doctest.h>

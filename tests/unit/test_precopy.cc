@@ -1,8 +1,8 @@
 // Memory that travels while it is written to: this process's own, to a copy that stands for the other side.
-#include "loader/image_check.h"
-#include "loader/precopy.h"
-#include "loader/room_filler.h"
-#include "loader/smaps.h"
+#include "loader/image/image_check.h"
+#include "loader/pages/precopy.h"
+#include "loader/pages/room_filler.h"
+#include "loader/procfs/smaps.h"
 #include <cstring>
 #include <doctest/doctest.h>
 #include <fcntl.h>

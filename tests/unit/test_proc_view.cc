@@ -1,5 +1,5 @@
-#include "loader/proc_view.h"
-#include "supervisor/proc_texts.h"
+#include "loader/dump/proc_view.h"
+#include "supervisor/fs/proc_texts.h"
 #include <doctest/doctest.h>
 #include <fstream>
 #include <sstream>

@@ -1,5 +1,5 @@
-#include "loader/capture.h"
-#include "loader/protection_keys.h"
+#include "loader/procfs/maps.h"
+#include "loader/image/protection_keys.h"
 #include <doctest/doctest.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>

@@ -1,6 +1,6 @@
 // A link whose connections break, at any byte: every frame arrives once, in order.
-#include "protocol/link.h"
-#include "protocol/unseen_frames.h"
+#include "protocol/transport/link.h"
+#include "protocol/transport/unseen_frames.h"
 #include <algorithm>
 #include <doctest/doctest.h>
 #include <random>

@@ -1,6 +1,6 @@
 // The machinery behind test_restore.cc; see restored.h.
 #include "tests/unit/restored.h"
-#include "remote/guest_clocks.h"
+#include "remote/base/guest_clocks.h"
 #include <array>
 #include <chrono>
 #include <csignal>

@@ -1,6 +1,6 @@
-#include "loader/restore.h"
-#include "remote/sandbox.h"
-#include "remote/stub.h"
+#include "loader/restore/restore.h"
+#include "remote/daemon/sandbox.h"
+#include "remote/process/stub.h"
 #include <csignal>
 #include <doctest/doctest.h>
 #include <fcntl.h>

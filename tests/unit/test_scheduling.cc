@@ -1,4 +1,4 @@
-#include "remote/scheduling.h"
+#include "remote/base/scheduling.h"
 #include <doctest/doctest.h>
 #include <sched.h>
 #include <sys/resource.h>

@@ -1,5 +1,5 @@
 // Spinning must pay where the CPU is free and cost next to nothing where it is not.
-#include "protocol/spin.h"
+#include "protocol/event/spin.h"
 #include <doctest/doctest.h>
 #include <sched.h>
 #include <atomic>

@@ -1,5 +1,5 @@
-#include "protocol/judges.h"
-#include "protocol/table.h"
+#include "protocol/syscalls/judges.h"
+#include "protocol/syscalls/table.h"
 #include <csignal>
 #include <doctest/doctest.h>
 #include <fstream>

@@ -1,5 +1,5 @@
-#include "loader/task_stat.h"
-#include "loader/task_status.h"
+#include "loader/os/task_stat.h"
+#include "loader/os/task_status.h"
 #include <csignal>
 #include <doctest/doctest.h>
 #include <sys/prctl.h>

@@ -2,7 +2,7 @@
 
 #include <random>
 
-#include "protocol/text.h"
+#include "protocol/base/text.h"
 
 using namespace omx;
 using namespace std::literals;

@@ -1,5 +1,5 @@
-#include "protocol/trace.h"
-#include "protocol/listing.h"
+#include "protocol/syscalls/trace.h"
+#include "protocol/syscalls/listing.h"
 #include "tests/unit/call_path.h"
 #include <algorithm>
 #include <fcntl.h>

@@ -1,5 +1,5 @@
-#include "protocol/frames.h"
-#include "protocol/twin.h"
+#include "protocol/wire/frames.h"
+#include "protocol/wire/twin.h"
 #include <doctest/doctest.h>
 #include <random>
 

@@ -1,9 +1,9 @@
-#include "loader/vdso_detours.h"
+#include "loader/vdso/vdso_detours.h"
 #include "loader/blobs.h"
-#include "loader/node_vdso.h"
-#include "loader/our_vdso.h"
-#include "loader/restore.h"
-#include "loader/vdso_symbols.h"
+#include "loader/vdso/node_vdso.h"
+#include "loader/vdso/our_vdso.h"
+#include "loader/restore/restore.h"
+#include "loader/os/vdso_symbols.h"
 #include <doctest/doctest.h>
 #include <sys/auxv.h>
 #include <sys/mman.h>

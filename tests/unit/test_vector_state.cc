@@ -1,6 +1,6 @@
 #include <doctest/doctest.h>
 
-#include "loader/cpu.h"
+#include "loader/os/cpu.h"
 #include "loader/vector_state.h"
 
 using namespace omx;

@@ -8,5 +8,5 @@
 #include <random>
 #include <thread>
 
-#include "loader/image.h"
-#include "protocol/link.h"
+#include "loader/image/image.h"
+#include "protocol/transport/link.h"

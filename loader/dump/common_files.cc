@@ -1,0 +1,143 @@
+#include "loader/dump/common_files.h"
+#include "loader/dump/guest_capture.h"
+#include "loader/dump/mapped_files.h"
+#include "loader/os/task_status.h"
+#include <algorithm>
+#include <dirent.h>
+#include <fcntl.h>
+#include <filesystem>
+#include <sys/mman.h>
+#include <sys/stat.h>
+
+namespace omx {
+namespace {
+
+constexpr std::string_view kDeleted = " (deleted)", kMemfd = "/memfd:";
+
+bool is_deleted(const MapsEntry& e) { return e.path.ends_with(kDeleted); }
+
+// As the process sees it, for `process.path()`.
+std::string directory_of(const MapsEntry& e) { return "root" + e.path.substr(0, e.path.rfind('/') + 1); }
+
+// glibc makes a named semaphore under another name, maps it, links it to its own and takes the first one away: the
+// kernel calls it deleted.
+std::vector<std::string> other_names(const ProcDir& process, const MapsEntry& e) {
+    std::vector<std::string> names;
+    if (e.path.starts_with(kMemfd)) return names;
+    auto directory = directory_of(e);
+    std::unique_ptr<DIR, int (*)(DIR*)> entries(opendir((process.path() + "/" + directory).c_str()), closedir);
+    while (auto entry = entries ? readdir(entries.get()) : nullptr)
+        if (entry->d_ino == e.inode) names.push_back(directory + entry->d_name);
+    return names;
+}
+
+bool is_file(const struct stat& st, const MapsEntry& e) {
+    return S_ISREG(st.st_mode) && FileId{st.st_dev, st.st_ino} == e.id();
+}
+
+// That a process has open, with their names in its directory of /proc.
+void for_each_open_file(const std::string& process, auto&& see) {
+    std::error_code gone;
+    struct stat st;
+    for (auto& entry : std::filesystem::directory_iterator(process + "/fd", gone))
+        if (stat(entry.path().c_str(), &st) == 0 && S_ISREG(st.st_mode)) see(st, entry.path());
+}
+
+std::vector<std::string> descriptors_on(const std::string& process, const MapsEntry& e) {
+    std::vector<std::string> names;
+    for_each_open_file(process, [&](auto& st, auto& path) {
+        if (is_file(st, e)) names.push_back("fd/" + path.filename().string());
+    });
+    return names;
+}
+
+// Opening what isn't a file could do something.
+UniqueFd open_if_file(const ProcDir& process, const std::string& name, int access) {
+    auto found = process.open_file(name.c_str(), O_PATH);
+    struct stat st;
+    if (!found || fstat(found->get(), &st) < 0 || !S_ISREG(st.st_mode)) return {};
+    return UniqueFd(open(fmt::format("/proc/self/fd/{}", found->get()).c_str(), access | O_NONBLOCK | O_CLOEXEC));
+}
+
+// So that who has it open can be found by what stat says, which isn't what maps say on every file system.
+bool is_known_to_stat(const ProcDir& process, const MapsEntry& e) {
+    struct stat st;
+    if (!e.path.starts_with(kMemfd))
+        return stat((process.path() + "/" + directory_of(e)).c_str(), &st) == 0 && st.st_dev == e.id().device;
+    UniqueFd memfd(memfd_create("", MFD_CLOEXEC));                  // one of huge pages is on another device
+    return memfd && fstat(memfd.get(), &st) == 0 && st.st_dev == e.id().device;
+}
+
+}  // namespace
+
+UniqueFd open_common_file(const ProcDir& process, const MapsEntry& e, int access) {
+    std::vector<std::string> names{"root" + e.path, fmt::format("map_files/{:x}-{:x}", e.start, e.end)};
+    if (is_deleted(e)) {
+        std::ranges::copy(other_names(process, e), std::back_inserter(names));
+        std::ranges::copy(descriptors_on(process.path(), e), std::back_inserter(names));
+    }
+    for (auto& name : names)
+        if (auto file = open_if_file(process, name, access); file && is_mapped_there(file.get(), e)) return file;
+    return {};
+}
+
+std::optional<HomePid> Others::who_maps(const MapsEntry& e) {
+    if (!mapped_) {
+        mapped_.emplace();
+        for (auto pid : all_processes())
+            if (std::ranges::find(these_, pid) == these_.end())
+                for (auto& other : maps_of(pid))
+                    if (other.inode != 0) mapped_->emplace(other.id(), pid);
+    }
+    auto it = mapped_->find(e.id());
+    return it == mapped_->end() ? std::nullopt : std::optional(it->second);
+}
+
+bool Others::have_no_part_in(const MapsEntry& e, const ProcDir& process, int file) {
+    struct stat st;
+    if (!is_deleted(e) || !is_known_to_stat(process, e)) return false;
+    if (file >= 0 ? fstat(file, &st) < 0 || st.st_nlink > 0 : !other_names(process, e).empty()) return false;
+    if (!open_) {
+        open_.emplace();
+        for (auto pid : all_processes())
+            if (pid.value != getpid())
+                for_each_open_file(fmt::format("/proc/{}", pid.value), [&](auto& opened, auto&) {
+                    open_->insert({opened.st_dev, opened.st_ino});
+                });
+    }
+    return !open_->contains(e.id()) && !who_maps(e);
+}
+
+std::vector<SharedMapping> shared_among(const std::vector<MapsEntry>& maps) {
+    std::vector<SharedMapping> shared;
+    for (auto& e : maps)
+        if (e.shared && e.inode != 0) shared.push_back({e.id(), (e.prot & PROT_WRITE) || is_shared_anonymous(e), is_deleted(e)});
+    return shared;
+}
+
+SharedMappings shared_mappings_of(const std::vector<HomePid>& pids) {
+    SharedMappings all;
+    for (auto pid : pids)
+        if (auto shared = shared_among(maps_of(pid)); !shared.empty()) all[pid] = std::move(shared);
+    return all;
+}
+
+std::vector<HomePid> who_travels_with(HomePid first, SharedMappings& among) {
+    std::vector<HomePid> all{first};
+    std::vector<std::vector<SharedMapping>> shared;
+    auto take = [&](auto it) { shared.push_back(std::move(it->second)), among.erase(it); };
+    if (auto its = among.find(first); its != among.end()) take(its);
+    for (size_t i = 0; i < shared.size(); i++)
+        for (auto it = among.begin(); it != among.end();) {
+            auto other = it++;
+            auto parts = [&](auto& m) {
+                return std::ranges::any_of(shared[i], [&](auto& mine) { return m.parts(mine); });
+            };
+            if (std::ranges::none_of(other->second, parts)) continue;
+            all.push_back(other->first);
+            take(other);
+        }
+    return all;
+}
+
+}  // namespace omx

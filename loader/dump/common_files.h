@@ -1,0 +1,45 @@
+// Files that a process at home has mapped shared, and that others may reach as well: found again behind their mappings.
+#pragma once
+#include "loader/procfs/maps.h"
+#include "loader/procfs/proc_files.h"
+#include "loader/os/task_status.h"
+#include <map>
+#include <optional>
+#include <set>
+
+namespace omx {
+
+// The very file that is mapped there, opened once more with these rights. Invalid: it can't be.
+UniqueFd open_common_file(const ProcDir&, const MapsEntry&, int access);
+
+// What all others have mapped but some processes that stand still, and what anybody has open. As of the first question, since
+// to look at every process of a machine takes some milliseconds.
+class Others {
+public:
+    explicit Others(std::vector<HomePid> these) : these_(std::move(these)) {}
+    // One of them that has the same mapped.
+    std::optional<HomePid> who_maps(const MapsEntry&);
+    // It has no name any more, and nobody has it open, nor any of them mapped: what is mapped there is memory. `file`: as
+    // opened, or -1.
+    bool have_no_part_in(const MapsEntry&, const ProcDir&, int file);
+
+private:
+    std::vector<HomePid> these_;
+    std::optional<std::map<FileId, HomePid>> mapped_;
+    std::optional<std::set<FileId>> open_;
+};
+
+// What processes have in common by it can't be on two machines, as long as one of them may write there.
+struct SharedMapping {
+    FileId id;
+    bool written = false;
+    bool nameless = false;
+    bool parts(const SharedMapping& other) const { return id == other.id && (written || other.written); }
+};
+std::vector<SharedMapping> shared_among(const std::vector<MapsEntry>&);
+using SharedMappings = std::map<HomePid, std::vector<SharedMapping>>;
+SharedMappings shared_mappings_of(const std::vector<HomePid>&);
+// Who has to travel with a process because of them, itself included: taken out of `among`.
+std::vector<HomePid> who_travels_with(HomePid, SharedMappings& among);
+
+}  // namespace omx

@@ -1,0 +1,44 @@
+// Taking the image of a guest on its node, wherever its threads stand: what its memory is made of here is this node's
+// business (contents of home's files lie in memfds, home's vDSO is a page of ours), and the image says it in home's
+// terms again.
+#pragma once
+#include "loader/os/address_gaps.h"
+#include "loader/procfs/maps.h"
+#include "loader/image/image.h"
+#include "loader/pages/page_source.h"
+#include <functional>
+
+namespace omx {
+
+// The file of home whose content is in this file here; nullptr: none of home's.
+using ContentFinder = std::function<const FileKey*(FileId)>;
+
+// Memory that processes of one node share without a file. In an image its "file" names it: device 0, its inode here.
+bool is_shared_anonymous(const MapsEntry&);
+FileKey key_of_shared_memory(const MapsEntry&);
+// Where such memory has been on a journey it is one of these.
+constexpr const char* kSharedMemoryName = "omxsup-memory";
+// A file of home's that guests have mapped shared, in the memfd that stands for it here.
+bool is_shared_file(const MapsEntry&);
+constexpr const char* kSharedFileName = "omxsup-shared";
+// System V shared memory. Its inode is its number, which may be a memfd's, too: so there is a bit more for us.
+bool is_segment(const MapsEntry&);
+constexpr uint64_t segment_inode(uint64_t number) { return number | uint64_t{1} << 63; }
+inline uint64_t shared_inode(const MapsEntry& e) { return is_segment(e) ? segment_inode(e.inode) : e.inode; }
+
+struct GuestCapture {
+    Image image;                       // all but threads, pending signals and the exact brk
+    std::vector<PageRange> own;        // where the process may have pages of its own
+    std::vector<AddressRange> watched; // as of a HomeCapture
+    uint64_t scratch = 0;              // 64 bytes that the process may write to are here, for calls injected into it
+};
+
+// Whether memory that it shares stays shared, or becomes its own as it is now.
+enum class Sharing : uint8_t { goes_on, ends };
+
+// All threads of the process are in a ptrace stop; `through` is one of them that has not ended. `nodes`: mappings of
+// ours in it that it will never miss.
+Result<GuestCapture> capture_guest(HomePid, HomeTid through, const ContentFinder&, std::span<const AddressRange> nodes,
+                                   Sharing);
+
+}  // namespace omx

@@ -1,0 +1,211 @@
+#include "loader/dump/home_capture.h"
+#include "loader/blobs.h"
+#include "loader/dump/common_files.h"
+#include "loader/dump/guest_capture.h"
+#include "loader/image/image_check.h"
+#include "loader/dump/mapped_files.h"
+#include "loader/vdso/our_vdso.h"
+#include "loader/procfs/proc_files.h"
+#include "loader/procfs/smaps.h"
+#include "loader/os/task_status.h"
+#include "loader/vdso/vdso_detours.h"
+#include "loader/os/vdso_symbols.h"
+#include <algorithm>
+#include <fcntl.h>
+#include <set>
+#include <sys/mman.h>
+#include <sys/stat.h>
+
+namespace omx {
+namespace {
+
+// Of bigger ones that are no programs a node fetches what is touched (`omxsup node --lazy-above`).
+constexpr uint64_t kFetchedAhead = 128ull << 20;
+
+std::unexpected<Error> stays(const MapsEntry& e, std::string_view why) {
+    return fail(
+        fmt::format("its memory at {:x}-{:x} ({}) {}", e.start, e.end, e.path.empty() ? "anonymous" : e.path, why));
+}
+
+uint64_t size_of(int fd) {
+    struct stat st;
+    return fd >= 0 && fstat(fd, &st) == 0 ? static_cast<uint64_t>(st.st_size) : 0;
+}
+
+class Regions {
+public:
+    Regions(HomeCapture& capture, const ProcDir& process, Others& others, const FileRegistrar& registrar,
+            const std::function<bool(int)>& steady, std::optional<uint64_t> ours)
+        : capture_(capture), process_(process), everybody_else_(others), files_(process, registrar), steady_(steady),
+          ours_(ours) {}
+
+    Status add(const MapsEntry& e) {
+        if (e.is_kernels_data()) return keep(e), Status{};
+        if (e.is_vdso()) return add_vdso(e);
+        if (e.traits & trait::sealed) return stays(e, "is sealed");
+        Region g{.start = e.start, .end = e.end, .prot = e.prot, .kind = RegionKind::anonymous, .file = -1,
+                 .file_offset = 0, .traits = e.traits & trait::all};
+        if (e.start == ours_) return add(g, RegionKind::vdso);
+        if (e.shared) return add_shared(e, g);
+        if (e.inode != 0) return add_file(e, g);
+        return add_memory(e, g);
+    }
+
+    void finish() {
+        auto& image = capture_.image;
+        image.files = files_.take_keys();
+        auto files = static_cast<int32_t>(image.files.size());
+        for (auto& g : image.regions)
+            if (g.file >= kOthers) g.file += files - kOthers;
+        for (auto& c : capture_.common) c.index += image.files.size();
+        for (auto& m : capture_.memory) m.index += image.files.size();
+        for (auto& other : others_) image.files.push_back(other.key);
+    }
+
+private:
+    void keep(const MapsEntry& e) {
+        if (e.end <= kUserEnd) capture_.kept.push_back({e.start, e.end});
+    }
+
+    Status add(Region g, RegionKind kind, bool everything = false) {
+        g.kind = kind;
+        bool has_own = kind != RegionKind::vdso && kind != RegionKind::shared_file && !(g.traits & trait::guard);
+        if (has_own) capture_.own.push_back({g.start, g.end, everything, kind == RegionKind::file});
+        capture_.image.regions.push_back(g);
+        return {};
+    }
+
+    Status add_memory(const MapsEntry& e, const Region& g) {
+        if (e.path == "[stack]") {
+            keep(e);
+            return add(g, RegionKind::stack);
+        }
+        if (!e.path.empty() && e.path != "[heap]" && !e.path.starts_with("[anon:"))
+            return stays(e, "is of a kind not known to omxsup");
+        if (e.traits & trait::watched) capture_.watched.push_back({e.start, e.end});
+        if (e.path == "[heap]") capture_.image.mm.brk = std::max(capture_.image.mm.brk, e.end);
+        return add(g, RegionKind::anonymous);
+    }
+
+    // A file that can't be opened travels as memory: all that is mapped of it, touched or not.
+    Status add_file(const MapsEntry& e, Region g) {
+        auto use = files_.use(e);
+        if (!use) return std::unexpected(use.error());
+        if (use->index < 0 && e.end - e.start > kFetchedAhead) return stays(e, "is of a big file that can't be opened again");
+        if (use->index < 0) return add(g, RegionKind::anonymous, true);
+        g.file = use->index, g.file_offset = e.offset;
+        return add(g, RegionKind::file);
+    }
+
+    struct Other { FileId id; bool read_only; FileKey key; };
+
+    // What is mapped shared and can change. True: it is new.
+    bool find_other(const MapsEntry& e, Region& g) {
+        bool read_only = e.traits & trait::never_written;
+        auto known = std::ranges::find_if(others_, [&](auto& o) { return o.id == e.id() && o.read_only == read_only; });
+        bool is_new = known == others_.end();
+        g.file = kOthers + static_cast<int32_t>(known - others_.begin()), g.file_offset = e.offset;
+        if (is_new) others_.push_back({e.id(), read_only, {}});
+        return is_new;
+    }
+
+    // By its inode, as on a node; `bytes` is how long it has to be there.
+    Status add_memory_to_share(MapsEntry e, Region g) {
+        e.traits &= ~trait::never_written;             // one memory, whoever may write to it
+        bool is_new = find_other(e, g);
+        auto index = static_cast<size_t>(g.file - kOthers);
+        auto& key = others_[index].key;
+        if (is_new) key = key_of_shared_memory(e), capture_.memory.push_back({index, e.id()});
+        key.bytes = std::max(key.bytes, e.offset + (e.end - e.start));
+        return add(g, RegionKind::shared_anonymous, true);
+    }
+
+    Status add_shared(const MapsEntry& e, Region g) {
+        if (is_shared_anonymous(e)) {
+            auto other = everybody_else_.who_maps(e);
+            return other ? stays(e, fmt::format("is shared with process {}", other->value)) : add_memory_to_share(e, g);
+        }
+        if (e.path.starts_with("/SYSV")) return stays(e, "is System V shared memory");
+        bool read_only = e.traits & trait::never_written;
+        auto file = open_common_file(process_, e, read_only ? O_RDONLY : O_RDWR);
+        if (read_only && file && steady_(file.get())) return add_steady(e, g);
+        if (everybody_else_.have_no_part_in(e, process_, file.get())) return add_memory_to_share(e, g);
+        if (!file) return stays(e, "is shared, of something that can't be opened again");
+        if (find_other(e, g)) capture_.common.push_back({others_.size() - 1, std::move(file), !read_only});
+        return add(g, RegionKind::shared_file);
+    }
+
+    Status add_steady(const MapsEntry& e, Region g) {
+        auto use = files_.use(e);
+        if (!use) return std::unexpected(use.error());
+        if (use->index < 0) return stays(e, "is shared, of a file that can't be opened again");
+        g.file = use->index, g.file_offset = e.offset;
+        return add(g, RegionKind::shared_file);
+    }
+
+    // The machine's own. Who has been away has ours, and no pointer into this one, which has been put aside.
+    Status add_vdso(const MapsEntry& e) {
+        capture_.vdso = e.start;
+        keep(e);
+        if (ours_) return {};
+        uint64_t bytes = our_vdso_bytes();
+        auto& image = capture_.image;
+        Region ours{.start = e.start - bytes, .end = e.start, .prot = PROT_READ | PROT_EXEC, .kind = RegionKind::vdso};
+        if (!image.regions.empty() && image.regions.back().end > ours.start) return stays(e, "leaves no room for ours");
+        image.regions.push_back(ours);
+        image.regions.push_back({.start = e.start, .end = e.end, .prot = PROT_READ | PROT_EXEC});
+        image.storage = vdso_with_detours(own_vdso(), bytes);
+        image.contents.push_back({e.start, View(image.storage)});
+        return {};
+    }
+
+    static constexpr int32_t kOthers = 1 << 24;        // a region's file is one of these: their numbers come later
+    HomeCapture& capture_;
+    const ProcDir& process_;
+    Others& everybody_else_;
+    MappedFiles files_;
+    std::vector<Other> others_;                // behind the files
+    const std::function<bool(int)>& steady_;
+    std::optional<uint64_t> ours_;
+};
+
+}  // namespace
+
+std::vector<FileKey> files_mapped_by(HomePid pid, const FileRegistrar& registrar) {
+    auto process = ProcDir::open(pid);
+    if (!process) return {};
+    auto maps = maps_of(pid);
+    std::set<FileId> programs;
+    for (auto& e : maps)
+        if (e.prot & PROT_EXEC) programs.insert(e.id());
+    bool is_program = false;
+    FileRegistrar what_it_needs_at_once = [&](UniqueFd file, const std::string& path) -> Result<FileKey> {
+        if (!is_program && size_of(file.get()) > kFetchedAhead) return fail("it is big");
+        return registrar(std::move(file), path);
+    };
+    MappedFiles files(*process, what_it_needs_at_once);
+    for (auto& e : maps) {
+        is_program = programs.contains(e.id());
+        if (e.inode != 0 && e.path.starts_with('/') && !(e.shared && (e.prot & PROT_WRITE))) (void)files.use(e);
+    }
+    return files.take_keys();
+}
+
+Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegistrar& registrar,
+                                    const std::function<bool(int)>& steady) {
+    HomeCapture capture;
+    capture.image.pid = pid;
+    auto process = ProcDir::open(pid);
+    if (!process) return std::unexpected(process.error());
+    OMX_TRY(capture_facts(*process, capture.image));
+    auto maps = read_smaps(*process);
+    if (!maps) return std::unexpected(maps.error());
+    auto ours = find_our_vdso(*process, *maps);
+    capture.own.reserve(maps->size()), capture.image.regions.reserve(maps->size() + 1);
+    Regions regions(capture, *process, others, registrar, steady, ours);
+    for (const auto& e : *maps) OMX_TRY(regions.add(e));
+    regions.finish();
+    return capture;
+}
+
+}  // namespace omx

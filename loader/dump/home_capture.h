@@ -1,0 +1,42 @@
+// Taking the image of a process that runs at home, wherever its threads stand, so that it can go on elsewhere. A new
+// program is another matter: it has hardly any memory of its own yet (capture.h).
+#pragma once
+#include "loader/os/address_gaps.h"
+#include "loader/procfs/maps.h"
+#include "loader/dump/common_files.h"
+#include "loader/image/image.h"
+#include "loader/pages/page_source.h"
+
+namespace omx {
+
+// A file that it has mapped shared and that others can change. The image's key of it, number `index`, is to be what the
+// node is told.
+struct CommonFile {
+    size_t index = 0;
+    UniqueFd file;                     // opened with the rights of its mappings
+    bool writable = false;
+};
+
+// Memory that it shares with others and that has no file: its key, number `index`, is to get the inode that they all name it by.
+struct CommonMemory { size_t index = 0; FileId id; };
+
+struct HomeCapture {
+    Image image;                       // without threads, signal actions and the exact brk; nearly no contents
+    std::vector<PageRange> own;        // where the process may have pages of its own
+    std::vector<AddressRange> watched; // mappings of which a userfaultfd knows what has been written
+    std::vector<AddressRange> kept;    // stack and this machine's vDSO, which its deputy keeps
+    uint64_t vdso = 0;                 // the latter's start
+    std::vector<CommonFile> common;
+    std::vector<CommonMemory> memory;
+};
+
+// The files behind the mappings of a process that runs, as far as an image of it will name them.
+std::vector<FileKey> files_mapped_by(HomePid, const FileRegistrar&);
+
+// All its threads are in a ptrace stop, and those of all who leave with it, as `others` knows them.
+// `steady` says of a file that a copy may stand for it where it is mapped shared, as nobody can change it unseen (F25).
+// An error says why it can't leave.
+Result<HomeCapture> capture_at_home(HomePid, Others& others, const FileRegistrar&,
+                                    const std::function<bool(int)>& steady);
+
+}  // namespace omx

@@ -1,0 +1,44 @@
+#include "loader/os/cpu_usage.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+
+#include <array>
+#include <sstream>
+
+#include "loader/os/task_status.h"
+#include "protocol/base/unique_fd.h"
+
+namespace omx {
+
+std::string read_proc_file(const std::string& path) {
+    UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
+    std::string text;
+    std::array<char, 4096> piece;
+    for (ssize_t got = 0; file && (got = read(file.get(), piece.data(), piece.size())) > 0;)
+        text.append(piece.data(), static_cast<size_t>(got));
+    return text;
+}
+
+std::optional<ThreadTimes> thread_times(HomePid pid, HomeTid tid) {
+    std::istringstream text(read_proc_file(fmt::format("/proc/{}/task/{}/schedstat", pid.value, tid.value)));
+    uint64_t running_ns = 0, waiting_ns = 0, turns = 0;
+    if (!(text >> running_ns >> waiting_ns >> turns) || turns == 0) return std::nullopt;
+    return ThreadTimes{static_cast<double>(running_ns) / 1e9, static_cast<double>(waiting_ns) / 1e9};
+}
+
+bool is_runnable(std::string_view stat) {
+    auto name_end = stat.rfind(')');
+    return name_end != std::string_view::npos && stat.substr(name_end).starts_with(") R");
+}
+
+std::vector<HomePid> children_of(HomePid pid) {
+    std::vector<HomePid> children;
+    for (auto tid : tasks_of(pid)) {
+        std::istringstream list(read_proc_file(fmt::format("/proc/{}/task/{}/children", pid.value, tid.value)));
+        for (pid_t child = 0; list >> child;) children.emplace_back(child);
+    }
+    return children;
+}
+
+}  // namespace omx

@@ -1,0 +1,458 @@
+#include "loader/restore/restore.h"
+#include "loader/os/address_gaps.h"
+#include "loader/blobs.h"
+#include "loader/image/image_check.h"
+#include "loader/island/island.h"
+#include "loader/vdso/node_vdso.h"
+#include "loader/restore/plan_writer.h"
+#include "loader/image/protection_keys.h"
+#include "loader/restore/signal_frame.h"
+#include "loader/stub/clock_page.h"
+#include "loader/os/vdso_symbols.h"
+#include "protocol/syscalls/judges.h"
+#include <algorithm>
+#include <asm/prctl.h>
+#include <fcntl.h>
+#include <linux/prctl.h>
+#include <sys/mman.h>
+#include <sys/personality.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+
+static_assert(OMX_STUB_WANTS_PLAN == omx::kStubWantsPlan && OMX_STUB_READY == omx::kStubReady);
+static_assert(OMX_ISLAND_BASE + OMX_ISLAND_BYTES <= OMX_PLAN_PLACE);
+static_assert(OMX_PLAN_FD == omx::kPlanFd && OMX_USER_END == omx::kUserEnd && OMX_PLAN_PAGE == omx::kPage);
+static_assert(sizeof(omx::SignalAction) == 32, "has the kernel's layout: handler, flags, restorer, mask");
+
+namespace omx {
+namespace {
+
+constexpr uint64_t kGiB = 1ull << 30;
+constexpr size_t kOtherOperations = 160;           // of a plan, at most: those that are not about a region
+
+// The runner's last steps, in a page that stays: munmap(rdi, rsi) takes the plan away, rt_sigreturn goes to the guest.
+constexpr unsigned char kLandingCode[] = {
+    0xb8, 0x0b, 0, 0, 0,        // mov $munmap, %eax
+    0x0f, 0x05,                 // syscall
+    0x48, 0x89, 0xd4,           // mov %rdx, %rsp
+    0xb8, 0x0f, 0, 0, 0,        // mov $rt_sigreturn, %eax
+    0x0f, 0x05,                 // syscall
+    0xf4,                       // hlt
+};
+constexpr uint64_t kSystemCallAt = 5, kListAt = kSystemCallAt + kListedCalls, kFrameAt = 64;
+
+// What a thread that is stopped in it can be made to do in one go (ListedCall). No stack, no memory of the guest's.
+constexpr unsigned char kListCode[] = {
+    0x49, 0x8b, 0x04, 0x24,             // next: mov (%r12), %rax
+    0x49, 0x8b, 0x7c, 0x24, 0x08,       // mov 8(%r12), %rdi
+    0x49, 0x8b, 0x74, 0x24, 0x10,       // mov 16(%r12), %rsi
+    0x49, 0x8b, 0x54, 0x24, 0x18,       // mov 24(%r12), %rdx
+    0x4d, 0x8b, 0x54, 0x24, 0x20,       // mov 32(%r12), %r10
+    0x0f, 0x05,                         // syscall
+    0x49, 0x09, 0xc6,                   // or %rax, %r14
+    0x49, 0x83, 0xc4, 0x28,             // add $40, %r12
+    0x49, 0xff, 0xcd,                   // dec %r13
+    0x75, 0xda,                         // jnz next
+    0xcc,                               // int3
+};
+static_assert(sizeof kLandingCode <= kListAt && kListAt + sizeof kListCode <= kFrameAt && sizeof(ListedCall) == 40);
+
+uint64_t page_up(uint64_t n) { return (n + kPage - 1) / kPage * kPage; }
+
+// Addresses in the guest that the image doesn't use.
+struct Places {
+    uint64_t landing = 0, landing_bytes = 0;    // stays: code above and the signal frame
+    uint64_t clocks = 0;                        // stays: the pages through which the worker tells the time
+    uint64_t vdso = 0;                          // stays: the node's vDSO with its data pages
+    uint64_t plan = 0, plan_bytes = 0;          // goes with the runner
+};
+
+uint64_t clock_in_vdso() {
+    auto at = vdso_symbol(our_vdso(), "__omx_clock");
+    OMX_CHECK(at, "our vDSO has a clock");
+    return *at;
+}
+
+// What the guest uses or may come to use by growing.
+AddressGaps taken_by(const Image& image) {
+    AddressGaps taken;
+    for (const auto& g : image.regions) {
+        bool grows = g.kind == RegionKind::stack || (g.traits & trait::grows_down);
+        uint64_t growth = grows ? std::clamp(image.limits.stack_soft, kGiB, 64 * kGiB) : 0;
+        taken.take(g.start - std::min(g.start - std::min(g.start, kUserStart), growth), g.end);
+    }
+    taken.take(image.mm.start_brk, std::min(image.mm.brk + 64 * kGiB, kUserEnd));
+    return taken;
+}
+
+// Behind its stack, where kernels put their own: who gives out addresses by himself (valgrind) has no use for those. Else among its
+// libraries, where every program expects mappings to be (sanitizers reserve much of the rest for themselves).
+std::optional<uint64_t> place_out_of_its_way(const Image& image, const AddressGaps& taken, uint64_t bytes) {
+    uint64_t top = kUserStart;
+    for (const auto& g : image.regions)
+        if (g.kind == RegionKind::stack)
+            if (auto behind = taken.lowest(g.end, kUserEnd, bytes)) return behind;
+    for (const auto& g : image.regions)
+        if (g.kind != RegionKind::stack) top = std::max(top, g.start);
+    auto at = taken.highest(kUserStart, top, bytes);
+    return at ? at : taken.highest(kUserStart, kUserEnd, bytes);
+}
+
+Status place_what_stays(const Image& image, AddressGaps& taken, Places& p) {
+    uint64_t bytes = p.landing_bytes + OMX_CLOCK_BYTES + node_vdso().bytes;
+    auto at = place_out_of_its_way(image, taken, bytes);
+    if (!at) return fail("restore: no room for the node's vDSO in the guest's address space");
+    p.landing = *at;
+    p.clocks = *at + p.landing_bytes;
+    p.vdso = p.clocks + OMX_CLOCK_BYTES;
+    taken.take(*at, *at + bytes);
+    return {};
+}
+
+// The plan must besides not meet what the stub has from its own exec: the stub's code at its fixed address, and stack,
+// vDSO and whatever else the kernel puts near the top or, without a stack limit, into the lower third.
+Status place_plan(AddressGaps& taken, Places& p) {
+    taken.take(OMX_STUB_PLACE, OMX_STUB_END);
+    uint64_t bytes = p.plan_bytes + node_vdso().bytes;      // with the parking place behind
+    auto at = taken.lowest(OMX_PLAN_PLACE, OMX_PLAN_PLACE + bytes, bytes);
+    if (!at) at = taken.lowest(0x600000000000, 0x7d0000000000, bytes);
+    if (!at) at = taken.lowest(0x400000000000, 0x550000000000, bytes);
+    if (!at) return fail("restore: no room for the plan beside the guest's memory");
+    p.plan = *at;
+    return {};
+}
+
+class Planner {
+public:
+    Planner(const Image& image, const Places& places, std::span<const AddressRange> in_place)
+        : image_(image), places_(places), in_place_(in_place), clock_(node_vdso().functions),
+          plan_(places.plan, image.regions.size() + image.contents.size() * 2 + kOtherOperations) {
+        for (auto& piece : in_place) there_.take(piece.start, piece.end);
+    }
+
+    Result<Plan> make(std::span<const int> files, NodeFiles node) {
+        std::vector<int>& all = files_;
+        all.assign(files.begin(), files.end());
+        if (!in_place_.empty()) {
+            plan_.header().in_place = plan_.data(std::as_bytes(in_place_));
+            plan_.header().in_place_count = in_place_.size();
+        }
+        plan_.operation({.kind = OMX_CLEAR_OUT}, "unmapping the stub");
+        OMX_TRY(allow_locks());
+        move_vdso();
+        if (node.clocks >= 0) add_clocks(all, node.clocks);
+        add_keys("taking a protection key", taking_all_keys);
+        OMX_TRY(add_regions());
+        add_keys("giving memory its protection key", giving_regions_their_keys);
+        add_keys("giving a protection key back", giving_back_other_keys, OMX_MAY_FAIL);
+        bool has_island = node.island_code >= 0;
+        if (has_island) add_island(all, node);
+        add_landing();
+        add_layout();
+        add_names();
+        add_signals();
+        add_barriers();
+        add_thread(image_.threads[0]);
+        add_limits();
+        lock_future();
+        // From here on no descriptor: the guest's own table is at home.
+        plan_.call("closing the plan", SYS_close_range, {0, ~0u});
+        omx_operation land = {.kind = OMX_LAND, .flags = 0, .number = 0, .args = {places_.landing}};
+        land.args[1] = places_.landing + kFrameAt;
+        plan_.operation(land, "going over to the guest");
+        auto plan = plan_.finish(places_.plan_bytes);
+        if (!plan) return plan;
+        plan->files = std::move(all);
+        plan->readers = std::move(readers_);
+        plan->has_island = has_island;
+        plan->clocks = clock_.page;
+        plan->ours.push_back({places_.landing, places_.landing + places_.landing_bytes});
+        plan->system_call = places_.landing + kSystemCallAt;
+        plan->scratch = places_.landing + kFrameAt;
+        if (node.clocks >= 0) plan->ours.push_back({places_.clocks, places_.clocks + OMX_CLOCK_BYTES});
+        if (has_island) plan->ours.push_back({OMX_ISLAND_BASE, OMX_ISLAND_BASE + OMX_ISLAND_BYTES});
+        for (const auto& g : image_.regions)
+            if (g.kind == RegionKind::vdso) plan->ours.push_back({g.start, g.end}), plan->vdsos.ours = plan->ours.back();
+        for (const auto& piece : node_vdso().pieces)
+            if (uint64_t at = places_.vdso + node_vdso().bytes - piece.bytes; piece.at == 0)
+                plan->vdsos.machines = {at, at + piece.bytes};
+        plan->way_in = {AddressRange{places_.landing, places_.landing + places_.landing_bytes},
+                        AddressRange{places_.plan, places_.plan + places_.plan_bytes}};
+        return plan;
+    }
+
+private:
+    void move_vdso() {
+        const NodeVdso& node = node_vdso();
+        auto& h = plan_.header();
+        std::copy(node.pieces.begin(), node.pieces.end(), h.piece);
+        h.piece_count = node.pieces.size();
+        h.vdso_to = places_.vdso;
+        plan_.operation({.kind = OMX_MOVE_VDSO}, "moving the node's vDSO");
+    }
+
+    Status add_regions() {
+        auto content = image_.contents.begin();
+        for (const auto& g : image_.regions) {
+            auto first = content;
+            while (content != image_.contents.end() && content->address < g.end) ++content;
+            if (g.kind == RegionKind::vdso) OMX_TRY(add_vdso(g));
+            else add_region(g, std::span(first, content));
+        }
+        return {};
+    }
+
+    static Doing text(const Region& g, const char* doing) { return {doing, {g.start, g.end}}; }
+
+    uint64_t number_of_file(const Region& g, uint32_t prot) {
+        bool reads = g.kind == RegionKind::shared_anonymous && (g.traits & trait::never_written) && !(prot & PROT_WRITE);
+        auto file = static_cast<size_t>(g.file);
+        UniqueFd reader(reads ? open(fmt::format("/proc/self/fd/{}", files_[file]).c_str(), O_RDONLY | O_CLOEXEC) : -1);
+        return reader ? lend(files_, readers_.emplace_back(std::move(reader)).get()) : kPlanFd + 1 + file;
+    }
+
+    void map(const Region& g, uint32_t prot) {
+        uint64_t flags = MAP_FIXED_NOREPLACE;
+        bool shared = g.kind >= RegionKind::shared_anonymous, of_file = shared || g.kind == RegionKind::file;
+        flags |= shared ? MAP_SHARED : MAP_PRIVATE;
+        if (!of_file) flags |= MAP_ANONYMOUS;
+        if (g.kind == RegionKind::stack) flags |= MAP_GROWSDOWN | MAP_STACK;
+        if (g.traits & trait::grows_down) flags |= MAP_GROWSDOWN;
+        if (g.traits & trait::no_reserve) flags |= MAP_NORESERVE;
+        uint64_t fd = of_file ? number_of_file(g, prot) : ~0ull;
+        for (auto [start, end] : there_.within(g.start, g.end))    // a file's mapping as a whole: nothing of it is there
+            plan_.call(text(g, "mapping"), SYS_mmap, {start, end - start, prot, flags, fd, g.file_offset}, OMX_EXACT);
+    }
+
+    void protect(const Region& g) {
+        plan_.call(text(g, "protecting"), SYS_mprotect, {g.start, g.end - g.start, g.prot});
+    }
+
+    // Some of it: the stub has it readable and writable.
+    bool is_there(const Region& g) const {
+        auto lacking = there_.within(g.start, g.end);
+        return lacking.empty() || lacking.front() != std::pair(g.start, g.end);
+    }
+
+    void add_region(const Region& g, std::span<const Content> contents) {
+        uint32_t first_prot = contents.empty() ? g.prot : g.prot | PROT_READ | PROT_WRITE;
+        map(g, first_prot);
+        for (const auto& c : contents) plan_.copy(text(g, "filling"), c.address, c.data);
+        if (first_prot != g.prot || is_there(g)) protect(g);
+        for (auto [bit, advice] : kAdvice)
+            if (g.traits & bit)
+                plan_.call(text(g, "advising on"), SYS_madvise, {g.start, g.end - g.start, advice}, OMX_MAY_FAIL);
+        // What can't be read is locked all the same, and makes the call fail.
+        uint64_t how = g.traits & trait::locked_on_fault ? MLOCK_ONFAULT : 0;
+        if (g.traits & trait::locked) plan_.call(text(g, "locking"), SYS_mlock2, {g.start, g.end - g.start, how}, OMX_MAY_FAIL);
+    }
+
+    void add_keys(const char* doing, std::vector<KeyCall> (*calls)(const Image&), uint32_t flags = 0) {
+        if (!uses_protection_keys(image_)) return;
+        for (auto [nr, a] : calls(image_)) plan_.call(doing, nr, {a[0], a[1], a[2], a[3]}, flags);
+    }
+
+    // Last, or what the plan itself maps would be.
+    void lock_future() {
+        if (uint64_t how = image_.locks_future & (MCL_FUTURE | MCL_ONFAULT); how & MCL_FUTURE)
+            plan_.call("locking what is to come", SYS_mlockall, {how}, OMX_MAY_FAIL);
+    }
+
+    // Home's functions at home's addresses are gone; ours are there, with the way to the node's filled in.
+    Status add_vdso(const Region& g) {
+        Bytes copy = vdso_with(clock_, image_.kernel_version);
+        if (copy.size() > g.end - g.start) return fail("restore: home's vDSO leaves no room for ours");
+        map(g, PROT_READ | PROT_WRITE);
+        uint64_t data = plan_.data(View(copy));
+        plan_.header().clock = data + clock_in_vdso();  // moving the vDSO, earlier in the plan, completes it there
+        plan_.operation({.kind = OMX_COPY, .flags = 0, .number = 0, .args = {g.start, data, copy.size()}},
+                        text(g, "filling"));
+        protect(g);
+        return {};
+    }
+
+    void add_landing() {
+        Region g{.start = places_.landing, .end = places_.landing + places_.landing_bytes,
+                 .prot = PROT_READ | PROT_EXEC, .kind = RegionKind::anonymous, .file = -1, .file_offset = 0};
+        Bytes bytes(kFrameAt);
+        std::memcpy(bytes.data(), kLandingCode, sizeof kLandingCode);
+        std::memcpy(bytes.data() + kListAt, kListCode, sizeof kListCode);
+        Bytes frame = signal_frame(image_.threads[0], g.start + kFrameAt);
+        bytes.insert(bytes.end(), frame.begin(), frame.end());
+        map(g, PROT_READ | PROT_WRITE);
+        plan_.copy(text(g, "filling"), g.start, bytes);
+        protect(g);
+    }
+
+    // The number under which the guest will find it while its plan is carried out.
+    static uint64_t lend(std::vector<int>& files, int fd) {
+        files.push_back(fd);
+        return static_cast<uint64_t>(kPlanFd) + files.size();
+    }
+
+    void map_nodes(uint64_t at, uint64_t bytes, uint64_t prot, uint64_t flags, uint64_t fd) {
+        plan_.call("mapping what is the node's", SYS_mmap, {at, bytes, prot, flags | MAP_FIXED_NOREPLACE, fd, 0},
+                   OMX_EXACT);
+    }
+
+    void add_clocks(std::vector<int>& files, int fd) {
+        map_nodes(places_.clocks, OMX_CLOCK_BYTES, PROT_READ, MAP_SHARED, lend(files, fd));
+        clock_.page = places_.clocks;
+    }
+
+    void add_island(std::vector<int>& files, NodeFiles node) {
+        map_nodes(OMX_ISLAND_CODE, OMX_ISLAND_ALL_CODE_BYTES, PROT_READ | PROT_EXEC, MAP_PRIVATE, lend(files, node.island_code));
+        map_nodes(OMX_ISLAND_DATA, OMX_ISLAND_DATA_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, ~0ull);
+        map_nodes(OMX_ISLAND_CONTENT, OMX_ISLAND_CONTENT_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, ~0ull);
+        map_nodes(OMX_ISLAND_NEWS, sizeof(omx_news), PROT_READ, MAP_SHARED, lend(files, node.island_news));
+    }
+
+    void add_layout() {
+        const auto& m = image_.mm;
+        struct prctl_mm_map map = {
+            .start_code = m.start_code, .end_code = m.end_code, .start_data = m.start_data, .end_data = m.end_data,
+            .start_brk = m.start_brk, .brk = m.brk, .start_stack = m.start_stack, .arg_start = m.arg_start,
+            .arg_end = m.arg_end, .env_start = m.env_start, .env_end = m.env_end,
+            .auxv = reinterpret_cast<__u64*>(plan_.data(View(image_.auxv))),
+            .auxv_size = static_cast<uint32_t>(image_.auxv.size()), .exe_fd = ~0u};
+        plan_.call("setting the memory layout", SYS_prctl, {PR_SET_MM, PR_SET_MM_MAP, plan_.data(map), sizeof map});
+    }
+
+    void add_names() {
+        std::array<char, 16> name{};
+        image_.name.copy(name.data(), name.size() - 1);
+        plan_.call("setting the name", SYS_prctl, {PR_SET_NAME, plan_.data(name)});
+        // After the mappings: READ_IMPLIES_EXEC would change their protections.
+        if (image_.personality != static_cast<uint32_t>(::personality(0xffffffff)))
+            plan_.call("setting the personality", SYS_personality, {image_.personality});
+    }
+
+    // The stub starts with every action at its default (restore.h), so only the others cost a call.
+    void add_signals() {
+        const auto& actions = image_.actions;
+        // A handler must not run before the guest's own stack is under it; the signal frame puts the guest's mask back.
+        if (std::ranges::any_of(actions, [](const auto& a) { return a.handler > 1; }))
+            plan_.call("blocking signals", SYS_rt_sigprocmask, {SIG_SETMASK, plan_.data(~uint64_t{0}), 0, 8});
+        for (size_t i = 0; i < actions.size(); i++)
+            if (actions[i].handler | actions[i].flags)             // what a handler for once leaves behind
+                plan_.call("setting the action of a signal", SYS_rt_sigaction, {i + 1, plan_.data(actions[i]), 0, 8});
+    }
+
+    // While it has one thread: with more, each takes the kernel some milliseconds.
+    void add_barriers() {
+        for (uint32_t left = image_.barriers & kBarrierRegistrations; left; left &= left - 1)
+            plan_.call("registering for a barrier", SYS_membarrier, {left & -left}, OMX_MAY_FAIL);
+    }
+
+    void add_thread(const ThreadState& t) {
+        if (t.regs.fs_base) plan_.call("setting fs", SYS_arch_prctl, {ARCH_SET_FS, t.regs.fs_base});
+        if (t.regs.gs_base) plan_.call("setting gs", SYS_arch_prctl, {ARCH_SET_GS, t.regs.gs_base});
+        if (t.clear_child_tid) plan_.call("setting the thread's exit word", SYS_set_tid_address, {t.clear_child_tid});
+        if (t.robust_list)
+            plan_.call("setting the robust list", SYS_set_robust_list, {t.robust_list, t.robust_list_size});
+        if (t.rseq) plan_.call("registering rseq", SYS_rseq, {t.rseq, t.rseq_size, 0, t.rseq_signature});
+    }
+
+    // Home's own limit is asked for with the next lock.
+    Status allow_locks() {
+        uint64_t locked = 0;
+        for (auto& g : image_.regions)
+            if (g.traits & trait::locked) locked += g.end - g.start;
+        struct rlimit64 here;
+        if (!locked || ::getrlimit64(RLIMIT_MEMLOCK, &here) != 0) return {};
+        if (locked > here.rlim_max) return fail(fmt::format("the node doesn't let it lock so much memory ({} KiB)", locked >> 10));
+        add_limit(RLIMIT_MEMLOCK, RLIM64_INFINITY, RLIM64_INFINITY);
+        return {};
+    }
+
+    // The node may allow less than home; then the guest gets what there is.
+    void add_limits() {
+        const auto& l = image_.limits;
+        add_limit(RLIMIT_STACK, l.stack_soft, l.stack_hard);
+        add_limit(RLIMIT_DATA, l.data_soft, l.data_hard);
+        add_limit(RLIMIT_AS, l.as_soft, l.as_hard);
+    }
+
+    void add_limit(__rlimit_resource what, uint64_t soft, uint64_t hard) {
+        struct rlimit64 here;
+        if (::getrlimit64(what, &here) != 0) return;
+        if (here.rlim_cur == soft && here.rlim_max == hard) return;
+        hard = std::min<uint64_t>(hard, here.rlim_max);
+        struct rlimit64 wanted = {.rlim_cur = std::min(soft, hard), .rlim_max = hard};
+        plan_.call("setting a memory limit", SYS_prlimit64, {0, static_cast<uint64_t>(what), plan_.data(wanted), 0},
+                   OMX_MAY_FAIL);
+    }
+
+    const Image& image_;
+    const Places& places_;
+    std::span<const AddressRange> in_place_;
+    AddressGaps there_;
+    omx_clock clock_;
+    std::vector<int> files_;
+    std::vector<UniqueFd> readers_;
+    PlanWriter plan_;
+};
+
+// An upper bound: every region and content may want four operations and round up its data.
+uint64_t plan_bytes(const Image& image, size_t in_place) {
+    uint64_t bytes = plan_overhead_bytes(4 * (image.regions.size() + image.contents.size()) + in_place + kOtherOperations);
+    bytes += in_place * sizeof(omx_piece);
+    for (const auto& c : image.contents) bytes += c.data.size() + 64;
+    return page_up(bytes + image.auxv.size() + 64 * 64 + our_vdso().size() + 16 * kPage);
+}
+
+}  // namespace
+
+Bytes vdso_with(const omx_clock& clock, uint32_t kernel_version) {
+    View object = our_vdso();
+    auto version_at = vdso_version_at(object);
+    OMX_CHECK(version_at, "our vDSO has a version");
+    Bytes copy(object.begin(), object.end());
+    std::memcpy(copy.data() + clock_in_vdso(), &clock, sizeof clock);
+    std::memcpy(copy.data() + *version_at, &kernel_version, sizeof kernel_version);
+    return copy;
+}
+
+Bytes without_clock(Bytes vdso) {
+    View plain = our_vdso();
+    constexpr size_t kVersionBytes = sizeof(uint32_t);
+    for (auto [at, bytes] : {std::pair{clock_in_vdso(), sizeof(omx_clock)}, {*vdso_version_at(plain), kVersionBytes}})
+        if (at + bytes <= vdso.size()) std::memcpy(vdso.data() + at, plain.data() + at, bytes);
+    return vdso;
+}
+
+std::optional<uint64_t> place_for_vdso(const Image& image, uint64_t now, uint64_t bytes) {
+    auto taken = taken_by(image);
+    taken.take(now, now + bytes);
+    return place_out_of_its_way(image, taken, bytes);
+}
+
+namespace {
+// Each within one mapping of memory that is its own.
+bool fit(const Image& image, std::span<const AddressRange> in_place) {
+    return std::ranges::all_of(in_place, [&](const AddressRange& piece) {
+        auto g = std::ranges::upper_bound(image.regions, piece.start, {}, &Region::end);
+        return g != image.regions.end() && g->start <= piece.start && piece.end <= g->end &&
+               g->kind == RegionKind::anonymous && !(g->traits & (trait::guard | trait::grows_down));
+    });
+}
+}  // namespace
+
+Result<Plan> plan_restore(const Image& image, std::span<const int> files, NodeFiles node,
+                          std::span<const AddressRange> in_place) {
+    if (image.threads[0].tid.value != image.pid.value) return fail("restore: the leader has ended");
+    if (files.size() != image.files.size()) return fail("restore: a file's content is missing");
+    if (!fit(image, in_place)) return fail("restore: memory has come for what isn't the process's own");
+    Places places;
+    places.landing_bytes = page_up(kFrameAt + signal_frame(image.threads[0], 0).size());
+    places.plan_bytes = plan_bytes(image, in_place.size());
+    AddressGaps taken = taken_by(image);
+    constexpr uint64_t kIslandEnd = OMX_ISLAND_BASE + OMX_ISLAND_BYTES;
+    if (!taken.lowest(OMX_ISLAND_BASE, kIslandEnd, OMX_ISLAND_BYTES)) node.island_code = -1;
+    taken.take(OMX_ISLAND_BASE, kIslandEnd);
+    OMX_TRY(place_what_stays(image, taken, places));
+    OMX_TRY(place_plan(taken, places));
+    return Planner(image, places, in_place).make(files, node);
+}
+
+}  // namespace omx

@@ -1,0 +1,172 @@
+#include "loader/vdso/leave_vdsos.h"
+#include "loader/blobs.h"
+#include "loader/procfs/maps.h"
+#include "loader/tracing/next_stop.h"
+#include "loader/vdso/our_vdso.h"
+#include <algorithm>
+#include <chrono>
+#include <sys/ptrace.h>
+#include <sys/ucontext.h>
+#include <sys/uio.h>
+#include <sys/wait.h>
+#include <thread>
+#include <utility>
+#include <vector>
+
+namespace omx {
+namespace {
+
+constexpr int kMostSteps = 10'000;
+// Reading a clock takes less than a hundred. But it begins anew with every tick of the kernel's clock, 4 ms apart: where a step takes
+// longer than 40 us, because others want the CPUs, it would never end.
+constexpr int kStepsAtOnce = 150;
+constexpr uint64_t bit(int signal) { return uint64_t{1} << (signal - 1); }
+// What may come of a step, and of a pointer to nowhere that a clock is to be written to: where such a signal is blocked, the
+// kernel unblocks it and makes its action the default one.
+constexpr uint64_t kOfTheStep = bit(SIGTRAP) | bit(SIGSEGV) | bit(SIGBUS) | bit(SIGFPE) | bit(SIGILL);
+
+template <class Data> bool request(__ptrace_request what, HomeTid tid, Data data, size_t size = 0) {
+    return ptrace(what, tid.value, size, data) == 0;
+}
+bool registers(HomeTid tid, user_regs_struct& regs) { return request(PTRACE_GETREGS, tid, &regs); }
+bool signal_info(HomeTid tid, siginfo_t& info) { return request(PTRACE_GETSIGINFO, tid, &info); }
+
+// While it lives the thread has only these unblocked.
+class HeldSignals {
+public:
+    HeldSignals(HomeTid tid, uint64_t but) : tid_(tid) {
+        known_ = request(PTRACE_GETSIGMASK, tid, &mask_, sizeof mask_) && set(mask_ | ~but);
+    }
+    ~HeldSignals() { if (known_) set(mask_); }
+    HeldSignals(const HeldSignals&) = delete;
+    HeldSignals& operator=(const HeldSignals&) = delete;
+    explicit operator bool() const { return known_; }
+
+private:
+    bool set(uint64_t mask) { return request(PTRACE_SETSIGMASK, tid_, &mask, sizeof mask); }
+    HomeTid tid_;
+    uint64_t mask_ = 0;
+    bool known_ = false;
+};
+
+bool is_event(int signal_and_event) { return signal_and_event >> 8 && signal_and_event >> 8 != PTRACE_EVENT_STOP; }
+
+// nullopt: it ends or has ended, of which the tracer's loop is still to hear.
+std::optional<int> next_stop(HomeTid tid) {
+    auto status = await_stop(tid);
+    return status && !is_event(*status >> 8) ? take_stop(tid) : std::nullopt;
+}
+
+// Behind one instruction.
+std::optional<int> step(HomeTid tid, int signal) {
+    return request(PTRACE_SINGLESTEP, tid, static_cast<long>(signal)) ? next_stop(tid) : std::nullopt;
+}
+
+// Lets it run for so long, but make no system call: it would see what we block. It stands in front of that one then.
+std::optional<int> run_without_calls(HomeTid tid, std::chrono::microseconds time) {
+    if (!request(PTRACE_SYSEMU, tid, 0L)) return std::nullopt;
+    std::this_thread::sleep_for(time);
+    request(PTRACE_INTERRUPT, tid, 0L);
+    auto status = next_stop(tid);
+    user_regs_struct regs;
+    if (!status || WSTOPSIG(*status) != (SIGTRAP | 0x80) || !registers(tid, regs)) return status;
+    regs.rip -= 2;
+    regs.rax = std::exchange(regs.orig_rax, ~uint64_t{0});
+    bool goes_on = request(PTRACE_SETREGS, tid, &regs) && request(PTRACE_INTERRUPT, tid, 0L) && request(PTRACE_CONT, tid, 0L);
+    return goes_on ? next_stop(tid) : std::nullopt;        // the kernel looks at signals there
+}
+
+bool has(const AddressRange& r, uint64_t at) { return r.start <= at && at < r.end; }
+
+// Of a system call that the kernel is about to make again (include/linux/errno.h).
+bool is_restart(uint64_t result) { return -result >= 512 && -result <= 516; }
+
+bool is_at_call_of_ours(uint64_t offset) {
+    View code = our_vdso();
+    return offset + 1 < code.size() && code[offset] == std::byte{0x0f} && code[offset + 1] == std::byte{0x05};
+}
+
+}  // namespace
+
+bool Vdsos::hold(const user_regs_struct& regs) const {
+    bool calls = static_cast<int64_t>(regs.orig_rax) >= 0;
+    if (has(ours, regs.rip)) return !calls && !is_at_call_of_ours(regs.rip - ours.start);
+    return has(machines, regs.rip) && !(calls && is_restart(regs.rax));
+}
+
+Vdsos vdsos_of(HomeTid tid) {
+    Vdsos found;
+    auto maps = maps_of(tid);
+    auto process = ProcDir::open(HomePid(tid.value));
+    if (!process) return found;
+    if (auto at = find_our_vdso(*process, maps)) found.ours = {*at, *at + our_vdso_bytes()};
+    auto machines = std::ranges::find(maps, "[vdso]", &MapsEntry::path);
+    if (machines != maps.end()) found.machines = {machines->start, machines->end};
+    return found;
+}
+
+// The kernel's struct rt_sigframe has the registers, and behind them where it has put the vectors: right above. One of a handler that
+// has returned may still lie about, but the thread has that one's mask again.
+bool is_in_handler_over(HomeTid tid, const Vdsos& vdsos) {
+    constexpr size_t kWords = 8192, kToVectors = 4096;             // a handler's stack is seldom deeper than 64 KiB
+    constexpr uint16_t k64BitCode = 0x33;
+    user_regs_struct regs;
+    uint64_t mask = 0;
+    if (!registers(tid, regs) || !request(PTRACE_GETSIGMASK, tid, &mask, sizeof mask) || !mask) return false;
+    uint64_t from = regs.rsp & ~uint64_t{7};
+    std::vector<uint64_t> stack(kWords);
+    iovec ours{stack.data(), kWords * 8}, its{reinterpret_cast<void*>(from), kWords * 8};
+    auto words = static_cast<size_t>(std::max<ssize_t>(0, process_vm_readv(tid.value, &ours, 1, &its, 1, 0))) / 8;
+    for (size_t at = 0; at + NGREG < words; at++) {
+        auto saved = &stack[at];
+        bool is_frame = static_cast<uint16_t>(saved[REG_CSGSFS]) == k64BitCode && saved[NGREG] - (from + at * 8) < kToVectors;
+        auto holds = [&](const AddressRange& r) { return r.start <= saved[REG_RIP] && saved[REG_RIP] < r.end; };
+        if (is_frame && saved[REG_OLDMASK] != mask && (holds(vdsos.machines) || holds(vdsos.ours))) return true;
+    }
+    return false;
+}
+
+Status step_out_of_vdsos(std::span<const HomeTid> threads, const Vdsos& vdsos) {
+    for (auto tid : threads) {
+        user_regs_struct regs;
+        if (!registers(tid, regs) || !vdsos.hold(regs)) continue;
+        HeldSignals held(tid, kOfTheStep);
+        if (!held) return fail_errno("its signals can't be held");
+        for (int steps = 0; registers(tid, regs) && vdsos.hold(regs); steps++) {
+            auto status = steps < kMostSteps ? step(tid, 0) : std::nullopt;
+            if (!status) return fail("a thread doesn't come out of the kernel's vDSO");
+            // Let go on, it does so again, and its handler runs.
+            bool faults = *status >> 16 == 0 && WSTOPSIG(*status) != SIGTRAP && (bit(WSTOPSIG(*status)) & kOfTheStep);
+            if (faults) return fail("a thread has just been told to write a clock to nowhere (try again)");
+        }
+    }
+    return {};
+}
+
+std::optional<int> step_out_before_handler(HomeTid tid, int signal, user_regs_struct regs, const Vdsos& vdsos) {
+    if (bit(signal) & kOfTheStep || !vdsos.hold(regs)) return std::nullopt;
+    HeldSignals held(tid, kOfTheStep);
+    if (!held) return std::nullopt;
+    // Blocked by now, it is put back among those that wait, with all that is known of it (ptrace_signal() in the kernel's
+    // signal.c).
+    constexpr std::chrono::microseconds kFirst{20}, kLongest{5000};
+    auto time = kFirst;
+    bool has_run = false;
+    for (int steps = 1; steps < kMostSteps && registers(tid, regs) && vdsos.hold(regs); steps++) {
+        bool runs = steps % kStepsAtOnce == 0;
+        auto status = runs ? run_without_calls(tid, time) : step(tid, std::exchange(signal, 0));
+        if (runs) has_run = true, time = std::min(2 * time, kLongest);
+        siginfo_t stop{};
+        if (!status || !signal_info(tid, stop)) return kEnds;
+        if (runs && *status >> 8 == (SIGTRAP | PTRACE_EVENT_STOP << 8)) continue;          // ours
+        if (*status >> 16 == PTRACE_EVENT_STOP) {          // of job control: it is told again
+            request(PTRACE_INTERRUPT, tid, 0L);
+            return 0;
+        }
+        if (runs || WSTOPSIG(*status) != SIGTRAP || stop.si_code <= 0) return WSTOPSIG(*status);
+    }
+    if (has_run) request(PTRACE_INTERRUPT, tid, 0L);       // ours may have taken along another one that was still to come
+    return 0;
+}
+
+}  // namespace omx

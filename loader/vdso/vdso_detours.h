@@ -1,0 +1,13 @@
+// Who has run at home before it leaves keeps pointers into home's vDSO: glibc looks its functions up once. So a copy of
+// that vDSO travels, in which each function leads to ours (vdso/vdso.c), which lies right in front of it, where the
+// kernel's data pages were.
+#pragma once
+#include "protocol/base/bytes.h"
+#include <cstdint>
+
+namespace omx {
+
+// `machines`: the bytes of a kernel's vDSO. `ours_below`: how many bytes in front of it ours begins.
+Bytes vdso_with_detours(View machines, uint64_t ours_below);
+
+}  // namespace omx

@@ -1,0 +1,127 @@
+#include "protocol/metadata/name_tree.h"
+#include <algorithm>
+#include <climits>
+
+namespace omx {
+
+namespace {
+constexpr size_t kMostLinks = 40;                 // MAXSYMLINKS
+
+// Takes the next part off the path; empty: it has none left.
+std::string_view next_part(std::string_view& path) {
+    path.remove_prefix(std::min(path.find_first_not_of('/'), path.size()));
+    auto part = path.substr(0, path.find('/'));
+    path.remove_prefix(part.size());
+    return part;
+}
+
+bool is_at_end(std::string_view path) { return path.find_first_not_of('/') == std::string_view::npos; }
+}  // namespace
+
+// What is still to be walked: behind a link comes what stands behind it in the path.
+struct NameTree::Walk {
+    size_t links = 0;
+    struct Step { std::string_view name; const Name* at; };
+    std::vector<Step> way;
+    std::vector<std::string_view> rest;
+
+    std::string_view next() {
+        while (!rest.empty() && is_at_end(rest.back())) rest.pop_back();
+        return rest.empty() ? std::string_view() : next_part(rest.back());
+    }
+    bool over() const { return std::ranges::all_of(rest, is_at_end); }
+    std::string path() const {
+        std::string path;
+        for (auto& step : way) path.append("/").append(step.name);
+        return path;
+    }
+    Found ask_for(std::string_view name) const { return {.unknown = path().append("/").append(name)}; }
+    Found arrived() const {
+        Found here{.kind = NameKind::directory, .path = path()};
+        if (!way.empty() && way.back().at->facts) here.facts = &*way.back().at->facts;
+        return here;
+    }
+};
+
+NameTree::Found NameTree::find(std::string_view path, std::string_view from, bool follows) const {
+    Walk walk;
+    auto found = find(walk, path, from, follows);
+    found.through_link = walk.links > 0;
+    return found;
+}
+
+NameTree::Found NameTree::find(Walk& walk, std::string_view path, std::string_view from, bool follows) const {
+    auto wants_directory = [](std::string_view p) { return p.empty() || p.back() == '/'; };
+    if (wants_directory(path) || (path.front() != '/' && from.empty())) return {};
+    walk.rest.push_back(path);
+    if (path.front() != '/') walk.rest.push_back(from);
+    for (;;) {
+        auto name = walk.next();
+        if (name.empty()) return walk.arrived();
+        if (name == ".") continue;
+        if (name == "..") {
+            if (!walk.way.empty()) walk.way.pop_back();
+            continue;
+        }
+        auto& here = walk.way.empty() ? root_ : *walk.way.back().at;
+        auto found = here.below.find(name);
+        bool is_last = walk.over();
+        if (name.size() > NAME_MAX) return {};
+        if (found == here.below.end()) return here.has_all ? Found{.kind = NameKind::nothing} : walk.ask_for(name);
+        auto& n = found->second;
+        switch (n.kind) {
+            case NameKind::unknown: return walk.ask_for(name);
+            case NameKind::nothing: return {.kind = NameKind::nothing};
+            case NameKind::file:
+                if (is_last) return {.kind = NameKind::file, .facts = n.facts ? &*n.facts : nullptr, .path = walk.path().append("/").append(name)};
+                return {.kind = NameKind::nothing, .through_file = true};
+            case NameKind::directory: walk.way.push_back({found->first, &n}); break;
+            case NameKind::link:
+                if (is_last && !follows) return {.kind = NameKind::link, .target = n.target};
+                if (walk.links++ == kMostLinks || wants_directory(n.target)) return {};
+                if (n.target.front() == '/') walk.way.clear();
+                walk.rest.push_back(n.target);
+        }
+    }
+}
+
+const NameTree::Name* NameTree::directory(std::string_view path) const {
+    auto here = &root_;
+    for (auto part = next_part(path); !part.empty(); part = next_part(path)) {
+        auto below = here->below.find(part);
+        if (below == here->below.end() || below->second.kind != NameKind::directory) return nullptr;
+        here = &below->second;
+    }
+    return here;
+}
+
+bool NameTree::knows(std::string_view in, std::string_view name) const {
+    auto d = directory(in);
+    return d && (d->has_all || d->below.contains(name));
+}
+
+size_t NameTree::Name::size() const {
+    size_t n = 1;
+    for (auto& [name, child] : below) n += child.size();
+    return n;
+}
+
+void NameTree::tell(const ToldDirectory& told) {
+    auto d = const_cast<Name*>(directory(told.path));
+    if (!d) return;                               // told of before it was taken back
+    d->has_all |= told.is_all;
+    for (auto& n : told.names) {
+        auto [at, is_new] = d->below.try_emplace(n.name);
+        auto& name = at->second;
+        size_ += is_new;
+        if (name.kind == NameKind::directory && n.kind == name.kind) {
+            name.facts = n.facts;
+            continue;
+        }
+        size_ -= name.size() - 1;
+        name = {.kind = n.kind, .target = n.target, .facts = n.facts};
+        if (n.kind == NameKind::unknown && !d->has_all) d->below.erase(at), size_--;
+    }
+}
+
+}  // namespace omx

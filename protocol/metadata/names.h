@@ -1,0 +1,61 @@
+// What a node knows of home's names of files. A compiler asks for each header in a dozen directories, and at every part of its path
+// whether it is a link; an interpreter looks for each module along its path. Home tells with its answer what lies there, and takes
+// it back ahead of anything that the node could hear later (supervisor/fs/known_names.h): so the node answers the next one itself
+// (remote/fs/metadata_cache.cc).
+#pragma once
+#include "protocol/base/bytes.h"
+#include "protocol/base/result.h"
+#include "protocol/syscalls/table.h"
+#include "protocol/base/types.h"
+#include <optional>
+#include <string>
+#include <sys/stat.h>
+#include <vector>
+
+namespace omx {
+
+enum class NameKind : uint8_t {
+    unknown,          // home has to be asked: for what it is, or where a link leads
+    nothing,
+    file,             // anything but the next two
+    link,
+    directory,
+};
+
+struct ToldName {
+    std::string name;             // one part of a path
+    NameKind kind = NameKind::unknown;
+    std::string target{};         // of a link: never empty
+    std::optional<struct stat> facts{};       // of a directory or an installed file, if somebody has asked for them
+};
+
+struct ToldDirectory {
+    std::string path;             // from the root, without links and dots; it has been told of as a directory
+    bool is_all = false;          // there are no names in it but these and those told of before
+    std::vector<ToldName> names;
+};
+
+// Home -> node, ahead of the first frame that could show that they have changed.
+struct NamesFrame {
+    bool afresh = false;          // whatever was told before is void
+    bool moved = false;           // a directory lies elsewhere now: nobody's working directory is known any more
+    HomePid pid;                  // may use them, for it sees what home's supervisor sees; 0: nobody new
+    std::string directory;        // its working directory; empty: not known
+    std::vector<ToldDirectory> told;
+    void encode(Writer&) const;
+    static Result<NamesFrame> decode(View);
+};
+
+// A call that may end by what a name is, and what it asks.
+struct NameQuestion {
+    uint64_t path = 0;            // where the caller has it
+    bool follows = true;          // if the last part is a link
+    enum class Wants : uint8_t { no_more, existence, facts, target } wants = Wants::no_more;       // than that there is nothing
+    uint64_t to = 0, room = 0;    // where the caller wants that, and for how many bytes it has room there
+    // nullopt: another call, one that does more than ask, or that is refused for another reason first.
+    static std::optional<NameQuestion> of(uint32_t nr, const CallArgs&);
+};
+// After it a process may see other names than before, or be elsewhere.
+bool changes_view_of_names(uint32_t nr);
+
+}  // namespace omx

@@ -1,0 +1,82 @@
+// omxsup is one file without shared libraries, that runs wherever the kernel is new enough. So it can't load this
+// machine's name services (/etc/nsswitch.conf), whose libraries belong to its libc; getent(1) asks them for us.
+#include "protocol/transport/hosts.h"
+#include "protocol/base/unique_fd.h"
+#include <arpa/inet.h>
+#include <cstring>
+#include <fcntl.h>
+#include <net/if.h>
+#include <netinet/in.h>
+#include <optional>
+#include <spawn.h>
+#include <sstream>
+#include <sys/wait.h>
+
+namespace omx {
+
+namespace {
+
+Endpoint endpoint(const auto& name) {
+    Endpoint e{{}, sizeof name};
+    std::memcpy(&e.name, &name, sizeof name);
+    return e;
+}
+
+std::optional<Endpoint> numeric(const std::string& host, uint16_t port) {
+    sockaddr_in v4{.sin_family = AF_INET, .sin_port = htons(port), .sin_addr = {}, .sin_zero = {}};
+    if (inet_pton(AF_INET, host.c_str(), &v4.sin_addr) == 1) return endpoint(v4);
+    sockaddr_in6 v6{};
+    v6.sin6_family = AF_INET6, v6.sin6_port = htons(port);
+    auto scope = host.find('%');
+    if (inet_pton(AF_INET6, host.substr(0, scope).c_str(), &v6.sin6_addr) != 1) return std::nullopt;
+    if (scope != host.npos && (v6.sin6_scope_id = if_nametoindex(host.c_str() + scope + 1)) == 0) return std::nullopt;
+    return endpoint(v6);
+}
+
+// What a command says on its standard output.
+Result<std::string> answer_of(std::vector<const char*> words) {
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) < 0) return fail_errno("pipe");
+    UniqueFd reader(ends[0]), writer(ends[1]);
+    posix_spawn_file_actions_t actions;
+    posix_spawn_file_actions_init(&actions);
+    posix_spawn_file_actions_adddup2(&actions, writer.get(), STDOUT_FILENO);
+    words.push_back(nullptr);
+    pid_t pid;
+    int error = posix_spawnp(&pid, words[0], &actions, nullptr, const_cast<char**>(words.data()), environ);
+    posix_spawn_file_actions_destroy(&actions);
+    if (error) return fail_errno(fmt::format("can't run {}", words[0]), error);
+    writer.reset();
+    std::string said;
+    char piece[4096];
+    for (ssize_t n; (n = read(reader.get(), piece, sizeof piece)) > 0 || (n < 0 && errno == EINTR);)
+        if (n > 0) said.append(piece, static_cast<size_t>(n));
+    while (waitpid(pid, nullptr, 0) < 0 && errno == EINTR) {}
+    return said;
+}
+
+}  // namespace
+
+Result<std::vector<Endpoint>> endpoints_of(const std::string& host, uint16_t port) {
+    if (auto e = numeric(host, port)) return std::vector{*e};
+    auto unknown = [&](std::string_view why) {
+        return std::unexpected(Error{fmt::format("host '{}' can't be looked up ({}): give a name that this machine knows, "
+                                                 "or a numeric address", host, why), EHOSTUNREACH});
+    };
+    if (host.starts_with('-')) return unknown("no name begins so");
+    auto answer = answer_of({"getent", "ahosts", host.c_str()});
+    if (!answer) return unknown(answer.error().what);
+    std::vector<Endpoint> found;                    // a line for each kind of socket: 127.0.0.1 STREAM localhost
+    std::istringstream lines(*answer);
+    for (std::string line; std::getline(lines, line);) {
+        std::istringstream words(line);
+        std::string address, kind;
+        words >> address >> kind;
+        auto e = kind == "STREAM" ? numeric(address, port) : std::nullopt;
+        if (e) found.push_back(*e);
+    }
+    if (found.empty()) return unknown("no name service has an address of it");
+    return found;
+}
+
+}  // namespace omx

@@ -1,0 +1,179 @@
+// The one ordered, authenticated connection between a supervisor and a worker.
+// Frames of priority `urgent` (calls, replies, signals) overtake queued `bulk` frames (file contents), never each
+// other. It can go on over another connection when the first one breaks (docs/rejoin.md).
+#pragma once
+#include "protocol/wire/frames.h"
+#include "protocol/event/loop.h"
+#include "protocol/transport/page_buffer.h"
+#include "protocol/transport/page_pipe.h"
+#include "protocol/base/unique_fd.h"
+#include <deque>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <sys/uio.h>
+
+namespace omx {
+
+// HOST:PORT, [V6]:PORT or unix:PATH.
+struct Address {
+    bool is_unix = false;
+    std::string host;     // or the path
+    uint16_t port = 0;
+    static Result<Address> parse(std::string_view);
+    std::string text() const;
+    bool loopback() const;      // true for unix sockets too: only this machine can connect
+};
+// Appends the default port to a HOST or [V6] that has none.
+std::string with_default_port(std::string address);
+// Both give non-blocking, close-on-exec sockets; their errors name the remedy.
+Result<UniqueFd> listen_on(const Address&);
+Result<UniqueFd> connect_to(const Address&, int timeout_ms);        // TCP_NODELAY set
+// Where a socket is connected to, as numbers: Address::parse takes that.
+Result<std::string> peer_address(int socket);
+// uid of the process at the other end: SO_PEERCRED for unix sockets; for loopback TCP the peer's socket is looked
+// up in /proc/net/tcp{,6}. An error means "not known".
+Result<uid_t> peer_uid(int socket);
+// Whether a UDP socket is bound to this loopback address, and every such socket is that user's.
+bool is_udp_socket_of(uid_t, const std::array<uint8_t, 16>& ip, uint16_t port);
+
+// The seam for a cipher: bytes in, bytes out, non-blocking. PlainChannel is the only one yet; TLS 1.3 comes later.
+class Channel {
+public:
+    virtual ~Channel() = default;
+    // >0 bytes moved, 0 end of stream (receive), -EAGAIN would block, other -errno: broken.
+    // `more`: what follows at once may share a packet with it.
+    virtual ssize_t send(const iovec*, int count, bool more = false) = 0;
+    // The same of what a pipe holds, without a copy. -EOPNOTSUPP: this channel must see the bytes.
+    virtual ssize_t send_from(const PagePipe&) { return -EOPNOTSUPP; }
+    virtual ssize_t receive(void* buffer, size_t size) = 0;
+    // The same into a pipe, without a copy. -EOPNOTSUPP as above; -EAGAIN also if the pipe is full.
+    virtual ssize_t receive_into(int /*pipe*/, size_t) { return -EOPNOTSUPP; }
+    virtual int fd() const = 0;
+};
+// `patience_s`: a peer from whom nothing has come for so long, although it was asked, is gone.
+constexpr unsigned kPatienceSeconds = 180;
+void prepare_connection(int socket, unsigned patience_s = kPatienceSeconds);       // that, and small frames don't wait
+std::unique_ptr<Channel> plain_channel(UniqueFd socket, unsigned patience_s = kPatienceSeconds);
+// TCP: an answer takes less than a millisecond.
+bool peer_is_near(int socket);
+// To such a peer nothing is sent at a pace (BBR does, by timers): between machines that near the pauses and their timers
+// take several times as long as the sending. A connection that has begun with BBR keeps the pace whatever it is told
+// afterwards (sk_pacing_status), so each begins without: said to a socket before it connects or listens.
+void send_unpaced(int socket);
+// To any other peer it goes as the network's owner has set it.
+void send_as_usual(int socket);
+
+struct Frame {
+    FrameType type;
+    uint64_t id;
+    View body;           // valid until the next receive() of the same link
+    View tail{};         // the end of its body, if that has been received in place: then `body` is the rest
+};
+
+// bytes: what the socket took or gave, headers included. frames_out: accepted by send(); frames_in: given by receive().
+// sends, receives: system calls that moved something.
+struct LinkCounters {
+    uint64_t bytes_out = 0, bytes_in = 0, frames_out = 0, frames_in = 0, sends = 0, receives = 0;
+    LinkCounters& operator+=(const LinkCounters& o) {
+        bytes_out += o.bytes_out, bytes_in += o.bytes_in, frames_out += o.frames_out, frames_in += o.frames_in;
+        sends += o.sends, receives += o.receives;
+        return *this;
+    }
+};
+
+class PageIntake;
+
+class Link {
+public:
+    enum class Priority { urgent, bulk };
+    Link(std::unique_ptr<Channel>, Loop&);
+    ~Link();
+
+    // Queues and tries to send at once; what the socket does not take leaves when it is writable. Never blocks.
+    // `body` may be in two pieces to save a copy of big payloads.
+    void send(FrameType, uint64_t id, View body, Priority = Priority::urgent, View body_tail = {});
+    // With pages of a file as the body's second piece. They are gone from there afterwards.
+    void send(FrameType, uint64_t id, View body, PagePipe& tail, Priority = Priority::urgent);
+    // Urgent, and a big body that may have to be kept (keep_unseen) isn't copied but taken: another buffer is left in its
+    // place.
+    void give(FrameType, uint64_t id, Bytes& body);
+    // Bulk, and `tail` lies in `buffer`, from which the socket reads it without a copy if it can. Then the buffer is taken, and another
+    // one or an empty one is left in its place.
+    void lend(FrameType, uint64_t id, View body, View tail, PageBuffer& buffer);
+    template <class F> requires requires(const F& f, Writer& w) { f.encode(w); }
+    void send(FrameType type, uint64_t id, const F& message, Priority p = Priority::urgent) {
+        scratch_.clear();
+        Writer w(scratch_);
+        if constexpr (requires { message.encode_head(w); message.tail(); }) {
+            message.encode_head(w);
+            send(type, id, View(scratch_), p, message.tail());
+        } else {
+            message.encode(w);
+            send(type, id, View(scratch_), p);
+        }
+    }
+    // Frames that are sent while it lives leave together: by one system call, which wakes the other end once.
+    class Together {
+    public:
+        explicit Together(Link&);
+        ~Together();
+        Together(const Together&) = delete;
+        Together& operator=(const Together&) = delete;
+
+    private:
+        Link& link_;
+    };
+    // Asked ahead of each frame for the body of one that has to be there first: empty, there is none.
+    void lead_each_by(FrameType, std::function<Bytes()>);
+    // That one goes now, if there is one.
+    void send_leader() { std::optional<Together> together; lead(together); }
+    // The next whole frame, nullopt if none has arrived yet (one non-blocking receive is tried), or an error: the
+    // link is gone (`code` ECONNRESET; after all whole frames) or its bytes make no sense (EPROTO). An error stays,
+    // unless resume() ends it.
+    // Handle a burst without a receive too many: do { receive() … } while (has_buffered_frame()).
+    Result<std::optional<Frame>> receive();
+    // Of big frames of this type all but the body's first `head_bytes` is received where `place` says, which saves a copy. It is
+    // given the frame's id, that head, and how many bytes follow. It gives memory of just so many, which must be there until that frame has
+    // come, or the link is resumed: then it is asked again. Or an intake: then receive() never gives that frame, and should the
+    // intake be gone meanwhile, so is the rest. Or neither.
+    struct Where { std::span<std::byte> memory{}; std::shared_ptr<PageIntake> intake{}; };
+    using Place = std::function<Where(uint64_t id, View head, size_t bytes)>;
+    void receive_in_place(FrameType, size_t head_bytes, Place);
+    // As receive(), but waits up to timeout_ms by poll(2): for the handshake only.
+    Result<Frame> receive_wait(int timeout_ms);
+    bool has_buffered_frame() const;     // receive() will give one without asking the kernel
+    size_t queued_bytes() const;         // not yet taken by the socket; bulk senders keep it small
+    // Blocks until everything queued is with the kernel, or timeout.
+    Status flush(int timeout_ms);
+    int fd() const;
+    const LinkCounters& counters() const;
+
+    // To be said before anything is sent: from now on a frame is kept until the other end has received it, which each
+    // header says, so that the link can outlive its connection. While that is broken, frames are queued.
+    void keep_unseen();
+    // Over another connection, whose other end has received so many of our frames: the rest follows, and goes on from
+    // there. It must know our counters().frames_in. An error: it can't have received that many, or has received less than
+    // it has already said; nothing has happened. `greeting` leaves ahead of all that.
+    Status resume(std::unique_ptr<Channel>, uint64_t frames_there, View greeting = {});
+    size_t kept_bytes() const;           // queued ones included
+    void swap(Link& other) { std::swap(impl_, other.impl_); }      // while nothing is Together on either
+    // For a forked child to go on with it: then it needs no descriptor but fd(). The child names its own loop; the parent, if it
+    // leaves it to the child, destroys it without another word.
+    void prepare_for_fork();
+    void go_on_in(Loop&);
+    // Of what was sent, the frames that the other end doesn't have yet, as far as we know. They are forgotten.
+    std::deque<Bytes> take_unseen();
+
+private:
+    struct Impl;
+    void lead(std::optional<Together>&);
+    std::unique_ptr<Impl> impl_;
+    Bytes scratch_;
+    FrameType leader_ = FrameType::seen;
+    std::function<Bytes()> leader_body_;
+    bool leading_ = false;
+};
+
+}  // namespace omx

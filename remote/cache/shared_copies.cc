@@ -1,0 +1,151 @@
+#include "remote/cache/shared_copies.h"
+#include "loader/dump/guest_capture.h"
+#include "remote/base/debug.h"
+#include <algorithm>
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/shm.h>
+#include <sys/stat.h>
+
+namespace omx {
+
+SharedCopies::File::~File() {
+    if (segment >= 0) shmdt(memory);
+    else if (memory) munmap(const_cast<std::byte*>(memory), kMaxSharedBytes);
+}
+
+const SharedCopies::File* SharedCopies::find(uint64_t handle) const {
+    auto it = files_.find(handle);
+    return it == files_.end() ? nullptr : it->second.get();
+}
+
+const SharedCopies::File* SharedCopies::of_inode(uint64_t inode) const {
+    auto it = std::ranges::find_if(files_, [&](auto& f) { return f.second->inode == inode; });
+    return it == files_.end() ? nullptr : it->second.get();
+}
+
+// Ours is a read-only mapping through a read-only descriptor: no word in whether the memfd can be sealed.
+Status SharedCopies::make_memfd(File& f, View content) {
+    UniqueFd memfd(memfd_create(kSharedFileName, MFD_CLOEXEC | MFD_ALLOW_SEALING));
+    struct stat st;
+    if (!memfd || ftruncate(memfd.get(), static_cast<off_t>(content.size())) < 0 ||
+        pwrite(memfd.get(), content.data(), content.size(), 0) != static_cast<ssize_t>(content.size()) ||
+        fstat(memfd.get(), &st) < 0)
+        return fail_errno("a memfd for a file mapped shared");
+    UniqueFd reader(open(fmt::format("/proc/self/fd/{}", memfd.get()).c_str(), O_RDONLY | O_CLOEXEC));
+    if (!reader) return fail_errno("opening a memfd read-only");
+    void* p = mmap(nullptr, kMaxSharedBytes, PROT_READ, MAP_SHARED, reader.get(), 0);
+    if (p == MAP_FAILED) return fail_errno("mmap of a memfd");
+    f.memory = static_cast<const std::byte*>(p);
+    f.inode = st.st_ino;
+    f.memfd = std::make_shared<const UniqueFd>(std::move(memfd));
+    f.reader = std::make_shared<const UniqueFd>(std::move(reader));
+    f.twin = Twin(content);
+    return {};
+}
+
+// Marked at once to go with the last who has it: it can be attached all the same, and nothing of it is left behind.
+Status SharedCopies::make_segment(File& f, View content, key_t name, int next) {
+    auto wanted = static_cast<int>(f.key.inode);
+    auto text = fmt::format("{}", wanted);
+    if (pwrite(next, text.data(), text.size(), 0) != static_cast<ssize_t>(text.size()))
+        return fail_errno("the number of a segment can't be chosen on the node");
+    int id = shmget(name, content.size(), IPC_CREAT | IPC_EXCL | 0666);
+    if (id < 0) return fail_errno("shmget on the node");
+    void* p = shmat(id, nullptr, 0);
+    shmctl(id, IPC_RMID, nullptr);
+    if (p == reinterpret_cast<void*>(-1)) return fail_errno("shmat on the node");
+    f.memory = static_cast<const std::byte*>(p);
+    f.segment = id;
+    if (id != wanted) return fail("the number of a segment is taken on the node");
+    std::memcpy(p, content.data(), content.size());
+    f.inode = segment_inode(f.key.inode);
+    f.twin = Twin(content);
+    return {};
+}
+
+Result<SharedCopies::File*> SharedCopies::take(const FileKey& key, const SharedGrant& grant, const Maker& make) {
+    auto& f = files_[key.handle];
+    if (!f) {
+        f = std::make_unique<File>();
+        f->key = key;
+        f->number = grant.number;
+        if (auto made = make(*f, grant.content); !made) {
+            f->grants = grant.grant;
+            done(key.handle);
+            return std::unexpected(made.error());
+        }
+    }
+    f->grants = grant.grant;
+    (grant.writable ? f->writable : f->readable) = true;
+    return f.get();
+}
+
+bool SharedCopies::tell() {
+    bool any = false;
+    for (auto& [handle, f] : files_) any |= f->writable && tell(*f);
+    return any;
+}
+
+// What guests go on writing while it is read may be a mixture that never was. Read twice the same it was all there at
+// one moment; who never stops for that long gets no better than other readers of his file.
+bool SharedCopies::tell(File& f) {
+    constexpr int kMostLooks = 8;
+    if (f.twin.same(f.memory)) return false;
+    Bytes now(f.twin.size());
+    for (int looks = 0; looks < kMostLooks; looks++) {
+        std::memcpy(now.data(), f.memory, now.size());
+        if (std::memcmp(now.data(), f.memory, now.size()) == 0) break;
+    }
+    SharedFrame news{.handle = f.key.handle, .number = f.number, .bytes = 0, .changes = f.twin.take(View(now))};
+    if (news.changes.empty()) return false;
+    link_.send(FrameType::shared, 0, news);
+    return true;
+}
+
+Status SharedCopies::store(const File& f, size_t offset, View data) {
+    if (f.segment >= 0) std::memcpy(const_cast<std::byte*>(f.memory) + offset, data.data(), data.size());
+    else if (pwrite(f.memfd->get(), data.data(), data.size(), static_cast<off_t>(offset)) < 0)
+        return fail_errno("a memfd for a file mapped shared");
+    return {};
+}
+
+// What a guest has changed and home hasn't been told yet stays as it is here, and home will hear of it.
+Status SharedCopies::on_changes(const SharedFrame& news) {
+    auto it = files_.find(news.handle);
+    if (it == files_.end()) return {};                      // nobody has it any more, and home will hear of that
+    auto& f = *it->second;
+    if (news.bytes != f.twin.size()) {
+        if (f.segment >= 0) return fail("home changed the size of a segment");
+        if (ftruncate(f.memfd->get(), static_cast<off_t>(news.bytes)) < 0) return fail_errno("a memfd for a file mapped shared");
+        f.twin.resize(news.bytes);
+    }
+    for (auto& c : news.changes) {
+        if (c.offset + c.data.size() > f.twin.size()) return fail("home changed a shared file beyond its end");
+        for (size_t from = 0, end; from < c.data.size(); from = end + 1) {
+            auto ours = [&](size_t i) { return f.memory[c.offset + i] != f.twin.bytes()[c.offset + i]; };
+            for (end = from; end < c.data.size() && !ours(end);) end++;
+            if (end > from) OMX_TRY(store(f, c.offset + from, c.data.subspan(from, end - from)));
+        }
+        f.twin.agree(c);
+    }
+    f.number = news.number;
+    return {};
+}
+
+bool SharedCopies::sealed_off(const File& f) {
+    if (f.segment < 0) return fcntl(f.memfd->get(), F_ADD_SEALS, F_SEAL_WRITE) == 0;
+    shmid_ds about{};
+    return shmctl(f.segment, IPC_STAT, &about) == 0 && about.shm_nattch == 1;      // we
+}
+
+void SharedCopies::done(uint64_t handle) {
+    auto it = files_.find(handle);
+    if (it == files_.end()) return;
+    OMX_DEBUG("shared file {} is done", handle);
+    if (it->second->writable) tell(*it->second);
+    link_.send(FrameType::shared_done, 0, SharedDone{handle, it->second->grants});
+    files_.erase(it);
+}
+
+}  // namespace omx

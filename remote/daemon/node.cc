@@ -1,0 +1,415 @@
+#include "remote/daemon/node.h"
+#include "loader/os/cpu_usage.h"
+#include "loader/file_cache.h"
+#include "loader/os/scheduling.h"
+#include "protocol/transport/link.h"
+#include "protocol/event/load.h"
+#include "protocol/event/loop.h"
+#include "protocol/base/stderr.h"
+#include "remote/cluster/cluster_service.h"
+#include "remote/base/debug.h"
+#include "remote/peers/neighbours.h"
+#include "remote/daemon/newcomers.h"
+#include "remote/pass_socket.h"
+#include "remote/daemon/sandbox.h"
+#include "remote/daemon/session.h"
+#include <poll.h>
+#include <algorithm>
+#include <csignal>
+#include <cstdio>
+#include <fcntl.h>
+#include <map>
+#include <netinet/in.h>
+#include <sched.h>
+#include <sys/random.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/un.h>
+#include <sys/wait.h>
+
+namespace omx {
+namespace {
+
+constexpr int kOurFailure = 125;
+constexpr int kPatienceMs = 3000;              // for sessions to end when the node does
+constexpr int64_t kSpareDelayUs = 200'000;      // a new spare is made when the job that took the last one has begun,
+constexpr int64_t kNextLookUs = 1'000'000;      // and not on a CPU that computes for somebody: the next look for a free one
+
+// A session as the daemon knows it.
+struct Session {
+    UniqueFd pidfd;            // signals by it can't hit a stranger who got the number
+    UniqueFd cache;            // the daemon's end
+    UniqueFd side_door;        // further connections that home makes are passed over it
+    SessionToken token{};      // and known by this
+    UniqueFd news;             // home's boot id comes here
+    std::string owner;         // for the file cache: user and home
+};
+
+std::optional<BigPageFiles> big_pages(const NodeOptions& options) {
+    if (std::ranges::find(options.without, "big-pages") != options.without.end()) return std::nullopt;
+    auto files = make_big_page_files();
+    if (!files) OMX_DEBUG("the file cache: {}", files.error().what);
+    return files ? std::optional(std::move(*files)) : std::nullopt;
+}
+
+class Node {
+public:
+    Node(const NodeOptions& options, Loop& loop)
+        : options_(options), loop_(loop), cache_(options.cache_bytes, big_pages(options)),
+          newcomers_(loop, [this](UniqueFd socket, FirstFrame first) {
+              first == FirstFrame::hello ? begin_job(std::move(socket)) : join_session(std::move(socket), first);
+          }),
+          cluster_(options, loop, [this] { return session_pids(); }) {}
+    Status start();
+    Status serve();            // until it is asked to end and its jobs have gone home, or it is asked again
+    void end_sessions();
+
+private:
+    void on_signal();
+    void send_jobs_home();
+    size_t jobs() const;
+    std::vector<HomePid> session_pids() const;
+    void on_connection();
+    void begin_job(UniqueFd);
+    void join_session(UniqueFd, FirstFrame);
+    void make_spare();
+    bool has_free_cpu() const;
+    void refuse(UniqueFd socket, const std::string& why);
+    void on_news(pid_t);
+    void on_cache_request(pid_t);
+    void on_wish(pid_t);
+    void introduce_former(const NeighbourFrame&, int side_door);
+    const Session* session_with(const SessionToken&) const;
+    void drop_cache(Session&);
+    void reap();
+
+    const NodeOptions& options_;
+    Loop& loop_;
+    FileCache cache_;
+    Newcomers newcomers_;
+    ClusterService cluster_;
+    UniqueFd listener_, signals_, latency_;
+    std::map<pid_t, Session> sessions_;
+    // Making namespaces takes milliseconds: one session, its worker locked in already, waits for the next connection.
+    pid_t spare_ = 0;
+    UniqueFd spare_door_;
+    Load load_;
+    unsigned asked_to_end_ = 0;                // times
+};
+
+// The kernel takes the file's being open as the wish: an idle CPU then polls instead of halting.
+Result<UniqueFd> hold_latency() {
+    UniqueFd fd(open("/dev/cpu_dma_latency", O_WRONLY | O_CLOEXEC));
+    int32_t microseconds = 0;
+    if (!fd || write(fd.get(), &microseconds, sizeof microseconds) != sizeof microseconds)
+        return fail_errno("--low-latency: can't hold /dev/cpu_dma_latency at 0 (root may, or whom an udev rule lets)");
+    return fd;
+}
+
+std::string bound_address(int socket, const Address& wanted) {
+    if (wanted.is_unix) return wanted.text();
+    sockaddr_storage at{};
+    socklen_t size = sizeof at;
+    Address real = wanted;
+    // The port is at the same place in both families.
+    if (getsockname(socket, reinterpret_cast<sockaddr*>(&at), &size) == 0)
+        real.port = ntohs(reinterpret_cast<sockaddr_in*>(&at)->sin_port);
+    return real.text();
+}
+
+// Without --listen: all interfaces if the node may serve the network, else loopback.
+Result<Address> address_to_listen_on(const NodeOptions& options) {
+    if (!options.listen.empty()) return Address::parse(options.listen);
+    bool is_dual_stack = read_proc_file("/proc/sys/net/ipv6/bindv6only").starts_with('0');
+    return Address{.host = !options.insecure ? "127.0.0.1" : is_dual_stack ? "::" : "0.0.0.0", .port = kDefaultPort};
+}
+
+// Sessions and guests inherit the daemon's CPUs.
+Status lend_only(const std::string& list) {
+    if (list.empty()) return {};
+    auto wanted = parse_cpu_list(list);
+    if (!wanted || wanted->empty()) return fail(fmt::format("--cpus: '{}' is no list of CPUs, such as 0-3,8", printable(list)));
+    syscall(SYS_sched_setaffinity, 0, wanted->words().size() * sizeof(uint64_t), wanted->words().data());
+    auto now = scheduling_of(HomeTid());
+    if (now && now->cpus == *wanted) return {};
+    return fail(fmt::format("--cpus: this node may not use all of {}; `lscpu` shows the machine's CPUs", list));
+}
+
+Status Node::start() {
+    auto address = address_to_listen_on(options_);
+    if (!address) return std::unexpected(address.error());
+    if (!address->loopback() && !options_.insecure)
+        return fail(fmt::format("{} can be reached from other machines, whose users this node can't tell apart yet: "
+                                "listen on 127.0.0.1 or unix:PATH, or say --insecure", address->text()));
+    if (options_.low_latency) {
+        auto held = hold_latency();
+        if (!held) return std::unexpected(held.error());
+        latency_ = std::move(*held);
+    }
+    sigset_t set;
+    sigemptyset(&set);
+    for (int s : {SIGTERM, SIGINT, SIGHUP, SIGCHLD}) sigaddset(&set, s);
+    sigprocmask(SIG_BLOCK, &set, nullptr);
+    std::signal(SIGPIPE, SIG_IGN);
+    std::signal(SIGXFSZ, SIG_IGN);                 // a content beyond the limit of file sizes is an error like others
+    signals_.reset(signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC));
+    if (!signals_) return fail_errno("signalfd");
+    make_spare();                              // before anybody can see that we listen
+    auto listener = listen_on(*address);
+    if (!listener) return std::unexpected(listener.error());
+    listener_ = std::move(*listener);
+    OMX_TRY(cluster_.start(listener_.get()));
+    loop_.watch_readable(signals_.get(), [this] { on_signal(); });
+    loop_.watch_readable(listener_.get(), [this] { on_connection(); });
+    loop_.watch_readable(cache_.news(), [this] { cache_.take_in(); });
+    if (options_.insecure)
+        print_to_stderr("omxsup node: --insecure: whoever reaches {} can run any program here as user {}. "
+                        "Anyone on the network can join this node's cluster and act as its users\n",
+                        bound_address(listener_.get(), *address), geteuid());
+    fmt::print("omxsup node {} listening on {}\n", node_name(options_), bound_address(listener_.get(), *address));
+    std::fflush(stdout);
+    return {};
+}
+
+Status Node::serve() {
+    auto look_again_us = kSpareDelayUs;
+    while (asked_to_end_ == 0 || (asked_to_end_ == 1 && jobs() > 0)) {
+        auto wait_us = newcomers_.look_at_clock();
+        if (!spare_) wait_us = wait_us < 0 ? look_again_us : std::min(wait_us, look_again_us);
+        auto turn = loop_.run_once(wait_us);
+        if (!turn) return std::unexpected(turn.error());
+        look_again_us = *turn ? kSpareDelayUs : kNextLookUs;
+        if (!*turn && !spare_ && !asked_to_end_ && has_free_cpu()) make_spare();
+    }
+    return {};
+}
+
+// We are one of those that run.
+bool Node::has_free_cpu() const {
+    cpu_set_t ours;
+    return sched_getaffinity(0, sizeof ours, &ours) < 0 || load_.runnable() <= static_cast<unsigned>(CPU_COUNT(&ours));
+}
+
+void Node::on_signal() {
+    signalfd_siginfo info;
+    while (read(signals_.get(), &info, sizeof info) == sizeof info)
+        if (info.ssi_signo != SIGCHLD && ++asked_to_end_ == 1) send_jobs_home();
+    reap();
+}
+
+// Nothing may be lost by a ^C. Until they have left they are served as ever: a link that is broken may be joined anew.
+void Node::send_jobs_home() {
+    cluster_.leave();
+    for (auto& [pid, s] : sessions_) (void)pass_socket(s.side_door.get(), -1, 0, Joins::no_more);
+    if (auto count = jobs())
+        print_to_stderr("omxsup node: asked to end: waits for {} to go home; asked again before that, it ends what is here\n",
+                        count == 1 ? "1 job" : fmt::format("{} jobs", count));
+}
+
+// A session has told whose it is, or is about to.
+size_t Node::jobs() const {
+    auto has_job = [this](auto& s) { return s.first != spare_ && (s.second.news || !s.second.owner.empty()); };
+    return static_cast<size_t>(std::ranges::count_if(sessions_, has_job));
+}
+
+std::vector<HomePid> Node::session_pids() const {
+    std::vector<HomePid> pids;
+    for (auto& [pid, s] : sessions_) pids.emplace_back(pid);
+    return pids;
+}
+
+void Node::reap() {
+    int status;
+    for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
+        auto it = sessions_.find(pid);
+        if (it == sessions_.end()) continue;
+        if (it->second.news) loop_.unwatch_readable(it->second.news.get());
+        loop_.unwatch_readable(it->second.side_door.get());
+        drop_cache(it->second);
+        sessions_.erase(it);
+        if (pid == spare_) spare_ = 0;
+        // Who runs one short job after the other is about to come with the next.
+        if (!spare_ && !asked_to_end_ && sessions_.empty()) make_spare();
+    }
+}
+
+namespace {
+// It wanted a lane, say, for a process that has ended meanwhile. Whose that was can't be told any more, and nobody is there to hear it.
+bool has_hung_up(int socket) {
+    pollfd end{socket, POLLRDHUP, 0};
+    return poll(&end, 1, 0) == 1 && (end.revents & (POLLRDHUP | POLLHUP | POLLERR));
+}
+}  // namespace
+
+void Node::on_connection() {
+    UniqueFd socket(accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
+    if (!socket) return;
+    if (!options_.insecure)
+        if (auto fine = check_peer(socket.get()); !fine)
+            return has_hung_up(socket.get()) ? void() : refuse(std::move(socket), fine.error().what);
+    newcomers_.add(std::move(socket));
+}
+
+void Node::begin_job(UniqueFd socket) {
+    if (asked_to_end_) return refuse(std::move(socket), "the node is ending");
+    if (!spare_) make_spare();
+    if (!spare_) return refuse(std::move(socket), "the node can't make another process or descriptor");
+    auto passed = pass_socket(spare_door_.get(), socket.get());
+    spare_ = 0;
+    spare_door_.reset();
+    if (!passed) refuse(std::move(socket), passed.error().what);
+}
+
+// In a time that tells nothing of where they differ.
+bool same_token(const SessionToken& a, const SessionToken& b) {
+    unsigned difference = 0;
+    for (size_t i = 0; i < a.size(); ++i) difference |= static_cast<unsigned>(a[i] ^ b[i]);
+    return difference == 0;
+}
+
+const Session* Node::session_with(const SessionToken& token) const {
+    auto its = std::ranges::find_if(sessions_, [&](auto& s) { return s.second.side_door && same_token(s.second.token, token); });
+    return its == sessions_.end() ? nullptr : &its->second;
+}
+
+// Whatever is wrong with it: the connection is closed, and home goes on without a lane, or tries once more to go on with
+// its link. Only when there is nothing to go on with it must know that.
+void Node::join_session(UniqueFd socket, FirstFrame first) {
+    auto hello = read_join_hello(socket.get());
+    if (!hello || hello->version != kProtocolVersion) return;
+    bool is_link = first == FirstFrame::rejoin;
+    auto as = is_link ? Joins::link : first == FirstFrame::lane ? Joins::lane : Joins::pages_in;
+    if (auto s = session_with(hello->token)) (void)pass_socket(s->side_door.get(), socket.get(), hello->number, as);
+    else if (is_link) refuse(std::move(socket), "the job has ended here");
+}
+
+// Waiting until the peer has read it is a child's business.
+void Node::refuse(UniqueFd socket, const std::string& why) {
+    pid_t child = fork();
+    if (child == 0) _exit(refuse_peer(std::move(socket), why));
+    if (child < 0) refuse_without_waiting(std::move(socket), why);
+}
+
+void Node::make_spare() {
+    auto cache = cache_socketpair();
+    int news[2], doors[2], side_doors[2];
+    if (!cache || pipe2(news, O_CLOEXEC | O_NONBLOCK) < 0) {
+        print_to_stderr("omxsup node: no descriptors left\n");
+        return;
+    }
+    UniqueFd news_reader(news[0]), news_writer(news[1]);
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, doors) < 0) return;
+    UniqueFd our_door(doors[0]), its_door(doors[1]);
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, side_doors) < 0) return;
+    UniqueFd our_side_door(side_doors[0]), its_side_door(side_doors[1]);
+    SessionToken token;
+    if (getrandom(token.data(), token.size(), 0) != static_cast<ssize_t>(token.size())) return;
+    pid_t daemon = getpid(), pid = fork();
+    if (pid < 0) {
+        print_to_stderr("omxsup node: can't make a session: {}\n", strerror(errno));
+        return;
+    }
+    if (pid == 0) {
+        setsid();      // ^C at the node's terminal is for the daemon, which then ends us
+        if (!die_with_parent(daemon)) _exit(1);
+        _exit(run_session({.socket = {}, .door = std::move(its_door), .cache = std::move(cache->second),
+                           .side_door = std::move(its_side_door), .token = token, .news = std::move(news_writer)},
+                          options_));
+    }
+    auto& s = sessions_[pid];
+    s.pidfd.reset(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
+    s.cache = std::move(cache->first);
+    s.side_door = std::move(our_side_door);
+    s.token = token;
+    s.news = std::move(news_reader);
+    loop_.watch_readable(s.news.get(), [this, pid] { on_news(pid); });
+    loop_.watch_readable(s.side_door.get(), [this, pid] { on_wish(pid); });
+    spare_ = pid;
+    spare_door_ = std::move(our_door);
+}
+
+// Which home it is says the worker, after the hello: only then its requests to the cache are served.
+void Node::on_news(pid_t pid) {
+    auto& s = sessions_.at(pid);
+    char text[128];
+    auto n = read(s.news.get(), text, sizeof text);
+    loop_.unwatch_readable(s.news.get());
+    s.news.reset();
+    if (n <= 0) return drop_cache(s);
+    s.owner = fmt::format("{}@{}", geteuid(), std::string_view(text, static_cast<size_t>(n)));
+    loop_.watch_readable(s.cache.get(), [this, pid] { on_cache_request(pid); });
+    cache_.offer(s.cache.get(), s.owner);
+}
+
+void Node::on_cache_request(pid_t pid) {
+    auto& s = sessions_.at(pid);
+    if (!cache_.serve(s.cache.get(), s.owner)) drop_cache(s);
+}
+
+// A guest of it goes to another node, which may take its time to answer.
+void Node::on_wish(pid_t pid) {
+    int side_door = sessions_.at(pid).side_door.get();
+    auto wish = take_wish(side_door);
+    if (!wish) return loop_.unwatch_readable(side_door);
+    if (wish->address.empty()) return introduce_former(*wish, side_door);
+    pid_t daemon = getpid(), child = fork();
+    if (child == 0)
+        _exit(die_with_parent(daemon) && keep_descriptors_only({&side_door, 1}) ? introduce(*wish, side_door) : 1);
+    if (child < 0) (void)pass_socket(side_door, -1, static_cast<uint64_t>(wish->pid.value), Joins::pages_out);
+}
+
+// A process comes back. If its former session has ended, the new one finds that connection closed.
+void Node::introduce_former(const NeighbourFrame& wish, int side_door) {
+    int ends[2] = {-1, -1};
+    (void)socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends);
+    UniqueFd out(ends[0]), in(ends[1]);
+    auto number = static_cast<uint64_t>(wish.pid.value);
+    if (auto former = session_with(wish.token)) (void)pass_socket(former->side_door.get(), out.get(), number, Joins::kept_out);
+    (void)pass_socket(side_door, in.get(), number, Joins::kept_in);
+}
+
+void Node::drop_cache(Session& s) {
+    if (!s.cache) return;
+    loop_.unwatch_readable(s.cache.get());
+    s.cache.reset();
+}
+
+void Node::end_sessions() {
+    loop_.unwatch_readable(listener_.get());
+    spare_door_.reset();                       // it sees its end
+    for (int signal : {SIGTERM, SIGKILL}) {
+        for (auto& [pid, s] : sessions_) syscall(SYS_pidfd_send_signal, s.pidfd.get(), signal, nullptr, 0);
+        auto until = std::chrono::steady_clock::now() + std::chrono::milliseconds(kPatienceMs);
+        while (!sessions_.empty() && std::chrono::steady_clock::now() < until)
+            if (!loop_.run_once(100'000)) break;
+    }
+}
+
+}  // namespace
+
+int node_main(const NodeOptions& options) {
+    LoopKind kind = options.link == "epoll"      ? LoopKind::epoll
+                    : options.link == "io_uring" ? LoopKind::io_uring
+                                                 : LoopKind::automatic;
+    auto loop = Loop::make(kind);
+    Status done = loop ? lend_only(options.cpus) : Status(std::unexpected(loop.error()));
+    if (done) {
+        Node node(options, **loop);
+        done = node.start();
+        if (done) done = node.serve();
+        if (done) node.end_sessions();
+    }
+    if (done) return 0;
+    print_to_stderr("omxsup: {}\n", done.error().what);
+    return kOurFailure;
+}
+
+int embedded_node(int socket, int side_door, const NodeOptions& options) {
+    if (!die_with_parent(getppid())) return 1;
+    // The peer is our parent: no need to ask who it is.
+    return run_session({.socket = UniqueFd(socket), .door = {}, .cache = {}, .side_door = UniqueFd(side_door),
+                        .token = {}, .news = {}}, options);
+}
+
+}  // namespace omx

@@ -1,0 +1,112 @@
+// Questions about names of home's files that are answered here: protocol/metadata/names.h.
+#include "remote/base/debug.h"
+#include "remote/worker.h"
+#include <climits>
+#include <sys/syscall.h>
+
+namespace omx {
+
+namespace {
+// Empty: there is none that a name could have.
+std::string path_at(GuestMemory& memory, uint64_t at) {
+    constexpr size_t kPiece = 256;                   // most are shorter, and a page may be the last one
+    std::string path;
+    while (path.size() < PATH_MAX) {
+        std::array<char, kPiece> text;
+        auto n = memory.read(GuestAddr(at + path.size()), std::as_writable_bytes(std::span(text)));
+        auto end = std::find(text.begin(), text.begin() + n, '\0');
+        path.append(text.begin(), end);
+        if (end != text.begin() + n) return path;
+        if (n < kPiece) break;
+    }
+    return {};
+}
+}  // namespace
+
+void Worker::on_names(const NamesFrame& frame) {
+    if (frame.afresh) names_.clear(), board_.clear(), known_files_.clear(), known_bytes_ = 0;
+    for (auto& told : frame.told) {
+        forget_known_files(told);
+        board_.take_back(told);
+        names_.tell(told);
+    }
+    if (frame.moved)
+        for (auto& [pid, p] : guests_.processes()) names_change_for(*p);
+    if (auto p = guests_.process(frame.pid)) p->names_from = frame.directory;
+}
+
+// What the call ends with, if that follows from names alone.
+std::optional<int64_t> Worker::known_by_name(Thread& t, uint32_t nr, const CallArgs& args) {
+    auto& p = *t.process;
+    found_file_.clear();
+    if (!p.names_from || p.frozen) return std::nullopt;
+    auto question = NameQuestion::of(nr, args);
+    if (!question) return std::nullopt;
+    p.memory.through(t.tid);
+    auto path = path_at(p.memory, question->path);
+    auto found = names_.find(path, *p.names_from, question->follows);
+    if (found.kind == NameKind::unknown) return std::nullopt;
+    uint16_t error = found.kind != NameKind::nothing ? 0 : found.through_file ? ENOTDIR : ENOENT;
+    if (!found.through_link && found.kind != NameKind::link) board_.put(path, error, found.facts);
+    if (error) return -int64_t{error};
+    auto given = [&](View bytes, int64_t result) {
+        return p.memory.write(GuestAddr(question->to), bytes) == bytes.size() ? std::optional(result) : std::nullopt;
+    };
+    switch (question->wants) {
+        case NameQuestion::Wants::no_more: return found_file_ = std::move(found.path), std::nullopt;
+        case NameQuestion::Wants::existence: return 0;
+        case NameQuestion::Wants::facts: return found.facts ? given(std::as_bytes(std::span(found.facts, 1)), 0) : std::nullopt;
+        case NameQuestion::Wants::target: break;
+    }
+    if (found.kind != NameKind::link) return -EINVAL;
+    auto text = std::as_bytes(std::span(found.target)).first(std::min<uint64_t>(found.target.size(), question->room));
+    return given(text, static_cast<int64_t>(text.size()));
+}
+
+// False: home has to be asked.
+bool Worker::looked_up_here(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+    auto result = known_by_name(t, nr, args);
+    if (!result) return false;
+    OMX_DEBUG("{}: {} = {}, by names that are known", t.tid.value, call_name(nr), *result);
+    looked_up_[nr]++;
+    let_look(t);
+    if (t.site_to_rewrite) tracee::interrupt(t.tid);      // at the stop its site is rewritten
+    t.process->listener->answer(notification, *result);
+    return true;
+}
+
+// Who asks again and again finds it by itself from now on: that we are asked takes ten times as long as to look.
+void Worker::let_look(Thread& t) {
+    auto& p = *t.process;
+    if (!news_ || !p.lane.has_island || !p.lane.alone || p.threads.size() != 1 || p.homing) return;
+    heat_site(t, 1);
+    if (p.lane.looks_up || (!t.site_to_rewrite && !is_on_island(t.call_site))) return;
+    p.lane.looks_up = true;
+    if (!tell_island(p)) p.lane.looks_up = false;
+}
+
+// It may be elsewhere, or somebody else, from now on; or what lies around it is.
+void Worker::names_change_for(Process& p) {
+    p.names_from.reset();
+    if (std::exchange(p.lane.looks_up, false)) tell_island(p);
+}
+
+// What it has found by itself, for the statistics.
+void Worker::count_looks(Process& p) {
+    constexpr std::array<uint32_t, OMX_LOOKS> asked_by{SYS_readlink, SYS_access, SYS_newfstatat, SYS_openat};
+    constexpr uint64_t at = OMX_ISLAND_DATA + offsetof(omx_lane, looked_up);
+    std::array<uint32_t, OMX_LOOKS> looked{};
+    if (p.lane.sites.empty()) return;
+    p.memory.through(HomeTid(p.pid.value));
+    if (!read_object(p.memory, at, looked) || looked == decltype(looked){}) return;
+    for (size_t i = 0; i < looked.size(); i++)
+        if (looked[i]) looked_up_[asked_by[i]] += looked[i];
+    write_object(p.memory, at, decltype(looked){});         // a child has a copy of it
+}
+
+// For the statistics.
+void Worker::tell_what_was_looked_up(HomeTid by) {
+    for (auto& [nr, number] : std::exchange(looked_up_, {})) tell({by, SYS_readlink, {number, nr}});
+}
+
+}  // namespace omx

@@ -1,0 +1,336 @@
+// Taking in a process: its image, the contents of its files, a stub, the plan for it, and its start.
+#include "remote/base/debug.h"
+#include "remote/worker.h"
+#include "loader/procfs/proc_files.h"
+#include "loader/vector_state.h"
+#include <algorithm>
+#include <csignal>
+#include <elf.h>
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+
+static_assert(omx::kMostRooms == OMX_MOST_ROOMS);
+
+namespace omx {
+
+// The program that this thread waits for has been executed at home. Its image comes next, into what the stub makes meanwhile.
+void Worker::begin_exec(Thread& t) {
+    auto restore = std::make_unique<Restore>();
+    restore->pid = t.process->pid, restore->tid = t.tid, restore->serial = ++last_restore_;
+    restore->is_exec = restore->begun = true;
+    stays_behind(*t.process);                            // it was to go home with its old program
+    restores_[restore->pid] = std::move(restore);
+    exec_stub(t);
+}
+
+void Worker::on_image(const ImageFrame& frame) {
+    OMX_DEBUG("{}: image of {} bytes, exec {}", frame.pid.value, frame.image.size(), frame.is_exec);
+    auto begun = restores_.extract(frame.pid);
+    if (begun && frame.is_exec && begun.mapped()->begun && begun.mapped()->body.empty()) {
+        begun.mapped()->body.assign(frame.image.begin(), frame.image.end());
+        begun.mapped()->uses_names = frame.uses_names;
+        return take_in(std::move(begun.mapped()));
+    }
+    if (begun) return link_ended({fmt::format("home sent two images for {} at once", frame.pid.value), EPROTO});
+    auto restore = std::make_unique<Restore>();
+    auto& r = *restore;
+    r.pid = frame.pid, r.tid = frame.tid, r.is_exec = frame.is_exec, r.uses_names = frame.uses_names, r.serial = ++last_restore_;
+    auto t = guests_.thread(r.tid);
+    bool waits = t && t->process->pid == r.pid && t->call.id && !t->call.notification;
+    if (r.is_exec ? !waits : is_here(r.pid)) {
+        // A guest that was killed while its deputy exec'ed: its end has been or will be told.
+        if (r.is_exec) return;
+        return link_ended({fmt::format("home sent a second image for {}", r.pid.value), EPROTO});
+    }
+    if (r.is_exec) {
+        call_over(*t);
+        stays_behind(*t->process);                       // it was to go home with its old program
+    }
+    r.body.assign(frame.image.begin(), frame.image.end());
+    take_in(std::move(restore));
+}
+
+bool Worker::is_here(HomePid pid) {
+    auto p = guests_.process(pid);
+    return p && !p->awaited;
+}
+
+void Worker::take_in(std::unique_ptr<Restore> restore) {
+    auto& r = *restore;
+    if (auto p = guests_.process(r.pid)) {
+        p->awaited = false;
+        if (p->rooms) p->rooms->stop_filling();
+    }
+    restores_[r.pid] = std::move(restore);
+    auto image = Image::decode(View(r.body));
+    if (!image) return image_failed(r.pid, image.error().what);
+    if (image->threads[0].tid.value != image->pid.value || (image->threads.size() > 1 && !r.arrives))
+        return image_failed(r.pid, "a new program has one thread");
+    if (auto fits = fit_vector_state(*image, setup_.xsave_components, own_xsave_bytes()); !fits)
+        return image_failed(r.pid, fits.error().what);
+    r.image = std::move(*image);
+    r.files.resize(r.image.files.size());
+    r.missing = r.files.size();
+    if (r.missing == 0) return image_complete(r);
+    open_lazily(r);
+    auto files = r.image.files;                       // the restore may be gone after any of these
+    auto lazy = r.lazy;
+    auto shared = shared_files_of(r.image);
+    auto pid = r.pid;
+    auto serial = r.serial;
+    for (size_t i = 0; i < files.size(); i++)
+        if (files[i].device == 0) file_arrived(pid, serial, i, arriving_memory(files[i]));
+        else if (shared[i]) file_arrived(pid, serial, i, shared[i]);
+        else if (lazy[i]) file_arrived(pid, serial, i, SharedFd(lazy[i], &lazy[i]->reader()));
+        else contents_.want(files[i], [=, this](Result<SharedFd> f) {
+            file_arrived(pid, serial, i, std::move(f));
+        });
+}
+
+// Those of its files that home has, too, and that change; the others are empty.
+std::vector<SharedFd> Worker::shared_files_of(const Image& image) const {
+    std::vector<SharedFd> files(image.files.size());
+    for (auto& g : image.regions) {
+        auto shared = g.file >= 0 ? shared_copies_.find(image.files[static_cast<size_t>(g.file)].handle) : nullptr;
+        bool may_write = !(g.traits & trait::never_written);
+        if (shared) files[static_cast<size_t>(g.file)] = may_write ? shared->memfd : shared->reader;
+    }
+    return files;
+}
+
+// Memory that its processes share is a file without a name: they have it where it was.
+Result<SharedFd> Worker::shared_memory(uint64_t bytes, bool writable) {
+    UniqueFd memory(memfd_create(kSharedMemoryName, MFD_CLOEXEC));
+    if (!memory || ftruncate(memory.get(), static_cast<off_t>(bytes)) < 0) return fail_errno("shared memory");
+    if (!writable) memory.reset(open(fmt::format("/proc/self/fd/{}", memory.get()).c_str(), O_RDONLY | O_CLOEXEC));
+    if (!memory) return fail_errno("shared memory");
+    return std::make_shared<UniqueFd>(std::move(memory));
+}
+
+// Big files that an arriving process has mapped, but its programs. They are watched, and the kernel watches only private
+// mappings of what nobody may write.
+void Worker::open_lazily(Restore& r) {
+    auto& image = r.image;
+    r.lazy.resize(image.files.size());
+    for (size_t i = 0; r.arrives && i < image.files.size(); i++) {
+        auto maps = [&](auto& g) { return g.file == static_cast<int32_t>(i); };
+        auto runs = [&](auto& g) { return maps(g) && (g.prot & PROT_EXEC); };
+        if (image.files[i].device == 0 || shared_copies_.find(image.files[i].handle)) continue;
+        if (!may_be_lazy(image.files[i], std::ranges::any_of(image.regions, runs))) continue;
+        auto file = lazy_files_.open(image.files[i]);
+        if (!file) continue;                                       // it is fetched as a whole
+        r.lazy[i] = std::move(*file);
+        for (auto& g : image.regions)
+            if (maps(g)) g.kind = RegionKind::file;
+    }
+}
+
+// One for all who arrive with it; who came first may have had less of it mapped.
+Result<SharedFd> Worker::arriving_memory(const FileKey& key) {
+    std::erase_if(arriving_memory_, [](auto& memory) { return memory.second.expired(); });
+    auto& known = arriving_memory_[key.inode];
+    auto memory = known.lock();
+    if (!memory) {
+        auto made = shared_memory(key.bytes);
+        if (made) known = *made;
+        return made;
+    }
+    struct stat st;
+    bool enough = fstat(memory->get(), &st) == 0 && (static_cast<uint64_t>(st.st_size) >= key.bytes ||
+                                                     ftruncate(memory->get(), static_cast<off_t>(key.bytes)) == 0);
+    if (!enough) return fail_errno("shared memory");
+    return memory;
+}
+
+void Worker::file_arrived(HomePid pid, uint64_t serial, size_t index, Result<SharedFd> file) {
+    auto it = restores_.find(pid);
+    if (it == restores_.end() || it->second->serial != serial) return;
+    auto& r = *it->second;
+    if (!file) return image_failed(pid, file.error().what);
+    r.files[index] = std::move(*file);
+    if (--r.missing == 0) image_complete(r);
+}
+
+void Worker::image_complete(Restore& r) {
+    r.complete = true;
+    if (r.is_exec && !r.begun) {
+        if (auto t = guests_.thread(r.tid)) return exec_stub(*t);
+        restores_.erase(r.pid);
+        return;
+    }
+    if (auto p = guests_.process(r.pid)) {
+        if (p->wants_plan) hand_plan(*p, *p->wants_plan);
+        return;
+    }
+    stubs_waiting_.push_back(r.pid);
+    start_waiting_stubs();
+}
+
+// Only one new id may be chosen at a time in this pid namespace: not while the kernel makes a guest's clone. None before
+// home's clocks are known: a guest's CLOCK_MONOTONIC stays as it is set when the first is made.
+void Worker::start_waiting_stubs() {
+    while (clocks_.may_settle() && !stubs_waiting_.empty() && !(clone_ && clone_->running)) {
+        auto pid = stubs_waiting_.front();
+        stubs_waiting_.pop_front();
+        auto it = restores_.find(pid);
+        if (it == restores_.end()) {
+            if (auto p = guests_.process(pid); p && p->arrival) make_threads(*p);
+            continue;
+        }
+        if (auto started = start_stub(pid); !started) image_failed(pid, started.error().what);
+    }
+}
+
+// To make a process takes about as long as to take an image. If this fails, it will be tried, and told, with the image.
+void Worker::make_room_for(HomePid pid) {
+    if (restores_.contains(pid) || guests_.process(pid) || clone_) return;
+    if (auto started = start_stub(pid); !started) OMX_DEBUG("{}: no room yet: {}", pid.value, started.error().what);
+    else guests_.process(pid)->awaited = true;
+}
+
+Status Worker::start_stub(HomePid pid) {
+    if (pid.value <= 1) return fail("a process whose number is 1 can't leave its home");
+    OMX_TRY(clocks_.settle());
+    auto birth = fork_stub(pid, setup_.ns_last_pid.get(), setup_.filter, setup_.listener_flags, setup_.lends_memory);
+    if (!birth) return std::unexpected(birth.error());
+    auto& p = guests_.add_process(pid);
+    p.birth = std::move(*birth);
+    p.memory.through(HomeTid(pid.value));
+    if (!setup_.procmap_query) p.memory.never_query();
+    guests_.add_thread(p, HomeTid(pid.value));
+    take_up_earlier_use(p);
+    return {};
+}
+
+// With a process: it is killed, and home told when it is gone. Without: home is told now.
+void Worker::image_failed(HomePid pid, const std::string& why) {
+    OMX_DEBUG("{}: image failed: {}", pid.value, why);
+    restores_.erase(pid);
+    look_for_done();
+    if (auto p = guests_.process(pid)) {
+        p->image_error = why;
+        return kill_guest(*p);
+    }
+    link_.send(FrameType::image_done, 0, ImageDone{pid, why});
+}
+
+// The stub stopped before its exec, with the filter on: its listener can be taken now, and never later.
+void Worker::on_stub_exec_stop(Thread& t) {
+    auto& p = *t.process;
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs)) return;
+    auto listener = take_listener(p.pid, regs, setup_.sync_wake_up);
+    if (!listener) return image_failed(p.pid, listener.error().what);
+    p.listener = std::move(*listener);
+    loop_.watch_readable(p.listener->fd(), [this, l = p.listener] { on_listener(*l); });
+    resume(t);
+}
+
+// Calls of a stub: it asks for its plan, makes its own calls natively, and says when all is in place.
+void Worker::on_stub_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+    auto& p = *t.process;
+    if (nr == kStubReady) return start_image(p, notification, args);
+    if (nr != kStubWantsPlan) { p.listener->proceed(notification); return; }
+    if (auto watch = static_cast<int64_t>(args[1]); setup_.precopy && setup_.write_tracking && watch >= 0)
+        p.userfault = take_descriptor(t.tid, static_cast<int>(watch)).value_or(UniqueFd());
+    if (p.rooms && p.awaited && p.rooms->filler && !p.rooms->given) return give_rooms(p, notification);
+    if (p.rooms && p.rooms->decided) rooms_decided(p, args[0] == 0);
+    auto it = restores_.find(p.pid);
+    if (it == restores_.end() || !it->second->complete) p.wants_plan = notification;
+    else hand_plan(p, notification);
+}
+
+namespace {
+bool reads_its_pages(const Restore& r) { return r.arrives && may_have_many_pages(r.image); }
+}  // namespace
+
+void Worker::hand_plan(Process& p, uint64_t notification) {
+    p.wants_plan.reset();
+    if (auto handed = hand_plan(p, *restores_.at(p.pid), notification); !handed) image_failed(p.pid, handed.error().what);
+}
+
+Status Worker::hand_plan(Process& p, Restore& r, uint64_t notification) {
+    std::vector<int> files;
+    for (auto& f : r.files) files.push_back(f->get());
+    NodeFiles own{.island_code = -1, .island_news = island_news_.get(), .clocks = clocks_.pages()};
+    if (news_) own.island_code = island_code_.get();
+    // Who runs while its memory is half there (intake.cc) can't have an rseq area: the kernel would follow the pointer in it.
+    auto& rseq = r.image.threads.front().rseq;
+    auto its = std::exchange(rseq, reads_its_pages(r) ? 0 : rseq);
+    auto plan = plan_restore(r.image, files, own, r.in_place);
+    rseq = its;
+    if (!plan) return std::unexpected(plan.error());
+    OMX_TRY(p.listener->install(notification, plan->memfd.get(), kPlanFd));
+    for (size_t i = 0; i < plan->files.size(); i++)
+        OMX_TRY(p.listener->install(notification, plan->files[i], kPlanFd + 1 + static_cast<int>(i)));
+    r.plan = std::move(*plan);
+    p.listener->answer(notification, 0);
+    return {};
+}
+
+namespace {
+std::unique_ptr<Arrival> arrival_of(Restore& r) {
+    auto arrival = std::make_unique<Arrival>(std::move(r.image.threads), r.monotonic, std::move(r.image.cpu_timers));
+    for (auto& g : r.image.regions) {
+        if (g.file >= 0 && r.lazy[static_cast<size_t>(g.file)])
+            arrival->lazy.push_back({g.start, g.end, r.lazy[static_cast<size_t>(g.file)]});
+        if (g.kind != RegionKind::shared_anonymous) continue;
+        arrival->memory.push_back(r.files[static_cast<size_t>(g.file)]);
+        arrival->shared.push_back({g.start, g.end, g.file_offset, arrival->memory.back()->get()});
+    }
+    return arrival;
+}
+
+std::array<uint32_t, 4> ids_of(View auxv) {
+    auto id = [&](uint64_t type) { return static_cast<uint32_t>(auxv_value(auxv, type)); };
+    return {id(AT_UID), id(AT_EUID), id(AT_GID), id(AT_EGID)};
+}
+}  // namespace
+
+void Worker::start_image(Process& p, uint64_t notification, const CallArgs& args) {
+    auto it = restores_.find(p.pid);
+    if (it == restores_.end() || !it->second->plan)
+        return image_failed(p.pid, "the stub was ready before it had a plan");
+    auto& r = *it->second;
+    if (args[0] != 0) {
+        auto operation =
+            args[1] < r.plan->operations.size() ? r.plan->operations[args[1]].text() : fmt::format("operation {}", args[1]);
+        return image_failed(
+            p.pid, fmt::format("{}: {}", operation, std::strerror(static_cast<int>(-static_cast<int64_t>(args[0])))));
+    }
+    apply_limits(p.pid, r.image.limits);
+    auto& first = r.image.threads.front();
+    setup_.scheduling->apply(first.tid, first.scheduling);
+    restoring_ends(p);
+    p.birth.reset();
+    p.stage = Process::Stage::running;
+    auto& t = *guests_.thread(HomeTid(p.pid.value));
+    t.mask = t.mask_at_home = first.blocked;
+    p.memory.replaced(p.space);
+    p.locks_future = r.image.locks_future;
+    p.core = r.image.core;
+    note_handlers(p, r.image);
+    p.lender = HomePid(), p.by_default.reset();
+    p.lane.has_island = r.plan->has_island;
+    // See map_shared.
+    p.lane.alone &= std::ranges::none_of(
+        r.image.files, [&](auto& f) { return f.device == 0 || shared_copies_.find(f.handle); });
+    p.ours = std::move(r.plan->ours), p.system_call = r.plan->system_call, p.scratch = r.plan->scratch,
+    p.clocks = r.plan->clocks, p.vdsos = r.plan->vdsos;
+    p.landing.emplace().way_in = r.plan->way_in;
+    p.rooms.reset(), p.going_ahead.reset();
+    p.may_tell = false;
+    p.ids.reset();
+    if (!r.arrives) p.ids = ids_of(r.image.auxv);
+    if (r.uses_names) p.names_from.emplace();             // where it is, home says when it asks from there
+    if (r.arrives) p.arrival = arrival_of(r);
+    if (reads_its_pages(r)) p.arrival->lacks_rseq = true, give_intake(p, notification);
+    restores_.erase(it);
+    OMX_DEBUG("{}: {}", p.pid.value, p.arrival ? "has room" : "runs");
+    if (p.arrival) tracee::interrupt(t.tid);
+    else link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
+    p.listener->answer(notification, 0);
+}
+
+}  // namespace omx

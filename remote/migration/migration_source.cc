@@ -1,0 +1,561 @@
+// The way home. A guest reaches a call that only home can make: its threads come to rest where they are, its image
+// goes home, and what has been its deputy becomes the whole process again and makes the call itself.
+//
+//   at rest   every thread is in a ptrace stop. A call that home was making for a thread stays in flight there (F19);
+//             the thread has left it with -ERESTARTNOINTR and shows that in its registers. Calls in which both halves
+//             act (clone, exec, mmap of a file) are over first.
+//   leave     home is told. Everything that it had sent before its answer, let_come, is seen to by then.
+//   capture   registers and the rest of each thread, the layout of memory, signals that wait.
+//   pages     in bulk, when home has mapped everything.
+//   kill      home has it all: what is left here ends unseen.
+#include "remote/process/homing.h"
+#include "loader/tracing/resumed_call.h"
+#include "loader/blobs.h"
+#include "loader/dump/guest_capture.h"
+#include "loader/vdso/leave_vdsos.h"
+#include "loader/tracing/next_stop.h"
+#include "loader/restore/restore.h"
+#include "loader/pages/send_pages.h"
+#include "loader/os/task_status.h"
+#include "loader/image/thread_state.h"
+#include "loader/os/vdso_symbols.h"
+#include "protocol/syscalls/judges.h"
+#include "protocol/wire/reasons.h"
+#include "remote/fastpath/call_sites.h"
+#include "remote/base/debug.h"
+#include "remote/base/node_log.h"
+#include "remote/worker.h"
+#include <algorithm>
+#include <csignal>
+#include <linux/prctl.h>
+#include <sched.h>
+#include <sys/syscall.h>
+#include <sys/time.h>
+#include <sys/wait.h>
+
+namespace omx {
+namespace {
+
+constexpr uint64_t kCallBytes = 2;                     // of a system call instruction
+constexpr size_t kQueueBytes = 4 << 20;
+
+// Faults come again when the instruction is run again; a trap's is behind its thread.
+bool is_fault(const siginfo_t& info) {
+    switch (info.si_signo) {
+        case SIGSEGV: case SIGBUS: case SIGFPE: case SIGILL: case SIGSYS: return info.si_code > 0;
+        default: return false;
+    }
+}
+
+}  // namespace
+
+std::vector<uint64_t> shared_memory_of(HomePid pid) {
+    std::vector<uint64_t> inodes;
+    for (auto& e : maps_of(pid))
+        if (is_shared_anonymous(e) || is_shared_file(e) || is_segment(e)) inodes.push_back(shared_inode(e));
+    return inodes;
+}
+
+// ---- to rest ----
+
+void Worker::bring_home(Process& p, const std::string& reason, const std::string& call) {
+    if (p.homing && p.homing->reason == kMovesOn && !call.empty()) return turn_home(*p.homing, reason, call);
+    if (p.homing || p.killed || has_next_program(p.pid)) return;
+    std::vector<HomePid> all{p.pid};
+    // A parent in vfork can't come to rest before its child is gone; the child brings nobody along, nor is brought.
+    bool has_company = !p.lender.value && guests_.processes().size() > 1;
+    auto shared = has_company ? shared_memory_of(p.pid) : std::vector<uint64_t>();
+    for (size_t i = 0; !shared.empty() && i < all.size(); i++)
+        for (auto& [pid, other] : guests_.processes()) {
+            if (other->killed || other->lender.value || has_next_program(pid)) continue;
+            if (std::ranges::find(all, pid) != all.end() || (other->homing && other->homing->dies_of)) continue;
+            auto theirs = shared_memory_of(pid);
+            if (std::ranges::find_first_of(theirs, shared) == theirs.end()) continue;
+            all.push_back(pid);
+            shared.insert(shared.end(), theirs.begin(), theirs.end());
+        }
+    auto runs_elsewhere_too = [&](HomePid pid) { return shares_all_memory(*guests_.process(pid)); };
+    bool others = std::ranges::any_of(all, runs_elsewhere_too);
+    if (reason == kMovesOn && (others || all.size() > 1)) {
+        p.going_ahead.reset();
+        return link_.send(FrameType::stays, 0, ImageDone{p.pid, "it shares memory with another process"});
+    }
+    if (others) return wait_to_be_alone(p, reason, call);
+    for (auto pid : all) {
+        auto& each = *guests_.process(pid);
+        auto why = pid == p.pid ? reason : fmt::format("it shares memory with {}: {}", p.pid.value, reason);
+        if (each.homing && each.homing->step != Homing::Step::stopping) {              // it has left already
+            // Or was to go to another node. It won't, as it has company, and comes home then: the others wait for it.
+            if (each.homing->reason == kMovesOn && !each.homing->then) each.homing->then.emplace(why, "");
+            continue;
+        }
+        if (each.homing && each.homing->reason != kMovesOn) {
+            each.homing->with = all;
+            continue;
+        }
+        set_out(each, {.reason = why, .call = pid == p.pid ? call : "", .with = all});
+    }
+}
+
+void Worker::set_out(Process& p, Homing how) {
+    give_back_next_thread();
+    drop_ahead(p);
+    tell_the_rest();
+    p.homing = std::make_unique<Homing>(std::move(how));
+    auto threads = p.threads;
+    for (pid_t tid : threads)
+        if (auto& t = *guests_.thread(HomeTid(tid)); !forget_ended_leader(t)) stop_for_home(t);
+}
+
+// It has executed at home already: all that is left here is on its way into the stub, and must get there.
+bool Worker::has_next_program(HomePid pid) const { return restores_.contains(pid); }
+
+// With another process that runs, or soon: several threads may have a vfork's child each. Its parent is another matter: it stands
+// still, and who wants to have both run (CLONE_VM alone) does so at home.
+bool Worker::shares_all_memory(const Process& p) {
+    return std::ranges::any_of(guests_.processes(), [&](auto& other) {
+        auto& o = *other.second;
+        return &o != &p && !o.killed && o.space == p.space && o.lender != p.pid && p.lender != o.pid;
+    });
+}
+
+// At home each would have a copy of its own. So who is asked to come stays until the others have ended or execute other
+// programs; who must, for a call that only home can make, can't go on.
+void Worker::wait_to_be_alone(Process& p, const std::string& reason, const std::string& call) {
+    p.going_ahead.reset();
+    if (call.empty()) return wait_to_be_alone_.push_back({p.pid, reason});
+    if (!p.lost) p.lost.emplace(reason + ", but it can't come home: another process runs in its memory", call);
+    kill_guest(p);
+}
+
+void Worker::bring_who_is_alone() {
+    for (auto& frame : std::exchange(wait_to_be_alone_, {}))
+        if (guests_.process(frame.pid)) on_come(frame);
+}
+
+// A main thread that has ended while others live never stops again, and its end is told with theirs only.
+bool Worker::forget_ended_leader(Thread& t) {
+    auto& p = *t.process;
+    if (!t.exiting || t.call.id || t.tid.value != p.pid.value || guests_.living(p) == 0) return false;
+    // Nothing tells of that moment either: its call has been let go on, and takes microseconds.
+    while (!TaskStatus(t.tid).has_ended()) sched_yield();
+    guests_.remove_thread(t.tid);
+    return true;
+}
+
+// Home wants it, whatever it is doing.
+void Worker::on_come(const ComeFrame& frame) {
+    auto p = guests_.process(frame.pid);
+    if (!p && clone_) early_comes_.push_back(frame);
+    if (!p || p->stage != Process::Stage::running) return;
+    if (!p->landing) return begin_way_home(*p, frame.reason);
+    p->landing->come = frame.reason;
+    tracee::interrupt(HomeTid(p->pid.value));
+}
+
+// Whoever has just been built up runs code of ours for a moment, which isn't a part of it. That is over at its first
+// call, or outside of it at a stop. True: this stop has been seen to, it is on its way a step further.
+bool Worker::is_landing(Thread& t, int status) {
+    auto& p = *t.process;
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs)) return false;
+    auto inside = [&](auto& range) { return range.start <= regs.rip && regs.rip < range.end; };
+    bool stepped = std::exchange(p.landing->stepped, false) && status >> 8 == SIGTRAP;
+    bool arrives = p.arrival != nullptr;
+    if (std::ranges::any_of(p.landing->way_in, inside)) {
+        if (!p.landing->come && !arrives) return false;
+        // An interrupt would come before the next instruction, a step over rt_sigreturn would leave its flag behind.
+        if (status >> 16 == PTRACE_EVENT_SECCOMP) return rest_behind_call(t), true;
+        uint64_t mask = 0;
+        if (tracee::signal_mask(t.tid, mask)) tracee::set_signal_mask(t.tid, mask & tracee::kAllButTrap);
+        p.landing->stepped = tracee::request(PTRACE_SINGLESTEP, t.tid);
+        return true;
+    }
+    has_landed(p);
+    if (stepped && !arrives) resume(t);
+    return stepped || arrives;
+}
+
+void Worker::has_landed(Process& p) {
+    auto landed = *std::exchange(p.landing, std::nullopt);
+    if (p.arrival) be_first_to_die(p.pid, true);
+    if (p.arrival && !p.arrival->lazy.empty()) return watch_arrivals_files(p);
+    if (p.arrival) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, {}});
+    if (landed.come) bring_home(p, *landed.come, "");
+}
+
+void Worker::stop_for_home(Thread& t) {
+    auto held = std::exchange(t.held, std::nullopt);                               // its process is frozen
+    if (held && !t.lent_moment) return rest(t, *held);
+    tracee::interrupt(t.tid);
+    // At the beginning of a wait, with arguments of ours. They are put back at its end, which comes at once (timed_calls.cc).
+    if (held) tracee::request(held->request, t.tid);
+    leave_call_at_home(t);
+}
+
+void Worker::leave_call_at_home(Thread& t) {
+    auto& call = t.call;
+    if (!call.id || !call.notification || call.both || t.transfer || has_two_halves(call.nr, call.args)) return;
+    t.left_at_home = true;
+    t.process->listener->answer(call.notification, -abi::kErestartNoIntr);
+}
+
+// Of a call that its thread makes on its way home. It could begin anew there, but for a program that waits it has begun: the alarm
+// that it has set must not ring in front of it, while memory travels, and leave it waiting.
+bool Worker::goes_ahead_home(const Thread& t, uint32_t nr, const CallArgs& args) const {
+    auto& h = *t.process->homing;
+    return h.step == Homing::Step::stopping && !h.dies_of && may_block(nr, args) && place_of(nr, args).place == Place::forward;
+}
+
+void Worker::begin_on_the_way(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+    if (signal_comes_first(t, {.notification = notification, .nr = nr, .args = args})) {
+        t.process->listener->answer(notification, -abi::kErestartNoIntr);
+        return;
+    }
+    if (begins_long_transfer(t, {.notification = notification, .nr = nr, .args = args})) return;
+    tell_mask(t);
+    if (forward(t, notification, nr, args)) leave_call_at_home(t);
+}
+
+// A process that a guest on its way home has just made: it shares what its parent shares.
+void Worker::join_homing(Process& parent, Process& child) {
+    if (!parent.homing || parent.homing->dies_of || child.lender.value || shared_memory_of(child.pid).empty()) return;
+    if (parent.homing->reason == kMovesOn) return;                 // home knows of the child, and has its parent stay
+    auto all = parent.homing->with;
+    all.push_back(child.pid);
+    child.homing = std::make_unique<Homing>();
+    child.homing->reason = fmt::format("it shares memory with {}: {}", parent.pid.value, parent.homing->reason);
+    for (auto pid : all)
+        if (auto p = guests_.process(pid); p && p->homing) p->homing->with = all;
+}
+
+// Instead of going on from a stop. A signal that was to be delivered goes home with it. Whose call has left over a lane has
+// to hear its answer first: the island asks for the worker then. Of what home has made its half, ours is made first.
+void Worker::rest(Thread& t, Resume how) {
+    if (has_to_clone(t) || (t.process->lane.has_island && leave_island(t) == IslandMove::wait)) {
+        tracee::request(PTRACE_CONT, t.tid);
+        return;
+    }
+    siginfo_t info{};
+    user_regs_struct regs;
+    bool comes = how.signal && tracee::signal_info(t.tid, info);
+    if (tracee::registers(t.tid, regs) && begin_again_what_never_began(t, regs, info)) {
+        tracee::set_registers(t.tid, regs);
+        // Our interrupt has taken back a call before we saw it. It is made again, and we stop it then: see goes_ahead_home.
+        bool may_go = !how.signal && !t.at_rest && !t.process->frozen;
+        if (may_go && goes_ahead_home(t, static_cast<uint32_t>(regs.orig_rax), call_arguments(regs)))
+            return void(tracee::request(PTRACE_CONT, t.tid));
+    }
+    if (comes && !is_fault(info)) t.undelivered.push_back({t.tid, info});
+    t.at_rest = true;
+    OMX_DEBUG("{}: at rest", t.tid.value);
+    ask_to_leave(*t.process);
+}
+
+// Within a call, at its clone event say, its registers don't have the result yet, and what is put there is overwritten. So
+// nobody is to stand still there.
+void Worker::rest_behind_call(Thread& t) {
+    tracee::interrupt(t.tid);
+    tracee::request(PTRACE_CONT, t.tid);
+}
+
+// Of a guest that has ended, or that executes another program: those who were to come with it don't wait for it.
+void Worker::stays_behind(Process& p, bool comes_later) {
+    auto homing = std::move(p.homing);
+    if (!homing) return;
+    for (pid_t tid : p.threads)
+        if (auto t = guests_.thread(HomeTid(tid))) t->at_rest = t->left_at_home = false;
+    for (auto& [pid, other] : guests_.processes()) {
+        bool together = other->homing && std::ranges::find(other->homing->with, p.pid) != other->homing->with.end();
+        if (together && !comes_later) ask_to_leave(*other);
+    }
+    if (std::ranges::none_of(guests_.processes(), [](auto& other) { return other.second->homing != nullptr; }))
+        shared_sent_.clear();
+}
+
+void Worker::ask_to_leave(Process& p) {
+    auto at_rest = [&](HomePid pid) {
+        auto each = guests_.process(pid);
+        if (each && !each->killed && each->homing && each->homing->then && pid != p.pid) return false;    // see bring_home
+        return !each || each->killed || !each->homing ||
+               std::ranges::all_of(each->threads, [&](pid_t tid) { return guests_.thread(HomeTid(tid))->at_rest; });
+    };
+    auto with = p.homing->with;
+    if (!std::ranges::all_of(with, at_rest)) return;
+    tell_shared();
+    look_for_done();                                           // at home nothing may be left of what it has unmapped
+    for (auto pid : with) {
+        auto each = guests_.process(pid);
+        if (!each || each->killed || !each->homing || each->homing->step != Homing::Step::stopping) continue;
+        auto& h = *each->homing;
+        h.step = Homing::Step::asked;
+        link_.send(FrameType::leave, 0, LeaveFrame{pid, h.reason, h.call, h.dies_of ? h.dies_of->tid : HomeTid()});
+        if (!setup_.owner.empty()) node_log(fmt::format("process {} of {} leaves: {}", pid.value, setup_.owner, h.reason));
+    }
+}
+
+// Home's answer to a call that its thread has left already. What follows from it here does so for who stays, too (stays.cc): a
+// descriptor number whose file has been closed, say, has another one's content next.
+void Worker::answer_at_rest(Thread& t, const GuestCall& call, const ReplyHead& head) {
+    call_over(t);
+    if (head.result >= 0 && !head.restart) after_call(t, call, head.result);
+    t.answered = head;
+}
+
+// ---- its image ----
+
+void Worker::on_let_come(const KillFrame& frame) {
+    auto p = guests_.process(frame.pid);
+    if (!p || p->killed || !p->homing || p->homing->step != Homing::Step::asked) return;
+    p->homing->step = Homing::Step::captured;
+    if (auto sent = send_home(*p); !sent) cannot_go_home(*p, sent.error().what);
+}
+
+// Who was only asked to, and alone, goes on here when home has agreed (stays.cc). Else it can be neither here nor there: it ends,
+// with the reason. Who was to die dies here.
+void Worker::cannot_go_home(Process& p, std::string_view why) {
+    OMX_DEBUG("{}: can't go home: {}", p.pid.value, why);
+    auto& h = *p.homing;
+    if (!h.dies_of && h.call.empty() && h.with.size() == 1)
+        return link_.send(FrameType::stays, 0, ImageDone{p.pid, std::string(why)});
+    if (p.homing->dies_of) p.dies_of = p.homing->dies_of->info.si_signo;
+    else if (!p.lost)
+        p.lost.emplace(fmt::format("{}, but it can't come home: {}", p.homing->reason, why), p.homing->call);
+    kill_guest(p);
+}
+
+Status Worker::send_home(Process& p) {
+    HomeTid through(*p.threads.begin());
+    forget_files(p);
+    tell_read_file(p);
+    tell_the_rest();
+    close_island(p);
+    put_sites_back(p);
+    p.homing->monotonic = clocks_.monotonic(), p.homing->since = std::chrono::steady_clock::now();
+    std::vector<HomeTid> threads(p.threads.begin(), p.threads.end());
+    auto& last = p.homing->dies_of;
+    if (last && is_fault(last->info)) std::erase(threads, last->tid);        // it gets no further
+    OMX_TRY(step_out_of_vdsos(threads, p.vdsos));
+    auto capture = capture_guest(p.pid, through, [this](FileId id) { return file_of(id); }, not_missed(p),
+                                 p.homing->dies_of ? Sharing::ends : Sharing::goes_on);
+    if (!capture) return std::unexpected(capture.error());
+    auto& image = capture->image;
+    for (bool leader : {true, false})
+        for (pid_t tid : p.threads)
+            if ((tid == p.pid.value) == leader) image.threads.push_back(state_of(*guests_.thread(HomeTid(tid))));
+    for (auto& s : image.threads) {
+        auto& stood = p.homing->stood.emplace_back(StoodStill{.tid = s.tid, .blocked = s.blocked});
+        tracee::registers(s.tid, stood.regs);
+        take_answer(*guests_.thread(s.tid), stood.regs);
+    }
+    image.borrows = guests_.process(p.lender) != nullptr;
+    image.handled = TaskStatus(through).mask("SigCgt");
+    collect_pending(p, image);
+    collect_cpu_timers(p, image);
+    auto locked = [](auto& g) { return g.traits & trait::locked; };     // munlockall, of which nobody tells, ends it
+    if (std::ranges::any_of(image.regions, locked)) image.locks_future = p.locks_future;
+    OMX_TRY(ask_the_kernel(p, *capture));
+    std::vector<AddressRange> in_place;
+    p.homing->ahead = std::move(p.going_ahead);        // which watches it until all has gone
+    if (auto& ahead = p.homing->ahead; ahead && ahead->all_gone && ahead->reason == p.homing->reason) {
+        auto there = ahead->watch->settle(capture->own, capture->watched, image.regions);
+        if (there) in_place = std::move(*there);       // else all goes once more
+    }
+    p.homing->own = std::move(capture->own);
+    p.homing->regions = image.regions;
+    p.homing->files = image.files;
+    Bytes body = encode_frame(image);
+    if (body.size() > kMaxFrameBytes / 2) return fail("its memory has too many pieces");
+    if (p.homing->reason == kMovesOn) tell_use(p);
+    link_.send(FrameType::homecoming, 0, HomecomingFrame{p.pid, p.homing->monotonic, std::move(in_place), View(body)});
+    return {};
+}
+
+// What we have mapped in it and nothing of it leads to any more. (Our vDSO goes along: the program has pointers to it.)
+std::vector<AddressRange> Worker::not_missed(const Process& p) {
+    auto leads_to = [&](const AddressRange& r, uint64_t at) { return r.start <= at && at < r.end; };
+    std::vector<AddressRange> ranges;
+    for (auto& r : p.ours)
+        if (leads_to(r, p.system_call) || leads_to(r, p.clocks) ||
+            (leads_to(r, OMX_ISLAND_BASE) && !p.lane.handlers_return_to_it))
+            ranges.push_back(r);
+    return ranges;
+}
+
+// What was rewritten becomes what it was: a frame on the guest's stack may still lead into the island, new calls don't.
+void Worker::put_sites_back(Process& p) {
+    auto& sites = p.lane.sites;
+    p.memory.through(HomeTid(*p.threads.begin()));
+    for (unsigned i = 0; i < sites.size(); i++) {
+        std::array<std::byte, OMX_SITE_BYTES> original{std::byte{0x0f}, std::byte{0x05}};
+        auto compare = std::span(original).subspan(kCallBytes);
+        if (p.memory.read(stub_address(i) + OMX_STUB_DONE, compare) != compare.size()) continue;
+        auto bytes = site_bytes(compare);
+        p.memory.write_forced(GuestAddr(sites[i]), View(original).first(bytes));
+        // Who stands at its call there, at the comparison behind it or behind that, does so in its own code.
+        for (pid_t tid : p.threads) {
+            user_regs_struct regs;
+            if (!tracee::registers(HomeTid(tid), regs)) continue;
+            uint64_t at = regs.rip - (stub_address(i) + OMX_STUB_CALL).value;
+            if (at > OMX_SITE_BYTES || (at != 0 && at != kCallBytes && at < bytes)) continue;
+            regs.rip = sites[i] + std::min<uint64_t>(at, bytes);
+            tracee::set_registers(HomeTid(tid), regs);
+        }
+    }
+    sites.clear();
+    put_gates_back(p);
+}
+
+// Of a call that home has answered when its thread had left it.
+void Worker::take_answer(const Thread& t, user_regs_struct& regs) {
+    if (!t.answered) return;
+    regs.rax = static_cast<uint64_t>(t.answered->restart ? -int64_t{t.answered->restart} : t.answered->result);
+    if (!t.answered->restart) regs.orig_rax = ~uint64_t{0};
+}
+
+// It has been made to begin anew. But a signal that waits may be all that it would have waited for.
+void Worker::end_what_never_began(Thread& t, user_regs_struct& regs) {
+    bool in_call = static_cast<int64_t>(regs.orig_rax) >= 0;
+    if (!in_call || static_cast<int64_t>(regs.rax) != -abi::kErestartNoIntr) return;
+    int how = restart_of_not_begun(t, static_cast<uint32_t>(regs.orig_rax), call_arguments(regs));
+    regs.rax = static_cast<uint64_t>(-int64_t{how});
+}
+
+// Registers and all that the kernel tells of a stopped thread.
+ThreadState Worker::state_of(Thread& t) {
+    auto s = read_thread(t.tid);
+    s.call = t.left_at_home ? t.call.id : 0;
+    s.more_signals = t.more_signals;
+    take_answer(t, s.regs);
+    become_what_was_masked(t, s.regs);
+    put_into_call(t, s.regs);
+    // A wait that this kernel would resume by itself: home's begins it anew, unless a handler ends it with EINTR or it is
+    // a sleep of which we know what is left.
+    bool in_call = static_cast<int64_t>(s.regs.orig_rax) >= 0;
+    if (in_call && static_cast<int64_t>(s.regs.rax) == -abi::kErestartBlock) {
+        s.regs.rax = static_cast<uint64_t>(-int64_t{abi::kErestartNoHand});
+        rest_of_sleep(t, s);
+    }
+    end_what_never_began(t, s.regs);                   // or home knows better
+    t.process->memory.through(t.tid);
+    if (s.regs.orig_rax == SYS_restart_syscall && resumed_call(s.regs, t.process->memory) == SYS_futex) s.regs.orig_rax = SYS_futex;
+    abort_restartable_sequence(s, t.process->memory);
+    return s;
+}
+
+// Signals that were sent here and that no thread has taken.
+void Worker::collect_pending(Process& p, Image& image) {
+    if (p.homing->dies_of) return image.pending.push_back(*p.homing->dies_of);
+    auto add = [&](HomeTid of, siginfo_t info) {
+        if (real_siginfo(p, of, info) == SignalSource::home) p.homing->signals.push_back({of, info});
+        image.pending.push_back({of, info});
+    };
+    for (pid_t tid : p.threads) {                      // in the order in which they would be handled
+        auto& t = *guests_.thread(HomeTid(tid));
+        for (auto& s : t.held_back) image.pending.push_back(s);
+        for (auto& s : t.undelivered) image.pending.push_back(s);
+        for (auto& info : queued_signals(t.tid, SignalQueue::of_thread)) add(t.tid, info);
+    }
+    for (auto& info : queued_signals(HomeTid(*p.threads.begin()), SignalQueue::of_process)) add(HomeTid(), info);
+    p.signals.clear();                                 // what the kernel doesn't have, nobody waits for
+}
+
+// What only the process itself can ask: where its heap ends, each thread's alternate stack and exit word.
+Status Worker::ask_the_kernel(Process& p, GuestCapture& capture) {
+    auto& image = capture.image;
+    if (!p.system_call || !capture.scratch) return fail("it has no memory that could be written to");
+    uint64_t instruction = p.system_call, scratch = capture.scratch;
+    std::array<std::byte, 64> before{};
+    p.memory.through(HomeTid(*p.threads.begin()));
+    if (p.memory.read(GuestAddr(scratch), before) != before.size()) return fail("its memory can't be read");
+    auto first = guests_.thread(HomeTid(*p.threads.begin()));
+    if (auto brk = make_call(*first, instruction, SYS_brk, {0}); brk && *brk > 0)
+        image.mm.brk = std::max(image.mm.start_brk, static_cast<uint64_t>(*brk));
+    image.keys = ask_for_keys(*first);
+    struct {
+        stack_t stack{};
+        uint64_t exit_word = 0;
+    } answers;
+    const std::array<ListedCall, 2> questions{
+        {{SYS_sigaltstack, {0, scratch}},
+         {SYS_prctl, {PR_GET_TID_ADDRESS, scratch + offsetof(decltype(answers), exit_word)}}}};
+    auto into = std::as_writable_bytes(std::span(&answers, 1));
+    if (!p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span(questions))))
+        return fail("its memory can't be written");
+    for (auto& s : image.threads) {
+        bool told = make_calls(*guests_.thread(s.tid), p.scratch, questions.size()) >= 0;
+        p.memory.through(s.tid);
+        if (!told || p.memory.read(GuestAddr(scratch), into) != into.size())
+            return fail("its alternate signal stack can't be asked for");
+        s.altstack_sp = reinterpret_cast<uint64_t>(answers.stack.ss_sp), s.altstack_size = answers.stack.ss_size;
+        s.altstack_flags = answers.stack.ss_flags & ~SS_ONSTACK;
+        s.clear_child_tid = answers.exit_word;
+    }
+    p.memory.through(HomeTid(*p.threads.begin()));
+    if (p.memory.write(GuestAddr(scratch), before) != before.size()) return fail("its memory can't be written");
+    return {};
+}
+
+// By the child of a vfork that has gone home, into the memory that its parent will go on with here; or by calls that were over
+// while it was on its way here.
+void Worker::on_written(const PagesFrame& pages) {
+    auto p = guests_.process(pages.pid);
+    bool stands = p && (p->arrival || (p->homing && p->homing->step == Homing::Step::sent));
+    if (!stands || p->killed) return;
+    p->memory.through(HomeTid(*p->threads.begin()));
+    if (!p->memory.write_forced(GuestAddr(pages.address), pages.data))
+        OMX_DEBUG("{}: {:x} can't be written", pages.pid.value, pages.address);
+}
+
+// ---- its pages ----
+
+// Of files that home can't map, everything travels.
+void Worker::on_ready(const ReadyFrame& ready) {
+    auto p = guests_.process(ready.pid);
+    if (!p || p->killed || !p->homing || p->homing->step != Homing::Step::captured) return;
+    auto& h = *p->homing;
+    for (auto& g : h.regions) {
+        bool whole = g.file >= 0 && std::ranges::find(ready.whole, static_cast<uint32_t>(g.file)) != ready.whole.end();
+        if (!whole) continue;
+        auto& key = h.files[static_cast<size_t>(g.file)];
+        bool holes = std::ranges::any_of(p->space->files(), [&](auto& f) { return f->key().same_content(key); });
+        if (holes) return cannot_go_home(*p, "a big file that it maps can't be opened at home any more");
+        std::erase_if(h.own, [&](auto& r) { return r.start == g.start; });
+        h.own.push_back({g.start, g.end, true});
+    }
+    // One of them may run, and write to what they share at home, before the others' turn comes. Who goes elsewhere goes alone.
+    if (h.reason != kMovesOn) leave_out_sent(h.own, h.regions, h.files, shared_sent_);
+    if (h.home) h.home->compare_held(h.own);
+    auto pages = PageSource::open(HomeTid(*p->threads.begin()), std::move(h.own));
+    if (!pages) return cannot_go_home(*p, pages.error().what);
+    h.pages = std::move(*pages);
+    h.step = Homing::Step::sending;
+    sending_.push_back(p->pid);
+    send_pages();
+}
+
+void Worker::has_sent_all(Process& p) {
+    auto& h = *p.homing;
+    h.step = Homing::Step::sent;
+    if (h.ahead && h.ahead->watch) keeper_.pages.keep(p.pid, h.ahead->watch->take_kept());
+}
+
+// In every turn of the loop some, unless the link is full. One after the other: what they share comes with the first, and
+// the others go on at home as soon as their own is there.
+void Worker::send_pages() {
+    while (!sending_.empty()) {
+        auto pid = sending_.front();
+        auto p = guests_.process(pid);
+        if (p && p->homing && !p->killed && p->homing->step == Homing::Step::sending) {
+            auto& way = way_of_pages(*p);
+            if (way.queued_bytes() >= kQueueBytes) return;
+            auto sent = send_some(*p->homing->pages, pid, way, FrameType::pages, [&] { tell_what_passed(*p); });
+            if (!sent) cannot_go_home(*p, sent.error().what);
+            else if (!sent->last) return;
+            else has_sent_all(*p);
+        }
+        std::erase(sending_, pid);
+    }
+}
+
+}  // namespace omx

@@ -1,0 +1,76 @@
+// Memory that comes here while its process still runs where it comes from (loader/pages/precopy.h). A stub makes the rooms that are expected
+// to be filled, before it has a plan (loader/stub/stub.c); the plan leaves them where they are.
+#include "remote/worker.h"
+#include <sys/mman.h>
+
+namespace omx {
+
+// In place of its plan, which it asks for anew then.
+void Worker::give_rooms(Process& p, uint64_t notification) {
+    omx_rooms list{};
+    for (auto& [range, no_reserve] : p.rooms->rooms)
+        list.room[list.count++] = {range.start, range.end - range.start, no_reserve ? uint64_t{MAP_NORESERVE} : 0};
+    UniqueFd file(memfd_create("rooms", MFD_CLOEXEC));
+    bool given = write(file.get(), &list, sizeof list) == sizeof list &&
+                 p.listener->install(notification, file.get(), kPlanFd);
+    if (!given) return rooms_decided(p, false);
+    p.rooms->given = true;
+    be_first_to_die(p.pid, true);
+    p.listener->answer(notification, OMX_ROOMS_FIRST);
+}
+
+// What this node has kept of it goes into them first.
+void Worker::rooms_decided(Process& p, bool there) {
+    auto& rooms = *p.rooms;
+    if (!there) return rooms.tell(false);
+    rooms.filler->put_back(keeper_.pages.take(p.pid));
+    bool was_here = rooms.former_token != SessionToken() && setup_.has_daemon;
+    if (was_here && ask_for_neighbour(setup_.side_door.get(), {p.pid, rooms.former_token, ""}))
+        rooms.former = std::make_unique<FormerSession>(p.pid, *rooms.filler, loop_);
+    filling_.push_back(p.pid);
+}
+
+void Worker::on_to_come(const ToComeFrame& frame) {
+    auto p = guests_.process(frame.pid);
+    auto answer = [this, pid = frame.pid] { link_.send(FrameType::expected, 0, ExpectedFrame{pid, has_rooms_for(pid, {})}); };
+    if (!has_rooms_for(frame.pid, frame.pages) || !p->rooms->filler || p->rooms->decided) return answer();
+    p->rooms->filler->make(frame.pages);
+    p->rooms->decided = answer;
+    filling_.push_back(p->pid);
+}
+
+// In every turn of the loop. True: there is more to do at once.
+bool Worker::fill_rooms() {
+    bool more = keeper_.send_some();
+    std::erase_if(filling_, [&](HomePid pid) {
+        auto p = guests_.process(pid);
+        if (!p || p->killed || !p->rooms || !p->rooms->filler) return true;
+        auto& rooms = *p->rooms;
+        if (rooms.former && !rooms.former->is_over()) return false;
+        if (rooms.filler->step(HomeTid(pid.value))) return more = true, false;
+        rooms.former.reset();
+        rooms.tell(true);
+        return true;
+    });
+    return more;
+}
+
+bool Worker::has_rooms_for(HomePid pid, std::span<const AddressRange> pieces) {
+    auto p = guests_.process(pid);
+    return p && p->rooms && p->rooms->there && lie_in(p->rooms->rooms, pieces);
+}
+
+void Worker::on_pages_ahead(const PagesFrame& pages) {
+    auto p = guests_.process(pages.pid);
+    if (!p || p->killed || !p->awaited || pages.data.empty()) return;
+    AddressRange range{pages.address, pages.address + pages.data.size()};
+    if (!has_rooms_for(p->pid, {&range, 1}) || !p->memory.fill(GuestAddr(pages.address), pages.data)) refuse_awaited(p->pid);
+}
+
+// What has come of it is of no use: it goes on at home.
+void Worker::refuse_awaited(HomePid pid) {
+    if (auto p = guests_.process(pid)) p->awaited = false;         // home is told
+    image_failed(pid, "the node has no room for its memory (try again)");
+}
+
+}  // namespace omx

@@ -1,0 +1,62 @@
+// Home has no room for somebody whom it has asked to come, or who has been captured to no avail: he goes on here as he stood
+// (supervisor/migration/stays.cc is home's half).
+#include "remote/process/homing.h"
+#include "remote/kernel_abi.h"
+#include "remote/worker.h"
+#include <algorithm>
+#include <iterator>
+
+namespace omx {
+
+// Of who stays: as home has answered it, or as that call ends which never began there.
+void Worker::end_left_call(Thread& t, user_regs_struct& regs) {
+    if (auto& answer = t.answered) {
+        // 516 would resume a wait that this thread never had: see interrupt_call.
+        if (answer->restart == abi::kErestartBlock) answer->restart = abi::kErestartNoHand;
+        t.goes_on_waiting = answer->restart != 0;
+        return take_answer(t, regs);
+    }
+    end_what_never_began(t, regs);
+}
+
+// Whoever had left a call has what that has brought meanwhile, or makes it again, as behind SIGSTOP and SIGCONT.
+void Worker::on_stays(const KillFrame& frame) {
+    auto p = guests_.process(frame.pid);
+    if (!p || p->killed || !p->homing || p->homing->step < Homing::Step::captured) return;
+    std::erase(sending_, p->pid);
+    bool asked = !p->homing->stood.empty();                    // else it came to nothing before that
+    if (asked) {
+        auto newer = std::exchange(p->signals, std::move(p->homing->signals));
+        std::ranges::move(newer, std::back_inserter(p->signals));
+    }
+    for (auto& [tid, regs, blocked] : p->homing->stood) {
+        if (auto t = guests_.thread(tid)) end_left_call(*t, regs);
+        tracee::set_registers(tid, regs);
+        tracee::set_signal_mask(tid, blocked);
+    }
+    auto then = std::move(p->homing->then);
+    stays_behind(*p, then.has_value());
+    bool frozen = std::exchange(p->frozen, p->frozen || then);     // not an instruction of it may run before it is home
+    // A handler may still return into the island as it was: no lane makes use of it again.
+    if (p->lane.has_island) p->lane.state = GuestLane::State::asked;
+    // Who may yet execute another program, and then has its number: see forget_ended_leader.
+    bool leaderless = !p->threads.contains(p->pid.value);
+    for (pid_t tid : std::vector(p->threads.begin(), p->threads.end())) {
+        auto& t = *guests_.thread(HomeTid(tid));
+        call_over(t);
+        t.answered.reset();
+        t.temporary_mask.reset(), t.lazy_mapping.reset();        // of calls that it makes again
+        note_made_again(t, true);
+        auto later = std::ssize(p->signals);
+        for (auto& signal : std::exchange(t.undelivered, {})) on_signal({p->pid, signal.tid, signal.info});
+        std::ranges::rotate(p->signals, p->signals.begin() + later);
+        wait_again(t);
+        resume(t);
+    }
+    if (leaderless) guests_.add_thread(*p, HomeTid(p->pid.value)).exiting = true;
+    p->frozen = frozen;
+    look_at_cpu_timers();
+    if (then) bring_home(*p, then->first, then->second);
+}
+
+}  // namespace omx

@@ -1,0 +1,22 @@
+// The guests' seccomp filter, made from the table (protocol/syscalls/table.h) and from nothing else:
+// rows placed `local` are let through, calls that make or replace a process stop for ptrace (their registers may have
+// to be rewritten), everything else, unknown numbers included, is a notification to the worker.
+#pragma once
+#include "protocol/base/result.h"
+#include "protocol/base/unique_fd.h"
+#include <cstdint>
+#include <linux/filter.h>
+#include <vector>
+
+namespace omx {
+
+using FilterProgram = std::vector<sock_filter>;
+
+// As the fourth argument of read, close or madvise it has the node's kernel make that call: for what the worker has a guest do with
+// descriptors that are really its own. No secret: those are of no use to it.
+constexpr uint64_t kOurOwnCall = 0x9e3779b9'6f6d7873;
+
+// Makes the program by libseccomp, as a binary tree: its cost grows with the logarithm of the number of rows.
+Result<FilterProgram> build_filter();
+
+}  // namespace omx

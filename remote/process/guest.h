@@ -1,0 +1,234 @@
+// What the worker knows of its guests: processes and their threads, by the numbers they have at home (which are the
+// numbers they have here: see life.cc).
+#pragma once
+#include "loader/image/image.h"
+#include "loader/vdso/leave_vdsos.h"
+#include "loader/dump/proc_view.h"
+#include "protocol/syscalls/marshal.h"
+#include "remote/process/arrivals.h"
+#include "remote/process/cpu_timers.h"
+#include "remote/base/free_numbers.h"
+#include "remote/base/guest_clocks.h"
+#include "remote/process/guest_process_memory.h"
+#include "remote/process/ahead.h"
+#include "remote/process/lane.h"
+#include "remote/process/long_transfers.h"
+#include "remote/peers/neighbours.h"
+#include "remote/process/overtaken_write.h"
+#include "remote/process/homing.h"
+#include "remote/process/listener.h"
+#include "remote/process/stub.h"
+#include "remote/tracee.h"
+#include <array>
+#include <chrono>
+#include <deque>
+#include <functional>
+#include <map>
+#include <memory>
+#include <set>
+#include <sys/resource.h>
+#include <unordered_map>
+
+namespace omx {
+
+// A call that home is asked to make. `id` names it on the link; 0: none is on its way.
+struct GuestCall {
+    uint64_t id = 0;
+    uint64_t notification = 0;         // 0: the thread is held in a ptrace stop instead
+    uint32_t nr = 0;
+    bool both = false;                 // the node's kernel runs it too when home's has
+    CallArgs args{};
+    std::chrono::steady_clock::time_point since{};                // it left
+    bool is_long = false;              // its answer hasn't come as soon as most do
+    bool before_handler = false;       // none of the thread's own: see asks_for_next_signal
+};
+
+// How a stopped thread is to go on.
+struct Resume {
+    int request = PTRACE_CONT;         // or PTRACE_SYSCALL, PTRACE_LISTEN
+    int signal = 0;
+};
+
+struct GuestProcess;
+struct GuestThread;
+
+// A system call that a stopped thread makes for us, with its registers and mask as they are to be afterwards.
+struct InjectedCall {
+    user_regs_struct regs{};
+    uint64_t mask = 0;
+    std::function<void(GuestThread&, int64_t result)> then;
+};
+// An mmap of a big file, which we make for the guest: see lazy_maps.cc.
+struct LazyMapping {
+    CallArgs args{};
+    std::shared_ptr<LazyFile> file;
+};
+
+// A relative sleep, which the node's kernel runs by itself.
+struct Sleep {
+    uint64_t site = 0;                           // behind its system call instruction
+    CallArgs args{};
+    std::chrono::steady_clock::time_point until{};
+    uint64_t rest = 0;                           // where the guest wants to know what remained
+    bool from_home = false;                      // it began there: see arrivals.cc
+};
+
+// A call that waits under a mask of its own: what rt_sigsuspend has replaced of it, see become_sigsuspend.
+struct MaskedCall {
+    uint64_t nr = 0, first = 0, second = 0;
+};
+
+struct GuestThread {
+    HomeTid tid;
+    GuestProcess* process = nullptr;
+    GuestCall call;
+    std::optional<LongTransfer> transfer;        // of which that is a piece
+    OvertakenWrite overtaken_write;
+    size_t told = 0;                             // calls that it hasn't waited for since its last reply
+    uint64_t timed_ns = 0;                       // the CPU time at which it got its last signal of setitimer's timers
+    bool exiting = false;                        // has called exit; nothing of its code runs any more
+    bool clones_unseen = false;                  // it doesn't stop behind one: see quick_threads.cc
+    std::optional<InjectedCall> injected;
+    std::optional<LazyMapping> lazy_mapping;
+    uint64_t maps_shared = 0;                    // the shared file that its mmap, which it has been let do, maps
+    bool attaches = false;                       // the same of its shmat
+    uint64_t content_wanted = 0;                 // not 0: its call begins anew when content is here (lazy_maps.cc)
+    std::optional<Resume> held;                  // stopped while its process is frozen: how it goes on at the thaw
+    std::optional<LentMoment> lent_moment;       // the argument of its wait: its registers are put back at the end
+    user_regs_struct at_stop{};                  // registers at the TRACE stop of clone or execve
+    std::optional<uint64_t> temporary_mask;      // its call was interrupted under this mask: see signals.cc
+    GuestAddr mask_address;                      // where the guest has that mask
+    uint64_t call_site = 0;                      // behind the system call instruction of its last notified call
+    uint64_t site_to_rewrite = 0;                // at its next stop: see lanes.cc
+    uint64_t made_by = 0;                        // behind the clone that made it, until its first call
+    bool builds_gates = false;                   // at its next stop: see masks.cc
+    std::optional<LaneExit> lane_exit;           // it has asked to be seen to on its way out of the island
+    std::deque<PendingSignal> held_back;         // signals that came while its call was on its lane
+    std::optional<MaskedCall> masked_call;       // what it was before it was turned into rt_sigsuspend
+    uint64_t mask = 0, mask_at_home = 0;         // blocked signals here, and as home was told
+    bool more_signals = false;                   // home blocks others until the one that it has sent has its handler: see pending.cc
+    bool has_signal_to_take() const;             // one that has been sent to it here, and that its mask lets through
+    uint64_t to_hand_back = 0;                   // signals, at its next stop
+    std::optional<uint64_t> mask_behind_handing_back;
+    // It is to make a call again that was interrupted for its journey, and this is how that was to end: see ends_what_it_met.
+    struct { uint64_t rip = 0, nr = 0; uint16_t interrupted = 0; } made_again;
+    bool restart_is_ours = false;                // that it ends with -ERESTARTSYS was our answer: its call had begun
+    int entering_handler = 0;                    // on a step into this signal's: its mask is to be seen
+    // Of its last poll: when its time is up, and whether it was interrupted and no handler has run since.
+    std::chrono::steady_clock::time_point wait_until{};
+    bool goes_on_waiting = false;
+    std::optional<Sleep> sleep;                  // the last one: it may be over
+    ToldCpuTime told_cpu_time;
+    uint64_t home_cpu_ns = 0;                    // what home's half had used when its clock was last read
+    std::optional<rlimit> wanted_limit;          // of its setrlimit or prlimit, while home makes the call
+    // On its way home (homing.cc): it stands still for good, its call goes on at home without it, or has been answered.
+    bool at_rest = false, left_at_home = false;
+    std::optional<ReplyHead> answered;
+    std::vector<PendingSignal> undelivered;
+
+    // Else it waits for its deputy, which may have all of those still to make. Behind an open three more may be told (ahead.cc).
+    bool may_run_ahead() const { return told < kMostTold / 8; }
+};
+
+// System V shared memory.
+struct AttachedSegment {
+    uint64_t number = 0;
+    bool writable = false;
+    bool operator==(const AttachedSegment&) const = default;
+};
+
+// Descriptor numbers at which file contents stand for mmap's sake. Shared like the descriptor table they are in.
+using InstalledFiles = std::set<int>;
+
+struct GuestProcess {
+    enum class Stage : uint8_t { starting, restoring, running };
+    HomePid pid;
+    Stage stage = Stage::starting;
+    std::unique_ptr<StubBirth> birth;            // until it has memory of its own
+    bool awaited = false;                        // made while home still takes its image, which may never come
+    std::optional<uint64_t> wants_plan;          // the notification by which the stub asks for it
+    std::set<pid_t> threads;
+    std::shared_ptr<Listener> listener;
+    std::shared_ptr<InstalledFiles> installed = std::make_shared<InstalledFiles>();
+    // Of its descriptors some that are surely open, and can't fail to be closed: see descriptors.cc. Shared like their table.
+    std::shared_ptr<std::set<int>> open = std::make_shared<std::set<int>>();
+    InstalledFiles closed_there;                 // of these: its loader is done with them (ahead.cc)
+    std::shared_ptr<LazySpace> space = std::make_shared<LazySpace>();
+    ProcessMemory memory;
+    uint64_t clocks = 0;                         // where the pages of GuestClocks are in it
+    std::vector<AddressRange> ours;              // mapped in it, and nothing to the guest
+    Vdsos vdsos;
+    uint64_t system_call = 0, scratch = 0;       // an instruction there, and room for arguments
+    GuestLane lane;
+    std::unique_ptr<Ahead> ahead;
+    FreeNumbers free_numbers;                    // see known_files.cc
+    bool may_tell = false;                       // home needn't be asked for what it only has to know
+    // Who it is, as programs ask for it: user, effective user, group, effective group. Nobody else can change that.
+    std::optional<std::array<uint32_t, 4>> ids;
+    // Where it is in home's file tree, or empty; and that its names are those that home tells of (names.cc).
+    std::optional<std::string> names_from;
+    std::vector<AttachedSegment> segments;       // that home has attached for it
+    bool segments_changed = false;               // it may have fewer by now
+    std::unique_ptr<Homing> homing;              // it is on its way home
+    std::unique_ptr<RoomsAhead> rooms;           // while it is awaited
+    std::unique_ptr<Arrival> arrival;            // it comes from there, and doesn't run yet
+    UniqueFd userfault;                           // can watch its memory, and doesn't yet; invalid: none
+    std::unique_ptr<GoingAhead> going_ahead;     // it is wanted there, and still runs
+    std::unique_ptr<Neighbour> neighbour;        // to which it goes, or from which it comes: the way of its memory
+    // Its image has been built up; its thread may still be on the way into its own code. `come`: home wants it then.
+    struct Landing {
+        std::array<AddressRange, 2> way_in;
+        std::optional<std::string> come;
+        bool stepped = false;
+    };
+    std::optional<Landing> landing;
+    HomePid lender;                              // that waits in vfork until this process executes or ends; 0: none
+    std::optional<uint64_t> by_default;          // of such a child: signals with no action of its own
+    bool frozen = false;
+    bool killed = false;
+    std::deque<PendingSignal> signals;           // sent to it natively, not yet seen at a delivery stop
+    std::unordered_map<int, siginfo_t> last_signal;
+    uint64_t read_signals = 0;                   // for which it has made a signalfd
+    struct Handler {
+        SignalAction action;
+        HomeTid set_by{};
+        uint64_t set_at = 0;                     // that thread's call site then
+        bool seen = false;                       // it has been entered since, and is still there
+    };
+    std::map<int, Handler> handlers;
+    CpuAccount cpu;
+    CoreLimit core;                              // home's: whether its death is to leave a core there
+    uint32_t locks_future = 0;                   // its last mlockall, if that concerned what will be mapped
+    std::map<int32_t, CpuTimer> cpu_timers;      // by number
+    // What timer_getoverrun says of each of its timers; nullopt: what home says, or the timer above.
+    std::map<int32_t, std::optional<int>> overruns;
+    std::set<int32_t> timers_until;              // those that are set to a moment of a clock
+    std::optional<int> dies_of;                  // a signal, for which it couldn't go home: we have ended it instead
+    // Why it was ended by us, to be said when it is gone; the call's name if it was a "not yet".
+    std::optional<std::pair<std::string, std::string>> lost;
+    std::optional<std::string> image_error;      // it ended before its image ran, and this is why
+    std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
+};
+
+class Guests {
+public:
+    GuestThread* thread(HomeTid);
+    GuestProcess* process(HomePid);
+    GuestProcess& add_process(HomePid);
+    GuestThread& add_thread(GuestProcess&, HomeTid);
+    void remove_thread(HomeTid);
+    void remove_process(HomePid);                 // and all its threads
+    // After an exec, whichever thread called it: it has the leader's number now, and nobody else is left.
+    GuestThread& only_leader_left(GuestProcess&);
+    // How many threads of it may still run code of their own.
+    size_t living(const GuestProcess&) const;
+    bool empty() const { return processes_.empty(); }
+    bool several() const { return threads_.size() > 1; }
+    const auto& processes() const { return processes_; }
+
+private:
+    std::unordered_map<HomePid, std::unique_ptr<GuestProcess>> processes_;
+    std::unordered_map<HomeTid, std::unique_ptr<GuestThread>> threads_;
+};
+
+}  // namespace omx

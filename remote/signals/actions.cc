@@ -1,0 +1,93 @@
+// What a process does at signals (sigaction(2)). Both kernels know it: home's decides what a signal means, the node's runs the handler.
+#include "loader/os/task_status.h"
+#include "remote/masks.h"
+#include "remote/worker.h"
+#include <algorithm>
+#include <sys/syscall.h>
+
+namespace omx {
+
+namespace {
+bool has_handler(const SignalAction& action) { return action.handler > 1; }          // neither SIG_DFL nor SIG_IGN
+}  // namespace
+
+// Who spawns a program (posix_spawn) gives the child the default action for each of 62 signals, nearly all of which have it already:
+// home needn't hear that. Its flags, which then differ there, are gone when it executes.
+bool Worker::action_stays(Thread& t, const CallArgs& args) {
+    auto& p = *t.process;
+    SignalAction action;
+    auto signal = args[0];
+    if (!p.lender.value || !args[1] || args[3] != sizeof action.mask || signal < 1 || signal > 64 || signal == SIGCHLD) return false;
+    p.memory.through(t.tid);
+    if (p.memory.read(GuestAddr(args[1]), std::as_writable_bytes(std::span(&action, 1))) != sizeof action || action.handler) return false;
+    if (!p.by_default) {
+        TaskStatus now(t.tid);
+        p.by_default = now.exists() ? ~(now.mask("SigIgn") | now.mask("SigCgt")) : 0;
+    }
+    return *p.by_default & bit(static_cast<int>(signal));
+}
+
+// Home's half of an action can't fail where ours doesn't, and who could know of it hears that behind home: so nobody waits for that.
+// But a lane's next call would be another way there, and SIGTRAP is no signal as others to a deputy.
+bool Worker::tells_action(Thread& t, const CallArgs& args) {
+    auto& p = *t.process;
+    auto signal = static_cast<int>(args[0]);
+    bool is_plain = signal >= 1 && signal <= 64 && signal != SIGKILL && signal != SIGSTOP && signal != SIGTRAP && args[3] == sizeof(uint64_t);
+    if (!p.may_tell || !t.may_run_ahead() || !is_plain || !args[1] || p.lane.state == GuestLane::State::on || p.frozen) return false;
+    SignalAction action;
+    p.memory.through(t.tid);
+    if (!read_object(p.memory, args[1], action) || !tell_action(t, signal, GuestAddr(args[1]))) return false;
+    note_handler(t, args);
+    return true;
+}
+
+bool Worker::tell_action(Thread& t, int signal, GuestAddr action, bool used_up) {
+    ToldCall call{t.tid, SYS_rt_sigaction, {static_cast<uint64_t>(signal), action.value, 0, sizeof(uint64_t), 0, used_up}};
+    Writer w(call.body);
+    if (!encode_call(t.tid, call.nr, call.args, t.process->memory, w)) return false;
+    calls_to_tell_.push_back(std::move(call));
+    t.told++;
+    return true;
+}
+
+// Home's half has made this rt_sigaction, and ours follows.
+void Worker::note_handler(Thread& t, const CallArgs& args) {
+    auto& p = *t.process;
+    SignalAction action;
+    if (!args[1]) return;
+    int signal = static_cast<int>(args[0]);
+    p.by_default.reset();
+    p.handlers.erase(signal);
+    p.memory.through(t.tid);
+    if (!read_object(p.memory, args[1], action)) return;
+    if (has_handler(action)) p.handlers[signal] = {.action = action, .set_by = t.tid, .set_at = t.call_site};
+    else if (action.handler || ignored_by_default(signal))         // the kernel forgets them, too
+        std::erase_if(p.signals, [&](auto& s) { return s.info.si_signo == signal; });
+}
+
+void Worker::note_handlers(Process& p, const Image& image) {
+    for (int signal = 1; auto& action : image.actions) {
+        if (has_handler(action)) p.handlers[signal] = {.action = action};
+        signal++;
+    }
+}
+
+// The thread stands in front of a handler that was for once (SA_RESETHAND), with its stack at `stack`. Home isn't told while another
+// thread may be setting a new one: to take a signal for handled does less harm than to take it for deadly.
+void Worker::use_up_handler(Thread& t, int signal, uint64_t stack) {
+    auto& p = *t.process;
+    auto used = p.handlers.at(signal);
+    auto may_set_one = [&](pid_t tid) {
+        auto& other = *guests_.thread(HomeTid(tid));
+        return &other != &t && (other.call.nr == SYS_rt_sigaction || (other.tid == used.set_by && other.call_site == used.set_at));
+    };
+    if (signal == SIGTRAP || std::ranges::any_of(p.threads, may_set_one) || TaskStatus(t.tid).mask("SigCgt") & bit(signal)) return;
+    p.handlers.erase(signal);
+    turn_lane_off(p);
+    used.action.handler = 0;
+    GuestAddr at(stack - sizeof used.action);
+    p.memory.through(t.tid);
+    if (write_object(p.memory, at.value, used.action)) tell_action(t, signal, at, true);
+}
+
+}  // namespace omx

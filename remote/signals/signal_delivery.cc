@@ -1,0 +1,515 @@
+// Signals come from home, where they arrived at the deputy. Here they are sent natively to the thread that home's kernel
+// has chosen, and get their real siginfo at the delivery stop: a process may not send a siginfo that claims to be from the
+// kernel or somebody else (F2).
+//
+// A call that home's signal interrupted is answered with the kernel's own restart errno. That is only safe with a
+// PTRACE_INTERRUPT pending for that very thread (C): it makes the kernel look at signals, and so at the restart, even
+// if another thread gets the signal.
+#include "loader/os/task_status.h"
+#include "loader/image/thread_state.h"
+#include "protocol/syscalls/judges.h"
+#include "remote/base/debug.h"
+#include "remote/masks.h"
+#include "remote/worker.h"
+#include <algorithm>
+#include <csignal>
+#include <sys/syscall.h>
+#include <sys/ucontext.h>
+
+namespace omx {
+namespace {
+
+// What pid 1 of this namespace sent, and nobody else does: guests' own kill goes home.
+bool ours(const siginfo_t& info) { return (info.si_code == SI_USER || info.si_code == SI_TKILL) && info.si_pid == 1; }
+
+bool is_of_timer(const siginfo_t& a, const siginfo_t& b) {
+    return a.si_code == SI_TIMER && b.si_code == SI_TIMER && a.si_timerid == b.si_timerid;
+}
+
+}  // namespace
+
+// ---- frames ----
+
+// Natively such a signal finds the thread that runs when the timer runs out, and profilers rely on it: it is for the one
+// that has used most since it got its last one. 0: whoever doesn't block it.
+HomeTid Worker::who_is_timed(Process& p, int signal) {
+    Thread* most = nullptr;
+    uint64_t used_most = 0;
+    for (pid_t tid : p.threads) {
+        auto& t = *guests_.thread(HomeTid(tid));
+        uint64_t used = read_cpu_clock({p.pid, t.tid}, 0).value_or(0);
+        uint64_t since = used - std::min(used, t.timed_ns);
+        if (t.exiting || since <= used_most || TaskStatus(t.tid).mask("SigBlk") & bit(signal)) continue;
+        most = &t, used_most = since;
+    }
+    if (!most) return HomeTid();
+    most->timed_ns += used_most;
+    return most->tid;
+}
+
+// Home's kernel has chosen a thread for a signal of the process, and has interrupted that one's call. Ours knows nothing of
+// calls at home, and would choose one that waits in another: so the same one gets it, unless it blocks the signal here,
+// of which home may not know yet (F3). 0: whoever doesn't.
+HomeTid Worker::who_takes(const Process& p, HomeTid at_home, int signal) {
+    auto t = p.threads.size() > 1 ? guests_.thread(at_home) : nullptr;
+    if (!t || t->process != &p || t->exiting) return HomeTid();
+    auto is_ahead = [&](auto& s) { return s.info.si_signo == signal && s.tid == HomeTid(); };
+    if (signal >= kFirstRealTime && std::ranges::any_of(p.signals, is_ahead)) return HomeTid();          // a thread's own would overtake it
+    return t->more_signals || (t->call.id && has_own_mask(t->call.nr)) || !(t->mask & bit(signal)) ? at_home : HomeTid();
+}
+
+// Ours has chosen among several, perhaps one that is in a call at home. Who isn't looks for it, too.
+void Worker::let_others_take(const Process& p, int signal) {
+    for (pid_t tid : p.threads)
+        if (auto t = guests_.thread(HomeTid(tid)); t && !t->call.id && !t->exiting && !(t->mask & bit(signal)))
+            return void(tracee::interrupt(t->tid));
+}
+
+// What has reached a thread too late goes with it. But natively a signal of its process would have waited for another one.
+void Worker::take_over_signals(Process& p, HomeTid ended) {
+    std::vector<siginfo_t> left;
+    std::erase_if(p.signals, [&](auto& s) {
+        bool was_its = s.tid == ended;
+        if (was_its && s.info.si_code != SI_TKILL) left.push_back(s.info);
+        return was_its;
+    });
+    for (auto& info : left) on_signal({p.pid, HomeTid(), info});
+}
+
+void Worker::on_signal(const SignalFrame& from_home) {
+    auto frame = from_home;
+    auto p = guests_.process(frame.pid);
+    int signal = frame.info.si_signo;
+    if (signal < 1 || signal > 64 || signal == SIGKILL || signal == SIGSTOP)
+        return link_ended({fmt::format("home sent signal {} as one to be handled", signal), EPROTO});
+    if (!p && clone_) early_signals_.push_back(frame);
+    if (!p || p->killed) return;
+    if (p->arrival) return p->arrival->signals.push_back(frame);
+    bool times_all = frame.info.si_code == SI_TIMER && frame.info.si_timerid < 0;
+    if (times_all && p->threads.size() > 1) frame.tid = who_is_timed(*p, signal);
+    else if (frame.info.si_code != SI_TKILL) frame.tid = who_takes(*p, frame.tid, signal);
+    if (times_all) as_the_kernels(frame.info);
+    OMX_DEBUG("{}: signal {} for thread {}", p->pid.value, signal, frame.tid.value);
+    // Ordinary signals of one kind merge while pending, as they do at home, and all those of one timer; what waits
+    // already keeps its siginfo.
+    auto waiting = std::ranges::find_if(p->signals, [&](auto& s) {
+        if (s.info.si_signo != signal || s.tid != frame.tid) return false;
+        return signal < kFirstRealTime || is_of_timer(s.info, frame.info);
+    });
+    bool merges = waiting != p->signals.end();
+    if (merges && is_of_timer(waiting->info, frame.info)) {
+        constexpr int64_t most = std::numeric_limits<int>::max();              // the kernel counts no further (Linux 4.19)
+        auto both = int64_t{1} + waiting->info.si_overrun + frame.info.si_overrun;
+        waiting->info.si_overrun = static_cast<int>(std::min(both, most));
+    }
+    if (merges && signal >= kFirstRealTime) return;              // the node's kernel would queue it
+    if (!merges) p->signals.push_back({frame.tid, frame.info});
+    p->last_signal[signal] = frame.info;
+    long sent =
+        frame.tid.value ? syscall(SYS_tgkill, p->pid.value, frame.tid.value, signal) : kill(p->pid.value, signal);
+    if (sent < 0 && !merges) p->signals.pop_back();
+    if (!frame.tid.value && p->threads.size() > 1) let_others_take(*p, signal);
+}
+
+void Worker::on_kill(const KillFrame& frame) {
+    std::erase_if(expected_early_, [&](auto& early) { return early.pid == frame.pid; });       // else it would come too late
+    if (auto p = guests_.process(frame.pid)) {
+        if (p->rooms) p->awaited = false;              // home wants to hear when its memory is gone
+        return kill_guest(*p);
+    }
+    // Its image was still waiting for files: nothing of it runs.
+    if (restores_.erase(frame.pid))
+        link_.send(FrameType::gone, 0, GoneFrame{.pid = frame.pid, .wait_status = SIGKILL});
+    else if (clone_)
+        early_kills_.push_back(frame.pid);
+}
+
+// A new process gets what home had to say to it before it was born here.
+void Worker::catch_up(Process& p) {
+    for (auto& frame : std::exchange(early_signals_, {})) {
+        if (frame.pid == p.pid) on_signal(frame);
+        else if (clone_) early_signals_.push_back(frame);
+    }
+    if (std::erase(early_kills_, p.pid)) kill_guest(p);
+    for (auto& frame : std::exchange(early_freezes_, {})) {
+        if (frame.pid == p.pid) on_freeze(frame);
+        else if (clone_) early_freezes_.push_back(frame);
+    }
+    for (auto& frame : std::exchange(early_comes_, {})) {
+        if (frame.pid == p.pid) on_come(frame);
+        else if (clone_) early_comes_.push_back(frame);
+    }
+    if (!clone_) early_kills_.clear();
+    for (auto& frame : std::exchange(early_scheduling_, {})) on_scheduling(frame);
+}
+
+// Job control at home: the deputy really stops, its guest is held. Threads that wait for home's answer stop when it
+// comes; so does the deputy's own call, natively.
+void Worker::on_freeze(const FreezeFrame& frame) {
+    auto p = guests_.process(frame.pid);
+    if (!p && clone_) early_freezes_.push_back(frame);
+    if (!p || p->frozen == frame.frozen) return;
+    OMX_DEBUG("{}: {}", p->pid.value, frame.frozen ? "frozen" : "thawed");
+    p->frozen = frame.frozen;
+    for (pid_t tid : p->threads) {
+        auto t = guests_.thread(HomeTid(tid));
+        if (p->frozen && p->arrival) continue;                     // it stands still, and goes no further than that
+        if (p->frozen) tracee::interrupt(t->tid);
+        else if (auto how = std::exchange(t->held, std::nullopt)) resume(*t, *how);
+    }
+}
+
+// ---- stops ----
+
+// What home said of a signal that we have sent, in place of what the kernel says.
+Worker::SignalSource Worker::real_siginfo(Process& p, HomeTid wanted, siginfo_t& info) {
+    int signal = info.si_signo;
+    if (!ours(info)) return SignalSource::other;
+    auto it = std::ranges::find_if(p.signals, [&](auto& s) { return s.info.si_signo == signal && s.tid == wanted; });
+    if (it == p.signals.end()) {
+        info = p.last_signal[signal];
+        return SignalSource::told_before;
+    }
+    info = it->info;
+    p.signals.erase(it);
+    return SignalSource::home;
+}
+
+namespace {
+// It has been woken from its wait for the child that this tells of, to go on a journey that can't be, say. Natively that wait would
+// have returned with the child, whatever the handler's flags say.
+bool waits_again_for(const siginfo_t& met, user_regs_struct& regs) {
+    bool woken = static_cast<int64_t>(regs.orig_rax) >= 0 && static_cast<int64_t>(regs.rax) == -abi::kErestartSys;
+    if (!woken || !waits_for_child(static_cast<uint32_t>(regs.orig_rax), call_arguments(regs), met)) return false;
+    regs.rax = static_cast<uint64_t>(-int64_t{abi::kErestartNoIntr});
+    return true;
+}
+}  // namespace
+
+// A signal is about to be delivered to this thread.
+void Worker::on_delivery(Thread& t, int signal) {
+    auto& p = *t.process;
+    siginfo_t info{};
+    auto source = SignalSource::other;
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs)) return;
+    if (auto before = step_out_before_handler(t.tid, signal, regs, p.vdsos))
+        return *before == kEnds ? void() : *before ? on_delivery(t, *before) : resume(t);
+    if (!p.lane.pongs.empty()) in_island(regs) ? void(tracee::interrupt(t.tid)) : tell_soon(p);
+    if (tracee::signal_info(t.tid, info))
+        source = real_siginfo(p, info.si_code == SI_TKILL ? t.tid : HomeTid(), info);
+    // It came when the kernel had begun to deliver the one before it, which has told how often the timer ran out.
+    if (source == SignalSource::told_before && info.si_code == SI_TIMER) return resume(t);
+    bool from_home = source != SignalSource::other;
+    if (from_home) {
+        tracee::set_signal_info(t.tid, info);
+        note_overrun(p, info);
+        OMX_DEBUG("{}: gets signal {}", t.tid.value, signal);
+    }
+    if (island_holds_back(t, signal, info, regs)) return resume(t);
+    drop_ahead(p);
+    forget_files(p);                                 // not before: it may be reading one there
+    if (needs_homes_cpu(t, signal, info)) {
+        if (p.homing) rest(t, {PTRACE_CONT, signal});
+        return;
+    }
+    t.goes_on_waiting = false;
+    auto mask = t.more_signals ? std::nullopt : mask_in_handler(t, signal, regs);
+    if (t.masked_call && regs.orig_rax == SYS_rt_sigsuspend && !p.homing) {
+        auto call = *std::exchange(t.masked_call, std::nullopt);
+        regs.orig_rax = call.nr, regs.rdi = call.first, regs.rsi = call.second;          // made again if no handler is left
+        tracee::set_registers(t.tid, regs);
+    }
+    if (dies_at_home(t, info, from_home)) return;
+    if (waits_again_for(info, regs) || begin_again_what_never_began(t, regs, info) || ends_what_it_met(t, regs, info))
+        tracee::set_registers(t.tid, regs);
+    if (p.lane.has_island && !p.lane.handlers_return_to_it) p.lane.handlers_return_to_it = in_island(regs) || in_gates(regs.rip);
+    if (mask) {
+        t.mask = *mask;
+        weigh_gates(p);
+        if (t.mask != t.mask_at_home) turn_lane_off(p);            // as behind a step
+        return resume(t, {PTRACE_CONT, signal});
+    }
+    // A step into a handler ends before its first instruction. Without one it might end behind a call and other stops, and kill.
+    if (!p.handlers.contains(signal) && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal))) return resume(t, {PTRACE_CONT, signal});
+    t.entering_handler = signal;
+    resume(t, {PTRACE_SINGLESTEP, signal});
+}
+
+// A program may know by other ways than CPUID what home's CPU can do: /proc/cpuinfo, a file, how it was built. What
+// this CPU doesn't know is tried again at home, which then says what it is.
+bool Worker::needs_homes_cpu(Thread& t, int signal, const siginfo_t& info) {
+    auto& p = *t.process;
+    if (signal != SIGILL || info.si_code <= 0 || setup_.lacking.empty() || p.homing || p.killed) return false;
+    constexpr std::array<std::byte, 2> kNeverAnInstruction{std::byte{0x0f}, std::byte{0x0b}};      // ud2
+    std::array<std::byte, 2> bytes{};
+    p.memory.through(t.tid);
+    if (p.memory.read(GuestAddr(reinterpret_cast<uint64_t>(info.si_addr)), bytes) == bytes.size() &&
+        bytes == kNeverAnInstruction)
+        return false;
+    auto reason = fmt::format("an instruction that this node's CPU doesn't know (it lacks {})", setup_.lacking);
+    bring_home(p, reason, "SIGILL");
+    return true;
+}
+
+// A signal that comes between a call and our taking its notification ends that natively with -ERESTARTSYS, and the
+// handler's flags would decide whether the program sees EINTR, even from a call that can't give it. But nothing has
+// begun: it is made anew behind the handler, unless all that it would do is to wait for that.
+bool Worker::begin_again_what_never_began(Thread& t, user_regs_struct& regs, const siginfo_t& met) {
+    if (t.restart_is_ours || t.call.id) return false;
+    if (static_cast<int64_t>(regs.orig_rax) < 0 || static_cast<int64_t>(regs.rax) != -abi::kErestartSys) return false;
+    CallArgs args{regs.rdi, regs.rsi, regs.rdx, regs.r10, regs.r8, regs.r9};
+    auto row = find_row(static_cast<uint32_t>(regs.orig_rax));
+    bool noted = row && row->noted;                    // the kernel's own sleep says so by another code
+    auto nr = static_cast<uint32_t>(regs.orig_rax);
+    if (!noted && place_of(nr, args).place == Place::local) return false;
+    auto& again = t.made_again;                        // it had begun before, and is only made once more
+    bool had_begun = again.interrupted && again.nr == nr && again.rip + 2 == regs.rip && !waits_for_child(nr, args, met);
+    regs.rax = static_cast<uint64_t>(-int64_t{had_begun ? again.interrupted : restart_of_not_begun(t, nr, args)});
+    return true;
+}
+
+// ---- masks ----
+
+// As signal_delivered() makes it in the kernel's signal.c. A stop for each signal only to look would make it late. nullopt:
+// not known. That it is the handler's turn is known once it has been seen since it was set: another thread's rt_sigaction
+// may not have taken effect when the signal comes.
+std::optional<uint64_t> Worker::mask_in_handler(Thread& t, int signal, const user_regs_struct& regs) {
+    auto handler = t.process->handlers.find(signal);
+    if (handler == t.process->handlers.end() || !handler->second.seen) return std::nullopt;
+    uint64_t mask = 0;
+    if (regs.orig_rax == SYS_rt_sigsuspend) {
+        t.process->memory.through(t.tid);
+        if (t.process->memory.read(GuestAddr(regs.rdi), std::as_writable_bytes(std::span(&mask, 1))) != sizeof mask)
+            return std::nullopt;
+    } else if (has_own_mask(static_cast<uint32_t>(regs.orig_rax)) || !tracee::signal_mask(t.tid, mask)) {
+        return std::nullopt;           // of who waits under another mask the kernel tells the one that comes back afterwards
+    }
+    auto& action = handler->second.action;
+    return (mask | action.mask | (action.flags & SA_NODEFER ? 0 : bit(signal))) & ~kNeverBlocked;
+}
+
+// A handler has a mask of its own, which the kernel sets and rt_sigreturn takes back. As long as the handler makes no
+// call that leaves, home needs to know nothing: what it sends meanwhile is pending here and handled in time. But a call
+// must find home's half with the same mask, or sigpending, signalfd and sigtimedwait would miss what is blocked,
+// waiting would end too soon, and children and executed programs would have another mask. So it is told ahead of such
+// a call; and if home's mask is not what rt_sigreturn sets, because it was told or because the handler changed it for
+// its own use, home's is set first, as by the call that it natively is: what was pending there comes before the answer.
+void Worker::on_handler_entered(Thread& t, int signal) {
+    if (ptrace(PTRACE_GETSIGMASK, t.tid.value, sizeof t.mask, &t.mask) == 0)
+        OMX_DEBUG("{}: in a handler with mask {:#x}", t.tid.value, t.mask);
+    user_regs_struct regs;
+    auto known = t.process->handlers.find(signal);
+    if (known != t.process->handlers.end() && tracee::registers(t.tid, regs)) {
+        bool entered = known->second.action.handler == regs.rip;
+        if (entered && known->second.action.flags & SA_RESETHAND) use_up_handler(t, signal, regs.rsp);
+        else known->second.seen = entered;
+    }
+    weigh_gates(*t.process);
+    if (t.mask != t.mask_at_home) turn_lane_off(*t.process);       // its first call comes by us: tell_mask
+    if (!t.more_signals || !asks_for_next_signal(t)) resume(t);
+}
+
+void Worker::on_sigreturn(Thread& t) {
+    // The kernel forgets our interrupt for a ping at whichever stop comes next. Other calls that home then has begun anew
+    // bring another one, this one doesn't.
+    tell_signals_are_here(*t.process);
+    GuestAddr at(t.at_stop.rsp + offsetof(ucontext_t, uc_sigmask));
+    uint64_t mask = 0;
+    auto& memory = t.process->memory;
+    memory.through(t.tid);
+    if (memory.read(at, std::as_writable_bytes(std::span(&mask, 1))) != sizeof mask) return resume(t);   // it will die
+    t.mask = mask & ~kNeverBlocked;
+    weigh_gates(*t.process);
+    if (t.mask == t.mask_at_home) return resume(t);
+    forward(t, 0, SYS_rt_sigprocmask, {SIG_SETMASK, at.value, 0, sizeof mask});
+}
+
+// ---- stops of ours ----
+
+// Our own PTRACE_INTERRUPT: for a freeze, or to make the kernel restart an interrupted call.
+void Worker::on_interrupted(Thread& t) {
+    if (t.process->lane.has_island) on_lane_stop(t);
+    auto to_hand_back = std::exchange(t.to_hand_back, 0);
+    if (t.process->homing) return rest(t, {});
+    if (to_hand_back && !t.process->frozen) return begin_handing_back(t, to_hand_back);
+    disturb_clone(t);
+    if (t.lazy_mapping) return begin_lazy_mapping(t);
+    if (auto mask = std::exchange(t.temporary_mask, std::nullopt); mask && signal_waits(t, *mask)) become_sigsuspend(t);
+    else if (can_make_userfault(t)) return make_userfault(t);
+    note_made_again(t, t.restart_is_ours);
+    resume(t);
+}
+
+// A signal may come when the kernel has put it back in front of that call already, or when that has begun anew.
+void Worker::note_made_again(Thread& t, bool had_begun) {
+    user_regs_struct r;
+    if (!tracee::registers(t.tid, r)) return;
+    auto how = static_cast<int64_t>(r.orig_rax) < 0 ? 0 : -static_cast<int64_t>(r.rax);
+    t.restart_is_ours = had_begun && how == abi::kErestartSys;
+    if (how == abi::kErestartNoHand || t.restart_is_ours)
+        t.made_again = {r.rip - 2, r.orig_rax, static_cast<uint16_t>(how)};
+    if (how == abi::kErestartBlock) t.made_again = {r.rip - 2, SYS_restart_syscall, abi::kErestartBlock};
+}
+
+// ---- interrupted calls ----
+
+void Worker::interrupt_call(Thread& t, const GuestCall& call, int restart_class) {
+    // 516 would make the kernel resume a restart block that this thread never had. Its meaning is EINTR if a handler
+    // runs, else go on waiting: 514 says that too, and put_in_time_left for how long.
+    if (restart_class == abi::kErestartBlock) restart_class = abi::kErestartNoHand;
+    if (restart_class == abi::kErestartNoIntr && ends_again(t, call)) restart_class = t.made_again.interrupted;
+    t.goes_on_waiting = true;
+    t.restart_is_ours = restart_class == abi::kErestartSys;
+    t.temporary_mask = temporary_mask(t, call);
+    if (waits_for_this(t, call.nr)) {
+        t.temporary_mask.reset();
+        t.process->listener->proceed(call.notification);
+        return;
+    }
+    tracee::interrupt(t.tid);
+    t.process->listener->answer(call.notification, -restart_class);
+}
+
+// It hasn't begun. But it had before its journey, and what it meets now would have ended it there.
+bool Worker::ends_again(const Thread& t, const GuestCall& call) {
+    auto finds_child = [&](auto& s) { return waits_for_child(call.nr, call.args, s.info); };
+    return t.made_again.interrupted && std::ranges::none_of(t.process->signals, finds_child);
+}
+
+// A call that does nothing but wait for a signal, and that is pending here, for this very thread: then the call is made
+// here after all, and the kernel does all the rest, without a stop.
+bool Worker::waits_for_this(const Thread& t, uint32_t nr) {
+    auto& p = *t.process;
+    if ((nr != SYS_pause && nr != SYS_rt_sigsuspend) || p.homing) return false;
+    uint64_t mask = t.temporary_mask.value_or(nr == SYS_pause ? t.mask : ~uint64_t{0});
+    return std::ranges::any_of(p.signals, [&](auto& s) {
+        return (p.threads.size() == 1 || s.tid == t.tid) && !(mask & bit(s.info.si_signo));
+    });
+}
+
+// The handler of a signal that comes before a call can may be all that the call would have waited for: an alarm, say.
+int Worker::restart_of_not_begun(Thread& t, uint32_t nr, const CallArgs& args) {
+    auto& memory = t.process->memory;
+    memory.through(t.tid);
+    auto takes_time = [&](uint64_t at) {
+        std::array<uint64_t, 2> time{};                // a timeval or timespec
+        auto bytes = std::as_writable_bytes(std::span(time));
+        return memory.read(GuestAddr(at), bytes) == bytes.size() && (time[0] || time[1]);
+    };
+    if (waits_for_lock(nr, args)) return abi::kErestartSys;
+    return only_waits(nr, args, takes_time) ? abi::kErestartNoHand : abi::kErestartNoIntr;
+}
+
+// A signal that home believes to be handled waits here, because it met a call that was on its way already. Home would let
+// that one wait, or have it change the mask, and nobody would ever handle the signal: it would be pending here, and not
+// there (F2).
+bool Worker::signal_comes_first(Thread& t, const GuestCall& call) {
+    auto& p = *t.process;
+    if (p.signals.empty()) return false;
+    TaskStatus own(t.tid);
+    auto mask = temporary_mask(t, call);
+    bool waits = may_block(call.nr, call.args) && place_of(call.nr, call.args).place != Place::local;
+    if (!mask && (waits || call.nr == SYS_rt_sigprocmask)) mask = own.mask("SigBlk");
+    return mask && (own.pending() & ~*mask);
+}
+
+// Home gives 516 for poll only: nanosleep and futex are local, and select and ppoll write what remains of their
+// time-outs into memory, where the repeated call finds it. poll has its time-out in a register, and the repeated call
+// is the one that the thread makes next if no handler has run: it asks home for the rest. epoll_wait is made again only by who
+// was asked home, and stayed.
+void Worker::put_in_time_left(Thread& t, uint32_t nr, CallArgs& args) {
+    using namespace std::chrono;
+    bool again = std::exchange(t.goes_on_waiting, false);
+    if (nr != SYS_poll && nr != SYS_epoll_wait && nr != SYS_epoll_pwait) return;
+    auto& given = args[nr == SYS_poll ? 2 : 3];
+    auto timeout = static_cast<int32_t>(given);
+    if (timeout <= 0) return;
+    auto now = steady_clock::now();
+    if (!again) t.wait_until = now + milliseconds(timeout);
+    else given = static_cast<uint64_t>(std::max<int64_t>(0, ceil<milliseconds>(t.wait_until - now).count()));
+}
+
+// Calls that wait under a mask of their own: the signal that interrupted it at home is blocked in the thread's real
+// mask here, so that a plain restart would never run the handler (D).
+std::optional<uint64_t> Worker::temporary_mask(Thread& t, const GuestCall& call) {
+    GuestAddr at;
+    auto& memory = t.process->memory;
+    memory.through(t.tid);
+    switch (call.nr) {
+        case SYS_rt_sigsuspend: at = GuestAddr(call.args[0]); break;
+        case SYS_ppoll: at = GuestAddr(call.args[3]); break;
+        case SYS_epoll_pwait: case SYS_epoll_pwait2: at = GuestAddr(call.args[4]); break;
+        case SYS_pselect6: case SYS_io_pgetevents: {
+            uint64_t pointer = 0;
+            if (!call.args[5] ||
+                memory.read(GuestAddr(call.args[5]), std::as_writable_bytes(std::span(&pointer, 1))) != sizeof pointer)
+                return std::nullopt;
+            at = GuestAddr(pointer);
+            break;
+        }
+        default: return std::nullopt;
+    }
+    uint64_t mask = 0;
+    if (at.null() || memory.read(at, std::as_writable_bytes(std::span(&mask, 1))) != sizeof mask) return std::nullopt;
+    t.mask_address = at;
+    return mask;
+}
+
+// True if a signal is pending that only the call's mask lets through and that no other thread is about to take. What
+// the thread's own mask lets through needs no help: the kernel runs its handler and ends the call with EINTR.
+bool Worker::signal_waits(const Thread& t, uint64_t mask) {
+    auto& p = *t.process;
+    bool alone = p.threads.size() == 1;
+    auto for_it = [&](auto& s) { return (alone || s.tid == t.tid) && t.mask & ~mask & bit(s.info.si_signo); };
+    if (std::ranges::any_of(p.signals, for_it)) return true;       // sent, and not yet delivered: nobody needs asking
+    TaskStatus own(t.tid);
+    uint64_t let_through = own.mask("SigBlk") & ~mask;
+    if (own.mask("SigPnd") & let_through) return true;
+    uint64_t shared = own.mask("ShdPnd") & let_through;
+    for (pid_t tid : p.threads)
+        if (shared && HomeTid(tid) != t.tid) shared &= TaskStatus(HomeTid(tid)).mask("SigBlk");
+    return shared != 0;
+}
+
+// The thread stands behind its interrupted call. Put in front of it again, as rt_sigsuspend(mask): natively, with the
+// signal pending, that runs the handler under the mask, puts the old one back and returns EINTR.
+void Worker::become_sigsuspend(Thread& t) {
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs) || static_cast<int64_t>(regs.orig_rax) < 0) return;
+    auto code = -static_cast<int64_t>(regs.rax);
+    if (code != abi::kErestartSys && code != abi::kErestartNoHand && code != abi::kErestartNoIntr) return;
+    t.masked_call = {regs.orig_rax, regs.rdi, regs.rsi};
+    regs.rax = SYS_rt_sigsuspend;
+    regs.orig_rax = ~uint64_t{0};
+    regs.rip -= 2;
+    regs.rdi = t.mask_address.value;
+    regs.rsi = sizeof(uint64_t);
+    OMX_DEBUG("{}: goes on as rt_sigsuspend", t.tid.value);
+    tracee::set_registers(t.tid, regs);
+}
+
+// Home may have stopped in the middle of what it was told of its mask. And where it stands behind a call that it had left to go
+// home, it makes that again here: home has forgotten of signals that wait here for what that call's mask lets through.
+void Worker::wait_again(Thread& t) {
+    if (tracee::signal_mask(t.tid, t.mask)) {
+        t.mask_at_home = ~t.mask;
+        // Who is about to get the first of several asks for the next in its handler (pending.cc): else they would come when they like.
+        if (!t.more_signals || !t.has_signal_to_take()) tell_mask(t);
+    }
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs) || !has_own_mask(static_cast<uint32_t>(regs.orig_rax))) return;
+    auto mask = temporary_mask(t, {.nr = static_cast<uint32_t>(regs.orig_rax), .args = call_arguments(regs)});
+    if (mask && signal_waits(t, *mask)) become_sigsuspend(t);
+}
+
+// Who goes home before a handler has run makes his own call again there, and home's kernel ends it with the signal.
+void Worker::become_what_was_masked(const Thread& t, user_regs_struct& regs) {
+    if (!t.masked_call || GuestAddr(regs.rdi) != t.mask_address) return;
+    bool in_front = static_cast<int64_t>(regs.orig_rax) < 0;
+    auto& nr = in_front ? regs.rax : regs.orig_rax;
+    if (nr != SYS_rt_sigsuspend || (in_front && regs.rip + 2 != t.call_site)) return;
+    nr = t.masked_call->nr, regs.rdi = t.masked_call->first, regs.rsi = t.masked_call->second;
+}
+
+}  // namespace omx

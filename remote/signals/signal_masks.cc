@@ -1,0 +1,167 @@
+// What the worker knows of its guests' masks, and which changes of them are nobody's business but the node's kernel's.
+#include "loader/os/task_status.h"
+#include "remote/fastpath/call_sites.h"
+#include "remote/base/debug.h"
+#include "remote/process/island_state.h"
+#include "remote/masks.h"
+#include "remote/worker.h"
+#include <algorithm>
+#include <sys/syscall.h>
+
+namespace omx {
+
+// A C library, or a language's runtime, blocks every signal, its own too, while it makes a thread or a process or ends
+// one, and then puts back the mask that was there. Nobody looks at pending signals or waits for one in between, so home
+// needs no word of it: what comes meanwhile is pending here, and handled at the end. A mask that a program has chosen
+// is told (F2).
+bool Worker::hides_from_signals(const Thread& t) { return is_a_librarys(t.mask); }
+
+// True: the node's kernel does this rt_sigprocmask alone. A lane's calls would not tell the mask.
+bool Worker::mask_stays_here(Thread& t, const CallArgs& args) {
+    if (args[3] != sizeof(uint64_t) || t.process->lane.state == GuestLane::State::on) return false;
+    auto mask = mask_to_be(t, args);
+    if (!mask || (*mask != t.mask_at_home && !is_a_librarys(*mask)) || (t.mask_at_home & ~*mask)) return false;
+    t.mask = *mask;
+    return true;
+}
+
+// Blocking more needs no answer: the link keeps the order.
+void Worker::tell_mask(Thread& t) {
+    if (!std::exchange(t.more_signals, false) && t.mask == t.mask_at_home) return;
+    t.mask_at_home = t.mask;
+    weigh_gates(*t.process);
+    link_.send(FrameType::mask, 0, MaskFrame{t.tid, t.mask});
+}
+
+// Home's half has made this rt_sigprocmask, and ours follows.
+void Worker::follow_mask(Thread& t, const CallArgs& args) {
+    if (auto mask = mask_to_be(t, args)) t.mask = t.mask_at_home = *mask;
+    weigh_gates(*t.process);
+}
+
+// By the arguments of an rt_sigprocmask. nullopt: it doesn't set it.
+std::optional<uint64_t> Worker::mask_to_be(Thread& t, const CallArgs& args) {
+    uint64_t set = 0;
+    GuestAddr at(args[1]);
+    auto& memory = t.process->memory;
+    memory.through(t.tid);
+    if (at.null() || memory.read(at, std::as_writable_bytes(std::span(&set, 1))) != sizeof set) return std::nullopt;
+    switch (static_cast<int>(args[0])) {
+        case SIG_BLOCK: return (t.mask | set) & ~kNeverBlocked;
+        case SIG_UNBLOCK: return t.mask & ~set;
+        case SIG_SETMASK: return set & ~kNeverBlocked;
+        default: return std::nullopt;
+    }
+}
+
+// ---- gates: mask_gates.h ----
+//
+// A thread whose mask is the one that gates let through (`mask`) may have it or block everything, which the kernel alone knows.
+// Whose mask is another one has that, and the gates are closed while he runs: so none can change it unseen.
+
+namespace {
+constexpr unsigned kThreadsToGates = 4;              // a program that makes one or two wouldn't get its money back
+constexpr size_t kMostStack = 1 << 20;
+}  // namespace
+
+// After each change.
+void Worker::weigh_gates(Process& p) {
+    auto& gates = p.lane.gates;
+    auto living = [&](pid_t tid) { return !guests_.thread(HomeTid(tid))->exiting; };
+    auto one = std::ranges::find_if(p.threads, living);
+    if (gates.built.empty() || one == p.threads.end()) return;
+    uint64_t mask = guests_.thread(HomeTid(*one))->mask;
+    auto has_it = [&](pid_t tid) {
+        auto t = guests_.thread(HomeTid(tid));
+        return t->exiting || (t->mask == mask && t->mask_at_home == mask);
+    };
+    // A process with a copy of this memory, or this very memory, would go through them, too.
+    auto forks = clone_ && !clone_->is_thread ? guests_.thread(clone_->caller) : nullptr;
+    auto shares = [&](auto& other) { return other.second.get() != &p && other.second->space == p.space; };
+    bool open = p.lane.state != GuestLane::State::on && std::ranges::all_of(p.threads, has_it) &&
+                !(forks && forks->process == &p) && std::ranges::none_of(guests_.processes(), shares);
+    if (open == gates.open && (!open || mask == gates.mask)) return;
+    struct { uint64_t mask, open; } told{mask, open};
+    p.memory.through(HomeTid(*one));
+    if (write_object(p.memory, OMX_ISLAND_DATA + offsetof(omx_lane, gate_mask), told)) gates.open = open, gates.mask = mask;
+}
+
+void Worker::note_first_call(Thread& t) {
+    auto& gates = t.process->lane.gates;
+    gates.makers.insert(std::exchange(t.made_by, 0));
+    gates.first.insert(t.call_site);
+    gates.threads++;
+}
+
+// It has been let make an rt_sigprocmask that stays here.
+void Worker::note_mask_call(Thread& t) {
+    auto& p = *t.process;
+    auto& gates = p.lane.gates;
+    weigh_gates(p);
+    if (!p.lane.has_island || gates.never || is_on_island(t.call_site) || gates.first.contains(t.call_site)) return;
+    if (p.lender.value) return;                          // its parent's memory, and its parent wouldn't know of them
+    gates.seen.insert(t.call_site);
+    if (gates.threads < (setup_.lanes == "always" ? 1 : kThreadsToGates) || guests_.living(p) != 1) return;
+    t.builds_gates = true;
+    tracee::interrupt(t.tid);
+}
+
+// Its thread stands behind such a call, in a stop; nothing else runs there.
+void Worker::build_gates(Thread& t) {
+    auto& p = *t.process;
+    auto& gates = p.lane.gates;
+    user_regs_struct regs;
+    if (guests_.living(p) != 1 || !tracee::registers(t.tid, regs) || regs.rip != t.call_site) return;
+    p.memory.through(t.tid);
+    std::vector<MaskSite> sites;
+    for (uint64_t behind : std::exchange(gates.seen, {})) {
+        GuestAddr start((behind - std::min(behind, kSiteSurroundings)) & ~uint64_t{4095});
+        Bytes code(2 * kSiteSurroundings);
+        code.resize(p.memory.read(start, code));
+        if (auto site = mask_site(View(code), start, GuestAddr(behind)); site && !gates.first.contains(behind)) sites.push_back(std::move(*site));
+    }
+    gates.never = sites.empty() || gates.built.size() + sites.size() > OMX_GATES_MOST || handler_may_return_to(p, regs, sites);
+    if (gates.never) return;
+    for (auto& site : sites) {
+        auto index = static_cast<unsigned>(gates.built.size());
+        if (!p.memory.write_forced(gate_address(index), View(gate(index, site))) ||
+            !p.memory.write_forced(fall_address(index), View(gate_fall(index, site))) ||
+            !p.memory.write_forced(site.start, View(gate_jump(index))))
+            break;
+        OMX_DEBUG("{}: rt_sigprocmask at {:#x} has a gate", p.pid.value, site.start.value);
+        gates.built.push_back(std::move(site));
+    }
+    weigh_gates(p);
+}
+
+// One that has interrupted it in the middle of what is to be rewritten. Its frame is on the stack that it uses now, or above.
+bool Worker::handler_may_return_to(Process& p, const user_regs_struct& regs, std::span<const MaskSite> sites) {
+    if (TaskStatus(HomeTid(p.pid.value)).mask("SigCgt") == 0) return false;
+    std::vector<uint64_t> stack(kMostStack / sizeof(uint64_t));
+    auto bytes = p.memory.read(GuestAddr(regs.rsp & ~uint64_t{7}), std::as_writable_bytes(std::span(stack)));
+    if (bytes == kMostStack) return true;                // there is more of it
+    stack.resize(bytes / sizeof(uint64_t));
+    return std::ranges::any_of(stack, [&](uint64_t word) {
+        return std::ranges::any_of(sites, [&](auto& site) { return site.middle(word); });
+    });
+}
+
+// Whoever stands in one does so in his own code then.
+void Worker::put_gates_back(Process& p) {
+    auto& gates = p.lane.gates;
+    for (unsigned i = 0; i < gates.built.size(); i++) {
+        auto& site = gates.built[i];
+        p.memory.write_forced(site.start, View(site.original));
+        for (pid_t tid : p.threads) {
+            user_regs_struct regs;
+            if (!tracee::registers(HomeTid(tid), regs)) continue;
+            auto at = at_gate(i, regs.rip);
+            if (!at) continue;
+            regs.rip = (*at == AtGate::before ? site.start : site.end()).value;
+            tracee::set_registers(HomeTid(tid), regs);
+        }
+    }
+    gates = {};
+}
+
+}  // namespace omx

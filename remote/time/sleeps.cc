@@ -1,0 +1,38 @@
+// Relative sleeps, which this node's kernel does: what is left of one goes home with who is in it.
+#include "loader/image/thread_state.h"
+#include "remote/process/homing.h"
+#include "remote/worker.h"
+#include <algorithm>
+#include <sys/syscall.h>
+
+namespace omx {
+
+using namespace std::chrono;
+
+// How long it will be is in the registers' struct now; when it began is known to the kernel alone later on.
+void Worker::note_sleep(Thread& t, uint32_t nr, const CallArgs& args) {
+    bool of_clock = nr == SYS_clock_nanosleep;
+    timespec length{};
+    t.process->memory.through(t.tid);
+    auto bytes = std::as_writable_bytes(std::span(&length, 1));
+    t.sleep.reset();
+    if (t.process->memory.read(GuestAddr(args[of_clock ? 2 : 0]), bytes) != bytes.size()) return;
+    constexpr int64_t longest = 3'000'000'000;                    // seconds: longer than anybody waits
+    if (length.tv_sec < 0 || length.tv_sec > longest || length.tv_nsec < 0 || length.tv_nsec > 999'999'999) return;
+    auto clock = static_cast<int32_t>(args[0]);
+    if (of_clock && (clock < 0 || clock == CLOCK_PROCESS_CPUTIME_ID)) return;
+    t.sleep = {t.call_site, args, steady_clock::now() + seconds(length.tv_sec) + nanoseconds(length.tv_nsec),
+               args[of_clock ? 3 : 1]};
+}
+
+void Worker::rest_of_sleep(const Thread& t, ThreadState& s) {
+    auto& r = s.regs;
+    bool same = t.sleep && r.rip == t.sleep->site &&
+                call_arguments(r) == t.sleep->args;
+    if (!same) return;
+    auto left = duration_cast<nanoseconds>(t.sleep->until - t.process->homing->since).count();
+    s.sleep_ns = static_cast<uint64_t>(std::max<int64_t>(left, 1));
+    s.sleep_rest = t.sleep->rest;
+}
+
+}  // namespace omx

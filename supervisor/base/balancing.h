@@ -1,0 +1,30 @@
+// The plain records of a job that the balancer places.
+#pragma once
+#include <cstdint>
+#include <string>
+
+#include "protocol/base/types.h"
+
+namespace omx {
+
+struct BalancingOptions {
+    std::string daemon;        // The name of its socket. Empty: the job is not balanced.
+    bool by_balancer = false;  // The balancer asks for this supervisor, not a user.
+    uint32_t moves = 0;        // That its first processes have made so far.
+    // Descriptors to copy, or -1. `omxsup attach` holds the other end of `tie`: it sees the end of the last supervisor
+    // there, and asks all of them to end by writing a byte.
+    int messages = -1, stats = -1, trace = -1, tie = -1;
+};
+
+// What the supervisor itself knows of a balanced process.
+struct BalancedProcess {
+    HomePid pid;
+    std::string program;
+    std::string node;  // Its address. Empty: the process is at home.
+    std::string reason;
+    bool in_transit = false;
+    uint32_t moves = 0;
+    uint64_t calls = 0;  // Forwarded so far.
+};
+
+}  // namespace omx

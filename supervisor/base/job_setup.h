@@ -1,0 +1,47 @@
+// What a job begins with.
+#pragma once
+#include <chrono>
+#include <csignal>
+#include <string>
+#include <vector>
+
+#include "protocol/wire/frames.h"
+#include "protocol/base/unique_fd.h"
+#include "supervisor/base/colleagues.h"
+#include "supervisor/base/job_limits.h"
+
+namespace omx {
+
+// A process that a job begins with, seized already.
+struct HeldProcess {
+    HomePid pid;
+    std::vector<HomeTid> threads;
+    bool runs = false;               // in the middle of its life; else it is about to exec the command
+    std::vector<LeftAsleep> asleep;  // as who has let go of it has said
+};
+
+// Sent to a supervisor, it lets go of all who are at home.
+constexpr int kLetGo = SIGUSR1;
+
+struct JobSetup {
+    std::vector<HeldProcess> held;
+    std::string node_name, node_address;
+    UniqueFd stats_file, trace_file; // invalid: not asked for
+    bool where_defaulted = false;
+    bool lanes = true;
+    UniqueFd lane_door;              // of an embedded node: see lanes.h
+    UniqueFd messages;               // copy of the original process's descriptor 2
+    JobLimits limits;
+    std::chrono::seconds grace{0};   // for so long a broken link may be joined anew
+    Hello hello;                     // what we have said to it
+    SessionToken token{};            // by this the node knows us then
+    unsigned patience_s = kPatienceSeconds;
+    Colleagues* colleagues = nullptr;    // of a job on several nodes
+    unsigned node_cpus = 0;              // that its guests may use
+    bool spread = false, no_room = false;                // see RunOptions
+    std::string daemon;              // of a job that the balancer places: see BalancingOptions
+    UniqueFd tie;
+    uint32_t moves = 0;
+};
+
+}  // namespace omx

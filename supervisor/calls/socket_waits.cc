@@ -1,0 +1,53 @@
+#include "supervisor/calls/socket_waits.h"
+
+#include <poll.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/time.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "loader/os/task_status.h"
+#include "remote/cache/lazy_space.h"
+
+namespace omx {
+
+namespace {
+// Which of its two time-outs counts. 0: none.
+int option_for(uint64_t nr) {
+    switch (nr) {
+        case SYS_read: case SYS_readv: case SYS_recvfrom: case SYS_recvmsg: case SYS_recvmmsg: case SYS_accept:
+        case SYS_accept4: return SO_RCVTIMEO;
+        case SYS_write: case SYS_writev: case SYS_sendto: case SYS_sendmsg: case SYS_sendmmsg: case SYS_connect:
+            return SO_SNDTIMEO;
+        default: return 0;
+    }
+}
+}  // namespace
+
+std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) {
+    int option = option_for(nr);
+    if (!option) return std::nullopt;
+    auto process = TaskStatus(tid).number("Tgid").value_or(tid.value);
+    auto file = take_descriptor(HomeTid(static_cast<pid_t>(process)), static_cast<int>(first)).value_or(UniqueFd());
+    timeval limit{};
+    socklen_t bytes = sizeof limit;
+    if (!file || getsockopt(file.get(), SOL_SOCKET, option, &limit, &bytes) < 0) return std::nullopt;
+    constexpr time_t kThirtyYears = 1'000'000'000;                  // more may be set than nanoseconds can count
+    auto longest = std::chrono::seconds(std::min(limit.tv_sec, kThirtyYears)) + std::chrono::microseconds(limit.tv_usec);
+    if (longest.count() == 0) return std::nullopt;
+    return SocketWait{longest, nr == SYS_connect ? EINPROGRESS : EAGAIN};
+}
+
+bool is_whole_stream(HomePid pid, int number) {
+    auto file = take_descriptor(HomeTid(pid.value), number).value_or(UniqueFd());
+    int type = 0;
+    socklen_t bytes = sizeof type;
+    pollfd look{file.get(), 0, 0};
+    return getsockopt(file.get(), SOL_SOCKET, SO_TYPE, &type, &bytes) == 0 && type == SOCK_STREAM &&
+           !(poll(&look, 1, 0) > 0 && look.revents & POLLERR);
+}
+
+}  // namespace omx

@@ -1,0 +1,32 @@
+// Calls that a guest's thread has made without waiting for home, and that its deputy has yet to make, in their order (job_told.cc).
+#pragma once
+#include <algorithm>
+#include <array>
+#include <optional>
+#include <vector>
+
+#include "supervisor/calls/slots.h"
+
+namespace omx {
+
+struct ToldCall {
+    using Memory = std::array<char, 48>;     // of a siginfo the kernel keeps no more
+    SlotOp op;
+    std::optional<Memory> memory{};      // to which an argument is to point
+    std::optional<int> opens{};          // the descriptor that the guest has got by it
+    unsigned pointer = 1;                // that argument
+};
+
+struct ToldCalls {
+    std::vector<ToldCall> waiting;
+    std::vector<ToldCall> posted;        // the first operations in its deputy's slot
+
+    bool all_made() const { return waiting.empty() && posted.empty(); }
+    // Until then a number may stand for another file at home than it does for the guest.
+    bool have_files_to_open() const {
+        auto opens = [](auto& call) { return call.opens.has_value(); };
+        return std::ranges::any_of(waiting, opens) || std::ranges::any_of(posted, opens);
+    }
+};
+
+}  // namespace omx

@@ -1,0 +1,205 @@
+// The supervisor is a process of its own, as under `omxsup run`: this one only waits for it, so that ^Z stops nobody
+// but us, and passes on ^C.
+#include "supervisor/cli/attach.h"
+
+#include <poll.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <csignal>
+#include <filesystem>
+
+#include "loader/dump/common_files.h"
+#include "loader/os/task_status.h"
+#include "policy/programs.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/base/stderr.h"
+#include "supervisor/control/asking.h"
+#include "supervisor/process/seizing.h"
+#include "supervisor/job/supervise.h"
+
+namespace omx {
+
+namespace {
+
+// Out of the job that it is in, if any.
+Result<HeldProcess> take_over(HomePid pid, bool by_balancer) {
+    auto job = job_of(pid);
+    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), by_balancer) : MovedFrame{};
+    if (!let_go) return std::unexpected(let_go.error());
+    HeldProcess held{.pid = pid, .runs = true, .asleep = std::move(let_go->asleep)};
+    OMX_TRY(hold_running(held));
+    return held;
+}
+
+std::vector<HomePid> family_of(HomePid root) {
+    std::vector<HomePid> all{root};
+    for (size_t i = 0; i < all.size(); i++) std::ranges::copy(children_of(all[i]), std::back_inserter(all));
+    return all;
+}
+
+// Others that have been made of the same program, and share memory with each other that has no name: it was inherited, and can't
+// be on two machines. Who shares a file with one of them, or what a desktop hands around, has its own life.
+SharedMappings inherited_memory(HomePid one) {
+    std::error_code gone;
+    auto program = [&](HomePid pid) { return fmt::format("/proc/{}/exe", pid.value); };
+    std::vector<HomePid> of_program;
+    for (auto pid : all_processes())
+        if (std::filesystem::equivalent(program(one), program(pid), gone)) of_program.push_back(pid);
+    auto mappings = shared_mappings_of(of_program);
+    for (auto& [pid, its] : mappings) std::erase_if(its, [](auto& m) { return !m.nameless; });
+    return mappings;
+}
+
+// A process runs untraced between two supervisors. What it starts in that moment belongs to the job, too.
+void hold_new_descendants(std::vector<HeldProcess>& all, const std::vector<HomePid>& older) {
+    for (size_t i = 0; i < all.size(); i++)
+        for (auto child : children_of(all[i].pid)) {
+            if (std::ranges::find(older, child) != older.end() || TaskStatus(child).number("TracerPid") != 0) continue;
+            if (traces_others(program_of(child))) continue;
+            HeldProcess held{.pid = child, .runs = true};
+            (void)hold_running(held);
+            if (!held.threads.empty()) all.push_back(std::move(held));
+        }
+}
+
+// Itself, who shares such memory with it, and with `family` its descendants.
+Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool by_balancer) {
+    auto older = by_balancer ? children_of(root) : std::vector<HomePid>();
+    auto first = take_over(root, by_balancer);                     // which brings it home, with whom it shares memory
+    if (!first) return std::unexpected(first.error());
+    std::vector<HeldProcess> all{std::move(*first)};
+    if (by_balancer) hold_new_descendants(all, older);
+    auto mappings = inherited_memory(root);
+    auto wanted = who_travels_with(root, mappings);
+    for (size_t i = 0; i < wanted.size(); i++) {
+        if (i > 0) {
+            if (std::ranges::find(all, wanted[i], &HeldProcess::pid) != all.end()) continue;
+            auto held = take_over(wanted[i], by_balancer);
+            if (!held) continue;                                   // it has ended, or is somebody else's
+            all.push_back(std::move(*held));
+        }
+        if (!family) continue;
+        for (auto child : children_of(wanted[i]))
+            if (std::ranges::find(wanted, child) == wanted.end())
+                std::ranges::copy(who_travels_with(child, mappings), std::back_inserter(wanted));
+    }
+    return all;
+}
+
+Status may_be_attached(HomePid pid) {
+    TaskStatus status(pid);
+    if (!status.exists()) return fail(fmt::format("there is no process {}", pid.value));
+    if (status.number("Tgid") != static_cast<uint64_t>(pid.value))
+        return fail(fmt::format("{} is a thread of process {}", pid.value, status.number("Tgid").value_or(0)));
+    auto tracer = status.number("TracerPid").value_or(0);
+    if (has_kernels_threads(pid)) return fail(fmt::format("process {} can't leave: {}", pid.value, kHasRing));
+    if (tracer && !supervisor_of(pid)) return fail(fmt::format("process {} is traced by process {}", pid.value, tracer));
+    return {};
+}
+
+int failed(std::string_view what) {
+    print_to_stderr("omxsup: {}\n", what);
+    return kExitOurFailure;
+}
+
+// A copy of its descriptor 2, which its supervisor speaks to: ours is a command's that is over before.
+UniqueFd standard_error_of(HomePid pid) {
+    UniqueFd whole(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
+    return UniqueFd(static_cast<int>(syscall(SYS_pidfd_getfd, whole.get(), STDERR_FILENO, 0)));
+}
+
+// ---- while it is away ----
+
+// What a signal's handler needs. Asked to end once, a supervisor brings everybody home; asked twice, it ends those that
+// are still away: that is for people.
+std::atomic<int> supervisor_end = -1;              // its pidfd
+std::atomic<bool> to_end = false, interrupted = false;
+
+std::atomic<int> tie_end = -1;                     // of a balanced job, which has many supervisors: see BalancingOptions
+
+void ask_to_end() {
+    if (tie_end >= 0) send(tie_end, "e", 1, MSG_NOSIGNAL | MSG_DONTWAIT);
+    else syscall(SYS_pidfd_send_signal, supervisor_end.load(), SIGTERM, nullptr, 0);
+}
+void bring_home() {
+    if (!to_end.exchange(true)) ask_to_end();
+}
+void on_interrupt(int) {
+    int before = errno;
+    interrupted.exchange(true) ? ask_to_end() : bring_home();
+    errno = before;
+}
+
+// But for those that are ignored, as under nohup.
+void pass_on_interrupts() {
+    struct sigaction pass_on{}, now{};
+    pass_on.sa_handler = on_interrupt;
+    pass_on.sa_flags = SA_RESTART;
+    for (int signal : {SIGINT, SIGTERM, SIGHUP})
+        if (sigaction(signal, nullptr, &now) == 0 && now.sa_handler != SIG_IGN) sigaction(signal, &pass_on, nullptr);
+}
+
+int attach_to_balancer(AttachOptions o) {
+    HomePid pid(o.pid);
+    auto& balancing = o.job.balancing;
+    balancing.daemon = daemon_socket_name();
+    if (auto daemon = connect_to_daemon(balancing.daemon); !daemon)
+        return failed("attach: neither --to nor $OMXSUP_ON names a node, and " + daemon.error().what);
+    int ends[2];
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0) return failed(fail_errno("socketpair").error().what);
+    UniqueFd ours(ends[0]), theirs(ends[1]);
+    balancing.tie = theirs.get();
+    auto supervisor = start_supervisor(o.job, [&] { return hold_all(pid, o.family, false); }, SupervisorMemory::copy);
+    if (!supervisor) return failed(supervisor.error().what);
+    theirs.reset();
+    tie_end = ours.get();
+    pass_on_interrupts();
+    say_it_moved(pid, "balanced", {});
+    for (char none; read(ours.get(), &none, 1) < 0 && errno == EINTR;) {}
+    return 0;
+}
+
+}  // namespace
+
+Result<MovedFrame> take_on(HomePid pid, const RunOptions& job) {
+    OMX_TRY(may_be_attached(pid));
+    bool by_balancer = job.balancing.by_balancer;
+    auto supervisor = start_supervisor(job, [&] { return hold_all(pid, false, by_balancer); }, SupervisorMemory::copy,
+                                       standard_error_of(pid));
+    if (!supervisor) return std::unexpected(supervisor.error());
+    if (job.where == RunOptions::Where::home) return MovedFrame{.step = MovedFrame::Step::done};
+    UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));
+    auto moved = ask_to_move(pid, Wish::away, {}, by_balancer);
+    if (!moved && !by_balancer) syscall(SYS_pidfd_send_signal, end.get(), kLetGo, nullptr, 0);
+    return moved;
+}
+
+int attach_main(const AttachOptions& o) {
+    HomePid pid(o.pid);
+    if (auto may = may_be_attached(pid); !may) return failed(may.error().what);
+    if (o.job.where == RunOptions::Where::home) return attach_to_balancer(o);
+    auto supervisor = start_supervisor(o.job, [&] { return hold_all(pid, o.family, false); }, SupervisorMemory::copy);
+    if (!supervisor) return failed(supervisor.error().what);
+    UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));
+    supervisor_end = end.get();
+    pass_on_interrupts();
+    int status = 0;
+    bool some_away = false;
+    for (auto each : o.family ? family_of(pid) : std::vector{pid}) {
+        auto moved = ask_to_move(each, Wish::away);
+        some_away |= moved.has_value();
+        if (moved) say_it_moved(each, "away", *moved);
+        else if (int failure = failed(moved.error().what); each == pid) status = failure;
+    }
+    if (status != 0 && some_away) bring_home();
+    else if (status != 0) syscall(SYS_pidfd_send_signal, end.get(), kLetGo, nullptr, 0);
+    pollfd ended{end.get(), POLLIN, 0};
+    while (end && poll(&ended, 1, -1) < 0 && errno == EINTR) {
+    }
+    return interrupted ? 0 : status;
+}
+
+}  // namespace omx

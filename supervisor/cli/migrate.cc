@@ -1,0 +1,93 @@
+#include "supervisor/cli/migrate.h"
+
+#include <algorithm>
+
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/base/stderr.h"
+#include "supervisor/control/asking.h"
+#include "supervisor/cli/attach.h"
+#include "supervisor/session/greeting.h"
+
+namespace omx {
+
+namespace {
+
+// A supervisor must not wait for a name, nor for who doesn't answer: it is told the address as numbers. Our own connection stays
+// until it has one: a node looks who has connected.
+Result<MovedFrame> take_along(HomePid pid, const Address& node, int connection, bool by_balancer) {
+    auto there = node.is_unix ? node.text() : peer_address(connection);
+    return there ? ask_to_move(pid, Wish::next_node, *there, by_balancer) : std::unexpected(there.error());
+}
+
+// By way of home, to a job of his own: who is at home, in a job or in none yet, or can't go straight.
+Result<MovedFrame> move_to_other_node(HomePid pid, const std::string& to, RunOptions job) {
+    job.where = RunOptions::Where::on;
+    job.node = to;
+    return take_on(pid, job);
+}
+
+// A name is that of a node in the cluster, or else a host's.
+Result<std::string> address_of(const std::string& place) {
+    if (Address::parse(place)) return place;
+    auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
+    auto named = std::ranges::find_if(nodes, [&](auto& node) { return node.name == place && node.unusable.empty(); });
+    if (named == nodes.end() || named->is_home) return with_default_port(place);
+    // A daemon on loopback has only its user's nodes, but another user can forge a datagram's sender there.
+    auto own = Address::parse(nodes.front().address);
+    if (own && own->loopback()) OMX_TRY(reach_node(named->address, true));
+    return named->address;
+}
+
+Result<MovedFrame> hand_to_balancer(HomePid pid, RunOptions job) {
+    auto nodes = nodes_of_cluster();
+    if (!nodes) return std::unexpected(nodes.error());
+    job.balancing.daemon = daemon_socket_name();
+    if (!job_of(pid)) return take_on(pid, job);
+    auto done = ask_to_move(pid, Wish::balance, job.balancing.daemon);
+    bool is_in_cluster = !done || done->text.empty() || std::ranges::count(*nodes, done->text, &NodeRow::address);
+    return is_in_cluster ? done : ask_to_move(pid, Wish::home, {}, true);
+}
+
+Result<MovedFrame> move(const MoveOptions& o) {
+    HomePid pid(o.pid);
+    RunOptions job{.command = {"migrate", std::to_string(pid.value)}};
+    if (o.detach) return ask_to_move(pid, Wish::detach);
+    return o.to == "balance" ? hand_to_balancer(pid, job) : move_process(pid, o.to, job);
+}
+
+}  // namespace
+
+Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOptions& job) {
+    bool by_balancer = job.balancing.by_balancer;
+    if (to == "home") return ask_to_move(pid, Wish::home, {}, by_balancer);
+    if (!by_balancer && !job_of(pid)) {
+        auto node = address_of(to);
+        return node ? move_to_other_node(pid, *node, job) : std::unexpected(node.error());
+    }
+    auto moved = ask_to_move(pid, Wish::away, to, by_balancer);
+    if (!moved || moved->step != MovedFrame::Step::other_node) return moved;
+    auto found = Address::parse(moved->text) ? moved->text : address_of(to);
+    if (!found) return std::unexpected(found.error());
+    auto& node = *found;
+    if (node != to && node != moved->text) return move_process(pid, node, job);       // it may be its job's node after all
+    auto address = Address::parse(node);
+    auto connection = address ? connect_to(*address, kConnectMs) : std::unexpected(address.error());
+    if (!connection) return std::unexpected(connection.error());
+    if (auto on = take_along(pid, *address, connection->get(), by_balancer); on || was_interrupted()) return on;
+    connection->reset();
+    return move_to_other_node(pid, node, job);
+}
+
+int move_main(const MoveOptions& o) {
+    let_interrupt_call_off();
+    auto moved = move(o);
+    if (!moved) {
+        print_to_stderr("omxsup: {}\n", moved.error().what);
+        if (was_interrupted()) raise(SIGINT);
+        return kExitOurFailure;
+    }
+    say_it_moved(HomePid(o.pid), o.detach ? "let go" : o.to == "home" ? "home" : o.to == "balance" ? "balanced" : "on " + o.to, *moved);
+    return 0;
+}
+
+}  // namespace omx

@@ -1,0 +1,52 @@
+#include <algorithm>
+
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/base/stderr.h"
+#include "supervisor/cli/commands.h"
+#include "supervisor/run.h"
+#include "supervisor/base/stats.h"
+
+namespace omx {
+namespace {
+
+void print_json(const std::vector<NodeRow>& nodes) {
+    std::string text = "[";
+    for (const auto& node : nodes)
+        text += fmt::format(
+            R"({}{{"name": {}, "address": {}, "home": {}, "cpus": {}, "speed": {:.2f}, "load": {:.2f}, )"
+            R"("outside_load": {:.2f}, "free_bytes": {}, "guests": {}, "age_ms": {:.0f}, "usable": {}, "why": {}}})",
+            text.size() > 1 ? ",\n  " : "\n  ", json_string(node.name), json_string(node.address), node.is_home,
+            node.cpus, node.speed, node.load, node.outside, uint64_t{node.free_mib} << 20, node.guests,
+            node.age_s * 1000, node.unusable.empty(), json_string(node.unusable));
+    fmt::print("{}\n]\n", text);
+}
+
+void print_table(const std::vector<NodeRow>& nodes) {
+    size_t name = 4, address = 7;
+    for (const auto& node : nodes)
+        name = std::max(name, node.name.size()), address = std::max(address, node.address.size());
+    fmt::print("{:<{}}  {:<{}}  CPUS  SPEED    LOAD  FREE MIB  GUESTS     AGE\n", "NAME", name, "ADDRESS", address);
+    for (const auto& node : nodes) {
+        auto note = !node.unusable.empty() ? fmt::format("  (unusable: {})", node.unusable)
+                    : node.is_home         ? "  (this machine)"
+                                           : "";
+        fmt::print("{:<{}}  {:<{}}  {:>4}  {:>5.2f}  {:>6.2f}  {:>8}  {:>6}  {:>4.1f} s{}\n", node.name, name,
+                   node.address, address, node.cpus, node.speed, node.load, node.free_mib, node.guests, node.age_s,
+                   note);
+    }
+}
+
+}  // namespace
+
+int nodes_main(const NodesOptions& options) {
+    auto nodes = nodes_of_cluster();
+    if (!nodes) {
+        print_to_stderr("omxsup: {}\n", nodes.error().what);
+        return kExitOurFailure;
+    }
+    std::ranges::sort(*nodes, {}, [](auto& node) { return std::tuple(!node.is_home, node.name, node.address); });
+    options.json ? print_json(*nodes) : print_table(*nodes);
+    return 0;
+}
+
+}  // namespace omx

@@ -1,0 +1,101 @@
+#include <fmt/format.h>
+
+#include "loader/os/task_status.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/base/stderr.h"
+#include "supervisor/control/asking.h"
+#include "supervisor/cli/commands.h"
+#include "supervisor/run.h"
+#include "supervisor/base/stats.h"
+
+namespace omx {
+namespace {
+
+struct Answer {
+    pid_t pid = 0;
+    std::string program;
+    bool balanced = false;
+    Explanation why;
+};
+
+// The daemon knows only balanced processes. Of the others their supervisor knows enough.
+Result<Answer> find_out(HomePid pid) {
+    if (!TaskStatus(pid).exists()) return fail(fmt::format("there is no process {}", pid.value));
+    auto standing = standing_in_job(pid);
+    if (!standing)
+        return fail(
+            fmt::format("process {0} is in no job of omxsup: `omxsup attach {0}` hands it to the balancer", pid.value));
+    const auto& placed = standing->placed;
+    Answer answer{.pid = pid.value, .program = printable(placed.program), .balanced = standing->balanced};
+    auto said = answer.balanced ? ask_daemon({WhyQuery{pid.value}}) : DaemonMessage{};
+    if (auto* why = said ? std::get_if<Explanation>(&said->body) : nullptr; why && why->known) {
+        answer.why = std::move(*why);
+        return answer;
+    }
+    answer.why.place = printable(placed.place);
+    if (answer.balanced)
+        answer.why.reason = said ? "its usage is being measured" : printable(said.error().what);
+    else
+        answer.why.reason = fmt::format("{}; it is pinned until `omxsup migrate {} balance`",
+                                        placed.why.empty() ? "it was sent there" : printable(placed.why), pid.value);
+    return answer;
+}
+
+std::string json_fields(const MoveRow& row) {
+    return fmt::format(R"("node": {}, "why": {}, "gain_s": {:.3f}, "cost_s": {:.3f})", json_string(row.node),
+                       json_string(row.reason), row.gain_s, row.cost_s);
+}
+
+void print_json(const Answer& answer) {
+    const auto& why = answer.why;
+    auto last = why.last.node.empty() ? "null"
+                                      : fmt::format(R"({{{}, "age_ms": {:.0f}, "error": {}}})", json_fields(why.last),
+                                                    why.last_age_s * 1000, json_string(why.last_error));
+    std::vector<std::string> rows;
+    rows.reserve(why.passed_over.size());
+    for (const auto& row : why.passed_over) rows.push_back(fmt::format("\n    {{{}}}", json_fields(row)));
+    fmt::print(
+        "{{\n  \"pid\": {}, \"program\": {}, \"place\": {}, \"balanced\": {},\n  \"why\": {},\n"
+        "  \"moves_with\": [{}],\n"
+        "  \"runnable\": {:.2f}, \"cpu\": {:.2f}, \"calls_s\": {:.0f}, \"memory_bytes\": {:.0f},\n"
+        "  \"last_decision\": {},\n  \"passed_over\": [{}]\n}}\n",
+        answer.pid, json_string(answer.program), json_string(why.place), answer.balanced, json_string(why.reason),
+        fmt::join(why.group, ", "), why.usage.demand, why.usage.cpu, why.usage.calls, why.memory_bytes, last,
+        fmt::join(rows, ","));
+}
+
+std::string numbers_of(const MoveRow& row) {
+    return fmt::format("gain {:.1f} s, cost {:.2f} s", row.gain_s, row.cost_s);
+}
+
+void print_text(const Answer& answer) {
+    const auto& why = answer.why;
+    fmt::print("{} ({}) is {} {}: {}.\n", answer.pid, answer.program, why.place == "home" ? "at" : "on", why.place,
+               why.reason);
+    if (!why.known) return;
+    if (!why.group.empty())
+        fmt::print("It shares memory with {}. They move as one, and the figures are their sum.\n",
+                   fmt::join(why.group, ", "));
+    fmt::print("Usage: {:.1f} runnable threads, {:.0f} % of a CPU, {:.0f} calls a second, {:.1f} MiB.\n",
+               why.usage.demand, why.usage.cpu * 100, why.usage.calls, why.memory_bytes / (1 << 20));
+    if (!why.last.node.empty())
+        fmt::print("Last decision, {:.0f} s ago: to {}, because {} ({}).{}\n", why.last_age_s, why.last.node,
+                   why.last.reason, numbers_of(why.last),
+                   why.last_error.empty() ? "" : " It failed: " + why.last_error + ".");
+    if (!why.passed_over.empty()) fmt::print("Passed over:\n");
+    for (const auto& row : why.passed_over) fmt::print("  {}: {} ({})\n", row.node, row.reason, numbers_of(row));
+}
+
+}  // namespace
+
+int why_main(const WhyOptions& options) {
+    auto answer = find_out(HomePid(options.pid));
+    if (!answer) {
+        print_to_stderr("omxsup: {}\n", answer.error().what);
+        return kExitOurFailure;
+    }
+    options.json ? print_json(*answer) : print_text(*answer);
+    return 0;
+}
+
+}  // namespace omx

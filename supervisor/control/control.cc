@@ -1,0 +1,77 @@
+#include "supervisor/control/control.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+
+namespace omx {
+
+namespace {
+constexpr size_t kMostClients = 64;
+constexpr ptrdiff_t kMostOthers = 16;                          // others must not take the owner's places
+}  // namespace
+
+ControlAddress::ControlAddress(pid_t supervisor, HomePid resident) {
+    auto name = resident.value ? fmt::format("omxsup/{}/{}", supervisor, resident.value) : fmt::format("omxsup/{}", supervisor);
+    name.copy(address_.sun_path + 1, sizeof address_.sun_path - 1);
+    size_ = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + name.size());
+}
+
+Control::Control(Loop& loop, Handler handler) : loop_(loop), handler_(std::move(handler)) {}
+
+Control::~Control() {
+    while (!clients_.empty()) drop(clients_.begin()->first);
+    if (door_) loop_.unwatch_readable(door_.get());
+}
+
+Status Control::open() {
+    UniqueFd door(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+    ControlAddress address(getpid());
+    if (!door || bind(door.get(), address.get(), address.size()) < 0 || listen(door.get(), 16) < 0)
+        return fail_errno("can't be asked for anything");
+    door_ = std::move(door);
+    loop_.watch_readable(door_.get(), [this] { on_connection(); });
+    return {};
+}
+
+void Control::on_connection() {
+    UniqueFd socket(accept4(door_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
+    if (!socket || clients_.size() >= kMostClients) return;
+    auto standing = standing_of(socket.get());
+    auto is_other = [](const Result<Standing>& s) { return !s || *s != Standing::owner; };
+    auto others = std::ranges::count_if(clients_, [&](auto& c) { return is_other(c.second.standing); });
+    if (is_other(standing) && others >= kMostOthers) return;
+    auto number = ++last_;
+    auto link = std::make_shared<Link>(plain_channel(std::move(socket)), loop_);
+    loop_.watch_readable(link->fd(), [this, number] { on_client(number); });
+    clients_.emplace(number, Client{std::move(link), std::move(standing)});
+}
+
+void Control::on_client(uint64_t number) {
+    for (auto held = clients_.find(number); held != clients_.end(); held = clients_.find(number)) {
+        auto client = held->second.link;
+        auto frame = client->receive();
+        if (!frame) return drop(number);
+        if (!*frame) return;
+        auto ask = AskFrame::decode((*frame)->body);
+        if ((*frame)->type != FrameType::ask || !ask) return drop(number);
+        answer(number, *ask);
+    }
+}
+
+void Control::answer(uint64_t client, const AskFrame& ask) {
+    auto& standing = clients_.at(client).standing;
+    if (ask.version != kProtocolVersion)
+        refuse(client, fmt::format("its supervisor speaks protocol {}, this command {}", kProtocolVersion, ask.version));
+    else if (!standing) refuse(client, standing.error().what);
+    else handler_(client, ask);
+}
+
+void Control::drop(uint64_t number) {
+    auto client = clients_.find(number);
+    if (client == clients_.end()) return;
+    loop_.unwatch_readable(client->second.link->fd());
+    clients_.erase(client);
+}
+
+}  // namespace omx

@@ -1,0 +1,79 @@
+// Where commands (ps, migrate, detach) reach a supervisor: a socket named after it, on this machine only, for its own user,
+// root, and who else may move his processes (movers.h). What they ask is the job's business: see job_control.cc.
+#pragma once
+#include <sys/socket.h>
+#include <sys/un.h>
+
+#include <map>
+#include <memory>
+
+#include "protocol/transport/link.h"
+#include "supervisor/control/movers.h"
+
+namespace omx {
+
+// In the abstract namespace: nothing is left behind by a supervisor that is killed. Whoever connects asks the kernel
+// who is at the other end. With a resident (residents.h) it is the name of a socket that only says whom to ask for that one.
+struct ControlAddress {
+    explicit ControlAddress(pid_t supervisor, HomePid resident = {});
+    const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&address_); }
+    socklen_t size() const { return size_; }
+
+private:
+    sockaddr_un address_{.sun_family = AF_UNIX, .sun_path = {}};
+    socklen_t size_;
+};
+
+// The text of the answer to `whose` if the balancer places that process.
+constexpr const char* kIsBalanced = "balanced";
+
+// Somebody who waits for a journey.
+struct Asker {
+    uint64_t client;
+    HomePid pid;
+    Wish wish;
+    uint64_t bytes = 0, still_us = 0;                      // of its journey, as last seen
+    std::chrono::steady_clock::time_point told{};
+    std::string place{};                                   // which node
+    std::vector<LeftAsleep> asleep{};                      // when it has been let go of
+    unsigned tries = 0;
+    bool waits = false;                                    // to leave, until it is home as a whole
+};
+
+class Control {
+public:
+    using Handler = std::function<void(uint64_t client, const AskFrame&)>;
+    Control(Loop&, Handler);
+    ~Control();
+    // Whatever is wrong with it: the job goes on, but nobody can ask it for anything.
+    Status open();
+
+    // To a client that is gone nothing is sent.
+    template <class Message> void send(uint64_t client, FrameType type, const Message& message) {
+        if (auto c = clients_.find(client); c != clients_.end()) c->second.link->send(type, 0, message);
+    }
+    void refuse(uint64_t client, std::string why) {
+        send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::failed, .text = std::move(why)});
+    }
+    bool has(uint64_t client) const { return clients_.contains(client); }
+    // Who does all that its user can do.
+    bool is_owner(uint64_t client) const { return has(client) && clients_.at(client).standing == Standing::owner; }
+
+private:
+    void on_connection();
+    void on_client(uint64_t);
+    void answer(uint64_t client, const AskFrame&);
+    void drop(uint64_t);
+
+    Loop& loop_;
+    Handler handler_;
+    UniqueFd door_;
+    uint64_t last_ = 0;
+    struct Client {
+        std::shared_ptr<Link> link;
+        Result<Standing> standing;
+    };
+    std::map<uint64_t, Client> clients_;
+};
+
+}  // namespace omx

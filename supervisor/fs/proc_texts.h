@@ -1,0 +1,43 @@
+// Texts of /proc that were made for a reader who has not come to their end: he goes on in the same text. As the kernel
+// does it: what is read at the beginning of such a file is made afresh.
+#pragma once
+#include <list>
+#include <string>
+#include <string_view>
+#include <sys/types.h>
+#include <vector>
+
+#include "protocol/base/types.h"
+
+namespace omx {
+
+struct ProcText {
+    HomePid reader;
+    int number;
+    ino_t inode;
+    std::string text;
+};
+
+class ProcTexts {
+public:
+    static constexpr size_t kMost = 64, kMostBytes = 32 << 20;
+
+    // Of the file that `inode` of /proc names, read by this process over that descriptor. The one for another of its
+    // descriptors will do, too (it may be a duplicate). Null: there is none.
+    const std::string* find(HomePid reader, int number, ino_t inode);
+    const std::string& keep(HomePid reader, int number, ino_t inode, std::string text);
+    void forget(HomePid reader) { take(reader); }
+    // All of his, which are kept no longer.
+    std::vector<ProcText> take(HomePid reader);
+    size_t size() const { return kept_.size(); }
+
+private:
+    std::list<ProcText> kept_;      // used last: in front
+    size_t bytes_ = 0;
+};
+
+// Who has read `text` up to `offset` goes on in `now`, which says the same of a memory that has moved: in the same place of
+// the same mapping, or else at the next one. Texts that don't tell of mappings by address go on where they were.
+uint64_t same_place(std::string_view text, uint64_t offset, std::string_view now);
+
+}  // namespace omx

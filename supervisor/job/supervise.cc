@@ -1,0 +1,338 @@
+#include "supervisor/job/supervise.h"
+
+#include <csignal>
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sched.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+
+#include "loader/tracing/bare_call.h"
+#include "protocol/base/descriptor_limit.h"
+#include "remote/daemon/node.h"
+#include "supervisor/session/greeting.h"
+
+namespace omx {
+
+namespace {
+
+// In front of a supervisor's sentence, when its node is at fault.
+constexpr char kBlamesNode = '!';
+
+// The pipes between a supervisor and who starts it, and the files that it writes.
+struct Descriptors {
+    UniqueFd go_read, go_write;      // to the supervisor: you may seize me
+    UniqueFd word_read, word_write;  // from it: its pid, then "+" (go on) or a sentence
+    UniqueFd stats, trace, messages, tie;
+
+    std::array<int, 8> numbers() const {
+        return {go_read.get(), go_write.get(), word_read.get(), word_write.get(), stats.get(), trace.get(), messages.get(),
+                tie.get()};
+    }
+};
+
+Status make_pipe(UniqueFd& read_end, UniqueFd& write_end) {
+    int fds[2];
+    if (pipe2(fds, O_CLOEXEC) != 0) return fail_errno("pipe");
+    read_end.reset(fds[0]);
+    write_end.reset(fds[1]);
+    return {};
+}
+
+// ---- the supervisor's side ----
+
+struct NodeConnection {
+    UniqueFd link;
+    UniqueFd lane_door;  // of the embedded node, which has no address
+};
+
+// The embedded node is a child of the supervisor, not of the command.
+Result<NodeConnection> start_local_node(const RunOptions& o) {
+    int pair[2], doors[2];
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) return fail_errno("socketpair");
+    UniqueFd ours(pair[0]), theirs(pair[1]);
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, doors) != 0) return fail_errno("socketpair");
+    UniqueFd our_door(doors[0]), its_door(doors[1]);
+    pid_t pid = fork();
+    if (pid < 0) return fail_errno("fork");
+    if (pid == 0) {
+        // Nothing else may live on in the node: a copy of the supervisor's ring, say, would keep its link open after
+        // its end.
+        constexpr int socket = 3, door = 4;
+        int kept_door = fcntl(its_door.get(), F_DUPFD_CLOEXEC, 5);  // may be number 3 itself
+        if (theirs.get() != socket && dup3(theirs.get(), socket, O_CLOEXEC) < 0) _exit(1);
+        if (dup3(kept_door, door, O_CLOEXEC) < 0) _exit(1);
+        close_range(5, ~0u, 0);
+        NodeOptions node;
+        node.name = "local";
+        node.link = o.link;
+        node.lanes = o.lanes;
+        _exit(embedded_node(socket, door, node));
+    }
+    return NodeConnection{std::move(ours), std::move(our_door)};
+}
+
+Result<NodeConnection> connect_node(const RunOptions& o) {
+    if (o.where == RunOptions::Where::home) return NodeConnection{};
+    if (o.where == RunOptions::Where::local_node) return start_local_node(o);
+    auto address = Address::parse(o.node);
+    if (!address) return std::unexpected(address.error());
+    auto link = connect_to(*address, kConnectMs);
+    if (!link) return std::unexpected(link.error());
+    return NodeConnection{std::move(*link), {}};
+}
+
+// All that was inherited goes: a supervisor that held the command's pipes open would change when readers see their end.
+void let_go_of_everything(const std::vector<UniqueFd*>& kept) {
+    int next = 3, behind_all = next + static_cast<int>(kept.size());
+    for (auto* fd : kept) {  // to the front, in order, then close the rest
+        if (!fd->valid()) continue;
+        fd->reset(fcntl(fd->get(), F_DUPFD_CLOEXEC, behind_all));
+    }
+    for (auto* fd : kept) {
+        if (!fd->valid()) continue;
+        dup3(fd->get(), next, O_CLOEXEC);
+        fd->reset(next++);
+    }
+    int null = open("/dev/null", O_RDWR);
+    for (int fd = 0; fd < 3; fd++) dup2(null, fd);
+    close_range(static_cast<unsigned>(next), ~0u, 0);
+    if (chdir("/") != 0) {
+    }
+    umask(022);
+}
+
+Status wait_for_leave(const Descriptors& d) {
+    pid_t self = getpid();
+    if (write(d.word_write.get(), &self, sizeof self) != sizeof self) return fail_errno("write");
+    char go;
+    if (read(d.go_read.get(), &go, 1) != 1) return fail("the original process is gone");
+    return {};
+}
+
+class Farewell {
+public:
+    explicit Farewell(Link& link) : link_(link) {}
+    ~Farewell() { say_job_is_over(link_, FrameType::over, kFarewellMs); }
+
+private:
+    Link& link_;
+};
+
+void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues, Descriptors d, const sigset_t& blocked) {
+    d.go_write.reset();
+    d.word_read.reset();
+    std::vector<UniqueFd*> kept{&d.go_read, &d.word_write, &d.stats, &d.trace, &d.messages, &d.tie};
+    if (colleagues) std::ranges::copy(colleagues->descriptors(), std::back_inserter(kept));
+    let_go_of_everything(kept);
+    sigprocmask(SIG_SETMASK, &blocked, nullptr);  // all were, for who was in between: see make_supervisor
+    prctl(PR_SET_NAME, "omxsup");
+    std::signal(SIGXFSZ, SIG_IGN);                // a memfd beyond the limit of file sizes is an error like others
+    std::signal(SIGPIPE, SIG_IGN);                // who waits for our word may have been killed: the node must still hear ours
+    raise_limit_of_files();
+    bool is_waited_for = hold != nullptr;
+    auto tell = [&](const std::string& sentence) {
+        auto line = fmt::format("omxsup: {}{}\n", sentence, kWithoutThatNode);
+        auto& text = is_waited_for ? sentence : line;
+        (void)!write((is_waited_for ? d.word_write : d.messages).get(), text.data(), text.size());
+    };
+
+    LoopKind kind = o.link == "epoll"      ? LoopKind::epoll
+                    : o.link == "io_uring" ? LoopKind::io_uring
+                                           : LoopKind::automatic;
+    if (is_waited_for && !wait_for_leave(d)) return;
+    auto loop = Loop::make(kind);
+    if (!loop) return tell(loop.error().what);
+    auto connection = connect_node(o);
+    auto blame_node = [&](const Error& why) { tell(is_waited_for ? kBlamesNode + why.what : why.what); };
+    if (!connection) return blame_node(connection.error());
+    Link link(plain_channel(std::move(connection->link), o.patience_s), **loop);
+    auto hello = hello_of_home(fmt::format("{}", fmt::join(o.command, " ")));
+    bool has_node = o.where != RunOptions::Where::home;
+    if (o.where != RunOptions::Where::local_node) hello.grace_s = o.grace_s;      // an embedded node has no door
+    if (has_node && hello.grace_s) link.keep_unseen();
+    auto node = has_node ? greet(link, o.node, hello) : Hello();
+    if (!node) return blame_node(node.error());
+    std::optional<Farewell> farewell;
+    if (has_node && hello.grace_s) farewell.emplace(link);
+    // Last, because from here on our end is the original's: EXITKILL would keep it from telling why we failed.
+    auto held = is_waited_for ? hold() : std::vector<HeldProcess>();
+    if (!held) return tell(held.error().what);
+    JobSetup setup{.held = std::move(*held),
+                   .node_name = node->host,
+                   .node_address = o.node,
+                   .stats_file = std::move(d.stats),
+                   .trace_file = std::move(d.trace),
+                   .where_defaulted = o.where_defaulted,
+                   .lanes = o.lanes != "off",
+                   .lane_door = std::move(connection->lane_door),
+                   .messages = std::move(d.messages),
+                   .limits = o.limits,
+                   .grace = std::chrono::seconds(hello.grace_s),
+                   .hello = std::move(hello),
+                   .token = node->token,
+                   .patience_s = o.patience_s,
+                   .colleagues = colleagues,
+                   .node_cpus = node->cpus,
+                   .spread = o.spread,
+                   .no_room = o.no_room,
+                   .daemon = o.balancing.daemon,
+                   .tie = std::move(d.tie),
+                   .moves = o.balancing.moves};
+    Job job(std::move(setup), **loop, link);
+    if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more
+    d.go_read.reset();
+    d.word_write.reset();
+    bool done = job.run().has_value();
+    farewell.reset();
+    if (!done) _exit(1);
+}
+
+// ---- the side of who starts it ----
+
+class Stack {
+public:
+    static constexpr size_t kBytes = 8 << 20;      // as a process has it usually
+    Stack() : at_(mmap(nullptr, kBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK, -1, 0)) {}
+    ~Stack() {
+        if (at_ != MAP_FAILED) munmap(at_, kBytes);
+    }
+    Stack(const Stack&) = delete;
+    Stack& operator=(const Stack&) = delete;
+    bool valid() const { return at_ != MAP_FAILED; }
+    void* top() const { return static_cast<std::byte*>(at_) + kBytes; }
+    void leave_to_supervisor() { at_ = MAP_FAILED; }
+
+private:
+    void* at_;
+};
+
+// What a supervisor finds in the memory in which it begins: that of who starts it, or a copy. Who starts it waits until
+// all here has been used.
+struct Start {
+    const RunOptions& options;
+    const TakeHold& hold;
+    Colleagues* colleagues;
+    std::array<int, 8> descriptors;      // as in Descriptors; the supervisor has its own under the same numbers
+    void* stack;
+    sigset_t signals{};                  // that are blocked, but for the moment in which it is made
+
+    static int supervisor(void* start) {
+        auto& s = *static_cast<Start*>(start);
+        auto own = [&](size_t i) { return UniqueFd(s.descriptors[i]); };
+        supervise(s.options, s.hold, s.colleagues, {own(0), own(1), own(2), own(3), own(4), own(5), own(6), own(7)}, s.signals);
+        _exit(0);
+    }
+
+    // In between: by its end the supervisor becomes a child of init, and the command finds none that it didn't make. It leaves
+    // the command's job, too, before there is a supervisor: a SIGSTOP for all of the job that met one just leaving would stop
+    // it, and their SIGCONT would miss it.
+    static int between(void* start) {
+        setsid();
+        return clone(supervisor, static_cast<Start*>(start)->stack, CLONE_VM | SIGCHLD, start) < 0 ? 1 : 0;
+    }
+};
+
+// Who is in between belongs to the command's job at first, and hears of no signal. Nothing keeps a SIGSTOP from it: so we don't
+// wait in a vfork, where nobody can be stopped, and the shell would wait for that for ever. We let it go on when we do.
+Status make_supervisor(Start& start, SupervisorMemory memory) {
+    sigset_t all;
+    sigfillset(&all);
+    sigprocmask(SIG_SETMASK, &all, &start.signals);
+    struct Unblock {
+        const sigset_t& signals;
+        ~Unblock() { bare_call(SYS_rt_sigprocmask, SIG_SETMASK, &signals, nullptr, sizeof(uint64_t)); }
+    } unblock{start.signals};
+    alignas(16) std::array<std::byte, 16384> stack;
+    // We may be traced by another supervisor already, to which it is nothing.
+    pid_t between = memory == SupervisorMemory::copy
+                        ? static_cast<pid_t>(syscall(SYS_clone, CLONE_UNTRACED | SIGCHLD, 0, 0, 0, 0))
+                        : clone(Start::between, stack.data() + stack.size(), CLONE_VM | SIGCHLD, &start);
+    if (between < 0) return fail_errno("can't make another process");
+    if (between == 0) _exit(Start::between(&start));
+    int status = 0;
+    while (bare_call(SYS_wait4, between, &status, WUNTRACED, 0) == -EINTR || WIFSTOPPED(status)) {
+        if (WIFSTOPPED(status)) bare_call(SYS_kill, between, SIGCONT);
+        status = 0;
+    }
+    if (status != 0) return fail("can't make another process");
+    return {};
+}
+
+Status open_outputs(const RunOptions& o, Descriptors& d) {
+    auto stats = open_output(o.stats), trace = open_output(o.trace);
+    if (!stats) return std::unexpected(stats.error());
+    if (!trace) return std::unexpected(trace.error());
+    d.stats = std::move(*stats);
+    d.trace = std::move(*trace);
+    auto& given = o.balancing;
+    for (auto [fd, copy] : {std::pair(given.messages, &d.messages), {given.stats, &d.stats}, {given.trace, &d.trace}, {given.tie, &d.tie}})
+        if (fd >= 0) copy->reset(fcntl(fd, F_DUPFD_CLOEXEC, 3));
+    return {};
+}
+
+// From here to its end the supervisor may be using our memory, libc's included.
+Result<HomePid> wait_until_held(const Descriptors& d) {
+    pid_t supervisor = 0;
+    if (bare_call(SYS_read, d.word_read.get(), &supervisor, sizeof supervisor) != sizeof supervisor)
+        return fail("the supervisor did not start");
+    bare_call(SYS_prctl, PR_SET_PTRACER, supervisor);  // Yama: let this one trace us; elsewhere EINVAL, harmless
+    bare_call(SYS_write, d.go_write.get(), "g", 1);    // if that fails, it is gone, and so is its end of the other pipe
+    char buffer[4096];  // one write, one read: shorter than PIPE_BUF
+    size_t length = 0;
+    for (;;) {
+        long n = bare_call(SYS_read, d.word_read.get(), buffer + length, sizeof buffer - length);
+        if (n == -EINTR) continue;
+        if (n > 0 && buffer[0] == '+') return HomePid(supervisor);
+        if (n <= 0) break;  // its end
+        length += static_cast<size_t>(n);
+    }
+    if (length && buffer[0] == kBlamesNode) return std::unexpected(Error{{buffer + 1, length - 1}, kNodeDoesNotGreet});
+    return fail(length ? std::string(buffer, length) : "the supervisor died");
+}
+
+}  // namespace
+
+Result<UniqueFd> open_output(const std::optional<std::string>& where) {
+    if (!where) return UniqueFd();
+    UniqueFd fd(where->empty() ? fcntl(2, F_DUPFD_CLOEXEC, 3)
+                               : open(where->c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0666));
+    if (!fd) return fail_errno(fmt::format("can't write {}", where->empty() ? "to standard error" : *where));
+    return fd;
+}
+
+Status start_colleague(const RunOptions& o, Colleagues& colleagues) {
+    Descriptors d;
+    OMX_TRY(open_outputs(o, d));
+    d.messages = UniqueFd(fcntl(2, F_DUPFD_CLOEXEC, 3));
+    Stack stack;
+    if (!stack.valid()) return fail_errno("no memory for a stack");
+    Start start{o, {}, &colleagues, d.numbers(), stack.top()};
+    return make_supervisor(start, SupervisorMemory::copy);
+}
+
+Result<HomePid> start_supervisor(const RunOptions& o, const TakeHold& hold, SupervisorMemory memory, UniqueFd messages,
+                                 Colleagues* colleagues) {
+    Descriptors d;
+    OMX_TRY(make_pipe(d.go_read, d.go_write));
+    OMX_TRY(make_pipe(d.word_read, d.word_write));
+    d.messages = messages ? std::move(messages) : UniqueFd(fcntl(2, F_DUPFD_CLOEXEC, 3));
+    OMX_TRY(open_outputs(o, d));
+    Stack stack;
+    if (!stack.valid()) return fail_errno("no memory for a stack");
+    Start start{o, hold, colleagues, d.numbers(), stack.top()};
+    // Else our exec would clear the C library's note of our number, which is the supervisor's too (set_tid_address(2)). Its locks take
+    // a 0 there for their own, and are broken for a copy of it that has another (job_parts.cc).
+    if (memory == SupervisorMemory::ours) bare_call(SYS_set_tid_address, 0);
+    OMX_TRY(make_supervisor(start, memory));
+    d.go_read.reset();
+    d.word_write.reset();
+    if (memory == SupervisorMemory::ours) stack.leave_to_supervisor();     // also one that has said why it ends is on it still
+    return wait_until_held(d);
+}
+
+}  // namespace omx

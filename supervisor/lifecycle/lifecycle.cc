@@ -1,0 +1,539 @@
+// How deputies come to be: a process that has just exec'ed is captured and emptied; a deputy's clone makes another.
+#include <fcntl.h>
+#include <linux/sched.h>
+#include <sys/auxv.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+
+#include <algorithm>
+
+#include "loader/procfs/maps.h"
+#include "loader/vdso/node_vdso.h"
+#include "loader/procfs/proc_files.h"
+#include "loader/os/task_status.h"
+#include "protocol/syscalls/judges.h"
+#include "supervisor/job.h"
+#include "supervisor/base/spare_descriptors.h"
+
+namespace omx {
+
+namespace {
+
+// The vDSO with the pages that it reads, which stand in front of it.
+AddressRange with_data(const Region& vdso) {
+    auto& pieces = node_vdso().pieces;
+    if (pieces.empty()) return {vdso.start, vdso.end};
+    uint64_t first = vdso.start + static_cast<uint64_t>(pieces.front().at);
+    return {std::min(first, vdso.start), std::max(vdso.end, first + node_vdso().bytes)};
+}
+
+// Of a new program.
+std::vector<AddressRange> kept_of_program(const Image& image) {
+    std::vector<AddressRange> kept;
+    for (auto& r : image.regions) {
+        if (r.kind == RegionKind::stack) kept.push_back({r.start, r.end});
+        if (r.kind == RegionKind::vdso) kept.push_back(with_data(r));
+    }
+    return kept;
+}
+
+}  // namespace
+
+// At PTRACE_EVENT_EXEC. All other threads are gone, and the process has the leader's id, whoever called execve.
+void Job::on_exec(HomeTid tid) {
+    HomePid pid(tid.value);
+    auto p = process(pid);
+    OMX_CHECK(p, "an exec was reported");
+    unsigned long former = 0;
+    tracee::event_message(tid, former);
+    CallOrigin asked;
+    if (auto caller = thread(HomeTid(static_cast<pid_t>(former)))) {
+        if (caller->active && !p->homecoming && !p->coming_ahead) asked = caller->active->from;
+        unblock_after_call(*caller, tid);
+    }
+    descriptors_.forget(pid);
+    lanes_.drop_of(pid);  // what comes over them now is of threads that are no more
+    if (std::exchange(p->borrowed, nullptr)) end_what_is_left(*p);
+    bool was_away = p->away;
+    for (auto& [other, t] : p->threads) {
+        threads_.erase(other);
+        end_unborn_of(other);
+        std::erase_if(announced_, [other](auto& child) { return child.second == other; });   // whose number is another's now
+    }
+    end_nobodys_children();
+    p->threads.clear();
+    p->slots.reset();
+    p->homecoming.reset();
+    p->coming_ahead.reset();
+    breaks_away(*p);
+    kept_.forget(pid);
+    keeper_.take(pid), p->former_nodes.clear();
+    shared_.segments().take(pid);
+    proc_texts_.forget(pid);
+    if (auto other = thread(HomeTid(static_cast<pid_t>(former)))) forget(other->tid);  // at home each has its record
+    p->actions.reset();
+    p->vdsos.reset();
+    p->names_from.reset();
+    p->listed.clear();
+    p->exec_in_progress = p->shares_descriptors = p->closed_to_us = false;
+    auto& t = add_thread(*p, tid, 0);
+    t.state = Thread::State::preparing;
+    p->fresh.reset();
+    stats_.execs++;
+    if (former == 0) return;  // killed meanwhile: its end is reported next
+
+    auto judged = judge_program(*p, was_away);
+    if (!judged.reason.empty() || judged.hold == Hold::hand_over) return reach_call_stop(tid) ? stay_home(*p, std::move(judged)) : void();
+    // Its guest there can make room for its image while we take that.
+    if (was_away && link_up_ && !asked.ours() && !asked.lane)
+        answer_without_deputy({.tid = HomeTid(static_cast<pid_t>(former)), .nr = SYS_execve, .args = {}}, asked, {});
+    p->raises_privileges = judged.raises_privileges;
+    begin_away(*p, HomeTid(static_cast<pid_t>(former)), was_away, false);
+}
+
+// A reason: it stays at home, or goes on with another node's supervisor.
+Judgement Job::judge_program(Process& p, bool was_away) {
+    // The thread that had taken a deadly signal is no more, and its guest is being killed: the new program gets that signal.
+    if (auto signal = std::exchange(p.dies_of, std::nullopt)) {
+        p.held.clear();
+        kill(p.pid.value, *signal);
+        return {Hold::keep, "it is about to end"};
+    }
+    bool lets_go = asked_to_end_ || p.to_be_let_go;
+    if (lets_go || (p.wanted_home && !p.balanced)) return {lets_go ? Hold::let_go : Hold::keep, std::string(kAsked)};
+    auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
+    if (p.balanced && judged.reason.empty()) judged.reason = "its program began here";
+    bool stays = std::exchange(p.keeps_its_node, false) || !setup_.colleagues;
+    if (judged.reason.empty() && !stays && node_for_next() != setup_.colleagues->own()) judged.hold = Hold::hand_over;
+    return judged;
+}
+
+// Its program hasn't run yet. `is_exec`: its guest is on the node already, in the execve that thread `former` has called.
+// `stands`: at the end of its execve. It needn't until we have calls for it, and the node waits for its image.
+void Job::begin_away(Process& p, HomeTid former, bool is_exec, bool stands) {
+    auto& t = *thread(HomeTid(p.pid.value));
+    auto image = link_up_ || is_exec ? capture(p, t.tid) : fail("the link is gone");
+    Judgement stays;
+    if (!image) stays = {Hold::keep, image.error().what};
+    else if (preloads_leak_checker(p.pid, {image->mm.env_start, image->mm.env_end})) stays = {Hold::let_go, std::string(kLooksForLeaks)};
+    if (!stays.reason.empty()) return stands || reach_call_stop(t.tid) ? stay_home(p, std::move(stays)) : void();
+    bool leaves = link_up_;
+    if (privileged_ && p.raises_privileges) p.identity_changed = !has_our_rights(p.pid);
+    if (is_exec && known_names_.in_use() && may_tell_ahead(p)) p.names_from.emplace();
+    if (leaves) send_image(*image, {.pid = p.pid, .tid = former, .is_exec = is_exec, .uses_names = p.names_from.has_value(), .image = {}});
+    p.is_now(true, "");
+    p.image_on_its_way = leaves;
+    // The node has begun; meanwhile:
+    if (!stands && !reach_call_stop(t.tid)) return;               // killed meanwhile
+    if (!is_exec) p.identity_changed = !has_our_rights(p.pid);
+    auto placed = place_blob(t, auxv_value(View(image->auxv), AT_SYSINFO_EHDR), image->threads.at(0).regs);
+    if (!placed) return stay_home(p, {Hold::keep, placed.error().what});
+    if (!*placed) return;  // killed meanwhile
+    p.program = program_of(p.pid);
+    t.scheduling = image->threads.at(0).scheduling;
+    if (!scheduling_look_.is_set()) look_at_scheduling();
+    tracee::die_with_supervisor(t.tid, true);
+    p.emptying = emptying(kept_of_program(*image), *image);
+    p.trap_action.reset();
+    if (auto& action = image->actions[SIGTRAP - 1]; action.handler) p.trap_action = action;
+    if (!leaves) {
+        p.ending = false;
+        end_with_line(p, line_of_each_);  // the link ended while it was in execve
+    }
+    tracee::resume(t.tid);
+}
+
+// It may have come home only just: then the node must first have seen to what is left of it there.
+void Job::send_image(const Image& image, ImageFrame frame) {
+    Bytes body = encode_frame(image);
+    frame.image = View(body);
+    if (came_home_.contains(frame.pid)) late_images_[frame.pid] = encode_frame(frame);
+    else link_.send(FrameType::image, 0, frame);
+}
+
+Result<Image> Job::capture(Process& p, HomeTid) {
+    auto image = capture_exec(p.pid, [&](UniqueFd file, auto&) { return register_file(p, std::move(file)); });
+    if (!image) return image;
+    OMX_TRY(leave_room_for_deputy(image->regions));
+    OMX_TRY(leaves_room(*image));
+    OMX_TRY(may_make_slots());
+    return image;
+}
+
+// Maps the blob by one injected mmap and points the process at it. Signals are blocked until it waits in its slot. False:
+// see make_call.
+Result<bool> Job::place_blob(Thread& t, uint64_t vdso, user_regs_struct regs) {
+    auto offset = tracee::syscall_offset_in_vdso();
+    if (!offset || !vdso) return fail("no vDSO here to make the first call with");
+    uint64_t mask = 0;
+    if (!tracee::signal_mask(t.tid, mask) || !tracee::set_signal_mask(t.tid, ~uint64_t{0}))
+        return fail("the process is gone");
+    t.process->mask_after_exec = mask;
+
+    auto injected = regs;
+    injected.rip = vdso + *offset;
+    injected.rax = SYS_mmap;
+    injected.orig_rax = ~uint64_t{0};
+    injected.rdi = OMX_BLOB_BASE, injected.rsi = OMX_BLOB_BYTES, injected.rdx = PROT_READ | PROT_EXEC;
+    injected.r10 = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, injected.r8 = ~uint64_t{0}, injected.r9 = 0;
+    if (!make_call(t.tid, injected)) return false;
+    if (!tracee::registers(t.tid, injected)) return fail("the process was killed meanwhile");
+    auto go_back = [&](std::string why) {
+        tracee::set_registers(t.tid, regs);
+        tracee::set_signal_mask(t.tid, mask);
+        t.process->mask_after_exec.reset();
+        return fail(std::move(why));
+    };
+    if (injected.rax != OMX_BLOB_BASE)
+        return go_back(fmt::format("can't map the deputy's code ({})", static_cast<int64_t>(injected.rax)));
+    UniqueFd memory(open(fmt::format("/proc/{}/mem", t.tid.value).c_str(), O_RDWR | O_CLOEXEC));
+    auto size = static_cast<size_t>(omx_blob_end - omx_blob_begin);
+    if (!memory || pwrite(memory.get(), omx_blob_begin, size, OMX_BLOB_BASE) != static_cast<ssize_t>(size))
+        return go_back("can't write the deputy's code");
+    injected.rip = blob_address(omx_blob_process_start);
+    injected.orig_rax = ~uint64_t{0};
+    if (!tracee::set_registers(t.tid, injected)) return fail("the process was killed meanwhile");
+    return true;
+}
+
+// ---- clone ----
+
+// What a clone of a process takes and gives at home. Its descriptor is the deputy's, the number is told with the reply.
+struct Job::ProcessClone {
+    clone_args args{};                           // for flags that clone(2) doesn't have
+    int32_t pidfd = -1;
+};
+
+SlotOp Job::process_clone_op(Thread& t, uint64_t flags) {
+    // The home half is always forked without shared memory (F9): what the guests share, they share on the node.
+    constexpr uint64_t at_home = CSIGNAL | CLONE_PARENT | CLONE_FS | CLONE_FILES | CLONE_SYSVSEM | CLONE_IO
+                                 | CLONE_SIGHAND | CLONE_PIDFD | CLONE_CLEAR_SIGHAND | kNamespacesOfHome;
+    uint64_t kept = flags & (flags & CLONE_PIDFD ? at_home | CLONE_DETACHED : at_home);     // refused together
+    uint64_t pidfd = own_place(t) + offsetof(ProcessClone, pidfd);
+    ProcessClone data{.args = {.flags = kept & ~uint64_t{CSIGNAL}, .pidfd = pidfd, .exit_signal = kept & CSIGNAL}};
+    uint64_t at = own_data(t, &data, sizeof data);
+    if (kept & CLONE_CLEAR_SIGHAND) return op(SYS_clone3, {at, sizeof data.args}, OMX_OP_NEW_PROCESS);
+    return op(SYS_clone, {kept, 0, pidfd}, OMX_OP_NEW_PROCESS);
+}
+
+// What a clone of a thread takes and gives.
+struct Job::ThreadClone {
+    uint64_t all = ~uint64_t{0}, mask = 0;
+};
+
+// None: there is no room for another one.
+std::vector<SlotOp> Job::clone_ops(Thread& t, const CallHead& head, ActiveCall& active) {
+    uint64_t flags = head.args[0];
+    if (!(flags & CLONE_THREAD) && !can_spare_descriptor(WantedFor::process)) return {};
+    if (!(flags & CLONE_THREAD)) return {process_clone_op(t, flags)};
+    if (!(flags & CLONE_SIGHAND)) return {op(SYS_clone, {CLONE_THREAD})};      // EINVAL
+    auto& slots = *t.process->slots;
+    active.child_slot = slots.take_slot();
+    if (!active.child_slot) return {};
+    auto ops = slots.growth_for(*active.child_slot);
+    uint64_t flags_at_home = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD | CLONE_SYSVSEM;
+    // Traced from its birth it would stop, and its maker twice. Until it is traced no signal may reach it.
+    active.made_untraced = !t.process->closed_to_us;
+    uint64_t at = own_place(t), mask = at + offsetof(ThreadClone, mask);
+    if (active.made_untraced) {
+        ThreadClone data;
+        own_data(t, &data, sizeof data);
+        flags_at_home |= CLONE_UNTRACED;
+        ops.push_back(op(SYS_rt_sigprocmask, {SIG_BLOCK, at, mask, sizeof data.mask}, OMX_OP_ALWAYS));
+    }
+    active.guest_op = static_cast<unsigned>(ops.size());
+    // A new thread needs neither stack nor TLS at home. Its slot travels in the sixth argument, which clone ignores.
+    ops.push_back(op(SYS_clone, {flags_at_home, 0, 0, 0, 0, SlotMemory::slot_address(*active.child_slot).value},
+                     OMX_OP_NEW_THREAD));
+    if (active.made_untraced) ops.push_back(op(SYS_rt_sigprocmask, {SIG_SETMASK, mask, 0, sizeof mask}, OMX_OP_ALWAYS));
+    return ops;
+}
+
+void Job::start_clone(Thread& t, const CallHead& head, const CallOrigin& from) {
+    ActiveCall active{.from = from, .since = std::chrono::steady_clock::now()};
+    active.call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
+    auto ops = clone_ops(t, head, active);
+    if (ops.empty()) return answer_without_deputy(head, from, {.result = -EAGAIN});
+    if (setup_.trace_file) active.text = fmt::format("clone({:#x})", head.args[0]);
+    bool stops = !active.made_untraced;
+    // A new process takes over what is left of `emptying`: none of that may be under way while the kernel copies its parent.
+    auto lead = active.child_slot ? nullptr : thread(HomeTid(t.process->pid.value));
+    bool is_at_it = lead && lead->state == Thread::State::calling && lead->active && lead->active->from.ours();
+    uint32_t unwatched = OMX_POSTED_ASYNC;
+    bool is_done = is_at_it && std::atomic_ref(t.process->slots->slot(lead->slot).state).compare_exchange_strong(unwatched, OMX_POSTED_WATCHED) &&
+                   wait_inline(*lead, 50'000);
+    t.active = std::move(active);
+    post(t, ops, stops);
+    if (!stops && wait_inline(t, 300)) collect(t);
+    if (is_done) collect(*lead);
+}
+
+// A deputy has made it untraced, with all signals blocked. False: it is made once more, as it couldn't be traced.
+bool Job::take_on_thread(Thread& parent, HomeTid tid) {
+    auto& p = *parent.process;
+    auto index = *parent.active->child_slot;
+    if (tracee::seize_deputy(tid)) {
+        unseen_.erase(tid.value);                // another process has the number now
+        auto& t = add_thread(p, tid, index);
+        t.state = Thread::State::idle;
+        t.scheduling = parent.scheduling;
+        ThreadClone data;
+        std::memcpy(&data, in_slot(parent, own_place(parent), sizeof data), sizeof data);
+        t.new_mask = data.mask;
+        return true;
+    }
+    if (errno == ESRCH) return true;             // killed already, with its process
+    // It ends by itself, and keeps its slot, which it may still be reading.
+    p.closed_to_us = true;
+    auto& slot = p.slots->slot(index);
+    slot.ops[0] = op(SYS_exit, {0});
+    slot.op_count = 1;
+    hand_over(slot, OMX_POSTED_WATCHED);
+    auto again = *std::exchange(parent.active, std::nullopt);
+    start_clone(parent, {.tid = parent.tid, .nr = SYS_clone, .args = again.call.guest}, again.from);
+    return false;
+}
+
+// The first stop of a task. Its parent's news of it may still be on its way, or never come: a thread that is killed then
+// doesn't stop for it any more.
+void Job::on_first_stop(HomeTid tid) {
+    user_regs_struct regs;
+    if (!tracee::registers(tid, regs)) return;    // it has been killed, and we are told of its end
+    bool made_by_a_deputy = regs.rip - OMX_BLOB_BASE < OMX_BLOB_BYTES;
+    if (!made_by_a_deputy) return adopt_at_home(tid);
+    stopped_early_.insert(tid);
+    if (announced_.contains(tid)) on_new_tracee(tid);
+    else end_nobodys_children();                  // its parent may have ended before it came here
+}
+
+// A process at home has its own life.
+void Job::adopt_at_home(HomeTid child) {
+    unseen_.erase(child.value);                  // another process has the number now
+    HomePid owner(static_cast<pid_t>(TaskStatus(child).number("Tgid").value_or(0)));
+    if (auto whole = process(owner); whole && owner.value != child.value) {
+        auto& t = add_thread(*whole, child, 0);
+        t.state = Thread::State::home;
+        if (whole->departure && whole->departure->step == Departure::Step::stopping) return rest_to_leave(t);
+        if (may_be_let_go(*whole)) return let_go(t);
+        tracee::resume(child);
+        return;
+    }
+    if (owner.value != child.value) {            // its process has been let go, just after it had made this thread
+        tracee::detach(child);
+        return;
+    }
+    auto p = std::make_unique<Process>();
+    p->pid = HomePid(child.value);
+    p->program = program_of(p->pid);
+    stay_like_parent(*p);
+    auto& added = *p;
+    processes_[added.pid] = std::move(p);
+    add_thread(added, child, 0).state = Thread::State::home;
+    tracee::resume(child);
+}
+
+// A deputy's child without a parent, which has been killed in the middle of its clone, or executes another program.
+// Natively it might not have come to be.
+void Job::end_nobodys_child(HomeTid child) {
+    syscall(SYS_tkill, child.value, SIGKILL);
+    tracee::resume(child);
+}
+
+void Job::end_nobodys_children() {
+    if ((stopped_early_.empty() && ended_early_.empty()) || somebody_clones()) return;
+    ended_early_.clear();
+    for (auto child : std::exchange(stopped_early_, {})) end_nobodys_child(child);
+}
+
+bool Job::somebody_clones() const {
+    return std::ranges::any_of(
+        threads_, [](auto& t) { return t.second->active && t.second->active->call.nr == SYS_clone; });
+}
+
+// A task that a deputy's clone made has come to its first stop, and we know whose child it is.
+void Job::on_new_tracee(HomeTid child) {
+    unseen_.erase(child.value);                  // another process has the number now
+    auto parent = thread(announced_.at(child));
+    announced_.erase(child);
+    stopped_early_.erase(child);
+    if (!parent || !parent->active || parent->active->call.nr != SYS_clone) return end_nobodys_child(child);
+    unblock_after_call(*parent, child);
+    if (parent->active->child_slot) {
+        auto& t = add_thread(*parent->process, child, *parent->active->child_slot);
+        t.state = Thread::State::idle;
+        t.trap_blocked = parent->trap_blocked;
+        t.scheduling = parent->scheduling;
+        tracee::resume(child);
+        run_waiting(t);
+    } else {
+        auto p = std::make_unique<Process>();
+        p->pid = HomePid(child.value);
+        p->program = parent->process->program;
+        p->balanced = parent->process->balanced;
+        uint64_t flags = parent->active->call.guest[0];
+        if (flags & CLONE_FS) parent->process->identity_changed = true;     // each may give the other another root
+        p->identity_changed = parent->process->identity_changed || (flags & kNamespacesOfHome);
+        p->shares_descriptors = flags & CLONE_FILES;
+        if (p->shares_descriptors) {
+            parent->process->shares_descriptors = true;
+            descriptors_.forget(parent->process->pid);
+        }
+        p->away = true;
+        p->unborn_of = parent->tid;
+        auto& added = *p;
+        processes_[added.pid] = std::move(p);
+        kept_.inherit(parent->process->pid, added.pid);
+        shared_.segments().inherit(parent->process->pid, added.pid);
+        added.emptying = parent->process->emptying;
+        added.trap_action = parent->process->trap_action;
+        added.used_up = parent->process->used_up;
+        auto& t = add_thread(added, child, 0);
+        t.state = Thread::State::preparing;
+        t.made_by = parent->tid;
+        t.trap_blocked = parent->trap_blocked;
+        t.scheduling = parent->scheduling;
+        tracee::resume(child);  // on to the blob's start: see on_blob_trap
+    }
+    finish_clone_if_ready(*parent);
+}
+
+// While one thread executes a program the kernel lets nobody trace another (cred_guard_mutex): we would wait for the exec, and it
+// for the ends of the others, which stop for us. A thread that was made meanwhile ends with them, or is traced now.
+void Job::exec_failed(Process& p) {
+    p.exec_in_progress = false;
+    std::vector<HomeTid> tids;
+    for (auto& [tid, t] : p.threads) tids.push_back(tid);
+    for (auto tid : tids)
+        if (auto t = thread(tid)) finish_clone_if_ready(*t);
+}
+
+// The reply needs both: the clone call has returned in the parent, and the child stands ready for calls.
+void Job::finish_clone_if_ready(Thread& parent) {
+    if (parent.state != Thread::State::idle || !parent.active || parent.active->call.nr != SYS_clone) return;
+    auto& slot = parent.process->slots->slot(parent.slot);
+    int64_t result = slot.ops[parent.active->guest_op].result;
+    if (result > 0) {
+        HomeTid number(static_cast<pid_t>(result));
+        if (parent.active->made_untraced && parent.process->exec_in_progress) return;      // see exec_failed
+        if (parent.active->made_untraced && !take_on_thread(parent, number)) return;
+        auto child = thread(number);
+        if (announced_.contains(number) || (child && child->state == Thread::State::preparing)) return;
+        if (child) child->process->unborn_of = HomeTid();
+        else if (!parent.active->child_slot) end_guest_of(HomePid(number.value));      // it has been killed already
+    } else if (parent.active->child_slot) {
+        parent.process->slots->give_back(*parent.active->child_slot);
+    }
+    bool in_vain = parent.active->in_vain;
+    if (result > 0 && parent.active->child_slot) {
+        std::shift_right(parent.last_made.begin(), parent.last_made.end(), 1);
+        parent.last_made.front() = {parent.active->from.id, HomeTid(static_cast<pid_t>(result))};
+    }
+    Bytes attachment;
+    parent.pidfd_of_child = -1;
+    if (result > 0 && parent.active->call.guest[0] & CLONE_PIDFD) {
+        auto from = in_slot(parent, own_place(parent) + offsetof(ProcessClone, pidfd), sizeof(int32_t));
+        std::memcpy(&parent.pidfd_of_child, from, sizeof(int32_t));
+        Writer(attachment).put(parent.pidfd_of_child);
+    }
+    std::optional<Link::Together> together;
+    if (parent.waiting && parent.active->child_slot) together.emplace(link_);       // both have been asked for ahead
+    reply(parent, {result, 0}, View(attachment));
+    if (auto made = thread(HomeTid(static_cast<pid_t>(result))); made && made->new_mask) run_waiting(*made);
+    end_nobodys_children();                       // which may have been its
+    if (in_vain) end_unwanted(HomeTid(static_cast<pid_t>(result)));
+    if (parent.waiting && !parent.process->undo) run_waiting(parent);
+    auto child = process(HomePid(static_cast<pid_t>(result)));
+    if (!parent.process->wanted_home || !child) return;
+    child->to_be_let_go = parent.process->to_be_let_go;
+    ask_home(*child, kAsked);
+}
+
+// ---- the blob's own stops ----
+
+bool Job::on_blob_trap(Thread& t) {
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs)) return true;
+    if (regs.rip == blob_address(omx_blob_reported)) {
+        unblock_after_call(t, t.tid);
+        t.blocked_for_call = 0;
+        note_trap(t);
+        if (!mend_trap(t, regs) || !put_faults_back(t, regs)) return true;
+        if (std::exchange(t.going_home, false) && !met_signals(t)) return leave_blob(t), true;
+        tracee::resume(t.tid);
+        collect(t);
+    } else if (regs.rip == blob_address(omx_blob_made_memfd)) {
+        take_memfd(t, regs);
+    } else if (regs.rip == blob_address(omx_blob_mapped)) {
+        auto failed = [](uint64_t r) { return r > static_cast<uint64_t>(-4096); };
+        if (failed(regs.r12) || failed(regs.r13)) {
+            say(fmt::format("{}: a deputy can't map its slots (is ulimit -v very low?)", t.process->program));
+            syscall(SYS_tgkill, t.process->pid.value, t.tid.value, SIGKILL);
+            return true;
+        }
+        if (auto limit = std::exchange(t.process->descriptor_limit, std::nullopt))
+            prlimit(t.process->pid.value, RLIMIT_NOFILE, &*limit, nullptr);
+        auto mask = std::exchange(t.process->mask_after_exec, std::nullopt);
+        if (mask) {
+            tracee::set_signal_mask(t.tid, *mask);
+            t.trap_blocked = *mask >> (SIGTRAP - 1) & 1;
+        }
+        if (!mend_trap(t, regs, mask.has_value()) || !put_faults_back(t, regs)) return true;
+        tracee::resume(t.tid);
+        thread_ready(t);
+    } else if (regs.rip == blob_address(omx_blob_run)) {
+        tracee::resume(t.tid);  // it was about to report when run_forced sent it here
+    } else {
+        return false;
+    }
+    return true;
+}
+
+void Job::take_memfd(Thread& t, const user_regs_struct& regs) {
+    auto& p = *t.process;
+    auto give_up = [&](const std::string& why) {
+        if (p.departure) return take_back_lead(t, why);
+        say(fmt::format("{}: {}", p.program, why));
+        syscall(SYS_tgkill, p.pid.value, t.tid.value, SIGKILL);
+    };
+    auto fd = static_cast<int64_t>(regs.rbx);
+    if (fd == -EMFILE && make_room_for_memfd(t, regs)) return tracee::resume(t.tid), void();
+    if (fd < 0) return give_up(fmt::format("a deputy can't make its slots: {}", strerror(static_cast<int>(-fd))));
+    p.pidfd = UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, p.pid.value, 0)));
+    if (!p.pidfd && errno == EMFILE) return give_up("its supervisor has no descriptor left (ulimit -Hn)");
+    UniqueFd memfd(static_cast<int>(syscall(SYS_pidfd_getfd, p.pidfd.get(), fd, 0)));
+    // Killed meanwhile, its table is gone: its end is seen to elsewhere.
+    if (!memfd && (errno == EBADF || errno == ESRCH)) return tracee::resume(t.tid), void();
+    if (!memfd) return give_up(fmt::format("pidfd_getfd: {}", strerror(errno)));
+    auto slots = SlotMemory::make(std::move(memfd));
+    if (!slots) return give_up(slots.error().what);
+    p.slots = std::move(*slots);
+    for (auto& [tid, other] : p.threads) other->slot = 0;          // not those of an earlier journey: it may be killed before make_slots
+    tracee::resume(t.tid);
+}
+
+// The guest's descriptor table is full: the memfd needs one number more, for a moment.
+bool Job::make_room_for_memfd(Thread& t, user_regs_struct regs) {
+    auto& p = *t.process;
+    rlimit limit{};
+    if (p.descriptor_limit || prlimit(p.pid.value, RLIMIT_NOFILE, nullptr, &limit) < 0) return false;
+    rlimit more{limit.rlim_cur + 1, std::max(limit.rlim_max, limit.rlim_cur + 1)};
+    if (prlimit(p.pid.value, RLIMIT_NOFILE, &more, nullptr) < 0) return false;
+    p.descriptor_limit = limit;
+    regs.rip = blob_address(omx_blob_make_memfd);
+    return tracee::set_registers(t.tid, regs);
+}
+
+void Job::thread_ready(Thread& t) {
+    auto& p = *t.process;
+    t.state = Thread::State::idle;
+    if (p.departure) return run_errands(p);
+    if (p.last_status) return end_like_guest(p, *std::exchange(p.last_status, std::nullopt));
+    if (p.last_words) return end_with_line(p, *std::exchange(p.last_words, std::nullopt));
+    if (!t.forced.empty() || std::exchange(t.stops_when_ready, false)) interrupt(t);
+    if (t.state == Thread::State::idle) run_waiting(t);
+    if (auto maker = thread(t.made_by)) finish_clone_if_ready(*maker);
+}
+
+}  // namespace omx

@@ -1,0 +1,127 @@
+// A clone that home has made and the node can't make (a limit of processes, no memory): home's child goes again, and
+// its parent, which gets the node's errno, must not notice that there ever was one (F20): it gets no SIGCHLD of it, and
+// nobody who waits for children gets this one.
+//
+// The kernel tells the parent as soon as we have reaped the child, which we must as its tracer. So before the child
+// dies, threads of the parent that wait for children are stopped; calls of the parent's guest that come now are kept.
+// Then the parent's own deputy, the caller's thread, reaps the child, and takes a SIGCHLD that is pending because it is
+// blocked. One that is not blocked is seen at its delivery stop, like every signal, and goes no further.
+#include <algorithm>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+
+
+#include "loader/os/task_status.h"
+#include "protocol/syscalls/marshal_sizes.h"
+#include "supervisor/job.h"
+
+namespace omx {
+
+namespace {
+bool sigchld_pending(HomePid pid) { return TaskStatus(pid).mask("ShdPnd") >> (SIGCHLD - 1) & 1; }
+}  // namespace
+
+void Job::on_undo(const UndoFrame& frame) {
+    auto child = process(frame.pid);
+    auto caller = thread(frame.caller);
+    if (caller && caller->process == child) return take_back_thread(*caller, frame.call);
+    if (!child || !child->away || child->ending || child->guest_gone) return;
+    bool can = caller && caller->state == Thread::State::idle && !caller->process->undo && !caller->process->ending &&
+               caller->process->held.empty() && caller->process != child && child->held.empty();
+    if (!can) {                                // the caller is dying, or somebody has killed the child
+        child->guest_gone = true;
+        return child->held.empty() ? end_like_guest(*child, 0) : release_held(*child);
+    }
+    caller->process->undo = {.child = child->pid, .caller = caller->tid, .stopped = {}};
+    child->ending = child->guest_gone = true;
+    child->undone_by = caller->process->pid;
+    syscall(SYS_pidfd_send_signal, child->pidfd.get(), SIGKILL, nullptr, 0);
+}
+
+// The node has asked for a thread ahead of its guest, which made another call. Its maker hasn't come to it yet, or it is
+// being made, or it is there.
+void Job::take_back_thread(Thread& maker, uint64_t call) {
+    if (maker.waiting && maker.waiting->first.id == call) return maker.waiting.reset();
+    if (maker.active && maker.active->from.id == call) return void(maker.active->in_vain = true);
+    auto made = std::ranges::find(maker.last_made, call, &DeputyThread::Made::call);
+    if (made != maker.last_made.end()) end_unwanted(std::exchange(*made, {}).tid);
+}
+
+void Job::end_unwanted(HomeTid made) {
+    if (!thread(made)) return;
+    marshal::CallHeader exits{.tid = made.value, .nr = SYS_exit, .args = {}};
+    on_call({}, std::as_bytes(std::span(&exits, 1)));
+}
+
+// A thread that has ended in the middle of its clone is told nothing any more, and the node never hears of the child.
+// Natively it might not have come to be: it goes before it has run.
+void Job::end_unborn_of(HomeTid parent) {
+    std::vector<Process*> unborn;
+    for (auto& [pid, p] : processes_)
+        if (p->unborn_of == parent) unborn.push_back(p.get());
+    for (auto p : unborn) {
+        p->unborn_of = HomeTid();
+        p->ending = p->guest_gone = true;
+        if (!p->held.empty()) release_held(*p);
+        else syscall(SYS_tkill, p->pid.value, SIGKILL);
+    }
+}
+
+Job::Process* Job::undoer_of(HomeTid child) {
+    auto c = process(HomePid(child.value));
+    auto p = c ? process(c->undone_by) : nullptr;
+    return p && p->undo && !p->undo->reaping && p->undo->child == c->pid ? p : nullptr;
+}
+
+// The child is held at its exit: it can't be waited for yet.
+void Job::hold_waiting_threads(Process& p) {
+    if (!p.held.empty()) return;               // it has been killed: who is held at his own exit never stops again
+    std::vector<std::pair<HomeTid, int>> ended;
+    for (auto& [tid, t] : p.threads) {
+        if (t->state != Thread::State::calling || !t->active_for_guest()) continue;
+        auto nr = t->active->call.nr;
+        int status = 0;
+        unpark(*t);
+        if ((nr != SYS_wait4 && nr != SYS_waitid) || !tracee::interrupt(tid)) continue;
+        auto& into = tracee::wait_stop(tid, status) ? p.undo->stopped : ended;
+        into.emplace_back(tid, status);
+    }
+    for (auto [tid, status] : ended) on_thread_ended(tid, status);
+    if (!sigchld_pending(p.pid)) unseen_.insert(p.undo->child.value);       // else that one stands for both
+}
+
+// It has died, and we have reaped it as its tracer: now it is its parent's.
+void Job::reap_unseen(Process& p) {
+    p.undo->reaping = true;
+    auto caller = thread(p.undo->caller);
+    if (!caller || caller->state != Thread::State::idle) return undo_done(p);
+    auto child = static_cast<uint64_t>(p.undo->child.value);
+    struct {
+        uint64_t sigchld = uint64_t{1} << (SIGCHLD - 1);
+        timespec at_once{};
+    } data;
+    uint64_t at = own_data(*caller, &data, sizeof data);
+    std::vector<SlotOp> ops{op(SYS_wait4, {child, 0, __WALL, 0})};
+    if (caller->pidfd_of_child >= 0) ops.push_back(op(SYS_close, {static_cast<uint64_t>(caller->pidfd_of_child)}));
+    if (unseen_.contains(p.undo->child.value))
+        ops.push_back(op(SYS_rt_sigtimedwait, {at, 0, at + offsetof(decltype(data), at_once), 8}));
+    post_ours(*caller, ops);
+}
+
+void Job::undo_done(Process& p) {
+    auto stopped = std::move(p.undo->stopped);
+    p.undo.reset();
+    for (auto [tid, status] : stopped) on_stop(tid, status);
+    std::vector<HomeTid> all;
+    for (auto& [tid, t] : p.threads) all.push_back(tid);
+    for (auto tid : all)
+        if (auto t = thread(tid); t && t->state == Thread::State::idle) run_waiting(*t);
+}
+
+bool Job::is_of_unseen_child(HomeTid tid, int signal) {
+    siginfo_t info{};
+    if (signal != SIGCHLD || unseen_.empty() || !tracee::signal_info(tid, info)) return false;
+    return info.si_code > 0 && unseen_.erase(info.si_pid) == 1;
+}
+
+}  // namespace omx

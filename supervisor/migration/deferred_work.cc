@@ -1,0 +1,103 @@
+// A deputy waits in a call of its guest's, perhaps for long, and something else is wanted of it: the memory that its process had here
+// is to go, or new memory to have room. It steps out of that call, which has brought nothing yet, and makes it again behind the
+// other work. Its guest waits on, and hears nothing of it.
+#include <sys/syscall.h>
+
+#include "protocol/syscalls/judges.h"
+#include "protocol/syscalls/table.h"
+#include "remote/kernel_abi.h"
+#include "supervisor/job.h"
+
+namespace omx {
+
+using namespace std::chrono;
+
+namespace {
+constexpr milliseconds kLong{20}, kTooLong{150};
+
+// It would begin anew.
+bool has_time_out_in_memory(const CallHead& call) {
+    return (call.nr == SYS_epoll_pwait2 && call.args[3]) || (call.nr == SYS_rt_sigtimedwait && call.args[2]);
+}
+}  // namespace
+
+// In time somebody looks whether its deputy gets to do what its process has left to do here.
+void Job::has_errands(HomePid pid) {
+    half_empty_.push_back(pid);
+    if (!errands_look_.is_set()) errands_look_.ring_in(kLong);
+}
+
+void Job::look_at_errands() {
+    bool again = false;
+    for (auto pid : half_empty_) {
+        auto p = process(pid);
+        if (!p || !p->away || p->homecoming || !link_up_) continue;
+        auto lead = thread(HomeTid(pid.value));
+        bool room_awaited = p->coming_ahead && !p->coming_ahead->made;
+        if (p->emptying.empty() && !room_awaited) continue;
+        again = true;
+        bool busy = lead && lead->active_for_guest(), there = lead && lead->state != Thread::State::ended;
+        if (there && !busy) continue;
+        auto lasts = there ? steady_clock::now() - lead->active->since : nanoseconds::max();
+        if (there && lasts >= kLong && may_step_aside(*lead)) lead->to_step_aside = true, interrupt(*lead);
+        else if (room_awaited && lasts >= kTooLong) tell_rooms(*p, false);                 // it comes as it is
+    }
+    if (again) errands_look_.ring_in(kLong);
+}
+
+bool Job::may_step_aside(const Thread& t) {
+    if (t.state != Thread::State::calling || !t.active_for_guest() || t.process->exec_in_progress) return false;
+    auto& active = *t.active;
+    bool plain = active.arena && active.arena->after.empty() && !active.proc && may_block(active.call.nr, active.call.guest);
+    return plain && may_be_left(t) && !has_time_out_in_memory({.tid = t.tid, .nr = active.call.nr, .args = active.call.guest});
+}
+
+// At a stop for that. False: its call is over, or a signal comes first.
+bool Job::steps_aside(Thread& t) {
+    user_regs_struct regs;
+    if (!may_step_aside(t) || t.process->homecoming || !tracee::registers(t.tid, regs)) return false;
+    auto code = -static_cast<int64_t>(regs.rax);
+    bool waited = regs.rip == blob_address(omx_blob_called) && static_cast<int64_t>(regs.orig_rax) >= 0;
+    if (!waited || !(code == EINTR || begins_again(code)) || handled_signal_waits(t)) return false;
+    auto& slot = t.process->slots->slot(t.slot);
+    auto& aside = t.aside.emplace(std::move(*t.active), SlotOp{});
+    t.active.reset();
+    aside.op = ops_of(slot)[aside.call.guest_op];
+    aside.call.restart = static_cast<uint16_t>(code == abi::kErestartSys ? code : abi::kErestartNoHand);
+    if (auto left = time_left_of(aside.call)) aside.op.args[left->argument] = left->value;
+    regs.rip = blob_address(omx_blob_wait);
+    regs.r15 = SlotMemory::slot_address(t.slot).value;
+    regs.orig_rax = ~uint64_t{0};
+    tracee::set_registers(t.tid, regs);
+    slot.state = OMX_IDLE;
+    t.state = Thread::State::idle;
+    tracee::resume(t.tid);
+    go_on_emptying(t);
+    return true;
+}
+
+void Job::takes_up_call(Thread& t) {
+    t.active = std::move(t.aside->call);
+    auto op = t.aside->op;
+    t.aside.reset();
+    t.active->guest_op = 0, t.active->restart = 0;
+    post(t, {op}, true);
+}
+
+// A signal has come for its guest, which natively would have ended it.
+void Job::answer_aside(Thread& t) {
+    auto ours = std::exchange(t.active, std::move(t.aside->call));
+    t.aside.reset();
+    auto restart = t.active->restart;
+    reply(t, {-EINTR, restart});
+    t.active = std::move(ours);
+}
+
+// Its process comes home, and makes it again there.
+void Job::keep_aside(Thread& t) {
+    auto call = std::move(t.aside->call);
+    t.aside.reset();
+    keep_result(t, call, {-EINTR, call.restart});
+}
+
+}  // namespace omx

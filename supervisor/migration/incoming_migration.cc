@@ -1,0 +1,516 @@
+// A guest comes home (remote/migration/migration_source.cc is the node's half): its deputy gets the memory back and is the whole process
+// again. Its memory: the deputy maps everything itself, by operations in its slots; its contents: job_pages.cc.
+// Its threads: job_threads_home.cc.
+#include <linux/prctl.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+#include <fcntl.h>
+#include <filesystem>
+
+#include "loader/procfs/maps.h"
+#include "loader/dump/guest_capture.h"
+#include "loader/vdso/node_vdso.h"
+#include "loader/os/access_time.h"
+#include "loader/procfs/proc_files.h"
+#include "loader/restore/restore.h"
+#include "loader/os/vdso_symbols.h"
+#include "remote/process/guest_process_memory.h"
+#include "supervisor/base/home_clocks.h"
+#include "supervisor/job.h"
+#include "supervisor/calls/key_ops.h"
+#include "supervisor/fs/locked_files.h"
+
+namespace omx {
+
+namespace {
+constexpr size_t kOpsPerPost = 900, kFilesPerPost = 32;
+static_assert(kOpsPerPost <= OMX_MAX_OWN_OPS);
+using Ops = std::vector<SlotOp>;
+using Step = Homecoming::Step;
+
+uint64_t arg(int value) { return static_cast<uint64_t>(static_cast<int64_t>(value)); }
+
+// Regions as the deputy maps them. `fd` is in its own table.
+SlotOp map_op(const Region& g, int fd) {
+    uint64_t flags = MAP_FIXED_NOREPLACE;
+    bool shared = g.kind == RegionKind::shared_anonymous || g.kind == RegionKind::shared_file;
+    flags |= shared && fd >= 0 ? MAP_SHARED : MAP_PRIVATE;
+    if (fd < 0) flags |= MAP_ANONYMOUS;
+    if (g.traits & trait::no_reserve) flags |= MAP_NORESERVE;
+    if (g.traits & trait::grows_down) flags |= MAP_GROWSDOWN;
+    return op(SYS_mmap, {g.start, g.end - g.start, g.prot, flags, arg(fd), fd < 0 ? 0 : g.file_offset});
+}
+
+// What has come ahead is readable and writable.
+void map_what_lacks(const Region& g, const AddressGaps& there, Ops& ops) {
+    uint64_t lacking = 0;
+    for (auto [start, end] : there.within(g.start, g.end)) {
+        auto piece = g;
+        piece.start = start, piece.end = end, lacking += end - start;
+        ops.push_back(map_op(piece, -1));
+    }
+    if (lacking < g.end - g.start) ops.push_back(op(SYS_mprotect, {g.start, g.end - g.start, g.prot}));
+}
+
+// The stack is still there, with the pages that `ps` shows. It grows by being touched, as every stack. Where a part of it has got
+// another protection (glibc does that for libraries that run code there), that is a mapping of its own.
+Status plan_stack(const MapsEntry& here, const Region& g, Ops& ops) {
+    if (g.end > here.end) return fail("its stack is not where it was");
+    if (g.start < here.start) ops.push_back(op(SYS_clock_gettime, {CLOCK_MONOTONIC, g.start}));
+    ops.push_back(op(SYS_madvise, {g.start, g.end - g.start, MADV_DONTNEED}));
+    if (g.prot != here.prot) ops.push_back(op(SYS_mprotect, {g.start, g.end - g.start, g.prot}));
+    return {};
+}
+
+// Ancillary data for one message of descriptors.
+struct FileMessage {
+    alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int) * kFilesPerPost)];
+};
+
+// How the deputy receives one, in its own memory.
+struct Inbox {
+    msghdr header;
+    iovec io;
+    uint64_t byte;
+    FileMessage message;
+};
+}  // namespace
+
+// ---- frames ----
+
+void Job::on_leave(const LeaveFrame& leave) {
+    auto p = process(leave.pid);
+    if (!p || !p->away || p->homecoming || p->image_on_its_way) return;
+    p->homecoming = std::make_unique<Homecoming>();
+    p->homecoming->reason = leave.reason;
+    p->homecoming->call = leave.call;
+    p->homecoming->dies = leave.dies;
+    if (p->coming_ahead) p->homecoming->bytes = p->coming_ahead->bytes;
+    for (auto& [tid, t] : p->threads) {
+        if (t->state == Thread::State::idle && t->active_for_guest()) keep_result(*t);
+        if (t->aside) keep_aside(*t);
+        // Its guest hasn't made the call again in which it would have heard of them.
+        for (auto& info : std::exchange(t->met_on_its_way, {})) p->homecoming->signals.push_back({tid, info});
+    }
+    link_.send(FrameType::let_come, 0, KillFrame{p->pid});
+}
+
+void Job::on_homecoming(const HomecomingFrame& frame) {
+    auto p = process(frame.pid);
+    if (!p || !p->homecoming || p->homecoming->image || p->kill_sent) return;
+    auto& h = *p->homecoming;
+    h.body.assign(frame.image.begin(), frame.image.end());
+    h.monotonic = frame.monotonic;
+    h.in_place = frame.in_place;
+    if (h.reason == kMovesOn) return on_next_homecoming(*p, frame);
+    bool sound = h.in_place.empty() || (p->coming_ahead && p->coming_ahead->there && lie_in(p->coming_ahead->rooms, h.in_place));
+    if (!sound) return link_lost({"the node says that memory is here which hasn't come"});
+    auto image = Image::decode(View(h.body));
+    if (!image) return link_lost(image.error());
+    h.image = std::move(*image);
+    if (h.image->pid != p->pid) return link_lost({"the node sent another process's image home"});
+    if (h.dies.value) {
+        if (auto fine = plan_death(*p); !fine) return link_lost(fine.error());
+    } else {
+        note_sleeps(*p);
+    }
+    for (auto& [tid, t] : p->threads)
+        if (t->stands) interrupt(*t);                              // see works_for_journey
+    if (h.dies.value || p->wanted_home || p->stopped) leave_calls(*p, Leaving::all);
+    note_borrowed(h);
+    make_room(*p);
+}
+
+// ---- memory ----
+
+namespace {
+bool ends_its_thread(const Bytes& call) {
+    auto head = peek_call(View(call));
+    return head && head->nr == SYS_exit;
+}
+}  // namespace
+
+// Begins as soon as a thread of the deputy is free; the one that made the call which can only be made here is. Threads
+// that had ended on the node before its process came to rest end here first.
+void Job::make_room(Process& p) {
+    auto& h = *p.homecoming;
+    if (h.step != Step::announced || !h.image) return;
+    Thread* lead = nullptr;
+    size_t threads = 0;
+    for (auto& [tid, t] : p.threads) {
+        if (t->state == Thread::State::ended) continue;
+        if (t->exit_expected) return;                            // see on_exit_event
+        if (t->waiting && ends_its_thread(t->waiting->second))       // as soon as it is done with what it is at
+            return t->state == Thread::State::idle ? run_waiting(*t) : void();
+        threads++;
+        if (!h.state_of(tid)) return cannot_come_home(p, fmt::format("thread {} is not in its image", tid.value));
+        if (t->active && t->active->from.ours()) return;         // may be taking old memory away: see go_on_emptying
+        if (t->state != Thread::State::idle || t->active) continue;
+        if (!t->told.waiting.empty()) return run_waiting(*t);    // by its guest, when its deputy was at something else
+        lead = t.get();
+    }
+    if (threads != h.image->threads.size()) return cannot_come_home(p, "its threads are not those of its image");
+    if (moves_on(p.pid)) return ask_for_next_image(p, lead);
+    if (!lead) return leave_calls(p, Leaving::all);              // it came with others, and may wait for long
+    h.step = Step::mapping;
+    h.lead = lead->tid;
+    plan_ops(h, std::exchange(p.emptying, {}));          // what was there before it left last
+    h.opened = tracee::is_closed(h.lead);
+    if (h.opened) h.work.push_back([] { return Ops{op(SYS_prctl, {PR_SET_DUMPABLE, 1})}; });
+    h.work.push_back([this, &p]() -> Result<Ops> {
+        OMX_TRY(plan_mapping(p));
+        return Ops{};
+    });
+    lead_on(p);
+}
+
+Status Job::plan_mapping(Process& p) {
+    auto& h = *p.homecoming;
+    auto& regions = h.image->regions;
+    OMX_TRY(leave_room_for_deputy(regions));
+    auto dir = ProcDir::open(HomePid(h.lead.value));
+    if (!dir) return std::unexpected(dir.error());
+    auto memory = dir->open_file("mem", O_RDWR);
+    if (!memory) return std::unexpected(memory.error());
+    h.memory = std::move(*memory);
+    auto text = dir->read_text("maps");
+    if (!text) return std::unexpected(text.error());
+    auto maps = parse_maps(*text);
+    if (!maps) return std::unexpected(maps.error());
+    OMX_TRY(plan_rooms(p, *maps));
+    OMX_TRY(plan_vdso(p, *maps));
+    AddressGaps there;
+    for (auto& piece : h.in_place) there.take(piece.start, piece.end);
+    Ops plain, stack;
+    auto here = std::ranges::find(*maps, "[stack]", &MapsEntry::path);
+    if (here == maps->end()) return fail("it has no stack");
+    for (auto& g : regions) {
+        bool in_stack = g.kind == RegionKind::anonymous && g.start < here->end && here->start < g.end;
+        if (g.kind == RegionKind::stack || in_stack) OMX_TRY(plan_stack(*here, g, stack));
+        else if (g.file < 0) map_what_lacks(g, there, plain);
+    }
+    if (has_protection_keys()) plan_ops(h, key_ops(taking_all_keys(*h.image)));
+    plan_ops(h, std::move(plain));
+    OMX_TRY(plan_segments(p));
+    OMX_TRY(plan_files(p));
+    plan_ops(h, std::move(stack));                   // what `ps` shows goes last: until here it may have to stay
+    plan_traits(p);
+    OMX_TRY(plan_layout(p, *dir));
+    plan_actions(p);
+    plan_cpu_timers(p);
+    plan_intake(p);
+    return {};
+}
+
+void Job::plan_ops(Homecoming& h, Ops ops) {
+    for (size_t at = 0; at < ops.size(); at += kOpsPerPost) {
+        Ops some(ops.begin() + static_cast<ptrdiff_t>(at),
+                 ops.begin() + static_cast<ptrdiff_t>(std::min(ops.size(), at + kOpsPerPost)));
+        h.work.push_back([some = std::move(some)] { return some; });
+    }
+}
+
+std::vector<SlotOp> Job::moving_vdso(uint64_t from, uint64_t to) {
+    Ops ops;
+    for (auto& piece : node_vdso().pieces) {
+        auto at = static_cast<uint64_t>(piece.at);
+        ops.push_back(op(SYS_mremap, {from + at, piece.bytes, piece.bytes, MREMAP_MAYMOVE | MREMAP_FIXED, to + at, 0}));
+    }
+    return ops;
+}
+
+// The machine's own vDSO makes room for ours, to whose functions the process has pointers.
+Status Job::plan_vdso(Process& p, const std::vector<MapsEntry>& maps) {
+    auto& h = *p.homecoming;
+    auto& vdso = node_vdso();
+    auto at = std::ranges::find(maps, "[vdso]", &MapsEntry::path);
+    if (vdso.pieces.empty() || at == maps.end()) return fail("this kernel's vDSO can't be moved");
+    auto to = place_for_vdso(*h.image, at->start + static_cast<uint64_t>(vdso.pieces.front().at), vdso.bytes);
+    if (!to) return fail("there is no room for this kernel's vDSO");
+    h.vdso_was = at->start;
+    h.vdso_at = *to - static_cast<uint64_t>(vdso.pieces.front().at);
+    plan_ops(h, moving_vdso(h.vdso_was, h.vdso_at));
+    return {};
+}
+
+Result<int> Job::file_for(Process& p, const FileKey& key, uint64_t bytes) {
+    if (auto shared = shared_.find(key.handle); shared && shared->inode == key.inode) return shared->fd.get();
+    if (key.device != 0) return kept_.find(p.pid, key);
+    auto& [memory, shown] = shared_memory_[key.inode];
+    if (!memory) memory.reset(memfd_create(kSharedMemoryName, MFD_CLOEXEC));
+    struct stat st;
+    if (!memory || fstat(memory.get(), &st) < 0) return fail_errno("shared memory");
+    if (static_cast<uint64_t>(st.st_size) < bytes && ftruncate(memory.get(), static_cast<off_t>(bytes)) < 0)
+        return fail_errno("shared memory");
+    if (!shown) {
+        void* page = mmap(nullptr, ComingMemory::kShownBytes, PROT_NONE, MAP_SHARED, memory.get(), 0);
+        if (page == MAP_FAILED) return fail_errno("shared memory");
+        shown.reset(page);
+    }
+    return memory.get();
+}
+
+namespace {
+bool of_file(const Region& g, uint32_t file) { return g.file == static_cast<int32_t>(file); }
+
+bool mapped_shared(const Image& image, uint32_t file) {
+    return std::ranges::any_of(image.regions, [&](auto& g) {
+        bool shared = g.kind == RegionKind::shared_anonymous || g.kind == RegionKind::shared_file;
+        return shared && of_file(g, file);
+    });
+}
+
+bool is_readers(const Region& g) {
+    bool shared = g.kind == RegionKind::shared_file || g.kind == RegionKind::shared_anonymous;
+    return shared && (g.traits & trait::never_written);
+}
+
+// What can't be opened again is mapped by the descriptor that there is.
+int reader_of(Homecoming& h, int fd) {
+    UniqueFd reader(open(fmt::format("/proc/self/fd/{}", fd).c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+    if (!reader) return fd;
+    keep_access_time(reader.get());
+    return h.readers.emplace_back(std::move(reader)).get();
+}
+
+// Its table may be full, of what is the program's own. False: then of what it has mapped privately the pages travel.
+bool make_room_for_descriptors(const DeputyProcess& p, rlimit& before) {
+    pid_t pid = p.pid.value;
+    if (prlimit(pid, RLIMIT_NOFILE, nullptr, &before) < 0) return false;
+    constexpr rlim_t wanted = kFilesPerPost + 3;
+    auto hard = before.rlim_max == RLIM_INFINITY ? before.rlim_max : before.rlim_max + wanted;
+    rlimit more{hard, hard}, most{before.rlim_max, before.rlim_max};
+    // To raise the hard one takes a privilege.
+    if (prlimit(pid, RLIMIT_NOFILE, &more, nullptr) == 0) return true;
+    prlimit(pid, RLIMIT_NOFILE, &most, nullptr);
+    std::error_code gone;
+    std::filesystem::directory_iterator numbers(fmt::format("/proc/{}/fd", pid), gone);
+    auto open = static_cast<rlim_t>(std::distance(begin(numbers), end(numbers)));
+    return before.rlim_max - std::min(before.rlim_max, open) >= wanted;
+}
+}  // namespace
+
+// Descriptors reach the deputy over a socket pair of its own: that needs no right but ptrace's and no path.
+Status Job::plan_files(Process& p) {
+    auto& h = *p.homecoming;
+    FilesToHand files;
+    rlimit before{};
+    bool room = make_room_for_descriptors(p, before);
+    h.files_before = before;
+    LockedFiles locked(p.pid, h.lead);
+    Ops by_its_own;
+    auto take = [&](uint32_t index, int fd, bool for_readers) {
+        auto its = [&](auto& g) { return of_file(g, index) && is_readers(g) == for_readers; };
+        auto writes = [&](auto& g) { return its(g) && g.kind == RegionKind::shared_file; };
+        auto own = locked.own_number(fd, !for_readers && std::ranges::any_of(h.image->regions, writes));
+        if (!own) return files.push_back({index, fd, for_readers});
+        for (auto& g : h.image->regions)
+            if (its(g)) by_its_own.push_back(map_op(g, *own));
+    };
+    for (uint32_t i = 0; i < h.image->files.size(); i++) {
+        if (auto shared = shared_.find(h.image->files[i].handle); shared && shared->segment >= 0) continue;
+        uint64_t bytes = 0;
+        for (auto& g : h.image->regions)
+            if (g.file == static_cast<int32_t>(i)) bytes = std::max(bytes, g.file_offset + (g.end - g.start));
+        auto fd = file_for(p, h.image->files[i], bytes);
+        if (!fd) return std::unexpected(fd.error());
+        if (!room && !mapped_shared(*h.image, i)) *fd = -1;
+        for (auto& g : h.image->regions)
+            if (g.kind == RegionKind::shared_anonymous && of_file(g, i))
+                h.shared.push_back({g.start, g.end, g.file_offset, *fd});
+        if (*fd >= 0) take(i, *fd, false);
+        else h.whole.push_back(i);
+        bool read = std::ranges::any_of(h.image->regions, [&](auto& g) { return is_readers(g) && of_file(g, i); });
+        if (*fd >= 0 && read) take(i, reader_of(h, *fd), true);
+    }
+    std::ranges::sort(h.shared, {}, &SharedPart::start);
+    Ops whole;
+    for (auto& g : h.image->regions)
+        if (g.file >= 0 && std::ranges::find(h.whole, static_cast<uint32_t>(g.file)) != h.whole.end())
+            whole.push_back(map_op(g, -1));
+    plan_ops(h, std::move(whole));
+    plan_ops(h, std::move(by_its_own));
+    auto as_before = [&p, before] {
+        prlimit(p.pid.value, RLIMIT_NOFILE, &before, nullptr);
+        return Ops{};
+    };
+    if (files.empty()) return as_before(), Status{};
+    auto& lead = *thread(h.lead);
+    h.work.push_back([this, &lead] {
+        int none[2] = {-1, -1};
+        return Ops{op(SYS_socketpair, {AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, own_data(lead, none, sizeof none)})};
+    });
+    h.work.push_back([this, &p] { return take_file_socket(p); });
+    for (size_t at = 0; at < files.size(); at += kFilesPerPost) {
+        FilesToHand some(
+            files.begin() + static_cast<ptrdiff_t>(at),
+            files.begin() + static_cast<ptrdiff_t>(std::min(files.size(), at + kFilesPerPost)));
+        h.work.push_back([this, &p, some] { return hand_files(p, some); });
+        h.work.push_back([this, &p, some] { return map_files(p, some); });
+    }
+    h.work.push_back([&h] { return Ops{op(SYS_close, {arg(std::exchange(h.own_descriptor, -1))})}; });
+    h.work.push_back(as_before);
+    return {};
+}
+
+Result<std::vector<SlotOp>> Job::take_file_socket(Process& p) {
+    auto& h = *p.homecoming;
+    int ends[2];
+    auto& lead = *thread(h.lead);
+    std::memcpy(ends, in_slot(lead, own_place(lead), sizeof ends), sizeof ends);
+    h.own_descriptor = ends[0];
+    auto end = borrow_descriptor(lead, ends[1]);
+    if (!end) return fail(fmt::format("its files can't be handed over: {}", end.error().what));
+    h.files_to = std::move(*end);
+    return Ops{op(SYS_close, {arg(ends[1])})};
+}
+
+Result<std::vector<SlotOp>> Job::hand_files(Process& p, const FilesToHand& files) {
+    auto& h = *p.homecoming;
+    FileMessage message{};
+    char byte = 0;
+    iovec io{&byte, 1};
+    msghdr header{};
+    header.msg_iov = &io, header.msg_iovlen = 1;
+    header.msg_control = message.control, header.msg_controllen = CMSG_SPACE(sizeof(int) * files.size());
+    auto c = CMSG_FIRSTHDR(&header);
+    c->cmsg_level = SOL_SOCKET, c->cmsg_type = SCM_RIGHTS, c->cmsg_len = CMSG_LEN(sizeof(int) * files.size());
+    for (size_t i = 0; i < files.size(); i++)
+        std::memcpy(CMSG_DATA(c) + i * sizeof(int), &files[i].fd, sizeof(int));
+    if (sendmsg(h.files_to.get(), &header, MSG_NOSIGNAL | MSG_DONTWAIT) != 1)
+        return fail_errno("its files can't be handed over");
+    Inbox inbox{};
+    uint64_t at = own_place(*thread(h.lead));
+    inbox.header.msg_iov = reinterpret_cast<iovec*>(at + offsetof(Inbox, io));
+    inbox.header.msg_iovlen = 1;
+    inbox.header.msg_control = reinterpret_cast<void*>(at + offsetof(Inbox, message));
+    inbox.header.msg_controllen = sizeof inbox.message.control;
+    inbox.io = {reinterpret_cast<void*>(at + offsetof(Inbox, byte)), 1};
+    own_data(*thread(h.lead), &inbox, sizeof inbox);
+    return Ops{op(SYS_recvmsg, {arg(h.own_descriptor), at, MSG_CMSG_CLOEXEC})};
+}
+
+Result<std::vector<SlotOp>> Job::map_files(Process& p, const FilesToHand& files) {
+    auto& h = *p.homecoming;
+    Inbox inbox;
+    auto& lead = *thread(h.lead);
+    std::memcpy(&inbox, in_slot(lead, own_place(lead), sizeof inbox), sizeof inbox);
+    cmsghdr c;
+    std::memcpy(&c, inbox.message.control, sizeof c);
+    if ((inbox.header.msg_flags & MSG_CTRUNC) || c.cmsg_len != CMSG_LEN(sizeof(int) * files.size()))
+        return fail("it has no room for more descriptors (ulimit -n)");
+    Ops maps, closes;
+    for (size_t i = 0; i < files.size(); i++) {
+        int number;
+        std::memcpy(&number, inbox.message.control + CMSG_LEN(0) + i * sizeof(int), sizeof number);
+        for (auto& g : h.image->regions)
+            if (of_file(g, files[i].index) && is_readers(g) == files[i].for_readers)
+                maps.push_back(map_op(g, number));
+        closes.push_back(op(SYS_close, {arg(number)}));
+    }
+    maps.insert(maps.end(), closes.begin(), closes.end());
+    // In front of what comes next; the first part now.
+    for (size_t end = maps.size(); end > kOpsPerPost;) {
+        size_t begin = (end - 1) / kOpsPerPost * kOpsPerPost;
+        Ops some(maps.begin() + static_cast<ptrdiff_t>(begin), maps.begin() + static_cast<ptrdiff_t>(end));
+        h.work.push_front([some = std::move(some)] { return some; });
+        end = begin;
+    }
+    maps.resize(std::min(maps.size(), kOpsPerPost));
+    return maps;
+}
+
+// The heap goes on where it ended on the node; all else of the layout the deputy has kept.
+Status Job::plan_layout(Process& p, const ProcDir& dir) {
+    auto& h = *p.homecoming;
+    auto text = dir.read_text("stat");
+    if (!text) return std::unexpected(text.error());
+    auto m = parse_stat(*text);
+    if (!m) return std::unexpected(m.error());
+    struct prctl_mm_map map = {
+        .start_code = m->start_code, .end_code = m->end_code, .start_data = m->start_data, .end_data = m->end_data,
+        .start_brk = m->start_brk, .brk = std::max(m->start_brk, h.image->mm.brk), .start_stack = m->start_stack,
+        .arg_start = m->arg_start, .arg_end = m->arg_end, .env_start = m->env_start, .env_end = m->env_end,
+        .auxv = nullptr, .auxv_size = 0, .exe_fd = ~0u};
+    auto& lead = *thread(h.lead);
+    h.work.push_back([this, &lead, map] {
+        return Ops{op(SYS_prctl, {PR_SET_MM, PR_SET_MM_MAP, own_data(lead, &map, sizeof map), sizeof map})};
+    });
+    return {};
+}
+
+// The leading thread's next piece of work; when there is none left, the pages may come.
+void Job::lead_on(Process& p) {
+    auto& h = *p.homecoming;
+    auto t = thread(h.lead);
+    if (!t) return;
+    auto posted = next_errand(*t, h.work);
+    if (!posted) return cannot_come_home(p, posted.error().what);
+    if (*posted) return;
+    if (moves_on(p.pid)) return send_next_image(p);
+    if (setup_.no_room && h.may_stay()) return cannot_come_home(p, "a test wants it so");
+    if (std::exchange(p.called_off, false) && h.reason == kAsked && h.may_stay()) return cannot_come_home(p, kCalledOff);
+    h.step = Step::filling;
+    auto kept = keeper_.take(p.pid);
+    if (kept.empty() || !h.in_place.empty()) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
+    h.filler.emplace(ExpectFrame{p.pid, {}, rooms_in(h.image->regions), new_digest_seed()}, link_).put_back(std::move(kept));
+    filling_.push_back(p.pid);
+}
+
+// It has done a piece.
+void Job::lead_done(Process& p) {
+    if (auto fine = errand_done(*thread(p.homecoming->lead)); !fine) return cannot_come_home(p, fine.error().what);
+    lead_on(p);
+}
+
+// On the node: its threads stand still.
+void Job::end_what_is_left(Process& p, Link::Priority priority) {
+    send_kill(p, priority);
+    p.kill_sent = p.has_stub = false;  // the next one is for its next program
+    came_home_.insert(p.pid);
+}
+
+// From here on the process is whole at home, and nowhere else.
+void Job::memory_is_whole(Process& p) {
+    auto& h = *p.homecoming;
+    auto vdso = std::ranges::find(h.image->regions, RegionKind::vdso, &Region::kind);
+    if (vdso != h.image->regions.end()) {
+        omx_clock clock = node_vdso().functions;
+        for (auto f : {&clock.clock_gettime, &clock.gettimeofday, &clock.time, &clock.clock_getres, &clock.getcpu})
+            if (*f) *f += h.vdso_at;
+        if (!h.fill(vdso->start, View(vdso_with(clock, kernel_version()))))
+            return cannot_come_home(p, "its vDSO can't be written");
+    }
+    keep_who_shares_files_with(p);
+    h.step = Step::parting;
+    p.is_now(false, h.reason);
+    p.moves++;
+    p.borrowed = std::move(h.borrowed);
+    if (!p.borrowed) end_what_is_left(p);
+    lanes_.drop_of(p.pid);
+    descriptors_.forget(p.pid);
+    go_on_in_texts(p);
+    if (!h.opened) h.memory.reset();  // else what calls still bring goes this way: it closes itself again
+    h.files_to.reset();
+    stats_.came_home[!h.call.empty() ? h.call : p.wanted_home ? "asked" : "shared memory"]++;
+    stats_.processes.push_back({p.pid.value, p.program, "came home", h.reason, 0, 0, 0, 0});
+    bool shares = std::ranges::find(h.image->regions, RegionKind::shared_file, &Region::kind) != h.image->regions.end();
+    if (!shares || p.borrowed || !link_up_) go_back(p);
+}
+
+// Once its guest is gone, where that matters.
+void Job::go_back(Process& p) {
+    if (!p.homecoming || p.homecoming->step != Step::parting) return;
+    p.homecoming->step = Step::threads;
+    std::vector<HomeTid> tids;
+    for (auto& [tid, t] : p.threads) tids.push_back(tid);
+    for (auto tid : tids)
+        if (auto t = thread(tid); t && p.homecoming && t->state == Thread::State::idle) go_back(*t);
+}
+
+}  // namespace omx

@@ -1,0 +1,504 @@
+// A process that runs at home leaves for the node, in the middle of whatever it does (remote/migration/migration_destination.cc is the node's
+// half). It is whole at home until the node has all of it; whatever fails before that, it goes on here.
+//
+//   expected   the node fetches the files that it maps, while it still runs.
+//   stopping   its threads come to rest. Who is in a system call stands in front of it afterwards, and makes it again.
+//   asking     they go over into the deputy's code, all memory still in place, and ask the kernel what nobody else can.
+//   told …     the image, then the contents.
+//   commit     the memory goes, the guest runs.
+//
+// Who shares memory with it leaves with it: they take each of these steps together (job_company.cc).
+#include <linux/kcmp.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+#include <filesystem>
+
+#include "loader/image/image_check.h"
+#include "loader/vdso/leave_vdsos.h"
+#include "loader/os/scheduling.h"
+#include "loader/pages/send_pages.h"
+#include "loader/procfs/smaps.h"
+#include "loader/os/task_status.h"
+#include "loader/image/thread_state.h"
+#include "protocol/syscalls/judges.h"
+#include "remote/process/guest_process_memory.h"
+#include "remote/kernel_abi.h"
+#include "supervisor/calls/barriers.h"
+#include "supervisor/base/home_clocks.h"
+#include "supervisor/calls/interrupted_calls.h"
+#include "supervisor/job.h"
+#include "supervisor/calls/key_ops.h"
+
+namespace omx {
+
+using namespace std::chrono;
+
+namespace {
+using Ops = std::vector<SlotOp>;
+using Step = Departure::Step;
+
+// What a thread is asked on its way into the deputy's code, and tells the kernel to forget: the addresses mean nothing
+// there. All but SIGKILL's and SIGSTOP's actions are the main thread's to ask.
+struct Asked {
+    stack_t stack{};
+    uint64_t exit_word = 0;
+};
+constexpr size_t kQueueBytes = 4 << 20;
+constexpr uint64_t kUnregisterRseq = 1, k64BitCode = 0x33;
+
+bool asks_for(int signal) { return signal != SIGKILL && signal != SIGSTOP; }
+}  // namespace
+
+Status may_leave(HomePid pid) {
+    OMX_TRY(may_make_slots());
+    TaskStatus status(pid);
+    if (status.has_filter_of_its_own()) return fail("it has a system call filter");
+    // The int3s of a new deputy would unblock it and let it through.
+    if (status.pending() >> (SIGTRAP - 1) & 1) return fail("a SIGTRAP is pending");
+    for (auto space : {"pid", "pid_for_children", "time", "time_for_children"}) {
+        std::error_code gone;
+        auto its = std::filesystem::read_symlink(fmt::format("/proc/{}/ns/{}", pid.value, space), gone);
+        if (its != std::filesystem::read_symlink(fmt::format("/proc/self/ns/{}", space), gone))
+            return fail(fmt::format("it is in a {} namespace of its own", std::string_view(space).substr(0, 4)));
+    }
+    return {};
+}
+
+// ---- its image ----
+
+Status Job::take_image(Process& p) {
+    auto& d = *p.departure;
+    d.monotonic = home_clocks(0).monotonic;
+    steady_clock::time_point moment{nanoseconds(d.monotonic)};     // from which the node counts what is left of sleeps
+    auto registrar = [&](UniqueFd file, const std::string&) {
+        auto key = register_file(p, std::move(file));
+        if (key) d.files.push_back(key->handle);
+        return key;
+    };
+    std::vector<HomeTid> tids{HomeTid(p.pid.value)};
+    for (auto& [tid, t] : p.threads)
+        if (tid != tids.front()) tids.push_back(tid);
+    if (!thread(tids.front())) return fail(std::string(kLeaderless));
+    auto vdsos = p.vdsos ? *p.vdsos : vdsos_of(tids.front());
+    auto would_return_there = [&](HomeTid tid) { return is_in_handler_over(tid, vdsos); };
+    if (p.untraced_before && std::ranges::any_of(tids, would_return_there)) return fail(std::string(kReadsClock));
+    OMX_TRY(step_out_of_vdsos(tids, vdsos));
+    auto capture = capture_at_home(p.pid, *d.company->others, registrar, is_steady);
+    if (!capture) return std::unexpected(capture.error());
+    OMX_TRY(leave_room_for_deputy(capture->image.regions));
+    d.capture = std::move(*capture);
+    if (d.watch) {
+        auto in_place = d.watch->settle(d.capture.own, d.capture.watched, d.capture.image.regions);
+        if (in_place) d.in_place = std::move(*in_place);           // else all goes once more
+    }
+    auto& image = d.capture.image;
+    for (auto& g : image.regions)
+        if (g.kind == RegionKind::shared_file) kept_.watch(p.pid, image.files[static_cast<size_t>(g.file)]);
+    auto timers = cpu_timers_of(p);
+    if (!timers) return std::unexpected(timers.error());
+    image.cpu_timers = std::move(*timers);
+    for (auto& memory : d.capture.memory) {
+        auto [name, is_new] = d.company->memory.try_emplace(memory.id, next_file_);
+        if (is_new) next_file_++;
+        image.files[memory.index].inode = name->second;
+    }
+    leave_out_sent(d.capture.own, image.regions, image.files, d.company->sent);
+    keep_texts(p);
+    OMX_TRY(share_files(p));
+    ProcessMemory memory;
+    memory.through(tids.front());
+    for (auto tid : tids) {
+        auto s = read_thread(tid);
+        if (s.regs.cs != k64BitCode) return fail("it runs 32-bit code");
+        auto woken = thread(tid)->long_write ? thread(tid)->long_write : woken_from_write(p.pid, s.regs, memory);
+        if (woken && !can_begin_anew(*woken))
+            return fail("it writes more than there is room for, and nobody has read it yet");
+        if (woken) s.regs = begun_anew(*woken);
+        auto left = left_of_sleep(thread(tid)->sleeps_here, s.regs, moment);
+        auto interrupted = put_in_front_of_call(s, memory, [&] { return slept(*thread(tid)); });
+        if (!interrupted) return std::unexpected(interrupted.error());
+        if (s.sleep_ns && left) s.sleep_ns = static_cast<uint64_t>(left->count());
+        bool home_makes_it = comes_back(s.regs);
+        thread(tid)->interrupted = home_makes_it ? *interrupted : 0;
+        if (*interrupted && !s.sleep_ns) s.interrupted = as_if_begun_anew(*interrupted);
+        abort_restartable_sequence(s, memory);
+        auto scheduling = scheduling_of(tid);
+        if (!scheduling) return std::unexpected(scheduling.error());
+        s.scheduling = std::move(*scheduling);
+        d.capture.image.threads.push_back(std::move(s));
+    }
+    return {};
+}
+
+// Who runs in its memory would lose it. Whoever it has made since it was asked is in this job.
+Status Job::is_alone(Process& p) {
+    auto others = p.departure->neighbours;
+    for (auto& [pid, other] : processes_) others.push_back(pid);
+    for (auto other : others) {
+        if (have_one(KCMP_VM, p.pid, other))
+            return fail(fmt::format("process {} runs in its memory, too", other.value));
+        p.shares_descriptors |= have_one(KCMP_FILES, p.pid, other);
+    }
+    return {};
+}
+
+// Asks for the action of SIGTRAP, or sets it again, while the thread is still in its own code: the int3s that a new deputy
+// begins with make it the default one, for everything is blocked there. False: see make_call.
+Result<bool> Job::trap_action_by_call(Thread& lead, bool sets) {
+    auto& d = *lead.process->departure;
+    auto& action = *lead.process->trap_action;
+    auto own = [](auto& g) { return g.kind == RegionKind::stack && (g.prot & PROT_WRITE); };
+    auto stack = std::ranges::find_if(d.capture.image.regions, own);
+    auto offset = tracee::syscall_offset_in_vdso();
+    if (stack == d.capture.image.regions.end() || !offset) return fail("its action for SIGTRAP can't be asked for");
+    GuestAddr place(stack->end - OMX_PAGE);
+    ProcessMemory memory;
+    memory.through(lead.tid);
+    SignalAction before;
+    auto as_bytes = [](SignalAction& a) { return std::as_writable_bytes(std::span(&a, 1)); };
+    user_regs_struct regs{};
+    uint64_t mask = 0;
+    if (memory.read(place, as_bytes(before)) != sizeof before || !tracee::registers(lead.tid, regs) ||
+        !tracee::signal_mask(lead.tid, mask) || !tracee::set_signal_mask(lead.tid, ~uint64_t{0}))
+        return fail("its memory can't be read");
+    if (sets) memory.write(place, as_bytes(action));
+    auto call = regs;
+    call.rip = d.capture.vdso + *offset, call.rax = SYS_rt_sigaction, call.orig_rax = ~uint64_t{0};
+    call.rdi = SIGTRAP, call.rsi = sets ? place.value : 0, call.rdx = sets ? 0 : place.value, call.r10 = sizeof mask;
+    if (!make_call(lead.tid, call)) return false;
+    if (!sets) memory.read(place, as_bytes(action));
+    memory.write(place, as_bytes(before));
+    tracee::set_registers(lead.tid, regs);
+    tracee::set_signal_mask(lead.tid, mask);
+    return true;
+}
+
+namespace {
+// As given to mlockall, which nobody can be asked for. But the deputy's code has just been mapped, and is locked, too, then.
+uint32_t locks_future(HomePid pid) {
+    if (!TaskStatus(pid).number("VmLck").value_or(0)) return 0;
+    auto process = ProcDir::open(pid);
+    auto maps = process ? read_smaps(*process) : std::unexpected(process.error());
+    auto code = maps ? std::ranges::find(*maps, OMX_BLOB_BASE, &MapsEntry::start) : std::vector<MapsEntry>::iterator();
+    if (!maps || code == maps->end() || !(code->traits & trait::locked)) return 0;
+    return MCL_FUTURE | (code->traits & trait::locked_on_fault ? MCL_ONFAULT : 0);
+}
+}  // namespace
+
+Status Job::set_out(Process& p) {
+    auto& d = *p.departure;
+    OMX_TRY(may_leave(p.pid));
+    OMX_TRY(is_alone(p));
+    OMX_TRY(take_image(p));
+    p.identity_changed = !has_our_rights(p.pid);
+    descriptors_.forget(p.pid);
+    auto& lead = *thread(HomeTid(p.pid.value));
+    p.trap_action.reset();
+    TaskStatus status(p.pid);
+    if (status.mask("SigIgn") >> (SIGTRAP - 1) & 1) p.trap_action = SignalAction{.handler = 1};
+    if (status.mask("SigCgt") >> (SIGTRAP - 1) & 1) {
+        p.trap_action = SignalAction{};
+        auto asked = trap_action_by_call(lead, false);
+        if (!asked) return std::unexpected(asked.error());
+        if (!*asked) return {};                                    // killed meanwhile
+    }
+    auto placed = place_blob(lead, d.capture.vdso, d.capture.image.threads.front().regs);
+    if (!placed) return std::unexpected(placed.error());
+    if (!*placed) return {};                                       // killed meanwhile
+    d.capture.image.locks_future = locks_future(p.pid);
+    d.step = Step::asking;
+    lead.state = Thread::State::preparing;
+    d.errands.push_back([&lead] { return questions(lead); });
+    d.errands.push_back([this, &lead] { return ask_for_actions(lead); });
+    d.errands.push_back([this, &lead] { return take_actions(lead); });
+    d.errands.push_back([this, &p] { return make_slots(p); });
+    d.errands.push_back([&lead] { return stop_cpu_timers(lead); });
+    d.errands.push_back([this, &p] { return enter_slots(p); });
+    tracee::die_with_supervisor(lead.tid, true);
+    tracee::resume(lead.tid);
+    return {};
+}
+
+// ---- in the deputy's code ----
+
+// Answered in its slot: see take_answers.
+std::vector<SlotOp> Job::questions(Thread& t) {
+    auto& s = *t.process->departure->state_of(t.tid);
+    auto at = own_place(t);
+    Ops ops{op(SYS_sigaltstack, {0, at + offsetof(Asked, stack)}),
+            op(SYS_prctl, {PR_GET_TID_ADDRESS, at + offsetof(Asked, exit_word)}, OMX_OP_MAY_FAIL),
+            op(SYS_set_tid_address, {0}), op(SYS_set_robust_list, {0, s.robust_list_size}, OMX_OP_MAY_FAIL)};
+    if (s.rseq) ops.push_back(op(SYS_rseq, {s.rseq, s.rseq_size, kUnregisterRseq, s.rseq_signature}));
+    t.asked = true;
+    return ops;
+}
+
+// Also of one that stays after all: it needs them to go back.
+void Job::take_answers(Thread& t) {
+    auto& p = *t.process;
+    if (std::exchange(t.stops_timers, false) && (p.departure || p.homecoming))
+        note_stopped_timers(t, p.departure ? p.departure->capture.image : *p.homecoming->image);
+    if (!std::exchange(t.asked, false)) return;
+    auto s = p.departure ? p.departure->state_of(t.tid) : p.homecoming ? p.homecoming->state_of(t.tid) : nullptr;
+    if (!s) return;
+    Asked asked;
+    std::memcpy(&asked, in_slot(t, own_place(t), sizeof asked), sizeof asked);
+    s->altstack_sp = reinterpret_cast<uint64_t>(asked.stack.ss_sp), s->altstack_size = asked.stack.ss_size;
+    s->altstack_flags = asked.stack.ss_flags & ~SS_ONSTACK;
+    s->clear_child_tid = asked.exit_word;
+}
+
+Result<std::vector<SlotOp>> Job::ask_for_actions(Thread& lead) {
+    Ops ops;
+    for (int signal = 1; signal <= 64; signal++)
+        if (asks_for(signal)) {
+            auto at = own_place(lead) + static_cast<uint64_t>(signal - 1) * sizeof(SignalAction);
+            ops.push_back(op(SYS_rt_sigaction, {static_cast<uint64_t>(signal), 0, at, 8}));
+        }
+    return ops;
+}
+
+// That it has been told then.
+void Job::read_actions(Thread& lead, Image& image) {
+    auto& actions = image.actions;
+    std::memcpy(actions.data(), in_slot(lead, own_place(lead), sizeof actions), sizeof actions);
+    actions[SIGKILL - 1] = actions[SIGSTOP - 1] = {};
+    if (lead.process->trap_action) actions[SIGTRAP - 1] = *lead.process->trap_action;
+}
+
+Result<std::vector<SlotOp>> Job::take_actions(Thread& lead) {
+    read_actions(lead, lead.process->departure->capture.image);
+    auto ops = asking_for_barriers();
+    ops.push_back(op(SYS_brk, {0}));
+    std::ranges::move(key_ops(asking_for_keys()), std::back_inserter(ops));
+    return ops;
+}
+
+// The other threads' places, which the main one maps.
+Result<std::vector<SlotOp>> Job::make_slots(Process& p) {
+    auto& image = p.departure->capture.image;
+    auto& slots = *p.slots;
+    image.barriers = barriers_told(slots.slot(0).ops);
+    auto end = static_cast<uint64_t>(slots.slot(0).ops[kBarrierQuestions.size()].result);
+    image.mm.brk = std::max(image.mm.start_brk, end);
+    image.keys = keys_told(&slots.slot(0).ops[kBarrierQuestions.size() + 1]);
+    unsigned last = 0;
+    for (auto& [tid, t] : p.threads) {
+        if (tid.value == p.pid.value) continue;
+        auto slot = slots.take_slot();
+        if (!slot) return fail("it has more threads than a deputy can");
+        t->slot = last = std::max(last, *slot);
+    }
+    return last ? slots.growth_for(last) : Ops{};
+}
+
+// Hundreds of threads that each stopped to say that they are done would take long: their answers are waited for here, one
+// by one, as each has to wait for its turn where all run at once.
+Result<std::vector<SlotOp>> Job::enter_slots(Process& p) {
+    Status fine;
+    int64_t patience_us = 1000;
+    for (auto& [tid, t] : p.threads) {
+        if (t->state != Thread::State::resting) continue;
+        user_regs_struct regs{};
+        tracee::registers(tid, regs);
+        regs.rip = blob_address(omx_blob_wait), regs.r15 = SlotMemory::slot_address(t->slot).value;
+        regs.rsp = 0, regs.orig_rax = ~uint64_t{0};
+        tracee::set_registers(tid, regs);
+        tracee::die_with_supervisor(tid, true);
+        t->trap_blocked = p.departure->state_of(tid)->blocked >> (SIGTRAP - 1) & 1;
+        t->state = Thread::State::idle;
+        t->active.emplace();
+        post(*t, questions(*t), false);
+        tracee::resume(tid);
+        if (!wait_inline(*t, patience_us)) {                        // a signal, say: it will stop (collect_leaving)
+            patience_us /= 2;
+            continue;
+        }
+        t->state = Thread::State::idle;
+        t->active.reset();
+        take_answers(*t);
+        if (auto done = errand_done(*t); !done) fine = std::move(done);
+    }
+    OMX_TRY(fine);
+    return Ops{};
+}
+
+// A thread has done what it was posted.
+void Job::collect_leaving(Thread& t) {
+    auto& p = *t.process;
+    t.active.reset();
+    if (auto fine = errand_done(t); !fine) return stay(p, fine.error().what);
+    run_errands(p);
+}
+
+void Job::run_errands(Process& p) {
+    auto& d = *p.departure;
+    if (!d.given_up.empty()) return stay(p, std::string(d.given_up));
+    auto posted = next_errand(*thread(HomeTid(p.pid.value)), d.errands);
+    if (!posted) return stay(p, posted.error().what);
+    auto idle = [](auto& t) { return t.second->state == Thread::State::idle; };
+    if (*posted || d.step != Step::asking || !std::ranges::all_of(p.threads, idle)) return;
+    if (auto sound = check_image(d.capture.image); !sound) return stay(p, sound.error().what);
+    Bytes body = encode_frame(d.capture.image);
+    if (body.size() > kMaxFrameBytes / 2) return stay(p, "its memory has too many pieces");
+    if (auto why = shares_no_more(d); !why.empty()) return stay(p, why);
+    d.step = Step::told;
+    send_arrival(p, View(body));
+}
+
+// ---- its memory ----
+
+void Job::on_ready(const ReadyFrame& ready) {
+    auto p = process(ready.pid);
+    if (!p || !p->departure || p->departure->step != Step::told) return;
+    auto pages = PageSource::open(HomeTid(p->pid.value), std::move(p->departure->capture.own));
+    if (!pages) return stay(*p, pages.error().what);
+    p->departure->pages = std::move(*pages);
+    p->departure->step = Step::sending;
+    sending_.push_back(p->pid);
+}
+
+// In every turn of the loop, as far as the link takes them. True: there is more to send at once.
+bool Job::send_pages() {
+    bool more = false;
+    std::erase_if(sending_, [&](HomePid pid) {
+        auto p = process(pid);
+        if (!p || !p->departure || !link_up_) return true;
+        auto& d = *p->departure;
+        if (d.precopy == Departure::Precopying::goes_on) {
+            more |= precopy(*p);
+            return !p->departure || p->departure->precopy != Departure::Precopying::goes_on;
+        }
+        if (d.step != Step::sending) return true;
+        if (link_.queued_bytes() >= kQueueBytes) return false;
+        auto sent = send_some(*d.pages, pid, link_);
+        if (!sent) return stay(*p, sent.error().what), true;
+        d.bytes += sent->bytes;
+        if (sent->last) d.step = Step::sent;
+        more |= !sent->last && link_.queued_bytes() < kQueueBytes;
+        return sent->last;
+    });
+    return more;
+}
+
+// ---- the end of it ----
+
+void Job::has_left(Process& p) {
+    auto d = std::move(p.departure);
+    p.is_now(true, "");
+    p.moves++;
+    p.guest_gone = p.kill_sent = p.untraced_before = false;
+    p.actions.reset();                                             // it may have changed them at home
+    tell_how_far(p.pid, d->bytes, steady_clock::now() - d->since);
+    stats_.processes.push_back({p.pid.value, p.program, "left", "", 0, 0, 0, 0});
+    for (auto& s : d->capture.image.threads)
+        if (auto t = thread(s.tid)) t->scheduling = s.scheduling, t->long_write.reset();
+    if (!scheduling_look_.is_set()) look_at_scheduling();
+    auto& lead = *thread(HomeTid(p.pid.value));
+    p.emptying = emptying(d->capture.kept, d->capture.image);
+    if (d->watch) keeper_.keep(p.pid, d->watch->take_kept());
+    p.still_watched = std::move(d->watch);
+    has_errands(p.pid);
+    tell_of_signals(p, d->signals);                                // ahead of the guest's next instruction
+    if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
+    link_.send(FrameType::go_on, 0, KillFrame{p.pid});
+    run_waiting(lead);
+    if (p.stopped)
+        for (auto& [tid, t] : p.threads) interrupt(*t);
+    if (p.wanted_home) ask_home(p, kAsked);
+}
+
+// That came while its threads stood still. Whoever sent them may have said so through memory. Who had to leave a call in which
+// they would have met it hears of them when it makes that again.
+void Job::tell_of_signals(Process& p, const std::vector<PendingSignal>& signals) {
+    auto waits = [](auto& t) { return t.second->interrupted != 0; };
+    for (auto& signal : signals) {
+        auto taker = thread(signal.tid);
+        auto lead = thread(HomeTid(p.pid.value));
+        if (!taker && lead && lead->interrupted) taker = lead;
+        if (auto other = std::ranges::find_if(p.threads, waits); !taker && other != p.threads.end()) taker = other->second.get();
+        if (taker && taker->interrupted) taker->met_on_its_way.push_back(signal.info);
+        else if (taker || lead) deliver_to_guest(taker ? *taker : *lead, signal.info);
+    }
+}
+
+// The first call of a thread that has left home in the middle of one. True: signals end it at once, as they would have.
+bool Job::is_ended_by_signals(Thread& t, const CallHead& head, const CallOrigin& from) {
+    auto interrupted = std::exchange(t.interrupted, 0);
+    auto signals = std::exchange(t.met_on_its_way, {});
+    if (signals.empty()) return false;
+    Link::Together together(link_);
+    for (auto& info : signals) deliver_to_guest(t, info);
+    uint16_t restart = interrupted == EINTR ? uint16_t{abi::kErestartNoHand} : interrupted;
+    if (std::ranges::any_of(signals, [&](auto& info) { return waits_for_child(head.nr, head.args, info); }))
+        restart = abi::kErestartNoIntr;
+    answer_without_deputy(head, from, {.result = -EINTR, .restart = restart});
+    return true;
+}
+
+// Whatever has been done for its journey is undone. Threads that are in the deputy's code come out of it as those of a
+// process that has come home do.
+void Job::stay_here(Process& p, std::string_view why) {
+    bool half_way = std::ranges::any_of(p.threads, [](auto& t) { return t.second->state == Thread::State::preparing; });
+    if (half_way) {
+        p.departure->given_up = why;
+        return;
+    }
+    auto d = std::move(p.departure);
+    p.why = fmt::format("{}{}", p.wanted_home || why == kCalledOff ? "" : "it can't leave: ", why);
+    if (d->step < Step::told)
+        for (auto handle : d->files) files_.erase(handle);
+    // Behind those of its pages that are under way: none of them may be taken for one of its next journey.
+    if ((d->step >= Step::told || d->has_rooms) && !p.guest_gone) end_what_is_left(p, Link::Priority::bulk);
+    p.guest_gone = false;
+    auto& h = *(p.homecoming = std::make_unique<Homecoming>());
+    h.reason = p.why;
+    h.image = std::move(d->capture.image);
+    h.signals = std::move(d->signals);
+    h.step = Homecoming::Step::threads;
+    h.lead = HomeTid(p.pid.value);
+    h.vdso_at = d->capture.vdso;
+    for (auto& s : h.image->threads) {
+        if (auto t = thread(s.tid); s.sleep_ns && t) t->sleeps_until = steady_clock::now() + nanoseconds(s.sleep_ns);
+        put_behind_sleep(s);
+    }
+    std::vector<Thread*> in_blob;
+    for (auto& [tid, t] : p.threads) {
+        if (t->state == Thread::State::idle) in_blob.push_back(t.get());
+        if (t->state != Thread::State::resting && t->state != Thread::State::home) continue;
+        if (std::exchange(t->state, Thread::State::home) != Thread::State::resting) continue;
+        wait_on_at_home(*t);
+        if (p.stopped) interrupt(*t);
+        go_on_at_home(p, tid);
+    }
+    if (p.slots) {
+        for (auto t : in_blob) go_back(*t);
+        return;
+    }
+    p.homecoming.reset();                                          // none of them has got that far
+    if (p.to_be_let_go) detach_at_home(p);
+}
+
+// It can't make its slots: it has done nothing else yet.
+void Job::take_back_lead(Thread& t, std::string_view why) {
+    auto& p = *t.process;
+    auto& d = *p.departure;
+    auto offset = tracee::syscall_offset_in_vdso();
+    auto& s = d.capture.image.threads.front();
+    auto unmap = s.regs;
+    unmap.rip = d.capture.vdso + offset.value_or(0), unmap.orig_rax = ~uint64_t{0};
+    unmap.rax = SYS_munmap, unmap.rdi = OMX_BLOB_BASE, unmap.rsi = OMX_BLOB_BYTES;
+    if (!make_call(t.tid, unmap)) return;
+    if (auto set = p.trap_action ? trap_action_by_call(t, true) : true; set && !*set) return;
+    tracee::set_registers(t.tid, s.regs);
+    tracee::set_signal_mask(t.tid, s.blocked);
+    tracee::die_with_supervisor(t.tid, false);
+    p.mask_after_exec.reset();
+    t.state = Thread::State::resting;
+    stay(p, why);
+}
+
+}  // namespace omx

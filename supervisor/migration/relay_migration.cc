@@ -1,0 +1,478 @@
+// A process goes from the node that it is on to another one, and its job with it, or, if others are in that, to a job of its own
+// (job_parts.cc). To the first node that looks like a way home (remote/migration/migration_source.cc), to the next one like the way from there
+// (remote/migration/migration_destination.cc). But its memory doesn't come here, its deputy stays what it is, and a call that can't be left goes on.
+//
+//   hello       the next node is greeted, and fetches what the process maps, which still runs.
+//   neighbour   the first one connects to it, for the contents of its memory (remote/migration/onward.cc); else they pass here.
+//   come        the first one brings it to rest, with most of its memory ahead.
+//   arrival     its image: where each thread stands, and what calls have brought meanwhile.
+//   image_done  the next node has all of it. It lives there from here on, and the first one hears that the job is over.
+//
+// Until then it is whole where it was; whatever fails, it goes on there (job_stays.cc).
+#include <fcntl.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/procfs/maps.h"
+#include "loader/image/image_check.h"
+#include "loader/os/scheduling.h"
+#include "protocol/wire/reasons.h"
+#include "supervisor/calls/barriers.h"
+#include "supervisor/session/greeting.h"
+#include "supervisor/base/home_clocks.h"
+#include "supervisor/calls/interrupted_calls.h"
+#include "supervisor/job.h"
+
+namespace omx {
+
+namespace {
+constexpr int kReachMs = 1000;                   // who has just been reached by the command that asks for this
+constexpr off_t kFetchedAhead = 128 << 20;       // of bigger files the node fetches what is touched
+constexpr size_t kQueueBytes = 1 << 20;          // of pages that pass here: calls wait behind them,
+constexpr int kQueueMs = 30'000;                 // for so long at most
+
+// What the answer to a call writes, kept for a memory that is elsewhere.
+class Elsewhere : public GuestMemory {
+public:
+    explicit Elsewhere(std::vector<NextNode::Brought>& brought) : brought_(brought) {}
+    size_t read(GuestAddr, std::span<std::byte>) override { return 0; }
+    size_t write(GuestAddr to, View in) override {
+        brought_.push_back({to, Bytes(in.begin(), in.end())});
+        return in.size();
+    }
+    size_t writable(GuestAddr, size_t bytes) override { return bytes; }
+
+private:
+    std::vector<NextNode::Brought>& brought_;
+};
+
+SessionToken token_at(const std::vector<FormerNode>& nodes, const std::string& address) {
+    auto there = std::ranges::find(nodes, address, &FormerNode::address);
+    return there == nodes.end() ? SessionToken() : there->token;
+}
+}  // namespace
+
+bool Job::moves_on(HomePid pid) const { return next_ && next_->pid == pid; }
+
+// Why it can't, if that is clear at once.
+std::string Job::send_on(const Process& p, const std::string& place) {
+    if (!p.away) return "it is at home";
+    if (next_ || p.homecoming || p.coming_ahead || p.wanted_home || broken_) return "it is on its way already";
+    auto address = Address::parse(place);
+    if (!address) return address.error().what;
+    auto socket = connect_to(*address, kReachMs);
+    if (!socket) return socket.error().what;
+    next_ = std::make_unique<NextNode>(p.pid, place, plain_channel(std::move(*socket), setup_.patience_s), loop_);
+    if (setup_.grace.count()) next_->link.keep_unseen();
+    next_->link.send(FrameType::hello, 0, setup_.hello);
+    loop_.watch_readable(next_->link.fd(), [this] { hear_next_node(); });
+    return {};
+}
+
+// ---- what the next node says ----
+
+// True: it has said something.
+bool Job::hear_next_node() {
+    for (bool any = false; next_; any = true) {
+        auto frame = next_->link.receive();
+        if (!frame) return stay_on_node(frame.error().what), true;
+        if (!*frame) return any;
+        next_->greeted ? on_next_frame(**frame) : greet_next_node(**frame);
+    }
+    if (link_up_ && link_.has_buffered_frame()) hear_link();       // that link is the job's now
+    return true;
+}
+
+void Job::greet_next_node(const Frame& frame) {
+    auto hello = hello_of_node(frame, next_->address);
+    if (!hello) return stay_on_node(hello.error().what);
+    next_->hello = std::move(*hello), next_->greeted = true;
+    next_->link.send(FrameType::clock, 0, home_clocks(next_->hello.asked));
+    // All that it asks: its clock is to go on from what the other node's has shown.
+    answer_first_questions(next_->link.fd(), [this] { return hear_next_node(); }, 16);
+    if (!next_) return;
+    ExpectFrame expect{.pid = next_->pid, .files = {}, .rooms = {}};
+    for (int file : kept_.of(next_->pid)) {
+        struct stat st;
+        if (fstat(file, &st) < 0 || st.st_size > kFetchedAhead) continue;
+        if (auto key = name_for_next_node(file)) expect.files.push_back(*key);
+    }
+    next_->link.send(FrameType::expect, 0, expect);
+}
+
+Result<FileKey> Job::name_for_next_node(int file) {
+    UniqueFd copy(fcntl(file, F_DUPFD_CLOEXEC, 3));
+    if (!copy) return fail_errno("a file that it maps");
+    auto key = register_file(*process(next_->pid), std::move(copy));
+    if (key) next_->files.insert(key->handle);
+    return key;
+}
+
+void Job::on_next_frame(const Frame& f) {
+    auto& link = next_->link;
+    auto with = [&]<class Message>(void (Job::*handler)(const Message&)) {
+        auto m = Message::decode(f.body);
+        m ? (this->*handler)(*m) : stay_on_node(m.error().what);
+    };
+    switch (f.type) {
+        case FrameType::clock_ask: {
+            auto ask = ClockAsk::decode(f.body);
+            return ask ? link.send(FrameType::clock, 0, home_clocks(ask->asked)) : stay_on_node(ask.error().what);
+        }
+        case FrameType::file_get: {
+            auto get = FileGet::decode(f.body);
+            bool known = get && next_->files.contains(get->handle);
+            return known ? on_file_get(f.id, *get) : stay_on_node("the next node asks for a file that it doesn't know");
+        }
+        case FrameType::file_done: return with(&Job::on_file_done);
+        case FrameType::held: {
+            auto held = HeldFrame::decode(f.body);
+            bool sound = held && held->pid == next_->pid;
+            return sound ? link_.send(f.type, 0, f.body) : stay_on_node("the next node holds pages that make no sense");
+        }
+        case FrameType::expected: return with(&Job::on_next_expects);
+        // Home's half of this is there: no file need travel as memory.
+        case FrameType::ready: return link_.send(FrameType::ready, 0, ReadyFrame{next_->pid, {}});
+        case FrameType::image_done: return with(&Job::on_next_has_it);
+        case FrameType::ping: return link.send(FrameType::pong, f.id, f.body);
+        case FrameType::seen: return;
+        default: return stay_on_node(fmt::format("node {} sent a {} frame too early", next_->hello.host, name(f.type)));
+    }
+}
+
+// What the process maps is there. Later: room for what comes ahead, of which the first node wants to know.
+void Job::on_next_expects(const ExpectedFrame& expected) {
+    if (next_->called) return link_.send(FrameType::expected, 0, expected);
+    link_.send(FrameType::neighbour, 0, NeighbourFrame{next_->pid, next_->hello.token, next_->address});
+}
+
+// Not while it executes a program: it is called again then (on_image_done).
+void Job::call_for_next_node(Process& p) {
+    if (!next_->called || p.image_on_its_way || p.homecoming) return;
+    link_.send(FrameType::come, 0, ComeFrame{p.pid, std::string(kMovesOn)});
+    leave_calls(p, Leaving::of_lanes);
+}
+
+// ---- from node to node ----
+
+// A frame of the first node's. True: it was for the next one.
+bool Job::pass_on(const Frame& f) {
+    auto& next = *next_;
+    bool pages = f.type == FrameType::pages || f.type == FrameType::pages_ahead;
+    if (f.type == FrameType::expect) {
+        auto expect = ExpectFrame::decode(f.body);
+        if (!expect || expect->pid != next.pid) return false;
+        auto p = process(next.pid);
+        next.rooms = expect->rooms;
+        expect->former = p ? token_at(p->former_nodes, next.address) : SessionToken();
+        return next.link.send(f.type, 0, *expect), true;
+    } else if (f.type == FrameType::to_come) {
+        auto to_come = ToComeFrame::decode(f.body);
+        if (!to_come || to_come->pid != next.pid) return false;
+    } else if (f.type == FrameType::passed) {
+        auto passed = PassedFrame::decode(f.body);
+        if (passed && passed->pid == next.pid) next.bytes = passed->bytes;
+        return passed.has_value();
+    } else if (f.type == FrameType::neighboured) {
+        next.called = true;
+        if (auto p = process(next.pid)) call_for_next_node(*p);
+        return true;
+    } else if (f.type == FrameType::leave) {
+        auto leave = LeaveFrame::decode(f.body);
+        if (leave && leave->pid == next.pid && leave->reason != kMovesOn) stay_on_node(leave->reason);
+        return false;
+    } else if (pages) {
+        auto part = PagesFrame::decode(f.body);
+        if (!part || part->pid != next.pid) return false;
+        next.bytes += part->data.size();
+    } else {
+        return false;
+    }
+    next.link.send(f.type, 0, f.body, pages ? Link::Priority::bulk : Link::Priority::urgent);
+    if (next.link.queued_bytes() < kQueueBytes) return true;
+    if (auto gone = next.link.flush(kQueueMs); !gone) stay_on_node(gone.error().what);
+    return true;
+}
+
+// In every turn of the loop.
+void Job::tend_next_node() {
+    if (!next_) return;
+    auto p = process(next_->pid);
+    if (!p || !p->away || p->ending || p->guest_gone) return stay_on_node("it has ended");
+    auto is_idle = [](auto& t) { return t.second->state == Thread::State::idle; };
+    if (next_->has_it && std::ranges::all_of(p->threads, is_idle)) return part_with(p->pid);
+    if (!next_->arrival.empty() && next_->link.queued_bytes() == 0)
+        next_->link.send(FrameType::arrival, 0, View(std::exchange(next_->arrival, {})));
+}
+
+std::unique_ptr<NextNode> Job::drop_next_node() {
+    auto next = std::move(next_);
+    loop_.unwatch_readable(next->link.fd());
+    std::erase_if(transfers_, [&](auto& t) { return next->files.contains(t.handle); });
+    for (auto handle : next->files) files_.erase(handle);
+    return next;
+}
+
+// The next node gets nothing of it, or nothing more.
+void Job::stay_on_node(std::string why) {
+    if (!next_) return;
+    auto next = drop_next_node();
+    say_job_is_over(next->link);
+    why_not_next_ = why;
+    auto p = process(next->pid);
+    if (p && !p->homecoming && !next->rooms.empty()) link_.send(FrameType::expected, 0, ExpectedFrame{p->pid, false});
+    if (p && p->homecoming && p->homecoming->reason == kMovesOn && p->homecoming->image) cannot_come_home(*p, why);
+}
+
+// ---- its image ----
+
+void Job::on_next_homecoming(Process& p, const HomecomingFrame& frame) {
+    auto& h = *p.homecoming;
+    if (!moves_on(p.pid)) return cannot_come_home(p, why_not_next_);
+    if (!lie_in(next_->rooms, frame.in_place)) return link_lost({"the node says that memory has gone ahead which hasn't"});
+    auto image = Image::decode(View(h.body));
+    if (!image) return link_lost(image.error());
+    h.image = std::move(*image);
+    if (h.image->pid != p.pid) return link_lost({"the node sent another process's image"});
+    for (auto& [tid, t] : p.threads)
+        if (t->stands) interrupt(*t);                              // see works_for_journey
+    leave_calls(p, Leaving::all);
+    make_room(p);
+}
+
+// When its threads are those of its image. Whose call can be left has to have left it: its answer is in the image.
+void Job::ask_for_next_image(Process& p, Thread* lead) {
+    auto leaves = [](auto& t) {
+        return t.second->state == Thread::State::calling && t.second->active_for_guest() && may_be_left(*t.second);
+    };
+    if (std::ranges::any_of(p.threads, leaves)) return;            // until then: collect_at_home
+    if (!lead) return stay_on_node("its threads are in calls that can't be interrupted");
+    auto& h = *p.homecoming;
+    h.step = Homecoming::Step::mapping;
+    h.lead = lead->tid;
+    plan_actions(p);
+    // Yama: ours is no ancestor, but a supervisor that we make may trace whom we may.
+    auto ours = static_cast<uint64_t>(getpid());
+    if (leaves_others_behind()) plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, ours}, OMX_OP_MAY_FAIL)});
+    plan_ops(h, asking_for_barriers());
+    h.work.push_back([this, &h, lead] {
+        h.image->barriers = barriers_told(lead->process->slots->slot(lead->slot).ops);
+        return ask_for_actions(*lead);
+    });
+    lead_on(p);
+}
+
+void Job::send_next_image(Process& p) {
+    auto& h = *p.homecoming;
+    auto image = next_image(p);
+    if (!image) return stay_on_node(image.error().what);
+    auto body = encode_frame(*image);
+    if (body.size() > kMaxFrameBytes / 2) return stay_on_node("its memory has too many pieces");
+    h.step = Homecoming::Step::filling;
+    next_->link.send(FrameType::used, 0, UsedFrame{p.pid, p.used});
+    next_->arrival = encode_frame(ArrivalFrame{
+        .pid = p.pid, .monotonic = h.monotonic, .shared = {}, .in_place = h.in_place, .image = View(body)});
+    tend_next_node();
+}
+
+Result<Image> Job::next_image(Process& p) {
+    auto& h = *p.homecoming;
+    auto image = *h.image;
+    if (leaves_others_behind()) OMX_TRY(may_part(p));
+    if (std::ranges::count(image.cpu_timers, CpuTimerState::Kind::limit, &CpuTimerState::kind))
+        return fail("its CPU time is limited");
+    OMX_TRY(may_leave(p.pid));
+    for (auto& g : image.regions) {
+        if (g.traits & trait::sealed) return fail("its memory is sealed");
+        if (g.kind != RegionKind::shared_anonymous) continue;
+        auto& memory = image.files[static_cast<size_t>(g.file)];
+        memory.bytes = std::max(memory.bytes, g.file_offset + (g.end - g.start));
+    }
+    for (auto& key : image.files) {
+        if (key.device == 0) {                                     // memory that it could share, under a name of ours
+            key.inode = next_file_++;
+            continue;
+        }
+        auto shared = shared_.find(key.handle);
+        if (shared && (shared->inode == key.inode || shared->segment >= 0)) return fail("it has mapped a file shared");
+        int file = kept_.find(p.pid, key);
+        auto named = file < 0 ? fail("a file that it maps can't be opened any more") : name_for_next_node(file);
+        if (!named) return std::unexpected(named.error());
+        key = *named;
+    }
+    auto process = ProcDir::open(p.pid);
+    if (!process) return std::unexpected(process.error());
+    auto name = std::exchange(image.name, {});
+    auto brk = image.mm.brk;
+    OMX_TRY(capture_facts(*process, image));
+    image.name = std::move(name), image.mm.brk = std::max(image.mm.start_brk, brk);
+    read_actions(*thread(h.lead), image);
+    image.handled = 0, image.pending.clear();                      // those come by themselves
+    next_->threads.clear(), next_->brought.clear();
+    for (auto& s : image.threads) {
+        OMX_TRY(put_in_front(*thread(s.tid), s));
+        auto& stands = next_->threads.back();
+        // Who makes a call again tells its mask with that.
+        stands.more_signals = s.more_signals &= !stands.calls && !stands.interrupted && !s.sleep_ns;
+    }
+    OMX_TRY(check_image(image));
+    return image;
+}
+
+// Of the call that it was in, which it makes again there, unless that is over. Nothing here changes: it may stay after all.
+Status Job::put_in_front(const Thread& t, ThreadState& s) {
+    auto scheduling = scheduling_of(t.tid);
+    if (!scheduling) return std::unexpected(scheduling.error());
+    s.scheduling = std::move(*scheduling);
+    auto& stands = next_->threads.emplace_back(
+        NextNode::Stands{.tid = t.tid, .blocked = s.blocked, .calls = t.active_for_guest(), .scheduling = s.scheduling});
+    auto& r = s.regs;
+    auto number = std::exchange(r.orig_rax, ~uint64_t{0});
+    auto was_left = std::exchange(s.call, 0) != 0;
+    auto meant = -static_cast<int64_t>(r.rax);
+    if (static_cast<int64_t>(number) < 0 || !begins_again(meant)) return {};
+    if (auto& late = t.late_reply; late && (was_left || (late->made_again && late->nr == number))) {
+        if (!late->restart) {
+            Elsewhere memory(next_->brought);
+            auto applied = apply_reply(View(late->body), late->nr, {}, memory);
+            OMX_CHECK(applied, "applying a reply of our own");
+            r.rax = static_cast<uint64_t>(applied->head.result);
+            return {};
+        }
+        meant = late->restart;
+        if (late->time_left) (late->time_left->argument == 2 ? r.rdx : r.r10) = late->time_left->value;
+    }
+    if (number == SYS_restart_syscall) return fail(fmt::format("thread {} is in a wait that can't be begun anew", t.tid.value));
+    r.rax = number, r.rip -= 2;
+    if (stands.calls) return {};                                   // natively it would be in it still
+    auto class_of = static_cast<uint16_t>(meant);
+    if (comes_back(r)) stands.interrupted = class_of;
+    if (!s.sleep_ns) s.interrupted = as_if_begun_anew(class_of);
+    return {};
+}
+
+// ---- commit ----
+
+void Job::on_next_has_it(const ImageDone& done) {
+    if (next_->called) hear_link();                                // how much has gone straight, which is said there
+    if (!next_) return;
+    auto p = process(next_->pid);
+    if (!done.error.empty()) return stay_on_node(fmt::format("node {}: {}", next_->hello.host, done.error));
+    bool could = p && p->homecoming && p->homecoming->step == Homecoming::Step::filling && next_->arrival.empty();
+    if (!could) return stay_on_node("the next node says that it has a process which it can't have yet");
+    if (p->kill_sent || !p->held.empty()) return stay_on_node("it has ended");     // of which this node knows nothing
+    if (!leaves_others_behind()) return has_moved_on(*p);
+    if (auto may = may_part(*p); !may) return stay_on_node(may.error().what);
+    next_->has_it = true;                                          // see tend_next_node
+}
+
+// That node has sent memory ahead, and so keeps it.
+void Job::note_former_node(Process& p, const NextNode& next, UniqueFd link) {
+    constexpr size_t kMost = 4;
+    auto address = peer_address(link_.fd()).value_or(setup_.node_address);
+    std::erase_if(p.former_nodes, [&](auto& node) { return node.address == address || node.address == next.address; });
+    if (p.former_nodes.size() == kMost) p.former_nodes.erase(p.former_nodes.begin());
+    p.former_nodes.push_back({address, setup_.token, std::move(link)});
+}
+
+// From here on it lives there.
+void Job::has_moved_on(Process& p) {
+    auto next = std::move(next_);
+    auto h = std::move(p.homecoming);
+    loop_.unwatch_readable(link_.fd());
+    loop_.unwatch_readable(next->link.fd());
+    if (!next->rooms.empty()) note_former_node(p, *next, UniqueFd(fcntl(link_.fd(), F_DUPFD_CLOEXEC, 3)));
+    link_.swap(next->link);
+    known_names_.forget();
+    tell_how_far(p.pid, next->bytes, h->stood_still());
+    go_on_there(p, *next, *h);
+    take_up_link(*next);
+}
+
+// The link is that node's. `standing`: its threads, if they have just been taken hold of.
+void Job::go_on_there(Process& p, NextNode& next, Homecoming& h, std::span<const StandingThread> standing) {
+    p.is_now(true, "");
+    p.moves++;
+    p.signals_on_their_way = 0;                                    // to the former node, which has nothing more to say
+    for (auto& [at, data] : next.brought)
+        link_.send(FrameType::written, 0, PagesFrame{.pid = p.pid, .address = at.value, .last = false, .data = View(data)});
+    for (auto& stands : next.threads) {
+        auto t = thread(stands.tid);
+        if (!t) continue;
+        t->interrupted = stands.interrupted;
+        t->scheduling = std::move(stands.scheduling);
+        tell_scheduling(*t);
+        unpark(*t);
+        if (!stands.more_signals) t->new_mask = stands.blocked;
+        t->blocked_for_call = 0;
+        t->waiting.reset();                                        // it hadn't begun: see put_in_front
+        if (!stands.calls) t->late_reply.reset();
+        else if (t->active_for_guest()) t->active->made_again = true;
+    }
+    auto signals = std::move(h.image->pending);
+    std::ranges::move(h.signals, std::back_inserter(signals));
+    tell_of_signals(p, signals);
+    if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
+    link_.send(FrameType::go_on, 0, KillFrame{p.pid});
+    auto pid = p.pid;
+    go_on_from(standing);
+    if (!process(pid)) return;
+    for (auto& [tid, t] : p.threads)
+        if (t->state == Thread::State::idle) run_waiting(*t);
+    if (p.stopped)                                                 // its deputy has worked for the journey all the same
+        for (auto& [tid, t] : p.threads) interrupt(*t);
+    if (p.wanted_home) ask_home(p, kAsked);
+}
+
+// All that was the former node's goes.
+void Job::take_up_link(NextNode& next) {
+    stats_.processes.push_back({next.pid.value, process(next.pid)->program, "moved on", next.hello.host, 0, 0, 0, 0});
+    stats_.node = setup_.node_name = next.hello.host;
+    setup_.node_address = next.address;
+    setup_.node_cpus = next.hello.cpus;
+    setup_.token = next.hello.token;
+    lanes_.begin_anew(setup_.token);
+    broken_.reset(), reconnection_.reset(), addresses_.reset();
+    prepare_to_rejoin();
+    loop_.watch_readable(link_.fd(), [this] { hear_link(); });
+    std::erase_if(transfers_, [&](auto& t) { return !next.files.contains(t.handle); });
+    std::erase_if(files_, [&](auto& f) { return !next.files.contains(f.first); });
+    shared_.forget_all();                                          // of which it has nothing mapped any more: see next_image
+    say_job_is_over(next.link, next.rooms.empty() ? FrameType::over : FrameType::moved_on);
+    former_links_ += next.link.counters();
+    for (auto& [question, listed] : listed_) {
+        HomePid pid = listed.placed.pid;
+        link_.send(FrameType::proc_ask, question, ProcAsk{.pid = pid, .task = HomeTid(pid.value),
+                                                          .file = static_cast<uint8_t>(ProcFile::stat), .data = {}});
+    }
+}
+
+// ---- afterwards ----
+
+// A call that its guest has left behind when it moved, or would have, and makes again: it is being made, or is over. True: that was
+// it.
+bool Job::is_made_already(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
+    auto same = [&](uint32_t nr, const CallArgs& args) { return nr == head.nr && args == head.args; };
+    if (t.late_reply && !t.process->homecoming && same(t.late_reply->nr, t.late_reply->args)) {
+        auto late = *std::exchange(t.late_reply, std::nullopt);
+        if (late.restart) return false;                            // it has brought nothing
+        begin_reply(from).raw(late.body.data(), late.body.size());
+        send_reply(from);
+        return true;
+    }
+    if (!t.active_for_guest() || !t.active->made_again) return false;
+    if (same(t.active->call.nr, t.active->call.guest)) {
+        t.active->from = from;
+        t.active->made_again = false;
+    } else if (may_keep(body.size())) {                            // a handler's: natively its signal would have ended that one
+        t.waiting.emplace(from, Bytes(body.begin(), body.end()));
+        t.asked_to_leave_call = true;
+        interrupt(t);
+    }
+    return true;
+}
+
+}  // namespace omx

@@ -1,0 +1,61 @@
+// A process that comes home: what the kernel keeps for it besides memory and threads.
+#include <sys/mman.h>
+#include <sys/syscall.h>
+
+#include <csignal>
+
+#include "loader/os/task_status.h"
+#include "supervisor/job.h"
+#include "supervisor/calls/key_ops.h"
+
+namespace omx {
+
+namespace {
+using Ops = std::vector<SlotOp>;
+constexpr uint32_t kMseal = 462;                                 // Linux 6.10
+}  // namespace
+
+// Whatever this kernel doesn't know, or this process may not do here, is left out: none of it changes what memory holds.
+void Job::plan_traits(Process& p) {
+    auto& h = *p.homecoming;
+    if (has_protection_keys()) {                                   // also if it has none: its deputy has those that it left with
+        plan_ops(h, key_ops(giving_regions_their_keys(*h.image), 0));
+        plan_ops(h, key_ops(giving_back_other_keys(*h.image)));
+    }
+    Ops ops;
+    for (auto& g : h.image->regions) {
+        if (g.kind == RegionKind::vdso) continue;
+        uint64_t bytes = g.end - g.start;
+        for (auto [bit, advice] : kAdvice)
+            if (g.traits & bit) ops.push_back(op(SYS_madvise, {g.start, bytes, advice}, OMX_OP_MAY_FAIL));
+        uint64_t how = g.traits & trait::locked_on_fault ? MLOCK_ONFAULT : 0;
+        if (g.traits & trait::locked) ops.push_back(op(SYS_mlock2, {g.start, bytes, how}, OMX_OP_MAY_FAIL));
+    }
+    // What is mapped for a moment by the deputy itself is locked, too.
+    if (uint64_t future = h.image->locks_future & (MCL_FUTURE | MCL_ONFAULT); future & MCL_FUTURE)
+        ops.push_back(op(SYS_mlockall, {future}, OMX_OP_MAY_FAIL));
+    // Behind everything else: no mapping of it can be changed from then on.
+    for (auto& g : h.image->regions)
+        if (g.traits & trait::sealed) ops.push_back(op(kMseal, {g.start, g.end - g.start, 0}, OMX_OP_MAY_FAIL));
+    plan_ops(h, std::move(ops));
+}
+
+// A handler that is for one signal only (SA_RESETHAND) has been used up on the node, where its signal came.
+void Job::plan_actions(Process& p) {
+    auto& h = *p.homecoming;
+    auto& lead = *thread(h.lead);
+    uint64_t used_up = TaskStatus(h.lead).mask("SigCgt") & ~h.image->handled & ~(uint64_t{1} << (SIGTRAP - 1));
+    for (uint64_t signal = 1; signal <= 64; signal++) {
+        if (!(used_up >> (signal - 1) & 1)) continue;
+        constexpr uint64_t mask_bytes = sizeof(SignalAction::mask);
+        h.work.push_back([&lead, signal] { return Ops{op(SYS_rt_sigaction, {signal, 0, own_place(lead), mask_bytes})}; });
+        h.work.push_back([&lead, signal] {
+            SignalAction action;
+            std::memcpy(&action, in_slot(lead, own_place(lead), sizeof action), sizeof action);
+            action.handler = 0;
+            return Ops{op(SYS_rt_sigaction, {signal, own_data(lead, &action, sizeof action), 0, mask_bytes})};
+        });
+    }
+}
+
+}  // namespace omx

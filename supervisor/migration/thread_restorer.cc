@@ -1,0 +1,332 @@
+// The threads of a process that has come home: each leaves the blob for its own registers, one that is in a call when
+// that is over. What only a thread itself can set is set by operations in its slot, the rest at the stop behind them.
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/ptrace.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/image/thread_state.h"
+#include "remote/process/guest_process_memory.h"
+#include "remote/masks.h"
+#include "supervisor/job.h"
+
+namespace omx {
+
+using namespace std::chrono;
+
+namespace {
+constexpr size_t kSignalsPerPost = 16;
+using Ops = std::vector<SlotOp>;
+using Step = Homecoming::Step;
+
+// Of a process that has closed itself again: by what was opened before.
+class OpenedMemory : public GuestMemory {
+public:
+    explicit OpenedMemory(int fd) : fd_(fd) {}
+    size_t read(GuestAddr from, std::span<std::byte> out) override {
+        return moved(pread(fd_, out.data(), out.size(), static_cast<off_t>(from.value)));
+    }
+    size_t write(GuestAddr to, View in) override {
+        return moved(pwrite(fd_, in.data(), in.size(), static_cast<off_t>(to.value)));
+    }
+    size_t writable(GuestAddr, size_t bytes) override { return bytes; }
+
+private:
+    static size_t moved(ssize_t n) { return n > 0 ? static_cast<size_t>(n) : 0; }
+    int fd_;
+};
+
+// The memory of a process that has come home, for what its calls still bring.
+std::unique_ptr<GuestMemory> memory_of(const DeputyThread& t) {
+    if (auto& opened = t.process->homecoming->memory) return std::make_unique<OpenedMemory>(opened.get());
+    auto memory = std::make_unique<ProcessMemory>();
+    memory->through(t.tid);
+    return memory;
+}
+}  // namespace
+
+// A deputy thread of such a process has done what it was posted: a call that goes on here while its thread is on the
+// way, or operations of ours.
+void Job::collect_at_home(Thread& t) {
+    auto& p = *t.process;
+    auto& h = *p.homecoming;
+    if (t.active->in_vain) return finish_clone_if_ready(t);
+    bool ours = !t.active_for_guest();
+    if (ours) t.active.reset();
+    else keep_result(t);
+    if (h.step == Step::threads) return go_back(t);
+    if (h.step == Step::announced) return make_room(p);
+    if (h.step == Step::staying) return stay_there(p);
+    if (!ours || t.tid != h.lead) return;
+    if (h.step == Step::mapping) return lead_done(p);
+    if (h.step == Step::filling && h.all_here && !p.kill_sent) go_on_when_due(p);
+}
+
+// What a call has brought, as the node would have got it: its thread is free for other work, and the memory for it may
+// not be here yet.
+void Job::keep_result(Thread& t) {
+    auto active = std::move(*t.active);
+    t.active.reset();
+    t.held_reply.reset();
+    // What was asked of the node about another process's memory is read anew, at home.
+    keep_result(t, active, active.proc ? ReplyHead{-EINTR, 513} : head_of(t, active));
+}
+
+void Job::keep_result(Thread& t, const ActiveCall& active, const ReplyHead& head) {
+    auto& kept = t.late_reply.emplace();
+    kept.id = active.from.id;
+    kept.nr = active.call.nr;
+    kept.args = active.call.guest;
+    kept.time_left = time_left_of(active);
+    kept.made_again = active.made_again;
+    Writer w(kept.body);
+    kept.restart = head.restart;
+    encode_reply(active.call, head, w);
+}
+
+// What the call of a thread has brought goes where it belongs, and its registers say so.
+void Job::finish_call_at_home(Thread& t, ThreadState& s) {
+    auto late = *std::exchange(t.late_reply, std::nullopt);
+    bool in_front = late.made_again && s.regs.orig_rax == late.nr && call_arguments(s.regs) == late.args &&
+                    begins_again(-static_cast<int64_t>(s.regs.rax));
+    if (s.call == 0 && !in_front) return;      // its answer has reached the node
+    auto applied = apply_reply(View(late.body), late.nr, {}, *memory_of(t));
+    OMX_CHECK(applied, "applying a reply of our own");
+    auto head = applied->head;
+    // 516 would make this kernel resume the call with the deputy's arguments: 514 begins it anew with the guest's.
+    auto restart = head.restart == 516 ? 514 : head.restart;
+    s.regs.rax = static_cast<uint64_t>(restart ? -int64_t{restart} : head.result);
+    if (!restart) s.regs.orig_rax = ~uint64_t{0};
+    if (late.time_left) (late.time_left->argument == 2 ? s.regs.rdx : s.regs.r10) = late.time_left->value;
+}
+
+// Time goes on while memory travels. By the clock that the program has seen, which may be a little ahead of ours: else it
+// would find that it has slept too little.
+void Job::note_sleeps(Process& p) {
+    constexpr auto kMostAhead = seconds(1);
+    auto now = steady_clock::now();
+    steady_clock::time_point shown{nanoseconds(p.homecoming->monotonic)};
+    auto since = shown > now && shown < now + kMostAhead ? shown : now;
+    for (auto& s : p.homecoming->image->threads)
+        if (auto t = thread(s.tid); s.sleep_ns && t && t->process == &p) t->sleeps_until = since + nanoseconds(s.sleep_ns);
+}
+
+namespace {
+// Whether a signal is put back for the whole process. There a real-time signal would be behind later ones that wait already; but a
+// thread that libc has made block everything may be about to end, and would take along what has met its deputy, which didn't know.
+// It is sent to the thread's own number: the kernel lets nobody claim another sender for any other (do_rt_sigqueueinfo() in its signal.c).
+bool for_all(const DeputyThread& t, const PendingSignal& signal) {
+    if (signal.info.si_signo >= kFirstRealTime && t.process->threads.size() == 1) return false;
+    if (signal.tid == HomeTid()) return t.tid.value == t.process->pid.value;
+    bool is_its_own = signal.info.si_code == SI_TKILL || signal.info.si_signo == kFirstRealTime;      // of glibc's thread for timers
+    return !is_its_own && is_a_librarys(t.process->homecoming->state_of(t.tid)->blocked);
+}
+
+// Whether it is this thread that puts a signal back which has come on the way. One for the process is also for whoever can take it,
+// who then has it for himself: the main thread may sleep on for long. But SIGTRAP isn't taken off the list (put_traps_back), and
+// must not come twice.
+bool queues(const DeputyThread& t, const PendingSignal& signal) {
+    if (signal.tid != HomeTid()) return signal.tid == t.tid;
+    auto& h = *t.process->homecoming;
+    bool alone = t.tid == h.lead && !h.state_of(HomeTid(t.process->pid.value));
+    bool can_take = !(h.state_of(t.tid)->blocked & bit(signal.info.si_signo));
+    return t.tid.value == t.process->pid.value || alone || (can_take && signal.info.si_signo != SIGTRAP);
+}
+}  // namespace
+
+// What is left of a sleep is begun by the thread itself, with everything blocked, and interrupted at once: then it has what its
+// kernel needs to go on with it (restart_syscall(2)). False: see make_call.
+bool Job::takes_up_sleep(Thread& t, ThreadState& s) {
+    auto until = std::exchange(t.sleeps_until, std::nullopt);
+    auto call = tracee::syscall_offset_in_vdso();
+    if (!until || !call) return true;
+    auto begun = s.regs;
+    auto left = std::max<nanoseconds>(*until - steady_clock::now(), nanoseconds(1));
+    timespec time{.tv_sec = left / seconds(1), .tv_nsec = (left % seconds(1)).count()};
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs)) return false;
+    regs.rip = t.process->homecoming->vdso_at + *call;
+    regs.rax = SYS_clock_nanosleep, regs.orig_rax = ~uint64_t{0};
+    regs.rdi = CLOCK_MONOTONIC, regs.rsi = 0, regs.rdx = own_data(t, &time, sizeof time), regs.r10 = s.sleep_rest;
+    tracee::set_registers(t.tid, regs);
+    if (!reach_call_stop(t.tid) || !stop_where_calls_restart(t.tid) || !tracee::registers(t.tid, regs)) return false;
+    s.regs.rax = regs.rax;
+    if (regs.rax == 0) s.regs.orig_rax = ~uint64_t{0};             // it is over
+    else t.sleeps_here = {begun.rsp, begun.rip, begun.orig_rax, *until};
+    return true;
+}
+
+// An idle thread of the deputy becomes the process's own again: what only it can set is set by operations, the rest at
+// the stop behind them (leave_blob).
+void Job::go_back(Thread& t) {
+    auto& p = *t.process;
+    auto& h = *p.homecoming;
+    t.waiting.reset();  // a call that hadn't begun begins anew by itself
+    auto& s = *h.state_of(t.tid);
+    if (t.late_reply) finish_call_at_home(t, s);
+    t.new_mask.reset();
+    if (t.tid == h.lead) start_cpu_timers_again(t, *h.image);
+    if (!t.told.waiting.empty()) return run_waiting(t);            // and then here again
+    struct {
+        uint64_t all = ~(uint64_t{1} << (SIGTRAP - 1));  // an int3 ends the operations: see mend_trap
+        stack_t stack{};
+        siginfo_t signals[kSignalsPerPost];
+    } data;
+    data.stack.ss_sp = reinterpret_cast<void*>(s.altstack_sp);
+    data.stack.ss_size = s.altstack_size;
+    data.stack.ss_flags = s.altstack_flags;
+    auto place = [at = own_place(t)](size_t offset) { return at + offset; };
+    Ops ops{op(SYS_rt_sigprocmask, {SIG_SETMASK, place(offsetof(decltype(data), all)), 0, 8})};
+    size_t signals = 0;
+    auto queue = [&](std::vector<PendingSignal>& from) {
+        std::erase_if(from, [&](auto& signal) {
+            if (!queues(t, signal) || signals == kSignalsPerPost || signal.info.si_signo == SIGTRAP) return false;
+            data.signals[signals] = signal.info;
+            auto info = place(offsetof(decltype(data), signals) + signals++ * sizeof(siginfo_t));
+            auto number = static_cast<uint64_t>(signal.info.si_signo);
+            auto pid = static_cast<uint64_t>(p.pid.value), tid = static_cast<uint64_t>(t.tid.value);
+            ops.push_back(for_all(t, signal) ? op(SYS_rt_sigqueueinfo, {tid, number, info})
+                                              : op(SYS_rt_tgsigqueueinfo, {pid, tid, number, info}));
+            if (!for_all(t, signal) && number >= kFirstRealTime) t.put_back[signal.info.si_signo]++;
+            return true;
+        });
+    };
+    queue(h.image->pending);
+    queue(h.signals);
+    if (signals < kSignalsPerPost) {  // else once more, and these then
+        ops.push_back(op(SYS_sigaltstack, {place(offsetof(decltype(data), stack)), 0}));
+        ops.push_back(op(SYS_set_tid_address, {s.clear_child_tid}));
+        if (s.robust_list) ops.push_back(op(SYS_set_robust_list, {s.robust_list, s.robust_list_size}));
+        if (h.opened && t.tid == h.lead) ops.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 0}));
+        if (s.rseq) ops.push_back(op(SYS_rseq, {s.rseq, s.rseq_size, 0, s.rseq_signature}));
+        t.going_home = true;
+    }
+    own_data(t, &data, sizeof data);
+    post_ours(t, ops);
+}
+
+// Between being posted its last operations, the first of which blocks everything, and making them it may have met more.
+bool Job::met_signals(const Thread& t) {
+    auto met = [&](auto& signal) { return signal.tid == t.tid && signal.info.si_signo != SIGTRAP; };
+    return std::ranges::any_of(t.process->homecoming->signals, met);
+}
+
+// The deputy's operations end by an int3, so that they don't block SIGTRAP, which would come at once and not wait for the
+// program. So those that are pending are put back by calls of its own when everything is blocked. False: see make_call.
+bool Job::put_traps_back(Thread& t) {
+    auto& h = *t.process->homecoming;
+    auto offset = tracee::syscall_offset_in_vdso();
+    for (auto from : {&h.image->pending, &h.signals})
+        for (auto& signal : *from) {
+            user_regs_struct regs;
+            if (!queues(t, signal) || signal.info.si_signo != SIGTRAP || !offset || !tracee::registers(t.tid, regs)) continue;
+            auto info = own_data(t, &signal.info, sizeof signal.info);
+            auto pid = static_cast<uint64_t>(t.process->pid.value), tid = static_cast<uint64_t>(t.tid.value);
+            regs.rip = h.vdso_at + *offset, regs.orig_rax = ~uint64_t{0};
+            regs.rdi = tid, regs.rsi = SIGTRAP, regs.rdx = info, regs.rax = SYS_rt_sigqueueinfo;
+            if (!for_all(t, signal))
+                regs.rdi = pid, regs.rsi = tid, regs.rdx = SIGTRAP, regs.r10 = info, regs.rax = SYS_rt_tgsigqueueinfo;
+            if (!make_call(t.tid, regs)) return false;
+        }
+    return true;
+}
+
+// Real-time signals that have come back from the node are older than those of their kind that were waiting here: these are taken, and
+// queued once more. False: see make_call.
+bool Job::put_signals_in_order(Thread& t) {
+    auto offset = tracee::syscall_offset_in_vdso();
+    user_regs_struct regs;
+    if (t.put_back.empty() || !offset || !tracee::registers(t.tid, regs)) return true;
+    regs.rip = t.process->homecoming->vdso_at + *offset, regs.orig_rax = ~uint64_t{0};
+    auto queued = queued_signals(t.tid, SignalQueue::of_thread);
+    for (auto [signal, older] : std::exchange(t.put_back, {})) {
+        struct Asked { uint64_t set; timespec no_time; } asked{bit(signal), {}};
+        auto take = regs, queue = regs;
+        take.rax = SYS_rt_sigtimedwait, take.rdi = own_data(t, &asked, sizeof asked), take.rsi = take.rdi + sizeof asked;
+        take.rdx = take.rdi + offsetof(Asked, no_time), take.r10 = sizeof asked.set;
+        queue.rax = SYS_rt_tgsigqueueinfo, queue.rdi = static_cast<uint64_t>(t.process->pid.value);
+        queue.rsi = static_cast<uint64_t>(t.tid.value), queue.rdx = static_cast<uint64_t>(signal), queue.r10 = take.rsi;
+        for (auto later = std::ranges::count(queued, signal, &siginfo_t::si_signo) - older; later > 0; later--)
+            if (!make_call(t.tid, take) || !make_call(t.tid, queue)) return false;
+    }
+    return true;
+}
+
+// From a stop at a call's end to one where the kernel looks at signals: only there it restarts what was interrupted. Everything is
+// blocked. Gives its wait status; nullopt: it has stopped for something else, or ended, and that has been seen to.
+std::optional<int> Job::stop_where_calls_restart(HomeTid tid) {
+    int status = 0;
+    if (!tracee::interrupt(tid) || !tracee::resume(tid)) return std::nullopt;
+    bool stops = tracee::wait_stop(tid, status);
+    for (; stops && tracee::event_of(status) == 0 && WSTOPSIG(status) == SIGSTOP;
+         stops = tracee::wait_stop(tid, status))
+        tracee::interrupt(tid), tracee::resume(tid, SIGSTOP);  // which nothing blocks: its registers come first
+    if (!stops) return on_thread_ended(tid, status), std::nullopt;
+    if (tracee::event_of(status) != PTRACE_EVENT_STOP) return on_stop(tid, status), std::nullopt;
+    return status;
+}
+
+// At the stop behind its last operations: everything else of the thread is set here, and it goes on as itself.
+void Job::leave_blob(Thread& t) {
+    auto& p = *t.process;
+    auto& h = *p.homecoming;
+    auto& s = *h.state_of(t.tid);
+    t.active.reset();
+    t.state = Thread::State::home;
+    bool last = std::ranges::all_of(p.threads, [](auto& other) {
+        return other.second->state == Thread::State::home || other.second->state == Thread::State::ended;
+    });
+    auto tid = t.tid;
+    if (!h.runs_since) h.runs_since = steady_clock::now();
+    tracee::set_signal_mask(tid, ~uint64_t{0});
+    if (!put_traps_back(t) || !put_signals_in_order(t) || !takes_up_sleep(t, s)) return;
+    // Its other threads run already: one may execute another program at any moment, or end the process.
+    if (last && !take_blob_away(t)) return;
+    auto status = stop_where_calls_restart(tid);
+    if (!status) return;
+    write_thread(t.tid, s);
+    t.interrupted_at = {s.regs.rip, s.regs.rax, s.regs.orig_rax};
+    auto dies = h.dies;
+    auto deadly = h.deadly;
+    tracee::die_with_supervisor(t.tid, false);
+    bool debugs = h.call == "ptrace", now = debugs || h.call == "seccomp";
+    auto regs = s.regs;
+    if (now && p.borrowed) give_back(p, tid);
+    bool goes_free = now || ((asked_to_end_ || p.to_be_let_go) && !p.borrowed);
+    if (last) {
+        tell_how_far(p.pid, h.bytes, h.stood_still());
+        p.homecoming.reset();
+        p.slots.reset();
+        kept_.forget(p.pid);
+        if (std::ranges::none_of(processes_, [](auto& other) { return other.second->homecoming != nullptr; }))
+            shared_memory_.clear();
+    }
+    if (dies.value) return last ? go_on_at_home(p, dies) : void();
+    if (deadly && last) p.dumps_for = deadly->signal;
+    if (deadly) return last ? go_on_at_home(p, deadly->tid, deadly->signal) : void();
+    if (!goes_free) return on_event_stop(tid, *status);  // it goes on, unless its whole process has been stopped
+    if (debugs && waits_to_debug(t, regs)) return;
+    let_go(t);
+}
+
+// By calls of the thread that is the last in it, from the vDSO. False: see make_call.
+bool Job::take_blob_away(Thread& t) {
+    auto offset = tracee::syscall_offset_in_vdso();
+    auto tid = t.tid;
+    auto vdso = t.process->homecoming->vdso_at;
+    if (!offset) return true;
+    constexpr std::pair<uint64_t, uint64_t> places[] = {
+        {OMX_BIG_BASE, OMX_BIG_SPAN}, {OMX_SLOTS_BASE, OMX_SLOTS_SPAN}, {OMX_BLOB_BASE, OMX_BLOB_BYTES}};
+    for (auto [at, bytes] : places) {
+        user_regs_struct regs;
+        if (!tracee::registers(tid, regs)) return false;
+        regs.rip = vdso + *offset;
+        regs.rax = SYS_munmap, regs.rdi = at, regs.rsi = bytes, regs.orig_rax = ~uint64_t{0};
+        if (!make_call(tid, regs)) return false;
+    }
+    return true;
+}
+
+}  // namespace omx

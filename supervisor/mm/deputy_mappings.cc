@@ -1,0 +1,93 @@
+// What home has a word in of a guest's memory: whether it may be locked, and mappings of files.
+#include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/sysmacros.h>
+#include <sys/vfs.h>
+
+#include <algorithm>
+
+#include "supervisor/job.h"
+#include "supervisor/process/outsiders.h"
+
+namespace omx {
+
+// The memory is the node's, the right to lock it the process's here, whatever it has lowered or given up by now.
+void Job::say_what_it_may_lock(Thread& t, const CallHead& head, const CallOrigin& from) {
+    auto dir = ProcDir::open(HomePid(t.tid.value));
+    auto bytes = dir ? lockable_bytes(*dir) : std::unexpected(dir.error());
+    if (!bytes) return answer_without_deputy(head, from, {.result = -EAGAIN});
+    t.active = ActiveCall{.from = from, .since = std::chrono::steady_clock::now()};
+    t.active->call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
+    if (setup_.trace_file) t.active->text = fmt::format("{}(…)", call_name(head.nr));
+    reply(t, {0, 0}, std::as_bytes(std::span(&*bytes, 1)), "supervisor");
+}
+
+// The deputy tries the mapping and undoes it, so that every error is the kernel's own; the node gets the file's key. One
+// that has closed itself to us (PR_SET_DUMPABLE, 0) has to be `opened` for as long as we take the file from it.
+void Job::start_mmap(Thread& t, const CallHead& head, const CallOrigin& from, bool opened) {
+    ActiveCall active{.from = from, .opened = opened, .since = std::chrono::steady_clock::now()};
+    active.call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
+    if (setup_.trace_file)
+        active.text = fmt::format("mmap({:#x}, {}, {}, {:#x}, {}, {:#x})", head.args[0], head.args[1], head.args[2],
+                                  head.args[3], static_cast<int>(head.args[4]), head.args[5]);
+    constexpr uint64_t place_flags = MAP_FIXED | MAP_FIXED_NOREPLACE | MAP_POPULATE | MAP_LOCKED | MAP_GROWSDOWN;
+    std::vector<SlotOp> ops;
+    if (opened) ops.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 1}));
+    active.guest_op = static_cast<unsigned>(ops.size());
+    ops.push_back(op(SYS_mmap,
+                     {0, head.args[1], head.args[2], head.args[3] & ~place_flags, head.args[4], head.args[5]},
+                     OMX_OP_STOP_ON_ERROR));
+    ops.push_back(op(SYS_munmap, {0, head.args[1]}, OMX_OP_RESULT_AS_ARG0));
+    t.active = std::move(active);
+    post(t, ops, false);
+    if (wait_inline(t, 300)) collect(t);
+}
+
+// A copy may stand for the file only where nobody can change it unseen: by this descriptor or as another user (F25).
+bool Job::is_steady(int file) {
+    struct stat st;
+    return fstat(file, &st) == 0 && S_ISREG(st.st_mode) && st.st_uid == 0 && !(st.st_mode & (S_IWGRP | S_IWOTH)) &&
+           (fcntl(file, F_GETFL) & O_ACCMODE) == O_RDONLY && !somebody_has_it_to_write(file);
+}
+
+void Job::finish_mmap(Thread& t, const ReplyHead& head) {
+    bool opened = t.active->opened;
+    answer_mmap(t, head);
+    if (!opened || t.state != Thread::State::idle || t.active) return;
+    bool needed = std::ranges::any_of(t.process->threads,
+                                      [](auto& other) { return other.second->active && other.second->active->opened; });
+    if (!needed) post_ours(t, {op(SYS_prctl, {PR_SET_DUMPABLE, 0})});
+}
+
+void Job::answer_mmap(Thread& t, const ReplyHead& head) {
+    if (head.result < 0 && head.result > -4096) return reply(t, head);
+    auto args = t.active->call.guest;
+    constexpr std::string_view kHuge = "huge pages are reserved at home, the node may have none";
+    if (args[3] & MAP_ANONYMOUS) return reply(t, {0, kComeHome}, std::as_bytes(std::span(kHuge)));
+    auto number = static_cast<int>(args[4]);
+    auto file = borrow_descriptor(t, number);
+    if (!file && file.error().code == EPERM) {
+        if (t.active->opened) return reply(t, {-EAGAIN, 0});  // it closes itself again and again
+        return start_mmap(t, {.tid = t.tid, .nr = SYS_mmap, .args = args}, CallOrigin(t.active->from), true);
+    }
+    if (!file) return reply(t, {-EBADF, 0});  // closed meanwhile by another thread
+    struct stat st {};
+    struct statfs fs;                                  // asked only where its pages may be: a file server would be, too
+    bool zeroes = fstat(file->get(), &st) == 0 && S_ISCHR(st.st_mode) && st.st_rdev == makedev(1, 5);
+    if (st.st_blksize > (1 << 20) && fstatfs(file->get(), &fs) == 0 && fs.f_type == HUGETLBFS_MAGIC)
+        return reply(t, {0, kComeHome}, std::as_bytes(std::span(kHuge)));
+    if (zeroes) return answer_with_zeroes(t, SharedFiles::may_write(file->get()));
+    if ((args[3] & MAP_SHARED) && !is_steady(file->get())) return share_file(t, std::move(*file));
+    auto key = register_file(*t.process, std::move(*file));
+    if (key && args[5] >= key->bytes) key = fail("what it maps is behind the end of a file that may grow");
+    if (!key) return reply(t, {0, kComeHome}, std::as_bytes(std::span(key.error().what)));
+    if (args[3] & MAP_SHARED) kept_.watch(t.process->pid, *key);
+    Bytes attachment = encode_frame(*key);
+    reply(t, {0, 0}, View(attachment));
+}
+
+}  // namespace omx

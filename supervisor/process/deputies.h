@@ -1,0 +1,267 @@
+// The job's processes and threads at home, as the supervisor keeps them. Plain records: what happens to them is in
+// job_*.cc, one file per kind of event.
+#pragma once
+#include "loader/vdso/leave_vdsos.h"
+#include "loader/dump/proc_view.h"
+#include "protocol/syscalls/marshal.h"
+#include "supervisor/base/colleagues.h"
+#include "supervisor/process/departure.h"
+#include "supervisor/process/homecoming.h"
+#include "supervisor/calls/interrupted_calls.h"
+#include "supervisor/calls/long_writes.h"
+#include "supervisor/process/new_program.h"
+#include "supervisor/process/next_node.h"
+#include "supervisor/calls/slots.h"
+#include "supervisor/calls/told_calls.h"
+#include <sys/stat.h>
+#include <sys/user.h>
+#include <array>
+#include <chrono>
+#include <sys/resource.h>
+#include <map>
+#include <memory>
+#include <optional>
+#include <unordered_map>
+
+namespace omx {
+
+struct DeputyProcess;
+
+// Where a call came from and its answer goes.
+struct CallOrigin {
+    uint64_t id = 0;         // of the frame
+    uint64_t lane = 0;       // over which it came; 0: the link
+    bool ours() const { return id == 0 && lane == 0; }  // nobody waits for a reply
+};
+
+// A directory that is walked through: see job_entries.cc.
+struct ListedDirectory {
+    uint64_t device = 0, inode = 0;
+    Bytes names;                             // as getdents64 gives them
+    size_t next = 0;                         // of which facts haven't been sent
+    size_t last = 0;                         // that home was asked for
+    unsigned at_once = 0;                    // so many the last time
+    bool is(const struct stat& s) const { return s.st_dev == device && s.st_ino == inode; }
+};
+
+// It reads or writes a file of /proc about a process that is away; the node has been asked (job_proc.cc).
+struct ProcCall {
+    uint64_t id = 0;                         // of that question
+    ProcPath path;
+    std::optional<uint64_t> offset;          // said by the call; else the file's own is used, and moved
+    bool write = false;
+    UniqueFd file;                           // a copy of the deputy's
+    std::unique_ptr<Arena> arena;            // where the call's buffers are meanwhile
+};
+
+// A call in flight: from its frame to its reply.
+struct ActiveCall {
+    CallOrigin from;
+    HomeCall call;
+    std::unique_ptr<SlotArena> arena;
+    PagePipe* pages = nullptr;               // hold what was read, in the place of its buffer
+    std::optional<ProcCall> proc;            // no deputy is at it, but the node
+    unsigned guest_op = 0;                   // index of the guest's call among the slot's operations
+    uint16_t restart = 0;                    // see ReplyHead
+    uint16_t woken = 0;                      // by what ends nothing: how its kernel means to make it again
+    bool opened = false;                     // mmap: the process was closed (PR_SET_DUMPABLE, 0), and will be again
+    std::string only_home;                   // shmat: why what it attaches can't be on the node; see job_segments.cc
+    // clone of a thread: the slot it will use. The reply waits until the new task stands ready.
+    std::optional<unsigned> child_slot;
+    bool made_untraced = false;              // that task: see take_on_thread
+    uint64_t written = 0;                    // by a write that was woken in the middle: see long_writes.h
+    bool made_again = false;                 // its guest will, which has moved or stayed, and have this one's answer
+    bool in_vain = false;                    // the node doesn't want that thread any more
+    bool has_made = false;                   // clone of a process: the child is there
+    std::chrono::steady_clock::time_point since;
+    std::optional<std::chrono::nanoseconds> given;     // to wait, if that is in memory and has been shortened
+    std::optional<std::chrono::steady_clock::time_point> over_at;     // it waits on at a socket: see waits_on_at_socket
+    std::string text;                        // for --trace
+};
+
+struct DeputyThread {
+    enum class State {
+        unborn,       // announced by its parent's clone, not stopped yet
+        preparing,    // between exec or fork and its first wait in the blob
+        idle,         // waits in the blob
+        calling,      // its slot is posted
+        home,         // runs its own code again, or still: see job_home.cc
+        resting,      // stands still there, to leave: see job_leaves.cc
+        ended,
+    };
+    HomeTid tid;
+    DeputyProcess* process = nullptr;
+    State state = State::unborn;
+    unsigned slot = 0;
+    std::optional<ActiveCall> active;
+    std::optional<std::pair<CallOrigin, Bytes>> waiting;  // a call that came before the thread was ready
+    HomeTid made_by;                                       // whose clone waits until it is ready
+    struct Made { uint64_t call = 0; HomeTid tid; };
+    std::array<Made, kMostThreadsAhead> last_made{};       // threads, by its own clones, the newest first
+    int32_t pidfd_of_child = -1;                           // that its last clone has opened
+    bool changes_descriptors = false;                      // what it was posted may: see KnownDescriptors
+    // It has been interrupted by us in the middle of a call, and makes it again at home: as it stood at that call's end.
+    struct { uint64_t rip = 0, rax = 0, orig_rax = 0; } interrupted_at;
+    bool sets_actions = false;                             // likewise: what its process does at signals
+    std::optional<ReplyHead> held_reply;                   // of a call that sent a signal: see answer_senders
+    std::optional<uint64_t> new_mask;                      // of its guest, to be set before the next call
+    ToldCalls told;                                        // by its guest, likewise: segments detached, libraries closed
+    bool trap_blocked = false;                             // SIGTRAP, by its guest: see mend_trap
+    std::vector<siginfo_t> faults;                         // blocked ones that an int3 has brought out: see put_faults_back
+    bool parked = false;                                   // not resumed behind a signal: see resume_behind
+    unsigned signals_met = 0;                              // by the call it is at
+    struct { uint32_t nr = 0; uint64_t first = 0; } waited;  // the last call that took its time, and its first argument
+    uint64_t blocked_for_call = 0;                         // signals that its guest doesn't block: the same
+    Scheduling scheduling;                                 // as the node was told
+    bool exit_expected = false;                            // its exit is of our making
+    bool stands = false;                                   // by job control, until SIGCONT
+    bool stops_when_ready = false;                         // by job control: asked then, the kernel tells us again
+    std::vector<SlotOp> forced;                            // to be run at its next stop, whatever it does now
+    bool to_stop = false;                                  // it has been interrupted, and has not stopped for it yet
+
+    // Of a call that has ended while its process comes home: the body that its reply would have had.
+    struct TimeLeft { unsigned argument; uint64_t value; };    // with which it begins anew
+    struct LateReply {
+        uint64_t id = 0;                                       // of the call
+        uint32_t nr = 0;
+        CallArgs args{};
+        uint16_t restart = 0;                                  // it has brought nothing, and begins anew: see ReplyHead
+        bool made_again = false;                               // see ActiveCall
+        Bytes body;
+        std::optional<TimeLeft> time_left;
+    };
+    std::optional<LateReply> late_reply;
+    struct Aside { ActiveCall call; SlotOp op; };
+    std::optional<Aside> aside;                            // a call that it has stepped out of, for other work
+    bool to_step_aside = false;                            // at its next stop
+    bool asked_to_leave_call = false;                      // at its next stop
+    std::map<int, ptrdiff_t> put_back;                     // how many of each real-time signal: see put_signals_in_order
+    bool going_home = false;                               // behind the operations at hand
+    std::optional<std::chrono::steady_clock::time_point> sleeps_until;     // of a sleep that began elsewhere
+    std::optional<SleepsHere> sleeps_here;
+    std::optional<Asleep> asleep;                          // when it was told to stop, to leave
+    std::optional<WaitsOn> waits_on;                       // at home, though it has been interrupted
+    std::optional<LongWrite> long_write;                   // likewise
+    // Its guest stands in front of a call that was interrupted here, and how that was to end. Signals that came
+    // meanwhile have met it there, and end it as soon as it is made again.
+    uint16_t interrupted = 0;
+    std::vector<siginfo_t> met_on_its_way;
+    bool stops_timers = false;                             // and is told what was left of them
+    bool asked = false;                                    // what only it can ask the kernel: see questions
+
+    bool active_for_guest() const { return active && !active->from.ours(); }
+};
+
+struct DeputyProcess {
+    HomePid pid;
+    std::string program;                      // for policy and stats
+    bool away = false;                        // a guest of it exists on the node
+    bool exec_in_progress = false;
+    // It waits behind its execve until its guest is gone, to go on at home: see job_let_go.cc.
+    std::optional<Judgement> staying;
+    std::optional<user_regs_struct> fresh;    // at its exec; it is watched for its first call
+    std::optional<NewProgram> handed;         // at its exec, by a colleague: it hasn't stopped here yet
+    std::optional<size_t> parent_at;          // its parent is a colleague's
+    CpuTimeUsed used;                         // on nodes, as of its last program's end there
+    bool keeps_its_node = false;              // its next program: see kKeepsItsNode
+    // Its image is on its way: calls that still come are of threads that the exec has ended, and get no answer.
+    bool image_on_its_way = false;
+    unsigned signals_on_their_way = 0;        // sent to the guest; the node hasn't yet said that it has them
+    std::chrono::steady_clock::time_point signalled_at;        // last, any thread of it: see was_woken_in_vain
+    bool ending = false;                      // exit or a fatal signal has been let through
+    bool guest_gone = false;
+    bool told_to_die = false;                 // its guest, by a signal that leaves a core: see may_leave_core
+    int dumps_for = 0;                        // such a signal, which it has been let go on with at home: see interrupt
+    bool kill_sent = false;
+    bool has_stub = false;              // the node has been told to expect it, and keeps a process for it until it arrives
+    bool stopped = false;                     // by job control: nothing is run for it (F5)
+    HomeTid unborn_of;                        // whose clone made it, until that one's guest is told: not yet on the node
+    bool identity_changed = false;            // its uid, capabilities or limits may differ from the supervisor's (F22)
+    bool raises_privileges = false;           // the file of its program does
+    bool identity_unsure = false;             // … by the call that it makes: to be looked at behind it
+    struct Actions { uint64_t ignored, handled; };
+    std::optional<Vdsos> vdsos;               // where they are, once somebody has asked while it is at home
+    std::optional<Actions> actions;           // by signal, if they are known: see actions_of
+    // Signals that are ignored since their handler has run (SA_RESETHAND). The deputy has it still: to set the default would discard
+    // one that is pending.
+    uint64_t used_up = 0;
+    std::optional<SignalAction> trap_action;  // its guest's for SIGTRAP, if not the default one
+    bool closed_to_us = false;                // a thread of it couldn't be traced later on: see take_on_thread
+    std::vector<ListedDirectory> listed;      // that it read last, over its lane; the last one first
+    std::optional<std::string> names_from;    // its working directory as the node has it: see Job::tell_of_names
+    bool shares_descriptors = false;          // its table is another process's as well: nothing is remembered of it
+    std::optional<rlimit> descriptor_limit;   // to be set again when its memfd has been made
+    std::unique_ptr<SlotMemory> slots;
+    UniqueFd pidfd;
+    std::unordered_map<HomeTid, std::unique_ptr<DeputyThread>> threads;
+    // Threads held at a fatal signal or at their exit until the node confirms that nothing of the guest runs.
+    struct Held { HomeTid tid; int signal; };
+    std::vector<Held> held;
+    std::optional<int> dies_of;               // a signal, when its guest is gone: one of those, or one that it couldn't come home for
+    std::optional<std::string> end_line;      // what it will say when the node has ended its guest
+    std::optional<std::string> last_words;    // with which it ends as soon as it is a deputy,
+    std::optional<int> last_status;           // or like its guest, which was quicker
+    std::optional<uint64_t> mask_after_exec;  // blocked while the blob is put in place
+    // A child of it that is being taken back, because the node could not make its half: see job_undo.cc.
+    struct Undo {
+        HomePid child;
+        HomeTid caller;
+        bool reaping = false;                              // the child has died; the caller's deputy is at work
+        std::vector<std::pair<HomeTid, int>> stopped;      // threads that must not see it end, and their stops
+    };
+    std::optional<Undo> undo;
+    HomePid undone_by;                        // it is that child
+    // It is wanted at home for good, and then not to be traced any more: see job_asked_home.cc.
+    bool wanted_home = false, to_be_let_go = false;
+    bool balanced = false;                    // the balancer places it; its children inherit that
+    bool settles = false;                     // … but to be the job's still: see residents.h
+    std::vector<LeftAsleep> left_asleep;      // of its threads that have been let go of
+    bool untraced_before = false;             // it has run so, and not left since: see is_in_handler_over
+    bool called_off = false;                  // who has asked for that wants it no more
+    // For people who ask where it is: since when, why, and how many calls have been made for it.
+    std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
+    std::string why;
+    uint64_t calls = 0;
+    uint32_t moves = 0;
+    struct { std::chrono::steady_clock::time_point at = std::chrono::steady_clock::now(); uint64_t calls = 0; } looked_at;
+    void is_now(bool away_now, std::string reason) {
+        away = away_now;
+        why = std::move(reason);
+        since = std::chrono::steady_clock::now();
+        actions.reset(), used_up = 0;
+        vdsos.reset();
+        names_from.reset();
+    }
+    std::unique_ptr<Homecoming> homecoming;
+    std::unique_ptr<ComingAhead> coming_ahead;
+    std::unique_ptr<Departure> departure;
+    std::vector<FormerNode> former_nodes;     // the last few
+    bool is_in_its_own_code() const { return !away && !homecoming && !departure; }
+    std::unique_ptr<Borrowed> borrowed;       // it is home, and its parent waits in a vfork on the node
+    std::vector<SlotOp> emptying;             // what is left to take away of its memory
+    std::optional<Precopy> still_watched;     // that: to stop watching takes long as long as it is there
+};
+
+// A thread that stands in front of its ptrace(2) until these have been let go of (job_debuggers.cc).
+struct Debugger {
+    HomeTid tid;
+    HomePid pid;
+    std::vector<HomePid> others;
+    std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
+};
+
+// job_signals.cc
+bool is_at_guests_own(const DeputyThread&, const user_regs_struct&);
+
+// job_timers.cc
+Result<std::vector<CpuTimerState>> cpu_timers_of(const DeputyProcess&);
+void start_cpu_timers_again(DeputyThread& lead, Image&);
+void stop_cpu_timers_again(DeputyThread& lead, const Homecoming&);
+
+// Where we have what lies at an address of a deputy's slot; null: not all of it lies there.
+std::byte* in_slot(DeputyThread&, uint64_t address, size_t bytes);
+// The address of the page of its slot that is ours; and of a copy of something in there.
+uint64_t own_place(const DeputyThread&);
+uint64_t own_data(DeputyThread&, const void*, size_t bytes, size_t offset = 0);
+
+}  // namespace omx

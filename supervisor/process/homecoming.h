@@ -1,0 +1,120 @@
+// A process on its way home, as the supervisor keeps it (job_home.cc).
+#pragma once
+#include <sys/mman.h>
+#include <sys/resource.h>
+
+#include <algorithm>
+#include <chrono>
+#include <memory>
+#include <optional>
+#include <unordered_map>
+
+#include "loader/image/image.h"
+#include "loader/pages/page_source.h"
+#include "loader/pages/precopy.h"
+#include "loader/pages/room_filler.h"
+#include "loader/pages/shared_parts.h"
+#include "protocol/transport/page_intake.h"
+#include "protocol/wire/reasons.h"
+#include "protocol/base/unique_fd.h"
+#include "supervisor/process/segments.h"
+#include "supervisor/calls/slots.h"
+
+namespace omx {
+
+// Memory that the child of a vfork has borrowed: what was in it when it came home (job_borrowed.cc).
+struct Borrowed {
+    std::vector<PageRange> ranges;
+    std::unordered_map<uint64_t, size_t> pages;  // address to hash
+};
+
+// Memory that processes share which are on their way home. Mapped here, too, until the last of them has it: else one that
+// is home already would seem to have it alone, and could leave with it.
+struct ComingMemory {
+    static constexpr size_t kShownBytes = 4096;
+    struct Unmap {
+        void operator()(void* p) const { munmap(p, kShownBytes); }
+    };
+    UniqueFd fd;
+    std::unique_ptr<void, Unmap> shown;
+};
+
+// It still runs on the node, and its memory comes (remote/migration/precopy.cc). Its deputy has mapped these.
+struct ComingAhead {
+    std::vector<Room> rooms;
+    RoomFiller filler;
+    bool made = false, told = false;     // its deputy has been asked for them; it has nothing more to do for them
+    bool fills = false;                  // the node waits for that to end
+    bool there = false;                  // and it knows all that is in them
+    std::string_view trouble{};          // why not all that has come has been written
+    MemoryBudget budget{};
+    uint64_t bytes = 0;
+};
+
+struct FileToHand {
+    uint32_t index;          // in the image
+    int fd;                  // of ours
+    bool for_readers;        // of what can't become writable
+};
+using FilesToHand = std::vector<FileToHand>;
+
+struct Homecoming {
+    enum class Step {
+        announced,  // its guest stands still; replies and signals stay here
+        mapping,    // a thread of the deputy makes room for its memory
+        filling,    // the pages come
+        staying,    // it can't come after all, and goes on on the node as soon as its calls here are over
+        parting,    // its guest ends, which has files mapped shared: natively nobody else would have them
+        threads,    // memory is whole, the node has nothing more: one thread after the other goes back to its own code
+    };
+    Step step = Step::announced;
+    std::string reason, call;
+    std::string stays;                   // why
+    HomeTid dies;                        // this thread, as soon as all are home; 0: they go on
+    // One that is home already has met a signal that ends the process, and it is in its core where all of them are.
+    struct Deadly { HomeTid tid; int signal; };
+    std::optional<Deadly> deadly;
+    Bytes body;                          // what the image's views point into
+    std::optional<Image> image;
+    std::vector<PendingSignal> signals;  // that came here meanwhile
+    HomeTid lead;                        // the thread that does it
+    Errands work;
+    std::vector<AddressRange> in_place;  // of its memory
+    std::optional<RoomFiller> filler;    // if none is, but some has been kept
+    std::vector<uint32_t> whole;         // files that can't be mapped here: their pages travel
+    UniqueFd memory;                     // /proc/PID/mem
+    std::vector<SharedPart> shared;      // where it has memory that it shares
+    std::unique_ptr<Borrowed> borrowed;  // none: it is its own
+    std::vector<CpuTimerState> timers_set;         // by its deputy
+    std::vector<Segments::Place> segments;         // System V's, as its deputy had them for it
+    bool opened = false;                 // it has closed itself to us (PR_SET_DUMPABLE, 0), and will be again
+    UniqueFd files_to;                   // over which the deputy gets descriptors
+    std::shared_ptr<PageIntake> intake;  // … and then pages
+    int own_descriptor = -1;             // its end of either
+    std::optional<rlimit> files_before;  // how many it may have open, which is raised for that
+    std::vector<UniqueFd> readers;       // of files that are mapped for reading only: such a mapping stays so
+    int64_t monotonic = 0;               // what its clock showed last: it goes on when ours shows that
+    bool all_here = false;               // its memory
+    std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
+    std::optional<std::chrono::steady_clock::time_point> runs_since;     // the first of its threads
+    uint64_t bytes = 0;                  // of its memory that have come
+    MemoryBudget budget;
+    uint64_t vdso_at = 0, vdso_was = 0;  // where the machine's own vDSO has gone, and from where
+
+    // Who had to come, for a call that only home can make, can't go on there; nor can one whose relatives are here with their
+    // memory.
+    bool may_stay() const {
+        if (reason == kMovesOn) return true;
+        auto with_others = [](auto& g) { return g.kind == RegionKind::shared_anonymous; };
+        return !dies.value && call.empty() && !borrowed && (!image || std::ranges::none_of(image->regions, with_others));
+    }
+    bool fill(uint64_t address, View) const;       // False: its memory can't be written there
+    std::chrono::nanoseconds stood_still() const { return runs_since.value_or(std::chrono::steady_clock::now()) - since; }
+    ThreadState* state_of(HomeTid tid) {
+        for (auto& t : image->threads)
+            if (t.tid == tid) return &t;
+        return nullptr;
+    }
+};
+
+}  // namespace omx

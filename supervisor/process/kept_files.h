@@ -1,0 +1,72 @@
+// The files that processes of the job have mapped on a node, kept open at home: a process that comes home maps them
+// again, whatever has become of their names. Natively a mapping keeps its file alive just so.
+//
+// That one is unmapped only the node's kernel hears. So the node is asked what a process still has, whenever that has mapped some more,
+// and while a big one that has been removed takes up room on its disk, or one that it had mapped shared has changed.
+#pragma once
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <unordered_map>
+#include <vector>
+
+#include "loader/procfs/maps.h"
+#include "protocol/wire/frames.h"
+#include "protocol/base/unique_fd.h"
+
+namespace omx {
+
+// What a descriptor of ours is open on, as the kernel calls it.
+std::string link_of_descriptor(int fd);
+
+class KeptFiles {
+public:
+    // `fd` is open on the file of that key. Without effect if it can't be opened once more for reading: an open file
+    // of the process's own must not live longer than natively (its locks, its right to write).
+    // Returns our own open file, which can be read without changing the file's access time.
+    std::weak_ptr<UniqueFd> keep(HomePid, const FileKey&, int fd);
+    // … and it is mapped shared, as a copy: it looked steady (Job::is_steady), but root may change it all the same.
+    void watch(HomePid, const FileKey&);
+    void inherit(HomePid parent, HomePid child);
+    void take_from(const KeptFiles& others, HomePid);
+    void forget(HomePid);
+    std::vector<int> of(HomePid) const;        // all of its
+    // -1: not kept.
+    int find(HomePid, const FileKey&) const;
+    // What the kernel calls it now, as in /proc/PID/maps. Empty: not kept.
+    std::string path_of(HomePid, uint64_t device, uint64_t inode) const;
+
+    bool has_many_new(HomePid) const;          // since the node was asked last
+    bool has_removed(HomePid) const;
+    bool has_changed(HomePid) const;           // one that is watched
+    void ask(HomePid, uint64_t question);
+    // The answer to that one. `is_on_its_way`: by handle, what the node is still about to map. Gives who has a stale copy
+    // mapped shared, once.
+    std::optional<HomePid> sweep(uint64_t question, std::span<const MapsEntry>, const std::function<bool(uint64_t)>& is_on_its_way);
+
+private:
+    using Identity = std::tuple<FileId, int64_t, int64_t, uint64_t>;
+    static Identity identity(const FileKey& k) { return {{k.device, k.inode}, k.mtime_ns, k.ctime_ns, k.bytes}; }
+    struct File {
+        std::shared_ptr<UniqueFd> fd;
+        uint64_t handle = 0;
+        bool missed = false;                   // in the last answer: its thread may not have had its turn yet
+        bool watched = false;
+    };
+    using Files = std::map<Identity, File>;
+    struct OfProcess {
+        std::shared_ptr<Files> files = std::make_shared<Files>();      // a forked child's are its parent's until either changes them
+        size_t were_mapped = 0, new_ones = 0;
+        uint64_t question = 0;
+        Files& own();
+    };
+    static bool is_stale(const Files::value_type&);
+    const Files& files_of(HomePid) const;
+    void forget_closed();
+
+    std::unordered_map<HomePid, OfProcess> of_;
+    std::map<FileId, std::weak_ptr<UniqueFd>> open_;
+};
+
+}  // namespace omx

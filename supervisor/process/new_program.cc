@@ -1,0 +1,137 @@
+#include "loader/os/dynamic_names.h"
+#include "loader/procfs/proc_files.h"
+#include "loader/os/task_status.h"
+#include "remote/process/guest_process_memory.h"
+#include "supervisor/process/new_program.h"
+
+#include <fcntl.h>
+#include <linux/capability.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cstring>
+
+#include "policy/programs.h"
+
+namespace omx {
+
+namespace {
+
+// ---- leak checkers ----
+
+// The runtime as a library, or its hooks and entry points, which show where it is linked in, stripped or not. A compiler has
+// a megabyte of names: one search, for what all signs have in common, is done with it in a fraction of a millisecond.
+bool names_leak_checker(std::string_view names) {
+    constexpr std::string_view signs[] = {"libasan.so", "liblsan.so",  "libclang_rt.asan",
+                                          "__lsan_init", "__asan_init", "__sanitizer_malloc_hook"};
+    constexpr std::string_view common = "san";
+    constexpr size_t before = 13, most = 40;         // of it in a sign; of both
+    for (size_t at = 0; at < names.size(); at++) {
+        auto found = static_cast<const char*>(memmem(names.data() + at, names.size() - at, common.data(), common.size()));
+        if (!found) return false;
+        at = static_cast<size_t>(found - names.data());
+        auto around = names.substr(at - std::min(at, before), most);
+        if (std::ranges::any_of(signs, [&](auto sign) { return around.find(sign) != around.npos; })) return true;
+    }
+    return false;
+}
+
+// ---- privileges ----
+
+// Empty: it can't be read, or is gone.
+std::string text_of(HomePid pid, const char* file) {
+    auto process = ProcDir::open(pid);
+    return process ? process->read_text(file).value_or("") : "";
+}
+
+std::string by_descriptor(int fd) { return fmt::format("/proc/self/fd/{}", fd); }
+
+// Would the kernel have given this process another user, group or capabilities, were it not traced? A wrong yes costs
+// only that the process stays at home.
+std::string raised_by(int executable, HomePid pid) {
+    constexpr mode_t setgid = S_ISGID | S_IXGRP;  // without the second it means something else
+    struct stat file;
+    struct statvfs mount;
+    if (fstat(executable, &file) != 0) return "";
+    bool capable = getxattr(by_descriptor(executable).c_str(), "security.capability", nullptr, 0) > 0;
+    if (!(file.st_mode & S_ISUID) && (file.st_mode & setgid) != setgid && !capable) return "";      // as nearly all
+    if (fstatvfs(executable, &mount) != 0 || (mount.f_flag & ST_NOSUID)) return "";
+    TaskStatus status(pid);
+    if (status.number("NoNewPrivs") == 1) return "";
+    if ((file.st_mode & S_ISUID) && file.st_uid != status.number("Uid")) return "setuid";
+    if ((file.st_mode & setgid) == setgid && file.st_gid != status.number("Gid")) return "setgid";
+    return capable ? "file capabilities" : "";
+}
+
+// Why no program of this process can leave; empty: nothing is in the way. A guest asks its node for its numbers and the
+// time, and the deputy's own calls must not meet a filter that was made for another program.
+std::string bound_to_home(HomePid pid) {
+    auto space = [](HomePid of, const char* name) {
+        struct stat facts;
+        return stat(fmt::format("/proc/{}/ns/{}", of.value, name).c_str(), &facts) == 0 ? facts.st_ino : 0;
+    };
+    static const std::array ours{std::pair("pid", space(HomePid(getpid()), "pid")), std::pair("time", space(HomePid(getpid()), "time"))};
+    for (auto& [name, number] : ours)
+        if (auto its = space(pid, name); its && number && its != number) return fmt::format("it is in a {} namespace of its own", name);
+    if (TaskStatus(pid).has_filter_of_its_own()) return "it has a filter for its system calls";
+    return {};
+}
+
+}  // namespace
+
+bool holds_leak_checker(int executable) { return among_dynamic_names(executable, names_leak_checker); }
+
+bool LeakCheckers::in(int executable) {
+    struct stat s;
+    if (fstat(executable, &s) != 0) return false;
+    Key key{s.st_dev, s.st_ino, s.st_size, s.st_ctim.tv_sec, s.st_ctim.tv_nsec};
+    if (auto it = known_.find(key); it != known_.end()) return it->second;
+    if (known_.size() >= kRemembered) known_.clear();
+    return known_[key] = holds_leak_checker(executable);
+}
+
+// Such a library may also come from outside the file.
+bool preloads_leak_checker(HomePid pid, AddressRange environment) {
+    constexpr uint64_t most = 8 << 20;                      // the kernel takes no more
+    constexpr std::string_view variable("\0LD_PRELOAD=", 12);
+    std::string text(1 + std::min(environment.end - std::min(environment.start, environment.end), most), '\0');
+    ProcessMemory memory;
+    memory.through(HomeTid(pid.value));
+    memory.read(GuestAddr(environment.start), std::as_writable_bytes(std::span(text)).subspan(1));
+    auto at = text.find(variable);
+    return at != text.npos && names_leak_checker(text.c_str() + at + variable.size());
+}
+
+std::string program_of(HomePid pid) {
+    char path[4096];
+    auto n = readlink(fmt::format("/proc/{}/exe", pid.value).c_str(), path, sizeof path);
+    if (n > 0) return {path, static_cast<size_t>(n)};
+    auto name = text_of(pid, "comm");
+    return name.substr(0, name.find('\n'));
+}
+
+Judgement judge_new_program(HomePid pid, bool privileged, LeakCheckers& leak_checkers, bool was_away) {
+    auto link = fmt::format("/proc/{}/exe", pid.value);
+    UniqueFd executable(open(link.c_str(), O_RDONLY | O_CLOEXEC));
+    // The kernel shuts everybody out of a process whose file its user may not read; that file may be setuid, too.
+    if (!executable && (errno == EACCES || errno == EPERM))
+        return {Hold::exec_again, "its file may be executed, but not be read"};
+    if (!executable) return {.raises_privileges = true};
+    auto how = raised_by(executable.get(), pid);
+    if (!privileged && !how.empty())
+        return {Hold::exec_again, fmt::format("it gets privileges ({}), which no traced process gets", how)};
+    if (traces_others(program_of(pid)))
+        return {Hold::let_go, "it traces others, which no traced process's children let it"};
+    if (leak_checkers.in(executable.get())) return {Hold::let_go, std::string(kLooksForLeaks)};
+    return {Hold::keep, was_away ? "" : bound_to_home(pid), !how.empty()};
+}
+
+bool may_trace_anybody() {
+    return TaskStatus(HomePid(getpid())).mask("CapEff") >> CAP_SYS_PTRACE & 1;
+}
+
+}  // namespace omx

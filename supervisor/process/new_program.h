@@ -1,0 +1,55 @@
+// A program that was just exec'ed, looked at from outside: whether being traced would change what it does.
+#pragma once
+#include <map>
+#include <string>
+#include <tuple>
+
+#include "protocol/base/result.h"
+#include "protocol/base/types.h"
+#include "protocol/base/unique_fd.h"
+
+namespace omx {
+
+// Says of executables whether they hold a leak checker (LeakSanitizer, AddressSanitizer), which refuses to work while
+// its process is traced. Remembers what it has read: a job executes the same few programs again and again.
+class LeakCheckers {
+public:
+    bool in(int executable);
+
+private:
+    using Key = std::tuple<uint64_t, uint64_t, int64_t, int64_t, int64_t>;  // device, inode, size, ctime
+    static constexpr size_t kRemembered = 4096;
+    std::map<Key, bool> known_;
+};
+
+// True if an ELF file's dynamic names are those of a program that holds one.
+bool holds_leak_checker(int executable);
+
+// The path of a process's executable; its name where that may not be read.
+std::string program_of(HomePid);
+
+// How a new program gets what being traced would take from it.
+enum class Hold {
+    keep,          // nothing is taken
+    let_go,        // it only has to be let go of
+    hand_over,     // nothing, but it begins on another node
+    exec_again,    // it has lost something by this exec already: it executes once more, with nobody tracing
+};
+
+inline constexpr std::string_view kLooksForLeaks = "it looks for leaks, which no traced process can";
+struct Judgement {
+    Hold hold = Hold::keep;
+    std::string reason;      // empty: it may leave
+    bool raises_privileges = false;          // its file gives it other rights than its user has: setuid, setgid, capabilities
+};
+
+// `privileged`: the supervisor may trace anybody, so that the kernel takes nothing from who it traces.
+// `was_away`: then it can't be bound to home, or it would have come home for that.
+Judgement judge_new_program(HomePid, bool privileged, LeakCheckers&, bool was_away);
+// A library of its environment's, which lies there. Likewise: then it is to be let go.
+bool preloads_leak_checker(HomePid, AddressRange environment);
+
+// Whether this process has CAP_SYS_PTRACE.
+bool may_trace_anybody();
+
+}  // namespace omx

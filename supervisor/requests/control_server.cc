@@ -1,0 +1,242 @@
+// What people ask a running job for: where its processes are, and to have one back (control.h is the door).
+#include <sys/syscall.h>
+
+#include "loader/procfs/proc_files.h"
+#include "loader/os/task_stat.h"
+#include "loader/os/task_status.h"
+#include "supervisor/cluster/balancer_client.h"
+#include "supervisor/job.h"
+
+namespace omx {
+
+using namespace std::chrono;
+
+namespace {
+uint64_t passed(steady_clock::time_point since, auto unit) {
+    return static_cast<uint64_t>(duration_cast<decltype(unit)>(steady_clock::now() - since).count());
+}
+
+// Whether there is such a process, still.
+bool is_leader(HomePid pid) { return UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0))).valid(); }
+}  // namespace
+
+void Job::on_ask(uint64_t client, const AskFrame& ask) {
+    if (ask.wish == Wish::list) return tell_all(client);
+    if (ask.wish == Wish::call_off) return call_off(client);
+    auto p = process(ask.pid);
+    if (!p && !residents_.find(ask.pid)) return control_.refuse(client, "it is no process of this job");
+    if (ask.wish == Wish::detach && !control_.is_owner(client))
+        return control_.refuse(client, "only its owner can let go of it");
+    if (ask.wish == Wish::balance) return unpin(client, ask);
+    if (ask.by_balancer && !(p && p->balanced)) return control_.refuse(client, "it has been pinned");
+    if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
+    if ((p && p->ending) || !(link_up_ || balancer_)) return control_.refuse(client, "it is about to end");
+    if (ask.wish == Wish::away) {
+        if (balancer_) balancer_->link_has_been_used();
+        if (!link_up_ && ask.place.empty()) return control_.refuse(client, "the link to its node is gone");
+        bool ours = link_up_ && (ask.place.empty() || ask.place == setup_.node_name || ask.place == setup_.node_address);
+        if (!ours && !control_.is_owner(client))
+            return control_.refuse(client, fmt::format("the node of its job is {}; only its owner can take it to another",
+                                                       setup_.node_name));
+        if (!ours) {
+            auto address = setup_.colleagues ? setup_.colleagues->address_of(ask.place) : "";
+            return control_.send(client, FrameType::moved, MovedFrame{
+                .step = MovedFrame::Step::other_node, .text = address.empty() ? setup_.node_name : address});
+        }
+        if (auto held = take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
+        if (p = process(ask.pid); !p) return control_.refuse(client, "it has ended");
+        p->balanced &= ask.by_balancer;
+        if (may_leave_later(*p)) return askers_.push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .waits = true});
+        if (auto refused = send_away(*p); !refused.empty()) return control_.refuse(client, refused);
+    } else if (ask.wish == Wish::next_node) {
+        auto refused = control_.is_owner(client) ? send_on(*p, ask.place) : "only its owner can take it to another node";
+        if (!refused.empty()) return control_.refuse(client, refused);
+        p->balanced &= ask.by_balancer;
+    } else {
+        p->balanced &= ask.by_balancer;
+        p->to_be_let_go |= ask.wish == Wish::detach;
+        p->settles &= ask.wish != Wish::detach;
+        p->called_off = false;
+        if (!ask.by_balancer && !p->away && balancer_) p->why = kAsked;
+        ask_home(*p, ask.by_balancer ? "the balancer moved it" : kAsked);
+        if (p->departure) stay(*p, kAsked);
+        if (ask.wish == Wish::home && !ask.by_balancer) settle_when_home(*p);
+    }
+    askers_.push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place});
+    if (ask.wish == Wish::detach) detach_at_home(*p);
+}
+
+// Nothing has to travel: it is one of the residents, or somebody only wants to know whether it is ours.
+void Job::answer_at_once(uint64_t client, const AskFrame& ask) {
+    if (ask.wish == Wish::next_node) return control_.refuse(client, "it is at home");
+    auto p = process(ask.pid);
+    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = p && p->balanced ? kIsBalanced : "",
+                                                       .asleep = residents_.asleep_of(ask.pid)});
+    if (ask.wish == Wish::detach) residents_.remove(ask.pid, true);
+}
+
+// The process goes on where it was, and who has asked hears so; or it is too late for that, and he hears that it is there.
+void Job::call_off(uint64_t client) {
+    auto asker = std::ranges::find(askers_, client, &Asker::client);
+    auto p = asker == askers_.end() ? nullptr : process(asker->pid);
+    if (!p) return;
+    if (asker->wish == Wish::next_node && moves_on(p->pid)) stay_on_node(std::string(kCalledOff));
+    if (asker->wish == Wish::away && p->departure) stay(*p, kCalledOff);
+    if (asker->waits) control_.refuse(client, std::string(kCalledOff)), askers_.erase(asker);
+    else if (asker->wish != Wish::away && p->away && p->wanted_home && !asked_to_end_) {
+        p->called_off = true;                                      // see lead_on
+        if (p->coming_ahead && !p->homecoming) link_.send(FrameType::expected, 0, ExpectedFrame{p->pid, false});
+    }
+}
+
+// It is at home, but for threads that are in calls of their deputies' still.
+bool Job::may_leave_later(Process& p) {
+    bool nearly = !p.away && p.homecoming && !p.homecoming->dies.value && !p.to_be_let_go;
+    if (nearly) leave_calls(p, Leaving::all);
+    return nearly;
+}
+
+// As a whole, but for threads in calls that may last for long, and that their deputies finish.
+bool Job::runs_at_home(const Process& p) {
+    using State = Thread::State;
+    return !p.away && std::ranges::all_of(p.threads, [](auto& entry) {
+        auto& t = *entry.second;
+        return t.state == State::home || t.state == State::ended || (t.state == State::calling && goes_on_alone(t));
+    });
+}
+
+// What those use that are away, the node has to be asked.
+void Job::tell_all(uint64_t client) {
+    for (auto& said : residents_.all()) tell_one(client, std::move(said), std::nullopt);
+    for (auto& [pid, p] : processes_) {
+        if (!is_leader(pid)) continue;
+        auto said = placed(*p);
+        if (!p->away || !link_up_ || broken_) {
+            tell_one(client, std::move(said), std::nullopt);
+            continue;
+        }
+        auto question = ++last_proc_call_ << 32;               // of no thread
+        listed_.emplace(question, Listed{client, std::move(said)});
+        link_.send(FrameType::proc_ask, question, ProcAsk{.pid = pid, .task = HomeTid(pid.value),
+                                                          .file = static_cast<uint8_t>(ProcFile::stat), .data = {}});
+    }
+    if (std::ranges::none_of(listed_, [&](auto& l) { return l.second.client == client; }))
+        control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done});
+}
+
+PlacedFrame Job::placed(Process& p) {
+    bool away = p.away || (p.homecoming && p.homecoming->step < Homecoming::Step::parting);
+    auto looked = std::exchange(p.looked_at, {steady_clock::now(), p.calls});
+    auto ms = std::max<uint64_t>(passed(looked.at, milliseconds()), 1);
+    return {.pid = p.pid, .program = p.program, .place = away ? setup_.node_name : "home",
+            .why = !p.homecoming || !away ? p.why : moves_on(p.pid) ? std::string(kMovesOn) : "comes home: " + p.homecoming->reason,
+            .calls = p.calls, .since_ms = passed(p.since, milliseconds()),
+            .calls_s = (p.calls - looked.calls) * 1000 / ms, .moves = p.moves};
+}
+
+// `use_there`: the node's /proc/PID/stat, of one that is away.
+void Job::tell_one(uint64_t client, PlacedFrame said, std::optional<std::string_view> use_there) {
+    auto dir = ProcDir::open(said.pid);
+    auto home = dir ? dir->read_text("stat") : std::unexpected(dir.error());
+    if (auto t = thread(HomeTid(said.pid.value)); home) {
+        TaskStat stat(t ? proc_text(*t, ProcFile::stat, *home, use_there, false) : *home);
+        said.cpu_ms = (stat[TaskStat::user] + stat[TaskStat::system]) * 1000 / static_cast<uint64_t>(sysconf(_SC_CLK_TCK));
+        said.resident_bytes = stat[TaskStat::resident] * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
+    }
+    control_.send(client, FrameType::placed, said);
+    if (use_there && std::ranges::none_of(listed_, [&](auto& l) { return l.second.client == client; }))
+        control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done});
+}
+
+// Each thread at its next stop: see on_event_stop. Who has begun to leave, or to come home, may be in the deputy's code, and is let
+// go when it is out of it: stay_here, leave_blob.
+void Job::detach_at_home(Process& p) {
+    if (!p.is_in_its_own_code()) return;
+    std::vector<Thread*> running;
+    for (auto tid : tasks_of(p.pid))
+        if (auto t = thread(tid); t && !t->to_stop) running.push_back(t);
+    for (auto t : running) t->asleep = asleep(t->tid);             // while none of them stands still
+    for (auto t : running) interrupt(*t);
+    taken_over_look_.ring_in(look_again_in_);      // the main thread may be nobody's any more
+}
+
+void Job::tell_how_far(HomePid pid, uint64_t bytes, nanoseconds stood_still) {
+    auto still_us = static_cast<uint64_t>(duration_cast<microseconds>(stood_still).count());
+    for (auto& a : askers_)
+        if (a.pid == pid) a.bytes = bytes, a.still_us = still_us;
+}
+
+// What who asked for it is to hear of a journey now.
+MovedFrame Job::how_far(const Asker& a) {
+    using Step = MovedFrame::Step;
+    auto p = process(a.pid);
+    MovedFrame said{.bytes = a.bytes, .still_us = a.still_us, .asleep = a.asleep};
+    auto is = [&](Step step, std::string_view text) { return said.step = step, said.text = text, said; };
+    if (p && p->departure) {
+        auto step = p->departure->step;
+        if (p->departure->watch && step == Departure::Step::expected) return is(Step::under_way, "its memory goes, while it runs");
+        return is(Step::under_way, step == Departure::Step::expected   ? "the node fetches what it maps"
+                                   : step == Departure::Step::stopping ? "it comes to rest"
+                                                                       : "its memory goes");
+    }
+    if (a.wish == Wish::next_node) {
+        bool goes = moves_on(a.pid), stands = p && p->homecoming;
+        if (goes || stands) return is(Step::under_way, stands ? "its memory goes" : "its memory goes, while it runs");
+        if (p && setup_.node_address == a.place) return is(Step::done, "");
+        return is(Step::failed, p ? why_not_next_ : "it has ended");
+    }
+    bool runs_here = a.wish == Wish::home && p && runs_at_home(*p);
+    if (p && p->homecoming && !runs_here)
+        return is(Step::under_way, p->away ? "its memory comes" : "a call of it is not over yet");
+    if (a.wish == Wish::away) {
+        if (p && p->away) return is(Step::done, "");
+        if (TaskStatus(a.pid).has_ended()) return is(Step::failed, "it has ended");
+        return is(Step::failed, p ? p->why : "it has been let go");
+    }
+    if (p && p->away && !p->wanted_home) return is(Step::failed, p->why.empty() ? "it has been asked to leave again" : p->why);
+    if (p && p->away) return is(Step::under_way, p->coming_ahead ? "its memory comes, while it runs" : "it comes to rest");
+    // A main thread that has ended before the others stays ours until they have.
+    auto ended = [](auto& t) { return t.second->state == Thread::State::ended; };
+    if (p && a.wish == Wish::detach && !(p->to_be_let_go && std::ranges::all_of(p->threads, ended)))
+        return is(Step::under_way, "");
+    if (others_bring_shared_memory(a.pid)) return is(Step::under_way, "who shares memory with it comes, too");
+    auto is_held_up = [](auto& t) { return t.second->long_write || t.second->state == Thread::State::ended; };
+    bool settles = p && p->is_in_its_own_code() && !p->borrowed && (p->settles || to_settle_.contains(a.pid));
+    if (settles && !std::ranges::all_of(p->threads, is_held_up)) return is(Step::under_way, "");
+    bool gone = !p && (a.wish == Wish::detach ? !is_leader(a.pid) : !residents_.has(a.pid));
+    return gone ? is(Step::failed, "it has ended") : is(Step::done, "");
+}
+
+// In each turn of the loop: who asked hears how far it is, ten times a second at most.
+void Job::tell_askers() {
+    using Step = MovedFrame::Step;
+    std::erase_if(askers_, [&](Asker& a) {
+        if (!control_.has(a.client)) return true;
+        auto p = process(a.pid);
+        constexpr nanoseconds runs{};
+        if (p && p->coming_ahead) tell_how_far(a.pid, p->coming_ahead->bytes, runs);
+        if (p && p->homecoming) tell_how_far(a.pid, p->homecoming->bytes, p->homecoming->stood_still());
+        if (p && moves_on(a.pid)) tell_how_far(a.pid, next_->bytes, p->homecoming ? p->homecoming->stood_still() : runs);
+        if (p && p->departure) {
+            auto& d = *p->departure;
+            tell_how_far(a.pid, d.bytes, d.step == Departure::Step::expected ? runs : steady_clock::now() - d.since);
+        }
+        constexpr unsigned kTries = 10;                            // such a handler is soon over, and none begins now that it is traced
+        if (p && a.wish == Wish::away && p->is_in_its_own_code() && p->why.ends_with(kReadsClock)) a.waits = ++a.tries < kTries;
+        if (p && a.waits && !p->homecoming) {
+            a.waits = false;
+            if (auto refused = send_away(*p); !refused.empty()) return control_.refuse(a.client, refused), true;
+        }
+        auto said = how_far(a);
+        if (said.step == Step::under_way && (said.text.empty() || passed(a.told, milliseconds()) < 100)) return false;
+        a.told = steady_clock::now();
+        // Who has attached it lets go of it now. What it executes until we hear of that isn't to leave either.
+        auto& first = setup_.held;
+        bool was_to_begin = a.wish == Wish::away && !first.empty() && first.front().runs && first.front().pid == a.pid;
+        if (said.step == Step::failed && was_to_begin && p && !p->away && p->moves == 0 && !p->balanced) p->to_be_let_go = true;
+        control_.send(a.client, FrameType::moved, said);
+        return said.step != Step::under_way;
+    });
+}
+
+}  // namespace omx

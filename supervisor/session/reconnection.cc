@@ -1,0 +1,146 @@
+#include "supervisor/session/reconnection.h"
+
+#include <linux/netlink.h>
+#include <linux/rtnetlink.h>
+#include <netinet/in.h>
+#include <unistd.h>
+
+#include "protocol/transport/link.h"
+
+namespace omx {
+
+namespace {
+
+using namespace std::chrono_literals;
+
+// An attempt that hears nothing: TCP itself would ask again less and less often.
+constexpr std::chrono::milliseconds kAttempt = 3s;
+// Behind one that fails: from the first to the second, twice as much each time.
+constexpr std::chrono::milliseconds kShortestPause = 5ms, kLongestPause = 500ms;
+constexpr size_t kAnswerBytes = sizeof(FrameHeader) + Rejoined::kBytes;
+
+bool is_loopback(const sockaddr_storage& peer) {
+    if (peer.ss_family == AF_INET)
+        return ntohl(reinterpret_cast<const sockaddr_in&>(peer).sin_addr.s_addr) >> 24 == IN_LOOPBACKNET;
+    return peer.ss_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&reinterpret_cast<const sockaddr_in6&>(peer).sin6_addr);
+}
+
+}  // namespace
+
+Reconnection::Reconnection(Loop& loop, int link, const SessionToken& token, Joined joined, GivenUp given_up)
+    : loop_(loop), token_(token), joined_(std::move(joined)), given_up_(std::move(given_up)) {
+    peer_bytes_ = sizeof peer_;
+    if (getpeername(link, reinterpret_cast<sockaddr*>(&peer_), &peer_bytes_) != 0) peer_bytes_ = 0;
+}
+
+void Reconnection::begin(uint64_t frames_here, std::chrono::seconds patience) {
+    trying_ = true;
+    frames_here_ = frames_here;
+    pause_ = kShortestPause;
+    until_ = Clock::now() + patience;
+    next_.ring_in(0s);
+}
+
+void Reconnection::try_to_connect() {
+    if (!trying_) return;
+    drop_attempt();
+    if (Clock::now() >= until_) return give_up();
+    next_.ring_in(std::min<std::chrono::nanoseconds>(kAttempt, until_ - Clock::now()));
+    socket_.reset(socket(peer_.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+    if (!socket_) return failed(errno);
+    send_unpaced(socket_.get());
+    if (connect(socket_.get(), reinterpret_cast<sockaddr*>(&peer_), peer_bytes_) == 0) return on_connected();
+    if (errno != EINPROGRESS) return failed(errno);
+    loop_.watch_writable(socket_.get(), [this] { on_connected(); });
+}
+
+void Reconnection::on_connected() {
+    loop_.unwatch_writable(socket_.get());
+    int code = 0;
+    socklen_t size = sizeof code;
+    if (getsockopt(socket_.get(), SOL_SOCKET, SO_ERROR, &code, &size) != 0) code = errno;
+    if (code != 0) return failed(code);
+    auto greeting = whole_frame(FrameType::rejoin, JoinHello{.token = token_, .number = frames_here_});
+    if (send(socket_.get(), greeting.data(), greeting.size(), MSG_NOSIGNAL) < 0) return failed(errno);
+    int whole = kAnswerBytes;                               // not readable before that
+    setsockopt(socket_.get(), SOL_SOCKET, SO_RCVLOWAT, &whole, sizeof whole);
+    loop_.watch_readable(socket_.get(), [this] { on_answer(); });
+}
+
+// What follows it belongs to the link, so that no byte more may be read.
+void Reconnection::on_answer() {
+    std::array<std::byte, kAnswerBytes> answer;
+    auto got = recv(socket_.get(), answer.data(), answer.size(), MSG_PEEK);
+    if (got < 0 && errno == EAGAIN) return;
+    if (got < static_cast<ssize_t>(answer.size())) return failed(ECONNRESET);
+    FrameHeader header;
+    std::memcpy(&header, answer.data(), sizeof header);
+    if (header.type == static_cast<uint16_t>(FrameType::refuse)) return give_up();
+    auto there = Rejoined::decode(View(answer).subspan(sizeof header));
+    if (header.type != static_cast<uint16_t>(FrameType::rejoined) || header.length != Rejoined::kBytes || !there)
+        return give_up();
+    (void)recv(socket_.get(), answer.data(), answer.size(), 0);
+    int any = 1;
+    setsockopt(socket_.get(), SOL_SOCKET, SO_RCVLOWAT, &any, sizeof any);
+    loop_.unwatch_readable(socket_.get());
+    trying_ = false;
+    joined_(std::move(socket_), there->frames);
+}
+
+void Reconnection::failed(int code) {
+    drop_attempt();
+    // A node that nobody listens for has ended, and its guests with it. But on this machine it may be a tunnel's end, which
+    // comes back with the network.
+    if ((code == ECONNREFUSED || code == ENOENT) && !is_loopback(peer_)) return give_up();
+    next_.ring_in(pause_);
+    pause_ = std::min(pause_ * 2, kLongestPause);
+}
+
+void Reconnection::give_up() {
+    drop_attempt();
+    trying_ = false;
+    given_up_();
+}
+
+// By a reset: what it has said must not reach the node when another one has been made.
+void Reconnection::drop_attempt() {
+    if (!socket_) return;
+    loop_.unwatch_readable(socket_.get());
+    loop_.unwatch_writable(socket_.get());
+    linger at_once{1, 0};
+    setsockopt(socket_.get(), SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
+    socket_.reset();
+}
+
+// ---- addresses ----
+
+AddressWatch::AddressWatch(Loop& loop, std::function<void()> on_change)
+    : loop_(loop), news_(socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE)) {
+    sockaddr_nl groups{};
+    groups.nl_family = AF_NETLINK;
+    groups.nl_groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR;
+    if (bind(news_.get(), reinterpret_cast<sockaddr*>(&groups), sizeof groups) != 0) news_.reset();
+    if (!news_) return;
+    loop_.watch_readable(news_.get(), [this, on_change = std::move(on_change)] {
+        char news[8192];                                    // that there are any is enough
+        while (recv(news_.get(), news, sizeof news, 0) > 0 || errno == ENOBUFS) {}
+        on_change();
+    });
+}
+
+AddressWatch::~AddressWatch() {
+    if (news_) loop_.unwatch_readable(news_.get());
+}
+
+bool has_its_address(int socket) {
+    sockaddr_storage own{};
+    socklen_t size = sizeof own;
+    if (getsockname(socket, reinterpret_cast<sockaddr*>(&own), &size) != 0) return true;
+    if (own.ss_family == AF_INET) reinterpret_cast<sockaddr_in&>(own).sin_port = 0;
+    else if (own.ss_family == AF_INET6) reinterpret_cast<sockaddr_in6&>(own).sin6_port = 0;
+    else return true;
+    UniqueFd probe(::socket(own.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    return !probe || bind(probe.get(), reinterpret_cast<sockaddr*>(&own), size) == 0 || errno != EADDRNOTAVAIL;
+}
+
+}  // namespace omx

@@ -1,0 +1,63 @@
+// Connecting anew to a node when a link's connection has ended, without waiting for it (docs/rejoin.md).
+#pragma once
+#include <chrono>
+#include <functional>
+
+#include "protocol/event/alarm.h"
+#include "protocol/wire/frames.h"
+#include "protocol/base/unique_fd.h"
+#include <sys/socket.h>
+
+namespace omx {
+
+class Reconnection {
+public:
+    // The link can go on over this connection, whose other end has received so many of its frames.
+    using Joined = std::function<void(UniqueFd, uint64_t frames_there)>;
+    // It can't: nobody is there to go on with, or the time is over.
+    using GivenUp = std::function<void()>;
+    // `link`: a socket that is still connected to the node.
+    Reconnection(Loop&, int link, const SessionToken&, Joined, GivenUp);
+    ~Reconnection() { drop_attempt(); }
+
+    // Tries at once, and then again and again for so long. We have received so many frames.
+    void begin(uint64_t frames_here, std::chrono::seconds patience);
+
+private:
+    using Clock = std::chrono::steady_clock;
+    void try_to_connect();
+    void on_connected();
+    void on_answer();
+    void failed(int code);
+    void give_up();
+    void drop_attempt();
+
+    Loop& loop_;
+    SessionToken token_;
+    Joined joined_;
+    GivenUp given_up_;
+    sockaddr_storage peer_{};
+    socklen_t peer_bytes_ = 0;
+    uint64_t frames_here_ = 0;
+    bool trying_ = false;
+    std::chrono::milliseconds pause_{};
+    Clock::time_point until_{};
+    UniqueFd socket_;                                       // of the attempt under way
+    Alarm next_{loop_, [this] { try_to_connect(); }};
+};
+
+// Says when an address of this machine goes away: what was connected from there is dead, but for all that TCP knows its
+// peer is only slow.
+class AddressWatch {
+public:
+    AddressWatch(Loop&, std::function<void()> on_change);
+    ~AddressWatch();
+
+private:
+    Loop& loop_;
+    UniqueFd news_;
+};
+// Whether this machine still has the address that the socket speaks from. True for sockets without one.
+bool has_its_address(int socket);
+
+}  // namespace omx

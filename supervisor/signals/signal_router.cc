@@ -1,0 +1,476 @@
+// A signal that reached a deputy is seen here before the deputy sees it. The deputy's dispositions and mask mirror the
+// guest's, so its kernel state says what the signal means.
+#include <sys/syscall.h>
+
+#include <algorithm>
+#include <atomic>
+
+#include "loader/os/task_status.h"
+#include "loader/image/thread_state.h"
+#include "protocol/syscalls/judges.h"
+#include "remote/kernel_abi.h"
+#include "remote/masks.h"
+#include "supervisor/job.h"
+
+namespace omx {
+
+using namespace std::chrono;
+
+namespace {
+constexpr uint16_t kRestartNoHand = 514;  // ERESTARTNOHAND: EINTR if a handler runs
+
+bool stops_by_default(int s) { return s == SIGSTOP || s == SIGTSTP || s == SIGTTIN || s == SIGTTOU; }
+
+// A call may let several signals through at once. Natively the handler of the first has its mask before the kernel chooses the next, and
+// what that blocks stays pending. So the others are blocked here until the node has told that mask (remote/signals/pending.cc). Gives the deputy's
+// mask then; nullopt: there are none. Timers and storms of one kind don't count: their guest would do nothing but ask for the next.
+std::optional<uint64_t> block_those_behind(const DeputyThread& t, const siginfo_t& first) {
+    constexpr size_t kLookedAt = 64;
+    if (t.state != DeputyThread::State::calling || !t.active_for_guest() || t.active->from.lane || t.active->made_again) return std::nullopt;
+    if (t.active->call.nr != SYS_rt_sigprocmask && !has_own_mask(t.active->call.nr)) return std::nullopt;
+    uint64_t behind = 0, mask = 0;
+    for (auto queue : {SignalQueue::of_thread, SignalQueue::of_process})
+        for (auto& s : queued_signals(t.tid, queue, kLookedAt)) {
+            bool storms = s.si_signo == first.si_signo && s.si_signo < kFirstRealTime && s.si_code == first.si_code && s.si_code != SI_QUEUE;
+            if (!storms && s.si_code != SI_TIMER && s.si_code != SI_KERNEL) behind |= bit(s.si_signo);
+        }
+    if (behind) behind &= ~(TaskStatus(t.tid).mask("SigBlk") | kNeverBlocked | bit(SIGTRAP));
+    if (!behind || !tracee::signal_mask(t.tid, mask) || !tracee::set_signal_mask(t.tid, mask | behind)) return std::nullopt;
+    return mask | behind;
+}
+
+// As long as no deputy of it sets one, a process's actions stay as they were read last: to read them takes longer than all
+// else that a signal needs here. SIGTRAP's is changed by other ways, too (see mend_trap).
+DeputyProcess::Actions actions_of(DeputyProcess& p, int signal) {
+    auto sets_them = [](auto& t) { return t.second->state == DeputyThread::State::calling && t.second->sets_actions; };
+    bool known = p.away && signal != SIGTRAP && std::ranges::none_of(p.threads, sets_them);
+    if (known && p.actions) return *p.actions;
+    TaskStatus status(p.pid);
+    DeputyProcess::Actions now{status.mask("SigIgn"), status.mask("SigCgt")};
+    p.actions = known ? std::optional(now) : std::nullopt;
+    return now;
+}
+
+// Between the kernel's decision to make an interrupted call again and that call a signal's handler would run and end
+// nothing. Natively the thread would never have been there: it is put back into its call. But who has been woken from his
+// wait for the child that this tells of makes it again.
+void end_what_begins_again(DeputyThread& t, const siginfo_t& met) {
+    auto& at = t.interrupted_at;
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs)) return;
+    auto meant = [](uint64_t result) {
+        auto code = -static_cast<int64_t>(result);
+        return code == abi::kErestartSys || code == abi::kErestartNoHand || code == abi::kErestartBlock;
+    };
+    bool in_call = static_cast<int64_t>(regs.orig_rax) >= 0 && meant(regs.rax);
+    bool resumes = regs.rax == SYS_restart_syscall;                // of a sleep, or another wait with a time-out
+    bool in_front = meant(at.rax) && regs.rip + 2 == at.rip && (regs.rax == at.orig_rax || resumes);
+    auto nr = static_cast<uint32_t>(in_call ? regs.orig_rax : regs.rax);
+    bool returns = waits_for_child(nr, call_arguments(regs), met);
+    if (returns ? !in_call : !in_front) return;
+    if (returns) regs.rax = static_cast<uint64_t>(-int64_t{abi::kErestartNoIntr});
+    else regs.rip = at.rip, regs.rax = at.rax, regs.orig_rax = at.orig_rax;
+    tracee::set_registers(t.tid, regs);
+}
+
+// Whoever has woken it before: it makes its wait again, and finds that child.
+bool returns_with_child(const DeputyThread& t, const siginfo_t& info) {
+    return t.state == DeputyThread::State::calling && t.active_for_guest() &&
+           waits_for_child(t.active->call.nr, t.active->call.guest, info);
+}
+
+// A timer's next signal may be due before the last one has left: then a deputy would go from one stop to the next and
+// make no call any more, and nobody else's stop would be seen. So a call that has met many ends first, with the signal
+// blocked, and a deputy without a call that has sent many waits until the node has them. Natively one would be pending
+// meanwhile, and the timer would count the others. (Queued real-time signals are each somebody's: they all come before
+// the call returns.)
+void resume_behind(DeputyThread& t, const siginfo_t& info) {
+    constexpr unsigned kMany = 16;
+    bool merges = info.si_signo < kFirstRealTime || info.si_code == SI_TIMER;
+    bool calls = t.state == DeputyThread::State::calling;
+    t.parked = merges && !calls && t.process->signals_on_their_way > kMany;
+    if (t.parked) return;
+    uint64_t bit = uint64_t{1} << (info.si_signo - 1), mask = 0;
+    t.signals_met += calls;
+    if (merges && calls && t.signals_met > kMany && tracee::signal_mask(t.tid, mask)) {
+        tracee::set_signal_mask(t.tid, mask | bit);
+        t.blocked_for_call |= bit;
+    }
+    tracee::resume(t.tid);
+}
+}  // namespace
+
+// Not at what is done ahead of its guest's call, or behind it.
+bool is_at_guests_own(const DeputyThread& t, const user_regs_struct& regs) {
+    return regs.r14 == SlotMemory::slot_address(t.slot).value + OMX_OPS + t.active->guest_op * sizeof(SlotOp);
+}
+
+Job::Disposition Job::disposition(Process& p, int signal) {
+    auto actions = actions_of(p, signal);
+    uint64_t bit = uint64_t{1} << (signal - 1);
+    if ((actions.ignored | p.used_up) & bit) return Disposition::ignored;
+    if (actions.handled & bit) return Disposition::handled;
+    if (ignored_by_default(signal)) return Disposition::ignored;
+    return stops_by_default(signal) ? Disposition::stops : Disposition::fatal;
+}
+
+// The handler may return on another machine.
+bool Job::reads_clock_first(Thread& t, int signal) {
+    auto& p = *t.process;
+    user_regs_struct regs;
+    if (t.state != Thread::State::home || p.fresh || p.borrowed || !tracee::registers(t.tid, regs)) return false;
+    if (!p.vdsos) p.vdsos = vdsos_of(t.tid);
+    auto before = step_out_before_handler(t.tid, signal, regs, *p.vdsos);
+    if (!before || *before == kEnds) return before.has_value();
+    if (t.to_stop) tracee::interrupt(t.tid);           // a step has taken it along: see ask_to_stop_again
+    siginfo_t info{};
+    if (*before && tracee::signal_info(t.tid, info)) on_signal(t.tid, info);
+    else go_on_at_home(p, t.tid);
+    return true;
+}
+
+void Job::on_signal(HomeTid tid, const siginfo_t& info) {
+    int signal = info.si_signo;
+    auto& t = *thread(tid);
+    auto& p = *t.process;
+    p.signalled_at = steady_clock::now();
+    bool on_the_way = (p.homecoming || p.departure) && t.state != Thread::State::home;
+    if (!p.away && !on_the_way) {
+        auto meaning = disposition(p, signal);
+        if (meaning == Disposition::handled && reads_clock_first(t, signal)) return;
+        if (meaning == Disposition::fatal && dies_when_all_are_home(p, tid, signal)) return;
+        if (meaning == Disposition::fatal && leaves_core(signal)) p.dumps_for = signal;
+        if (meaning != Disposition::ignored) end_long_write(t), t.sleeps_here.reset();
+        if (signal != SIGCONT && meaning == Disposition::ignored) wait_on_at_home(t);
+        else end_what_begins_again(t, info);
+        return go_on_at_home(p, tid, signal);
+    }
+    if (on_the_way && p.homecoming && p.homecoming->dies.value) {                 // of another one
+        tracee::resume(tid);
+        return;
+    }
+    if (is_of_unseen_child(tid, signal)) {
+        wait_on(t, signal);
+        tracee::resume(tid);
+        return;
+    }
+    auto meaning = disposition(p, signal);
+    if (p.ending || p.guest_gone) {
+        // The handler's address means nothing in a deputy: only what kills by default may pass.
+        tracee::resume(tid, meaning == Disposition::fatal ? signal : 0);
+        return;
+    }
+    switch (meaning) {
+        case Disposition::ignored:
+            wait_on(t, signal);
+            tracee::resume(tid);
+            return;  // the kernel restarts what it interrupted
+        case Disposition::stops:
+            tracee::resume(tid, signal);
+            return;  // the group stop that follows is another event
+        case Disposition::fatal:
+            if (may_leave_core(p, signal)) break;  // it is as deadly there
+            if (p.away) return kill_guest_first(p, tid, signal);
+            tracee::resume(tid, signal);  // its memory is home, nothing of its guest runs any more
+            return;
+        case Disposition::handled:
+            break;
+    }
+    if (on_the_way) {
+        // Signals wait here meanwhile. When others of its threads run at home already, it is this one's.
+        auto& signals = p.homecoming ? p.homecoming->signals : p.departure->signals;
+        signals.push_back({info.si_code == SI_TKILL || !p.away ? tid : HomeTid(), info});
+        if (!returns_with_child(t, info)) interrupt_call(t);
+    } else if (t.interrupted) {
+        t.met_on_its_way.push_back(info);              // its guest stands in front of that call still
+    } else {
+        Link::Together together(link_);
+        if (auto mask = block_those_behind(t, info); mask && link_up_) link_.send(FrameType::mask, 0, MaskFrame{tid, *mask});
+        deliver_to_guest(t, info);
+        if (t.aside && !waits_for_child(t.aside->call.call.nr, t.aside->call.call.guest, info)) answer_aside(t);
+        if (!returns_with_child(t, info)) {
+            interrupt_call(t);
+            answer_interrupted(t);
+            interrupt_waiting(t);
+        }
+    }
+    resume_behind(t, info);
+}
+
+// How a call ends is known as soon as the kernel has interrupted it. Its guest needn't wait for the deputy to come out
+// of the operations behind it: what it calls next does (on_call).
+void Job::answer_interrupted(Thread& t) {
+    if (t.state != Thread::State::calling || !t.active_for_guest()) return;
+    auto& active = *t.active;
+    auto& op = t.process->slots->slot(t.slot).ops[active.guest_op];
+    if (active.made_again) return;
+    bool plain = active.arena && active.arena->after.empty() && may_block(active.call.nr, active.call.guest);
+    bool executes = active.call.nr == SYS_execve || active.call.nr == SYS_execveat;
+    if (!active.restart || active.proc || active.written || !plain || executes) return;
+    std::atomic_ref(op.result).store(-EINTR);
+    reply(t, {-EINTR, active.restart});
+    t.active.emplace();
+}
+
+// At the stop that ends its call, or at the first one of what the call has made. A mask that the call has set is right.
+void Job::unblock_after_call(const Thread& caller, HomeTid tid) {
+    uint64_t mask = 0;
+    if (!caller.blocked_for_call || !tracee::signal_mask(tid, mask)) return;
+    auto& made = caller.process->slots->slot(caller.slot).ops[caller.active ? caller.active->guest_op : 0];
+    if (made.nr == SYS_rt_sigprocmask && made.args[0] == SIG_SETMASK) return;
+    tracee::set_signal_mask(tid, mask & ~caller.blocked_for_call);
+}
+
+void Job::unpark(Thread& t) {
+    if (std::exchange(t.parked, false)) tracee::resume(t.tid);
+}
+
+// Another one, that is to interrupt the call.
+bool Job::handled_signal_waits(const Thread& t) {
+    TaskStatus status(t.tid);
+    uint64_t waits = status.pending() & ~status.mask("SigBlk") & ~status.mask("SigIgn");
+    if (!waits) return false;
+    auto handled = status.mask("SigCgt");
+    for (int signal = 1; signal <= 64; signal++) {
+        uint64_t bit = uint64_t{1} << (signal - 1);
+        if (waits & bit && (handled & bit || !ignored_by_default(signal))) return true;
+    }
+    return false;
+}
+
+// Ahead of the reply of the call it interrupts, because the link is ordered.
+void Job::deliver_to_guest(Thread& t, const siginfo_t& info) {
+    if (!link_up_) return;
+    tell_shared();
+    link_.send(FrameType::signal, 0, SignalFrame{t.process->pid, t.tid, info});
+    // Its answer tells that the node has the signal; what the guest calls until then doesn't know of it (see on_call).
+    t.process->signals_on_their_way++;
+    link_.send(FrameType::ping, 0, KillFrame{t.process->pid});
+}
+
+// ---- signals that guests send ----
+
+namespace {
+// True while a thread has yet to be seen at its delivery stop with a signal that it doesn't block. Not if that can be
+// long in coming: then natively nobody waits for it either.
+bool will_be_delivered(const DeputyThread& t) {
+    auto& p = *t.process;
+    if (!p.away || p.ending || p.guest_gone || p.stopped || !p.held.empty()) return false;
+    if (t.state == DeputyThread::State::ended) return false;
+    TaskStatus status(t.tid);
+    return status.pending() & ~status.mask("SigBlk") && status.state() != 'D';
+}
+
+bool will_be_delivered_to_one(const DeputyProcess& p) {
+    return std::ranges::any_of(p.threads, [](auto& t) { return will_be_delivered(*t.second); });
+}
+
+// What is pending for a whole process any of its threads tells: of hundreds not each is asked then.
+bool process_will_get_one(const DeputyProcess& p) {
+    return p.away && TaskStatus(p.pid).mask("ShdPnd") && will_be_delivered_to_one(p);
+}
+}  // namespace
+
+// Whether the call's signals are still to be seen at deputies of this job.
+bool Job::signal_on_its_way(const HomeCall& call) {
+    auto number = [&](int i) { return static_cast<pid_t>(call.guest[i]); };
+    switch (call.nr) {
+        case SYS_tkill:
+        case SYS_tgkill:
+        case SYS_rt_tgsigqueueinfo: {
+            auto to = thread(HomeTid(number(call.nr == SYS_tkill ? 0 : 1)));
+            return to && will_be_delivered(*to);
+        }
+        case SYS_kill:
+        case SYS_rt_sigqueueinfo:
+            if (auto to = process(HomePid(number(0)))) return process_will_get_one(*to);
+            return number(0) <= 0 && std::ranges::any_of(processes_, [](auto& p) { return process_will_get_one(*p.second); });
+        default:
+            return std::ranges::any_of(processes_, [](auto& p) { return will_be_delivered_to_one(*p.second); });
+    }
+}
+
+// When kill() returns, the signal is pending, and who gets it acts on it before anything that the sender does next. The
+// sender may tell through memory that guests share: so it goes on when the signal is on the link, not before.
+void Job::answer_senders() {
+    if (senders_.empty()) return;
+    std::vector<HomeTid> done;
+    for (auto tid : senders_) {
+        auto t = thread(tid);
+        if (!t || !t->held_reply || !signal_on_its_way(t->active->call)) done.push_back(tid);
+    }
+    on_children();                                // what was on its way no longer may be in a stop that we haven't seen
+    for (auto tid : done) {
+        std::erase(senders_, tid);
+        auto t = thread(tid);
+        if (!t || !t->held_reply) continue;
+        auto head = *std::exchange(t->held_reply, std::nullopt);
+        // Of a process on its way home the reply is no frame: see finish_call_at_home.
+        if (t->state != Thread::State::idle || t->process->ending || t->process->homecoming) continue;
+        reply(*t, head);
+        run_waiting(*t);
+    }
+}
+
+void Job::on_signal_arrived(View body) {
+    auto about = KillFrame::decode(body);
+    if (!about) return link_lost(about.error());
+    auto p = process(about->pid);
+    if (!p || !p->signals_on_their_way) return;
+    p->signals_on_their_way--;
+    for (auto& [tid, t] : p->threads) unpark(*t);
+}
+
+// A timer of CPU time has run out where the time is used. Its signal is queued here as the kernel would have done, and
+// comes to the guest as every other does, or stays pending, or wakes who waits for it.
+void Job::on_raise(const SignalFrame& f) {
+    auto p = process(f.pid);
+    if (f.info.si_code != SI_TIMER) return link_lost({"the node wants to raise a signal that is no timer's"});
+    if (!p || !p->away || p->ending) return;
+    int signal = f.info.si_signo;
+    if (f.tid.value) syscall(SYS_rt_tgsigqueueinfo, f.pid.value, f.tid.value, signal, &f.info);
+    else syscall(SYS_rt_sigqueueinfo, f.pid.value, signal, &f.info);
+}
+
+// The deputy's call must end now, with EINTR to the blob: whether it restarts is decided where the handler runs.
+void Job::interrupt_call(Thread& t) {
+    if (t.state != Thread::State::calling || !t.active_for_guest()) return;
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs)) return;
+    auto& slot = t.process->slots->slot(t.slot);
+    bool guests_own =
+        slot.ops[t.active->guest_op].flags & OMX_OP_GUEST_CALL;  // not clone, mmap: they go on by themselves
+    if (!guests_own) return;
+    bool current = is_at_guests_own(t, regs);
+    if (current && regs.rip == blob_address(omx_blob_called)) {
+        auto code = -static_cast<int64_t>(regs.rax);
+        bool inside = static_cast<int64_t>(regs.orig_rax) >= 0 && begins_again(code);
+        // epoll_pwait says so for good. But its mask, which may be all that lets the signal through, is not the guest's
+        // own: the node must know that the handler comes first.
+        bool masked = regs.orig_rax == SYS_epoll_pwait || regs.orig_rax == SYS_epoll_pwait2;
+        if (masked && code == EINTR) t.active->restart = kRestartNoHand;
+        if (!inside) return;  // it was over already
+        t.active->restart = static_cast<uint16_t>(code);
+        regs.rax = static_cast<uint64_t>(-EINTR);
+        regs.orig_rax = ~uint64_t{0};
+        tracee::set_registers(t.tid, regs);
+    } else if (current && regs.rip >= blob_address(omx_blob_committed) && regs.rip < blob_address(omx_blob_called)) {
+        auto woken = t.active->woken;                  // what comes now finds it in front of a call that it is in
+        t.active->restart = woken ? woken : restart_of_not_begun(t, t.active->call);
+        regs.rip = blob_address(omx_blob_skip);
+        tracee::set_registers(t.tid, regs);
+    } else {
+        slot.cancel = 1;
+    }
+}
+
+void Job::kill_guest_first(Process& p, HomeTid tid, int signal) {
+    p.held.push_back({tid, signal});
+    if (signal) p.dies_of = signal;
+    if (!link_up_) return release_held(p);
+    if (!brings_shared_memory(p)) send_kill(p);
+    if (auto t = thread(tid); t && t->state == Thread::State::preparing) died_before_it_was_ready(*t);
+}
+
+void Job::release_held(Process& p) {
+    p.ending = true;
+    leave_no_core(p);
+    for (auto& h : std::exchange(p.held, {})) {
+        auto t = thread(h.tid);
+        if (t && h.signal == 0) {
+            if (is_last(*t)) write_stats();
+            t->state = Thread::State::ended;
+        }
+        tracee::resume(h.tid, h.signal);
+    }
+}
+
+// ---- SIGTRAP ----
+
+// The place in the slot's data where the deputy has `address`; nullptr: elsewhere.
+std::byte* in_slot(DeputyThread& t, uint64_t address, size_t bytes) {
+    uint64_t at = address - (SlotMemory::slot_address(t.slot).value + OMX_PAGE);
+    return at <= OMX_SLOT_BYTES - OMX_PAGE - bytes ? t.process->slots->slot_data(t.slot) + at : nullptr;
+}
+
+// What the guest has made of SIGTRAP, by a call that has succeeded.
+void Job::note_trap(Thread& t) {
+    if (!t.active_for_guest() || t.process->slots->slot(t.slot).ops[t.active->guest_op].result != 0) return;
+    auto& call = t.active->call;
+    auto copy = [&](auto& to) {
+        auto from = in_slot(t, call.deputy[1], sizeof to);
+        if (from) std::memcpy(&to, from, sizeof to);
+        return from != nullptr;
+    };
+    uint64_t set = 0;
+    SignalAction action;
+    if (call.nr == SYS_rt_sigaction && call.guest[0] == SIGTRAP && copy(action)) {
+        t.process->trap_action.reset();
+        if (action.handler) t.process->trap_action = action;
+    } else if (call.nr == SYS_rt_sigprocmask && copy(set)) {
+        bool named = set >> (SIGTRAP - 1) & 1;
+        auto how = static_cast<int>(call.guest[0]);
+        t.trap_blocked = how == SIG_SETMASK ? named : named ? how == SIG_BLOCK : t.trap_blocked;
+    }
+}
+
+// At the int3. If SIGTRAP is blocked or ignored then, the kernel unblocks it and makes its action the default one:
+// both are put right. `all_blocked`: everything was. False: it doesn't stand there any more (see make_call).
+bool Job::mend_trap(Thread& t, const user_regs_struct& regs, bool all_blocked) {
+    auto& action = t.process->trap_action;
+    if (!t.trap_blocked && !(action && (all_blocked || action->handler == 1))) return true;
+    constexpr uint64_t trap = uint64_t{1} << (SIGTRAP - 1);
+    uint64_t mask = 0;
+    if (!tracee::signal_mask(t.tid, mask)) return true;
+    if (!tracee::set_signal_mask(t.tid, action ? ~uint64_t{0} : mask | trap) || !action) return true;
+    // At the end of that place: what operations of ours have there is in front.
+    uint64_t place = own_place(t) + OMX_PAGE - sizeof *action;
+    std::memcpy(in_slot(t, place, sizeof *action), &*action, sizeof *action);
+    auto injected = regs;
+    injected.rip = blob_address(omx_blob_called) - 2;          // the system call instruction before it
+    injected.rax = SYS_rt_sigaction, injected.orig_rax = ~uint64_t{0};
+    injected.rdi = SIGTRAP, injected.rsi = place;
+    injected.rdx = 0, injected.r10 = sizeof mask;
+    if (!make_call(t.tid, injected)) return false;             // signals that are pending wait, blocked
+    tracee::set_registers(t.tid, regs);
+    tracee::set_signal_mask(t.tid, t.trap_blocked ? mask | trap : mask);
+    return true;
+}
+
+// ---- faults that are blocked ----
+
+// Of all that is pending when a deputy comes to an int3 the kernel delivers the first fault, though it be blocked, and only
+// behind it the int3's own signal (dequeue_synchronous_signal() in its signal.c). There it is put back. A program may have
+// sent it to itself: who reports crashes does, from the handler.
+bool Job::waits_for_its_guest(Thread& t, const siginfo_t& info) {
+    constexpr int kFaults[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGSYS};
+    bool fault = info.si_code > SI_USER && std::ranges::find(kFaults, info.si_signo) != std::end(kFaults);
+    uint64_t blocked = 0;
+    if (!fault || t.state == Thread::State::home || !tracee::signal_mask(t.tid, blocked)) return false;
+    if (!(blocked >> (info.si_signo - 1) & 1)) return false;
+    t.faults.push_back(info);
+    tracee::resume(t.tid);
+    return true;
+}
+
+// By calls of its own: nobody else may send them. False: see make_call.
+bool Job::put_faults_back(Thread& t, const user_regs_struct& regs) {
+    uint64_t mask = 0;
+    if (t.faults.empty() || !tracee::signal_mask(t.tid, mask)) return true;
+    tracee::set_signal_mask(t.tid, ~uint64_t{0});
+    for (auto& info : std::exchange(t.faults, {})) {
+        uint64_t place = own_place(t) + OMX_PAGE - sizeof info;    // see mend_trap
+        std::memcpy(in_slot(t, place, sizeof info), &info, sizeof info);
+        auto call = regs;
+        call.rip = blob_address(omx_blob_called) - 2;
+        call.rax = SYS_rt_tgsigqueueinfo, call.orig_rax = ~uint64_t{0};
+        call.rdi = static_cast<uint64_t>(t.process->pid.value), call.rsi = static_cast<uint64_t>(t.tid.value);
+        call.rdx = static_cast<uint64_t>(info.si_signo), call.r10 = place;
+        if (!make_call(t.tid, call)) return false;
+    }
+    tracee::set_registers(t.tid, regs);
+    tracee::set_signal_mask(t.tid, mask);
+    return true;
+}
+
+}  // namespace omx

@@ -1,0 +1,207 @@
+// A call goes on, whatever has woken its thread that natively wouldn't have: a signal that it ignores, or its tracer. The kernel
+// restarts most calls by itself. But some waits say EINTR, and go on here with what is left of their time; and long writes say how
+// far they have got (long_writes.h).
+#include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/image/thread_state.h"
+#include "remote/kernel_abi.h"
+#include "supervisor/job.h"
+#include "supervisor/calls/socket_waits.h"
+
+namespace omx {
+
+using namespace std::chrono;
+
+namespace {
+bool says_eintr(uint64_t nr) {
+    switch (nr) {
+        case SYS_epoll_wait: case SYS_epoll_pwait: case SYS_epoll_pwait2: case SYS_rt_sigtimedwait: case SYS_semop:
+        case SYS_semtimedop: return true;
+        default: return false;
+    }
+}
+
+SlotOp& guests_op(DeputyThread& t) { return t.process->slots->slot(t.slot).ops[t.active->guest_op]; }
+
+// Of a deputy that stands right behind that operation.
+user_regs_struct behind(const SlotOp& op) {
+    user_regs_struct regs{};
+    regs.orig_rax = op.nr, regs.rax = static_cast<uint64_t>(op.result);
+    std::tie(regs.rdi, regs.rsi, regs.rdx, regs.r10, regs.r8, regs.r9) = std::tuple_cat(op.args);
+    return regs;
+}
+
+// -1: they lie elsewhere.
+int64_t bytes_of_pieces(const std::byte* iovecs, uint64_t count) {
+    if (!iovecs) return -1;
+    uint64_t bytes = 0;
+    for (iovec piece; count--; iovecs += sizeof piece) std::memcpy(&piece, iovecs, sizeof piece), bytes += piece.iov_len;
+    return static_cast<int64_t>(bytes);
+}
+
+// Who takes a signal stops for it before any other thread can find it gone (get_signal() in the kernel's signal.c holds one lock over
+// both): we have seen that stop, or it stands there.
+bool has_taken_signal(const DeputyProcess& p, steady_clock::time_point since) {
+    auto stands_at_one = [](auto& t) {
+        siginfo_t info{};
+        return tracee::signal_info(t.first, info) && info.si_signo != SIGTRAP;
+    };
+    return p.signalled_at >= since || std::ranges::any_of(p.threads, stands_at_one);
+}
+}  // namespace
+
+// At the stop for an ignored signal. (After SIGCONT those waits say EINTR natively, too.)
+void Job::wait_on(Thread& t, int signal) {
+    user_regs_struct regs;
+    if (t.state != Thread::State::calling || !t.active_for_guest()) return;
+    if (!tracee::registers(t.tid, regs) || regs.rip != blob_address(omx_blob_called)) return;
+    auto code = -static_cast<int64_t>(regs.rax);
+    bool again = static_cast<int64_t>(regs.orig_rax) >= 0 && begins_again(code) && is_at_guests_own(t, regs);
+    if (again) t.active->woken = static_cast<uint16_t>(code);
+    if (signal == SIGCONT || t.signals_met) return;                // met: it is over
+    if (code != EINTR) deputy_writes_on(t);
+    else if (!handled_signal_waits(t) && rest_of_call(t, regs)) tracee::set_registers(t.tid, regs);
+}
+
+void Job::deputy_writes_on(Thread& t) {
+    user_regs_struct regs;
+    if (t.state != Thread::State::calling || !t.active_for_guest() || !tracee::registers(t.tid, regs)) return;
+    if (regs.rip != blob_address(omx_blob_called) || !may_be_cut_short(regs) || t.signals_met) return;
+    if (!handled_signal_waits(t) && rest_of_call(t, regs)) tracee::set_registers(t.tid, regs);
+}
+
+// The kernel wakes one thread for a signal to the whole process, but another one may take it first: one that we let go on from a stop
+// just then. The first has no stop, and only what its call says tells of it. True: it is at that call again.
+bool Job::was_woken_in_vain(Thread& t) {
+    auto& p = *t.process;
+    auto& active = *t.active;
+    if (p.threads.size() == 1 || !t.active_for_guest() || t.signals_met || !active.arena || !active.arena->after.empty()) return false;
+    auto& op = guests_op(t);
+    auto regs = behind(op);
+    bool ended = op.result == -EINTR && !active.restart && !p.slots->slot(t.slot).cancel;
+    bool has_pieces = op.nr == SYS_writev && op.result > 0;        // nearly all are whole: no thread is looked at for them
+    if (has_pieces && op.result == bytes_of_pieces(in_slot(t, regs.rsi, regs.rdx * sizeof(iovec)), regs.rdx)) return false;
+    if ((!ended && !may_be_cut_short(regs)) || !has_taken_signal(p, active.since)) return false;
+    if (ended && p.homecoming && !active.written) return active.restart = abi::kErestartNoHand, false;     // see leave_call
+    if (!rest_of_call(t, regs)) return false;
+    if (regs.rax != op.nr) return op.result = static_cast<int64_t>(regs.rax), false;                       // its time is over
+    active.guest_op = 0;
+    post(t, {op}, true);
+    goes_on_after_all(p);
+    return true;
+}
+
+// `regs`: of a deputy behind its guest's call. They become those in front of the rest of it, as does its operation; or behind it, with what
+// it says when its time is over. False: it has ended by itself.
+bool Job::rest_of_call(Thread& t, user_regs_struct& regs) {
+    ProcessMemory memory;
+    memory.through(t.tid);
+    auto write = woken_from_write(t.process->pid, regs, memory);
+    bool waited = static_cast<int64_t>(regs.rax) == -EINTR;
+    auto at_socket = write || waited ? socket_wait(t.tid, regs.orig_rax, regs.rdi) : std::nullopt;
+    if (!write && !at_socket && !(waited && says_eintr(regs.orig_rax))) return false;
+    if (at_socket && !waits_on_at_socket(t, at_socket->longest)) {
+        regs.orig_rax = ~uint64_t{0};
+        if (waited) regs.rax = static_cast<uint64_t>(-int64_t{at_socket->when_over});
+        return waited;
+    }
+    if (write) {
+        t.active->written += write->done;                          // which the answer counts
+        regs = rest_of_write(*write, memory);
+    } else {
+        if (regs.orig_rax == SYS_epoll_wait || regs.orig_rax == SYS_epoll_pwait) {
+            auto timeout = static_cast<int32_t>(t.active->call.guest[3]);
+            if (timeout > 0) regs.r10 = static_cast<uint64_t>(ceil<milliseconds>(time_left(t, milliseconds(timeout))).count());
+        } else if (!at_socket && regs.orig_rax != SYS_semop) {
+            shorten(t, regs.orig_rax == SYS_rt_sigtimedwait ? regs.rdx : regs.r10);
+        }
+        t.active->woken = abi::kErestartNoHand;
+        regs.rax = std::exchange(regs.orig_rax, ~uint64_t{0});
+        regs.rip -= 2;
+    }
+    guests_op(t).args = call_arguments(regs);
+    return true;
+}
+
+// The socket knows only the whole time-out, with which the call begins again: so we look when it is over. False: it is.
+bool Job::waits_on_at_socket(Thread& t, nanoseconds longest) {
+    auto left = time_left(t, longest);
+    if (left.count() == 0) return false;
+    t.active->over_at = t.active->since + longest;
+    if (!socket_waits_look_.is_set()) socket_waits_look_.ring_in(left);
+    return true;
+}
+
+void Job::end_socket_waits() {
+    auto now = steady_clock::now();
+    auto next = steady_clock::time_point::max();
+    for (auto& [tid, t] : threads_) {
+        if (t->state != Thread::State::calling || !t->active || !t->active->over_at) continue;
+        if (*t->active->over_at > now) next = std::min(next, *t->active->over_at);
+        else interrupt(*t);                                    // see on_event_stop
+    }
+    if (next != steady_clock::time_point::max()) socket_waits_look_.ring_in(next - now);
+}
+
+// Of the time that its call was given when it began.
+nanoseconds Job::time_left(const Thread& t, nanoseconds given) {
+    return std::max(nanoseconds(0), t.active->since + given - steady_clock::now());
+}
+
+void Job::shorten(Thread& t, uint64_t address) {
+    auto at = address ? in_slot(t, address, sizeof(timespec)) : nullptr;
+    if (!at) return;
+    timespec timeout;
+    std::memcpy(&timeout, at, sizeof timeout);
+    constexpr int64_t longest = 1'000'000'000;                 // seconds; beyond it nobody will see a difference
+    if (timeout.tv_sec > longest) return;
+    if (!t.active->given) t.active->given = seconds(timeout.tv_sec) + nanoseconds(timeout.tv_nsec);
+    auto left = time_left(t, *t.active->given);
+    timeout = {.tv_sec = left / seconds(1), .tv_nsec = (left % seconds(1)).count()};
+    std::memcpy(at, &timeout, sizeof timeout);
+}
+
+// At home it is the program's own call: watched to its end, where the thread finds its registers as they were.
+bool Job::writes_on_at_home(Thread& t, const user_regs_struct& regs) {
+    auto& p = *t.process;
+    if (t.long_write) return true;
+    if (p.fresh || p.borrowed) return false;
+    ProcessMemory memory;
+    memory.through(t.tid);
+    t.long_write = woken_from_write(p.pid, regs, memory);
+    if (t.long_write) tracee::set_registers(t.tid, rest_of_write(*t.long_write, memory));
+    return t.long_write.has_value();
+}
+
+// It stands at the beginning or at the end of a part.
+void Job::on_part_written(Thread& t) {
+    auto& p = *t.process;
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs)) return;
+    auto result = static_cast<int64_t>(regs.rax);
+    if (result == -ENOSYS) return go_on_at_home(p, t.tid);
+    auto& w = *t.long_write;
+    bool woken = result == -abi::kErestartSys || result == -EINTR;
+    if (result > 0) w.done += static_cast<uint64_t>(result);
+    if (w.done < w.total && (result > 0 || woken) && !handled_signal_waits(t)) {
+        ProcessMemory memory;
+        memory.through(t.tid);
+        tracee::set_registers(t.tid, rest_of_write(w, memory));
+    } else {
+        end_long_write(t);
+        if (may_be_let_go(p)) return let_go(t);
+    }
+    go_on_at_home(p, t.tid);
+}
+
+void Job::end_long_write(Thread& t) {
+    if (!t.long_write) return;
+    ProcessMemory memory;
+    memory.through(t.tid);
+    tracee::set_registers(t.tid, end_of_write(*t.long_write, memory));
+    t.long_write.reset();
+}
+
+}  // namespace omx

@@ -1,0 +1,118 @@
+// Calls that have met a signal before their deputy could begin them. For their guests they have begun: home may have been
+// busy, or memory travelling, for longer than it took an alarm to ring.
+#include <fcntl.h>
+#include <linux/major.h>
+#include <poll.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/sysmacros.h>
+
+#include <cstring>
+#include <fstream>
+
+#include "loader/os/task_status.h"
+#include "protocol/syscalls/judges.h"
+#include "protocol/syscalls/table.h"
+#include "remote/kernel_abi.h"
+#include "supervisor/job.h"
+
+namespace omx {
+
+namespace {
+constexpr size_t kLongWriteBytes = 16 << 10;           // a shorter one is as fast as any other call
+
+// What a call on a descriptor waits for; 0: it is none that does, or it doesn't want to.
+short waits_for(uint32_t nr, const CallArgs& args) {
+    auto unless = [](uint64_t flags, short events) { return flags & MSG_DONTWAIT ? short{0} : events; };
+    switch (nr) {
+        case SYS_read: case SYS_readv: case SYS_accept: case SYS_accept4: return POLLIN;
+        case SYS_write: case SYS_writev: return POLLOUT;
+        case SYS_recvfrom: return unless(args[3], POLLIN);
+        case SYS_recvmsg: return unless(args[2], POLLIN);
+        case SYS_sendto: return unless(args[3], POLLOUT);
+        case SYS_sendmsg: return unless(args[2], POLLOUT);
+        default: return 0;
+    }
+}
+
+// Children, and none of them has anything to tell.
+bool has_silent_children(HomePid pid) {
+    bool any = false;
+    for (auto tid : tasks_of(pid)) {
+        std::ifstream children(fmt::format("/proc/{}/task/{}/children", pid.value, tid.value));
+        for (pid_t child = 0; children >> child; any = true)
+            if (char state = TaskStatus(HomePid(child)).state(); state == 'Z' || state == 'T') return false;
+    }
+    return any;
+}
+}  // namespace
+
+bool Job::would_wait(const Thread& t, const HomeCall& call) {
+    if (waits_for_children(call.nr, call.guest)) return has_silent_children(t.process->pid);
+    short events = waits_for(call.nr, call.guest);
+    if (!events) return false;
+    auto file = borrow_descriptor(t, static_cast<int>(call.guest[0]));
+    if (!file || fcntl(file->get(), F_GETFL) & O_NONBLOCK) return false;
+    pollfd asked{file->get(), events, 0};
+    return poll(&asked, 1, 0) == 0;
+}
+
+// It begins anew, behind the handler. But one that would wait is over then, or the alarm that should end it would be lost.
+uint16_t Job::restart_of_not_begun(const Thread& t, const HomeCall& call, const FindOurs& ours) {
+    auto takes_time = [&](uint64_t at) {
+        timespec time{};
+        if (auto there = ours(at)) std::memcpy(&time, there, sizeof time);
+        return time.tv_sec || time.tv_nsec;
+    };
+    if (only_waits(call.nr, call.deputy, takes_time)) return abi::kErestartNoHand;
+    return waits_for_lock(call.nr, call.guest) || would_wait(t, call) ? abi::kErestartSys : abi::kErestartNoIntr;
+}
+
+uint16_t Job::restart_of_not_begun(Thread& t, const HomeCall& call) {
+    return restart_of_not_begun(t, call, [&](uint64_t at) { return in_slot(t, at, sizeof(timespec)); });
+}
+
+bool Job::misses_signals(const CallHead& head) {
+    return place_of(head.nr, head.args).place != Place::life &&
+           (may_block(head.nr, head.args) || head.nr == SYS_rt_sigprocmask);
+}
+
+// A write may travel for longer than a timer takes to ring again, and would never begin. A file keeps nobody waiting, so it may
+// begin in front of the handler. A stream may take less than it is given if a handler runs (remote/process/overtaken_write.h).
+Job::Sink Job::sink_of_long_write(const Thread& t, const CallHead& head, View body) {
+    if (body.size() <= kLongWriteBytes || waits_for(head.nr, {}) != POLLOUT) return Sink::other;
+    auto file = borrow_descriptor(t, static_cast<int>(head.args[0]));
+    struct stat facts;
+    if (!file || fstat(file->get(), &facts) < 0) return Sink::other;
+    bool is_null = S_ISCHR(facts.st_mode) && major(facts.st_rdev) == MEM_MAJOR;
+    if (S_ISREG(facts.st_mode) || S_ISBLK(facts.st_mode) || is_null) return Sink::file;
+    int type = 0;
+    socklen_t bytes = sizeof type;
+    if (S_ISSOCK(facts.st_mode)) getsockopt(file->get(), SOL_SOCKET, SO_TYPE, &type, &bytes);
+    return type == SOCK_STREAM || S_ISFIFO(facts.st_mode) || isatty(file->get()) ? Sink::stream : Sink::other;
+}
+
+void Job::answer_not_begun(const Thread& t, const CallHead& head, const CallOrigin& from, View body) {
+    not_begun_arena_.reset();
+    auto call = decode_call(body, not_begun_arena_);
+    if (!call) return link_lost(call.error());
+    auto ours = [&](uint64_t at) {
+        return at == not_begun_arena_.bad_address().value ? nullptr : reinterpret_cast<const std::byte*>(at);
+    };
+    static constexpr std::byte kMayBeShorter{1};
+    bool to_stream = !from.lane && sink_of_long_write(t, head, body) == Sink::stream;
+    answer_without_deputy(head, from, {.result = -EINTR, .restart = restart_of_not_begun(t, *call, ours)},
+                          View(&kMayBeShorter, to_stream ? 1 : 0));
+}
+
+// The same of a call that is here and waits for its deputy, which has just been seen to get the signal.
+void Job::interrupt_waiting(Thread& t) {
+    if (!t.waiting) return;
+    auto head = peek_call(View(t.waiting->second));
+    if (!head || !misses_signals(*head)) return;
+    auto [from, body] = *std::exchange(t.waiting, std::nullopt);
+    answer_not_begun(t, *head, from, View(body));
+}
+
+}  // namespace omx
