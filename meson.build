@@ -17,14 +17,18 @@ if get_option('optimization') == '3'
   add_project_arguments('-Wno-stringop-overflow', '-Wno-restrict', language: 'cpp')
 endif
 cxx = meson.get_compiler('cpp')
+# Without this, an object's dependencies omit its precompiled headers, and ccache's depend mode returns outdated objects.
+add_project_arguments(cxx.get_supported_arguments('-fpch-deps'), language: 'cpp')
 root_include = include_directories('.')
 
 # omxsup is one file that needs no library: it runs on any machine, and a short command isn't half over before it begins.
 # At a fixed address, as relocating tables means copying their pages.
-fmt_dep = declare_dependency()      # headers; protocol/base/fmt_library.cc has the rest
+fmt_dep = declare_dependency()      # headers; protocol/fmt_library.cc has the rest
 seccomp_dep = dependency('libseccomp', static: true)
 uring_dep = dependency('liburing', static: true)
 hash_dep = dependency('nettle', static: true)
+tls_dep = [dependency('libssl', static: true), dependency('libcrypto', static: true),
+           declare_dependency(link_args: '-Wl,--wrap=dlopen,--wrap=gethostbyname,--wrap=getaddrinfo')]  # see keys.cc
 digest_dep = dependency('libxxhash').partial_dependency(includes: true)      # all of it is in its header
 sanitized = get_option('b_sanitize') != 'none'
 add_project_link_arguments(sanitized ? [] : ['-static'], '-no-pie', language: 'cpp')

@@ -24,8 +24,8 @@ island = custom_target('island.bin', input: ['island/island.c', 'island/entry.S'
     '-Wl,-T,' + meson.current_source_dir() / 'island/island.ld', '-o', '@OUTPUT@', '@INPUT@'])
 
 vdso_script = files('vdso/vdso.ld')
-vdso = custom_target('vdso.so', input: ['vdso/vdso.c', 'vdso/note.S'], output: 'vdso.so',
-  depend_files: [freestanding_headers, vdso_script],
+vdso = custom_target('vdso.so', input: ['vdso/vdso.c', 'vdso/note.S', 'vdso/wait.S'], output: 'vdso.so',
+  depend_files: [freestanding_headers, vdso_script, 'vdso/wait_frame.h'],
   command: freestanding + ['-fPIC', '-shared', '-fvisibility=hidden', '-fasynchronous-unwind-tables',
     '-Wl,-soname,linux-vdso.so.1', '-Wl,-Bsymbolic', '-Wl,--hash-style=both', '-Wl,--eh-frame-hdr',
     '-Wl,-z,max-page-size=4096', '-Wl,-z,noseparate-code', '-Wl,-T,' + meson.current_source_dir() / 'vdso/vdso.ld',
@@ -38,19 +38,17 @@ foreach name, object : {'stub_elf': stub, 'runner_code': runner, 'our_vdso': vds
 endforeach
 
 loader_lib = static_library('loader', blobs,
-  # images
-  'image/image.cc', 'image/image_check.cc', 'procfs/maps.cc', 'procfs/proc_files.cc', 'os/dynamic_names.cc', 'tracing/resumed_call.cc', 'os/task_stat.cc', 'os/task_status.cc', 'procfs/warm_up.cc',
-  'dump/mapped_files.cc', 'dump/own_pages.cc',
-  'dump/capture.cc', 'dump/guest_capture.cc', 'dump/home_capture.cc', 'dump/common_files.cc', 'procfs/core_limit.cc', 'image/cpu_timers.cc', 'vdso/our_vdso.cc',
-  'vdso/vdso_detours.cc', 'pages/page_digests.cc', 'pages/page_source.cc', 'pages/precopy.cc', 'pages/send_pages.cc', 'dump/proc_view.cc', 'image/thread_state.cc',
-  'os/cpu_usage.cc', 'vector_state.cc',
-  'os/address_ranges.cc', 'pages/kept_pages.cc', 'pages/room_filler.cc', 'os/memory_left.cc',
-  'vdso/leave_vdsos.cc', 'image/protection_keys.cc', 'tracing/next_stop.cc', 'pages/shared_parts.cc',
-  # restoring
-  'os/address_gaps.cc', 'vdso/node_vdso.cc', 'restore/plan_writer.cc', 'restore/restore.cc', 'restore/island_file.cc', 'restore/signal_frame.cc',
-  'os/vdso_symbols.cc',
-  # what a node keeps and shows
-  'big_page_files.cc', 'cache_client.cc', 'cache_socket.cc', 'os/cpu.cc', 'os/scheduling.cc', 'file_cache.cc',
-  'new_contents.cc',
+  'os/address_gaps.cc', 'os/address_ranges.cc', 'os/cpu.cc', 'os/cpu_usage.cc', 'os/dynamic_names.cc',
+  'os/memory_left.cc', 'os/scheduling.cc', 'os/task_stat.cc', 'os/task_status.cc', 'os/vdso_symbols.cc',
+  'image/cpu_timers.cc', 'image/image.cc', 'image/image_check.cc', 'image/protection_keys.cc', 'image/thread_state.cc',
+  'image/cpu_needs.cc', 'image/signal_vectors.cc', 'image/vector_state.cc',
+  'procfs/core_limit.cc', 'procfs/maps.cc', 'procfs/proc_files.cc', 'procfs/warm_up.cc',
+  'tracing/asleep.cc', 'tracing/next_stop.cc', 'tracing/resumed_call.cc', 'tracing/tracee.cc',
+  'pages/kept_pages.cc', 'pages/page_digests.cc', 'pages/page_source.cc', 'pages/precopy.cc', 'pages/room_filler.cc',
+  'pages/send_pages.cc', 'pages/shared_parts.cc',
+  'vdso/leave_vdsos.cc', 'vdso/node_vdso.cc', 'vdso/our_vdso.cc', 'vdso/vdso_detours.cc',
+  'dump/capture.cc', 'dump/common_files.cc', 'dump/guest_capture.cc', 'dump/held_files.cc', 'dump/home_capture.cc',
+  'dump/mapped_files.cc', 'dump/original_files.cc', 'dump/own_pages.cc', 'dump/proc_view.cc',
+  'restore/island_file.cc', 'restore/plan_writer.cc', 'restore/restore.cc', 'restore/signal_frame.cc',
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, hash_dep, digest_dep])
 loader_dep = declare_dependency(link_with: loader_lib, dependencies: [protocol_dep, hash_dep])

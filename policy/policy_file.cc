@@ -1,6 +1,9 @@
 #include "policy/policy_file.h"
 
 #define TOML_EXCEPTIONS 0
+// toml++ asserts on some malformed input, which it reports as a syntax error if it may go on.
+#undef NDEBUG
+#define TOML_ASSERT(condition) static_cast<void>(0)
 #include <toml++/toml.h>
 
 #include <fmt/core.h>
@@ -14,6 +17,7 @@ std::unexpected<Error> wrong(const toml::source_region& where, std::string_view 
 }  // namespace
 
 Result<PolicyFile> PolicyFile::parse(std::string_view text) {
+    if (text.starts_with("\xff\xfe") || text.starts_with("\xfe\xff")) return fail("line 1: the file is UTF-16; save it as UTF-8");
     auto parsed = toml::parse(text);
     if (!parsed) return wrong(parsed.error().source(), parsed.error().description());
     PolicyFile policy;

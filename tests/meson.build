@@ -18,7 +18,9 @@ unit_main = static_library('unit_main', 'unit/main.cc', dependencies: doctest_de
 unit = executable('unit', unit_sources, link_whole: unit_main, dependencies: everything + [doctest_dep],
   cpp_pch: 'unit/pch/common.h', override_options: ['optimization=0'])
 test('unit tests', unit, suite: 'unit', timeout: 120)
-foreach title, group : {'dev without apt': 'WithoutApt', 'lint': 'Lint', 'test driver': 'Tiers'}
+test('structure', python, args: [files('structure/run')], suite: 'tooling', timeout: 120)
+foreach title, group : {'dev without apt': 'WithoutApt', 'lint': 'Lint', 'test driver': 'Tiers',
+    'structure test finds planted violations': 'Structure'}
   test(title, python, args: [files('tooling/test_tools.py'), group], suite: 'tooling', timeout: 300)
 endforeach
 
@@ -74,6 +76,16 @@ foreach way, names : moving_guests
     depends: [omxsup, programs], suite: 'fallbacks', timeout: 300)
 endforeach
 
+# On a node whose CPU differs from home's.
+unlike = ['comes_home_with_signals', 'comes_home_with_threads', 'exec_keeps', 'forks', 'keeps_its_vectors', 'many_threads',
+  'masks_of_handlers', 'signal_handlers', 'signals_interrupt', 'threads_and_fork', 'vforks']
+unlike_guests = []
+foreach name : unlike
+  unlike_guests += guests[name]
+endforeach
+test('guests unlike', python, args: [runner, 'guest'] + unlike + ['--modes=unlike,moved-and-unlike', '--users=nobody'] + run_arguments,
+  depends: [omxsup, unlike_guests], suite: 'fallbacks', timeout: 300)
+
 # Clocks, where those of home and node differ (tests/README.md).
 clock_guests = {
   'skewed': ['clocks', 'clocks_agree', 'clocks_here_and_there', 'comes_home_with_threads', 'files_and_clocks',
@@ -100,16 +112,15 @@ endforeach
 # (uses_signals_at_random), and in clocks_here_and_there who of two is
 # away: it may be some microseconds ahead.
 not_recalled = needs_outsiders + only_away + ['clocks', 'clocks_agree', 'clocks_here_and_there', 'comes_home_with_its_time',
-  'cpu_clocks',
+  'cpu_clocks', 'cpu_time_never_decreases',
   'cpu_timers', 'interval_timers', 'keeps_its_protection_keys', 'limits_of_memory', 'mapping_keeps_its_file_open', 'memory_of_others',
   'memory_policies', 'proc_command_line', 'proc_maps',
   'proc_of_others', 'proc_status', 'reserves_memory', 'shared_file_and_programs',
   'sleeps_on_cpu_clocks', 'system_v_memory', 'time_outs', 'timer_overruns', 'traces_a_child', 'traces_beside_who_waits',
   'traces_its_family', 'traces_two_children', 'uses_signals_at_random']
 # timers_until sees if a node's first look at home's clocks was some 50 µs off, as it may be on a busy machine: one of a hundred
-# runs that go from node to node, each of which begins with such a look. A socket's own time-out begins anew at each move.
-anew = ['time_outs_of_sockets']
-kinds_of_move = {'recalled': anew, 'moved': anew, 'onward': anew + ['timers_until'], 'settling': anew, 'disturbed': []}
+# runs that go from node to node, each of which begins with such a look.
+kinds_of_move = {'recalled': [], 'moved': [], 'onward': ['timers_until'], 'settling': [], 'disturbed': []}
 
 # A guest runs in every mode and every kind of move, which takes a second or two. For a slow guest that is left to the soak:
 # ./dev test runs it at home, away and in one kind of move, and the kinds take turns.
@@ -221,6 +232,23 @@ foreach way, names : broken
     depends: [omxsup, broken_guests], suite: 'broken', timeout: 900)
 endforeach
 
+# Over TLS. ./dev test runs a few guests in each way, and the soak the suites for moves and broken links.
+few_secure = ['big_transfers', 'forks', 'keeps_busy', 'signals_interrupt', 'threads']
+foreach name : few_secure
+  broken_guests += guests[name]
+endforeach
+secure_arguments = ['--tls', '--users=nobody', '--timeout=120'] + run_arguments
+test('guests over tls', python, args: [runner, 'guest'] + few_secure + ['--modes=remote,moved,onward,broken'] + secure_arguments,
+  depends: [omxsup, broken_guests], suite: 'tls', timeout: 900)
+test('guests hurried over tls', python, args: [runner, 'guest'] + hurried + ['--modes=hurried'] + secure_arguments,
+  depends: [omxsup, hurried_guests], suite: ['soak', 'tls'], timeout: 900)
+test('guests no room over tls', python, args: [runner, 'guest'] + staying + ['--modes=no-room'] + secure_arguments,
+  depends: [omxsup, staying_guests], suite: ['soak', 'tls'], timeout: 900)
+foreach way, names : broken
+  test('guests ' + way.replace('-', ' ') + ' over tls', python, args: [runner, 'guest'] + names + ['--modes=' + way] + secure_arguments,
+    depends: [omxsup, broken_guests], suite: ['soak', 'tls'], timeout: 900)
+endforeach
+
 # Real programs, and what comparing can't show.
 list_cases = '''cd "$0" && sed -n 's/^def case_\([a-z_]*\).*/\1/p' *.py'''
 scripts = run_command('sh', '-c', 'cd "$0" && ls -1 *.sh', here / 'integration', check: true).stdout().split()
@@ -257,7 +285,7 @@ case_programs = [omxsup, guests['keeps_busy'], guests['keeps_its_memory'], guest
   guests['has_memory_where_its_deputy_is'], guests['many_forks'], guests['many_threads'],
   guests['takes_shared_files_along'], guests['clone_flags'], guests['comes_home_in_a_vfork'], guests['maps_what_has_no_name'],
   guests['counts_its_cpu_time'], guests['memory_policies'], guests['namespaces_of_its_own'], guests['system_v_memory'],
-  guests['in_a_container'], guests['memory_before_messages']]
+  guests['in_a_container'], guests['memory_before_messages'], guests['asks_about_its_cpu']]
 foreach name : cases
   title = name.replace('_', ' ')
   arguments = [runner, 'case', name] + run_arguments

@@ -1,4 +1,5 @@
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
+#include "loader/dump/held_files.h"
 #include "loader/image/image_check.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/dump/own_pages.h"
@@ -199,6 +200,7 @@ Result<Image> capture_exec(HomePid pid, const FileRegistrar& registrar) {
     if (!process) return std::unexpected(process.error());
     OMX_TRY(capture_facts(*process, image));
     OMX_TRY(capture_status(*process, image));
+    OMX_TRY(holds_no_fanotify(pid));
     OMX_TRY(capture_memory(*process, registrar, image));
     OMX_TRY(check_image(image));        // what the node would refuse is refused here, with the process still whole
     return image;

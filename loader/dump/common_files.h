@@ -1,6 +1,6 @@
 // Files that a process at home has mapped shared, and that others may reach as well: found again behind their mappings.
 #pragma once
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/os/task_status.h"
 #include <map>

@@ -3,7 +3,7 @@
 // terms again.
 #pragma once
 #include "loader/os/address_gaps.h"
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "loader/image/image.h"
 #include "loader/pages/page_source.h"
 #include <functional>

@@ -2,6 +2,7 @@
 #include "loader/blobs.h"
 #include "loader/dump/common_files.h"
 #include "loader/dump/guest_capture.h"
+#include "loader/dump/held_files.h"
 #include "loader/image/image_check.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/vdso/our_vdso.h"
@@ -21,6 +22,9 @@ namespace {
 
 // Of bigger ones that are no programs a node fetches what is touched (`omxsup node --lazy-above`).
 constexpr uint64_t kFetchedAhead = 128ull << 20;
+
+// Every call that is injected into a process runs from the vDSO. Without it the first one would be a fatal fault.
+constexpr std::string_view kNoVdso = "it has unmapped or disabled its vDSO, as valgrind does; start it with `omxsup run` instead";
 
 std::unexpected<Error> stays(const MapsEntry& e, std::string_view why) {
     return fail(
@@ -127,7 +131,9 @@ private:
         }
         if (e.path.starts_with("/SYSV")) return stays(e, "is System V shared memory");
         bool read_only = e.traits & trait::never_written;
-        auto file = open_common_file(process_, e, read_only ? O_RDONLY : O_RDWR);
+        int access = read_only ? O_RDONLY : O_RDWR;
+        auto file = files_.originals().behind(e, access);
+        if (!file) file = open_common_file(process_, e, access);
         if (read_only && file && steady_(file.get())) return add_steady(e, g);
         if (everybody_else_.have_no_part_in(e, process_, file.get())) return add_memory_to_share(e, g);
         if (!file) return stays(e, "is shared, of something that can't be opened again");
@@ -145,6 +151,7 @@ private:
 
     // The machine's own. Who has been away has ours, and no pointer into this one, which has been put aside.
     Status add_vdso(const MapsEntry& e) {
+        if (!(e.prot & PROT_EXEC) || e.end - e.start < own_vdso().size()) return fail(std::string(kNoVdso));
         capture_.vdso = e.start;
         keep(e);
         if (ours_) return {};
@@ -173,7 +180,7 @@ private:
 
 std::vector<FileKey> files_mapped_by(HomePid pid, const FileRegistrar& registrar) {
     auto process = ProcDir::open(pid);
-    if (!process) return {};
+    if (!process || !holds_no_fanotify(pid)) return {};
     auto maps = maps_of(pid);
     std::set<FileId> programs;
     for (auto& e : maps)
@@ -197,6 +204,7 @@ Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegis
     capture.image.pid = pid;
     auto process = ProcDir::open(pid);
     if (!process) return std::unexpected(process.error());
+    OMX_TRY(holds_no_fanotify(pid));
     OMX_TRY(capture_facts(*process, capture.image));
     auto maps = read_smaps(*process);
     if (!maps) return std::unexpected(maps.error());
@@ -204,6 +212,7 @@ Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegis
     capture.own.reserve(maps->size()), capture.image.regions.reserve(maps->size() + 1);
     Regions regions(capture, *process, others, registrar, steady, ours);
     for (const auto& e : *maps) OMX_TRY(regions.add(e));
+    if (!capture.vdso) return fail(std::string(kNoVdso));
     regions.finish();
     return capture;
 }

@@ -2,7 +2,7 @@
 // program is another matter: it has hardly any memory of its own yet (capture.h).
 #pragma once
 #include "loader/os/address_gaps.h"
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "loader/dump/common_files.h"
 #include "loader/image/image.h"
 #include "loader/pages/page_source.h"

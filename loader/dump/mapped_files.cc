@@ -63,7 +63,8 @@ Result<MappedFiles::Use> MappedFiles::use(const MapsEntry& e) {
     auto [at, is_new] = known_.try_emplace({makedev(e.dev_major, e.dev_minor), e.inode});
     Known& known = at->second;
     if (!is_new) return known.use;
-    UniqueFd fd = open(e);
+    UniqueFd fd = originals_.behind(e);
+    if (!fd) fd = open(e);
     if (!fd) return known.use;
     known.fd.reset(::fcntl(fd.get(), F_DUPFD_CLOEXEC, 0));      // the registrar keeps the other; ours compares pages
     if (!known.fd) return fail_errno(e.path);

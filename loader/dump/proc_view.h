@@ -7,7 +7,7 @@
 //   at home       as_at_home: names of files, the kernel's own mappings, and every other field by its rule
 // Both texts are the kernel's, but the node's comes over the link: whatever it is, nothing but the text is bad.
 #pragma once
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "loader/os/address_gaps.h"
 #include "loader/dump/guest_capture.h"
 #include <functional>

@@ -9,7 +9,7 @@
 namespace omx {
 namespace {
 
-constexpr size_t kMostXstateBytes = 16384;
+constexpr size_t kMostXstateBytes = 16384, kLegacyBytes = 512;
 
 // Linux 5.13.
 constexpr auto kGetRseqConfiguration = static_cast<__ptrace_request>(0x420f);
@@ -23,7 +23,15 @@ bool registers(HomeTid tid, user_regs_struct& regs) {
 Bytes xstate_of(HomeTid tid) {
     std::array<std::byte, kMostXstateBytes> xstate;
     iovec io{xstate.data(), xstate.size()};
-    return Bytes(xstate.data(), xstate.data() + (ptrace(PTRACE_GETREGSET, tid.value, NT_X86_XSTATE, &io) == 0 ? io.iov_len : 0));
+    if (ptrace(PTRACE_GETREGSET, tid.value, NT_X86_XSTATE, &io) == 0) return Bytes(xstate.data(), xstate.data() + io.iov_len);
+    // A CPU without XSAVE has the x87 and SSE registers only.
+    constexpr size_t kEnabledAt = 464, kInUseAt = 512, kWithHeader = 576;
+    Bytes legacy(kWithHeader);
+    io = {legacy.data(), kLegacyBytes};
+    if (ptrace(PTRACE_GETREGSET, tid.value, NT_PRFPREG, &io) != 0) return {};
+    std::fill(legacy.begin() + kEnabledAt, legacy.end(), std::byte{0});
+    legacy[kEnabledAt] = legacy[kInUseAt] = std::byte{3};
+    return legacy;
 }
 
 }  // namespace
@@ -43,7 +51,7 @@ ThreadState read_thread(HomeTid tid) {
     return s;
 }
 
-// The state may be of a CPU with fewer components. One with more has been through fit_vector_state.
+// The state may be of a CPU with fewer components. It is in this CPU's layout (vector_state.h).
 bool write_thread(HomeTid tid, const ThreadState& s) {
     bool has_vectors = true;
     if (!s.xstate.empty()) {
@@ -53,6 +61,8 @@ bool write_thread(HomeTid tid, const ThreadState& s) {
         std::copy_n(s.xstate.begin(), std::min(s.xstate.size(), ours.size()), ours.begin());
         iovec io{ours.data(), ours.size()};
         has_vectors = ptrace(PTRACE_SETREGSET, tid.value, NT_X86_XSTATE, &io) == 0;
+        io.iov_len = kLegacyBytes;
+        if (!has_vectors && errno == ENODEV) has_vectors = ptrace(PTRACE_SETREGSET, tid.value, NT_PRFPREG, &io) == 0;
     }
     auto regs = s.regs;
     iovec io{&regs, sizeof regs};

@@ -164,7 +164,7 @@ struct omx_news {
 #define OMX_HASH_BEGIN 2166136261u
 static inline uint32_t omx_hash(uint32_t hash, char c) { return (hash ^ (unsigned char)c) * 16777619u; }
 
-/* The file that was opened last, to be read only (supervisor/fs/prefetch.cc): true until anything else comes to the guest. */
+/* The file that was opened last, to be read only (supervisor/fs/file_server.cc): true until anything else comes to the guest. */
 struct omx_file {
     uint32_t holds; /* 0: nothing does */
     int32_t fd;

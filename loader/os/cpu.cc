@@ -1,6 +1,10 @@
 #include "loader/os/cpu.h"
+#include <asm/prctl.h>
 #include <cpuid.h>
 #include <fmt/format.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+#include <algorithm>
 #include <initializer_list>
 #include <span>
 #include <vector>
@@ -15,7 +19,8 @@ struct Bit { int at; const char* name; };
 enum class Kind {
     bits,         // every bit is a feature: node's must be within home's
     at_most,      // a version: node's must not be greater
-    place,        // offset of an XSAVE component: equal, or 0 on one side (then its bit in XCR0 decides)
+    place,        // offset of an XSAVE component: not compared, since the state is converted
+    ability,      // of the kernel on this CPU: not compared
 };
 
 enum class Register { eax, ebx, ecx, edx };
@@ -44,6 +49,8 @@ consteval uint32_t only(std::initializer_list<int> bits) {
 consteval uint32_t all_but(std::initializer_list<int> bits) { return ~only(bits); }
 
 constexpr uint32_t kXcr0 = ~0u;   // as a leaf: what xgetbv gives, not cpuid
+constexpr uint32_t kKernel = ~1u;
+constexpr Bit kAbilities[] = {{0, "cpuid_fault"}};
 
 constexpr Bit k1ecx[] = {{0, "pni"},     {1, "pclmulqdq"}, {9, "ssse3"},   {12, "fma"},   {13, "cx16"},
                          {19, "sse4_1"}, {20, "sse4_2"},   {22, "movbe"},  {23, "popcnt"}, {25, "aes"},
@@ -108,6 +115,7 @@ constexpr Word kWords[] = {
     {"xsave place of xtiledata", 0xd, 18, Register::ebx, Kind::place, 0, {}},
     {"xsave place of apx", 0xd, 19, Register::ebx, Kind::place, 0, {}},
     {"leaf0x1e.1.eax", 0x1e, 1, Register::eax, Kind::bits, 0, k1e1eax},
+    {"abilities", kKernel, 0, Register::eax, Kind::ability, 0, kAbilities},
 };
 static_assert(std::size(kWords) <= std::tuple_size_v<CpuFeatures>);
 
@@ -120,6 +128,7 @@ uint64_t read_xcr0() {
 }
 
 uint32_t read_word(const Word& word) {
+    if (word.leaf == kKernel) return syscall(SYS_arch_prctl, ARCH_SET_CPUID, 1) == 0;      // which changes nothing
     if (word.leaf == kXcr0) return static_cast<uint32_t>(read_xcr0() >> (word.from == Register::edx ? 32 : 0));
     uint32_t a = 0, b = 0, c = 0, d = 0;
     // Beyond the last leaf a CPU answers as for some other one. Subleaves have no common bound: those past the last
@@ -148,8 +157,7 @@ std::string bit_name(const Word& word, int at) {
 
 void describe(const Word& word, uint32_t node, uint32_t home, std::vector<std::string>& out) {
     bool newer = word.kind == Kind::at_most && node > home;
-    bool elsewhere = word.kind == Kind::place && node != home && node != 0 && home != 0;
-    if (newer || elsewhere) out.push_back(fmt::format("{} {} (home: {})", word.name, node, home));
+    if (newer) out.push_back(fmt::format("{} {} (home: {})", word.name, node, home));
     if (word.kind != Kind::bits) return;
     for (int at = 0; at < 32; ++at)
         if ((node & ~home) >> at & 1) out.push_back(bit_name(word, at));
@@ -179,6 +187,47 @@ Status change_features(CpuFeatures& features, std::string_view words) {
             return fail(fmt::format("no CPU feature: {}", word));
     }
     return {};
+}
+
+CpuFeatures common_features(const CpuFeatures& a, const CpuFeatures& b) {
+    CpuFeatures common{};
+    for (size_t i = 0; i < std::size(kWords); ++i)
+        if (kWords[i].kind == Kind::bits) common[i] = a[i] & b[i] & kWords[i].mask();
+    return common;
+}
+
+CpuFeatures features_without(const CpuFeatures& a, const CpuFeatures& b) {
+    auto lacking = b;
+    for (auto& word : lacking) word = ~word;
+    return common_features(a, lacking);
+}
+
+bool has_feature(const CpuFeatures& features, std::string_view name) {
+    for (size_t i = 0; i < std::size(kWords); ++i)
+        for (auto bit : kWords[i].bits)
+            if (name == bit.name) return features[i] >> bit.at & 1;
+    return false;
+}
+
+uint32_t xsave_offset(const CpuFeatures& features, unsigned component) {
+    for (size_t i = 0; i < std::size(kWords); ++i)
+        if (kWords[i].kind == Kind::place && kWords[i].subleaf == component) return features[i];
+    return 0;
+}
+
+CpuidAnswer masked_cpuid(uint32_t leaf, uint32_t subleaf, CpuidAnswer answer, const CpuFeatures& shown) {
+    bool has_subleaves = leaf == 7 || leaf == 0xd || leaf == 0x1e || leaf == 0x24;
+    for (size_t i = 0; i < std::size(kWords); ++i) {
+        auto& word = kWords[i];
+        uint32_t its_leaf = word.leaf == kXcr0 ? 0xd : word.leaf;
+        if (its_leaf != leaf || (has_subleaves && word.subleaf != subleaf)) continue;
+        auto& value = answer[static_cast<size_t>(word.from)];
+        if (word.kind == Kind::bits) value &= ~word.mask() | shown[i];
+        if (word.kind == Kind::at_most) value = (value & ~0xffu) | std::min(value & 0xff, shown[i]);
+    }
+    constexpr uint32_t kOsxsave = 1u << 27;
+    if (leaf == 1 && !has_feature(shown, "xsave")) answer[2] &= ~kOsxsave;
+    return answer;
 }
 
 std::string features_beyond(const CpuFeatures& node, const CpuFeatures& home) {

@@ -7,10 +7,21 @@
 namespace omx {
 
 CpuFeatures cpu_features();
-// Names of features that `node` has and `home` lacks, comma separated; empty: a guest of home may run there (item E).
-// Names as in /proc/cpuinfo; a bit without a name as leaf7.1.eax.bit9. A part of the XSAVE area that both have in
-// different places counts as well: its contents could not be carried back.
+// Names of features that `node` has and `home` lacks, comma separated.
+// Names as in /proc/cpuinfo; a bit without a name as leaf7.1.eax.bit9.
 std::string features_beyond(const CpuFeatures& node, const CpuFeatures& home);
+// Each feature of `a` that `b` has too, or lacks.
+CpuFeatures common_features(const CpuFeatures& a, const CpuFeatures& b);
+CpuFeatures features_without(const CpuFeatures& a, const CpuFeatures& b);
+// By a name as above, or cpuid_fault: the kernel can make CPUID fault.
+bool has_feature(const CpuFeatures&, std::string_view name);
+// The offset of an XSAVE component that differs between vendors; 0: not known.
+uint32_t xsave_offset(const CpuFeatures&, unsigned component);
+
+// eax, ebx, ecx and edx.
+using CpuidAnswer = std::array<uint32_t, 4>;
+// Removes from this CPU's answer what `shown` lacks.
+CpuidAnswer masked_cpuid(uint32_t leaf, uint32_t subleaf, CpuidAnswer, const CpuFeatures& shown);
 
 // Tests only: another CPU's description, from words like +avx512f and -avx2. Names as above.
 Status change_features(CpuFeatures&, std::string_view words);

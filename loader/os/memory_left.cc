@@ -28,34 +28,58 @@ std::optional<uint64_t> field_in(const Path& path, std::string_view wanted) {
 }
 
 // The kernel's Documentation/admin-guide: cgroup-v2.rst, cgroup-v1/memory.rst. `line`: what /proc/PID/cgroup has in front of the name.
-struct Controller { const char *line, *mount, *limit, *used, *inactive_files, *active_files; };
+struct Controller { const char *line, *mount, *limit, *soft_limit, *used, *inactive_files, *active_files; };
 constexpr Controller kControllers[] = {
-    {"0::/", "sys/fs/cgroup", "memory.max", "memory.current", "inactive_file", "active_file"},
-    {":memory:/", "sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file", "total_active_file"}};
+    {"0::/", "sys/fs/cgroup", "memory.max", "memory.high", "memory.current", "inactive_file", "active_file"},
+    {":memory:/", "sys/fs/cgroup/memory", "memory.limit_in_bytes", nullptr, "memory.usage_in_bytes", "total_inactive_file", "total_active_file"}};
 
-uint64_t left_in_group(const Controller& c, const Path& group) {
-    auto limit = number_in(group / c.limit), used = number_in(group / c.used);
-    if (!limit || !used) return kNoLimit;
-    for (auto cache : {c.inactive_files, c.active_files}) *used -= std::min(*used, field_in(group / "memory.stat", cache).value_or(0));
-    return *limit - std::min(*limit, *used);
+// The file's first line is "some avg10=0.00 avg60=0.00 avg300=0.00 total=0".
+std::optional<uint64_t> stalled_in(const Path& path) {
+    std::string line;
+    std::getline(std::ifstream(path), line);
+    auto at = line.find("total=");
+    return at == line.npos ? std::nullopt : std::optional(std::strtoull(line.c_str() + at + 6, nullptr, 10));
 }
 
-uint64_t left_in_groups(const Controller& c, const Path& root, Path name) {
-    uint64_t left = left_in_group(c, root / c.mount);
-    for (; !name.empty(); name = name.parent_path()) left = std::min(left, left_in_group(c, root / c.mount / name));
-    return left;
+void narrow_to_group(MemoryStatus& status, uint64_t of_machine, const Controller& c, const Path& group) {
+    auto limit = number_in(group / c.limit).value_or(kNoLimit);
+    if (c.soft_limit) limit = std::min(limit, number_in(group / c.soft_limit).value_or(kNoLimit));
+    auto used = limit < of_machine ? number_in(group / c.used) : std::nullopt;
+    if (!used) return;
+    for (auto cache : {c.inactive_files, c.active_files}) *used -= std::min(*used, field_in(group / "memory.stat", cache).value_or(0));
+    status.total = std::min(status.total, limit);
+    status.available = std::min(status.available, limit - std::min(limit, *used));
+    if (status.domain) return;
+    status.domain = hash_value(group) | 1;
+    status.stalled_us = stalled_in(group / "memory.pressure").value_or(status.stalled_us);
 }
 }  // namespace
 
-uint64_t memory_left(HomePid pid, const Path& root) {
-    auto available_kib = field_in(root / "proc/meminfo", "MemAvailable:");
-    uint64_t left = available_kib ? *available_kib << 10 : kNoLimit;
+MemoryStatus memory_status(HomePid pid, const Path& root) {
+    MemoryStatus status{.stalled_us = stalled_in(root / "proc/pressure/memory").value_or(0)};
+    std::ifstream machine(root / "proc/meminfo");
+    uint64_t kib = 0;
+    for (std::string name, rest; machine >> name >> kib && std::getline(machine, rest);) {
+        if (name == "MemTotal:") status.total = kib << 10;
+        if (name == "MemAvailable:") status.available = kib << 10;
+        if (name == "SwapFree:") status.free_swap = kib << 10;
+    }
+    auto of_machine = status.total;
     std::ifstream groups(root / "proc" / std::to_string(pid.value) / "cgroup");
     for (std::string line; std::getline(groups, line);)
-        for (auto& c : kControllers)
-            if (auto at = line.find(c.line); at != line.npos)
-                left = std::min(left, left_in_groups(c, root, Path(line.substr(at + std::string_view(c.line).size())).relative_path()));
-    return left + (field_in(root / "proc/meminfo", "SwapFree:").value_or(0) << 10);
+        for (auto& c : kControllers) {
+            auto at = line.find(c.line);
+            if (at == line.npos) continue;
+            auto name = Path(line.substr(at + std::string_view(c.line).size())).relative_path();
+            for (; !name.empty(); name = name.parent_path()) narrow_to_group(status, of_machine, c, root / c.mount / name);
+            narrow_to_group(status, of_machine, c, root / c.mount);
+        }
+    return status;
+}
+
+uint64_t memory_left(HomePid pid, const Path& root) {
+    auto status = memory_status(pid, root);
+    return status.available + status.free_swap;
 }
 
 bool MemoryBudget::allows(HomePid pid, uint64_t bytes) {

@@ -8,8 +8,17 @@
 
 namespace omx {
 
-// Bytes that a process could still get: of the machine, and within the limits of its cgroup (v1 or v2, mounted as usual) and of
-// those above. Caches and swap count as free. What can't be read is no limit. `root`: where /proc and /sys are.
+// The memory of the machine, within the limits of a process's cgroup (v1 or v2, mounted as usual) and of those above.
+struct MemoryStatus {
+    uint64_t total = INT64_MAX;
+    uint64_t available = INT64_MAX;      // caches count as free, swap does not
+    uint64_t free_swap = 0;
+    uint64_t domain = 0;                 // identifies the nearest cgroup that has a limit; 0: there is none
+    uint64_t stalled_us = 0;             // how long tasks have waited for memory so far (PSI)
+};
+// What can't be read is no limit. `root`: where /proc and /sys are.
+MemoryStatus memory_status(HomePid, const std::filesystem::path& root = "/");
+// Bytes that a process could still get, swap included.
 uint64_t memory_left(HomePid, const std::filesystem::path& root = "/");
 
 constexpr std::string_view kNoMemoryLeft = "home has not enough memory left";

@@ -153,6 +153,7 @@ public:
         add_signals();
         add_barriers();
         add_thread(image_.threads[0]);
+        if (node.traps_cpuid) plan_.call("making CPUID fault", SYS_arch_prctl, {ARCH_SET_CPUID, 0});
         add_limits();
         lock_future();
         // From here on no descriptor: the guest's own table is at home.

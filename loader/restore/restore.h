@@ -60,7 +60,7 @@ struct Plan {
 // `island_news`: island_file(), and the page shared with the worker; the guest has the island only if nothing of its
 // own is or may come to be there. `clocks`: OMX_CLOCK_BYTES that begin with an omx_clock_page; without it this
 // machine's clocks are the guest's.
-struct NodeFiles { int island_code = -1, island_news = -1, clocks = -1; };
+struct NodeFiles { int island_code = -1, island_news = -1, clocks = -1; bool traps_cpuid = false; };
 // `files[i]` holds the content of image.files[i]. Of the threads the first is set up. Uses this kernel's vDSO as the
 // clock behind ours (see loader/vdso/).
 // `in_place`: parts of the image's private anonymous memory that the stub has already, with their contents.

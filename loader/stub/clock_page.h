@@ -22,6 +22,7 @@ struct omx_clock_page {
         struct omx_moment ahead; /* of CLOCK_MONOTONIC (the coarse one: of CLOCK_MONOTONIC_COARSE) */
         struct omx_moment least; /* what has been seen: put back, a clock stands still until it is there again */
     } clock[OMX_TOLD_CLOCKS];
+    uint32_t cpus, memory_nodes; /* getcpu's answers are folded below these; 0: they are not */
 };
 
 /* Time-outs of calls that the worker has rewritten (remote/time/timekeeper.cc): behind the clocks, in the same pages. */

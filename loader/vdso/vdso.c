@@ -111,8 +111,13 @@ EXPORT int __vdso_clock_getres(int id, struct timespec* t) {
 
 EXPORT long __vdso_getcpu(unsigned* cpu, unsigned* numa_node, void* unused) {
     getcpu_fn* node = (getcpu_fn*)__omx_clock.getcpu;
-    if (node) return node(cpu, numa_node, unused);
-    return omx_call3(__NR_getcpu, (uint64_t)cpu, (uint64_t)numa_node, (uint64_t)unused);
+    if (!node) return omx_call3(__NR_getcpu, (uint64_t)cpu, (uint64_t)numa_node, (uint64_t)unused);
+    const struct omx_clock_page* page = told();
+    long result = node(cpu, numa_node, unused);
+    if (result || !page || !page->cpus) return result;
+    if (cpu) *cpu %= page->cpus;
+    if (numa_node) *numa_node %= page->memory_nodes;
+    return 0;
 }
 
 #define WEAK_NAME(name) __attribute__((weak, alias("__vdso_" #name), visibility("default")))

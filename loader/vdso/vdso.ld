@@ -31,6 +31,8 @@ VERSION {
             clock_getres; __vdso_clock_getres;
             getcpu; __vdso_getcpu;
             __omx_clock;
+            __omx_wait;
+            __omx_rest;
         local: *;
     };
 }

@@ -1,4 +1,5 @@
 #include "policy/cluster/balancer.h"
+#include "policy/cluster/usher.h"
 
 #include <algorithm>
 #include <set>
@@ -59,7 +60,8 @@ Balancer::Balancer(NodeId self, std::string owner, Membership& membership, LoadL
       ledger_(ledger),
       hooks_(std::move(hooks)),
       view_(self, membership, ledger),
-      moves_(self, ledger, hooks_.send) {}
+      moves_(self, ledger, hooks_.send),
+      memory_(hooks_.measure_memory) {}
 
 void Balancer::decide(double now) {
     expire_moves(now);
@@ -67,9 +69,28 @@ void Balancer::decide(double now) {
     if (now >= next_watch_) watch_hosts(now);
     auto home = ledger_.current();
     bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = ledger_.lasting_load()});
-    if (home.leaving || history_.all().empty() || (!is_busy && !has_away_)) return;
-    auto snapshot = take_snapshot(view_, moves_, history_, now);
+    memory_.update(history_, now);
+    if (history_.all().empty() || (!is_busy && !has_away_ && !memory_.may_become_short()) || home.leaving) return;
+    auto snapshot = take_snapshot(view_, moves_, memory_, history_, now);
     std::erase_if(snapshot.groups, [](auto& group) { return !group.held.empty(); });
+    usher(snapshot, now);
+    std::erase_if(snapshot.groups, [](auto& group) { return !group.unknown.empty() || group.members.front()->moving; });
+    balance(snapshot, now);
+}
+
+void Balancer::usher(Snapshot& snapshot, double now) {
+    std::vector<Workload> workloads;
+    workloads.reserve(snapshot.groups.size());
+    for (const auto& group : snapshot.groups) {
+        const auto& work = workloads.emplace_back(group.workload);
+        // A node that may become short is asked at every tick.
+        if (work.site != kHomeSite && snapshot.sites[work.site].memory.spare_in(INFINITY) < 0) next_watch_ = now;
+    }
+    for (const auto& move : plan_ushering(workloads, snapshot.sites, kMaxMovesAtOnce - moves_.all().size()))
+        begin(move, snapshot.groups[move.workload], snapshot.sites, now);
+}
+
+void Balancer::balance(Snapshot& snapshot, double now) {
     // A node's load is too high while processes arrive, since both their claims and the work of arriving count.
     std::set<NodeId> filling;
     for (const auto& [number, move] : moves_.all()) filling.insert(move.target.node);
@@ -105,7 +126,10 @@ void Balancer::begin(const PlannedMove& plan, const MigrationGroup& group, std::
     auto others = group.members.size() > 1 ? fmt::format(" and {} more", group.members.size() - 1) : "";
     auto name = [&](NodeId id) { return view_.name_of(id); };
     Claim claim{.demand = std::min(group.workload.demand, kMaxClaimDemand),
-                .memory_mib = group.workload.memory_bytes / (1 << 20),
+                .memory_mib = group.workload.memory_bytes / kMib,
+                .growth_mib_s = group.workload.growth / kMib,
+                .ignores_load = is_for_memory(reason),
+                .shortage_in_s = plan.shortage_in_s,
                 .lease_s = kLeaseS + kLeasePerCost * cost_s,
                 .text = fmt::format("process {} ({}){} of {} from {} to {}: {} (gain {:.1f} s, cost {:.2f} s)",
                                     first.report.pid, base_name(first.report.program), others, owner_, name(from.id),
@@ -114,7 +138,7 @@ void Balancer::begin(const PlannedMove& plan, const MigrationGroup& group, std::
     auto end_at = [&](NodeId id, bool arrives, float bound) {
         const auto* peer = membership_.find(id);
         claim.arrives = arrives;
-        claim.bound = bound > 0 ? bound + view_.hidden_load(id) : 0;
+        claim.bound = bound;
         return Move::End{id, peer ? peer->address : UdpAddress(), claim};
     };
     Move move{.source = end_at(from.id, false, plan.source_load - plan.source_slack),
@@ -128,30 +152,36 @@ void Balancer::begin(const PlannedMove& plan, const MigrationGroup& group, std::
         record->decided = now;
     }
     last_moving_ = now;
-    first.trial = {.before = group.usage};
+    first.trial = {.before = claim.ignores_load ? ProcessUsage() : group.usage};
     first.trial.before.user_cpu *= from.speed;
     first.trial.before.cpu *= from.speed;
-    moves_.begin(std::move(move), now);
+    auto number = moves_.begin(std::move(move), now);
+    const auto& work = group.workload;
+    float sign = work.site == kHomeSite ? -1 : 1;
+    if (work.site == kHomeSite || plan.target == kHomeSite)
+        memory_.begin_move(number, work.domain, sign * work.memory_bytes, sign * work.growth);
 }
 
 void Balancer::on_verdict(NodeId from, const ClaimVerdict& verdict, double now) {
     if (!moves_.awaits(from, verdict.move)) return;
-    if (!verdict.granted) return cancel(verdict.move, view_.name_of(from) + " declined, because its load had changed");
+    if (!verdict.granted) return cancel(verdict.move, view_.name_of(from) + " declined, because its load or memory had changed", now);
     auto* move = moves_.on_granted(from, verdict.move, now);
     if (!move) return;
     // The verdict may have been the first datagram that describes the node.
     const auto* target = membership_.find(move->target.node);
-    if (auto why = target ? view_.why_unusable(*target, now) : ""; !why.empty()) return cancel(verdict.move, why);
     const auto* record = history_.find(move->pids.front());
-    if (!record || !record->client) return cancel(verdict.move, "its supervisor has gone");
+    if (!record || !record->client) return cancel(verdict.move, "its supervisor has gone", now);
+    if (auto why = target ? view_.why_unusable(*target, now, record->report.allows_richer_cpus) : ""; !why.empty())
+        return cancel(verdict.move, why, now);
     auto address = move->target.node == self_ ? "" : move->target.address.text();
     hooks_.propose(record->client, {verdict.move, record->report.pid, address});
 }
 
 void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
     bool moved = outcome.error.empty();
-    auto move = moves_.finish(outcome.move, moved);
+    auto move = moves_.finish(outcome.move, moved, now);
     if (!move) return;
+    memory_.end_move(outcome.move, moved, now);
     bool went_home = move->target.node == self_;
     auto node = went_home ? move->source.node : move->target.node;
     const auto& text = move->target.claim.text;
@@ -165,6 +195,7 @@ void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
             record->arrive(went_home ? 0 : node, went_home ? "" : move->target.address.text(), move->reason, transfer_s,
                            now);
             record->avoided = 0;
+            if (is_for_memory(move->reason)) record->fled = move->source.node;
             if (move->reason == MoveReason::recalled || move->reason == MoveReason::does_io)
                 record->back_off("it was brought home because " + record->last_decision.reason, kAfterBadMoveS, now);
         } else if (!outcome.node_fault) {
@@ -193,12 +224,13 @@ void Balancer::expire_moves(double now) {
         }
         auto silent = move.target.granted ? move.source.node : move.target.node;
         if (!move.target.granted) view_.bar(silent, "it did not answer", now);
-        cancel(number, view_.name_of(silent) + " did not answer");
+        cancel(number, view_.name_of(silent) + " did not answer", now);
     }
 }
 
-void Balancer::cancel(uint64_t number, const std::string& why) {
-    if (auto move = moves_.finish(number, false)) release(*move, why);
+void Balancer::cancel(uint64_t number, const std::string& why, double now) {
+    memory_.end_move(number, false, now);
+    if (auto move = moves_.finish(number, false, now)) release(*move, why);
 }
 
 std::vector<ProcessRecord*> Balancer::release(const Move& move, const std::string& error) {
@@ -214,7 +246,7 @@ std::vector<ProcessRecord*> Balancer::release(const Move& move, const std::strin
 }
 
 Explanation Balancer::why(int32_t pid, double now) {
-    return explain(take_snapshot(view_, moves_, history_, now), view_, membership_, pid, now);
+    return explain(take_snapshot(view_, moves_, memory_, history_, now), view_, membership_, pid, now);
 }
 
 }  // namespace omx

@@ -10,6 +10,7 @@ public:
         SendDatagram send;
         std::function<void(ClientId, const Proposal&)> propose;
         std::function<void(const std::string&)> log;
+        HomeMemory::Measure measure_memory;
     };
     // `owner` says in the logs of other nodes whose processes these are.
     Balancer(NodeId self, std::string owner, Membership&, LoadLedger&, Hooks);
@@ -21,15 +22,17 @@ public:
     void on_outcome(const MoveOutcome&, double now);
 
     [[nodiscard]] float demand_at_home() const { return history_.demand_at_home(); }
-    [[nodiscard]] bool has_moves() const { return !moves_.all().empty(); }
+    [[nodiscard]] bool has_work() const { return !moves_.all().empty() || history_.has_live_processes(); }
     [[nodiscard]] const ClusterView& view() const { return view_; }
     Explanation why(int32_t pid, double now);
 
 private:
     void expire_moves(double now);
     void watch_hosts(double now);
+    void usher(Snapshot&, double now);
+    void balance(Snapshot&, double now);
     void begin(const PlannedMove&, const MigrationGroup&, std::span<const Site>, double now);
-    void cancel(uint64_t move, const std::string& why);
+    void cancel(uint64_t move, const std::string& why, double now);
     std::vector<ProcessRecord*> release(const Move&, const std::string& error);
 
     NodeId self_;
@@ -40,6 +43,7 @@ private:
     ClusterView view_;
     ProcessHistory history_;
     MoveTracker moves_;
+    HomeMemory memory_;
     double next_watch_ = 0, last_moving_ = Peer::kNever;
     bool has_away_ = false;
 };

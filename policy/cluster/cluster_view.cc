@@ -6,7 +6,6 @@ namespace omx {
 namespace {
 
 constexpr float kUnknownRoundTripS = 300e-6F;
-constexpr float kMib = 1 << 20;
 
 // Measured speeds vary by several percent. Machines that are this close count as equal.
 float relative_speed(float speed, float homes) {
@@ -18,17 +17,14 @@ float relative_speed(float speed, float homes) {
 // A shell that starts short commands overlaps with them on the run queue. Such a fraction must not tip a decision.
 float whole_threads(float load) { return load > 1 ? std::floor(load + 0.25F) : load; }
 
-float usable_cpus(const Peer& peer) {
-    return peer.usable_cpus > 0 ? std::min(peer.usable_cpus, peer.load.cpus) : peer.load.cpus;
-}
-
-float load_elsewhere(const Peer& peer) {
-    return std::min({peer.load.load, peer.load.outside, static_cast<float>(peer.load.cpus) - usable_cpus(peer)});
+MemoryOutlook outlook_of(const NodeState& node) {
+    return {static_cast<float>(node.free_mib) * kMib, static_cast<float>(node.reserve_mib) * kMib,
+            static_cast<float>(node.growth_mib_s) * kMib, static_cast<float>(node.trend_s)};
 }
 
 }  // namespace
 
-std::vector<Site> ClusterView::sites(double now) const {
+std::vector<Site> ClusterView::sites(double now, bool has_consent) const {
     auto home = ledger_.current();
     std::vector<Site> sites;
     sites.reserve(membership_.peers().size() + 1);
@@ -37,16 +33,17 @@ std::vector<Site> ClusterView::sites(double now) const {
                      .load = whole_threads(ledger_.lasting_load()),
                      .peak_load = ledger_.peak_load()});
     for (const auto& peer : membership_.peers()) {
-        float hidden = load_elsewhere(peer);
+        bool fits = peer.fits || (has_consent && peer.needs_consent);
         sites.push_back({.id = peer.id,
-                         .cpus = usable_cpus(peer),
+                         .cpus = static_cast<float>(peer.load.cpus),
                          .speed = relative_speed(peer.load.speed, home.speed),
-                         .load = peer.load.load - hidden,
-                         .outside = peer.load.outside - hidden,
+                         .load = peer.load.load,
+                         .outside = peer.load.outside,
                          .round_trip_s = peer.round_trip_s > 0 ? peer.round_trip_s : kUnknownRoundTripS,
-                         .free_bytes = static_cast<float>(peer.load.free_mib) * kMib,
+                         .memory = outlook_of(peer.load),
                          .age_s = static_cast<float>(now - peer.measured),
-                         .usable = peer.fits && !peer.load.leaving && membership_.is_fresh(peer, now)});
+                         .usable = fits && !peer.load.leaving && membership_.is_fresh(peer, now),
+.fit = peer.fit.get()});
     }
     for (const auto& [id, experience] : experiences_) {
         auto index = site_of(id);
@@ -76,16 +73,11 @@ std::string ClusterView::name_of(NodeId id) const {
     return peer->fit ? peer->fit->name : peer->address.text();
 }
 
-float ClusterView::hidden_load(NodeId id) const {
-    const auto* peer = membership_.find(id);
-    return peer ? load_elsewhere(*peer) : 0;
-}
-
-std::string ClusterView::why_unusable(const Peer& peer, double now) const {
+std::string ClusterView::why_unusable(const Peer& peer, double now, bool has_consent) const {
     if (peer.load.leaving) return "it has been stopped";
     if (!membership_.is_fresh(peer, now))
         return fmt::format("there is no news of it for {:.0f} s", now - peer.measured);
-    if (!peer.fits) return peer.fit->obstacle;
+    if (!peer.fits && !(has_consent && peer.needs_consent)) return peer.fit->obstacle;
     auto found = experiences_.find(peer.id);
     if (found == experiences_.end() || found->second.barred_until <= now) return {};
     return fmt::format("{}; it is tried again in {:.0f} s", found->second.reason, found->second.barred_until - now);
@@ -114,7 +106,8 @@ std::vector<NodeRow> ClusterView::rows(double now) const {
         row.name = name_of(peer.id);
         row.address = peer.address.text();
         row.age_s = static_cast<float>(now - peer.measured);
-        row.unusable = why_unusable(peer, now);
+        row.unusable = why_unusable(peer, now, false);
+        row.needs_consent = peer.needs_consent && why_unusable(peer, now, true).empty();
     }
     return rows;
 }

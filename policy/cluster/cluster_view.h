@@ -12,16 +12,14 @@ public:
     ClusterView(NodeId self, const Membership& membership, const LoadLedger& ledger)
         : self_(self), membership_(membership), ledger_(ledger) {}
 
-    // Home, then the membership's peers in their order.
-    [[nodiscard]] std::vector<Site> sites(double now) const;
+    // Home, then the membership's peers in their order. `has_consent`: a job allows richer CPUs.
+    [[nodiscard]] std::vector<Site> sites(double now, bool has_consent) const;
     // Empty if there is no such node.
     [[nodiscard]] std::optional<size_t> site_of(NodeId) const;
     [[nodiscard]] NodeId node_at(const std::string& address) const;
     [[nodiscard]] std::string name_of(NodeId) const;
-    // The load on CPUs that this home's guests may not use. It is left out of the node's site.
-    [[nodiscard]] float hidden_load(NodeId) const;
     // Empty if the node can take guests of this home.
-    [[nodiscard]] std::string why_unusable(const Peer&, double now) const;
+    [[nodiscard]] std::string why_unusable(const Peer&, double now, bool has_consent) const;
     // Leaves out nodes that have been gone for long.
     [[nodiscard]] bool is_listed(const Peer&, double now) const;
     [[nodiscard]] std::vector<NodeRow> rows(double now) const;

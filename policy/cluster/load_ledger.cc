@@ -12,13 +12,21 @@ constexpr size_t kMedianOf = 3;
 
 float change_by(const Claim& claim) { return claim.arrives ? claim.demand : -claim.demand; }
 
+template <class Whole>
+Whole rounded(float value) {
+    return static_cast<Whole>(std::clamp<double>(std::round(value), 0, std::numeric_limits<Whole>::max()));
+}
+
 }  // namespace
 
 void LoadLedger::record(const NodeState& measured, double now) {
     latest_ = measured;
     samples_.push_back({now, measured.load, measured.outside});
     while (samples_.size() > kMedianOf && now - samples_[1].time >= kWindowS) samples_.pop_front();
-    std::erase_if(claims_, [now](auto& each) { return each.second.expires < now; });
+    std::erase_if(claims_, [&](auto& each) {
+        if (each.second.expires < now) memory_.end_move(each.first, false, now);
+        return each.second.expires < now;
+    });
 }
 
 float LoadLedger::claimed_load() const {
@@ -46,10 +54,11 @@ NodeState LoadLedger::current() const {
     auto node = latest_;
     node.load = std::max(lasting_load(), node.load + claimed_load());
     node.outside = lasting_outside();
-    float free_mib = static_cast<float>(node.free_mib);
-    for (const auto& [key, granted] : claims_)
-        if (granted.claim.arrives) free_mib -= granted.claim.memory_mib;
-    node.free_mib = std::min(node.free_mib, static_cast<uint32_t>(std::clamp(free_mib, 0.0F, 4e9F)));
+    auto memory = memory_.outlook();
+    node.free_mib = rounded<uint32_t>(memory.free_bytes / kMib);
+    node.reserve_mib = rounded<uint16_t>(memory.reserve_bytes / kMib);
+    node.growth_mib_s = rounded<uint16_t>(memory.growth / kMib);
+    node.trend_s = rounded<uint8_t>(memory.trend_s);
     return node;
 }
 
@@ -63,26 +72,39 @@ float LoadLedger::peak_load() const {
     return second + claimed_load();
 }
 
-bool LoadLedger::grant(NodeId home, const Claim& claim, double now) {
-    if (claims_.contains({home, claim.move})) return true;
+bool LoadLedger::admits(const Claim& claim) const {
+    constexpr float kSoonS = 5;
     auto node = current();
+    if (node.leaving || memory_.outlook(MemoryGauge::Counting::arrivals).spare_in(kSoonS) < claim.memory_mib * kMib) return false;
     bool squeezes_users = has_own_users(node.outside) &&
                           is_overloaded({.cpus = static_cast<float>(node.cpus), .load = node.load + claim.demand});
-    bool has_room = !node.leaving && !squeezes_users && claim.memory_mib <= static_cast<float>(node.free_mib);
-    bool is_worthwhile = claim.arrives ? has_room && node.load <= claim.bound : lasting_load() >= claim.bound;
-    if (!is_worthwhile || claims_.size() >= kMaxClaims) return false;
+    return claim.ignores_load || (!squeezes_users && node.load <= claim.bound);
+}
+
+// Arriving pages count both in their claim and in the samples, which would look like a shortage.
+bool LoadLedger::releases(const Claim& claim) const {
+    if (!claim.ignores_load) return lasting_load() >= claim.bound;
+    return claim.shortage_in_s == 0 || memory_.outlook(MemoryGauge::Counting::departures).spare_in(claim.shortage_in_s) < 0;
+}
+
+bool LoadLedger::grant(NodeId home, const Claim& claim, double now) {
+    if (claims_.contains({home, claim.move})) return true;
+    if (!(claim.arrives ? admits(claim) : releases(claim)) || claims_.size() >= kMaxClaims) return false;
     reserve(home, claim, now);
     return true;
 }
 
 void LoadLedger::reserve(NodeId home, const Claim& claim, double now) {
     claims_[{home, claim.move}] = {claim, now + std::min(claim.lease_s, kMaxLeaseS)};
+    float unit = claim.arrives ? kMib : -kMib;
+    memory_.begin_move({home, claim.move}, claim.memory_mib * unit, claim.growth_mib_s * unit);
 }
 
-std::optional<Claim> LoadLedger::settle(NodeId home, const Settlement& settlement) {
+std::optional<Claim> LoadLedger::settle(NodeId home, const Settlement& settlement, double now) {
     auto granted = claims_.extract({home, settlement.move});
     if (!granted) return std::nullopt;
     auto& claim = granted.mapped().claim;
+    memory_.end_move(granted.key(), settlement.moved, now);
     if (settlement.moved) {
         // The samples so far were taken without the move. Correcting them avoids a dip until new ones replace them.
         for (auto& sample : samples_) sample.load = std::max(0.0F, sample.load + change_by(claim));

@@ -3,6 +3,7 @@
 #include <deque>
 #include <map>
 
+#include "policy/memory/memory_gauge.h"
 #include "protocol/cluster/datagram.h"
 
 namespace omx {
@@ -14,6 +15,7 @@ public:
 
     // `measured.load` and `measured.outside` are raw samples.
     void record(const NodeState& measured, double now);
+    void record_memory(const MemoryStatus& for_guests, double now) { memory_.record(for_guests, now); }
     // All three are as if every granted move were over. A move has to pay off with the lasting load at its source and
     // the current one at its target, which is never lower. So a stray sample can delay a move, but not cause one.
     [[nodiscard]] NodeState current() const;
@@ -25,7 +27,7 @@ public:
     // Counts it in any case.
     void reserve(NodeId home, const Claim&, double now);
     // Returns the claim that this ends, if there was one.
-    std::optional<Claim> settle(NodeId home, const Settlement&);
+    std::optional<Claim> settle(NodeId home, const Settlement&, double now);
     [[nodiscard]] bool has_claims() const { return !claims_.empty(); }
 
 private:
@@ -39,8 +41,11 @@ private:
     };
     [[nodiscard]] float claimed_load() const;
     [[nodiscard]] float lasting_outside() const;
+    [[nodiscard]] bool admits(const Claim&) const;
+    [[nodiscard]] bool releases(const Claim&) const;
 
     NodeState latest_;
+    MemoryGauge memory_;
     std::deque<Sample> samples_;
     std::map<std::pair<NodeId, uint64_t>, Granted> claims_;
 };

@@ -13,16 +13,17 @@ ClusterMember::ClusterMember(Setup setup, Hooks hooks)
       hooks_(std::move(hooks)),
       membership_(setup_.id, setup_.id, std::bind_front(&ClusterMember::send, this), hooks_.judge, setup_.max_peers),
       balancer_(setup_.id, setup_.user + "@" + setup_.description.name, membership_, ledger_,
-                {std::bind_front(&ClusterMember::send, this), hooks_.propose, hooks_.log}) {}
+                {std::bind_front(&ClusterMember::send, this), hooks_.propose, hooks_.log, hooks_.measure_memory}) {}
 
-double ClusterMember::tick(NodeState measured, double now) {
+double ClusterMember::tick(NodeState measured, const MemoryStatus& for_guests, double now) {
     measured.outside = std::max(0.0F, measured.outside - balancer_.demand_at_home());
     measured.leaving = measured_.leaving;
     measured_ = measured;
     ledger_.record(measured, now);
+    ledger_.record_memory(for_guests, now);
     membership_.tick(now);
     balancer_.decide(now);
-    bool is_busy = ledger_.current().load > kIdleLoad || ledger_.has_claims() || balancer_.has_moves();
+    bool is_busy = ledger_.current().load > kIdleLoad || measured.guests > 0 || ledger_.has_claims() || balancer_.has_work();
     return is_busy ? kBusyTickS : kIdleTickS;
 }
 
@@ -34,7 +35,7 @@ void ClusterMember::receive(const Datagram& datagram, const UdpAddress& from, do
     } else if (const auto* verdict = std::get_if<ClaimVerdict>(&datagram.body)) {
         balancer_.on_verdict(datagram.sender, *verdict, now);
     } else if (const auto* settlement = std::get_if<Settlement>(&datagram.body)) {
-        auto settled = ledger_.settle(datagram.sender, *settlement);
+        auto settled = ledger_.settle(datagram.sender, *settlement, now);
         if (settled && settlement->moved) hooks_.log("moved " + settled->text);
     }
 }

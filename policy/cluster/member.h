@@ -19,13 +19,14 @@ public:
         std::function<void(ClientId, const Proposal&)> propose;
         std::function<void(const std::string&)> log;
         Membership::Judge judge;
+        HomeMemory::Measure measure_memory = [](int32_t) { return MemoryStatus(); };
     };
     ClusterMember(Setup, Hooks);
     ClusterMember(const ClusterMember&) = delete;
     ClusterMember& operator=(const ClusterMember&) = delete;
 
     // `measured.outside` is all of the load but the guests'. Returns the time until the next tick.
-    double tick(NodeState measured, double now);
+    double tick(NodeState measured, const MemoryStatus& for_guests, double now);
     void receive(const Datagram&, const UdpAddress& from, double now);
     // From now on it admits nobody, and says so.
     void leave(double now);

@@ -26,7 +26,7 @@ void note_round_trip(Peer& peer, uint64_t sent_us, double now) {
 }
 
 void note_fit(Peer& peer, NodeFit fit) {
-    peer.usable_cpus = static_cast<uint16_t>(std::min<size_t>(fit.usable_cpus, UINT16_MAX));
+    peer.needs_consent = fit.needs_consent;
     peer.fits = fit.obstacle.empty();
     peer.fit = std::make_unique<NodeFit>(std::move(fit));
 }

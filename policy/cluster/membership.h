@@ -6,19 +6,13 @@
 #include <random>
 #include <unordered_map>
 
+#include "policy/cluster/planner.h"
 #include "protocol/cluster/datagram.h"
 
 namespace omx {
 
 // Sends a message. The caller adds the sender's own load and description.
 using SendDatagram = std::function<void(const UdpAddress&, Datagram::Body)>;
-
-// What follows from a node's description for the guests of this home.
-struct NodeFit {
-    std::string name;
-    std::string obstacle;    // Empty: they can run there.
-    size_t usable_cpus = 0;  // 0: all that it lends.
-};
 
 struct Peer {
     static constexpr double kNever = -1e9;
@@ -29,8 +23,7 @@ struct Peer {
     double measured = kNever;   // When the node took these figures.
     double contacted = kNever;  // When a datagram last came from the node itself.
     // Copied from `fit`, because following that pointer for every peer would be most of the cost of a decision.
-    uint16_t usable_cpus = 0;
-    bool fits = true;
+    bool fits = true, needs_consent = false;
     std::unique_ptr<NodeFit> fit;
 };
 

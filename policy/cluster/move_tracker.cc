@@ -7,7 +7,7 @@ constexpr double kVerdictS = 1;
 
 }  // namespace
 
-void MoveTracker::begin(Move planned, double now) {
+uint64_t MoveTracker::begin(Move planned, double now) {
     auto& move = moves_[++last_] = std::move(planned);
     move.deadline = now + kVerdictS;
     for (auto* end : {&move.source, &move.target}) {
@@ -18,6 +18,7 @@ void MoveTracker::begin(Move planned, double now) {
         else
             send_(end->address, end->claim);
     }
+    return last_;
 }
 
 void MoveTracker::repeat_unanswered() {
@@ -43,13 +44,13 @@ Move* MoveTracker::on_granted(NodeId from, uint64_t number, double now) {
     return &move;
 }
 
-std::optional<Move> MoveTracker::finish(uint64_t number, bool moved) {
+std::optional<Move> MoveTracker::finish(uint64_t number, bool moved, double now) {
     auto found = moves_.extract(number);
     if (!found) return std::nullopt;
     auto& move = found.mapped();
     for (const auto* end : {&move.source, &move.target}) {
         if (end->node == self_)
-            ledger_.settle(self_, {number, moved});
+            ledger_.settle(self_, {number, moved}, now);
         else
             send_(end->address, Settlement{number, moved});
     }

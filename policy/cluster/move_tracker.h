@@ -25,14 +25,14 @@ public:
     MoveTracker(NodeId self, LoadLedger& ledger, SendDatagram send)
         : self_(self), ledger_(ledger), send_(std::move(send)) {}
 
-    // Claims both ends. The claims' `move` fields are set here.
-    void begin(Move, double now);
+    // Claims both ends. The claims' `move` fields are set here, and that number is returned.
+    uint64_t begin(Move, double now);
     // A claim or its verdict may have been lost. A node counts a repeated claim once.
     void repeat_unanswered();
     // Returns the move if that was the last answer that it needed.
     Move* on_granted(NodeId from, uint64_t move, double now);
     // Ends a move, and settles its claims.
-    std::optional<Move> finish(uint64_t move, bool moved);
+    std::optional<Move> finish(uint64_t move, bool moved, double now);
 
     [[nodiscard]] const std::map<uint64_t, Move>& all() const { return moves_; }
     [[nodiscard]] bool awaits(NodeId from, uint64_t move) const;

@@ -15,7 +15,8 @@ constexpr float kFixedCostS = 0.05F;
 constexpr float kMaxIoToLeave = 0.5F, kMaxIoToStayAway = 1;
 // A process at home is safe from a node's failure and frees that node. This share of its time is what that is worth.
 constexpr float kValueOfHome = 0.1F;
-constexpr float kMemoryHeadroom = 1.25F;
+// A target must stay clear of a shortage for this long.
+constexpr float kRoomForS = 10;
 constexpr size_t kShortlist = 96;
 
 float io_overhead(const Workload& work, const Site& site) {
@@ -38,10 +39,17 @@ bool waits_for_home(const Workload& work, const Site& site) {
     return work.site != kHomeSite && io_overhead(work, site) > kMaxIoToStayAway;
 }
 
-std::optional<MoveReason> obstacle(const Workload& work, const Site& node) {
-    if (!node.usable) return MoveReason::unusable;
-    if (node.id == work.avoided) return MoveReason::avoided;
-    if (work.memory_bytes * kMemoryHeadroom > node.free_bytes) return MoveReason::no_memory;
+bool has_memory(const Workload& work, const MemoryOutlook& memory, Urgency urgency, bool has_fled) {
+    float bytes = work.memory_bytes + std::min(work.memory_bytes, work.growth * kRoomForS);
+    if (urgency == Urgency::memory) return memory.spare_in(kRoomForS) >= bytes + memory.reserve_bytes / 2;
+    return memory.spare_in(kRoomForS) >= bytes * (has_fled ? 2 : 1.25F) + memory.reserve_bytes;
+}
+
+bool has_any(const CpuFeatures& cpu, const CpuFeatures& features) {
+    return !std::ranges::equal(cpu, features, [](uint32_t a, uint32_t b) { return (a & b) == 0; });
+}
+
+std::optional<MoveReason> load_obstacle(const Workload& work, const Site& node) {
     if (work.recalled || io_overhead(work, node) > kMaxIoToLeave) return MoveReason::io_bound;
     if (has_own_users(node.outside) && !has_room(node, node.load, work.demand)) return MoveReason::in_use;
     return std::nullopt;
@@ -56,10 +64,11 @@ bool returns_to_free_home(const Workload& work, std::span<const Site> sites, flo
 MoveReason judge(const Workload& work, std::span<const Site> sites, size_t target, const Assessment& numbers) {
     const auto &from = sites[work.site], &to = sites[target];
     bool goes_home = target == kHomeSite;
+    if (auto why = obstacle_at(work, sites, target, Urgency::cpu_time)) return *why;
     if (goes_home && work.recalled) return MoveReason::recalled;
     if (goes_home && waits_for_home(work, from)) return MoveReason::does_io;
     if (work.demand < kMinDemand) return MoveReason::idle;
-    if (auto why = goes_home ? std::nullopt : obstacle(work, to)) return *why;
+    if (auto why = goes_home ? std::nullopt : load_obstacle(work, to)) return *why;
     if (must_yield(work, from)) return MoveReason::yields;
     float here = slowdown(work, sites, work.site, from.load);
     auto wanted = MoveReason::faster;
@@ -81,7 +90,7 @@ std::vector<size_t> shortlist(std::span<const Site> sites) {
     ranked.reserve(sites.size());
     for (uint32_t i = 1; i < sites.size(); i++) {
         const auto& site = sites[i];
-        if (!site.usable || (has_own_users(site.outside) && !has_room(site, site.load, 1))) continue;
+        if (!site.usable || site.memory.spare_in(0) < 0 || (has_own_users(site.outside) && !has_room(site, site.load, 1))) continue;
         float time = std::max(1.0F, (site.load + 1) / site.cpus) / site.speed;
         ranked.emplace_back(time + site.age_s * kPenaltyPerSecond, i);
     }
@@ -130,6 +139,35 @@ void note_assumptions(PlannedMove& move, const Workload& work, const Site& from,
 
 }  // namespace
 
+const MemoryOutlook& memory_at(const Workload& work, std::span<const Site> sites, size_t site) {
+    return site == kHomeSite && work.home_memory ? *work.home_memory : sites[site].memory;
+}
+
+std::optional<MoveReason> obstacle_at(const Workload& work, std::span<const Site> sites, size_t target, Urgency urgency) {
+    const auto& site = sites[target];
+    if (!site.usable) return MoveReason::unusable;
+    if (target != kHomeSite && site.id == work.avoided) return MoveReason::avoided;
+    if (const auto* fit = site.fit) {
+        if (fit->needs_consent && !work.allows_richer_cpus) return MoveReason::richer_cpu;
+        if (!std::ranges::all_of(work.suspects, [&](auto& features) { return has_any(fit->cpu, features); }))
+            return MoveReason::lacks_instruction;
+        if (fit->job_bytes > 0 && work.memory_bytes * 1.25F > fit->job_bytes) return MoveReason::over_job_limit;
+    }
+    bool has_fled = work.fled != 0 && site.id == work.fled;
+    if (!has_memory(work, memory_at(work, sites, target), urgency, has_fled)) return MoveReason::no_memory;
+    return std::nullopt;
+}
+
+void apply_move(const Workload& work, std::span<Site> sites, size_t target) {
+    for (auto [index, sign] : {std::pair(work.site, -1.0F), std::pair(target, 1.0F)}) {
+        auto& site = sites[index];
+        site.load = std::max(0.0F, site.load + sign * work.demand);
+        auto& memory = index == kHomeSite && work.home_memory ? *work.home_memory : site.memory;
+        memory.add(sign * work.memory_bytes, sign * work.growth);
+    }
+    sites[target].peak_load += work.demand;
+}
+
 bool is_overloaded(const Site& site) { return site.load > site.cpus + kHalfThread; }
 
 float share_of(const Site& site) { return site.load > site.cpus ? site.cpus / site.load : 1; }
@@ -173,10 +211,7 @@ std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::sp
         note_assumptions(*move, work, from, to);
         moves.push_back(*move);
         relieved[work.site] = true;
-        from.load = std::max(0.0F, from.load - work.demand);
-        to.load += work.demand;
-        to.peak_load += work.demand;
-        to.free_bytes -= work.memory_bytes;
+        apply_move(work, sites, move->target);
     }
     return moves;
 }
@@ -193,12 +228,22 @@ std::string_view describe(MoveReason reason) {
             return "it mostly waits for calls to home";
         case MoveReason::recalled:
             return "it has to go home";
+        case MoveReason::short_of_memory:
+            return "memory was running short where it was";
+        case MoveReason::evicted:
+            return "its node has asked it to leave";
+        case MoveReason::richer_cpu:
+            return "the node's CPU has features that home's lacks, and the job has no --allow-richer-cpus";
+        case MoveReason::lacks_instruction:
+            return "it has used an instruction that the node's CPU lacks";
+        case MoveReason::over_job_limit:
+            return "it needs more memory than the node allows one job";
         case MoveReason::unusable:
             return "the node is unusable";
         case MoveReason::avoided:
             return "its last move to this node failed";
         case MoveReason::no_memory:
-            return "the node has too little free memory";
+            return "there is too little free memory for it";
         case MoveReason::in_use:
             return "the node's own users need its CPUs";
         case MoveReason::idle:

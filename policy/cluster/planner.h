@@ -1,12 +1,23 @@
 // Which process should move where. Pure functions of a snapshot; docs/cluster.md gives the reasons for the rules.
 #pragma once
+#include <optional>
 #include <span>
 #include <string_view>
 #include <vector>
 
+#include "policy/memory/memory_gauge.h"
 #include "protocol/cluster/datagram.h"
 
 namespace omx {
+
+// What follows from a node's description for the guests of this home.
+struct NodeFit {
+    std::string name;
+    std::string obstacle;        // Empty: they can run there.
+    bool needs_consent = false;  // The obstacle is none for a job that allows richer CPUs.
+    CpuFeatures cpu{};
+    float job_bytes = 0;  // The most that one job may use there. 0: no limit.
+};
 
 // A machine as one home sees it. The first site of a snapshot is that home.
 struct Site {
@@ -18,9 +29,10 @@ struct Site {
     float peak_load = 0;  // Of home only: the highest load of the last seconds.
     float round_trip_s = 0;
     float bytes_per_s = 1e8F;
-    float free_bytes = 1e15F;
-    float age_s = 0;  // Of these figures.
+    MemoryOutlook memory;  // Of a node. At home each workload has its own.
+    float age_s = 0;       // Of these figures.
     bool usable = true;
+    const NodeFit* fit = nullptr;  // Null: the node has not described itself yet.
 };
 constexpr size_t kHomeSite = 0;
 
@@ -35,6 +47,13 @@ struct Workload {
     bool resident = false;  // It has moved too recently to move for a mere gain.
     bool recalled = false;  // It has to go home, whatever that costs.
     NodeId avoided = 0;     // A move to this node has failed.
+    float growth = 0;       // Of its memory, in bytes a second.
+    bool is_evicted = false;
+    NodeId fled = 0;  // It has left this place for memory.
+    bool allows_richer_cpus = false;
+    std::vector<CpuFeatures> suspects;
+    uint64_t domain = 0;
+    MemoryOutlook* home_memory = nullptr;  // Shared by the workloads of that domain. Null: not known.
 };
 
 enum class MoveReason : uint8_t {
@@ -44,8 +63,13 @@ enum class MoveReason : uint8_t {
     yields,
     does_io,
     recalled,
+    short_of_memory,
+    evicted,
     // These do not.
     unusable,
+    richer_cpu,
+    lacks_instruction,
+    over_job_limit,
     avoided,
     no_memory,
     in_use,
@@ -57,6 +81,7 @@ enum class MoveReason : uint8_t {
     resident,
 };
 constexpr bool is_move(MoveReason reason) { return reason < MoveReason::unusable; }
+constexpr bool is_for_memory(MoveReason reason) { return reason == MoveReason::short_of_memory || reason == MoveReason::evicted; }
 std::string_view describe(MoveReason);
 
 struct Assessment {
@@ -74,9 +99,19 @@ struct PlannedMove {
     float target_slack = 0;  // By how much the load at the target may be higher.
     float source_load = 0;   // Both as assumed, after the earlier moves of this plan.
     float target_load = 0;
+    float shortage_in_s = 0;  // It is needed only if the source is short of memory by then.
 };
 // Greedy, and linear in the number of sites. It leaves the sites with the loads that follow from its moves.
 std::vector<PlannedMove> plan_moves(std::span<const Workload>, std::span<Site>, size_t max_moves);
+
+// Updates the loads and outlooks of both ends.
+void apply_move(const Workload&, std::span<Site>, size_t target);
+
+// A move for memory accepts a fuller target than one for CPU time, so that balancing never causes ushering.
+enum class Urgency { cpu_time, memory };
+// Why it cannot go there at all, whatever the loads are.
+std::optional<MoveReason> obstacle_at(const Workload&, std::span<const Site>, size_t target, Urgency);
+const MemoryOutlook& memory_at(const Workload&, std::span<const Site>, size_t site);
 
 bool is_overloaded(const Site&);
 // The CPU share that one runnable thread gets there now.

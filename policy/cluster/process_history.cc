@@ -6,6 +6,7 @@ namespace omx {
 namespace {
 
 constexpr double kMinResidenceS = 5, kResidencePerTransfer = 20, kMaxBackOffS = 1800;
+constexpr double kResidenceAfterShortageS = 60;
 constexpr unsigned kMaxResidenceDoublings = 4;
 // A report that was under way during a move still names the old place.
 constexpr double kReportLagS = 1;
@@ -20,9 +21,30 @@ ProcessUsage smooth(const ProcessUsage& old, const ProcessUsage& now) {
             mean(&ProcessUsage::calls), mean(&ProcessUsage::bytes)};
 }
 
+// A node counts a process's memory in another way than home, so figures from two places say nothing about growth.
+void follow_growth(ProcessRecord& record, const ProcessReport& report, double now) {
+    constexpr double kLagS = 1.5;
+    const auto& old = record.report;
+    double interval_s = now - record.reported;
+    if (report.program != old.program) record.growth = 0;
+    if (!old.measured || !report.measured || report.node != old.node || interval_s <= 0) return;
+    double rate = (report.memory_bytes - old.memory_bytes) / interval_s;
+    record.growth += static_cast<float>((rate - record.growth) * (1 - std::exp(-interval_s / kLagS)));
+}
+
+// Each move from home makes a new supervisor, which knows nothing of what the process has met before.
+void keep_suspects(const ProcessReport& old, ProcessReport& report) {
+    constexpr size_t kMaxSuspects = 16;
+    for (const auto& features : old.suspects)
+        if (!std::ranges::count(report.suspects, features)) report.suspects.push_back(features);
+    report.suspects.resize(std::min(report.suspects.size(), kMaxSuspects));
+}
+
 void take(ProcessRecord& record, ProcessReport report, double now) {
     const auto& old = record.report;
     bool same_program = report.program == old.program, same_place = report.node == old.node;
+    follow_growth(record, report, now);
+    if (same_program) keep_suspects(old, report);
     if (!report.measured) {
         report.usage = old.usage;
         report.memory_bytes = std::max(report.memory_bytes, old.memory_bytes);
@@ -34,7 +56,7 @@ void take(ProcessRecord& record, ProcessReport report, double now) {
     float busy = static_cast<float>(now - record.reported) * std::min(1.0F, report.usage.demand);
     if (!old.program.empty()) report.busy_s = same_program ? old.busy_s + busy : 0;
     if (!same_place) record.node = 0;
-    if (!same_program) record.trial = {};
+    if (!same_program) record.trial = {}, record.fled = 0;
     if (report.node.empty()) record.recalled = false;
     record.report = std::move(report);
 }
@@ -57,7 +79,9 @@ void ProcessRecord::arrive(NodeId at, std::string address, MoveReason reason, fl
     arrived = now;
     node = at;
     report.node = std::move(address);
-    report.measured = false;
+    report.measured = report.is_evicted = false;
+    if (is_for_memory(reason))
+        resident_until = std::max(resident_until, now + kResidenceAfterShortageS);
     recalled = false;
 }
 
@@ -105,6 +129,10 @@ void ProcessHistory::forget_ended(double now) {
 ProcessRecord* ProcessHistory::find(int32_t pid) {
     auto found = records_.find(pid);
     return found == records_.end() ? nullptr : &found->second;
+}
+
+bool ProcessHistory::has_live_processes() const {
+    return std::ranges::any_of(records_, [](auto& each) { return each.second.client != 0; });
 }
 
 float ProcessHistory::demand_at_home() const {

@@ -34,6 +34,11 @@ struct ProcessRecord {
     unsigned setbacks = 0;
     NodeId avoided = 0;
 
+    float growth = 0;     // Of its memory, in bytes a second.
+    uint64_t domain = 0;  // See HomeMemory.
+    double domain_until = 0;
+    NodeId fled = 0;  // The place that it has last left for memory.
+
     MoveTrial trial;
     bool recalled = false;
 
@@ -57,6 +62,7 @@ public:
     ProcessRecord* find(int32_t pid);
     std::map<int32_t, ProcessRecord>& all() { return records_; }
     [[nodiscard]] float demand_at_home() const;
+    [[nodiscard]] bool has_live_processes() const;
 
 private:
     void release(ClientId, int32_t pid);

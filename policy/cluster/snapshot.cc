@@ -1,4 +1,5 @@
 #include "policy/cluster/snapshot.h"
+#include "policy/cluster/usher.h"
 
 #include <algorithm>
 
@@ -32,6 +33,12 @@ void add(MigrationGroup& group, const ProcessRecord& record, const Site& site, d
     for (auto field : {&ProcessUsage::cpu, &ProcessUsage::user_cpu, &ProcessUsage::calls, &ProcessUsage::bytes})
         group.usage.*field += report.usage.*field;
     work.memory_bytes += report.memory_bytes;
+    work.growth += std::max(0.0F, record.growth);
+    work.is_evicted |= report.is_evicted;
+    work.allows_richer_cpus = report.allows_richer_cpus;
+    work.suspects.insert(work.suspects.end(), report.suspects.begin(), report.suspects.end());
+    work.domain = record.domain;
+    if (record.fled) work.fled = record.fled;
     work.remaining_s = std::max(work.remaining_s, report.busy_s);
     work.resident |= std::max(record.resident_until, record.blocked_until) > now;
     work.recalled |= record.recalled;
@@ -59,9 +66,9 @@ void complete(MigrationGroup& group, std::span<const Site> sites, const ClusterV
     else if (failed_to_leave_node)
         group.held = first.blocked_reason;
     else if (std::ranges::none_of(group.members, [](auto* each) { return each->report.measured; }))
-        group.held = "its usage is being measured";
+        group.unknown = "its usage is being measured";
     else if (!first.is_away() && work.remaining_s < kMinAgeS)
-        group.held = "it has computed for less than a second";
+        group.unknown = "it has computed for less than a second";
 }
 
 std::vector<MoveRow> passed_over(const Snapshot& snapshot, const Workload& work, const ClusterView& view,
@@ -71,22 +78,33 @@ std::vector<MoveRow> passed_over(const Snapshot& snapshot, const Workload& work,
         const auto* peer = membership.find(snapshot.sites[target].id);
         if (target == work.site || (peer && !view.is_listed(*peer, now))) continue;
         auto assessment = assess(work, snapshot.sites, target);
-        auto reason = peer ? view.why_unusable(*peer, now) : "";
+        auto reason = peer ? view.why_unusable(*peer, now, work.allows_richer_cpus) : "";
         if (reason.empty()) reason = describe(assessment.reason);
         rows.push_back({view.name_of(snapshot.sites[target].id), reason, assessment.gain_s, assessment.cost_s});
     }
     return rows;
 }
 
+// Empty unless it should leave for memory and cannot.
+std::string why_stuck(const Workload& work, std::span<const Site> sites, const std::string& place) {
+    if ((!work.is_evicted && !faces_shortage(work, sites)) || place_with_room(work, sites)) return {};
+    return fmt::format("{} {}, but no other machine has room for it", place,
+                       work.is_evicted ? "has asked it to leave" : "is short of memory");
+}
+
 }  // namespace
 
-Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, ProcessHistory& history, double now) {
-    Snapshot snapshot{.sites = view.sites(now)};
+Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, const HomeMemory& memory, ProcessHistory& history, double now) {
+    bool has_consent = std::ranges::any_of(history.all(), [](auto& each) { return each.second.report.allows_richer_cpus; });
+    Snapshot snapshot{.sites = view.sites(now, has_consent), .home_memory = memory.outlooks()};
     // A node's figures include a move only from its verdict on.
     for (const auto& [number, move] : moves.all())
         for (const auto* end : {&move.source, &move.target})
-            if (auto site = end->granted ? std::nullopt : view.site_of(end->node))
-                snapshot.sites[*site].load += end->claim.arrives ? end->claim.demand : -end->claim.demand;
+            if (auto site = end->granted ? std::nullopt : view.site_of(end->node)) {
+                float sign = end->claim.arrives ? 1 : -1;
+                snapshot.sites[*site].load += sign * end->claim.demand;
+                snapshot.sites[*site].memory.add(sign * end->claim.memory_mib * kMib, sign * end->claim.growth_mib_s * kMib);
+            }
     std::map<std::pair<int32_t, std::string_view>, size_t> index;
     for (auto& [pid, record] : history.all()) {
         if (!record.client && !record.moving) continue;
@@ -94,7 +112,11 @@ Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, Proces
         if (is_new) snapshot.groups.emplace_back();
         snapshot.groups[place->second].members.push_back(&record);
     }
-    for (auto& group : snapshot.groups) complete(group, snapshot.sites, view, now);
+    for (auto& group : snapshot.groups) {
+        complete(group, snapshot.sites, view, now);
+        auto domain = snapshot.home_memory.find(group.workload.domain);
+        if (domain != snapshot.home_memory.end()) group.workload.home_memory = &domain->second;
+    }
     return snapshot;
 }
 
@@ -117,6 +139,8 @@ Explanation explain(const Snapshot& snapshot, const ClusterView& view, const Mem
         if (work.site != kHomeSite) said.place = view.name_of(snapshot.sites[work.site].id);
         for (const auto* member : group.members)
             if (member != &record) said.group.push_back(member->report.pid);
+        if (said.reason.empty()) said.reason = why_stuck(work, snapshot.sites, said.place);
+        if (said.reason.empty()) said.reason = group.unknown;
         auto best = std::ranges::max_element(said.passed_over, {}, &MoveRow::gain_s);
         if (said.reason.empty())
             said.reason = best == said.passed_over.end()

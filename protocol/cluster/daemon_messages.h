@@ -1,7 +1,8 @@
 // What supervisors and commands exchange with the daemon of their own machine.
 #pragma once
-#include "protocol/cluster/codec.h"
 #include "protocol/base/result.h"
+#include "protocol/cluster/codec.h"
+#include "protocol/wire/frames.h"
 
 namespace omx {
 
@@ -28,7 +29,12 @@ struct ProcessReport {
     float busy_s = 0;  // How long it has been runnable in all.
     float memory_bytes = 0;
     uint32_t threads = 1;
-    OMX_FIELDS(pid, started, group, program, node, reason, in_transit, measured, usage, busy_s, memory_bytes, threads)
+    bool is_evicted = false;   // Its node wants it to leave.
+    float awaited_bytes = 0;   // It must come home, and waits for this much memory there.
+    bool allows_richer_cpus = false;
+    std::vector<CpuFeatures> suspects;  // A node must have at least one feature of each.
+    OMX_FIELDS(pid, started, group, program, node, reason, in_transit, measured, usage, busy_s, memory_bytes, threads,
+               is_evicted, awaited_bytes, allows_richer_cpus, suspects)
 };
 
 // Supervisor to daemon: all of its balanced processes.
@@ -73,7 +79,8 @@ struct NodeRow {
     float outside = 0;
     float age_s = 0;
     std::string unusable;  // Empty: it can take guests from here.
-    OMX_FIELDS(name, address, is_home, cpus, guests, free_mib, speed, load, outside, age_s, unusable)
+    bool needs_consent = false;  // It is unusable only for jobs without --allow-richer-cpus.
+    OMX_FIELDS(name, address, is_home, cpus, guests, free_mib, speed, load, outside, age_s, unusable, needs_consent)
 };
 
 struct NodeList {
@@ -111,7 +118,7 @@ struct Explanation {
 };
 
 struct DaemonMessage {
-    static constexpr uint16_t kVersion = 1;
+    static constexpr uint16_t kVersion = 2;
     std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation> body;
 
     void encode(Writer&) const;

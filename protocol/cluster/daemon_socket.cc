@@ -6,6 +6,8 @@
 #include <cstdlib>
 #include <filesystem>
 
+#include "protocol/cluster/system_service.h"
+
 namespace omx {
 namespace {
 
@@ -56,17 +58,24 @@ Result<DaemonMessage> exchange(const DaemonMessage& message, const std::string& 
 
 }  // namespace
 
+std::string daemon_socket_name_of(uid_t user) { return fmt::format("@omxsup-daemon/{}", user); }
+
 std::string daemon_socket_name() {
+    auto service = system_service_in_use();
+    return service ? daemon_socket_name_of(*service) : own_daemon_socket_name();
+}
+
+std::string own_daemon_socket_name() {
     const char* named = std::getenv("OMXSUP_DAEMON");
     std::string_view name = named ? named : "";
     if (name.starts_with("unix:")) name.remove_prefix(5);
-    if (name.empty()) return fmt::format("@omxsup-daemon/{}", geteuid());
+    if (name.empty()) return daemon_socket_name_of(geteuid());
     std::error_code no_directory;
     return name.starts_with('@') ? std::string(name) : (std::filesystem::current_path(no_directory) / name).native();
 }
 
 Result<UniqueFd> listen_as_daemon() {
-    auto text = daemon_socket_name();
+    auto text = own_daemon_socket_name();
     if (!text.starts_with('@')) return listen_on({.is_unix = true, .host = text});
     auto name = parse_name(text);
     if (!name) return std::unexpected(name.error());
@@ -76,9 +85,9 @@ Result<UniqueFd> listen_as_daemon() {
     return socket;
 }
 
-UniqueFd accept_daemon_client(int listener) {
+UniqueFd accept_daemon_client(int listener, bool takes_any_user) {
     UniqueFd socket(accept4(listener, nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
-    return socket && is_trusted(socket.get()) ? std::move(socket) : UniqueFd();
+    return socket && (takes_any_user || is_trusted(socket.get())) ? std::move(socket) : UniqueFd();
 }
 
 Result<UniqueFd> connect_to_daemon(const std::string& text) {
@@ -89,7 +98,8 @@ Result<UniqueFd> connect_to_daemon(const std::string& text) {
         if (errno != ECONNREFUSED && errno != ENOENT) return fail_errno("can't reach the daemon at " + text);
         return fail("this machine is in no cluster: start `omxsup node` here, or set $OMXSUP_DAEMON to its socket");
     }
-    if (!is_trusted(socket.get())) return fail(fmt::format("the daemon at {} belongs to another user", text));
+    if (!is_trusted(socket.get()) && peer_uid(socket.get()).value_or(0) != system_account())
+        return fail(fmt::format("the daemon at {} belongs to another user", text));
     return socket;
 }
 

@@ -5,12 +5,16 @@
 
 namespace omx {
 
-// $OMXSUP_DAEMON, else an abstract name for this user. An abstract name begins with '@'; a path is made absolute.
+// An abstract name begins with '@'.
+std::string daemon_socket_name_of(uid_t);
+// $OMXSUP_DAEMON, else the name for this user. A path is made absolute.
+std::string own_daemon_socket_name();
+// That, or the system service's if this user's jobs go through it.
 std::string daemon_socket_name();
 
 Result<UniqueFd> listen_as_daemon();
-// The socket is invalid if no client waits, or if the client is neither our user nor root.
-UniqueFd accept_daemon_client(int listener);
+// The socket is invalid if no client waits, or if the client is neither our user nor root and may not be another.
+UniqueFd accept_daemon_client(int listener, bool takes_any_user = false);
 // Never waits. The error names the remedy.
 Result<UniqueFd> connect_to_daemon(const std::string& name);
 

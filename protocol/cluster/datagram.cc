@@ -28,27 +28,28 @@ bool is_plausible(const Datagram::Body& body) {
 
 }  // namespace
 
-Bytes Datagram::encode() const {
+Bytes Datagram::encode(Padding padding) const {
     Bytes bytes;
     Writer out(bytes);
     out.put(kMagic);
     out.put(kGossipVersion);
     codec::put(out, *this);
-    if (std::holds_alternative<Gossip>(body) && bytes.size() < kMaxDatagramBytes) bytes.resize(kMaxDatagramBytes);
+    if (padding == Padding::of_gossip && std::holds_alternative<Gossip>(body) && bytes.size() < kMaxDatagramBytes)
+        bytes.resize(kMaxDatagramBytes);
     return bytes;
 }
 
-std::optional<Datagram> Datagram::decode(View bytes) {
+std::optional<Datagram> Datagram::decode(View bytes, Padding padding) {
     Reader in(bytes);
     if (bytes.size() > kMaxDatagramBytes || in.get<uint32_t>() != kMagic || in.get<uint16_t>() != kGossipVersion)
         return std::nullopt;
     Datagram datagram;
     codec::get(in, datagram);
-    bool is_padded = std::holds_alternative<Gossip>(datagram.body);
+    bool is_padded = padding == Padding::of_gossip && std::holds_alternative<Gossip>(datagram.body);
     bool is_whole = is_padded ? in.ok() && bytes.size() == kMaxDatagramBytes : in.finished();
     const auto& description = datagram.description;
     if (!is_whole || datagram.sender == 0 || !is_plausible(datagram.load) || !is_plausible(datagram.body) ||
-        description.name.size() > kMaxNodeNameBytes || description.lent_cpus.size() > kMaxLentCpuWords)
+        description.name.size() > kMaxNodeNameBytes)
         return std::nullopt;
     return datagram;
 }

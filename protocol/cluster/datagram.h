@@ -1,17 +1,16 @@
 // What daemons say to each other over UDP. docs/cluster.md describes the exchanges.
 #pragma once
 #include "protocol/cluster/udp_address.h"
+#include "protocol/transport/default_port.h"
 #include "protocol/wire/frames.h"
 
 namespace omx {
 
-constexpr uint16_t kDefaultPort = 7117;
 // Counted apart from kProtocolVersion, so that `omxsup nodes` can show a node of another release.
-constexpr uint16_t kGossipVersion = 1;
+constexpr uint16_t kGossipVersion = 2;
 constexpr size_t kMaxDatagramBytes = 1400;
 constexpr size_t kMaxGossipEntries = 20;
 constexpr size_t kMaxNodeNameBytes = 64;
-constexpr size_t kMaxLentCpuWords = 16;
 constexpr size_t kMaxClaimTextBytes = 250;
 constexpr float kMaxClaimDemand = 1 << 15;
 
@@ -24,9 +23,12 @@ struct NodeState {
     float speed = 1;    // Of one CPU.
     uint16_t cpus = 1;
     uint16_t guests = 0;
-    uint32_t free_mib = 0;
+    uint32_t free_mib = 0;  // For guests. This and the next three are a MemoryOutlook.
+    uint16_t reserve_mib = 0;
+    uint16_t growth_mib_s = 0;
+    uint8_t trend_s = 0;
     bool leaving = false;
-    OMX_FIELDS(load, outside, speed, cpus, guests, free_mib, leaving)
+    OMX_FIELDS(load, outside, speed, cpus, guests, free_mib, reserve_mib, growth_mib_s, trend_s, leaving)
 };
 
 // What never changes while a daemon runs.
@@ -34,8 +36,11 @@ struct NodeDescription {
     std::string name;
     uint32_t protocol = kProtocolVersion;
     CpuFeatures cpu{};
-    std::vector<uint64_t> lent_cpus;  // A CpuSet's words. Empty: guests may use every CPU that it lends.
-    OMX_FIELDS(name, protocol, cpu, lent_cpus)
+    uint32_t pid_max = 0;        // The greatest pid that a process of this machine can have.
+    uint32_t guest_pid_max = 0;  // The greatest that a guest can have.
+    uint32_t job_mib = 0;        // The most memory that one job may use here. 0: no limit.
+    bool submits_only = false;   // Not sent: the receiver takes it from the sender's admission.
+    OMX_FIELDS(name, protocol, cpu, pid_max, guest_pid_max, job_mib)
 };
 
 struct GossipEntry {
@@ -73,9 +78,12 @@ struct Claim {
     float demand = 0;  // Runnable threads.
     float bound = 0;   // The move is worthwhile up to this load at the target, or down to it at the source.
     float memory_mib = 0;
+    float growth_mib_s = 0;
+    bool ignores_load = false;  // The move is for memory, or an eviction.
+    float shortage_in_s = 0;    // The source agrees only if it is short of memory by then. 0: it agrees anyway.
     float lease_s = 0;
     std::string text;  // Who, what and why, for the node's log.
-    OMX_FIELDS(move, arrives, demand, bound, memory_mib, lease_s, text)
+    OMX_FIELDS(move, arrives, demand, bound, memory_mib, growth_mib_s, ignores_load, shortage_in_s, lease_s, text)
 };
 
 struct ClaimVerdict {
@@ -99,9 +107,10 @@ struct Datagram {
     Body body;
     OMX_FIELDS(sender, load, description, body)
 
-    [[nodiscard]] Bytes encode() const;
+    enum class Padding { of_gossip, none };
+    [[nodiscard]] Bytes encode(Padding = Padding::of_gossip) const;
     // Empty for anything but one whole, plausible datagram of our version.
-    static std::optional<Datagram> decode(View);
+    static std::optional<Datagram> decode(View, Padding = Padding::of_gossip);
 };
 
 }  // namespace omx

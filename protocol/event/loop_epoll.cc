@@ -14,10 +14,10 @@ class EpollLoop : public Loop {
 public:
     explicit EpollLoop(UniqueFd epoll) : epoll_(std::move(epoll)) {}
 
-    void watch_readable(int fd, Handler handler) override { watch(fd, Direction::readable, std::move(handler)); }
-    void watch_writable(int fd, Handler handler) override { watch(fd, Direction::writable, std::move(handler)); }
-    void unwatch_readable(int fd) override { unwatch(fd, Direction::readable); }
-    void unwatch_writable(int fd) override { unwatch(fd, Direction::writable); }
+    void watch_readable(int fd, Handler handler) override { watch(fd, Readiness::readable, std::move(handler)); }
+    void watch_writable(int fd, Handler handler) override { watch(fd, Readiness::writable, std::move(handler)); }
+    void unwatch_readable(int fd) override { unwatch(fd, Readiness::readable); }
+    void unwatch_writable(int fd) override { unwatch(fd, Readiness::writable); }
     const char* kind() const override { return "epoll"; }
 
     Result<bool> run_once(int64_t timeout_us) override {
@@ -35,12 +35,12 @@ public:
     }
 
 private:
-    void watch(int fd, Direction direction, Handler handler) {
+    void watch(int fd, Readiness direction, Handler handler) {
         auto& watch = watches_.at(fd, direction);
         watches_.set(watch, std::move(handler));
         tell_kernel(fd);
     }
-    void unwatch(int fd, Direction direction) {
+    void unwatch(int fd, Readiness direction) {
         if (!watches_.watched(fd, direction)) return;
         watches_.at(fd, direction).handler.reset();
         tell_kernel(fd);
@@ -48,8 +48,8 @@ private:
 
     void tell_kernel(int fd) {
         epoll_event event{};
-        if (watches_.watched(fd, Direction::readable)) event.events |= EPOLLIN;
-        if (watches_.watched(fd, Direction::writable)) event.events |= EPOLLOUT;
+        if (watches_.watched(fd, Readiness::readable)) event.events |= EPOLLIN;
+        if (watches_.watched(fd, Readiness::writable)) event.events |= EPOLLOUT;
         event.data.fd = fd;
         if (event.events == 0) {
             epoll_ctl(epoll_.get(), EPOLL_CTL_DEL, fd, nullptr);      // fails if it is closed already: then it is gone
@@ -76,8 +76,8 @@ private:
     bool dispatch(const epoll_event& event, uint64_t turn) {
         constexpr uint32_t ended = EPOLLERR | EPOLLHUP;
         bool ran = false;
-        if (event.events & (EPOLLIN | ended)) ran |= watches_.run(event.data.fd, Direction::readable, turn);
-        if (event.events & (EPOLLOUT | ended)) ran |= watches_.run(event.data.fd, Direction::writable, turn);
+        if (event.events & (EPOLLIN | ended)) ran |= watches_.run(event.data.fd, Readiness::readable, turn);
+        if (event.events & (EPOLLOUT | ended)) ran |= watches_.run(event.data.fd, Readiness::writable, turn);
         return ran;
     }
 

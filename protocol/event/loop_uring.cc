@@ -20,14 +20,14 @@ constexpr unsigned kHasNoIowait = 1u << 17, kNoIowait = 1u << 7;
 // The cookie of a poll: which descriptor and direction, and which of all polls ever armed there.
 struct Cookie {
     int fd;
-    Direction direction;
+    Readiness direction;
     uint32_t generation;
     uint64_t pack() const {
         return uint64_t{generation} << 32 | uint64_t{static_cast<uint32_t>(fd)} << 1 | static_cast<uint64_t>(direction);
     }
     static Cookie unpack(uint64_t packed) {
         auto low = static_cast<uint32_t>(packed);
-        return {static_cast<int>(low >> 1), static_cast<Direction>(low & 1), static_cast<uint32_t>(packed >> 32)};
+        return {static_cast<int>(low >> 1), static_cast<Readiness>(low & 1), static_cast<uint32_t>(packed >> 32)};
     }
 };
 
@@ -53,10 +53,10 @@ public:
     }
     ~UringLoop() override { if (open_) io_uring_queue_exit(&ring_); }
 
-    void watch_readable(int fd, Handler handler) override { watch(fd, Direction::readable, std::move(handler)); }
-    void watch_writable(int fd, Handler handler) override { watch(fd, Direction::writable, std::move(handler)); }
-    void unwatch_readable(int fd) override { unwatch(fd, Direction::readable); }
-    void unwatch_writable(int fd) override { unwatch(fd, Direction::writable); }
+    void watch_readable(int fd, Handler handler) override { watch(fd, Readiness::readable, std::move(handler)); }
+    void watch_writable(int fd, Handler handler) override { watch(fd, Readiness::writable, std::move(handler)); }
+    void unwatch_readable(int fd) override { unwatch(fd, Readiness::readable); }
+    void unwatch_writable(int fd) override { unwatch(fd, Readiness::writable); }
     Status watch_children(Handler handler) override {
         if (!can_wait_for_children(ring_)) return Loop::watch_children(std::move(handler));
         hush_stops();
@@ -74,9 +74,9 @@ public:
 private:
     struct Event { Cookie cookie; int result; };
 
-    void watch(int fd, Direction direction, Handler handler);
-    void unwatch(int fd, Direction direction);
-    void queue(int fd, Direction direction);
+    void watch(int fd, Readiness direction, Handler handler);
+    void unwatch(int fd, Readiness direction);
+    void queue(int fd, Readiness direction);
     void arm_children();
     bool arm_queued();
     io_uring_sqe* entry();
@@ -95,21 +95,21 @@ private:
     enum class Children { unasked, asked, have_news, none } children_state_ = Children::unasked;
 };
 
-void UringLoop::watch(int fd, Direction direction, Handler handler) {
+void UringLoop::watch(int fd, Readiness direction, Handler handler) {
     // The number may stand for another open file than when it was watched: the old poll must not speak for it.
     unwatch(fd, direction);
     watches_.set(watches_.at(fd, direction), std::move(handler));
     queue(fd, direction);
 }
 
-void UringLoop::queue(int fd, Direction direction) {
+void UringLoop::queue(int fd, Readiness direction) {
     auto& watch = watches_.at(fd, direction);
     if (watch.queued || watch.armed) return;
     watch.queued = true;
     to_arm_.push_back({fd, direction, 0});
 }
 
-void UringLoop::unwatch(int fd, Direction direction) {
+void UringLoop::unwatch(int fd, Readiness direction) {
     if (!watches_.watched(fd, direction)) return;
     auto& watch = watches_.at(fd, direction);
     watch.handler.reset();
@@ -148,7 +148,7 @@ bool UringLoop::arm_queued() {
         watch.armed = true;
         ++watch.generation;
         auto sqe = entry();
-        io_uring_prep_poll_add(sqe, fd, direction == Direction::readable ? POLLIN : POLLOUT);
+        io_uring_prep_poll_add(sqe, fd, direction == Readiness::readable ? POLLIN : POLLOUT);
         io_uring_sqe_set_data64(sqe, Cookie{fd, direction, watch.generation}.pack());
     }
     to_arm_.clear();

@@ -6,7 +6,7 @@
 
 namespace omx {
 
-enum class Direction : uint8_t { readable, writable };
+enum class Readiness : uint8_t { readable, writable };
 
 // One descriptor in one direction.
 struct Watch {
@@ -20,17 +20,17 @@ struct Watch {
 
 class WatchTable {
 public:
-    Watch& at(int fd, Direction direction) {
+    Watch& at(int fd, Readiness direction) {
         OMX_CHECK(fd >= 0, "watching a descriptor");
         auto index = static_cast<size_t>(fd) * 2 + static_cast<size_t>(direction);
         if (index >= watches_.size()) watches_.resize((static_cast<size_t>(fd) + 1) * 2);
         return watches_[index];
     }
-    Watch* find(int fd, Direction direction) {
+    Watch* find(int fd, Readiness direction) {
         auto index = static_cast<size_t>(fd) * 2 + static_cast<size_t>(direction);
         return fd >= 0 && index < watches_.size() ? &watches_[index] : nullptr;
     }
-    bool watched(int fd, Direction direction) {
+    bool watched(int fd, Readiness direction) {
         auto watch = find(fd, direction);
         return watch && watch->handler;
     }
@@ -41,7 +41,7 @@ public:
     // Call when events have been collected: what is watched from now on has no part in them.
     uint64_t begin_turn() { return turn_++; }
     // Runs the handler if it was already watched when the events of `turn` were collected.
-    bool run(int fd, Direction direction, uint64_t turn) {
+    bool run(int fd, Readiness direction, uint64_t turn) {
         auto watch = find(fd, direction);
         if (!watch || !watch->handler || watch->since_turn > turn) return false;
         auto handler = watch->handler;      // `watch` may move when the handler watches a greater number

@@ -137,7 +137,7 @@ Placement place_unshare(const CallArgs& args) {
     return args[0] & kNamespacesOfTheNode ? home_for_namespace : forward;
 }
 
-// Without flags its descriptor says of what kind the namespace is: home looks (job_calls.cc).
+// Without flags its descriptor says of what kind the namespace is: home looks (syscall_server.cc).
 Placement place_setns(const CallArgs& args) {
     return args[1] & kNamespacesOfTheNode ? home_for_namespace : forward;
 }

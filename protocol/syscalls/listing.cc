@@ -105,8 +105,8 @@ std::string syscalls_markdown() {
         "This page is printed by `omxsup syscalls --markdown`; don't edit it. How to change it: adding-a-call.md.\n\n"
         "Places: *forward*: the deputy at home runs it. *local*: the node's kernel runs it, without a trap.\n"
         "*both*: home first, then the node too. *life*: both halves act together. *memory of*: it acts on the\n"
-        "memory of another process, and *home*: it can run only at home; for both a guest is ended with\n"
-        "\"not yet\" until guests can come home. A call that is not in this list is home's, too.\n\n";
+        "memory of another process, which must be on the same node, or the guest migrates home. *home*: it can\n"
+        "run only at home, so the guest migrates there. The same goes for a call that is not in this list.\n\n";
     text += counts() + ".\n\n" + markdown_rows() + "\n## Calls with commands\n\n";
     for (const Row& row : rows())
         if (row.subtable && !row.subtable->title.empty()) text += markdown_commands(row);

@@ -19,7 +19,7 @@ enum class Place : uint8_t {
     both,         // the deputy runs it first; if that succeeds the node's kernel runs it too (rt_sigaction, mask)
     life,         // both halves act together: clone, exec, exit, mmap of a file
     memory_of,    // acts on the memory of a pid: served where that guest is
-    home,         // runs only at home. Until guests can come home (docs/limits.md): "not yet"
+    home,         // runs only at home, so the guest migrates there (docs/limits.md)
     deny,         // policy refuses
 };
 std::string_view name(Place);

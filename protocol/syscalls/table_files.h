@@ -15,6 +15,8 @@ inline constexpr Arg xattr_value_in = in(at_most(65537, times(3)));
 inline constexpr Arg xattr_value_out = out(at_most(65536, times(3)), result());
 inline constexpr Arg xattr_names_out = out(at_most(65536, times(2)), result());
 
+inline constexpr auto sees_our_opens = "a listener would see, and could block, the opens by which mapped files reach a node";
+
 inline constexpr Row file_rows[] = {
     row(0, "read", forward, {fd, out(times(2), result()), size}).blocking().lowering(2),
     row(1, "write", forward, {fd, in(times(2)), size}).blocking().lowering(2),
@@ -118,8 +120,8 @@ inline constexpr Row file_rows[] = {
     row(294, "inotify_init1", forward, {open_flags}),
     row(295, "preadv", forward, {fd, iovec_out(2), size, off, off}),
     row(296, "pwritev", forward, {fd, iovec_in(2), size, off, off}),
-    row(300, "fanotify_init", forward, {hex, open_flags}),
-    row(301, "fanotify_mark", forward, {fd, hex, hex, dirfd, path}),
+    row(300, "fanotify_init", home, {hex, open_flags}).because(sees_our_opens),
+    row(301, "fanotify_mark", home, {fd, hex, hex, dirfd, path}).because(sees_our_opens),
     row(303, "name_to_handle_at", forward, {dirfd, path, hex, hex, at_flags}).by(handle_forms),
     row(304, "open_by_handle_at", forward, {fd, in(at_most(136, inside(8, 0, 1))), open_flags}).blocking(),
     row(306, "syncfs", forward, {fd}),

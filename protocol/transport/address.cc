@@ -1,5 +1,6 @@
 // Where a node listens, how home gets there, and who is at the other end.
-#include "protocol/cluster/datagram.h"
+#include "protocol/transport/tunnel_address.h"
+#include "protocol/transport/default_port.h"
 #include "protocol/transport/hosts.h"
 #include "protocol/transport/link.h"
 #include <arpa/inet.h>
@@ -9,13 +10,14 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 
 namespace omx {
 
 namespace {
 
-constexpr int kBacklog = 64;
+constexpr int kBacklog = 1024;
 constexpr size_t kMaxUnixPath = sizeof(sockaddr_un{}.sun_path) - 1;
 
 using Clock = std::chrono::steady_clock;
@@ -94,6 +96,10 @@ Result<UniqueFd> listen_unix(const Address& address) {
     auto bound = [&] { return bind(socket.get(), reinterpret_cast<sockaddr*>(&*name), sizeof *name) == 0; };
     if (!bound()) {
         int code = errno;
+        struct stat file{};
+        if (code == EADDRINUSE && lstat(name->sun_path, &file) == 0 && !S_ISSOCK(file.st_mode))
+            return failed(EEXIST, fmt::format("can't listen on {}: that file exists and is not a socket; choose "
+                                              "another path", address.text()));
         if (code != EADDRINUSE || !remove_stale(*name) || !bound()) return failed(code, listen_error(address, code));
     }
     if (listen(socket.get(), kBacklog) != 0) return failed(errno, listen_error(address, errno));
@@ -136,6 +142,13 @@ template <class Int> bool whole_number(std::string_view text, Int& value) {
 
 Result<Address> Address::parse(std::string_view text) {
     Address a;
+    if (is_tunnel_address(text)) {
+        // All of sun_path is the name of an abstract socket, which begins with a zero byte.
+        a = {.is_unix = true, .host = '\0' + std::string(text)};
+        if (auto name = unix_name(a); !name) return std::unexpected(name.error());
+        return a;
+    }
+    if (is_ssh_place(text)) return fail(fmt::format("'{}' is a place for ssh; only run, attach, migrate and doctor take one", text));
     if (text.starts_with("unix:")) {
         a.is_unix = true;
         a.host = text.substr(5);
@@ -161,11 +174,11 @@ Result<Address> Address::parse(std::string_view text) {
 
 std::string with_default_port(std::string address) {
     bool has_none = address.ends_with(']') || (!address.empty() && !address.contains(':'));
-    return has_none && !address.starts_with("unix:") ? fmt::format("{}:{}", address, kDefaultPort) : std::move(address);
+    return has_none && !address.starts_with("unix:") && !is_ssh_place(address) && !is_tunnel_address(address) ? fmt::format("{}:{}", address, kDefaultPort) : std::move(address);
 }
 
 std::string Address::text() const {
-    if (is_unix) return "unix:" + host;
+    if (is_unix) return host.starts_with('\0') ? host.substr(1) : "unix:" + host;
     return host.find(':') == std::string::npos ? fmt::format("{}:{}", host, port) : fmt::format("[{}]:{}", host, port);
 }
 

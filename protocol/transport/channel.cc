@@ -33,17 +33,19 @@ void prepare_connection(int socket, unsigned patience_s) {
     else send_as_usual(socket);
 }
 
+void prepare_link_socket(int socket, unsigned patience_s) {
+    prepare_connection(socket, patience_s);
+    // What the kernel has queued can't be overtaken any more: let it hold little of what has not left yet.
+    setsockopt(socket, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &kUnsentBytes, sizeof kUnsentBytes);
+    // Of a socket's end splice(2) asks this, not its own flag.
+    fcntl(socket, F_SETFL, fcntl(socket, F_GETFL) | O_NONBLOCK);
+}
+
 namespace {
 
 class PlainChannel : public Channel {
 public:
-    PlainChannel(UniqueFd socket, unsigned patience_s) : socket_(std::move(socket)) {
-        prepare_connection(socket_.get(), patience_s);
-        // What the kernel has queued can't be overtaken any more: let it hold little of what has not left yet.
-        setsockopt(socket_.get(), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &kUnsentBytes, sizeof kUnsentBytes);
-        // Of a socket's end splice(2) asks this, not its own flag.
-        fcntl(socket_.get(), F_SETFL, fcntl(socket_.get(), F_GETFL) | O_NONBLOCK);
-    }
+    PlainChannel(UniqueFd socket, unsigned patience_s) : socket_(std::move(socket)) { prepare_link_socket(socket_.get(), patience_s); }
 
     ssize_t send(const struct iovec* pieces, int count, bool more) override {
         int flags = MSG_NOSIGNAL | MSG_DONTWAIT | (more ? MSG_MORE : 0);

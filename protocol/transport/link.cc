@@ -74,6 +74,7 @@ struct Link::Impl {
 
     uint16_t seen();
     bool much_is_unsaid() const;
+    bool has_output() const { return !queue.empty() || channel->holds_unsent(); }
     bool over() const { return send_error && !unseen; }      // nothing that is sent will ever arrive
 
     void send(std::span<const iovec> pieces, size_t total, Priority, bool waits = false);
@@ -97,7 +98,9 @@ struct Link::Impl {
 
 // Bytes that the socket took; 0 if it is full or broken.
 size_t Link::Impl::hand_over(const iovec* pieces, size_t count, bool more) {
-    return noted(channel->send(pieces, static_cast<int>(count), more));
+    auto taken = noted(channel->send(pieces, static_cast<int>(count), more));
+    if (channel->holds_unsent()) watch();
+    return taken;
 }
 
 size_t Link::Impl::noted(ssize_t taken) {
@@ -207,6 +210,7 @@ void Link::Impl::hand_over(PagePipe& pages, std::chrono::microseconds patience) 
 }
 
 void Link::Impl::send_queued() {
+    if (channel->holds_unsent() && !send_error) noted(channel->send_held());
     while (!queue.empty() && !send_error) {
         std::array<iovec, SendQueue::kMaxPieces> pieces;
         auto count = queue.pieces(pieces, seen());
@@ -229,7 +233,7 @@ void Link::Impl::watch() {
 
 void Link::Impl::writable() {
     send_queued();
-    if (!queue.empty() && !send_error) return;
+    if (has_output() && !send_error) return;
     watching = false;
     loop->unwatch_writable(channel->fd());      // ends this handler's closure: nothing of it is used from here on
 }
@@ -368,7 +372,7 @@ void Link::give(FrameType type, uint64_t id, Bytes& body) {
 void Link::lend(FrameType type, uint64_t id, View body, View tail, PageBuffer& buffer) {
     send_leader();
     auto& link = *impl_;
-    bool at_once = link.unseen && !tail.empty() && !link.held && link.queue.empty() && !link.send_error;
+    bool at_once = link.unseen && !key() && !tail.empty() && !link.held && link.queue.empty() && !link.send_error;
     if (!at_once || !link.unseen->pipe_for_borrowed().fill(tail)) return send(type, id, body, Priority::bulk, tail);
     auto& pages = link.unseen->pipe_for_borrowed();
     ++link.counters.frames_out;
@@ -413,7 +417,7 @@ Result<Frame> Link::receive_wait(int timeout_ms) {
         auto frame = receive();
         if (!frame) return std::unexpected(frame.error());
         if (*frame) return **frame;
-        bool sending = !impl_->queue.empty();
+        bool sending = impl_->has_output();
         auto ready = wait_for(fd(), static_cast<short>(sending ? POLLIN | POLLOUT : POLLIN), deadline);
         if (!ready) return std::unexpected(ready.error());
         if (!*ready) return late(fmt::format("no answer over the link within {} ms", timeout_ms));
@@ -426,7 +430,7 @@ Status Link::flush(int timeout_ms) {
     for (;;) {
         impl_->send_queued();
         if (impl_->send_error) return std::unexpected(*impl_->send_error);
-        if (impl_->queue.empty()) return {};
+        if (!impl_->has_output()) return {};
         auto ready = wait_for(fd(), POLLOUT, deadline);
         if (!ready) return std::unexpected(ready.error());
         if (!*ready) return late(fmt::format("{} bytes wait for the link after {} ms", queued_bytes(), timeout_ms));
@@ -470,6 +474,8 @@ void Link::go_on_in(Loop& loop) {
     if (std::exchange(impl_->watching, false)) impl_->watch();
 }
 
+void Link::leave_to_child() { impl_->channel->abandon(); }
+
 size_t Link::kept_bytes() const { return queued_bytes() + (impl_->unseen ? impl_->unseen->bytes() : 0); }
 
 std::deque<Bytes> Link::take_unseen() {
@@ -480,6 +486,7 @@ std::deque<Bytes> Link::take_unseen() {
 
 size_t Link::queued_bytes() const { return impl_->queue.bytes(); }
 int Link::fd() const { return impl_->channel->fd(); }
+const LinkKey* Link::key() const { return impl_->channel->key(); }
 const LinkCounters& Link::counters() const { return impl_->counters; }
 
 }  // namespace omx

@@ -38,7 +38,13 @@ Result<uid_t> peer_uid(int socket);
 // Whether a UDP socket is bound to this loopback address, and every such socket is that user's.
 bool is_udp_socket_of(uid_t, const std::array<uint8_t, 16>& ip, uint16_t port);
 
-// The seam for a cipher: bytes in, bytes out, non-blocking. PlainChannel is the only one yet; TLS 1.3 comes later.
+// What the two ends of an encrypted link have agreed on. Each further connection of the link proves that it knows `secret`.
+struct LinkKey {
+    std::array<uint8_t, 32> secret{};
+    std::array<uint8_t, 32> peer{};      // the other member's public key
+};
+
+// Bytes in, bytes out, non-blocking: a plain socket, or TLS (protocol/security/tls_channel.h).
 class Channel {
 public:
     virtual ~Channel() = default;
@@ -51,10 +57,17 @@ public:
     // The same into a pipe, without a copy. -EOPNOTSUPP as above; -EAGAIN also if the pipe is full.
     virtual ssize_t receive_into(int /*pipe*/, size_t) { return -EOPNOTSUPP; }
     virtual int fd() const = 0;
+    // A cipher may keep bytes that it has taken. send_held() returns 0 when they have left, or an error as send() does.
+    virtual bool holds_unsent() const { return false; }
+    virtual ssize_t send_held() { return 0; }
+    virtual const LinkKey* key() const { return nullptr; }
+    // A forked copy may have used the cipher's state, and a second use would repeat a nonce.
+    virtual void abandon() {}
 };
 // `patience_s`: a peer from whom nothing has come for so long, although it was asked, is gone.
 constexpr unsigned kPatienceSeconds = 180;
 void prepare_connection(int socket, unsigned patience_s = kPatienceSeconds);       // that, and small frames don't wait
+void prepare_link_socket(int socket, unsigned patience_s);                         // that, and little is queued in the kernel
 std::unique_ptr<Channel> plain_channel(UniqueFd socket, unsigned patience_s = kPatienceSeconds);
 // TCP: an answer takes less than a millisecond.
 bool peer_is_near(int socket);
@@ -148,6 +161,7 @@ public:
     // Blocks until everything queued is with the kernel, or timeout.
     Status flush(int timeout_ms);
     int fd() const;
+    const LinkKey* key() const;          // null: it is plain
     const LinkCounters& counters() const;
 
     // To be said before anything is sent: from now on a frame is kept until the other end has received it, which each
@@ -163,6 +177,8 @@ public:
     // leaves it to the child, destroys it without another word.
     void prepare_for_fork();
     void go_on_in(Loop&);
+    // In the parent, after that fork. An encrypted link sends and receives nothing from then on.
+    void leave_to_child();
     // Of what was sent, the frames that the other end doesn't have yet, as far as we know. They are forgotten.
     std::deque<Bytes> take_unseen();
 

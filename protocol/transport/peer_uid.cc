@@ -1,11 +1,16 @@
 // Which user is at the other end of a connection on this machine. The kernel tells for unix sockets; for TCP over
-// loopback the peer's socket stands in /proc/net/tcp with its owner.
+// loopback the peer's socket is looked up by sock_diag(7), or in /proc/net/tcp where the kernel lacks that.
 #include "protocol/transport/link.h"
+#include "protocol/transport/listener_owner.h"
 #include <array>
 #include <charconv>
 #include <cstdio>
 #include <fcntl.h>
+#include <linux/inet_diag.h>
+#include <linux/netlink.h>
+#include <linux/sock_diag.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sstream>
 #include <sys/socket.h>
 
@@ -19,6 +24,10 @@ struct End {
     uint16_t port = 0;
     bool operator==(const End&) const = default;
 
+    bool is_v4() const {
+        static constexpr std::array<uint8_t, 12> mapped{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
+        return std::memcmp(address.data(), mapped.data(), mapped.size()) == 0;
+    }
     bool loopback() const {
         static constexpr std::array<uint8_t, 13> mapped{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 127};
         static constexpr std::array<uint8_t, 16> v6{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1};
@@ -92,21 +101,54 @@ bool parse_line(const std::string& text, Line& line) {
     return fields == 5 && parse_end(local, line.local) && parse_end(remote, line.remote);
 }
 
-// The owner of the established socket that stands at `peer` and is connected to `ours`.
-Result<uid_t> owner_in(const char* path, const End& peer, const End& ours) {
-    auto text = read_all(path);
-    if (!text) return std::unexpected(text.error());
-    for (size_t at = 0; at < text->size();) {
-        auto newline = text->find('\n', at);
-        auto row = text->substr(at, newline - at);
-        at = newline == std::string::npos ? text->size() : newline + 1;
-        Line line;
-        if (!parse_line(row, line) || line.local != peer || line.remote != ours) continue;
-        // A socket that nobody holds any more is listed as root's: never take its uid for an answer.
-        constexpr unsigned established = 1;
-        if (line.state == established && line.inode != 0) return line.uid;
+// A hash look-up, where reading /proc/net/tcp walks the whole table and takes milliseconds.
+std::optional<Line> ask_sock_diag(const End& local, const End& remote) {
+    struct {
+        nlmsghdr header;
+        inet_diag_req_v2 body;
+    } request{};
+    request.header = {sizeof request, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0};
+    request.body.sdiag_family = local.is_v4() ? AF_INET : AF_INET6;
+    request.body.sdiag_protocol = IPPROTO_TCP;
+    auto& id = request.body.id;
+    id.idiag_sport = htons(local.port);
+    id.idiag_dport = htons(remote.port);
+    id.idiag_cookie[0] = id.idiag_cookie[1] = INET_DIAG_NOCOOKIE;
+    size_t skipped = local.is_v4() ? 12 : 0;
+    std::memcpy(id.idiag_src, local.address.data() + skipped, 16 - skipped);
+    std::memcpy(id.idiag_dst, remote.address.data() + skipped, 16 - skipped);
+    struct {
+        nlmsghdr header;
+        inet_diag_msg body;
+    } answer{};
+    UniqueFd kernel(socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG));
+    if (send(kernel.get(), &request, sizeof request, 0) < 0 ||
+        recv(kernel.get(), &answer, sizeof answer, 0) != sizeof answer || answer.header.nlmsg_type != SOCK_DIAG_BY_FAMILY)
+        return std::nullopt;
+    // Without such a connection the kernel answers with the listener.
+    if (answer.body.id.idiag_dport != id.idiag_dport) return std::nullopt;
+    return Line{local, remote, answer.body.idiag_state, answer.body.idiag_uid, answer.body.idiag_inode};
+}
+
+// The socket that stands at `local` and is connected to `remote`, or that listens there if `remote` has no port.
+std::optional<Line> find_tcp_socket(const End& local, const End& remote) {
+    if (auto line = ask_sock_diag(local, remote)) return line;
+    End any_v6{{}, local.port}, any_v4 = any_v6;
+    any_v4.set_v4(any_v6.address.data());
+    // Of several listeners the kernel prefers the one with the most specific address.
+    auto rank = [&](const Line& line) {
+        if (remote.port != 0) return line.local == local && line.remote == remote ? 3 : 0;
+        if (line.state != TCP_LISTEN) return 0;
+        return line.local == local ? 3 : line.local == any_v4 && local.is_v4() ? 2 : line.local == any_v6 ? 1 : 0;
+    };
+    std::optional<Line> best;
+    for (const char* path : {"/proc/net/tcp", "/proc/net/tcp6"}) {
+        std::istringstream rows(read_all(path).value_or(""));
+        for (std::string row; std::getline(rows, row);)
+            if (Line line; parse_line(row, line) && rank(line) > (best ? rank(*best) : 0)) best = line;
+        if (best && rank(*best) == 3) break;
     }
-    return fail(fmt::format("the user at the other end is not known: {} has no such connection", path));
+    return best;
 }
 
 Result<uid_t> unix_peer(int socket) {
@@ -143,8 +185,37 @@ Result<uid_t> peer_uid(int socket) {
     if (!peer) return std::unexpected(peer.error());
     if (!peer->loopback() || !ours->loopback())
         return fail("the user at the other end is not known: the connection comes from another machine");
-    if (auto uid = owner_in("/proc/net/tcp", *peer, *ours)) return uid;
-    return owner_in("/proc/net/tcp6", *peer, *ours);
+    // A socket that nobody holds any more is listed as root's: never take its uid for an answer.
+    auto theirs = find_tcp_socket(*peer, *ours);
+    if (theirs && theirs->state == TCP_ESTABLISHED && theirs->inode != 0) return theirs->uid;
+    return fail("the user at the other end is not known: no process holds that end of the connection");
+}
+
+bool is_local_connection(int socket) {
+    auto peer = end_of(socket, getpeername);
+    return !peer || peer->loopback();
+}
+
+Result<uid_t> listener_uid(int socket) {
+    auto ours = end_of(socket, getsockname), peer = end_of(socket, getpeername);
+    if (!ours || !peer) return peer_uid(socket);
+    auto theirs = find_tcp_socket(*peer, *ours);
+    if (theirs && theirs->inode != 0) return theirs->uid;
+    // A connection has no owner before it is accepted. It ends with its listener, so if it still waits after we have
+    // found a listener, that one is its own.
+    auto listener = find_tcp_socket(*peer, End{});
+    theirs = find_tcp_socket(*peer, *ours);
+    if (theirs && theirs->inode != 0) return theirs->uid;
+    if (listener && theirs && (theirs->state == TCP_ESTABLISHED || theirs->state == TCP_SYN_RECV)) return listener->uid;
+    return fail("no process holds the other end of the connection");
+}
+
+Status check_listener_owner(int socket) {
+    if (!is_local_connection(socket)) return {};
+    auto user = listener_uid(socket);
+    if (!user) return fail(fmt::format("has no known owner ({})", user.error().what));
+    if (*user != geteuid() && *user != 0) return fail(fmt::format("belongs to user {}, not to you or root", *user));
+    return {};
 }
 
 }  // namespace omx

@@ -2,6 +2,7 @@
 // once, by fields(); encoders and decoders follow from it. A new frame: its fields(), and a line in the list at the end.
 // Encoders cut texts at their bound instead of failing; decoders refuse what is longer.
 #include "protocol/wire/frames.h"
+#include "protocol/base/text.h"
 #include <concepts>
 #include <string_view>
 #include <sys/wait.h>
@@ -21,17 +22,6 @@ constexpr int kGreatestErrno = 4095;           // the kernel's own MAX_ERRNO
 
 void put_text(Writer& w, std::string_view s, size_t bound) { w.text(s.substr(0, bound)); }
 void put_flag(Writer& w, bool b) { w.put(static_cast<uint8_t>(b)); }
-
-// Texts end on a person's terminal or in a log: a peer must not be able to steer the terminal or forge lines.
-// C1 controls (0x80 to 0x9f) are only controls where they come as UTF-8, after 0xc2.
-void make_printable(std::string& s) {
-    for (size_t i = 0; i < s.size(); ++i) {
-        auto c = static_cast<unsigned char>(s[i]);
-        bool c1 = c >= 0x80 && c < 0xa0 && i > 0 && static_cast<unsigned char>(s[i - 1]) == 0xc2;
-        if (c1) s[i - 1] = '?';
-        if (c1 || c < 0x20 || c == 0x7f) s[i] = '?';
-    }
-}
 
 // Of a body's fields: writes them. Whoever sends is right, so that nothing is required.
 class Put {
@@ -71,11 +61,12 @@ class Take {
 public:
     Take(FrameType type, View body, View tail = {}) : type_(type), in_(body), tail_(tail) {}
     template <class T> void operator()(T& v) { v = in_.get<T>(); }
-    // Only the version's place is common to all versions, so nothing behind another one is looked at: who reads it can
-    // say (or send) a proper refusal. False: it is another.
+    // Only the version's place is common to all versions, so nothing behind one that we don't speak is looked at, and
+    // the reader can refuse properly. The next version may append fields. False: we don't speak it.
     bool version(uint32_t& v) {
         v = in_.get<uint32_t>();
-        other_version_ = in_.ok() && v != kProtocolVersion;
+        other_version_ = in_.ok() && !agreed_version(v);
+        is_newer_ = v > kProtocolVersion;
         return !other_version_;
     }
     void pid(HomePid& v) { v = HomePid(task("pid")); }
@@ -89,8 +80,8 @@ public:
         auto all = in_.bytes();
         require(all.size() <= bound, field, "is too long");
         if (all.size() > bound) return;
-        v.assign(reinterpret_cast<const char*>(all.data()), all.size());
-        make_printable(v);
+        // Texts end on a terminal or in a log, where a peer must not be able to send controls or forge lines.
+        v = printable({reinterpret_cast<const char*>(all.data()), all.size()});
     }
     // Bounded, so that sums of them can't overflow.
     void nanoseconds(const char* field, int64_t& v, int64_t most) {
@@ -127,7 +118,7 @@ public:
         if (other_version_) return value;
         if (!in_.ok()) return malformed("is too short");
         if (!complaint_.empty()) return malformed(complaint_);
-        if (!in_.finished()) return malformed(fmt::format("has {} bytes too many", in_.left()));
+        if (!in_.finished() && !is_newer_) return malformed(fmt::format("has {} bytes too many", in_.left()));
         return value;
     }
 
@@ -144,7 +135,7 @@ private:
     FrameType type_;
     Reader in_;
     View tail_;                                // where it doesn't lie behind the rest
-    bool other_version_ = false;
+    bool other_version_ = false, is_newer_ = false;
     std::string complaint_;
 };
 
@@ -207,6 +198,7 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::join_pages: return "join_pages";
         case FrameType::passed: return "passed";
         case FrameType::ending: return "ending";
+        case FrameType::evict: return "evict";
         case FrameType::stays: return "stays";
         case FrameType::held: return "held";
         case FrameType::to_come: return "to_come";
@@ -245,6 +237,7 @@ void fields(auto& a, Of<Hello> auto& f) {
     a.text("kernel", f.kernel, kMaxNameBytes);
     a.text("command", f.command, kMaxCommandBytes);
     a.text("boot_id", f.boot_id, kMaxNameBytes);
+    a.flag("allows_richer_cpu", f.allows_richer_cpu);
 }
 void fields(auto& a, Of<Refuse> auto& f) { a.text("reason", f.reason, kMaxReasonBytes); }
 
@@ -363,7 +356,9 @@ void fields(auto& a, Of<LeaveFrame> auto& f) {
     a.pid(f.pid), a.text("reason", f.reason, kMaxReasonBytes), a.text("call", f.call, kMaxNameBytes);
     a(f.dies.value);
     a.require(f.dies.value >= 0, "dies", "is no thread");
+    a(f.memory_bytes);
 }
+void fields(auto& a, Of<EvictFrame> auto& f) { a.pid(f.pid), a(f.memory_bytes), a.text("reason", f.reason, kMaxReasonBytes); }
 void fields(auto& a, Of<HomecomingFrame> auto& f) {
     a.pid(f.pid), a.nanoseconds("monotonic", f.monotonic, kLongestUp);
     in_place(a, f.in_place);
@@ -471,6 +466,7 @@ OMX_FRAME(ExpectedFrame, expected)
 OMX_FRAME(ArrivalFrame, arrival)
 OMX_FRAME(ComeFrame, come)
 OMX_FRAME(LeaveFrame, leave)
+OMX_FRAME(EvictFrame, evict)
 OMX_FRAME(HomecomingFrame, homecoming)
 OMX_FRAME(ReadyFrame, ready)
 OMX_FRAME_WITH_TAIL(PagesFrame, pages)

@@ -7,13 +7,13 @@
 #include "protocol/wire/scheduling.h"
 #include "protocol/wire/twin.h"
 #include "protocol/base/types.h"
+#include "protocol/wire/version.h"
 #include <array>
 #include <signal.h>
 #include <vector>
 
 namespace omx {
 
-constexpr uint32_t kProtocolVersion = 29;
 constexpr size_t kMostTold = 1024;           // calls of one thread that nobody waits for, between two that have a reply
 constexpr uint32_t kMaxFrameBytes = 64u << 20;     // bounds what is allocated before a frame is understood
 
@@ -77,6 +77,7 @@ enum class FrameType : uint16_t {
     held = 65,        // both ways, to where it comes from: these pages of it are here already, from an earlier journey
     to_come = 66,     // both ways: for these pages it is going to stand still: make them now; answered by expected
     moved_on = 67,    // home -> node: as over, but its process may come back: keep its pages while this connection is there
+    evict = 69,       // node -> home: this guest has to leave, for any place that has room
     // Between a supervisor and the commands that ask it for something (supervisor/control/control.h), on one machine:
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is
@@ -101,7 +102,7 @@ using CpuFeatures = std::array<uint32_t, 32>;
 // What a further connection must say to belong to a session, known to the session's two ends only.
 using SessionToken = std::array<uint8_t, 16>;
 
-// Of a version that is not ours decode() gives the number alone: the caller must look at it first.
+// Of a version that we don't speak decode() gives the number alone: the caller must look at it first.
 struct Hello {
     uint32_t version = kProtocolVersion;
     uint32_t uid = 0;               // effective uid of the sender
@@ -117,6 +118,7 @@ struct Hello {
     int64_t asked = 0;              // node: as in ClockAsk, which home answers right behind the hellos
     uint32_t grace_s = 0;           // home: for so long it tries to join a broken link anew; 0: it doesn't
     SessionToken token{};           // node: what home must say then, and on each lane
+    bool allows_richer_cpu = false; // home: guests may see CPU features that home lacks
 
     void encode(Writer&) const;
     static Result<Hello> decode(View);
@@ -233,8 +235,8 @@ struct LaneAsk {
     void encode(Writer&) const;
     static Result<LaneAsk> decode(View);
 };
-// The first frame, `lane`, `rejoin` or `join_pages`, of a connection that belongs to a session. As with hello, of another
-// version the number alone is decoded.
+// The first frame, `lane`, `rejoin` or `join_pages`, of a connection that belongs to a session. As with hello, of a
+// version that we don't speak the number alone is decoded.
 struct JoinHello {
     static constexpr size_t kBytes = 28;
     uint32_t version = kProtocolVersion;
@@ -267,8 +269,17 @@ struct LeaveFrame {
     HomePid pid;
     std::string reason, call;
     HomeTid dies;
+    uint64_t memory_bytes = 0;      // private and anonymous
     void encode(Writer&) const;
     static Result<LeaveFrame> decode(View);
+};
+// The node repeats it for as long as the guest is beyond a limit.
+struct EvictFrame {
+    HomePid pid;
+    uint64_t memory_bytes = 0;
+    std::string reason;
+    void encode(Writer&) const;
+    static Result<EvictFrame> decode(View);
 };
 // A guest is wanted at home: answered by leave, sooner or later, unless it ends or executes something.
 struct ComeFrame {
@@ -365,7 +376,7 @@ struct FileKey {
     }
 };
 
-// What a command wants of a supervisor, of process `pid` (0: of all). Of another version the number alone is decoded.
+// What a command wants of a supervisor, of process `pid` (0: of all). Its version is treated as that of hello.
 // `whose`: only whether it is of this job. `call_off`: the journey that was asked for over this connection, if that can be.
 // `balance`: the balancer places it from now on.
 enum class Wish : uint8_t { list = 1, home = 2, detach = 3, away = 4, next_node = 5, whose = 6, call_off = 7, balance = 8 };

@@ -6,5 +6,12 @@ namespace omx {
 
 // What home tells a guest that it calls for another node. It goes alone or stays, and nothing of it comes home but its image.
 constexpr std::string_view kMovesOn = "it goes to another node";
+inline bool asks_for_relay(std::string_view reason) { return reason == kMovesOn; }
+
+// A guest that leaves with this in its reason stays at home, with all that it starts.
+constexpr std::string_view kTooManyProcesses = "the node's limit of processes is reached";
+
+// The `call` of a guest that has met an instruction which the node's CPU lacks.
+constexpr std::string_view kUnknownInstruction = "SIGILL";
 
 }  // namespace omx

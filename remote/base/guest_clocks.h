@@ -72,6 +72,9 @@ public:
     bool settled() const { return settled_; }
     bool may_settle() const { return settled_ || gap_.sure(); }
 
+    // The pages also tell getcpu in our vDSO which numbers it may give.
+    void fold_cpu_numbers(uint32_t cpus, uint32_t memory_nodes) { page_->cpus = cpus, page_->memory_nodes = std::max(1u, memory_nodes); }
+
     int offsets() const { return offsets_.get(); }
     int pages() const { return pages_.get(); }           // for plan_restore
     int64_t monotonic() const;                           // as guests see it

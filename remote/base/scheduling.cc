@@ -29,36 +29,33 @@ Result<SchedulingHere> SchedulingHere::of_this_node(bool all_cpus) {
     return SchedulingHere(std::move(*own), cpus_of_memory_nodes(), all_cpus);
 }
 
-Status SchedulingHere::keep_within(const CpuNumbers& homes) {
+void SchedulingHere::keep_within(const CpuNumbers& homes) {
     homes_ = CpuSet::below(homes.cpus);
     one_memory_node_ = homes.memory_nodes == 1 && memory_nodes_.size() <= 1;
-    if (all_cpus_) return {};
+    if (all_cpus_) return;
     usable_ = own_.cpus & homes_;
     for (size_t node = homes.memory_nodes; node < memory_nodes_.size(); node++) usable_ = usable_ - memory_nodes_[node];
-    if (!usable_.empty()) return {};
-    return fail(fmt::format("home has CPU numbers up to {}, and this node may use none of these: a guest that counts "
-                            "by CPU would be wrong (omxsup node --all-cpus takes it nevertheless)",
-                            std::max(1u, homes.cpus) - 1));
 }
 
-Scheduling SchedulingHere::wanted(const Scheduling& at_home) const {
+Scheduling SchedulingHere::wanted(const Scheduling& at_home, bool folds) const {
     Scheduling s = at_home;
     if (!realtime(s.policy)) {
         s.policy = kByWeakness[std::max(weakness(at_home.policy), weakness(own_.policy))];
         s.priority = 0;
     }
     s.nice = std::max(at_home.nice, own_.nice);
-    auto common = usable_ & at_home.cpus;
-    bool chosen = !all_cpus_ || !at_home.cpus.contains_all(homes_);
-    s.cpus = chosen && !common.empty() ? common : usable_;
+    auto& allowed = folds || usable_.empty() ? own_.cpus : usable_;
+    auto common = allowed & at_home.cpus;
+    bool is_pinned = !at_home.cpus.contains_all(homes_);
+    s.cpus = is_pinned && !common.empty() ? common : allowed;
     return s;
 }
 
 // One after the other: what this kernel doesn't allow stays as it is, the rest is done.
-void SchedulingHere::apply(HomeTid tid, const Scheduling& at_home) const {
+void SchedulingHere::apply(HomeTid tid, const Scheduling& at_home, bool folds) const {
     auto now = scheduling_of(tid);
     if (!now) return;                                    // it has ended
-    auto s = wanted(at_home);
+    auto s = wanted(at_home, folds);
     if (std::tie(s.policy, s.priority, s.reset_on_fork) != std::tie(now->policy, now->priority, now->reset_on_fork) &&
         !set_policy(tid, s) && realtime(s.policy)) {
         s.policy = kByWeakness[weakness(own_.policy)], s.priority = 0;

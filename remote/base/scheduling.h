@@ -1,5 +1,6 @@
 // What of home's scheduling this node follows: a guest runs no better than home has it run, and no better than the node
-// itself runs; and only on CPUs whose numbers home has, too (F31).
+// itself runs or allows its guests. A guest that sees real CPU numbers is confined to those that home has, too.
+#include <algorithm>
 #pragma once
 #include "loader/os/scheduling.h"
 
@@ -12,19 +13,22 @@ public:
     SchedulingHere(Scheduling own, std::vector<CpuSet> memory_nodes, bool all_cpus)
         : own_(std::move(own)), memory_nodes_(std::move(memory_nodes)), all_cpus_(all_cpus), usable_(own_.cpus) {}
 
-    // Only CPUs that home could have are used from now on. Refuses if none is left.
-    Status keep_within(const CpuNumbers& homes);
-    size_t usable_cpus() const { return usable_.size(); }
+    void keep_within(const CpuNumbers& homes);
+    void keep_nicer_than(int nice) { own_.nice = std::max(own_.nice, nice); }
+    size_t usable_cpus() const { return own_.cpus.size(); }
+    // Some lent CPUs have numbers that guests must not see.
+    bool needs_folding() const { return usable_ != own_.cpus; }
+    bool can_confine() const { return !usable_.empty(); }
     // Here and at home: what is said of memory nodes means the same.
     bool one_memory_node() const { return one_memory_node_; }
-    Scheduling wanted(const Scheduling& at_home) const;
-    void apply(HomeTid, const Scheduling& at_home) const;
+    Scheduling wanted(const Scheduling& at_home, bool folds) const;
+    void apply(HomeTid, const Scheduling& at_home, bool folds) const;
 
 private:
     Scheduling own_;
     std::vector<CpuSet> memory_nodes_;
     bool all_cpus_;
-    CpuSet usable_;
+    CpuSet usable_;                  // without folding
     CpuSet homes_;
     bool one_memory_node_ = false;
 };

@@ -1,7 +1,7 @@
 // Contents of home's files, as files that can be mapped: from this worker's memo, from the node's cache, or from home.
 #pragma once
-#include "loader/procfs/maps.h"
-#include "loader/file_cache.h"
+#include "loader/dump/capture.h"
+#include "remote/cache/file_cache.h"
 #include "protocol/transport/link.h"
 #include <functional>
 #include <map>

@@ -1,5 +1,5 @@
 #include "remote/cache/lazy_space.h"
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include <algorithm>
 #include <fcntl.h>
 #include <filesystem>

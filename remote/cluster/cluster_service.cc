@@ -1,10 +1,9 @@
 #include "remote/cluster/cluster_service.h"
 
-#include "loader/os/scheduling.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/monotonic.h"
-#include "remote/cluster/node_fit.h"
 #include "remote/base/node_log.h"
+#include "remote/cluster/node_fit.h"
 
 namespace omx {
 namespace {
@@ -18,10 +17,11 @@ NodeId new_node_id() {
 
 }  // namespace
 
-ClusterService::ClusterService(const NodeOptions& options, Loop& loop, Sessions sessions)
+ClusterService::ClusterService(const NodeOptions& options, Loop& loop, Sessions sessions, MemoryForGuests memory)
     : options_(options),
       loop_(loop),
       sessions_(std::move(sessions)),
+      memory_(std::move(memory)),
       socket_(loop, !options.insecure, std::bind_front(&ClusterService::on_datagram, this)),
       clients_(loop, std::bind_front(&ClusterService::on_message, this),
                [this](ClientId client) { member_.balancer().on_disconnect(client); }),
@@ -30,15 +30,34 @@ ClusterService::ClusterService(const NodeOptions& options, Loop& loop, Sessions 
 
 ClusterMember::Hooks ClusterService::hooks(const NodeDescription& own) {
     auto propose = [this](ClientId client, Proposal proposal) {
-        proposal.own_user_only = !options_.insecure;
+        proposal.own_user_only = !options_.insecure && !keys_;
         clients_.send(client, {std::move(proposal)});
     };
-    auto judge = [own, cpus = cpu_numbers().cpus](const NodeDescription& node) { return judge_fit(node, own, cpus); };
-    return {std::bind_front(&GossipSocket::send, &socket_), propose, node_log, judge};
+    auto judge = [own](const NodeDescription& node) { return judge_fit(node, own); };
+    return {std::bind_front(&GossipSocket::send, &socket_), propose, node_log, judge, [](int32_t pid) { return memory_status(HomePid(pid)); }};
+}
+
+Status ClusterService::use_keys(GossipKeys keys, std::function<void(const PublicKey&)> revoked) {
+    auto add_seed = [this](const UdpAddress& seed) {
+        member_.membership().add_seed(seed);
+        member_.membership().probe(seed, monotonic_seconds());
+    };
+    auto& used = keys_.emplace(
+        KeyStore::of_user(), std::move(keys),
+        MemberKeys::Hooks{std::bind_front(&GossipSocket::send_bytes, &socket_), add_seed, std::move(revoked)});
+    socket_.use_seal(used.seal());
+    return used.refresh();
 }
 
 Status ClusterService::start(int listener) {
     bool is_asked = options_.listen.empty() || !options_.join.empty() || options_.discover;
+    if (options_.insecure && KeyStore::of_user().is_member()) {
+        if (!is_asked) return {};
+        return fail(
+            "this machine has a cluster's key, so its jobs are balanced only among members: leave out --insecure, or "
+            "run `omxsup cluster leave`");
+    }
+    is_asked |= keys_.has_value();
     auto opened = open_sockets(listener);
     if (!is_asked) return {};  // A lone node takes jobs even if nobody can join it.
     OMX_TRY(opened);
@@ -59,8 +78,8 @@ Status ClusterService::open_sockets(int listener) {
         if (seed->is_unix || seed->port == 0) return fail(fmt::format("--join: '{}' is not HOST[:PORT]", text));
         if (!seed->loopback() && address_.is_loopback())
             return fail(
-                fmt::format("--join: {} can't be reached from loopback, where this node listens: say --insecure "
-                            "and listen on the network",
+                fmt::format("--join: {} can't be reached from loopback, where this node listens: join with --token, "
+                            "or say --insecure",
                             text));
         seeds.push_back(*seed);
     }
@@ -69,7 +88,8 @@ Status ClusterService::open_sockets(int listener) {
         if (member_.membership().peers().empty()) member_.membership().probe(seed, monotonic_seconds());
     });
     if (!options_.discover) return {};
-    return discovery_.emplace(loop_, !options_.insecure, socket_, address_, member_.membership()).start();
+    return discovery_.emplace(loop_, !options_.insecure, socket_, address_, member_.membership())
+        .start(keys_ ? &keys_->seal() : nullptr);
 }
 
 void ClusterService::activate() {
@@ -85,7 +105,8 @@ void ClusterService::tick() {
     if (!meter_) return;
     auto load = meter_->measure(sessions_(), monotonic_seconds());
     next_tick_.ring_in(
-        std::chrono::duration_cast<std::chrono::nanoseconds>(Seconds(member_.tick(load, monotonic_seconds()))));
+        std::chrono::duration_cast<std::chrono::nanoseconds>(Seconds(member_.tick(load, memory_(), monotonic_seconds()))));
+    if (auto fresh = keys_ ? keys_->refresh() : Status(); !fresh) node_log(fresh.error().what);
     if (seeds_) seeds_->tick(monotonic_seconds());
     if (discovery_) discovery_->tick(monotonic_seconds());
 }

@@ -5,6 +5,7 @@
 #include "remote/cluster/discovery.h"
 #include "remote/cluster/load_meter.h"
 #include "remote/cluster/local_clients.h"
+#include "remote/cluster/member_keys.h"
 #include "remote/cluster/seed_resolver.h"
 #include "remote/daemon/node.h"
 
@@ -13,8 +14,11 @@ namespace omx {
 class ClusterService {
 public:
     using Sessions = std::function<std::vector<HomePid>()>;
-    ClusterService(const NodeOptions&, Loop&, Sessions);
+    using MemoryForGuests = std::function<MemoryStatus()>;
+    ClusterService(const NodeOptions&, Loop&, Sessions, MemoryForGuests);
 
+    // Before start(), on a member of a cluster with keys. `revoked` hears of each removed member.
+    Status use_keys(GossipKeys, std::function<void(const PublicKey&)> revoked);
     // `listener` is the node's socket for jobs. A node that was given only --listen waits until another one joins it.
     Status start(int listener);
     void leave();
@@ -30,10 +34,12 @@ private:
     const NodeOptions& options_;
     Loop& loop_;
     Sessions sessions_;
+    MemoryForGuests memory_;
     GossipSocket socket_;
     UdpAddress address_;
     LocalClients clients_;
     ClusterMember member_;
+    std::optional<MemberKeys> keys_;
     std::optional<LoadMeter> meter_;  // It exists once the node is in a cluster.
     std::optional<SeedResolver> seeds_;
     std::optional<Discovery> discovery_;

@@ -40,7 +40,8 @@ Discovery::Discovery(Loop& loop, bool own_user_only, const GossipSocket& gossip,
       own_(own),
       membership_(membership) {}
 
-Status Discovery::start() {
+Status Discovery::start(GossipSeal* seal) {
+    if (seal) socket_.use_seal(*seal);
     if (!own_.is_v4() && !own_.is_wildcard()) return fail("--discover needs an IPv4 address: use --join with IPv6");
     OMX_TRY(socket_.bind(kGroup.endpoint(AF_INET).value_or(Endpoint{})));
     int other_groups = 0;

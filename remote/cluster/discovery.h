@@ -10,7 +10,8 @@ public:
     // Beacons leave by `gossip`, so that answers go there. `own` is its address.
     Discovery(Loop&, bool own_user_only, const GossipSocket& gossip, const UdpAddress& own, Membership&);
 
-    Status start();
+    // Without a seal it takes plain beacons.
+    Status start(GossipSeal*);
     void tick(double now);
 
 private:

@@ -1,4 +1,6 @@
 #include "remote/cluster/gossip_socket.h"
+#include "protocol/base/monotonic.h"
+#include "protocol/security/gossip_seal.h"
 
 #include "protocol/transport/link.h"
 
@@ -13,29 +15,55 @@ Status GossipSocket::bind(const Endpoint& at) {
         return fail_errno(fmt::format("can't use UDP port {} for gossip", address.port));
     socket_ = std::move(socket);
     family_ = at.family();
+    is_multicast_ = is_shared;
     loop_.watch_readable(socket_.get(), [this] { on_readable(); });
     return {};
 }
 
+void GossipSocket::send_bytes(const UdpAddress& to, View bytes) const {
+    if (auto endpoint = to.endpoint(family_))
+        sendto(socket_.get(), bytes.data(), bytes.size(), MSG_DONTWAIT, endpoint->get(), endpoint->bytes);
+}
+
+// The seal takes the room of some entries, and makes the padding needless: only members get an answer.
 void GossipSocket::send(const UdpAddress& to, const Datagram& datagram) const {
-    auto endpoint = to.endpoint(family_);
-    if (!endpoint) return;
-    auto bytes = datagram.encode();
-    sendto(socket_.get(), bytes.data(), bytes.size(), MSG_DONTWAIT, endpoint->get(), endpoint->bytes);
+    static constexpr size_t kSealedEntries = 14;
+    if (!seal_) return send_bytes(to, datagram.encode());
+    auto shorter = datagram;
+    std::visit(
+        [](auto& body) {
+            if constexpr (requires { body.entries; })
+                body.entries.resize(std::min(body.entries.size(), kSealedEntries));
+        },
+        shorter.body);
+    seal_->send(to, shorter.encode(Datagram::Padding::none));
+}
+
+std::optional<Datagram> GossipSocket::open(View bytes, const UdpAddress& from) {
+    if (!seal_) {
+        auto datagram = Datagram::decode(bytes);
+        return datagram && (!own_user_only_ || is_udp_socket_of(geteuid(), from.ip, from.port)) ? datagram
+                                                                                                : std::nullopt;
+    }
+    auto opened =
+        is_multicast_ ? seal_->open_beacon(bytes, monotonic_seconds()) : seal_->open(bytes, from, monotonic_seconds());
+    if (!opened) return std::nullopt;
+    auto datagram = Datagram::decode(opened->payload, Datagram::Padding::none);
+    if (datagram) datagram->description.submits_only = opened->role != MemberRole::node;
+    return datagram;
 }
 
 void GossipSocket::on_readable() {
     constexpr int kPerTurn = 32;  // A flood must leave the daemon time for its jobs.
-    std::array<std::byte, kMaxDatagramBytes + 1> bytes;
+    std::array<std::byte, GossipSeal::kMaxBytes + 1> bytes;
     for (int i = 0; i < kPerTurn; i++) {
         Endpoint from{.name = {}, .bytes = sizeof from.name};
         auto got = recvfrom(socket_.get(), bytes.data(), bytes.size(), MSG_DONTWAIT,
                             reinterpret_cast<sockaddr*>(&from.name), &from.bytes);
         if (got < 0) return;
-        auto datagram = Datagram::decode(View(bytes).first(static_cast<size_t>(got)));
         auto sender = UdpAddress::of(from);
-        if (!datagram || !sender.is_unicast()) continue;
-        if (!own_user_only_ || is_udp_socket_of(geteuid(), sender.ip, sender.port)) handler_(*datagram, sender);
+        if (!sender.is_unicast()) continue;
+        if (auto datagram = open(View(bytes).first(static_cast<size_t>(got)), sender)) handler_(*datagram, sender);
     }
 }
 

@@ -5,6 +5,8 @@
 
 namespace omx {
 
+class GossipSeal;
+
 class GossipSocket {
 public:
     using Handler = std::function<void(const Datagram&, const UdpAddress& from)>;
@@ -17,18 +19,24 @@ public:
 
     // Several sockets can be bound to one multicast address.
     Status bind(const Endpoint&);
+    // From now on only members' datagrams count, whichever user or machine they come from.
+    void use_seal(GossipSeal& seal) { seal_ = &seal; }
+    void send_bytes(const UdpAddress&, View) const;
     // Never waits. A datagram that cannot be sent is lost like any other.
     void send(const UdpAddress&, const Datagram&) const;
     [[nodiscard]] int fd() const { return socket_.get(); }
 
 private:
     void on_readable();
+    std::optional<Datagram> open(View, const UdpAddress& from);
 
     Loop& loop_;
     bool own_user_only_;
     Handler handler_;
     UniqueFd socket_;
     int family_ = AF_INET;
+    bool is_multicast_ = false;
+    GossipSeal* seal_ = nullptr;
 };
 
 }  // namespace omx

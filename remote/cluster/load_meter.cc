@@ -5,7 +5,6 @@
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"
-#include "loader/os/memory_left.h"
 #include "loader/os/scheduling.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
@@ -69,11 +68,10 @@ NodeState LoadMeter::measure(const std::vector<HomePid>& sessions, double now) {
     auto own = scheduling_of(HomeTid());
     auto cpus = own ? own->cpus : CpuSet::below(1);
     auto stat = read_proc_file("/proc/stat");
-    measure_rarely(now);
+    refresh_speed(now);
     NodeState node{.load = measure_busy_cpus(stat, cpus),
                    .speed = speed_,
-                   .cpus = static_cast<uint16_t>(std::max<size_t>(1, cpus.size())),
-                   .free_mib = free_mib_};
+                   .cpus = static_cast<uint16_t>(std::max<size_t>(1, cpus.size()))};
     // Sessions and workers run only for moments, but wait long for those on a busy node. They would overstate its load.
     std::set<HomePid> helpers(sessions.begin(), sessions.end()), tree;
     for (auto session : sessions) {
@@ -164,17 +162,12 @@ LoadMeter::Guests LoadMeter::measure_guests(const std::set<HomePid>& tree, doubl
     return guests;
 }
 
-void LoadMeter::measure_rarely(double now) {
-    constexpr double kSpeedS = 60, kMemoryS = 2;
-    if (now >= next_speed_) {
-        // A CPU that was idle runs slowly at first, so the best figure so far is the true one.
-        speed_ = std::max(speed_, measure_speed());
-        next_speed_ = now + kSpeedS;
-    }
-    if (now < next_memory_) return;
-    next_memory_ = now + kMemoryS;
-    uint64_t available = number_after(read_proc_file("/proc/meminfo"), "MemAvailable:") << 10;
-    free_mib_ = static_cast<uint32_t>(std::min(available, memory_left(HomePid(getpid()))) >> 20);
+// A CPU that was idle runs slowly at first, so the best figure so far is the true one.
+void LoadMeter::refresh_speed(double now) {
+    constexpr double kSpeedS = 60;
+    if (now < next_speed_) return;
+    speed_ = std::max(speed_, measure_speed());
+    next_speed_ = now + kSpeedS;
 }
 
 }  // namespace omx

@@ -24,13 +24,12 @@ private:
     float measure_busy_cpus(const std::string& stat, const CpuSet&);
     float count_others(const std::string& stat, const CpuSet&, float guests, const std::set<HomePid>& tree, double now);
     Guests measure_guests(const std::set<HomePid>& tree, double now);
-    void measure_rarely(double now);
+    void refresh_speed(double now);
 
     CpuTicks ticks_;
     size_t online_cpus_ = 0;
     float busy_cpus_ = 0, scanned_ = 0, speed_ = 0;
-    uint32_t free_mib_ = 0;
-    double next_scan_ = 0, next_speed_ = 0, next_memory_ = 0, guests_measured_ = 0;
+    double next_scan_ = 0, next_speed_ = 0, guests_measured_ = 0;
     std::map<HomeTid, double> guests_running_s_;
 };
 

@@ -2,35 +2,52 @@
 
 #include <sys/resource.h>
 
+#include <ranges>
+
+#include "protocol/cluster/system_service.h"
+
 namespace omx {
 
 LocalClients::~LocalClients() {
     if (!listener_) return;
     loop_.unwatch_readable(listener_.get());
-    if (auto name = daemon_socket_name(); !name.starts_with('@')) unlink(name.c_str());
+    if (auto name = own_daemon_socket_name(); !name.starts_with('@')) unlink(name.c_str());
 }
 
 Status LocalClients::listen() {
     auto listener = listen_as_daemon();
     if (!listener) return std::unexpected(listener.error());
     listener_ = std::move(*listener);
+    is_shared_ = is_system_service();
     loop_.watch_readable(listener_.get(), [this] { on_connection(); });
     return {};
 }
 
 void LocalClients::send(ClientId id, const DaemonMessage& message) {
-    if (auto client = clients_.find(id); client != clients_.end()) client->second.send(message);
+    auto client = clients_.find(id);
+    if (client == clients_.end()) return;
+    if (const auto* proposal = std::get_if<Proposal>(&message.body))
+        rights_.note_proposal(users_.at(id), proposal->move);
+    client->second.send(message);
 }
 
 void LocalClients::on_connection() {
-    auto socket = accept_daemon_client(listener_.get());
+    auto socket = accept_daemon_client(listener_.get(), is_shared_);
     // Half of the descriptors stay free for guests. A supervisor that is turned away tries again.
     rlimit files{};
     if (!socket || getrlimit(RLIMIT_NOFILE, &files) < 0 || clients_.size() >= files.rlim_cur / 2) return;
+    auto user = peer_uid(socket.get());
+    if (!user || (is_shared_ &&
+                  std::cmp_greater_equal(std::ranges::count(users_ | std::views::values, *user), files.rlim_cur / 8)))
+        return;
     auto id = ++last_;
-    auto on_message = [this, id](const DaemonMessage& message) { on_message_(id, message); };
+    users_[id] = *user;
+    auto on_message = [this, id, user = *user](const DaemonMessage& message) {
+        on_message_(id, rights_.restricted(user, message));
+    };
     auto on_end = [this, id] {
         on_end_(id);
+        users_.erase(id);
         clients_.erase(id);
     };
     clients_.try_emplace(id, std::move(socket), loop_, on_message, on_end);

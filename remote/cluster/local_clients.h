@@ -4,6 +4,7 @@
 
 #include "policy/cluster/process_history.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "remote/cluster/client_rights.h"
 
 namespace omx {
 
@@ -28,7 +29,10 @@ private:
     OnMessage on_message_;
     OnEnd on_end_;
     UniqueFd listener_;
+    bool is_shared_ = false;  // By all users of the machine.
     std::map<ClientId, DaemonChannel> clients_;
+    std::map<ClientId, uid_t> users_;
+    ClientRights rights_{geteuid(), owner_of_process};
     ClientId last_ = 0;
 };
 

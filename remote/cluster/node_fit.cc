@@ -1,31 +1,58 @@
 #include "remote/cluster/node_fit.h"
 
-#include "loader/os/cpu.h"
-#include "loader/os/scheduling.h"
-#include "loader/vector_state.h"
+#include <sys/utsname.h>
+
+#include "loader/image/cpu_needs.h"
+#include "policy/memory/memory_limiter.h"
+#include "remote/daemon/sandbox.h"
 #include "remote/daemon/session.h"
 
 namespace omx {
+namespace {
+
+constexpr uint32_t kGreatestPidMax = 1 << 22;
+
+// Since Linux 6.14 each pid namespace has a pid_max of its own.
+bool namespaces_have_own_pid_max() {
+    utsname system{};
+    uname(&system);
+    char* rest = nullptr;
+    auto major = std::strtoul(system.release, &rest, 10);
+    return std::pair(major, std::strtoul(rest + 1, nullptr, 10)) >= std::pair(6UL, 14UL);
+}
+
+std::string obstacle_at(const NodeDescription& node, const NodeDescription& home) {
+    if (node.submits_only) return "it is admitted only to submit jobs";
+    if (!agreed_version(node.protocol, home.protocol))
+        return fmt::format("it speaks protocol {} and this machine {}: install the same omxsup on both", node.protocol,
+                           home.protocol);
+    if (node.guest_pid_max < home.pid_max)
+        return fmt::format("its pids end at {}, below this machine's: run `sysctl kernel.pid_max={}` there",
+                           node.guest_pid_max, home.pid_max);
+    if (auto missing = essentials_missing(home.cpu, node.cpu); !missing.empty())
+        return fmt::format("its CPU lacks registers or instructions that programs here rely on ({})", missing);
+    auto saving = check_register_saving(node.cpu, home.cpu);
+    return saving ? "" : saving.error().what;
+}
+
+}  // namespace
 
 NodeDescription describe_this_node(const NodeOptions& options) {
     NodeDescription node{.name = printable(node_name(options).substr(0, kMaxNodeNameBytes)), .cpu = cpu_features()};
     if (auto changed = change_features(node.cpu, options.test_cpu); !changed) node.cpu = cpu_features();
-    if (auto own = scheduling_of(HomeTid()); own && !options.all_cpus) node.lent_cpus = own->cpus.words();
-    node.lent_cpus.resize(std::min(node.lent_cpus.size(), kMaxLentCpuWords));
+    node.pid_max = pid_max_at_least(0).value_or(0);
+    node.guest_pid_max = namespaces_have_own_pid_max() ? kGreatestPidMax : node.pid_max;
+    if (options.job_memory != kUnlimited)
+        node.job_mib = static_cast<uint32_t>(std::clamp<uint64_t>(soft_limit(options.job_memory) >> 20, 1, UINT32_MAX));
     return node;
 }
 
-NodeFit judge_fit(const NodeDescription& node, const NodeDescription& home, size_t home_cpus) {
-    NodeFit fit{.name = node.name, .usable_cpus = (CpuSet::of(node.lent_cpus) & CpuSet::below(home_cpus)).size()};
-    if (node.protocol != home.protocol)
-        fit.obstacle = fmt::format("it speaks protocol {} and this machine {}: install the same omxsup on both",
-                                   node.protocol, home.protocol);
-    else if (auto beyond = features_beyond(node.cpu, home.cpu); !beyond.empty())
-        fit.obstacle = fmt::format("its CPU has features that this machine's lacks ({})", beyond);
-    else if (auto missing = missing_components(home.cpu, node.cpu))
-        fit.obstacle = fmt::format("its CPU lacks registers that this machine's has ({})", xsave_names(missing));
-    else if (fit.usable_cpus == 0 && !node.lent_cpus.empty())
-        fit.obstacle = "it lends no CPU whose number this machine has: start it with --all-cpus";
+NodeFit judge_fit(const NodeDescription& node, const NodeDescription& home) {
+    NodeFit fit{.name = node.name, .obstacle = obstacle_at(node, home), .cpu = node.cpu, .job_bytes = static_cast<float>(node.job_mib) * kMib};
+    auto exposed = features_exposed(node.cpu, home.cpu);
+    fit.needs_consent = fit.obstacle.empty() && !exposed.empty();
+    if (fit.needs_consent)
+        fit.obstacle = fmt::format("its CPU has features that this machine's lacks ({}), so only jobs with --allow-richer-cpus use it", exposed);
     return fit;
 }
 

@@ -7,7 +7,6 @@ namespace omx {
 
 NodeDescription describe_this_node(const NodeOptions&);
 
-// `home_cpus`: home's CPU numbers are below this.
-NodeFit judge_fit(const NodeDescription& node, const NodeDescription& home, size_t home_cpus);
+NodeFit judge_fit(const NodeDescription& node, const NodeDescription& home);
 
 }  // namespace omx

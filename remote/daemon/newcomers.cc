@@ -1,5 +1,6 @@
 #include "remote/daemon/newcomers.h"
 #include <algorithm>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
 namespace omx {
@@ -8,6 +9,14 @@ namespace {
 constexpr size_t kJoinFrameBytes = sizeof(FrameHeader) + JoinHello::kBytes;
 constexpr int64_t kPartUs = 20'000;      // how often one that has come in part is looked at
 
+// A session is spent only on a complete hello.
+FirstFrame state_of_hello(int socket, size_t length) {
+    if (length > kMaxHelloBytes) return FirstFrame::long_hello;
+    int arrived = 0;
+    if (ioctl(socket, FIONREAD, &arrived) != 0) return FirstFrame::nonsense;
+    return static_cast<size_t>(arrived) < sizeof(FrameHeader) + length ? FirstFrame::part : FirstFrame::hello;
+}
+
 }  // namespace
 
 FirstFrame peek_first_frame(int socket) {
@@ -15,13 +24,15 @@ FirstFrame peek_first_frame(int socket) {
     auto n = recv(socket, bytes.data(), bytes.size(), MSG_PEEK | MSG_DONTWAIT);
     if (n < 0) return errno == EAGAIN || errno == EINTR ? FirstFrame::nothing : FirstFrame::nonsense;
     if (n == 0) return FirstFrame::nonsense;
+    // No frame begins so: as a length, these bytes are 66,326 or more, and no first frame is that long.
+    if (n >= 3 && bytes[0] == std::byte{22} && bytes[1] == std::byte{3} && bytes[2] != std::byte{0}) return FirstFrame::tls;
     FrameHeader header{};
     auto have = std::min(static_cast<size_t>(n), sizeof header);
     std::memcpy(&header, bytes.data(), have);
     if (have < sizeof header) return FirstFrame::part;
     if (header.seen != 0 || header.length > kMaxFrameBytes) return FirstFrame::nonsense;
     auto type = static_cast<FrameType>(header.type);
-    if (type == FrameType::hello) return FirstFrame::hello;
+    if (type == FrameType::hello) return state_of_hello(socket, header.length);
     bool joins = type == FrameType::lane || type == FrameType::rejoin || type == FrameType::join_pages;
     if (!joins || header.length != JoinHello::kBytes) return FirstFrame::nonsense;
     if (static_cast<size_t>(n) < kJoinFrameBytes) return FirstFrame::part;
@@ -39,10 +50,9 @@ void Newcomers::add(UniqueFd socket) {
     auto first = peek_first_frame(socket.get());
     if (first == FirstFrame::nonsense) return;
     if (first != FirstFrame::nothing && first != FirstFrame::part) return ready_(std::move(socket), first);
-    // A flood: the oldest had its time, and others must get in.
-    if (waiting_.size() >= kMost) leave(waiting_.begin());
+    if (waiting_.size() >= kMost) leave(first_to_drop(waiting_));
     int fd = socket.get();
-    waiting_.push_back({std::move(socket), Clock::now() + patience_, first == FirstFrame::part});
+    waiting_.push_back({std::move(socket), Clock::now() + patience_, origin_of(fd), first == FirstFrame::part});
     if (first == FirstFrame::nothing) loop_.watch_readable(fd, [this, fd] { look(fd); });
 }
 
@@ -56,6 +66,8 @@ void Newcomers::look(int fd) {
             place->in_part = true;
             return loop_.unwatch_readable(fd);
         case FirstFrame::hello:
+        case FirstFrame::tls:
+        case FirstFrame::long_hello:
         case FirstFrame::lane:
         case FirstFrame::rejoin:
         case FirstFrame::join_pages: return ready_(leave(place), first);

@@ -4,6 +4,7 @@
 // Whoever connects may say nothing, or garbage: there are few of them at a time, for a short time, and none is waited
 // for.
 #pragma once
+#include "remote/daemon/crowding.h"
 #include "protocol/wire/frames.h"
 #include "protocol/event/loop.h"
 #include "protocol/base/unique_fd.h"
@@ -11,13 +12,18 @@
 
 namespace omx {
 
+// An honest hello has less than 2 KiB.
+constexpr size_t kMaxHelloBytes = 16 << 10;
+
 enum class FirstFrame {
     nothing,      // yet
     part,         // of something that may become one of the next four
-    hello,
-    lane,         // all of it is there
+    hello,        // all of it is there
+    lane,         // likewise
     rejoin,       // likewise
     join_pages,   // likewise
+    tls,          // the beginning of a handshake
+    long_hello,   // its header announces more than kMaxHelloBytes
     nonsense,     // or the end
 };
 FirstFrame peek_first_frame(int socket);
@@ -43,6 +49,7 @@ private:
     struct Newcomer {
         UniqueFd socket;
         Clock::time_point until;
+        Origin origin;
         bool in_part = false;      // stays readable, so it is looked at by the clock instead
     };
     using Place = std::vector<Newcomer>::iterator;

@@ -1,20 +1,29 @@
 #include "remote/daemon/node.h"
 #include "loader/os/cpu_usage.h"
-#include "loader/file_cache.h"
+#include "protocol/cluster/system_service.h"
+#include "protocol/security/hex.h"
+#include "protocol/transport/listener_owner.h"
+#include "remote/cache/file_cache.h"
 #include "loader/os/scheduling.h"
 #include "protocol/transport/link.h"
 #include "protocol/event/load.h"
 #include "protocol/event/loop.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/text.h"
 #include "remote/cluster/cluster_service.h"
 #include "remote/base/debug.h"
+#include "remote/daemon/gate_process.h"
+#include "remote/limits/guest_accounts.h"
 #include "remote/peers/neighbours.h"
 #include "remote/daemon/newcomers.h"
-#include "remote/pass_socket.h"
+#include "protocol/transport/pass_socket.h"
+#include "remote/daemon/refusals.h"
 #include "remote/daemon/sandbox.h"
 #include "remote/daemon/session.h"
+#include "remote/process/stop_signals.h"
 #include <poll.h>
 #include <algorithm>
+#include <arpa/inet.h>
 #include <csignal>
 #include <cstdio>
 #include <fcntl.h>
@@ -44,6 +53,7 @@ struct Session {
     SessionToken token{};      // and known by this
     UniqueFd news;             // home's boot id comes here
     std::string owner;         // for the file cache: user and home
+    std::optional<JobOwner> member;       // as the gate has verified it; none: its link is plain
 };
 
 std::optional<BigPageFiles> big_pages(const NodeOptions& options) {
@@ -57,10 +67,9 @@ class Node {
 public:
     Node(const NodeOptions& options, Loop& loop)
         : options_(options), loop_(loop), cache_(options.cache_bytes, big_pages(options)),
-          newcomers_(loop, [this](UniqueFd socket, FirstFrame first) {
-              first == FirstFrame::hello ? begin_job(std::move(socket)) : join_session(std::move(socket), first);
-          }),
-          cluster_(options, loop, [this] { return session_pids(); }) {}
+          newcomers_(loop, std::bind_front(&Node::on_first_frame, this)), refusals_(loop),
+          accounts_(loop, std::bind_front(&Node::tell_verdict, this)),
+          cluster_(options, loop, [this] { return session_pids(); }, [this] { return accounts_.memory_for_guests(); }) {}
     Status start();
     Status serve();            // until it is asked to end and its jobs have gone home, or it is asked again
     void end_sessions();
@@ -69,17 +78,27 @@ private:
     void on_signal();
     void send_jobs_home();
     size_t jobs() const;
+    bool awaits_jobs() const { return !asked_to_end_ && options_.starter < 0; }
     std::vector<HomePid> session_pids() const;
     void on_connection();
+    void on_first_frame(UniqueFd, FirstFrame);
+    Status open_gate();
+    void end_jobs_of(const PublicKey& member);
+    bool refuses_plain(UniqueFd&);
     void begin_job(UniqueFd);
+    void begin_members_job(MemberConnection);
+    Status prepare_session();
     void join_session(UniqueFd, FirstFrame);
     void make_spare();
     bool has_free_cpu() const;
-    void refuse(UniqueFd socket, const std::string& why);
+    void refuse(UniqueFd socket, const std::string& why) { refusals_.refuse(std::move(socket), why); }
     void on_news(pid_t);
+    bool tell_verdict(pid_t session, MemoryVerdict verdict) {
+        return pass_socket(sessions_.at(session).side_door.get(), -1, verdict.packed(), Joins::memory_verdict).has_value();
+    }
     void on_cache_request(pid_t);
     void on_wish(pid_t);
-    void introduce_former(const NeighbourFrame&, int side_door);
+    void introduce_former(const NeighbourFrame&, const Session& asker);
     const Session* session_with(const SessionToken&) const;
     void drop_cache(Session&);
     void reap();
@@ -88,14 +107,19 @@ private:
     Loop& loop_;
     FileCache cache_;
     Newcomers newcomers_;
+    Refusals refusals_;
+    GuestAccounts accounts_;
     ClusterService cluster_;
+    std::optional<GateProcess> gate_;          // of a member of a cluster with keys
     UniqueFd listener_, signals_, latency_;
     std::map<pid_t, Session> sessions_;
     // Making namespaces takes milliseconds: one session, its worker locked in already, waits for the next connection.
     pid_t spare_ = 0;
     UniqueFd spare_door_;
     Load load_;
-    unsigned asked_to_end_ = 0;                // times
+    bool asked_to_end_ = false;
+    bool is_abandoned_ = false;                // by its starter
+    unsigned interrupts_ = 0;                  // SIGINT and SIGTERM; the second one ends the guests
 };
 
 // The kernel takes the file's being open as the wish: an idle CPU then polls instead of halting.
@@ -107,22 +131,25 @@ Result<UniqueFd> hold_latency() {
     return fd;
 }
 
-std::string bound_address(int socket, const Address& wanted) {
-    if (wanted.is_unix) return wanted.text();
+// In numbers, since a name may mean something else on this machine than on others.
+Address bound_address(int socket, Address wanted) {
     sockaddr_storage at{};
     socklen_t size = sizeof at;
-    Address real = wanted;
-    // The port is at the same place in both families.
-    if (getsockname(socket, reinterpret_cast<sockaddr*>(&at), &size) == 0)
-        real.port = ntohs(reinterpret_cast<sockaddr_in*>(&at)->sin_port);
-    return real.text();
+    if (wanted.is_unix || getsockname(socket, reinterpret_cast<sockaddr*>(&at), &size) != 0) return wanted;
+    auto& v4 = reinterpret_cast<sockaddr_in&>(at);
+    auto& v6 = reinterpret_cast<sockaddr_in6&>(at);
+    bool is_v4 = at.ss_family == AF_INET;
+    std::array<char, INET6_ADDRSTRLEN> host{};
+    inet_ntop(at.ss_family, is_v4 ? static_cast<void*>(&v4.sin_addr) : &v6.sin6_addr, host.data(), host.size());
+    auto scope = wanted.host.substr(std::min(wanted.host.find('%'), wanted.host.size()));
+    return {.host = host.data() + scope, .port = ntohs(is_v4 ? v4.sin_port : v6.sin6_port)};
 }
 
 // Without --listen: all interfaces if the node may serve the network, else loopback.
-Result<Address> address_to_listen_on(const NodeOptions& options) {
+Result<Address> address_to_listen_on(const NodeOptions& options, bool serves_network) {
     if (!options.listen.empty()) return Address::parse(options.listen);
     bool is_dual_stack = read_proc_file("/proc/sys/net/ipv6/bindv6only").starts_with('0');
-    return Address{.host = !options.insecure ? "127.0.0.1" : is_dual_stack ? "::" : "0.0.0.0", .port = kDefaultPort};
+    return Address{.host = !serves_network ? "127.0.0.1" : is_dual_stack ? "::" : "0.0.0.0", .port = kDefaultPort};
 }
 
 // Sessions and guests inherit the daemon's CPUs.
@@ -137,24 +164,27 @@ Status lend_only(const std::string& list) {
 }
 
 Status Node::start() {
-    auto address = address_to_listen_on(options_);
+    bool has_key = !options_.insecure && KeyStore::of_user().is_member();
+    auto address = address_to_listen_on(options_, has_key || options_.insecure);
     if (!address) return std::unexpected(address.error());
-    if (!address->loopback() && !options_.insecure)
-        return fail(fmt::format("{} can be reached from other machines, whose users this node can't tell apart yet: "
-                                "listen on 127.0.0.1 or unix:PATH, or say --insecure", address->text()));
+    if (!address->loopback() && !options_.insecure && !has_key)
+        return fail(fmt::format("{} can be reached from other machines, and this one has no key to tell them apart: run "
+                                "`omxsup cluster init`, listen on 127.0.0.1 or unix:PATH, or say --insecure", address->text()));
     if (options_.low_latency) {
         auto held = hold_latency();
         if (!held) return std::unexpected(held.error());
         latency_ = std::move(*held);
     }
-    sigset_t set;
-    sigemptyset(&set);
-    for (int s : {SIGTERM, SIGINT, SIGHUP, SIGCHLD}) sigaddset(&set, s);
+    auto set = stop_signals();
+    sigaddset(&set, SIGCHLD);
     sigprocmask(SIG_BLOCK, &set, nullptr);
     std::signal(SIGPIPE, SIG_IGN);
     std::signal(SIGXFSZ, SIG_IGN);                 // a content beyond the limit of file sizes is an error like others
     signals_.reset(signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC));
     if (!signals_) return fail_errno("signalfd");
+    OMX_TRY(accounts_.start({{options_.max_memory, options_.job_memory}, options_.max_processes, options_.job_processes, options_.max_jobs,
+                             options_.guest_nice != 0, options_.starter < 0 && !std::ranges::count(options_.without, "cgroups")}));
+    if (has_key && !address->is_unix) OMX_TRY(open_gate());
     make_spare();                              // before anybody can see that we listen
     auto listener = listen_on(*address);
     if (!listener) return std::unexpected(listener.error());
@@ -162,25 +192,45 @@ Status Node::start() {
     OMX_TRY(cluster_.start(listener_.get()));
     loop_.watch_readable(signals_.get(), [this] { on_signal(); });
     loop_.watch_readable(listener_.get(), [this] { on_connection(); });
+    if (options_.starter >= 0)
+        loop_.watch_readable(options_.starter, [this] { is_abandoned_ = true, loop_.unwatch_readable(options_.starter); });
     loop_.watch_readable(cache_.news(), [this] { cache_.take_in(); });
+    auto bound = bound_address(listener_.get(), *address);
+    if (bound.loopback() && !address->loopback())
+        print_to_stderr("omxsup node: warning: here {} means the loopback address {} (see /etc/hosts), which no other "
+                        "machine can reach: listen on an address from `ip address`, or leave out --listen\n",
+                        address->host, bound.host);
     if (options_.insecure)
         print_to_stderr("omxsup node: --insecure: whoever reaches {} can run any program here as user {}. "
                         "Anyone on the network can join this node's cluster and act as its users\n",
-                        bound_address(listener_.get(), *address), geteuid());
-    fmt::print("omxsup node {} listening on {}\n", node_name(options_), bound_address(listener_.get(), *address));
+                        bound.text(), geteuid());
+    fmt::print("omxsup node {} listening on {}\n", printable(node_name(options_)), bound.text());
     std::fflush(stdout);
     return {};
 }
 
+Status Node::open_gate() {
+    auto key = SigningKey::generate();
+    if (!key) return std::unexpected(key.error());
+    auto greeting = gate_.emplace(loop_, key->public_key(), std::bind_front(&Node::begin_members_job, this)).start();
+    if (!greeting) return std::unexpected(greeting.error());
+    return cluster_.use_keys({*key, greeting->credential, greeting->cluster}, std::bind_front(&Node::end_jobs_of, this));
+}
+
+void Node::end_jobs_of(const PublicKey& member) {
+    for (auto& [pid, s] : sessions_)
+        if (s.member && s.member->member == member) syscall(SYS_pidfd_send_signal, s.pidfd.get(), kEndSession, nullptr, 0);
+}
+
 Status Node::serve() {
     auto look_again_us = kSpareDelayUs;
-    while (asked_to_end_ == 0 || (asked_to_end_ == 1 && jobs() > 0)) {
+    while (!(asked_to_end_ || is_abandoned_) || (interrupts_ < 2 && jobs() > 0)) {
         auto wait_us = newcomers_.look_at_clock();
         if (!spare_) wait_us = wait_us < 0 ? look_again_us : std::min(wait_us, look_again_us);
         auto turn = loop_.run_once(wait_us);
         if (!turn) return std::unexpected(turn.error());
         look_again_us = *turn ? kSpareDelayUs : kNextLookUs;
-        if (!*turn && !spare_ && !asked_to_end_ && has_free_cpu()) make_spare();
+        if (!*turn && !spare_ && awaits_jobs() && has_free_cpu()) make_spare();
     }
     return {};
 }
@@ -193,8 +243,12 @@ bool Node::has_free_cpu() const {
 
 void Node::on_signal() {
     signalfd_siginfo info;
-    while (read(signals_.get(), &info, sizeof info) == sizeof info)
-        if (info.ssi_signo != SIGCHLD && ++asked_to_end_ == 1) send_jobs_home();
+    while (read(signals_.get(), &info, sizeof info) == sizeof info) {
+        if (info.ssi_signo == SIGCHLD) continue;
+        // A terminal that closes sends SIGHUP twice, and systemd may send it right after SIGTERM.
+        if (info.ssi_signo != SIGHUP) ++interrupts_;
+        if (!std::exchange(asked_to_end_, true)) send_jobs_home();
+    }
     reap();
 }
 
@@ -228,9 +282,10 @@ void Node::reap() {
         loop_.unwatch_readable(it->second.side_door.get());
         drop_cache(it->second);
         sessions_.erase(it);
+        accounts_.remove_session(pid);
         if (pid == spare_) spare_ = 0;
         // Who runs one short job after the other is about to come with the next.
-        if (!spare_ && !asked_to_end_ && sessions_.empty()) make_spare();
+        if (!spare_ && awaits_jobs() && sessions_.empty()) make_spare();
     }
 }
 
@@ -245,20 +300,59 @@ bool has_hung_up(int socket) {
 void Node::on_connection() {
     UniqueFd socket(accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
     if (!socket) return;
-    if (!options_.insecure)
-        if (auto fine = check_peer(socket.get()); !fine)
-            return has_hung_up(socket.get()) ? void() : refuse(std::move(socket), fine.error().what);
-    newcomers_.add(std::move(socket));
+    // With a gate, the first bytes tell whether the peer is going to prove who it is.
+    if (gate_ || !refuses_plain(socket)) newcomers_.add(std::move(socket));
+}
+
+// True: the connection has been dealt with.
+bool Node::refuses_plain(UniqueFd& socket) {
+    if (options_.insecure) return false;
+    if (has_hung_up(socket.get())) return true;
+    auto fine = gate_ && !is_local_connection(socket.get())
+                    ? fail("it serves only the members of its cluster; run `omxsup cluster add` for this machine")
+                    : check_peer(socket.get());
+    if (!fine && !has_hung_up(socket.get())) refuse(std::move(socket), fine.error().what);
+    return !fine;
+}
+
+void Node::on_first_frame(UniqueFd socket, FirstFrame first) {
+    if (first == FirstFrame::tls) return gate_ ? gate_->hand_over(std::move(socket)) : void();
+    if (first != FirstFrame::hello && first != FirstFrame::long_hello) return join_session(std::move(socket), first);
+    if (gate_ && refuses_plain(socket)) return;
+    if (first == FirstFrame::hello) return begin_job(std::move(socket));
+    refuse(std::move(socket), fmt::format("home's hello is longer than {} bytes", kMaxHelloBytes));
+}
+
+Status Node::prepare_session() {
+    if (asked_to_end_) return fail("the node is ending");
+    if (sessions_.size() - (spare_ ? 1 : 0) >= options_.max_jobs)
+        return fail(fmt::format("the node is full (--max-jobs {}): try again later, or start it with a higher limit",
+                                options_.max_jobs));
+    OMX_TRY(accounts_.has_room());
+    if (!spare_) make_spare();
+    return spare_ ? Status() : fail("the node can't make another process or descriptor");
 }
 
 void Node::begin_job(UniqueFd socket) {
-    if (asked_to_end_) return refuse(std::move(socket), "the node is ending");
-    if (!spare_) make_spare();
-    if (!spare_) return refuse(std::move(socket), "the node can't make another process or descriptor");
+    if (auto ready = prepare_session(); !ready) return refuse(std::move(socket), ready.error().what);
     auto passed = pass_socket(spare_door_.get(), socket.get());
     spare_ = 0;
     spare_door_.reset();
     if (!passed) refuse(std::move(socket), passed.error().what);
+}
+
+// The daemon does not know the job's secret, so its refusal is a plain frame, which home only shows.
+void Node::begin_members_job(MemberConnection connection) {
+    auto most = options_.max_jobs_per_user.value_or(is_system_service() ? (options_.max_jobs + 1) / 2 : options_.max_jobs);
+    auto jobs = std::ranges::count_if(sessions_, [&](auto& s) { return s.second.member == connection.owner; });
+    if (most < options_.max_jobs && jobs >= most)
+        return refuse(std::move(connection.socket), fmt::format("you have as many jobs here as one user may (--max-jobs-per-user {})", most));
+    if (auto ready = prepare_session(); !ready) return refuse(std::move(connection.socket), ready.error().what);
+    sessions_.at(spare_).member = connection.owner;
+    if (pass_socket(spare_door_.get(), connection.key_pipe.get(), kKeyComesFirst))
+        (void)pass_socket(spare_door_.get(), connection.socket.get());
+    spare_ = 0;
+    spare_door_.reset();
 }
 
 // In a time that tells nothing of where they differ.
@@ -277,18 +371,14 @@ const Session* Node::session_with(const SessionToken& token) const {
 // its link. Only when there is nothing to go on with it must know that.
 void Node::join_session(UniqueFd socket, FirstFrame first) {
     auto hello = read_join_hello(socket.get());
-    if (!hello || hello->version != kProtocolVersion) return;
+    if (!hello || !agreed_version(hello->version)) return;
     bool is_link = first == FirstFrame::rejoin;
     auto as = is_link ? Joins::link : first == FirstFrame::lane ? Joins::lane : Joins::pages_in;
-    if (auto s = session_with(hello->token)) (void)pass_socket(s->side_door.get(), socket.get(), hello->number, as);
+    auto s = session_with(hello->token);
+    // An encrypted link's token is no secret. Its worker checks a rejoin itself, and takes no plain connection.
+    if (s && (s->member ? !is_link : gate_ && refuses_plain(socket))) return;
+    if (s) (void)pass_socket(s->side_door.get(), socket.get(), hello->number, as);
     else if (is_link) refuse(std::move(socket), "the job has ended here");
-}
-
-// Waiting until the peer has read it is a child's business.
-void Node::refuse(UniqueFd socket, const std::string& why) {
-    pid_t child = fork();
-    if (child == 0) _exit(refuse_peer(std::move(socket), why));
-    if (child < 0) refuse_without_waiting(std::move(socket), why);
 }
 
 void Node::make_spare() {
@@ -305,7 +395,9 @@ void Node::make_spare() {
     UniqueFd our_side_door(side_doors[0]), its_side_door(side_doors[1]);
     SessionToken token;
     if (getrandom(token.data(), token.size(), 0) != static_cast<ssize_t>(token.size())) return;
+    auto slot = accounts_.prepare_session();
     pid_t daemon = getpid(), pid = fork();
+    if (pid != 0) accounts_.add_session(pid, slot);
     if (pid < 0) {
         print_to_stderr("omxsup node: can't make a session: {}\n", strerror(errno));
         return;
@@ -314,7 +406,8 @@ void Node::make_spare() {
         setsid();      // ^C at the node's terminal is for the daemon, which then ends us
         if (!die_with_parent(daemon)) _exit(1);
         _exit(run_session({.socket = {}, .door = std::move(its_door), .cache = std::move(cache->second),
-                           .side_door = std::move(its_side_door), .token = token, .news = std::move(news_writer)},
+                           .side_door = std::move(its_side_door), .token = token, .news = std::move(news_writer),
+                           .tasks = accounts_.enter_session(slot)},
                           options_));
     }
     auto& s = sessions_[pid];
@@ -332,12 +425,15 @@ void Node::make_spare() {
 // Which home it is says the worker, after the hello: only then its requests to the cache are served.
 void Node::on_news(pid_t pid) {
     auto& s = sessions_.at(pid);
-    char text[128];
+    char text[1024];
     auto n = read(s.news.get(), text, sizeof text);
     loop_.unwatch_readable(s.news.get());
     s.news.reset();
     if (n <= 0) return drop_cache(s);
-    s.owner = fmt::format("{}@{}", geteuid(), std::string_view(text, static_cast<size_t>(n)));
+    std::string_view news(text, static_cast<size_t>(n));
+    accounts_.begin_job(pid, std::string(news.substr(0, news.find('\n'))));
+    // Home merely claims its boot id, so only the identity in front of it keeps one member out of another's files.
+    s.owner = fmt::format("{}@{}", s.member ? to_hex(*s.member) : std::to_string(geteuid()), news.substr(news.find('\n') + 1));
     loop_.watch_readable(s.cache.get(), [this, pid] { on_cache_request(pid); });
     cache_.offer(s.cache.get(), s.owner);
 }
@@ -352,7 +448,9 @@ void Node::on_wish(pid_t pid) {
     int side_door = sessions_.at(pid).side_door.get();
     auto wish = take_wish(side_door);
     if (!wish) return loop_.unwatch_readable(side_door);
-    if (wish->address.empty()) return introduce_former(*wish, side_door);
+    if (wish->address.empty()) return introduce_former(*wish, sessions_.at(pid));
+    // The connection would be plain.
+    if (sessions_.at(pid).member) return void(pass_socket(side_door, -1, static_cast<uint64_t>(wish->pid.value), Joins::pages_out));
     pid_t daemon = getpid(), child = fork();
     if (child == 0)
         _exit(die_with_parent(daemon) && keep_descriptors_only({&side_door, 1}) ? introduce(*wish, side_door) : 1);
@@ -360,13 +458,14 @@ void Node::on_wish(pid_t pid) {
 }
 
 // A process comes back. If its former session has ended, the new one finds that connection closed.
-void Node::introduce_former(const NeighbourFrame& wish, int side_door) {
+void Node::introduce_former(const NeighbourFrame& wish, const Session& asker) {
     int ends[2] = {-1, -1};
     (void)socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends);
     UniqueFd out(ends[0]), in(ends[1]);
     auto number = static_cast<uint64_t>(wish.pid.value);
-    if (auto former = session_with(wish.token)) (void)pass_socket(former->side_door.get(), out.get(), number, Joins::kept_out);
-    (void)pass_socket(side_door, in.get(), number, Joins::kept_in);
+    if (auto former = session_with(wish.token); former && former->member == asker.member)
+        (void)pass_socket(former->side_door.get(), out.get(), number, Joins::kept_out);
+    (void)pass_socket(asker.side_door.get(), in.get(), number, Joins::kept_in);
 }
 
 void Node::drop_cache(Session& s) {
@@ -378,7 +477,7 @@ void Node::drop_cache(Session& s) {
 void Node::end_sessions() {
     loop_.unwatch_readable(listener_.get());
     spare_door_.reset();                       // it sees its end
-    for (int signal : {SIGTERM, SIGKILL}) {
+    for (int signal : {kEndSession, SIGKILL}) {
         for (auto& [pid, s] : sessions_) syscall(SYS_pidfd_send_signal, s.pidfd.get(), signal, nullptr, 0);
         auto until = std::chrono::steady_clock::now() + std::chrono::milliseconds(kPatienceMs);
         while (!sessions_.empty() && std::chrono::steady_clock::now() < until)
@@ -386,9 +485,19 @@ void Node::end_sessions() {
     }
 }
 
+// Cached and lazily mapped files count as the guests' memory.
+NodeOptions within_memory(NodeOptions options) {
+    auto status = memory_status(HomePid(getpid()));
+    auto most = std::min<uint64_t>(options.max_memory, status.domain ? status.total : kUnlimited);
+    options.cache_bytes = std::min(options.cache_bytes, most / 4);
+    if (most = std::min(most, options.job_memory); most != kUnlimited) options.lazy_bytes = std::min(options.lazy_bytes, most / 4);
+    return options;
+}
+
 }  // namespace
 
-int node_main(const NodeOptions& options) {
+int node_main(const NodeOptions& given) {
+    auto options = within_memory(given);
     LoopKind kind = options.link == "epoll"      ? LoopKind::epoll
                     : options.link == "io_uring" ? LoopKind::io_uring
                                                  : LoopKind::automatic;

@@ -3,6 +3,7 @@
 #pragma once
 #include "protocol/transport/link.h"
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -11,11 +12,15 @@ namespace omx {
 // What a node can do without, or refuses without (docs/kernels.md), as options to try that: --without=A,B.
 inline const std::vector<std::string> kForegone{"killable-recv", "procmap-query", "sync-wake-up", "waitid", "cache", "userfaultfd",
                                                  "big-pages", "lent-memory", "precopy", "rooms", "write-tracking", "load",
-                                                 "quiet-clones"};
+                                                 "quiet-clones", "cgroups", "cpu-numbers"};
+
+// `omxsup migrate` gives these words a meaning of their own, so no node may have them as its name.
+inline bool is_reserved_place(std::string_view name) { return name == "home" || name == "balance"; }
 
 struct NodeOptions {
     std::string listen;                        // HOST:PORT (port 0: any free one), [V6]:PORT or unix:PATH; empty: the default
     std::vector<std::string> join;             // HOST:PORT of members of a cluster
+    std::optional<std::string> token;          // admits this machine to the cluster of `join`
     bool discover = false;                     // find members by multicast
     std::string cpus;                          // the CPUs to lend, as in 0-3,8; empty: all that the daemon may use
     std::string name;                          // empty: the host's name
@@ -25,13 +30,20 @@ struct NodeOptions {
     uint64_t cache_bytes = 1024ull << 20;      // file contents kept for further guests
     uint64_t lazy_above = 128ull << 20;        // files bigger than that are mapped without being fetched (docs/design.md)
     uint64_t lazy_bytes = UINT64_MAX;          // of those, that one job may have here at once
-    bool all_cpus = false;                     // guests may use CPUs whose numbers their home doesn't have
-    std::string lanes = "auto";                // off, or always: also for guests that make few calls (tests)
+    unsigned max_jobs = 256;                   // further ones are refused
+    std::optional<unsigned> max_jobs_per_user; // of a cluster with keys; by default half of max_jobs for a system service
+    uint64_t max_memory = INT64_MAX, job_memory = INT64_MAX;       // of all guests, and of each job's
+    std::optional<unsigned> max_processes, job_processes;          // the same of their processes and threads
+    int guest_nice = 0;                        // the least nice value of a guest
+    bool system = false;                       // it is the machine's system service
+    bool all_cpus = false;                     // guests see real CPU numbers, even those that their home doesn't have
+    std::string lanes = "auto";                // off; none: islands without lanes; always: also for guests that make few calls (tests)
     unsigned patience_s = kPatienceSeconds;
     std::vector<std::string> without;          // tests only, see kForegone: do as if this kernel lacked it
     int64_t test_skew[2] = {0, 0};             // tests only: seconds by which CLOCK_REALTIME, CLOCK_MONOTONIC are off
     bool ignore_cpu = false;                   // tests only: take guests whose home lacks features of this CPU
     std::string test_cpu;                      // tests only: as if this CPU had other features (change_features)
+    int starter = -1;                          // a pipe; once that is closed, the node ends as soon as it has no job
 };
 
 // Runs in the foreground until SIGTERM or SIGINT. The exit status: 0, or 125 when the node could not start.

@@ -2,8 +2,8 @@
 #include "loader/procfs/core_limit.h"
 #include "loader/restore/restore.h"
 #include "protocol/base/unique_fd.h"
-#include "remote/kernel_abi.h"
-#include "remote/pass_socket.h"
+#include "protocol/base/kernel_abi.h"
+#include "protocol/transport/pass_socket.h"
 #include <algorithm>
 #include <array>
 #include <csignal>
@@ -82,8 +82,12 @@ Status unshare_as_owner(int others) {
             "AppArmor's kernel.apparmor_restrict_unprivileged_userns may forbid it)");
     // An ordinary user may map only itself, one line, and only after giving up setgroups(2). Mapping to the same number
     // rather than to 0 means that exec of the stub gives no capabilities back.
-    OMX_TRY(write_file("/proc/self/setgroups", "deny"));
-    OMX_TRY(write_file("/proc/self/uid_map", fmt::format("{} {} 1", uid, uid)));
+    auto mapped = write_file("/proc/self/setgroups", "deny");
+    if (mapped) mapped = write_file("/proc/self/uid_map", fmt::format("{} {} 1", uid, uid));
+    // Ubuntu 24.04 grants the namespace, but no capabilities in it.
+    if (!mapped)
+        return fail(mapped.error().what + " (AppArmor's kernel.apparmor_restrict_unprivileged_userns may forbid it; "
+                                          "`omxsup doctor` on the node has the remedy)");
     OMX_TRY(write_file("/proc/self/gid_map", fmt::format("{} {} 1", gid, gid)));
     return {};
 }

@@ -1,7 +1,7 @@
 // The place where a job's guests live on this node: user, pid, mount, network, ipc, uts and cgroup namespaces of its
 // own, an empty read-only root, no capabilities but one, no descriptors but what the worker needs. Needs no privilege.
 #pragma once
-#include "loader/big_page_files.h"
+#include "remote/cache/big_page_files.h"
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
 #include <span>

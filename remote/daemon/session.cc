@@ -1,15 +1,17 @@
 #include "remote/daemon/session.h"
 #include "loader/os/cpu.h"
 #include "loader/vdso/node_vdso.h"
-#include "loader/vector_state.h"
+#include "loader/image/cpu_needs.h"
 #include "loader/procfs/warm_up.h"
 #include "protocol/base/stderr.h"
+#include "protocol/security/handshakes.h"
 #include "remote/base/debug.h"
 #include "remote/base/node_log.h"
-#include "remote/pass_socket.h"
+#include "protocol/transport/pass_socket.h"
 #include "remote/daemon/sandbox.h"
 #include "remote/base/scheduling.h"
-#include "remote/worker.h"
+#include "remote/process/stop_signals.h"
+#include "remote/worker/worker.h"
 #include <algorithm>
 #include <csignal>
 #include <fcntl.h>
@@ -28,9 +30,33 @@ constexpr int kHeapAhead = 512 << 10;
 
 void complain(const std::string& line) { print_to_stderr("omxsup node: {}\n", line); }
 
+bool foregoes(const NodeOptions& options, std::string_view what) {
+    return std::ranges::find(options.without, what) != options.without.end();
+}
+
 LoopKind loop_kind(const std::string& link) {
     if (link == "io_uring") return LoopKind::io_uring;
     return link == "epoll" ? LoopKind::epoll : LoopKind::automatic;
+}
+
+void take_link(SessionSetup& setup) {
+    auto taken = take_socket(setup.door.get());
+    if (taken.number == kKeyComesFirst) {
+        bool is_whole = read(taken.socket.get(), &setup.key.emplace(), sizeof(LinkKey)) == sizeof(LinkKey);
+        taken = is_whole ? take_socket(setup.door.get()) : PassedSocket{};
+    }
+    setup.socket = std::move(taken.socket);
+}
+
+// Null if the peer does not know the job's secret.
+std::unique_ptr<Channel> channel_of(SessionSetup& setup, unsigned patience_s) {
+    if (!setup.key) return plain_channel(std::move(setup.socket), patience_s);
+    auto channel = TlsChannel::with_secret(std::move(setup.socket), *setup.key, TlsSide::server, kFirstConnection, patience_s);
+    auto deadline = std::chrono::steady_clock::now() + std::chrono::milliseconds(kHandshakeMs);
+    auto shaken = channel ? (*channel)->shake_hands_until(deadline) : std::unexpected(channel.error());
+    if (shaken) return std::move(*channel);
+    complain(fmt::format("a job did not begin: {}", shaken.error().what));
+    return nullptr;
 }
 
 // Waits until the peer has read the refusal: closing a TCP socket with unread bytes in it (its hello) would reset the
@@ -42,7 +68,8 @@ void let_peer_read(int socket) {
     int flags = fcntl(socket, F_GETFL);
     if (flags >= 0) fcntl(socket, F_SETFL, flags & ~O_NONBLOCK);
     char rest[4096];
-    while (read(socket, rest, sizeof rest) > 0) {}
+    auto until = std::chrono::steady_clock::now() + std::chrono::seconds(patience.tv_sec);
+    while (read(socket, rest, sizeof rest) > 0 && std::chrono::steady_clock::now() < until) {}
 }
 
 void refuse(Link& link, const std::string& reason) {
@@ -60,10 +87,12 @@ Result<Hello> read_hello(Link& link) {
 }
 
 // Why a guest of that home can't run here; nothing: it can.
-Status acceptable(const Hello& home, const NodeOptions& options, Hello& ours, SchedulingHere& scheduling) {
-    if (home.version != kProtocolVersion)
+Status acceptable(const Hello& home, const NodeOptions& options, Hello& ours) {
+    auto version = agreed_version(home.version);
+    if (!version)
         return fail(fmt::format("home speaks protocol {}, this node {}: install the same omxsup on both", home.version,
                                 kProtocolVersion));
+    ours.version = *version;
     if (home.pid_max == 0 || home.pid_max > kGreatestPidMax)
         return fail(fmt::format("home's hello makes no sense: process numbers up to {}", home.pid_max));
     if (home.cpus == 0 || home.cpus > CpuSet::kMostCpus)
@@ -72,12 +101,25 @@ Status acceptable(const Hello& home, const NodeOptions& options, Hello& ours, Sc
     if (ours.pid_max < home.pid_max)
         return fail(fmt::format("home has process numbers up to {}, this node only up to {}: raise kernel.pid_max here",
                                 home.pid_max, ours.pid_max));
-    if (auto beyond = features_beyond(ours.cpu, home.cpu); !beyond.empty() && !options.ignore_cpu)
-        return fail(
-            fmt::format("this node's CPU has features that home's lacks ({}): a guest could not come home. Run from "
-                        "the newer machine on the older one",
-                        beyond));
-    return scheduling.keep_within({home.cpus, home.memory_nodes});
+    if (options.ignore_cpu) return {};
+    OMX_TRY(check_register_saving(ours.cpu, home.cpu));
+    if (auto exposed = features_exposed(ours.cpu, home.cpu); !exposed.empty() && !home.allows_richer_cpu)
+        return fail(fmt::format("this node's CPU has features that home's lacks ({}), and can't hide them. Run from the newer "
+                                "machine on the older one, or add --allow-richer-cpus", exposed));
+    return {};
+}
+
+Status adapt_to_cpus(WorkerSetup& worker, const Hello& home, const Hello& ours, const NodeOptions& options) {
+    worker.cpu = CpuDifference(ours.cpu, home.cpu);
+    CpuNumbers homes{foregoes(options, "cpu-numbers") ? 1 : home.cpus, home.memory_nodes};
+    worker.scheduling->keep_within(homes);
+    if (!worker.scheduling->needs_folding()) return {};
+    auto filter = build_filter(true);
+    if (!filter) return std::unexpected(filter.error());
+    worker.filter = std::move(*filter);
+    worker.numbering = std::make_unique<CpuNumbering>(homes);
+    worker.clocks.fold_cpu_numbers(homes.cpus, homes.memory_nodes);
+    return {};
 }
 
 // They must have ended when home says so.
@@ -111,29 +153,33 @@ struct Readiness {
 // Inside the sandbox. Everything that can fail before the first frame has been done.
 int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estate& estate) {
     auto& [worker_setup, loop, ours] = ready;
-    Link link(plain_channel(std::move(setup.socket), options.patience_s), *loop);
+    auto channel = channel_of(setup, options.patience_s);
+    if (!channel) return 1;
+    Link link(std::move(channel), *loop);
+    StopSignalWatch stop(*loop, [&link] { link.send(FrameType::ending, 0, View()); });
     auto home = read_hello(link);
     if (!home && home.error().code == ECONNRESET) {               // nobody is there to be told
         complain(fmt::format("a job did not begin: {}", home.error().what));
         return 1;
     }
     if (!home) { refuse(link, fmt::format("home's hello makes no sense: {}", home.error().what)); return 1; }
-    if (auto fine = acceptable(*home, options, ours, *worker_setup.scheduling); !fine) { refuse(link, fine.error().what); return 1; }
+    auto fine = acceptable(*home, options, ours);
+    if (fine) fine = adapt_to_cpus(worker_setup, *home, ours, options);
+    if (!fine) { refuse(link, fine.error().what); return 1; }
     if (setup.cache) worker_setup.cache.emplace(std::move(setup.cache));
     worker_setup.has_daemon = setup.news.valid();
     worker_setup.side_door = std::move(setup.side_door);
     worker_setup.patience_s = options.patience_s;
     worker_setup.grace = guests_grace(*home);
-    worker_setup.lanes = options.lanes;
-    worker_setup.lacking = features_beyond(home->cpu, ours.cpu);
-    worker_setup.xsave_components = xsave_components(ours.cpu);
+    worker_setup.lanes = link.key() && options.lanes != "off" ? "none" : options.lanes;      // a guest holds no key
+    worker_setup.tasks = setup.tasks;
     auto owner = worker_setup.owner = setup.news ? fmt::format("user {}@{}", home->uid, home->host) : "";
     ours.cpus = static_cast<uint32_t>(worker_setup.scheduling->usable_cpus());
     ours.asked = worker_setup.clocks.now();
     ours.token = setup.token;
     if (home->grace_s) link.keep_unseen();
     link.send(FrameType::hello, 0, ours);
-    tell(setup.news, home->boot_id);                              // home waits for the hello, and the daemon for nothing
+    tell(setup.news, fmt::format("job {} of {}\n{}", home->job, owner, home->boot_id));                              // home waits for the hello, and the daemon for nothing
     setup.news.reset();
     if (!owner.empty()) node_log(fmt::format("job {} of {} begins: {}", home->job, owner, home->command));
     OMX_DEBUG("job {} of {}: {} (loop: {})", home->job, home->host, home->command, loop->kind());
@@ -142,10 +188,6 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estat
     if (!ended) complain(fmt::format("job {} of {}: {}", home->job, home->host, ended.error().what));
     estate = worker.estate();
     return ended ? 0 : 1;
-}
-
-bool foregoes(const NodeOptions& options, std::string_view what) {
-    return std::ranges::find(options.without, what) != options.without.end();
 }
 
 Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& options, int report) {
@@ -166,6 +208,8 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     auto scheduling = SchedulingHere::of_this_node(options.all_cpus);
     if (!scheduling) return std::unexpected(scheduling.error());
     w.scheduling = std::move(*scheduling);
+    w.guest_nice = options.guest_nice;
+    if (w.guest_nice) w.scheduling->keep_nicer_than(w.guest_nice);
     if (auto files = mount_big_page_files(); !files) OMX_DEBUG("contents: {}", files.error().what);
     else if (!foregoes(options, "big-pages")) w.big_pages.emplace(std::move(*files));
     OMX_TRY(enter_empty_root());
@@ -225,7 +269,7 @@ Result<Readiness> get_ready(const SessionSetup& setup, const NodeOptions& option
     report.reset();
     if (!setup.socket) {
         warm_up(kHeapAhead);
-        setup.socket = take_socket(setup.door.get()).socket;
+        take_link(setup);
     }
     if (!setup.socket) _exit(0);               // the node has ended
     setup.door.reset();
@@ -236,12 +280,16 @@ Result<Readiness> get_ready(const SessionSetup& setup, const NodeOptions& option
     _exit(status);
 }
 
-// Until the worker ends. SIGTERM ends it, and with pid 1 its whole namespace.
-int wait_for(pid_t worker) {
-    sigset_t set;
-    sigemptyset(&set);
-    sigaddset(&set, SIGTERM);
+sigset_t signals_of_session() {
+    auto set = stop_signals();
+    sigaddset(&set, kEndSession);
     sigaddset(&set, SIGCHLD);
+    return set;
+}
+
+// Until the worker ends. Killing it, as pid 1, ends its whole namespace.
+int wait_for(pid_t worker) {
+    auto set = signals_of_session();
     bool asked = false;
     for (;;) {
         int status;
@@ -250,7 +298,9 @@ int wait_for(pid_t worker) {
                 complain(fmt::format("a worker was killed by signal {}", WTERMSIG(status)));
             return WIFEXITED(status) ? WEXITSTATUS(status) : 1;
         }
-        if (sigwaitinfo(&set, nullptr) != SIGTERM) continue;
+        int signal = sigwaitinfo(&set, nullptr);
+        if (is_stop_signal(signal)) kill(worker, signal);
+        if (signal != kEndSession) continue;
         asked = true;
         kill(worker, SIGKILL);
     }
@@ -279,25 +329,17 @@ Result<pid_t> start_worker(SessionSetup& setup, const NodeOptions& options) {
     return fail(why);
 }
 
-}  // namespace
-
-int refuse_peer(UniqueFd socket, const std::string& reason) {
+// Returns the status to exit with.
+int refuse_peer(SessionSetup& setup, const std::string& reason) {
     auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return 1;
-    Link link(plain_channel(std::move(socket)), **loop);
+    auto channel = loop ? channel_of(setup, kPatienceSeconds) : nullptr;
+    if (!channel) return 1;
+    Link link(std::move(channel), **loop);
     refuse(link, reason);
     return 1;
 }
 
-void refuse_without_waiting(UniqueFd socket, const std::string& reason) {
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return;
-    char hello[4096];              // unread, it would make the close a reset, which overtakes the answer
-    while (recv(socket.get(), hello, sizeof hello, MSG_DONTWAIT) > 0) {}
-    Link link(plain_channel(std::move(socket)), **loop);
-    link.send(FrameType::refuse, 0, Refuse{reason});
-    (void)link.flush(0);
-}
+}  // namespace
 
 Status check_peer(int socket) {
     auto uid = peer_uid(socket);
@@ -314,7 +356,7 @@ std::string node_name(const NodeOptions& options) {
     if (!options.name.empty()) return options.name;
     char host[256] = "";
     gethostname(host, sizeof host - 1);
-    return host;
+    return is_reserved_place(host) ? fmt::format("{}-node", host) : host;
 }
 
 int run_session(SessionSetup setup, const NodeOptions& options) {
@@ -325,15 +367,12 @@ int run_session(SessionSetup setup, const NodeOptions& options) {
     // Any other directory would be one of our copy of this machine's mounts, and none of them could be unmounted for good as long
     // as we live.
     if (chdir("/") < 0 && closed) closed = fail_errno("chdir");
-    sigset_t set;
-    sigemptyset(&set);
-    sigaddset(&set, SIGTERM);
-    sigaddset(&set, SIGCHLD);
+    auto set = signals_of_session();
     sigprocmask(SIG_SETMASK, &set, nullptr);
     auto worker = closed ? start_worker(setup, options) : std::unexpected(closed.error());
     if (!worker) {
-        if (!setup.socket) setup.socket = take_socket(setup.door.get()).socket;
-        return setup.socket ? refuse_peer(std::move(setup.socket), worker.error().what) : 0;
+        if (!setup.socket) take_link(setup);
+        return setup.socket ? refuse_peer(setup, worker.error().what) : 0;
     }
     setup = {};                                  // the worker's end is the only one: home sees at once when it is gone
     return wait_for(*worker);

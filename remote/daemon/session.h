@@ -4,9 +4,13 @@
 #include "protocol/wire/frames.h"
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
+#include "remote/base/task_board.h"
 #include "remote/daemon/node.h"
 
 namespace omx {
+
+// The number with which a pipe comes over `door` ahead of an encrypted link's socket. It holds the LinkKey.
+constexpr uint64_t kKeyComesFirst = 1;
 
 struct SessionSetup {
     UniqueFd socket;           // connected to a supervisor; or
@@ -14,7 +18,9 @@ struct SessionSetup {
     UniqueFd cache;            // the worker's end of the cache's socketpair; invalid: no cache
     UniqueFd side_door;        // over it come further connections for the same worker
     SessionToken token{};      // what the daemon knows them by
-    UniqueFd news;             // write end of a pipe: the worker tells home's boot id once it knows it; may be invalid
+    UniqueFd news;             // write end of a pipe: the worker tells its job's name and home's boot id, a line each; may be invalid
+    std::optional<LinkKey> key;
+    TaskQuota tasks;
 
     std::vector<int> descriptors() const {
         std::vector<int> all;
@@ -24,15 +30,11 @@ struct SessionSetup {
     }
 };
 
-// In a forked process of its own; returns the status to exit with. Ends its worker when it gets SIGTERM.
+// In a forked process of its own; returns the status to exit with. See stop_signals.h for its signals.
 int run_session(SessionSetup, const NodeOptions&);
 
 // Is the peer a process of our own user on this machine? To be asked outside the sandbox, which sees neither.
 Status check_peer(int socket);
-// Says why to the peer, and waits until it has read it; returns the status to exit with.
-int refuse_peer(UniqueFd socket, const std::string& reason);
-// For the daemon itself, when there is no process left to do it.
-void refuse_without_waiting(UniqueFd socket, const std::string& reason);
 
 std::string node_name(const NodeOptions&);
 

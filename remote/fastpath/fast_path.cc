@@ -1,17 +1,27 @@
 // Lanes: guests whose hot calls go home past the worker. What is here decides who gets one, rewrites their call sites,
 // and sees to it that they can't be told from guests without (docs/lanes.md): signals, restarts, clones, faults.
-#include "remote/fastpath/call_sites.h"
-#include "remote/base/debug.h"
-#include "remote/process/island_state.h"
-#include "remote/fastpath/lane_rows.h"
-#include "remote/worker.h"
-#include <algorithm>
-#include <csignal>
+#include "remote/fastpath/fast_path.h"
+
 #include <fcntl.h>
-#include <sys/socket.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
 #include <x86intrin.h>
+
+#include <algorithm>
+#include <csignal>
+
+#include "loader/restore/restore.h"
+#include "remote/base/debug.h"
+#include "remote/fastpath/call_sites.h"
+#include "remote/fastpath/lane_rows.h"
+#include "remote/fs/metadata_cache.h"
+#include "remote/fs/read_ahead.h"
+#include "remote/lifecycle/clone_queue.h"
+#include "remote/process/island_state.h"
+#include "remote/process/worker_setup.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/signals/signal_masks.h"
 
 namespace omx {
 namespace {
@@ -20,7 +30,6 @@ namespace {
 // many: over a lane their bytes are copied once less.
 constexpr unsigned kCallsToLane = 256, kCallsToRewrite = 8, kMostWeight = 64;
 constexpr uint64_t kBytesOfOneCall = 8192;
-constexpr size_t kToldAtOnce = 8;                    // signals; home waits with more
 
 unsigned weight(uint32_t nr, const CallArgs& args) {
     bool transfer = nr == SYS_read || nr == SYS_write || nr == SYS_pread64 || nr == SYS_pwrite64 || nr == SYS_sendto ||
@@ -62,7 +71,9 @@ bool prepare(int socket, unsigned patience_s) {
 
 }  // namespace
 
-Status Worker::prepare_for_lanes() {
+static void hold_nothing_back(GuestThread&);
+
+Status FastPath::prepare_for_lanes() {
     if (setup_.lanes == "off" || !setup_.side_door) return {};
     auto code = island_file();
     if (!code) return std::unexpected(code.error());
@@ -72,14 +83,14 @@ Status Worker::prepare_for_lanes() {
     void* p = mmap(nullptr, sizeof(omx_news), PROT_READ | PROT_WRITE, MAP_SHARED, island_news_.get(), 0);
     if (p == MAP_FAILED) return fail_errno("mmap");
     news_ = static_cast<omx_news*>(p);
-    board_ = NameBoard(news_);
+    metadata_.show_names_on(news_);
     return {};
 }
 
 // ---- who gets a lane ----
 
 // A call that could have gone over a lane came by notification.
-void Worker::heat(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+void FastPath::heat(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
     auto& lane = p.lane;
     if (!lane.has_island || !lane.alone || p.threads.size() != 1 || !may_use_lane(nr)) return;
@@ -93,7 +104,7 @@ void Worker::heat(Thread& t, uint64_t notification, uint32_t nr, const CallArgs&
     heat_site(t, calls);
 }
 
-void Worker::heat_site(Thread& t, unsigned calls) {
+void FastPath::heat_site(Thread& t, unsigned calls) {
     auto site = t.call_site - 2;
     if (is_on_island(site)) return;                      // it fell back
     auto& heat = t.process->lane.heat[site];
@@ -102,14 +113,15 @@ void Worker::heat_site(Thread& t, unsigned calls) {
     if (heat >= (setup_.lanes == "always" ? 1 : kCallsToRewrite)) t.site_to_rewrite = site;
 }
 
-void Worker::ask_for_lane(Process& p) {
+void FastPath::ask_for_lane(Process& p) {
     p.lane.state = GuestLane::State::asked;
     p.lane.number = ++last_lane_;
+    if (setup_.lanes == "none") return;
     link_.send(FrameType::lane_ask, 0, LaneAsk{.pid = p.pid, .lane = p.lane.number});
     OMX_DEBUG("{}: asks for a lane", p.pid.value);
 }
 
-void Worker::take_lane(UniqueFd socket, uint64_t number) {
+void FastPath::take_lane(UniqueFd socket, uint64_t number) {
     for (auto& [pid, p] : guests_.processes()) {
         auto& lane = p->lane;
         if (lane.state != GuestLane::State::asked || lane.number != number) continue;
@@ -123,14 +135,14 @@ void Worker::take_lane(UniqueFd socket, uint64_t number) {
 
 // All who share memory go home together when one must: none may then wait on a lane. Only a fork shares, and to look takes longer
 // than a call.
-bool Worker::is_alone(Process& p) {
+bool FastPath::is_alone(Process& p) {
     if (std::exchange(p.lane.may_share, false) && !shared_memory_of(p.pid).empty()) p.lane.alone = false;
     return p.lane.alone;
 }
 
 // `notification` holds the guest meanwhile. False: not now.
-bool Worker::turn_lane_on(Process& p, uint64_t notification) {
-    give_back_next_thread();
+bool FastPath::turn_lane_on(Process& p, uint64_t notification) {
+    clones_.give_back_next_thread();
     omx_lane lane{};
     p.memory.through(HomeTid(p.pid.value));
     if (!read_object(p.memory, OMX_ISLAND_DATA, lane)) return false;
@@ -163,7 +175,7 @@ bool Worker::turn_lane_on(Process& p, uint64_t notification) {
 }
 
 // Before the guest's shape changes. It is held in a call, not on its island.
-void Worker::turn_lane_off(Process& p) {
+void FastPath::turn_lane_off(Process& p) {
     if (p.lane.state != GuestLane::State::on) return;
     tell_read_file(p);
     p.lane.state = GuestLane::State::ready;
@@ -172,8 +184,8 @@ void Worker::turn_lane_off(Process& p) {
 }
 
 // Likewise, and nothing else is answered there either.
-void Worker::close_island(Process& p) {
-    count_looks(p);
+void FastPath::close_island(Process& p) {
+    metadata_.count_looks(p);
     bool looked = std::exchange(p.lane.looks_up, false);
     if (p.lane.state == GuestLane::State::on) turn_lane_off(p);
     else if (looked) tell_island(p);
@@ -182,7 +194,7 @@ void Worker::close_island(Process& p) {
 // It hears something by another way than its lane: what home has told of the file that was opened last, and of the files that come
 // next, may not be so any more. How far it has read that file home has yet to hear, and over the lane, if that is where its next call
 // goes: there is no order between lane and link.
-void Worker::forget_files(Process& p) {
+void forget_files(GuestProcess& p) {
     struct { omx_file file; std::byte between[OMX_ISLAND_FILE_BYTES - sizeof(omx_file)]; uint32_t entries; } ahead;
     static_assert(offsetof(decltype(ahead), entries) == OMX_ISLAND_ENTRIES - OMX_ISLAND_FILE && offsetof(omx_entries, bytes) == 0);
     p.lane.read_to.reset();
@@ -196,19 +208,15 @@ void Worker::forget_files(Process& p) {
 }
 
 // What it does next home hears over the link: it stands in that call, or in front of it.
-void Worker::tell_read_file(Process& p) {
+void FastPath::tell_read_file(Process& p) {
     auto read = std::exchange(p.lane.read_to, std::nullopt);
     p.memory.through(HomeTid(p.pid.value));
     if (!read || !write_object(p.memory, OMX_ISLAND_FILE + offsetof(omx_file, moved), uint32_t{0})) return;
-    tell_position(HomeTid(p.pid.value), read->first, read->second);
-}
-
-void Worker::tell_position(HomeTid tid, int32_t fd, int64_t position) {
-    calls_to_tell_.push_back({tid, SYS_lseek, {static_cast<uint64_t>(fd), static_cast<uint64_t>(position), SEEK_SET}});
+    one_way_.tell_position(HomeTid(p.pid.value), read->first, read->second);
 }
 
 // What it may do now.
-bool Worker::tell_island(Process& p) {
+bool FastPath::tell_island(Process& p) {
     uint32_t on = (p.lane.state == GuestLane::State::on ? OMX_ON_LANE : 0) | (p.lane.looks_up ? OMX_ON_NAMES : 0);
     p.memory.through(HomeTid(p.pid.value));
     return write_object(p.memory, OMX_LANE_ON, on);
@@ -217,7 +225,7 @@ bool Worker::tell_island(Process& p) {
 // ---- call sites ----
 
 // Its thread stands behind the call, in a stop; no other thread is there.
-void Worker::rewrite_site(Thread& t, uint64_t site) {
+static void rewrite_site(GuestThread& t, uint64_t site) {
     auto& p = *t.process;
     auto& lane = p.lane;
     user_regs_struct regs;
@@ -250,7 +258,7 @@ void Worker::rewrite_site(Thread& t, uint64_t site) {
 
 // Where the stopped thread, with these registers, is to go on, so that it is before or behind its call, or has to be waited
 // for.
-IslandMove Worker::leave_island(Thread& t, bool faulted, user_regs_struct& regs) {
+IslandMove leave_island(GuestThread& t, bool faulted, user_regs_struct& regs) {
     auto& p = *t.process;
     if (!p.lane.has_island || !in_island(regs)) return IslandMove::none;
     omx_lane lane{};
@@ -281,13 +289,13 @@ IslandMove Worker::leave_island(Thread& t, bool faulted, user_regs_struct& regs)
     return move;
 }
 
-IslandMove Worker::leave_island(Thread& t) {
+IslandMove leave_island(GuestThread& t) {
     user_regs_struct regs;
     return tracee::registers(t.tid, regs) ? leave_island(t, false, regs) : IslandMove::none;
 }
 
 // A handler that interrupted a call at a site that was rewritten later has returned into it (loader/island/island.h).
-bool Worker::returned_into_site(Thread& t, user_regs_struct& regs) {
+static bool returned_into_site(GuestThread& t, user_regs_struct& regs) {
     auto& sites = t.process->lane.sites;
     auto site = std::ranges::find(sites, regs.rip - OMX_SITE_TRAP);
     if (site == sites.end()) return false;
@@ -296,7 +304,7 @@ bool Worker::returned_into_site(Thread& t, user_regs_struct& regs) {
 }
 
 // At a delivery stop. True: the signal is not to be delivered now.
-bool Worker::island_holds_back(Thread& t, int signal, const siginfo_t& info, user_regs_struct& regs) {
+bool island_holds_back(GuestThread& t, int signal, const siginfo_t& info, user_regs_struct& regs) {
     if (!t.process->lane.has_island) return false;
     if (signal == SIGTRAP && info.si_code == SI_KERNEL && returned_into_site(t, regs)) return true;
     bool faulted = (signal == SIGSEGV || signal == SIGBUS) && info.si_code > 0;
@@ -309,7 +317,7 @@ bool Worker::island_holds_back(Thread& t, int signal, const siginfo_t& info, use
 }
 
 // The guest asks to be seen to before it goes on behind (or in) its call.
-void Worker::on_lane_exit(Thread& t, uint64_t notification) {
+void FastPath::on_lane_exit(Thread& t, uint64_t notification) {
     auto& p = *t.process;
     omx_lane lane{};
     p.memory.through(t.tid);
@@ -321,7 +329,7 @@ void Worker::on_lane_exit(Thread& t, uint64_t notification) {
 }
 
 // Everything that home said before its answer comes first. False: not yet.
-bool Worker::let_out(Thread& t) {
+bool FastPath::let_out(Thread& t) {
     auto& exit = *t.lane_exit;
     if (exit.answered) return true;
     if (exit.link_frames > link_.counters().frames_in) return false;
@@ -333,7 +341,7 @@ bool Worker::let_out(Thread& t) {
 }
 
 // Its call is over: signals that waited for that are sent again.
-void Worker::hold_nothing_back(Thread& t) {
+static void hold_nothing_back(GuestThread& t) {
     auto& p = *t.process;
     p.memory.through(t.tid);
     write_object(p.memory, OMX_LANE_DEFER, uint32_t{0});
@@ -341,7 +349,7 @@ void Worker::hold_nothing_back(Thread& t) {
     for (auto& s : std::exchange(t.held_back, {})) syscall(SYS_tgkill, p.pid.value, t.tid.value, s.info.si_signo);
 }
 
-void Worker::let_out_who_waits() {
+void FastPath::let_out_who_waits() {
     news_->link_frames = link_.counters().frames_in;
     std::erase_if(leaving_, [this](HomeTid tid) {
         auto t = guests_.thread(tid);
@@ -350,8 +358,8 @@ void Worker::let_out_who_waits() {
 }
 
 // It ended, and nothing waits for it any more. The guest may earn another one.
-void Worker::forget_lane(Process& p) {
-    drop_ahead(p);                                       // it may have read that file, or closed it, over the lane
+void FastPath::forget_lane(Process& p) {
+    read_ahead_.drop_ahead(p);                                       // it may have read that file, or closed it, over the lane
     p.lane.state = GuestLane::State::none;
     tell_island(p);
     p.lane.socket.reset();
@@ -360,24 +368,20 @@ void Worker::forget_lane(Process& p) {
 }
 
 // Our interrupt has stopped it: the way out is done, sites are rewritten, and home learns that its signals are here.
-void Worker::on_lane_stop(Thread& t) {
+void FastPath::on_lane_stop(Thread& t) {
     auto& p = *t.process;
     if (auto site = std::exchange(t.site_to_rewrite, 0)) rewrite_site(t, site);
-    if (std::exchange(t.builds_gates, false)) build_gates(t);
+    if (std::exchange(t.builds_gates, false)) masks_.build_gates(t);
     if (t.lane_exit && t.lane_exit->answered) {
         finish_lane_exit(t);
         t.lane_exit.reset();
     } else if (p.lane.pongs.empty() || leave_island(t) == IslandMove::wait) {
         return;
     }
-    tell_signals_are_here(p);
+    one_way_.tell_signals_are_here(p);
 }
 
-void Worker::tell_signals_are_here(Process& p) {
-    for (auto& body : std::exchange(p.lane.pongs, {})) link_.send(FrameType::pong, 0, View(body));
-}
-
-void Worker::finish_lane_exit(Thread& t) {
+void FastPath::finish_lane_exit(Thread& t) {
     auto& memory = t.process->memory;
     user_regs_struct regs;
     omx_lane lane{};
@@ -395,7 +399,7 @@ void Worker::finish_lane_exit(Thread& t) {
 
 // Home asks whether its signals have arrived. They have when it is known where the guest stands: a call that leaves
 // later leaves behind the handler. Who has no lane can't call without us; who has one may be in a call over it.
-void Worker::on_ping(const Frame& f) {
+void FastPath::on_ping(const Frame& f) {
     auto about = KillFrame::decode(f.body);
     auto p = about ? guests_.process(about->pid) : nullptr;
     bool has_lane = p && p->lane.state == GuestLane::State::on;
@@ -405,19 +409,13 @@ void Worker::on_ping(const Frame& f) {
     if (!stops)
         for (pid_t tid : p->threads) tracee::interrupt(HomeTid(tid));
     else if (!has_lane || guests_.thread(HomeTid(*p->threads.begin()))->call.id)
-        tell_soon(*p);
+        one_way_.tell_soon(*p);
     // Else its stop at the signal says where it stands: see on_delivery.
-}
-
-// That its signals are here.
-void Worker::tell_soon(const Process& p) {
-    about_to_stop_.push_back(p.pid);
-    if (about_to_stop_.size() >= kToldAtOnce) tell_the_rest();
 }
 
 // For a signal, in next to no time. On one CPU with us it would wait until home has been told: that is said ahead of its
 // next call, or when nothing else is to be done.
-bool Worker::is_about_to_stop(const Process& p) {
+bool FastPath::is_about_to_stop(const Process& p) {
     auto t = p.threads.size() == 1 ? guests_.thread(HomeTid(*p.threads.begin())) : nullptr;
     bool runs = t && !p.frozen && !p.homing && !p.arrival && p.stage == Process::Stage::running;
     // Who is in a call hears next what becomes of that.

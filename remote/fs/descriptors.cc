@@ -1,10 +1,15 @@
 // Whoever starts programs makes pipes first, and then mostly closes their ends or puts them where they belong: a shell does so five
 // times for each $(…). Nothing can go wrong with that, so nobody waits for home, which hears of it ahead of whatever else it is told.
-#include "protocol/syscalls/judges.h"
-#include "remote/worker.h"
 #include <asm/ioctls.h>
 #include <fcntl.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "protocol/syscalls/judges.h"
+#include "remote/fs/read_ahead.h"
+#include "remote/session/one_way_calls.h"
 
 namespace omx {
 
@@ -12,8 +17,10 @@ namespace {
 bool opens_or_closes(uint32_t nr) { return nr == SYS_openat || nr == SYS_open || nr == SYS_close; }
 }  // namespace
 
+static void release_installed(GuestThread&, const GuestCall&);
+
 // Home is asked for this.
-void Worker::note_descriptors(Process& p, uint32_t nr, const CallArgs& args) {
+void note_descriptors(GuestProcess& p, uint32_t nr, const CallArgs& args) {
     bool of_flags = nr == SYS_fcntl && (args[1] == F_GETFD || args[1] == F_SETFD || args[1] == F_GETFL);
     bool only_asks = (nr == SYS_prlimit64 && !args[2]) || (nr == SYS_ioctl && args[1] == TCGETS);
     if (opens_or_closes(nr)) p.free_numbers.ask();
@@ -21,7 +28,7 @@ void Worker::note_descriptors(Process& p, uint32_t nr, const CallArgs& args) {
 }
 
 // … and has answered.
-void Worker::follow_numbers(Process& p, const GuestCall& call, int64_t result) {
+void follow_numbers(GuestProcess& p, const GuestCall& call, int64_t result) {
     if (!opens_or_closes(call.nr)) return;
     p.free_numbers.answered();
     bool sees_all_in_order = p.lane.state != GuestLane::State::on && p.threads.size() == 1 && p.open.use_count() == 1;
@@ -31,12 +38,12 @@ void Worker::follow_numbers(Process& p, const GuestCall& call, int64_t result) {
 }
 
 // Of a table that this process has alone: home has a deputy for each process, and they go by no common order.
-bool Worker::may_tell_descriptors(const Process& p) {
+static bool may_tell_descriptors(const GuestProcess& p) {
     return p.may_tell && !p.homing && !p.frozen && p.lane.state != GuestLane::State::on && p.open.use_count() == 1;
 }
 
 // False: home has to be asked.
-bool Worker::tells_descriptor_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+bool ReadAhead::tells_descriptor_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
     auto number = static_cast<int>(args[0]), other = static_cast<int>(args[1]);
     bool closes = nr == SYS_close;
@@ -44,7 +51,7 @@ bool Worker::tells_descriptor_call(Thread& t, uint64_t notification, uint32_t nr
     constexpr int kStandard = 2;                   // no limit of open files is below those
     if (!closes && (other < 0 || (other > kStandard && !p.open->contains(other)))) return false;
     drop_ahead(p);
-    calls_to_tell_.push_back({t.tid, nr, {args[0], args[1]}});
+    one_way_.tell_later({t.tid, nr, {args[0], args[1]}});
     t.told++;
     if (closes) p.free_numbers.closed(number);
     else p.free_numbers = {};
@@ -55,7 +62,7 @@ bool Worker::tells_descriptor_call(Thread& t, uint64_t notification, uint32_t nr
 }
 
 // Home's half of a call has succeeded: which descriptors are surely open now, and can't fail to be closed.
-void Worker::follow_descriptors(Thread& t, const GuestCall& call, int64_t result) {
+void follow_descriptors(GuestThread& t, const GuestCall& call, int64_t result) {
     auto& p = *t.process;
     auto& open = *p.open;
     release_installed(t, call);
@@ -78,6 +85,35 @@ void Worker::follow_descriptors(Thread& t, const GuestCall& call, int64_t result
         }
         default: break;
     }
+}
+
+// When the guest closes or replaces such a number the content must not stay pinned by it. Nobody but the guest can
+// close it, so something that costs nothing is put in its place.
+static void release_installed(GuestThread& t, const GuestCall& call) {
+    auto& numbers = *t.process->installed;
+    if (numbers.empty()) return;
+    uint64_t first, last;
+    switch (call.nr) {
+        case SYS_close: first = last = static_cast<uint32_t>(call.args[0]); break;
+        case SYS_dup2: case SYS_dup3: first = last = static_cast<uint32_t>(call.args[1]); break;
+        case SYS_close_range:
+            first = static_cast<uint32_t>(call.args[0]), last = static_cast<uint32_t>(call.args[1]);
+            break;
+        default: return;
+    }
+    static const auto nothing = sealed_zeroes(0);
+    for (auto it = numbers.lower_bound(static_cast<int>(std::min<uint64_t>(first, INT32_MAX)));
+         it != numbers.end() && static_cast<uint64_t>(*it) <= last;) {
+        if (nothing) (void)t.process->listener->install(call.notification, nothing->get(), *it);
+        it = numbers.erase(it);
+    }
+}
+
+// What its loader has closed stays until then: the mapping pins the content anyway, and the next library gets the number.
+void release_closed(GuestProcess& p, uint64_t notification) {
+    static const auto nothing = sealed_zeroes(0);
+    for (int number : std::exchange(p.closed_there, {}))
+        if (nothing && p.installed->erase(number)) (void)p.listener->install(notification, nothing->get(), number);
 }
 
 }  // namespace omx

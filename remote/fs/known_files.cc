@@ -3,10 +3,13 @@
 // the next guest gets his descriptor here, and home hears of it behind all that it is told anyway (supervisor/fs/promised_files.h).
 //
 // Its number has to be known, too: free_numbers.h.
-#include "remote/worker.h"
-#include <algorithm>
 #include <fcntl.h>
 #include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "remote/fs/metadata_cache.h"
+#include "remote/session/one_way_calls.h"
 
 namespace omx {
 
@@ -33,7 +36,7 @@ private:
 };
 }  // namespace
 
-void Worker::note_known_file(const FileAhead& told, View body) {
+void MetadataCache::note_known_file(const FileAhead& told, View body) {
     if (told.path.empty()) return;
     auto known = known_files_.find(told.path);
     if (known != known_files_.end() && known->second.data() == body.data()) return;                 // it comes from here
@@ -46,7 +49,7 @@ void Worker::note_known_file(const FileAhead& told, View body) {
 }
 
 // Those, and all that lies below them.
-void Worker::forget_known_files(const ToldDirectory& told) {
+void MetadataCache::forget_known_files(const ToldDirectory& told) {
     for (auto& name : told.names) {
         auto path = (told.path == "/" ? "" : told.path) + "/" + name.name;
         for (auto at = known_files_.lower_bound(path); at != known_files_.end() && at->first.starts_with(path);) {
@@ -58,7 +61,7 @@ void Worker::forget_known_files(const ToldDirectory& told) {
 }
 
 // False: home has to be asked.
-bool Worker::opens_known_file(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+bool MetadataCache::opens_known_file(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
     bool opens = nr == SYS_openat || nr == SYS_open, apart = p.lane.alone && !p.lane.may_share && !p.lender.value && p.threads.size() == 1;
     auto known = opens ? known_files_.find(std::exchange(found_file_, {})) : known_files_.end();
@@ -69,17 +72,17 @@ bool Worker::opens_known_file(Thread& t, uint64_t notification, uint32_t nr, con
     if (!told || !told->holds_for(flags) || (told->lib && !contents_.known(told->lib->file))) return false;
     auto number = *free;
     // As home's deputy is to know it, by the path that it was promised at.
-    ToldCall call{t.tid, SYS_openat, {static_cast<uint64_t>(AT_FDCWD), path, flags, 0, 0, static_cast<uint64_t>(number)}};
+    OneWayCall call{t.tid, SYS_openat, {static_cast<uint64_t>(AT_FDCWD), path, flags, 0, 0, static_cast<uint64_t>(number)}};
     Writer w(call.body);
     TextMemory text(known->first, GuestAddr(path));
     if (!encode_call(t.tid, call.nr, call.args, text, w)) return false;
-    calls_to_tell_.push_back(std::move(call));
+    one_way_.tell_later(std::move(call));
     t.told++;
     p.free_numbers.opened(number);
     Reply reply{.head = {.result = number}, .attachment = View(known->second)};
-    note_ahead(t, {.notification = notification, .nr = nr, .args = args}, reply);
+    hooks_.note_ahead(t, {.notification = notification, .nr = nr, .args = args}, reply);
     if (p.ahead && p.ahead->lib) contents_.want(p.ahead->lib->file, [&](Result<SharedFd> content) { p.ahead->lib->content = *content; });
-    looked_up_[nr]++;
+    one_way_.count_lookups(nr);
     p.listener->answer(notification, number);
     return true;
 }

@@ -1,8 +1,13 @@
 // Questions about names of home's files that are answered here: protocol/metadata/names.h.
-#include "remote/base/debug.h"
-#include "remote/worker.h"
-#include <climits>
+#include "remote/fs/metadata_cache.h"
+
 #include <sys/syscall.h>
+
+#include <climits>
+
+#include "remote/base/debug.h"
+#include "remote/process/island_state.h"
+#include "remote/session/one_way_calls.h"
 
 namespace omx {
 
@@ -23,7 +28,7 @@ std::string path_at(GuestMemory& memory, uint64_t at) {
 }
 }  // namespace
 
-void Worker::on_names(const NamesFrame& frame) {
+void MetadataCache::on_names(const NamesFrame& frame) {
     if (frame.afresh) names_.clear(), board_.clear(), known_files_.clear(), known_bytes_ = 0;
     for (auto& told : frame.told) {
         forget_known_files(told);
@@ -36,7 +41,7 @@ void Worker::on_names(const NamesFrame& frame) {
 }
 
 // What the call ends with, if that follows from names alone.
-std::optional<int64_t> Worker::known_by_name(Thread& t, uint32_t nr, const CallArgs& args) {
+std::optional<int64_t> MetadataCache::known_by_name(Thread& t, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
     found_file_.clear();
     if (!p.names_from || p.frozen) return std::nullopt;
@@ -64,11 +69,11 @@ std::optional<int64_t> Worker::known_by_name(Thread& t, uint32_t nr, const CallA
 }
 
 // False: home has to be asked.
-bool Worker::looked_up_here(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+bool MetadataCache::looked_up_here(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto result = known_by_name(t, nr, args);
     if (!result) return false;
     OMX_DEBUG("{}: {} = {}, by names that are known", t.tid.value, call_name(nr), *result);
-    looked_up_[nr]++;
+    one_way_.count_lookups(nr);
     let_look(t);
     if (t.site_to_rewrite) tracee::interrupt(t.tid);      // at the stop its site is rewritten
     t.process->listener->answer(notification, *result);
@@ -76,23 +81,23 @@ bool Worker::looked_up_here(Thread& t, uint64_t notification, uint32_t nr, const
 }
 
 // Who asks again and again finds it by itself from now on: that we are asked takes ten times as long as to look.
-void Worker::let_look(Thread& t) {
+void MetadataCache::let_look(Thread& t) {
     auto& p = *t.process;
-    if (!news_ || !p.lane.has_island || !p.lane.alone || p.threads.size() != 1 || p.homing) return;
-    heat_site(t, 1);
+    if (!board_.is_shown() || !p.lane.has_island || !p.lane.alone || p.threads.size() != 1 || p.homing) return;
+    hooks_.heat_site(t, 1);
     if (p.lane.looks_up || (!t.site_to_rewrite && !is_on_island(t.call_site))) return;
     p.lane.looks_up = true;
-    if (!tell_island(p)) p.lane.looks_up = false;
+    if (!hooks_.tell_island(p)) p.lane.looks_up = false;
 }
 
 // It may be elsewhere, or somebody else, from now on; or what lies around it is.
-void Worker::names_change_for(Process& p) {
+void MetadataCache::names_change_for(Process& p) {
     p.names_from.reset();
-    if (std::exchange(p.lane.looks_up, false)) tell_island(p);
+    if (std::exchange(p.lane.looks_up, false)) hooks_.tell_island(p);
 }
 
 // What it has found by itself, for the statistics.
-void Worker::count_looks(Process& p) {
+void MetadataCache::count_looks(Process& p) {
     constexpr std::array<uint32_t, OMX_LOOKS> asked_by{SYS_readlink, SYS_access, SYS_newfstatat, SYS_openat};
     constexpr uint64_t at = OMX_ISLAND_DATA + offsetof(omx_lane, looked_up);
     std::array<uint32_t, OMX_LOOKS> looked{};
@@ -100,13 +105,8 @@ void Worker::count_looks(Process& p) {
     p.memory.through(HomeTid(p.pid.value));
     if (!read_object(p.memory, at, looked) || looked == decltype(looked){}) return;
     for (size_t i = 0; i < looked.size(); i++)
-        if (looked[i]) looked_up_[asked_by[i]] += looked[i];
+        if (looked[i]) one_way_.count_lookups(asked_by[i], looked[i]);
     write_object(p.memory, at, decltype(looked){});         // a child has a copy of it
-}
-
-// For the statistics.
-void Worker::tell_what_was_looked_up(HomeTid by) {
-    for (auto& [nr, number] : std::exchange(looked_up_, {})) tell({by, SYS_readlink, {number, nr}});
 }
 
 }  // namespace omx

@@ -20,6 +20,7 @@ public:
     void put(std::string_view path, uint16_t error, const struct stat* facts = nullptr);
     void take_back(const ToldDirectory&);                       // whatever is told anew, and all that lies below it
     void clear();
+    bool is_shown() const { return names_ != nullptr; }
 
 private:
     void write(omx_name&, std::string_view path, uint32_t hash, uint16_t error, const struct stat* facts = nullptr);

@@ -1,10 +1,13 @@
 // What this node's /proc says of a guest, for who reads about it at home's (loader/dump/proc_view.h): the text of a file in
 // home's terms, or bytes of its memory. Home has decided already that it may be read.
-#include "loader/procfs/proc_files.h"
-#include "remote/base/debug.h"
-#include "remote/worker.h"
+#include "remote/fs/node_procfs.h"
+
 #include <fcntl.h>
 #include <unistd.h>
+
+#include "loader/procfs/proc_files.h"
+#include "remote/base/debug.h"
+#include "remote/session/home_session.h"
 
 namespace omx {
 namespace {
@@ -48,10 +51,10 @@ ProcTold move_bytes(const std::string& path, const ProcAsk& ask, Bytes& room) {
 
 }  // namespace
 
-NodeView Worker::view_of(Process& p, HomeTid task) {
+NodeView NodeProcfs::view_of(Process& p, HomeTid task) {
     NodeView view;
     view.ours = p.ours;
-    view.file = [this](FileId id) { return file_of(id); };
+    view.file = [this](FileId id) { return hooks_.file_of(id); };
     bool leader = task.value == 0;
     auto t = leader ? nullptr : guests_.thread(task);
     auto use = cpu_use(p.pid, leader ? HomeTid() : task, leader || task.value == p.pid.value ? p.cpu.restoring_ns : 0,
@@ -61,7 +64,7 @@ NodeView Worker::view_of(Process& p, HomeTid task) {
     return view;
 }
 
-Result<std::string> Worker::proc_text(Process& p, const ProcAsk& ask, ProcFile file) {
+Result<std::string> NodeProcfs::proc_text(Process& p, const ProcAsk& ask, ProcFile file) {
     auto text = whole_text(fmt::format("{}/{}", path_of(ask), name(file)));
     if (!text) return text;
     auto maps = file == ProcFile::maps ? Result<std::string>("") : whole_text(path_of(ask) + "/maps");
@@ -69,7 +72,7 @@ Result<std::string> Worker::proc_text(Process& p, const ProcAsk& ask, ProcFile f
 }
 
 // Of a big file that it maps a part is asked for that hasn't come yet: the answer waits for it.
-bool Worker::waits_for_content(uint64_t id, const ProcAsk& ask, Process& p) {
+bool NodeProcfs::waits_for_content(uint64_t id, const ProcAsk& ask, Process& p) {
     if (p.space->empty()) return false;
     Bytes room(ask.write ? ask.data.size() : ask.bytes);
     p.memory.through(ask.task);
@@ -86,10 +89,10 @@ bool Worker::waits_for_content(uint64_t id, const ProcAsk& ask, Process& p) {
     return true;
 }
 
-void Worker::on_proc_ask(uint64_t id, const ProcAsk& ask) {
+void NodeProcfs::on_proc_ask(uint64_t id, const ProcAsk& ask) {
     auto file = proc_file(ask.file);
     if (!file || (ask.write && is_text(*file)))
-        return link_ended({"home asks for a file of /proc unknown here", EPROTO});
+        return session_.link_ended({"home asks for a file of /proc unknown here", EPROTO});
     auto p = guests_.process(ask.pid);
     auto t = guests_.thread(ask.task);
     ProcTold told{.error = ESRCH, .written = 0, .data = {}};

@@ -3,16 +3,22 @@
 // (protocol/metadata/file_ahead.h). To the program it is as if it had been quicker than it was. So it holds for some milliseconds
 // only, and until anything else comes to the program, by a call of any thread, by a signal or from somebody who shares its memory:
 // then it could know better. What changes at home by that, home is told ahead of the next call.
-#include "remote/process/ahead.h"
-#include "protocol/base/dirents.h"
-#include "remote/worker.h"
-#include <asm/termbits.h>
+#include "remote/fs/read_ahead.h"
+
 #include <asm/ioctls.h>
+#include <asm/termbits.h>
 #include <fcntl.h>
-#include <array>
 #include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
+
+#include <array>
+
+#include "protocol/base/dirents.h"
+#include "remote/fs/metadata_cache.h"
+#include "remote/process/ahead.h"
+#include "remote/session/home_session.h"
+#include "remote/session/one_way_calls.h"
 
 namespace omx {
 
@@ -40,7 +46,11 @@ bool is_no_device(const struct stat& facts) { return S_ISREG(facts.st_mode) || S
 
 }  // namespace
 
-void Worker::note_ahead(Thread& t, const GuestCall& call, const Reply& reply) {
+static std::optional<int64_t> known_ahead(GuestProcess&, uint32_t nr, const CallArgs&);
+static std::optional<int64_t> listed_ahead(GuestProcess&, const CallArgs&);
+static std::optional<int64_t> flags_ahead(Ahead&, const CallArgs&);
+
+void ReadAhead::note_ahead(Thread& t, const GuestCall& call, const Reply& reply) {
     auto& p = *t.process;
     bool reads = call.nr == SYS_read, same = reads && p.ahead && p.ahead->number == static_cast<int>(call.args[0]);
     auto until = std::chrono::steady_clock::now() + kHoldsFor;
@@ -54,13 +64,13 @@ void Worker::note_ahead(Thread& t, const GuestCall& call, const Reply& reply) {
     }
     if (reply.attachment.empty()) return;
     auto told = FileAhead::decode(reply.attachment);
-    if (!told) return link_ended(told.error());
-    if (p.lane.may_share && ++p.lane.opened % kOpensToLook == 0) is_alone(p);           // a shell forks more than it opens
+    if (!told) return session_.link_ended(told.error());
+    if (p.lane.may_share && ++p.lane.opened % kOpensToLook == 0) hooks_.is_alone(p);           // a shell forks more than it opens
     p.may_tell = true;
     auto open_flags = call.args[call.nr == SYS_openat ? 2 : 1];
     bool only_reads = !reads && told->plain && FileAhead::reads_only(open_flags);
     if (only_reads && p.lane.state != GuestLane::State::on) p.open->insert(static_cast<int>(reply.head.result));
-    if (!reads) note_known_file(*told, reply.attachment);
+    if (!reads) metadata_.note_known_file(*told, reply.attachment);
     bool knows_no_better = p.lane.alone && !p.lane.may_share && !p.lender.value;
     if (told->lib && (!knows_no_better || p.threads.size() > 1)) {            // another thread may use its number
         contents_.not_wanted(told->lib->file);
@@ -86,17 +96,17 @@ void Worker::note_ahead(Thread& t, const GuestCall& call, const Reply& reply) {
 }
 
 // Home has answered a call.
-void Worker::hear_of_others(const Thread& t, uint32_t nr) {
+void ReadAhead::hear_of_others(const Thread& t, uint32_t nr) {
     auto& p = *t.process;
     if (p.ahead && p.ahead->tid != t.tid && !is_no_news(nr)) drop_ahead(p);
 }
 
-void Worker::drop_library(Ahead& a) {
+void ReadAhead::drop_library(Ahead& a) {
     if (a.lib && !a.lib->content) contents_.not_wanted(a.lib->file);
     a.lib.reset();
 }
 
-void Worker::drop_ahead(Process& p) {
+void ReadAhead::drop_ahead(Process& p) {
     if (!p.ahead) return;
     tell_position(*p.ahead);
     tell_flags(*p.ahead);
@@ -104,32 +114,32 @@ void Worker::drop_ahead(Process& p) {
     p.ahead.reset();
 }
 
-void Worker::tell_position(Ahead& a) {
+void ReadAhead::tell_position(Ahead& a) {
     auto bytes = static_cast<uint64_t>(std::exchange(a.untold, 0));
-    if (bytes) calls_to_tell_.push_back({a.tid, SYS_lseek, {static_cast<uint64_t>(a.number), bytes, SEEK_CUR}});
+    if (bytes) one_way_.tell_later({a.tid, SYS_lseek, {static_cast<uint64_t>(a.number), bytes, SEEK_CUR}});
     if (auto next = std::exchange(a.list_goes_on, std::nullopt))
-        calls_to_tell_.push_back({a.tid, SYS_lseek, {static_cast<uint64_t>(a.number), *next, SEEK_SET}});
+        one_way_.tell_later({a.tid, SYS_lseek, {static_cast<uint64_t>(a.number), *next, SEEK_SET}});
 }
 
-void Worker::tell_flags(Ahead& a) {
+void ReadAhead::tell_flags(Ahead& a) {
     if (a.flags == std::exchange(a.flags_at_home, a.flags)) return;
-    calls_to_tell_.push_back({a.tid, SYS_fcntl, {static_cast<uint64_t>(a.number), F_SETFL, static_cast<uint64_t>(a.flags)}});
+    one_way_.tell_later({a.tid, SYS_fcntl, {static_cast<uint64_t>(a.number), F_SETFL, static_cast<uint64_t>(a.flags)}});
 }
 
 // The program's next file mostly gets the same number.
-void Worker::close_ahead(Process& p, uint64_t notification) {
+void ReadAhead::close_ahead(Process& p, uint64_t notification) {
     auto& a = *p.ahead;
     p.free_numbers.closed(a.number);
     p.open->erase(a.number);
     a.untold = 0, a.flags = a.flags_at_home, a.list_goes_on.reset();
-    calls_to_tell_.push_back({a.tid, SYS_close, {static_cast<uint64_t>(a.number)}});
+    one_way_.tell_later({a.tid, SYS_close, {static_cast<uint64_t>(a.number)}});
     if (p.installed->contains(a.number)) p.closed_there.insert(a.number);
     drop_ahead(p);
     p.listener->answer(notification, 0);
 }
 
 // False: home has to be asked.
-bool Worker::answered_ahead(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+bool ReadAhead::answered_ahead(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
     if (!p.ahead) return false;
     auto& a = *p.ahead;
@@ -148,7 +158,7 @@ bool Worker::answered_ahead(Thread& t, uint64_t notification, uint32_t nr, const
     return false;
 }
 
-std::optional<int64_t> Worker::known_ahead(Process& p, uint32_t nr, const CallArgs& args) {
+static std::optional<int64_t> known_ahead(GuestProcess& p, uint32_t nr, const CallArgs& args) {
     auto& a = *p.ahead;
     auto given = [&](uint64_t to, View bytes, int64_t result) {       // else home knows how far it gets
         return p.memory.write(GuestAddr(to), bytes) == bytes.size() ? std::optional(result) : std::nullopt;
@@ -202,7 +212,7 @@ std::optional<int64_t> Worker::known_ahead(Process& p, uint32_t nr, const CallAr
 }
 
 // As many names as there is room for.
-std::optional<int64_t> Worker::listed_ahead(Process& p, const CallArgs& args) {
+static std::optional<int64_t> listed_ahead(GuestProcess& p, const CallArgs& args) {
     auto& a = *p.ahead;
     if (!a.is_directory || !a.is_whole) return std::nullopt;
     auto rest = View(a.beginning).subspan(a.listed);
@@ -217,7 +227,7 @@ std::optional<int64_t> Worker::listed_ahead(Process& p, const CallArgs& args) {
 }
 
 // O_NONBLOCK means nothing to a file: who sets it and takes it back has changed nothing.
-std::optional<int64_t> Worker::flags_ahead(Ahead& a, const CallArgs& args) {
+static std::optional<int64_t> flags_ahead(Ahead& a, const CallArgs& args) {
     constexpr int settable = O_APPEND | O_NONBLOCK | O_DIRECT | O_NOATIME | O_ASYNC;
     if (args[1] == F_GETFL) return a.flags;
     if (args[1] == F_GETFD && a.close_on_exec) return *a.close_on_exec ? FD_CLOEXEC : 0;
@@ -227,14 +237,14 @@ std::optional<int64_t> Worker::flags_ahead(Ahead& a, const CallArgs& args) {
     return 0;
 }
 
-bool Worker::maps_ahead(Process& p, uint64_t notification, const CallArgs& args) {
+bool ReadAhead::maps_ahead(Process& p, uint64_t notification, const CallArgs& args) {
     if (args[5] >= p.ahead->lib->file.bytes || !install_library(p, notification)) return false;
     p.listener->proceed(notification);
     return true;
 }
 
 // Puts its content at the number that it has been opened at, if this node has it. Whatever stands there may be another file's.
-bool Worker::install_library(Process& p, uint64_t notification) {
+bool ReadAhead::install_library(Process& p, uint64_t notification) {
     auto number = p.ahead->number;
     auto& l = *p.ahead->lib;
     if (l.installed) return true;
@@ -242,7 +252,7 @@ bool Worker::install_library(Process& p, uint64_t notification) {
     if (!l.content) contents_.want(l.file, [&](Result<SharedFd> content) { l.content = *content; });
     if (!p.listener->install(notification, l.content->get(), number)) return false;
     p.installed->insert(number), p.closed_there.erase(number);
-    turn_lane_off(p);
+    hooks_.turn_lane_off(p);
     return l.installed = true;
 }
 

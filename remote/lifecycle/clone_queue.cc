@@ -5,17 +5,35 @@
 // A child process is cloned with CLONE_PARENT, so that it is the worker's to reap and never signals a guest natively: a
 // guest waits for its children at home. (With CLONE_PARENT the kernel takes the exit signal from the caller's own,
 // which exec of the stub has made SIGCHLD: the worker hears of every end.)
-#include "protocol/syscalls/judges.h"
-#include "loader/tracing/next_stop.h"
-#include "remote/base/debug.h"
-#include "remote/masks.h"
-#include "remote/worker.h"
-#include <algorithm>
-#include <csignal>
-#include <sched.h>
+#include "remote/lifecycle/clone_queue.h"
+
 #include <linux/sched.h>
+#include <sched.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
+
+#include <algorithm>
+#include <csignal>
+
+#include "loader/tracing/next_stop.h"
+#include "protocol/base/masks.h"
+#include "protocol/syscalls/judges.h"
+#include "protocol/wire/reasons.h"
+#include "remote/base/debug.h"
+#include "remote/fastpath/fast_path.h"
+#include "remote/fs/metadata_cache.h"
+#include "remote/lifecycle/guest_stops.h"
+#include "remote/lifecycle/restorer.h"
+#include "remote/migration/migration_source.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/process/guest_injector.h"
+#include "remote/process/worker_setup.h"
+#include "remote/session/home_session.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/signals/signal_delivery.h"
+#include "remote/signals/signal_masks.h"
+#include "remote/syscalls/syscall_forwarder.h"
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 namespace {
@@ -40,9 +58,12 @@ abi::CloneArgs legacy(uint64_t flags, uint64_t stack = 0, uint64_t parent_tid = 
 
 }  // namespace
 
+static bool keep_signals_waiting(const GuestThread&, Clone&);
+static void run_to_its_end(GuestThread&);
+
 // The struct of a clone3, in the kernel's own order of complaints: too small, too big, not readable. 0: fine, else an
 // errno.
-int Worker::read_clone_args(Thread& t, abi::CloneArgs& args) {
+static int read_clone_args(GuestThread& t, abi::CloneArgs& args) {
     auto& r = t.at_stop;
     std::array<std::byte, 4096> raw{};
     if (r.rsi < kCloneArgsOldestBytes) return EINVAL;
@@ -61,7 +82,7 @@ int Worker::read_clone_args(Thread& t, abi::CloneArgs& args) {
 }
 
 // The same words for whichever of the four calls it is. nullopt: the call is over.
-std::optional<Worker::Clone> Worker::read_clone(Thread& t) {
+std::optional<Clone> CloneQueue::read_clone(Thread& t) {
     auto& r = t.at_stop;
     Clone c{.caller = t.tid};
     switch (r.orig_rax) {
@@ -70,7 +91,7 @@ std::optional<Worker::Clone> Worker::read_clone(Thread& t) {
         case SYS_clone: c.args = legacy(r.rdi, r.rsi, r.rdx, r.r10, r.r8); break;
         default:
             if (int error = read_clone_args(t, c.args)) {
-                skip_held_call(t, -error);
+                injector_.skip_held_call(t, -error);
                 return std::nullopt;
             }
     }
@@ -80,38 +101,40 @@ std::optional<Worker::Clone> Worker::read_clone(Thread& t) {
 }
 
 // What the kernel says of the place where the child's descriptor is to be told; 0: fine.
-int Worker::cannot_tell_pidfd(Thread& t, const abi::CloneArgs& args) {
+static int cannot_tell_pidfd(GuestThread& t, const abi::CloneArgs& args) {
     if (!(args.flags & CLONE_PIDFD)) return 0;
     if ((args.flags & CLONE_PARENT_SETTID) && args.pidfd == args.parent_tid) return EINVAL;
     t.process->memory.through(t.tid);
     return t.process->memory.writable(GuestAddr(args.pidfd), sizeof(int32_t)) == sizeof(int32_t) ? 0 : EFAULT;
 }
 
-void Worker::request_clone(Thread& t) {
+void CloneQueue::request_clone(Thread& t) {
     auto c = read_clone(t);
     if (!c) return;
     CallArgs asked{c->flags};
     auto placement = place_of(SYS_clone, asked);
-    if (placement.place != Place::life) return go_home_for(t, 0, SYS_clone, asked, placement.why);
+    if (placement.place != Place::life) return forwarder_.go_home_for(t, 0, SYS_clone, asked, placement.why);
     // Where clone has its exit signal: clone3's alone.
-    if (c->args.flags & CLONE_NEWTIME) return go_home_for(t, 0, SYS_clone, asked, kOwnNumbers);
-    if (int error = cannot_tell_pidfd(t, c->args)) return skip_held_call(t, -error);
+    if (c->args.flags & CLONE_NEWTIME) return forwarder_.go_home_for(t, 0, SYS_clone, asked, kOwnNumbers);
+    if (int error = cannot_tell_pidfd(t, c->args)) return injector_.skip_held_call(t, -error);
     if (c->args.set_tid_size)
-        return go_home_for(t, 0, SYS_clone, asked, "set_tid chooses a number that home must agree with");
+        return forwarder_.go_home_for(t, 0, SYS_clone, asked, "set_tid chooses a number that home must agree with");
     if (clone_ && clone_->caller == t.tid) return run_clone(t);          // it was interrupted before it began
-    if (!hides_from_signals(t)) tell_mask(t);
+    if (!setup_.tasks.allows(guests_.thread_count(), 1 + clones_waiting_.size() + (clone_ ? 1 : 0)))
+        return forwarder_.go_home_for(t, 0, SYS_clone, asked, kTooManyProcesses);
+    if (!hides_from_signals(t)) masks_.tell_mask(t);
     clones_waiting_.push_back(*c);
     start_next_clone();
 }
 
-void Worker::start_next_clone() {
+void CloneQueue::start_next_clone() {
     while (!clone_ && !clones_waiting_.empty()) {
         auto next = clones_waiting_.front();
         auto t = guests_.thread(next.caller);
         clones_waiting_.pop_front();
         if (!t || t->process->killed) continue;
         if (t->process->homing) {                      // home will make all of it
-            rerun_held_call(*t);
+            injector_.rerun_held_call(*t);
             continue;
         }
         clone_ = next;
@@ -121,29 +144,29 @@ void Worker::start_next_clone() {
         }
         if (!next_threads_.empty() || last_made_.maker != t->tid) give_back_next_thread();
         // Home needs flags and exit signal only: memory, stack and TLS are the guest's.
-        forward(*t, 0, SYS_clone, {clone_->flags});
+        forwarder_.forward(*t, 0, SYS_clone, {clone_->flags});
         clone_->call = t->call.id;
     }
 }
 
-void Worker::on_clone_reply(Thread& t, const Reply& reply) {
-    if (!clone_ || clone_->caller != t.tid) return link_ended({"home answered a clone that nobody asked for", EPROTO});
+void CloneQueue::on_clone_reply(Thread& t, const Reply& reply) {
+    if (!clone_ || clone_->caller != t.tid) return session_.link_ended({"home answered a clone that nobody asked for", EPROTO});
     if (reply.head.restart || reply.head.result <= 0) {
         clone_.reset();
-        if (reply.head.restart) rerun_held_call(t);
-        else skip_held_call(t, reply.head.result);
+        if (reply.head.restart) injector_.rerun_held_call(t);
+        else injector_.skip_held_call(t, reply.head.result);
         return clone_over();
     }
     clone_->number = HomeTid(static_cast<pid_t>(reply.head.result));
     if (clone_->flags & CLONE_PIDFD) {
         Reader r(reply.attachment);
         clone_->pidfd = r.get<int32_t>();
-        if (!r.finished()) return link_ended({"home's answer to a clone lacks the child's descriptor", EPROTO});
+        if (!r.finished()) return session_.link_ended({"home's answer to a clone lacks the child's descriptor", EPROTO});
     }
     run_clone(t);
 }
 
-void Worker::run_clone(Thread& t) {
+void CloneQueue::run_clone(Thread& t) {
     auto& c = *clone_;
     // Home may give out a number again while the guest's half of its last owner is still on its way out.
     auto owner = guests_.thread(c.number);
@@ -152,28 +175,28 @@ void Worker::run_clone(Thread& t) {
     if (c.waits_for_number) return;
     auto regs = t.at_stop;
     bool ready = c.is_thread ? true : rewrite_for_process(t, regs);
-    if (!ready) return lose(*t.process, SYS_clone, {c.flags}, "the caller's stack is not writable");
+    if (!ready) return forwarder_.lose(*t.process, SYS_clone, {c.flags}, "the caller's stack is not writable");
     if (c.is_thread && regs.orig_rax == SYS_clone) regs.rdi &= ~kStripped;
     c.rewritten = regs.orig_rax != t.at_stop.orig_rax || regs.rdi != t.at_stop.rdi;
     if (c.rewritten && !tracee::set_registers(t.tid, regs)) return;
     if (!std::exchange(c.signals_wait, true) && !keep_signals_waiting(t, c)) return;
     if (!c.is_thread) {
         if (c.blocks_all) t.mask = c.mask;
-        weigh_gates(*t.process);                         // closes them: see there
+        masks_.weigh_gates(*t.process);                         // closes them: see there
     }
     if (auto chosen = choose_next_id(setup_.ns_last_pid.get(), c.number.value); !chosen)
-        return lose(*t.process, SYS_clone, {c.flags}, chosen.error().what);
-    close_island(*t.process);
+        return forwarder_.lose(*t.process, SYS_clone, {c.flags}, chosen.error().what);
+    fast_path_.close_island(*t.process);
     c.running = true;
     disturb_clone(t);
     if (needs_no_stop(t, c)) return make_without_stop(t);
-    if (std::exchange(t.clones_unseen, false)) tracee::request(PTRACE_SETOPTIONS, t.tid, 0, tracee::kOptions);
+    if (std::exchange(t.clones_unseen, false)) tracee::request(PTRACE_SETOPTIONS, t.tid, 0, tracee::kGuestOptions);
     run_to_its_end(t);
     if (c.is_thread) see_it_made(t.tid);
 }
 
 // A pending signal would make the kernel's clone return early, after home's has succeeded: signals wait meanwhile.
-bool Worker::keep_signals_waiting(const Thread& t, Clone& c) {
+static bool keep_signals_waiting(const GuestThread& t, Clone& c) {
     c.mask = t.mask;
     if (!blocks_all(c.mask) && !tracee::signal_mask(t.tid, c.mask)) return false;
     c.blocks_all = blocks_all(c.mask);                   // it may have done that by a gate
@@ -181,21 +204,21 @@ bool Worker::keep_signals_waiting(const Thread& t, Clone& c) {
 }
 
 // Home has made its half, and the node's kernel has yet to make the other: an interrupt of ours came first, say.
-bool Worker::has_to_clone(const Thread& t) const {
+bool CloneQueue::has_to_clone(const Thread& t) const {
     return clone_ && clone_->caller == t.tid && clone_->number != HomeTid();
 }
 
 // Tests only: as if something else wanted it again and again before it comes to that.
-void Worker::disturb_clone(const Thread& t) {
+void CloneQueue::disturb_clone(const Thread& t) {
     constexpr int kOften = 20;
     if (!setup_.quiet_clones && has_to_clone(t) && clone_->disturbed++ < kOften) tracee::interrupt(t.tid);
 }
 
 // Two stops that come at once: to hear of them by SIGCHLD, and look at all children, would take longer than they do. (A
 // process may take the kernel milliseconds to make.)
-void Worker::see_it_made(HomeTid caller) {
+void CloneQueue::see_it_made(HomeTid caller) {
     auto wait_for = [this](HomeTid tid) {
-        if (auto status = take_stop(tid)) on_wait(tid, *status, {});
+        if (auto status = take_stop(tid)) stops_.on_wait(tid, *status, {});
     };
     wait_for(caller);
     bool has_child = clone_ && clone_->caller == caller && clone_->event_child != HomeTid();
@@ -204,10 +227,10 @@ void Worker::see_it_made(HomeTid caller) {
 
 // To the clone event, or to the end of the call if there is none. Even if its process is frozen: everybody else's
 // clones wait for this one, and both caller and child stop right behind it.
-void Worker::run_to_its_end(Thread& t) { tracee::request(PTRACE_SYSCALL, t.tid); }
+static void run_to_its_end(GuestThread& t) { tracee::request(PTRACE_SYSCALL, t.tid); }
 
 // fork, vfork and clone3 become clone; what clone can't say stays a clone3 with a struct of ours.
-bool Worker::rewrite_for_process(Thread& t, user_regs_struct& regs) {
+bool CloneQueue::rewrite_for_process(Thread& t, user_regs_struct& regs) {
     auto args = clone_->args;
     args.flags = (args.flags & ~kStripped) | CLONE_PARENT;
     args.exit_signal = 0;
@@ -229,22 +252,22 @@ bool Worker::rewrite_for_process(Thread& t, user_regs_struct& regs) {
 
 // ---- what the kernel made of it ----
 
-void Worker::on_clone_event(Thread& t) {
+void CloneQueue::on_clone_event(Thread& t) {
     unsigned long child = 0;
-    if (!clone_ || clone_->caller != t.tid || !tracee::event_message(t.tid, child)) return resume(t);
+    if (!clone_ || clone_->caller != t.tid || !tracee::event_message(t.tid, child)) return injector_.resume(t);
     clone_->event_child = HomeTid(static_cast<pid_t>(child));
     finish_clone_if_ready();
 }
 
 // The first stop of a task that nobody knows yet: only a clone of a guest makes one.
-void Worker::on_unknown_stop(HomeTid tid, int status) {
+void CloneQueue::on_unknown_stop(HomeTid tid, int status) {
     OMX_DEBUG("{}: first stop, status {:#x}", tid.value, status);
     if (!clone_ || !clone_->running) { kill(tid.value, SIGKILL); return; }
     clone_->stopped_child = tid;
     finish_clone_if_ready();
 }
 
-void Worker::finish_clone_if_ready() {
+void CloneQueue::finish_clone_if_ready() {
     auto c = *clone_;
     if (c.event_child == HomeTid() || c.event_child != c.stopped_child) return;
     auto caller = guests_.thread(c.caller);
@@ -256,10 +279,12 @@ void Worker::finish_clone_if_ready() {
     child.mask = caller->mask, child.mask_at_home = caller->mask_at_home;
     if (c.is_thread) child.made_by = caller->at_stop.rip;
     if (!c.is_thread) {
-        ended_use_.erase(p.pid);                       // another process's, which nobody will wait for any more
+        timekeeper_.forget_use_of_ended(p.pid);                   // another process's, which nobody will wait for any more
         p.stage = Process::Stage::running;
         p.listener = parent.listener;
         p.core = parent.core;
+        p.folds_cpus = parent.folds_cpus, p.frames_in_nodes_layout = parent.frames_in_nodes_layout;
+        if (!(c.args.flags & CLONE_VM)) child.unregistered_rseq = caller->unregistered_rseq;
         p.read_signals = parent.read_signals;
         if (!(c.args.flags & CLONE_CLEAR_SIGHAND)) p.handlers = parent.handlers;
         if (c.args.flags & CLONE_VM) p.space = parent.space;
@@ -278,7 +303,7 @@ void Worker::finish_clone_if_ready() {
         parent.lane.may_share = true;
         p.segments = parent.segments;
         p.may_tell = parent.may_tell;
-        if (c.flags & CLONE_FS) names_change_for(parent);           // each may change what the other sees
+        if (c.flags & CLONE_FS) metadata_.names_change_for(parent);           // each may change what the other sees
         if (!(c.flags & kNamespacesOfHome)) p.names_from = parent.names_from, p.ids = parent.ids;
         if (!apart && !(c.args.flags & CLONE_VFORK)) parent.lane.alone = false;
     }
@@ -297,22 +322,22 @@ void Worker::finish_clone_if_ready() {
         for (auto tid : {c.number, c.caller}) tracee::set_signal_mask(tid, c.mask);
     OMX_DEBUG("{}: made {} {}", c.caller.value, c.is_thread ? "thread" : "process", c.number.value);
     clone_.reset();
-    catch_up(p);
-    if (!c.is_thread) join_homing(parent, p);
-    if (p.space == parent.space || !watch_childs_mappings(child, parent.space)) resume(child);
+    signals_.catch_up(p);
+    if (!c.is_thread) source_.join_homing(parent, p);
+    if (p.space == parent.space || !mappings_.watch_childs_mappings(child, parent.space)) injector_.resume(child);
     if (parent.homing || parent.frozen) rest_behind_call(*caller);
-    else resume(*caller);
+    else injector_.resume(*caller);
     if (c.is_thread && !(c.flags & CLONE_PIDFD)) expect_next_thread(*caller, c.flags);
     clone_over();
 }
 
 // Somebody else got the number. The child has not run: it goes, and the caller tries again.
-void Worker::wrong_number(Thread& caller) {
+void CloneQueue::wrong_number(Thread& caller) {
     auto& c = *clone_;
     OMX_DEBUG("{}: clone made {} instead of {}", caller.tid.value, c.event_child.value, c.number.value);
     if (c.is_thread || ++c.attempts > kMaxAttempts) {
         kill(c.event_child.value, SIGKILL);
-        return lose(*caller.process, SYS_clone, {c.flags},
+        return forwarder_.lose(*caller.process, SYS_clone, {c.flags},
                     fmt::format("the number {} is taken on this node", c.number.value));
     }
     kill(c.event_child.value, SIGKILL);
@@ -322,42 +347,42 @@ void Worker::wrong_number(Thread& caller) {
 
 // At the end of a clone that made no child (the node's limits), that was interrupted, or whose child had a wrong
 // number; of an exec of the stub that failed; or of a wait whose moment we have rewritten.
-void Worker::on_call_end_stop(Thread& t) {
-    if (t.lent_moment) return timed_call_over(t);
+void CloneQueue::on_call_end_stop(Thread& t) {
+    if (t.lent_moment) return timekeeper_.timed_call_over(t);
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return;
-    if (auto it = restores_.find(t.process->pid); it != restores_.end() && it->second->is_exec && it->second->tid == t.tid)
-        return image_failed(t.process->pid,
+    if (auto restore = restorer_.restore_of(t.process->pid); restore && restore->is_exec && restore->tid == t.tid)
+        return restorer_.image_failed(t.process->pid,
                             fmt::format("can't execute the stub: {}", std::strerror(static_cast<int>(-regs.rax))));
-    if (!clone_ || clone_->caller != t.tid) return resume(t);
+    if (!clone_ || clone_->caller != t.tid) return injector_.resume(t);
     auto result = static_cast<int64_t>(regs.rax);
     OMX_DEBUG("{}: clone ended natively with {}", t.tid.value, result);
     if (result > 0 || result == -abi::kErestartNoIntr) {        // signals are still blocked: straight to its TRACE stop
         clone_->running = false;
         put_in_front_of_held_call(t);
-        return resume(t);
+        return injector_.resume(t);
     }
     tracee::set_signal_mask(t.tid, clone_->mask);
     undo_home_clone();
     clone_.reset();
-    skip_held_call(t, result);
+    injector_.skip_held_call(t, result);
     clone_over();
 }
 
 // Home's half exists, the node's could not be made. The caller gets the node's errno; home's child ends at once, and
 // home lets nobody see that (F20). With CLONE_PARENT its parent is not a process whose calls home could hold meanwhile:
 // that one sees a child that has exited with 0.
-void Worker::undo_home_clone() {
+void CloneQueue::undo_home_clone() {
     auto& c = *clone_;
     HomePid child(c.number.value);
     if (!c.is_thread && (c.args.flags & CLONE_PARENT))
         return link_.send(FrameType::gone, 0, GoneFrame{.pid = child});
     if (!c.is_thread) return link_.send(FrameType::undo, 0, UndoFrame{child, c.caller, 0});
-    tell({c.number, SYS_exit, {0}});
+    one_way_.tell({c.number, SYS_exit, {0}});
 }
 
 // The answer to a clone whose caller has ended meanwhile: nobody here will ever be the child that home has made.
-void Worker::undo_lost_clone(HomeTid caller, View reply) {
+void CloneQueue::undo_lost_clone(HomeTid caller, View reply) {
     GuestProcess nobody;
     auto answer = apply_reply(reply, SYS_clone, {}, nobody.memory);
     if (!answer || answer->head.restart || answer->head.result <= 0) return;
@@ -365,21 +390,21 @@ void Worker::undo_lost_clone(HomeTid caller, View reply) {
 }
 
 // A clone has ended one way or another: who waited for it may go on.
-void Worker::clone_over() {
-    bring_who_is_alone();
-    start_waiting_stubs();
+void CloneQueue::clone_over() {
+    source_.bring_who_is_alone();
+    restorer_.start_waiting_stubs();
     start_next_clone();
 }
 
 // A thread has ended: perhaps the one whose clone was on its way, or the one whose number it waits for.
-void Worker::clone_lost_thread(HomeTid tid) {
+void CloneQueue::clone_lost_thread(HomeTid tid) {
     clone_lost_caller(tid);
     if (clone_ && clone_->waits_for_number && clone_->number == tid)
         if (auto t = guests_.thread(clone_->caller)) run_clone(*t);
 }
 
 // Killed in the middle, or by an exec, after which somebody else has a leader's number.
-void Worker::clone_lost_caller(HomeTid tid) {
+void CloneQueue::clone_lost_caller(HomeTid tid) {
     std::erase_if(clones_waiting_, [&](auto& c) { return c.caller == tid; });
     if (!clone_ || clone_->caller != tid) return;
     auto& c = *clone_;

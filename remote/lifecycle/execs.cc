@@ -1,13 +1,22 @@
 // execve: home's deputy really execs. If that works, the guest's thread, held before its own execve, executes the stub
 // instead, which ends all other threads and lets go of shared memory as every exec does; then the new image is
 // restored.
-#include "remote/base/debug.h"
-#include "remote/worker.h"
-#include "loader/procfs/maps.h"
-#include "loader/image/thread_state.h"
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
+
+#include "loader/dump/capture.h"
+#include "loader/image/thread_state.h"
+#include "remote/base/debug.h"
+#include "remote/fs/metadata_cache.h"
+#include "remote/lifecycle/clone_queue.h"
+#include "remote/lifecycle/restorer.h"
+#include "remote/migration/migration_source.h"
+#include "remote/process/guest_injector.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/signals/signal_masks.h"
+#include "remote/syscalls/syscall_forwarder.h"
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 namespace {
@@ -34,21 +43,23 @@ std::optional<GuestAddr> writable_place(HomeTid tid) {
 
 }  // namespace
 
-void Worker::request_exec(Thread& t) {
+static std::optional<GuestAddr> write_exec_strings(GuestThread&, const user_regs_struct&);
+
+void Restorer::request_exec(Thread& t) {
     auto& r = t.at_stop;
     auto args = call_arguments(r);
     auto nr = static_cast<uint32_t>(r.orig_rax);
     auto placement = place_of(nr, args);
-    if (placement.place != Place::life) return go_home_for(t, 0, nr, args, placement.why);
-    if (auto result = known_by_name(t, nr, args)) return looked_up_[nr]++, skip_held_call(t, *result);
-    tell_mask(t);
+    if (placement.place != Place::life) return forwarder_.go_home_for(t, 0, nr, args, placement.why);
+    if (auto result = metadata_.known_by_name(t, nr, args)) return one_way_.count_lookups(nr), injector_.skip_held_call(t, *result);
+    masks_.tell_mask(t);
     auto goes_on = [](auto& timer) { return timer.first < 0 && timer.second.expires_ns; };        // see on_exec_event
     args[5] = std::ranges::any_of(t.process->cpu_timers, goes_on) ? kKeepsItsNode : 0;
-    forward(t, 0, nr, args);
+    forwarder_.forward(t, 0, nr, args);
 }
 
-void Worker::exec_stub(Thread& t) {
-    count_looks(*t.process);
+void Restorer::exec_stub(Thread& t) {
+    metadata_.count_looks(*t.process);
     auto regs = t.at_stop;
     auto at = write_exec_strings(t, regs);
     if (!at) return image_failed(t.process->pid, "no writable memory is left in the process that executes");
@@ -57,10 +68,10 @@ void Worker::exec_stub(Thread& t) {
     regs.rsi = at->value + offsetof(ExecStrings, argv);
     regs.rdx = at->value + offsetof(ExecStrings, envp);
     tracee::set_registers(t.tid, regs);
-    resume(t, {PTRACE_SYSCALL, 0});                 // to the exec event, or to the call's end if it fails
+    injector_.resume(t, {PTRACE_SYSCALL, 0});                 // to the exec event, or to the call's end if it fails
 }
 
-std::optional<GuestAddr> Worker::write_exec_strings(Thread& t, const user_regs_struct& regs) {
+static std::optional<GuestAddr> write_exec_strings(GuestThread& t, const user_regs_struct& regs) {
     auto& memory = t.process->memory;
     memory.through(t.tid);
     GuestAddr below_stack((regs.rsp - kRedZoneBytes - sizeof(ExecStrings)) & ~uint64_t{15});
@@ -74,13 +85,17 @@ std::optional<GuestAddr> Worker::write_exec_strings(Thread& t, const user_regs_s
 }
 
 // The process has one thread now, with the leader's number, whoever called execve; descriptors of ours are closed.
-void Worker::on_exec_event(Thread& t) {
+void Restorer::on_exec_event(Thread& t) {
     auto& p = *t.process;
     OMX_DEBUG("{}: executes the stub", p.pid.value);
     auto threads = p.threads;
-    for (pid_t tid : threads) call_over(*guests_.thread(HomeTid(tid)));
+    for (pid_t tid : threads) forwarder_.call_over(*guests_.thread(HomeTid(tid)));
+    auto restore = restores_.find(p.pid);
+    auto caller = restore == restores_.end() ? nullptr : guests_.thread(restore->second->tid);
+    auto told = caller ? caller->told_cpu_time : ToldCpuTime{};
     auto& leader = guests_.only_leader_left(p);
-    tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kOptions);          // they outlast an exec: see make_without_stop
+    leader.told_cpu_time = told;
+    tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kGuestOptions);          // they outlast an exec: see make_without_stop
     p.stage = Process::Stage::restoring;
     p.installed = std::make_shared<InstalledFiles>();
     p.open = std::make_shared<std::set<int>>();
@@ -96,11 +111,11 @@ void Worker::on_exec_event(Thread& t) {
     p.lane = {};
     p.names_from.reset();
     for (pid_t tid : threads) {
-        if (tid == p.pid.value) clone_lost_caller(HomeTid(tid));
-        else clone_lost_thread(HomeTid(tid));
+        if (tid == p.pid.value) clones_.clone_lost_caller(HomeTid(tid));
+        else clones_.clone_lost_thread(HomeTid(tid));
     }
-    bring_who_is_alone();
-    resume(leader);
+    source_.bring_who_is_alone();
+    injector_.resume(leader);
 }
 
 }  // namespace omx

@@ -3,10 +3,14 @@
 // when it comes. In a long burst home is asked for two at a time, which takes the node a tenth of a thread's life.
 // Nothing that leaves here may find one too many at home: ahead of any other call they are given back, and so they are
 // after a while.
-#include "remote/base/debug.h"
-#include "remote/worker.h"
-#include <algorithm>
 #include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "remote/base/debug.h"
+#include "remote/lifecycle/clone_queue.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/syscalls/syscall_forwarder.h"
 
 namespace omx {
 
@@ -18,7 +22,7 @@ constexpr unsigned kLongBurst = 4;
 }
 
 // It has just been made.
-void Worker::expect_next_thread(const Thread& maker, uint64_t flags) {
+void CloneQueue::expect_next_thread(const Thread& maker, uint64_t flags) {
     auto now = steady_clock::now();
     auto last = std::exchange(last_made_, {maker.tid, flags, now});
     bool again = last.maker == maker.tid && last.flags == flags && now - last.at < kBurst;
@@ -32,15 +36,15 @@ void Worker::expect_next_thread(const Thread& maker, uint64_t flags) {
     Writer w(scratch_);
     if (!encode_call(maker.tid, SYS_clone, {flags}, nobody.memory, w)) return;
     for (; wanted > 0; wanted--) {
-        auto& next = next_threads_.emplace_back(new_call_id(maker.tid), HomeTid(), maker.mask_at_home);
+        auto& next = next_threads_.emplace_back(forwarder_.new_call_id(maker.tid), HomeTid(), maker.mask_at_home);
         link_.send(FrameType::call, next.call, View(scratch_));
     }
-    tell_the_rest();                                 // ends of threads: home takes as long for one as to make the next
+    one_way_.tell_the_rest();                                 // ends of threads: home takes as long for one as to make the next
     if (!next_thread_over_.is_set()) next_thread_over_.ring_in(kBurst);
 }
 
 // Instead of asking home. True: it is this one's.
-bool Worker::take_next_thread(Thread& t, Clone& c) {
+bool CloneQueue::take_next_thread(Thread& t, Clone& c) {
     if (next_threads_.empty() || last_made_.maker != t.tid || last_made_.flags != c.flags ||
         next_threads_.front().mask != t.mask_at_home)
         return false;
@@ -50,12 +54,11 @@ bool Worker::take_next_thread(Thread& t, Clone& c) {
     if (c.number != HomeTid()) return true;
     c.call = next.call;                              // its number is on its way, as if it had been asked for now
     t.call = {.id = next.call, .nr = SYS_clone, .args = {c.flags}, .since = steady_clock::now()};
-    calls_on_the_way_++;
-    last_caller_ = t.tid;
+    forwarder_.note_call_sent(t.tid);
     return true;
 }
 
-void Worker::on_next_thread(NextThread& next, View reply) {
+void CloneQueue::on_next_thread(NextThread& next, View reply) {
     GuestProcess nobody;
     auto answer = apply_reply(reply, SYS_clone, {}, nobody.memory);
     bool made = answer && !answer->head.restart && answer->head.result > 0;
@@ -63,16 +66,28 @@ void Worker::on_next_thread(NextThread& next, View reply) {
     else std::erase_if(next_threads_, [id = next.call](auto& n) { return n.call == id; });
 }
 
-void Worker::give_back_next_thread() {
+void CloneQueue::give_back_next_thread() {
     auto maker = guests_.thread(std::exchange(last_made_, {}).maker);
     for (auto& next : std::exchange(next_threads_, {}))
         if (maker) link_.send(FrameType::undo, 0, UndoFrame{maker->process->pid, maker->tid, next.call});
 }
 
-void Worker::next_thread_is_late() {
+void CloneQueue::next_thread_is_late() {
     auto age = steady_clock::now() - last_made_.at;
     if (!next_threads_.empty() && age < kBurst) next_thread_over_.ring_in(kBurst - age);
     else give_back_next_thread();
+}
+
+bool CloneQueue::takes_unawaited_reply(uint64_t id, HomeTid caller, View reply) {
+    if (lost_clones_.erase(id)) return undo_lost_clone(caller, reply), true;
+    auto next = std::ranges::find(next_threads_, id, &NextThread::call);
+    if (next == next_threads_.end()) return false;
+    on_next_thread(*next, reply);
+    return true;
+}
+
+void CloneQueue::forget_next_threads(const Process& p) {
+    if (p.threads.contains(last_made_.maker.value)) last_made_ = {}, next_threads_.clear();
 }
 
 }  // namespace omx

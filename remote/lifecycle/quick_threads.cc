@@ -2,12 +2,16 @@
 // itself ahead of its first instruction: four switches of the CPU, more than all the rest of its beginning takes. But it
 // begins with all signals blocked, and its first calls are answered by us or let through: by the first that we answer it has
 // to be traced, and it is much earlier.
-#include "loader/os/task_status.h"
-#include "remote/base/debug.h"
-#include "remote/worker.h"
 #include <sched.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
+
+#include "loader/os/task_status.h"
+#include "remote/base/debug.h"
+#include "remote/lifecycle/clone_queue.h"
+#include "remote/lifecycle/guest_stops.h"
+#include "remote/migration/migration_source.h"
+#include "remote/signals/signal_delivery.h"
 
 namespace omx {
 
@@ -20,24 +24,24 @@ constexpr uint64_t kOfLibraries = CLONE_THREAD | CLONE_SETTLS | CLONE_CHILD_CLEA
 constexpr milliseconds kPatience{1};
 }  // namespace
 
-bool Worker::needs_no_stop(const Thread& caller, const Clone& c) const {
+bool CloneQueue::needs_no_stop(const Thread& caller, const Clone& c) const {
     auto& p = *caller.process;
     constexpr uint64_t seen = CLONE_PIDFD | CLONE_PTRACE | CLONE_UNTRACED;
     auto& gates = p.lane.gates;
     if (!gates.built.empty() && !gates.makers.contains(caller.at_stop.rip)) return false;          // might begin by a gate
     return (c.flags & kOfLibraries) == kOfLibraries && !(c.flags & seen) && c.blocks_all && !c.rewritten && !p.homing &&
-           !p.frozen && !has_next_program(p.pid);                 // the kernel lets nobody trace who executes a program
+           !p.frozen && !source_.has_next_program(p.pid);                 // the kernel lets nobody trace who executes a program
 }
 
 // The caller stands in front of the call.
-void Worker::make_without_stop(Thread& caller) {
+void CloneQueue::make_without_stop(Thread& caller) {
     if (!std::exchange(caller.clones_unseen, true))
-        tracee::request(PTRACE_SETOPTIONS, caller.tid, 0, tracee::kOptions & ~PTRACE_O_TRACECLONE);
+        tracee::request(PTRACE_SETOPTIONS, caller.tid, 0, tracee::kGuestOptions & ~PTRACE_O_TRACECLONE);
     tracee::request(PTRACE_CONT, caller.tid);
     auto until = steady_clock::now() + kPatience;
     for (;;) {
         sched_yield();                                            // they may need this CPU
-        if (tracee::seize(clone_->number)) break;
+        if (tracee::seize_guest(clone_->number)) break;
         int status;
         rusage usage;
         if (wait4(caller.tid.value, &status, __WALL | WNOHANG, &usage) == caller.tid.value)
@@ -52,9 +56,9 @@ void Worker::make_without_stop(Thread& caller) {
 }
 
 // Before it, in it, or behind it: or it has ended.
-void Worker::stopped_around_clone(Thread& caller, int status, const rusage& usage) {
+void CloneQueue::stopped_around_clone(Thread& caller, int status, const rusage& usage) {
     user_regs_struct regs;
-    if (tracee::seize(clone_->number)) {
+    if (tracee::seize_guest(clone_->number)) {
         thread_is_made(caller);
     } else if (WIFSTOPPED(status) && tracee::registers(caller.tid, regs)) {
         bool in_clone = regs.orig_rax == SYS_clone || regs.orig_rax == SYS_clone3;
@@ -67,16 +71,16 @@ void Worker::stopped_around_clone(Thread& caller, int status, const rusage& usag
             clone_over();
         }
     }
-    on_wait(caller.tid, status, usage);
+    stops_.on_wait(caller.tid, status, usage);
 }
 
-void Worker::thread_is_made(Thread& maker) {
+void CloneQueue::thread_is_made(Thread& maker) {
     auto c = *std::exchange(clone_, std::nullopt);
     OMX_DEBUG("{}: made thread {}, without a stop", maker.tid.value, c.number.value);
     auto& child = guests_.add_thread(*maker.process, c.number);
     child.mask = maker.mask, child.mask_at_home = maker.mask_at_home;
     child.made_by = maker.at_stop.rip;
-    catch_up(*maker.process);
+    signals_.catch_up(*maker.process);
     expect_next_thread(maker, c.flags);
     clone_over();
 }

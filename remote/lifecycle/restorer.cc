@@ -1,30 +1,44 @@
 // Taking in a process: its image, the contents of its files, a stub, the plan for it, and its start.
-#include "remote/base/debug.h"
-#include "remote/worker.h"
-#include "loader/procfs/proc_files.h"
-#include "loader/vector_state.h"
-#include <algorithm>
-#include <csignal>
+#include "remote/lifecycle/restorer.h"
+
 #include <elf.h>
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+
+#include <algorithm>
+#include <csignal>
+
+#include "loader/procfs/proc_files.h"
+#include "protocol/wire/reasons.h"
+#include "remote/base/debug.h"
+#include "remote/fastpath/fast_path.h"
+#include "remote/lifecycle/clone_queue.h"
+#include "remote/migration/migration_destination.h"
+#include "remote/migration/migration_source.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/process/guest_injector.h"
+#include "remote/process/worker_setup.h"
+#include "remote/session/home_session.h"
+#include "remote/signals/signal_masks.h"
+#include "remote/syscalls/syscall_forwarder.h"
+#include "remote/time/timekeeper.h"
 
 static_assert(omx::kMostRooms == OMX_MOST_ROOMS);
 
 namespace omx {
 
 // The program that this thread waits for has been executed at home. Its image comes next, into what the stub makes meanwhile.
-void Worker::begin_exec(Thread& t) {
+void Restorer::begin_exec(Thread& t) {
     auto restore = std::make_unique<Restore>();
     restore->pid = t.process->pid, restore->tid = t.tid, restore->serial = ++last_restore_;
     restore->is_exec = restore->begun = true;
-    stays_behind(*t.process);                            // it was to go home with its old program
+    source_.stays_behind(*t.process);                            // it was to go home with its old program
     restores_[restore->pid] = std::move(restore);
     exec_stub(t);
 }
 
-void Worker::on_image(const ImageFrame& frame) {
+void Restorer::on_image(const ImageFrame& frame) {
     OMX_DEBUG("{}: image of {} bytes, exec {}", frame.pid.value, frame.image.size(), frame.is_exec);
     auto begun = restores_.extract(frame.pid);
     if (begun && frame.is_exec && begun.mapped()->begun && begun.mapped()->body.empty()) {
@@ -32,7 +46,7 @@ void Worker::on_image(const ImageFrame& frame) {
         begun.mapped()->uses_names = frame.uses_names;
         return take_in(std::move(begun.mapped()));
     }
-    if (begun) return link_ended({fmt::format("home sent two images for {} at once", frame.pid.value), EPROTO});
+    if (begun) return session_.link_ended({fmt::format("home sent two images for {} at once", frame.pid.value), EPROTO});
     auto restore = std::make_unique<Restore>();
     auto& r = *restore;
     r.pid = frame.pid, r.tid = frame.tid, r.is_exec = frame.is_exec, r.uses_names = frame.uses_names, r.serial = ++last_restore_;
@@ -41,22 +55,22 @@ void Worker::on_image(const ImageFrame& frame) {
     if (r.is_exec ? !waits : is_here(r.pid)) {
         // A guest that was killed while its deputy exec'ed: its end has been or will be told.
         if (r.is_exec) return;
-        return link_ended({fmt::format("home sent a second image for {}", r.pid.value), EPROTO});
+        return session_.link_ended({fmt::format("home sent a second image for {}", r.pid.value), EPROTO});
     }
     if (r.is_exec) {
-        call_over(*t);
-        stays_behind(*t->process);                       // it was to go home with its old program
+        forwarder_.call_over(*t);
+        source_.stays_behind(*t->process);                       // it was to go home with its old program
     }
     r.body.assign(frame.image.begin(), frame.image.end());
     take_in(std::move(restore));
 }
 
-bool Worker::is_here(HomePid pid) {
+bool Restorer::is_here(HomePid pid) {
     auto p = guests_.process(pid);
     return p && !p->awaited;
 }
 
-void Worker::take_in(std::unique_ptr<Restore> restore) {
+void Restorer::take_in(std::unique_ptr<Restore> restore) {
     auto& r = *restore;
     if (auto p = guests_.process(r.pid)) {
         p->awaited = false;
@@ -67,8 +81,9 @@ void Worker::take_in(std::unique_ptr<Restore> restore) {
     if (!image) return image_failed(r.pid, image.error().what);
     if (image->threads[0].tid.value != image->pid.value || (image->threads.size() > 1 && !r.arrives))
         return image_failed(r.pid, "a new program has one thread");
-    if (auto fits = fit_vector_state(*image, setup_.xsave_components, own_xsave_bytes()); !fits)
-        return image_failed(r.pid, fits.error().what);
+    if (auto fits = setup_.cpu.convert_arriving(*image); !fits) return image_failed(r.pid, fits.error().what);
+    if (r.arrives && !setup_.tasks.allows(guests_.thread_count(), image->threads.size() - (guests_.process(r.pid) ? 1 : 0)))
+        return image_failed(r.pid, std::string(kTooManyProcesses));
     r.image = std::move(*image);
     r.files.resize(r.image.files.size());
     r.missing = r.files.size();
@@ -89,7 +104,7 @@ void Worker::take_in(std::unique_ptr<Restore> restore) {
 }
 
 // Those of its files that home has, too, and that change; the others are empty.
-std::vector<SharedFd> Worker::shared_files_of(const Image& image) const {
+std::vector<SharedFd> Restorer::shared_files_of(const Image& image) const {
     std::vector<SharedFd> files(image.files.size());
     for (auto& g : image.regions) {
         auto shared = g.file >= 0 ? shared_copies_.find(image.files[static_cast<size_t>(g.file)].handle) : nullptr;
@@ -100,7 +115,7 @@ std::vector<SharedFd> Worker::shared_files_of(const Image& image) const {
 }
 
 // Memory that its processes share is a file without a name: they have it where it was.
-Result<SharedFd> Worker::shared_memory(uint64_t bytes, bool writable) {
+Result<SharedFd> shared_memory(uint64_t bytes, bool writable) {
     UniqueFd memory(memfd_create(kSharedMemoryName, MFD_CLOEXEC));
     if (!memory || ftruncate(memory.get(), static_cast<off_t>(bytes)) < 0) return fail_errno("shared memory");
     if (!writable) memory.reset(open(fmt::format("/proc/self/fd/{}", memory.get()).c_str(), O_RDONLY | O_CLOEXEC));
@@ -110,14 +125,14 @@ Result<SharedFd> Worker::shared_memory(uint64_t bytes, bool writable) {
 
 // Big files that an arriving process has mapped, but its programs. They are watched, and the kernel watches only private
 // mappings of what nobody may write.
-void Worker::open_lazily(Restore& r) {
+void Restorer::open_lazily(Restore& r) {
     auto& image = r.image;
     r.lazy.resize(image.files.size());
     for (size_t i = 0; r.arrives && i < image.files.size(); i++) {
         auto maps = [&](auto& g) { return g.file == static_cast<int32_t>(i); };
         auto runs = [&](auto& g) { return maps(g) && (g.prot & PROT_EXEC); };
         if (image.files[i].device == 0 || shared_copies_.find(image.files[i].handle)) continue;
-        if (!may_be_lazy(image.files[i], std::ranges::any_of(image.regions, runs))) continue;
+        if (!mappings_.may_be_lazy(image.files[i], std::ranges::any_of(image.regions, runs))) continue;
         auto file = lazy_files_.open(image.files[i]);
         if (!file) continue;                                       // it is fetched as a whole
         r.lazy[i] = std::move(*file);
@@ -127,7 +142,7 @@ void Worker::open_lazily(Restore& r) {
 }
 
 // One for all who arrive with it; who came first may have had less of it mapped.
-Result<SharedFd> Worker::arriving_memory(const FileKey& key) {
+Result<SharedFd> Restorer::arriving_memory(const FileKey& key) {
     std::erase_if(arriving_memory_, [](auto& memory) { return memory.second.expired(); });
     auto& known = arriving_memory_[key.inode];
     auto memory = known.lock();
@@ -143,7 +158,7 @@ Result<SharedFd> Worker::arriving_memory(const FileKey& key) {
     return memory;
 }
 
-void Worker::file_arrived(HomePid pid, uint64_t serial, size_t index, Result<SharedFd> file) {
+void Restorer::file_arrived(HomePid pid, uint64_t serial, size_t index, Result<SharedFd> file) {
     auto it = restores_.find(pid);
     if (it == restores_.end() || it->second->serial != serial) return;
     auto& r = *it->second;
@@ -152,7 +167,7 @@ void Worker::file_arrived(HomePid pid, uint64_t serial, size_t index, Result<Sha
     if (--r.missing == 0) image_complete(r);
 }
 
-void Worker::image_complete(Restore& r) {
+void Restorer::image_complete(Restore& r) {
     r.complete = true;
     if (r.is_exec && !r.begun) {
         if (auto t = guests_.thread(r.tid)) return exec_stub(*t);
@@ -169,73 +184,91 @@ void Worker::image_complete(Restore& r) {
 
 // Only one new id may be chosen at a time in this pid namespace: not while the kernel makes a guest's clone. None before
 // home's clocks are known: a guest's CLOCK_MONOTONIC stays as it is set when the first is made.
-void Worker::start_waiting_stubs() {
-    while (clocks_.may_settle() && !stubs_waiting_.empty() && !(clone_ && clone_->running)) {
+void Restorer::start_waiting_stubs() {
+    while (clocks_.may_settle() && !stubs_waiting_.empty() && !clones_.kernel_is_cloning()) {
         auto pid = stubs_waiting_.front();
-        stubs_waiting_.pop_front();
         auto it = restores_.find(pid);
+        if (it != restores_.end() && !has_room_for_stub()) return;
+        stubs_waiting_.pop_front();
         if (it == restores_.end()) {
-            if (auto p = guests_.process(pid); p && p->arrival) make_threads(*p);
+            if (auto p = guests_.process(pid); p && p->arrival) destination_.make_threads(*p);
             continue;
         }
         if (auto started = start_stub(pid); !started) image_failed(pid, started.error().what);
     }
 }
 
+// Home has given up a new program's memory already. So beyond the limit of processes it is built all the same, one at a
+// time, and sent home.
+bool Restorer::has_room_for_stub() {
+    auto* last = guests_.process(surplus_);
+    bool is_passing = last && (last->stage != Process::Stage::running || last->landing || last->homing);
+    return !is_passing || setup_.tasks.allows(guests_.thread_count());
+}
+
+// Of a new program.
+void Restorer::send_home_if_unwelcome(Process& p, bool is_exec) {
+    if (!is_exec && p.pid == surplus_) return source_.on_come({p.pid, std::string(kTooManyProcesses)});
+    if (!p.folds_cpus && !setup_.scheduling->can_confine()) source_.on_come({p.pid, std::string(kNeedsRealCpuNumbers)});
+}
+
 // To make a process takes about as long as to take an image. If this fails, it will be tried, and told, with the image.
-void Worker::make_room_for(HomePid pid) {
-    if (restores_.contains(pid) || guests_.process(pid) || clone_) return;
+void Restorer::make_room_for(HomePid pid) {
+    if (restores_.contains(pid) || guests_.process(pid) || clones_.is_cloning() || !setup_.tasks.allows(guests_.thread_count())) return;
     if (auto started = start_stub(pid); !started) OMX_DEBUG("{}: no room yet: {}", pid.value, started.error().what);
     else guests_.process(pid)->awaited = true;
 }
 
-Status Worker::start_stub(HomePid pid) {
+Status Restorer::start_stub(HomePid pid) {
     if (pid.value <= 1) return fail("a process whose number is 1 can't leave its home");
     OMX_TRY(clocks_.settle());
-    auto birth = fork_stub(pid, setup_.ns_last_pid.get(), setup_.filter, setup_.listener_flags, setup_.lends_memory);
+    if (!setup_.tasks.allows(guests_.thread_count())) surplus_ = pid;
+    else if (surplus_ == pid) surplus_ = HomePid();
+    auto birth = fork_stub(pid, setup_.ns_last_pid.get(), setup_.filter, setup_.listener_flags, setup_.lends_memory, setup_.guest_nice != 0);
     if (!birth) return std::unexpected(birth.error());
     auto& p = guests_.add_process(pid);
     p.birth = std::move(*birth);
     p.memory.through(HomeTid(pid.value));
     if (!setup_.procmap_query) p.memory.never_query();
     guests_.add_thread(p, HomeTid(pid.value));
-    take_up_earlier_use(p);
+    timekeeper_.take_up_earlier_use(p);
     return {};
 }
 
 // With a process: it is killed, and home told when it is gone. Without: home is told now.
-void Worker::image_failed(HomePid pid, const std::string& why) {
+void Restorer::image_failed(HomePid pid, const std::string& why) {
     OMX_DEBUG("{}: image failed: {}", pid.value, why);
     restores_.erase(pid);
-    look_for_done();
+    mappings_.look_for_done();
     if (auto p = guests_.process(pid)) {
         p->image_error = why;
+        if (p->arrival) source_.cancel_exit_effects(*p);
         return kill_guest(*p);
     }
     link_.send(FrameType::image_done, 0, ImageDone{pid, why});
 }
 
 // The stub stopped before its exec, with the filter on: its listener can be taken now, and never later.
-void Worker::on_stub_exec_stop(Thread& t) {
+void Restorer::on_stub_exec_stop(Thread& t) {
     auto& p = *t.process;
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return;
     auto listener = take_listener(p.pid, regs, setup_.sync_wake_up);
     if (!listener) return image_failed(p.pid, listener.error().what);
     p.listener = std::move(*listener);
-    loop_.watch_readable(p.listener->fd(), [this, l = p.listener] { on_listener(*l); });
-    resume(t);
+    loop_.watch_readable(p.listener->fd(), [this, l = p.listener] { forwarder_.on_listener(*l); });
+    injector_.resume(t);
 }
 
 // Calls of a stub: it asks for its plan, makes its own calls natively, and says when all is in place.
-void Worker::on_stub_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+void Restorer::on_stub_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
     if (nr == kStubReady) return start_image(p, notification, args);
     if (nr != kStubWantsPlan) { p.listener->proceed(notification); return; }
     if (auto watch = static_cast<int64_t>(args[1]); setup_.precopy && setup_.write_tracking && watch >= 0)
         p.userfault = take_descriptor(t.tid, static_cast<int>(watch)).value_or(UniqueFd());
-    if (p.rooms && p.awaited && p.rooms->filler && !p.rooms->given) return give_rooms(p, notification);
-    if (p.rooms && p.rooms->decided) rooms_decided(p, args[0] == 0);
+    if (p.rooms && p.awaited && p.rooms->filler && !p.rooms->given) return destination_.give_rooms(p, notification);
+    if (p.rooms && p.rooms->decided) destination_.rooms_decided(p, args[0] == 0);
     auto it = restores_.find(p.pid);
     if (it == restores_.end() || !it->second->complete) p.wants_plan = notification;
     else hand_plan(p, notification);
@@ -245,19 +278,22 @@ namespace {
 bool reads_its_pages(const Restore& r) { return r.arrives && may_have_many_pages(r.image); }
 }  // namespace
 
-void Worker::hand_plan(Process& p, uint64_t notification) {
+void Restorer::hand_plan(Process& p, uint64_t notification) {
     p.wants_plan.reset();
     if (auto handed = hand_plan(p, *restores_.at(p.pid), notification); !handed) image_failed(p.pid, handed.error().what);
 }
 
-Status Worker::hand_plan(Process& p, Restore& r, uint64_t notification) {
+Status Restorer::hand_plan(Process& p, Restore& r, uint64_t notification) {
     std::vector<int> files;
     for (auto& f : r.files) files.push_back(f->get());
-    NodeFiles own{.island_code = -1, .island_news = island_news_.get(), .clocks = clocks_.pages()};
-    if (news_) own.island_code = island_code_.get();
+    NodeFiles own{.island_code = -1, .island_news = fast_path_.island_news(), .clocks = clocks_.pages(),
+                  .traps_cpuid = setup_.cpu.traps_cpuid()};
+    p.folds_cpus = setup_.numbering && !setup_.numbering->needs_real_numbers(r.image, files);
+    if (r.arrives && !p.folds_cpus && !setup_.scheduling->can_confine()) return fail(std::string(kNeedsRealCpuNumbers));
+    if (fast_path_.is_on()) own.island_code = fast_path_.island_code();
     // Who runs while its memory is half there (intake.cc) can't have an rseq area: the kernel would follow the pointer in it.
     auto& rseq = r.image.threads.front().rseq;
-    auto its = std::exchange(rseq, reads_its_pages(r) ? 0 : rseq);
+    auto its = std::exchange(rseq, reads_its_pages(r) || p.folds_cpus ? 0 : rseq);
     auto plan = plan_restore(r.image, files, own, r.in_place);
     rseq = its;
     if (!plan) return std::unexpected(plan.error());
@@ -288,7 +324,7 @@ std::array<uint32_t, 4> ids_of(View auxv) {
 }
 }  // namespace
 
-void Worker::start_image(Process& p, uint64_t notification, const CallArgs& args) {
+void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& args) {
     auto it = restores_.find(p.pid);
     if (it == restores_.end() || !it->second->plan)
         return image_failed(p.pid, "the stub was ready before it had a plan");
@@ -301,7 +337,11 @@ void Worker::start_image(Process& p, uint64_t notification, const CallArgs& args
     }
     apply_limits(p.pid, r.image.limits);
     auto& first = r.image.threads.front();
-    setup_.scheduling->apply(first.tid, first.scheduling);
+    setup_.scheduling->apply(first.tid, first.scheduling, p.folds_cpus);
+    bool is_exec = r.is_exec;
+    // Not sooner: until its exec the stub shares the worker's memory, and with that its oom_score_adj.
+    if (!is_exec) be_first_to_die(p.pid, r.arrives), priority_.lower_autogroup(p.pid);
+    p.frames_in_nodes_layout = 0;
     restoring_ends(p);
     p.birth.reset();
     p.stage = Process::Stage::running;
@@ -325,12 +365,20 @@ void Worker::start_image(Process& p, uint64_t notification, const CallArgs& args
     if (!r.arrives) p.ids = ids_of(r.image.auxv);
     if (r.uses_names) p.names_from.emplace();             // where it is, home says when it asks from there
     if (r.arrives) p.arrival = arrival_of(r);
-    if (reads_its_pages(r)) p.arrival->lacks_rseq = true, give_intake(p, notification);
+    if (reads_its_pages(r)) p.arrival->lacks_rseq = true, destination_.give_intake(p, notification);
     restores_.erase(it);
     OMX_DEBUG("{}: {}", p.pid.value, p.arrival ? "has room" : "runs");
     if (p.arrival) tracee::interrupt(t.tid);
     else link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
     p.listener->answer(notification, 0);
+    if (!p.arrival) send_home_if_unwelcome(p, is_exec);
+}
+
+// A process that is being built up here will map it.
+bool Restorer::is_to_be_mapped(uint64_t handle) {
+    return std::ranges::any_of(restores_, [&](auto& r) {
+        return std::ranges::find(r.second->image.files, handle, &FileKey::handle) != r.second->image.files.end();
+    });
 }
 
 }  // namespace omx

@@ -1,15 +1,16 @@
 // Who dies of a signal that leaves a core file does so at home: only there are its files' names, its limits, its
-// directory, and whoever collects cores. It comes home as every guest does (homing.cc), but alone: none of its code
+// directory, and whoever collects cores. It comes home as every guest does (migration_source.cc), but alone: none of its code
 // runs any more, so that of memory which it shares a copy will do.
+#include <csignal>
+
 #include "loader/os/task_status.h"
 #include "remote/base/debug.h"
-#include "remote/worker.h"
-#include <csignal>
+#include "remote/migration/migration_source.h"
 
 namespace omx {
 
 // At a delivery stop. Home sends a deadly signal only where a core may be left; for faults here it has told the limit.
-bool Worker::dies_at_home(Thread& t, const siginfo_t& info, bool from_home) {
+bool MigrationSource::dies_at_home(Thread& t, const siginfo_t& info, bool from_home) {
     auto& p = *t.process;
     int signal = info.si_signo;
     if (!leaves_core(signal) || !(from_home || p.core.allows()) || p.homing || p.killed) return false;

@@ -1,15 +1,17 @@
 // Much memory that arrives while its process stands still is read by that process itself, from a pipe (protocol/transport/page_intake.h).
-#include "loader/restore/restore.h"
-#include "protocol/transport/page_intake.h"
-#include "remote/process/filter.h"
-#include "remote/worker.h"
 #include <fcntl.h>
 #include <sys/syscall.h>
+
+#include "loader/restore/restore.h"
+#include "protocol/transport/page_intake.h"
+#include "remote/migration/migration_destination.h"
+#include "remote/process/filter.h"
+#include "remote/process/guest_injector.h"
 
 namespace omx {
 
 // While its stub waits in its last call. Without one its pages are copied.
-void Worker::give_intake(Process& p, uint64_t notification) {
+void MigrationDestination::give_intake(Process& p, uint64_t notification) {
     int ends[2];
     if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) < 0) return;
     UniqueFd reading(ends[0]), writing(ends[1]);
@@ -26,13 +28,13 @@ void Worker::give_intake(Process& p, uint64_t notification) {
 }
 
 // Its main thread. False: that has ended.
-bool Worker::have_arrival_call(Process& p, std::span<const ListedCall> calls) {
+bool MigrationDestination::have_arrival_call(Process& p, std::span<const ListedCall> calls) {
     auto leader = guests_.thread(HomeTid(p.pid.value));
     return leader && !p.killed && write_scratch(p, std::as_bytes(calls)) && make_calls(*leader, p.scratch, calls.size());
 }
 
-// Over this link. What it shares, and what is a big file's, is written elsewhere than to its address (Worker::fill).
-void Worker::take_in_pages_of(Link& link) {
+// Over this link. What it shares, and what is a big file's, is written elsewhere than to its address (ProcessMemory::fill).
+void MigrationDestination::take_in_pages_of(Link& link) {
     link.receive_in_place(FrameType::pages, PagesFrame::kHeadBytes, [this, &link](uint64_t, View head, size_t bytes) -> Link::Where {
         auto pages = PagesFrame::decode_head(head, bytes);
         auto p = pages ? guests_.process(pages->pid) : nullptr;
@@ -45,7 +47,7 @@ void Worker::take_in_pages_of(Link& link) {
 }
 
 // All has come. False: not all of it could be written.
-bool Worker::close_intake(Process& p) {
+bool MigrationDestination::close_intake(Process& p) {
     auto intake = std::move(p.arrival->intake);
     ListedCall closes{SYS_close, {kPlanFd, 0, 0, kOurOwnCall}};
     return !intake || (intake->is_whole() && have_arrival_call(p, {&closes, 1}));

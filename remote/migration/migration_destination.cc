@@ -7,38 +7,50 @@
 //   ready       home is told, and sends the contents of its memory.
 //   image_done  they are here, and so are its other threads: the main one has made them, with their numbers from home.
 //   go_on       its process at home is a deputy now. Until then it was whole there, and could have stayed.
-#include "remote/process/arrivals.h"
-#include "loader/tracing/next_stop.h"
-#include "loader/os/task_status.h"
-#include "loader/restore/restore.h"
-#include "loader/image/thread_state.h"
-#include "protocol/syscalls/judges.h"
-#include "remote/base/debug.h"
-#include "remote/base/node_log.h"
-#include "remote/worker.h"
-#include <algorithm>
+#include "remote/migration/migration_destination.h"
+
 #include <fcntl.h>
+#include <linux/futex.h>
 #include <sched.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <csignal>
+
+#include "loader/image/thread_state.h"
+#include "loader/os/task_status.h"
+#include "loader/restore/restore.h"
+#include "loader/tracing/next_stop.h"
+#include "protocol/base/kernel_abi.h"
+#include "protocol/syscalls/judges.h"
+#include "remote/base/debug.h"
+#include "remote/base/node_log.h"
+#include "remote/lifecycle/restorer.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/process/arrivals.h"
+#include "remote/process/guest_injector.h"
+#include "remote/process/worker_setup.h"
+#include "remote/session/home_session.h"
+#include "remote/signals/signal_delivery.h"
+#include "remote/signals/signal_masks.h"
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 
 using namespace std::chrono;
 
 void be_first_to_die(HomePid pid, bool is_first) {
-    std::array<char, 8> ours{};
-    std::string_view score = "1000";
-    if (!is_first) {
-        UniqueFd own(open("/proc/self/oom_score_adj", O_RDONLY | O_CLOEXEC));
-        score = read(own.get(), ours.data(), ours.size() - 1) > 0 ? ours.data() : "0";
-    }
+    std::string_view score = is_first ? "1000" : "900";
     UniqueFd its(open(fmt::format("/proc/{}/oom_score_adj", pid.value).c_str(), O_WRONLY | O_CLOEXEC));
     if (write(its.get(), score.data(), score.size()) < 0) { OMX_DEBUG("{}: its oom_score_adj can't be set", pid.value); }
 }
 
+static Status set_up_thread(GuestThread&, const ThreadState&);
+
 // What can't be fetched is asked for once more by its image, which says so then.
-void Worker::on_expect(const ExpectFrame& frame) {
+void MigrationDestination::on_expect(const ExpectFrame& frame) {
     if (!clocks_.may_settle()) return expected_early_.push_back(frame);
     auto missing = std::make_shared<size_t>(frame.files.size() + 2);
     auto one_more = [this, missing, pid = frame.pid] {
@@ -47,7 +59,7 @@ void Worker::on_expect(const ExpectFrame& frame) {
     };
     for (auto& file : frame.files) contents_.want(file, [one_more](auto) { one_more(); });
     one_more();
-    make_room_for(frame.pid);
+    restorer_.make_room_for(frame.pid);
     auto p = guests_.process(frame.pid);
     bool can_have_rooms = setup_.rooms && !frame.rooms.empty() && p && p->awaited && !p->rooms;
     if (!can_have_rooms) {
@@ -58,35 +70,43 @@ void Worker::on_expect(const ExpectFrame& frame) {
     if (p->wants_plan) give_rooms(*p, *std::exchange(p->wants_plan, std::nullopt));
 }
 
-void Worker::on_arrival(const ArrivalFrame& frame) {
+void MigrationDestination::take_early_expects() {
+    for (auto& early : std::exchange(expected_early_, {})) on_expect(early);
+}
+
+void MigrationDestination::forget_early_expect(HomePid pid) {
+    std::erase_if(expected_early_, [&](auto& early) { return early.pid == pid; });
+}
+
+void MigrationDestination::on_arrival(const ArrivalFrame& frame) {
     OMX_DEBUG("{}: arrives, image of {} bytes", frame.pid.value, frame.image.size());
-    if (restores_.contains(frame.pid) || is_here(frame.pid))
-        return link_ended({fmt::format("home sent {}, which is here", frame.pid.value), EPROTO});
+    if (restorer_.restore_of(frame.pid) || restorer_.is_here(frame.pid))
+        return session_.link_ended({fmt::format("home sent {}, which is here", frame.pid.value), EPROTO});
     auto restore = std::make_unique<Restore>();
-    restore->pid = frame.pid, restore->tid = HomeTid(frame.pid.value), restore->serial = ++last_restore_;
+    restore->pid = frame.pid, restore->tid = HomeTid(frame.pid.value), restore->serial = restorer_.new_serial();
     restore->arrives = true, restore->monotonic = frame.monotonic;
     restore->body.assign(frame.image.begin(), frame.image.end());
     restore->in_place = frame.in_place;
     if (!frame.in_place.empty() && !has_rooms_for(frame.pid, frame.in_place)) return refuse_awaited(frame.pid);
     for (auto& [key, grant] : frame.shared)
-        if (auto file = shared_copies_.take(key, grant); !file) return image_failed(frame.pid, file.error().what);
-    take_in(std::move(restore));
+        if (auto file = shared_copies_.take(key, grant); !file) return restorer_.image_failed(frame.pid, file.error().what);
+    restorer_.take_in(std::move(restore));
 }
 
-void Worker::on_pages(const PagesFrame& pages) {
+void MigrationDestination::on_pages(const PagesFrame& pages) {
     auto p = guests_.process(pages.pid);
     if (!p || p->killed || !p->arrival || p->landing) return;
     p->memory.through(HomeTid(p->pid.value));
     if (!pages.data.empty() && !fill(*p, pages.address, pages.data))
-        return image_failed(p->pid, fmt::format("its memory at {:x} can't be written", pages.address));
+        return restorer_.image_failed(p->pid, fmt::format("its memory at {:x} can't be written", pages.address));
     if (!pages.last) return;
-    if (!close_intake(*p)) return image_failed(p->pid, "its memory can't be written");
-    stubs_waiting_.push_back(p->pid);              // numbers are chosen for one clone at a time
-    start_waiting_stubs();
+    if (!close_intake(*p)) return restorer_.image_failed(p->pid, "its memory can't be written");
+    restorer_.queue_for_ids(p->pid);        // numbers are chosen for one clone at a time
+    restorer_.start_waiting_stubs();
 }
 
 // Some of it may be shared, or its own in a big file that it has mapped.
-bool Worker::fill(Process& p, uint64_t address, View data) {
+bool fill(GuestProcess& p, uint64_t address, View data) {
     auto own = [&](uint64_t at, View pages) { return p.memory.fill(GuestAddr(at), pages); };
     auto of_file = [&](const LazyRegion&, uint64_t at, View pages) { return p.space->put(at, pages); };
     return fill_parts(p.arrival->shared, address, data, write_shared, [&](uint64_t at, View rest) {
@@ -94,16 +114,19 @@ bool Worker::fill(Process& p, uint64_t address, View data) {
     });
 }
 
-void Worker::make_threads(Process& p) {
+void MigrationDestination::make_threads(Process& p) {
     auto& leader = *guests_.thread(HomeTid(p.pid.value));
     auto& threads = p.arrival->threads;
     if (p.arrival->lacks_rseq)
-        if (auto whole = set_up_thread(leader, threads.front()); !whole) return image_failed(p.pid, whole.error().what);
+        if (auto whole = set_up_thread(leader, threads.front()); !whole) return restorer_.image_failed(p.pid, whole.error().what);
     if (threads.size() > 1)
         if (auto made = make_threads(leader, std::span(threads).subspan(1)); !made)
-            return image_failed(p.pid, made.error().what);
-    if (!write_thread(leader.tid, threads.front())) return image_failed(p.pid, "its registers can't be set on this node");
+            return restorer_.image_failed(p.pid, made.error().what);
+    if (!write_thread(leader.tid, threads.front())) return restorer_.image_failed(p.pid, "its registers can't be set on this node");
+    for (auto& s : threads)
+        if (s.rseq && p.folds_cpus) keep_rseq_unregistered(*guests_.thread(s.tid), {s.rseq, s.rseq_size, s.rseq_signature});
     be_first_to_die(p.pid, false);
+    p.arrival->is_complete = true;
     OMX_DEBUG("{}: is here, with {} threads", p.pid.value, threads.size());
     link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
 }
@@ -122,29 +145,29 @@ bool run_to_held_call(HomeTid tid) {
 // There may be thousands, and each stop of a thread costs two switches of the CPU. So the main one stops once for each:
 // where its filter holds the clone. Behind it the landing code calls rt_sigreturn, which is held, too, and becomes the next
 // clone. That the new ones are traced CLONE_PTRACE says, without an event.
-Status Worker::make_threads(Thread& leader, std::span<const ThreadState> threads) {
+Status MigrationDestination::make_threads(Thread& leader, std::span<const ThreadState> threads) {
     auto gone = [] { return fail("its main thread has ended"); };
     user_regs_struct regs;
     if (!tracee::registers(leader.tid, regs) || !tracee::set_signal_mask(leader.tid, ~uint64_t{0})) return gone();
     regs.rip = leader.process->system_call, regs.rax = SYS_rt_sigreturn, regs.orig_rax = ~uint64_t{0};
     bool held = tracee::set_registers(leader.tid, regs) &&
-                tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kOptions & ~PTRACE_O_TRACECLONE) &&
+                tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kGuestOptions & ~PTRACE_O_TRACECLONE) &&
                 run_to_held_call(leader.tid);
     if (!held) return gone();
     for (auto& s : threads) OMX_TRY(make_thread(leader, s));
-    bool out = leave_call(leader) && tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kOptions);
+    bool out = leave_call(leader) && tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kGuestOptions);
     return out ? Status{} : gone();
 }
 
 // A thread's registers are to be set at a stop outside of any call.
-bool Worker::leave_call(Thread& t) {
+bool leave_call(GuestThread& t) {
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return false;
     regs.orig_rax = ~uint64_t{0};
     return tracee::set_registers(t.tid, regs) && tracee::interrupt(t.tid) && tracee::request(PTRACE_CONT, t.tid) && take_stop(t.tid);
 }
 
-Status Worker::make_thread(Thread& leader, const ThreadState& s) {
+Status MigrationDestination::make_thread(Thread& leader, const ThreadState& s) {
     constexpr uint64_t flags = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD | CLONE_SYSVSEM |
                                CLONE_SETTLS | CLONE_PTRACE;
     auto& p = *leader.process;
@@ -156,22 +179,22 @@ Status Worker::make_thread(Thread& leader, const ThreadState& s) {
     regs.rdi = flags | (s.clear_child_tid ? CLONE_CHILD_CLEARTID : 0);
     regs.rsi = regs.rdx = 0, regs.r10 = s.clear_child_tid, regs.r8 = s.regs.fs_base;
     made = made && tracee::set_registers(leader.tid, regs) && run_to_held_call(leader.tid) && take_stop(s.tid) &&
-           tracee::request(PTRACE_SETOPTIONS, s.tid, 0, tracee::kOptions);
+           tracee::request(PTRACE_SETOPTIONS, s.tid, 0, tracee::kGuestOptions);
     if (!made) return fail(fmt::format("this node can't make a thread with the number {}", s.tid.value));
     auto& t = guests_.add_thread(p, s.tid);
     t.mask = t.mask_at_home = s.blocked;
-    setup_.scheduling->apply(t.tid, s.scheduling);
+    setup_.scheduling->apply(t.tid, s.scheduling, p.folds_cpus);
     return set_up_thread(t, s);
 }
 
-bool Worker::write_scratch(Process& p, View data) {
+bool write_scratch(GuestProcess& p, View data) {
     auto& memory = p.arrival->written;             // to open it takes as long as the calls that it is for
     if (!memory) memory.reset(open(fmt::format("/proc/{}/mem", p.pid.value).c_str(), O_WRONLY | O_CLOEXEC));
     return pwrite(memory.get(), data.data(), data.size(), static_cast<off_t>(p.scratch)) == std::ssize(data);
 }
 
 // What only the thread itself can tell the kernel, then what a tracer can.
-Status Worker::set_up_thread(Thread& t, const ThreadState& s) {
+static Status set_up_thread(GuestThread& t, const ThreadState& s) {
     auto& p = *t.process;
     struct {
         stack_t stack{};
@@ -182,21 +205,21 @@ Status Worker::set_up_thread(Thread& t, const ThreadState& s) {
     data.stack.ss_flags = s.altstack_flags;
     if (s.altstack_size) data.calls[count++] = {SYS_sigaltstack, {p.scratch, 0}};
     if (s.robust_list) data.calls[count++] = {SYS_set_robust_list, {s.robust_list, s.robust_list_size}};
-    if (s.rseq) data.calls[count++] = {SYS_rseq, {s.rseq, s.rseq_size, 0, s.rseq_signature}};
+    if (s.rseq && !p.folds_cpus) data.calls[count++] = {SYS_rseq, {s.rseq, s.rseq_size, 0, s.rseq_signature | kOurOwnRseq}};
     bool fine = count == 0 || (write_scratch(p, std::as_bytes(std::span(&data, 1))) &&
                                make_calls(t, p.scratch + offsetof(decltype(data), calls), count) >= 0);
     if (!fine || !write_thread(t.tid, s)) return fail(fmt::format("thread {} can't be set up here", t.tid.value));
     return {};
 }
 
-void Worker::on_go_on(const KillFrame& frame) {
+void MigrationDestination::on_go_on(const KillFrame& frame) {
     auto p = guests_.process(frame.pid);
     if (!p || p->killed || !p->arrival) return;
     auto arrival = std::move(p->arrival);
     OMX_DEBUG("{}: goes on", p->pid.value);
     if (!setup_.owner.empty()) node_log(fmt::format("process {} of {} arrives", p->pid.value, setup_.owner));
-    look_at_shared();
-    take_up_cpu_timers(*p, arrival->cpu_timers);
+    mappings_.look_at_shared();
+    timekeeper_.take_up_cpu_timers(*p, arrival->cpu_timers);
     std::vector<Thread*> awake;
     for (auto& s : arrival->threads) {
         auto t = guests_.thread(s.tid);
@@ -205,14 +228,14 @@ void Worker::on_go_on(const KillFrame& frame) {
         t->more_signals = s.more_signals;
         awake.push_back(t);
     }
-    for (auto& signal : arrival->signals) on_signal(signal);       // they end a sleep, and come before anything else
+    for (auto& signal : arrival->signals) signals_.on_signal(signal);       // they end a sleep, and come before anything else
     for (auto t : awake)
-        if (!t->more_signals || t->has_signal_to_take() || !asks_for_next_signal(*t)) resume(*t);
+        if (!t->more_signals || t->has_signal_to_take() || !masks_.asks_for_next_signal(*t)) injector_.resume(*t);
 }
 
 // A signal that has come on its way, or comes before the call is made again here, would run its handler in front of that
 // and end nothing. Natively the thread would have been in its call: it is put back there.
-bool Worker::ends_what_it_met(const Thread& t, user_regs_struct& r, const siginfo_t& met) {
+bool ends_what_it_met(const GuestThread& t, user_regs_struct& r, const siginfo_t& met) {
     auto& at = t.made_again;
     bool there = at.interrupted && r.rip == at.rip && r.rax == at.nr && static_cast<int64_t>(r.orig_rax) < 0;
     if (!there || waits_for_child(static_cast<uint32_t>(at.nr), call_arguments(r), met)) return false;
@@ -221,7 +244,7 @@ bool Worker::ends_what_it_met(const Thread& t, user_regs_struct& r, const siginf
 }
 
 // Likewise where it is asked home before it has made the call again.
-void Worker::put_into_call(const Thread& t, user_regs_struct& r) {
+void put_into_call(const GuestThread& t, user_regs_struct& r) {
     siginfo_t none{};
     auto child = [&](auto& s) { return waits_for_child(static_cast<uint32_t>(t.made_again.nr), call_arguments(r), s.info); };
     bool returns = std::ranges::any_of(t.undelivered, child) || std::ranges::any_of(t.process->signals, child);
@@ -230,8 +253,8 @@ void Worker::put_into_call(const Thread& t, user_regs_struct& r) {
 
 // It stands in front of a relative sleep of which so much was left at that moment: in its place it sleeps until the
 // moment at which that ends, by a call whose arguments are put back at its end, as for every such wait
-// (timed_calls.cc).
-bool Worker::sleeps_on(Thread& t, const ThreadState& s, int64_t since) {
+// (timekeeper.cc).
+bool MigrationDestination::sleeps_on(Thread& t, const ThreadState& s, int64_t since) {
     if (!s.sleep_ns || !t.process->clocks) return false;
     auto until = since + static_cast<int64_t>(s.sleep_ns);
     auto lent = clocks_.lend({until / kSecondNs, until % kSecondNs});
@@ -239,8 +262,14 @@ bool Worker::sleeps_on(Thread& t, const ThreadState& s, int64_t since) {
     if (!lent) return false;
     t.at_stop = s.regs;
     t.at_stop.orig_rax = s.regs.rax;
-    regs.rax = SYS_clock_nanosleep, regs.rdi = CLOCK_MONOTONIC, regs.rsi = TIMER_ABSTIME;
-    regs.rdx = t.process->clocks + lent->offset(), regs.r10 = 0;
+    bool is_futex = regs.rax == SYS_futex;
+    if (is_futex) {
+        regs.rsi = (regs.rsi & FUTEX_PRIVATE_FLAG) | FUTEX_WAIT_BITSET;
+        regs.r10 = t.process->clocks + lent->offset(), regs.r9 = FUTEX_BITSET_MATCH_ANY;
+    } else {
+        regs.rax = SYS_clock_nanosleep, regs.rdi = CLOCK_MONOTONIC, regs.rsi = TIMER_ABSTIME;
+        regs.rdx = t.process->clocks + lent->offset(), regs.r10 = 0;
+    }
     if (!tracee::set_registers(t.tid, regs)) return false;
     for (std::optional<int> status = 0; *status >> 8 != (SIGTRAP | 0x80);)         // an interrupt may come first
         if (!tracee::request(PTRACE_SYSCALL, t.tid) || !(status = take_stop(t.tid))) return false;
@@ -250,16 +279,17 @@ bool Worker::sleeps_on(Thread& t, const ThreadState& s, int64_t since) {
                {r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9},
                steady_clock::now() + nanoseconds(until - clocks_.monotonic()),
                s.sleep_rest,
-               true};
-    resume(t, {PTRACE_SYSCALL, 0});
+               true,
+               is_futex};
+    injector_.resume(t, {PTRACE_SYSCALL, 0});
     return true;
 }
 
 // At the end of such a sleep, its arguments put back. Who goes home is told there what is left; a handler ends it; and
 // if it was nothing, it sleeps on. True: that has been seen to.
-bool Worker::sleep_broken_off(Thread& t, user_regs_struct& regs) {
-    bool broken_off = t.sleep && t.sleep->from_home && static_cast<int64_t>(regs.rax) == -abi::kErestartNoHand;
-    if (!broken_off) return false;
+bool MigrationDestination::sleep_broken_off(Thread& t, user_regs_struct& regs) {
+    if (!t.sleep || !t.sleep->from_home || call_arguments(regs) != t.sleep->args) return false;
+    if (static_cast<int64_t>(regs.rax) != -(t.sleep->is_futex ? abi::kErestartBlock : abi::kErestartNoHand)) return false;
     if (t.process->homing) {
         regs.rax = static_cast<uint64_t>(-int64_t{abi::kErestartBlock});
         return false;
@@ -276,6 +306,39 @@ bool Worker::sleep_broken_off(Thread& t, user_regs_struct& regs) {
     s.regs.rax = std::exchange(s.regs.orig_rax, ~uint64_t{0});
     s.regs.rip -= 2;
     return sleeps_on(t, s, clocks_.monotonic());
+}
+
+void MigrationDestination::take_way_in(UniqueFd socket, HomePid pid) {
+    auto p = guests_.process(pid);
+    if (!p || !p->awaited) return;
+    p->neighbour = std::make_unique<Neighbour>(std::move(socket), setup_.patience_s, loop_, [this, pid] { on_way_in(pid); });
+    take_in_pages_of(p->neighbour->link);
+    p->neighbour->link.send(FrameType::rejoined, 0, Rejoined{});
+}
+
+void MigrationDestination::on_way_in(HomePid pid) {
+    for (bool more = true; more;) {
+        auto p = guests_.process(pid);
+        if (!p || !p->neighbour) return;
+        auto& link = p->neighbour->link;
+        auto frame = link.receive();
+        if (frame && !*frame) return;
+        auto type = frame ? (*frame)->type : FrameType::refuse;
+        auto pages = frame && type != FrameType::ping ? PagesFrame::decode((*frame)->body) : fail("none");
+        if (type == FrameType::ping) link.send(FrameType::pong, 0, View());
+        else if (type == FrameType::pages_ahead && pages && pages->pid == pid) on_pages_ahead(*pages);
+        else if (type == FrameType::pages && pages && pages->pid == pid) on_pages(*pages);
+        else return way_in_ended(*p);
+        bool all = pages && type == FrameType::pages && pages->last;
+        if (p = guests_.process(pid); p && all) p->neighbour.reset();
+        more = p && p->neighbour && p->neighbour->link.has_buffered_frame();
+    }
+}
+
+void MigrationDestination::way_in_ended(Process& p) {
+    p.neighbour.reset();
+    p.awaited = false;                         // home is told
+    restorer_.image_failed(p.pid, "the connection from the node that it was on has ended");
 }
 
 }  // namespace omx

@@ -8,30 +8,48 @@
 //   capture   registers and the rest of each thread, the layout of memory, signals that wait.
 //   pages     in bulk, when home has mapped everything.
 //   kill      home has it all: what is left here ends unseen.
-#include "remote/process/homing.h"
-#include "loader/tracing/resumed_call.h"
-#include "loader/blobs.h"
-#include "loader/dump/guest_capture.h"
-#include "loader/vdso/leave_vdsos.h"
-#include "loader/tracing/next_stop.h"
-#include "loader/restore/restore.h"
-#include "loader/pages/send_pages.h"
-#include "loader/os/task_status.h"
-#include "loader/image/thread_state.h"
-#include "loader/os/vdso_symbols.h"
-#include "protocol/syscalls/judges.h"
-#include "protocol/wire/reasons.h"
-#include "remote/fastpath/call_sites.h"
-#include "remote/base/debug.h"
-#include "remote/base/node_log.h"
-#include "remote/worker.h"
-#include <algorithm>
-#include <csignal>
+#include "remote/migration/migration_source.h"
+
 #include <linux/prctl.h>
 #include <sched.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/wait.h>
+
+#include <algorithm>
+#include <csignal>
+
+#include "loader/blobs.h"
+#include "loader/dump/guest_capture.h"
+#include "loader/image/thread_state.h"
+#include "loader/os/task_status.h"
+#include "loader/os/vdso_symbols.h"
+#include "loader/pages/send_pages.h"
+#include "loader/restore/restore.h"
+#include "loader/tracing/next_stop.h"
+#include "loader/tracing/resumed_call.h"
+#include "loader/vdso/leave_vdsos.h"
+#include "protocol/syscalls/judges.h"
+#include "protocol/wire/reasons.h"
+#include "remote/base/debug.h"
+#include "remote/base/node_log.h"
+#include "remote/fastpath/call_sites.h"
+#include "remote/fastpath/fast_path.h"
+#include "remote/fs/read_ahead.h"
+#include "remote/lifecycle/clone_queue.h"
+#include "remote/lifecycle/restorer.h"
+#include "remote/migration/migration_destination.h"
+#include "remote/mm/guest_limits.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/process/guest_injector.h"
+#include "remote/process/homing.h"
+#include "remote/process/stop_signals.h"
+#include "remote/process/worker_setup.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/signals/signal_delivery.h"
+#include "remote/signals/signal_masks.h"
+#include "remote/syscalls/syscall_forwarder.h"
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 namespace {
@@ -58,8 +76,13 @@ std::vector<uint64_t> shared_memory_of(HomePid pid) {
 
 // ---- to rest ----
 
-void Worker::bring_home(Process& p, const std::string& reason, const std::string& call) {
-    if (p.homing && p.homing->reason == kMovesOn && !call.empty()) return turn_home(*p.homing, reason, call);
+static void leave_call_at_home(GuestThread&);
+static std::vector<AddressRange> not_missed(const GuestProcess&);
+static void put_sites_back(GuestProcess&);
+static ThreadState state_of(GuestThread&);
+
+void MigrationSource::bring_home(Process& p, const std::string& reason, const std::string& call) {
+    if (p.homing && asks_for_relay(p.homing->reason) && !call.empty()) return turn_home(*p.homing, reason, call);
     if (p.homing || p.killed || has_next_program(p.pid)) return;
     std::vector<HomePid> all{p.pid};
     // A parent in vfork can't come to rest before its child is gone; the child brings nobody along, nor is brought.
@@ -76,7 +99,7 @@ void Worker::bring_home(Process& p, const std::string& reason, const std::string
         }
     auto runs_elsewhere_too = [&](HomePid pid) { return shares_all_memory(*guests_.process(pid)); };
     bool others = std::ranges::any_of(all, runs_elsewhere_too);
-    if (reason == kMovesOn && (others || all.size() > 1)) {
+    if (asks_for_relay(reason) && (others || all.size() > 1)) {
         p.going_ahead.reset();
         return link_.send(FrameType::stays, 0, ImageDone{p.pid, "it shares memory with another process"});
     }
@@ -84,12 +107,12 @@ void Worker::bring_home(Process& p, const std::string& reason, const std::string
     for (auto pid : all) {
         auto& each = *guests_.process(pid);
         auto why = pid == p.pid ? reason : fmt::format("it shares memory with {}: {}", p.pid.value, reason);
-        if (each.homing && each.homing->step != Homing::Step::stopping) {              // it has left already
+        if (each.homing && each.homing->state.phase() != MigrationPhase::freezing) {              // it has left already
             // Or was to go to another node. It won't, as it has company, and comes home then: the others wait for it.
-            if (each.homing->reason == kMovesOn && !each.homing->then) each.homing->then.emplace(why, "");
+            if (asks_for_relay(each.homing->reason) && !each.homing->then) each.homing->then.emplace(why, "");
             continue;
         }
-        if (each.homing && each.homing->reason != kMovesOn) {
+        if (each.homing && !asks_for_relay(each.homing->reason)) {
             each.homing->with = all;
             continue;
         }
@@ -97,10 +120,10 @@ void Worker::bring_home(Process& p, const std::string& reason, const std::string
     }
 }
 
-void Worker::set_out(Process& p, Homing how) {
-    give_back_next_thread();
-    drop_ahead(p);
-    tell_the_rest();
+void MigrationSource::set_out(Process& p, Homing how) {
+    clones_.give_back_next_thread();
+    read_ahead_.drop_ahead(p);
+    one_way_.tell_the_rest();
     p.homing = std::make_unique<Homing>(std::move(how));
     auto threads = p.threads;
     for (pid_t tid : threads)
@@ -108,11 +131,11 @@ void Worker::set_out(Process& p, Homing how) {
 }
 
 // It has executed at home already: all that is left here is on its way into the stub, and must get there.
-bool Worker::has_next_program(HomePid pid) const { return restores_.contains(pid); }
+bool MigrationSource::has_next_program(HomePid pid) const { return restorer_.restore_of(pid) != nullptr; }
 
 // With another process that runs, or soon: several threads may have a vfork's child each. Its parent is another matter: it stands
 // still, and who wants to have both run (CLONE_VM alone) does so at home.
-bool Worker::shares_all_memory(const Process& p) {
+bool MigrationSource::shares_all_memory(const Process& p) {
     return std::ranges::any_of(guests_.processes(), [&](auto& other) {
         auto& o = *other.second;
         return &o != &p && !o.killed && o.space == p.space && o.lender != p.pid && p.lender != o.pid;
@@ -121,20 +144,20 @@ bool Worker::shares_all_memory(const Process& p) {
 
 // At home each would have a copy of its own. So who is asked to come stays until the others have ended or execute other
 // programs; who must, for a call that only home can make, can't go on.
-void Worker::wait_to_be_alone(Process& p, const std::string& reason, const std::string& call) {
+void MigrationSource::wait_to_be_alone(Process& p, const std::string& reason, const std::string& call) {
     p.going_ahead.reset();
     if (call.empty()) return wait_to_be_alone_.push_back({p.pid, reason});
     if (!p.lost) p.lost.emplace(reason + ", but it can't come home: another process runs in its memory", call);
     kill_guest(p);
 }
 
-void Worker::bring_who_is_alone() {
+void MigrationSource::bring_who_is_alone() {
     for (auto& frame : std::exchange(wait_to_be_alone_, {}))
         if (guests_.process(frame.pid)) on_come(frame);
 }
 
 // A main thread that has ended while others live never stops again, and its end is told with theirs only.
-bool Worker::forget_ended_leader(Thread& t) {
+bool MigrationSource::forget_ended_leader(Thread& t) {
     auto& p = *t.process;
     if (!t.exiting || t.call.id || t.tid.value != p.pid.value || guests_.living(p) == 0) return false;
     // Nothing tells of that moment either: its call has been let go on, and takes microseconds.
@@ -144,9 +167,9 @@ bool Worker::forget_ended_leader(Thread& t) {
 }
 
 // Home wants it, whatever it is doing.
-void Worker::on_come(const ComeFrame& frame) {
+void MigrationSource::on_come(const ComeFrame& frame) {
     auto p = guests_.process(frame.pid);
-    if (!p && clone_) early_comes_.push_back(frame);
+    if (!p && clones_.is_cloning()) signals_.keep_until_born(frame);
     if (!p || p->stage != Process::Stage::running) return;
     if (!p->landing) return begin_way_home(*p, frame.reason);
     p->landing->come = frame.reason;
@@ -155,7 +178,7 @@ void Worker::on_come(const ComeFrame& frame) {
 
 // Whoever has just been built up runs code of ours for a moment, which isn't a part of it. That is over at its first
 // call, or outside of it at a stop. True: this stop has been seen to, it is on its way a step further.
-bool Worker::is_landing(Thread& t, int status) {
+bool MigrationSource::is_landing(Thread& t, int status) {
     auto& p = *t.process;
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return false;
@@ -172,28 +195,29 @@ bool Worker::is_landing(Thread& t, int status) {
         return true;
     }
     has_landed(p);
-    if (stepped && !arrives) resume(t);
+    if (stepped && !arrives) injector_.resume(t);
     return stepped || arrives;
 }
 
-void Worker::has_landed(Process& p) {
+void MigrationSource::has_landed(Process& p) {
     auto landed = *std::exchange(p.landing, std::nullopt);
     if (p.arrival) be_first_to_die(p.pid, true);
-    if (p.arrival && !p.arrival->lazy.empty()) return watch_arrivals_files(p);
+    if (p.arrival && !p.arrival->lazy.empty()) return mappings_.watch_arrivals_files(p);
     if (p.arrival) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, {}});
     if (landed.come) bring_home(p, *landed.come, "");
 }
 
-void Worker::stop_for_home(Thread& t) {
+void MigrationSource::stop_for_home(Thread& t) {
+    note_futex_wait(t);
     auto held = std::exchange(t.held, std::nullopt);                               // its process is frozen
     if (held && !t.lent_moment) return rest(t, *held);
     tracee::interrupt(t.tid);
-    // At the beginning of a wait, with arguments of ours. They are put back at its end, which comes at once (timed_calls.cc).
+    // At the beginning of a wait, with arguments of ours. They are put back at its end, which comes at once (timekeeper.cc).
     if (held) tracee::request(held->request, t.tid);
     leave_call_at_home(t);
 }
 
-void Worker::leave_call_at_home(Thread& t) {
+static void leave_call_at_home(GuestThread& t) {
     auto& call = t.call;
     if (!call.id || !call.notification || call.both || t.transfer || has_two_halves(call.nr, call.args)) return;
     t.left_at_home = true;
@@ -202,25 +226,25 @@ void Worker::leave_call_at_home(Thread& t) {
 
 // Of a call that its thread makes on its way home. It could begin anew there, but for a program that waits it has begun: the alarm
 // that it has set must not ring in front of it, while memory travels, and leave it waiting.
-bool Worker::goes_ahead_home(const Thread& t, uint32_t nr, const CallArgs& args) const {
+bool goes_ahead_home(const GuestThread& t, uint32_t nr, const CallArgs& args) {
     auto& h = *t.process->homing;
-    return h.step == Homing::Step::stopping && !h.dies_of && may_block(nr, args) && place_of(nr, args).place == Place::forward;
+    return h.state.phase() == MigrationPhase::freezing && !h.dies_of && may_block(nr, args) && place_of(nr, args).place == Place::forward;
 }
 
-void Worker::begin_on_the_way(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+void MigrationSource::begin_on_the_way(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     if (signal_comes_first(t, {.notification = notification, .nr = nr, .args = args})) {
         t.process->listener->answer(notification, -abi::kErestartNoIntr);
         return;
     }
-    if (begins_long_transfer(t, {.notification = notification, .nr = nr, .args = args})) return;
-    tell_mask(t);
-    if (forward(t, notification, nr, args)) leave_call_at_home(t);
+    if (forwarder_.begins_long_transfer(t, {.notification = notification, .nr = nr, .args = args})) return;
+    masks_.tell_mask(t);
+    if (forwarder_.forward(t, notification, nr, args)) leave_call_at_home(t);
 }
 
 // A process that a guest on its way home has just made: it shares what its parent shares.
-void Worker::join_homing(Process& parent, Process& child) {
+void MigrationSource::join_homing(Process& parent, Process& child) {
     if (!parent.homing || parent.homing->dies_of || child.lender.value || shared_memory_of(child.pid).empty()) return;
-    if (parent.homing->reason == kMovesOn) return;                 // home knows of the child, and has its parent stay
+    if (asks_for_relay(parent.homing->reason)) return;                 // home knows of the child, and has its parent stay
     auto all = parent.homing->with;
     all.push_back(child.pid);
     child.homing = std::make_unique<Homing>();
@@ -231,8 +255,8 @@ void Worker::join_homing(Process& parent, Process& child) {
 
 // Instead of going on from a stop. A signal that was to be delivered goes home with it. Whose call has left over a lane has
 // to hear its answer first: the island asks for the worker then. Of what home has made its half, ours is made first.
-void Worker::rest(Thread& t, Resume how) {
-    if (has_to_clone(t) || (t.process->lane.has_island && leave_island(t) == IslandMove::wait)) {
+void MigrationSource::rest(Thread& t, Resume how) {
+    if (clones_.has_to_clone(t) || (t.process->lane.has_island && leave_island(t) == IslandMove::wait)) {
         tracee::request(PTRACE_CONT, t.tid);
         return;
     }
@@ -254,13 +278,13 @@ void Worker::rest(Thread& t, Resume how) {
 
 // Within a call, at its clone event say, its registers don't have the result yet, and what is put there is overwritten. So
 // nobody is to stand still there.
-void Worker::rest_behind_call(Thread& t) {
+void rest_behind_call(GuestThread& t) {
     tracee::interrupt(t.tid);
     tracee::request(PTRACE_CONT, t.tid);
 }
 
 // Of a guest that has ended, or that executes another program: those who were to come with it don't wait for it.
-void Worker::stays_behind(Process& p, bool comes_later) {
+void MigrationSource::stays_behind(Process& p, bool comes_later) {
     auto homing = std::move(p.homing);
     if (!homing) return;
     for (pid_t tid : p.threads)
@@ -273,7 +297,7 @@ void Worker::stays_behind(Process& p, bool comes_later) {
         shared_sent_.clear();
 }
 
-void Worker::ask_to_leave(Process& p) {
+void MigrationSource::ask_to_leave(Process& p) {
     auto at_rest = [&](HomePid pid) {
         auto each = guests_.process(pid);
         if (each && !each->killed && each->homing && each->homing->then && pid != p.pid) return false;    // see bring_home
@@ -282,38 +306,38 @@ void Worker::ask_to_leave(Process& p) {
     };
     auto with = p.homing->with;
     if (!std::ranges::all_of(with, at_rest)) return;
-    tell_shared();
-    look_for_done();                                           // at home nothing may be left of what it has unmapped
+    mappings_.tell_shared();
+    mappings_.look_for_done();                                           // at home nothing may be left of what it has unmapped
     for (auto pid : with) {
         auto each = guests_.process(pid);
-        if (!each || each->killed || !each->homing || each->homing->step != Homing::Step::stopping) continue;
+        if (!each || each->killed || !each->homing || each->homing->state.phase() != MigrationPhase::freezing) continue;
         auto& h = *each->homing;
-        h.step = Homing::Step::asked;
-        link_.send(FrameType::leave, 0, LeaveFrame{pid, h.reason, h.call, h.dies_of ? h.dies_of->tid : HomeTid()});
+        h.state.advance(MigrationPhase::dumping);
+        link_.send(FrameType::leave, 0, LeaveFrame{pid, h.reason, h.call, h.dies_of ? h.dies_of->tid : HomeTid(), anonymous_bytes(*each)});
         if (!setup_.owner.empty()) node_log(fmt::format("process {} of {} leaves: {}", pid.value, setup_.owner, h.reason));
     }
 }
 
 // Home's answer to a call that its thread has left already. What follows from it here does so for who stays, too (stays.cc): a
 // descriptor number whose file has been closed, say, has another one's content next.
-void Worker::answer_at_rest(Thread& t, const GuestCall& call, const ReplyHead& head) {
-    call_over(t);
-    if (head.result >= 0 && !head.restart) after_call(t, call, head.result);
+void MigrationSource::answer_at_rest(Thread& t, const GuestCall& call, const ReplyHead& head) {
+    forwarder_.call_over(t);
+    if (head.result >= 0 && !head.restart) forwarder_.after_call(t, call, head.result);
     t.answered = head;
 }
 
 // ---- its image ----
 
-void Worker::on_let_come(const KillFrame& frame) {
+void MigrationSource::on_let_come(const KillFrame& frame) {
     auto p = guests_.process(frame.pid);
-    if (!p || p->killed || !p->homing || p->homing->step != Homing::Step::asked) return;
-    p->homing->step = Homing::Step::captured;
+    if (!p || p->killed || !p->homing || p->homing->state.phase() != MigrationPhase::dumping) return;
+    p->homing->state.advance(MigrationPhase::mapping);
     if (auto sent = send_home(*p); !sent) cannot_go_home(*p, sent.error().what);
 }
 
 // Who was only asked to, and alone, goes on here when home has agreed (stays.cc). Else it can be neither here nor there: it ends,
 // with the reason. Who was to die dies here.
-void Worker::cannot_go_home(Process& p, std::string_view why) {
+void MigrationSource::cannot_go_home(Process& p, std::string_view why) {
     OMX_DEBUG("{}: can't go home: {}", p.pid.value, why);
     auto& h = *p.homing;
     if (!h.dies_of && h.call.empty() && h.with.size() == 1)
@@ -324,19 +348,20 @@ void Worker::cannot_go_home(Process& p, std::string_view why) {
     kill_guest(p);
 }
 
-Status Worker::send_home(Process& p) {
+Status MigrationSource::send_home(Process& p) {
     HomeTid through(*p.threads.begin());
+    if (p.frames_in_nodes_layout && !p.homing->dies_of) return fail("a signal handler has interrupted it while it used registers that only this node has");
     forget_files(p);
-    tell_read_file(p);
-    tell_the_rest();
-    close_island(p);
+    fast_path_.tell_read_file(p);
+    one_way_.tell_the_rest();
+    fast_path_.close_island(p);
     put_sites_back(p);
     p.homing->monotonic = clocks_.monotonic(), p.homing->since = std::chrono::steady_clock::now();
     std::vector<HomeTid> threads(p.threads.begin(), p.threads.end());
     auto& last = p.homing->dies_of;
     if (last && is_fault(last->info)) std::erase(threads, last->tid);        // it gets no further
     OMX_TRY(step_out_of_vdsos(threads, p.vdsos));
-    auto capture = capture_guest(p.pid, through, [this](FileId id) { return file_of(id); }, not_missed(p),
+    auto capture = capture_guest(p.pid, through, [this](FileId id) { return mappings_.file_of(id); }, not_missed(p),
                                  p.homing->dies_of ? Sharing::ends : Sharing::goes_on);
     if (!capture) return std::unexpected(capture.error());
     auto& image = capture->image;
@@ -351,10 +376,11 @@ Status Worker::send_home(Process& p) {
     image.borrows = guests_.process(p.lender) != nullptr;
     image.handled = TaskStatus(through).mask("SigCgt");
     collect_pending(p, image);
-    collect_cpu_timers(p, image);
+    timekeeper_.collect_cpu_timers(p, image);
     auto locked = [](auto& g) { return g.traits & trait::locked; };     // munlockall, of which nobody tells, ends it
     if (std::ranges::any_of(image.regions, locked)) image.locks_future = p.locks_future;
     OMX_TRY(ask_the_kernel(p, *capture));
+    OMX_TRY(setup_.cpu.convert_leaving(image, !asks_for_relay(p.homing->reason)));
     std::vector<AddressRange> in_place;
     p.homing->ahead = std::move(p.going_ahead);        // which watches it until all has gone
     if (auto& ahead = p.homing->ahead; ahead && ahead->all_gone && ahead->reason == p.homing->reason) {
@@ -366,13 +392,13 @@ Status Worker::send_home(Process& p) {
     p.homing->files = image.files;
     Bytes body = encode_frame(image);
     if (body.size() > kMaxFrameBytes / 2) return fail("its memory has too many pieces");
-    if (p.homing->reason == kMovesOn) tell_use(p);
+    timekeeper_.tell_use(p);
     link_.send(FrameType::homecoming, 0, HomecomingFrame{p.pid, p.homing->monotonic, std::move(in_place), View(body)});
     return {};
 }
 
 // What we have mapped in it and nothing of it leads to any more. (Our vDSO goes along: the program has pointers to it.)
-std::vector<AddressRange> Worker::not_missed(const Process& p) {
+static std::vector<AddressRange> not_missed(const GuestProcess& p) {
     auto leads_to = [&](const AddressRange& r, uint64_t at) { return r.start <= at && at < r.end; };
     std::vector<AddressRange> ranges;
     for (auto& r : p.ours)
@@ -383,7 +409,7 @@ std::vector<AddressRange> Worker::not_missed(const Process& p) {
 }
 
 // What was rewritten becomes what it was: a frame on the guest's stack may still lead into the island, new calls don't.
-void Worker::put_sites_back(Process& p) {
+static void put_sites_back(GuestProcess& p) {
     auto& sites = p.lane.sites;
     p.memory.through(HomeTid(*p.threads.begin()));
     for (unsigned i = 0; i < sites.size(); i++) {
@@ -407,14 +433,14 @@ void Worker::put_sites_back(Process& p) {
 }
 
 // Of a call that home has answered when its thread had left it.
-void Worker::take_answer(const Thread& t, user_regs_struct& regs) {
+void take_answer(const GuestThread& t, user_regs_struct& regs) {
     if (!t.answered) return;
     regs.rax = static_cast<uint64_t>(t.answered->restart ? -int64_t{t.answered->restart} : t.answered->result);
     if (!t.answered->restart) regs.orig_rax = ~uint64_t{0};
 }
 
 // It has been made to begin anew. But a signal that waits may be all that it would have waited for.
-void Worker::end_what_never_began(Thread& t, user_regs_struct& regs) {
+void end_what_never_began(GuestThread& t, user_regs_struct& regs) {
     bool in_call = static_cast<int64_t>(regs.orig_rax) >= 0;
     if (!in_call || static_cast<int64_t>(regs.rax) != -abi::kErestartNoIntr) return;
     int how = restart_of_not_begun(t, static_cast<uint32_t>(regs.orig_rax), call_arguments(regs));
@@ -422,7 +448,7 @@ void Worker::end_what_never_began(Thread& t, user_regs_struct& regs) {
 }
 
 // Registers and all that the kernel tells of a stopped thread.
-ThreadState Worker::state_of(Thread& t) {
+static ThreadState state_of(GuestThread& t) {
     auto s = read_thread(t.tid);
     s.call = t.left_at_home ? t.call.id : 0;
     s.more_signals = t.more_signals;
@@ -440,13 +466,15 @@ ThreadState Worker::state_of(Thread& t) {
     t.process->memory.through(t.tid);
     if (s.regs.orig_rax == SYS_restart_syscall && resumed_call(s.regs, t.process->memory) == SYS_futex) s.regs.orig_rax = SYS_futex;
     abort_restartable_sequence(s, t.process->memory);
+    if (auto& area = t.unregistered_rseq; area.address) s.rseq = area.address, s.rseq_size = area.size, s.rseq_signature = area.signature;
     return s;
 }
 
 // Signals that were sent here and that no thread has taken.
-void Worker::collect_pending(Process& p, Image& image) {
+void MigrationSource::collect_pending(Process& p, Image& image) {
     if (p.homing->dies_of) return image.pending.push_back(*p.homing->dies_of);
     auto add = [&](HomeTid of, siginfo_t info) {
+        if (is_for_node_only(p, info)) return;
         if (real_siginfo(p, of, info) == SignalSource::home) p.homing->signals.push_back({of, info});
         image.pending.push_back({of, info});
     };
@@ -461,7 +489,7 @@ void Worker::collect_pending(Process& p, Image& image) {
 }
 
 // What only the process itself can ask: where its heap ends, each thread's alternate stack and exit word.
-Status Worker::ask_the_kernel(Process& p, GuestCapture& capture) {
+Status MigrationSource::ask_the_kernel(Process& p, GuestCapture& capture) {
     auto& image = capture.image;
     if (!p.system_call || !capture.scratch) return fail("it has no memory that could be written to");
     uint64_t instruction = p.system_call, scratch = capture.scratch;
@@ -498,9 +526,9 @@ Status Worker::ask_the_kernel(Process& p, GuestCapture& capture) {
 
 // By the child of a vfork that has gone home, into the memory that its parent will go on with here; or by calls that were over
 // while it was on its way here.
-void Worker::on_written(const PagesFrame& pages) {
+void MigrationSource::on_written(const PagesFrame& pages) {
     auto p = guests_.process(pages.pid);
-    bool stands = p && (p->arrival || (p->homing && p->homing->step == Homing::Step::sent));
+    bool stands = p && (p->arrival || (p->homing && p->homing->state.phase() == MigrationPhase::transferred));
     if (!stands || p->killed) return;
     p->memory.through(HomeTid(*p->threads.begin()));
     if (!p->memory.write_forced(GuestAddr(pages.address), pages.data))
@@ -510,9 +538,9 @@ void Worker::on_written(const PagesFrame& pages) {
 // ---- its pages ----
 
 // Of files that home can't map, everything travels.
-void Worker::on_ready(const ReadyFrame& ready) {
+void MigrationSource::on_ready(const ReadyFrame& ready) {
     auto p = guests_.process(ready.pid);
-    if (!p || p->killed || !p->homing || p->homing->step != Homing::Step::captured) return;
+    if (!p || p->killed || !p->homing || p->homing->state.phase() != MigrationPhase::mapping) return;
     auto& h = *p->homing;
     for (auto& g : h.regions) {
         bool whole = g.file >= 0 && std::ranges::find(ready.whole, static_cast<uint32_t>(g.file)) != ready.whole.end();
@@ -524,29 +552,29 @@ void Worker::on_ready(const ReadyFrame& ready) {
         h.own.push_back({g.start, g.end, true});
     }
     // One of them may run, and write to what they share at home, before the others' turn comes. Who goes elsewhere goes alone.
-    if (h.reason != kMovesOn) leave_out_sent(h.own, h.regions, h.files, shared_sent_);
+    if (!asks_for_relay(h.reason)) leave_out_sent(h.own, h.regions, h.files, shared_sent_);
     if (h.home) h.home->compare_held(h.own);
     auto pages = PageSource::open(HomeTid(*p->threads.begin()), std::move(h.own));
     if (!pages) return cannot_go_home(*p, pages.error().what);
     h.pages = std::move(*pages);
-    h.step = Homing::Step::sending;
+    h.state.advance(MigrationPhase::transferring);
     sending_.push_back(p->pid);
     send_pages();
 }
 
-void Worker::has_sent_all(Process& p) {
+void MigrationSource::has_sent_all(Process& p) {
     auto& h = *p.homing;
-    h.step = Homing::Step::sent;
+    h.state.advance(MigrationPhase::transferred);
     if (h.ahead && h.ahead->watch) keeper_.pages.keep(p.pid, h.ahead->watch->take_kept());
 }
 
 // In every turn of the loop some, unless the link is full. One after the other: what they share comes with the first, and
 // the others go on at home as soon as their own is there.
-void Worker::send_pages() {
+void MigrationSource::send_pages() {
     while (!sending_.empty()) {
         auto pid = sending_.front();
         auto p = guests_.process(pid);
-        if (p && p->homing && !p->killed && p->homing->step == Homing::Step::sending) {
+        if (p && p->homing && !p->killed && p->homing->state.phase() == MigrationPhase::transferring) {
             auto& way = way_of_pages(*p);
             if (way.queued_bytes() >= kQueueBytes) return;
             auto sent = send_some(*p->homing->pages, pid, way, FrameType::pages, [&] { tell_what_passed(*p); });
@@ -556,6 +584,11 @@ void Worker::send_pages() {
         }
         std::erase(sending_, pid);
     }
+}
+
+bool MigrationSource::can_send_pages() {
+    auto next = sending_.empty() ? nullptr : guests_.process(sending_.front());
+    return next && way_of_pages(*next).queued_bytes() == 0;
 }
 
 }  // namespace omx

@@ -2,19 +2,18 @@
 // but its memory takes the straight way, over a connection between the two nodes. Where there can't be one, it goes by home.
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
-#include "remote/worker.h"
+#include "remote/migration/migration_source.h"
+#include "remote/process/worker_setup.h"
 
 namespace omx {
 
-// ---- where it is ----
-
-void Worker::on_neighbour(const NeighbourFrame& frame) {
+void MigrationSource::on_neighbour(const NeighbourFrame& frame) {
     bool asked = setup_.has_daemon && guests_.process(frame.pid) && ask_for_neighbour(setup_.side_door.get(), frame);
     if (!asked) link_.send(FrameType::neighboured, 0, ExpectedFrame{frame.pid, false});
 }
 
 // Invalid: there is no way.
-void Worker::take_way_out(UniqueFd socket, HomePid pid) {
+void MigrationSource::take_way_out(UniqueFd socket, HomePid pid) {
     auto p = guests_.process(pid);
     if (p) p->neighbour.reset();
     if (p && socket)
@@ -22,13 +21,13 @@ void Worker::take_way_out(UniqueFd socket, HomePid pid) {
     link_.send(FrameType::neighboured, 0, ExpectedFrame{pid, p && p->neighbour});
 }
 
-Link& Worker::way_of_pages(const Process& p) {
+Link& MigrationSource::way_of_pages(const Process& p) {
     auto reason = p.homing ? &p.homing->reason : p.going_ahead ? &p.going_ahead->reason : nullptr;
-    return p.neighbour && reason && *reason == kMovesOn ? p.neighbour->link : link_;
+    return p.neighbour && reason && asks_for_relay(*reason) ? p.neighbour->link : link_;
 }
 
 // For people who watch it go. Not unless it is so much more than the last time.
-void Worker::tell_what_passed(const Process& p, uint64_t least) {
+void MigrationSource::tell_what_passed(const Process& p, uint64_t least) {
     auto& way = way_of_pages(p);
     if (&way == &link_) return;
     auto bytes = way.counters().bytes_out + way.queued_bytes();
@@ -38,7 +37,7 @@ void Worker::tell_what_passed(const Process& p, uint64_t least) {
 }
 
 // All that was sent ahead has left. Only when the next node has it can its image say so, which goes by home.
-void Worker::stop_when_all_is_there(Process& p) {
+void MigrationSource::stop_when_all_is_there(Process& p) {
     p.going_ahead->all_gone = true, p.going_ahead->waits_for_pages = false;
     auto& way = way_of_pages(p);
     if (&way == &link_) return stop_behind_its_memory(p);
@@ -47,11 +46,11 @@ void Worker::stop_when_all_is_there(Process& p) {
 }
 
 // It has all that has gone ahead. Or the way has ended: it says so to home, which has the guest go on here as soon as it has left.
-void Worker::on_way_out(HomePid pid) {
+void MigrationSource::on_way_out(HomePid pid) {
     auto& p = *guests_.process(pid);
     auto frame = p.neighbour->link.receive();
     if (frame && !*frame) return;
-    bool waits = p.going_ahead && p.going_ahead->reason == kMovesOn && !p.homing;
+    bool waits = p.going_ahead && asks_for_relay(p.going_ahead->reason) && !p.homing;
     if (!frame || (*frame)->type != FrameType::pong) {
         OMX_DEBUG("{}: the way to the next node has ended", pid.value);
         if (waits) p.going_ahead->all_gone = false;
@@ -61,44 +60,9 @@ void Worker::on_way_out(HomePid pid) {
 }
 
 // On its way to another node, it must go home. Home has been told of the former already if it stands still, and has it stay first.
-void Worker::turn_home(Homing& h, const std::string& reason, const std::string& call) {
-    if (h.step == Homing::Step::stopping) h.reason = reason, h.call = call;
+void turn_home(Homing& h, const std::string& reason, const std::string& call) {
+    if (h.state.phase() == MigrationPhase::freezing) h.reason = reason, h.call = call;
     else h.then = {reason, call};
-}
-
-// ---- where it goes ----
-
-void Worker::take_way_in(UniqueFd socket, HomePid pid) {
-    auto p = guests_.process(pid);
-    if (!p || !p->awaited) return;
-    p->neighbour = std::make_unique<Neighbour>(std::move(socket), setup_.patience_s, loop_, [this, pid] { on_way_in(pid); });
-    take_in_pages_of(p->neighbour->link);
-    p->neighbour->link.send(FrameType::rejoined, 0, Rejoined{});
-}
-
-void Worker::on_way_in(HomePid pid) {
-    for (bool more = true; more;) {
-        auto p = guests_.process(pid);
-        if (!p || !p->neighbour) return;
-        auto& link = p->neighbour->link;
-        auto frame = link.receive();
-        if (frame && !*frame) return;
-        auto type = frame ? (*frame)->type : FrameType::refuse;
-        auto pages = frame && type != FrameType::ping ? PagesFrame::decode((*frame)->body) : fail("none");
-        if (type == FrameType::ping) link.send(FrameType::pong, 0, View());
-        else if (type == FrameType::pages_ahead && pages && pages->pid == pid) on_pages_ahead(*pages);
-        else if (type == FrameType::pages && pages && pages->pid == pid) on_pages(*pages);
-        else return way_in_ended(*p);
-        bool all = pages && type == FrameType::pages && pages->last;
-        if (p = guests_.process(pid); p && all) p->neighbour.reset();
-        more = p && p->neighbour && p->neighbour->link.has_buffered_frame();
-    }
-}
-
-void Worker::way_in_ended(Process& p) {
-    p.neighbour.reset();
-    p.awaited = false;                         // home is told
-    image_failed(p.pid, "the connection from the node that it was on has ended");
 }
 
 }  // namespace omx

@@ -3,22 +3,27 @@
 // Who is asked to come asks the other side to have room for it. What watches its memory the stub has made before it became that
 // process (loader/stub/stub.c); where it hasn't, as in a child that has executed nothing, one of its threads does now. Nobody waits
 // for a thread that is in a call: its memory is compared then.
-#include "loader/image/thread_state.h"
-#include "protocol/wire/reasons.h"
-#include "remote/base/debug.h"
-#include "remote/process/island_state.h"
-#include "remote/worker.h"
-#include <algorithm>
 #include <fcntl.h>
 #include <linux/userfaultfd.h>
 #include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/image/thread_state.h"
+#include "protocol/wire/reasons.h"
+#include "remote/base/debug.h"
+#include "remote/migration/migration_destination.h"
+#include "remote/migration/migration_source.h"
+#include "remote/process/guest_injector.h"
+#include "remote/process/island_state.h"
+#include "remote/process/worker_setup.h"
 
 namespace omx {
 
 using namespace std::chrono;
 
 // It is wanted there. Others that use its memory may keep it here for long (wait_to_be_alone).
-void Worker::begin_way_home(Process& p, const std::string& reason) {
+void MigrationSource::begin_way_home(Process& p, const std::string& reason) {
     if (p.going_ahead) return;
     auto lends = [&](auto& other) { return other.second->lender == p.pid; };
     bool may = setup_.rooms && !p.homing && !p.frozen && !p.lender.value && !shares_all_memory(p) &&
@@ -31,14 +36,14 @@ void Worker::begin_way_home(Process& p, const std::string& reason) {
 }
 
 // No more of it goes ahead.
-void Worker::stop_behind_its_memory(Process& p) {
+void MigrationSource::stop_behind_its_memory(Process& p) {
     auto reason = p.going_ahead->reason;
     bring_home(p, reason, "");
 }
 
-void Worker::on_held(const HeldFrame& held) {
+void MigrationSource::on_held(const HeldFrame& held) {
     auto p = guests_.process(held.pid);
-    if (auto h = p ? p->homing.get() : nullptr; h && h->step == Homing::Step::captured && h->reason != kMovesOn) {
+    if (auto h = p ? p->homing.get() : nullptr; h && h->state.phase() == MigrationPhase::mapping && !asks_for_relay(h->reason)) {
         if (!h->home) h->home = OtherSide{rooms_in(h->regions), held.seed};
         return h->home->holds(held);
     }
@@ -48,7 +53,7 @@ void Worker::on_held(const HeldFrame& held) {
 }
 
 // Of its rooms; later, of the pages that are to come.
-void Worker::on_expected(const ExpectedFrame& expected) {
+void MigrationSource::on_expected(const ExpectedFrame& expected) {
     auto p = guests_.process(expected.pid);
     if (!p || !p->going_ahead || p->homing) return;
     auto& ahead = *p->going_ahead;
@@ -64,7 +69,7 @@ void Worker::on_expected(const ExpectedFrame& expected) {
 }
 
 // Has one of its threads after the other stop, until one is outside of a call and can make what watches its memory, or time is up.
-void Worker::look_who_goes_ahead() {
+void MigrationSource::look_who_goes_ahead() {
     constexpr milliseconds kPatience{150}, kHomesPatience{2000}, kAgain{2};    // home may still be taking away what was there before
     std::vector<HomePid> late;
     bool again = false;
@@ -92,7 +97,7 @@ void Worker::look_who_goes_ahead() {
 }
 
 // At a stop of our making.
-bool Worker::can_make_userfault(const Thread& t) {
+bool can_make_userfault(const GuestThread& t) {
     auto& p = *t.process;
     user_regs_struct regs;
     if (!p.going_ahead || !p.going_ahead->to_be_watched || p.homing || p.frozen || p.landing) return false;
@@ -100,7 +105,7 @@ bool Worker::can_make_userfault(const Thread& t) {
     return tracee::registers(t.tid, regs) && !in_island(regs);
 }
 
-void Worker::make_userfault(Thread& t) {
+void MigrationSource::make_userfault(Thread& t) {
     auto& p = *t.process;
     p.going_ahead->to_be_watched = false;
     auto before = read_thread(t.tid);
@@ -116,7 +121,7 @@ void Worker::make_userfault(Thread& t) {
         tracee::set_signal_mask(thread.tid, before.blocked);
         auto& ahead = thread.process->going_ahead;
         if (ahead && !ahead->watch && !thread.process->homing) stop_behind_its_memory(*thread.process);
-        resume(thread);
+        injector_.resume(thread);
     };
     inject(t, SYS_userfaultfd, {O_CLOEXEC | UFFD_USER_MODE_ONLY}, [this, go_on](Thread& thread, int64_t number) {
         if (number < 0) return watch_going_ahead(*thread.process, UniqueFd()), go_on(thread, 0);
@@ -125,7 +130,7 @@ void Worker::make_userfault(Thread& t) {
     });
 }
 
-void Worker::watch_going_ahead(Process& p, UniqueFd userfault) {
+void MigrationSource::watch_going_ahead(Process& p, UniqueFd userfault) {
     auto& ahead = p.going_ahead;
     if (!ahead || ahead->watch) return;
     auto watch = ahead->stop_and_copy ? Precopy::stop_and_copy(p.pid, ahead->other) : Precopy::begin(p.pid, std::move(userfault), ahead->other);
@@ -134,7 +139,7 @@ void Worker::watch_going_ahead(Process& p, UniqueFd userfault) {
 }
 
 // In every turn of the loop. True: there is more to send at once.
-bool Worker::send_ahead() {
+bool MigrationSource::send_ahead() {
     bool more = false;
     std::erase_if(ahead_, [&](HomePid pid) {
         auto p = guests_.process(pid);

@@ -1,12 +1,15 @@
 // Memory that comes here while its process still runs where it comes from (loader/pages/precopy.h). A stub makes the rooms that are expected
 // to be filled, before it has a plan (loader/stub/stub.c); the plan leaves them where they are.
-#include "remote/worker.h"
 #include <sys/mman.h>
+
+#include "remote/lifecycle/restorer.h"
+#include "remote/migration/migration_destination.h"
+#include "remote/process/worker_setup.h"
 
 namespace omx {
 
 // In place of its plan, which it asks for anew then.
-void Worker::give_rooms(Process& p, uint64_t notification) {
+void MigrationDestination::give_rooms(Process& p, uint64_t notification) {
     omx_rooms list{};
     for (auto& [range, no_reserve] : p.rooms->rooms)
         list.room[list.count++] = {range.start, range.end - range.start, no_reserve ? uint64_t{MAP_NORESERVE} : 0};
@@ -20,7 +23,7 @@ void Worker::give_rooms(Process& p, uint64_t notification) {
 }
 
 // What this node has kept of it goes into them first.
-void Worker::rooms_decided(Process& p, bool there) {
+void MigrationDestination::rooms_decided(Process& p, bool there) {
     auto& rooms = *p.rooms;
     if (!there) return rooms.tell(false);
     rooms.filler->put_back(keeper_.pages.take(p.pid));
@@ -30,7 +33,7 @@ void Worker::rooms_decided(Process& p, bool there) {
     filling_.push_back(p.pid);
 }
 
-void Worker::on_to_come(const ToComeFrame& frame) {
+void MigrationDestination::on_to_come(const ToComeFrame& frame) {
     auto p = guests_.process(frame.pid);
     auto answer = [this, pid = frame.pid] { link_.send(FrameType::expected, 0, ExpectedFrame{pid, has_rooms_for(pid, {})}); };
     if (!has_rooms_for(frame.pid, frame.pages) || !p->rooms->filler || p->rooms->decided) return answer();
@@ -40,7 +43,7 @@ void Worker::on_to_come(const ToComeFrame& frame) {
 }
 
 // In every turn of the loop. True: there is more to do at once.
-bool Worker::fill_rooms() {
+bool MigrationDestination::fill_rooms() {
     bool more = keeper_.send_some();
     std::erase_if(filling_, [&](HomePid pid) {
         auto p = guests_.process(pid);
@@ -55,12 +58,12 @@ bool Worker::fill_rooms() {
     return more;
 }
 
-bool Worker::has_rooms_for(HomePid pid, std::span<const AddressRange> pieces) {
+bool MigrationDestination::has_rooms_for(HomePid pid, std::span<const AddressRange> pieces) {
     auto p = guests_.process(pid);
     return p && p->rooms && p->rooms->there && lie_in(p->rooms->rooms, pieces);
 }
 
-void Worker::on_pages_ahead(const PagesFrame& pages) {
+void MigrationDestination::on_pages_ahead(const PagesFrame& pages) {
     auto p = guests_.process(pages.pid);
     if (!p || p->killed || !p->awaited || pages.data.empty()) return;
     AddressRange range{pages.address, pages.address + pages.data.size()};
@@ -68,9 +71,9 @@ void Worker::on_pages_ahead(const PagesFrame& pages) {
 }
 
 // What has come of it is of no use: it goes on at home.
-void Worker::refuse_awaited(HomePid pid) {
+void MigrationDestination::refuse_awaited(HomePid pid) {
     if (auto p = guests_.process(pid)) p->awaited = false;         // home is told
-    image_failed(pid, "the node has no room for its memory (try again)");
+    restorer_.image_failed(pid, "the node has no room for its memory (try again)");
 }
 
 }  // namespace omx

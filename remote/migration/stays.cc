@@ -1,15 +1,20 @@
 // Home has no room for somebody whom it has asked to come, or who has been captured to no avail: he goes on here as he stood
 // (supervisor/migration/stays.cc is home's half).
-#include "remote/process/homing.h"
-#include "remote/kernel_abi.h"
-#include "remote/worker.h"
 #include <algorithm>
 #include <iterator>
+
+#include "protocol/base/kernel_abi.h"
+#include "remote/migration/migration_source.h"
+#include "remote/process/guest_injector.h"
+#include "remote/process/homing.h"
+#include "remote/signals/signal_delivery.h"
+#include "remote/syscalls/syscall_forwarder.h"
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 
 // Of who stays: as home has answered it, or as that call ends which never began there.
-void Worker::end_left_call(Thread& t, user_regs_struct& regs) {
+static void end_left_call(GuestThread& t, user_regs_struct& regs) {
     if (auto& answer = t.answered) {
         // 516 would resume a wait that this thread never had: see interrupt_call.
         if (answer->restart == abi::kErestartBlock) answer->restart = abi::kErestartNoHand;
@@ -20,9 +25,9 @@ void Worker::end_left_call(Thread& t, user_regs_struct& regs) {
 }
 
 // Whoever had left a call has what that has brought meanwhile, or makes it again, as behind SIGSTOP and SIGCONT.
-void Worker::on_stays(const KillFrame& frame) {
+void MigrationSource::on_stays(const KillFrame& frame) {
     auto p = guests_.process(frame.pid);
-    if (!p || p->killed || !p->homing || p->homing->step < Homing::Step::captured) return;
+    if (!p || p->killed || !p->homing || p->homing->state.phase() < MigrationPhase::mapping) return;
     std::erase(sending_, p->pid);
     bool asked = !p->homing->stood.empty();                    // else it came to nothing before that
     if (asked) {
@@ -43,19 +48,19 @@ void Worker::on_stays(const KillFrame& frame) {
     bool leaderless = !p->threads.contains(p->pid.value);
     for (pid_t tid : std::vector(p->threads.begin(), p->threads.end())) {
         auto& t = *guests_.thread(HomeTid(tid));
-        call_over(t);
+        forwarder_.call_over(t);
         t.answered.reset();
         t.temporary_mask.reset(), t.lazy_mapping.reset();        // of calls that it makes again
         note_made_again(t, true);
         auto later = std::ssize(p->signals);
-        for (auto& signal : std::exchange(t.undelivered, {})) on_signal({p->pid, signal.tid, signal.info});
+        for (auto& signal : std::exchange(t.undelivered, {})) signals_.on_signal({p->pid, signal.tid, signal.info});
         std::ranges::rotate(p->signals, p->signals.begin() + later);
-        wait_again(t);
-        resume(t);
+        signals_.wait_again(t);
+        injector_.resume(t);
     }
     if (leaderless) guests_.add_thread(*p, HomeTid(p->pid.value)).exiting = true;
     p->frozen = frozen;
-    look_at_cpu_timers();
+    timekeeper_.look_at_cpu_timers();
     if (then) bring_home(*p, then->first, then->second);
 }
 

@@ -9,20 +9,28 @@
 //
 // Only user code's accesses are so reported, the kernel's own fail with EFAULT. The worker's reads are looked at for
 // that: see forward().
-#include "loader/procfs/maps.h"
-#include "remote/base/debug.h"
-#include "remote/worker.h"
-#include <csignal>
 #include <fcntl.h>
 #include <linux/userfaultfd.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 
+#include <csignal>
+
+#include "loader/dump/capture.h"
+#include "protocol/base/kernel_abi.h"
+#include "remote/base/debug.h"
+#include "remote/fastpath/fast_path.h"
+#include "remote/lifecycle/restorer.h"
+#include "remote/migration/migration_destination.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/process/guest_injector.h"
+#include "remote/process/worker_setup.h"
+#include "remote/syscalls/syscall_forwarder.h"
+
 namespace omx {
 namespace {
 
-constexpr uint16_t kSyscallInstruction = 0x050f;
 
 uint64_t page_up(uint64_t bytes) { return (bytes + 4095) & ~uint64_t{4095}; }
 
@@ -32,11 +40,11 @@ bool is_program(const CallArgs& args) { return (args[2] & PROT_EXEC) || (args[3]
 
 }  // namespace
 
-bool Worker::to_be_mapped_lazily(const Process& p, const CallArgs& args, const FileKey& key) {
+bool GuestMappings::to_be_mapped_lazily(const Process& p, const CallArgs& args, const FileKey& key) {
     return !p.space->refused && may_be_lazy(key, is_program(args));
 }
 
-bool Worker::may_be_lazy(const FileKey& key, bool program) {
+bool GuestMappings::may_be_lazy(const FileKey& key, bool program) {
     if (!setup_.userfaultfd || key.bytes <= setup_.lazy_above) return false;
     if (program && key.bytes <= Contents::kMaxFileBytes) return false;
     return !contents_.known(key);
@@ -44,21 +52,21 @@ bool Worker::may_be_lazy(const FileKey& key, bool program) {
 
 // ---- the mapping ----
 
-void Worker::map_lazily(Thread& t, const GuestCall& call, const FileKey& key) {
+void GuestMappings::map_lazily(Thread& t, const GuestCall& call, const FileKey& key) {
     auto& p = *t.process;
     auto file = lazy_files_.open(key);
-    call_over(t);
-    if (!file) return lose(p, call.nr, call.args, file.error().what);
-    turn_lane_off(p);                                                    // as for every installed file
+    forwarder_.call_over(t);
+    if (!file) return forwarder_.lose(p, call.nr, call.args, file.error().what);
+    fast_path_.turn_lane_off(p);                                                    // as for every installed file
     t.lazy_mapping = {.args = call.args, .file = std::move(*file)};
     tracee::interrupt(t.tid);
     p.listener->answer(call.notification, -abi::kErestartNoIntr);
 }
 
 // It is stopped behind its call, which has done nothing.
-void Worker::begin_lazy_mapping(Thread& t) {
+void GuestMappings::begin_lazy_mapping(Thread& t) {
     auto& p = *t.process;
-    if (!begin_injecting(t)) return;
+    if (!injector_.begin_injecting(t)) return;
     p.space->keep_only_mapped(maps_of(t.tid));
     if (p.space->watching()) return make_lazy_mapping(t);
     inject(t, SYS_userfaultfd, {O_CLOEXEC | O_NONBLOCK | UFFD_USER_MODE_ONLY}, [this](Thread& thread, int64_t number) {
@@ -69,7 +77,7 @@ void Worker::begin_lazy_mapping(Thread& t) {
 
 // Not shared: the kernel watches only shared mappings that may become writable. This one's file doesn't change, or home
 // would not have let it away; and who makes it writable writes to his own copy.
-void Worker::make_lazy_mapping(Thread& t) {
+void GuestMappings::make_lazy_mapping(Thread& t) {
     auto args = t.lazy_mapping->args;
     args[2] = PROT_NONE;
     args[3] = (args[3] & ~uint64_t{MAP_TYPE | MAP_POPULATE}) | MAP_PRIVATE;
@@ -79,7 +87,7 @@ void Worker::make_lazy_mapping(Thread& t) {
     });
 }
 
-void Worker::lazy_mapping_made(Thread& t, uint64_t at) {
+void GuestMappings::lazy_mapping_made(Thread& t, uint64_t at) {
     auto& space = *t.process->space;
     auto& [args, file] = *t.lazy_mapping;
     if (auto watched = space.watch(at, at + page_up(args[1])); !watched) return give_up_laziness(t, watched.error());
@@ -87,7 +95,7 @@ void Worker::lazy_mapping_made(Thread& t, uint64_t at) {
     OMX_DEBUG("{}: {} bytes at {:#x} are mapped lazily", t.tid.value, args[1], at);
     auto done = [this, at](Thread& thread) {
         thread.lazy_mapping.reset();
-        end_injecting(thread, at);
+        injector_.end_injecting(thread, at);
     };
     if (args[2] == PROT_NONE) return done(t);
     inject(t, SYS_mprotect, {at, args[1], args[2]}, [this, at, done](Thread& thread, int64_t result) {
@@ -96,28 +104,28 @@ void Worker::lazy_mapping_made(Thread& t, uint64_t at) {
     });
 }
 
-void Worker::lazy_mapping_failed(Thread& t, uint64_t at, int64_t error) {
+void GuestMappings::lazy_mapping_failed(Thread& t, uint64_t at, int64_t error) {
     auto fail = [this, error](Thread& thread) {
         thread.lazy_mapping.reset();
-        end_injecting(thread, static_cast<uint64_t>(error));
+        injector_.end_injecting(thread, static_cast<uint64_t>(error));
     };
     if (!at) return fail(t);
     inject(t, SYS_munmap, {at, t.lazy_mapping->args[1]}, [fail](Thread& thread, int64_t) { fail(thread); });
 }
 
 // The guest calls again, and gets the whole file (if it isn't too big for that).
-void Worker::give_up_laziness(Thread& t, const Error& why) {
+void GuestMappings::give_up_laziness(Thread& t, const Error& why) {
     OMX_DEBUG("{}: no lazy mappings: {}", t.tid.value, why.what);
     t.process->space->refused = true;
     t.lazy_mapping.reset();
     t.injected->regs.rip -= 2;
-    end_injecting(t, SYS_mmap);
+    injector_.end_injecting(t, SYS_mmap);
 }
 
 // ---- of a process that arrives ----
 
 // Its memory is there, and nobody has touched it. It is watched before the first page comes.
-void Worker::watch_arrivals_files(Process& p) {
+void GuestMappings::watch_arrivals_files(Process& p) {
     auto& t = *guests_.thread(HomeTid(p.pid.value));
     InjectedCall call;
     if (!tracee::registers(t.tid, call.regs) || !tracee::set_signal_mask(t.tid, ~uint64_t{0})) return;     // killed
@@ -131,14 +139,14 @@ void Worker::watch_arrivals_files(Process& p) {
             process.space->add(region.file);
         }
         thread.injected.reset();
-        if (!watched || !leave_call(thread)) return image_failed(process.pid, "the big files that it maps can't be watched");
+        if (!watched || !leave_call(thread)) return restorer_.image_failed(process.pid, "the big files that it maps can't be watched");
         link_.send(FrameType::ready, 0, ReadyFrame{process.pid, {}});
     });
 }
 
 // ---- faults ----
 
-bool Worker::watch_faults(Thread& t, int number) {
+bool GuestMappings::watch_faults(Thread& t, int number) {
     auto& p = *t.process;
     if (number < 0) return false;
     auto taken = p.space->adopt(t.tid, number, loop_,
@@ -147,7 +155,7 @@ bool Worker::watch_faults(Thread& t, int number) {
     return taken.has_value();
 }
 
-void Worker::on_faults(const std::weak_ptr<LazySpace>& watched) {
+void GuestMappings::on_faults(const std::weak_ptr<LazySpace>& watched) {
     auto space = watched.lock();
     if (!space) return;
     auto news = space->take_news();
@@ -161,7 +169,7 @@ void Worker::on_faults(const std::weak_ptr<LazySpace>& watched) {
     if (news.unmapped) space->keep_only_mapped(maps_of(through));
 }
 
-void Worker::fill_hole(Process& owner, uint64_t page) {
+void GuestMappings::fill_hole(Process& owner, uint64_t page) {
     auto& space = owner.space;
     auto hole = owner.memory.lazily_mapped(GuestAddr(page));
     if (!hole) return space->wake(page);                                 // no longer: another touch will show
@@ -171,43 +179,43 @@ void Worker::fill_hole(Process& owner, uint64_t page) {
         if (!there) return;
         if (got) return there->wake(page);
         for (auto& [pid, p] : guests_.processes())
-            if (p->space == there) lose(*p, SYS_mmap, {}, got.error().what);
+            if (p->space == there) forwarder_.lose(*p, SYS_mmap, {}, got.error().what);
     });
 }
 
 // ---- fork ----
 
 // The child is at its first stop. False: it has nothing to be watched.
-bool Worker::watch_childs_mappings(Thread& child, const std::shared_ptr<LazySpace>& parents) {
+bool GuestMappings::watch_childs_mappings(Thread& child, const std::shared_ptr<LazySpace>& parents) {
     auto& p = *child.process;
     if (!parents->watching()) return false;
     for (auto& file : parents->files()) p.space->add(file);
     p.space->keep_only_mapped(maps_of(child.tid));
-    if (!begin_injecting(child)) return true;
+    if (!injector_.begin_injecting(child)) return true;
     auto stop_at = static_cast<uint64_t>(parents->number());             // its copy of the parent's
     inject(child, SYS_close, {stop_at}, [this](Thread& closed, int64_t) {
-        if (closed.process->space->empty()) return end_injecting(closed, closed.injected->regs.rax);
+        if (closed.process->space->empty()) return injector_.end_injecting(closed, closed.injected->regs.rax);
         inject(closed, SYS_userfaultfd, {O_CLOEXEC | O_NONBLOCK | UFFD_USER_MODE_ONLY},
                [this](Thread& t, int64_t number) { childs_mappings_watched(t, static_cast<int>(number)); });
     });
     return true;
 }
 
-void Worker::childs_mappings_watched(Thread& t, int number) {
+void GuestMappings::childs_mappings_watched(Thread& t, int number) {
     auto& space = *t.process->space;
     Status watched = watch_faults(t, number) ? Status{} : fail("no userfaultfd");
     for (auto& e : maps_of(t.tid))
         if (watched && space.file(e.id().device, e.inode)) watched = space.watch(e.start, e.end);
     if (!watched)
-        return lose(*t.process, SYS_clone, {},
+        return forwarder_.lose(*t.process, SYS_clone, {},
                     fmt::format("this node can't watch the child's mapped files ({})", watched.error().what));
-    end_injecting(t, t.injected->regs.rax);
+    injector_.end_injecting(t, t.injected->regs.rax);
 }
 
 // ---- calls whose buffers lie in a hole ----
 
 // The call begins anew when the content is here, natively: signals that have come meanwhile are handled first.
-void Worker::wait_for_content(Thread& t, uint64_t notification, const ProcessMemory::Missing& missing) {
+void GuestMappings::wait_for_content(Thread& t, uint64_t notification, const ProcessMemory::Missing& missing) {
     OMX_DEBUG("{}: its call needs {} bytes at {:#x} of a mapped file", t.tid.value, missing.end - missing.from,
               missing.from);
     t.site_to_rewrite = 0;
@@ -217,104 +225,17 @@ void Worker::wait_for_content(Thread& t, uint64_t notification, const ProcessMem
                            auto thread = guests_.thread(tid);
                            if (!thread || thread->content_wanted != wanted || thread->process->killed) return;
                            thread->content_wanted = 0;
-                           if (!got) return lose(*thread->process, SYS_mmap, {}, got.error().what);
-                           if (thread->transfer) return transfer_piece(*thread, notification);
+                           if (!got) return forwarder_.lose(*thread->process, SYS_mmap, {}, got.error().what);
+                           if (thread->transfer) return forwarder_.transfer_piece(*thread, notification);
                            begin_again(*thread, notification);
                        });
 }
 
-void Worker::begin_again(Thread& t, uint64_t notification) {
-    if (!notification) return rerun_held_call(t);
+void GuestMappings::begin_again(Thread& t, uint64_t notification) {
+    if (!notification) return injector_.rerun_held_call(t);
     t.goes_on_waiting = true;
     tracee::interrupt(t.tid);
     t.process->listener->answer(notification, -abi::kErestartNoIntr);
-}
-
-// ---- injected calls ----
-
-// At a stop behind a system call instruction. Signals wait until the last of the calls is done: they would stop it.
-bool Worker::begin_injecting(Thread& t) {
-    InjectedCall call;
-    uint16_t code = 0;
-    auto& memory = t.process->memory;
-    memory.through(t.tid);
-    if (!tracee::registers(t.tid, call.regs) ||
-        ptrace(PTRACE_GETSIGMASK, t.tid.value, sizeof call.mask, &call.mask) < 0)
-        return false;                                                    // it is being killed
-    memory.read(GuestAddr(call.regs.rip - 2), std::as_writable_bytes(std::span(&code, 1)));
-    if (code != kSyscallInstruction) {                                   // changed since it was executed
-        lose(*t.process, SYS_mmap, {}, "the call's instruction is gone");
-        return false;
-    }
-    uint64_t all = ~uint64_t{0};
-    ptrace(PTRACE_SETSIGMASK, t.tid.value, sizeof all, &all);
-    t.injected = std::move(call);
-    return true;
-}
-
-void Worker::inject(Thread& t, uint64_t nr, const CallArgs& args, Then then) {
-    auto regs = t.injected->regs;
-    regs.rax = nr;
-    regs.orig_rax = ~uint64_t{0};
-    regs.rdi = args[0], regs.rsi = args[1], regs.rdx = args[2];
-    regs.r10 = args[3], regs.r8 = args[4], regs.r9 = args[5];
-    regs.rip -= 2;
-    t.injected->then = std::move(then);
-    tracee::set_registers(t.tid, regs);
-    tracee::request(PTRACE_SYSCALL, t.tid);                              // even while its process is frozen
-}
-
-// As if its own call had returned this.
-void Worker::end_injecting(Thread& t, uint64_t rax) {
-    auto regs = t.injected->regs;
-    regs.rax = rax;
-    regs.orig_rax = ~uint64_t{0};
-    tracee::set_registers(t.tid, regs);
-    ptrace(PTRACE_SETSIGMASK, t.tid.value, sizeof t.injected->mask, &t.injected->mask);
-    t.injected.reset();
-    resume(t);
-}
-
-void Worker::on_injected_stop(Thread& t, int status) {
-    __ptrace_syscall_info info{};
-    bool at_end = WSTOPSIG(status) == (SIGTRAP | 0x80) &&
-                  ptrace(PTRACE_GET_SYSCALL_INFO, t.tid.value, sizeof info, &info) > 0 &&
-                  info.op == PTRACE_SYSCALL_INFO_EXIT;
-    // All signals are blocked: it can only be a fault at the instruction itself.
-    if (status >> 16 == 0 && WSTOPSIG(status) != (SIGTRAP | 0x80))
-        return lose(*t.process, SYS_mmap, {}, "the call's instruction is gone");
-    if (!at_end) {                                                       // its beginning, or a freeze
-        tracee::request(PTRACE_SYSCALL, t.tid);
-        return;
-    }
-    if (info.exit.rval <= -abi::kErestartSys && info.exit.rval >= -abi::kErestartBlock) return inject_again(t);
-    auto then = std::move(t.injected->then);
-    then(t, info.exit.rval);
-}
-
-// An interrupt of ours (it is wanted at home, say) has met the call before we had taken its notification: it has done nothing.
-void Worker::inject_again(Thread& t) {
-    user_regs_struct regs;
-    if (!tracee::registers(t.tid, regs)) return;
-    regs.rax = std::exchange(regs.orig_rax, ~uint64_t{0});
-    regs.rip -= sizeof kSyscallInstruction;
-    tracee::set_registers(t.tid, regs);
-    tracee::request(PTRACE_SYSCALL, t.tid);
-}
-
-void Worker::on_injected_call(Thread& t, uint64_t notification, uint32_t nr) {
-    auto& p = *t.process;
-    if (nr == SYS_mmap) {
-        auto number = static_cast<int>(t.lazy_mapping->args[4]);
-        if (auto put = p.listener->install(notification, t.lazy_mapping->file->reader().get(), number); !put) {
-            if (put.error().code != ENOENT)
-                lose(p, nr, t.lazy_mapping->args, fmt::format("{} (the node's limit of open files is too low?)",
-                                                              put.error().what));
-            return;
-        }
-        p.installed->insert(number);
-    }
-    p.listener->proceed(notification);
 }
 
 }  // namespace omx

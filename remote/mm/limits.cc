@@ -1,12 +1,15 @@
 // Limits that the node's kernel has to keep, because memory and CPU time are used here. Home knows them, changes them
 // by its own rules and answers who asks; what it says is followed here as far as this node lets it: once lowered, a hard
 // limit stays so, even where home's root may raise it again.
-#include "loader/procfs/proc_files.h"
-#include "loader/os/text_scan.h"
-#include "remote/worker.h"
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
+
+#include "loader/os/text_scan.h"
+#include "loader/procfs/proc_files.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/session/home_session.h"
+#include "remote/syscalls/syscall_forwarder.h"
 
 namespace omx {
 namespace {
@@ -46,7 +49,7 @@ uint64_t locked_after(HomePid pid, uint32_t nr, const CallArgs& args) {
 }  // namespace
 
 // Not before all is mapped: the stub's own needs are not the program's.
-void Worker::apply_limits(HomePid pid, const NodeLimits& l) {
+void apply_limits(HomePid pid, const NodeLimits& l) {
     limit(pid, RLIMIT_AS, l.as_soft, l.as_hard);
     limit(pid, RLIMIT_DATA, l.data_soft, l.data_hard);
     limit(pid, RLIMIT_STACK, l.stack_soft, l.stack_hard);
@@ -54,7 +57,7 @@ void Worker::apply_limits(HomePid pid, const NodeLimits& l) {
 }
 
 // What a call of the setrlimit family wants. Before it is made: old and new limit may be one place in memory.
-std::optional<rlimit> Worker::wanted_limit(Thread& t, uint32_t nr, const CallArgs& args) {
+std::optional<rlimit> wanted_limit(GuestThread& t, uint32_t nr, const CallArgs& args) {
     if (nr != SYS_setrlimit && nr != SYS_prlimit64) return std::nullopt;
     uint64_t at = args[nr == SYS_prlimit64 ? 2 : 1];
     rlimit wanted{};
@@ -65,7 +68,7 @@ std::optional<rlimit> Worker::wanted_limit(Thread& t, uint32_t nr, const CallArg
 }
 
 // Home has let a limit be changed, perhaps another process's. (A call on the caller's own is made here as well.)
-void Worker::follow_limit(Thread& t, const GuestCall& call) {
+void GuestMappings::follow_limit(Thread& t, const GuestCall& call) {
     auto wanted = std::exchange(t.wanted_limit, std::nullopt);
     bool any_process = call.nr == SYS_prlimit64;
     auto resource = static_cast<uint32_t>(call.args[any_process ? 1 : 0]);
@@ -81,16 +84,16 @@ void Worker::follow_limit(Thread& t, const GuestCall& call) {
 
 // Home has said how much its process may lock: by its limit, or all if it is privileged. This kernel then decides, if
 // it is allowed to lock that much itself.
-void Worker::finish_lock(Thread& t, const GuestCall& call, const Reply& reply) {
+void GuestMappings::finish_lock(Thread& t, const GuestCall& call, const Reply& reply) {
     Reader r(reply.attachment);
     auto most = r.get<uint64_t>();
-    if (!r.finished()) return link_ended({"home's answer to mlock makes no sense", EPROTO});
-    call_over(t);
+    if (!r.finished()) return session_.link_ended({"home's answer to mlock makes no sense", EPROTO});
+    forwarder_.call_over(t);
     auto pid = t.process->pid;
     rlimit here{};
     if (prlimit(pid.value, RLIMIT_MEMLOCK, nullptr, &here) < 0) here.rlim_max = 0;
     if (most > here.rlim_max && locked_after(pid, call.nr, call.args) > here.rlim_max)
-        return go_home_for(t, call.notification, call.nr, call.args, "the node doesn't let it lock so much memory");
+        return forwarder_.go_home_for(t, call.notification, call.nr, call.args, "the node doesn't let it lock so much memory");
     limit(pid, RLIMIT_MEMLOCK, most, here.rlim_max);
     if (call.nr == SYS_mlockall) t.process->locks_future = call.args[0] & MCL_FUTURE ? uint32_t(call.args[0]) : 0;
     t.process->listener->proceed(call.notification);

@@ -1,13 +1,20 @@
 // System V shared memory of guests. Each segment of home's that they attach has one of the same number and key here, in
 // the guests' IPC namespace, and is kept in step with it as a file that is mapped shared (shared_copies.h). So the node's
 // kernel attaches and detaches it as home's would. What has become of that, home hears ahead of the thread's next call.
-#include "loader/dump/guest_capture.h"
-#include "loader/procfs/proc_files.h"
-#include "remote/base/debug.h"
-#include "remote/worker.h"
+#include <sys/syscall.h>
+
 #include <algorithm>
 #include <set>
-#include <sys/syscall.h>
+
+#include "loader/dump/guest_capture.h"
+#include "loader/procfs/proc_files.h"
+#include "protocol/base/kernel_abi.h"
+#include "remote/base/debug.h"
+#include "remote/fastpath/fast_path.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/process/worker_setup.h"
+#include "remote/session/home_session.h"
+#include "remote/syscalls/syscall_forwarder.h"
 
 namespace omx {
 namespace {
@@ -23,15 +30,15 @@ std::vector<MapsEntry> mappings_of(HomeTid tid) {
 }  // namespace
 
 // Home has attached it, and says what is in it.
-void Worker::finish_attach(Thread& t, const GuestCall& call, const Reply& reply) {
+void GuestMappings::finish_attach(Thread& t, const GuestCall& call, const Reply& reply) {
     Reader r(reply.attachment);
     auto key = FileKey::read(r);
     auto grant = SharedGrant::read(r);
     auto name = static_cast<key_t>(r.get<uint32_t>());
     if (!r.finished() || grant.content.size() != key.bytes)
-        return link_ended({"home's answer to shmat makes no sense", EPROTO});
+        return session_.link_ended({"home's answer to shmat makes no sense", EPROTO});
     auto& p = *t.process;
-    call_over(t);
+    forwarder_.call_over(t);
     // It begins anew: at home, where its deputy's half goes, or here, where home must first hear that nobody has that.
     if (p.homing) {
         p.segments.push_back({key.inode, grant.writable});
@@ -42,10 +49,10 @@ void Worker::finish_attach(Thread& t, const GuestCall& call, const Reply& reply)
     auto segment = shared_copies_.take(key, grant, [&](SharedCopies::File& f, View content) {
         return SharedCopies::make_segment(f, content, name, setup_.next_segment.get());
     });
-    if (!segment) return go_home_for(t, call.notification, call.nr, call.args, segment.error().what);
+    if (!segment) return forwarder_.go_home_for(t, call.notification, call.nr, call.args, segment.error().what);
     OMX_DEBUG("{}: attaches segment {}, {} bytes", t.tid.value, key.inode, key.bytes);
     p.lane.alone = false;                                       // see map_shared
-    turn_lane_off(p);
+    fast_path_.turn_lane_off(p);
     p.segments.push_back({key.inode, grant.writable});
     t.maps_shared = key.handle;
     t.attaches = p.segments_changed = true;
@@ -55,7 +62,7 @@ void Worker::finish_attach(Thread& t, const GuestCall& call, const Reply& reply)
 
 // What home has attached for the process, and it hasn't: it has detached it, or the kernel refused the address. Not while
 // one of its threads may be about to attach what home has attached already.
-void Worker::tell_detached(Thread& t) {
+void GuestMappings::tell_detached(Thread& t) {
     auto& p = *t.process;
     if (std::ranges::any_of(p.threads, [&](pid_t tid) { return guests_.thread(HomeTid(tid))->attaches; })) return;
     auto gone = p.segments;

@@ -1,11 +1,18 @@
 // Guests' shared mappings of home's files (shared_copies.h): made here, told of ahead of everything that a guest says,
 // and once in a while in between, for those at home who only read the file.
-#include "loader/dump/guest_capture.h"
-#include "remote/base/debug.h"
-#include "remote/worker.h"
-#include <algorithm>
 #include <sys/mman.h>
 #include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/dump/guest_capture.h"
+#include "protocol/base/kernel_abi.h"
+#include "remote/base/debug.h"
+#include "remote/lifecycle/restorer.h"
+#include "remote/migration/migration_source.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/session/home_session.h"
+#include "remote/syscalls/syscall_forwarder.h"
 
 namespace omx {
 namespace {
@@ -23,7 +30,7 @@ bool may_meet_lock_or_count(uint32_t nr) {
 
 }  // namespace
 
-void Worker::map_shared(Thread& t, const GuestCall& call, const FileKey& key, const SharedGrant& grant) {
+void GuestMappings::map_shared(Thread& t, const GuestCall& call, const FileKey& key, const SharedGrant& grant) {
     auto file = shared_copies_.take(key, grant);
     if (!file) return install_and_proceed(t.tid, call, std::unexpected(file.error()));
     auto& p = *t.process;
@@ -31,7 +38,7 @@ void Worker::map_shared(Thread& t, const GuestCall& call, const FileKey& key, co
     // Its calls must come behind what it has written, which we tell.
     p.lane.alone = false;
     if (p.homing) {                                          // with those who share with it now; this will be one more
-        call_over(t);
+        forwarder_.call_over(t);
         p.listener->answer(call.notification, -abi::kErestartNoIntr);
         return;
     }
@@ -41,38 +48,31 @@ void Worker::map_shared(Thread& t, const GuestCall& call, const FileKey& key, co
 }
 
 // Ahead of a call, or of the news of an end.
-void Worker::tell_shared(uint32_t nr) {
+void GuestMappings::tell_shared(uint32_t nr) {
     if (shared_copies_.empty()) return;
     shared_copies_.tell();
     if (may_meet_lock_or_count(nr)) look_for_done();
 }
 
-// A process that is being built up here will map it.
-bool Worker::is_to_be_mapped(uint64_t handle) {
-    return std::ranges::any_of(restores_, [&](auto& r) {
-        return std::ranges::find(r.second->image.files, handle, &FileKey::handle) != r.second->image.files.end();
-    });
-}
-
 // It may have: its mmap has been let go on, and it hasn't been heard of since.
-bool Worker::may_be_mapping(const Process& p, uint64_t handle) {
+bool GuestMappings::may_be_mapping(const Process& p, uint64_t handle) {
     return std::ranges::any_of(p.threads, [&](pid_t tid) {
         return guests_.thread(HomeTid(tid))->maps_shared == handle;
     });
 }
 
-bool Worker::has_mapped(const Process& p, const SharedCopies::File& f) {
+static bool has_mapped(const GuestProcess& p, const SharedCopies::File& f) {
     return std::ranges::any_of(maps_of(p.pid), [&](auto& e) {
         return (is_shared_file(e) || is_segment(e)) && shared_inode(e) == f.inode;
     });
 }
 
-void Worker::look_for_done() {
+void GuestMappings::look_for_done() {
     std::vector<uint64_t> done;
     for (auto& [handle, f] : shared_copies_.files()) {
         auto may_be_mapping_it = [&](auto& p) { return may_be_mapping(*p.second, handle); };
         auto has_mapped_it = [&](auto& p) { return has_mapped(*p.second, *f); };
-        if (is_to_be_mapped(handle) || std::ranges::any_of(guests_.processes(), may_be_mapping_it)) continue;
+        if (restorer_.is_to_be_mapped(handle) || std::ranges::any_of(guests_.processes(), may_be_mapping_it)) continue;
         // The kernel doesn't count the mappings of those who may only read.
         bool over = f->readable ? std::ranges::none_of(guests_.processes(), has_mapped_it)
                                 : SharedCopies::sealed_off(*f);
@@ -82,7 +82,7 @@ void Worker::look_for_done() {
 }
 
 // It has ended. Who waits for that at home must find no trace of its mappings.
-void Worker::let_go_of_shared(Process& p) {
+void GuestMappings::let_go_of_shared(Process& p) {
     if (shared_copies_.empty()) return;
     for (pid_t tid : p.threads) guests_.thread(HomeTid(tid))->maps_shared = 0;
     shared_copies_.tell();
@@ -91,18 +91,18 @@ void Worker::let_go_of_shared(Process& p) {
 
 // ---- at rest ----
 
-void Worker::tick_for_shared(unsigned ms) {
+void GuestMappings::tick_for_shared(unsigned ms) {
     shared_tick_ms_ = ms;
     shared_tick_.ring_in(std::chrono::milliseconds(ms));
 }
 
 // Somebody runs who may write to them.
-void Worker::look_at_shared() {
+void GuestMappings::look_at_shared() {
     if (!shared_copies_.empty() && !shared_tick_.is_set()) tick_for_shared(kSoonestMs);
 }
 
 // While all who could write are in calls at home there is nothing to look for: the next answer begins it again.
-void Worker::on_shared_tick() {
+void GuestMappings::on_shared_tick() {
     if (shared_copies_.empty()) return;
     bool any = shared_copies_.tell();
     if (++shared_ticks_ % kTicksToLookForDone == 0) look_for_done();
@@ -115,22 +115,22 @@ void Worker::on_shared_tick() {
 
 // ---- what home says ----
 
-void Worker::on_shared(const SharedFrame& news) {
-    if (auto done = shared_copies_.on_changes(news); !done) link_ended(done.error());
+void GuestMappings::on_shared(const SharedFrame& news) {
+    if (auto done = shared_copies_.on_changes(news); !done) session_.link_ended(done.error());
 }
 
-void Worker::on_shared_over(const SharedOver& over) {
+void GuestMappings::on_shared_over(const SharedOver& over) {
     auto file = shared_copies_.find(over.handle);
     if (!file) return;
     for (auto& [pid, p] : guests_.processes()) {
         if (p->arrival) continue;                                  // home hasn't let it go yet, and won't
-        if (has_mapped(*p, *file) || may_be_mapping(*p, over.handle)) bring_home(*p, over.reason, "mmap");
+        if (has_mapped(*p, *file) || may_be_mapping(*p, over.handle)) source_.bring_home(*p, over.reason, "mmap");
     }
     look_for_done();
 }
 
 // The file of home's for which this one stands. The others are memfds all, which an inode tells apart.
-const FileKey* Worker::file_of(FileId id) const {
+const FileKey* GuestMappings::file_of(FileId id) const {
     if (auto content = contents_.file_of(id)) return content;
     if (auto shared = shared_copies_.of_inode(id.inode)) return &shared->key;
     return lazy_files_.file_of(id.inode);
@@ -139,7 +139,7 @@ const FileKey* Worker::file_of(FileId id) const {
 // ---- msync ----
 
 // Where the guest maps none of these files it is the node's kernel's alone. Else home does its part first.
-void Worker::sync_shared(Thread& t, uint64_t notification, const CallArgs& args) {
+void GuestMappings::sync_shared(Thread& t, uint64_t notification, const CallArgs& args) {
     std::vector<uint64_t> handles;
     if (!shared_copies_.empty())
         for (auto& e : maps_of(t.tid))
@@ -151,7 +151,7 @@ void Worker::sync_shared(Thread& t, uint64_t notification, const CallArgs& args)
         return;
     }
     bool one = std::ranges::all_of(handles, [&](auto h) { return h == handles[0]; });
-    forward(t, notification, SYS_msync, {args[0], args[1], args[2], one ? handles[0] : 0}, true);
+    forwarder_.forward(t, notification, SYS_msync, {args[0], args[1], args[2], one ? handles[0] : 0}, true);
 }
 
 }  // namespace omx

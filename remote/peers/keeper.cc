@@ -1,5 +1,5 @@
 #include "remote/peers/keeper.h"
-#include "remote/pass_socket.h"
+#include "protocol/transport/pass_socket.h"
 #include <sys/prctl.h>
 
 namespace omx {

@@ -1,6 +1,8 @@
 #include "remote/peers/neighbours.h"
+#include "protocol/transport/listener_owner.h"
+#include "protocol/transport/tunnel_address.h"
 #include "remote/base/debug.h"
-#include "remote/pass_socket.h"
+#include "protocol/transport/pass_socket.h"
 #include <array>
 #include <poll.h>
 #include <sys/socket.h>
@@ -14,10 +16,12 @@ constexpr size_t kMostBytes = 1024;            // of a wish
 
 // The session's worker says first that it is there. What follows belongs to the link.
 Result<UniqueFd> reach(const NeighbourFrame& wish) {
+    if (is_tunnel_address(wish.address)) return fail("only home can use its ssh tunnel");
     auto address = Address::parse(wish.address);
     if (!address) return std::unexpected(address.error());
     auto socket = connect_to(*address, kPatienceMs);
     if (!socket) return socket;
+    OMX_TRY(check_listener_owner(socket->get()));      // else the memory goes by way of home
     auto hello = whole_frame(FrameType::join_pages,
                              JoinHello{.token = wish.token, .number = static_cast<uint64_t>(wish.pid.value)});
     if (send(socket->get(), hello.data(), hello.size(), MSG_NOSIGNAL) < 0) return fail_errno("send");

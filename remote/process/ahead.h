@@ -5,7 +5,7 @@
 
 namespace omx {
 
-// What home has sent along about the file that a guest is about to read (ahead.cc).
+// What home has sent along about the file that a guest is about to read (read_ahead.cc).
 struct Ahead {
     int number = -1;                             // its descriptor
     HomeTid tid;                                 // who has it

@@ -1,4 +1,4 @@
-// A process that was running at home and is to go on here: what its worker keeps until it does (arrivals.cc).
+// A process that was running at home and is to go on here: what its worker keeps until it does (migration_destination.cc).
 #pragma once
 #include "loader/image/image.h"
 #include "loader/pages/precopy.h"
@@ -53,6 +53,7 @@ struct GoingAhead {
 
 // While a process is filled with its memory it is still whole where it comes from. If this node runs out of memory then, the kernel
 // is to kill that one, not the biggest, which may have no other place (oom_score_adj, proc(5); no privilege is needed).
+// Any other guest comes next, ahead of the node's own processes.
 void be_first_to_die(HomePid, bool is_first);
 
 struct Arrival {
@@ -64,6 +65,7 @@ struct Arrival {
     std::vector<LazyRegion> lazy;
     std::vector<SignalFrame> signals;      // that it has met on its way
     std::shared_ptr<PageIntake> intake;
+    bool is_complete = false;              // home has been told so, and may have given it up
     bool lacks_rseq = false;               // its main thread, as yet
     UniqueFd written;                      // its /proc/PID/mem, by which its threads are set up
 };

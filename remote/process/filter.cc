@@ -111,14 +111,18 @@ void let_ours_through(FilterProgram& program) {
 
 }  // namespace
 
-Result<FilterProgram> build_filter() {
+Result<FilterProgram> build_filter(bool folds_cpus) {
     Context ctx(seccomp_init(SCMP_ACT_NOTIFY));
     if (!ctx) return fail("libseccomp can't make a filter (2.5 or newer is needed)");
     // A guest that calls by the i386 or x32 entry can't be served by this table.
     OMX_TRY(
         checked(seccomp_attr_set(ctx.get(), SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_KILL_PROCESS), "foreign architectures"));
     OMX_TRY(checked(seccomp_attr_set(ctx.get(), SCMP_FLTATR_CTL_OPTIMIZE, 2), "binary tree"));
-    for (const Row& row : rows()) OMX_TRY(add_row(ctx.get(), row));
+    for (const Row& row : rows()) {
+        if (!folds_cpus || (row.number != SYS_rseq && row.number != SYS_getcpu)) OMX_TRY(add_row(ctx.get(), row));
+        else if (row.number == SYS_rseq)
+            OMX_TRY(add_when(ctx.get(), row, SCMP_ACT_ALLOW, {.argument = 3, .mask = ~0ull << 32, .value = kOurOwnRseq}));
+    }
     auto program = exported(ctx.get());
     if (program) let_ours_through(*program);
     return program;

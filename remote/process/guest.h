@@ -1,6 +1,7 @@
 // What the worker knows of its guests: processes and their threads, by the numbers they have at home (which are the
 // numbers they have here: see life.cc).
 #pragma once
+#include "loader/tracing/asleep.h"
 #include "loader/image/image.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "loader/dump/proc_view.h"
@@ -18,7 +19,7 @@
 #include "remote/process/homing.h"
 #include "remote/process/listener.h"
 #include "remote/process/stub.h"
-#include "remote/tracee.h"
+#include "loader/tracing/tracee.h"
 #include <array>
 #include <chrono>
 #include <deque>
@@ -70,12 +71,19 @@ struct Sleep {
     CallArgs args{};
     std::chrono::steady_clock::time_point until{};
     uint64_t rest = 0;                           // where the guest wants to know what remained
-    bool from_home = false;                      // it began there: see arrivals.cc
+    bool from_home = false;                      // it began there: see migration_destination.cc
+    bool is_futex = false;                       // a relative FUTEX_WAIT, which may have ended early
+    std::optional<Asleep> seen{};                // what `until` was computed from, if its start was not seen
 };
 
 // A call that waits under a mask of its own: what rt_sigsuspend has replaced of it, see become_sigsuspend.
 struct MaskedCall {
     uint64_t nr = 0, first = 0, second = 0;
+};
+
+struct RseqArea {
+    uint64_t address = 0;
+    uint32_t size = 0, signature = 0;
 };
 
 struct GuestThread {
@@ -96,12 +104,12 @@ struct GuestThread {
     std::optional<Resume> held;                  // stopped while its process is frozen: how it goes on at the thaw
     std::optional<LentMoment> lent_moment;       // the argument of its wait: its registers are put back at the end
     user_regs_struct at_stop{};                  // registers at the TRACE stop of clone or execve
-    std::optional<uint64_t> temporary_mask;      // its call was interrupted under this mask: see signals.cc
+    std::optional<uint64_t> temporary_mask;      // its call was interrupted under this mask: see signal_delivery.cc
     GuestAddr mask_address;                      // where the guest has that mask
     uint64_t call_site = 0;                      // behind the system call instruction of its last notified call
-    uint64_t site_to_rewrite = 0;                // at its next stop: see lanes.cc
+    uint64_t site_to_rewrite = 0;                // at its next stop: see fast_path.cc
     uint64_t made_by = 0;                        // behind the clone that made it, until its first call
-    bool builds_gates = false;                   // at its next stop: see masks.cc
+    bool builds_gates = false;                   // at its next stop: see signal_masks.cc
     std::optional<LaneExit> lane_exit;           // it has asked to be seen to on its way out of the island
     std::deque<PendingSignal> held_back;         // signals that came while its call was on its lane
     std::optional<MaskedCall> masked_call;       // what it was before it was turned into rt_sigsuspend
@@ -119,14 +127,15 @@ struct GuestThread {
     bool goes_on_waiting = false;
     std::optional<Sleep> sleep;                  // the last one: it may be over
     ToldCpuTime told_cpu_time;
+    RseqArea unregistered_rseq;                  // what it believes to have registered: see CpuNumbering
     uint64_t home_cpu_ns = 0;                    // what home's half had used when its clock was last read
     std::optional<rlimit> wanted_limit;          // of its setrlimit or prlimit, while home makes the call
-    // On its way home (homing.cc): it stands still for good, its call goes on at home without it, or has been answered.
+    // On its way home (migration_source.cc): it stands still for good, its call goes on at home without it, or has been answered.
     bool at_rest = false, left_at_home = false;
     std::optional<ReplyHead> answered;
     std::vector<PendingSignal> undelivered;
 
-    // Else it waits for its deputy, which may have all of those still to make. Behind an open three more may be told (ahead.cc).
+    // Else it waits for its deputy, which may have all of those still to make. Behind an open three more may be told (read_ahead.cc).
     bool may_run_ahead() const { return told < kMostTold / 8; }
 };
 
@@ -152,7 +161,7 @@ struct GuestProcess {
     std::shared_ptr<InstalledFiles> installed = std::make_shared<InstalledFiles>();
     // Of its descriptors some that are surely open, and can't fail to be closed: see descriptors.cc. Shared like their table.
     std::shared_ptr<std::set<int>> open = std::make_shared<std::set<int>>();
-    InstalledFiles closed_there;                 // of these: its loader is done with them (ahead.cc)
+    InstalledFiles closed_there;                 // of these: its loader is done with them (read_ahead.cc)
     std::shared_ptr<LazySpace> space = std::make_shared<LazySpace>();
     ProcessMemory memory;
     uint64_t clocks = 0;                         // where the pages of GuestClocks are in it
@@ -165,7 +174,7 @@ struct GuestProcess {
     bool may_tell = false;                       // home needn't be asked for what it only has to know
     // Who it is, as programs ask for it: user, effective user, group, effective group. Nobody else can change that.
     std::optional<std::array<uint32_t, 4>> ids;
-    // Where it is in home's file tree, or empty; and that its names are those that home tells of (names.cc).
+    // Where it is in home's file tree, or empty; and that its names are those that home tells of (metadata_cache.cc).
     std::optional<std::string> names_from;
     std::vector<AttachedSegment> segments;       // that home has attached for it
     bool segments_changed = false;               // it may have fewer by now
@@ -184,7 +193,10 @@ struct GuestProcess {
     std::optional<Landing> landing;
     HomePid lender;                              // that waits in vfork until this process executes or ends; 0: none
     std::optional<uint64_t> by_default;          // of such a child: signals with no action of its own
-    bool frozen = false;
+    bool frozen = false;                         // for either of the next two reasons
+    bool is_stopped = false, is_suspended = false;       // by job control; for a memory limit
+    bool folds_cpus = false;                     // it runs on CPUs whose numbers home lacks: see CpuNumbering
+    unsigned frames_in_nodes_layout = 0;         // of signal handlers that run: see SignalVectors
     bool killed = false;
     std::deque<PendingSignal> signals;           // sent to it natively, not yet seen at a delivery stop
     std::unordered_map<int, siginfo_t> last_signal;
@@ -224,6 +236,7 @@ public:
     size_t living(const GuestProcess&) const;
     bool empty() const { return processes_.empty(); }
     bool several() const { return threads_.size() > 1; }
+    size_t thread_count() const { return threads_.size(); }
     const auto& processes() const { return processes_; }
 
 private:

@@ -1,6 +1,6 @@
 #include "remote/process/guest_process_memory.h"
-#include "loader/procfs/maps.h"
-#include "remote/kernel_abi.h"
+#include "loader/dump/capture.h"
+#include "protocol/base/kernel_abi.h"
 #include <algorithm>
 #include <fcntl.h>
 #include <fmt/core.h>

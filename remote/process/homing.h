@@ -1,8 +1,9 @@
-// A guest on its way home: what its worker keeps until home has all of it (homing.cc).
+// A guest on its way home: what its worker keeps until home has all of it (migration_source.cc).
 #pragma once
 #include "loader/image/image.h"
 #include "loader/pages/page_source.h"
 #include "protocol/base/types.h"
+#include "protocol/migration/migration_state.h"
 #include "remote/process/arrivals.h"
 #include <sys/user.h>
 
@@ -24,14 +25,7 @@ struct StoodStill {
 };
 
 struct Homing {
-    enum class Step : uint8_t {
-        stopping,       // threads come to rest one by one
-        asked,          // all are at rest, home has been told
-        captured,       // home has the image, and asks for pages when it has made room for them
-        sending,
-        sent,
-    };
-    Step step = Step::stopping;
+    MigrationState state{MigrationKind::source};
     std::string reason, call;
     std::optional<std::pair<std::string, std::string>> then;      // likewise, why it must come home should it stay here
     int64_t monotonic = 0;                 // its clock, when all stood still,

@@ -1,5 +1,5 @@
 #include "remote/process/listener.h"
-#include "remote/kernel_abi.h"
+#include "protocol/base/kernel_abi.h"
 #include <fcntl.h>
 #include <poll.h>
 #include <sys/ioctl.h>

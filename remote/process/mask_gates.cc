@@ -1,6 +1,6 @@
 #include "remote/process/mask_gates.h"
 #include "remote/base/machine_code.h"
-#include "remote/masks.h"
+#include "protocol/base/masks.h"
 #include <cstddef>
 #include <sys/syscall.h>
 

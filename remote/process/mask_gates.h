@@ -1,5 +1,5 @@
 // rt_sigprocmask calls of a C library that go past the worker. While a library makes a thread, and when one ends, it blocks
-// all signals and then puts back the mask that was there, which concerns nobody but the node's kernel (masks.cc). Such a call
+// all signals and then puts back the mask that was there, which concerns nobody but the node's kernel (signal_masks.cc). Such a call
 // site is rewritten to jump to a gate on the island (loader/island/island.h), which makes the call by itself if it sees that it
 // is one of these, and else by notification. Gates use neither memory nor stack: any number of threads may be in one.
 #pragma once

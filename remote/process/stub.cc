@@ -1,7 +1,7 @@
 #include "remote/process/stub.h"
 #include "loader/tracing/bare_call.h"
-#include "remote/kernel_abi.h"
-#include "remote/tracee.h"
+#include "protocol/base/kernel_abi.h"
+#include "loader/tracing/tracee.h"
 #include <array>
 #include <fcntl.h>
 #include <linux/capability.h>
@@ -37,6 +37,7 @@ int become_stub(void* argument) {
     char byte;
     if (bare_call(SYS_read, birth.go, &byte, 1) != 1) return kNoStart;
     if (bare_call(SYS_close_range, 0, ~0u, 0) < 0) return kNoStart;
+    if (birth.has_own_session) bare_call(SYS_setsid);
     reset_signals();
     drop_all_capabilities();
     static const char path[] = "/stub";
@@ -75,12 +76,12 @@ Status choose_next_id(int ns_last_pid, pid_t number) {
 
 // To copy the worker's page tables, and then every page that either of the two writes, would take longer than all the rest.
 Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const FilterProgram& program, unsigned flags,
-                                             bool in_our_memory) {
+                                             bool in_our_memory, bool has_own_session) {
     int go[2];
     if (pipe2(go, O_CLOEXEC) < 0) return fail_errno("pipe");
     UniqueFd reader(go[0]), writer(go[1]);
     auto birth = std::make_unique<StubBirth>();
-    birth->go = reader.get(), birth->flags = flags;
+    birth->go = reader.get(), birth->flags = flags, birth->has_own_session = has_own_session;
     birth->filter = {static_cast<unsigned short>(program.size()), const_cast<sock_filter*>(program.data())};
     OMX_TRY(choose_next_id(ns_last_pid, pid.value));
     auto make = [&](int sharing) {
@@ -93,7 +94,7 @@ Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const
     auto give_up = [&](std::string why) { discard(child); return fail(std::move(why)); };
     if (child != pid.value)
         return give_up(fmt::format("this node can't give a process the number {} (it is taken)", pid.value));
-    if (!tracee::seize(HomeTid(child))) return give_up(fmt::format("can't trace the stub: {}", strerror(errno)));
+    if (!tracee::seize_guest(HomeTid(child))) return give_up(fmt::format("can't trace the stub: {}", strerror(errno)));
     if (write(writer.get(), "", 1) != 1) return give_up("can't start the stub");
     return birth;
 }

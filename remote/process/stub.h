@@ -15,6 +15,7 @@ Result<unsigned> listener_flags(bool killable_recv = true);
 
 // What a stub lives on until it has exec'ed: it begins in the worker's memory.
 struct StubBirth {
+    bool has_own_session = false;      // and so its own autogroup: see GuestPriority
     int go;
     unsigned flags;
     sock_fprog filter;
@@ -25,7 +26,7 @@ struct StubBirth {
 // `ns_last_pid` is the open /proc/sys/kernel/ns_last_pid. Nothing else may be making processes in this pid namespace.
 // The result and the filter must stay until it has exec'ed or is gone. `in_our_memory`: see docs/kernels.md.
 Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const FilterProgram&,
-                                             unsigned listener_flags, bool in_our_memory);
+                                             unsigned listener_flags, bool in_our_memory, bool has_own_session);
 
 // Makes `number` the next id that the kernel gives out in our pid namespace, unless it is taken.
 Status choose_next_id(int ns_last_pid, pid_t number);

@@ -1,9 +1,13 @@
 // What a process does at signals (sigaction(2)). Both kernels know it: home's decides what a signal means, the node's runs the handler.
-#include "loader/os/task_status.h"
-#include "remote/masks.h"
-#include "remote/worker.h"
-#include <algorithm>
 #include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/os/task_status.h"
+#include "protocol/base/masks.h"
+#include "remote/fastpath/fast_path.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/signals/signal_masks.h"
 
 namespace omx {
 
@@ -13,7 +17,7 @@ bool has_handler(const SignalAction& action) { return action.handler > 1; }     
 
 // Who spawns a program (posix_spawn) gives the child the default action for each of 62 signals, nearly all of which have it already:
 // home needn't hear that. Its flags, which then differ there, are gone when it executes.
-bool Worker::action_stays(Thread& t, const CallArgs& args) {
+bool action_stays(GuestThread& t, const CallArgs& args) {
     auto& p = *t.process;
     SignalAction action;
     auto signal = args[0];
@@ -29,7 +33,7 @@ bool Worker::action_stays(Thread& t, const CallArgs& args) {
 
 // Home's half of an action can't fail where ours doesn't, and who could know of it hears that behind home: so nobody waits for that.
 // But a lane's next call would be another way there, and SIGTRAP is no signal as others to a deputy.
-bool Worker::tells_action(Thread& t, const CallArgs& args) {
+bool SignalMasks::tells_action(Thread& t, const CallArgs& args) {
     auto& p = *t.process;
     auto signal = static_cast<int>(args[0]);
     bool is_plain = signal >= 1 && signal <= 64 && signal != SIGKILL && signal != SIGSTOP && signal != SIGTRAP && args[3] == sizeof(uint64_t);
@@ -41,17 +45,17 @@ bool Worker::tells_action(Thread& t, const CallArgs& args) {
     return true;
 }
 
-bool Worker::tell_action(Thread& t, int signal, GuestAddr action, bool used_up) {
-    ToldCall call{t.tid, SYS_rt_sigaction, {static_cast<uint64_t>(signal), action.value, 0, sizeof(uint64_t), 0, used_up}};
+bool SignalMasks::tell_action(Thread& t, int signal, GuestAddr action, bool used_up) {
+    OneWayCall call{t.tid, SYS_rt_sigaction, {static_cast<uint64_t>(signal), action.value, 0, sizeof(uint64_t), 0, used_up}};
     Writer w(call.body);
     if (!encode_call(t.tid, call.nr, call.args, t.process->memory, w)) return false;
-    calls_to_tell_.push_back(std::move(call));
+    one_way_.tell_later(std::move(call));
     t.told++;
     return true;
 }
 
 // Home's half has made this rt_sigaction, and ours follows.
-void Worker::note_handler(Thread& t, const CallArgs& args) {
+void note_handler(GuestThread& t, const CallArgs& args) {
     auto& p = *t.process;
     SignalAction action;
     if (!args[1]) return;
@@ -65,7 +69,7 @@ void Worker::note_handler(Thread& t, const CallArgs& args) {
         std::erase_if(p.signals, [&](auto& s) { return s.info.si_signo == signal; });
 }
 
-void Worker::note_handlers(Process& p, const Image& image) {
+void note_handlers(GuestProcess& p, const Image& image) {
     for (int signal = 1; auto& action : image.actions) {
         if (has_handler(action)) p.handlers[signal] = {.action = action};
         signal++;
@@ -74,7 +78,7 @@ void Worker::note_handlers(Process& p, const Image& image) {
 
 // The thread stands in front of a handler that was for once (SA_RESETHAND), with its stack at `stack`. Home isn't told while another
 // thread may be setting a new one: to take a signal for handled does less harm than to take it for deadly.
-void Worker::use_up_handler(Thread& t, int signal, uint64_t stack) {
+void SignalMasks::use_up_handler(Thread& t, int signal, uint64_t stack) {
     auto& p = *t.process;
     auto used = p.handlers.at(signal);
     auto may_set_one = [&](pid_t tid) {
@@ -83,7 +87,7 @@ void Worker::use_up_handler(Thread& t, int signal, uint64_t stack) {
     };
     if (signal == SIGTRAP || std::ranges::any_of(p.threads, may_set_one) || TaskStatus(t.tid).mask("SigCgt") & bit(signal)) return;
     p.handlers.erase(signal);
-    turn_lane_off(p);
+    fast_path_.turn_lane_off(p);
     used.action.handler = 0;
     GuestAddr at(stack - sizeof used.action);
     p.memory.through(t.tid);

@@ -5,12 +5,20 @@
 //                its handler home gets that one's mask, as by a call, and its kernel chooses the next.
 //   handed back  What has come into a handler that runs goes back ahead of a call that could take it. Not ahead of others: on its way
 //                a queued signal could be overtaken by the next.
-#include "loader/os/task_status.h"
-#include "remote/base/debug.h"
-#include "remote/masks.h"
-#include "remote/worker.h"
-#include <algorithm>
 #include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/os/task_status.h"
+#include "protocol/base/kernel_abi.h"
+#include "protocol/base/masks.h"
+#include "remote/base/debug.h"
+#include "remote/migration/migration_source.h"
+#include "remote/process/guest_injector.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/signals/signal_delivery.h"
+#include "remote/signals/signal_masks.h"
+#include "remote/syscalls/syscall_forwarder.h"
 
 namespace omx {
 namespace {
@@ -37,39 +45,39 @@ bool GuestThread::has_signal_to_take() const {
     return std::ranges::any_of(process->signals, comes);
 }
 
-void Worker::on_more_signals(const MaskFrame& frame) {
+void SignalMasks::on_more_signals(const MaskFrame& frame) {
     if (auto t = guests_.thread(frame.tid)) t->more_signals = true;
 }
 
 // It stands in front of a handler, whose stack has nothing below the frame yet. False: it just goes on.
-bool Worker::asks_for_next_signal(Thread& t) {
+bool SignalMasks::asks_for_next_signal(Thread& t) {
     auto& p = *t.process;
     user_regs_struct regs;
     p.memory.through(t.tid);
     if (p.homing || !tracee::registers(t.tid, regs) || !write_object(p.memory, regs.rsp - sizeof t.mask, t.mask)) return false;
     t.more_signals = false;
-    tell_signals_are_here(p);
-    if (forward(t, 0, SYS_rt_sigprocmask, {SIG_SETMASK, regs.rsp - sizeof t.mask, 0, sizeof t.mask})) t.call.before_handler = true;
+    one_way_.tell_signals_are_here(p);
+    if (forwarder_.forward(t, 0, SYS_rt_sigprocmask, {SIG_SETMASK, regs.rsp - sizeof t.mask, 0, sizeof t.mask})) t.call.before_handler = true;
     return true;
 }
 
-void Worker::on_next_signal(Thread& t, const Reply& reply) {
+void SignalMasks::on_next_signal(Thread& t, const Reply& reply) {
     if (reply.head.restart && !t.more_signals && asks_for_next_signal(t)) return;              // it has crossed another one
     if (!reply.head.restart) t.mask_at_home = t.mask;
-    resume(t);
+    injector_.resume(t);
 }
 
 // ---- handed back ----
 
 // Home's half of this call has succeeded.
-void Worker::note_pending_call(Thread& t, const GuestCall& call) {
+void note_pending_call(GuestThread& t, const GuestCall& call) {
     if (call.nr != SYS_rt_sigpending) t.process->read_signals |= set_at(t, call.args[1]);
     else if (auto here = blocked_here(t); here && call.args[1] == sizeof here)
         write_object(t.process->memory, call.args[0], set_at(t, call.args[0]) | here);
 }
 
 // True: its call begins anew behind that.
-bool Worker::hands_back_first(Thread& t, const GuestCall& call) {
+bool hands_back_first(GuestThread& t, const GuestCall& call) {
     auto wanted = blocked_here(t) & ~bit(SIGTRAP);                 // a deputy can't block that: see mend_trap
     if (wanted) wanted &= call.nr == SYS_rt_sigtimedwait ? set_at(t, call.args[0]) : may_block(call.nr, call.args) ? t.process->read_signals : 0;
     if (wanted) wanted &= TaskStatus(t.tid).pending();
@@ -81,14 +89,14 @@ bool Worker::hands_back_first(Thread& t, const GuestCall& call) {
 }
 
 // A tracer gets at a signal only where it is delivered: so just those are let through, on the thread's way back into its call.
-void Worker::begin_handing_back(Thread& t, uint64_t wanted) {
+void begin_handing_back(GuestThread& t, uint64_t wanted) {
     if (!tracee::signal_mask(t.tid, t.mask_behind_handing_back.emplace())) return;
     tracee::set_signal_mask(t.tid, ~wanted);
     tracee::request(PTRACE_SYSCALL, t.tid);
 }
 
 // False: that is over, and this stop is for something else.
-bool Worker::hands_back(Thread& t, int status) {
+bool SignalMasks::hands_back(Thread& t, int status) {
     auto& p = *t.process;
     bool is_event = status >> 16, is_at_call = WSTOPSIG(status) == (SIGTRAP | 0x80);
     if (siginfo_t info{}; !is_event && !is_at_call && tracee::signal_info(t.tid, info)) {

@@ -5,16 +5,36 @@
 // A call that home's signal interrupted is answered with the kernel's own restart errno. That is only safe with a
 // PTRACE_INTERRUPT pending for that very thread (C): it makes the kernel look at signals, and so at the restart, even
 // if another thread gets the signal.
-#include "loader/os/task_status.h"
-#include "loader/image/thread_state.h"
-#include "protocol/syscalls/judges.h"
-#include "remote/base/debug.h"
-#include "remote/masks.h"
-#include "remote/worker.h"
-#include <algorithm>
-#include <csignal>
+#include "remote/signals/signal_delivery.h"
+
 #include <sys/syscall.h>
 #include <sys/ucontext.h>
+
+#include <algorithm>
+#include <bit>
+#include <csignal>
+
+#include "loader/image/thread_state.h"
+#include "loader/os/task_status.h"
+#include "protocol/base/masks.h"
+#include "protocol/syscalls/judges.h"
+#include "protocol/wire/reasons.h"
+#include "remote/base/debug.h"
+#include "remote/fastpath/fast_path.h"
+#include "remote/fs/read_ahead.h"
+#include "remote/lifecycle/clone_queue.h"
+#include "remote/lifecycle/restorer.h"
+#include "remote/migration/migration_destination.h"
+#include "remote/migration/migration_source.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/process/guest_injector.h"
+#include "remote/process/stop_signals.h"
+#include "remote/process/worker_setup.h"
+#include "remote/session/home_session.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/signals/signal_masks.h"
+#include "remote/syscalls/syscall_forwarder.h"
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 namespace {
@@ -30,9 +50,16 @@ bool is_of_timer(const siginfo_t& a, const siginfo_t& b) {
 
 // ---- frames ----
 
+static std::optional<uint64_t> mask_in_handler(GuestThread&, int signal, const user_regs_struct&);
+static bool ends_again(const GuestThread&, const GuestCall&);
+static bool waits_for_this(const GuestThread&, uint32_t nr);
+static std::optional<uint64_t> temporary_mask(GuestThread&, const GuestCall&);
+static bool signal_waits(const GuestThread&, uint64_t mask);
+static void become_sigsuspend(GuestThread&);
+
 // Natively such a signal finds the thread that runs when the timer runs out, and profilers rely on it: it is for the one
 // that has used most since it got its last one. 0: whoever doesn't block it.
-HomeTid Worker::who_is_timed(Process& p, int signal) {
+HomeTid SignalDelivery::who_is_timed(Process& p, int signal) {
     Thread* most = nullptr;
     uint64_t used_most = 0;
     for (pid_t tid : p.threads) {
@@ -50,7 +77,7 @@ HomeTid Worker::who_is_timed(Process& p, int signal) {
 // Home's kernel has chosen a thread for a signal of the process, and has interrupted that one's call. Ours knows nothing of
 // calls at home, and would choose one that waits in another: so the same one gets it, unless it blocks the signal here,
 // of which home may not know yet (F3). 0: whoever doesn't.
-HomeTid Worker::who_takes(const Process& p, HomeTid at_home, int signal) {
+HomeTid SignalDelivery::who_takes(const Process& p, HomeTid at_home, int signal) {
     auto t = p.threads.size() > 1 ? guests_.thread(at_home) : nullptr;
     if (!t || t->process != &p || t->exiting) return HomeTid();
     auto is_ahead = [&](auto& s) { return s.info.si_signo == signal && s.tid == HomeTid(); };
@@ -59,14 +86,14 @@ HomeTid Worker::who_takes(const Process& p, HomeTid at_home, int signal) {
 }
 
 // Ours has chosen among several, perhaps one that is in a call at home. Who isn't looks for it, too.
-void Worker::let_others_take(const Process& p, int signal) {
+void SignalDelivery::let_others_take(const Process& p, int signal) {
     for (pid_t tid : p.threads)
         if (auto t = guests_.thread(HomeTid(tid)); t && !t->call.id && !t->exiting && !(t->mask & bit(signal)))
             return void(tracee::interrupt(t->tid));
 }
 
 // What has reached a thread too late goes with it. But natively a signal of its process would have waited for another one.
-void Worker::take_over_signals(Process& p, HomeTid ended) {
+void SignalDelivery::take_over_signals(Process& p, HomeTid ended) {
     std::vector<siginfo_t> left;
     std::erase_if(p.signals, [&](auto& s) {
         bool was_its = s.tid == ended;
@@ -76,13 +103,13 @@ void Worker::take_over_signals(Process& p, HomeTid ended) {
     for (auto& info : left) on_signal({p.pid, HomeTid(), info});
 }
 
-void Worker::on_signal(const SignalFrame& from_home) {
+void SignalDelivery::on_signal(const SignalFrame& from_home) {
     auto frame = from_home;
     auto p = guests_.process(frame.pid);
     int signal = frame.info.si_signo;
     if (signal < 1 || signal > 64 || signal == SIGKILL || signal == SIGSTOP)
-        return link_ended({fmt::format("home sent signal {} as one to be handled", signal), EPROTO});
-    if (!p && clone_) early_signals_.push_back(frame);
+        return session_.link_ended({fmt::format("home sent signal {} as one to be handled", signal), EPROTO});
+    if (!p && clones_.is_cloning()) early_signals_.push_back(frame);
     if (!p || p->killed) return;
     if (p->arrival) return p->arrival->signals.push_back(frame);
     bool times_all = frame.info.si_code == SI_TIMER && frame.info.si_timerid < 0;
@@ -111,58 +138,84 @@ void Worker::on_signal(const SignalFrame& from_home) {
     if (!frame.tid.value && p->threads.size() > 1) let_others_take(*p, signal);
 }
 
-void Worker::on_kill(const KillFrame& frame) {
-    std::erase_if(expected_early_, [&](auto& early) { return early.pid == frame.pid; });       // else it would come too late
+namespace {
+// `caller`: of an exec that home has confirmed, if any. It has the leader's number once it has executed the stub.
+GuestThread* thread_in_exec(Guests& guests, const GuestProcess& p, HomeTid caller) {
+    if (caller.value) return guests.thread(p.threads.contains(caller.value) ? caller : HomeTid(p.pid.value));
+    for (pid_t tid : p.threads) {
+        auto t = guests.thread(HomeTid(tid));
+        if (t->call.id && (t->call.nr == SYS_execve || t->call.nr == SYS_execveat)) return t;
+    }
+    return nullptr;
+}
+}  // namespace
+
+void SignalDelivery::on_kill(const KillFrame& frame) {
+    destination_.forget_early_expect(frame.pid);                    // else it would come too late
     if (auto p = guests_.process(frame.pid)) {
         if (p->rooms) p->awaited = false;              // home wants to hear when its memory is gone
+        // Its next program may begin elsewhere, where the clock of the thread that executes it goes on.
+        auto restore = restorer_.restore_of(p->pid);
+        bool has_executed = restore && restore->is_exec;
+        auto t = p->killed || p->homing ? nullptr : thread_in_exec(guests_, *p, has_executed ? restore->tid : HomeTid());
+        if (t) {
+            auto own = cpu_use(p->pid, t->tid, t->tid.value == p->pid.value ? p->cpu.restoring_ns : 0, t->told_cpu_time);
+            link_.send(FrameType::used, 0, UsedFrame{p->pid, {own.user_us, own.system_us + 1, 0, 0}});
+        }
         return kill_guest(*p);
     }
     // Its image was still waiting for files: nothing of it runs.
-    if (restores_.erase(frame.pid))
+    if (restorer_.forget_restore(frame.pid))
         link_.send(FrameType::gone, 0, GoneFrame{.pid = frame.pid, .wait_status = SIGKILL});
-    else if (clone_)
+    else if (clones_.is_cloning())
         early_kills_.push_back(frame.pid);
 }
 
 // A new process gets what home had to say to it before it was born here.
-void Worker::catch_up(Process& p) {
+void SignalDelivery::catch_up(Process& p) {
     for (auto& frame : std::exchange(early_signals_, {})) {
         if (frame.pid == p.pid) on_signal(frame);
-        else if (clone_) early_signals_.push_back(frame);
+        else if (clones_.is_cloning()) early_signals_.push_back(frame);
     }
     if (std::erase(early_kills_, p.pid)) kill_guest(p);
     for (auto& frame : std::exchange(early_freezes_, {})) {
         if (frame.pid == p.pid) on_freeze(frame);
-        else if (clone_) early_freezes_.push_back(frame);
+        else if (clones_.is_cloning()) early_freezes_.push_back(frame);
     }
     for (auto& frame : std::exchange(early_comes_, {})) {
-        if (frame.pid == p.pid) on_come(frame);
-        else if (clone_) early_comes_.push_back(frame);
+        if (frame.pid == p.pid) source_.on_come(frame);
+        else if (clones_.is_cloning()) early_comes_.push_back(frame);
     }
-    if (!clone_) early_kills_.clear();
+    if (!clones_.is_cloning()) early_kills_.clear();
     for (auto& frame : std::exchange(early_scheduling_, {})) on_scheduling(frame);
 }
 
 // Job control at home: the deputy really stops, its guest is held. Threads that wait for home's answer stop when it
 // comes; so does the deputy's own call, natively.
-void Worker::on_freeze(const FreezeFrame& frame) {
+void SignalDelivery::on_freeze(const FreezeFrame& frame) {
     auto p = guests_.process(frame.pid);
-    if (!p && clone_) early_freezes_.push_back(frame);
-    if (!p || p->frozen == frame.frozen) return;
-    OMX_DEBUG("{}: {}", p->pid.value, frame.frozen ? "frozen" : "thawed");
-    p->frozen = frame.frozen;
-    for (pid_t tid : p->threads) {
+    if (!p && clones_.is_cloning()) early_freezes_.push_back(frame);
+    if (!p) return;
+    p->is_stopped = frame.frozen;
+    update_freeze(*p);
+}
+
+void SignalDelivery::update_freeze(Process& p) {
+    if (p.frozen == (p.is_stopped || p.is_suspended)) return;
+    p.frozen = !p.frozen;
+    OMX_DEBUG("{}: {}", p.pid.value, p.frozen ? "frozen" : "thawed");
+    for (pid_t tid : p.threads) {
         auto t = guests_.thread(HomeTid(tid));
-        if (p->frozen && p->arrival) continue;                     // it stands still, and goes no further than that
-        if (p->frozen) tracee::interrupt(t->tid);
-        else if (auto how = std::exchange(t->held, std::nullopt)) resume(*t, *how);
+        if (p.frozen && p.arrival) continue;                       // it stands still, and goes no further than that
+        if (p.frozen) tracee::interrupt(t->tid);
+        else if (auto how = std::exchange(t->held, std::nullopt)) injector_.resume(*t, *how);
     }
 }
 
 // ---- stops ----
 
 // What home said of a signal that we have sent, in place of what the kernel says.
-Worker::SignalSource Worker::real_siginfo(Process& p, HomeTid wanted, siginfo_t& info) {
+SignalSource real_siginfo(GuestProcess& p, HomeTid wanted, siginfo_t& info) {
     int signal = info.si_signo;
     if (!ours(info)) return SignalSource::other;
     auto it = std::ranges::find_if(p.signals, [&](auto& s) { return s.info.si_signo == signal && s.tid == wanted; });
@@ -187,75 +240,80 @@ bool waits_again_for(const siginfo_t& met, user_regs_struct& regs) {
 }  // namespace
 
 // A signal is about to be delivered to this thread.
-void Worker::on_delivery(Thread& t, int signal) {
+void SignalDelivery::on_delivery(Thread& t, int signal) {
     auto& p = *t.process;
     siginfo_t info{};
     auto source = SignalSource::other;
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return;
+    if (signal == SIGSEGV && answers_cpuid(t, regs)) return;
     if (auto before = step_out_before_handler(t.tid, signal, regs, p.vdsos))
-        return *before == kEnds ? void() : *before ? on_delivery(t, *before) : resume(t);
-    if (!p.lane.pongs.empty()) in_island(regs) ? void(tracee::interrupt(t.tid)) : tell_soon(p);
+        return *before == kEnds ? void() : *before ? on_delivery(t, *before) : injector_.resume(t);
+    if (!p.lane.pongs.empty()) in_island(regs) ? void(tracee::interrupt(t.tid)) : one_way_.tell_soon(p);
     if (tracee::signal_info(t.tid, info))
         source = real_siginfo(p, info.si_code == SI_TKILL ? t.tid : HomeTid(), info);
     // It came when the kernel had begun to deliver the one before it, which has told how often the timer ran out.
-    if (source == SignalSource::told_before && info.si_code == SI_TIMER) return resume(t);
+    if (source == SignalSource::told_before && info.si_code == SI_TIMER) return injector_.resume(t);
     bool from_home = source != SignalSource::other;
+    if (!from_home && is_for_node_only(p, info)) {
+        if (is_stop_signal(signal)) link_.send(FrameType::ending, 0, View());
+        return injector_.resume(t);
+    }
     if (from_home) {
         tracee::set_signal_info(t.tid, info);
         note_overrun(p, info);
         OMX_DEBUG("{}: gets signal {}", t.tid.value, signal);
     }
-    if (island_holds_back(t, signal, info, regs)) return resume(t);
-    drop_ahead(p);
+    if (island_holds_back(t, signal, info, regs)) return injector_.resume(t);
+    read_ahead_.drop_ahead(p);
     forget_files(p);                                 // not before: it may be reading one there
     if (needs_homes_cpu(t, signal, info)) {
-        if (p.homing) rest(t, {PTRACE_CONT, signal});
+        if (p.homing) source_.rest(t, {PTRACE_CONT, signal});
         return;
     }
     t.goes_on_waiting = false;
-    auto mask = t.more_signals ? std::nullopt : mask_in_handler(t, signal, regs);
+    auto mask = t.more_signals || setup_.cpu.signal_vectors() ? std::nullopt : mask_in_handler(t, signal, regs);
     if (t.masked_call && regs.orig_rax == SYS_rt_sigsuspend && !p.homing) {
         auto call = *std::exchange(t.masked_call, std::nullopt);
         regs.orig_rax = call.nr, regs.rdi = call.first, regs.rsi = call.second;          // made again if no handler is left
         tracee::set_registers(t.tid, regs);
     }
-    if (dies_at_home(t, info, from_home)) return;
+    if (source_.dies_at_home(t, info, from_home)) return;
     if (waits_again_for(info, regs) || begin_again_what_never_began(t, regs, info) || ends_what_it_met(t, regs, info))
         tracee::set_registers(t.tid, regs);
     if (p.lane.has_island && !p.lane.handlers_return_to_it) p.lane.handlers_return_to_it = in_island(regs) || in_gates(regs.rip);
     if (mask) {
         t.mask = *mask;
-        weigh_gates(p);
-        if (t.mask != t.mask_at_home) turn_lane_off(p);            // as behind a step
-        return resume(t, {PTRACE_CONT, signal});
+        masks_.weigh_gates(p);
+        if (t.mask != t.mask_at_home) fast_path_.turn_lane_off(p);            // as behind a step
+        return injector_.resume(t, {PTRACE_CONT, signal});
     }
     // A step into a handler ends before its first instruction. Without one it might end behind a call and other stops, and kill.
-    if (!p.handlers.contains(signal) && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal))) return resume(t, {PTRACE_CONT, signal});
+    if (!p.handlers.contains(signal) && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal))) return injector_.resume(t, {PTRACE_CONT, signal});
     t.entering_handler = signal;
-    resume(t, {PTRACE_SINGLESTEP, signal});
+    injector_.resume(t, {PTRACE_SINGLESTEP, signal});
 }
 
 // A program may know by other ways than CPUID what home's CPU can do: /proc/cpuinfo, a file, how it was built. What
 // this CPU doesn't know is tried again at home, which then says what it is.
-bool Worker::needs_homes_cpu(Thread& t, int signal, const siginfo_t& info) {
+bool SignalDelivery::needs_homes_cpu(Thread& t, int signal, const siginfo_t& info) {
     auto& p = *t.process;
-    if (signal != SIGILL || info.si_code <= 0 || setup_.lacking.empty() || p.homing || p.killed) return false;
+    if (signal != SIGILL || info.si_code <= 0 || setup_.cpu.lacking().empty() || p.homing || p.killed) return false;
     constexpr std::array<std::byte, 2> kNeverAnInstruction{std::byte{0x0f}, std::byte{0x0b}};      // ud2
     std::array<std::byte, 2> bytes{};
     p.memory.through(t.tid);
     if (p.memory.read(GuestAddr(reinterpret_cast<uint64_t>(info.si_addr)), bytes) == bytes.size() &&
         bytes == kNeverAnInstruction)
         return false;
-    auto reason = fmt::format("an instruction that this node's CPU doesn't know (it lacks {})", setup_.lacking);
-    bring_home(p, reason, "SIGILL");
+    auto reason = fmt::format("an instruction that this node's CPU doesn't know (it lacks {})", setup_.cpu.lacking());
+    source_.bring_home(p, reason, std::string(kUnknownInstruction));
     return true;
 }
 
 // A signal that comes between a call and our taking its notification ends that natively with -ERESTARTSYS, and the
 // handler's flags would decide whether the program sees EINTR, even from a call that can't give it. But nothing has
 // begun: it is made anew behind the handler, unless all that it would do is to wait for that.
-bool Worker::begin_again_what_never_began(Thread& t, user_regs_struct& regs, const siginfo_t& met) {
+bool begin_again_what_never_began(GuestThread& t, user_regs_struct& regs, const siginfo_t& met) {
     if (t.restart_is_ours || t.call.id) return false;
     if (static_cast<int64_t>(regs.orig_rax) < 0 || static_cast<int64_t>(regs.rax) != -abi::kErestartSys) return false;
     CallArgs args{regs.rdi, regs.rsi, regs.rdx, regs.r10, regs.r8, regs.r9};
@@ -274,7 +332,7 @@ bool Worker::begin_again_what_never_began(Thread& t, user_regs_struct& regs, con
 // As signal_delivered() makes it in the kernel's signal.c. A stop for each signal only to look would make it late. nullopt:
 // not known. That it is the handler's turn is known once it has been seen since it was set: another thread's rt_sigaction
 // may not have taken effect when the signal comes.
-std::optional<uint64_t> Worker::mask_in_handler(Thread& t, int signal, const user_regs_struct& regs) {
+static std::optional<uint64_t> mask_in_handler(GuestThread& t, int signal, const user_regs_struct& regs) {
     auto handler = t.process->handlers.find(signal);
     if (handler == t.process->handlers.end() || !handler->second.seen) return std::nullopt;
     uint64_t mask = 0;
@@ -295,54 +353,104 @@ std::optional<uint64_t> Worker::mask_in_handler(Thread& t, int signal, const use
 // waiting would end too soon, and children and executed programs would have another mask. So it is told ahead of such
 // a call; and if home's mask is not what rt_sigreturn sets, because it was told or because the handler changed it for
 // its own use, home's is set first, as by the call that it natively is: what was pending there comes before the answer.
-void Worker::on_handler_entered(Thread& t, int signal) {
+void SignalDelivery::on_handler_entered(Thread& t, int signal) {
     if (ptrace(PTRACE_GETSIGMASK, t.tid.value, sizeof t.mask, &t.mask) == 0)
         OMX_DEBUG("{}: in a handler with mask {:#x}", t.tid.value, t.mask);
     user_regs_struct regs;
+    if (auto vectors = setup_.cpu.signal_vectors(); vectors && tracee::registers(t.tid, regs)) {
+        t.process->memory.through(t.tid);
+        if (vectors->on_entry(t.process->memory, regs)) tracee::set_registers(t.tid, regs);
+        else t.process->frames_in_nodes_layout++;
+    }
     auto known = t.process->handlers.find(signal);
     if (known != t.process->handlers.end() && tracee::registers(t.tid, regs)) {
         bool entered = known->second.action.handler == regs.rip;
-        if (entered && known->second.action.flags & SA_RESETHAND) use_up_handler(t, signal, regs.rsp);
+        if (entered && known->second.action.flags & SA_RESETHAND) masks_.use_up_handler(t, signal, regs.rsp);
         else known->second.seen = entered;
     }
-    weigh_gates(*t.process);
-    if (t.mask != t.mask_at_home) turn_lane_off(*t.process);       // its first call comes by us: tell_mask
-    if (!t.more_signals || !asks_for_next_signal(t)) resume(t);
+    masks_.weigh_gates(*t.process);
+    if (t.mask != t.mask_at_home) fast_path_.turn_lane_off(*t.process);       // its first call comes by us: tell_mask
+    if (!t.more_signals || !masks_.asks_for_next_signal(t)) injector_.resume(t);
 }
 
-void Worker::on_sigreturn(Thread& t) {
+void SignalDelivery::on_sigreturn(Thread& t) {
     // The kernel forgets our interrupt for a ping at whichever stop comes next. Other calls that home then has begun anew
     // bring another one, this one doesn't.
-    tell_signals_are_here(*t.process);
+    one_way_.tell_signals_are_here(*t.process);
     GuestAddr at(t.at_stop.rsp + offsetof(ucontext_t, uc_sigmask));
     uint64_t mask = 0;
     auto& memory = t.process->memory;
     memory.through(t.tid);
-    if (memory.read(at, std::as_writable_bytes(std::span(&mask, 1))) != sizeof mask) return resume(t);   // it will die
+    if (memory.read(at, std::as_writable_bytes(std::span(&mask, 1))) != sizeof mask) return injector_.resume(t);   // it will die
     t.mask = mask & ~kNeverBlocked;
-    weigh_gates(*t.process);
-    if (t.mask == t.mask_at_home) return resume(t);
-    forward(t, 0, SYS_rt_sigprocmask, {SIG_SETMASK, at.value, 0, sizeof mask});
+    masks_.weigh_gates(*t.process);
+    if (t.mask == t.mask_at_home) return finish_sigreturn(t);
+    forwarder_.forward(t, 0, SYS_rt_sigprocmask, {SIG_SETMASK, at.value, 0, sizeof mask});
+}
+
+// Once its frame is in this node's layout, the call must be made here.
+void SignalDelivery::finish_sigreturn(Thread& t) {
+    auto& p = *t.process;
+    auto vectors = setup_.cpu.signal_vectors();
+    auto is_landing = [&](auto& range) { return range.start <= t.at_stop.rsp && t.at_stop.rsp < range.end; };
+    if (!vectors || std::ranges::any_of(p.ours, is_landing)) return injector_.resume(t);
+    if (p.frozen || p.homing) return injector_.rerun_held_call(t);
+    p.memory.through(t.tid);
+    auto done = vectors->on_return(p.memory, t.at_stop.rsp);
+    if (done == SignalVectors::Return::needs_home)
+        return forwarder_.go_home_for(t, 0, SYS_rt_sigreturn, {}, "its signal frame has no room for this CPU's layout");
+    if (done == SignalVectors::Return::was_kept && p.frames_in_nodes_layout) p.frames_in_nodes_layout--;
+    injector_.resume(t);
+}
+
+// A fault whose signal is blocked makes the kernel unblock it and drop its handler, so both are put back.
+bool SignalDelivery::answers_cpuid(Thread& t, user_regs_struct regs) {
+    auto& p = *t.process;
+    siginfo_t info{};
+    uint64_t mask = 0;
+    p.memory.through(t.tid);
+    if (!tracee::signal_info(t.tid, info) || info.si_code != SI_KERNEL || !setup_.cpu.emulate_cpuid(p.memory, regs) ||
+        !tracee::signal_mask(t.tid, mask))
+        return false;
+    auto handler = p.handlers.find(SIGSEGV);
+    bool has_lost_handler = handler != p.handlers.end() && !(TaskStatus(t.tid).mask("SigCgt") & bit(SIGSEGV));
+    bool blocks_all_others = std::popcount(mask) >= 56;           // perhaps by a gate, of which we hear nothing
+    if ((t.mask & bit(SIGSEGV)) || (has_lost_handler && blocks_all_others)) mask |= bit(SIGSEGV);
+    auto go_on = [this, regs, mask](Thread& thread) {
+        tracee::set_registers(thread.tid, regs);
+        tracee::set_signal_mask(thread.tid, mask);
+        injector_.resume(thread);
+    };
+    if (!has_lost_handler || !p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span(&handler->second.action, 1))))
+        return go_on(t), true;
+    t.injected = InjectedCall{.regs = regs, .mask = mask, .then = {}};
+    t.injected->regs.rip = p.system_call + 2;
+    tracee::set_signal_mask(t.tid, ~uint64_t{0});
+    inject(t, SYS_rt_sigaction, {SIGSEGV, p.scratch, 0, sizeof mask}, [go_on](Thread& thread, int64_t) {
+        thread.injected.reset();
+        if (leave_call(thread)) go_on(thread);
+    });
+    return true;
 }
 
 // ---- stops of ours ----
 
 // Our own PTRACE_INTERRUPT: for a freeze, or to make the kernel restart an interrupted call.
-void Worker::on_interrupted(Thread& t) {
-    if (t.process->lane.has_island) on_lane_stop(t);
+void SignalDelivery::on_interrupted(Thread& t) {
+    if (t.process->lane.has_island) fast_path_.on_lane_stop(t);
     auto to_hand_back = std::exchange(t.to_hand_back, 0);
-    if (t.process->homing) return rest(t, {});
+    if (t.process->homing) return source_.rest(t, {});
     if (to_hand_back && !t.process->frozen) return begin_handing_back(t, to_hand_back);
-    disturb_clone(t);
-    if (t.lazy_mapping) return begin_lazy_mapping(t);
+    clones_.disturb_clone(t);
+    if (t.lazy_mapping) return mappings_.begin_lazy_mapping(t);
     if (auto mask = std::exchange(t.temporary_mask, std::nullopt); mask && signal_waits(t, *mask)) become_sigsuspend(t);
-    else if (can_make_userfault(t)) return make_userfault(t);
+    else if (can_make_userfault(t)) return source_.make_userfault(t);
     note_made_again(t, t.restart_is_ours);
-    resume(t);
+    injector_.resume(t);
 }
 
 // A signal may come when the kernel has put it back in front of that call already, or when that has begun anew.
-void Worker::note_made_again(Thread& t, bool had_begun) {
+void note_made_again(GuestThread& t, bool had_begun) {
     user_regs_struct r;
     if (!tracee::registers(t.tid, r)) return;
     auto how = static_cast<int64_t>(r.orig_rax) < 0 ? 0 : -static_cast<int64_t>(r.rax);
@@ -354,7 +462,7 @@ void Worker::note_made_again(Thread& t, bool had_begun) {
 
 // ---- interrupted calls ----
 
-void Worker::interrupt_call(Thread& t, const GuestCall& call, int restart_class) {
+void interrupt_call(GuestThread& t, const GuestCall& call, int restart_class) {
     // 516 would make the kernel resume a restart block that this thread never had. Its meaning is EINTR if a handler
     // runs, else go on waiting: 514 says that too, and put_in_time_left for how long.
     if (restart_class == abi::kErestartBlock) restart_class = abi::kErestartNoHand;
@@ -372,14 +480,14 @@ void Worker::interrupt_call(Thread& t, const GuestCall& call, int restart_class)
 }
 
 // It hasn't begun. But it had before its journey, and what it meets now would have ended it there.
-bool Worker::ends_again(const Thread& t, const GuestCall& call) {
+static bool ends_again(const GuestThread& t, const GuestCall& call) {
     auto finds_child = [&](auto& s) { return waits_for_child(call.nr, call.args, s.info); };
     return t.made_again.interrupted && std::ranges::none_of(t.process->signals, finds_child);
 }
 
 // A call that does nothing but wait for a signal, and that is pending here, for this very thread: then the call is made
 // here after all, and the kernel does all the rest, without a stop.
-bool Worker::waits_for_this(const Thread& t, uint32_t nr) {
+static bool waits_for_this(const GuestThread& t, uint32_t nr) {
     auto& p = *t.process;
     if ((nr != SYS_pause && nr != SYS_rt_sigsuspend) || p.homing) return false;
     uint64_t mask = t.temporary_mask.value_or(nr == SYS_pause ? t.mask : ~uint64_t{0});
@@ -389,7 +497,7 @@ bool Worker::waits_for_this(const Thread& t, uint32_t nr) {
 }
 
 // The handler of a signal that comes before a call can may be all that the call would have waited for: an alarm, say.
-int Worker::restart_of_not_begun(Thread& t, uint32_t nr, const CallArgs& args) {
+int restart_of_not_begun(GuestThread& t, uint32_t nr, const CallArgs& args) {
     auto& memory = t.process->memory;
     memory.through(t.tid);
     auto takes_time = [&](uint64_t at) {
@@ -404,7 +512,7 @@ int Worker::restart_of_not_begun(Thread& t, uint32_t nr, const CallArgs& args) {
 // A signal that home believes to be handled waits here, because it met a call that was on its way already. Home would let
 // that one wait, or have it change the mask, and nobody would ever handle the signal: it would be pending here, and not
 // there (F2).
-bool Worker::signal_comes_first(Thread& t, const GuestCall& call) {
+bool signal_comes_first(GuestThread& t, const GuestCall& call) {
     auto& p = *t.process;
     if (p.signals.empty()) return false;
     TaskStatus own(t.tid);
@@ -418,7 +526,7 @@ bool Worker::signal_comes_first(Thread& t, const GuestCall& call) {
 // time-outs into memory, where the repeated call finds it. poll has its time-out in a register, and the repeated call
 // is the one that the thread makes next if no handler has run: it asks home for the rest. epoll_wait is made again only by who
 // was asked home, and stayed.
-void Worker::put_in_time_left(Thread& t, uint32_t nr, CallArgs& args) {
+void put_in_time_left(GuestThread& t, uint32_t nr, CallArgs& args) {
     using namespace std::chrono;
     bool again = std::exchange(t.goes_on_waiting, false);
     if (nr != SYS_poll && nr != SYS_epoll_wait && nr != SYS_epoll_pwait) return;
@@ -432,7 +540,7 @@ void Worker::put_in_time_left(Thread& t, uint32_t nr, CallArgs& args) {
 
 // Calls that wait under a mask of their own: the signal that interrupted it at home is blocked in the thread's real
 // mask here, so that a plain restart would never run the handler (D).
-std::optional<uint64_t> Worker::temporary_mask(Thread& t, const GuestCall& call) {
+static std::optional<uint64_t> temporary_mask(GuestThread& t, const GuestCall& call) {
     GuestAddr at;
     auto& memory = t.process->memory;
     memory.through(t.tid);
@@ -458,7 +566,7 @@ std::optional<uint64_t> Worker::temporary_mask(Thread& t, const GuestCall& call)
 
 // True if a signal is pending that only the call's mask lets through and that no other thread is about to take. What
 // the thread's own mask lets through needs no help: the kernel runs its handler and ends the call with EINTR.
-bool Worker::signal_waits(const Thread& t, uint64_t mask) {
+static bool signal_waits(const GuestThread& t, uint64_t mask) {
     auto& p = *t.process;
     bool alone = p.threads.size() == 1;
     auto for_it = [&](auto& s) { return (alone || s.tid == t.tid) && t.mask & ~mask & bit(s.info.si_signo); };
@@ -474,7 +582,7 @@ bool Worker::signal_waits(const Thread& t, uint64_t mask) {
 
 // The thread stands behind its interrupted call. Put in front of it again, as rt_sigsuspend(mask): natively, with the
 // signal pending, that runs the handler under the mask, puts the old one back and returns EINTR.
-void Worker::become_sigsuspend(Thread& t) {
+static void become_sigsuspend(GuestThread& t) {
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs) || static_cast<int64_t>(regs.orig_rax) < 0) return;
     auto code = -static_cast<int64_t>(regs.rax);
@@ -491,11 +599,11 @@ void Worker::become_sigsuspend(Thread& t) {
 
 // Home may have stopped in the middle of what it was told of its mask. And where it stands behind a call that it had left to go
 // home, it makes that again here: home has forgotten of signals that wait here for what that call's mask lets through.
-void Worker::wait_again(Thread& t) {
+void SignalDelivery::wait_again(Thread& t) {
     if (tracee::signal_mask(t.tid, t.mask)) {
         t.mask_at_home = ~t.mask;
         // Who is about to get the first of several asks for the next in its handler (pending.cc): else they would come when they like.
-        if (!t.more_signals || !t.has_signal_to_take()) tell_mask(t);
+        if (!t.more_signals || !t.has_signal_to_take()) masks_.tell_mask(t);
     }
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs) || !has_own_mask(static_cast<uint32_t>(regs.orig_rax))) return;
@@ -504,12 +612,22 @@ void Worker::wait_again(Thread& t) {
 }
 
 // Who goes home before a handler has run makes his own call again there, and home's kernel ends it with the signal.
-void Worker::become_what_was_masked(const Thread& t, user_regs_struct& regs) {
+void become_what_was_masked(const GuestThread& t, user_regs_struct& regs) {
     if (!t.masked_call || GuestAddr(regs.rdi) != t.mask_address) return;
     bool in_front = static_cast<int64_t>(regs.orig_rax) < 0;
     auto& nr = in_front ? regs.rax : regs.orig_rax;
     if (nr != SYS_rt_sigsuspend || (in_front && regs.rip + 2 != t.call_site)) return;
     nr = t.masked_call->nr, regs.rdi = t.masked_call->first, regs.rsi = t.masked_call->second;
+}
+
+// Home's kernel schedules a guest's thread otherwise. One that is still being made here has it when it runs.
+void SignalDelivery::on_scheduling(const SchedulingFrame& frame) {
+    if (auto restore = restorer_.restore_of(HomePid(frame.tid.value))) {
+        auto& threads = restore->image.threads;
+        if (!threads.empty()) threads.front().scheduling = frame.scheduling;           // else the image will say it
+    }
+    else if (auto t = guests_.thread(frame.tid)) setup_.scheduling->apply(frame.tid, frame.scheduling, t->process->folds_cpus);
+    else if (clones_.is_cloning()) early_scheduling_.push_back(frame);
 }
 
 }  // namespace omx

@@ -1,23 +1,31 @@
 // What the worker knows of its guests' masks, and which changes of them are nobody's business but the node's kernel's.
-#include "loader/os/task_status.h"
-#include "remote/fastpath/call_sites.h"
-#include "remote/base/debug.h"
-#include "remote/process/island_state.h"
-#include "remote/masks.h"
-#include "remote/worker.h"
-#include <algorithm>
+#include "remote/signals/signal_masks.h"
+
 #include <sys/syscall.h>
 
+#include <algorithm>
+
+#include "loader/os/task_status.h"
+#include "protocol/base/masks.h"
+#include "remote/base/debug.h"
+#include "remote/fastpath/call_sites.h"
+#include "remote/lifecycle/clone_queue.h"
+#include "remote/process/island_state.h"
+#include "remote/process/worker_setup.h"
+
 namespace omx {
+
+static std::optional<uint64_t> mask_to_be(GuestThread&, const CallArgs&);
+static bool handler_may_return_to(GuestProcess&, const user_regs_struct&, std::span<const MaskSite>);
 
 // A C library, or a language's runtime, blocks every signal, its own too, while it makes a thread or a process or ends
 // one, and then puts back the mask that was there. Nobody looks at pending signals or waits for one in between, so home
 // needs no word of it: what comes meanwhile is pending here, and handled at the end. A mask that a program has chosen
 // is told (F2).
-bool Worker::hides_from_signals(const Thread& t) { return is_a_librarys(t.mask); }
+bool hides_from_signals(const GuestThread& t) { return is_a_librarys(t.mask); }
 
 // True: the node's kernel does this rt_sigprocmask alone. A lane's calls would not tell the mask.
-bool Worker::mask_stays_here(Thread& t, const CallArgs& args) {
+bool mask_stays_here(GuestThread& t, const CallArgs& args) {
     if (args[3] != sizeof(uint64_t) || t.process->lane.state == GuestLane::State::on) return false;
     auto mask = mask_to_be(t, args);
     if (!mask || (*mask != t.mask_at_home && !is_a_librarys(*mask)) || (t.mask_at_home & ~*mask)) return false;
@@ -26,7 +34,7 @@ bool Worker::mask_stays_here(Thread& t, const CallArgs& args) {
 }
 
 // Blocking more needs no answer: the link keeps the order.
-void Worker::tell_mask(Thread& t) {
+void SignalMasks::tell_mask(Thread& t) {
     if (!std::exchange(t.more_signals, false) && t.mask == t.mask_at_home) return;
     t.mask_at_home = t.mask;
     weigh_gates(*t.process);
@@ -34,13 +42,13 @@ void Worker::tell_mask(Thread& t) {
 }
 
 // Home's half has made this rt_sigprocmask, and ours follows.
-void Worker::follow_mask(Thread& t, const CallArgs& args) {
+void SignalMasks::follow_mask(Thread& t, const CallArgs& args) {
     if (auto mask = mask_to_be(t, args)) t.mask = t.mask_at_home = *mask;
     weigh_gates(*t.process);
 }
 
 // By the arguments of an rt_sigprocmask. nullopt: it doesn't set it.
-std::optional<uint64_t> Worker::mask_to_be(Thread& t, const CallArgs& args) {
+static std::optional<uint64_t> mask_to_be(GuestThread& t, const CallArgs& args) {
     uint64_t set = 0;
     GuestAddr at(args[1]);
     auto& memory = t.process->memory;
@@ -65,7 +73,7 @@ constexpr size_t kMostStack = 1 << 20;
 }  // namespace
 
 // After each change.
-void Worker::weigh_gates(Process& p) {
+void SignalMasks::weigh_gates(Process& p) {
     auto& gates = p.lane.gates;
     auto living = [&](pid_t tid) { return !guests_.thread(HomeTid(tid))->exiting; };
     auto one = std::ranges::find_if(p.threads, living);
@@ -76,7 +84,7 @@ void Worker::weigh_gates(Process& p) {
         return t->exiting || (t->mask == mask && t->mask_at_home == mask);
     };
     // A process with a copy of this memory, or this very memory, would go through them, too.
-    auto forks = clone_ && !clone_->is_thread ? guests_.thread(clone_->caller) : nullptr;
+    auto forks = clones_.forking_thread();
     auto shares = [&](auto& other) { return other.second.get() != &p && other.second->space == p.space; };
     bool open = p.lane.state != GuestLane::State::on && std::ranges::all_of(p.threads, has_it) &&
                 !(forks && forks->process == &p) && std::ranges::none_of(guests_.processes(), shares);
@@ -86,7 +94,7 @@ void Worker::weigh_gates(Process& p) {
     if (write_object(p.memory, OMX_ISLAND_DATA + offsetof(omx_lane, gate_mask), told)) gates.open = open, gates.mask = mask;
 }
 
-void Worker::note_first_call(Thread& t) {
+void note_first_call(GuestThread& t) {
     auto& gates = t.process->lane.gates;
     gates.makers.insert(std::exchange(t.made_by, 0));
     gates.first.insert(t.call_site);
@@ -94,7 +102,7 @@ void Worker::note_first_call(Thread& t) {
 }
 
 // It has been let make an rt_sigprocmask that stays here.
-void Worker::note_mask_call(Thread& t) {
+void SignalMasks::note_mask_call(Thread& t) {
     auto& p = *t.process;
     auto& gates = p.lane.gates;
     weigh_gates(p);
@@ -107,7 +115,7 @@ void Worker::note_mask_call(Thread& t) {
 }
 
 // Its thread stands behind such a call, in a stop; nothing else runs there.
-void Worker::build_gates(Thread& t) {
+void SignalMasks::build_gates(Thread& t) {
     auto& p = *t.process;
     auto& gates = p.lane.gates;
     user_regs_struct regs;
@@ -135,7 +143,7 @@ void Worker::build_gates(Thread& t) {
 }
 
 // One that has interrupted it in the middle of what is to be rewritten. Its frame is on the stack that it uses now, or above.
-bool Worker::handler_may_return_to(Process& p, const user_regs_struct& regs, std::span<const MaskSite> sites) {
+static bool handler_may_return_to(GuestProcess& p, const user_regs_struct& regs, std::span<const MaskSite> sites) {
     if (TaskStatus(HomeTid(p.pid.value)).mask("SigCgt") == 0) return false;
     std::vector<uint64_t> stack(kMostStack / sizeof(uint64_t));
     auto bytes = p.memory.read(GuestAddr(regs.rsp & ~uint64_t{7}), std::as_writable_bytes(std::span(stack)));
@@ -147,7 +155,7 @@ bool Worker::handler_may_return_to(Process& p, const user_regs_struct& regs, std
 }
 
 // Whoever stands in one does so in his own code then.
-void Worker::put_gates_back(Process& p) {
+void put_gates_back(GuestProcess& p) {
     auto& gates = p.lane.gates;
     for (unsigned i = 0; i < gates.built.size(); i++) {
         auto& site = gates.built[i];

@@ -1,5 +1,5 @@
 #include "remote/syscalls/libuv.h"
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "loader/os/dynamic_names.h"
 #include "loader/procfs/proc_files.h"
 #include <algorithm>

@@ -2,11 +2,17 @@
 // A frame holds far less. So such a call is made as many, while its guest waits for the one answer. No signal ends it, as natively,
 // and no journey: a file never keeps anybody waiting for long. A pipe or a socket may, so there the call is made shorter instead, and
 // home is asked first which it is, by an lseek that changes nothing.
-#include "remote/process/long_transfers.h"
-#include "protocol/syscalls/marshal_sizes.h"
-#include "remote/worker.h"
-#include <climits>
 #include <sys/syscall.h>
+
+#include <climits>
+
+#include "protocol/base/kernel_abi.h"
+#include "protocol/syscalls/marshal_sizes.h"
+#include "remote/fs/read_ahead.h"
+#include "remote/process/long_transfers.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/signals/signal_delivery.h"
+#include "remote/syscalls/syscall_forwarder.h"
 
 namespace omx {
 namespace {
@@ -67,30 +73,30 @@ bool LongTransfer::goes_on_after(int64_t result) {
 }
 
 // False: it is no such call.
-bool Worker::begins_long_transfer(Thread& t, const GuestCall& call) {
+bool SyscallForwarder::begins_long_transfer(Thread& t, const GuestCall& call) {
     auto& p = *t.process;
     p.memory.through(t.tid);
     t.transfer = LongTransfer::of({call.nr, call.args}, p.memory);
     if (!t.transfer) return false;
-    drop_ahead(p);
+    read_ahead_.drop_ahead(p);
     if (p.homing) t.transfer.reset(), p.listener->answer(call.notification, -abi::kErestartNoIntr);
     else forward(t, call.notification, SYS_lseek, {call.args[0], 0, SEEK_CUR});
     return true;
 }
 
-void Worker::transfer_piece(Thread& t, uint64_t notification) {
+void SyscallForwarder::transfer_piece(Thread& t, uint64_t notification) {
     auto piece = t.transfer->next_piece();
     forward(t, notification, piece.nr, piece.args);
 }
 
 // Home has answered one of its calls.
-void Worker::go_on_transferring(Thread& t, uint64_t notification, const ReplyHead& head) {
+void SyscallForwarder::go_on_transferring(Thread& t, uint64_t notification, const ReplyHead& head) {
     auto& p = *t.process;
     auto& transfer = *t.transfer;
     GuestCall whole{.notification = notification, .nr = transfer.whole.nr, .args = transfer.whole.args};
     bool first = !std::exchange(transfer.begun, true);
     bool crossed_signal = head.restart == abi::kErestartNoIntr && transfer.done > 0;
-    if (crossed_signal) tell_signals_are_here(p);
+    if (crossed_signal) one_way_.tell_signals_are_here(p);
     if (crossed_signal || (!head.restart && (first ? head.result >= 0 : transfer.goes_on_after(head.result))))
         return transfer_piece(t, notification);
     auto done = static_cast<int64_t>(transfer.done);

@@ -1,10 +1,14 @@
 // Calls on the memory of a process that may be another guest. Whether the caller may is for home's kernel to say, by who
-// the two are there; it is asked first (job_memory.cc), and then the call is made here, where the memory is.
-#include "remote/base/debug.h"
-#include "remote/worker.h"
-#include <climits>
+// the two are there; it is asked first (memory_checks.cc), and then the call is made here, where the memory is.
 #include <sys/syscall.h>
 #include <sys/uio.h>
+
+#include <climits>
+
+#include "remote/base/debug.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/process/worker_setup.h"
+#include "remote/syscalls/syscall_forwarder.h"
 
 namespace omx {
 namespace {
@@ -72,12 +76,12 @@ int64_t move_bytes(ProcessMemory& from, const std::vector<iovec>& there, Process
 
 }  // namespace
 
-Worker::Process* Worker::guest_of(uint64_t number) {
+GuestProcess* SyscallForwarder::guest_of(uint64_t number) {
     auto thread = guests_.thread(HomeTid(static_cast<pid_t>(number)));
     return thread ? thread->process : nullptr;
 }
 
-void Worker::begin_memory_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args,
+void SyscallForwarder::begin_memory_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args,
                                std::string_view why) {
     auto& p = *t.process;
     auto owner = guest_of(args[0]);                      // where the first argument is a number
@@ -111,7 +115,7 @@ void Worker::begin_memory_call(Thread& t, uint64_t notification, uint32_t nr, co
 }
 
 // Home's kernel allows it. Its owner may have gone home meanwhile.
-void Worker::finish_memory_copy(Thread& t, const GuestCall& call) {
+void SyscallForwarder::finish_memory_copy(Thread& t, const GuestCall& call) {
     auto owner = guest_of(call.args[0]);
     if (!owner || owner->stage != Process::Stage::running || owner->homing)
         return go_home_for(t, call.notification, call.nr, call.args, "the memory of another process is at home");
@@ -123,7 +127,7 @@ void Worker::finish_memory_copy(Thread& t, const GuestCall& call) {
     int64_t result = v.result ? *v.result
                      : call.nr == SYS_process_vm_readv ? move_bytes(theirs, v.remote, mine, v.local)
                                                        : move_bytes(mine, v.local, theirs, v.remote);
-    if (auto missing = theirs.take_missing()) return wait_for_content(t, call.notification, *missing);
+    if (auto missing = theirs.take_missing()) return mappings_.wait_for_content(t, call.notification, *missing);
     OMX_DEBUG("{}: {} of {} = {}", t.tid.value, call_name(call.nr), owner->pid.value, result);
     t.process->listener->answer(call.notification, result);
 }

@@ -1,7 +1,9 @@
-#include "remote/process/overtaken_write.h"
-#include "remote/worker.h"
-#include <algorithm>
 #include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "remote/process/overtaken_write.h"
+#include "remote/syscalls/syscall_forwarder.h"
 
 namespace omx {
 namespace {
@@ -49,7 +51,7 @@ void OvertakenWrite::made(const Call& call, int64_t result) {
 }
 
 // False: the call stays as it is.
-bool Worker::begins_shorter_write(Thread& t, const GuestCall& call) {
+bool SyscallForwarder::begins_shorter_write(Thread& t, const GuestCall& call) {
     auto& memory = t.process->memory;
     memory.through(t.tid);
     auto shorter = t.overtaken_write.instead_of({call.nr, call.args}, memory);

@@ -1,12 +1,30 @@
 // A guest's call: trapped here, made by its deputy at home, answered here.
+#include "remote/syscalls/syscall_forwarder.h"
+
+#include <asm/ioctls.h>
+#include <sys/syscall.h>
+
+#include <csignal>
+
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal_sizes.h"
 #include "remote/base/debug.h"
+#include "remote/fastpath/fast_path.h"
+#include "remote/fs/metadata_cache.h"
+#include "remote/fs/read_ahead.h"
+#include "remote/lifecycle/clone_queue.h"
+#include "remote/lifecycle/guest_stops.h"
+#include "remote/lifecycle/restorer.h"
+#include "remote/migration/migration_source.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/process/guest_injector.h"
+#include "remote/process/worker_setup.h"
+#include "remote/session/home_session.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/signals/signal_delivery.h"
+#include "remote/signals/signal_masks.h"
 #include "remote/syscalls/libuv.h"
-#include "remote/worker.h"
-#include <asm/ioctls.h>
-#include <csignal>
-#include <sys/syscall.h>
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 namespace {
@@ -41,43 +59,24 @@ bool is_replaced(int number, uint32_t nr, const CallArgs& args) {
 
 }  // namespace
 
-uint64_t Worker::new_call_id(HomeTid tid) { return ++last_call_ << 32 | static_cast<uint32_t>(tid.value); }
+uint64_t SyscallForwarder::new_call_id(HomeTid tid) { return ++last_call_ << 32 | static_cast<uint32_t>(tid.value); }
 
-void Worker::on_listener(Listener& l) {
+void SyscallForwarder::on_listener(Listener& l) {
     if (take_notification(l)) return;
     // The last task under it is on its way out and will be reaped soon. Until then a listener never stops being
     // readable, and looking at it again and again would keep just that task from its CPU.
     if (l.over()) loop_.unwatch_readable(l.fd());
 }
 
-// While calls come in bursts home's answer is nearer than a sleep is short. With several guests' calls on their way there
-// is always something to be done: the loop does it, and is asked now and then, for others make calls meanwhile. Calls that
-// wait for something (a pipe's data, a child's end) don't count. Pages are sent by the loop alone.
-Status Worker::spin_for_reply() {
-    const unsigned looks_per_turn = guests_.several() ? 3 : 16;      // others may call meanwhile
-    Status fine;
-    while (fine && !ended_ && !moves_memory() && (clock_asked_ || calls_on_the_way_ - long_calls_ == 1)) {
-        auto frames = link_.counters().frames_in;
-        auto news = [&] {
-            if (spinner_.somebody_ran() || ++looks_ % looks_per_turn == 0) {
-                auto ran = loop_.run_once(0);
-                if (!ran) fine = std::unexpected(ran.error());
-                if (!ran || *ran) return true;
-            }
-            on_link();
-            return ended_ || link_.counters().frames_in != frames;
-        };
-        if (spinner_.wait(news)) continue;
-        if (std::exchange(clock_asked_, false)) break;
-        auto t = guests_.thread(last_caller_);
-        if (!t || !t->call.id || std::exchange(t->call.is_long, true)) break;
-        long_calls_++;
-    }
-    return fine;
+bool SyscallForwarder::note_last_call_is_long() {
+    auto t = guests_.thread(last_caller_);
+    if (!t || !t->call.id || std::exchange(t->call.is_long, true)) return false;
+    long_calls_++;
+    return true;
 }
 
 // A wait for a child, say: its caller's next answer isn't one that another guest's call would have to share us with.
-void Worker::note_long_calls() {
+void SyscallForwarder::note_long_calls() {
     constexpr auto kOften = std::chrono::milliseconds(1);
     auto now = std::chrono::steady_clock::now();
     if (calls_on_the_way_ == long_calls_ || now - long_calls_noted_ < kOften) return;
@@ -92,7 +91,7 @@ void Worker::note_long_calls() {
 }
 
 // False: nothing was to be taken.
-bool Worker::take_notification(Listener& l) {
+bool SyscallForwarder::take_notification(Listener& l) {
     auto n = l.receive();
     if (!n) return false;
     HomeTid tid(static_cast<pid_t>(n->pid));
@@ -107,12 +106,12 @@ bool Worker::take_notification(Listener& l) {
     }
     if (t->process->killed) return true;                 // it dies without an answer
     if (t->injected) {
-        on_injected_call(*t, n->id, nr);
+        injector_.on_injected_call(*t, n->id, nr);
         return true;
     }
-    if (t->process->landing) has_landed(*t->process);
+    if (t->process->landing) source_.has_landed(*t->process);
     if (nr == OMX_LANE_LEAVE && t->process->lane.has_island && is_on_island(n->data.instruction_pointer)) {
-        on_lane_exit(*t, n->id);
+        fast_path_.on_lane_exit(*t, n->id);
         return true;
     }
     if (t->process->homing) tracee::interrupt(tid);                                    // it may have been let go on: see rest
@@ -128,8 +127,8 @@ bool Worker::take_notification(Listener& l) {
     t->restart_is_ours = false;
     if (t->made_again.nr != nr || t->made_again.rip + 2 != t->call_site) t->made_again = {};
     put_in_time_left(*t, nr, args);
-    if (t->process->stage != Process::Stage::running) on_stub_call(*t, n->id, nr, args);
-    else if (t->process->homing) begin_on_the_way(*t, n->id, nr, args);
+    if (t->process->stage != Process::Stage::running) restorer_.on_stub_call(*t, n->id, nr, args);
+    else if (t->process->homing) source_.begin_on_the_way(*t, n->id, nr, args);
     else begin_call(*t, n->id, nr, args);
     return true;
 }
@@ -148,19 +147,20 @@ std::optional<int64_t> known_id(const GuestProcess& p, uint32_t nr) {
 }
 }  // namespace
 
-void Worker::begin_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto placement = place_of(nr, args);
     OMX_DEBUG("{}: {} {}", t.tid.value, call_name(nr), name(placement.place));
     if (nr == SYS_rt_sigsuspend && t.masked_call && GuestAddr(args[0]) == t.mask_address) {  // ours: become_sigsuspend
         t.process->listener->proceed(notification);
         return;
     }
+    if (nr == SYS_rseq || nr == SYS_getcpu) return begin_cpu_number_call(t, notification, nr, args);
     if (t.made_by) note_first_call(t);
     if (auto& epoll = t.process->lane.epoll; epoll >= 0 && is_replaced(epoll, nr, args)) epoll = -1;
     GuestCall call{.notification = notification, .nr = nr, .args = args};
     if (signal_comes_first(t, call)) return interrupt_call(t, call, restart_of_not_begun(t, nr, args));
     if (nr == SYS_rt_sigprocmask && mask_stays_here(t, args)) {
-        note_mask_call(t);
+        masks_.note_mask_call(t);
         t.process->listener->proceed(notification);
         return;
     }
@@ -168,20 +168,20 @@ void Worker::begin_call(Thread& t, uint64_t notification, uint32_t nr, const Cal
         t.process->listener->proceed(notification);
         return;
     }
-    if (nr == SYS_rt_sigaction && tells_action(t, args)) {
+    if (nr == SYS_rt_sigaction && masks_.tells_action(t, args)) {
         t.process->listener->proceed(notification);
         return;
     }
     if (auto id = known_id(*t.process, nr)) {
-        looked_up_[nr]++;
+        one_way_.count_lookups(nr);
         t.process->listener->answer(notification, *id);
         return;
     }
-    if (placement.place != Place::local && answered_ahead(t, notification, nr, args)) return;
-    if (tells_descriptor_call(t, notification, nr, args)) return;
-    if (looked_up_here(t, notification, nr, args) || opens_known_file(t, notification, nr, args)) return;
+    if (placement.place != Place::local && read_ahead_.answered_ahead(t, notification, nr, args)) return;
+    if (read_ahead_.tells_descriptor_call(t, notification, nr, args)) return;
+    if (metadata_.looked_up_here(t, notification, nr, args) || metadata_.opens_known_file(t, notification, nr, args)) return;
     bool ends = nr == SYS_exit || nr == SYS_exit_group;
-    if (placement.place != Place::local && !(ends && hides_from_signals(t))) tell_mask(t);
+    if (placement.place != Place::local && !(ends && hides_from_signals(t))) masks_.tell_mask(t);
     if (placement.place == Place::forward && hands_back_first(t, call)) return;
     switch (placement.place) {
         case Place::local:
@@ -193,11 +193,11 @@ void Worker::begin_call(Thread& t, uint64_t notification, uint32_t nr, const Cal
             [[fallthrough]];
         case Place::forward: case Place::tell:
             if (begins_shorter_write(t, call) || begins_long_transfer(t, call)) return;
-            if (news_) heat(t, notification, nr, args);
+            if (fast_path_.is_on()) fast_path_.heat(t, notification, nr, args);
             forward(t, notification, nr, args);
             return;
         case Place::both:
-            if (nr == SYS_msync) return sync_shared(t, notification, args);
+            if (nr == SYS_msync) return mappings_.sync_shared(t, notification, args);
             forward(t, notification, nr, args, true);
             return;
         case Place::life: return begin_life_call(t, notification, nr, args);
@@ -210,64 +210,49 @@ void Worker::begin_call(Thread& t, uint64_t notification, uint32_t nr, const Cal
     }
 }
 
-void Worker::begin_life_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+void SyscallForwarder::begin_cpu_number_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+    if (!t.process->folds_cpus) return void(t.process->listener->proceed(notification));
+    auto result = setup_.numbering->answer(t, nr, args);
+    if (result) t.process->listener->answer(notification, *result);
+    else go_home_for(t, notification, nr, args, kNeedsRealCpuNumbers);
+}
+
+void SyscallForwarder::begin_life_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     bool alone = guests_.living(*t.process) <= 1;
     if (nr == SYS_exit) t.exiting = true;
     bool ends_process = nr == SYS_exit_group || (nr == SYS_exit && alone);
     // The end of a process is native: home hears of it when nothing of the guest runs any more (F11). One thread of
     // several is told without waiting: whatever its joiner does at home comes behind that, and home lets it end first.
-    if (nr == SYS_exit && last_made_.maker == t.tid) give_back_next_thread();
-    if (nr == SYS_exit && !ends_process) calls_to_tell_.push_back({t.tid, SYS_exit, {args[0]}});
+    if (nr == SYS_exit && clones_.last_thread_maker() == t.tid) clones_.give_back_next_thread();
+    if (nr == SYS_exit && !ends_process) one_way_.tell_later({t.tid, SYS_exit, {args[0]}});
     if (nr == SYS_shmdt) t.process->segments_changed = true;
-    if (ends_process) count_looks(*t.process);
+    if (ends_process) metadata_.count_looks(*t.process);
     if (nr == SYS_exit || ends_process || nr == SYS_shmdt) { t.process->listener->proceed(notification); return; }
     forward(t, notification, nr, args);
 }
 
-// What home is to know before anything else that it is told, and nobody waits for: it leaves with that, or when there is
-// nothing else to do. A frame of its own would cost as much as all the rest of a thread's end.
-void Worker::tell_the_rest() {
-    for (auto pid : std::exchange(about_to_stop_, {}))
-        if (auto p = guests_.process(pid)) tell_signals_are_here(*p);
-    for (auto& call : std::exchange(calls_to_tell_, {})) {
-        if (call.body.empty()) tell(call);
-        else tell_shared(), link_.send(FrameType::call, 0, View(call.body));
-    }
-    if (contents_.has_to_tell()) contents_.tell();
-}
-
-void Worker::tell(const ToldCall& call) {
-    tell_shared();
-    GuestProcess nobody;
-    scratch_.clear();
-    Writer w(scratch_);
-    bool only_counts = call.nr == SYS_readlink;              // see names.cc
-    if (only_counts) w.put(marshal::CallHeader{.tid = call.tid.value, .nr = call.nr, .args = {call.args[0], call.args[1]}});
-    if (only_counts || encode_call(call.tid, call.nr, call.args, nobody.memory, w)) link_.send(FrameType::call, 0, View(scratch_));
-}
-
-bool Worker::answered_here(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
-    auto result = told_time(t, nr, args);
+bool SyscallForwarder::answered_here(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
+    auto result = timekeeper_.told_time(t, nr, args);
     if (result) {
     } else if (nr == SYS_clock_gettime) {
-        if (knows_cpu_clock(t, args, GuestAddr(args[1]))) result = 0;
+        if (timekeeper_.knows_cpu_clock(t, args, GuestAddr(args[1]))) result = 0;
     } else {
-        result = cpu_timer_call(t, nr, args);
+        result = timekeeper_.cpu_timer_call(t, nr, args);
     }
     if (result) t.process->listener->answer(notification, *result);
     return result.has_value();
 }
 
 // False: the guest is being ended.
-bool Worker::forward(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args, bool both) {
+bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args, bool both) {
     std::optional<Link::Together> together;
-    if (t.process->lane.read_to) tell_read_file(*t.process);
-    if (changes_view_of_names(nr)) names_change_for(*t.process);
+    if (t.process->lane.read_to) fast_path_.tell_read_file(*t.process);
+    if (changes_view_of_names(nr)) metadata_.names_change_for(*t.process);
     note_descriptors(*t.process, nr, args);
     if (changed_by(nr) == Changes::rights || nr == SYS_unshare) t.process->ids.reset();
-    if (has_more_to_tell()) together.emplace(link_);
-    if (last_made_.maker != HomeTid() && nr != SYS_clone) give_back_next_thread();
-    tell_the_rest();
+    if (one_way_.has_more_to_tell()) together.emplace(link_);
+    if (clones_.last_thread_maker() != HomeTid() && nr != SYS_clone) clones_.give_back_next_thread();
+    one_way_.tell_the_rest();
     auto& memory = t.process->memory;
     memory.through(t.tid);
     memory.take_missing();
@@ -275,33 +260,30 @@ bool Worker::forward(Thread& t, uint64_t notification, uint32_t nr, const CallAr
     Writer w(scratch_);
     auto encoded = encode_call(t.tid, nr, args, memory, w);
     if (auto missing = memory.take_missing()) {
-        wait_for_content(t, notification, *missing);
+        mappings_.wait_for_content(t, notification, *missing);
         return true;
     }
     if (!encoded) {
         lose(*t.process, nr, args, encoded.error().what);
         return false;
     }
-    tell_shared(nr);
-    if (t.process->segments_changed || (nr == SYS_shmctl && !t.process->segments.empty())) tell_detached(t);
+    mappings_.tell_shared(nr);
+    if (t.process->segments_changed || (nr == SYS_shmctl && !t.process->segments.empty())) mappings_.tell_detached(t);
     note_long_calls();
     t.call = {.id = new_call_id(t.tid), .notification = notification, .nr = nr, .both = both, .args = args,
               .since = std::chrono::steady_clock::now()};
     t.call.is_long = waits_for_children(nr, args);        // they run meanwhile
     long_calls_ += t.call.is_long;
-    calls_on_the_way_++;
-    last_caller_ = t.tid;
+    note_call_sent(t.tid);
     if (nr != SYS_clock_gettime) t.process->cpu.calls++;
     t.wanted_limit = wanted_limit(t, nr, args);
     link_.give(FrameType::call, t.call.id, scratch_);
     return true;
 }
 
-void Worker::on_reply(uint64_t id, View body) {
+void SyscallForwarder::on_reply(uint64_t id, View body) {
     auto t = guests_.thread(caller_of(id));
-    if (lost_clones_.erase(id)) return undo_lost_clone(caller_of(id), body);
-    if (auto next = std::ranges::find(next_threads_, id, &NextThread::call); next != next_threads_.end())
-        return on_next_thread(*next, body);
+    if (clones_.takes_unawaited_reply(id, caller_of(id), body)) return;
     if (!t || t->call.id != id) return;                  // it has died meanwhile
     // A stopped thread's memory can be written, a dead one's can't, and its number isn't given to another before we
     // have reaped it: no check of the notification's id is needed before writing.
@@ -310,33 +292,33 @@ void Worker::on_reply(uint64_t id, View body) {
     memory.through(t->tid);
     UnwrittenMemory unwritten(memory);
     auto reply = apply_reply(body, call.nr, call.args, call.both ? static_cast<GuestMemory&>(unwritten) : memory);
-    if (!reply) return link_ended(reply.error());
+    if (!reply) return session_.link_ended(reply.error());
     OMX_DEBUG("{}: {} = {} (restart {})", t->tid.value, call_name(call.nr), reply->head.result, reply->head.restart);
     if (call.nr == SYS_epoll_ctl && reply->head.result == -EPERM) t->process->lane.epoll = static_cast<int>(call.args[0]);
-    hear_of_others(*t, call.nr);
+    read_ahead_.hear_of_others(*t, call.nr);
     if (!reply->head.restart) t->told = 0;
     if (reply->head.restart == kComeHome) return come_home(*t, call, reply->attachment);
-    if (t->left_at_home) return answer_at_rest(*t, call, reply->head);
+    if (t->left_at_home) return source_.answer_at_rest(*t, call, reply->head);
     bool refused = reply->head.result < 0 || reply->head.restart;
-    if (!refused && locks_memory(call.nr, call.args)) return finish_lock(*t, call, *reply);
-    if (call.nr == SYS_mmap && call.notification && !reply->head.restart) return finish_mmap(*t, call, *reply);
-    if (call.nr == SYS_shmat && !refused) return finish_attach(*t, call, *reply);
+    if (!refused && locks_memory(call.nr, call.args)) return mappings_.finish_lock(*t, call, *reply);
+    if (call.nr == SYS_mmap && call.notification && !reply->head.restart) return mappings_.finish_mmap(*t, call, *reply);
+    if (call.nr == SYS_shmat && !refused) return mappings_.finish_attach(*t, call, *reply);
     bool of_file = call.nr == SYS_read || call.nr == SYS_openat || call.nr == SYS_open;
-    if (of_file && !refused) note_ahead(*t, call, *reply);
-    if (changes_view_of_names(call.nr)) names_change_for(*t->process);           // home may have told of it while it was on its way
+    if (of_file && !refused) read_ahead_.note_ahead(*t, call, *reply);
+    if (changes_view_of_names(call.nr)) metadata_.names_change_for(*t->process);           // home may have told of it while it was on its way
     call_over(*t);
-    look_at_shared();
+    mappings_.look_at_shared();
     if (call.notification) finish_call(*t, call, *reply);
-    else held_reply(*t, call, *reply);
+    else stops_.held_reply(*t, call, *reply);
 }
 
-void Worker::call_over(Thread& t) {
+void SyscallForwarder::call_over(Thread& t) {
     if (t.call.id) calls_on_the_way_--;
     if (t.call.is_long) long_calls_--;
     t.call = {};
 }
 
-void Worker::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
+void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
     auto& listener = *t.process->listener;
     if (t.transfer) return go_on_transferring(t, call.notification, reply.head);
     if (reply.head.restart && !reply.attachment.empty()) t.overtaken_write.overtaken({call.nr, call.args}, t.process->memory);
@@ -356,48 +338,43 @@ void Worker::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
 }
 
 // What is to be done here when home's half of a call has succeeded.
-void Worker::after_call(Thread& t, const GuestCall& call, int64_t result) {
+void SyscallForwarder::after_call(Thread& t, const GuestCall& call, int64_t result) {
     follow_descriptors(t, call, result);
     switch (call.nr) {
-        case SYS_rt_sigprocmask: return follow_mask(t, call.args);
+        case SYS_rt_sigprocmask: return masks_.follow_mask(t, call.args);
         case SYS_rt_sigaction: return note_handler(t, call.args);
         case SYS_rt_sigpending: return note_pending_call(t, call);
         case SYS_signalfd: case SYS_signalfd4: note_pending_call(t, call); [[fallthrough]];
         case SYS_timer_create: case SYS_timer_settime: case SYS_timer_delete:
-        case SYS_rt_sigtimedwait: return note_timer_call(t, call.nr, call.args);
-        case SYS_timer_gettime: return correct_time_left(t, call.args);
-        case SYS_setrlimit: case SYS_prlimit64: return follow_limit(t, call);
-        default: return add_cpu_time(t, call, result);
+        case SYS_rt_sigtimedwait: return timekeeper_.note_timer_call(t, call.nr, call.args);
+        case SYS_timer_gettime: return timekeeper_.correct_time_left(t, call.args);
+        case SYS_setrlimit: case SYS_prlimit64: return mappings_.follow_limit(t, call);
+        default: return timekeeper_.add_cpu_time(t, call, result);
     }
 }
 
 // Its thread waits at a call that only home can make: in a notification, or (0) in a TRACE stop.
-void Worker::go_home_for(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args, std::string_view why) {
+void SyscallForwarder::go_home_for(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args, std::string_view why) {
     OMX_DEBUG("{}: goes home for {}", t.tid.value, call_name(nr));
-    bring_home(*t.process, fmt::format("{}: {}", describe(nr, args), why), std::string(call_name(nr)));
+    source_.bring_home(*t.process, fmt::format("{}: {}", describe(nr, args), why), std::string(call_name(nr)));
     if (!t.process->homing || t.process->killed) return;       // it ends here
     if (notification) t.process->listener->answer(notification, -abi::kErestartNoIntr);
-    else rerun_held_call(t);
+    else injector_.rerun_held_call(t);
 }
 
 // Home knows better than the table that a call can only be made there.
-void Worker::come_home(Thread& t, const GuestCall& call, View reason) {
+void SyscallForwarder::come_home(Thread& t, const GuestCall& call, View reason) {
     call_over(t);
     go_home_for(t, call.notification, call.nr, call.args,
                 std::string_view(reinterpret_cast<const char*>(reason.data()), reason.size()));
 }
 
 // Neither here nor at home: the guest ends, with the reason.
-void Worker::lose(Process& p, uint32_t nr, const CallArgs& args, std::string_view why) {
+void SyscallForwarder::lose(Process& p, uint32_t nr, const CallArgs& args, std::string_view why) {
     auto text = fmt::format("{} can't be done away from home yet: {}", describe(nr, args), why);
     OMX_DEBUG("{}: lost: {}", p.pid.value, text);
     if (!p.lost) p.lost.emplace(std::move(text), std::string(call_name(nr)));
     kill_guest(p);
-}
-
-void Worker::kill_guest(Process& p) {
-    p.killed = true;
-    kill(p.pid.value, SIGKILL);
 }
 
 }  // namespace omx

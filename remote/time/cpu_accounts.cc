@@ -1,10 +1,13 @@
 // CPU time as a guest is told it: what its deputy has used at home, which home's kernel says, and what the guest has
 // used here.
-#include "remote/base/debug.h"
-#include "remote/worker.h"
 #include <sys/syscall.h>
 #include <sys/times.h>
 #include <sys/wait.h>
+
+#include <algorithm>
+
+#include "remote/base/debug.h"
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 namespace {
@@ -39,12 +42,12 @@ bool has_ended(const WaitInfo& info) {
 
 }  // namespace
 
-uint64_t Worker::restoring_ns(const CpuClock& clock) {
+uint64_t Timekeeper::restoring_ns(const CpuClock& clock) {
     auto p = guests_.process(clock.pid);
     return p ? p->cpu.restoring_ns : 0;
 }
 
-std::optional<uint64_t> Worker::used_here(const CpuClock& clock) {
+std::optional<uint64_t> Timekeeper::used_here(const CpuClock& clock) {
     auto p = guests_.process(clock.pid);
     auto ns = read_cpu_clock(clock, restoring_ns(clock));
     if (ns && p && !clock.tid.value) *ns += p->cpu.earlier.total_us() * 1000;
@@ -52,13 +55,13 @@ std::optional<uint64_t> Worker::used_here(const CpuClock& clock) {
 }
 
 // What a process uses between these is its stub's and its image's, not its program's.
-void Worker::restoring_begins(Process& p) { p.cpu.restoring_since = read_cpu_clock({p.pid, HomeTid()}, 0).value_or(0); }
-void Worker::restoring_ends(Process& p) {
+void restoring_begins(GuestProcess& p) { p.cpu.restoring_since = read_cpu_clock({p.pid, HomeTid()}, 0).value_or(0); }
+void restoring_ends(GuestProcess& p) {
     p.cpu.restoring_ns += read_cpu_clock({p.pid, HomeTid()}, 0).value_or(0) - p.cpu.restoring_since;
 }
 
 // The deputy uses CPU time when it makes calls. As long as it has made none, home's part is what it was.
-bool Worker::knows_cpu_clock(Thread& t, const CallArgs& args, GuestAddr to) {
+bool Timekeeper::knows_cpu_clock(Thread& t, const CallArgs& args, GuestAddr to) {
     auto& p = *t.process;
     auto clock = cpu_clock(static_cast<int32_t>(args[0]), p.pid, t.tid);
     bool known = clock && !clock->tid.value && clock->pid == p.pid && p.cpu.home_ns && p.cpu.home_at_call == p.cpu.calls
@@ -71,7 +74,7 @@ bool Worker::knows_cpu_clock(Thread& t, const CallArgs& args, GuestAddr to) {
 }
 
 // Home's answer is in the guest's memory; the node's part is added there.
-void Worker::add_cpu_time(Thread& t, const GuestCall& call, int64_t result) {
+void Timekeeper::add_cpu_time(Thread& t, const GuestCall& call, int64_t result) {
     auto& p = *t.process;
     auto& memory = p.memory;
     auto own = [&](HomeTid tid) {
@@ -107,7 +110,7 @@ void Worker::add_cpu_time(Thread& t, const GuestCall& call, int64_t result) {
     }
 }
 
-void Worker::add_to_clock(Thread& t, const CallArgs& args) {
+void Timekeeper::add_to_clock(Thread& t, const CallArgs& args) {
     auto& p = *t.process;
     auto clock = cpu_clock(static_cast<int32_t>(args[0]), p.pid, t.tid);
     if (!clock) return;
@@ -120,7 +123,7 @@ void Worker::add_to_clock(Thread& t, const CallArgs& args) {
 }
 
 // A child that ended here has been waited for at home.
-void Worker::add_use_of_child(Process& parent, HomePid child, uint64_t usage, bool reaped) {
+void Timekeeper::add_use_of_child(Process& parent, HomePid child, uint64_t usage, bool reaped) {
     auto ended = ended_use_.find(child);
     if (ended == ended_use_.end()) return;
     auto use = ended->second.own;
@@ -131,23 +134,35 @@ void Worker::add_use_of_child(Process& parent, HomePid child, uint64_t usage, bo
     ended_use_.erase(ended);
 }
 
-const EndedUse& Worker::keep_use_of_ended(const Process& p, const rusage& usage) {
+const EndedUse& Timekeeper::keep_use_of_ended(const Process& p, const rusage& usage) {
     auto use = cpu_use(usage);
     use.system_us -= std::min(use.system_us, p.cpu.restoring_ns / 1000);
+    // After an exec the process lives on elsewhere, and the kernel may split the sum otherwise than it was told.
+    auto& told = p.cpu.told;
+    auto total_us = std::max(use.total_us(), told.user_us + told.system_us);
+    use.system_us = std::clamp(use.system_us, told.system_us, total_us - told.user_us);
+    use.user_us = total_us - use.system_us;
     use.add(p.cpu.earlier);
     return ended_use_[p.pid] = {use, p.cpu.children};
 }
 
 // Of a child of somebody here that has ended on another node, or of a process that comes from there, and may have room here.
-void Worker::on_used(const UsedFrame& f) {
+void Timekeeper::on_used(const UsedFrame& f) {
     auto& used = f.in_all;
-    ended_use_[f.pid] = {{.user_us = used.user_us, .system_us = used.system_us},
-                         {.user_us = used.childrens_user_us, .system_us = used.childrens_system_us}};
-    if (auto p = guests_.process(f.pid)) take_up_earlier_use(*p);
+    auto p = guests_.process(f.pid);
+    auto& [own, children] = ended_use_.try_emplace(f.pid, p ? EndedUse{p->cpu.earlier, p->cpu.children} : EndedUse{}).first->second;
+    own.user_us = used.user_us, own.system_us = used.system_us;
+    children.user_us = used.childrens_user_us, children.system_us = used.childrens_system_us;
+    if (p) take_up_earlier_use(*p);
 }
 
 // Before it goes where others than us count. Its clock has shown more digits than these, and doesn't go back.
-void Worker::tell_use(Process& p) {
+void Timekeeper::tell_use(Process& p) {
+    for (pid_t id : p.threads) {
+        HomeTid tid(id);
+        auto own = cpu_use(p.pid, tid, id == p.pid.value ? p.cpu.restoring_ns : 0, guests_.thread(tid)->told_cpu_time);
+        link_.send(FrameType::used, 0, UsedFrame{HomePid(id), {own.user_us, own.system_us + 1, 0, 0}});
+    }
     auto use = cpu_use(p.pid, HomeTid(), p.cpu.restoring_ns, p.cpu.told);
     use.add(p.cpu.earlier);
     auto shown_us = used_here({.pid = p.pid, .tid = {}}).value_or(0) / 1000 + 1;
@@ -157,7 +172,7 @@ void Worker::tell_use(Process& p) {
 }
 
 // A process that had come home is here again, or one that has been on another node.
-void Worker::take_up_earlier_use(Process& p) {
+void Timekeeper::take_up_earlier_use(Process& p) {
     auto earlier = ended_use_.extract(p.pid);
     if (earlier) p.cpu.earlier = earlier.mapped().own, p.cpu.children = earlier.mapped().children;
 }

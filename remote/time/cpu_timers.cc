@@ -2,14 +2,16 @@
 // set itself would signal it past home, where sigwait, signalfd and pending sets are. So the worker reads the clocks:
 // n threads can't use more than n seconds in one, so that it need not look again before what is left of a timer,
 // divided by n, has passed. When a timer has run out home raises the signal, in the deputy.
-#include "remote/base/debug.h"
-#include "remote/masks.h"
-#include "remote/worker.h"
-#include <algorithm>
-#include <cstring>
 #include <sys/syscall.h>
 #include <sys/time.h>
+
+#include <algorithm>
+#include <cstring>
 #include <thread>
+
+#include "protocol/base/masks.h"
+#include "remote/base/debug.h"
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 namespace {
@@ -81,7 +83,7 @@ void as_the_kernels(siginfo_t& info) {
 
 namespace {
 // Or on its way, with its timers.
-bool is_home(const GuestProcess& p) { return p.homing && p.homing->step >= Homing::Step::captured; }
+bool is_home(const GuestProcess& p) { return p.homing && p.homing->state.phase() >= MigrationPhase::mapping; }
 
 CpuTimer& interval_timer_of(GuestProcess& p, int32_t which) {
     bool of_user = which == ITIMER_VIRTUAL;
@@ -101,7 +103,7 @@ CpuTimer& limit_timer_of(GuestProcess& p, int32_t signal) {
 }  // namespace
 
 // Home has made it: from now on it is looked after here, if what it measures is here.
-void Worker::keep_cpu_timer(Thread& t, const CallArgs& args) {
+void Timekeeper::keep_cpu_timer(Thread& t, const CallArgs& args) {
     auto& p = *t.process;
     int32_t id = 0;
     auto clock = cpu_clock(static_cast<int32_t>(args[0]), p.pid, t.tid);
@@ -119,12 +121,12 @@ void Worker::keep_cpu_timer(Thread& t, const CallArgs& args) {
 // A timer's signals that come faster than they are taken merge, some at home and some here (on_signal): what the last one
 // that was taken has stood for is what its timer says. One that the guest has waited for was taken at home; so is one that
 // it reads from a signalfd, whose signals are blocked.
-void Worker::note_overrun(Process& p, const siginfo_t& taken) {
+void note_overrun(GuestProcess& p, const siginfo_t& taken) {
     auto it = taken.si_code == SI_TIMER ? p.overruns.find(taken.si_timerid) : p.overruns.end();
     if (it != p.overruns.end()) it->second = taken.si_overrun;
 }
 
-void Worker::note_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
+void Timekeeper::note_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
     siginfo_t taken{};
     int32_t id = 0;
@@ -155,7 +157,7 @@ void Worker::note_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
 }
 
 // timer_settime and the like, of timers that are kept here. nullopt: it isn't.
-std::optional<int64_t> Worker::cpu_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
+std::optional<int64_t> Timekeeper::cpu_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
     if (nr == SYS_getitimer || nr == SYS_setitimer) return interval_timer_call(t, nr, args);
     auto& timers = t.process->cpu_timers;
     auto known = t.process->overruns.find(static_cast<int32_t>(args[0]));
@@ -174,7 +176,7 @@ std::optional<int64_t> Worker::cpu_timer_call(Thread& t, uint32_t nr, const Call
     }
 }
 
-int64_t Worker::set_cpu_timer(Thread& t, CpuTimer& timer, const CallArgs& args, uint64_t now_ns) {
+int64_t Timekeeper::set_cpu_timer(Thread& t, CpuTimer& timer, const CallArgs& args, uint64_t now_ns) {
     auto& p = *t.process;
     itimerspec wanted{};
     if (!args[2]) return -EINVAL;
@@ -190,7 +192,7 @@ int64_t Worker::set_cpu_timer(Thread& t, CpuTimer& timer, const CallArgs& args, 
 }
 
 // `since`: the wanted moment is one of the guest's clock, which shows that much more than ours.
-void Worker::start_cpu_timer(CpuTimer& timer, const itimerspec& wanted, uint64_t now_ns, std::optional<uint64_t> since) {
+void Timekeeper::start_cpu_timer(CpuTimer& timer, const itimerspec& wanted, uint64_t now_ns, std::optional<uint64_t> since) {
     uint64_t value = to_ns(wanted.it_value);
     timer.expires_ns.reset();
     timer.interval_ns = to_ns(wanted.it_interval);
@@ -201,7 +203,7 @@ void Worker::start_cpu_timer(CpuTimer& timer, const itimerspec& wanted, uint64_t
 }
 
 // setitimer and getitimer of ITIMER_VIRTUAL or ITIMER_PROF.
-int64_t Worker::interval_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
+int64_t Timekeeper::interval_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
     p.memory.through(t.tid);
     auto& timer = interval_timer_of(p, static_cast<int32_t>(args[0]));
@@ -217,7 +219,7 @@ int64_t Worker::interval_timer_call(Thread& t, uint32_t nr, const CallArgs& args
 }
 
 // How long until the timer may have run out; nullopt: not before it is set again.
-std::optional<uint64_t> Worker::look_at(Process& p, int32_t id, CpuTimer& timer) {
+std::optional<uint64_t> Timekeeper::look_at(Process& p, int32_t id, CpuTimer& timer) {
     if (!timer.expires_ns || is_home(p)) return std::nullopt;
     auto now = read_cpu_clock(timer.clock, restoring_ns(timer.clock));
     if (!now) {                                                    // who used the time has ended
@@ -244,7 +246,7 @@ std::optional<uint64_t> Worker::look_at(Process& p, int32_t id, CpuTimer& timer)
 }
 
 // With what is left of them, and of a limit, which counts from another beginning at home.
-void Worker::collect_cpu_timers(Process& p, Image& image) {
+void Timekeeper::collect_cpu_timers(Process& p, Image& image) {
     using Kind = CpuTimerState::Kind;
     for (auto& [id, timer] : p.cpu_timers) {
         auto left = to_ns(time_left(timer, read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0)).it_value);
@@ -262,7 +264,7 @@ void Worker::collect_cpu_timers(Process& p, Image& image) {
 }
 
 // Of a process that has arrived, with all its threads.
-void Worker::take_up_cpu_timers(Process& p, std::span<const CpuTimerState> timers) {
+void Timekeeper::take_up_cpu_timers(Process& p, std::span<const CpuTimerState> timers) {
     for (auto& its : timers) {
         using Kind = CpuTimerState::Kind;
         bool posix = its.kind == Kind::posix;
@@ -282,7 +284,7 @@ void Worker::take_up_cpu_timers(Process& p, std::span<const CpuTimerState> timer
     }
 }
 
-void Worker::look_at_cpu_timers() {
+void Timekeeper::look_at_cpu_timers() {
     uint64_t next = UINT64_MAX;
     for (auto& [pid, p] : guests_.processes())
         for (auto& [id, timer] : p->cpu_timers)

@@ -1,16 +1,18 @@
 // Relative sleeps, which this node's kernel does: what is left of one goes home with who is in it.
+#include <sys/syscall.h>
+
+#include <algorithm>
+
 #include "loader/image/thread_state.h"
 #include "remote/process/homing.h"
-#include "remote/worker.h"
-#include <algorithm>
-#include <sys/syscall.h>
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 
 using namespace std::chrono;
 
 // How long it will be is in the registers' struct now; when it began is known to the kernel alone later on.
-void Worker::note_sleep(Thread& t, uint32_t nr, const CallArgs& args) {
+void note_sleep(GuestThread& t, uint32_t nr, const CallArgs& args) {
     bool of_clock = nr == SYS_clock_nanosleep;
     timespec length{};
     t.process->memory.through(t.tid);
@@ -25,11 +27,24 @@ void Worker::note_sleep(Thread& t, uint32_t nr, const CallArgs& args) {
                args[of_clock ? 3 : 1]};
 }
 
-void Worker::rest_of_sleep(const Thread& t, ThreadState& s) {
+// Futex waits are not trapped, so the scheduler is asked when this one began, just before its thread is stopped.
+void note_futex_wait(GuestThread& t) {
+    if (t.lent_moment || t.at_rest) return;
+    if (t.sleep && t.sleep->is_futex) t.sleep.reset();
+    auto call = t.call.id ? BlockedCall{} : blocked_call(t.tid);
+    if (!is_relative_futex_wait(static_cast<uint64_t>(call.nr), call.args)) return;
+    auto seen = time_asleep(t.tid);
+    note_sleep(t, SYS_nanosleep, {call.args[3]});
+    if (!t.sleep) return;
+    auto until = t.sleep->until - (seen ? seen->since : nanoseconds(0));
+    t.sleep = {.site = call.site, .args = call.args, .until = until, .is_futex = true, .seen = seen};
+}
+
+void rest_of_sleep(const GuestThread& t, ThreadState& s) {
     auto& r = s.regs;
     bool same = t.sleep && r.rip == t.sleep->site &&
                 call_arguments(r) == t.sleep->args;
-    if (!same) return;
+    if (!same || (t.sleep->seen && !was_still_asleep(t.tid, *t.sleep->seen))) return;
     auto left = duration_cast<nanoseconds>(t.sleep->until - t.process->homing->since).count();
     s.sleep_ns = static_cast<uint64_t>(std::max<int64_t>(left, 1));
     s.sleep_rest = t.sleep->rest;

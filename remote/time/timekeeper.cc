@@ -1,10 +1,14 @@
 // Calls about clocks that the guests' time namespace doesn't keep: bare system calls that read one (our vDSO reads it
 // without a call), and waits until a moment of one. Such a wait is held before it begins, and the node's kernel gets it
 // with the same moment of a clock that it has: for CLOCK_REALTIME of CLOCK_MONOTONIC, for CPU time of its own part.
-#include "remote/worker.h"
+#include "remote/time/timekeeper.h"
+
 #include <linux/futex.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
+
+#include "protocol/base/kernel_abi.h"
+#include "remote/process/guest_injector.h"
 
 namespace omx {
 namespace {
@@ -44,7 +48,7 @@ std::optional<Wait> rewrite(user_regs_struct& r) {
 }  // namespace
 
 // Held before its wait. What makes no sense goes on as it is: the kernel says so.
-void Worker::begin_timed_call(Thread& t) {
+void Timekeeper::begin_timed_call(Thread& t) {
     auto& p = *t.process;
     auto regs = t.at_stop;
     auto wait = rewrite(regs);
@@ -54,18 +58,18 @@ void Worker::begin_timed_call(Thread& t) {
     bool has_moment =
         !at.null() && p.clocks && p.memory.read(at, std::as_writable_bytes(std::span(&until, 1))) == sizeof until;
     auto moment = has_moment ? for_this_kernel(t, wait->clock, until) : std::nullopt;
-    if (!moment) return resume(t);
+    if (!moment) return injector_.resume(t);
     auto lent = clocks_.lend(*moment);
-    if (!lent) return rerun_held_call(t);                    // hundreds wait so: it tries again
+    if (!lent) return injector_.rerun_held_call(t);                    // hundreds wait so: it tries again
     regs.*wait->until = p.clocks + lent->offset();
     if (!tracee::set_registers(t.tid, regs)) return;
     t.lent_moment = std::move(lent);
-    resume(t, {PTRACE_SYSCALL, 0});                          // to its end
+    injector_.resume(t, {PTRACE_SYSCALL, 0});                          // to its end
 }
 
 // Who was asked home as such a wait was held makes it there. For the program it waits already, and an alarm that rings while
 // memory travels is to end it.
-void Worker::note_held_wait(Thread& t) {
+void note_held_wait(GuestThread& t) {
     auto& r = t.at_stop;
     auto what = r.rsi & static_cast<unsigned>(FUTEX_CMD_MASK);
     bool ended_by_signals = r.orig_rax == SYS_clock_nanosleep || r.orig_rax == SYS_futex_waitv ||
@@ -74,19 +78,19 @@ void Worker::note_held_wait(Thread& t) {
 }
 
 // If it is to be restarted it begins anew, with what its moment is by then.
-void Worker::timed_call_over(Thread& t) {
+void Timekeeper::timed_call_over(Thread& t) {
     user_regs_struct regs;
     t.lent_moment.reset();
     if (tracee::registers(t.tid, regs)) {
         tracee::restore_arguments(regs, t.at_stop);
-        if (sleep_broken_off(t, regs)) return;
+        if (hooks_.sleep_broken_off(t, regs)) return;
         tracee::set_registers(t.tid, regs);
     }
-    resume(t);
+    injector_.resume(t);
 }
 
 // Of CPU time home has used its part, and making the guest has cost some that is not its own.
-std::optional<timespec> Worker::for_this_kernel(Thread& t, clockid_t id, const timespec& moment) {
+std::optional<timespec> Timekeeper::for_this_kernel(Thread& t, clockid_t id, const timespec& moment) {
     auto clock = cpu_clock(id, t.process->pid, t.tid);
     if (!clock) return clocks_.in_monotonic(id, moment);
     auto owner = guests_.process(clock->pid);
@@ -101,7 +105,7 @@ std::optional<timespec> Worker::for_this_kernel(Thread& t, clockid_t id, const t
 
 // Home says what is left of a timer by its clock, of which the guest's is ahead by as much as the link leaves open. Of one that was
 // set to a moment of the guest's clock more would seem to be left than there was.
-void Worker::correct_time_left(Thread& t, const CallArgs& args) {
+void Timekeeper::correct_time_left(Thread& t, const CallArgs& args) {
     if (!t.process->timers_until.contains(static_cast<int32_t>(args[0]))) return;
     GuestAddr at(args[1]);
     itimerspec told{};
@@ -115,7 +119,7 @@ void Worker::correct_time_left(Thread& t, const CallArgs& args) {
 }
 
 // What a call that only reads a clock answers; nullopt: another call, or another clock.
-std::optional<int64_t> Worker::told_time(Thread& t, uint32_t nr, const CallArgs& args) {
+std::optional<int64_t> Timekeeper::told_time(Thread& t, uint32_t nr, const CallArgs& args) {
     auto& memory = t.process->memory;
     memory.through(t.tid);
     switch (nr) {

@@ -1,16 +1,17 @@
-#include "remote/worker.h"
-#include "loader/os/scheduling.h"
-#include "remote/base/debug.h"
-#include <algorithm>
-#include <csignal>
+#include "remote/worker/worker.h"
+
 #include <fcntl.h>
 #include <sys/wait.h>
 
-namespace omx {
+#include <algorithm>
+#include <csignal>
 
-namespace {
-constexpr std::chrono::milliseconds kTellLater{1};       // much longer than a thread that runs takes to come to its handler
-}
+#include "loader/os/scheduling.h"
+#include "protocol/transport/pass_socket.h"
+#include "protocol/wire/kill_kind.h"
+#include "remote/base/debug.h"
+
+namespace omx {
 
 Worker::Worker(WorkerSetup setup, Loop& loop, Link& link)
     : setup_(std::move(setup)), loop_(loop), link_(link), clocks_(std::move(setup_.clocks)),
@@ -25,23 +26,23 @@ Status Worker::run() {
     sigaddset(&set, SIGCHLD);
     if (sigprocmask(SIG_BLOCK, &set, nullptr) < 0) return fail_errno("sigprocmask");
     ask_for_short_turns();
-    auto take = [this] { take_stops(); };
+    auto take = [this] { stops_.take_stops(); };
     OMX_TRY(setup_.waitid ? loop_.watch_children(take) : loop_.Loop::watch_children(take));
     loop_.watch_readable(link_.fd(), [this] { on_link(); });
     if (setup_.side_door) loop_.watch_readable(setup_.side_door.get(), [this] { on_side_door(); });
-    OMX_TRY(prepare_for_lanes());
-    take_in_pages_of(link_);
+    OMX_TRY(fast_path_.prepare_for_lanes());
+    destination_.take_in_pages_of(link_);
     on_link();                                       // what came together with the hello makes nothing readable
-    while (!ended_) {
-        send_pages();
-        bool waits_for_home = calls_on_the_way_ > 0;
+    while (!session_.is_over()) {
+        source_.send_pages();
+        bool waits_for_home = forwarder_.awaits_replies();
         auto frames = link_.counters().frames_in;
         auto idle_since = Spinner::Clock::now();
-        bool more = send_ahead();
-        more |= fill_rooms();
-        auto next = sending_.empty() ? nullptr : guests_.process(sending_.front());
-        more |= next && way_of_pages(*next).queued_bytes() == 0;         // else it says when it takes more
-        tell_in_time();
+        bool more = source_.send_ahead();
+        more |= destination_.fill_rooms();
+        more |= source_.can_send_pages();
+        one_way_.tell_in_time();
+        setup_.tasks.publish(guests_.thread_count());
         auto turn = loop_.run_once(more ? 0 : -1);
         if (!turn) return std::unexpected(turn.error());
         if (waits_for_home && link_.counters().frames_in != frames)
@@ -49,8 +50,8 @@ Status Worker::run() {
         if (!more) OMX_TRY(spin_for_reply());
     }
     end_everything();
-    if (ended_->code == ECONNRESET) return {};
-    return std::unexpected(*ended_);
+    setup_.tasks.publish(0);
+    return session_.outcome();
 }
 
 Estate Worker::estate() {
@@ -58,81 +59,74 @@ Estate Worker::estate() {
     return {keeper_.pages.take_all(), UniqueFd(fcntl(link_.fd(), F_DUPFD_CLOEXEC, 0)), std::move(setup_.side_door)};
 }
 
-// What no call takes along. To set a timer, and to take it back, is an exit of a virtual machine each: so there is one for many waits,
-// and none to say that signals are here, which home needs to know only of a call. But calls over a lane don't come by us.
-void Worker::tell_in_time() {
-    auto has_lane = [&](HomePid pid) {
-        auto p = guests_.process(pid);
-        return p && p->lane.state == GuestLane::State::on;
-    };
-    bool is_due = !calls_to_tell_.empty() || contents_.has_to_tell() || std::ranges::any_of(about_to_stop_, has_lane);
-    if (is_due && !time_to_tell_.is_set() && !time_to_tell_.ring_in(kTellLater)) tell_the_rest();
-}
-
 // ---- frames ----
 
 void Worker::on_link() {
-    if (broken_) return;
+    if (session_.is_broken()) return;
     do {
         auto frame = link_.receive();
-        if (!frame) return link_broke(frame.error());
+        if (!frame) return session_.link_broke(frame.error());
         if (!*frame) return;
         on_frame(**frame);
-        if (news_) let_out_who_waits();
-    } while (!ended_ && link_.has_buffered_frame());
+        if (fast_path_.is_on()) fast_path_.let_out_who_waits();
+    } while (!session_.is_over() && link_.has_buffered_frame());
+}
+
+template <class Component, class Message>
+void Worker::dispatch(const Frame& f, Component& component, void (Component::*handler)(const Message&)) {
+    auto m = Message::decode(f.body);
+    if (!m) return session_.link_ended(m.error());
+    (component.*handler)(*m);
 }
 
 void Worker::on_frame(const Frame& f) {
-    auto with = [&]<class Message>(void (Worker::*handler)(const Message&)) {
-        auto m = Message::decode(f.body);
-        if (!m) return link_ended(m.error());
-        (this->*handler)(*m);
-    };
     switch (f.type) {
-        case FrameType::names: return with(&Worker::on_names);
-        case FrameType::reply: return on_reply(f.id, f.body);
-        case FrameType::image: return with(&Worker::on_image);
-        case FrameType::mask: return with(&Worker::on_more_signals);
-        case FrameType::signal: return with(&Worker::on_signal);
-        case FrameType::kill: return with(&Worker::on_kill);
-        case FrameType::freeze: return with(&Worker::on_freeze);
-        case FrameType::come: return with(&Worker::on_come);
-        case FrameType::scheduling: return with(&Worker::on_scheduling);
-        case FrameType::let_come: return with(&Worker::on_let_come);
-        case FrameType::stays: return with(&Worker::on_stays);
-        case FrameType::ready: return with(&Worker::on_ready);
-        case FrameType::expect: return with(&Worker::on_expect);
-        case FrameType::arrival: return with(&Worker::on_arrival);
-        case FrameType::pages: return with(&Worker::on_pages);
-        case FrameType::pages_ahead: return with(&Worker::on_pages_ahead);
-        case FrameType::expected: return with(&Worker::on_expected);
-        case FrameType::held: return with(&Worker::on_held);
-        case FrameType::to_come: return with(&Worker::on_to_come);
-        case FrameType::neighbour: return with(&Worker::on_neighbour);
-        case FrameType::go_on: return with(&Worker::on_go_on);
+        case FrameType::names: return dispatch(f, metadata_, &MetadataCache::on_names);
+        case FrameType::reply: return forwarder_.on_reply(f.id, f.body);
+        case FrameType::image: return dispatch(f, restorer_, &Restorer::on_image);
+        case FrameType::mask: return dispatch(f, masks_, &SignalMasks::on_more_signals);
+        case FrameType::signal: return dispatch(f, signals_, &SignalDelivery::on_signal);
+        case FrameType::kill:
+            if (f.id == kKillOldCopy) return dispatch(f, source_, &MigrationSource::on_kill_old_copy);
+            return dispatch(f, signals_, &SignalDelivery::on_kill);
+        case FrameType::freeze: return dispatch(f, signals_, &SignalDelivery::on_freeze);
+        case FrameType::come: return dispatch(f, source_, &MigrationSource::on_come);
+        case FrameType::scheduling: return dispatch(f, signals_, &SignalDelivery::on_scheduling);
+        case FrameType::let_come: return dispatch(f, source_, &MigrationSource::on_let_come);
+        case FrameType::stays: return dispatch(f, source_, &MigrationSource::on_stays);
+        case FrameType::ready: return dispatch(f, source_, &MigrationSource::on_ready);
+        case FrameType::expect: return dispatch(f, destination_, &MigrationDestination::on_expect);
+        case FrameType::arrival: return dispatch(f, destination_, &MigrationDestination::on_arrival);
+        case FrameType::pages: return dispatch(f, destination_, &MigrationDestination::on_pages);
+        case FrameType::pages_ahead: return dispatch(f, destination_, &MigrationDestination::on_pages_ahead);
+        case FrameType::expected: return dispatch(f, source_, &MigrationSource::on_expected);
+        case FrameType::held: return dispatch(f, source_, &MigrationSource::on_held);
+        case FrameType::to_come: return dispatch(f, destination_, &MigrationDestination::on_to_come);
+        case FrameType::neighbour: return dispatch(f, source_, &MigrationSource::on_neighbour);
+        case FrameType::go_on: return dispatch(f, destination_, &MigrationDestination::on_go_on);
         case FrameType::proc_ask: {
             auto m = ProcAsk::decode(f.body);
-            return m ? on_proc_ask(f.id, *m) : link_ended(m.error());
+            return m ? procfs_.on_proc_ask(f.id, *m) : session_.link_ended(m.error());
         }
-        case FrameType::clock: return with(&Worker::on_clock);
-        case FrameType::written: return with(&Worker::on_written);
-        case FrameType::used: return with(&Worker::on_used);
-        case FrameType::shared: return with(&Worker::on_shared);
-        case FrameType::shared_over: return with(&Worker::on_shared_over);
+        case FrameType::clock: return dispatch(f, *this, &Worker::on_clock);
+        case FrameType::written: return dispatch(f, source_, &MigrationSource::on_written);
+        case FrameType::used: return dispatch(f, timekeeper_, &Timekeeper::on_used);
+        case FrameType::shared: return dispatch(f, mappings_, &GuestMappings::on_shared);
+        case FrameType::shared_over: return dispatch(f, mappings_, &GuestMappings::on_shared_over);
         case FrameType::file_data: {
             auto m = FileData::decode(f.body, f.tail);
-            if (!m) return link_ended(m.error());
+            if (!m) return session_.link_ended(m.error());
             auto fine = LazyFiles::ours(f.id) ? lazy_files_.on_data(f.id, *m) : contents_.on_data(f.id, *m);
-            if (!fine) link_ended(fine.error());
+            if (!fine) session_.link_ended(fine.error());
             return;
         }
-        case FrameType::ping: return on_ping(f);
-        case FrameType::lane_reply: return on_lane_reply(f.id, f.body);
+        case FrameType::ping: return fast_path_.on_ping(f);
+        case FrameType::lane_reply: return fast_path_.on_lane_reply(f.id, f.body);
         case FrameType::moved_on: moved_on_ = true; [[fallthrough]];
-        case FrameType::over: return link_ended({"home has said that the job is over", ECONNRESET});
+        case FrameType::over: return session_.link_ended({"home has said that the job is over", ECONNRESET});
         case FrameType::seen: return;                             // the link has seen to it
         default:
-            return link_ended({fmt::format("home sent a {} frame, which only a node may send", name(f.type)), EPROTO});
+            return session_.link_ended({fmt::format("home sent a {} frame, which only a node may send", name(f.type)), EPROTO});
     }
 }
 
@@ -147,26 +141,8 @@ void Worker::on_clock(const ClockFrame& frame) {
     if (more || !frame.asked) link_.send(FrameType::clock_ask, 0, ClockAsk{clocks_.now(), at_work}), clock_asked_ = more;
     OMX_DEBUG("home's clock is {} ns ahead, within {} ns", clocks_.gap().ahead(), clocks_.gap().uncertainty());
     if (clocks_.settled() || !clocks_.may_settle()) return;
-    for (auto& early : std::exchange(expected_early_, {})) on_expect(early);
-    start_waiting_stubs();
-}
-
-// Home's kernel schedules a guest's thread otherwise. One that is still being made here has it when it runs.
-void Worker::on_scheduling(const SchedulingFrame& frame) {
-    auto restore = restores_.find(HomePid(frame.tid.value));
-    if (restore != restores_.end()) {
-        auto& threads = restore->second->image.threads;
-        if (!threads.empty()) threads.front().scheduling = frame.scheduling;           // else the image will say it
-    }
-    else if (guests_.thread(frame.tid)) setup_.scheduling->apply(frame.tid, frame.scheduling);
-    else if (clone_) early_scheduling_.push_back(frame);
-}
-
-void Worker::link_ended(const Error& why) {
-    if (ended_) return;
-    OMX_DEBUG("the link has ended: {}", why.what);
-    ended_ = why;
-    loop_.unwatch_readable(link_.fd());
+    destination_.take_early_expects();
+    restorer_.start_waiting_stubs();
 }
 
 // Guests without a home must not go on, and none may be left when the worker has gone. In our own pid namespace -1
@@ -180,6 +156,49 @@ void Worker::end_everything() {
         if (p->listener) loop_.unwatch_readable(p->listener->fd());
     loop_.unwatch_children();
     if (setup_.side_door) loop_.unwatch_readable(setup_.side_door.get());
+}
+
+// What arrives over the side door: who may use it the daemon has looked at.
+void Worker::on_side_door() {
+    auto taken = take_socket(setup_.side_door.get());
+    if (taken.gone) loop_.unwatch_readable(setup_.side_door.get());      // the daemon has ended
+    HomePid pid(static_cast<pid_t>(taken.number));
+    if (!taken.gone && taken.as == Joins::pages_out) return source_.take_way_out(std::move(taken.socket), pid);
+    if (!taken.gone && taken.as == Joins::no_more) return link_.send(FrameType::ending, 0, View());
+    if (!taken.gone && taken.as == Joins::memory_verdict) return limits_.on_verdict(MemoryVerdict::unpacked(taken.number));
+    if (auto p = guests_.process(pid); taken.as == Joins::kept_in && p && p->rooms && p->rooms->former)
+        return p->rooms->former->connect(std::move(taken.socket));
+    if (!taken.socket) return;
+    switch (taken.as) {
+        case Joins::lane: return fast_path_.take_lane(std::move(taken.socket), taken.number);
+        case Joins::link: return session_.go_on_over(std::move(taken.socket), taken.number);
+        case Joins::pages_in: return destination_.take_way_in(std::move(taken.socket), pid);
+        case Joins::kept_out: return keeper_.hand_over(pid, std::move(taken.socket));
+        case Joins::pages_out: case Joins::kept_in: case Joins::no_more: case Joins::memory_verdict: return;
+    }
+}
+
+// While calls come in bursts home's answer is nearer than a sleep is short. With several guests' calls on their way there
+// is always something to be done: the loop does it, and is asked now and then, for others make calls meanwhile. Calls that
+// wait for something (a pipe's data, a child's end) don't count. Pages are sent by the loop alone.
+Status Worker::spin_for_reply() {
+    const unsigned looks_per_turn = guests_.several() ? 3 : 16;      // others may call meanwhile
+    Status fine;
+    while (fine && !session_.is_over() && !source_.sends_memory() && !destination_.receives_memory() && (clock_asked_ || forwarder_.awaits_one_short_reply())) {
+        auto frames = link_.counters().frames_in;
+        auto news = [&] {
+            if (spinner_.somebody_ran() || ++looks_ % looks_per_turn == 0) {
+                auto ran = loop_.run_once(0);
+                if (!ran) fine = std::unexpected(ran.error());
+                if (!ran || *ran) return true;
+            }
+            on_link();
+            return session_.is_over() || link_.counters().frames_in != frames;
+        };
+        if (spinner_.wait(news)) continue;
+        if (std::exchange(clock_asked_, false) || !forwarder_.note_last_call_is_long()) break;
+    }
+    return fine;
 }
 
 }  // namespace omx

@@ -3,7 +3,7 @@
 #include <cstdint>
 #include <string>
 
-#include "protocol/base/types.h"
+#include "protocol/wire/frames.h"
 
 namespace omx {
 
@@ -25,6 +25,11 @@ struct BalancedProcess {
     bool in_transit = false;
     uint32_t moves = 0;
     uint64_t calls = 0;  // Forwarded so far.
+    // As in ProcessReport.
+    bool is_evicted = false;
+    uint64_t awaited_bytes = 0;
+    bool allows_richer_cpus = false;
+    std::vector<CpuFeatures> suspects;
 };
 
 }  // namespace omx

@@ -77,7 +77,7 @@ bool Colleagues::on_message() {
     }
     bool yes = handler_(m.news, m.program);
     if (m.news == News::program) send(m.from, {News::taken, m.program});
-    bool asked = m.news == News::are_you_done || m.news == News::write_stats;
+    bool asked = m.news == News::are_you_done || m.news == News::write_stats || m.news == News::write_stats_so_far;
     if (asked) send(m.program.parent_at, {yes ? News::yes : News::no, {}});
     return true;
 }

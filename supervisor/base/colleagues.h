@@ -1,6 +1,6 @@
 // A job on several nodes has a supervisor for each of them. Each traces the processes that run on its node, and those that have
 // come home from there: a node that fails, or lies, reaches no others. What they have in common is here: how much is done on
-// each node, and how a process that has just executed a program changes hands (job_spread.cc).
+// each node, and how a process that has just executed a program changes hands (exec_placement.cc).
 #pragma once
 #include <sys/user.h>
 
@@ -14,7 +14,8 @@
 #include "protocol/event/loop.h"
 #include "protocol/base/types.h"
 #include "protocol/base/unique_fd.h"
-#include "supervisor/run.h"
+#include "supervisor/base/remote_cpu_time.h"
+#include "supervisor/base/run_options.h"
 
 namespace omx {
 
@@ -23,7 +24,8 @@ struct NewProgram {
     HomePid pid;
     user_regs_struct registers{};      // as execve left them
     size_t parent_at = 0;              // who has the process that made it
-    CpuTimeUsed used;                  // so far
+    CpuTimeUsed used;                  // in all; only with News::used
+    RemoteCpuTime::PastExec cpu_time{};
 };
 
 class Colleagues {
@@ -42,9 +44,10 @@ public:
         look_again,      // one has no process any more: perhaps the job is over
         program,         // this one is yours
         used,            // so much has a child of one of yours, which has ended
-        end,             // somebody asks for the job's end: see Job::on_asked_to_end
+        end,             // somebody asks for the job's end: see Detacher::on_asked_to_end
         are_you_done,    // a question: have all your processes ended?
         write_stats,     // likewise, for then all have
+        write_stats_so_far,  // likewise: the command exits, and other processes go on
         yes, no,
         taken,           // the program that you have handed over
     };

@@ -9,6 +9,7 @@
 #include "protocol/base/unique_fd.h"
 #include "supervisor/base/colleagues.h"
 #include "supervisor/base/job_limits.h"
+#include "supervisor/base/remote_cpu_time.h"
 
 namespace omx {
 
@@ -18,6 +19,7 @@ struct HeldProcess {
     std::vector<HomeTid> threads;
     bool runs = false;               // in the middle of its life; else it is about to exec the command
     std::vector<LeftAsleep> asleep;  // as who has let go of it has said
+    RemoteCpuTime remote_cpu{};      // likewise
 };
 
 // Sent to a supervisor, it lets go of all who are at home.
@@ -38,10 +40,12 @@ struct JobSetup {
     unsigned patience_s = kPatienceSeconds;
     Colleagues* colleagues = nullptr;    // of a job on several nodes
     unsigned node_cpus = 0;              // that its guests may use
+    CpuFeatures node_cpu{};
     bool spread = false, no_room = false;                // see RunOptions
     std::string daemon;              // of a job that the balancer places: see BalancingOptions
     UniqueFd tie;
     uint32_t moves = 0;
+    HomePid command;                 // the process that the job's caller waits for
 };
 
 }  // namespace omx

@@ -3,18 +3,21 @@
 #include <fmt/core.h>
 
 #include "protocol/syscalls/table.h"
+#include "protocol/base/text.h"
 
 namespace omx {
 
 std::string json_string(std::string_view s) {
     std::string out = "\"";
-    for (unsigned char c : s) {
+    auto valid = printable(s);
+    for (size_t i = 0; i < s.size(); i++) {
+        auto c = static_cast<unsigned char>(s[i]);
         if (c == '"' || c == '\\')
             out += '\\', out += static_cast<char>(c);
         else if (c < 0x20 || c == 0x7f)
             out += fmt::format("\\u{:04x}", c);
         else
-            out += static_cast<char>(c);
+            out += valid[i];
     }
     return out + '"';
 }
@@ -47,14 +50,14 @@ std::string count_json(const std::pair<const std::string, uint64_t>& n) {
 
 std::string JobStats::json(const LinkCounters& link) const {
     return fmt::format(
-        "{{\n  \"node\": {}, \"where_defaulted\": {},\n"
+        "{{\n  \"node\": {}, \"where_defaulted\": {}, \"complete\": {},\n"
         "  \"round_trips\": {}, \"execs\": {}, \"run_by_supervisor\": {}, \"run_inline\": {}, \"run_async\": {}, "
         "\"lanes\": {}, \"calls_over_lanes\": {},\n"
         "  \"files_fetched\": {}, \"file_reads\": {}, \"file_bytes_fetched\": {},\n"
         "  \"link\": {{\"bytes_to_node\": {}, \"bytes_to_home\": {}, \"frames_to_node\": {}, \"frames_to_home\": {}, "
         "\"sends\": {}, \"receives\": {}}},\n"
         "  \"calls\": {{{}}},\n  \"not_yet\": {{{}}},\n  \"came_home\": {{{}}},\n  \"processes\": [{}]\n}}\n",
-        json_string(node), where_defaulted, round_trips, execs, run_by_supervisor, run_inline, run_async, lanes,
+        json_string(node), where_defaulted, complete, round_trips, execs, run_by_supervisor, run_inline, run_async, lanes,
         calls_over_lanes, files_fetched, file_reads, file_bytes_fetched, link.bytes_out, link.bytes_in,
         link.frames_out, link.frames_in, link.sends, link.receives,
         joined(calls, [](auto& c) { return call_json(c.first, c.second); }),

@@ -23,6 +23,7 @@ struct ProcessStats {
 struct JobStats {
     std::string node;
     bool where_defaulted = false;
+    bool complete = true;                                    // false while processes outlive the command
     std::map<uint32_t, CallStats> calls;
     std::map<std::string, uint64_t> not_yet, came_home;      // by call
     uint64_t files_fetched = 0, file_reads = 0, file_bytes_fetched = 0, execs = 0, round_trips = 0;
@@ -33,6 +34,7 @@ struct JobStats {
     std::string json(const LinkCounters& link_and_lanes) const;
 };
 
+// Bytes that are not UTF-8 become '?'.
 std::string json_string(std::string_view);
 
 }  // namespace omx

@@ -7,6 +7,7 @@
 //
 // A kind may live longer: across calls that can't make a number stand for another file.
 #pragma once
+#include <sys/syscall.h>
 #include <optional>
 #include <span>
 #include <unordered_map>
@@ -49,5 +50,10 @@ private:
     uint64_t uses_ = 0;
     std::unordered_map<HomePid, std::unordered_map<int, DescriptorKind>> kinds_;
 };
+
+// A copy of a descriptor of the process that `pidfd` stands for.
+inline UniqueFd get_descriptor(int pidfd, int number) {
+    return UniqueFd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd, number, 0)));
+}
 
 }  // namespace omx

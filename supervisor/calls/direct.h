@@ -15,6 +15,9 @@
 
 namespace omx {
 
+// False if a file size limit is set: SIGXFSZ would go to the supervisor.
+bool may_run_calls_directly();
+
 // Lays buffers out in our own memory. Anything unusual (a guard page is needed) makes the call the deputy's.
 class OwnArena : public Arena {
 public:
@@ -48,7 +51,7 @@ bool may_run_directly(uint32_t nr, const CallArgs&);
 // Of the /proc that has our numbers; another one's are of a namespace that no job leaves home with.
 bool is_in_proc(const struct stat&);
 // What is behind a descriptor, as far as running calls on it goes.
-// `proc`: a file of /proc, which may be about a process that is away (job_proc.cc).
+// `proc`: a file of /proc, which may be about a process that is away (home_procfs.cc).
 enum class DescriptorKind : uint8_t { regular, proc, harmless_device, pipe, other };
 DescriptorKind kind_of(int fd);
 // Runs it on `fd`, a copy. nullopt: the deputy must run it; nothing has happened. What a long read of a file gives may

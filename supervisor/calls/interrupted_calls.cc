@@ -1,26 +1,19 @@
 #include "supervisor/calls/interrupted_calls.h"
 
-#include <fcntl.h>
-#include <sched.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <charconv>
 #include <ctime>
-#include <fstream>
 #include <span>
 
 #include "loader/tracing/resumed_call.h"
-#include "loader/os/task_stat.h"
-#include "loader/os/task_status.h"
 #include "loader/image/thread_state.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
-#include "protocol/base/unique_fd.h"
 #include "remote/process/guest_process_memory.h"
-#include "remote/kernel_abi.h"
-#include "supervisor/ptrace.h"
+#include "protocol/base/kernel_abi.h"
+#include "loader/tracing/tracee.h"
 #include "supervisor/calls/socket_waits.h"
 
 namespace omx {
@@ -29,65 +22,13 @@ using namespace std::chrono;
 
 namespace {
 
-// What the scheduler says of a task (/proc/PID/sched, kernel/sched/debug.c): the milliseconds of its clock at which it
-// was last seen running, and how often it has given up its CPU by itself.
-struct Scheduled {
-    double last_ran = 0;
-    double sleeps = 0;
-};
-
-std::optional<Scheduled> scheduled(const std::string& task) {
-    Scheduled s;
-    int found = 0;
-    std::ifstream file("/proc/" + task + "/sched");
-    for (std::string line; std::getline(file, line);) {
-        auto into = line.starts_with("se.exec_start") ? &s.last_ran
-                    : line.starts_with("nr_voluntary_switches") ? &s.sleeps
-                                                                : nullptr;
-        auto at = line.find_last_of(' ') + 1;
-        if (into) found += std::from_chars(line.data() + at, line.data() + line.size(), *into).ec == std::errc();
-    }
-    return found == 2 ? std::optional(s) : std::nullopt;
-}
-
-// The call that a task waits in; -1: none, or it runs.
-int call_of(HomeTid tid) {
-    UniqueFd file(open(fmt::format("/proc/{}/syscall", tid.value).c_str(), O_RDONLY | O_CLOEXEC));
-    char text[16];
-    int nr = -1;
-    std::from_chars(text, text + std::max<ssize_t>(0, read(file.get(), text, sizeof text)), nr);
-    return nr;
-}
-
 // Of hundreds of threads nearly all wait where nobody will ask for how long, and to find that out takes four more files.
 bool may_count_time(HomeTid tid) {
-    int nr = call_of(tid);
-    return nr != SYS_futex && nr != SYS_pause && nr != SYS_wait4 && nr != SYS_waitid && nr != SYS_rt_sigsuspend;
+    auto call = blocked_call(tid);
+    int nr = call.nr;
+    if (nr == SYS_futex) return is_relative_futex_wait(SYS_futex, call.args);
+    return nr != SYS_pause && nr != SYS_wait4 && nr != SYS_waitid && nr != SYS_rt_sigsuspend;
 }
-
-std::optional<size_t> last_cpu(HomeTid tid) {
-    auto cpu = TaskStat(HomePid(tid.value)).number(TaskStat::last_cpu);
-    return cpu < uint64_t{CPU_SETSIZE} ? cpu : std::nullopt;
-}
-
-// Each CPU has a scheduler's clock of its own, without the time that interrupts and other virtual machines have taken:
-// two moments can only be compared if they are of one.
-class OnCpu {
-public:
-    explicit OnCpu(size_t cpu) {
-        cpu_set_t one;
-        CPU_ZERO(&one);
-        CPU_SET(cpu, &one);
-        there_ = sched_getaffinity(0, sizeof before_, &before_) == 0 && sched_setaffinity(0, sizeof one, &one) == 0;
-    }
-    ~OnCpu() { if (there_) sched_setaffinity(0, sizeof before_, &before_); }
-    OnCpu(const OnCpu&) = delete;
-    explicit operator bool() const { return there_; }
-
-private:
-    cpu_set_t before_{};
-    bool there_;
-};
 
 bool interrupted(int64_t result) {
     return result == -abi::kErestartSys || result == -abi::kErestartNoIntr || result == -abi::kErestartNoHand ||
@@ -150,30 +91,17 @@ std::optional<nanoseconds> time_given(const TimeOut& limit, const user_regs_stru
 
 }  // namespace
 
-std::optional<Asleep> asleep(HomeTid tid) {
-    if (!may_count_time(tid) || TaskStatus(tid).state() != 'S') return std::nullopt;
-    auto then = scheduled(std::to_string(tid.value));
-    auto cpu = last_cpu(tid);
-    OnCpu there(cpu.value_or(0));
-    if (!cpu || !there) return std::nullopt;
-    sched_yield();                                 // else our own moment may be as old as a tick
-    auto now = scheduled("thread-self");
-    if (!then || !now || now->last_ran < then->last_ran) return std::nullopt;
-    auto since = duration<double, std::milli>(now->last_ran - then->last_ran);
-    return Asleep{duration_cast<nanoseconds>(since), static_cast<uint64_t>(then->sleeps)};
-}
-
-// Its stop is one more.
-bool was_still_asleep(HomeTid tid, const Asleep& then) {
-    auto now = scheduled(std::to_string(tid.value));
-    return now && static_cast<uint64_t>(now->sleeps) <= then.sleeps + 1;
-}
+std::optional<Asleep> asleep(HomeTid tid) { return may_count_time(tid) ? time_asleep(tid) : std::nullopt; }
 
 std::optional<nanoseconds> left_of_sleep(const std::optional<SleepsHere>& sleep, user_regs_struct& r, steady_clock::time_point at) {
     if (!sleep || static_cast<int64_t>(r.orig_rax) < 0 || r.rsp != sleep->stack) return std::nullopt;
     bool in_call = static_cast<int64_t>(r.rax) == -abi::kErestartBlock && r.rip == sleep->code;
     bool in_front = r.rax == SYS_restart_syscall && r.rip + 2 == sleep->code;
     auto left = sleep->until - at;
+    if (sleep->nr == SYS_futex) {                  // It may have been woken, and be in its next wait at the same place.
+        in_call = in_call && r.orig_rax == SYS_restart_syscall;
+        left = std::max<nanoseconds>(left, nanoseconds(1));
+    }
     if ((!in_call && !in_front) || left.count() <= 0) return std::nullopt;
     r.orig_rax = sleep->nr;
     return left;
@@ -188,19 +116,23 @@ uint16_t as_if_begun_anew(uint16_t interrupted) {
     return as_it_is ? interrupted : uint16_t{abi::kErestartNoHand};
 }
 
-void put_back_in_call(user_regs_struct& r, GuestMemory& memory) {
+bool stands_at_system_call(const user_regs_struct& r, GuestMemory& memory) {
     constexpr uint16_t kCall = 0x050f;
     uint16_t code = 0;
     auto bytes = std::as_writable_bytes(std::span(&code, 1));
+    return memory.read(GuestAddr(r.rip), bytes) == bytes.size() && code == kCall;
+}
+
+void put_back_in_call(user_regs_struct& r, GuestMemory& memory) {
     bool resumes = r.rax == SYS_restart_syscall, same = r.rax == r.orig_rax;
     if (static_cast<int64_t>(r.orig_rax) < 0 || (!resumes && !same)) return;
     auto nr = static_cast<uint32_t>(r.orig_rax);
     auto args = call_arguments(r);
     if (!resumes && !may_block(nr, args)) return;
-    if (memory.read(GuestAddr(r.rip), bytes) != bytes.size() || code != kCall) return;
+    if (!stands_at_system_call(r, memory)) return;
     bool waits = only_waits(nr, args, [](uint64_t) { return true; });
     auto how = resumes ? abi::kErestartBlock : waits ? abi::kErestartNoHand : abi::kErestartSys;
-    r.rip += sizeof code;
+    r.rip += 2;
     r.rax = static_cast<uint64_t>(-int64_t{how});
 }
 
@@ -238,6 +170,7 @@ Result<uint16_t> put_in_front_of_call(ThreadState& s, GuestMemory& memory, const
     if (number == SYS_epoll_wait || number == SYS_epoll_pwait) r.r10 = less(r.r10, waited);
     if (number == SYS_nanosleep) note_sleep(s, memory, r.rdi, r.rsi, waited);
     if (number == SYS_clock_nanosleep && !(r.rsi & TIMER_ABSTIME)) note_sleep(s, memory, r.rdx, r.r10, waited);
+    if (is_relative_futex_wait(number, call_arguments(r))) note_sleep(s, memory, r.r10, 0, waited);
     return meant;
 }
 
@@ -256,9 +189,25 @@ std::optional<LeftAsleep> sleep_of(HomeTid tid, const std::optional<SleepsHere>&
 
 // One that has been resumed is a restart_syscall(2), and a later one at the same place isn't. It may be on its way there.
 std::optional<SleepsHere> if_still_in(const LeftAsleep& sleep) {
-    int nr = call_of(sleep.tid);
+    int nr = blocked_call(sleep.tid).nr;
     if (nr != SYS_restart_syscall && nr != -1) return std::nullopt;
     return SleepsHere{sleep.stack, sleep.code, sleep.nr, steady_clock::time_point(nanoseconds(sleep.until_ns))};
+}
+
+void note_futex_wait(const user_regs_struct& r, GuestMemory& memory, const Waited& waited, std::optional<SleepsHere>& known) {
+    if (static_cast<int64_t>(r.rax) != -abi::kErestartBlock || !is_relative_futex_wait(r.orig_rax, call_arguments(r))) return;
+    ThreadState s;
+    note_sleep(s, memory, r.r10, 0, waited);
+    known.reset();
+    if (s.sleep_ns) known = {r.rsp, r.rip, SYS_futex, steady_clock::now() + nanoseconds(s.sleep_ns)};
+}
+
+bool is_same_wait(HomeTid tid, const user_regs_struct& r, const WaitsOn& wait) {
+    constexpr uint64_t kOneMoreWait = 2;           // it has fallen asleep, and stopped
+    if (wait.stack != r.rsp || wait.code != r.rip) return false;
+    if (steady_clock::now() > wait.went_on + wait.given) return false;             // the kernel has ended that one
+    auto sleeps = sleeps_of(tid);
+    return sleeps && *sleeps <= wait.sleeps + kOneMoreWait;
 }
 
 bool go_on_waiting(HomeTid tid, user_regs_struct& r, GuestMemory& memory, const Waited& waited,
@@ -271,17 +220,13 @@ bool go_on_waiting(HomeTid tid, user_regs_struct& r, GuestMemory& memory, const 
         given = at_socket->longest;
     }
     if (!limit) return false;
-    auto task = given ? scheduled(std::to_string(tid.value)) : std::nullopt;
-    if (given && !task) return false;
+    auto sleeps = given ? sleeps_of(tid) : std::nullopt;
+    if (given && !sleeps) return false;
     r.rax = static_cast<uint64_t>(-int64_t{abi::kErestartNoHand});
     if (!given) return true;
     auto now = steady_clock::now();
-    auto sleeps = static_cast<uint64_t>(task->sleeps);
-    constexpr uint64_t kOneMoreWait = 2;           // it has fallen asleep, and stopped
-    bool same = wait && wait->stack == r.rsp && wait->code == r.rip && sleeps <= wait->sleeps + kOneMoreWait &&
-                now <= wait->went_on + wait->given;                // else the kernel has ended that one
-    if (!same) wait = WaitsOn{r.rsp, r.rip, 0, *given, now - waited().value_or(nanoseconds(0)), now};
-    wait->sleeps = sleeps, wait->went_on = now;
+    if (!wait || !is_same_wait(tid, r, *wait)) wait = WaitsOn{r.rsp, r.rip, 0, *given, now - waited().value_or(nanoseconds(0)), now};
+    wait->sleeps = *sleeps, wait->went_on = now;
     auto left = wait->given - (now - wait->since);
     if (left <= nanoseconds(0)) {
         r.orig_rax = ~uint64_t{0}, r.rax = static_cast<uint64_t>(limit->when_over);

@@ -4,22 +4,17 @@
 #include <functional>
 #include <optional>
 
+#include "loader/tracing/asleep.h"
 #include "loader/image/image.h"
 #include "protocol/wire/frames.h"
 #include "protocol/syscalls/guest_memory.h"
 
 namespace omx {
 
-// A thread that is asleep.
-struct Asleep {
-    std::chrono::nanoseconds since;      // so long by now: nearly so, never longer
-    uint64_t sleeps = 0;                 // how often it has gone to sleep in its life
-};
-// nullopt: it isn't, or the kernel doesn't tell.
+// As time_asleep, but empty at once for a call that has no relative time-out.
 std::optional<Asleep> asleep(HomeTid);
-// Of one that has been stopped meanwhile: whether it was in that very sleep until then.
-bool was_still_asleep(HomeTid, const Asleep&);
 
+bool stands_at_system_call(const user_regs_struct&, GuestMemory&);
 // Who is stopped twice in a row may stand in front of his call: the kernel has seen to it that he makes it again. As if it had not
 // yet, so that a signal that comes now ends the call.
 void put_back_in_call(user_regs_struct&, GuestMemory&);
@@ -54,6 +49,8 @@ Result<uint16_t> put_in_front_of_call(ThreadState&, GuestMemory&, const Waited&)
 // is in that one still.
 std::optional<LeftAsleep> sleep_of(HomeTid, const std::optional<SleepsHere>&, const Waited&);
 std::optional<SleepsHere> if_still_in(const LeftAsleep&);
+// Remembers the end of a futex wait that is interrupted for the first time, because from then on only the kernel knows it.
+void note_futex_wait(const user_regs_struct&, GuestMemory&, const Waited&, std::optional<SleepsHere>&);
 // A wait with a time-out that was made to go on, perhaps more than once.
 struct WaitsOn {
     uint64_t stack = 0, code = 0;        // where its thread stands in it
@@ -61,6 +58,7 @@ struct WaitsOn {
     std::chrono::nanoseconds given{};    // as a whole
     std::chrono::steady_clock::time_point since, went_on;
 };
+bool is_same_wait(HomeTid, const user_regs_struct&, const WaitsOn&);
 // For a thread that goes on right there. Some calls end with EINTR whoever has interrupted them, where others are made
 // again by themselves (signal(7)). True: this one now does as those do, or is over as its time is; a handler that is to run
 // still ends it. A time-out in memory can't be shortened there: such a wait begins anew, but not when its time is over.

@@ -37,7 +37,7 @@ std::vector<iovec> pieces_at(uint64_t address, uint64_t count, ProcessMemory& me
 }
 
 void put_pieces(const LongWrite& w, const std::vector<iovec>& pieces, ProcessMemory& memory) {
-    if (!pieces.empty()) memory.write_forced(GuestAddr(w.regs.rsi), std::as_bytes(std::span(pieces)));
+    if (w.regs.orig_rax == SYS_writev) memory.write_forced(GuestAddr(w.regs.rsi), std::as_bytes(std::span(pieces)));
 }
 
 }  // namespace

@@ -1,5 +1,6 @@
 #include "supervisor/calls/socket_waits.h"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
@@ -27,6 +28,8 @@ int option_for(uint64_t nr) {
 }
 }  // namespace
 
+bool may_wait_at_socket(uint64_t nr) { return option_for(nr) != 0; }
+
 std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) {
     int option = option_for(nr);
     if (!option) return std::nullopt;
@@ -38,7 +41,8 @@ std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) 
     constexpr time_t kThirtyYears = 1'000'000'000;                  // more may be set than nanoseconds can count
     auto longest = std::chrono::seconds(std::min(limit.tv_sec, kThirtyYears)) + std::chrono::microseconds(limit.tv_usec);
     if (longest.count() == 0) return std::nullopt;
-    return SocketWait{longest, nr == SYS_connect ? EINPROGRESS : EAGAIN};
+    return SocketWait{longest, nr == SYS_connect ? EINPROGRESS : EAGAIN, static_cast<short>(option == SO_RCVTIMEO ? POLLIN : POLLOUT),
+                      !(fcntl(file.get(), F_GETFL) & O_NONBLOCK)};
 }
 
 bool is_whole_stream(HomePid pid, int number) {

@@ -1,4 +1,4 @@
-// Calls that a guest's thread has made without waiting for home, and that its deputy has yet to make, in their order (job_told.cc).
+// Calls that a guest's thread has made without waiting for home, and that its deputy has yet to make, in their order (one_way_calls.cc).
 #pragma once
 #include <algorithm>
 #include <array>

@@ -19,6 +19,7 @@
 #include "supervisor/control/asking.h"
 #include "supervisor/process/seizing.h"
 #include "supervisor/job/supervise.h"
+#include "supervisor/ssh/tunnel.h"
 
 namespace omx {
 
@@ -27,9 +28,11 @@ namespace {
 // Out of the job that it is in, if any.
 Result<HeldProcess> take_over(HomePid pid, bool by_balancer) {
     auto job = job_of(pid);
-    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), by_balancer) : MovedFrame{};
+    HeldProcess held{.pid = pid, .runs = true};
+    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), by_balancer, &held.remote_cpu)
+                                         : MovedFrame{};
     if (!let_go) return std::unexpected(let_go.error());
-    HeldProcess held{.pid = pid, .runs = true, .asleep = std::move(let_go->asleep)};
+    held.asleep = std::move(let_go->asleep);
     OMX_TRY(hold_running(held));
     return held;
 }
@@ -113,9 +116,9 @@ UniqueFd standard_error_of(HomePid pid) {
 
 // ---- while it is away ----
 
-// What a signal's handler needs. Asked to end once, a supervisor brings everybody home; asked twice, it ends those that
-// are still away: that is for people.
+// What a signal's handler needs. Asked to end, a supervisor brings every process home; asked again, it says how far that is.
 std::atomic<int> supervisor_end = -1;              // its pidfd
+pid_t own_supervisor = 0;
 std::atomic<bool> to_end = false, interrupted = false;
 
 std::atomic<int> tie_end = -1;                     // of a balanced job, which has many supervisors: see BalancingOptions
@@ -129,6 +132,8 @@ void bring_home() {
 }
 void on_interrupt(int) {
     int before = errno;
+    constexpr std::string_view clear_line = "\r\033[K";           // for the supervisor's answer, over a progress bar
+    if (isatty(STDERR_FILENO)) (void)!write(STDERR_FILENO, clear_line.data(), clear_line.size());
     interrupted.exchange(true) ? ask_to_end() : bring_home();
     errno = before;
 }
@@ -140,6 +145,22 @@ void pass_on_interrupts() {
     pass_on.sa_flags = SA_RESTART;
     for (int signal : {SIGINT, SIGTERM, SIGHUP})
         if (sigaction(signal, nullptr, &now) == 0 && now.sa_handler != SIG_IGN) sigaction(signal, &pass_on, nullptr);
+}
+
+// Until `end` is readable or closed. After an interrupt a terminal shows the progress of the way home.
+void wait_for_supervisor(int end, HomePid pid) {
+    sigset_t all, usual;
+    sigfillset(&all);
+    for (bool shown = false;;) {
+        sigprocmask(SIG_BLOCK, &all, &usual);      // an interrupt must not come between the look and the wait
+        bool shows = interrupted && !std::exchange(shown, true) && isatty(STDERR_FILENO);
+        pollfd ended{end, POLLIN, 0};
+        bool over = !shows && (ppoll(&ended, 1, nullptr, &usual) >= 0 || errno != EINTR);
+        sigprocmask(SIG_SETMASK, &usual, nullptr);
+        if (over) return;
+        auto tracer = shows ? supervisor_of(pid) : std::nullopt;
+        if (tracer && (tie_end >= 0 || *tracer == own_supervisor)) (void)ask_to_move(pid, Wish::detach);
+    }
 }
 
 int attach_to_balancer(AttachOptions o) {
@@ -158,7 +179,7 @@ int attach_to_balancer(AttachOptions o) {
     tie_end = ours.get();
     pass_on_interrupts();
     say_it_moved(pid, "balanced", {});
-    for (char none; read(ours.get(), &none, 1) < 0 && errno == EINTR;) {}
+    wait_for_supervisor(ours.get(), pid);
     return 0;
 }
 
@@ -181,14 +202,20 @@ int attach_main(const AttachOptions& o) {
     HomePid pid(o.pid);
     if (auto may = may_be_attached(pid); !may) return failed(may.error().what);
     if (o.job.where == RunOptions::Where::home) return attach_to_balancer(o);
-    auto supervisor = start_supervisor(o.job, [&] { return hold_all(pid, o.family, false); }, SupervisorMemory::copy);
+    auto job = o.job;
+    auto node = open_tunnel(job.node, job.patience_s);
+    if (!node) return failed(node.error().what);
+    job.node = *node;
+    auto supervisor = start_supervisor(job, [&] { return hold_all(pid, o.family, false); }, SupervisorMemory::copy);
     if (!supervisor) return failed(supervisor.error().what);
     UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));
     supervisor_end = end.get();
+    own_supervisor = supervisor->value;
     pass_on_interrupts();
     int status = 0;
     bool some_away = false;
     for (auto each : o.family ? family_of(pid) : std::vector{pid}) {
+        if (interrupted) break;
         auto moved = ask_to_move(each, Wish::away);
         some_away |= moved.has_value();
         if (moved) say_it_moved(each, "away", *moved);
@@ -196,9 +223,7 @@ int attach_main(const AttachOptions& o) {
     }
     if (status != 0 && some_away) bring_home();
     else if (status != 0) syscall(SYS_pidfd_send_signal, end.get(), kLetGo, nullptr, 0);
-    pollfd ended{end.get(), POLLIN, 0};
-    while (end && poll(&ended, 1, -1) < 0 && errno == EINTR) {
-    }
+    if (end) wait_for_supervisor(end.get(), pid);
     return interrupted ? 0 : status;
 }
 

@@ -3,7 +3,7 @@
 #include <sys/types.h>
 
 #include "protocol/wire/frames.h"
-#include "supervisor/run.h"
+#include "supervisor/cli/run.h"
 
 namespace omx {
 

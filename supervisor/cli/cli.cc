@@ -1,5 +1,7 @@
 #include "supervisor/cli/cli.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/text.h"
+#include "supervisor/cli/cli_words.h"
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <charconv>
@@ -20,8 +22,9 @@ struct Parsed {
     AttachOptions attach;
     NodesOptions cluster;
     WhyOptions why;
-    std::string nodes;
-    bool local_node = false, home = false, json = false, markdown = false;
+    ClusterOptions members;
+    std::vector<std::string> nodes;      // each may be a list
+    bool insecure = false, local_node = false, home = false, json = false, markdown = false;
     std::string stats, trace;            // empty: stderr
     std::vector<std::string> limits;     // NAME=N
     std::vector<int64_t> skew;           // of CLOCK_REALTIME, CLOCK_MONOTONIC
@@ -33,6 +36,32 @@ std::string is_pid(const std::string& text) {
     auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), pid);
     bool is_one = error == std::errc() && end == text.data() + text.size() && pid > 0;
     return is_one ? "" : fmt::format("'{}' is not the number of a process", text);
+}
+
+std::string to_bytes(std::string& text) {
+    auto size = parse_size(text);
+    if (!size) return fmt::format("'{}' is not a size, such as 4096, 64M or 1.5G", text);
+    text = std::to_string(*size);
+    return "";
+}
+
+std::string is_node_name(const std::string& name) {
+    if (is_reserved_place(name)) return fmt::format("`omxsup migrate PID {}` means something else; choose another name", name);
+    if (name.starts_with('-')) return fmt::format("a name is missing before {}", name);
+    return "";
+}
+
+void add_size_option(CLI::App& app, const char* name, uint64_t& bytes, const char* what) {
+    app.add_option(name, bytes, what)->transform(CLI::Validator(to_bytes, ""))->type_name("SIZE");
+}
+
+void add_insecure_flag(CLI::App& app, Parsed& p) {
+    app.add_flag("--insecure", p.insecure, "Also use another user's node on this machine; it can act in your name");
+}
+
+void add_richer_cpus_flag(CLI::App& app, bool& allows) {
+    app.add_flag("--allow-richer-cpus", allows,
+                 "Also use nodes whose CPU has more features; a program that starts to use those there may fail");
 }
 
 void add_link_option(CLI::App& app, std::string& link) {
@@ -58,8 +87,8 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
     run->footer("omxsup run [OPTIONS] [--] COMMAND [ARG...]: COMMAND begins at the first word that is no option.\n"
                 "Without --on, --local-node and --home: the node named by $OMXSUP_ON if that is set, else wherever\n"
                 "the balancer likes if this machine's node is in a cluster, else home.");
-    auto on = run->add_option("--on", p.nodes, "Node to run on, or several: HOST[:PORT] or unix:PATH")
-                  ->type_name("ADDR[,ADDR...]");
+    auto on = run->add_option("--on,--to", p.nodes, "Node to run on, or several: USER@HOST or ssh://HOST (by ssh), HOST[:PORT], unix:PATH")
+                  ->allow_extra_args(false)->type_name("ADDR[,ADDR...]");
     auto local = run->add_flag("--local-node", p.local_node, "Run on a node started on this machine for this job only");
     auto home = run->add_flag("--home", p.home, "Run here, untouched");
     on->excludes(local, home);
@@ -69,9 +98,11 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
     };
     report("--stats", p.stats, "At the end tell what the job cost, to FILE or stderr");
     report("--trace", p.trace, "Tell every forwarded call, to FILE or stderr");
-    run->add_option("--limit", p.limits, "The most that a node may take up here: deputies=N, files=N, queue-bytes=N")
+    run->add_option("--limit", p.limits, "The most that a node may take up here: deputies=N, files=N, queue-bytes=SIZE")
         ->take_all()->allow_extra_args(false)->type_name("NAME=N");
     add_grace_option(*run, p.run.grace_s);
+    add_insecure_flag(*run, p);
+    add_richer_cpus_flag(*run, p.run.allows_richer_cpus);
     add_link_option(*run, p.run.link);
     add_lanes_option(*run, p.run.lanes);
     add_patience_option(*run, p.run.patience_s);
@@ -86,38 +117,66 @@ CLI::App* add_attach(CLI::App& app, Parsed& p) {
         "It runs there until it ends or is brought home (migrate, detach). ^C brings it home and lets go of it.\n"
         "Without --to and --local-node: the node named by $OMXSUP_ON if that is set, else wherever the balancer likes.");
     attach->add_option("PID", p.attach.pid, "Its number")->required()->check(is_pid);
-    auto to =
-        attach->add_option("--to", p.attach.job.node, "Node to run on: HOST[:PORT] or unix:PATH")->type_name("ADDR");
+    auto to = attach->add_option("--to,--on", p.attach.job.node, "Node to run on: USER@HOST or ssh://HOST (by ssh), HOST[:PORT], unix:PATH")
+                  ->type_name("ADDR");
     attach->add_flag("--local-node", p.local_node, "Run on a node started on this machine for this job only")
         ->excludes(to);
     attach->add_flag("--family", p.attach.family, "And all its descendants");
     add_grace_option(*attach, p.attach.job.grace_s);
+    add_insecure_flag(*attach, p);
+    add_richer_cpus_flag(*attach, p.attach.job.allows_richer_cpus);
     add_link_option(*attach, p.attach.job.link);
     add_lanes_option(*attach, p.attach.job.lanes);
     add_patience_option(*attach, p.attach.job.patience_s);
     return attach;
 }
 
+// Less is more likely a forgotten unit than a wish.
+std::string is_room_for_a_guest(const std::string& bytes) {
+    return std::stoull(bytes) >= 16 << 20 ? "" : fmt::format("{} bytes leave no room for a guest; give 16M or more, as in 4G", bytes);
+}
+
+void add_guest_limits(CLI::App& node, NodeOptions& o) {
+    auto add_memory = [&](const char* name, uint64_t& bytes, const char* what) {
+        add_size_option(node, name, bytes, what);
+        node.get_option(name)->check(is_room_for_a_guest);
+    };
+    auto add_count = [&](const char* name, std::optional<unsigned>& count, const char* what) {
+        node.add_option(name, count, what)->check(CLI::Range(1, 4'000'000).description(""))->type_name("N");
+    };
+    add_memory("--max-memory", o.max_memory, "The most memory for all guests; one that outgrows it is sent away");
+    add_memory("--job-memory", o.job_memory, "The same for each job");
+    add_count("--max-processes", o.max_processes, "The most processes and threads of all guests; beyond that they go home");
+    add_count("--job-processes", o.job_processes, "The same for each job (three quarters of that)");
+    o.guest_nice = 19;
+    node.add_option("--guest-nice", o.guest_nice, "The least nice value of guests (19); 0: they are as the node")
+        ->check(CLI::Range(0, 19).description(""))->type_name("N")->envname("OMXSUP_GUEST_NICE");
+}
+
 CLI::App* add_node(CLI::App& app, Parsed& p) {
     auto node = app.add_subcommand("node", "Take in programs from other machines, and balance this one's jobs");
     node->footer("The port is 7117 unless you name one. A node with --listen alone is in no cluster until another joins it.\n"
                  "$OMXSUP_DAEMON names its local socket, where one user runs several nodes on a machine.");
-    node->add_option("--listen", p.node.listen, "HOST[:PORT] or unix:PATH (default: loopback; with --insecure all interfaces)")
+    node->add_option("--listen", p.node.listen, "HOST[:PORT] or unix:PATH (default: all interfaces with a key or --insecure, else loopback)")
         ->type_name("ADDR");
     node->add_option("--join", p.node.join, "Join the cluster that these nodes are in")
-        ->delimiter(',')->allow_extra_args(false)->type_name("HOST[:PORT],...");
+        ->allow_extra_args(false)->type_name("HOST[:PORT],...");
+    auto token = node->add_option("--token", p.node.token, "Be admitted by this line from `omxsup cluster token`")->type_name("TOKEN");
     node->add_flag("--discover", p.node.discover, "Find the cluster on the local network by multicast");
     node->add_option("--cpus", p.node.cpus, "Lend only these CPUs, as in 0-3,8")->type_name("LIST");
-    node->add_option("--name", p.node.name, "Name to show (default: the host's)");
+    node->add_option("--name", p.node.name, "Name to show (default: the host's)")->check(is_node_name);
     node->add_flag("--low-latency", p.node.low_latency, "Keep the CPUs out of deep sleep (needs /dev/cpu_dma_latency)");
-    node->add_flag("--insecure", p.node.insecure, "Serve whoever connects; links aren't encrypted yet");
-    node->add_flag("--all-cpus", p.node.all_cpus, "Guests may use CPUs whose numbers their home doesn't have");
-    node->add_option("--cache-bytes", p.node.cache_bytes, "File contents kept for later guests")
-        ->transform(CLI::AsSizeValue(false));
-    node->add_option("--lazy-above", p.node.lazy_above, "Mapped files bigger than that are fetched as they are touched")
-        ->transform(CLI::AsSizeValue(false));
-    node->add_option("--lazy-bytes", p.node.lazy_bytes, "Of those a job keeps so much here (default: until memory gets short)")
-        ->transform(CLI::AsSizeValue(false));
+    auto system = node->add_flag("--system", p.node.system, "Be the system service that all users share (needs root)");
+    node->add_flag("--insecure", p.node.insecure, "Serve whoever connects, without encryption")->excludes(token)->excludes(system);
+    node->add_flag("--all-cpus", p.node.all_cpus, "Show guests real CPU numbers, even those that their home lacks");
+    node->add_option("--max-jobs", p.node.max_jobs, fmt::format("Refuse jobs beyond so many at once ({})", p.node.max_jobs))
+        ->check(CLI::Range(1, 1'000'000).description(""))->type_name("N");
+    node->add_option("--max-jobs-per-user", p.node.max_jobs_per_user, "The same for each user with a key (--system: half of that)")
+        ->check(CLI::Range(1, 1'000'000).description(""))->type_name("N");
+    add_guest_limits(*node, p.node);
+    add_size_option(*node, "--cache-bytes", p.node.cache_bytes, "File contents kept for later guests");
+    add_size_option(*node, "--lazy-above", p.node.lazy_above, "Mapped files bigger than that are fetched as they are touched");
+    add_size_option(*node, "--lazy-bytes", p.node.lazy_bytes, "Of those a job keeps so much here (default: until memory gets short)");
     node->add_option("--without", p.node.without)->delimiter(',')->check(CLI::IsMember(kForegone))->group("");
     node->add_option("--test-skew", p.skew)->delimiter(',')->expected(1, 2)->group("");      // likewise
     node->add_flag("--ignore-cpu", p.node.ignore_cpu)->group("");      // tests only
@@ -130,7 +189,7 @@ CLI::App* add_node(CLI::App& app, Parsed& p) {
 
 CLI::App* add_doctor(CLI::App& app, Parsed& p) {
     auto doctor = app.add_subcommand("doctor", "Try out what this kernel, and that node, offer");
-    doctor->add_option("NODE", p.doctor.node, "HOST[:PORT] or unix:PATH of a node to try");
+    doctor->add_option("NODE", p.doctor.node, "A node to try: USER@HOST or ssh://HOST (by ssh), HOST[:PORT], unix:PATH");
     doctor->add_flag("--json", p.doctor.json, "Print JSON");
     return doctor;
 }
@@ -145,13 +204,43 @@ CLI::App* add_syscalls(CLI::App& app, Parsed& p) {
 CLI::App* add_ps(CLI::App& app, Parsed& p) {
     auto ps = app.add_subcommand("ps", "Show the processes of running jobs, and where each is");
     ps->add_flag("--json", p.ps.json, "Print JSON");
+    ps->add_flag("-l,--long", p.ps.wide, "Add the user and the state of each process");
     return ps;
 }
 
 CLI::App* add_nodes(CLI::App& app, Parsed& p) {
     auto nodes = app.add_subcommand("nodes", "Show the nodes of the cluster, and their load");
-    nodes->add_flag("--json", p.cluster.json, "Print JSON");
+    auto json = nodes->add_flag("--json", p.cluster.json, "Print JSON");
+    nodes->add_flag("--cpus", p.cluster.cpus, "Print only the number of usable CPUs, as for make -j")->excludes(json);
+    add_richer_cpus_flag(*nodes, p.cluster.allows_richer_cpus);
     return nodes;
+}
+
+CLI::App* add_cluster(CLI::App& app, Parsed& p) {
+    using Action = ClusterOptions::Action;
+    auto& o = p.members;
+    auto cluster = app.add_subcommand("cluster", "Make a cluster with keys, and add or remove its machines");
+    cluster->require_subcommand(0, 1);
+    auto action = [&](const char* name, Action chosen, const char* what) {
+        auto made = cluster->add_subcommand(name, what)->callback([&o, chosen] { o.action = chosen; });
+        made->add_flag("--system", o.system, "For the system service that all users share (needs root)");
+        return made;
+    };
+    auto init = action("init", Action::init, "Make the cluster key, admit this machine and start its node");
+    init->add_option("--name", o.name, "Name to show (default: the host's)")->check(is_node_name);
+    init->add_option("--listen", o.listen, "HOST[:PORT] of its node (default: all interfaces)")->type_name("ADDR");
+    init->add_flag("--no-start", o.no_start, "Only make the keys");
+    auto add = action("add", Action::add, "Over ssh: copy omxsup to machines, admit them and start their nodes");
+    add->add_option("MACHINE", o.machines, "[USER@]HOST, as for ssh")->required();
+    add->add_flag("--restart", o.restart, "Upgrade: replace running nodes with this omxsup, one at a time");
+    auto token = action("token", Action::token, "Print a line that admits one machine within an hour");
+    for (auto admits : {add, token}) admits->add_flag("--submit-only", o.submit_only, "It may start jobs, but is never sent one");
+    action("list", Action::list, "Show the members that this machine knows of")->add_flag("--json", o.json, "Print JSON");
+    action("remove", Action::remove, "Revoke a member's key; processes that are on it end")
+        ->add_option("MEMBER", o.machines, "Its name or key")->required()->expected(1);
+    action("leave", Action::leave, "Stop this machine's node and delete its keys")
+        ->add_flag("--force", o.force, "Even if the cluster key is here");
+    return cluster;
 }
 
 CLI::App* add_why(CLI::App& app, Parsed& p) {
@@ -164,7 +253,10 @@ CLI::App* add_why(CLI::App& app, Parsed& p) {
 CLI::App* add_migrate(CLI::App& app, Parsed& p) {
     auto migrate = app.add_subcommand("migrate", "Move a process home or to a node, or hand it to the balancer");
     migrate->add_option("PID", p.move.pid, "Its number, here")->required()->check(is_pid);
-    migrate->add_option("PLACE", p.move.to, "home, balance, or a node's name or address")->required();
+    auto place = migrate->add_option("PLACE", p.move.to, "home, balance, a node's name or address, or USER@HOST (by ssh)");
+    migrate->add_option("--to,--on", p.move.to, "Another way to give PLACE")->type_name("PLACE")->excludes(place);
+    add_insecure_flag(*migrate, p);
+    add_richer_cpus_flag(*migrate, p.move.allows_richer_cpus);
     return migrate;
 }
 
@@ -176,7 +268,7 @@ CLI::App* add_detach(CLI::App& app, Parsed& p) {
 
 // Where COMMAND begins in `run`'s words: behind "--" or at the first word that is no option. CLI11 has prefix_command
 // for this, but lets "--" through in some places only, so COMMAND is cut off before CLI11 sees it.
-int find_command(const CLI::App& run, int argc, char** argv) {
+int find_command(const CLI::App& run, int argc, const char* const* argv) {
     int at = 2;
     for (; at < argc && argv[at][0] == '-' && argv[at][1] != 0; ++at) {
         if (std::string_view(argv[at]) == "--") return at;
@@ -193,13 +285,32 @@ bool set_limit(std::string_view word, JobLimits& limits) {
                  : name == "queue-bytes" ? &limits.queue_bytes
                                          : nullptr;
     if (!limit || name.size() == word.size()) return false;
-    auto [end, error] = std::from_chars(word.data() + name.size() + 1, word.data() + word.size(), *limit);
-    return error == std::errc() && end == word.data() + word.size();
+    auto value = parse_size(word.substr(name.size() + 1));
+    if (value) *limit = *value;
+    return value.has_value();
 }
 
-std::string set_nodes(const std::string& list, RunOptions& run) {
-    auto nodes = CLI::detail::split(list, ',');
-    if (nodes.empty() || std::ranges::count(nodes, "")) return "run: --on needs an address";
+std::vector<std::string> items_of(const std::vector<std::string>& lists) {
+    std::vector<std::string> items;
+    for (auto& list : lists) {
+        auto more = split_list(list);
+        if (more.empty()) more.emplace_back();
+        items.insert(items.end(), more.begin(), more.end());
+    }
+    return items;
+}
+
+// Slips that would otherwise be looked up as the name of a host.
+std::string mistake_in_node(const std::string& node) {
+    if (node.empty() || node.starts_with('-')) return "needs an address";
+    if (!node.starts_with("unix:") && node.find_first_of(" \t\n") != std::string::npos)
+        return fmt::format("has a blank in '{}': separate nodes by commas", node);
+    return "";
+}
+
+std::string set_nodes(std::vector<std::string> nodes, std::string_view source, RunOptions& run) {
+    for (auto& node : nodes)
+        if (auto mistake = mistake_in_node(node); !mistake.empty()) return fmt::format("run: {} {}", source, mistake);
     if (nodes.size() > kMostNodes) return fmt::format("run: a job has {} nodes at most", kMostNodes);
     for (auto& node : nodes) node = with_default_port(node);
     run.node = nodes.front();
@@ -215,27 +326,32 @@ std::string finish_run(const CLI::App& run, Parsed& p) {
         p.run.where = Where::on;
     } else if (!p.home) {
         const char* on = std::getenv("OMXSUP_ON");
-        p.nodes = on ? on : "";
+        p.nodes = split_list(on ? on : "");
         p.run.where_defaulted = p.nodes.empty();
         p.run.where = p.run.where_defaulted ? Where::home : Where::on;
     }
     if (p.run.where == Where::on)
-        if (auto mistake = set_nodes(p.nodes, p.run); !mistake.empty()) return mistake;
-    for (auto& word : p.limits)
-        if (!set_limit(word, p.run.limits)) return fmt::format("run: --limit {} says nothing", word);
+        if (auto mistake = set_nodes(items_of(p.nodes), run.count("--on") ? "--on" : "$OMXSUP_ON", p.run); !mistake.empty()) return mistake;
+    for (auto& word : items_of(p.limits))
+        if (!set_limit(word, p.run.limits))
+            return fmt::format("run: --limit {}: give deputies=N, files=N or queue-bytes=SIZE, as in queue-bytes=1G", word);
     if (run.count("--stats") != 0) p.run.stats = p.stats;
     if (run.count("--trace") != 0) p.run.trace = p.trace;
     return p.run.command.empty() ? "run: a COMMAND is missing" : "";
 }
 
-void finish_attach(Parsed& p) {
+std::string finish_attach(Parsed& p) {
     using Where = RunOptions::Where;
     auto& job = p.attach.job;
     const char* on = std::getenv("OMXSUP_ON");
-    if (job.node.empty() && !p.local_node && on) job.node = std::string_view(on).substr(0, std::string_view(on).find(','));
+    bool is_default = job.node.empty() && !p.local_node && on;
+    auto nodes = split_list(is_default ? on : job.node);
+    if (nodes.size() > 1 && !is_default && !job.node.starts_with("unix:")) return "attach: --to takes one node";
+    if (nodes.size() == 1 || (is_default && !nodes.empty())) job.node = nodes.front();
     job.node = with_default_port(job.node);
     job.where = p.local_node ? Where::local_node : job.node.empty() ? Where::home : Where::on;
     job.command = {"attach", std::to_string(p.attach.pid)};
+    return "";
 }
 
 struct {
@@ -244,36 +360,45 @@ struct {
 } constexpr kCommands[] = {{"run", add_run},           {"node", add_node},       {"doctor", add_doctor},
                            {"syscalls", add_syscalls}, {"ps", add_ps},           {"migrate", add_migrate},
                            {"detach", add_detach},     {"attach", add_attach},   {"nodes", add_nodes},
-                           {"why", add_why}};
+                           {"why", add_why},           {"cluster", add_cluster}};
 
-std::unexpected<Finished> wrong(std::string what) {
+std::unexpected<Finished> wrong(std::string what, std::string_view command = {}) {
     for (char& c : what) c = c == '\n' ? ' ' : c;      // one line, whatever CLI11 has to say
-    print_to_stderr("omxsup: {} (see omxsup --help)\n", what);
+    print_to_stderr("omxsup: {} (see omxsup {}{}--help)\n", printable(what), command, command.empty() ? "" : " ");
     return std::unexpected(Finished{kExitOurFailure});
 }
 
 std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
     auto& name = chosen.get_name();
     if (name == "run") {
-        if (auto mistake = finish_run(chosen, p); !mistake.empty()) return wrong(mistake);
+        if (auto mistake = finish_run(chosen, p); !mistake.empty()) return wrong(mistake, name);
         return std::move(p.run);
     }
     if (name == "attach") {
-        finish_attach(p);
+        if (auto mistake = finish_attach(p); !mistake.empty()) return wrong(mistake, name);
         return std::move(p.attach);
     }
     if (name == "node") {
         std::ranges::copy(p.skew, p.node.test_skew);
-        if (chosen.count("--listen") != 0 && p.node.listen.empty()) return wrong("node: --listen needs an address");
+        for (auto limit : {&p.node.max_memory, &p.node.job_memory}) *limit = std::min<uint64_t>(*limit, INT64_MAX);
+        if (chosen.count("--listen") != 0 && p.node.listen.empty()) return wrong("node: --listen needs an address", name);
         p.node.listen = with_default_port(p.node.listen);
+        p.node.join = items_of(p.node.join);
         for (auto& seed : p.node.join) seed = with_default_port(seed);
         return std::move(p.node);
     }
     if (name == "nodes") return p.cluster;
     if (name == "why") return p.why;
+    if (name == "cluster") {
+        if (chosen.get_subcommands().empty()) return wrong("cluster: say init, add, token, list, remove or leave", name);
+        if (p.members.action == ClusterOptions::Action::add) p.members.machines = items_of(p.members.machines);
+        return std::move(p.members);
+    }
     p.doctor.node = with_default_port(p.doctor.node);
     if (name == "doctor") return std::move(p.doctor);
     if (name == "ps") return p.ps;
+    if (name == "migrate" && chosen.count("PLACE") + chosen.count("--to") == 0)
+        return wrong("migrate: a PLACE is missing: home, balance or a node", name);
     p.move.detach = name == "detach";
     if (name == "migrate" || p.move.detach) return std::move(p.move);
     using Format = SyscallsOptions::Format;
@@ -281,33 +406,78 @@ std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
     return p.syscalls;
 }
 
+bool is_command(std::string_view word) {
+    return std::ranges::any_of(kCommands, [&](auto& command) { return command.name == word; });
+}
+
+std::string unknown_command(std::string_view word) {
+    std::vector<std::string> names{"help", "version"};
+    for (auto& command : kCommands) names.emplace_back(command.name);
+    if (auto meant = closest_word(word, names); !meant.empty())
+        return fmt::format("'{}' is not a command; did you mean '{}'?", word, meant);
+    if (word.starts_with('-')) return fmt::format("a command must come before {0}, as in `omxsup run {0} ...`", word);
+    return fmt::format("'{0}' is not a command; to start a program, use `omxsup run {0}`", word);
+}
+
+// CLI11 lists an unknown option with other words, or complains only of what follows from it.
+std::string unknown_option(const CLI::App& command) {
+    std::vector<std::string> names;
+    for (auto option : command.get_options())
+        if (!option->get_group().empty())
+            for (auto& name : option->get_lnames()) names.push_back("--" + name);
+    for (auto& word : command.remaining()) {
+        if (!word.starts_with("--") || word == "--") continue;
+        auto name = word.substr(0, word.find('='));
+        auto meant = closest_word(name, names);
+        return fmt::format("{} has no option {}{}", command.get_name(), name,
+                           meant.empty() ? "" : fmt::format("; did you mean {}?", meant));
+    }
+    return "";
+}
+
+// `help [COMMAND]` and `version` are other spellings of the flags.
+std::vector<const char*> words_of(int argc, char** argv) {
+    std::string_view first = argc > 1 ? argv[1] : "", second = argc > 2 ? argv[2] : "";
+    if (first == "version" || first == "-v") return {argv[0], "--version"};
+    bool asks_for_help = first == "help" || first == "--help" || first == "-h";
+    if (!asks_for_help) return {argv, argv + argc};
+    bool names_command = first == "help" ? !second.empty() && !second.starts_with('-') && second != "help" : is_command(second);
+    return names_command ? std::vector<const char*>{argv[0], argv[2], "--help"} : std::vector<const char*>{argv[0], "--help"};
+}
+
 }  // namespace
 
-std::expected<Invocation, Finished> parse_command_line(int argc, char** argv) {
+std::expected<CommandLine, Finished> parse_command_line(int argc, char** argv) {
+    auto words = words_of(argc, argv);
+    if (words.size() < 2) return wrong("a command is missing, such as run, node or ps");
+    std::string_view first = words[1];
+    bool one = is_command(first);
+    if (!one && first != "--help" && first != "--version" && first != "-V") return wrong(unknown_command(first));
     CLI::App app("omxsup: run a program on another Linux machine as if it ran here", "omxsup");
-    app.set_version_flag("--version", kVersion);
+    app.set_version_flag("-V,--version", kVersion);
     app.require_subcommand(1);
     Parsed p;
-    std::string_view first = argc > 1 ? argv[1] : "";
     // To describe every command is a good part of what a short one takes.
-    bool one = std::ranges::any_of(kCommands, [&](auto& c) { return c.name == first; });
     for (auto& command : kCommands)
         if (!one || command.name == first) command.add(app, p);
-    int ours = argc;
+    int ours = static_cast<int>(words.size());
     if (first == "run") {
-        ours = find_command(*app.get_subcommand("run"), argc, argv);
-        int command = ours < argc && std::string_view(argv[ours]) == "--" ? ours + 1 : ours;
-        p.run.command.assign(argv + command, argv + argc);
+        ours = find_command(*app.get_subcommand("run"), ours, words.data());
+        auto command = words.begin() + ours;
+        if (command != words.end() && std::string_view(*command) == "--") ++command;
+        p.run.command.assign(command, words.end());
     }
     try {
-        app.parse(ours, argv);
+        app.parse(ours, words.data());
     } catch (const CLI::Success& asked) {              // --help, --version
         return std::unexpected(Finished{app.exit(asked)});
     } catch (const CLI::ParseError& mistake) {
-        return wrong(mistake.what());
+        auto unknown = one ? unknown_option(*app.get_subcommand(std::string(first))) : "";
+        return wrong(unknown.empty() ? mistake.what() : unknown, one ? first : "");
     }
-    auto& chosen = *app.get_subcommands().at(0);
-    return finish(chosen, p);
+    auto invocation = finish(*app.get_subcommands().at(0), p);
+    if (!invocation) return std::unexpected(invocation.error());
+    return CommandLine{std::move(*invocation), p.insecure};
 }
 
 }  // namespace omx

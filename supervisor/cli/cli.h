@@ -1,12 +1,13 @@
 // The command line, parsed. Apart from main.cc because CLI11 is heavy: only cli.cc includes it.
 #pragma once
+#include "supervisor/cli/cluster_command.h"
 #include "remote/daemon/node.h"
-#include "supervisor/control/asking.h"
+#include "supervisor/cli/ps.h"
 #include "supervisor/cli/attach.h"
 #include "supervisor/cli/commands.h"
 #include "supervisor/cli/doctor.h"
 #include "supervisor/cli/migrate.h"
-#include "supervisor/run.h"
+#include "supervisor/cli/run.h"
 #include <expected>
 #include <variant>
 
@@ -19,11 +20,16 @@ struct SyscallsOptions {
 
 using Invocation =
     std::variant<RunOptions, NodeOptions, DoctorOptions, SyscallsOptions, PsOptions, MoveOptions, AttachOptions,
-                 NodesOptions, WhyOptions>;
+                 NodesOptions, WhyOptions, ClusterOptions>;
+
+struct CommandLine {
+    Invocation invocation;
+    bool insecure = false;      // other users' nodes on this machine may be used (node_trust.h)
+};
 
 // Nothing to do any more: help was asked for and given (0), or the arguments are wrong and one line said so (125).
 struct Finished { int status; };
 
-std::expected<Invocation, Finished> parse_command_line(int argc, char** argv);
+std::expected<CommandLine, Finished> parse_command_line(int argc, char** argv);
 
 }  // namespace omx

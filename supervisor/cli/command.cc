@@ -7,7 +7,7 @@
 #include <cstring>
 
 #include "loader/tracing/bare_call.h"
-#include "supervisor/run.h"
+#include "supervisor/cli/run.h"
 
 namespace omx {
 
@@ -31,18 +31,20 @@ bool may_be_elsewhere(int error) {
            error == ETIMEDOUT;
 }
 
-[[noreturn]] void give_up(const char* name, int error) {
+}  // namespace
+
+void Command::give_up(int error) const {
     bool missing = error == ENOENT;
-    const char* parts[] = {"omxsup: ", name, ": ", missing ? "command not found" : strerrordesc_np(error), "\n"};
+    const char* parts[] = {"omxsup: ", name_, ": ", missing ? "command not found" : strerrordesc_np(error),
+                           hint_.c_str(), "\n"};
     iovec line[std::size(parts)];
     for (size_t i = 0; i < std::size(parts); i++) line[i] = {const_cast<char*>(parts[i]), strlen(parts[i])};
     bare_call(SYS_writev, STDERR_FILENO, line, std::size(parts));
     for (;;) bare_call(SYS_exit_group, missing ? kExitNotFound : kExitCannotExecute);
 }
 
-}  // namespace
-
-Command::Command(const std::vector<std::string>& words) : name_(words.at(0).c_str()), places_(places_of(words[0])) {
+Command::Command(const std::vector<std::string>& words, std::string hint)
+    : name_(words.at(0).c_str()), hint_(std::move(hint)), places_(places_of(words[0])) {
     words_.push_back(const_cast<char*>("/bin/sh"));
     for (auto& word : words) words_.push_back(const_cast<char*>(word.c_str()));
     words_.push_back(nullptr);
@@ -56,14 +58,14 @@ int Command::try_at(const std::string& place) {
 }
 
 void Command::become() {
-    if (strchr(name_, '/')) give_up(name_, try_at(places_[0]));
+    if (strchr(name_, '/')) give_up(try_at(places_[0]));
     int error = ENOENT;
     for (auto& place : places_) {
         int failed = try_at(place);
-        if (!may_be_elsewhere(failed)) give_up(name_, failed);
+        if (!may_be_elsewhere(failed)) give_up(failed);
         if (failed == EACCES) error = failed;
     }
-    give_up(name_, error);
+    give_up(error);
 }
 
 }  // namespace omx

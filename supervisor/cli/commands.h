@@ -7,7 +7,7 @@
 namespace omx {
 
 struct NodesOptions {
-    bool json = false;
+    bool json = false, cpus = false, allows_richer_cpus = false;
 };
 struct WhyOptions {
     pid_t pid = 0;

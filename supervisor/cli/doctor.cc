@@ -1,8 +1,18 @@
 #include "supervisor/cli/doctor.h"
+#include "loader/image/cpu_needs.h"
 #include "loader/os/cpu.h"
+#include "protocol/base/text.h"
+#include "protocol/cluster/system_service.h"
+#include "protocol/security/key_store.h"
+#include "protocol/security/voucher.h"
+#include "protocol/transport/tunnel_address.h"
+#include "supervisor/base/node_trust.h"
 #include "supervisor/session/greeting.h"
+#include "protocol/transport/listener_owner.h"
 #include "supervisor/cli/probe.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/session/node_channel.h"
+#include "supervisor/ssh/tunnel.h"
 #include <chrono>
 #include <vector>
 
@@ -38,10 +48,16 @@ Result<int64_t> round_trip_us(Link& link) {
 }
 
 Finding compare_cpus(const Hello& home, const Hello& node) {
-    auto beyond = features_beyond(node.cpu, home.cpu);
-    if (beyond.empty()) return found("the node's features are within this machine's");
-    return missing(fmt::format("the node has features that this machine lacks ({})", beyond),
-                   "swap the roles: run from the newer machine on the older one");
+    if (auto saving = check_register_saving(node.cpu, home.cpu); !saving)
+        return missing(saving.error().what, "swap the roles: run from the newer machine on the older one");
+    if (auto exposed = features_exposed(node.cpu, home.cpu); !exposed.empty())
+        return missing(fmt::format("the node has features that this machine lacks ({}), and can't hide them", exposed),
+                       "add --allow-richer-cpus, or run from the newer machine on the older one");
+    if (auto lacking = essentials_missing(home.cpu, node.cpu); !lacking.empty())
+        return degraded(fmt::format("processes that have run here can't move to the node, which lacks {}", lacking),
+                        "start programs there with `omxsup run --on`");
+    bool is_richer = !features_beyond(node.cpu, home.cpu).empty();
+    return found(is_richer ? "the node hides the features that this machine lacks" : "the node's features are within this machine's");
 }
 
 Finding compare_pid_max(const Hello& home, const Hello& node) {
@@ -50,29 +66,66 @@ Finding compare_pid_max(const Hello& home, const Hello& node) {
                    fmt::format("on the node: sudo sysctl kernel.pid_max={}", home.pid_max));
 }
 
+Finding protection_of(const Link& link, const std::string& address) {
+    if (link.key()) return found(fmt::format("TLS 1.3, to the member with key {}", fingerprint(link.key()->peer)));
+    if (!is_exposed(link)) return found(is_tunnel_address(address) ? "ssh" : "it stays on this machine");
+    return degraded("neither encrypted nor authenticated", "use USER@HOST, or `omxsup cluster init` and `omxsup cluster add`");
+}
+
+Finding examine_system_service(uid_t service) {
+    auto answer = ask_for_voucher(service, {});
+    if (!answer) return degraded(answer.error().what, "as root: systemctl start omxsup");
+    return found(fmt::format("the system service {} vouches for you, in cluster {}", answer->voucher.machine.name,
+                             fingerprint(answer->cluster)));
+}
+
+// Every file is read, because a damaged one stops the node or a job only later.
+Finding examine_keys() {
+    if (auto service = system_service_in_use()) return examine_system_service(*service);
+    auto store = KeyStore::of_user();
+    if (!store.is_member()) return found("none; `omxsup cluster init` makes them");
+    auto own = store.identity();
+    auto revocations = own ? store.revocations() : std::unexpected(own.error());
+    Status rest = revocations ? Status() : std::unexpected(revocations.error());
+    if (auto addresses = store.addresses(); rest && !addresses) rest = std::unexpected(addresses.error());
+    if (auto members = store.members(); rest && !members) rest = std::unexpected(members.error());
+    if (auto key = store.cluster_key(); rest && store.has_cluster_key() && !key) rest = std::unexpected(key.error());
+    if (!rest) return missing(rest.error().what, "");
+    if (is_revoked(*revocations, own->admission.member))
+        return missing("this machine has been removed from its cluster", "omxsup cluster leave");
+    return found(fmt::format("{} with key {}, in cluster {}", own->admission.name, fingerprint(own->admission.member),
+                             fingerprint(own->cluster)));
+}
+
 Result<std::vector<Line>> try_node(const std::string& text) {
-    auto address = Address::parse(text);
-    if (!address) return std::unexpected(address.error());
     auto start = Clock::now();
-    auto socket = connect_to(*address, kConnectMs);
-    if (!socket) return std::unexpected(socket.error());
+    trust_other_users(true);                               // a hello and pings give the node no power
+    auto channel = open_node_channel(text, {.timeout_ms = kConnectMs});
+    if (!channel) return std::unexpected(channel.error());
     auto connect_us = microseconds_since(start);
+    auto owner = (*channel)->key() ? Status() : check_listener_owner((*channel)->fd());
     auto loop = Loop::make();
     if (!loop) return std::unexpected(loop.error());
-    Link link(plain_channel(std::move(*socket)), **loop);
+    Link link(std::move(*channel), **loop);
     auto ours = hello_of_home("omxsup doctor");
     auto node = greet(link, text, ours);
     if (!node) return std::unexpected(node.error());
     auto hello_us = microseconds_since(start);
     std::vector<Line> lines{
         {"node", found(fmt::format("{}, kernel {}, uid {}", node->host, node->kernel, node->uid))},
+        {"node's version", found(fmt::format("both ends speak protocol {}", node->version))},
         {"node's process numbers", compare_pid_max(ours, *node)},
         {"node's CPU", compare_cpus(ours, *node)},
     };
+    if (!owner)
+        lines.push_back({"node's owner", degraded(fmt::format("{} {}", place_of_address(text), owner.error().what),
+                                                  "start your own node, or give --insecure to run, attach and migrate")});
+    lines.push_back({"link's protection", protection_of(link, text)});
     auto best = round_trip_us(link);
     auto ready = fmt::format("connected in {} µs, ready for a job after {} µs", connect_us, hello_us);
     auto way = best ? found(fmt::format("round trip {} µs; {}", *best, ready)) : missing(best.error().what, "");
     lines.push_back({"way to the node", std::move(way)});
+    say_job_is_over(link);
     return lines;
 }
 
@@ -80,9 +133,13 @@ std::vector<Line> examine(const DoctorOptions& options) {
     std::vector<Line> lines;
     for (auto list : {comfort_probes(), namespace_probes(), tracing_probes()})
         for (auto& probe : list) lines.push_back({std::string(probe.what), run_isolated(probe)});
+    lines.push_back({"cluster keys", examine_keys()});
     if (options.node.empty()) return lines;
-    auto node = try_node(options.node);
-    const char* remedy = "omxsup node --listen ADDR on that machine, as the same user";
+    auto address = open_tunnel(options.node, kPatienceSeconds);
+    auto node = address ? try_node(*address) : std::unexpected(address.error());
+    std::string remedy = "omxsup node --listen ADDR on that machine, as the same user";
+    if (is_ssh_place(options.node))
+        remedy = address ? "run `omxsup doctor` on that machine" : fmt::format("make `ssh {} true` work first", printable(options.node));
     if (!node) lines.push_back({"node", missing(node.error().what, remedy)});
     else lines.insert(lines.end(), node->begin(), node->end());
     return lines;

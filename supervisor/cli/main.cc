@@ -1,6 +1,10 @@
+#include "supervisor/admin/enrolment.h"
+#include "remote/daemon/ssh_node.h"
 #include "protocol/syscalls/listing.h"
 #include "supervisor/cli/cli.h"
 #include "supervisor/cluster/mover.h"
+#include "supervisor/base/node_trust.h"
+#include "supervisor/base/output.h"
 #include <cstdio>
 #include <fmt/core.h>
 
@@ -19,13 +23,14 @@ int syscalls_main(const SyscallsOptions& options) {
 
 struct Dispatch {
     int operator()(const RunOptions& o) const { return run_main(o); }
-    int operator()(const NodeOptions& o) const { return node_main(o); }
+    int operator()(const NodeOptions& o) const { return join_and_run_node(o); }
     int operator()(const DoctorOptions& o) const { return doctor_main(o); }
     int operator()(const SyscallsOptions& o) const { return syscalls_main(o); }
     int operator()(const PsOptions& o) const { return ps_main(o); }
     int operator()(const MoveOptions& o) const { return move_main(o); }
     int operator()(const AttachOptions& o) const { return attach_main(o); }
     int operator()(const NodesOptions& o) const { return nodes_main(o); }
+    int operator()(const ClusterOptions& o) const { return cluster_main(o); }
     int operator()(const WhyOptions& o) const { return why_main(o); }
 };
 
@@ -33,7 +38,9 @@ struct Dispatch {
 
 int main(int argc, char** argv) {
     if (argc == 2 && argv[1] == kMoverArgument) return mover_main();
-    auto invocation = parse_command_line(argc, argv);
-    if (!invocation) return invocation.error().status;
-    return std::visit(Dispatch{}, *invocation);
+    if (argc == 4 && argv[1] == kSshNodeArgument) return argv[2] == kSshAdmit ? ssh_admit_main(argv[3]) : ssh_node_main(argv[2], argv[3]);
+    auto line = parse_command_line(argc, argv);
+    if (!line) return line.error().status;
+    trust_other_users(line->insecure);
+    return with_checked_stdout([&] { return std::visit(Dispatch{}, line->invocation); });
 }

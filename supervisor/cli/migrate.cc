@@ -4,9 +4,12 @@
 
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
+#include "protocol/transport/tunnel_address.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/cli/attach.h"
 #include "supervisor/session/greeting.h"
+#include "supervisor/session/node_channel.h"
+#include "supervisor/ssh/tunnel.h"
 
 namespace omx {
 
@@ -22,19 +25,32 @@ Result<MovedFrame> take_along(HomePid pid, const Address& node, int connection, 
 // By way of home, to a job of his own: who is at home, in a job or in none yet, or can't go straight.
 Result<MovedFrame> move_to_other_node(HomePid pid, const std::string& to, RunOptions job) {
     job.where = RunOptions::Where::on;
-    job.node = to;
+    auto node = open_tunnel(to, job.patience_s);
+    if (!node) return std::unexpected(node.error());
+    job.node = *node;
     return take_on(pid, job);
+}
+
+// A tunnel carries one job, so each attempt needs a login of its own. A process at home can't go straight anyway.
+Result<MovedFrame> move_over_ssh(HomePid pid, const std::string& place, const RunOptions& job) {
+    if (auto standing = standing_in_job(pid); standing && standing->placed.place != "home") {
+        auto tunnel = open_tunnel(place, job.patience_s);
+        if (!tunnel) return std::unexpected(tunnel.error());
+        auto on = ask_to_move(pid, Wish::next_node, *tunnel);
+        if (on || was_interrupted() || on.error().code == EOWNERDEAD) return on;
+    }
+    return move_to_other_node(pid, place, job);
 }
 
 // A name is that of a node in the cluster, or else a host's.
 Result<std::string> address_of(const std::string& place) {
-    if (Address::parse(place)) return place;
+    if (Address::parse(place) || is_ssh_place(place)) return place;
     auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
-    auto named = std::ranges::find_if(nodes, [&](auto& node) { return node.name == place && node.unusable.empty(); });
+    auto named = std::ranges::find_if(nodes, [&](auto& node) { return node.name == place && (node.unusable.empty() || node.needs_consent); });
     if (named == nodes.end() || named->is_home) return with_default_port(place);
     // A daemon on loopback has only its user's nodes, but another user can forge a datagram's sender there.
     auto own = Address::parse(nodes.front().address);
-    if (own && own->loopback()) OMX_TRY(reach_node(named->address, true));
+    if (own && own->loopback() && !has_cluster_identity()) OMX_TRY(reach_node(named->address, true));
     return named->address;
 }
 
@@ -50,7 +66,7 @@ Result<MovedFrame> hand_to_balancer(HomePid pid, RunOptions job) {
 
 Result<MovedFrame> move(const MoveOptions& o) {
     HomePid pid(o.pid);
-    RunOptions job{.command = {"migrate", std::to_string(pid.value)}};
+    RunOptions job{.allows_richer_cpus = o.allows_richer_cpus, .command = {"migrate", std::to_string(pid.value)}};
     if (o.detach) return ask_to_move(pid, Wish::detach);
     return o.to == "balance" ? hand_to_balancer(pid, job) : move_process(pid, o.to, job);
 }
@@ -68,12 +84,18 @@ Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOpt
     if (!moved || moved->step != MovedFrame::Step::other_node) return moved;
     auto found = Address::parse(moved->text) ? moved->text : address_of(to);
     if (!found) return std::unexpected(found.error());
-    auto& node = *found;
+    std::string node(place_of_address(*found));
+    if (is_ssh_place(node)) return move_over_ssh(pid, node, job);
     if (node != to && node != moved->text) return move_process(pid, node, job);       // it may be its job's node after all
     auto address = Address::parse(node);
-    auto connection = address ? connect_to(*address, kConnectMs) : std::unexpected(address.error());
+    // A member is known by its key, whoever runs it.
+    auto connection = address && has_cluster_identity() ? connect_to(*address, kConnectMs)
+                      : address                                    ? connect_to_node(node)
+                                                                   : std::unexpected(address.error());
     if (!connection) return std::unexpected(connection.error());
-    if (auto on = take_along(pid, *address, connection->get(), by_balancer); on || was_interrupted()) return on;
+    auto on = take_along(pid, *address, connection->get(), by_balancer);
+    // A supervisor that died may have left an untraced deputy for its forked copy, whose attach ours would make fail.
+    if (on || was_interrupted() || on.error().code == EOWNERDEAD) return on;
     connection->reset();
     return move_to_other_node(pid, node, job);
 }

@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "supervisor/run.h"
+#include "supervisor/cli/run.h"
 
 namespace omx {
 
@@ -12,6 +12,7 @@ struct MoveOptions {
     pid_t pid = 0;
     std::string to = "home";       // or "balance", or a node by name or address
     bool detach = false;
+    bool allows_richer_cpus = false;
 };
 
 // To "home" or to a node. `job` has the settings for a new supervisor, should it need one.

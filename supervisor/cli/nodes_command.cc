@@ -1,10 +1,11 @@
 #include <algorithm>
 
-#include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
-#include "supervisor/cli/commands.h"
-#include "supervisor/run.h"
+#include "loader/os/scheduling.h"
+#include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/cli/commands.h"
+#include "supervisor/cli/run.h"
 
 namespace omx {
 namespace {
@@ -36,10 +37,23 @@ void print_table(const std::vector<NodeRow>& nodes) {
     }
 }
 
+// Without a cluster it is this machine's number, since an empty answer would make `make -j` unlimited.
+void print_cpus(const std::vector<NodeRow>& nodes) {
+    auto own = scheduling_of(HomeTid());
+    size_t cpus = own ? own->cpus.size() : 1;
+    for (const auto& node : nodes)
+        if (!node.is_home && node.unusable.empty()) cpus += node.cpus;
+    fmt::print("{}\n", cpus);
+}
+
 }  // namespace
 
 int nodes_main(const NodesOptions& options) {
     auto nodes = nodes_of_cluster();
+    if (nodes && options.allows_richer_cpus)
+        for (auto& node : *nodes)
+            if (node.needs_consent) node.unusable.clear();
+    if (options.cpus) return print_cpus(nodes.value_or(std::vector<NodeRow>())), 0;
     if (!nodes) {
         print_to_stderr("omxsup: {}\n", nodes.error().what);
         return kExitOurFailure;

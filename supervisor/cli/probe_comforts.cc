@@ -2,7 +2,7 @@
 #include "loader/os/task_stat.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/event/loop.h"
-#include "remote/kernel_abi.h"
+#include "protocol/base/kernel_abi.h"
 #include "remote/cache/lazy_space.h"
 #include "supervisor/cli/probe.h"
 #include <array>

@@ -1,7 +1,7 @@
 // seccomp, ptrace and the reach into another process: small scenes with a child that plays the guest.
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
-#include "remote/kernel_abi.h"
+#include "protocol/base/kernel_abi.h"
 #include "supervisor/cli/probe.h"
 #include <array>
 #include <cstddef>

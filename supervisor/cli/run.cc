@@ -3,7 +3,7 @@
 // A supervisor must not be the command's parent: it would have to stop at ^Z with the shell's job, and to imitate
 // status, $! and getppid. So the command runs in the process that the shell started, and the supervisor, forked twice
 // into a session of its own, is nobody's parent; it only traces.
-#include "supervisor/run.h"
+#include "supervisor/cli/run.h"
 
 #include <unistd.h>
 
@@ -13,9 +13,12 @@
 #include "loader/os/task_status.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
+#include "protocol/transport/tunnel_address.h"
 #include "supervisor/cli/command.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/base/stats_file.h"
 #include "supervisor/job/supervise.h"
+#include "supervisor/ssh/tunnel.h"
 
 namespace omx {
 
@@ -24,6 +27,17 @@ namespace {
 int complain(std::string_view what, int status) {
     print_to_stderr("omxsup: {}\n", what);
     return status;
+}
+
+// The slip that may have made the wrong word the command.
+std::string hint_for(const RunOptions& o) {
+    const auto& name = o.command.at(0);
+    bool has_arguments = o.command.size() > 1;
+    if (has_arguments && name.contains('=')) return fmt::format("; to set a variable, write `env {} ...`", name);
+    if (has_arguments && (o.stats == "" || o.trace == ""))
+        return fmt::format("; to write to that file, use --{}={}", o.stats == "" ? "stats" : "trace", name);
+    if (!has_arguments && name.contains(' ')) return "; leave out the quotes, or run a shell's command line by `sh -c`";
+    return "";
 }
 
 int run_at_home(const RunOptions& o) {
@@ -36,20 +50,28 @@ int run_at_home(const RunOptions& o) {
         s.where_defaulted = o.where_defaulted;
         s.processes.push_back({getpid(), o.command.at(0), "home",
                                o.where_defaulted ? "neither --on nor $OMXSUP_ON names a node" : "--home", 0, 0, 0, 0});
-        auto text = s.json({});
-        (void)!write(stats->get(), text.data(), text.size());
+        if (auto written = StatsFile(stats->get(), STDERR_FILENO).write_final(s.json({})); !written)
+            complain(written.error().what, 0);
     }
-    Command(o.command).become();
+    Command(o.command, hint_for(o)).become();
 }
 
-// A process has one tracer, so under strace or gdb the command stays as it is.
-bool can_be_balanced() {
-    return connect_to_daemon(daemon_socket_name()) && TaskStatus(HomePid(getpid())).number("TracerPid") == 0;
+// Empty if the job can be balanced. A process has one tracer, so under strace or gdb the command stays as it is.
+std::string_view why_not_balanced() {
+    if (!connect_to_daemon(daemon_socket_name()))
+        return "this machine has no node in a cluster; start `omxsup node --join HOST`, or name a node with --on";
+    return TaskStatus(HomePid(getpid())).number("TracerPid") == 0 ? "" : "it is traced already";
 }
 
-int run_balanced(RunOptions o) {
-    o.balancing.daemon = daemon_socket_name();
-    return run_main(o);
+int run_without_place(RunOptions o) {
+    auto obstacle = why_not_balanced();
+    if (obstacle.empty()) {
+        o.balancing.daemon = daemon_socket_name();
+        return run_main(o);
+    }
+    // Only a person is told: a script's output stays that of its command.
+    if (isatty(STDERR_FILENO)) print_to_stderr("omxsup: the command runs at home: {}\n", obstacle);
+    return run_at_home(o);
 }
 
 // One for each node. We begin with one of them, so that many jobs on the same nodes don't all begin on the first.
@@ -75,12 +97,31 @@ Result<HomePid> start_supervisors(RunOptions o, const TakeHold& hold) {
     return held;
 }
 
+bool names_ssh_place(const RunOptions& o) {
+    return o.where == RunOptions::Where::on && (is_ssh_place(o.node) || std::ranges::any_of(o.more_nodes, is_ssh_place));
+}
+
+int run_through_tunnels(RunOptions o) {
+    o.more_nodes.push_back(o.node);
+    auto addresses = open_tunnels(std::exchange(o.more_nodes, {}), o.patience_s);
+    for (auto& address : addresses) {
+        bool was_last_hope = &address == &addresses.back() && o.more_nodes.empty();
+        if (address) o.more_nodes.push_back(*address);
+        else complain(address.error().what + (was_last_hope ? "" : kWithoutThatNode), 0);
+    }
+    if (o.more_nodes.empty()) return kExitOurFailure;
+    o.node = o.more_nodes.back();
+    o.more_nodes.pop_back();
+    return run_main(o);
+}
+
 }  // namespace
 
 int run_main(const RunOptions& o) {
+    if (names_ssh_place(o)) return run_through_tunnels(o);
     bool at_home = o.where == RunOptions::Where::home;
-    if (at_home && o.balancing.daemon.empty()) return o.where_defaulted && can_be_balanced() ? run_balanced(o) : run_at_home(o);
-    Command command(o.command);
+    if (at_home && o.balancing.daemon.empty()) return o.where_defaulted ? run_without_place(o) : run_at_home(o);
+    Command command(o.command, hint_for(o));
     auto hold = [root = HomePid(getpid())]() -> Result<std::vector<HeldProcess>> {
         OMX_TRY(tracee::seize(root));
         return std::vector{HeldProcess{root, {HomeTid(root.value)}}};

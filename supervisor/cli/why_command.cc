@@ -1,12 +1,12 @@
 #include <fmt/format.h>
 
 #include "loader/os/task_status.h"
-#include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
-#include "supervisor/control/asking.h"
-#include "supervisor/cli/commands.h"
-#include "supervisor/run.h"
+#include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/cli/commands.h"
+#include "supervisor/cli/run.h"
+#include "supervisor/control/asking.h"
 
 namespace omx {
 namespace {
@@ -22,22 +22,20 @@ struct Answer {
 Result<Answer> find_out(HomePid pid) {
     if (!TaskStatus(pid).exists()) return fail(fmt::format("there is no process {}", pid.value));
     auto standing = standing_in_job(pid);
-    if (!standing)
-        return fail(
-            fmt::format("process {0} is in no job of omxsup: `omxsup attach {0}` hands it to the balancer", pid.value));
+    if (!standing) return std::unexpected(standing.error());
     const auto& placed = standing->placed;
-    Answer answer{.pid = pid.value, .program = printable(placed.program), .balanced = standing->balanced};
+    Answer answer{.pid = pid.value, .program = placed.program, .balanced = standing->balanced};
     auto said = answer.balanced ? ask_daemon({WhyQuery{pid.value}}) : DaemonMessage{};
     if (auto* why = said ? std::get_if<Explanation>(&said->body) : nullptr; why && why->known) {
         answer.why = std::move(*why);
         return answer;
     }
-    answer.why.place = printable(placed.place);
+    answer.why.place = placed.place;
     if (answer.balanced)
         answer.why.reason = said ? "its usage is being measured" : printable(said.error().what);
     else
         answer.why.reason = fmt::format("{}; it is pinned until `omxsup migrate {} balance`",
-                                        placed.why.empty() ? "it was sent there" : printable(placed.why), pid.value);
+                                        placed.why.empty() ? "it was sent there" : placed.why, pid.value);
     return answer;
 }
 

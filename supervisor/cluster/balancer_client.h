@@ -1,8 +1,8 @@
 // A supervisor's connection to its machine's daemon. It reports the balanced processes and has proposals carried out.
 #pragma once
 #include "loader/dump/proc_view.h"
-#include "protocol/event/alarm.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "protocol/event/alarm.h"
 #include "supervisor/cluster/mover.h"
 #include "supervisor/cluster/usage_sampler.h"
 
@@ -23,6 +23,8 @@ public:
     bool on_answer(uint64_t question, std::string_view text);
     // A new supervisor's link is idle until its process has been asked to leave.
     void link_has_been_used() { keep_link_until_ = 0; }
+    // 0 if it is not known, or there is no daemon that could find a place for it.
+    [[nodiscard]] uint64_t memory_of(HomePid pid) const { return channel_ ? sampler_.memory_of(pid) : 0; }
     [[nodiscard]] const std::string& daemon() const { return mover_.order.daemon; }
 
 private:

@@ -1,21 +1,39 @@
-// Routes between a job and its BalancerClient.
+#include "supervisor/cluster/job_balancing.h"
+
 #include <sys/socket.h>
 
 #include <algorithm>
 
+#include "supervisor/base/caller_stderr.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/stats.h"
 #include "supervisor/cluster/balancer_client.h"
+#include "supervisor/cluster/evictions.h"
+#include "supervisor/control/migration_requests.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/fs/metadata_server.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/residents.h"
+#include "supervisor/lifecycle/termination.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/migration/relay_migration.h"
+#include "supervisor/mm/room_waits.h"
+#include "supervisor/process/process_table.h"
 #include "supervisor/session/greeting.h"
-#include "supervisor/job.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
 
 namespace omx {
 
-void Job::start_balancing(const std::string& daemon) {
+void JobBalancing::start_balancing(const std::string& daemon) {
     MoverSetup mover{.order = {.daemon = daemon,
                                .grace_s = static_cast<uint32_t>(setup_.grace.count()),
                                .patience_s = setup_.patience_s,
                                .lanes = setup_.lanes,
+.allows_richer_cpus = setup_.hello.allows_richer_cpu,
                                .limits = setup_.limits},
-                     .messages = setup_.messages.get(),
+                     .messages = reader_awaits_end(setup_.messages.get()) ? -1 : setup_.messages.get(),
                      .stats = setup_.stats_file.get(),
                      .trace = setup_.trace_file.get(),
                      .tie = setup_.tie.get()};
@@ -25,8 +43,8 @@ void Job::start_balancing(const std::string& daemon) {
         return bytes;
     };
     auto ask_node = [this](HomePid pid, ProcFile file) -> uint64_t {
-        if (!link_up_ || broken_) return 0;
-        auto question = ++last_proc_call_ << 32;  // The lower half would name a thread that asks.
+        if (!session_.is_up() || session_.is_broken()) return 0;
+        auto question = session_.new_query_id();
         link_.send(FrameType::proc_ask, question,
                    ProcAsk{.pid = pid, .task = HomeTid(pid.value), .file = static_cast<uint8_t>(file), .data = {}});
         return question;
@@ -39,62 +57,63 @@ void Job::start_balancing(const std::string& daemon) {
     loop_.watch_readable(setup_.tie.get(), [this] {
         loop_.unwatch_readable(setup_.tie.get());
         // The byte stays for the job's other supervisors. A command that has merely gone asks for nothing.
-        if (char byte = 0; recv(setup_.tie.get(), &byte, 1, MSG_PEEK | MSG_DONTWAIT) == 1) on_asked_to_end();
+        if (char byte = 0; recv(setup_.tie.get(), &byte, 1, MSG_PEEK | MSG_DONTWAIT) == 1) detacher_.on_asked_to_end();
     });
 }
 
-std::vector<BalancedProcess> Job::balanced_processes() const {
+std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
     std::vector<BalancedProcess> all;
-    for (const auto& [pid, p] : processes_) {
-        if (!p->balanced || p->ending || p->to_be_let_go || asked_to_end_) continue;
-        bool in_transit = p->departure || p->homecoming || p->coming_ahead || p->image_on_its_way || moves_on(pid);
-        all.push_back({pid, p->program, p->away ? node_as_numbers() : "", p->why, in_transit, p->moves, p->calls});
+    for (const auto& [pid, p] : table_.processes()) {
+        if (!p->balanced || p->ending || p->to_be_let_go || detacher_.is_asked_to_end()) continue;
+        bool in_transit =
+            p->departure || p->homecoming || p->coming_ahead || p->image_on_its_way || relay_.moves_on(pid) || (p->away && p->wanted_home);
+        all.push_back({pid, p->program, p->away ? node_as_numbers() : "", p->why, in_transit, p->moves, p->calls,
+ evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu, p->cpu_needs.suspects()});
     }
     return all;
 }
 
-std::string Job::node_as_numbers() const { return peer_address(link_.fd()).value_or(setup_.node_name); }
+std::string JobBalancing::node_as_numbers() const { return peer_address(link_.fd()).value_or(setup_.node_name); }
 
 // Such a job needs its node only while a process is there, and outlives it.
-bool Job::is_balanced_job() const {
+bool JobBalancing::is_balanced_job() const {
     auto is_balanced = [](const auto& each) { return each.second->balanced; };
     if (!balancer_ || setup_.colleagues) return false;
-    return !setup_.daemon.empty() || (residents_.empty() && std::ranges::all_of(processes_, is_balanced));
+    return !setup_.daemon.empty() || (residents_.empty() && std::ranges::all_of(table_.processes(), is_balanced));
 }
 
-void Job::drop_idle_link() {
-    if (!link_up_ || next_ || !came_home_.empty() || !askers_.empty() || count_away() > 0 || !is_balanced_job()) return;
+void JobBalancing::drop_idle_link() {
+    if (!session_.is_up() || relay_.is_relaying() || old_copies_.has_old_copies() || !requests_.requests().empty() ||
+        table_.count_away() > 0 || !is_balanced_job())
+        return;
     say_job_is_over(link_);
-    end_job("", "");
-    reconnection_.reset();
-    addresses_.reset();
-    known_names_.forget();
-    transfers_.clear();
-    files_.clear();
-    former_links_ += link_.counters();
-    Link none(plain_channel(UniqueFd()), loop_);
-    link_.swap(none);
+    termination_.end_job("", "");
+    metadata_.forget_names();
+    file_server_.drop_files_if([](uint64_t) { return true; });
+    session_.close_link();
 }
 
-void Job::on_node_ending() {
+void JobBalancing::on_node_ending() {
+    if (detacher_.is_asked_to_end()) return;  // Each process of the node that gets a stop signal reports it.
     auto why = fmt::format("node {} is ending", setup_.node_name);
-    if (!balancer_ || !is_balanced_job()) return end_at_home(why, "");
+    if (!balancer_ || !is_balanced_job()) return detacher_.end_at_home(why, "");
     balancer_->link_has_been_used();
-    for (auto& [pid, p] : processes_) {
+    for (auto& [pid, p] : table_.processes()) {
         p->called_off = false;
-        if (p->away || p->departure) ask_home(*p, why);
+        if (p->away) evictions_.add_for_good(*p, balancer_->memory_of(pid), why);
+        else if (p->departure) incoming_.ask_home(*p, why);
     }
 }
 
-void Job::unpin(uint64_t client, const AskFrame& ask) {
+void JobBalancing::unpin(uint64_t client, const AskFrame& ask) {
     if (!control_.is_owner(client)) return control_.refuse(client, "only its owner can hand it to the balancer");
-    if (auto held = take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
-    auto* asked = process(ask.pid);
-    if (!asked || asked_to_end_) return control_.refuse(client, "it is about to end");
+    if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
+    auto* asked = table_.process(ask.pid);
+    if (!asked || detacher_.is_asked_to_end()) return control_.refuse(client, "it is about to end");
     if (asked->to_be_let_go) return control_.refuse(client, "it is being let go; try again");
-    for (auto pid : asked->away ? std::vector{ask.pid} : who_leaves_with(ask.pid)) {
-        process(pid)->balanced = true;
-        to_settle_.erase(pid);
+    for (auto pid : asked->away ? std::vector{ask.pid} : outgoing_.who_leaves_with(ask.pid)) {
+        table_.process(pid)->balanced = true;
+        detacher_.cancel_settling(pid);
     }
     if (!balancer_) start_balancing(ask.place);
     control_.send(client, FrameType::moved,

@@ -8,10 +8,11 @@
 #include <csignal>
 
 #include "loader/os/cpu_usage.h"
-#include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/monotonic.h"
-#include "supervisor/session/greeting.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "supervisor/base/node_trust.h"
 #include "supervisor/cli/migrate.h"
+#include "supervisor/session/greeting.h"
 
 namespace omx {
 namespace {
@@ -25,6 +26,7 @@ RunOptions job_of(const MoverOrder& order) {
     return {.lanes = order.lanes ? "auto" : "off",
             .patience_s = order.patience_s,
             .grace_s = order.grace_s,
+            .allows_richer_cpus = order.allows_richer_cpus,
             .limits = order.limits,
             .command = {order.program},
             .balancing = {.daemon = order.daemon,
@@ -60,6 +62,7 @@ Status start_mover(const MoverSetup& setup) {
     Bytes bytes;
     Writer out(bytes);
     codec::put(out, setup.order);
+    codec::put(out, trusts_other_users());
     UniqueFd order(memfd_create("omxsup-order", MFD_CLOEXEC));
     if (!order || write(order.get(), bytes.data(), bytes.size()) != std::ssize(bytes))
         return fail_errno("can't start a mover");
@@ -94,7 +97,10 @@ int mover_main() {
     Reader in(std::as_bytes(std::span(bytes)));
     MoverOrder order;
     codec::get(in, order);
+    bool insecure = false;
+    codec::get(in, insecure);
     if (!in.finished()) return kExitOurFailure;
+    trust_other_users(insecure);
     return tell_daemon({carry_out(order.proposal, job_of(order))}, order.daemon) ? 0 : kExitOurFailure;
 }
 

@@ -16,9 +16,9 @@ struct MoverOrder {
     std::string program;
     uint32_t moves = 0;
     uint32_t grace_s = 0, patience_s = 0;
-    bool lanes = true;
+    bool lanes = true, allows_richer_cpus = false;
     JobLimits limits;
-    OMX_FIELDS(daemon, proposal, program, moves, grace_s, patience_s, lanes, limits)
+    OMX_FIELDS(daemon, proposal, program, moves, grace_s, patience_s, lanes, allows_richer_cpus, limits)
 };
 
 struct MoverSetup {

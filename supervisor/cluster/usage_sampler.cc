@@ -10,7 +10,7 @@ namespace {
 
 constexpr int kThreadsField = 20;
 constexpr double kMinIntervalS = 0.2;
-constexpr float kBusy = 0.1F;
+constexpr float kBusy = 0.1F, kBigBytes = 32 << 20;
 
 double seconds(uint64_t ticks) { return static_cast<double>(ticks) / static_cast<double>(sysconf(_SC_CLK_TCK)); }
 
@@ -64,7 +64,7 @@ void UsageSampler::sample_at_home(Entry& entry, double now) {
                       .system_s = seconds(stat[TaskStat::system]),
                       .faults = static_cast<double>(stat[TaskStat::minor_faults])};
     auto& last = entry.last;
-    if (last && !is_runnable(text) && counters.user_s == last->user_s && counters.system_s == last->system_s) {
+    if (last && !is_runnable(text) && counters.user_s == last->user_s && counters.system_s == last->system_s && counters.faults == last->faults) {
         last->time = now;  // Most processes sleep, and cost one read.
         report.usage = {};
         report.measured = true;
@@ -143,7 +143,8 @@ void UsageSampler::on_remote_maps(HomePid pid, std::string_view text) {
 bool UsageSampler::take_regrouping_turn(double now) {
     constexpr double kAgainS = 3;
     auto is_due = [&](auto& each) {
-        return each.second.report.usage.demand > kBusy && (!each.second.is_grouped || now >= next_regrouping_);
+        const auto& report = each.second.report;
+        return each.second.is_grouped ? report.usage.demand > kBusy && now >= next_regrouping_ : report.usage.demand > kBusy || report.memory_bytes > kBigBytes;
     };
     if (entries_.size() < 2 || std::ranges::none_of(entries_, is_due)) return false;
     next_regrouping_ = now + kAgainS;
@@ -186,6 +187,10 @@ Report UsageSampler::report() const {
         report.node = entry.process.node;
         report.reason = entry.process.reason;
         report.in_transit = entry.process.in_transit;
+        report.is_evicted = entry.process.is_evicted;
+        report.awaited_bytes = static_cast<float>(entry.process.awaited_bytes);
+        report.allows_richer_cpus = entry.process.allows_richer_cpus;
+        report.suspects = entry.process.suspects;
     }
     return all;
 }
@@ -195,6 +200,11 @@ std::vector<HomePid> UsageSampler::remote_processes() const {
     for (const auto& [pid, entry] : entries_)
         if (!entry.process.node.empty() && !entry.process.in_transit) pids.push_back(pid);
     return pids;
+}
+
+uint64_t UsageSampler::memory_of(HomePid pid) const {
+    auto found = entries_.find(pid);
+    return found == entries_.end() ? 0 : static_cast<uint64_t>(found->second.report.memory_bytes);
 }
 
 const BalancedProcess* UsageSampler::find(HomePid pid) const {

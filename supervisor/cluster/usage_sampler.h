@@ -21,6 +21,7 @@ public:
     [[nodiscard]] Report report() const;
     [[nodiscard]] std::vector<HomePid> remote_processes() const;
     [[nodiscard]] const BalancedProcess* find(HomePid) const;
+    [[nodiscard]] uint64_t memory_of(HomePid) const;
 
 private:
     struct Counters {

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "supervisor/control/control_socket.h"
+
 namespace omx {
 
 namespace {
@@ -11,25 +13,21 @@ constexpr size_t kMostClients = 64;
 constexpr ptrdiff_t kMostOthers = 16;                          // others must not take the owner's places
 }  // namespace
 
-ControlAddress::ControlAddress(pid_t supervisor, HomePid resident) {
-    auto name = resident.value ? fmt::format("omxsup/{}/{}", supervisor, resident.value) : fmt::format("omxsup/{}", supervisor);
-    name.copy(address_.sun_path + 1, sizeof address_.sun_path - 1);
-    size_ = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + name.size());
-}
-
 Control::Control(Loop& loop, Handler handler) : loop_(loop), handler_(std::move(handler)) {}
 
 Control::~Control() {
+    // The last answer about a process with many threads may be more than the socket has taken.
+    constexpr int kLastAnswerMs = 1000;
+    for (auto& [number, client] : clients_) (void)client.link->flush(kLastAnswerMs);
     while (!clients_.empty()) drop(clients_.begin()->first);
     if (door_) loop_.unwatch_readable(door_.get());
 }
 
 Status Control::open() {
-    UniqueFd door(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-    ControlAddress address(getpid());
-    if (!door || bind(door.get(), address.get(), address.size()) < 0 || listen(door.get(), 16) < 0)
-        return fail_errno("can't be asked for anything");
-    door_ = std::move(door);
+    auto door = bind_control_socket();
+    if (!door || listen(door->get(), SOMAXCONN) < 0)
+        return fail_errno("ps, migrate and detach can't reach this job: it has no socket", door ? errno : door.error().code);
+    door_ = std::move(*door);
     loop_.watch_readable(door_.get(), [this] { on_connection(); });
     return {};
 }
@@ -61,7 +59,7 @@ void Control::on_client(uint64_t number) {
 
 void Control::answer(uint64_t client, const AskFrame& ask) {
     auto& standing = clients_.at(client).standing;
-    if (ask.version != kProtocolVersion)
+    if (!agreed_version(ask.version))
         refuse(client, fmt::format("its supervisor speaks protocol {}, this command {}", kProtocolVersion, ask.version));
     else if (!standing) refuse(client, standing.error().what);
     else handler_(client, ask);

@@ -1,5 +1,5 @@
 // Where commands (ps, migrate, detach) reach a supervisor: a socket named after it, on this machine only, for its own user,
-// root, and who else may move his processes (movers.h). What they ask is the job's business: see job_control.cc.
+// root, and who else may move his processes (movers.h). What they ask is the job's business: see control_server.cc.
 #pragma once
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -12,18 +12,6 @@
 
 namespace omx {
 
-// In the abstract namespace: nothing is left behind by a supervisor that is killed. Whoever connects asks the kernel
-// who is at the other end. With a resident (residents.h) it is the name of a socket that only says whom to ask for that one.
-struct ControlAddress {
-    explicit ControlAddress(pid_t supervisor, HomePid resident = {});
-    const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&address_); }
-    socklen_t size() const { return size_; }
-
-private:
-    sockaddr_un address_{.sun_family = AF_UNIX, .sun_path = {}};
-    socklen_t size_;
-};
-
 // The text of the answer to `whose` if the balancer places that process.
 constexpr const char* kIsBalanced = "balanced";
 
@@ -35,6 +23,7 @@ struct Asker {
     uint64_t bytes = 0, still_us = 0;                      // of its journey, as last seen
     std::chrono::steady_clock::time_point told{};
     std::string place{};                                   // which node
+    bool takes_over = false;                               // the asker is the process's next supervisor
     std::vector<LeftAsleep> asleep{};                      // when it has been let go of
     unsigned tries = 0;
     bool waits = false;                                    // to leave, until it is home as a whole
@@ -49,8 +38,8 @@ public:
     Status open();
 
     // To a client that is gone nothing is sent.
-    template <class Message> void send(uint64_t client, FrameType type, const Message& message) {
-        if (auto c = clients_.find(client); c != clients_.end()) c->second.link->send(type, 0, message);
+    template <class Message> void send(uint64_t client, FrameType type, const Message& message, uint64_t id = 0) {
+        if (auto c = clients_.find(client); c != clients_.end()) c->second.link->send(type, id, message);
     }
     void refuse(uint64_t client, std::string why) {
         send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::failed, .text = std::move(why)});

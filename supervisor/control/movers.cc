@@ -7,12 +7,12 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <charconv>
-#include <fstream>
-#include <optional>
 #include <vector>
 
+#include "protocol/base/text.h"
 #include "protocol/base/unique_fd.h"
+#include "supervisor/base/accounts.h"
+#include "supervisor/control/policy_parser.h"
 
 namespace omx {
 
@@ -35,21 +35,12 @@ std::vector<gid_t> groups_of(int socket, gid_t primary) {
     return groups;
 }
 
-// omxsup is linked statically, and other sources of names than /etc/group would need libraries of this machine's.
-std::optional<gid_t> number_of(const std::string& group) {
-    auto number = [](std::string_view text) -> std::optional<gid_t> {
-        gid_t gid = 0;
-        auto end = text.data() + text.size();
-        return std::from_chars(text.data(), end, gid).ptr == end && !text.empty() ? std::optional(gid) : std::nullopt;
-    };
-    if (auto gid = number(group)) return gid;
-    std::ifstream groups("/etc/group");
-    for (std::string line; std::getline(groups, line);) {                      // name:password:number:members
-        if (!line.starts_with(group + ":")) continue;
-        auto from = line.find(':', group.size() + 1);
-        if (from != line.npos) return number(std::string_view(line).substr(from + 1, line.find(':', from + 1) - from - 1));
-    }
-    return std::nullopt;
+// Other users can make a supervisor read the file as often as they like, so an unchanged text is not parsed again.
+Result<PolicyFile> parse_if_changed(const std::string& text) {
+    static std::string last_text;
+    static Result<PolicyFile> last;
+    if (text != last_text || (!last && last.error().code)) last = parse_policy_in_child(text), last_text = text;
+    return last;
 }
 
 }  // namespace
@@ -57,19 +48,21 @@ std::optional<gid_t> number_of(const std::string& group) {
 // Nobody but its owner may be able to say what it says.
 Result<PolicyFile> own_policy() {
     auto path = place_of_policy();
-    UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+    UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY));
     // Not there, or in somebody else's home (sudo leaves $HOME): then it isn't his.
     if (!file && (errno == ENOENT || errno == EACCES || errno == ENOTDIR)) return PolicyFile{};
     struct stat st;
     if (!file || fstat(file.get(), &st) < 0) return fail_errno(path);
-    bool his = S_ISREG(st.st_mode) && (st.st_uid == geteuid() || st.st_uid == 0) && !(st.st_mode & (S_IWGRP | S_IWOTH));
+    if (!S_ISREG(st.st_mode)) return fail(fmt::format("{} is not a regular file: replace it with one, or remove it", path));
+    bool his = (st.st_uid == geteuid() || st.st_uid == 0) && !(st.st_mode & (S_IWGRP | S_IWOTH));
     if (!his) return fail(fmt::format("{} doesn't count: it must be yours, and nobody else may write to it (chmod go-w)", path));
     std::string text(kMostBytes, '\0');
     auto n = read(file.get(), text.data(), text.size());
-    if (n < 0 || n == static_cast<ssize_t>(kMostBytes)) return fail(fmt::format("{} can't be read, or is too long", path));
+    if (n < 0) return fail_errno(path);
+    if (n == static_cast<ssize_t>(kMostBytes)) return fail(fmt::format("{} is too long: keep it below {} KiB", path, kMostBytes >> 10));
     text.resize(static_cast<size_t>(n));
-    auto policy = PolicyFile::parse(text);
-    return policy ? policy : fail(fmt::format("{}, {}", path, policy.error().what));
+    auto policy = parse_if_changed(text);
+    return policy ? policy : fail(fmt::format("{}, {}", path, printable(policy.error().what)));
 }
 
 Result<Standing> standing_of(int socket) {
@@ -80,8 +73,9 @@ Result<Standing> standing_of(int socket) {
     auto policy = own_policy();
     if (!policy) return fail("it is another user's, whose policy file is wrong (omxsup ps tells him more)");
     auto groups = groups_of(socket, peer.gid);
+    auto known = Accounts::groups();
     for (auto& name : policy->movers)
-        if (auto gid = number_of(name); gid && std::ranges::count(groups, *gid)) return Standing::mover;
+        if (auto gid = known.id_of(name); gid && std::ranges::count(groups, *gid)) return Standing::mover;
     return fail("it is another user's, whose policy (movers in " + place_of_policy() + ") doesn't let you move it");
 }
 

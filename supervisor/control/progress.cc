@@ -32,6 +32,11 @@ std::string Progress::line(const MovedFrame& said, Time now, size_t columns) {
     return whole.size() < columns ? whole : numbers.substr(0, columns - 1);
 }
 
+bool Stall::begins(const MovedFrame& last, Progress::Time now) {
+    if (last.text != text_ || last.bytes != bytes_) text_ = last.text, bytes_ = last.bytes, since_ = now, noticed_ = false;
+    return now - since_ >= patience_ && !std::exchange(noticed_, true);
+}
+
 size_t columns_of(int fd) {
     winsize size{};
     return ioctl(fd, TIOCGWINSZ, &size) == 0 && size.ws_col ? size.ws_col : kUsualColumns;

@@ -24,6 +24,21 @@ private:
     std::optional<Seen> first_;      // of its memory
 };
 
+// Notices when a request has made no progress for a while.
+class Stall {
+public:
+    Stall(std::chrono::seconds patience, Progress::Time now) : patience_(patience), since_(now) {}
+    // True once for each stall. `last` is the supervisor's latest report.
+    bool begins(const MovedFrame& last, Progress::Time now);
+
+private:
+    std::chrono::seconds patience_;
+    Progress::Time since_;
+    std::string text_;
+    uint64_t bytes_ = 0;
+    bool noticed_ = false;
+};
+
 // Of a terminal; 80 if it doesn't tell.
 size_t columns_of(int fd);
 

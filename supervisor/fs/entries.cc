@@ -9,7 +9,8 @@
 
 #include "loader/island/island.h"
 #include "protocol/base/dirents.h"
-#include "supervisor/job.h"
+#include "supervisor/fs/metadata_server.h"
+#include "supervisor/process/deputy_injector.h"
 
 namespace omx {
 
@@ -47,7 +48,7 @@ size_t put_entry(int directory, std::string_view name, std::span<std::byte> to) 
 }  // namespace
 
 // Nothing is asked ahead of a file server, which may be gone.
-void Job::note_listed(Thread& t, int64_t result) {
+void MetadataServer::note_listed(Thread& t, int64_t result) {
     auto& p = *t.process;
     auto& call = t.active->call;
     if (call.nr != SYS_getdents64 || result <= 0 || call.outs.empty() || !direct_ || !may_tell_ahead(p)) return;
@@ -64,7 +65,7 @@ void Job::note_listed(Thread& t, int64_t result) {
     names.insert(names.end(), call.outs[0].ours, call.outs[0].ours + result);
 }
 
-void Job::tell_of_entries(Thread& t, int64_t result) {
+void MetadataServer::tell_of_entries(Thread& t, int64_t result) {
     auto& p = *t.process;
     auto& call = t.active->call;
     if (call.nr != SYS_newfstatat || p.listed.empty() || result != 0 || call.guest[3] != AT_SYMLINK_NOFOLLOW || !may_tell_ahead(p)) return;

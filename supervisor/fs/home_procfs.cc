@@ -2,6 +2,8 @@
 // Its descriptor is the real one of home's, on the deputy's file; what it reads is made of home's text and the node's
 // (loader/dump/proc_view.h). The node is asked each time that a file is read from its beginning; who reads on, reads on in
 // that text.
+#include "supervisor/fs/home_procfs.h"
+
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -11,8 +13,13 @@
 #include <memory>
 
 #include "protocol/syscalls/trace.h"
-#include "supervisor/cluster/balancer_client.h"
-#include "supervisor/job.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
 
 namespace omx {
 
@@ -96,8 +103,8 @@ std::string text_to_go_on_in(int file, size_t offset) {
 }  // namespace
 
 // Of a process that leaves home in the middle of such a text: it will go on in that one.
-void Job::keep_texts(const Process& p) {
-    auto& lead = *thread(HomeTid(p.pid.value));
+void HomeProcfs::keep_texts(const Process& p) {
+    auto& lead = *table_.thread(HomeTid(p.pid.value));
     std::error_code gone;
     for (auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fd", p.pid.value), gone)) {
         auto path = parse_proc_path(std::filesystem::read_symlink(entry.path(), gone).native());
@@ -113,8 +120,8 @@ void Job::keep_texts(const Process& p) {
 }
 
 // Of one that has come home in the middle of it: here the kernel goes on.
-void Job::go_on_in_texts(const Process& p) {
-    auto& lead = *thread(p.homecoming->lead);
+void HomeProcfs::go_on_in_texts(const Process& p) {
+    auto& lead = *table_.thread(p.homecoming->lead);
     for (auto& read : proc_texts_.take(p.pid)) {
         auto file = borrow_descriptor(lead, read.number);
         struct stat st{};
@@ -129,10 +136,10 @@ void Job::go_on_in_texts(const Process& p) {
 }
 
 // What an open file of /proc is, if it is about a process of the job that this one traces and has something to say of.
-std::optional<ProcPath> Job::proc_file_away(int file) {
+std::optional<ProcPath> HomeProcfs::proc_file_away(int file) {
     auto path = parse_proc_path(link_of_descriptor(file));
     if (!path) return std::nullopt;
-    auto of = thread(path->task);
+    auto of = table_.thread(path->task);
     if (!of || of->process->guest_gone) return std::nullopt;
     // Of what is at home only its tracer would show.
     if (!of->process->away && path->file != ProcFile::status && path->file != ProcFile::stat) return std::nullopt;
@@ -140,10 +147,10 @@ std::optional<ProcPath> Job::proc_file_away(int file) {
 }
 
 // False: nothing has happened, it is a call like any other.
-bool Job::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& from, View body, int file) {
+bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& from, View body, int file) {
     bool write = is_write(head.nr);
     bool flagged = head.nr == SYS_preadv2 && head.args[5];         // which no file of /proc takes
-    if (head.nr == SYS_lseek || head.nr == SYS_fstat || head.nr == SYS_fcntl || flagged || !link_up_) return false;
+    if (head.nr == SYS_lseek || head.nr == SYS_fstat || head.nr == SYS_fcntl || flagged || !session_.is_up()) return false;
     auto path = proc_file_away(file);
     if (!path || (write && is_text(path->file)) || (!write && path->file == ProcFile::clear_refs)) return false;
     ActiveCall active{.from = from, .since = std::chrono::steady_clock::now()};
@@ -151,15 +158,15 @@ bool Job::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& from, V
     proc.path = *path, proc.write = write, proc.offset = offset_of(head.nr, head.args);
     proc.arena = std::make_unique<HeapArena>();
     auto call = decode_call(body, *proc.arena);
-    if (!call) return link_lost(call.error()), true;
+    if (!call) return session_.link_lost(call.error()), true;
     proc.file.reset(fcntl(file, F_DUPFD_CLOEXEC, 0));
     if (!proc.file || (proc.offset && static_cast<int64_t>(*proc.offset) < 0 && is_text(path->file))) return false;
     active.call = std::move(*call);
     if (setup_.trace_file) active.text = format_call(head, body);
-    auto& of = *thread(path->task)->process;
+    auto& of = *table_.thread(path->task)->process;
     ProcAsk ask{.pid = of.pid, .task = path->task, .file = static_cast<uint8_t>(path->file),
                 .of_thread = path->of_thread, .write = write};
-    proc.id = ++last_proc_call_ << 32 | static_cast<uint32_t>(t.tid.value);
+    proc.id = session_.new_query_id() | static_cast<uint32_t>(t.tid.value);
     t.active = std::move(active);
     if (!of.away) return read_proc(t, std::nullopt), true;
     uint64_t offset = t.active->proc->offset.value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
@@ -177,14 +184,11 @@ bool Job::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& from, V
     return true;
 }
 
-void Job::on_proc_told(uint64_t id, const ProcTold& told) {
+void HomeProcfs::on_proc_told(uint64_t id, const ProcTold& told) {
     auto text = std::string_view(reinterpret_cast<const char*>(told.data.data()), told.data.size());
-    if (auto listed = listed_.extract(id))
-        return tell_one(listed.mapped().client, std::move(listed.mapped().placed), text);
-    if (balancer_ && balancer_->on_answer(id, text)) return;
     HomeTid reader(static_cast<pid_t>(id & 0x7fffffff));
-    if (id && !reader.value) return on_what_is_mapped(id, text);
-    auto t = thread(reader);
+    if (id && !reader.value) return file_server_.on_what_is_mapped(id, text);
+    auto t = table_.thread(reader);
     if (!t || !t->active || !t->active->proc || t->active->proc->id != id) return;        // it has ended meanwhile
     if (t->process->ending || !t->process->held.empty()) return;
     auto& proc = *t->active->proc;
@@ -195,13 +199,13 @@ void Job::on_proc_told(uint64_t id, const ProcTold& told) {
     finish_proc_call(*t, static_cast<int64_t>(proc.write ? told.written : bytes.size()));
 }
 
-std::string Job::proc_text(const Thread& reader, const ProcCall& proc, std::optional<std::string_view> node) {
+std::string HomeProcfs::proc_text(const Thread& reader, const ProcCall& proc, std::optional<std::string_view> node) {
     auto home = read_whole(proc.file.get());
-    auto of = thread(proc.path.task);
+    auto of = table_.thread(proc.path.task);
     return of ? proc_text(*of, proc.path.file, home, node, &reader == of) : home;
 }
 
-std::string Job::proc_text(const Thread& of, ProcFile file, std::string_view home, std::optional<std::string_view> node,
+std::string HomeProcfs::proc_text(const Thread& of, ProcFile file, std::string_view home, std::optional<std::string_view> node,
                            bool self) {
     auto& p = *of.process;
     HomeView view{.text = home, .path_of = {}, .supervisor = getpid(), .self = self,
@@ -217,7 +221,7 @@ std::string Job::proc_text(const Thread& of, ProcFile file, std::string_view hom
 }
 
 // Afresh at the beginning of the file, else on in the text that was made then.
-void Job::read_proc(Thread& t, std::optional<std::string_view> node) {
+void HomeProcfs::read_proc(Thread& t, std::optional<std::string_view> node) {
     auto& proc = *t.active->proc;
     struct stat st{};
     fstat(proc.file.get(), &st);
@@ -234,12 +238,16 @@ void Job::read_proc(Thread& t, std::optional<std::string_view> node) {
     finish_proc_call(t, static_cast<int64_t>(rest.size()));
 }
 
-void Job::finish_proc_call(Thread& t, int64_t result) {
+void HomeProcfs::finish_proc_call(Thread& t, int64_t result) {
     auto& proc = *t.active->proc;
     if (result > 0 && !proc.offset) lseek(proc.file.get(), result, SEEK_CUR);
     stats_.run_by_supervisor++;
-    reply(t, {result, 0}, {}, "supervisor");
-    run_waiting(t);
+    hooks_.reply(t, {result, 0}, {}, "supervisor");
+    hooks_.run_waiting(t);
+}
+
+void HomeProcfs::take_texts_from(HomeProcfs& former, HomePid pid) {
+    for (auto& text : former.proc_texts_.take(pid)) proc_texts_.keep(pid, text.number, text.inode, std::move(text.text));
 }
 
 }  // namespace omx

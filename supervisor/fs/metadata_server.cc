@@ -1,11 +1,17 @@
 // What the node is told of names of files, so that its guests' next questions needn't come here: known_names.h.
+#include "supervisor/fs/metadata_server.h"
+
 #include <limits.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <sstream>
 
-#include "supervisor/job.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
 
 namespace omx {
 
@@ -32,7 +38,7 @@ const std::vector<std::string>& search_path() {
 }  // namespace
 
 // Who doesn't find a program in one directory asks for it in the next.
-void Job::tell_along_path(std::string_view program) {
+void MetadataServer::tell_along_path(std::string_view program) {
     auto name = program.substr(std::min(program.rfind('/'), program.size()));
     auto& path = search_path();
     auto here = std::ranges::find(path, program.substr(0, program.size() - name.size()));
@@ -41,7 +47,7 @@ void Job::tell_along_path(std::string_view program) {
 
 // Behind a question about a name, ahead of its answer. Where a process is, is told once it has asked from there: by then each part of
 // that path is watched, and it has to be there still.
-void Job::tell_of_names(Thread& t, int64_t result) {
+void MetadataServer::tell_of_names(Thread& t, int64_t result) {
     auto& p = *t.process;
     auto& call = t.active->call;
     auto question = NameQuestion::of(call.nr, call.deputy);
@@ -63,9 +69,9 @@ void Job::tell_of_names(Thread& t, int64_t result) {
 
 // Who waits for a file by asking again and again hears nothing else from us, ahead of which he could be told. Changes come in bursts,
 // and mostly some answer takes them along: so a moment later. Mounts can't be waited for by the loop, which would use up their event.
-void Job::watch_names() {
+void MetadataServer::watch_names() {
     constexpr std::chrono::milliseconds kSoon{5}, kNowAndThen{1000};
-    if (!link_up_) return;
+    if (!session_.is_up()) return;
     names_look_.ring_in(kNowAndThen);
     link_.send_leader();
     loop_.watch_readable(known_names_.changes(), [this, kSoon] {
@@ -75,18 +81,18 @@ void Job::watch_names() {
 }
 
 // For the link, ahead of each frame.
-Bytes Job::news_of_names() {
+Bytes MetadataServer::news_of_names() {
     if (known_names_.in_use() && !names_look_.is_set()) names_look_.ring_in(std::chrono::milliseconds(1));
     known_names_.look();
     if (!known_names_.has_news()) return {};
     auto news = known_names_.take_news();
     if (news.moved)
-        for (auto& [pid, p] : processes_) p->names_from.reset();
+        for (auto& [pid, p] : table_.processes()) p->names_from.reset();
     return encode_frame(news);
 }
 
-void Job::on_looked_up(uint32_t nr, uint64_t number) {
-    if (!find_row(nr)) return link_lost({fmt::format("the node has answered system call {}", nr)});
+void MetadataServer::on_looked_up(uint32_t nr, uint64_t number) {
+    if (!find_row(nr)) return session_.link_lost({fmt::format("the node has answered system call {}", nr)});
     auto& count = stats_.calls[nr];
     count.count += number, count.served_on_node += number;
 }

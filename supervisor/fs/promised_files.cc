@@ -8,8 +8,10 @@
 
 #include <ctime>
 
-#include "supervisor/job.h"
 #include "supervisor/base/spare_descriptors.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/fs/metadata_server.h"
 
 namespace omx {
 
@@ -71,7 +73,7 @@ bool same(const struct stat& x, const struct stat& y) {
 }  // namespace
 
 // Behind an open, once it has been read what the node is told of it. Only of files whose content nobody else can change unseen.
-bool Job::promises(Thread& t, int file, const FileAhead& ahead, const std::string& path) {
+bool MetadataServer::promises(Thread& t, int file, const FileAhead& ahead, const std::string& path) {
     auto& call = t.active->call;
     auto question = NameQuestion::of(call.nr, call.deputy);
     bool only_reads = ahead.holds_for(call.guest[call.nr == SYS_openat ? 2 : 1]);
@@ -88,7 +90,7 @@ bool Job::promises(Thread& t, int file, const FileAhead& ahead, const std::strin
 }
 
 // Its guest has that file open already, by the number that the sixth argument says. False: it was never promised.
-bool Job::open_promised(Thread& t, const CallHead& head, View body) {
+bool MetadataServer::open_promised(Thread& t, const CallHead& head, View body) {
     own_arena_.reset();
     auto call = decode_call(body, own_arena_);
     auto path = call && call->in_bytes ? reinterpret_cast<const char*>(call->deputy[1]) : "";

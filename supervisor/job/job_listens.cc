@@ -4,20 +4,11 @@
 
 #include <atomic>
 
-#include "supervisor/job.h"
+#include "supervisor/job/job.h"
 
 namespace omx {
 
-// The node measures the way by asking for our clocks, and for that each answer must come at once. Until its first image
-// it has nothing else to do, and until our command is exec'ed nor have we.
-void Job::answer_first_questions(int fd, const std::function<bool()>& hear, int questions) {
-    constexpr auto kLongest = std::chrono::milliseconds(2);
-    constexpr int kPatienceMs = 1;
-    auto since = Spinner::Clock::now();
-    pollfd link{fd, POLLIN, 0};
-    for (int i = 0; i < questions && Spinner::Clock::now() - since < kLongest; i++)
-        if (!spinner_.wait(hear) && (poll(&link, 1, kPatienceMs) != 1 || !hear())) return;
-}
+void Job::tend_journeys() { relay_.tend_next_node(), control_server_.tell_askers(), detacher_.settle_who_is_home(); }
 
 // An answer has left: in a burst the next call is only microseconds away, and mostly comes where the last one came. The loop knows
 // of all others. To ask it has whoever calls next wake a poll: so that is done only now and then, unless they take turns.
@@ -33,57 +24,25 @@ Result<bool> Job::spin() {
         return !ran || *ran;
     };
     auto news = [&] {
-        if (collect_watched()) return true;
+        if (syscalls_.collect_watched()) return true;
         bool others = ++looks_ < kLately || looks_ % kLooksPerTurn == 0;
-        if ((!lanes_.empty() || next_) && others && take_turn()) return true;
-        answer_senders();
+        if ((!lanes_.empty() || relay_.is_relaying()) && others && take_turn()) return true;
+        signals_.answer_senders();
         auto bytes = link_.counters().bytes_in;
         if (!hear()) return hear_children();
         if (link_.counters().bytes_in - bytes >= kMuch) take_turn();
         return true;
     };
     auto until = Spinner::Clock::now() + kLongest;
-    while (fine && link_up_ && !processes_.empty() && link_.queued_bytes() == 0 && sending_.empty() && filling_.empty() &&
+    while (fine && session_.is_up() && !table_.processes().empty() && link_.queued_bytes() == 0 && !outgoing_.sends_memory() && !incoming_.receives_memory() &&
            spinner_.wait(news)) {
         tend_journeys();
-        go_on_emptying();
-        send_files();
+        deferred_.go_on_emptying();
+        file_server_.send_files();
         if (fine && Spinner::Clock::now() > until) return true;
     }
     OMX_TRY(fine);
     return false;
-}
-
-// ---- calls that may wait ----
-//
-// The two ends of a pipe, or a server and its clients, wait for each other all the time, and never for long. To wait for one of them
-// would keep the other from being served, and a deputy's report by a stop takes as long as the rest of its call. So while we look
-// for frames we look at their slots, too.
-
-// True: one of them is over.
-bool Job::collect_watched() {
-    if (watched_.empty()) return false;
-    auto long_ago = Spinner::Clock::now() - spinner_.budget();
-    auto is_due = [&](HomeTid tid) {
-        auto t = thread(tid);
-        if (!t || !t->active || t->active->since < long_ago) return true;
-        return std::atomic_ref(t->process->slots->slot(t->slot).state).load() != OMX_POSTED_WATCHED;
-    };
-    auto due = std::ranges::find_if(watched_, is_due);
-    return due != watched_.end() && stop_watching(*due);
-}
-
-// Before we sleep, and before any stop of that thread is seen to: from then on it reports by itself. True: it was done.
-bool Job::stop_watching(HomeTid tid) {
-    bool done = false;
-    while (std::erase(watched_, tid)) {                  // what has waited behind that call begins, too
-        auto t = thread(tid);
-        if (!t || t->state != Thread::State::calling || leave_to_report(*t)) break;
-        stats_.run_inline++, stats_.run_async--;
-        collect(*t);
-        done = true;
-    }
-    return done;
 }
 
 // ---- children ----
@@ -92,10 +51,10 @@ bool Job::stop_watching(HomeTid tid) {
 // many to look through when it is asked.
 bool Job::hear_children() {
     constexpr size_t kMany = 16;
-    if (!children_bell_ && (!lanes_.empty() || threads_.size() > kMany) && std::exchange(may_have_bell_, false))
+    if (!children_bell_ && (!lanes_.empty() || table_.threads().size() > kMany) && std::exchange(may_have_bell_, false))
         children_bell_ = Bell::of_children();
     if (children_bell_ && !children_bell_->rang()) return false;
-    bool news = on_children();
+    bool news = stops_.on_children();
     if (children_bell_) children_bell_->listen();
     return news;
 }
@@ -114,18 +73,18 @@ void Job::heard_over(uint64_t lane) {
 bool Job::hear_link() {
     if (!heard_at_) heard_at_ = Spinner::Clock::now();
     bool any = false;
-    while (link_up_ && !broken_ && (!processes_.empty() || setup_.colleagues || !residents_.empty())) {
+    while (session_.is_up() && !session_.is_broken() && (!table_.processes().empty() || setup_.colleagues || !residents_.empty())) {
         auto bytes = link_.counters().bytes_in;
         auto frame = link_.receive();
-        if (!frame) return link_broke(frame.error()), true;
+        if (!frame) return session_.link_broke(frame.error()), true;
         if (link_.counters().bytes_in != bytes || *frame) any = true, heard_over(0);
         if (!*frame) break;
         on_frame(**frame);
         check_limits(link_);
-        if (!link_up_) break;
+        if (!session_.is_up()) break;
         if (!link_.has_buffered_frame()) break;
     }
-    if (told_by_ != HomeTid()) see_to_told();
+    if (syscalls_.has_told_calls()) syscalls_.see_to_told();
     return any;
 }
 
@@ -139,11 +98,11 @@ bool Job::hear_lane(uint64_t number) {
         if (lane->link.counters().bytes_in != bytes || *frame) any = true, heard_over(number);
         if (!*frame) break;
         if ((*frame)->type != FrameType::call) {
-            link_lost({fmt::format("the node sent a {} frame over a lane", name((*frame)->type))});
+            session_.link_lost({fmt::format("the node sent a {} frame over a lane", name((*frame)->type))});
             return true;
         }
         if ((*frame)->id) lane->last_call = (*frame)->id;
-        on_call((*frame)->id ? CallOrigin{(*frame)->id, number} : CallOrigin{}, (*frame)->body);      // it may only tell
+        syscalls_.on_call((*frame)->id ? CallOrigin{(*frame)->id, number} : CallOrigin{}, (*frame)->body);      // it may only tell
         check_limits(lane->link);
         if (lane != lanes_.find(number) || !lane->link.has_buffered_frame()) break;
     }

@@ -15,6 +15,7 @@
 #include "protocol/base/descriptor_limit.h"
 #include "remote/daemon/node.h"
 #include "supervisor/session/greeting.h"
+#include "supervisor/session/node_channel.h"
 
 namespace omx {
 
@@ -46,7 +47,7 @@ Status make_pipe(UniqueFd& read_end, UniqueFd& write_end) {
 // ---- the supervisor's side ----
 
 struct NodeConnection {
-    UniqueFd link;
+    std::unique_ptr<Channel> link;
     UniqueFd lane_door;  // of the embedded node, which has no address
 };
 
@@ -73,15 +74,14 @@ Result<NodeConnection> start_local_node(const RunOptions& o) {
         node.lanes = o.lanes;
         _exit(embedded_node(socket, door, node));
     }
-    return NodeConnection{std::move(ours), std::move(our_door)};
+    return NodeConnection{plain_channel(std::move(ours), o.patience_s), std::move(our_door)};
 }
 
 Result<NodeConnection> connect_node(const RunOptions& o) {
-    if (o.where == RunOptions::Where::home) return NodeConnection{};
+    if (o.where == RunOptions::Where::home) return NodeConnection{plain_channel(UniqueFd()), {}};
     if (o.where == RunOptions::Where::local_node) return start_local_node(o);
-    auto address = Address::parse(o.node);
-    if (!address) return std::unexpected(address.error());
-    auto link = connect_to(*address, kConnectMs);
+    auto plain = o.balancing.by_balancer ? PlainLinks::never : PlainLinks::if_unknown;
+    auto link = open_node_channel(o.node, {plain, kConnectMs, o.patience_s});
     if (!link) return std::unexpected(link.error());
     return NodeConnection{std::move(*link), {}};
 }
@@ -123,7 +123,8 @@ private:
     Link& link_;
 };
 
-void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues, Descriptors d, const sigset_t& blocked) {
+void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues, Descriptors d, const sigset_t& blocked,
+               HomePid starter) {
     d.go_write.reset();
     d.word_read.reset();
     std::vector<UniqueFd*> kept{&d.go_read, &d.word_write, &d.stats, &d.trace, &d.messages, &d.tie};
@@ -150,18 +151,25 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
     auto connection = connect_node(o);
     auto blame_node = [&](const Error& why) { tell(is_waited_for ? kBlamesNode + why.what : why.what); };
     if (!connection) return blame_node(connection.error());
-    Link link(plain_channel(std::move(connection->link), o.patience_s), **loop);
+    Link link(std::move(connection->link), **loop);
     auto hello = hello_of_home(fmt::format("{}", fmt::join(o.command, " ")));
+    hello.allows_richer_cpu = o.allows_richer_cpus;
     bool has_node = o.where != RunOptions::Where::home;
     if (o.where != RunOptions::Where::local_node) hello.grace_s = o.grace_s;      // an embedded node has no door
     if (has_node && hello.grace_s) link.keep_unseen();
     auto node = has_node ? greet(link, o.node, hello) : Hello();
     if (!node) return blame_node(node.error());
+    if (is_exposed(link) && !o.balancing.by_balancer && isatty(d.messages.get())) {
+        auto line = fmt::format("omxsup: warning: the link to {} is neither encrypted nor authenticated; use USER@HOST, or "
+                                "`omxsup cluster init`\n", o.node);
+        (void)!write(d.messages.get(), line.data(), line.size());
+    }
     std::optional<Farewell> farewell;
     if (has_node && hello.grace_s) farewell.emplace(link);
     // Last, because from here on our end is the original's: EXITKILL would keep it from telling why we failed.
     auto held = is_waited_for ? hold() : std::vector<HeldProcess>();
     if (!held) return tell(held.error().what);
+    auto command = held->empty() ? starter : held->front().pid;
     JobSetup setup{.held = std::move(*held),
                    .node_name = node->host,
                    .node_address = o.node,
@@ -178,11 +186,13 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
                    .patience_s = o.patience_s,
                    .colleagues = colleagues,
                    .node_cpus = node->cpus,
+                   .node_cpu = node->cpu,
                    .spread = o.spread,
                    .no_room = o.no_room,
                    .daemon = o.balancing.daemon,
                    .tie = std::move(d.tie),
-                   .moves = o.balancing.moves};
+                   .moves = o.balancing.moves,
+                   .command = command};
     Job job(std::move(setup), **loop, link);
     if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more
     d.go_read.reset();
@@ -220,11 +230,13 @@ struct Start {
     std::array<int, 8> descriptors;      // as in Descriptors; the supervisor has its own under the same numbers
     void* stack;
     sigset_t signals{};                  // that are blocked, but for the moment in which it is made
+    HomePid starter{getpid()};
 
     static int supervisor(void* start) {
         auto& s = *static_cast<Start*>(start);
         auto own = [&](size_t i) { return UniqueFd(s.descriptors[i]); };
-        supervise(s.options, s.hold, s.colleagues, {own(0), own(1), own(2), own(3), own(4), own(5), own(6), own(7)}, s.signals);
+        supervise(s.options, s.hold, s.colleagues, {own(0), own(1), own(2), own(3), own(4), own(5), own(6), own(7)}, s.signals,
+                  s.starter);
         _exit(0);
     }
 
@@ -326,7 +338,7 @@ Result<HomePid> start_supervisor(const RunOptions& o, const TakeHold& hold, Supe
     if (!stack.valid()) return fail_errno("no memory for a stack");
     Start start{o, hold, colleagues, d.numbers(), stack.top()};
     // Else our exec would clear the C library's note of our number, which is the supervisor's too (set_tid_address(2)). Its locks take
-    // a 0 there for their own, and are broken for a copy of it that has another (job_parts.cc).
+    // a 0 there for their own, and are broken for a copy of it that has another (parts.cc).
     if (memory == SupervisorMemory::ours) bare_call(SYS_set_tid_address, 0);
     OMX_TRY(make_supervisor(start, memory));
     d.go_read.reset();

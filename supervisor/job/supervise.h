@@ -3,8 +3,8 @@
 #pragma once
 #include <functional>
 
-#include "supervisor/job.h"
-#include "supervisor/run.h"
+#include "supervisor/job/job.h"
+#include "supervisor/base/run_options.h"
 
 namespace omx {
 

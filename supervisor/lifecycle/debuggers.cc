@@ -6,7 +6,10 @@
 #include <algorithm>
 
 #include "loader/os/task_status.h"
-#include "supervisor/job.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/process/process_table.h"
 
 namespace omx {
 
@@ -23,16 +26,16 @@ bool descends_from(HomePid pid, HomePid ancestor) {
 }
 
 bool is_under_way(const DeputyProcess& p) {
-    return p.coming_ahead || (p.homecoming && p.homecoming->step > Homecoming::Step::announced);
+    return p.coming_ahead || (p.homecoming && p.homecoming->state.phase() > MigrationPhase::dumping);
 }
 }  // namespace
 
-void Job::let_go_for_debugger(HomePid pid, const std::string& reason) {
-    auto p = process(pid);
+void Detacher::let_go_for_debugger(HomePid pid, const std::string& reason) {
+    auto p = table_.process(pid);
     if (!p) return;
     p->to_be_let_go = true;
-    ask_home(*p, reason);
-    if (p->departure) stay(*p, reason);
+    incoming_.ask_home(*p, reason);
+    if (p->departure) outgoing_.stay(*p, reason);
     if (p->homecoming && !p->away) leave_calls(*p, Leaving::all);
     detach_at_home(*p);
 }
@@ -40,13 +43,13 @@ void Job::let_go_for_debugger(HomePid pid, const std::string& reason) {
 // The same program's other processes that are here will start some, or debug, too, and so will the parent of who asks to be traced.
 // Who is away comes home when it makes such a call itself; but not whom a debugger has started: from now on nothing tells us when it
 // takes hold of one. Gives those, all of whom it can debug only once we have let go of them.
-std::vector<HomePid> Job::let_go_of_debugging_family(const Process& p, bool is_debugged) {
+std::vector<HomePid> Detacher::let_go_of_debugging_family(const Process& p, bool is_debugged) {
     auto debugger = is_debugged ? parent_of(p.pid) : p.pid;
     auto is_here = [](const Process& other) { return !other.away || other.homecoming; };
-    auto known = process(debugger);
+    auto known = table_.process(debugger);
     bool goes_free = known && is_here(*known);
     std::vector<HomePid> family, started;
-    for (auto& [pid, other] : processes_) {
+    for (auto& [pid, other] : table_.processes()) {
         if (pid == p.pid) continue;
         if (goes_free && pid != debugger && descends_from(pid, debugger)) started.push_back(pid);
         else if ((pid == debugger || other->program == p.program) && is_here(*other)) family.push_back(pid);
@@ -57,14 +60,14 @@ std::vector<HomePid> Job::let_go_of_debugging_family(const Process& p, bool is_d
 }
 
 // Of a thread that has come home for its ptrace(2) and stands in front of it. True: it has to wait until its call can succeed.
-bool Job::waits_to_debug(const Thread& t, const user_regs_struct& regs) {
+bool Detacher::waits_to_debug(const Thread& t, const user_regs_struct& regs) {
     bool begins_anew = static_cast<int64_t>(regs.orig_rax) >= 0;
     if ((begins_anew ? regs.orig_rax : regs.rax) != SYS_ptrace) return false;
     auto pid = t.process->pid;
     auto others = let_go_of_debugging_family(*t.process, regs.rdi == PTRACE_TRACEME);
     HomePid target(static_cast<pid_t>(regs.rsi));
     bool takes = regs.rdi == PTRACE_ATTACH || regs.rdi == PTRACE_SEIZE;
-    if (takes && process(target) && target != pid && std::ranges::find(others, target) == others.end()) {
+    if (takes && table_.process(target) && target != pid && std::ranges::find(others, target) == others.end()) {
         let_go_for_debugger(target, t.process->why);
         others.push_back(target);
     }
@@ -74,13 +77,13 @@ bool Job::waits_to_debug(const Thread& t, const user_regs_struct& regs) {
     return true;
 }
 
-// In each turn of the loop. Whom there is no room for at home stays on its node (job_stays.cc): then the call fails. Who waits
+// In each turn of the loop. Whom there is no room for at home stays on its node (stays.cc): then the call fails. Who waits
 // himself, to debug or to be debugged, will be free at once.
-void Job::let_debuggers_go_on() {
+void Detacher::let_debuggers_go_on() {
     if (debuggers_.empty()) return;
     auto now = std::chrono::steady_clock::now();
     auto holds_up = [&](const Debugger& d, HomePid other) {
-        auto p = process(other);
+        auto p = table_.process(other);
         return p && p->to_be_let_go && std::ranges::find(debuggers_, other, &Debugger::pid) == debuggers_.end() &&
                (is_under_way(*p) || now - d.since < kPatience);
     };
@@ -91,7 +94,7 @@ void Job::let_debuggers_go_on() {
     std::ranges::partition_copy(debuggers_, std::back_inserter(waiting), std::back_inserter(ready), waits);
     debuggers_ = std::move(waiting);
     for (auto& d : ready)
-        if (auto t = thread(d.tid); t && t->state == Thread::State::home) let_go(*t);
+        if (auto t = table_.thread(d.tid); t && t->state == Thread::State::home) let_go(*t);
 }
 
 }  // namespace omx

@@ -11,7 +11,7 @@
 #include <optional>
 
 #include "loader/procfs/proc_files.h"
-#include "supervisor/ptrace.h"
+#include "loader/tracing/tracee.h"
 
 namespace omx {
 

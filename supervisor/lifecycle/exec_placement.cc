@@ -2,18 +2,33 @@
 //
 // It can be handed over at that moment alone without anybody's noticing: it has no memory of its own, no handler, no other
 // thread. One supervisor lets go of it in a call that only waits, the next takes hold of it there and puts its registers back.
+#include "supervisor/lifecycle/exec_placement.h"
+
 #include <sys/auxv.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
 
-#include "loader/procfs/maps.h"
-#include "loader/procfs/proc_files.h"
+#include "loader/dump/capture.h"
 #include "loader/os/task_status.h"
-#include "supervisor/job.h"
+#include "loader/procfs/proc_files.h"
+#include "supervisor/base/reasons.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/lifecycle/residents.h"
+#include "supervisor/lifecycle/termination.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/node_session.h"
 
 namespace omx {
 
-void Job::meet_colleagues() {
+namespace {
+constexpr std::chrono::milliseconds kStartLook{200};
+}
+
+void ExecPlacement::meet_colleagues() {
     auto& all = *setup_.colleagues;
     all.begin(loop_, {setup_.node_name, setup_.node_address, setup_.node_cpus}, [this, &all](Colleagues::News news, const NewProgram& program) {
         using News = Colleagues::News;
@@ -24,15 +39,16 @@ void Job::meet_colleagues() {
                 all.has_arrived();
                 break;
             case News::used:
-                if (link_up_) link_.send(FrameType::used, 0, UsedFrame{program.pid, program.used});
+                if (session_.is_up()) link_.send(FrameType::used, 0, UsedFrame{program.pid, program.used});
                 break;
             case News::end:
-                on_asked_to_end();
+                detacher_.on_asked_to_end();
                 break;
             case News::are_you_done:
-                return std::ranges::all_of(threads_, [](auto& t) { return t.second->state == Thread::State::ended; });
+                return std::ranges::all_of(table_.threads(), [](auto& t) { return t.second->state == Thread::State::ended; });
             case News::write_stats:
-                write_stats();
+            case News::write_stats_so_far:
+                report_.write_stats(news == News::write_stats);
                 break;
             default:                                           // the loop looks in each turn whether the job goes on
                 break;
@@ -43,49 +59,67 @@ void Job::meet_colleagues() {
 }
 
 // A job on several nodes may still start something on this one.
-bool Job::goes_on() {
-    if (!setup_.colleagues) return !processes_.empty() || !residents_.empty();
+bool ExecPlacement::goes_on() {
+    if (!setup_.colleagues) return !table_.processes().empty() || !residents_.empty();
     for (auto& program : setup_.colleagues->left_behind()) take_over(program);
     auto works = [](auto& t) {
         auto& [tid, thread] = t;
         bool begins = thread->process->handed || thread->state == Thread::State::preparing;
         return begins || (thread->process->away && thread->state == Thread::State::idle);
     };
-    setup_.colleagues->tell(processes_.size() + !residents_.empty(), static_cast<size_t>(std::ranges::count_if(threads_, works)));
-    return !processes_.empty() || (link_up_ && setup_.colleagues->job_goes_on());
+    setup_.colleagues->tell(table_.processes().size() + !residents_.empty(), static_cast<size_t>(std::ranges::count_if(table_.threads(), works)));
+    return !table_.processes().empty() || (session_.is_up() && setup_.colleagues->job_goes_on());
 }
 
 // With the clocks, which a node asks for then.
-void Job::ask_for_load() {
+void ExecPlacement::ask_for_load() {
     constexpr std::chrono::seconds kEach{1};
-    tell_clocks();
+    session_.tell_clocks();
     load_look_.ring_in(kEach);
 }
 
-size_t Job::node_for_next() { return setup_.spread ? setup_.colleagues->next() : setup_.colleagues->best(); }
+bool ExecPlacement::starts_at_home() {
+    if (!setup_.hello.allows_richer_cpu || features_exposed(setup_.node_cpu, setup_.hello.cpu).empty()) return false;
+    if (!started_look_.is_set()) started_look_.ring_in(kStartLook);
+    return true;
+}
+
+// By then most programs have loaded their libraries, which is when those ask the CPU.
+void ExecPlacement::send_started() {
+    constexpr std::chrono::seconds kStart{1};
+    std::vector<HomePid> waiting;
+    for (auto& [pid, p] : table_.processes())
+        if (p->why == kStartsAtHome && !p->wanted_home && !p->balanced && p->is_in_its_own_code()) waiting.push_back(pid);
+    if (waiting.empty() || !session_.is_up() || detacher_.is_asked_to_end()) return;
+    for (auto pid : waiting)
+        if (auto p = table_.process(pid); p && std::chrono::steady_clock::now() - p->since >= kStart) outgoing_.send_away(*p);
+    started_look_.ring_in(kStartLook);
+}
+
+size_t ExecPlacement::node_for_next() { return setup_.spread ? setup_.colleagues->next() : setup_.colleagues->best(); }
 
 // No guest of it is on our node any more.
-void Job::hand_over(Process& p) {
+void ExecPlacement::hand_over(Process& p) {
     HomeTid tid(p.pid.value);
     p.is_now(false, "it is about to begin");
     auto& all = *setup_.colleagues;
     auto to = node_for_next();                                 // things may have changed
-    NewProgram program{.pid = p.pid, .parent_at = p.parent_at.value_or(all.own()), .used = p.used};
-    if (to == all.own() || !tracee::registers(tid, program.registers)) return begin_away(p, tid, false);
+    NewProgram program{.pid = p.pid, .parent_at = p.parent_at.value_or(all.own()), .cpu_time = p.remote_cpu.past_exec(tid)};
+    if (to == all.own() || !tracee::registers(tid, program.registers)) return lifecycle_.begin_away(p, tid, false);
     auto parked = park(tid, HomePid(all.supervisor_of(to)));
-    if (!parked) return begin_away(p, tid, false);
+    if (!parked) return lifecycle_.begin_away(p, tid, false);
     if (!*parked) return;                                      // killed meanwhile
     bool awaited = std::erase_if(setup_.held, [&](auto& first) { return first.pid == p.pid; });
-    if (awaited && link_up_) link_.send(FrameType::kill, 0, KillFrame{p.pid});   // our node has made a process for it
-    tracee::detach(tid);
+    if (awaited && session_.is_up()) link_.send(FrameType::kill, 0, KillFrame{p.pid});   // our node has made a process for it
+    if (!tracee::detach(tid)) return;                          // killed meanwhile, and still ours until it has exited
     bool taken = all.hand(to, program);
-    forget(tid);
+    termination_.forget(tid);
     if (!taken) take_over(program);
 }
 
 // So that it runs nothing of its program while nobody holds it. Yama lets only those trace it whom it names. Should that one
 // end in this very moment, it is taken back (goes_on); and should we, too, it dies when the wait is over, as it would have with us.
-Result<bool> Job::park(HomeTid tid, HomePid for_whom) {
+Result<bool> ExecPlacement::park(HomeTid tid, HomePid for_whom) {
     constexpr uint64_t kPatienceMs = 300'000;
     auto process = ProcDir::open(HomePid(tid.value));
     if (!process) return std::unexpected(process.error());
@@ -101,42 +135,44 @@ Result<bool> Job::park(HomeTid tid, HomePid for_whom) {
     auto call = fresh;
     call.rip = vdso + *offset, call.orig_rax = ~uint64_t{0};
     call.rax = SYS_prctl, call.rdi = PR_SET_PTRACER, call.rsi = static_cast<uint64_t>(for_whom.value);
-    if (!make_call(tid, call)) return false;
+    if (!injector_.make_call(tid, call)) return false;
     call.rax = SYS_poll, call.rdi = call.rsi = 0, call.rdx = kPatienceMs;
     return tracee::set_registers(tid, call) && tracee::set_signal_mask(tid, mask);
 }
 
-void Job::take_over(const NewProgram& program) {
+void ExecPlacement::take_over(const NewProgram& program) {
     if (auto seized = tracee::seize(program.pid); !seized) {
-        if (!TaskStatus(program.pid).has_ended() && kill(program.pid.value, SIGKILL) == 0) say(seized.error().what);
+        if (!TaskStatus(program.pid).has_ended() && kill(program.pid.value, SIGKILL) == 0) report_.say(seized.error().what);
         return;
     }
-    auto& p = *processes_.emplace(program.pid, std::make_unique<Process>()).first->second;
+    auto& p = table_.add_process(program.pid);
     p.pid = program.pid;
     p.program = program_of(p.pid);
     p.is_now(false, "it is about to begin");
     p.handed = program;
+    p.remote_cpu = RemoteCpuTime(p.pid, program.cpu_time);
     if (program.parent_at != setup_.colleagues->own()) p.parent_at = program.parent_at;
-    auto& t = add_thread(p, HomeTid(p.pid.value), 0);
+    auto& t = table_.add_thread(p, HomeTid(p.pid.value), 0);
     t.state = Thread::State::home;
     interrupt(t);
 }
 
 // At its first stop here.
-void Job::begin_arrived(Process& p, int status) {
-    auto& t = *thread(HomeTid(p.pid.value));
+void ExecPlacement::begin_arrived(Process& p, int status) {
+    auto& t = *table_.thread(HomeTid(p.pid.value));
     auto program = *std::exchange(p.handed, std::nullopt);
     auto& fresh = program.registers;
     user_regs_struct now{};
     if (!tracee::registers(t.tid, now)) return;                // killed
-    if (now.rsp != fresh.rsp) return let_go(t);                // that one has ended, and another process has its number
+    if (now.rsp != fresh.rsp) return detacher_.let_go(t);                // that one has ended, and another process has its number
     fresh.orig_rax = ~uint64_t{0};
     tracee::set_registers(t.tid, fresh);
     t.state = Thread::State::preparing;
     if (WSTOPSIG(status) != SIGTRAP) interrupt(t);             // by job control: asked, the kernel tells us again
-    if (asked_to_end_) return stay_home(p, {Hold::let_go, std::string(kAsked)});
-    if (link_up_) link_.send(FrameType::used, 0, UsedFrame{p.pid, program.used});
-    begin_away(p, t.tid, false);
+    if (detacher_.is_asked_to_end()) return detacher_.stay_home(p, {Hold::let_go, std::string(kAsked)});
+    // The node may remember another process of this number. A total, if there is one, goes with the image.
+    if (session_.is_up() && !p.remote_cpu.total()) link_.send(FrameType::used, 0, UsedFrame{p.pid, {}});
+    lifecycle_.begin_away(p, t.tid, false);
 }
 
 }  // namespace omx

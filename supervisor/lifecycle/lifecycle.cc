@@ -1,4 +1,6 @@
 // How deputies come to be: a process that has just exec'ed is captured and emptied; a deputy's clone makes another.
+#include "supervisor/lifecycle/lifecycle.h"
+
 #include <fcntl.h>
 #include <linux/sched.h>
 #include <sys/auxv.h>
@@ -8,14 +10,38 @@
 #include <sys/wait.h>
 
 #include <algorithm>
+#include <atomic>
+#include <csignal>
 
-#include "loader/procfs/maps.h"
-#include "loader/vdso/node_vdso.h"
-#include "loader/procfs/proc_files.h"
+#include "loader/dump/capture.h"
 #include "loader/os/task_status.h"
+#include "loader/procfs/proc_files.h"
+#include "loader/vdso/node_vdso.h"
 #include "protocol/syscalls/judges.h"
-#include "supervisor/job.h"
+#include "supervisor/base/reasons.h"
 #include "supervisor/base/spare_descriptors.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/calls/descriptors.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/fs/home_procfs.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/fs/metadata_server.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/exec_placement.h"
+#include "supervisor/lifecycle/termination.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/migration/thread_restorer.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/lanes.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
+#include "supervisor/session/scheduling_sync.h"
+#include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -41,24 +67,28 @@ std::vector<AddressRange> kept_of_program(const Image& image) {
 
 }  // namespace
 
+static bool make_room_for_memfd(DeputyThread&, user_regs_struct);
+
 // At PTRACE_EVENT_EXEC. All other threads are gone, and the process has the leader's id, whoever called execve.
-void Job::on_exec(HomeTid tid) {
+void Lifecycle::on_exec(HomeTid tid) {
     HomePid pid(tid.value);
-    auto p = process(pid);
+    auto p = table_.process(pid);
     OMX_CHECK(p, "an exec was reported");
     unsigned long former = 0;
     tracee::event_message(tid, former);
     CallOrigin asked;
-    if (auto caller = thread(HomeTid(static_cast<pid_t>(former)))) {
+    if (auto caller = table_.thread(HomeTid(static_cast<pid_t>(former)))) {
         if (caller->active && !p->homecoming && !p->coming_ahead) asked = caller->active->from;
         unblock_after_call(*caller, tid);
     }
     descriptors_.forget(pid);
     lanes_.drop_of(pid);  // what comes over them now is of threads that are no more
-    if (std::exchange(p->borrowed, nullptr)) end_what_is_left(*p);
+    if (std::exchange(p->borrowed, nullptr)) old_copies_.end_what_is_left(*p);
     bool was_away = p->away;
+    if (!was_away) p->remote_cpu.commit();
+    auto cpu_time = p->remote_cpu.past_exec(HomeTid(static_cast<pid_t>(former)));
     for (auto& [other, t] : p->threads) {
-        threads_.erase(other);
+        table_.unlist_thread(other);
         end_unborn_of(other);
         std::erase_if(announced_, [other](auto& child) { return child.second == other; });   // whose number is another's now
     }
@@ -67,94 +97,101 @@ void Job::on_exec(HomeTid tid) {
     p->slots.reset();
     p->homecoming.reset();
     p->coming_ahead.reset();
-    breaks_away(*p);
+    outgoing_.breaks_away(*p);
     kept_.forget(pid);
     keeper_.take(pid), p->former_nodes.clear();
     shared_.segments().take(pid);
-    proc_texts_.forget(pid);
-    if (auto other = thread(HomeTid(static_cast<pid_t>(former)))) forget(other->tid);  // at home each has its record
+    procfs_.forget_texts(pid);
+    if (auto other = table_.thread(HomeTid(static_cast<pid_t>(former)))) termination_.forget(other->tid);  // at home each has its record
     p->actions.reset();
     p->vdsos.reset();
     p->names_from.reset();
     p->listed.clear();
+    p->cpu_needs = {};
+    p->remote_cpu = RemoteCpuTime(pid, cpu_time);
     p->exec_in_progress = p->shares_descriptors = p->closed_to_us = false;
-    auto& t = add_thread(*p, tid, 0);
+    auto& t = table_.add_thread(*p, tid, 0);
     t.state = Thread::State::preparing;
     p->fresh.reset();
     stats_.execs++;
     if (former == 0) return;  // killed meanwhile: its end is reported next
 
     auto judged = judge_program(*p, was_away);
-    if (!judged.reason.empty() || judged.hold == Hold::hand_over) return reach_call_stop(tid) ? stay_home(*p, std::move(judged)) : void();
+    if (!judged.reason.empty() || judged.hold == Hold::hand_over) return injector_.reach_call_stop(tid) ? detacher_.stay_home(*p, std::move(judged)) : void();
     // Its guest there can make room for its image while we take that.
-    if (was_away && link_up_ && !asked.ours() && !asked.lane)
-        answer_without_deputy({.tid = HomeTid(static_cast<pid_t>(former)), .nr = SYS_execve, .args = {}}, asked, {});
+    if (was_away && session_.is_up() && !asked.ours() && !asked.lane)
+        syscalls_.answer_without_deputy({.tid = HomeTid(static_cast<pid_t>(former)), .nr = SYS_execve, .args = {}}, asked, {});
     p->raises_privileges = judged.raises_privileges;
     begin_away(*p, HomeTid(static_cast<pid_t>(former)), was_away, false);
 }
 
 // A reason: it stays at home, or goes on with another node's supervisor.
-Judgement Job::judge_program(Process& p, bool was_away) {
+Judgement Lifecycle::judge_program(Process& p, bool was_away) {
     // The thread that had taken a deadly signal is no more, and its guest is being killed: the new program gets that signal.
     if (auto signal = std::exchange(p.dies_of, std::nullopt)) {
         p.held.clear();
         kill(p.pid.value, *signal);
         return {Hold::keep, "it is about to end"};
     }
-    bool lets_go = asked_to_end_ || p.to_be_let_go;
+    bool lets_go = detacher_.is_asked_to_end() || p.to_be_let_go;
     if (lets_go || (p.wanted_home && !p.balanced)) return {lets_go ? Hold::let_go : Hold::keep, std::string(kAsked)};
     auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
     if (p.balanced && judged.reason.empty()) judged.reason = "its program began here";
     bool stays = std::exchange(p.keeps_its_node, false) || !setup_.colleagues;
-    if (judged.reason.empty() && !stays && node_for_next() != setup_.colleagues->own()) judged.hold = Hold::hand_over;
+    if (judged.reason.empty() && !stays && placement_.node_for_next() != setup_.colleagues->own()) judged.hold = Hold::hand_over;
     return judged;
 }
 
 // Its program hasn't run yet. `is_exec`: its guest is on the node already, in the execve that thread `former` has called.
 // `stands`: at the end of its execve. It needn't until we have calls for it, and the node waits for its image.
-void Job::begin_away(Process& p, HomeTid former, bool is_exec, bool stands) {
-    auto& t = *thread(HomeTid(p.pid.value));
-    auto image = link_up_ || is_exec ? capture(p, t.tid) : fail("the link is gone");
+void Lifecycle::begin_away(Process& p, HomeTid former, bool is_exec, bool stands) {
+    auto& t = *table_.thread(HomeTid(p.pid.value));
+    auto image = session_.is_up() || is_exec ? capture(p, t.tid) : fail("the link is gone");
     Judgement stays;
     if (!image) stays = {Hold::keep, image.error().what};
-    else if (preloads_leak_checker(p.pid, {image->mm.env_start, image->mm.env_end})) stays = {Hold::let_go, std::string(kLooksForLeaks)};
-    if (!stays.reason.empty()) return stands || reach_call_stop(t.tid) ? stay_home(p, std::move(stays)) : void();
-    bool leaves = link_up_;
+    else stays = judge_preloaded(p.pid, {image->mm.env_start, image->mm.env_end});
+    if (stays.reason.empty() && placement_.starts_at_home()) stays = {Hold::keep, std::string(kStartsAtHome)};
+    if (!stays.reason.empty()) return stands || injector_.reach_call_stop(t.tid) ? detacher_.stay_home(p, std::move(stays)) : void();
+    bool leaves = session_.is_up();
     if (privileged_ && p.raises_privileges) p.identity_changed = !has_our_rights(p.pid);
-    if (is_exec && known_names_.in_use() && may_tell_ahead(p)) p.names_from.emplace();
+    if (is_exec && metadata_.caches_names() && metadata_.may_tell_ahead(p)) p.names_from.emplace();
+    // A node that still has its former guest would add that guest's time once more, and knows the total anyway.
+    if (auto& used = p.remote_cpu.total(); used && leaves && !is_exec && !old_copies_.has_old_copy(p.pid))
+        link_.send(FrameType::used, 0, UsedFrame{p.pid, *used});
     if (leaves) send_image(*image, {.pid = p.pid, .tid = former, .is_exec = is_exec, .uses_names = p.names_from.has_value(), .image = {}});
     p.is_now(true, "");
+    p.cpu_needs.start_on(setup_.node_cpu, setup_.hello.cpu);
     p.image_on_its_way = leaves;
     // The node has begun; meanwhile:
-    if (!stands && !reach_call_stop(t.tid)) return;               // killed meanwhile
+    if (!stands && !injector_.reach_call_stop(t.tid)) return;               // killed meanwhile
     if (!is_exec) p.identity_changed = !has_our_rights(p.pid);
     auto placed = place_blob(t, auxv_value(View(image->auxv), AT_SYSINFO_EHDR), image->threads.at(0).regs);
-    if (!placed) return stay_home(p, {Hold::keep, placed.error().what});
+    if (!placed) return detacher_.stay_home(p, {Hold::keep, placed.error().what});
     if (!*placed) return;  // killed meanwhile
     p.program = program_of(p.pid);
     t.scheduling = image->threads.at(0).scheduling;
-    if (!scheduling_look_.is_set()) look_at_scheduling();
+    scheduling_.start_polling();
     tracee::die_with_supervisor(t.tid, true);
     p.emptying = emptying(kept_of_program(*image), *image);
     p.trap_action.reset();
     if (auto& action = image->actions[SIGTRAP - 1]; action.handler) p.trap_action = action;
     if (!leaves) {
         p.ending = false;
-        end_with_line(p, line_of_each_);  // the link ended while it was in execve
+        termination_.end_with_line(p, session_.last_words());  // the link ended while it was in execve
     }
     tracee::resume(t.tid);
 }
 
 // It may have come home only just: then the node must first have seen to what is left of it there.
-void Job::send_image(const Image& image, ImageFrame frame) {
+void Lifecycle::send_image(const Image& image, ImageFrame frame) {
     Bytes body = encode_frame(image);
     frame.image = View(body);
-    if (came_home_.contains(frame.pid)) late_images_[frame.pid] = encode_frame(frame);
+    if (old_copies_.has_old_copy(frame.pid)) old_copies_.keep_late_image(frame);
     else link_.send(FrameType::image, 0, frame);
 }
 
-Result<Image> Job::capture(Process& p, HomeTid) {
-    auto image = capture_exec(p.pid, [&](UniqueFd file, auto&) { return register_file(p, std::move(file)); });
+Result<Image> Lifecycle::capture(Process& p, HomeTid) {
+    auto image = capture_exec(p.pid, [&](UniqueFd file, auto&) { return file_server_.register_file(p, std::move(file)); });
     if (!image) return image;
     OMX_TRY(leave_room_for_deputy(image->regions));
     OMX_TRY(leaves_room(*image));
@@ -164,7 +201,7 @@ Result<Image> Job::capture(Process& p, HomeTid) {
 
 // Maps the blob by one injected mmap and points the process at it. Signals are blocked until it waits in its slot. False:
 // see make_call.
-Result<bool> Job::place_blob(Thread& t, uint64_t vdso, user_regs_struct regs) {
+Result<bool> Lifecycle::place_blob(Thread& t, uint64_t vdso, user_regs_struct regs) {
     auto offset = tracee::syscall_offset_in_vdso();
     if (!offset || !vdso) return fail("no vDSO here to make the first call with");
     uint64_t mask = 0;
@@ -178,7 +215,7 @@ Result<bool> Job::place_blob(Thread& t, uint64_t vdso, user_regs_struct regs) {
     injected.orig_rax = ~uint64_t{0};
     injected.rdi = OMX_BLOB_BASE, injected.rsi = OMX_BLOB_BYTES, injected.rdx = PROT_READ | PROT_EXEC;
     injected.r10 = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, injected.r8 = ~uint64_t{0}, injected.r9 = 0;
-    if (!make_call(t.tid, injected)) return false;
+    if (!injector_.make_call(t.tid, injected)) return false;
     if (!tracee::registers(t.tid, injected)) return fail("the process was killed meanwhile");
     auto go_back = [&](std::string why) {
         tracee::set_registers(t.tid, regs);
@@ -201,12 +238,12 @@ Result<bool> Job::place_blob(Thread& t, uint64_t vdso, user_regs_struct regs) {
 // ---- clone ----
 
 // What a clone of a process takes and gives at home. Its descriptor is the deputy's, the number is told with the reply.
-struct Job::ProcessClone {
+struct ProcessClone {
     clone_args args{};                           // for flags that clone(2) doesn't have
     int32_t pidfd = -1;
 };
 
-SlotOp Job::process_clone_op(Thread& t, uint64_t flags) {
+static SlotOp process_clone_op(DeputyThread& t, uint64_t flags) {
     // The home half is always forked without shared memory (F9): what the guests share, they share on the node.
     constexpr uint64_t at_home = CSIGNAL | CLONE_PARENT | CLONE_FS | CLONE_FILES | CLONE_SYSVSEM | CLONE_IO
                                  | CLONE_SIGHAND | CLONE_PIDFD | CLONE_CLEAR_SIGHAND | kNamespacesOfHome;
@@ -219,12 +256,12 @@ SlotOp Job::process_clone_op(Thread& t, uint64_t flags) {
 }
 
 // What a clone of a thread takes and gives.
-struct Job::ThreadClone {
+struct ThreadClone {
     uint64_t all = ~uint64_t{0}, mask = 0;
 };
 
 // None: there is no room for another one.
-std::vector<SlotOp> Job::clone_ops(Thread& t, const CallHead& head, ActiveCall& active) {
+static std::vector<SlotOp> clone_ops(DeputyThread& t, const CallHead& head, ActiveCall& active) {
     uint64_t flags = head.args[0];
     if (!(flags & CLONE_THREAD) && !can_spare_descriptor(WantedFor::process)) return {};
     if (!(flags & CLONE_THREAD)) return {process_clone_op(t, flags)};
@@ -251,32 +288,32 @@ std::vector<SlotOp> Job::clone_ops(Thread& t, const CallHead& head, ActiveCall& 
     return ops;
 }
 
-void Job::start_clone(Thread& t, const CallHead& head, const CallOrigin& from) {
+void Lifecycle::start_clone(Thread& t, const CallHead& head, const CallOrigin& from) {
     ActiveCall active{.from = from, .since = std::chrono::steady_clock::now()};
     active.call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
     auto ops = clone_ops(t, head, active);
-    if (ops.empty()) return answer_without_deputy(head, from, {.result = -EAGAIN});
+    if (ops.empty()) return syscalls_.answer_without_deputy(head, from, {.result = -EAGAIN});
     if (setup_.trace_file) active.text = fmt::format("clone({:#x})", head.args[0]);
     bool stops = !active.made_untraced;
     // A new process takes over what is left of `emptying`: none of that may be under way while the kernel copies its parent.
-    auto lead = active.child_slot ? nullptr : thread(HomeTid(t.process->pid.value));
+    auto lead = active.child_slot ? nullptr : table_.thread(HomeTid(t.process->pid.value));
     bool is_at_it = lead && lead->state == Thread::State::calling && lead->active && lead->active->from.ours();
     uint32_t unwatched = OMX_POSTED_ASYNC;
     bool is_done = is_at_it && std::atomic_ref(t.process->slots->slot(lead->slot).state).compare_exchange_strong(unwatched, OMX_POSTED_WATCHED) &&
-                   wait_inline(*lead, 50'000);
+                   injector_.wait_inline(*lead, 50'000);
     t.active = std::move(active);
-    post(t, ops, stops);
-    if (!stops && wait_inline(t, 300)) collect(t);
-    if (is_done) collect(*lead);
+    injector_.post(t, ops, stops);
+    if (!stops && injector_.wait_inline(t, 300)) syscalls_.collect(t);
+    if (is_done) syscalls_.collect(*lead);
 }
 
 // A deputy has made it untraced, with all signals blocked. False: it is made once more, as it couldn't be traced.
-bool Job::take_on_thread(Thread& parent, HomeTid tid) {
+bool Lifecycle::take_on_thread(Thread& parent, HomeTid tid) {
     auto& p = *parent.process;
     auto index = *parent.active->child_slot;
     if (tracee::seize_deputy(tid)) {
         unseen_.erase(tid.value);                // another process has the number now
-        auto& t = add_thread(p, tid, index);
+        auto& t = table_.add_thread(p, tid, index);
         t.state = Thread::State::idle;
         t.scheduling = parent.scheduling;
         ThreadClone data;
@@ -298,7 +335,7 @@ bool Job::take_on_thread(Thread& parent, HomeTid tid) {
 
 // The first stop of a task. Its parent's news of it may still be on its way, or never come: a thread that is killed then
 // doesn't stop for it any more.
-void Job::on_first_stop(HomeTid tid) {
+void Lifecycle::on_first_stop(HomeTid tid) {
     user_regs_struct regs;
     if (!tracee::registers(tid, regs)) return;    // it has been killed, and we are told of its end
     bool made_by_a_deputy = regs.rip - OMX_BLOB_BASE < OMX_BLOB_BYTES;
@@ -309,16 +346,15 @@ void Job::on_first_stop(HomeTid tid) {
 }
 
 // A process at home has its own life.
-void Job::adopt_at_home(HomeTid child) {
+void Lifecycle::adopt_at_home(HomeTid child) {
     unseen_.erase(child.value);                  // another process has the number now
     HomePid owner(static_cast<pid_t>(TaskStatus(child).number("Tgid").value_or(0)));
-    if (auto whole = process(owner); whole && owner.value != child.value) {
-        auto& t = add_thread(*whole, child, 0);
+    if (auto whole = table_.process(owner); whole && owner.value != child.value) {
+        auto& t = table_.add_thread(*whole, child, 0);
         t.state = Thread::State::home;
-        if (whole->departure && whole->departure->step == Departure::Step::stopping) return rest_to_leave(t);
-        if (may_be_let_go(*whole)) return let_go(t);
-        tracee::resume(child);
-        return;
+        if (whole->departure && whole->departure->state.phase() == MigrationPhase::freezing) return outgoing_.rest_to_leave(t);
+        if (may_be_let_go(*whole)) return detacher_.let_go(t);
+        return go_on_at_home(*whole, child);
     }
     if (owner.value != child.value) {            // its process has been let go, just after it had made this thread
         tracee::detach(child);
@@ -327,51 +363,52 @@ void Job::adopt_at_home(HomeTid child) {
     auto p = std::make_unique<Process>();
     p->pid = HomePid(child.value);
     p->program = program_of(p->pid);
-    stay_like_parent(*p);
+    incoming_.stay_like_parent(*p);
     auto& added = *p;
-    processes_[added.pid] = std::move(p);
-    add_thread(added, child, 0).state = Thread::State::home;
+    table_.put_process(std::move(p));
+    table_.add_thread(added, child, 0).state = Thread::State::home;
     tracee::resume(child);
 }
 
 // A deputy's child without a parent, which has been killed in the middle of its clone, or executes another program.
 // Natively it might not have come to be.
-void Job::end_nobodys_child(HomeTid child) {
+static void end_nobodys_child(HomeTid child) {
     syscall(SYS_tkill, child.value, SIGKILL);
     tracee::resume(child);
 }
 
-void Job::end_nobodys_children() {
+void Lifecycle::end_nobodys_children() {
     if ((stopped_early_.empty() && ended_early_.empty()) || somebody_clones()) return;
     ended_early_.clear();
     for (auto child : std::exchange(stopped_early_, {})) end_nobodys_child(child);
 }
 
-bool Job::somebody_clones() const {
+bool Lifecycle::somebody_clones() const {
     return std::ranges::any_of(
-        threads_, [](auto& t) { return t.second->active && t.second->active->call.nr == SYS_clone; });
+        table_.threads(), [](auto& t) { return t.second->active && t.second->active->call.nr == SYS_clone; });
 }
 
 // A task that a deputy's clone made has come to its first stop, and we know whose child it is.
-void Job::on_new_tracee(HomeTid child) {
+void Lifecycle::on_new_tracee(HomeTid child) {
     unseen_.erase(child.value);                  // another process has the number now
-    auto parent = thread(announced_.at(child));
+    auto parent = table_.thread(announced_.at(child));
     announced_.erase(child);
     stopped_early_.erase(child);
     if (!parent || !parent->active || parent->active->call.nr != SYS_clone) return end_nobodys_child(child);
     unblock_after_call(*parent, child);
     if (parent->active->child_slot) {
-        auto& t = add_thread(*parent->process, child, *parent->active->child_slot);
+        auto& t = table_.add_thread(*parent->process, child, *parent->active->child_slot);
         t.state = Thread::State::idle;
         t.trap_blocked = parent->trap_blocked;
         t.scheduling = parent->scheduling;
         tracee::resume(child);
-        run_waiting(t);
+        syscalls_.run_waiting(t);
     } else {
         auto p = std::make_unique<Process>();
         p->pid = HomePid(child.value);
         p->program = parent->process->program;
         p->balanced = parent->process->balanced;
+        p->cpu_needs = parent->process->cpu_needs;
         uint64_t flags = parent->active->call.guest[0];
         if (flags & CLONE_FS) parent->process->identity_changed = true;     // each may give the other another root
         p->identity_changed = parent->process->identity_changed || (flags & kNamespacesOfHome);
@@ -380,16 +417,16 @@ void Job::on_new_tracee(HomeTid child) {
             parent->process->shares_descriptors = true;
             descriptors_.forget(parent->process->pid);
         }
-        p->away = true;
+        p->is_now(true, "");
         p->unborn_of = parent->tid;
         auto& added = *p;
-        processes_[added.pid] = std::move(p);
+        table_.put_process(std::move(p));
         kept_.inherit(parent->process->pid, added.pid);
         shared_.segments().inherit(parent->process->pid, added.pid);
         added.emptying = parent->process->emptying;
         added.trap_action = parent->process->trap_action;
         added.used_up = parent->process->used_up;
-        auto& t = add_thread(added, child, 0);
+        auto& t = table_.add_thread(added, child, 0);
         t.state = Thread::State::preparing;
         t.made_by = parent->tid;
         t.trap_blocked = parent->trap_blocked;
@@ -401,16 +438,16 @@ void Job::on_new_tracee(HomeTid child) {
 
 // While one thread executes a program the kernel lets nobody trace another (cred_guard_mutex): we would wait for the exec, and it
 // for the ends of the others, which stop for us. A thread that was made meanwhile ends with them, or is traced now.
-void Job::exec_failed(Process& p) {
+void Lifecycle::exec_failed(Process& p) {
     p.exec_in_progress = false;
     std::vector<HomeTid> tids;
     for (auto& [tid, t] : p.threads) tids.push_back(tid);
     for (auto tid : tids)
-        if (auto t = thread(tid)) finish_clone_if_ready(*t);
+        if (auto t = table_.thread(tid)) finish_clone_if_ready(*t);
 }
 
 // The reply needs both: the clone call has returned in the parent, and the child stands ready for calls.
-void Job::finish_clone_if_ready(Thread& parent) {
+void Lifecycle::finish_clone_if_ready(Thread& parent) {
     if (parent.state != Thread::State::idle || !parent.active || parent.active->call.nr != SYS_clone) return;
     auto& slot = parent.process->slots->slot(parent.slot);
     int64_t result = slot.ops[parent.active->guest_op].result;
@@ -418,10 +455,10 @@ void Job::finish_clone_if_ready(Thread& parent) {
         HomeTid number(static_cast<pid_t>(result));
         if (parent.active->made_untraced && parent.process->exec_in_progress) return;      // see exec_failed
         if (parent.active->made_untraced && !take_on_thread(parent, number)) return;
-        auto child = thread(number);
+        auto child = table_.thread(number);
         if (announced_.contains(number) || (child && child->state == Thread::State::preparing)) return;
         if (child) child->process->unborn_of = HomeTid();
-        else if (!parent.active->child_slot) end_guest_of(HomePid(number.value));      // it has been killed already
+        else if (!parent.active->child_slot) old_copies_.end_guest_of(HomePid(number.value));      // it has been killed already
     } else if (parent.active->child_slot) {
         parent.process->slots->give_back(*parent.active->child_slot);
     }
@@ -439,36 +476,36 @@ void Job::finish_clone_if_ready(Thread& parent) {
     }
     std::optional<Link::Together> together;
     if (parent.waiting && parent.active->child_slot) together.emplace(link_);       // both have been asked for ahead
-    reply(parent, {result, 0}, View(attachment));
-    if (auto made = thread(HomeTid(static_cast<pid_t>(result))); made && made->new_mask) run_waiting(*made);
+    syscalls_.reply(parent, {result, 0}, View(attachment));
+    if (auto made = table_.thread(HomeTid(static_cast<pid_t>(result))); made && made->new_mask) syscalls_.run_waiting(*made);
     end_nobodys_children();                       // which may have been its
     if (in_vain) end_unwanted(HomeTid(static_cast<pid_t>(result)));
-    if (parent.waiting && !parent.process->undo) run_waiting(parent);
-    auto child = process(HomePid(static_cast<pid_t>(result)));
+    if (parent.waiting && !parent.process->undo) syscalls_.run_waiting(parent);
+    auto child = table_.process(HomePid(static_cast<pid_t>(result)));
     if (!parent.process->wanted_home || !child) return;
     child->to_be_let_go = parent.process->to_be_let_go;
-    ask_home(*child, kAsked);
+    incoming_.ask_home(*child, kAsked);
 }
 
 // ---- the blob's own stops ----
 
-bool Job::on_blob_trap(Thread& t) {
+bool Lifecycle::on_blob_trap(Thread& t) {
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return true;
     if (regs.rip == blob_address(omx_blob_reported)) {
         unblock_after_call(t, t.tid);
         t.blocked_for_call = 0;
         note_trap(t);
-        if (!mend_trap(t, regs) || !put_faults_back(t, regs)) return true;
-        if (std::exchange(t.going_home, false) && !met_signals(t)) return leave_blob(t), true;
+        if (!signals_.mend_trap(t, regs) || !signals_.put_faults_back(t, regs)) return true;
+        if (std::exchange(t.going_home, false) && !met_signals(t)) return restorer_.leave_blob(t), true;
         tracee::resume(t.tid);
-        collect(t);
+        syscalls_.collect(t);
     } else if (regs.rip == blob_address(omx_blob_made_memfd)) {
         take_memfd(t, regs);
     } else if (regs.rip == blob_address(omx_blob_mapped)) {
         auto failed = [](uint64_t r) { return r > static_cast<uint64_t>(-4096); };
         if (failed(regs.r12) || failed(regs.r13)) {
-            say(fmt::format("{}: a deputy can't map its slots (is ulimit -v very low?)", t.process->program));
+            report_.say(fmt::format("{}: a deputy can't map its slots (is ulimit -v very low?)", t.process->program));
             syscall(SYS_tgkill, t.process->pid.value, t.tid.value, SIGKILL);
             return true;
         }
@@ -479,7 +516,7 @@ bool Job::on_blob_trap(Thread& t) {
             tracee::set_signal_mask(t.tid, *mask);
             t.trap_blocked = *mask >> (SIGTRAP - 1) & 1;
         }
-        if (!mend_trap(t, regs, mask.has_value()) || !put_faults_back(t, regs)) return true;
+        if (!signals_.mend_trap(t, regs, mask.has_value()) || !signals_.put_faults_back(t, regs)) return true;
         tracee::resume(t.tid);
         thread_ready(t);
     } else if (regs.rip == blob_address(omx_blob_run)) {
@@ -490,11 +527,11 @@ bool Job::on_blob_trap(Thread& t) {
     return true;
 }
 
-void Job::take_memfd(Thread& t, const user_regs_struct& regs) {
+void Lifecycle::take_memfd(Thread& t, const user_regs_struct& regs) {
     auto& p = *t.process;
     auto give_up = [&](const std::string& why) {
-        if (p.departure) return take_back_lead(t, why);
-        say(fmt::format("{}: {}", p.program, why));
+        if (p.departure) return outgoing_.take_back_lead(t, why);
+        report_.say(fmt::format("{}: {}", p.program, why));
         syscall(SYS_tgkill, p.pid.value, t.tid.value, SIGKILL);
     };
     auto fd = static_cast<int64_t>(regs.rbx);
@@ -514,7 +551,7 @@ void Job::take_memfd(Thread& t, const user_regs_struct& regs) {
 }
 
 // The guest's descriptor table is full: the memfd needs one number more, for a moment.
-bool Job::make_room_for_memfd(Thread& t, user_regs_struct regs) {
+static bool make_room_for_memfd(DeputyThread& t, user_regs_struct regs) {
     auto& p = *t.process;
     rlimit limit{};
     if (p.descriptor_limit || prlimit(p.pid.value, RLIMIT_NOFILE, nullptr, &limit) < 0) return false;
@@ -525,15 +562,67 @@ bool Job::make_room_for_memfd(Thread& t, user_regs_struct regs) {
     return tracee::set_registers(t.tid, regs);
 }
 
-void Job::thread_ready(Thread& t) {
+void Lifecycle::thread_ready(Thread& t) {
     auto& p = *t.process;
     t.state = Thread::State::idle;
-    if (p.departure) return run_errands(p);
-    if (p.last_status) return end_like_guest(p, *std::exchange(p.last_status, std::nullopt));
-    if (p.last_words) return end_with_line(p, *std::exchange(p.last_words, std::nullopt));
+    if (p.departure) return outgoing_.run_errands(p);
+    if (p.last_status) return termination_.end_like_guest(p, *std::exchange(p.last_status, std::nullopt));
+    if (p.last_words) return termination_.end_with_line(p, *std::exchange(p.last_words, std::nullopt));
     if (!t.forced.empty() || std::exchange(t.stops_when_ready, false)) interrupt(t);
-    if (t.state == Thread::State::idle) run_waiting(t);
-    if (auto maker = thread(t.made_by)) finish_clone_if_ready(*maker);
+    if (t.state == Thread::State::idle) syscalls_.run_waiting(t);
+    if (auto maker = table_.thread(t.made_by)) finish_clone_if_ready(*maker);
+}
+
+void Lifecycle::on_clone_event(HomeTid parent) {
+    unsigned long child = 0;
+    tracee::event_message(parent, child);
+    HomeTid made(static_cast<pid_t>(child));
+    auto t = table_.thread(parent);
+    // What is made at home runs without this news, and may have ended long before it: its number would stay announced for ever.
+    bool is_awaited = !t || t->state != Thread::State::home;
+    if (!table_.thread(made) && !ended_early_.erase(made) && is_awaited) announced_[made] = parent;
+    if (t && t->active) t->active->has_made = true;
+    if (t) go_on_at_home(*t->process, parent);
+    else tracee::resume(parent);
+    if (stopped_early_.contains(made)) on_new_tracee(made);
+}
+
+void Lifecycle::on_thread_ended(HomeTid tid, int) {
+    auto t = table_.thread(tid);
+    auto announced = announced_.extract(tid);
+    auto maker = t ? t->made_by : announced ? announced.mapped() : HomeTid();
+    stopped_early_.erase(tid);
+    if (!t && !announced && somebody_clones()) ended_early_.insert(tid);
+    auto parent = undoer_of(tid);
+    auto pid = t ? t->process->pid : HomePid();
+    termination_.forget(tid);
+    // A main thread's end is told last (delay_group_leader() in the kernel's exit.c). Who has taken over its number to execute
+    // another program, and was killed before that began, is never heard of under his own.
+    std::vector<HomeTid> taken_over;
+    if (auto whole = table_.process(HomePid(tid.value)))
+        for (auto& [other, its] : whole->threads) taken_over.push_back(other);
+    for (auto other : taken_over) termination_.forget(other);
+    if (auto p = table_.process(pid)) outgoing_.leave_if_all_rest(*p);
+    if (auto waits = table_.thread(maker)) finish_clone_if_ready(*waits);
+    end_unborn_of(tid);
+    end_nobodys_children();
+    if (parent) reap_unseen(*parent);
+}
+
+DeputyProcess& Lifecycle::take_on(const HeldProcess& held) {
+    auto& p = table_.add_process(held.pid);
+    p.pid = held.pid;
+    p.untraced_before = held.runs;
+    if (held.runs) p.program = program_of(p.pid), p.is_now(false, "it was running here");
+    for (auto tid : held.threads) table_.add_thread(p, tid, 0).state = held.runs ? Thread::State::home : Thread::State::unborn;
+    for (auto& sleep : held.asleep)
+        if (p.threads.contains(sleep.tid)) table_.thread(sleep.tid)->sleeps_here = if_still_in(sleep);
+    p.remote_cpu = held.remote_cpu;
+    if (p.remote_cpu.must_be_added_at_home()) {  // its calls can be watched only from a stop on
+        for (auto& [tid, t] : p.threads) t->asleep = asleep(tid);
+        for (auto& [tid, t] : p.threads) interrupt(*t);
+    }
+    return p;
 }
 
 }  // namespace omx

@@ -8,7 +8,7 @@
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "supervisor/control/asking.h"
-#include "supervisor/control/control.h"
+#include "supervisor/control/control_socket.h"
 #include "supervisor/process/new_program.h"
 #include "supervisor/process/seizing.h"
 
@@ -38,9 +38,7 @@ void Residents::add(PlacedFrame said, std::vector<LeftAsleep> asleep) {
     remove(said.pid);
     auto resident = watch(said.pid);
     if (!resident) return;
-    ControlAddress name(getpid(), said.pid);
-    resident->sign.reset(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
-    (void)bind(resident->sign.get(), name.get(), name.size());
+    resident->sign = bind_control_socket(said.pid).value_or(UniqueFd());
     resident->children = children_of(said.pid);
     resident->asleep = std::move(asleep);
     resident->said = std::move(said);

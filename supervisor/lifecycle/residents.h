@@ -31,7 +31,7 @@ public:
 private:
     struct Resident {
         UniqueFd end;                          // its pidfd
-        UniqueFd sign;                         // by which commands find its job: see ControlAddress
+        UniqueFd sign;                         // by which commands find its job: see control_socket.h
         std::vector<LeftAsleep> asleep;
         std::optional<PlacedFrame> said;       // none: it has been removed for good
         std::vector<HomePid> children;         // that it had before

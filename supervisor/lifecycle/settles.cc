@@ -3,39 +3,44 @@
 
 #include "loader/dump/common_files.h"
 #include "loader/os/task_status.h"
-#include "supervisor/job.h"
+#include "loader/tracing/tracee.h"
+#include "supervisor/control/migration_requests.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/lifecycle/residents.h"
+#include "supervisor/process/process_table.h"
 #include "supervisor/process/seizing.h"
 
 namespace omx {
 
 // Not if it couldn't be had back; and --stats and --trace have to see all, to the end.
-void Job::settle_when_home(const Process& p) {
+void Detacher::settle_when_home(const Process& p) {
     if (!setup_.stats_file && !setup_.trace_file && (privileged_ || ptrace_scope() == 0)) to_settle_.insert(p.pid);
 }
 
 // In each turn of the loop.
-void Job::settle_who_is_home() {
+void Detacher::settle_who_is_home() {
     auto done = std::erase_if(to_settle_, [&](HomePid pid) {
-        auto p = process(pid);
+        auto p = table_.process(pid);
         if (!p || p->to_be_let_go || (p->away && !p->wanted_home)) return true;
-        bool is_to_leave = std::ranges::any_of(askers_, [&](auto& a) { return a.pid == pid && a.wish == Wish::away; });
+        bool is_to_leave = requests_.is_requested(pid, Wish::away);
         if (!p->is_in_its_own_code() || p->borrowed || p->fresh || is_to_leave) return false;
-        auto lead = thread(HomeTid(pid.value));
+        auto lead = table_.thread(HomeTid(pid.value));
         if (!lead || lead->state == Thread::State::ended || tracee::is_closed(lead->tid)) return true;
         p->to_be_let_go = p->settles = true;
         detach_at_home(*p);
         return true;
     });
-    if (done) tell_askers();
+    if (done) hooks_.tell_askers();
 }
 
 // With those who would have to leave with it. Whoever doesn't, after all, is let go of again.
-Status Job::take_back_residents(HomePid pid) {
+Status Detacher::take_back_residents(HomePid pid) {
     auto residents = residents_.all();
     if (residents.empty()) return {};
     std::vector<HomePid> at_home;
     for (auto& each : residents) at_home.push_back(each.pid);
-    for (auto& [other, p] : processes_)
+    for (auto& [other, p] : table_.processes())
         if (!p->away) at_home.push_back(other);
     auto mappings = shared_mappings_of(at_home);
     Status its;
@@ -46,7 +51,7 @@ Status Job::take_back_residents(HomePid pid) {
         auto whole = hold_running(held);                           // of another one: it has ended, or keeps them all here
         if (each == pid) its = whole;
         if (held.threads.empty()) continue;
-        auto& p = take_on(held);
+        auto& p = lifecycle_.take_on(held);
         residents_.remove(each);
         p.why = was->why, p.moves = was->moves, p.calls = p.looked_at.calls = was->calls;
         p.to_be_let_go = p.settles = !whole;
@@ -56,7 +61,7 @@ Status Job::take_back_residents(HomePid pid) {
     // What they have started stays the job's without them.
     auto others = residents_.all();
     for (auto& each : residents)
-        if (!process(each.pid) && std::ranges::find(others, each.pid, &PlacedFrame::pid) == others.end()) residents_.add(each, {});
+        if (!table_.process(each.pid) && std::ranges::find(others, each.pid, &PlacedFrame::pid) == others.end()) residents_.add(each, {});
     return its;
 }
 

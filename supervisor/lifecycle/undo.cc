@@ -6,14 +6,20 @@
 // dies, threads of the parent that wait for children are stopped; calls of the parent's guest that come now are kept.
 // Then the parent's own deputy, the caller's thread, reaps the child, and takes a SIGCHLD that is pending because it is
 // blocked. One that is not blocked is seen at its delivery stop, like every signal, and goes no further.
-#include <algorithm>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 
+#include <algorithm>
 
 #include "loader/os/task_status.h"
 #include "protocol/syscalls/marshal_sizes.h"
-#include "supervisor/job.h"
+#include "supervisor/lifecycle/deputy_stops.h"
+#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/lifecycle/termination.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -21,16 +27,16 @@ namespace {
 bool sigchld_pending(HomePid pid) { return TaskStatus(pid).mask("ShdPnd") >> (SIGCHLD - 1) & 1; }
 }  // namespace
 
-void Job::on_undo(const UndoFrame& frame) {
-    auto child = process(frame.pid);
-    auto caller = thread(frame.caller);
+void Lifecycle::on_undo(const UndoFrame& frame) {
+    auto child = table_.process(frame.pid);
+    auto caller = table_.thread(frame.caller);
     if (caller && caller->process == child) return take_back_thread(*caller, frame.call);
     if (!child || !child->away || child->ending || child->guest_gone) return;
     bool can = caller && caller->state == Thread::State::idle && !caller->process->undo && !caller->process->ending &&
                caller->process->held.empty() && caller->process != child && child->held.empty();
     if (!can) {                                // the caller is dying, or somebody has killed the child
         child->guest_gone = true;
-        return child->held.empty() ? end_like_guest(*child, 0) : release_held(*child);
+        return child->held.empty() ? termination_.end_like_guest(*child, 0) : signals_.release_held(*child);
     }
     caller->process->undo = {.child = child->pid, .caller = caller->tid, .stopped = {}};
     child->ending = child->guest_gone = true;
@@ -40,41 +46,41 @@ void Job::on_undo(const UndoFrame& frame) {
 
 // The node has asked for a thread ahead of its guest, which made another call. Its maker hasn't come to it yet, or it is
 // being made, or it is there.
-void Job::take_back_thread(Thread& maker, uint64_t call) {
+void Lifecycle::take_back_thread(Thread& maker, uint64_t call) {
     if (maker.waiting && maker.waiting->first.id == call) return maker.waiting.reset();
     if (maker.active && maker.active->from.id == call) return void(maker.active->in_vain = true);
     auto made = std::ranges::find(maker.last_made, call, &DeputyThread::Made::call);
     if (made != maker.last_made.end()) end_unwanted(std::exchange(*made, {}).tid);
 }
 
-void Job::end_unwanted(HomeTid made) {
-    if (!thread(made)) return;
+void Lifecycle::end_unwanted(HomeTid made) {
+    if (!table_.thread(made)) return;
     marshal::CallHeader exits{.tid = made.value, .nr = SYS_exit, .args = {}};
-    on_call({}, std::as_bytes(std::span(&exits, 1)));
+    syscalls_.on_call({}, std::as_bytes(std::span(&exits, 1)));
 }
 
 // A thread that has ended in the middle of its clone is told nothing any more, and the node never hears of the child.
 // Natively it might not have come to be: it goes before it has run.
-void Job::end_unborn_of(HomeTid parent) {
+void Lifecycle::end_unborn_of(HomeTid parent) {
     std::vector<Process*> unborn;
-    for (auto& [pid, p] : processes_)
+    for (auto& [pid, p] : table_.processes())
         if (p->unborn_of == parent) unborn.push_back(p.get());
     for (auto p : unborn) {
         p->unborn_of = HomeTid();
         p->ending = p->guest_gone = true;
-        if (!p->held.empty()) release_held(*p);
+        if (!p->held.empty()) signals_.release_held(*p);
         else syscall(SYS_tkill, p->pid.value, SIGKILL);
     }
 }
 
-Job::Process* Job::undoer_of(HomeTid child) {
-    auto c = process(HomePid(child.value));
-    auto p = c ? process(c->undone_by) : nullptr;
+DeputyProcess* Lifecycle::undoer_of(HomeTid child) {
+    auto c = table_.process(HomePid(child.value));
+    auto p = c ? table_.process(c->undone_by) : nullptr;
     return p && p->undo && !p->undo->reaping && p->undo->child == c->pid ? p : nullptr;
 }
 
 // The child is held at its exit: it can't be waited for yet.
-void Job::hold_waiting_threads(Process& p) {
+void Lifecycle::hold_waiting_threads(Process& p) {
     if (!p.held.empty()) return;               // it has been killed: who is held at his own exit never stops again
     std::vector<std::pair<HomeTid, int>> ended;
     for (auto& [tid, t] : p.threads) {
@@ -91,9 +97,9 @@ void Job::hold_waiting_threads(Process& p) {
 }
 
 // It has died, and we have reaped it as its tracer: now it is its parent's.
-void Job::reap_unseen(Process& p) {
+void Lifecycle::reap_unseen(Process& p) {
     p.undo->reaping = true;
-    auto caller = thread(p.undo->caller);
+    auto caller = table_.thread(p.undo->caller);
     if (!caller || caller->state != Thread::State::idle) return undo_done(p);
     auto child = static_cast<uint64_t>(p.undo->child.value);
     struct {
@@ -105,20 +111,20 @@ void Job::reap_unseen(Process& p) {
     if (caller->pidfd_of_child >= 0) ops.push_back(op(SYS_close, {static_cast<uint64_t>(caller->pidfd_of_child)}));
     if (unseen_.contains(p.undo->child.value))
         ops.push_back(op(SYS_rt_sigtimedwait, {at, 0, at + offsetof(decltype(data), at_once), 8}));
-    post_ours(*caller, ops);
+    injector_.post_ours(*caller, ops);
 }
 
-void Job::undo_done(Process& p) {
+void Lifecycle::undo_done(Process& p) {
     auto stopped = std::move(p.undo->stopped);
     p.undo.reset();
-    for (auto [tid, status] : stopped) on_stop(tid, status);
+    for (auto [tid, status] : stopped) stops_.on_stop(tid, status);
     std::vector<HomeTid> all;
     for (auto& [tid, t] : p.threads) all.push_back(tid);
     for (auto tid : all)
-        if (auto t = thread(tid); t && t->state == Thread::State::idle) run_waiting(*t);
+        if (auto t = table_.thread(tid); t && t->state == Thread::State::idle) syscalls_.run_waiting(*t);
 }
 
-bool Job::is_of_unseen_child(HomeTid tid, int signal) {
+bool Lifecycle::is_of_unseen_child(HomeTid tid, int signal) {
     siginfo_t info{};
     if (signal != SIGCHLD || unseen_.empty() || !tracee::signal_info(tid, info)) return false;
     return info.si_code > 0 && unseen_.erase(info.si_pid) == 1;

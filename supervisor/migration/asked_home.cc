@@ -4,9 +4,17 @@
 
 #include <algorithm>
 
+#include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
-#include "remote/kernel_abi.h"
-#include "supervisor/job.h"
+#include "protocol/base/kernel_abi.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/process/rest_frame.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/relay_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/signals/signal_router.h"
 
 namespace omx {
 
@@ -21,32 +29,46 @@ bool begins_again_unseen(uint32_t nr, const CallArgs& args) {
         case SYS_rt_sigsuspend: case SYS_rt_sigtimedwait: case SYS_wait4: case SYS_waitid: case SYS_flock:
         case SYS_fcntl: case SYS_openat: case SYS_open: case SYS_write: case SYS_writev: case SYS_sendto: case SYS_connect:
         case SYS_semop: case SYS_msgrcv: case SYS_msgsnd: case SYS_mq_timedreceive: case SYS_mq_timedsend:
+        case SYS_semtimedop: case SYS_creat: case SYS_openat2: case SYS_tee:
             return true;
         case SYS_recvfrom: return (args[3] & (MSG_WAITALL | MSG_PEEK)) != (MSG_WAITALL | MSG_PEEK);
         case SYS_recvmsg: return !(args[2] & MSG_WAITALL);
+        case SYS_recvmmsg: return (args[3] & (MSG_WAITFORONE | MSG_WAITALL)) == MSG_WAITFORONE && !args[4];
         default: return false;
     }
+}
+
+// Whether the thread can finish its call in its own code, however much of it is done. Not before the process is at home for
+// good: one that stays on its node, or goes to another, needs its deputy for the rest.
+bool finishes_at_home(const DeputyThread& t) {
+    auto& h = t.process->homecoming;
+    if (!h || h->state.phase() != MigrationPhase::resuming || h->opened || t.process->borrowed || t.active->proc) return false;
+    auto& s = *h->state_of(t.tid);
+    auto& call = t.active->call;
+    bool is_in_it = s.call != 0 || (t.active->made_again && s.regs.orig_rax == call.nr && call_arguments(s.regs) == call.guest);
+    return is_in_it && can_finish_in_frame(t, s.regs);
 }
 }  // namespace
 
 // Asked again when that wasn't possible: when its image has arrived there (on_image_done).
-void Job::ask_home(Process& p, std::string_view reason) {
-    if (moves_on(p.pid)) stay_on_node("it is wanted at home");
-    bool comes_anyway = p.away && p.homecoming && p.homecoming->image && !p.homecoming->dies.value;
-    if (!std::exchange(p.wanted_home, true) && comes_anyway) leave_calls(p, Leaving::all);       // else see on_homecoming
-    if (!p.away || p.homecoming || p.ending || p.kill_sent || p.guest_gone || p.image_on_its_way || !link_up_) return;
+void IncomingMigration::ask_home(Process& p, std::string_view reason) {
+    if (relay_.moves_on(p.pid)) relay_.stay_on_node("it is wanted at home");
+    p.wanted_home = true;
+    if (p.homecoming && p.homecoming->image && !p.homecoming->dies.value) leave_calls(p, Leaving::all);       // else see on_homecoming
+    if (!p.away || p.homecoming || p.ending || p.kill_sent || p.guest_gone || p.image_on_its_way || !session_.is_up()) return;
     link_.send(FrameType::come, 0, ComeFrame{p.pid, std::string(reason)});
     leave_calls(p, Leaving::of_lanes);
 }
 
 // Of a task that has begun at home: whoever made it may be wanted here, with all that it starts.
-void Job::stay_like_parent(Process& child) {
+void IncomingMigration::stay_like_parent(Process& child) {
     TaskStatus status(child.pid);
     auto number = [&](std::string_view field) { return static_cast<pid_t>(status.number(field).value_or(0)); };
     bool is_thread = number("Tgid") != child.pid.value;
-    auto maker = process(HomePid(number(is_thread ? "Tgid" : "PPid")));
+    auto maker = table_.process(HomePid(number(is_thread ? "Tgid" : "PPid")));
     // An orphan's maker is not known any more.
     child.balanced = maker ? maker->balanced : !setup_.daemon.empty();
+    if (maker) child.cpu_needs = maker->cpu_needs;
     if (!maker || maker->away) return;
     child.why = maker->why;
     child.wanted_home = maker->wanted_home;
@@ -54,10 +76,10 @@ void Job::stay_like_parent(Process& child) {
 
 // Its memory is on the way: what its threads wait for here they wait for in their own name, and the blob can go. Of a call
 // that came over a lane the guest hears nothing but the answer, so that is left before.
-void Job::leave_calls(Process& p, Leaving which) {
+void leave_calls(DeputyProcess& p, Leaving which) {
     bool dies = p.homecoming && p.homecoming->dies.value;                         // no call of it is ever made again
     for (auto& [tid, t] : p.threads) {
-        if (t->state != Thread::State::calling || !t->active_for_guest()) continue;
+        if (t->state != DeputyThread::State::calling || !t->active_for_guest()) continue;
         if (which == Leaving::of_lanes && !t->active->from.lane) continue;
         if (t->asked_to_leave_call) continue;
         if (!dies && !may_be_left(*t)) continue;
@@ -67,34 +89,38 @@ void Job::leave_calls(Process& p, Leaving which) {
 }
 
 // Of a thread that is in a call of its guest's.
-bool Job::may_be_left(const Thread& t) {
-    return !t.active->written && begins_again_unseen(t.active->call.nr, t.active->call.guest);
+bool may_be_left(const DeputyThread& t) {
+    return (!t.active->written && begins_again_unseen(t.active->call.nr, t.active->call.guest)) || finishes_at_home(t);
 }
 
 // At the stop. What the kernel has left undone begins anew; what remains of its time: keep_result.
-void Job::leave_call(Thread& t) {
-    if (t.state != Thread::State::calling || !t.active_for_guest()) return;
-    if (t.active->written) return;                             // some of it is done: it finishes here
+void leave_call(DeputyThread& t) {
+    if (t.state != DeputyThread::State::calling || !t.active_for_guest()) return;
+    bool rest_at_home = finishes_at_home(t);
+    if (t.active->written && !rest_at_home) return;            // some of it is done: it finishes here
     interrupt_call(t);
-    if (t.active->restart) return;
     user_regs_struct regs;
-    bool says_so = tracee::registers(t.tid, regs) && regs.rip == blob_address(omx_blob_called) &&
-                   static_cast<int64_t>(regs.rax) == -EINTR;
+    if (t.active->restart || !tracee::registers(t.tid, regs) || regs.rip != blob_address(omx_blob_called)) return;
+    if (rest_at_home && is_at_guests_own(t, regs) && static_cast<int64_t>(regs.rax) > 0) {
+        t.active->written += std::exchange(regs.rax, 0);       // so the deputy doesn't write on: see collect_at_home
+        tracee::set_registers(t.tid, regs);
+    }
+    bool says_so = static_cast<int64_t>(regs.rax) == -EINTR;
     // These end with EINTR where others would be restarted. Nobody has sent them a signal; one that comes now still ends
     // them.
     if (says_so && !handled_signal_waits(t)) t.active->restart = abi::kErestartNoHand;
 }
 
 // A call of it is half done, and can't be left any more. Whoever waits for that sees how else to go on.
-void Job::goes_on_after_all(Process& p) {
+void IncomingMigration::goes_on_after_all(Process& p) {
     if (!p.homecoming) return;
-    auto step = p.homecoming->step;
-    if (step == Homecoming::Step::announced) make_room(p);
-    if (step == Homecoming::Step::staying) stay_there(p);
+    auto step = p.homecoming->state.phase();
+    if (step == MigrationPhase::dumping) make_room(p);
+    if (step == MigrationPhase::aborting) stay_there(p);
 }
 
 // Its new time-out, if it has one in a register: which one, and what remains.
-std::optional<Job::TimeLeft> Job::time_left_of(const ActiveCall& active) {
+std::optional<DeputyThread::TimeLeft> time_left_of(const ActiveCall& active) {
     auto nr = active.call.nr;
     bool waits = nr == SYS_poll || nr == SYS_epoll_wait || nr == SYS_epoll_pwait;
     unsigned at = nr == SYS_poll ? 2 : 3;
@@ -102,7 +128,7 @@ std::optional<Job::TimeLeft> Job::time_left_of(const ActiveCall& active) {
     if (!waits || !active.restart || timeout.count() <= 0) return std::nullopt;
     auto spent = std::chrono::steady_clock::now() - active.since;
     auto left = std::chrono::ceil<std::chrono::milliseconds>(timeout - spent);
-    return TimeLeft{at, static_cast<uint64_t>(std::max<int64_t>(0, left.count()))};
+    return DeputyThread::TimeLeft{at, static_cast<uint64_t>(std::max<int64_t>(0, left.count()))};
 }
 
 }  // namespace omx

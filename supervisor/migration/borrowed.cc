@@ -6,7 +6,10 @@
 #include <algorithm>
 
 #include "loader/image/image_check.h"
-#include "supervisor/job.h"
+#include "loader/tracing/tracee.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
 
 namespace omx {
 
@@ -16,7 +19,7 @@ size_t hash_of(View page) {
 }
 }  // namespace
 
-void Job::note_borrowed(Homecoming& h) {
+void note_borrowed(Homecoming& h) {
     if (!h.image->borrows) return;
     h.borrowed = std::make_unique<Borrowed>();
     for (auto& g : h.image->regions) {
@@ -26,16 +29,16 @@ void Job::note_borrowed(Homecoming& h) {
     }
 }
 
-void Job::note_pages(Borrowed& b, const PagesFrame& pages) {
+void note_pages(Borrowed& b, const PagesFrame& pages) {
     for (size_t at = 0; at + kPage <= pages.data.size(); at += kPage)
         b.pages[pages.address + at] = hash_of(pages.data.subspan(at, kPage));
 }
 
-void Job::send_written(Process& p, HomeTid tid) {
+void IncomingMigration::send_written(Process& p, HomeTid tid) {
     constexpr size_t kRunBytes = 1 << 20;
     static const size_t untouched = hash_of(View(Bytes(kPage)));
     auto source = PageSource::open(tid, p.borrowed->ranges);
-    if (!source || !link_up_) return;
+    if (!source || !session_.is_up()) return;
     for (auto run = source->next(kRunBytes); run && *run; run = source->next(kRunBytes)) {
         View all((*run)->bytes);
         for (size_t at = 0; at + kPage <= all.size(); at += kPage) {
@@ -48,14 +51,14 @@ void Job::send_written(Process& p, HomeTid tid) {
     }
 }
 
-void Job::give_back(Process& p, HomeTid tid) {
+void IncomingMigration::give_back(Process& p, HomeTid tid) {
     send_written(p, tid);
     p.borrowed.reset();
-    end_what_is_left(p);
+    old_copies_.end_what_is_left(p);
 }
 
 // At the end of an execve that succeeds the memory is gone already: so it is looked at in front of each.
-void Job::on_borrowers_call(Thread& t) {
+void IncomingMigration::on_borrowers_call(Thread& t) {
     user_regs_struct regs;
     bool begins = tracee::registers(t.tid, regs) && static_cast<int64_t>(regs.rax) == -ENOSYS;
     if (begins && (regs.orig_rax == SYS_execve || regs.orig_rax == SYS_execveat)) send_written(*t.process, t.tid);

@@ -1,4 +1,4 @@
-// Who leaves home together, because they share memory: all take each step of job_leaves.cc when all are ready for it, and if one
+// Who leaves home together, because they share memory: all take each step of outgoing_migration.cc when all are ready for it, and if one
 // has to stay, all do.
 #include <linux/kcmp.h>
 
@@ -6,20 +6,28 @@
 
 #include "loader/dump/common_files.h"
 #include "loader/os/task_status.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/reasons.h"
 #include "supervisor/calls/interrupted_calls.h"
-#include "supervisor/job.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
 
 namespace omx {
 
 using namespace std::chrono;
-using Step = Departure::Step;
+
+static void come_to_rest(DeputyProcess&);
 
 // Known before it is stopped for nothing: that ends some waits, or has them begin anew (docs/limits.md).
-std::vector<HomePid> Job::who_leaves_with(HomePid pid) const {
+std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
     auto its = shared_mappings_of({pid});
     if (its.empty()) return {pid};
     std::vector<HomePid> at_home;
-    for (auto& [other, p] : processes_)
+    for (auto& [other, p] : table_.processes())
         if (!p->away) at_home.push_back(other);
     auto mappings = shared_mappings_of(at_home);
     auto all = who_travels_with(pid, mappings);
@@ -34,43 +42,45 @@ std::vector<HomePid> Job::who_leaves_with(HomePid pid) const {
     return travellers;
 }
 
-std::string_view Job::why_not_now(const Process& p) const {
+std::string_view OutgoingMigration::why_not_now(const Process& p) const {
     if (p.departure) return "it is leaving already";
     if (p.homecoming || p.borrowed || p.image_on_its_way) return "it is on its way home";
     bool killed_on_its_way = !p.away && p.slots;                   // its threads are still in the deputy's code
-    if (p.ending || killed_on_its_way || p.fresh || p.staying || !link_up_) return "it is about to end, or to execute another program";
+    if (p.ending || killed_on_its_way || p.fresh || p.staying || !session_.is_up()) return "it is about to end, or to execute another program";
     if (p.to_be_let_go) return "it is being let go";                // some of its threads may be nobody's already
     return {};
 }
 
 // Why it can't, if it is clear at once; else it will go, with all who share memory with it, or stay with the reason.
-std::string Job::send_away(Process& p) {
+std::string OutgoingMigration::send_away(Process& p) {
     if (p.away || p.departure) return {};
     auto company = std::make_shared<Company>();
     company->all = who_leaves_with(p.pid);
     for (auto pid : company->all)
-        if (auto why = why_not_now(*process(pid)); !why.empty())
+        if (auto why = why_not_now(*table_.process(pid)); !why.empty())
             return pid == p.pid ? std::string(why) : fmt::format("process {} shares memory with it: {}", pid.value, why);
-    for (auto& [pid, other] : processes_)
+    for (auto pid : company->all)
+        if (auto fits = table_.process(pid)->cpu_needs.check(setup_.node_cpu, setup_.hello.cpu); !fits) return fits.error().what;
+    for (auto& [pid, other] : table_.processes())
         if (!other->away && std::ranges::find(company->all, pid) == company->all.end()) company->at_home.push_back(pid);
-    for (auto pid : company->all) announce(*process(pid), company);
+    for (auto pid : company->all) announce(*table_.process(pid), company);
     return {};
 }
 
-void Job::announce(Process& p, const std::shared_ptr<Company>& company) {
+void OutgoingMigration::announce(Process& p, const std::shared_ptr<Company>& company) {
     p.wanted_home = p.to_be_let_go = false;
     p.departure = std::make_unique<Departure>();
     p.departure->company = company;
     for (auto other : all_processes())
         if (have_one(KCMP_VM, p.pid, other) || have_one(KCMP_FILES, p.pid, other))
             p.departure->neighbours.push_back(other);
-    if (!came_home_.contains(p.pid)) have_expected(p);             // else when nothing of its last visit there is left
+    if (!old_copies_.has_old_copy(p.pid)) have_expected(p);             // else when nothing of its last visit there is left
 }
 
-void Job::have_expected(Process& p) {
-    auto registrar = [&](UniqueFd file, const std::string&) { return register_file(p, std::move(file)); };
+void OutgoingMigration::have_expected(Process& p) {
+    auto registrar = [&](UniqueFd file, const std::string&) { return file_server_.register_file(p, std::move(file)); };
     auto all = company_of(p);
-    bool others_stand = std::ranges::any_of(all, [](Process* each) { return each->departure->step != Step::expected; });
+    bool others_stand = std::ranges::any_of(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
     auto& other = p.departure->other;
     if (!others_stand) other = OtherSide{rooms_for(p.pid)};
     p.has_stub = true;
@@ -78,65 +88,65 @@ void Job::have_expected(Process& p) {
 }
 
 // Who leaves with it, itself included, and hasn't ended meanwhile.
-std::vector<Job::Process*> Job::company_of(const Process& p) {
+std::vector<DeputyProcess*> OutgoingMigration::company_of(const Process& p) {
     std::vector<Process*> all;
     for (auto pid : p.departure->company->all)
-        if (auto each = process(pid); each && each->departure) all.push_back(each);
+        if (auto each = table_.process(pid); each && each->departure) all.push_back(each);
     return all;
 }
 
 // Of its files and rooms; later, of the pages that are to come.
-void Job::on_expected(const ExpectedFrame& expected) {
+void OutgoingMigration::on_expected(const ExpectedFrame& expected) {
     auto d = awaits_rooms(expected.pid, expected.has_rooms);
     if (!d) return;
-    auto& p = *process(expected.pid);
+    auto& p = *table_.process(expected.pid);
     if (d->precopy == Departure::Precopying::waits_for_pages) d->precopy = Departure::Precopying::no;
     if (!std::exchange(d->expected_there, true) && expected.has_rooms) start_precopy(p, expected.stop_and_copy);
     stop_to_leave(p);
 }
 
 // When the node has what all of them map, and nearly all of their memory.
-void Job::stop_to_leave(Process& p) {
+void OutgoingMigration::stop_to_leave(Process& p) {
     auto all = company_of(p);
     auto may_stop = [&](Process* each) {
         auto& d = *each->departure;
-        return d.step != Step::expected || (d.expected_there && d.precopy == Departure::Precopying::no);
+        return d.state.phase() != MigrationPhase::setup || (d.expected_there && d.precopy == Departure::Precopying::no);
     };
     if (!std::ranges::all_of(all, may_stop)) return;
-    std::erase_if(all, [](Process* each) { return each->departure->step != Step::expected; });
+    std::erase_if(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
     for (auto each : all) {
-        auto main = thread(HomeTid(each->pid.value));
+        auto main = table_.thread(HomeTid(each->pid.value));
         bool ends = !main || main->state == Thread::State::ended;              // and may not have got there yet
         if (ends || TaskStatus(each->pid).has_ended()) return stay(*each, kLeaderless);
     }
     for (auto each : all) come_to_rest(*each);
 }
 
-void Job::come_to_rest(Process& p) {
-    p.departure->step = Step::stopping;
+static void come_to_rest(DeputyProcess& p) {
+    p.departure->state.advance(MigrationPhase::freezing);
     p.vdsos = vdsos_of(HomeTid(p.pid.value));                      // while it runs: of many mappings that takes long
     for (auto& [tid, t] : p.threads) {
         t->asleep = asleep(tid);
-        t->state = Thread::State::home;
+        t->state = DeputyThread::State::home;
     }
     p.departure->since = steady_clock::now();
     for (auto& [tid, t] : p.threads) interrupt(*t);
 }
 
 // At a stop of our making. Signals that wait then come when it is in the deputy's code: see is_ended_by_signals.
-void Job::rest_to_leave(Thread& t) {
+void OutgoingMigration::rest_to_leave(Thread& t) {
     t.state = Thread::State::resting;
     leave_if_all_rest(*t.process);
 }
 
-void Job::leave_if_all_rest(Process& p) {
-    if (!p.departure || p.departure->step != Step::stopping) return;
+void OutgoingMigration::leave_if_all_rest(Process& p) {
+    if (!p.departure || p.departure->state.phase() != MigrationPhase::freezing) return;
     auto rests = [](auto& t) { return t.second->state == Thread::State::resting; };
     auto count = [](const Process& each) { return TaskStatus(each.pid).number("Threads").value_or(0); };
     bool more = std::ranges::all_of(p.threads, rests) && count(p) > p.threads.size();
     if (more && has_kernels_threads(p.pid)) return stay(p, kHasRing);
     auto all_rest = [&](Process* each) {
-        return each->departure->step == Step::stopping && std::ranges::all_of(each->threads, rests) &&
+        return each->departure->state.phase() == MigrationPhase::freezing && std::ranges::all_of(each->threads, rests) &&
                count(*each) == each->threads.size();
     };
     if (!std::ranges::all_of(company_of(p), all_rest) || takes_newcomers_along(p)) return;
@@ -148,17 +158,17 @@ void Job::leave_if_all_rest(Process& p) {
 }
 
 // Whom one of them has made since they were asked. True: they wait for somebody, or stay.
-bool Job::takes_newcomers_along(Process& p) {
+bool OutgoingMigration::takes_newcomers_along(Process& p) {
     auto company = p.departure->company;
     auto is_new = [&](auto& other) {
         auto knows = [&](auto& pids) { return std::ranges::find(pids, other.first) != pids.end(); };
         return !other.second->away && !knows(company->all) && !knows(company->at_home);
     };
-    if (std::ranges::none_of(processes_, is_new)) return false;
+    if (std::ranges::none_of(table_.processes(), is_new)) return false;
     bool waits = false;
     for (auto pid : who_leaves_with(p.pid)) {
         if (std::ranges::find(company->all, pid) != company->all.end()) continue;
-        auto& newcomer = *process(pid);
+        auto& newcomer = *table_.process(pid);
         if (auto why = why_not_now(newcomer); !why.empty())
             return stay(p, fmt::format("process {} shares memory with it: {}", pid.value, why)), true;
         company->all.push_back(pid);
@@ -170,13 +180,13 @@ bool Job::takes_newcomers_along(Process& p) {
 
 // It has ended, or executes another program, before it left. The others don't need it, unless images have been taken: what they
 // share may have been with its pages.
-void Job::breaks_away(Process& p) {
+void OutgoingMigration::breaks_away(Process& p) {
     auto d = std::move(p.departure);
     if (!d) return;
-    if (d->has_rooms && d->step < Step::told) end_what_is_left(p);
+    if (d->has_rooms && d->state.phase() < MigrationPhase::mapping) old_copies_.end_what_is_left(p);
     std::erase(d->company->all, p.pid);
     for (auto pid : std::vector(d->company->all))
-        if (auto other = process(pid); other && other->departure) {
+        if (auto other = table_.process(pid); other && other->departure) {
             if (d->company->others)
                 return stay(*other, fmt::format("process {}, which shares memory with it, has ended", p.pid.value));
             stop_to_leave(*other);
@@ -197,43 +207,43 @@ bool has_in_common(const Departure& d, const Image& image) {
 
 // Why a file that it has mapped shared can't be on the node, too, any more. Who has it there and is on his way home will
 // have it here.
-std::string_view Job::shares_no_more(const Departure& d) const {
+std::string_view OutgoingMigration::shares_no_more(const Departure& d) const {
     if (std::ranges::any_of(d.shared, [](auto& f) { return f->over; }))
         return "somebody else has mapped a file that it has mapped shared";
     auto takes_one_home = [&](auto& other) {
         auto& p = *other.second;
         return p.away && p.homecoming && (!p.homecoming->image || has_in_common(d, *p.homecoming->image));
     };
-    if (d.shared.empty() || std::ranges::none_of(processes_, takes_one_home)) return {};
+    if (d.shared.empty() || std::ranges::none_of(table_.processes(), takes_one_home)) return {};
     return "a process that has mapped a file shared with it is on its way home";
 }
 
 // It is home now, with files that others may be about to take away.
-void Job::keep_who_shares_files_with(const Process& p) {
+void OutgoingMigration::keep_who_shares_files_with(const Process& p) {
     std::vector<Process*> leaving;
-    for (auto& [pid, other] : processes_)
+    for (auto& [pid, other] : table_.processes())
         if (other->departure && has_in_common(*other->departure, *p.homecoming->image)) leaving.push_back(other.get());
     for (auto other : leaving)
         if (other->departure) stay(*other, "a process that has mapped a file shared with it has come home");
 }
 
 // The node has all of it. When it has all of all, they live there from here on.
-void Job::is_there(Process& p) {
-    p.departure->step = Step::there;
+void OutgoingMigration::is_there(Process& p) {
+    p.departure->state.advance(MigrationPhase::restored);
     auto all = company_of(p);
-    if (std::ranges::any_of(all, [](Process* each) { return each->departure->step != Step::there; })) return;
+    if (std::ranges::any_of(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::restored; })) return;
     for (auto each : all)
         if (auto why = shares_no_more(*each->departure); !why.empty()) return stay(*each, why);
     for (auto each : all) has_left(*each);
 }
 
 // And so do all who were to leave with it.
-void Job::stay(Process& p, std::string_view why) {
+void OutgoingMigration::stay(Process& p, std::string_view why) {
     std::string reason(why), of_others = fmt::format("process {} shares memory with it: {}", p.pid.value, why);
     auto all = std::exchange(p.departure->company->all, {});
     stay_here(p, reason);
     for (auto pid : all)
-        if (auto other = process(pid); other && other != &p && other->departure) stay_here(*other, of_others);
+        if (auto other = table_.process(pid); other && other != &p && other->departure) stay_here(*other, of_others);
 }
 
 }  // namespace omx

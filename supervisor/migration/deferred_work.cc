@@ -1,12 +1,20 @@
 // A deputy waits in a call of its guest's, perhaps for long, and something else is wanted of it: the memory that its process had here
 // is to go, or new memory to have room. It steps out of that call, which has brought nothing yet, and makes it again behind the
 // other work. Its guest waits on, and hears nothing of it.
+#include "supervisor/migration/deferred_work.h"
+
 #include <sys/syscall.h>
 
+#include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
-#include "remote/kernel_abi.h"
-#include "supervisor/job.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/thread_restorer.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -21,18 +29,20 @@ bool has_time_out_in_memory(const CallHead& call) {
 }
 }  // namespace
 
+static bool may_step_aside(const DeputyThread&);
+
 // In time somebody looks whether its deputy gets to do what its process has left to do here.
-void Job::has_errands(HomePid pid) {
+void DeferredWork::has_errands(HomePid pid) {
     half_empty_.push_back(pid);
     if (!errands_look_.is_set()) errands_look_.ring_in(kLong);
 }
 
-void Job::look_at_errands() {
+void DeferredWork::look_at_errands() {
     bool again = false;
     for (auto pid : half_empty_) {
-        auto p = process(pid);
-        if (!p || !p->away || p->homecoming || !link_up_) continue;
-        auto lead = thread(HomeTid(pid.value));
+        auto p = table_.process(pid);
+        if (!p || !p->away || p->homecoming || !session_.is_up()) continue;
+        auto lead = table_.thread(HomeTid(pid.value));
         bool room_awaited = p->coming_ahead && !p->coming_ahead->made;
         if (p->emptying.empty() && !room_awaited) continue;
         again = true;
@@ -40,20 +50,20 @@ void Job::look_at_errands() {
         if (there && !busy) continue;
         auto lasts = there ? steady_clock::now() - lead->active->since : nanoseconds::max();
         if (there && lasts >= kLong && may_step_aside(*lead)) lead->to_step_aside = true, interrupt(*lead);
-        else if (room_awaited && lasts >= kTooLong) tell_rooms(*p, false);                 // it comes as it is
+        else if (room_awaited && lasts >= kTooLong) incoming_.tell_rooms(*p, false);                 // it comes as it is
     }
     if (again) errands_look_.ring_in(kLong);
 }
 
-bool Job::may_step_aside(const Thread& t) {
-    if (t.state != Thread::State::calling || !t.active_for_guest() || t.process->exec_in_progress) return false;
+static bool may_step_aside(const DeputyThread& t) {
+    if (t.state != DeputyThread::State::calling || !t.active_for_guest() || t.process->exec_in_progress) return false;
     auto& active = *t.active;
     bool plain = active.arena && active.arena->after.empty() && !active.proc && may_block(active.call.nr, active.call.guest);
     return plain && may_be_left(t) && !has_time_out_in_memory({.tid = t.tid, .nr = active.call.nr, .args = active.call.guest});
 }
 
 // At a stop for that. False: its call is over, or a signal comes first.
-bool Job::steps_aside(Thread& t) {
+bool DeferredWork::steps_aside(Thread& t) {
     user_regs_struct regs;
     if (!may_step_aside(t) || t.process->homecoming || !tracee::registers(t.tid, regs)) return false;
     auto code = -static_cast<int64_t>(regs.rax);
@@ -76,25 +86,26 @@ bool Job::steps_aside(Thread& t) {
     return true;
 }
 
-void Job::takes_up_call(Thread& t) {
+void DeferredWork::takes_up_call(Thread& t) {
     t.active = std::move(t.aside->call);
     auto op = t.aside->op;
     t.aside.reset();
     t.active->guest_op = 0, t.active->restart = 0;
-    post(t, {op}, true);
+    signals_.shorten_restarted_call(t);
+    injector_.post(t, {op}, true);
 }
 
 // A signal has come for its guest, which natively would have ended it.
-void Job::answer_aside(Thread& t) {
+void DeferredWork::answer_aside(Thread& t) {
     auto ours = std::exchange(t.active, std::move(t.aside->call));
     t.aside.reset();
     auto restart = t.active->restart;
-    reply(t, {-EINTR, restart});
+    syscalls_.reply(t, {-EINTR, restart});
     t.active = std::move(ours);
 }
 
 // Its process comes home, and makes it again there.
-void Job::keep_aside(Thread& t) {
+void keep_aside(DeputyThread& t) {
     auto call = std::move(t.aside->call);
     t.aside.reset();
     keep_result(t, call, {-EINTR, call.restart});

@@ -4,14 +4,17 @@
 
 #include <algorithm>
 
-#include "supervisor/job.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
 
 namespace omx {
 
 // What makes a deputy of a captured process: all its memory goes, but for the blob's places, the vDSO (it costs
 // nothing) and the stack mapping, of which the pages that `ps` shows, arguments and environment, stay. Big mappings go
 // in pieces, and so do thousands side by side: that takes long, and its guest may call meanwhile (go_on_emptying).
-std::vector<SlotOp> Job::emptying(std::vector<AddressRange> keep, const Image& image) {
+std::vector<SlotOp> emptying(std::vector<AddressRange> keep, const Image& image) {
     constexpr uint64_t page = OMX_PAGE, top = 0x7ffffffff000;
     keep.push_back({OMX_BLOB_BASE, OMX_BLOB_BASE + OMX_BLOB_BYTES});
     keep.push_back({OMX_SLOTS_BASE, OMX_SLOTS_BASE + OMX_SLOTS_SPAN});
@@ -54,10 +57,10 @@ std::vector<SlotOp> Job::emptying(std::vector<AddressRange> keep, const Image& i
 }
 
 // Of those whose guests have called in the middle of that: their next call may wait for a piece.
-void Job::go_on_emptying() {
+void DeferredWork::go_on_emptying() {
     std::erase_if(half_empty_, [this](HomePid pid) {
-        auto p = process(pid);
-        auto t = thread(HomeTid(pid.value));
+        auto p = table_.process(pid);
+        auto t = table_.thread(HomeTid(pid.value));
         if (!p || !t || !p->away || p->homecoming) return true;
         if (p->emptying.empty() && (!p->coming_ahead || p->coming_ahead->told)) return true;
         if (t->state == Thread::State::idle && !t->active && !t->waiting) go_on_emptying(*t);
@@ -66,14 +69,14 @@ void Job::go_on_emptying() {
 }
 
 // A deputy's main thread that has nothing else to do takes away what is left of its process's memory.
-void Job::go_on_emptying(Thread& t) {
+void DeferredWork::go_on_emptying(Thread& t) {
     auto& ops = t.process->emptying;
     if (t.tid.value != t.process->pid.value || !t.process->away) return;
     auto forks = [](auto& each) { return each.second->active && each.second->active->call.nr == SYS_clone && !each.second->active->child_slot; };
     if (!ops.empty() && std::ranges::any_of(t.process->threads, forks)) return;      // see start_clone
     if (ops.empty()) {
         t.process->still_watched.reset();
-        make_rooms(t);
+        incoming_.make_rooms(t);
         if (t.aside && t.state == Thread::State::idle) takes_up_call(t);
         return;
     }
@@ -81,7 +84,7 @@ void Job::go_on_emptying(Thread& t) {
     auto some = ops.begin() + (ops.size() > kAtOnce ? 1 : static_cast<ptrdiff_t>(ops.size()));
     std::vector<SlotOp> now(ops.begin(), some);
     ops.erase(ops.begin(), some);
-    post_ours(t, now);
+    injector_.post_ours(t, now);
 }
 
 }  // namespace omx

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "loader/procfs/smaps.h"
-#include "supervisor/ptrace.h"
+#include "loader/tracing/tracee.h"
 
 namespace omx {
 

@@ -1,4 +1,4 @@
-// A deputy changes its supervisor (job_parts.cc). A process has one tracer, so for a moment it has none: then it waits in its blob
+// A deputy changes its supervisor (parts.cc). A process has one tracer, so for a moment it has none: then it waits in its blob
 // with every signal blocked, for the addresses of its handlers mean nothing here.
 #pragma once
 #include <cstdint>

@@ -1,6 +1,9 @@
 // A guest comes home (remote/migration/migration_source.cc is the node's half): its deputy gets the memory back and is the whole process
-// again. Its memory: the deputy maps everything itself, by operations in its slots; its contents: job_pages.cc.
-// Its threads: job_threads_home.cc.
+// again. Its memory: the deputy maps everything itself, by operations in its slots; its contents: pages.cc.
+// Its threads: thread_restorer.cc.
+#include "supervisor/migration/incoming_migration.h"
+
+#include <fcntl.h>
 #include <linux/prctl.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
@@ -9,21 +12,39 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <fcntl.h>
 #include <filesystem>
 
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "loader/dump/guest_capture.h"
-#include "loader/vdso/node_vdso.h"
+#include "loader/dump/original_files.h"
 #include "loader/os/access_time.h"
+#include "loader/os/vdso_symbols.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/restore/restore.h"
-#include "loader/os/vdso_symbols.h"
+#include "loader/vdso/node_vdso.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/base/home_clocks.h"
-#include "supervisor/job.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/reasons.h"
+#include "supervisor/base/silent_read.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/key_ops.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/fs/home_procfs.h"
+#include "supervisor/process/kept_files.h"
 #include "supervisor/fs/locked_files.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/migration/relay_migration.h"
+#include "supervisor/migration/thread_restorer.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/lanes.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -31,7 +52,6 @@ namespace {
 constexpr size_t kOpsPerPost = 900, kFilesPerPost = 32;
 static_assert(kOpsPerPost <= OMX_MAX_OWN_OPS);
 using Ops = std::vector<SlotOp>;
-using Step = Homecoming::Step;
 
 uint64_t arg(int value) { return static_cast<uint64_t>(static_cast<int64_t>(value)); }
 
@@ -83,13 +103,19 @@ struct Inbox {
 
 // ---- frames ----
 
-void Job::on_leave(const LeaveFrame& leave) {
-    auto p = process(leave.pid);
+static Status plan_vdso(DeputyProcess&, const std::vector<MapsEntry>&);
+
+void IncomingMigration::on_leave(const LeaveFrame& leave) {
+    auto p = table_.process(leave.pid);
     if (!p || !p->away || p->homecoming || p->image_on_its_way) return;
-    p->homecoming = std::make_unique<Homecoming>();
+    auto kind = asks_for_relay(leave.reason) ? MigrationKind::relay : MigrationKind::incoming;
+    p->homecoming = std::make_unique<Homecoming>(MigrationState(kind));
     p->homecoming->reason = leave.reason;
     p->homecoming->call = leave.call;
     p->homecoming->dies = leave.dies;
+    p->homecoming->expected_bytes = leave.memory_bytes;
+    if (leave.call == kUnknownInstruction) p->cpu_needs.note_unknown_instruction(setup_.node_cpu, setup_.hello.cpu);
+    p->wanted_home |= leave.reason.contains(kTooManyProcesses);    // else each program that it starts would go there
     if (p->coming_ahead) p->homecoming->bytes = p->coming_ahead->bytes;
     for (auto& [tid, t] : p->threads) {
         if (t->state == Thread::State::idle && t->active_for_guest()) keep_result(*t);
@@ -100,28 +126,28 @@ void Job::on_leave(const LeaveFrame& leave) {
     link_.send(FrameType::let_come, 0, KillFrame{p->pid});
 }
 
-void Job::on_homecoming(const HomecomingFrame& frame) {
-    auto p = process(frame.pid);
+void IncomingMigration::on_homecoming(const HomecomingFrame& frame) {
+    auto p = table_.process(frame.pid);
     if (!p || !p->homecoming || p->homecoming->image || p->kill_sent) return;
     auto& h = *p->homecoming;
     h.body.assign(frame.image.begin(), frame.image.end());
     h.monotonic = frame.monotonic;
     h.in_place = frame.in_place;
-    if (h.reason == kMovesOn) return on_next_homecoming(*p, frame);
+    if (h.is_relay()) return relay_.on_next_homecoming(*p, frame);
     bool sound = h.in_place.empty() || (p->coming_ahead && p->coming_ahead->there && lie_in(p->coming_ahead->rooms, h.in_place));
-    if (!sound) return link_lost({"the node says that memory is here which hasn't come"});
+    if (!sound) return session_.link_lost({"the node says that memory is here which hasn't come"});
     auto image = Image::decode(View(h.body));
-    if (!image) return link_lost(image.error());
+    if (!image) return session_.link_lost(image.error());
     h.image = std::move(*image);
-    if (h.image->pid != p->pid) return link_lost({"the node sent another process's image home"});
+    if (h.image->pid != p->pid) return session_.link_lost({"the node sent another process's image home"});
     if (h.dies.value) {
-        if (auto fine = plan_death(*p); !fine) return link_lost(fine.error());
+        if (auto fine = plan_death(*p); !fine) return session_.link_lost(fine.error());
     } else {
-        note_sleeps(*p);
+        restorer_.note_sleeps(*p);
     }
     for (auto& [tid, t] : p->threads)
         if (t->stands) interrupt(*t);                              // see works_for_journey
-    if (h.dies.value || p->wanted_home || p->stopped) leave_calls(*p, Leaving::all);
+    leave_calls(*p, Leaving::all);         // a thread left in the deputy could not be let go, and would die with the supervisor
     note_borrowed(h);
     make_room(*p);
 }
@@ -135,29 +161,39 @@ bool ends_its_thread(const Bytes& call) {
 }
 }  // namespace
 
+RoomWaits IncomingMigration::room_waits() {
+    auto try_again = [this](HomePid pid) {
+        if (auto p = table_.process(pid); p && p->homecoming && !p->kill_sent) make_room(*p);
+    };
+    return {loop_, std::chrono::seconds(setup_.patience_s), {try_again, [this](const std::string& line) { report_.say(line); }}};
+}
+
 // Begins as soon as a thread of the deputy is free; the one that made the call which can only be made here is. Threads
 // that had ended on the node before its process came to rest end here first.
-void Job::make_room(Process& p) {
+void IncomingMigration::make_room(Process& p) {
     auto& h = *p.homecoming;
-    if (h.step != Step::announced || !h.image) return;
+    if (h.state.phase() != MigrationPhase::dumping || !h.image) return;
     Thread* lead = nullptr;
     size_t threads = 0;
     for (auto& [tid, t] : p.threads) {
         if (t->state == Thread::State::ended) continue;
         if (t->exit_expected) return;                            // see on_exit_event
         if (t->waiting && ends_its_thread(t->waiting->second))       // as soon as it is done with what it is at
-            return t->state == Thread::State::idle ? run_waiting(*t) : void();
+            return t->state == Thread::State::idle ? syscalls_.run_waiting(*t) : void();
         threads++;
         if (!h.state_of(tid)) return cannot_come_home(p, fmt::format("thread {} is not in its image", tid.value));
         if (t->active && t->active->from.ours()) return;         // may be taking old memory away: see go_on_emptying
         if (t->state != Thread::State::idle || t->active) continue;
-        if (!t->told.waiting.empty()) return run_waiting(*t);    // by its guest, when its deputy was at something else
+        if (!t->told.waiting.empty()) return syscalls_.run_waiting(*t);    // by its guest, when its deputy was at something else
         lead = t.get();
     }
     if (threads != h.image->threads.size()) return cannot_come_home(p, "its threads are not those of its image");
-    if (moves_on(p.pid)) return ask_for_next_image(p, lead);
+    if (relay_.moves_on(p.pid)) return relay_.ask_for_next_image(p, lead);
     if (!lead) return leave_calls(p, Leaving::all);              // it came with others, and may wait for long
-    h.step = Step::mapping;
+    auto fits = room_waits_.admits(p);
+    if (!fits) return cannot_come_home(p, fits.error().what);
+    if (!*fits) return;
+    h.state.advance(MigrationPhase::mapping);
     h.lead = lead->tid;
     plan_ops(h, std::exchange(p.emptying, {}));          // what was there before it left last
     h.opened = tracee::is_closed(h.lead);
@@ -169,7 +205,7 @@ void Job::make_room(Process& p) {
     lead_on(p);
 }
 
-Status Job::plan_mapping(Process& p) {
+Status IncomingMigration::plan_mapping(Process& p) {
     auto& h = *p.homecoming;
     auto& regions = h.image->regions;
     OMX_TRY(leave_room_for_deputy(regions));
@@ -207,7 +243,7 @@ Status Job::plan_mapping(Process& p) {
     return {};
 }
 
-void Job::plan_ops(Homecoming& h, Ops ops) {
+void plan_ops(Homecoming& h, Ops ops) {
     for (size_t at = 0; at < ops.size(); at += kOpsPerPost) {
         Ops some(ops.begin() + static_cast<ptrdiff_t>(at),
                  ops.begin() + static_cast<ptrdiff_t>(std::min(ops.size(), at + kOpsPerPost)));
@@ -215,7 +251,7 @@ void Job::plan_ops(Homecoming& h, Ops ops) {
     }
 }
 
-std::vector<SlotOp> Job::moving_vdso(uint64_t from, uint64_t to) {
+std::vector<SlotOp> moving_vdso(uint64_t from, uint64_t to) {
     Ops ops;
     for (auto& piece : node_vdso().pieces) {
         auto at = static_cast<uint64_t>(piece.at);
@@ -225,7 +261,7 @@ std::vector<SlotOp> Job::moving_vdso(uint64_t from, uint64_t to) {
 }
 
 // The machine's own vDSO makes room for ours, to whose functions the process has pointers.
-Status Job::plan_vdso(Process& p, const std::vector<MapsEntry>& maps) {
+static Status plan_vdso(DeputyProcess& p, const std::vector<MapsEntry>& maps) {
     auto& h = *p.homecoming;
     auto& vdso = node_vdso();
     auto at = std::ranges::find(maps, "[vdso]", &MapsEntry::path);
@@ -238,7 +274,7 @@ Status Job::plan_vdso(Process& p, const std::vector<MapsEntry>& maps) {
     return {};
 }
 
-Result<int> Job::file_for(Process& p, const FileKey& key, uint64_t bytes) {
+Result<int> IncomingMigration::file_for(Process& p, const FileKey& key, uint64_t bytes) {
     if (auto shared = shared_.find(key.handle); shared && shared->inode == key.inode) return shared->fd.get();
     if (key.device != 0) return kept_.find(p.pid, key);
     auto& [memory, shown] = shared_memory_[key.inode];
@@ -272,6 +308,7 @@ bool is_readers(const Region& g) {
 
 // What can't be opened again is mapped by the descriptor that there is.
 int reader_of(Homecoming& h, int fd) {
+    if ((fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY) return fd;
     UniqueFd reader(open(fmt::format("/proc/self/fd/{}", fd).c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
     if (!reader) return fd;
     keep_access_time(reader.get());
@@ -296,13 +333,14 @@ bool make_room_for_descriptors(const DeputyProcess& p, rlimit& before) {
 }  // namespace
 
 // Descriptors reach the deputy over a socket pair of its own: that needs no right but ptrace's and no path.
-Status Job::plan_files(Process& p) {
+Status IncomingMigration::plan_files(Process& p) {
     auto& h = *p.homecoming;
     FilesToHand files;
     rlimit before{};
     bool room = make_room_for_descriptors(p, before);
     h.files_before = before;
     LockedFiles locked(p.pid, h.lead);
+    OriginalFiles originals(p.pid, h.lead);
     Ops by_its_own;
     auto take = [&](uint32_t index, int fd, bool for_readers) {
         auto its = [&](auto& g) { return of_file(g, index) && is_readers(g) == for_readers; };
@@ -320,6 +358,7 @@ Status Job::plan_files(Process& p) {
         auto fd = file_for(p, h.image->files[i], bytes);
         if (!fd) return std::unexpected(fd.error());
         if (!room && !mapped_shared(*h.image, i)) *fd = -1;
+        if (is_path_only(*fd)) *fd = h.readers.emplace_back(originals.readable(*fd, file_server_.named_files())).get();
         for (auto& g : h.image->regions)
             if (g.kind == RegionKind::shared_anonymous && of_file(g, i))
                 h.shared.push_back({g.start, g.end, g.file_offset, *fd});
@@ -336,11 +375,12 @@ Status Job::plan_files(Process& p) {
     plan_ops(h, std::move(whole));
     plan_ops(h, std::move(by_its_own));
     auto as_before = [&p, before] {
+        p.homecoming->readers.clear();               // the process's own open files are among them
         prlimit(p.pid.value, RLIMIT_NOFILE, &before, nullptr);
         return Ops{};
     };
     if (files.empty()) return as_before(), Status{};
-    auto& lead = *thread(h.lead);
+    auto& lead = *table_.thread(h.lead);
     h.work.push_back([this, &lead] {
         int none[2] = {-1, -1};
         return Ops{op(SYS_socketpair, {AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, own_data(lead, none, sizeof none)})};
@@ -358,10 +398,10 @@ Status Job::plan_files(Process& p) {
     return {};
 }
 
-Result<std::vector<SlotOp>> Job::take_file_socket(Process& p) {
+Result<std::vector<SlotOp>> IncomingMigration::take_file_socket(Process& p) {
     auto& h = *p.homecoming;
     int ends[2];
-    auto& lead = *thread(h.lead);
+    auto& lead = *table_.thread(h.lead);
     std::memcpy(ends, in_slot(lead, own_place(lead), sizeof ends), sizeof ends);
     h.own_descriptor = ends[0];
     auto end = borrow_descriptor(lead, ends[1]);
@@ -370,7 +410,7 @@ Result<std::vector<SlotOp>> Job::take_file_socket(Process& p) {
     return Ops{op(SYS_close, {arg(ends[1])})};
 }
 
-Result<std::vector<SlotOp>> Job::hand_files(Process& p, const FilesToHand& files) {
+Result<std::vector<SlotOp>> IncomingMigration::hand_files(Process& p, const FilesToHand& files) {
     auto& h = *p.homecoming;
     FileMessage message{};
     char byte = 0;
@@ -385,20 +425,20 @@ Result<std::vector<SlotOp>> Job::hand_files(Process& p, const FilesToHand& files
     if (sendmsg(h.files_to.get(), &header, MSG_NOSIGNAL | MSG_DONTWAIT) != 1)
         return fail_errno("its files can't be handed over");
     Inbox inbox{};
-    uint64_t at = own_place(*thread(h.lead));
+    uint64_t at = own_place(*table_.thread(h.lead));
     inbox.header.msg_iov = reinterpret_cast<iovec*>(at + offsetof(Inbox, io));
     inbox.header.msg_iovlen = 1;
     inbox.header.msg_control = reinterpret_cast<void*>(at + offsetof(Inbox, message));
     inbox.header.msg_controllen = sizeof inbox.message.control;
     inbox.io = {reinterpret_cast<void*>(at + offsetof(Inbox, byte)), 1};
-    own_data(*thread(h.lead), &inbox, sizeof inbox);
+    own_data(*table_.thread(h.lead), &inbox, sizeof inbox);
     return Ops{op(SYS_recvmsg, {arg(h.own_descriptor), at, MSG_CMSG_CLOEXEC})};
 }
 
-Result<std::vector<SlotOp>> Job::map_files(Process& p, const FilesToHand& files) {
+Result<std::vector<SlotOp>> IncomingMigration::map_files(Process& p, const FilesToHand& files) {
     auto& h = *p.homecoming;
     Inbox inbox;
-    auto& lead = *thread(h.lead);
+    auto& lead = *table_.thread(h.lead);
     std::memcpy(&inbox, in_slot(lead, own_place(lead), sizeof inbox), sizeof inbox);
     cmsghdr c;
     std::memcpy(&c, inbox.message.control, sizeof c);
@@ -408,9 +448,13 @@ Result<std::vector<SlotOp>> Job::map_files(Process& p, const FilesToHand& files)
     for (size_t i = 0; i < files.size(); i++) {
         int number;
         std::memcpy(&number, inbox.message.control + CMSG_LEN(0) + i * sizeof(int), sizeof number);
+        bool is_kept = kept_.find(p.pid, h.image->files[files[i].index]) >= 0;
+        auto flags = is_kept ? flags_if_mapping_is_an_access(files[i].fd) : std::nullopt;
+        if (flags) maps.push_back(op(SYS_fcntl, {arg(number), F_SETFL, arg(*flags | O_NOATIME)}, OMX_OP_MAY_FAIL));
         for (auto& g : h.image->regions)
             if (of_file(g, files[i].index) && is_readers(g) == files[i].for_readers)
                 maps.push_back(map_op(g, number));
+        if (flags) maps.push_back(op(SYS_fcntl, {arg(number), F_SETFL, arg(*flags)}, OMX_OP_MAY_FAIL));
         closes.push_back(op(SYS_close, {arg(number)}));
     }
     maps.insert(maps.end(), closes.begin(), closes.end());
@@ -426,7 +470,7 @@ Result<std::vector<SlotOp>> Job::map_files(Process& p, const FilesToHand& files)
 }
 
 // The heap goes on where it ended on the node; all else of the layout the deputy has kept.
-Status Job::plan_layout(Process& p, const ProcDir& dir) {
+Status IncomingMigration::plan_layout(Process& p, const ProcDir& dir) {
     auto& h = *p.homecoming;
     auto text = dir.read_text("stat");
     if (!text) return std::unexpected(text.error());
@@ -437,7 +481,7 @@ Status Job::plan_layout(Process& p, const ProcDir& dir) {
         .start_brk = m->start_brk, .brk = std::max(m->start_brk, h.image->mm.brk), .start_stack = m->start_stack,
         .arg_start = m->arg_start, .arg_end = m->arg_end, .env_start = m->env_start, .env_end = m->env_end,
         .auxv = nullptr, .auxv_size = 0, .exe_fd = ~0u};
-    auto& lead = *thread(h.lead);
+    auto& lead = *table_.thread(h.lead);
     h.work.push_back([this, &lead, map] {
         return Ops{op(SYS_prctl, {PR_SET_MM, PR_SET_MM_MAP, own_data(lead, &map, sizeof map), sizeof map})};
     });
@@ -445,17 +489,17 @@ Status Job::plan_layout(Process& p, const ProcDir& dir) {
 }
 
 // The leading thread's next piece of work; when there is none left, the pages may come.
-void Job::lead_on(Process& p) {
+void IncomingMigration::lead_on(Process& p) {
     auto& h = *p.homecoming;
-    auto t = thread(h.lead);
+    auto t = table_.thread(h.lead);
     if (!t) return;
-    auto posted = next_errand(*t, h.work);
+    auto posted = injector_.next_errand(*t, h.work);
     if (!posted) return cannot_come_home(p, posted.error().what);
     if (*posted) return;
-    if (moves_on(p.pid)) return send_next_image(p);
+    if (relay_.moves_on(p.pid)) return relay_.send_next_image(p);
     if (setup_.no_room && h.may_stay()) return cannot_come_home(p, "a test wants it so");
     if (std::exchange(p.called_off, false) && h.reason == kAsked && h.may_stay()) return cannot_come_home(p, kCalledOff);
-    h.step = Step::filling;
+    h.state.advance(MigrationPhase::transferring);
     auto kept = keeper_.take(p.pid);
     if (kept.empty() || !h.in_place.empty()) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
     h.filler.emplace(ExpectFrame{p.pid, {}, rooms_in(h.image->regions), new_digest_seed()}, link_).put_back(std::move(kept));
@@ -463,20 +507,13 @@ void Job::lead_on(Process& p) {
 }
 
 // It has done a piece.
-void Job::lead_done(Process& p) {
-    if (auto fine = errand_done(*thread(p.homecoming->lead)); !fine) return cannot_come_home(p, fine.error().what);
+void IncomingMigration::lead_done(Process& p) {
+    if (auto fine = errand_done(*table_.thread(p.homecoming->lead)); !fine) return cannot_come_home(p, fine.error().what);
     lead_on(p);
 }
 
-// On the node: its threads stand still.
-void Job::end_what_is_left(Process& p, Link::Priority priority) {
-    send_kill(p, priority);
-    p.kill_sent = p.has_stub = false;  // the next one is for its next program
-    came_home_.insert(p.pid);
-}
-
 // From here on the process is whole at home, and nowhere else.
-void Job::memory_is_whole(Process& p) {
+void IncomingMigration::memory_is_whole(Process& p) {
     auto& h = *p.homecoming;
     auto vdso = std::ranges::find(h.image->regions, RegionKind::vdso, &Region::kind);
     if (vdso != h.image->regions.end()) {
@@ -486,31 +523,21 @@ void Job::memory_is_whole(Process& p) {
         if (!h.fill(vdso->start, View(vdso_with(clock, kernel_version()))))
             return cannot_come_home(p, "its vDSO can't be written");
     }
-    keep_who_shares_files_with(p);
-    h.step = Step::parting;
+    outgoing_.keep_who_shares_files_with(p);
+    h.state.advance(MigrationPhase::releasing);
     p.is_now(false, h.reason);
     p.moves++;
     p.borrowed = std::move(h.borrowed);
-    if (!p.borrowed) end_what_is_left(p);
+    if (!p.borrowed) old_copies_.end_what_is_left(p);
     lanes_.drop_of(p.pid);
     descriptors_.forget(p.pid);
-    go_on_in_texts(p);
+    procfs_.go_on_in_texts(p);
     if (!h.opened) h.memory.reset();  // else what calls still bring goes this way: it closes itself again
     h.files_to.reset();
     stats_.came_home[!h.call.empty() ? h.call : p.wanted_home ? "asked" : "shared memory"]++;
     stats_.processes.push_back({p.pid.value, p.program, "came home", h.reason, 0, 0, 0, 0});
     bool shares = std::ranges::find(h.image->regions, RegionKind::shared_file, &Region::kind) != h.image->regions.end();
-    if (!shares || p.borrowed || !link_up_) go_back(p);
-}
-
-// Once its guest is gone, where that matters.
-void Job::go_back(Process& p) {
-    if (!p.homecoming || p.homecoming->step != Step::parting) return;
-    p.homecoming->step = Step::threads;
-    std::vector<HomeTid> tids;
-    for (auto& [tid, t] : p.threads) tids.push_back(tid);
-    for (auto tid : tids)
-        if (auto t = thread(tid); t && p.homecoming && t->state == Thread::State::idle) go_back(*t);
+    if (!shares || p.borrowed || !session_.is_up()) restorer_.go_back(p);
 }
 
 }  // namespace omx

@@ -7,7 +7,9 @@
 //   told …     the image, then the contents.
 //   commit     the memory goes, the guest runs.
 //
-// Who shares memory with it leaves with it: they take each of these steps together (job_company.cc).
+// Who shares memory with it leaves with it: they take each of these steps together (company.cc).
+#include "supervisor/migration/outgoing_migration.h"
+
 #include <linux/kcmp.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -17,20 +19,40 @@
 #include <filesystem>
 
 #include "loader/image/image_check.h"
-#include "loader/vdso/leave_vdsos.h"
+#include "loader/image/thread_state.h"
 #include "loader/os/scheduling.h"
+#include "loader/os/task_status.h"
 #include "loader/pages/send_pages.h"
 #include "loader/procfs/smaps.h"
-#include "loader/os/task_status.h"
-#include "loader/image/thread_state.h"
+#include "loader/vdso/leave_vdsos.h"
+#include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
 #include "remote/process/guest_process_memory.h"
-#include "remote/kernel_abi.h"
-#include "supervisor/calls/barriers.h"
 #include "supervisor/base/home_clocks.h"
+#include "supervisor/base/reasons.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/calls/barriers.h"
+#include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/interrupted_calls.h"
-#include "supervisor/job.h"
 #include "supervisor/calls/key_ops.h"
+#include "supervisor/control/migration_requests.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/fs/home_procfs.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/lifecycle/deputy_stops.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/thread_restorer.h"
+#include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
+#include "supervisor/session/scheduling_sync.h"
+#include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -38,7 +60,6 @@ using namespace std::chrono;
 
 namespace {
 using Ops = std::vector<SlotOp>;
-using Step = Departure::Step;
 
 // What a thread is asked on its way into the deputy's code, and tells the kernel to forget: the addresses mean nothing
 // there. All but SIGKILL's and SIGSTOP's actions are the main thread's to ask.
@@ -69,19 +90,23 @@ Status may_leave(HomePid pid) {
 
 // ---- its image ----
 
-Status Job::take_image(Process& p) {
+static std::vector<SlotOp> questions(DeputyThread&);
+static Result<std::vector<SlotOp>> take_actions(DeputyThread& lead);
+static Result<std::vector<SlotOp>> make_slots(DeputyProcess&);
+
+Status OutgoingMigration::take_image(Process& p) {
     auto& d = *p.departure;
     d.monotonic = home_clocks(0).monotonic;
     steady_clock::time_point moment{nanoseconds(d.monotonic)};     // from which the node counts what is left of sleeps
     auto registrar = [&](UniqueFd file, const std::string&) {
-        auto key = register_file(p, std::move(file));
+        auto key = file_server_.register_file(p, std::move(file));
         if (key) d.files.push_back(key->handle);
         return key;
     };
     std::vector<HomeTid> tids{HomeTid(p.pid.value)};
     for (auto& [tid, t] : p.threads)
         if (tid != tids.front()) tids.push_back(tid);
-    if (!thread(tids.front())) return fail(std::string(kLeaderless));
+    if (!table_.thread(tids.front())) return fail(std::string(kLeaderless));
     auto vdsos = p.vdsos ? *p.vdsos : vdsos_of(tids.front());
     auto would_return_there = [&](HomeTid tid) { return is_in_handler_over(tid, vdsos); };
     if (p.untraced_before && std::ranges::any_of(tids, would_return_there)) return fail(std::string(kReadsClock));
@@ -101,28 +126,29 @@ Status Job::take_image(Process& p) {
     if (!timers) return std::unexpected(timers.error());
     image.cpu_timers = std::move(*timers);
     for (auto& memory : d.capture.memory) {
-        auto [name, is_new] = d.company->memory.try_emplace(memory.id, next_file_);
-        if (is_new) next_file_++;
+        auto [name, is_new] = d.company->memory.try_emplace(memory.id, file_server_.next_handle());
+        if (is_new) file_server_.next_handle()++;
         image.files[memory.index].inode = name->second;
     }
     leave_out_sent(d.capture.own, image.regions, image.files, d.company->sent);
-    keep_texts(p);
-    OMX_TRY(share_files(p));
+    procfs_.keep_texts(p);
+    OMX_TRY(mappings_.share_files(p));
     ProcessMemory memory;
     memory.through(tids.front());
     for (auto tid : tids) {
         auto s = read_thread(tid);
         if (s.regs.cs != k64BitCode) return fail("it runs 32-bit code");
-        auto woken = thread(tid)->long_write ? thread(tid)->long_write : woken_from_write(p.pid, s.regs, memory);
+        auto woken = table_.thread(tid)->long_write ? table_.thread(tid)->long_write : woken_from_write(p.pid, s.regs, memory);
         if (woken && !can_begin_anew(*woken))
             return fail("it writes more than there is room for, and nobody has read it yet");
         if (woken) s.regs = begun_anew(*woken);
-        auto left = left_of_sleep(thread(tid)->sleeps_here, s.regs, moment);
-        auto interrupted = put_in_front_of_call(s, memory, [&] { return slept(*thread(tid)); });
+        note_wait_before_leaving(*table_.thread(tid), s.regs, memory, [&] { return slept(*table_.thread(tid)); });
+        auto left = left_of_sleep(table_.thread(tid)->sleeps_here, s.regs, moment);
+        auto interrupted = put_in_front_of_call(s, memory, [&] { return slept(*table_.thread(tid)); });
         if (!interrupted) return std::unexpected(interrupted.error());
         if (s.sleep_ns && left) s.sleep_ns = static_cast<uint64_t>(left->count());
         bool home_makes_it = comes_back(s.regs);
-        thread(tid)->interrupted = home_makes_it ? *interrupted : 0;
+        table_.thread(tid)->interrupted = home_makes_it ? *interrupted : 0;
         if (*interrupted && !s.sleep_ns) s.interrupted = as_if_begun_anew(*interrupted);
         abort_restartable_sequence(s, memory);
         auto scheduling = scheduling_of(tid);
@@ -134,9 +160,9 @@ Status Job::take_image(Process& p) {
 }
 
 // Who runs in its memory would lose it. Whoever it has made since it was asked is in this job.
-Status Job::is_alone(Process& p) {
+Status OutgoingMigration::is_alone(Process& p) {
     auto others = p.departure->neighbours;
-    for (auto& [pid, other] : processes_) others.push_back(pid);
+    for (auto& [pid, other] : table_.processes()) others.push_back(pid);
     for (auto other : others) {
         if (have_one(KCMP_VM, p.pid, other))
             return fail(fmt::format("process {} runs in its memory, too", other.value));
@@ -147,7 +173,7 @@ Status Job::is_alone(Process& p) {
 
 // Asks for the action of SIGTRAP, or sets it again, while the thread is still in its own code: the int3s that a new deputy
 // begins with make it the default one, for everything is blocked there. False: see make_call.
-Result<bool> Job::trap_action_by_call(Thread& lead, bool sets) {
+Result<bool> OutgoingMigration::trap_action_by_call(Thread& lead, bool sets) {
     auto& d = *lead.process->departure;
     auto& action = *lead.process->trap_action;
     auto own = [](auto& g) { return g.kind == RegionKind::stack && (g.prot & PROT_WRITE); };
@@ -168,7 +194,7 @@ Result<bool> Job::trap_action_by_call(Thread& lead, bool sets) {
     auto call = regs;
     call.rip = d.capture.vdso + *offset, call.rax = SYS_rt_sigaction, call.orig_rax = ~uint64_t{0};
     call.rdi = SIGTRAP, call.rsi = sets ? place.value : 0, call.rdx = sets ? 0 : place.value, call.r10 = sizeof mask;
-    if (!make_call(lead.tid, call)) return false;
+    if (!injector_.make_call(lead.tid, call)) return false;
     if (!sets) memory.read(place, as_bytes(action));
     memory.write(place, as_bytes(before));
     tracee::set_registers(lead.tid, regs);
@@ -188,14 +214,16 @@ uint32_t locks_future(HomePid pid) {
 }
 }  // namespace
 
-Status Job::set_out(Process& p) {
+Status OutgoingMigration::set_out(Process& p) {
     auto& d = *p.departure;
     OMX_TRY(may_leave(p.pid));
     OMX_TRY(is_alone(p));
+    for (auto& [tid, t] : p.threads)
+        if (tracee::intercepts_own_calls(tid)) return fail("it intercepts its own system calls (syscall user dispatch)");
     OMX_TRY(take_image(p));
     p.identity_changed = !has_our_rights(p.pid);
     descriptors_.forget(p.pid);
-    auto& lead = *thread(HomeTid(p.pid.value));
+    auto& lead = *table_.thread(HomeTid(p.pid.value));
     p.trap_action.reset();
     TaskStatus status(p.pid);
     if (status.mask("SigIgn") >> (SIGTRAP - 1) & 1) p.trap_action = SignalAction{.handler = 1};
@@ -205,11 +233,11 @@ Status Job::set_out(Process& p) {
         if (!asked) return std::unexpected(asked.error());
         if (!*asked) return {};                                    // killed meanwhile
     }
-    auto placed = place_blob(lead, d.capture.vdso, d.capture.image.threads.front().regs);
+    auto placed = lifecycle_.place_blob(lead, d.capture.vdso, d.capture.image.threads.front().regs);
     if (!placed) return std::unexpected(placed.error());
     if (!*placed) return {};                                       // killed meanwhile
     d.capture.image.locks_future = locks_future(p.pid);
-    d.step = Step::asking;
+    d.state.advance(MigrationPhase::dumping);
     lead.state = Thread::State::preparing;
     d.errands.push_back([&lead] { return questions(lead); });
     d.errands.push_back([this, &lead] { return ask_for_actions(lead); });
@@ -225,7 +253,7 @@ Status Job::set_out(Process& p) {
 // ---- in the deputy's code ----
 
 // Answered in its slot: see take_answers.
-std::vector<SlotOp> Job::questions(Thread& t) {
+static std::vector<SlotOp> questions(DeputyThread& t) {
     auto& s = *t.process->departure->state_of(t.tid);
     auto at = own_place(t);
     Ops ops{op(SYS_sigaltstack, {0, at + offsetof(Asked, stack)}),
@@ -237,7 +265,7 @@ std::vector<SlotOp> Job::questions(Thread& t) {
 }
 
 // Also of one that stays after all: it needs them to go back.
-void Job::take_answers(Thread& t) {
+void take_answers(DeputyThread& t) {
     auto& p = *t.process;
     if (std::exchange(t.stops_timers, false) && (p.departure || p.homecoming))
         note_stopped_timers(t, p.departure ? p.departure->capture.image : *p.homecoming->image);
@@ -251,7 +279,7 @@ void Job::take_answers(Thread& t) {
     s->clear_child_tid = asked.exit_word;
 }
 
-Result<std::vector<SlotOp>> Job::ask_for_actions(Thread& lead) {
+Result<std::vector<SlotOp>> ask_for_actions(DeputyThread& lead) {
     Ops ops;
     for (int signal = 1; signal <= 64; signal++)
         if (asks_for(signal)) {
@@ -262,14 +290,14 @@ Result<std::vector<SlotOp>> Job::ask_for_actions(Thread& lead) {
 }
 
 // That it has been told then.
-void Job::read_actions(Thread& lead, Image& image) {
+void read_actions(DeputyThread& lead, Image& image) {
     auto& actions = image.actions;
     std::memcpy(actions.data(), in_slot(lead, own_place(lead), sizeof actions), sizeof actions);
     actions[SIGKILL - 1] = actions[SIGSTOP - 1] = {};
     if (lead.process->trap_action) actions[SIGTRAP - 1] = *lead.process->trap_action;
 }
 
-Result<std::vector<SlotOp>> Job::take_actions(Thread& lead) {
+static Result<std::vector<SlotOp>> take_actions(DeputyThread& lead) {
     read_actions(lead, lead.process->departure->capture.image);
     auto ops = asking_for_barriers();
     ops.push_back(op(SYS_brk, {0}));
@@ -278,7 +306,7 @@ Result<std::vector<SlotOp>> Job::take_actions(Thread& lead) {
 }
 
 // The other threads' places, which the main one maps.
-Result<std::vector<SlotOp>> Job::make_slots(Process& p) {
+static Result<std::vector<SlotOp>> make_slots(DeputyProcess& p) {
     auto& image = p.departure->capture.image;
     auto& slots = *p.slots;
     image.barriers = barriers_told(slots.slot(0).ops);
@@ -297,7 +325,7 @@ Result<std::vector<SlotOp>> Job::make_slots(Process& p) {
 
 // Hundreds of threads that each stopped to say that they are done would take long: their answers are waited for here, one
 // by one, as each has to wait for its turn where all run at once.
-Result<std::vector<SlotOp>> Job::enter_slots(Process& p) {
+Result<std::vector<SlotOp>> OutgoingMigration::enter_slots(Process& p) {
     Status fine;
     int64_t patience_us = 1000;
     for (auto& [tid, t] : p.threads) {
@@ -311,9 +339,9 @@ Result<std::vector<SlotOp>> Job::enter_slots(Process& p) {
         t->trap_blocked = p.departure->state_of(tid)->blocked >> (SIGTRAP - 1) & 1;
         t->state = Thread::State::idle;
         t->active.emplace();
-        post(*t, questions(*t), false);
+        injector_.post(*t, questions(*t), false);
         tracee::resume(tid);
-        if (!wait_inline(*t, patience_us)) {                        // a signal, say: it will stop (collect_leaving)
+        if (!injector_.wait_inline(*t, patience_us)) {                        // a signal, say: it will stop (collect_leaving)
             patience_us /= 2;
             continue;
         }
@@ -327,57 +355,58 @@ Result<std::vector<SlotOp>> Job::enter_slots(Process& p) {
 }
 
 // A thread has done what it was posted.
-void Job::collect_leaving(Thread& t) {
+void OutgoingMigration::collect_leaving(Thread& t) {
     auto& p = *t.process;
     t.active.reset();
     if (auto fine = errand_done(t); !fine) return stay(p, fine.error().what);
     run_errands(p);
 }
 
-void Job::run_errands(Process& p) {
+void OutgoingMigration::run_errands(Process& p) {
     auto& d = *p.departure;
     if (!d.given_up.empty()) return stay(p, std::string(d.given_up));
-    auto posted = next_errand(*thread(HomeTid(p.pid.value)), d.errands);
+    auto posted = injector_.next_errand(*table_.thread(HomeTid(p.pid.value)), d.errands);
     if (!posted) return stay(p, posted.error().what);
     auto idle = [](auto& t) { return t.second->state == Thread::State::idle; };
-    if (*posted || d.step != Step::asking || !std::ranges::all_of(p.threads, idle)) return;
+    if (*posted || d.state.phase() != MigrationPhase::dumping || !std::ranges::all_of(p.threads, idle)) return;
     if (auto sound = check_image(d.capture.image); !sound) return stay(p, sound.error().what);
     Bytes body = encode_frame(d.capture.image);
     if (body.size() > kMaxFrameBytes / 2) return stay(p, "its memory has too many pieces");
     if (auto why = shares_no_more(d); !why.empty()) return stay(p, why);
-    d.step = Step::told;
-    send_arrival(p, View(body));
+    d.state.advance(MigrationPhase::mapping);
+    if (auto& used = p.remote_cpu.total()) link_.send(FrameType::used, 0, UsedFrame{p.pid, *used});
+    mappings_.send_arrival(p, View(body));
 }
 
 // ---- its memory ----
 
-void Job::on_ready(const ReadyFrame& ready) {
-    auto p = process(ready.pid);
-    if (!p || !p->departure || p->departure->step != Step::told) return;
+void OutgoingMigration::on_ready(const ReadyFrame& ready) {
+    auto p = table_.process(ready.pid);
+    if (!p || !p->departure || p->departure->state.phase() != MigrationPhase::mapping) return;
     auto pages = PageSource::open(HomeTid(p->pid.value), std::move(p->departure->capture.own));
     if (!pages) return stay(*p, pages.error().what);
     p->departure->pages = std::move(*pages);
-    p->departure->step = Step::sending;
+    p->departure->state.advance(MigrationPhase::transferring);
     sending_.push_back(p->pid);
 }
 
 // In every turn of the loop, as far as the link takes them. True: there is more to send at once.
-bool Job::send_pages() {
+bool OutgoingMigration::send_pages() {
     bool more = false;
     std::erase_if(sending_, [&](HomePid pid) {
-        auto p = process(pid);
-        if (!p || !p->departure || !link_up_) return true;
+        auto p = table_.process(pid);
+        if (!p || !p->departure || !session_.is_up()) return true;
         auto& d = *p->departure;
         if (d.precopy == Departure::Precopying::goes_on) {
             more |= precopy(*p);
             return !p->departure || p->departure->precopy != Departure::Precopying::goes_on;
         }
-        if (d.step != Step::sending) return true;
+        if (d.state.phase() != MigrationPhase::transferring) return true;
         if (link_.queued_bytes() >= kQueueBytes) return false;
         auto sent = send_some(*d.pages, pid, link_);
         if (!sent) return stay(*p, sent.error().what), true;
         d.bytes += sent->bytes;
-        if (sent->last) d.step = Step::sent;
+        if (sent->last) d.state.advance(MigrationPhase::transferred);
         more |= !sent->last && link_.queued_bytes() < kQueueBytes;
         return sent->last;
     });
@@ -386,62 +415,62 @@ bool Job::send_pages() {
 
 // ---- the end of it ----
 
-void Job::has_left(Process& p) {
+void OutgoingMigration::has_left(Process& p) {
     auto d = std::move(p.departure);
     p.is_now(true, "");
     p.moves++;
     p.guest_gone = p.kill_sent = p.untraced_before = false;
     p.actions.reset();                                             // it may have changed them at home
-    tell_how_far(p.pid, d->bytes, steady_clock::now() - d->since);
+    requests_.tell_how_far(p.pid, d->bytes, steady_clock::now() - d->since);
     stats_.processes.push_back({p.pid.value, p.program, "left", "", 0, 0, 0, 0});
     for (auto& s : d->capture.image.threads)
-        if (auto t = thread(s.tid)) t->scheduling = s.scheduling, t->long_write.reset();
-    if (!scheduling_look_.is_set()) look_at_scheduling();
-    auto& lead = *thread(HomeTid(p.pid.value));
+        if (auto t = table_.thread(s.tid)) t->scheduling = s.scheduling, t->long_write.reset();
+    scheduling_.start_polling();
+    auto& lead = *table_.thread(HomeTid(p.pid.value));
     p.emptying = emptying(d->capture.kept, d->capture.image);
     if (d->watch) keeper_.keep(p.pid, d->watch->take_kept());
     p.still_watched = std::move(d->watch);
-    has_errands(p.pid);
+    deferred_.has_errands(p.pid);
     tell_of_signals(p, d->signals);                                // ahead of the guest's next instruction
     if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
     link_.send(FrameType::go_on, 0, KillFrame{p.pid});
-    run_waiting(lead);
+    syscalls_.run_waiting(lead);
     if (p.stopped)
         for (auto& [tid, t] : p.threads) interrupt(*t);
-    if (p.wanted_home) ask_home(p, kAsked);
+    if (p.wanted_home) incoming_.ask_home(p, kAsked);
 }
 
 // That came while its threads stood still. Whoever sent them may have said so through memory. Who had to leave a call in which
 // they would have met it hears of them when it makes that again.
-void Job::tell_of_signals(Process& p, const std::vector<PendingSignal>& signals) {
+void OutgoingMigration::tell_of_signals(Process& p, const std::vector<PendingSignal>& signals) {
     auto waits = [](auto& t) { return t.second->interrupted != 0; };
     for (auto& signal : signals) {
-        auto taker = thread(signal.tid);
-        auto lead = thread(HomeTid(p.pid.value));
+        auto taker = table_.thread(signal.tid);
+        auto lead = table_.thread(HomeTid(p.pid.value));
         if (!taker && lead && lead->interrupted) taker = lead;
         if (auto other = std::ranges::find_if(p.threads, waits); !taker && other != p.threads.end()) taker = other->second.get();
         if (taker && taker->interrupted) taker->met_on_its_way.push_back(signal.info);
-        else if (taker || lead) deliver_to_guest(taker ? *taker : *lead, signal.info);
+        else if (taker || lead) signals_.deliver_to_guest(taker ? *taker : *lead, signal.info);
     }
 }
 
 // The first call of a thread that has left home in the middle of one. True: signals end it at once, as they would have.
-bool Job::is_ended_by_signals(Thread& t, const CallHead& head, const CallOrigin& from) {
+bool OutgoingMigration::is_ended_by_signals(Thread& t, const CallHead& head, const CallOrigin& from) {
     auto interrupted = std::exchange(t.interrupted, 0);
     auto signals = std::exchange(t.met_on_its_way, {});
     if (signals.empty()) return false;
     Link::Together together(link_);
-    for (auto& info : signals) deliver_to_guest(t, info);
+    for (auto& info : signals) signals_.deliver_to_guest(t, info);
     uint16_t restart = interrupted == EINTR ? uint16_t{abi::kErestartNoHand} : interrupted;
     if (std::ranges::any_of(signals, [&](auto& info) { return waits_for_child(head.nr, head.args, info); }))
         restart = abi::kErestartNoIntr;
-    answer_without_deputy(head, from, {.result = -EINTR, .restart = restart});
+    syscalls_.answer_without_deputy(head, from, {.result = -EINTR, .restart = restart});
     return true;
 }
 
 // Whatever has been done for its journey is undone. Threads that are in the deputy's code come out of it as those of a
 // process that has come home do.
-void Job::stay_here(Process& p, std::string_view why) {
+void OutgoingMigration::stay_here(Process& p, std::string_view why) {
     bool half_way = std::ranges::any_of(p.threads, [](auto& t) { return t.second->state == Thread::State::preparing; });
     if (half_way) {
         p.departure->given_up = why;
@@ -449,20 +478,20 @@ void Job::stay_here(Process& p, std::string_view why) {
     }
     auto d = std::move(p.departure);
     p.why = fmt::format("{}{}", p.wanted_home || why == kCalledOff ? "" : "it can't leave: ", why);
-    if (d->step < Step::told)
-        for (auto handle : d->files) files_.erase(handle);
+    if (d->state.phase() < MigrationPhase::mapping)
+        for (auto handle : d->files) file_server_.release_file(handle);
     // Behind those of its pages that are under way: none of them may be taken for one of its next journey.
-    if ((d->step >= Step::told || d->has_rooms) && !p.guest_gone) end_what_is_left(p, Link::Priority::bulk);
+    if ((d->state.phase() >= MigrationPhase::mapping || d->has_rooms) && !p.guest_gone) old_copies_.end_what_is_left(p, Link::Priority::bulk);
     p.guest_gone = false;
-    auto& h = *(p.homecoming = std::make_unique<Homecoming>());
+    auto& h = *(p.homecoming = std::make_unique<Homecoming>(d->state));
     h.reason = p.why;
     h.image = std::move(d->capture.image);
     h.signals = std::move(d->signals);
-    h.step = Homecoming::Step::threads;
+    h.state.advance(MigrationPhase::resuming);
     h.lead = HomeTid(p.pid.value);
     h.vdso_at = d->capture.vdso;
     for (auto& s : h.image->threads) {
-        if (auto t = thread(s.tid); s.sleep_ns && t) t->sleeps_until = steady_clock::now() + nanoseconds(s.sleep_ns);
+        if (auto t = table_.thread(s.tid); s.sleep_ns && t) t->sleeps_until = steady_clock::now() + nanoseconds(s.sleep_ns);
         put_behind_sleep(s);
     }
     std::vector<Thread*> in_blob;
@@ -475,15 +504,15 @@ void Job::stay_here(Process& p, std::string_view why) {
         go_on_at_home(p, tid);
     }
     if (p.slots) {
-        for (auto t : in_blob) go_back(*t);
+        for (auto t : in_blob) restorer_.go_back(*t);
         return;
     }
     p.homecoming.reset();                                          // none of them has got that far
-    if (p.to_be_let_go) detach_at_home(p);
+    if (p.to_be_let_go) detacher_.detach_at_home(p);
 }
 
 // It can't make its slots: it has done nothing else yet.
-void Job::take_back_lead(Thread& t, std::string_view why) {
+void OutgoingMigration::take_back_lead(Thread& t, std::string_view why) {
     auto& p = *t.process;
     auto& d = *p.departure;
     auto offset = tracee::syscall_offset_in_vdso();
@@ -491,7 +520,7 @@ void Job::take_back_lead(Thread& t, std::string_view why) {
     auto unmap = s.regs;
     unmap.rip = d.capture.vdso + offset.value_or(0), unmap.orig_rax = ~uint64_t{0};
     unmap.rax = SYS_munmap, unmap.rdi = OMX_BLOB_BASE, unmap.rsi = OMX_BLOB_BYTES;
-    if (!make_call(t.tid, unmap)) return;
+    if (!injector_.make_call(t.tid, unmap)) return;
     if (auto set = p.trap_action ? trap_action_by_call(t, true) : true; set && !*set) return;
     tracee::set_registers(t.tid, s.regs);
     tracee::set_signal_mask(t.tid, s.blocked);

@@ -1,21 +1,26 @@
-// The contents of the memory of a process that comes home (job_home.cc). We write them as a debugger does; but if there is much,
+// The contents of the memory of a process that comes home (incoming_migration.cc). We write them as a debugger does; but if there is much,
 // its deputy reads them itself, from a pipe (protocol/transport/page_intake.h).
 #include <fcntl.h>
 #include <sys/syscall.h>
+#include <unistd.h>
 
 #include <algorithm>
 
 #include "loader/dump/common_files.h"
 #include "protocol/transport/page_intake.h"
 #include "remote/process/guest_process_memory.h"
-#include "supervisor/job.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
 
 namespace omx {
 
 namespace {
 constexpr int64_t kSecond = 1'000'000'000, kLongestHold = 60 * kSecond;
 using Ops = std::vector<SlotOp>;
-using Step = Homecoming::Step;
 
 // Which ascend: a run of pages may go over several that lie side by side.
 bool lie_in(const std::vector<Region>& regions, uint64_t at, uint64_t end) {
@@ -28,10 +33,10 @@ bool lie_in(const std::vector<Region>& regions, uint64_t at, uint64_t end) {
 }  // namespace
 
 // The last of its leading thread's errands. Of a vfork's child we have to see what comes (note_pages).
-void Job::plan_intake(Process& p) {
+void IncomingMigration::plan_intake(Process& p) {
     auto& h = *p.homecoming;
     if (h.borrowed || !may_have_many_pages(*h.image)) return;
-    auto& lead = *thread(h.lead);
+    auto& lead = *table_.thread(h.lead);
     h.work.push_back([&lead] {
         int none[2] = {-1, -1};
         return Ops{op(SYS_pipe2, {own_data(lead, none, sizeof none), O_CLOEXEC | O_NONBLOCK}, OMX_OP_MAY_FAIL)};
@@ -51,11 +56,11 @@ void Job::plan_intake(Process& p) {
     // Whatever is wrong with a frame, on_pages says so.
     link_.receive_in_place(FrameType::pages, PagesFrame::kHeadBytes, [this](uint64_t, View head, size_t bytes) -> Link::Where {
         auto pages = PagesFrame::decode_head(head, bytes);
-        auto whose = pages ? process(pages->pid) : nullptr;
+        auto whose = pages ? table_.process(pages->pid) : nullptr;
         if (!whose || !whose->homecoming || whose->kill_sent) return {};
         auto& its = *whose->homecoming;
         auto at = pages->address;
-        if (its.step != Step::filling || its.filler || !its.intake || !its.intake->is_open()) return {};
+        if (its.state.phase() != MigrationPhase::transferring || its.filler || !its.intake || !its.intake->is_open()) return {};
         if (!lie_in(its.image->regions, at, at + bytes) || touches(its.shared, at, bytes)) return {};
         if (!its.budget.allows(whose->pid, bytes)) return {};
         its.bytes += bytes;
@@ -65,28 +70,28 @@ void Job::plan_intake(Process& p) {
 }
 
 // If it takes too long, or is stopped for a signal, it reports later (collect_at_home).
-bool Job::reads_pages(Process& p, uint64_t address, size_t bytes) {
+bool IncomingMigration::reads_pages(Process& p, uint64_t address, size_t bytes) {
     auto& h = *p.homecoming;
-    auto lead = thread(h.lead);
-    if (h.step != Step::filling || !lead || lead->state != Thread::State::idle) return false;
+    auto lead = table_.thread(h.lead);
+    if (h.state.phase() != MigrationPhase::transferring || !lead || lead->state != Thread::State::idle) return false;
     auto [start, length] = PageIntake::pages_of(address, bytes);
     lead->active.emplace();
-    post(*lead, {op(SYS_madvise, {start, length, PageIntake::kPopulate}),
+    injector_.post(*lead, {op(SYS_madvise, {start, length, PageIntake::kPopulate}),
                  op(SYS_read, {static_cast<uint64_t>(h.own_descriptor), address, bytes})}, false);
-    if (!wait_inline(*lead, std::chrono::microseconds(PageIntake::kPatience).count())) return false;
+    if (!injector_.wait_inline(*lead, std::chrono::microseconds(PageIntake::kPatience).count())) return false;
     lead->state = Thread::State::idle;
     lead->active.reset();
     return true;
 }
 
-void Job::on_pages(const PagesFrame& pages) {
-    auto p = process(pages.pid);
-    if (!p || !p->homecoming || p->homecoming->step != Step::filling || p->kill_sent) return;
+void IncomingMigration::on_pages(const PagesFrame& pages) {
+    auto p = table_.process(pages.pid);
+    if (!p || !p->homecoming || p->homecoming->state.phase() != MigrationPhase::transferring || p->kill_sent) return;
     auto& h = *p->homecoming;
-    if (h.filler) return link_lost({"the node sent memory home before it was asked for"});
+    if (h.filler) return session_.link_lost({"the node sent memory home before it was asked for"});
     if (!pages.data.empty()) {
         if (!lie_in(h.image->regions, pages.address, pages.address + pages.data.size()))
-            return link_lost({"the node sent memory home that the process doesn't have"});
+            return session_.link_lost({"the node sent memory home that the process doesn't have"});
         h.bytes += pages.data.size();
         if (!h.budget.allows(p->pid, pages.data.size()) && h.may_stay()) return cannot_come_home(*p, kNoMemoryLeft);
         if (!h.fill(pages.address, pages.data)) return cannot_come_home(*p, "its memory can't be written");
@@ -95,24 +100,24 @@ void Job::on_pages(const PagesFrame& pages) {
     if (!pages.last) return;
     if (auto intake = std::move(h.intake); intake && !intake->is_whole()) return cannot_come_home(*p, "its memory can't be written");
     h.all_here = true;
-    if (!p->held.empty()) return send_kill(*p);                    // see brings_shared_memory
+    if (!p->held.empty()) return old_copies_.send_kill(*p);                    // see brings_shared_memory
     go_on_when_due(*p);
 }
 
 // Others will go on with it, and it comes with this one alone. Who is killed meanwhile stands at its exit, where it still has
 // its memory, until all of it is there.
-bool Job::brings_shared_memory(const Process& p) {
-    if (!p.homecoming || p.homecoming->step != Step::filling || p.homecoming->all_here) return false;
-    if (p.homecoming->reason == kMovesOn) return false;            // nothing comes here, and it shares with nobody
+bool brings_shared_memory(const DeputyProcess& p) {
+    if (!p.homecoming || p.homecoming->state.phase() != MigrationPhase::transferring || p.homecoming->all_here) return false;
+    if (p.homecoming->is_relay()) return false;            // nothing comes here, and it shares with nobody
     return std::ranges::any_of(p.homecoming->image->regions, [](auto& g) {
         return g.kind == RegionKind::shared_anonymous;
     });
 }
 
 // Others have memory, or a file, that it has mapped shared: until they are here, to the last thread, it can't leave again.
-bool Job::others_bring_shared_memory(HomePid pid) const {
+bool IncomingMigration::others_bring_shared_memory(HomePid pid) const {
     std::vector<const Homecoming*> coming;
-    for (auto& [other, p] : processes_)
+    for (auto& [other, p] : table_.processes())
         if (other != pid && p->homecoming) coming.push_back(p->homecoming.get());
     if (coming.empty()) return false;
     auto mappings = shared_mappings_of({pid});
@@ -127,18 +132,18 @@ bool Job::others_bring_shared_memory(HomePid pid) const {
 }
 
 // Before the program goes on, here or there: the number is its to use. True: not yet; see collect_at_home.
-bool Job::closes_own_descriptor(Process& p) {
+bool IncomingMigration::closes_own_descriptor(Process& p) {
     auto& h = *p.homecoming;
-    auto lead = thread(h.lead);
+    auto lead = table_.thread(h.lead);
     if (!lead || lead->state == Thread::State::ended || h.own_descriptor < 0) return false;
     if (lead->state == Thread::State::idle)
-        post_ours(*lead, {op(SYS_close, {static_cast<uint64_t>(std::exchange(h.own_descriptor, -1))})});
+        injector_.post_ours(*lead, {op(SYS_close, {static_cast<uint64_t>(std::exchange(h.own_descriptor, -1))})});
     return true;
 }
 
 // The node's clock may have run a little faster than ours since the job began, and no clock goes back, the coarse ones
 // included, which are some milliseconds behind.
-void Job::go_on_when_due(Process& p) {
+void IncomingMigration::go_on_when_due(Process& p) {
     if (closes_own_descriptor(p)) return;
     timespec shown{};
     clock_gettime(CLOCK_MONOTONIC_COARSE, &shown);
@@ -148,10 +153,10 @@ void Job::go_on_when_due(Process& p) {
     early_.push_back(p.pid);
 }
 
-void Job::go_on_who_is_due() {
+void IncomingMigration::go_on_who_is_due() {
     for (auto pid : std::exchange(early_, {}))
-        if (auto p = process(pid); p && p->homecoming && p->homecoming->all_here && !p->kill_sent)
-            go_on_when_due(*p);
+        if (auto p = table_.process(pid); p && p->homecoming && p->homecoming->all_here && !p->kill_sent)
+            if (p->homecoming->state.phase() == MigrationPhase::transferring) go_on_when_due(*p);
 }
 
 bool Homecoming::fill(uint64_t address, View data) const {

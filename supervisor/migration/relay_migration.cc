@@ -1,5 +1,5 @@
 // A process goes from the node that it is on to another one, and its job with it, or, if others are in that, to a job of its own
-// (job_parts.cc). To the first node that looks like a way home (remote/migration/migration_source.cc), to the next one like the way from there
+// (parts.cc). To the first node that looks like a way home (remote/migration/migration_source.cc), to the next one like the way from there
 // (remote/migration/migration_destination.cc). But its memory doesn't come here, its deputy stays what it is, and a call that can't be left goes on.
 //
 //   hello       the next node is greeted, and fetches what the process maps, which still runs.
@@ -8,23 +8,42 @@
 //   arrival     its image: where each thread stands, and what calls have brought meanwhile.
 //   image_done  the next node has all of it. It lives there from here on, and the first one hears that the job is over.
 //
-// Until then it is whole where it was; whatever fails, it goes on there (job_stays.cc).
+// Until then it is whole where it was; whatever fails, it goes on there (stays.cc).
+#include "supervisor/migration/relay_migration.h"
+
 #include <fcntl.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <unistd.h>
 
 #include <algorithm>
 
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "loader/image/image_check.h"
 #include "loader/os/scheduling.h"
 #include "protocol/wire/reasons.h"
-#include "supervisor/calls/barriers.h"
-#include "supervisor/session/greeting.h"
 #include "supervisor/base/home_clocks.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/reasons.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/calls/barriers.h"
 #include "supervisor/calls/interrupted_calls.h"
-#include "supervisor/job.h"
+#include "supervisor/control/migration_requests.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/fs/metadata_server.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/greeting.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/lanes.h"
+#include "supervisor/session/node_channel.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/scheduling_sync.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -55,17 +74,16 @@ SessionToken token_at(const std::vector<FormerNode>& nodes, const std::string& a
 }
 }  // namespace
 
-bool Job::moves_on(HomePid pid) const { return next_ && next_->pid == pid; }
+bool RelayMigration::moves_on(HomePid pid) const { return next_ && next_->pid == pid; }
 
 // Why it can't, if that is clear at once.
-std::string Job::send_on(const Process& p, const std::string& place) {
+std::string RelayMigration::send_on(const Process& p, const std::string& place) {
     if (!p.away) return "it is at home";
-    if (next_ || p.homecoming || p.coming_ahead || p.wanted_home || broken_) return "it is on its way already";
-    auto address = Address::parse(place);
-    if (!address) return address.error().what;
-    auto socket = connect_to(*address, kReachMs);
-    if (!socket) return socket.error().what;
-    next_ = std::make_unique<NextNode>(p.pid, place, plain_channel(std::move(*socket), setup_.patience_s), loop_);
+    if (next_ || p.homecoming || p.coming_ahead || p.wanted_home || session_.is_broken()) return "it is on its way already";
+    // Only the command knows the name that the user gave, so only it may decide on a plain link.
+    auto channel = open_node_channel(place, {PlainLinks::never, kReachMs, setup_.patience_s});
+    if (!channel) return channel.error().what;
+    next_ = std::make_unique<NextNode>(p.pid, place, std::move(*channel), loop_);
     if (setup_.grace.count()) next_->link.keep_unseen();
     next_->link.send(FrameType::hello, 0, setup_.hello);
     loop_.watch_readable(next_->link.fd(), [this] { hear_next_node(); });
@@ -75,24 +93,26 @@ std::string Job::send_on(const Process& p, const std::string& place) {
 // ---- what the next node says ----
 
 // True: it has said something.
-bool Job::hear_next_node() {
+bool RelayMigration::hear_next_node() {
     for (bool any = false; next_; any = true) {
         auto frame = next_->link.receive();
         if (!frame) return stay_on_node(frame.error().what), true;
         if (!*frame) return any;
         next_->greeted ? on_next_frame(**frame) : greet_next_node(**frame);
     }
-    if (link_up_ && link_.has_buffered_frame()) hear_link();       // that link is the job's now
+    if (session_.is_up() && link_.has_buffered_frame()) hooks_.hear_link();       // that link is the job's now
     return true;
 }
 
-void Job::greet_next_node(const Frame& frame) {
+void RelayMigration::greet_next_node(const Frame& frame) {
     auto hello = hello_of_node(frame, next_->address);
     if (!hello) return stay_on_node(hello.error().what);
+    if (auto p = table_.process(next_->pid))
+        if (auto fits = p->cpu_needs.check(hello->cpu, setup_.hello.cpu); !fits) return stay_on_node(fits.error().what);
     next_->hello = std::move(*hello), next_->greeted = true;
     next_->link.send(FrameType::clock, 0, home_clocks(next_->hello.asked));
     // All that it asks: its clock is to go on from what the other node's has shown.
-    answer_first_questions(next_->link.fd(), [this] { return hear_next_node(); }, 16);
+    session_.answer_first_questions(next_->link.fd(), [this] { return hear_next_node(); }, 16);
     if (!next_) return;
     ExpectFrame expect{.pid = next_->pid, .files = {}, .rooms = {}};
     for (int file : kept_.of(next_->pid)) {
@@ -103,17 +123,17 @@ void Job::greet_next_node(const Frame& frame) {
     next_->link.send(FrameType::expect, 0, expect);
 }
 
-Result<FileKey> Job::name_for_next_node(int file) {
+Result<FileKey> RelayMigration::name_for_next_node(int file) {
     UniqueFd copy(fcntl(file, F_DUPFD_CLOEXEC, 3));
     if (!copy) return fail_errno("a file that it maps");
-    auto key = register_file(*process(next_->pid), std::move(copy));
+    auto key = file_server_.register_file(*table_.process(next_->pid), std::move(copy));
     if (key) next_->files.insert(key->handle);
     return key;
 }
 
-void Job::on_next_frame(const Frame& f) {
+void RelayMigration::on_next_frame(const Frame& f) {
     auto& link = next_->link;
-    auto with = [&]<class Message>(void (Job::*handler)(const Message&)) {
+    auto with = [&]<class Message>(void (RelayMigration::*handler)(const Message&)) {
         auto m = Message::decode(f.body);
         m ? (this->*handler)(*m) : stay_on_node(m.error().what);
     };
@@ -125,18 +145,21 @@ void Job::on_next_frame(const Frame& f) {
         case FrameType::file_get: {
             auto get = FileGet::decode(f.body);
             bool known = get && next_->files.contains(get->handle);
-            return known ? on_file_get(f.id, *get) : stay_on_node("the next node asks for a file that it doesn't know");
+            return known ? file_server_.on_file_get(f.id, *get) : stay_on_node("the next node asks for a file that it doesn't know");
         }
-        case FrameType::file_done: return with(&Job::on_file_done);
+        case FrameType::file_done: {
+            auto done = FileDone::decode(f.body);
+            return done ? file_server_.on_file_done(*done) : stay_on_node(done.error().what);
+        }
         case FrameType::held: {
             auto held = HeldFrame::decode(f.body);
             bool sound = held && held->pid == next_->pid;
             return sound ? link_.send(f.type, 0, f.body) : stay_on_node("the next node holds pages that make no sense");
         }
-        case FrameType::expected: return with(&Job::on_next_expects);
+        case FrameType::expected: return with(&RelayMigration::on_next_expects);
         // Home's half of this is there: no file need travel as memory.
         case FrameType::ready: return link_.send(FrameType::ready, 0, ReadyFrame{next_->pid, {}});
-        case FrameType::image_done: return with(&Job::on_next_has_it);
+        case FrameType::image_done: return with(&RelayMigration::on_next_has_it);
         case FrameType::ping: return link.send(FrameType::pong, f.id, f.body);
         case FrameType::seen: return;
         default: return stay_on_node(fmt::format("node {} sent a {} frame too early", next_->hello.host, name(f.type)));
@@ -144,13 +167,17 @@ void Job::on_next_frame(const Frame& f) {
 }
 
 // What the process maps is there. Later: room for what comes ahead, of which the first node wants to know.
-void Job::on_next_expects(const ExpectedFrame& expected) {
+void RelayMigration::on_next_expects(const ExpectedFrame& expected) {
     if (next_->called) return link_.send(FrameType::expected, 0, expected);
-    link_.send(FrameType::neighbour, 0, NeighbourFrame{next_->pid, next_->hello.token, next_->address});
+    if (!link_.key() && !next_->link.key())
+        return link_.send(FrameType::neighbour, 0, NeighbourFrame{next_->pid, next_->hello.token, next_->address});
+    // A connection between the nodes would be plain, so the pages pass here.
+    next_->called = true;
+    if (auto p = table_.process(next_->pid)) call_for_next_node(*p);
 }
 
 // Not while it executes a program: it is called again then (on_image_done).
-void Job::call_for_next_node(Process& p) {
+void RelayMigration::call_for_next_node(Process& p) {
     if (!next_->called || p.image_on_its_way || p.homecoming) return;
     link_.send(FrameType::come, 0, ComeFrame{p.pid, std::string(kMovesOn)});
     leave_calls(p, Leaving::of_lanes);
@@ -159,13 +186,13 @@ void Job::call_for_next_node(Process& p) {
 // ---- from node to node ----
 
 // A frame of the first node's. True: it was for the next one.
-bool Job::pass_on(const Frame& f) {
+bool RelayMigration::pass_on(const Frame& f) {
     auto& next = *next_;
     bool pages = f.type == FrameType::pages || f.type == FrameType::pages_ahead;
     if (f.type == FrameType::expect) {
         auto expect = ExpectFrame::decode(f.body);
         if (!expect || expect->pid != next.pid) return false;
-        auto p = process(next.pid);
+        auto p = table_.process(next.pid);
         next.rooms = expect->rooms;
         expect->former = p ? token_at(p->former_nodes, next.address) : SessionToken();
         return next.link.send(f.type, 0, *expect), true;
@@ -178,11 +205,11 @@ bool Job::pass_on(const Frame& f) {
         return passed.has_value();
     } else if (f.type == FrameType::neighboured) {
         next.called = true;
-        if (auto p = process(next.pid)) call_for_next_node(*p);
+        if (auto p = table_.process(next.pid)) call_for_next_node(*p);
         return true;
     } else if (f.type == FrameType::leave) {
         auto leave = LeaveFrame::decode(f.body);
-        if (leave && leave->pid == next.pid && leave->reason != kMovesOn) stay_on_node(leave->reason);
+        if (leave && leave->pid == next.pid && !asks_for_relay(leave->reason)) stay_on_node(leave->reason);
         return false;
     } else if (pages) {
         auto part = PagesFrame::decode(f.body);
@@ -198,9 +225,9 @@ bool Job::pass_on(const Frame& f) {
 }
 
 // In every turn of the loop.
-void Job::tend_next_node() {
+void RelayMigration::tend_next_node() {
     if (!next_) return;
-    auto p = process(next_->pid);
+    auto p = table_.process(next_->pid);
     if (!p || !p->away || p->ending || p->guest_gone) return stay_on_node("it has ended");
     auto is_idle = [](auto& t) { return t.second->state == Thread::State::idle; };
     if (next_->has_it && std::ranges::all_of(p->threads, is_idle)) return part_with(p->pid);
@@ -208,52 +235,51 @@ void Job::tend_next_node() {
         next_->link.send(FrameType::arrival, 0, View(std::exchange(next_->arrival, {})));
 }
 
-std::unique_ptr<NextNode> Job::drop_next_node() {
+std::unique_ptr<NextNode> RelayMigration::drop_next_node() {
     auto next = std::move(next_);
     loop_.unwatch_readable(next->link.fd());
-    std::erase_if(transfers_, [&](auto& t) { return next->files.contains(t.handle); });
-    for (auto handle : next->files) files_.erase(handle);
+    file_server_.drop_files_if([&](uint64_t handle) { return next->files.contains(handle); });
     return next;
 }
 
 // The next node gets nothing of it, or nothing more.
-void Job::stay_on_node(std::string why) {
+void RelayMigration::stay_on_node(std::string why) {
     if (!next_) return;
     auto next = drop_next_node();
     say_job_is_over(next->link);
     why_not_next_ = why;
-    auto p = process(next->pid);
+    auto p = table_.process(next->pid);
     if (p && !p->homecoming && !next->rooms.empty()) link_.send(FrameType::expected, 0, ExpectedFrame{p->pid, false});
-    if (p && p->homecoming && p->homecoming->reason == kMovesOn && p->homecoming->image) cannot_come_home(*p, why);
+    if (p && p->homecoming && p->homecoming->is_relay() && p->homecoming->image) incoming_.cannot_come_home(*p, why);
 }
 
 // ---- its image ----
 
-void Job::on_next_homecoming(Process& p, const HomecomingFrame& frame) {
+void RelayMigration::on_next_homecoming(Process& p, const HomecomingFrame& frame) {
     auto& h = *p.homecoming;
-    if (!moves_on(p.pid)) return cannot_come_home(p, why_not_next_);
-    if (!lie_in(next_->rooms, frame.in_place)) return link_lost({"the node says that memory has gone ahead which hasn't"});
+    if (!moves_on(p.pid)) return incoming_.cannot_come_home(p, why_not_next_);
+    if (!lie_in(next_->rooms, frame.in_place)) return session_.link_lost({"the node says that memory has gone ahead which hasn't"});
     auto image = Image::decode(View(h.body));
-    if (!image) return link_lost(image.error());
+    if (!image) return session_.link_lost(image.error());
     h.image = std::move(*image);
-    if (h.image->pid != p.pid) return link_lost({"the node sent another process's image"});
+    if (h.image->pid != p.pid) return session_.link_lost({"the node sent another process's image"});
     for (auto& [tid, t] : p.threads)
         if (t->stands) interrupt(*t);                              // see works_for_journey
     leave_calls(p, Leaving::all);
-    make_room(p);
+    incoming_.make_room(p);
 }
 
 // When its threads are those of its image. Whose call can be left has to have left it: its answer is in the image.
-void Job::ask_for_next_image(Process& p, Thread* lead) {
+void RelayMigration::ask_for_next_image(Process& p, Thread* lead) {
     auto leaves = [](auto& t) {
         return t.second->state == Thread::State::calling && t.second->active_for_guest() && may_be_left(*t.second);
     };
     if (std::ranges::any_of(p.threads, leaves)) return;            // until then: collect_at_home
     if (!lead) return stay_on_node("its threads are in calls that can't be interrupted");
     auto& h = *p.homecoming;
-    h.step = Homecoming::Step::mapping;
+    h.state.advance(MigrationPhase::mapping);
     h.lead = lead->tid;
-    plan_actions(p);
+    incoming_.plan_actions(p);
     // Yama: ours is no ancestor, but a supervisor that we make may trace whom we may.
     auto ours = static_cast<uint64_t>(getpid());
     if (leaves_others_behind()) plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, ours}, OMX_OP_MAY_FAIL)});
@@ -262,23 +288,23 @@ void Job::ask_for_next_image(Process& p, Thread* lead) {
         h.image->barriers = barriers_told(lead->process->slots->slot(lead->slot).ops);
         return ask_for_actions(*lead);
     });
-    lead_on(p);
+    incoming_.lead_on(p);
 }
 
-void Job::send_next_image(Process& p) {
+void RelayMigration::send_next_image(Process& p) {
     auto& h = *p.homecoming;
     auto image = next_image(p);
     if (!image) return stay_on_node(image.error().what);
     auto body = encode_frame(*image);
     if (body.size() > kMaxFrameBytes / 2) return stay_on_node("its memory has too many pieces");
-    h.step = Homecoming::Step::filling;
+    h.state.advance(MigrationPhase::transferring);
     next_->link.send(FrameType::used, 0, UsedFrame{p.pid, p.used});
     next_->arrival = encode_frame(ArrivalFrame{
         .pid = p.pid, .monotonic = h.monotonic, .shared = {}, .in_place = h.in_place, .image = View(body)});
     tend_next_node();
 }
 
-Result<Image> Job::next_image(Process& p) {
+Result<Image> RelayMigration::next_image(Process& p) {
     auto& h = *p.homecoming;
     auto image = *h.image;
     if (leaves_others_behind()) OMX_TRY(may_part(p));
@@ -293,7 +319,7 @@ Result<Image> Job::next_image(Process& p) {
     }
     for (auto& key : image.files) {
         if (key.device == 0) {                                     // memory that it could share, under a name of ours
-            key.inode = next_file_++;
+            key.inode = file_server_.next_handle()++;
             continue;
         }
         auto shared = shared_.find(key.handle);
@@ -309,11 +335,11 @@ Result<Image> Job::next_image(Process& p) {
     auto brk = image.mm.brk;
     OMX_TRY(capture_facts(*process, image));
     image.name = std::move(name), image.mm.brk = std::max(image.mm.start_brk, brk);
-    read_actions(*thread(h.lead), image);
+    read_actions(*table_.thread(h.lead), image);
     image.handled = 0, image.pending.clear();                      // those come by themselves
     next_->threads.clear(), next_->brought.clear();
     for (auto& s : image.threads) {
-        OMX_TRY(put_in_front(*thread(s.tid), s));
+        OMX_TRY(put_in_front(*table_.thread(s.tid), s));
         auto& stands = next_->threads.back();
         // Who makes a call again tells its mask with that.
         stands.more_signals = s.more_signals &= !stands.calls && !stands.interrupted && !s.sleep_ns;
@@ -323,7 +349,7 @@ Result<Image> Job::next_image(Process& p) {
 }
 
 // Of the call that it was in, which it makes again there, unless that is over. Nothing here changes: it may stay after all.
-Status Job::put_in_front(const Thread& t, ThreadState& s) {
+Status RelayMigration::put_in_front(const Thread& t, ThreadState& s) {
     auto scheduling = scheduling_of(t.tid);
     if (!scheduling) return std::unexpected(scheduling.error());
     s.scheduling = std::move(*scheduling);
@@ -335,10 +361,10 @@ Status Job::put_in_front(const Thread& t, ThreadState& s) {
     auto meant = -static_cast<int64_t>(r.rax);
     if (static_cast<int64_t>(number) < 0 || !begins_again(meant)) return {};
     if (auto& late = t.late_reply; late && (was_left || (late->made_again && late->nr == number))) {
+        Elsewhere memory(next_->brought);                          // Even an interrupted select or ppoll has written its time left.
+        auto applied = apply_reply(View(late->body), late->nr, {}, memory);
+        OMX_CHECK(applied, "applying a reply of our own");
         if (!late->restart) {
-            Elsewhere memory(next_->brought);
-            auto applied = apply_reply(View(late->body), late->nr, {}, memory);
-            OMX_CHECK(applied, "applying a reply of our own");
             r.rax = static_cast<uint64_t>(applied->head.result);
             return {};
         }
@@ -356,12 +382,12 @@ Status Job::put_in_front(const Thread& t, ThreadState& s) {
 
 // ---- commit ----
 
-void Job::on_next_has_it(const ImageDone& done) {
-    if (next_->called) hear_link();                                // how much has gone straight, which is said there
+void RelayMigration::on_next_has_it(const ImageDone& done) {
+    if (next_->called) hooks_.hear_link();                                // how much has gone straight, which is said there
     if (!next_) return;
-    auto p = process(next_->pid);
+    auto p = table_.process(next_->pid);
     if (!done.error.empty()) return stay_on_node(fmt::format("node {}: {}", next_->hello.host, done.error));
-    bool could = p && p->homecoming && p->homecoming->step == Homecoming::Step::filling && next_->arrival.empty();
+    bool could = p && p->homecoming && p->homecoming->state.phase() == MigrationPhase::transferring && next_->arrival.empty();
     if (!could) return stay_on_node("the next node says that it has a process which it can't have yet");
     if (p->kill_sent || !p->held.empty()) return stay_on_node("it has ended");     // of which this node knows nothing
     if (!leaves_others_behind()) return has_moved_on(*p);
@@ -370,7 +396,7 @@ void Job::on_next_has_it(const ImageDone& done) {
 }
 
 // That node has sent memory ahead, and so keeps it.
-void Job::note_former_node(Process& p, const NextNode& next, UniqueFd link) {
+void RelayMigration::note_former_node(Process& p, const NextNode& next, UniqueFd link) {
     constexpr size_t kMost = 4;
     auto address = peer_address(link_.fd()).value_or(setup_.node_address);
     std::erase_if(p.former_nodes, [&](auto& node) { return node.address == address || node.address == next.address; });
@@ -379,32 +405,33 @@ void Job::note_former_node(Process& p, const NextNode& next, UniqueFd link) {
 }
 
 // From here on it lives there.
-void Job::has_moved_on(Process& p) {
+void RelayMigration::has_moved_on(Process& p) {
     auto next = std::move(next_);
     auto h = std::move(p.homecoming);
     loop_.unwatch_readable(link_.fd());
     loop_.unwatch_readable(next->link.fd());
     if (!next->rooms.empty()) note_former_node(p, *next, UniqueFd(fcntl(link_.fd(), F_DUPFD_CLOEXEC, 3)));
     link_.swap(next->link);
-    known_names_.forget();
-    tell_how_far(p.pid, next->bytes, h->stood_still());
+    metadata_.forget_names();
+    requests_.tell_how_far(p.pid, next->bytes, h->stood_still());
     go_on_there(p, *next, *h);
     take_up_link(*next);
 }
 
 // The link is that node's. `standing`: its threads, if they have just been taken hold of.
-void Job::go_on_there(Process& p, NextNode& next, Homecoming& h, std::span<const StandingThread> standing) {
+void RelayMigration::go_on_there(Process& p, NextNode& next, Homecoming& h, std::span<const StandingThread> standing) {
     p.is_now(true, "");
     p.moves++;
+    p.remote_cpu.commit();
     p.signals_on_their_way = 0;                                    // to the former node, which has nothing more to say
     for (auto& [at, data] : next.brought)
         link_.send(FrameType::written, 0, PagesFrame{.pid = p.pid, .address = at.value, .last = false, .data = View(data)});
     for (auto& stands : next.threads) {
-        auto t = thread(stands.tid);
+        auto t = table_.thread(stands.tid);
         if (!t) continue;
         t->interrupted = stands.interrupted;
         t->scheduling = std::move(stands.scheduling);
-        tell_scheduling(*t);
+        scheduling_.tell_scheduling(*t);
         unpark(*t);
         if (!stands.more_signals) t->new_mask = stands.blocked;
         t->blocked_for_call = 0;
@@ -414,65 +441,39 @@ void Job::go_on_there(Process& p, NextNode& next, Homecoming& h, std::span<const
     }
     auto signals = std::move(h.image->pending);
     std::ranges::move(h.signals, std::back_inserter(signals));
-    tell_of_signals(p, signals);
+    outgoing_.tell_of_signals(p, signals);
     if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
     link_.send(FrameType::go_on, 0, KillFrame{p.pid});
     auto pid = p.pid;
     go_on_from(standing);
-    if (!process(pid)) return;
+    if (!table_.process(pid)) return;
     for (auto& [tid, t] : p.threads)
-        if (t->state == Thread::State::idle) run_waiting(*t);
+        if (t->state == Thread::State::idle) syscalls_.run_waiting(*t);
     if (p.stopped)                                                 // its deputy has worked for the journey all the same
         for (auto& [tid, t] : p.threads) interrupt(*t);
-    if (p.wanted_home) ask_home(p, kAsked);
+    if (p.wanted_home) incoming_.ask_home(p, kAsked);
 }
 
 // All that was the former node's goes.
-void Job::take_up_link(NextNode& next) {
-    stats_.processes.push_back({next.pid.value, process(next.pid)->program, "moved on", next.hello.host, 0, 0, 0, 0});
+void RelayMigration::take_up_link(NextNode& next) {
+    stats_.processes.push_back({next.pid.value, table_.process(next.pid)->program, "moved on", next.hello.host, 0, 0, 0, 0});
     stats_.node = setup_.node_name = next.hello.host;
     setup_.node_address = next.address;
     setup_.node_cpus = next.hello.cpus;
+    setup_.node_cpu = next.hello.cpu;
     setup_.token = next.hello.token;
     lanes_.begin_anew(setup_.token);
-    broken_.reset(), reconnection_.reset(), addresses_.reset();
-    prepare_to_rejoin();
-    loop_.watch_readable(link_.fd(), [this] { hear_link(); });
-    std::erase_if(transfers_, [&](auto& t) { return !next.files.contains(t.handle); });
-    std::erase_if(files_, [&](auto& f) { return !next.files.contains(f.first); });
+    session_.go_on_with_new_node();
+    file_server_.drop_files_if([&](uint64_t handle) { return !next.files.contains(handle); });
     shared_.forget_all();                                          // of which it has nothing mapped any more: see next_image
     say_job_is_over(next.link, next.rooms.empty() ? FrameType::over : FrameType::moved_on);
-    former_links_ += next.link.counters();
-    for (auto& [question, listed] : listed_) {
-        HomePid pid = listed.placed.pid;
-        link_.send(FrameType::proc_ask, question, ProcAsk{.pid = pid, .task = HomeTid(pid.value),
-                                                          .file = static_cast<uint8_t>(ProcFile::stat), .data = {}});
-    }
+    report_.add_former_link(next.link);
+    hooks_.repeat_listing_queries();
 }
 
 // ---- afterwards ----
 
-// A call that its guest has left behind when it moved, or would have, and makes again: it is being made, or is over. True: that was
-// it.
-bool Job::is_made_already(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
-    auto same = [&](uint32_t nr, const CallArgs& args) { return nr == head.nr && args == head.args; };
-    if (t.late_reply && !t.process->homecoming && same(t.late_reply->nr, t.late_reply->args)) {
-        auto late = *std::exchange(t.late_reply, std::nullopt);
-        if (late.restart) return false;                            // it has brought nothing
-        begin_reply(from).raw(late.body.data(), late.body.size());
-        send_reply(from);
-        return true;
-    }
-    if (!t.active_for_guest() || !t.active->made_again) return false;
-    if (same(t.active->call.nr, t.active->call.guest)) {
-        t.active->from = from;
-        t.active->made_again = false;
-    } else if (may_keep(body.size())) {                            // a handler's: natively its signal would have ended that one
-        t.waiting.emplace(from, Bytes(body.begin(), body.end()));
-        t.asked_to_leave_call = true;
-        interrupt(t);
-    }
-    return true;
-}
+// Where its file is wanted.
+Link& RelayMigration::link_for(const Transfer& t) { return next_ && next_->files.contains(t.handle) ? next_->link : link_; }
 
 }  // namespace omx

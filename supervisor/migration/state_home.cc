@@ -2,11 +2,13 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
+#include <algorithm>
 #include <csignal>
 
 #include "loader/os/task_status.h"
-#include "supervisor/job.h"
 #include "supervisor/calls/key_ops.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/process/process_table.h"
 
 namespace omx {
 
@@ -16,7 +18,7 @@ constexpr uint32_t kMseal = 462;                                 // Linux 6.10
 }  // namespace
 
 // Whatever this kernel doesn't know, or this process may not do here, is left out: none of it changes what memory holds.
-void Job::plan_traits(Process& p) {
+void plan_traits(DeputyProcess& p) {
     auto& h = *p.homecoming;
     if (has_protection_keys()) {                                   // also if it has none: its deputy has those that it left with
         plan_ops(h, key_ops(giving_regions_their_keys(*h.image), 0));
@@ -41,9 +43,9 @@ void Job::plan_traits(Process& p) {
 }
 
 // A handler that is for one signal only (SA_RESETHAND) has been used up on the node, where its signal came.
-void Job::plan_actions(Process& p) {
+void IncomingMigration::plan_actions(Process& p) {
     auto& h = *p.homecoming;
-    auto& lead = *thread(h.lead);
+    auto& lead = *table_.thread(h.lead);
     uint64_t used_up = TaskStatus(h.lead).mask("SigCgt") & ~h.image->handled & ~(uint64_t{1} << (SIGTRAP - 1));
     for (uint64_t signal = 1; signal <= 64; signal++) {
         if (!(used_up >> (signal - 1) & 1)) continue;
@@ -56,6 +58,37 @@ void Job::plan_actions(Process& p) {
             return Ops{op(SYS_rt_sigaction, {signal, own_data(lead, &action, sizeof action), 0, mask_bytes})};
         });
     }
+}
+
+// A process that comes home has them attached already, at the deputy's places. They move to where the guest had them, in
+// the pieces that it has made of them; what it had unmapped goes.
+Status IncomingMigration::plan_segments(Process& p) {
+    auto& h = *p.homecoming;
+    auto places = shared_.segments().take(p.pid);
+    auto left = places;
+    h.segments = places;
+    std::vector<SlotOp> ops;
+    std::map<uint64_t, uint64_t> moved;          // from where one began in the guest: where it is here
+    for (auto& g : h.image->regions) {
+        auto f = g.kind == RegionKind::shared_file ? shared_.find(h.image->files[static_cast<size_t>(g.file)].handle)
+                                                   : nullptr;
+        if (!f || f->segment < 0) continue;
+        uint64_t begins = g.start - g.file_offset, bytes = g.end - g.start;
+        if (!moved.contains(begins)) {
+            bool writable = !(g.traits & trait::never_written);
+            auto place = std::ranges::find_if(
+                left, [&](auto& s) { return s.id == f->segment && s.writable == writable; });
+            if (place == left.end()) return fail("a segment that it has attached is not attached here");
+            moved[begins] = place->at;
+            left.erase(place);
+        }
+        ops.push_back(op(SYS_mremap, {moved[begins] + g.file_offset, bytes, bytes, MREMAP_MAYMOVE | MREMAP_FIXED,
+                                      g.start, 0}));
+        ops.push_back(op(SYS_mprotect, {g.start, bytes, g.prot}));
+    }
+    for (auto& place : places) ops.push_back(op(SYS_munmap, {place.at, kMaxSharedBytes}));
+    plan_ops(h, std::move(ops));
+    return {};
 }
 
 }  // namespace omx

@@ -7,48 +7,57 @@
 #include <algorithm>
 
 #include "loader/image/image_check.h"
-#include "loader/vdso/node_vdso.h"
 #include "loader/os/task_status.h"
+#include "loader/vdso/node_vdso.h"
+#include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
 #include "remote/process/guest_process_memory.h"
-#include "remote/kernel_abi.h"
-#include "supervisor/job.h"
+#include "supervisor/base/reasons.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/termination.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/migration/relay_migration.h"
+#include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
-using Step = Homecoming::Step;
-
 // A call that may last for long, and needs nothing of its guest meanwhile. Others are over in a moment.
-bool Job::goes_on_alone(const Thread& t) {
+bool goes_on_alone(const DeputyThread& t) {
     if (!t.active_for_guest() || t.active->proc || t.active->from.lane || may_be_left(t)) return false;
     return t.process->slots->slot(t.slot).ops[t.active->guest_op].flags & OMX_OP_GUEST_CALL;
 }
 
 // It may have been on its way for a call that only home can make: then it ends.
-void Job::cannot_come_home(Process& p, std::string_view why) {
-    if (moves_on(p.pid)) return stay_on_node(std::string(why));
+void IncomingMigration::cannot_come_home(Process& p, std::string_view why) {
+    if (relay_.moves_on(p.pid)) return relay_.stay_on_node(std::string(why));
     auto& h = *p.homecoming;
     if (h.dies.value) return die_without_core(p);
     if (h.may_stay()) {
-        h.step = Step::staying;
+        h.state.advance(MigrationPhase::aborting);
         h.stays = why;
         leave_calls(p, Leaving::all);
         return stay_there(p);
     }
     auto line = fmt::format("{} can't come home ({}): {}", p.program, h.reason, why);
     p.homecoming.reset();
-    end_guest_with_line(p, line);
+    termination_.end_guest_with_line(p, line);
 }
 
 // The node can't send it.
-void Job::on_stays(const ImageDone& why) {
-    auto p = process(why.pid);
-    if (moves_on(why.pid)) stay_on_node(why.error);
-    if (p && p->homecoming && p->homecoming->step < Step::staying && !p->kill_sent) cannot_come_home(*p, why.error);
+void IncomingMigration::on_stays(const ImageDone& why) {
+    auto p = table_.process(why.pid);
+    if (relay_.moves_on(why.pid)) relay_.stay_on_node(why.error);
+    if (p && p->homecoming && p->homecoming->state.phase() < MigrationPhase::aborting && !p->kill_sent) cannot_come_home(*p, why.error);
 }
 
 // The vDSO goes back to where it was: where it is now the program may map something of its own, and its maps would show both.
-std::vector<SlotOp> Job::empty_again(const Process& p, const Homecoming& h) {
+static std::vector<SlotOp> empty_again(const DeputyProcess& p, const Homecoming& h) {
     auto maps = maps_of(p.pid);
     auto vdso = std::ranges::find(maps, "[vdso]", &MapsEntry::path);
     bool moved = h.vdso_was && vdso != maps.end() && vdso->start == h.vdso_at;
@@ -66,7 +75,7 @@ std::vector<SlotOp> Job::empty_again(const Process& p, const Homecoming& h) {
 // When no thread is in a call here any more but in such as can't be left: those its guest makes again, and has their answers
 // (is_made_already). What the others have brought goes to the node. What has been mapped is undone, as when a process has left
 // home.
-void Job::stay_there(Process& p) {
+void IncomingMigration::stay_there(Process& p) {
     auto is_busy = [](auto& t) { return t.second->state == Thread::State::calling && !goes_on_alone(*t.second); };
     if (std::ranges::any_of(p.threads, is_busy) || closes_own_descriptor(p)) return;
     for (auto& [tid, t] : p.threads)
@@ -75,33 +84,34 @@ void Job::stay_there(Process& p) {
     if (h->image) p.emptying = empty_again(p, *h);
     if (h->opened) p.emptying.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 0}));
     if (h->files_before) prlimit(p.pid.value, RLIMIT_NOFILE, &*h->files_before, nullptr);
-    if (auto lead = thread(h->lead)) stop_cpu_timers_again(*lead, *h);
-    has_errands(p.pid);
+    if (auto lead = table_.thread(h->lead)) stop_cpu_timers_again(*lead, *h);
+    deferred_.has_errands(p.pid);
     p.coming_ahead.reset();
-    bool moved_on = h->reason == kMovesOn;
+    p.remote_cpu.roll_back();
+    bool moved_on = h->is_relay();
     if (!moved_on) p.wanted_home = p.to_be_let_go = false;
     p.why = h->stays == kCalledOff ? h->stays : fmt::format("it can't {}: {}", moved_on ? "go to another node" : "come home", h->stays);
-    if (asked_to_end_) say(fmt::format("{} {}", p.program, p.why));
+    if (detacher_.is_asked_to_end()) report_.say(fmt::format("{} {}", p.program, p.why));
     for (auto& [tid, t] : p.threads) {
         t->sleeps_until.reset();
         t->waiting.reset();                                        // it hadn't begun
         t->asked_to_leave_call = false;                            // it was over before that
         if (auto more = std::exchange(t->blocked_for_call, 0)) t->new_mask = TaskStatus(tid).mask("SigBlk") & ~more;
     }
-    attach_again(p, *h);
-    tell_of_signals(p, h->signals);                                // before the answers that they have interrupted
+    mappings_.attach_again(p, *h);
+    outgoing_.tell_of_signals(p, h->signals);                                // before the answers that they have interrupted
     for (auto& [tid, t] : p.threads) answer_who_stays(*t, h->signals);
     if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
     link_.send(FrameType::stays, 0, KillFrame{p.pid});
     for (auto& [tid, t] : p.threads)
-        if (t->state == Thread::State::idle) run_waiting(*t);
+        if (t->state == Thread::State::idle) syscalls_.run_waiting(*t);
     if (p.stopped)                                                 // its deputy has worked for the journey all the same
         for (auto& [tid, t] : p.threads) interrupt(*t);
     if (p.wanted_home) ask_home(p, kAsked);
 }
 
 // The node still waits for it, unless the call has left the thread already: then nobody there knows its number any more.
-void Job::answer_who_stays(Thread& t, const std::vector<PendingSignal>& met) {
+void IncomingMigration::answer_who_stays(Thread& t, const std::vector<PendingSignal>& met) {
     if (!t.late_reply || t.late_reply->made_again) return;         // that one is yet to be made again
     auto late = *std::exchange(t.late_reply, std::nullopt);
     auto finds_child = [&](auto& s) { return waits_for_child(late.nr, late.args, s.info); };
@@ -110,7 +120,7 @@ void Job::answer_who_stays(Thread& t, const std::vector<PendingSignal>& met) {
         Writer w(late.body);
         encode_reply({}, {.result = -EINTR, .restart = abi::kErestartNoIntr}, w);
     }
-    tell_shared();                                                 // as ahead of every answer: see begin_reply
+    mappings_.tell_shared();                                                 // as ahead of every answer: see begin_reply
     link_.send(FrameType::reply, late.id, View(late.body));
 }
 

@@ -1,16 +1,30 @@
 // The threads of a process that has come home: each leaves the blob for its own registers, one that is in a call when
 // that is over. What only a thread itself can set is set by operations in its slot, the rest at the stop behind them.
+#include "supervisor/migration/thread_restorer.h"
+
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/syscall.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <csignal>
 
 #include "loader/image/thread_state.h"
+#include "protocol/base/masks.h"
 #include "remote/process/guest_process_memory.h"
-#include "remote/masks.h"
-#include "supervisor/job.h"
+#include "supervisor/process/rest_frame.h"
+#include "supervisor/control/migration_requests.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/lifecycle/deputy_stops.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -19,7 +33,6 @@ using namespace std::chrono;
 namespace {
 constexpr size_t kSignalsPerPost = 16;
 using Ops = std::vector<SlotOp>;
-using Step = Homecoming::Step;
 
 // Of a process that has closed itself again: by what was opened before.
 class OpenedMemory : public GuestMemory {
@@ -47,47 +60,59 @@ std::unique_ptr<GuestMemory> memory_of(const DeputyThread& t) {
 }
 }  // namespace
 
+static void finish_call_at_home(DeputyThread&, ThreadState&);
+
 // A deputy thread of such a process has done what it was posted: a call that goes on here while its thread is on the
 // way, or operations of ours.
-void Job::collect_at_home(Thread& t) {
+void ThreadRestorer::collect_at_home(Thread& t) {
     auto& p = *t.process;
     auto& h = *p.homecoming;
-    if (t.active->in_vain) return finish_clone_if_ready(t);
+    if (t.active->in_vain) return lifecycle_.finish_clone_if_ready(t);
     bool ours = !t.active_for_guest();
+    bool half_done = t.active->written && h.state.phase() == MigrationPhase::resuming;
     if (ours) t.active.reset();
     else keep_result(t);
-    if (h.step == Step::threads) return go_back(t);
-    if (h.step == Step::announced) return make_room(p);
-    if (h.step == Step::staying) return stay_there(p);
+    if (half_done) {                           // It stands behind the call like a thread that was woken in it: see leave_blob.
+        auto& s = *h.state_of(t.tid);
+        auto nr = s.regs.orig_rax;
+        finish_call_at_home(t, s);
+        s.regs.orig_rax = nr;
+    }
+    if (h.state.phase() == MigrationPhase::resuming) return go_back(t);
+    if (h.state.phase() == MigrationPhase::dumping) return incoming_.make_room(p);
+    if (h.state.phase() == MigrationPhase::aborting) return incoming_.stay_there(p);
     if (!ours || t.tid != h.lead) return;
-    if (h.step == Step::mapping) return lead_done(p);
-    if (h.step == Step::filling && h.all_here && !p.kill_sent) go_on_when_due(p);
+    if (h.state.phase() == MigrationPhase::mapping) return incoming_.lead_done(p);
+    if (h.state.phase() == MigrationPhase::transferring && h.all_here && !p.kill_sent) incoming_.go_on_when_due(p);
 }
 
 // What a call has brought, as the node would have got it: its thread is free for other work, and the memory for it may
 // not be here yet.
-void Job::keep_result(Thread& t) {
+void keep_result(DeputyThread& t) {
     auto active = std::move(*t.active);
     t.active.reset();
     t.held_reply.reset();
     // What was asked of the node about another process's memory is read anew, at home.
-    keep_result(t, active, active.proc ? ReplyHead{-EINTR, 513} : head_of(t, active));
+    // So is CPU time, of which this answer lacks the node's part.
+    bool again = active.proc || reads_cpu_time(active.call.nr, active.call.guest);
+    keep_result(t, active, again ? ReplyHead{-EINTR, 513} : head_of(t, active));
 }
 
-void Job::keep_result(Thread& t, const ActiveCall& active, const ReplyHead& head) {
+void keep_result(DeputyThread& t, const ActiveCall& active, const ReplyHead& head) {
     auto& kept = t.late_reply.emplace();
     kept.id = active.from.id;
     kept.nr = active.call.nr;
     kept.args = active.call.guest;
     kept.time_left = time_left_of(active);
     kept.made_again = active.made_again;
+    if (head.restart && !t.signals_met) t.interrupted_wait.note(active.call.nr, active.call.guest, active.since);
     Writer w(kept.body);
     kept.restart = head.restart;
     encode_reply(active.call, head, w);
 }
 
 // What the call of a thread has brought goes where it belongs, and its registers say so.
-void Job::finish_call_at_home(Thread& t, ThreadState& s) {
+static void finish_call_at_home(DeputyThread& t, ThreadState& s) {
     auto late = *std::exchange(t.late_reply, std::nullopt);
     bool in_front = late.made_again && s.regs.orig_rax == late.nr && call_arguments(s.regs) == late.args &&
                     begins_again(-static_cast<int64_t>(s.regs.rax));
@@ -104,13 +129,13 @@ void Job::finish_call_at_home(Thread& t, ThreadState& s) {
 
 // Time goes on while memory travels. By the clock that the program has seen, which may be a little ahead of ours: else it
 // would find that it has slept too little.
-void Job::note_sleeps(Process& p) {
+void ThreadRestorer::note_sleeps(Process& p) {
     constexpr auto kMostAhead = seconds(1);
     auto now = steady_clock::now();
     steady_clock::time_point shown{nanoseconds(p.homecoming->monotonic)};
     auto since = shown > now && shown < now + kMostAhead ? shown : now;
     for (auto& s : p.homecoming->image->threads)
-        if (auto t = thread(s.tid); s.sleep_ns && t && t->process == &p) t->sleeps_until = since + nanoseconds(s.sleep_ns);
+        if (auto t = table_.thread(s.tid); s.sleep_ns && t && t->process == &p) t->sleeps_until = since + nanoseconds(s.sleep_ns);
 }
 
 namespace {
@@ -138,7 +163,7 @@ bool queues(const DeputyThread& t, const PendingSignal& signal) {
 
 // What is left of a sleep is begun by the thread itself, with everything blocked, and interrupted at once: then it has what its
 // kernel needs to go on with it (restart_syscall(2)). False: see make_call.
-bool Job::takes_up_sleep(Thread& t, ThreadState& s) {
+bool ThreadRestorer::takes_up_sleep(Thread& t, ThreadState& s) {
     auto until = std::exchange(t.sleeps_until, std::nullopt);
     auto call = tracee::syscall_offset_in_vdso();
     if (!until || !call) return true;
@@ -150,17 +175,20 @@ bool Job::takes_up_sleep(Thread& t, ThreadState& s) {
     regs.rip = t.process->homecoming->vdso_at + *call;
     regs.rax = SYS_clock_nanosleep, regs.orig_rax = ~uint64_t{0};
     regs.rdi = CLOCK_MONOTONIC, regs.rsi = 0, regs.rdx = own_data(t, &time, sizeof time), regs.r10 = s.sleep_rest;
+    bool is_futex = begun.orig_rax == SYS_futex;
+    if (is_futex) regs.rax = SYS_futex, regs.r10 = regs.rdx, regs.rdi = begun.rdi, regs.rsi = begun.rsi, regs.rdx = begun.rdx;
     tracee::set_registers(t.tid, regs);
-    if (!reach_call_stop(t.tid) || !stop_where_calls_restart(t.tid) || !tracee::registers(t.tid, regs)) return false;
+    if (!injector_.reach_call_stop(t.tid) || !injector_.stop_where_calls_restart(t.tid) || !tracee::registers(t.tid, regs)) return false;
     s.regs.rax = regs.rax;
-    if (regs.rax == 0) s.regs.orig_rax = ~uint64_t{0};             // it is over
+    if (is_futex) s.regs.orig_rax = SYS_restart_syscall;           // see left_of_sleep
+    if (!begins_again(-static_cast<int64_t>(regs.rax))) s.regs.orig_rax = ~uint64_t{0};             // it is over
     else t.sleeps_here = {begun.rsp, begun.rip, begun.orig_rax, *until};
     return true;
 }
 
 // An idle thread of the deputy becomes the process's own again: what only it can set is set by operations, the rest at
 // the stop behind them (leave_blob).
-void Job::go_back(Thread& t) {
+void ThreadRestorer::go_back(Thread& t) {
     auto& p = *t.process;
     auto& h = *p.homecoming;
     t.waiting.reset();  // a call that hadn't begun begins anew by itself
@@ -168,7 +196,7 @@ void Job::go_back(Thread& t) {
     if (t.late_reply) finish_call_at_home(t, s);
     t.new_mask.reset();
     if (t.tid == h.lead) start_cpu_timers_again(t, *h.image);
-    if (!t.told.waiting.empty()) return run_waiting(t);            // and then here again
+    if (!t.told.waiting.empty()) return syscalls_.run_waiting(t);            // and then here again
     struct {
         uint64_t all = ~(uint64_t{1} << (SIGTRAP - 1));  // an int3 ends the operations: see mend_trap
         stack_t stack{};
@@ -204,18 +232,18 @@ void Job::go_back(Thread& t) {
         t.going_home = true;
     }
     own_data(t, &data, sizeof data);
-    post_ours(t, ops);
+    injector_.post_ours(t, ops);
 }
 
 // Between being posted its last operations, the first of which blocks everything, and making them it may have met more.
-bool Job::met_signals(const Thread& t) {
+bool met_signals(const DeputyThread& t) {
     auto met = [&](auto& signal) { return signal.tid == t.tid && signal.info.si_signo != SIGTRAP; };
     return std::ranges::any_of(t.process->homecoming->signals, met);
 }
 
 // The deputy's operations end by an int3, so that they don't block SIGTRAP, which would come at once and not wait for the
 // program. So those that are pending are put back by calls of its own when everything is blocked. False: see make_call.
-bool Job::put_traps_back(Thread& t) {
+bool ThreadRestorer::put_traps_back(Thread& t) {
     auto& h = *t.process->homecoming;
     auto offset = tracee::syscall_offset_in_vdso();
     for (auto from : {&h.image->pending, &h.signals})
@@ -228,14 +256,14 @@ bool Job::put_traps_back(Thread& t) {
             regs.rdi = tid, regs.rsi = SIGTRAP, regs.rdx = info, regs.rax = SYS_rt_sigqueueinfo;
             if (!for_all(t, signal))
                 regs.rdi = pid, regs.rsi = tid, regs.rdx = SIGTRAP, regs.r10 = info, regs.rax = SYS_rt_tgsigqueueinfo;
-            if (!make_call(t.tid, regs)) return false;
+            if (!injector_.make_call(t.tid, regs)) return false;
         }
     return true;
 }
 
 // Real-time signals that have come back from the node are older than those of their kind that were waiting here: these are taken, and
 // queued once more. False: see make_call.
-bool Job::put_signals_in_order(Thread& t) {
+bool ThreadRestorer::put_signals_in_order(Thread& t) {
     auto offset = tracee::syscall_offset_in_vdso();
     user_regs_struct regs;
     if (t.put_back.empty() || !offset || !tracee::registers(t.tid, regs)) return true;
@@ -249,27 +277,13 @@ bool Job::put_signals_in_order(Thread& t) {
         queue.rax = SYS_rt_tgsigqueueinfo, queue.rdi = static_cast<uint64_t>(t.process->pid.value);
         queue.rsi = static_cast<uint64_t>(t.tid.value), queue.rdx = static_cast<uint64_t>(signal), queue.r10 = take.rsi;
         for (auto later = std::ranges::count(queued, signal, &siginfo_t::si_signo) - older; later > 0; later--)
-            if (!make_call(t.tid, take) || !make_call(t.tid, queue)) return false;
+            if (!injector_.make_call(t.tid, take) || !injector_.make_call(t.tid, queue)) return false;
     }
     return true;
 }
 
-// From a stop at a call's end to one where the kernel looks at signals: only there it restarts what was interrupted. Everything is
-// blocked. Gives its wait status; nullopt: it has stopped for something else, or ended, and that has been seen to.
-std::optional<int> Job::stop_where_calls_restart(HomeTid tid) {
-    int status = 0;
-    if (!tracee::interrupt(tid) || !tracee::resume(tid)) return std::nullopt;
-    bool stops = tracee::wait_stop(tid, status);
-    for (; stops && tracee::event_of(status) == 0 && WSTOPSIG(status) == SIGSTOP;
-         stops = tracee::wait_stop(tid, status))
-        tracee::interrupt(tid), tracee::resume(tid, SIGSTOP);  // which nothing blocks: its registers come first
-    if (!stops) return on_thread_ended(tid, status), std::nullopt;
-    if (tracee::event_of(status) != PTRACE_EVENT_STOP) return on_stop(tid, status), std::nullopt;
-    return status;
-}
-
 // At the stop behind its last operations: everything else of the thread is set here, and it goes on as itself.
-void Job::leave_blob(Thread& t) {
+void ThreadRestorer::leave_blob(Thread& t) {
     auto& p = *t.process;
     auto& h = *p.homecoming;
     auto& s = *h.state_of(t.tid);
@@ -284,35 +298,40 @@ void Job::leave_blob(Thread& t) {
     if (!put_traps_back(t) || !put_signals_in_order(t) || !takes_up_sleep(t, s)) return;
     // Its other threads run already: one may execute another program at any moment, or end the process.
     if (last && !take_blob_away(t)) return;
-    auto status = stop_where_calls_restart(tid);
+    auto status = injector_.stop_where_calls_restart(tid);
     if (!status) return;
+    shorten_wait_at_home(t, s.regs);
+    p.remote_cpu.commit();
     write_thread(t.tid, s);
     t.interrupted_at = {s.regs.rip, s.regs.rax, s.regs.orig_rax};
     auto dies = h.dies;
     auto deadly = h.deadly;
-    tracee::die_with_supervisor(t.tid, false);
     bool debugs = h.call == "ptrace", now = debugs || h.call == "seccomp";
     auto regs = s.regs;
-    if (now && p.borrowed) give_back(p, tid);
-    bool goes_free = now || ((asked_to_end_ || p.to_be_let_go) && !p.borrowed);
+    if (now && p.borrowed) incoming_.give_back(p, tid);
+    bool goes_free = now || ((detacher_.is_asked_to_end() || p.to_be_let_go) && !p.borrowed);
+    // Untraced, the rest of a write needs a frame, and would begin behind a handler that is to end it.
+    bool may_write_on = !goes_free || (can_finish_in_frame(t, regs) && !handled_signal_waits(t));
+    if (may_write_on && !dies.value && !deadly) writes_on_at_home(t, regs);
+    tracee::die_with_supervisor(tid, false);
     if (last) {
-        tell_how_far(p.pid, h.bytes, h.stood_still());
+        requests_.tell_how_far(p.pid, h.bytes, h.stood_still());
         p.homecoming.reset();
         p.slots.reset();
         kept_.forget(p.pid);
-        if (std::ranges::none_of(processes_, [](auto& other) { return other.second->homecoming != nullptr; }))
-            shared_memory_.clear();
+        if (std::ranges::none_of(table_.processes(), [](auto& other) { return other.second->homecoming != nullptr; }))
+            incoming_.forget_coming_memory();
     }
     if (dies.value) return last ? go_on_at_home(p, dies) : void();
     if (deadly && last) p.dumps_for = deadly->signal;
     if (deadly) return last ? go_on_at_home(p, deadly->tid, deadly->signal) : void();
-    if (!goes_free) return on_event_stop(tid, *status);  // it goes on, unless its whole process has been stopped
-    if (debugs && waits_to_debug(t, regs)) return;
-    let_go(t);
+    if (!goes_free) return stops_.on_event_stop(tid, *status);  // it goes on, unless its whole process has been stopped
+    if (debugs && detacher_.waits_to_debug(t, regs)) return;
+    detacher_.let_go(t);
 }
 
 // By calls of the thread that is the last in it, from the vDSO. False: see make_call.
-bool Job::take_blob_away(Thread& t) {
+bool ThreadRestorer::take_blob_away(Thread& t) {
     auto offset = tracee::syscall_offset_in_vdso();
     auto tid = t.tid;
     auto vdso = t.process->homecoming->vdso_at;
@@ -324,9 +343,20 @@ bool Job::take_blob_away(Thread& t) {
         if (!tracee::registers(tid, regs)) return false;
         regs.rip = vdso + *offset;
         regs.rax = SYS_munmap, regs.rdi = at, regs.rsi = bytes, regs.orig_rax = ~uint64_t{0};
-        if (!make_call(tid, regs)) return false;
+        if (!injector_.make_call(tid, regs)) return false;
     }
     return true;
+}
+
+// Once its guest is gone, where that matters.
+void ThreadRestorer::go_back(Process& p) {
+    if (!p.homecoming || p.homecoming->state.phase() != MigrationPhase::releasing) return;
+    p.homecoming->state.advance(MigrationPhase::resuming);
+    leave_calls(p, Leaving::all);                    // half-done ones, too, from now on
+    std::vector<HomeTid> tids;
+    for (auto& [tid, t] : p.threads) tids.push_back(tid);
+    for (auto tid : tids)
+        if (auto t = table_.thread(tid); t && p.homecoming && t->state == Thread::State::idle) go_back(*t);
 }
 
 }  // namespace omx

@@ -9,7 +9,8 @@
 
 #include "loader/image/cpu_timers.h"
 #include "loader/os/task_status.h"
-#include "supervisor/job.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/process/process_table.h"
 
 namespace omx {
 
@@ -67,7 +68,7 @@ Result<std::vector<CpuTimerState>> cpu_timers_of(const DeputyProcess& p) {
 }
 
 // Stopped and asked in one call: else one might run out here, and there again.
-std::vector<SlotOp> Job::stop_cpu_timers(Thread& lead) {
+std::vector<SlotOp> stop_cpu_timers(DeputyThread& lead) {
     std::array<Setting, 1 + kMostTimers> settings{};
     auto never = own_data(lead, settings.data(), sizeof settings);
     Ops ops;
@@ -78,7 +79,7 @@ std::vector<SlotOp> Job::stop_cpu_timers(Thread& lead) {
 }
 
 // What was left of them, and of its limit.
-void Job::note_stopped_timers(Thread& lead, Image& image) {
+void note_stopped_timers(DeputyThread& lead, Image& image) {
     auto at = own_place(lead);
     for (auto& timer : image.cpu_timers) {
         Setting was;
@@ -106,10 +107,10 @@ void start_cpu_timers_again(DeputyThread& lead, Image& image) {
 
 // ---- the way home ----
 
-void Job::plan_cpu_timers(Process& p) {
+void IncomingMigration::plan_cpu_timers(Process& p) {
     struct Made { sigevent how{}; int32_t id = -1; };
     auto& h = *p.homecoming;
-    auto& lead = *thread(h.lead);
+    auto& lead = *table_.thread(h.lead);
     for (auto timer : std::exchange(h.image->cpu_timers, {})) {
         if (timer.kind == Kind::limit)
             h.work.push_back([&lead, timer] {

@@ -8,7 +8,12 @@
 #include <algorithm>
 #include <map>
 
-#include "supervisor/job.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
 
 namespace omx {
 
@@ -33,21 +38,21 @@ bool counts_change(const auto& threads) {
 }  // namespace
 
 // Why only a process that is at home can have it; empty: nothing is in the way, or it doesn't exist.
-std::string Job::why_not_to_attach(const Process& p, int id) const {
+std::string DeputyMappings::why_not_to_attach(const Process& p, int id) const {
     if (ipc_namespace("self") != ipc_namespace(std::to_string(p.pid.value)))
         return "its System V memory is in a namespace of its own";
     shmid_ds about{};
     if (shmctl(id, IPC_STAT, &about) < 0) return "its supervisor may not look at that segment";
     if (about.shm_segsz > kMaxSharedBytes)
         return fmt::format("a segment of more than {} KiB can't be on two machines at once", kMaxSharedBytes >> 10);
-    if (!counts_change(threads_) && shared_.segments().others_have(id))
+    if (!counts_change(table_.threads()) && shared_.segments().others_have(id))
         return "a segment that somebody at home has can't be on two machines at once";
     return shared_.has_room_for(about.shm_segsz) ? "" : "more shared memory than a node may have at once";
 }
 
 // By the deputy, at a place of its own: every error is the kernel's, but for the guest's address, of which the node's
 // kernel judges.
-void Job::start_attach(Thread& t, const CallHead& head, const CallOrigin& from) {
+void DeputyMappings::start_attach(Thread& t, const CallHead& head, const CallOrigin& from) {
     ActiveCall active{.from = from, .since = steady_clock::now()};
     active.call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
     if (setup_.trace_file) active.text = fmt::format("shmat({}, …)", static_cast<int>(head.args[0]));
@@ -57,11 +62,11 @@ void Job::start_attach(Thread& t, const CallHead& head, const CallOrigin& from) 
         OMX_OP_STOP_ON_ERROR)};
     if (!active.only_home.empty()) ops.push_back(op(SYS_shmdt, {0}, OMX_OP_RESULT_AS_ARG0));
     t.active = std::move(active);
-    post(t, ops, false);
-    if (wait_inline(t, 300)) collect(t);
+    injector_.post(t, ops, false);
+    if (injector_.wait_inline(t, 300)) hooks_.collect(t);
 }
 
-void Job::finish_attach(Thread& t, const ReplyHead& head) {
+void DeputyMappings::finish_attach(Thread& t, const ReplyHead& head) {
     if (head.restart || (head.result < 0 && head.result > -4096)) return reply(t, head);
     auto why = std::exchange(t.active->only_home, {});
     if (!why.empty()) return reply(t, {0, kComeHome}, std::as_bytes(std::span(why)));
@@ -71,7 +76,7 @@ void Job::finish_attach(Thread& t, const ReplyHead& head) {
     shmid_ds about{};
     shmctl(id, IPC_STAT, &about);
     shared_.segments().attached({t.process->pid, id, static_cast<uint64_t>(head.result), writable});
-    auto& f = shared_.segment(id, ipc_namespace("self"), about.shm_segsz, writable, next_file_);
+    auto& f = shared_.segment(id, ipc_namespace("self"), about.shm_segsz, writable, file_server_.next_handle());
     tell_shared();
     auto [key, grant] = shared_.grant(f, writable);
     Bytes attachment;
@@ -83,7 +88,7 @@ void Job::finish_attach(Thread& t, const ReplyHead& head) {
 }
 
 // Each argument is the number of a segment, with one added, and a bit that says whether it could write to it; or 0.
-void Job::on_detached(Thread& t, const CallHead& head) {
+void DeputyMappings::on_detached(Thread& t, const CallHead& head) {
     for (auto told : head.args) {
         if (!told) continue;
         auto place = shared_.segments().detached(t.process->pid, static_cast<int>((told >> 1) - 1), told & 1);
@@ -92,47 +97,16 @@ void Job::on_detached(Thread& t, const CallHead& head) {
 }
 
 // Nothing tells of who attaches a segment later, nor of what he writes there: it is looked for.
-void Job::look_at_shared() {
-    if (!link_up_) return;
-    bool counts_agree = !counts_change(threads_);
+void DeputyMappings::look_at_shared() {
+    if (!session_.is_up()) return;
+    bool counts_agree = !counts_change(table_.threads());
     if (counts_agree) shared_.look_at_opened(link_);
     if (!counts_agree || shared_.has_segments()) opened_look_.ring_in(kLooksForOthersEvery);
 }
 
-// A process that comes home has them attached already, at the deputy's places. They move to where the guest had them, in
-// the pieces that it has made of them; what it had unmapped goes.
-Status Job::plan_segments(Process& p) {
-    auto& h = *p.homecoming;
-    auto places = shared_.segments().take(p.pid);
-    auto left = places;
-    h.segments = places;
-    std::vector<SlotOp> ops;
-    std::map<uint64_t, uint64_t> moved;          // from where one began in the guest: where it is here
-    for (auto& g : h.image->regions) {
-        auto f = g.kind == RegionKind::shared_file ? shared_.find(h.image->files[static_cast<size_t>(g.file)].handle)
-                                                   : nullptr;
-        if (!f || f->segment < 0) continue;
-        uint64_t begins = g.start - g.file_offset, bytes = g.end - g.start;
-        if (!moved.contains(begins)) {
-            bool writable = !(g.traits & trait::never_written);
-            auto place = std::ranges::find_if(
-                left, [&](auto& s) { return s.id == f->segment && s.writable == writable; });
-            if (place == left.end()) return fail("a segment that it has attached is not attached here");
-            moved[begins] = place->at;
-            left.erase(place);
-        }
-        ops.push_back(op(SYS_mremap, {moved[begins] + g.file_offset, bytes, bytes, MREMAP_MAYMOVE | MREMAP_FIXED,
-                                      g.start, 0}));
-        ops.push_back(op(SYS_mprotect, {g.start, bytes, g.prot}));
-    }
-    for (auto& place : places) ops.push_back(op(SYS_munmap, {place.at, kMaxSharedBytes}));
-    plan_ops(h, std::move(ops));
-    return {};
-}
-
 // Who stays away after all needs them there again, before its own mappings of them go: what nobody has attached any more may
 // cease to exist. What had not been moved yet is there still, and the kernel refuses to put it there twice.
-void Job::attach_again(Process& p, const Homecoming& h) {
+void DeputyMappings::attach_again(Process& p, const Homecoming& h) {
     auto idle = std::ranges::find(p.threads, Thread::State::idle, [](auto& t) { return t.second->state; });
     if (h.segments.empty() || idle == p.threads.end()) return;
     auto& ops = idle->second->told.waiting;

@@ -1,4 +1,6 @@
 // What home has a word in of a guest's memory: whether it may be locked, and mappings of files.
+#include "supervisor/mm/deputy_mappings.h"
+
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <sys/mman.h>
@@ -10,13 +12,17 @@
 
 #include <algorithm>
 
-#include "supervisor/job.h"
+#include "loader/dump/original_files.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/outsiders.h"
 
 namespace omx {
 
 // The memory is the node's, the right to lock it the process's here, whatever it has lowered or given up by now.
-void Job::say_what_it_may_lock(Thread& t, const CallHead& head, const CallOrigin& from) {
+void DeputyMappings::say_what_it_may_lock(Thread& t, const CallHead& head, const CallOrigin& from) {
     auto dir = ProcDir::open(HomePid(t.tid.value));
     auto bytes = dir ? lockable_bytes(*dir) : std::unexpected(dir.error());
     if (!bytes) return answer_without_deputy(head, from, {.result = -EAGAIN});
@@ -28,7 +34,7 @@ void Job::say_what_it_may_lock(Thread& t, const CallHead& head, const CallOrigin
 
 // The deputy tries the mapping and undoes it, so that every error is the kernel's own; the node gets the file's key. One
 // that has closed itself to us (PR_SET_DUMPABLE, 0) has to be `opened` for as long as we take the file from it.
-void Job::start_mmap(Thread& t, const CallHead& head, const CallOrigin& from, bool opened) {
+void DeputyMappings::start_mmap(Thread& t, const CallHead& head, const CallOrigin& from, bool opened) {
     ActiveCall active{.from = from, .opened = opened, .since = std::chrono::steady_clock::now()};
     active.call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
     if (setup_.trace_file)
@@ -43,27 +49,20 @@ void Job::start_mmap(Thread& t, const CallHead& head, const CallOrigin& from, bo
                      OMX_OP_STOP_ON_ERROR));
     ops.push_back(op(SYS_munmap, {0, head.args[1]}, OMX_OP_RESULT_AS_ARG0));
     t.active = std::move(active);
-    post(t, ops, false);
-    if (wait_inline(t, 300)) collect(t);
+    injector_.post(t, ops, false);
+    if (injector_.wait_inline(t, 300)) hooks_.collect(t);
 }
 
-// A copy may stand for the file only where nobody can change it unseen: by this descriptor or as another user (F25).
-bool Job::is_steady(int file) {
-    struct stat st;
-    return fstat(file, &st) == 0 && S_ISREG(st.st_mode) && st.st_uid == 0 && !(st.st_mode & (S_IWGRP | S_IWOTH)) &&
-           (fcntl(file, F_GETFL) & O_ACCMODE) == O_RDONLY && !somebody_has_it_to_write(file);
-}
-
-void Job::finish_mmap(Thread& t, const ReplyHead& head) {
+void DeputyMappings::finish_mmap(Thread& t, const ReplyHead& head) {
     bool opened = t.active->opened;
     answer_mmap(t, head);
     if (!opened || t.state != Thread::State::idle || t.active) return;
     bool needed = std::ranges::any_of(t.process->threads,
                                       [](auto& other) { return other.second->active && other.second->active->opened; });
-    if (!needed) post_ours(t, {op(SYS_prctl, {PR_SET_DUMPABLE, 0})});
+    if (!needed) injector_.post_ours(t, {op(SYS_prctl, {PR_SET_DUMPABLE, 0})});
 }
 
-void Job::answer_mmap(Thread& t, const ReplyHead& head) {
+void DeputyMappings::answer_mmap(Thread& t, const ReplyHead& head) {
     if (head.result < 0 && head.result > -4096) return reply(t, head);
     auto args = t.active->call.guest;
     constexpr std::string_view kHuge = "huge pages are reserved at home, the node may have none";
@@ -81,8 +80,10 @@ void Job::answer_mmap(Thread& t, const ReplyHead& head) {
     if (st.st_blksize > (1 << 20) && fstatfs(file->get(), &fs) == 0 && fs.f_type == HUGETLBFS_MAGIC)
         return reply(t, {0, kComeHome}, std::as_bytes(std::span(kHuge)));
     if (zeroes) return answer_with_zeroes(t, SharedFiles::may_write(file->get()));
+    // If it has the file mapped through another open file already, this one must not stand in for both.
+    if (is_data_file(file->get()) && kept_.path_of(t.process->pid, st.st_dev, st.st_ino).empty()) mark_as_mapped(file->get());
     if ((args[3] & MAP_SHARED) && !is_steady(file->get())) return share_file(t, std::move(*file));
-    auto key = register_file(*t.process, std::move(*file));
+    auto key = file_server_.register_file(*t.process, std::move(*file));
     if (key && args[5] >= key->bytes) key = fail("what it maps is behind the end of a file that may grow");
     if (!key) return reply(t, {0, kComeHome}, std::as_bytes(std::span(key.error().what)));
     if (args[3] & MAP_SHARED) kept_.watch(t.process->pid, *key);

@@ -3,7 +3,9 @@
 #include <sys/syscall.h>
 #include <sys/uio.h>
 
-#include "supervisor/job.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/process/deputy_injector.h"
 
 namespace omx {
 
@@ -17,7 +19,7 @@ struct OneByte {
 
 }  // namespace
 
-void Job::start_memory_check(Thread& t, const CallHead& head, const CallOrigin& from) {
+void DeputyMappings::start_memory_check(Thread& t, const CallHead& head, const CallOrigin& from) {
     ActiveCall active{.from = from, .since = std::chrono::steady_clock::now()};
     active.call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
     if (setup_.trace_file) active.text = fmt::format("{}({})", call_name(head.nr), static_cast<pid_t>(head.args[0]));
@@ -31,15 +33,15 @@ void Job::start_memory_check(Thread& t, const CallHead& head, const CallOrigin& 
                      : op(SYS_process_vm_readv, {head.args[0], at + offsetof(OneByte, to), 1,
                                                  at + offsetof(OneByte, from), 1, 0});
     t.active = std::move(active);
-    post(t, {asked}, false);
-    if (wait_inline(t, 300)) collect(t);
+    injector_.post(t, {asked}, false);
+    if (injector_.wait_inline(t, 300)) hooks_.collect(t);
 }
 
 // The memory of who is no deputy hasn't got that byte; he may be asked for others.
-void Job::finish_memory_check(Thread& t, ReplyHead head) {
+void DeputyMappings::finish_memory_check(Thread& t, ReplyHead head) {
     if (head.result > 0 || head.result == -EFAULT) head.result = 0;
     reply(t, head);
-    run_waiting(t);
+    hooks_.run_waiting(t);
 }
 
 }  // namespace omx

@@ -3,12 +3,14 @@
 #include <fcntl.h>
 #include <sys/mman.h>
 
-#include "supervisor/job.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/session/node_session.h"
 
 namespace omx {
 
 // /dev/zero. Mapped shared it is new memory, for the process and those that it will fork.
-void Job::answer_with_zeroes(Thread& t, bool writable) {
+void DeputyMappings::answer_with_zeroes(Thread& t, bool writable) {
     Bytes attachment;
     Writer w(attachment);
     if (t.active->call.guest[3] & MAP_SHARED) FileKey{}.encode(w), SharedGrant{.writable = writable}.encode(w);
@@ -16,9 +18,9 @@ void Job::answer_with_zeroes(Thread& t, bool writable) {
 }
 
 // Its mmap has been tried, and succeeds. What is told meanwhile must not be missing in the content.
-void Job::share_file(Thread& t, UniqueFd file) {
+void DeputyMappings::share_file(Thread& t, UniqueFd file) {
     bool writable = SharedFiles::may_write(file.get());
-    auto shared = shared_.share(std::move(file), next_file_);
+    auto shared = shared_.share(std::move(file), file_server_.next_handle());
     if (!shared) return reply(t, {0, kComeHome}, std::as_bytes(std::span(shared.error().what)));
     tell_shared();
     auto [key, grant] = shared_.grant(**shared, writable);
@@ -31,10 +33,10 @@ void Job::share_file(Thread& t, UniqueFd file) {
 }
 
 // Those of a process that is about to leave home, as if it had mapped them on the node.
-Status Job::share_files(Process& p) {
+Status DeputyMappings::share_files(Process& p) {
     auto& d = *p.departure;
     for (auto& c : d.capture.common) {
-        auto f = shared_.share(std::move(c.file), next_file_, d.company->all);
+        auto f = shared_.share(std::move(c.file), file_server_.next_handle(), d.company->all);
         if (!f) return std::unexpected(f.error());
         d.shared.push_back(shared_.await(**f));
         d.capture.image.files[c.index] = {.handle = (*f)->handle, .device = (*f)->device, .inode = (*f)->inode};
@@ -43,7 +45,7 @@ Status Job::share_files(Process& p) {
     return {};
 }
 
-void Job::send_arrival(Process& p, View image) {
+void DeputyMappings::send_arrival(Process& p, View image) {
     auto& d = *p.departure;
     tell_shared();
     ArrivalFrame arrival{.pid = p.pid, .monotonic = d.monotonic, .shared = {}, .in_place = d.in_place, .image = image};
@@ -54,32 +56,32 @@ void Job::send_arrival(Process& p, View image) {
     for (auto& f : d.shared) SharedFiles::granted(*f);
 }
 
-void Job::watch_shared() {
+void DeputyMappings::watch_shared() {
     if (std::exchange(shared_watched_, true)) return;
     if (shared_.events() >= 0)
         loop_.watch_readable(shared_.events(), [this] { on_shared_events(); });
 }
 
-void Job::on_shared_events() {
+void DeputyMappings::on_shared_events() {
     constexpr std::chrono::milliseconds kTimeToMap{20};
-    bool opened = link_up_ && shared_.on_events(link_);
+    bool opened = session_.is_up() && shared_.on_events(link_);
     // Once for many that open one behind the other.
     if (opened && !opened_look_.is_set()) opened_look_.ring_in(kTimeToMap);
 }
 
 // Ahead of everything from which a guest may learn that something has happened here.
-void Job::tell_shared() {
-    if (!shared_.empty() && link_up_) shared_.tell(link_);
+void DeputyMappings::tell_shared() {
+    if (!shared_.empty() && session_.is_up()) shared_.tell(link_);
 }
 
-void Job::on_shared(const SharedFrame& news) {
-    if (auto done = shared_.on_changes(news); !done) link_lost(done.error());
+void DeputyMappings::on_shared(const SharedFrame& news) {
+    if (auto done = shared_.on_changes(news); !done) session_.link_lost(done.error());
 }
 
-void Job::on_shared_done(const SharedDone& done) { shared_.on_done(done); }
+void DeputyMappings::on_shared_done(const SharedDone& done) { shared_.on_done(done); }
 
 // Of the calling guest's mappings the node knows: it says which file, or 0 for several.
-void Job::sync_shared(Thread&, const CallHead& head, const CallOrigin& from) {
+void DeputyMappings::sync_shared(Thread&, const CallHead& head, const CallOrigin& from) {
     answer_without_deputy(head, from, {.result = shared_.sync(head.args[3], static_cast<int>(head.args[2]))});
 }
 

@@ -1,4 +1,4 @@
-// A process that runs at home and is on its way out, as the supervisor keeps it (job_leaves.cc).
+// A process that runs at home and is on its way out, as the supervisor keeps it (outgoing_migration.cc).
 #pragma once
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -12,6 +12,7 @@
 #include "loader/pages/precopy.h"
 #include "loader/pages/shared_parts.h"
 #include "supervisor/process/shared_files.h"
+#include "protocol/migration/migration_state.h"
 #include "supervisor/calls/slots.h"
 
 namespace omx {
@@ -36,20 +37,11 @@ inline bool have_one(int what, HomePid one, HomePid other) {
 Status may_leave(HomePid);
 
 struct Departure {
-    enum class Step {
-        expected,  // it still runs, the node fetches what it maps, and its big memory goes
-        stopping,  // its threads come to rest one by one
-        asking,    // they go over into the deputy's code, and ask the kernel what only they can
-        told,      // the node has its image, and makes room
-        sending,   // … and gets the contents of its memory
-        sent,
-        there,     // … and all of it is; who leaves with it may not be that far
-    };
-    Step step = Step::expected;
+    MigrationState state{MigrationKind::outgoing};
     std::shared_ptr<Company> company;    // itself included
     HomeCapture capture;
     bool expected_there = false;         // the node has what it maps
-    OtherSide other;                     // … and room for what goes while it runs: see job_precopy.cc
+    OtherSide other;                     // … and room for what goes while it runs: see precopy.cc
     bool has_rooms = false;
     enum class Precopying { no, starts, goes_on, waits_for_pages } precopy = Precopying::no;
     std::optional<Precopy> watch;

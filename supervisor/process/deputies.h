@@ -1,6 +1,7 @@
 // The job's processes and threads at home, as the supervisor keeps them. Plain records: what happens to them is in
 // job_*.cc, one file per kind of event.
 #pragma once
+#include "loader/image/cpu_needs.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "loader/dump/proc_view.h"
 #include "protocol/syscalls/marshal.h"
@@ -11,7 +12,9 @@
 #include "supervisor/calls/long_writes.h"
 #include "supervisor/process/new_program.h"
 #include "supervisor/process/next_node.h"
+#include "supervisor/base/remote_cpu_time.h"
 #include "supervisor/calls/slots.h"
+#include "supervisor/calls/time_outs.h"
 #include "supervisor/calls/told_calls.h"
 #include <sys/stat.h>
 #include <sys/user.h>
@@ -34,7 +37,7 @@ struct CallOrigin {
     bool ours() const { return id == 0 && lane == 0; }  // nobody waits for a reply
 };
 
-// A directory that is walked through: see job_entries.cc.
+// A directory that is walked through: see entries.cc.
 struct ListedDirectory {
     uint64_t device = 0, inode = 0;
     Bytes names;                             // as getdents64 gives them
@@ -44,7 +47,7 @@ struct ListedDirectory {
     bool is(const struct stat& s) const { return s.st_dev == device && s.st_ino == inode; }
 };
 
-// It reads or writes a file of /proc about a process that is away; the node has been asked (job_proc.cc).
+// It reads or writes a file of /proc about a process that is away; the node has been asked (home_procfs.cc).
 struct ProcCall {
     uint64_t id = 0;                         // of that question
     ProcPath path;
@@ -65,7 +68,7 @@ struct ActiveCall {
     uint16_t restart = 0;                    // see ReplyHead
     uint16_t woken = 0;                      // by what ends nothing: how its kernel means to make it again
     bool opened = false;                     // mmap: the process was closed (PR_SET_DUMPABLE, 0), and will be again
-    std::string only_home;                   // shmat: why what it attaches can't be on the node; see job_segments.cc
+    std::string only_home;                   // shmat: why what it attaches can't be on the node; see attached_segments.cc
     // clone of a thread: the slot it will use. The reply waits until the new task stands ready.
     std::optional<unsigned> child_slot;
     bool made_untraced = false;              // that task: see take_on_thread
@@ -85,8 +88,8 @@ struct DeputyThread {
         preparing,    // between exec or fork and its first wait in the blob
         idle,         // waits in the blob
         calling,      // its slot is posted
-        home,         // runs its own code again, or still: see job_home.cc
-        resting,      // stands still there, to leave: see job_leaves.cc
+        home,         // runs its own code again, or still: see incoming_migration.cc
+        resting,      // stands still there, to leave: see outgoing_migration.cc
         ended,
     };
     HomeTid tid;
@@ -142,6 +145,7 @@ struct DeputyThread {
     std::optional<Asleep> asleep;                          // when it was told to stop, to leave
     std::optional<WaitsOn> waits_on;                       // at home, though it has been interrupted
     std::optional<LongWrite> long_write;                   // likewise
+    InterruptedWait interrupted_wait;
     // Its guest stands in front of a call that was interrupted here, and how that was to end. Signals that came
     // meanwhile have met it there, and end it as soon as it is made again.
     uint16_t interrupted = 0;
@@ -157,12 +161,14 @@ struct DeputyProcess {
     std::string program;                      // for policy and stats
     bool away = false;                        // a guest of it exists on the node
     bool exec_in_progress = false;
-    // It waits behind its execve until its guest is gone, to go on at home: see job_let_go.cc.
+    // It waits behind its execve until its guest is gone, to go on at home: see detacher.cc.
     std::optional<Judgement> staying;
     std::optional<user_regs_struct> fresh;    // at its exec; it is watched for its first call
     std::optional<NewProgram> handed;         // at its exec, by a colleague: it hasn't stopped here yet
     std::optional<size_t> parent_at;          // its parent is a colleague's
     CpuTimeUsed used;                         // on nodes, as of its last program's end there
+    RemoteCpuTime remote_cpu;
+    CpuNeeds cpu_needs;
     bool keeps_its_node = false;              // its next program: see kKeepsItsNode
     // Its image is on its way: calls that still come are of threads that the exec has ended, and get no answer.
     bool image_on_its_way = false;
@@ -188,7 +194,7 @@ struct DeputyProcess {
     std::optional<SignalAction> trap_action;  // its guest's for SIGTRAP, if not the default one
     bool closed_to_us = false;                // a thread of it couldn't be traced later on: see take_on_thread
     std::vector<ListedDirectory> listed;      // that it read last, over its lane; the last one first
-    std::optional<std::string> names_from;    // its working directory as the node has it: see Job::tell_of_names
+    std::optional<std::string> names_from;    // its working directory as the node has it: see MetadataServer::tell_of_names
     bool shares_descriptors = false;          // its table is another process's as well: nothing is remembered of it
     std::optional<rlimit> descriptor_limit;   // to be set again when its memfd has been made
     std::unique_ptr<SlotMemory> slots;
@@ -202,7 +208,7 @@ struct DeputyProcess {
     std::optional<std::string> last_words;    // with which it ends as soon as it is a deputy,
     std::optional<int> last_status;           // or like its guest, which was quicker
     std::optional<uint64_t> mask_after_exec;  // blocked while the blob is put in place
-    // A child of it that is being taken back, because the node could not make its half: see job_undo.cc.
+    // A child of it that is being taken back, because the node could not make its half: see undo.cc.
     struct Undo {
         HomePid child;
         HomeTid caller;
@@ -211,7 +217,7 @@ struct DeputyProcess {
     };
     std::optional<Undo> undo;
     HomePid undone_by;                        // it is that child
-    // It is wanted at home for good, and then not to be traced any more: see job_asked_home.cc.
+    // It is wanted at home for good, and then not to be traced any more: see asked_home.cc.
     bool wanted_home = false, to_be_let_go = false;
     bool balanced = false;                    // the balancer places it; its children inherit that
     bool settles = false;                     // … but to be the job's still: see residents.h
@@ -242,7 +248,7 @@ struct DeputyProcess {
     std::optional<Precopy> still_watched;     // that: to stop watching takes long as long as it is there
 };
 
-// A thread that stands in front of its ptrace(2) until these have been let go of (job_debuggers.cc).
+// A thread that stands in front of its ptrace(2) until these have been let go of (debuggers.cc).
 struct Debugger {
     HomeTid tid;
     HomePid pid;
@@ -250,10 +256,24 @@ struct Debugger {
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
 };
 
-// job_signals.cc
+// signal_router.cc
 bool is_at_guests_own(const DeputyThread&, const user_regs_struct&);
 
-// job_timers.cc
+// wait_time_outs.cc
+// Of a thread that is stopped to leave home. The registers become the program's own if it waits in a frame.
+void note_wait_before_leaving(DeputyThread&, user_regs_struct&, GuestMemory&, const Waited&);
+// Of a thread that is about to go on at home with these registers.
+void shorten_wait_at_home(DeputyThread&, user_regs_struct&);
+// Of a thread at home whose wait only its tracer has ended. Returns false if nothing has changed.
+bool shorten_woken_wait(DeputyThread&, user_regs_struct&, GuestMemory&, const Waited&);
+
+// cpu_clocks.cc
+// Behind a successful call of a deputy.
+void add_earlier_stays(DeputyThread&, const HomeCall&);
+// At a system call stop of a thread at home.
+void on_watched_call(DeputyThread&);
+
+// timers.cc
 Result<std::vector<CpuTimerState>> cpu_timers_of(const DeputyProcess&);
 void start_cpu_timers_again(DeputyThread& lead, Image&);
 void stop_cpu_timers_again(DeputyThread& lead, const Homecoming&);

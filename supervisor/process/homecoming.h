@@ -1,4 +1,4 @@
-// A process on its way home, as the supervisor keeps it (job_home.cc).
+// A process on its way home, as the supervisor keeps it (incoming_migration.cc).
 #pragma once
 #include <sys/mman.h>
 #include <sys/resource.h>
@@ -15,6 +15,7 @@
 #include "loader/pages/room_filler.h"
 #include "loader/pages/shared_parts.h"
 #include "protocol/transport/page_intake.h"
+#include "protocol/migration/migration_state.h"
 #include "protocol/wire/reasons.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/process/segments.h"
@@ -22,7 +23,7 @@
 
 namespace omx {
 
-// Memory that the child of a vfork has borrowed: what was in it when it came home (job_borrowed.cc).
+// Memory that the child of a vfork has borrowed: what was in it when it came home (borrowed.cc).
 struct Borrowed {
     std::vector<PageRange> ranges;
     std::unordered_map<uint64_t, size_t> pages;  // address to hash
@@ -59,15 +60,9 @@ struct FileToHand {
 using FilesToHand = std::vector<FileToHand>;
 
 struct Homecoming {
-    enum class Step {
-        announced,  // its guest stands still; replies and signals stay here
-        mapping,    // a thread of the deputy makes room for its memory
-        filling,    // the pages come
-        staying,    // it can't come after all, and goes on on the node as soon as its calls here are over
-        parting,    // its guest ends, which has files mapped shared: natively nobody else would have them
-        threads,    // memory is whole, the node has nothing more: one thread after the other goes back to its own code
-    };
-    Step step = Step::announced;
+    explicit Homecoming(MigrationState from) : state(from) {}
+
+    MigrationState state;                // an aborted outgoing migration uses this record, too, to resume its threads
     std::string reason, call;
     std::string stays;                   // why
     HomeTid dies;                        // this thread, as soon as all are home; 0: they go on
@@ -98,16 +93,18 @@ struct Homecoming {
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
     std::optional<std::chrono::steady_clock::time_point> runs_since;     // the first of its threads
     uint64_t bytes = 0;                  // of its memory that have come
+    uint64_t expected_bytes = 0;         // in all, by the node's word
     MemoryBudget budget;
     uint64_t vdso_at = 0, vdso_was = 0;  // where the machine's own vDSO has gone, and from where
 
     // Who had to come, for a call that only home can make, can't go on there; nor can one whose relatives are here with their
     // memory.
     bool may_stay() const {
-        if (reason == kMovesOn) return true;
+        if (is_relay()) return true;
         auto with_others = [](auto& g) { return g.kind == RegionKind::shared_anonymous; };
         return !dies.value && call.empty() && !borrowed && (!image || std::ranges::none_of(image->regions, with_others));
     }
+    bool is_relay() const { return state.kind() == MigrationKind::relay; }
     bool fill(uint64_t address, View) const;       // False: its memory can't be written there
     std::chrono::nanoseconds stood_still() const { return runs_since.value_or(std::chrono::steady_clock::now()) - since; }
     ThreadState* state_of(HomeTid tid) {

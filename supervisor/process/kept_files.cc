@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <set>
 
+#include "loader/dump/original_files.h"
 #include "loader/os/access_time.h"
 
 namespace omx {
@@ -29,9 +30,11 @@ std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd)
     auto file = known.lock();
     auto now = file ? key_of(file->get()) : fail("");
     if (!now || identity(*now) != identity(key)) {                 // a file server may have given that number to another one
-        UniqueFd own(open(fmt::format("/proc/self/fd/{}", fd).c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+        // Opening a data file would raise inotify events. OriginalFiles::readable makes up for it when the content is needed.
+        int how = is_data_file(fd) ? O_PATH : O_RDONLY | O_NONBLOCK;
+        UniqueFd own(open(fmt::format("/proc/self/fd/{}", fd).c_str(), how | O_CLOEXEC));
         if (!own) return {};
-        keep_access_time(own.get());
+        if (how != O_PATH) keep_access_time(own.get());
         file = std::make_shared<UniqueFd>(std::move(own));
         known = file;
     }

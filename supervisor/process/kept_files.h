@@ -11,7 +11,7 @@
 #include <unordered_map>
 #include <vector>
 
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "protocol/wire/frames.h"
 #include "protocol/base/unique_fd.h"
 
@@ -26,7 +26,7 @@ public:
     // of the process's own must not live longer than natively (its locks, its right to write).
     // Returns our own open file, which can be read without changing the file's access time.
     std::weak_ptr<UniqueFd> keep(HomePid, const FileKey&, int fd);
-    // … and it is mapped shared, as a copy: it looked steady (Job::is_steady), but root may change it all the same.
+    // … and it is mapped shared, as a copy: it looked steady (is_steady), but root may change it all the same.
     void watch(HomePid, const FileKey&);
     void inherit(HomePid parent, HomePid child);
     void take_from(const KeptFiles& others, HomePid);

@@ -25,19 +25,31 @@ namespace {
 
 // The runtime as a library, or its hooks and entry points, which show where it is linked in, stripped or not. A compiler has
 // a megabyte of names: one search, for what all signs have in common, is done with it in a fraction of a millisecond.
-bool names_leak_checker(std::string_view names) {
-    constexpr std::string_view signs[] = {"libasan.so", "liblsan.so",  "libclang_rt.asan",
-                                          "__lsan_init", "__asan_init", "__sanitizer_malloc_hook"};
+SanitizerKind sanitizer_named(std::string_view names) {
+    constexpr std::string_view leaks[] = {"libasan.so", "liblsan.so", "libclang_rt.asan", "__lsan_init", "__asan_init"};
+    constexpr std::string_view shadow[] = {"libtsan.so", "libclang_rt.tsan", "__tsan_init", "__msan_init", "__dfsan_init"};
     constexpr std::string_view common = "san";
     constexpr size_t before = 13, most = 40;         // of it in a sign; of both
+    // GCC's static ThreadSanitizer exports no name of its own, but no other runtime intercepts this function of libc.
+    constexpr std::string_view intercepted = "__res_iclose";
+    if (memmem(names.data(), names.size(), intercepted.data(), intercepted.size())) return SanitizerKind::wide_shadow;
+    auto kind = SanitizerKind::none;
     for (size_t at = 0; at < names.size(); at++) {
         auto found = static_cast<const char*>(memmem(names.data() + at, names.size() - at, common.data(), common.size()));
-        if (!found) return false;
+        if (!found) break;
         at = static_cast<size_t>(found - names.data());
         auto around = names.substr(at - std::min(at, before), most);
-        if (std::ranges::any_of(signs, [&](auto sign) { return around.find(sign) != around.npos; })) return true;
+        auto is_there = [&](auto sign) { return around.find(sign) != around.npos; };
+        if (std::ranges::any_of(shadow, is_there)) return SanitizerKind::wide_shadow;
+        if (std::ranges::any_of(leaks, is_there) || is_there("__sanitizer_malloc_hook")) kind = SanitizerKind::leak_checker;
     }
-    return false;
+    return kind;
+}
+
+Judgement judge_sanitizer(SanitizerKind kind) {
+    if (kind == SanitizerKind::leak_checker) return {Hold::let_go, "it looks for leaks, which no traced process can"};
+    if (kind == SanitizerKind::none) return {};
+    return {Hold::keep, "its sanitizer maps the addresses that its deputy needs, so it could never come home"};
 }
 
 // ---- privileges ----
@@ -83,19 +95,26 @@ std::string bound_to_home(HomePid pid) {
 
 }  // namespace
 
-bool holds_leak_checker(int executable) { return among_dynamic_names(executable, names_leak_checker); }
+SanitizerKind sanitizer_of(int executable) {
+    auto kind = SanitizerKind::none;
+    among_dynamic_names(executable, [&](std::string_view names) {
+        kind = std::max(kind, sanitizer_named(names));
+        return kind == SanitizerKind::wide_shadow;
+    });
+    return kind;
+}
 
-bool LeakCheckers::in(int executable) {
+SanitizerKind LeakCheckers::in(int executable) {
     struct stat s;
-    if (fstat(executable, &s) != 0) return false;
+    if (fstat(executable, &s) != 0) return SanitizerKind::none;
     Key key{s.st_dev, s.st_ino, s.st_size, s.st_ctim.tv_sec, s.st_ctim.tv_nsec};
     if (auto it = known_.find(key); it != known_.end()) return it->second;
     if (known_.size() >= kRemembered) known_.clear();
-    return known_[key] = holds_leak_checker(executable);
+    return known_[key] = sanitizer_of(executable);
 }
 
 // Such a library may also come from outside the file.
-bool preloads_leak_checker(HomePid pid, AddressRange environment) {
+Judgement judge_preloaded(HomePid pid, AddressRange environment) {
     constexpr uint64_t most = 8 << 20;                      // the kernel takes no more
     constexpr std::string_view variable("\0LD_PRELOAD=", 12);
     std::string text(1 + std::min(environment.end - std::min(environment.start, environment.end), most), '\0');
@@ -103,7 +122,7 @@ bool preloads_leak_checker(HomePid pid, AddressRange environment) {
     memory.through(HomeTid(pid.value));
     memory.read(GuestAddr(environment.start), std::as_writable_bytes(std::span(text)).subspan(1));
     auto at = text.find(variable);
-    return at != text.npos && names_leak_checker(text.c_str() + at + variable.size());
+    return at == text.npos ? Judgement{} : judge_sanitizer(sanitizer_named(text.c_str() + at + variable.size()));
 }
 
 std::string program_of(HomePid pid) {
@@ -126,7 +145,7 @@ Judgement judge_new_program(HomePid pid, bool privileged, LeakCheckers& leak_che
         return {Hold::exec_again, fmt::format("it gets privileges ({}), which no traced process gets", how)};
     if (traces_others(program_of(pid)))
         return {Hold::let_go, "it traces others, which no traced process's children let it"};
-    if (leak_checkers.in(executable.get())) return {Hold::let_go, std::string(kLooksForLeaks)};
+    if (auto kind = leak_checkers.in(executable.get()); kind != SanitizerKind::none) return judge_sanitizer(kind);
     return {Hold::keep, was_away ? "" : bound_to_home(pid), !how.empty()};
 }
 

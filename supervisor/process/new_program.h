@@ -10,20 +10,26 @@
 
 namespace omx {
 
-// Says of executables whether they hold a leak checker (LeakSanitizer, AddressSanitizer), which refuses to work while
-// its process is traced. Remembers what it has read: a job executes the same few programs again and again.
+// A sanitizer runtime that keeps its program at home.
+enum class SanitizerKind {
+    none,
+    leak_checker,    // LeakSanitizer and AddressSanitizer refuse to work while their process is traced
+    wide_shadow,     // ThreadSanitizer and MemorySanitizer map the addresses that a deputy needs
+};
+
+// Says of executables which such runtime they hold. Remembers what it has read: a job executes the same few programs again and again.
 class LeakCheckers {
 public:
-    bool in(int executable);
+    SanitizerKind in(int executable);
 
 private:
     using Key = std::tuple<uint64_t, uint64_t, int64_t, int64_t, int64_t>;  // device, inode, size, ctime
     static constexpr size_t kRemembered = 4096;
-    std::map<Key, bool> known_;
+    std::map<Key, SanitizerKind> known_;
 };
 
-// True if an ELF file's dynamic names are those of a program that holds one.
-bool holds_leak_checker(int executable);
+// By an ELF file's dynamic names.
+SanitizerKind sanitizer_of(int executable);
 
 // The path of a process's executable; its name where that may not be read.
 std::string program_of(HomePid);
@@ -36,7 +42,6 @@ enum class Hold {
     exec_again,    // it has lost something by this exec already: it executes once more, with nobody tracing
 };
 
-inline constexpr std::string_view kLooksForLeaks = "it looks for leaks, which no traced process can";
 struct Judgement {
     Hold hold = Hold::keep;
     std::string reason;      // empty: it may leave
@@ -46,8 +51,8 @@ struct Judgement {
 // `privileged`: the supervisor may trace anybody, so that the kernel takes nothing from who it traces.
 // `was_away`: then it can't be bound to home, or it would have come home for that.
 Judgement judge_new_program(HomePid, bool privileged, LeakCheckers&, bool was_away);
-// A library of its environment's, which lies there. Likewise: then it is to be let go.
-bool preloads_leak_checker(HomePid, AddressRange environment);
+// The same for a sanitizer in the LD_PRELOAD of its environment, which lies there.
+Judgement judge_preloaded(HomePid, AddressRange environment);
 
 // Whether this process has CAP_SYS_PTRACE.
 bool may_trace_anybody();

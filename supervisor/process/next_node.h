@@ -1,4 +1,4 @@
-// A process that goes from one node to another, as the supervisor keeps it (job_moves_on.cc).
+// A process that goes from one node to another, as the supervisor keeps it (relay_migration.cc).
 #pragma once
 #include <set>
 #include <string>
@@ -25,7 +25,7 @@ struct NextNode {
     Hello hello;                         // that node's
     bool greeted = false;
     bool called = false;                 // the process, from where it is
-    bool has_it = false;                 // all of the process, which is to part from its job (job_parts.cc)
+    bool has_it = false;                 // all of the process, which is to part from its job (parts.cc)
     std::vector<Room> rooms;             // for what comes ahead
     std::set<uint64_t> files;            // handles that this node knows
     Bytes arrival;                       // leaves when all has left that must be there before it

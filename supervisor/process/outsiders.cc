@@ -8,24 +8,15 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
+#include "loader/dump/original_files.h"
 #include "loader/os/task_status.h"
 
 namespace omx {
 
 namespace {
-// The kernel gives a write lease only to the one open file that there is, and a read lease only while there is none
-// that may write. It is given back at once. (It takes a file of our user's.) 0, or an errno.
-int try_lease(int fd, int kind) {
-    auto owner = fcntl(fd, F_GETOWN);
-    if (fcntl(fd, F_SETLEASE, kind) < 0) return errno;
-    fcntl(fd, F_SETLEASE, F_UNLCK);
-    fcntl(fd, F_SETOWN, owner);                  // the lease has made it us
-    return 0;
-}
-
-// Then nobody else has a mapping of it either, whoever he is. A file without a name is opened by handing descriptors
-// on, which makes no other open file.
+// The kernel gives a write lease only to the sole open file of an inode, so nobody else has a mapping of it either. A file
+// without a name is opened by handing descriptors on, which makes no other open file.
 bool nobody_else_has_it_open(int fd) {
     struct stat st;
     return fstat(fd, &st) == 0 && st.st_nlink > 0 && try_lease(fd, F_WRLCK) == 0;
@@ -50,6 +41,7 @@ std::string somebody_else_has(int fd, const std::byte* ours, const std::function
     return {};
 }
 
+// The kernel gives a read lease only while no open file may write.
 bool somebody_has_it_to_write(int fd) { return try_lease(fd, F_RDLCK) == EAGAIN; }
 
 }  // namespace omx

@@ -14,7 +14,7 @@
 
 #include "loader/os/task_status.h"
 #include "supervisor/process/new_program.h"
-#include "supervisor/ptrace.h"
+#include "loader/tracing/tracee.h"
 
 namespace omx {
 
@@ -132,7 +132,7 @@ Status hold_running(HeldProcess& held) {
         more = true;
     }
     if (held.threads.empty()) return fails("has ended");
-    if (TaskStatus(pid).number("CoreDumping").value_or(0)) return fails("is just leaving a core file");      // see Job::interrupt
+    if (TaskStatus(pid).number("CoreDumping").value_or(0)) return fails("is just leaving a core file");      // see interrupt
     return {};
 }
 

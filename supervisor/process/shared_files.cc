@@ -13,6 +13,7 @@
 
 #include "supervisor/base/bus_guard.h"
 #include "supervisor/process/outsiders.h"
+#include "supervisor/base/silent_read.h"
 
 namespace omx {
 
@@ -49,6 +50,14 @@ namespace {
 std::byte* map(int fd, bool writable) {
     void* p = mmap(nullptr, kMaxSharedBytes, PROT_READ | (writable ? PROT_WRITE : 0), MAP_SHARED, fd, 0);
     return p == MAP_FAILED ? nullptr : static_cast<std::byte*>(p);
+}
+
+// Up to `bytes` of it, as far as it is there.
+Bytes content_of(const SharedFiles::File& f, size_t bytes) {
+    Bytes content(std::min(bytes, kMaxSharedBytes));
+    auto n = read_silently(f.fd.get(), 0, View(f.memory, kMaxSharedBytes), content);
+    content.resize(static_cast<size_t>(std::max<ssize_t>(n, 0)));
+    return content;
 }
 }  // namespace
 
@@ -127,13 +136,10 @@ Result<SharedFiles::File*> SharedFiles::share(UniqueFd file, uint64_t& next_hand
 
 ArrivalFrame::Shared SharedFiles::grant(File& f, bool writable) {
     if (f.grants++ == 0) {
-        Bytes content(f.segment < 0 ? kMaxSharedBytes : f.twin.size());
-        if (f.segment >= 0) {
-            segments_.read(f.segment, content);
-        } else {
-            auto n = pread(f.fd.get(), content.data(), content.size(), 0);
-            content.resize(static_cast<size_t>(std::max<ssize_t>(n, 0)));
-        }
+        Bytes content(f.segment < 0 ? 0 : f.twin.size());
+        struct stat st;
+        if (f.segment >= 0) segments_.read(f.segment, content);
+        else if (fstat(f.fd.get(), &st) == 0) content = content_of(f, static_cast<size_t>(st.st_size));
         f.twin = Twin(View(content));
     }
     f.being_granted = true;
@@ -153,9 +159,7 @@ bool SharedFiles::file_has_changed(File& f, Link& link, Bytes& now) {
     }
     bool same = size == f.twin.size();
     if (same && touch_mapped([&] { same = f.twin.same(f.memory); }) && same) return false;
-    now.resize(size);
-    auto n = pread(f.fd.get(), now.data(), now.size(), 0);
-    now.resize(static_cast<size_t>(std::max<ssize_t>(n, 0)));
+    now = content_of(f, size);
     return true;
 }
 

@@ -1,11 +1,25 @@
 // What people ask a running job for: where its processes are, and to have one back (control.h is the door).
+#include "supervisor/requests/control_server.h"
+
 #include <sys/syscall.h>
 
-#include "loader/procfs/proc_files.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "loader/procfs/proc_files.h"
+#include "protocol/transport/tunnel_address.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/reasons.h"
 #include "supervisor/cluster/balancer_client.h"
-#include "supervisor/job.h"
+#include "supervisor/cluster/job_balancing.h"
+#include "supervisor/control/migration_requests.h"
+#include "supervisor/fs/home_procfs.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/residents.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/migration/relay_migration.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
 
 namespace omx {
 
@@ -20,21 +34,23 @@ uint64_t passed(steady_clock::time_point since, auto unit) {
 bool is_leader(HomePid pid) { return UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0))).valid(); }
 }  // namespace
 
-void Job::on_ask(uint64_t client, const AskFrame& ask) {
+static bool may_leave_later(DeputyProcess&);
+
+void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::list) return tell_all(client);
     if (ask.wish == Wish::call_off) return call_off(client);
-    auto p = process(ask.pid);
+    auto p = table_.process(ask.pid);
     if (!p && !residents_.find(ask.pid)) return control_.refuse(client, "it is no process of this job");
     if (ask.wish == Wish::detach && !control_.is_owner(client))
         return control_.refuse(client, "only its owner can let go of it");
-    if (ask.wish == Wish::balance) return unpin(client, ask);
+    if (ask.wish == Wish::balance) return balancing_.unpin(client, ask);
     if (ask.by_balancer && !(p && p->balanced)) return control_.refuse(client, "it has been pinned");
     if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
-    if ((p && p->ending) || !(link_up_ || balancer_)) return control_.refuse(client, "it is about to end");
+    if ((p && p->ending) || !(session_.is_up() || balancing_.has_balancer())) return control_.refuse(client, "it is about to end");
     if (ask.wish == Wish::away) {
-        if (balancer_) balancer_->link_has_been_used();
-        if (!link_up_ && ask.place.empty()) return control_.refuse(client, "the link to its node is gone");
-        bool ours = link_up_ && (ask.place.empty() || ask.place == setup_.node_name || ask.place == setup_.node_address);
+        balancing_.note_link_used();
+        if (!session_.is_up() && ask.place.empty()) return control_.refuse(client, "the link to its node is gone");
+        bool ours = session_.is_up() && (ask.place.empty() || ask.place == setup_.node_name || ask.place == place_of_address(setup_.node_address));
         if (!ours && !control_.is_owner(client))
             return control_.refuse(client, fmt::format("the node of its job is {}; only its owner can take it to another",
                                                        setup_.node_name));
@@ -43,13 +59,13 @@ void Job::on_ask(uint64_t client, const AskFrame& ask) {
             return control_.send(client, FrameType::moved, MovedFrame{
                 .step = MovedFrame::Step::other_node, .text = address.empty() ? setup_.node_name : address});
         }
-        if (auto held = take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
-        if (p = process(ask.pid); !p) return control_.refuse(client, "it has ended");
+        if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
+        if (p = table_.process(ask.pid); !p) return control_.refuse(client, "it has ended");
         p->balanced &= ask.by_balancer;
-        if (may_leave_later(*p)) return askers_.push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .waits = true});
-        if (auto refused = send_away(*p); !refused.empty()) return control_.refuse(client, refused);
+        if (may_leave_later(*p)) return requests_.requests().push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .waits = true});
+        if (auto refused = outgoing_.send_away(*p); !refused.empty()) return control_.refuse(client, refused);
     } else if (ask.wish == Wish::next_node) {
-        auto refused = control_.is_owner(client) ? send_on(*p, ask.place) : "only its owner can take it to another node";
+        auto refused = control_.is_owner(client) ? relay_.send_on(*p, ask.place) : "only its owner can take it to another node";
         if (!refused.empty()) return control_.refuse(client, refused);
         p->balanced &= ask.by_balancer;
     } else {
@@ -57,48 +73,49 @@ void Job::on_ask(uint64_t client, const AskFrame& ask) {
         p->to_be_let_go |= ask.wish == Wish::detach;
         p->settles &= ask.wish != Wish::detach;
         p->called_off = false;
-        if (!ask.by_balancer && !p->away && balancer_) p->why = kAsked;
-        ask_home(*p, ask.by_balancer ? "the balancer moved it" : kAsked);
-        if (p->departure) stay(*p, kAsked);
-        if (ask.wish == Wish::home && !ask.by_balancer) settle_when_home(*p);
+        if (!ask.by_balancer && !p->away && balancing_.has_balancer()) p->why = kAsked;
+        incoming_.ask_home(*p, ask.by_balancer ? "the balancer moved it" : kAsked);
+        if (p->departure) outgoing_.stay(*p, kAsked);
+        if (ask.wish == Wish::home && !ask.by_balancer) detacher_.settle_when_home(*p);
     }
-    askers_.push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place});
-    if (ask.wish == Wish::detach) detach_at_home(*p);
+    requests_.requests().push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place,
+                       .takes_over = ask.wish == Wish::detach && !ask.place.empty()});
+    if (ask.wish == Wish::detach) detacher_.detach_at_home(*p);
 }
 
 // Nothing has to travel: it is one of the residents, or somebody only wants to know whether it is ours.
-void Job::answer_at_once(uint64_t client, const AskFrame& ask) {
+void ControlServer::answer_at_once(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::next_node) return control_.refuse(client, "it is at home");
-    auto p = process(ask.pid);
+    auto p = table_.process(ask.pid);
     control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = p && p->balanced ? kIsBalanced : "",
                                                        .asleep = residents_.asleep_of(ask.pid)});
     if (ask.wish == Wish::detach) residents_.remove(ask.pid, true);
 }
 
 // The process goes on where it was, and who has asked hears so; or it is too late for that, and he hears that it is there.
-void Job::call_off(uint64_t client) {
-    auto asker = std::ranges::find(askers_, client, &Asker::client);
-    auto p = asker == askers_.end() ? nullptr : process(asker->pid);
+void ControlServer::call_off(uint64_t client) {
+    auto asker = std::ranges::find(requests_.requests(), client, &Asker::client);
+    auto p = asker == requests_.requests().end() ? nullptr : table_.process(asker->pid);
     if (!p) return;
-    if (asker->wish == Wish::next_node && moves_on(p->pid)) stay_on_node(std::string(kCalledOff));
-    if (asker->wish == Wish::away && p->departure) stay(*p, kCalledOff);
-    if (asker->waits) control_.refuse(client, std::string(kCalledOff)), askers_.erase(asker);
-    else if (asker->wish != Wish::away && p->away && p->wanted_home && !asked_to_end_) {
+    if (asker->wish == Wish::next_node && relay_.moves_on(p->pid)) relay_.stay_on_node(std::string(kCalledOff));
+    if (asker->wish == Wish::away && p->departure) outgoing_.stay(*p, kCalledOff);
+    if (asker->waits) control_.refuse(client, std::string(kCalledOff)), requests_.requests().erase(asker);
+    else if (asker->wish != Wish::away && p->away && p->wanted_home && !detacher_.is_asked_to_end()) {
         p->called_off = true;                                      // see lead_on
         if (p->coming_ahead && !p->homecoming) link_.send(FrameType::expected, 0, ExpectedFrame{p->pid, false});
     }
 }
 
 // It is at home, but for threads that are in calls of their deputies' still.
-bool Job::may_leave_later(Process& p) {
+static bool may_leave_later(DeputyProcess& p) {
     bool nearly = !p.away && p.homecoming && !p.homecoming->dies.value && !p.to_be_let_go;
     if (nearly) leave_calls(p, Leaving::all);
     return nearly;
 }
 
 // As a whole, but for threads in calls that may last for long, and that their deputies finish.
-bool Job::runs_at_home(const Process& p) {
-    using State = Thread::State;
+static bool runs_at_home(const DeputyProcess& p) {
+    using State = DeputyThread::State;
     return !p.away && std::ranges::all_of(p.threads, [](auto& entry) {
         auto& t = *entry.second;
         return t.state == State::home || t.state == State::ended || (t.state == State::calling && goes_on_alone(t));
@@ -106,16 +123,16 @@ bool Job::runs_at_home(const Process& p) {
 }
 
 // What those use that are away, the node has to be asked.
-void Job::tell_all(uint64_t client) {
+void ControlServer::tell_all(uint64_t client) {
     for (auto& said : residents_.all()) tell_one(client, std::move(said), std::nullopt);
-    for (auto& [pid, p] : processes_) {
+    for (auto& [pid, p] : table_.processes()) {
         if (!is_leader(pid)) continue;
         auto said = placed(*p);
-        if (!p->away || !link_up_ || broken_) {
+        if (!p->away || !session_.is_up() || session_.is_broken()) {
             tell_one(client, std::move(said), std::nullopt);
             continue;
         }
-        auto question = ++last_proc_call_ << 32;               // of no thread
+        auto question = session_.new_query_id();               // of no thread
         listed_.emplace(question, Listed{client, std::move(said)});
         link_.send(FrameType::proc_ask, question, ProcAsk{.pid = pid, .task = HomeTid(pid.value),
                                                           .file = static_cast<uint8_t>(ProcFile::stat), .data = {}});
@@ -124,22 +141,36 @@ void Job::tell_all(uint64_t client) {
         control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done});
 }
 
-PlacedFrame Job::placed(Process& p) {
-    bool away = p.away || (p.homecoming && p.homecoming->step < Homecoming::Step::parting);
+bool ControlServer::completes_listing(uint64_t query, std::string_view text) {
+    auto listed = listed_.extract(query);
+    if (listed) tell_one(listed.mapped().client, std::move(listed.mapped().placed), text);
+    return !listed.empty();
+}
+
+void ControlServer::repeat_listing_queries() {
+    for (auto& [question, listed] : listed_) {
+        HomePid pid = listed.placed.pid;
+        link_.send(FrameType::proc_ask, question, ProcAsk{.pid = pid, .task = HomeTid(pid.value),
+                                                          .file = static_cast<uint8_t>(ProcFile::stat), .data = {}});
+    }
+}
+
+PlacedFrame ControlServer::placed(Process& p) {
+    bool away = p.away || (p.homecoming && p.homecoming->state.phase() < MigrationPhase::releasing);
     auto looked = std::exchange(p.looked_at, {steady_clock::now(), p.calls});
     auto ms = std::max<uint64_t>(passed(looked.at, milliseconds()), 1);
     return {.pid = p.pid, .program = p.program, .place = away ? setup_.node_name : "home",
-            .why = !p.homecoming || !away ? p.why : moves_on(p.pid) ? std::string(kMovesOn) : "comes home: " + p.homecoming->reason,
+            .why = !p.homecoming || !away ? p.why : relay_.moves_on(p.pid) ? std::string(kMovesOn) : "comes home: " + p.homecoming->reason,
             .calls = p.calls, .since_ms = passed(p.since, milliseconds()),
             .calls_s = (p.calls - looked.calls) * 1000 / ms, .moves = p.moves};
 }
 
 // `use_there`: the node's /proc/PID/stat, of one that is away.
-void Job::tell_one(uint64_t client, PlacedFrame said, std::optional<std::string_view> use_there) {
+void ControlServer::tell_one(uint64_t client, PlacedFrame said, std::optional<std::string_view> use_there) {
     auto dir = ProcDir::open(said.pid);
     auto home = dir ? dir->read_text("stat") : std::unexpected(dir.error());
-    if (auto t = thread(HomeTid(said.pid.value)); home) {
-        TaskStat stat(t ? proc_text(*t, ProcFile::stat, *home, use_there, false) : *home);
+    if (auto t = table_.thread(HomeTid(said.pid.value)); home) {
+        TaskStat stat(t ? procfs_.proc_text(*t, ProcFile::stat, *home, use_there, false) : *home);
         said.cpu_ms = (stat[TaskStat::user] + stat[TaskStat::system]) * 1000 / static_cast<uint64_t>(sysconf(_SC_CLK_TCK));
         said.resident_bytes = stat[TaskStat::resident] * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
     }
@@ -148,42 +179,24 @@ void Job::tell_one(uint64_t client, PlacedFrame said, std::optional<std::string_
         control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done});
 }
 
-// Each thread at its next stop: see on_event_stop. Who has begun to leave, or to come home, may be in the deputy's code, and is let
-// go when it is out of it: stay_here, leave_blob.
-void Job::detach_at_home(Process& p) {
-    if (!p.is_in_its_own_code()) return;
-    std::vector<Thread*> running;
-    for (auto tid : tasks_of(p.pid))
-        if (auto t = thread(tid); t && !t->to_stop) running.push_back(t);
-    for (auto t : running) t->asleep = asleep(t->tid);             // while none of them stands still
-    for (auto t : running) interrupt(*t);
-    taken_over_look_.ring_in(look_again_in_);      // the main thread may be nobody's any more
-}
-
-void Job::tell_how_far(HomePid pid, uint64_t bytes, nanoseconds stood_still) {
-    auto still_us = static_cast<uint64_t>(duration_cast<microseconds>(stood_still).count());
-    for (auto& a : askers_)
-        if (a.pid == pid) a.bytes = bytes, a.still_us = still_us;
-}
-
 // What who asked for it is to hear of a journey now.
-MovedFrame Job::how_far(const Asker& a) {
+MovedFrame ControlServer::how_far(const Asker& a) {
     using Step = MovedFrame::Step;
-    auto p = process(a.pid);
+    auto p = table_.process(a.pid);
     MovedFrame said{.bytes = a.bytes, .still_us = a.still_us, .asleep = a.asleep};
     auto is = [&](Step step, std::string_view text) { return said.step = step, said.text = text, said; };
     if (p && p->departure) {
-        auto step = p->departure->step;
-        if (p->departure->watch && step == Departure::Step::expected) return is(Step::under_way, "its memory goes, while it runs");
-        return is(Step::under_way, step == Departure::Step::expected   ? "the node fetches what it maps"
-                                   : step == Departure::Step::stopping ? "it comes to rest"
+        auto step = p->departure->state.phase();
+        if (p->departure->watch && step == MigrationPhase::setup) return is(Step::under_way, "its memory goes, while it runs");
+        return is(Step::under_way, step == MigrationPhase::setup   ? "the node fetches what it maps"
+                                   : step == MigrationPhase::freezing ? "it comes to rest"
                                                                        : "its memory goes");
     }
     if (a.wish == Wish::next_node) {
-        bool goes = moves_on(a.pid), stands = p && p->homecoming;
+        bool goes = relay_.moves_on(a.pid), stands = p && p->homecoming;
         if (goes || stands) return is(Step::under_way, stands ? "its memory goes" : "its memory goes, while it runs");
         if (p && setup_.node_address == a.place) return is(Step::done, "");
-        return is(Step::failed, p ? why_not_next_ : "it has ended");
+        return is(Step::failed, p ? relay_.why_not_next() : "it has ended");
     }
     bool runs_here = a.wish == Wish::home && p && runs_at_home(*p);
     if (p && p->homecoming && !runs_here)
@@ -199,33 +212,33 @@ MovedFrame Job::how_far(const Asker& a) {
     auto ended = [](auto& t) { return t.second->state == Thread::State::ended; };
     if (p && a.wish == Wish::detach && !(p->to_be_let_go && std::ranges::all_of(p->threads, ended)))
         return is(Step::under_way, "");
-    if (others_bring_shared_memory(a.pid)) return is(Step::under_way, "who shares memory with it comes, too");
+    if (incoming_.others_bring_shared_memory(a.pid)) return is(Step::under_way, "who shares memory with it comes, too");
     auto is_held_up = [](auto& t) { return t.second->long_write || t.second->state == Thread::State::ended; };
-    bool settles = p && p->is_in_its_own_code() && !p->borrowed && (p->settles || to_settle_.contains(a.pid));
+    bool settles = p && p->is_in_its_own_code() && !p->borrowed && (p->settles || detacher_.is_to_settle(a.pid));
     if (settles && !std::ranges::all_of(p->threads, is_held_up)) return is(Step::under_way, "");
     bool gone = !p && (a.wish == Wish::detach ? !is_leader(a.pid) : !residents_.has(a.pid));
     return gone ? is(Step::failed, "it has ended") : is(Step::done, "");
 }
 
 // In each turn of the loop: who asked hears how far it is, ten times a second at most.
-void Job::tell_askers() {
+void ControlServer::tell_askers() {
     using Step = MovedFrame::Step;
-    std::erase_if(askers_, [&](Asker& a) {
+    std::erase_if(requests_.requests(), [&](Asker& a) {
         if (!control_.has(a.client)) return true;
-        auto p = process(a.pid);
+        auto p = table_.process(a.pid);
         constexpr nanoseconds runs{};
-        if (p && p->coming_ahead) tell_how_far(a.pid, p->coming_ahead->bytes, runs);
-        if (p && p->homecoming) tell_how_far(a.pid, p->homecoming->bytes, p->homecoming->stood_still());
-        if (p && moves_on(a.pid)) tell_how_far(a.pid, next_->bytes, p->homecoming ? p->homecoming->stood_still() : runs);
+        if (p && p->coming_ahead) requests_.tell_how_far(a.pid, p->coming_ahead->bytes, runs);
+        if (p && p->homecoming) requests_.tell_how_far(a.pid, p->homecoming->bytes, p->homecoming->stood_still());
+        if (p && relay_.moves_on(a.pid)) requests_.tell_how_far(a.pid, relay_.next_node().bytes, p->homecoming ? p->homecoming->stood_still() : runs);
         if (p && p->departure) {
             auto& d = *p->departure;
-            tell_how_far(a.pid, d.bytes, d.step == Departure::Step::expected ? runs : steady_clock::now() - d.since);
+            requests_.tell_how_far(a.pid, d.bytes, d.state.phase() == MigrationPhase::setup ? runs : steady_clock::now() - d.since);
         }
         constexpr unsigned kTries = 10;                            // such a handler is soon over, and none begins now that it is traced
         if (p && a.wish == Wish::away && p->is_in_its_own_code() && p->why.ends_with(kReadsClock)) a.waits = ++a.tries < kTries;
         if (p && a.waits && !p->homecoming) {
             a.waits = false;
-            if (auto refused = send_away(*p); !refused.empty()) return control_.refuse(a.client, refused), true;
+            if (auto refused = outgoing_.send_away(*p); !refused.empty()) return control_.refuse(a.client, refused), true;
         }
         auto said = how_far(a);
         if (said.step == Step::under_way && (said.text.empty() || passed(a.told, milliseconds()) < 100)) return false;

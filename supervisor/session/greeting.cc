@@ -1,10 +1,12 @@
 #include "supervisor/session/greeting.h"
 #include "loader/os/cpu.h"
 #include "loader/procfs/warm_up.h"
+#include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/home_clocks.h"
 #include "loader/os/scheduling.h"
+#include "protocol/transport/listener_owner.h"
+#include "supervisor/base/node_trust.h"
 #include <fstream>
-#include <poll.h>
 #include <sys/utsname.h>
 #include <unistd.h>
 
@@ -21,17 +23,17 @@ std::string first_line(const char* path) {
     return line;
 }
 
-Result<UniqueFd> reach_node(const std::string& text, bool own_user_only) {
-    constexpr int kLookMs = 5;
+Result<UniqueFd> connect_to_node(const std::string& text, int timeout_ms) {
     auto address = Address::parse(text);
-    auto connection = address ? connect_to(*address, kConnectMs) : std::unexpected(address.error());
+    auto connection = address ? connect_to(*address, timeout_ms) : std::unexpected(address.error());
+    if (connection) OMX_TRY(check_node_owner(connection->get(), text));
+    return connection;
+}
+
+Result<UniqueFd> reach_node(const std::string& text, bool own_user_only) {
+    auto connection = connect_to_node(text);
     if (!connection || !own_user_only) return connection;
-    // The kernel names the owner only once the node has accepted the connection.
-    auto user = peer_uid(connection->get());
-    pollfd ended{connection->get(), POLLIN, 0};
-    for (int waited_ms = 0; !user && waited_ms < kConnectMs && poll(&ended, 1, kLookMs) <= 0; waited_ms += kLookMs)
-        user = peer_uid(connection->get());
-    if (user && *user == geteuid()) return connection;
+    if (is_local_connection(connection->get()) && listener_uid(connection->get()) == geteuid()) return connection;
     return fail(fmt::format("node {} is no process of this user", text));
 }
 
@@ -54,7 +56,8 @@ Hello hello_of_home(std::string command) {
     return h;
 }
 
-Result<Hello> hello_of_node(const Frame& first, const std::string& node) {
+Result<Hello> hello_of_node(const Frame& first, const std::string& address) {
+    auto node = place_of_address(address);
     if (first.type == FrameType::refuse) {
         auto refuse = Refuse::decode(first.body);
         return fail(fmt::format("node {} refuses: {}", node, refuse ? refuse->reason : "no reason given"));
@@ -62,7 +65,7 @@ Result<Hello> hello_of_node(const Frame& first, const std::string& node) {
     if (first.type != FrameType::hello) return fail(fmt::format("node {} does not speak our protocol", node));
     auto hello = Hello::decode(first.body);
     if (!hello) return std::unexpected(hello.error());
-    if (hello->version != kProtocolVersion)
+    if (!agreed_version(hello->version))
         return fail(fmt::format("node {} speaks protocol version {}, we speak {}: install the same omxsup on both",
                                 node, hello->version, kProtocolVersion));
     return hello;
@@ -72,7 +75,7 @@ Result<Hello> greet(Link& link, const std::string& node, const Hello& ours) {
     link.send(FrameType::hello, 0, ours);
     warm_up(kHeapAhead);
     auto frame = link.receive_wait(kHelloMs);
-    if (!frame) return fail(fmt::format("node {} did not answer: {}", node, frame.error().what));
+    if (!frame) return fail(fmt::format("node {} did not answer: {}", place_of_address(node), frame.error().what));
     auto hello = hello_of_node(*frame, node);
     if (hello) link.send(FrameType::clock, 0, home_clocks(hello->asked));
     return hello;

@@ -12,7 +12,9 @@ constexpr int kNodeDoesNotGreet = EHOSTDOWN;
 // Of a file of /proc; empty if there is none.
 std::string first_line(const char* path);
 
-// Connects without a greeting. A node can act as its guests' user, so `own_user_only` insists that it is a process of ours.
+// Connects without a greeting, and checks whose node it is (node_trust.h).
+Result<UniqueFd> connect_to_node(const std::string& address, int timeout_ms = kConnectMs);
+// The same; `own_user_only` also insists that it is a process of our user on this machine.
 Result<UniqueFd> reach_node(const std::string& address, bool own_user_only);
 
 Hello hello_of_home(std::string command);

@@ -1,11 +1,14 @@
 #include "supervisor/session/lanes.h"
 
+#include <poll.h>
 #include <sys/socket.h>
 
 #include <algorithm>
 
+#include "protocol/transport/listener_owner.h"
 #include "remote/daemon/newcomers.h"
-#include "remote/pass_socket.h"
+#include "protocol/transport/pass_socket.h"
+#include "supervisor/base/node_trust.h"
 #include "supervisor/base/spare_descriptors.h"
 
 namespace omx {
@@ -23,6 +26,12 @@ Result<UniqueFd> connect_beside(int link) {
     if (peer_is_near(link)) send_unpaced(socket.get());
     if (::connect(socket.get(), reinterpret_cast<sockaddr*>(&peer), size) != 0 && errno != EINPROGRESS)
         return fail_errno("connect");
+    if (!is_local_connection(link)) return socket;
+    // The link may outlive its listener, as a tunnel's does. On this machine a connection stands at once.
+    constexpr int kLoopbackMs = 20;
+    pollfd connected{socket.get(), POLLOUT, 0};
+    poll(&connected, 1, kLoopbackMs);
+    OMX_TRY(check_node_owner(socket.get()));
     return socket;
 }
 
@@ -40,6 +49,7 @@ Result<UniqueFd> Lanes::connect(UniqueFd& nodes_end) {
 }
 
 void Lanes::open(const LaneAsk& ask) {
+    if (link_.key()) return;                   // a lane would be plain
     if (lanes_.size() >= kMost || !can_spare_descriptor(WantedFor::lane)) return;
     UniqueFd nodes_end;
     auto socket = connect(nodes_end);

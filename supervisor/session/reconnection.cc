@@ -5,7 +5,9 @@
 #include <netinet/in.h>
 #include <unistd.h>
 
+#include "protocol/security/tls_channel.h"
 #include "protocol/transport/link.h"
+#include "supervisor/base/node_trust.h"
 
 namespace omx {
 
@@ -27,10 +29,11 @@ bool is_loopback(const sockaddr_storage& peer) {
 
 }  // namespace
 
-Reconnection::Reconnection(Loop& loop, int link, const SessionToken& token, Joined joined, GivenUp given_up)
-    : loop_(loop), token_(token), joined_(std::move(joined)), given_up_(std::move(given_up)) {
+Reconnection::Reconnection(Loop& loop, const Link& link, const SessionToken& token, unsigned patience_s, Joined joined, GivenUp given_up)
+    : loop_(loop), token_(token), patience_s_(patience_s), joined_(std::move(joined)), given_up_(std::move(given_up)) {
+    if (link.key()) key_ = *link.key();
     peer_bytes_ = sizeof peer_;
-    if (getpeername(link, reinterpret_cast<sockaddr*>(&peer_), &peer_bytes_) != 0) peer_bytes_ = 0;
+    if (getpeername(link.fd(), reinterpret_cast<sockaddr*>(&peer_), &peer_bytes_) != 0) peer_bytes_ = 0;
 }
 
 void Reconnection::begin(uint64_t frames_here, std::chrono::seconds patience) {
@@ -60,31 +63,45 @@ void Reconnection::on_connected() {
     socklen_t size = sizeof code;
     if (getsockopt(socket_.get(), SOL_SOCKET, SO_ERROR, &code, &size) != 0) code = errno;
     if (code != 0) return failed(code);
+    // Another user may have taken the address. The rightful tunnel can still come back.
+    if (!key_ && !check_node_owner(socket_.get())) return failed(EACCES);
     auto greeting = whole_frame(FrameType::rejoin, JoinHello{.token = token_, .number = frames_here_});
     if (send(socket_.get(), greeting.data(), greeting.size(), MSG_NOSIGNAL) < 0) return failed(errno);
-    int whole = kAnswerBytes;                               // not readable before that
-    setsockopt(socket_.get(), SOL_SOCKET, SO_RCVLOWAT, &whole, sizeof whole);
-    loop_.watch_readable(socket_.get(), [this] { on_answer(); });
+    answer_.clear();
+    if (!key_) {
+        channel_ = plain_channel(std::move(socket_), patience_s_);
+        return loop_.watch_readable(channel_->fd(), [this] { on_answer(); });
+    }
+    auto secure = TlsChannel::with_secret(std::move(socket_), *key_, TlsSide::client, frames_here_, patience_s_);
+    if (!secure) return failed(ENOMEM);
+    auto& tls = **secure;
+    channel_ = std::move(*secure);
+    loop_.watch_readable(tls.fd(), [this, &tls] { on_handshake(tls); });
+    on_handshake(tls);
+}
+
+// The daemon's refusal is plain, and so anybody on the way could forge it. But such a one could also keep the link down.
+void Reconnection::on_handshake(TlsChannel& tls) {
+    auto done = tls.shake_hands();
+    if (!done) return done.error().code == kRefusedInPlain ? give_up() : failed(ECONNRESET);
+    if (*done) loop_.watch_readable(tls.fd(), [this] { on_answer(); });
 }
 
 // What follows it belongs to the link, so that no byte more may be read.
 void Reconnection::on_answer() {
-    std::array<std::byte, kAnswerBytes> answer;
-    auto got = recv(socket_.get(), answer.data(), answer.size(), MSG_PEEK);
-    if (got < 0 && errno == EAGAIN) return;
-    if (got < static_cast<ssize_t>(answer.size())) return failed(ECONNRESET);
-    FrameHeader header;
-    std::memcpy(&header, answer.data(), sizeof header);
-    if (header.type == static_cast<uint16_t>(FrameType::refuse)) return give_up();
-    auto there = Rejoined::decode(View(answer).subspan(sizeof header));
+    std::array<std::byte, kAnswerBytes> more;
+    auto got = channel_->receive(more.data(), kAnswerBytes - answer_.size());
+    if (got == -EAGAIN) return;
+    if (got <= 0) return failed(ECONNRESET);
+    answer_.insert(answer_.end(), more.begin(), more.begin() + got);
+    if (answer_.size() < kAnswerBytes) return;
+    auto header = Reader(answer_).get<FrameHeader>();
+    auto there = Rejoined::decode(View(answer_).subspan(sizeof header));
     if (header.type != static_cast<uint16_t>(FrameType::rejoined) || header.length != Rejoined::kBytes || !there)
         return give_up();
-    (void)recv(socket_.get(), answer.data(), answer.size(), 0);
-    int any = 1;
-    setsockopt(socket_.get(), SOL_SOCKET, SO_RCVLOWAT, &any, sizeof any);
-    loop_.unwatch_readable(socket_.get());
+    loop_.unwatch_readable(channel_->fd());
     trying_ = false;
-    joined_(std::move(socket_), there->frames);
+    joined_(std::move(channel_), there->frames);
 }
 
 void Reconnection::failed(int code) {
@@ -104,12 +121,14 @@ void Reconnection::give_up() {
 
 // By a reset: what it has said must not reach the node when another one has been made.
 void Reconnection::drop_attempt() {
-    if (!socket_) return;
-    loop_.unwatch_readable(socket_.get());
-    loop_.unwatch_writable(socket_.get());
+    int fd = attempt_fd();
+    if (fd < 0) return;
+    loop_.unwatch_readable(fd);
+    loop_.unwatch_writable(fd);
     linger at_once{1, 0};
-    setsockopt(socket_.get(), SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
+    setsockopt(fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
     socket_.reset();
+    channel_.reset();
 }
 
 // ---- addresses ----

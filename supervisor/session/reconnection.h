@@ -4,20 +4,22 @@
 #include <functional>
 
 #include "protocol/event/alarm.h"
-#include "protocol/wire/frames.h"
+#include "protocol/transport/link.h"
 #include "protocol/base/unique_fd.h"
 #include <sys/socket.h>
 
 namespace omx {
 
+class TlsChannel;
+
 class Reconnection {
 public:
     // The link can go on over this connection, whose other end has received so many of its frames.
-    using Joined = std::function<void(UniqueFd, uint64_t frames_there)>;
+    using Joined = std::function<void(std::unique_ptr<Channel>, uint64_t frames_there)>;
     // It can't: nobody is there to go on with, or the time is over.
     using GivenUp = std::function<void()>;
-    // `link`: a socket that is still connected to the node.
-    Reconnection(Loop&, int link, const SessionToken&, Joined, GivenUp);
+    // The link is still connected to the node.
+    Reconnection(Loop&, const Link&, const SessionToken&, unsigned patience_s, Joined, GivenUp);
     ~Reconnection() { drop_attempt(); }
 
     // Tries at once, and then again and again for so long. We have received so many frames.
@@ -27,13 +29,17 @@ private:
     using Clock = std::chrono::steady_clock;
     void try_to_connect();
     void on_connected();
+    void on_handshake(TlsChannel&);
     void on_answer();
+    int attempt_fd() const { return channel_ ? channel_->fd() : socket_.get(); }
     void failed(int code);
     void give_up();
     void drop_attempt();
 
     Loop& loop_;
     SessionToken token_;
+    std::optional<LinkKey> key_;
+    unsigned patience_s_;
     Joined joined_;
     GivenUp given_up_;
     sockaddr_storage peer_{};
@@ -42,7 +48,9 @@ private:
     bool trying_ = false;
     std::chrono::milliseconds pause_{};
     Clock::time_point until_{};
-    UniqueFd socket_;                                       // of the attempt under way
+    UniqueFd socket_;                                       // of the attempt under way, until it is connected
+    std::unique_ptr<Channel> channel_;                      // from then on
+    Bytes answer_;
     Alarm next_{loop_, [this] { try_to_connect(); }};
 };
 

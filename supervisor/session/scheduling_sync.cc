@@ -1,16 +1,22 @@
 // Nice values, scheduling classes and CPUs of deputies are home's kernel's affair. It may refuse a change, or make it
 // for a whole group: so after each such call it is asked what is now, and the node is told, ahead of the call's reply.
 // What others change (renice, taskset) is found by looking now and then.
-#include "loader/os/scheduling.h"
-#include "supervisor/job.h"
+#include "supervisor/session/scheduling_sync.h"
+
 #include <sys/resource.h>
 #include <sys/syscall.h>
+
+#include "loader/os/scheduling.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
 
 namespace omx {
 
 using namespace std::chrono;
 
-void Job::follow_scheduling(Thread& caller, const HomeCall& call) {
+void SchedulingSync::follow_scheduling(Thread& caller, const HomeCall& call) {
     constexpr int kIoprioOfThread = 1;                             // IOPRIO_WHO_PROCESS
     auto follow = [&](Thread& t) {
         if (call.nr == SYS_ioprio_set) t.process->identity_changed = true;      // its reads are no longer as ours
@@ -21,15 +27,15 @@ void Job::follow_scheduling(Thread& caller, const HomeCall& call) {
     bool one = !names_who || who == (call.nr == SYS_setpriority ? PRIO_PROCESS : kIoprioOfThread);
     auto number = static_cast<pid_t>(call.guest[names_who ? 1 : 0]);
     if (!one)
-        for (auto& [tid, t] : threads_) follow(*t);
-    else if (auto t = number ? thread(HomeTid(number)) : &caller)
+        for (auto& [tid, t] : table_.threads()) follow(*t);
+    else if (auto t = number ? table_.thread(HomeTid(number)) : &caller)
         follow(*t);
 }
 
-void Job::tell_scheduling(Thread& t) {
+void SchedulingSync::tell_scheduling(Thread& t) {
     auto& p = *t.process;
     bool told = t.state != Thread::State::home && t.state != Thread::State::ended;
-    if (!told || !p.away || p.ending || p.homecoming || late_images_.contains(p.pid) || !link_up_) return;
+    if (!told || !p.away || p.ending || p.homecoming || old_copies_.has_late_image(p.pid) || !session_.is_up()) return;
     auto now = scheduling_of(t.tid);
     if (!now || *now == t.scheduling) return;
     t.scheduling = std::move(*now);
@@ -37,13 +43,13 @@ void Job::tell_scheduling(Thread& t) {
 }
 
 // As long as anything is away: for what changes without a word to us.
-void Job::look_at_scheduling() {
+void SchedulingSync::look_at_scheduling() {
     constexpr int kShareOfTime = 1000;
     auto began = steady_clock::now();
-    for (auto& [tid, t] : threads_) tell_scheduling(*t);
-    for (auto& [pid, p] : processes_)
-        if (kept_.has_removed(pid) || kept_.has_changed(pid)) ask_what_is_mapped(*p);
-    if (count_away() == 0) return;
+    for (auto& [tid, t] : table_.threads()) tell_scheduling(*t);
+    for (auto& [pid, p] : table_.processes())
+        if (kept_.has_removed(pid) || kept_.has_changed(pid)) hooks_.ask_what_is_mapped(*p);
+    if (table_.count_away() == 0) return;
     auto pause = std::max<nanoseconds>(seconds(1), kShareOfTime * (steady_clock::now() - began));
     scheduling_look_.ring_in(pause);
 }

@@ -1,16 +1,31 @@
 // A signal that reached a deputy is seen here before the deputy sees it. The deputy's dispositions and mask mirror the
 // guest's, so its kernel state says what the signal means.
+#include "supervisor/signals/signal_router.h"
+
 #include <sys/syscall.h>
 
 #include <algorithm>
 #include <atomic>
+#include <csignal>
 
-#include "loader/os/task_status.h"
 #include "loader/image/thread_state.h"
+#include "loader/os/task_status.h"
+#include "protocol/base/kernel_abi.h"
+#include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
-#include "remote/kernel_abi.h"
-#include "remote/masks.h"
-#include "supervisor/job.h"
+#include "supervisor/lifecycle/deputy_stops.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/dispositions.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -18,8 +33,6 @@ using namespace std::chrono;
 
 namespace {
 constexpr uint16_t kRestartNoHand = 514;  // ERESTARTNOHAND: EINTR if a handler runs
-
-bool stops_by_default(int s) { return s == SIGSTOP || s == SIGTSTP || s == SIGTTIN || s == SIGTTOU; }
 
 // A call may let several signals through at once. Natively the handler of the first has its mask before the kernel chooses the next, and
 // what that blocks stays pending. So the others are blocked here until the node has told that mask (remote/signals/pending.cc). Gives the deputy's
@@ -37,18 +50,6 @@ std::optional<uint64_t> block_those_behind(const DeputyThread& t, const siginfo_
     if (behind) behind &= ~(TaskStatus(t.tid).mask("SigBlk") | kNeverBlocked | bit(SIGTRAP));
     if (!behind || !tracee::signal_mask(t.tid, mask) || !tracee::set_signal_mask(t.tid, mask | behind)) return std::nullopt;
     return mask | behind;
-}
-
-// As long as no deputy of it sets one, a process's actions stay as they were read last: to read them takes longer than all
-// else that a signal needs here. SIGTRAP's is changed by other ways, too (see mend_trap).
-DeputyProcess::Actions actions_of(DeputyProcess& p, int signal) {
-    auto sets_them = [](auto& t) { return t.second->state == DeputyThread::State::calling && t.second->sets_actions; };
-    bool known = p.away && signal != SIGTRAP && std::ranges::none_of(p.threads, sets_them);
-    if (known && p.actions) return *p.actions;
-    TaskStatus status(p.pid);
-    DeputyProcess::Actions now{status.mask("SigIgn"), status.mask("SigCgt")};
-    p.actions = known ? std::optional(now) : std::nullopt;
-    return now;
 }
 
 // Between the kernel's decision to make an interrupted call again and that call a signal's handler would run and end
@@ -105,17 +106,8 @@ bool is_at_guests_own(const DeputyThread& t, const user_regs_struct& regs) {
     return regs.r14 == SlotMemory::slot_address(t.slot).value + OMX_OPS + t.active->guest_op * sizeof(SlotOp);
 }
 
-Job::Disposition Job::disposition(Process& p, int signal) {
-    auto actions = actions_of(p, signal);
-    uint64_t bit = uint64_t{1} << (signal - 1);
-    if ((actions.ignored | p.used_up) & bit) return Disposition::ignored;
-    if (actions.handled & bit) return Disposition::handled;
-    if (ignored_by_default(signal)) return Disposition::ignored;
-    return stops_by_default(signal) ? Disposition::stops : Disposition::fatal;
-}
-
 // The handler may return on another machine.
-bool Job::reads_clock_first(Thread& t, int signal) {
+bool SignalRouter::reads_clock_first(Thread& t, int signal) {
     auto& p = *t.process;
     user_regs_struct regs;
     if (t.state != Thread::State::home || p.fresh || p.borrowed || !tracee::registers(t.tid, regs)) return false;
@@ -129,9 +121,9 @@ bool Job::reads_clock_first(Thread& t, int signal) {
     return true;
 }
 
-void Job::on_signal(HomeTid tid, const siginfo_t& info) {
+void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     int signal = info.si_signo;
-    auto& t = *thread(tid);
+    auto& t = *table_.thread(tid);
     auto& p = *t.process;
     p.signalled_at = steady_clock::now();
     bool on_the_way = (p.homecoming || p.departure) && t.state != Thread::State::home;
@@ -149,7 +141,7 @@ void Job::on_signal(HomeTid tid, const siginfo_t& info) {
         tracee::resume(tid);
         return;
     }
-    if (is_of_unseen_child(tid, signal)) {
+    if (lifecycle_.is_of_unseen_child(tid, signal)) {
         wait_on(t, signal);
         tracee::resume(tid);
         return;
@@ -169,7 +161,7 @@ void Job::on_signal(HomeTid tid, const siginfo_t& info) {
             tracee::resume(tid, signal);
             return;  // the group stop that follows is another event
         case Disposition::fatal:
-            if (may_leave_core(p, signal)) break;  // it is as deadly there
+            if (incoming_.may_leave_core(p, signal)) break;  // it is as deadly there
             if (p.away) return kill_guest_first(p, tid, signal);
             tracee::resume(tid, signal);  // its memory is home, nothing of its guest runs any more
             return;
@@ -185,13 +177,13 @@ void Job::on_signal(HomeTid tid, const siginfo_t& info) {
         t.met_on_its_way.push_back(info);              // its guest stands in front of that call still
     } else {
         Link::Together together(link_);
-        if (auto mask = block_those_behind(t, info); mask && link_up_) link_.send(FrameType::mask, 0, MaskFrame{tid, *mask});
+        if (auto mask = block_those_behind(t, info); mask && session_.is_up()) link_.send(FrameType::mask, 0, MaskFrame{tid, *mask});
         deliver_to_guest(t, info);
-        if (t.aside && !waits_for_child(t.aside->call.call.nr, t.aside->call.call.guest, info)) answer_aside(t);
+        if (t.aside && !waits_for_child(t.aside->call.call.nr, t.aside->call.call.guest, info)) deferred_.answer_aside(t);
         if (!returns_with_child(t, info)) {
             interrupt_call(t);
             answer_interrupted(t);
-            interrupt_waiting(t);
+            syscalls_.interrupt_waiting(t);
         }
     }
     resume_behind(t, info);
@@ -199,7 +191,7 @@ void Job::on_signal(HomeTid tid, const siginfo_t& info) {
 
 // How a call ends is known as soon as the kernel has interrupted it. Its guest needn't wait for the deputy to come out
 // of the operations behind it: what it calls next does (on_call).
-void Job::answer_interrupted(Thread& t) {
+void SignalRouter::answer_interrupted(Thread& t) {
     if (t.state != Thread::State::calling || !t.active_for_guest()) return;
     auto& active = *t.active;
     auto& op = t.process->slots->slot(t.slot).ops[active.guest_op];
@@ -208,12 +200,12 @@ void Job::answer_interrupted(Thread& t) {
     bool executes = active.call.nr == SYS_execve || active.call.nr == SYS_execveat;
     if (!active.restart || active.proc || active.written || !plain || executes) return;
     std::atomic_ref(op.result).store(-EINTR);
-    reply(t, {-EINTR, active.restart});
+    syscalls_.reply(t, {-EINTR, active.restart});
     t.active.emplace();
 }
 
 // At the stop that ends its call, or at the first one of what the call has made. A mask that the call has set is right.
-void Job::unblock_after_call(const Thread& caller, HomeTid tid) {
+void unblock_after_call(const DeputyThread& caller, HomeTid tid) {
     uint64_t mask = 0;
     if (!caller.blocked_for_call || !tracee::signal_mask(tid, mask)) return;
     auto& made = caller.process->slots->slot(caller.slot).ops[caller.active ? caller.active->guest_op : 0];
@@ -221,12 +213,8 @@ void Job::unblock_after_call(const Thread& caller, HomeTid tid) {
     tracee::set_signal_mask(tid, mask & ~caller.blocked_for_call);
 }
 
-void Job::unpark(Thread& t) {
-    if (std::exchange(t.parked, false)) tracee::resume(t.tid);
-}
-
 // Another one, that is to interrupt the call.
-bool Job::handled_signal_waits(const Thread& t) {
+bool handled_signal_waits(const DeputyThread& t) {
     TaskStatus status(t.tid);
     uint64_t waits = status.pending() & ~status.mask("SigBlk") & ~status.mask("SigIgn");
     if (!waits) return false;
@@ -239,9 +227,10 @@ bool Job::handled_signal_waits(const Thread& t) {
 }
 
 // Ahead of the reply of the call it interrupts, because the link is ordered.
-void Job::deliver_to_guest(Thread& t, const siginfo_t& info) {
-    if (!link_up_) return;
-    tell_shared();
+void SignalRouter::deliver_to_guest(Thread& t, const siginfo_t& info) {
+    t.interrupted_wait.forget();                   // the handler ends that wait
+    if (!session_.is_up()) return;
+    mappings_.tell_shared();
     link_.send(FrameType::signal, 0, SignalFrame{t.process->pid, t.tid, info});
     // Its answer tells that the node has the signal; what the guest calls until then doesn't know of it (see on_call).
     t.process->signals_on_their_way++;
@@ -272,50 +261,50 @@ bool process_will_get_one(const DeputyProcess& p) {
 }  // namespace
 
 // Whether the call's signals are still to be seen at deputies of this job.
-bool Job::signal_on_its_way(const HomeCall& call) {
+bool SignalRouter::signal_on_its_way(const HomeCall& call) {
     auto number = [&](int i) { return static_cast<pid_t>(call.guest[i]); };
     switch (call.nr) {
         case SYS_tkill:
         case SYS_tgkill:
         case SYS_rt_tgsigqueueinfo: {
-            auto to = thread(HomeTid(number(call.nr == SYS_tkill ? 0 : 1)));
+            auto to = table_.thread(HomeTid(number(call.nr == SYS_tkill ? 0 : 1)));
             return to && will_be_delivered(*to);
         }
         case SYS_kill:
         case SYS_rt_sigqueueinfo:
-            if (auto to = process(HomePid(number(0)))) return process_will_get_one(*to);
-            return number(0) <= 0 && std::ranges::any_of(processes_, [](auto& p) { return process_will_get_one(*p.second); });
+            if (auto to = table_.process(HomePid(number(0)))) return process_will_get_one(*to);
+            return number(0) <= 0 && std::ranges::any_of(table_.processes(), [](auto& p) { return process_will_get_one(*p.second); });
         default:
-            return std::ranges::any_of(processes_, [](auto& p) { return will_be_delivered_to_one(*p.second); });
+            return std::ranges::any_of(table_.processes(), [](auto& p) { return will_be_delivered_to_one(*p.second); });
     }
 }
 
 // When kill() returns, the signal is pending, and who gets it acts on it before anything that the sender does next. The
 // sender may tell through memory that guests share: so it goes on when the signal is on the link, not before.
-void Job::answer_senders() {
+void SignalRouter::answer_senders() {
     if (senders_.empty()) return;
     std::vector<HomeTid> done;
     for (auto tid : senders_) {
-        auto t = thread(tid);
+        auto t = table_.thread(tid);
         if (!t || !t->held_reply || !signal_on_its_way(t->active->call)) done.push_back(tid);
     }
-    on_children();                                // what was on its way no longer may be in a stop that we haven't seen
+    stops_.on_children();                                // what was on its way no longer may be in a stop that we haven't seen
     for (auto tid : done) {
         std::erase(senders_, tid);
-        auto t = thread(tid);
+        auto t = table_.thread(tid);
         if (!t || !t->held_reply) continue;
         auto head = *std::exchange(t->held_reply, std::nullopt);
         // Of a process on its way home the reply is no frame: see finish_call_at_home.
         if (t->state != Thread::State::idle || t->process->ending || t->process->homecoming) continue;
-        reply(*t, head);
-        run_waiting(*t);
+        syscalls_.reply(*t, head);
+        syscalls_.run_waiting(*t);
     }
 }
 
-void Job::on_signal_arrived(View body) {
+void SignalRouter::on_signal_arrived(View body) {
     auto about = KillFrame::decode(body);
-    if (!about) return link_lost(about.error());
-    auto p = process(about->pid);
+    if (!about) return session_.link_lost(about.error());
+    auto p = table_.process(about->pid);
     if (!p || !p->signals_on_their_way) return;
     p->signals_on_their_way--;
     for (auto& [tid, t] : p->threads) unpark(*t);
@@ -323,9 +312,9 @@ void Job::on_signal_arrived(View body) {
 
 // A timer of CPU time has run out where the time is used. Its signal is queued here as the kernel would have done, and
 // comes to the guest as every other does, or stays pending, or wakes who waits for it.
-void Job::on_raise(const SignalFrame& f) {
-    auto p = process(f.pid);
-    if (f.info.si_code != SI_TIMER) return link_lost({"the node wants to raise a signal that is no timer's"});
+void SignalRouter::on_raise(const SignalFrame& f) {
+    auto p = table_.process(f.pid);
+    if (f.info.si_code != SI_TIMER) return session_.link_lost({"the node wants to raise a signal that is no timer's"});
     if (!p || !p->away || p->ending) return;
     int signal = f.info.si_signo;
     if (f.tid.value) syscall(SYS_rt_tgsigqueueinfo, f.pid.value, f.tid.value, signal, &f.info);
@@ -333,8 +322,8 @@ void Job::on_raise(const SignalFrame& f) {
 }
 
 // The deputy's call must end now, with EINTR to the blob: whether it restarts is decided where the handler runs.
-void Job::interrupt_call(Thread& t) {
-    if (t.state != Thread::State::calling || !t.active_for_guest()) return;
+void interrupt_call(DeputyThread& t) {
+    if (t.state != DeputyThread::State::calling || !t.active_for_guest()) return;
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return;
     auto& slot = t.process->slots->slot(t.slot);
@@ -364,21 +353,21 @@ void Job::interrupt_call(Thread& t) {
     }
 }
 
-void Job::kill_guest_first(Process& p, HomeTid tid, int signal) {
+void SignalRouter::kill_guest_first(Process& p, HomeTid tid, int signal) {
     p.held.push_back({tid, signal});
     if (signal) p.dies_of = signal;
-    if (!link_up_) return release_held(p);
-    if (!brings_shared_memory(p)) send_kill(p);
-    if (auto t = thread(tid); t && t->state == Thread::State::preparing) died_before_it_was_ready(*t);
+    if (!session_.is_up()) return release_held(p);
+    if (!brings_shared_memory(p)) old_copies_.send_kill(p);
+    if (auto t = table_.thread(tid); t && t->state == Thread::State::preparing) stops_.died_before_it_was_ready(*t);
 }
 
-void Job::release_held(Process& p) {
+void SignalRouter::release_held(Process& p) {
     p.ending = true;
     leave_no_core(p);
     for (auto& h : std::exchange(p.held, {})) {
-        auto t = thread(h.tid);
+        auto t = table_.thread(h.tid);
         if (t && h.signal == 0) {
-            if (is_last(*t)) write_stats();
+            report_.write_stats_at_end_of(*t);
             t->state = Thread::State::ended;
         }
         tracee::resume(h.tid, h.signal);
@@ -394,7 +383,7 @@ std::byte* in_slot(DeputyThread& t, uint64_t address, size_t bytes) {
 }
 
 // What the guest has made of SIGTRAP, by a call that has succeeded.
-void Job::note_trap(Thread& t) {
+void note_trap(DeputyThread& t) {
     if (!t.active_for_guest() || t.process->slots->slot(t.slot).ops[t.active->guest_op].result != 0) return;
     auto& call = t.active->call;
     auto copy = [&](auto& to) {
@@ -416,7 +405,7 @@ void Job::note_trap(Thread& t) {
 
 // At the int3. If SIGTRAP is blocked or ignored then, the kernel unblocks it and makes its action the default one:
 // both are put right. `all_blocked`: everything was. False: it doesn't stand there any more (see make_call).
-bool Job::mend_trap(Thread& t, const user_regs_struct& regs, bool all_blocked) {
+bool SignalRouter::mend_trap(Thread& t, const user_regs_struct& regs, bool all_blocked) {
     auto& action = t.process->trap_action;
     if (!t.trap_blocked && !(action && (all_blocked || action->handler == 1))) return true;
     constexpr uint64_t trap = uint64_t{1} << (SIGTRAP - 1);
@@ -431,7 +420,7 @@ bool Job::mend_trap(Thread& t, const user_regs_struct& regs, bool all_blocked) {
     injected.rax = SYS_rt_sigaction, injected.orig_rax = ~uint64_t{0};
     injected.rdi = SIGTRAP, injected.rsi = place;
     injected.rdx = 0, injected.r10 = sizeof mask;
-    if (!make_call(t.tid, injected)) return false;             // signals that are pending wait, blocked
+    if (!injector_.make_call(t.tid, injected)) return false;             // signals that are pending wait, blocked
     tracee::set_registers(t.tid, regs);
     tracee::set_signal_mask(t.tid, t.trap_blocked ? mask | trap : mask);
     return true;
@@ -442,11 +431,11 @@ bool Job::mend_trap(Thread& t, const user_regs_struct& regs, bool all_blocked) {
 // Of all that is pending when a deputy comes to an int3 the kernel delivers the first fault, though it be blocked, and only
 // behind it the int3's own signal (dequeue_synchronous_signal() in its signal.c). There it is put back. A program may have
 // sent it to itself: who reports crashes does, from the handler.
-bool Job::waits_for_its_guest(Thread& t, const siginfo_t& info) {
+bool waits_for_its_guest(DeputyThread& t, const siginfo_t& info) {
     constexpr int kFaults[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGSYS};
     bool fault = info.si_code > SI_USER && std::ranges::find(kFaults, info.si_signo) != std::end(kFaults);
     uint64_t blocked = 0;
-    if (!fault || t.state == Thread::State::home || !tracee::signal_mask(t.tid, blocked)) return false;
+    if (!fault || t.state == DeputyThread::State::home || !tracee::signal_mask(t.tid, blocked)) return false;
     if (!(blocked >> (info.si_signo - 1) & 1)) return false;
     t.faults.push_back(info);
     tracee::resume(t.tid);
@@ -454,7 +443,7 @@ bool Job::waits_for_its_guest(Thread& t, const siginfo_t& info) {
 }
 
 // By calls of its own: nobody else may send them. False: see make_call.
-bool Job::put_faults_back(Thread& t, const user_regs_struct& regs) {
+bool SignalRouter::put_faults_back(Thread& t, const user_regs_struct& regs) {
     uint64_t mask = 0;
     if (t.faults.empty() || !tracee::signal_mask(t.tid, mask)) return true;
     tracee::set_signal_mask(t.tid, ~uint64_t{0});
@@ -466,11 +455,18 @@ bool Job::put_faults_back(Thread& t, const user_regs_struct& regs) {
         call.rax = SYS_rt_tgsigqueueinfo, call.orig_rax = ~uint64_t{0};
         call.rdi = static_cast<uint64_t>(t.process->pid.value), call.rsi = static_cast<uint64_t>(t.tid.value);
         call.rdx = static_cast<uint64_t>(info.si_signo), call.r10 = place;
-        if (!make_call(t.tid, call)) return false;
+        if (!injector_.make_call(t.tid, call)) return false;
     }
     tracee::set_registers(t.tid, regs);
     tracee::set_signal_mask(t.tid, mask);
     return true;
+}
+
+void SignalRouter::on_mask(const MaskFrame& m) {
+    auto t = table_.thread(m.tid);
+    if (!t || !t->process->slots) return;
+    t->new_mask = m.mask;
+    if (t->state == Thread::State::idle) syscalls_.run_waiting(*t);
 }
 
 }  // namespace omx

@@ -6,9 +6,14 @@
 #include <algorithm>
 
 #include "loader/image/thread_state.h"
-#include "remote/kernel_abi.h"
-#include "supervisor/job.h"
+#include "protocol/base/kernel_abi.h"
+#include "supervisor/process/rest_frame.h"
 #include "supervisor/calls/socket_waits.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/signals/signal_router.h"
 
 namespace omx {
 
@@ -50,10 +55,22 @@ bool has_taken_signal(const DeputyProcess& p, steady_clock::time_point since) {
     };
     return p.signalled_at >= since || std::ranges::any_of(p.threads, stands_at_one);
 }
+
+// Puts a thread at home in front of the rest of its long write. False: it stands behind the call, with the count so far.
+bool begin_rest(DeputyThread& t, ProcessMemory& memory) {
+    auto& w = *t.long_write;
+    // The frame of the last part is about to change: the thread must not be in it if we are killed meanwhile.
+    tracee::set_registers(t.tid, end_of_write(w, memory));
+    auto regs = enter_rest_frame(t, w, memory);
+    if (!regs && !needs_rest_frame(w)) regs = rest_of_write(w, memory);
+    return regs && tracee::set_registers(t.tid, *regs);
+}
 }  // namespace
 
+static std::chrono::nanoseconds time_left(const DeputyThread&, std::chrono::nanoseconds given);
+
 // At the stop for an ignored signal. (After SIGCONT those waits say EINTR natively, too.)
-void Job::wait_on(Thread& t, int signal) {
+void SignalRouter::wait_on(Thread& t, int signal) {
     user_regs_struct regs;
     if (t.state != Thread::State::calling || !t.active_for_guest()) return;
     if (!tracee::registers(t.tid, regs) || regs.rip != blob_address(omx_blob_called)) return;
@@ -65,7 +82,7 @@ void Job::wait_on(Thread& t, int signal) {
     else if (!handled_signal_waits(t) && rest_of_call(t, regs)) tracee::set_registers(t.tid, regs);
 }
 
-void Job::deputy_writes_on(Thread& t) {
+void SignalRouter::deputy_writes_on(Thread& t) {
     user_regs_struct regs;
     if (t.state != Thread::State::calling || !t.active_for_guest() || !tracee::registers(t.tid, regs)) return;
     if (regs.rip != blob_address(omx_blob_called) || !may_be_cut_short(regs) || t.signals_met) return;
@@ -74,7 +91,7 @@ void Job::deputy_writes_on(Thread& t) {
 
 // The kernel wakes one thread for a signal to the whole process, but another one may take it first: one that we let go on from a stop
 // just then. The first has no stop, and only what its call says tells of it. True: it is at that call again.
-bool Job::was_woken_in_vain(Thread& t) {
+bool SignalRouter::was_woken_in_vain(Thread& t) {
     auto& p = *t.process;
     auto& active = *t.active;
     if (p.threads.size() == 1 || !t.active_for_guest() || t.signals_met || !active.arena || !active.arena->after.empty()) return false;
@@ -88,14 +105,14 @@ bool Job::was_woken_in_vain(Thread& t) {
     if (!rest_of_call(t, regs)) return false;
     if (regs.rax != op.nr) return op.result = static_cast<int64_t>(regs.rax), false;                       // its time is over
     active.guest_op = 0;
-    post(t, {op}, true);
-    goes_on_after_all(p);
+    injector_.post(t, {op}, true);
+    incoming_.goes_on_after_all(p);
     return true;
 }
 
 // `regs`: of a deputy behind its guest's call. They become those in front of the rest of it, as does its operation; or behind it, with what
 // it says when its time is over. False: it has ended by itself.
-bool Job::rest_of_call(Thread& t, user_regs_struct& regs) {
+bool SignalRouter::rest_of_call(Thread& t, user_regs_struct& regs) {
     ProcessMemory memory;
     memory.through(t.tid);
     auto write = woken_from_write(t.process->pid, regs, memory);
@@ -126,31 +143,34 @@ bool Job::rest_of_call(Thread& t, user_regs_struct& regs) {
 }
 
 // The socket knows only the whole time-out, with which the call begins again: so we look when it is over. False: it is.
-bool Job::waits_on_at_socket(Thread& t, nanoseconds longest) {
+bool SignalRouter::waits_on_at_socket(Thread& t, nanoseconds longest) {
     auto left = time_left(t, longest);
     if (left.count() == 0) return false;
     t.active->over_at = t.active->since + longest;
-    if (!socket_waits_look_.is_set()) socket_waits_look_.ring_in(left);
+    socket_waits_look_.ring_in(std::min<nanoseconds>(left, milliseconds(1)));      // which finds the earliest of all
     return true;
 }
 
-void Job::end_socket_waits() {
+void SignalRouter::end_socket_waits() {
     auto now = steady_clock::now();
     auto next = steady_clock::time_point::max();
-    for (auto& [tid, t] : threads_) {
+    for (auto& [tid, t] : table_.threads()) {
         if (t->state != Thread::State::calling || !t->active || !t->active->over_at) continue;
-        if (*t->active->over_at > now) next = std::min(next, *t->active->over_at);
-        else interrupt(*t);                                    // see on_event_stop
+        // An interrupt that comes before the deputy has entered the call ends nothing, so it is repeated.
+        bool over = *t->active->over_at <= now;
+        if (over && t->process->stopped) continue;
+        if (over) interrupt(*t);                               // see on_event_stop
+        next = std::min(next, over ? now + milliseconds(10) : *t->active->over_at);
     }
     if (next != steady_clock::time_point::max()) socket_waits_look_.ring_in(next - now);
 }
 
 // Of the time that its call was given when it began.
-nanoseconds Job::time_left(const Thread& t, nanoseconds given) {
+static nanoseconds time_left(const DeputyThread& t, nanoseconds given) {
     return std::max(nanoseconds(0), t.active->since + given - steady_clock::now());
 }
 
-void Job::shorten(Thread& t, uint64_t address) {
+void shorten(DeputyThread& t, uint64_t address) {
     auto at = address ? in_slot(t, address, sizeof(timespec)) : nullptr;
     if (!at) return;
     timespec timeout;
@@ -164,19 +184,19 @@ void Job::shorten(Thread& t, uint64_t address) {
 }
 
 // At home it is the program's own call: watched to its end, where the thread finds its registers as they were.
-bool Job::writes_on_at_home(Thread& t, const user_regs_struct& regs) {
+bool writes_on_at_home(DeputyThread& t, const user_regs_struct& regs) {
     auto& p = *t.process;
     if (t.long_write) return true;
     if (p.fresh || p.borrowed) return false;
     ProcessMemory memory;
     memory.through(t.tid);
-    t.long_write = woken_from_write(p.pid, regs, memory);
-    if (t.long_write) tracee::set_registers(t.tid, rest_of_write(*t.long_write, memory));
+    t.long_write = woken_from_transfer(p.pid, regs, memory);
+    if (t.long_write && !begin_rest(t, memory)) t.long_write.reset();
     return t.long_write.has_value();
 }
 
 // It stands at the beginning or at the end of a part.
-void Job::on_part_written(Thread& t) {
+void SignalRouter::on_part_written(Thread& t) {
     auto& p = *t.process;
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return;
@@ -185,18 +205,17 @@ void Job::on_part_written(Thread& t) {
     auto& w = *t.long_write;
     bool woken = result == -abi::kErestartSys || result == -EINTR;
     if (result > 0) w.done += static_cast<uint64_t>(result);
-    if (w.done < w.total && (result > 0 || woken) && !handled_signal_waits(t)) {
-        ProcessMemory memory;
-        memory.through(t.tid);
-        tracee::set_registers(t.tid, rest_of_write(w, memory));
-    } else {
+    ProcessMemory memory;
+    memory.through(t.tid);
+    bool goes_on = w.done < w.total && (result > 0 || woken) && !handled_signal_waits(t);
+    if (!goes_on || !begin_rest(t, memory)) {
         end_long_write(t);
-        if (may_be_let_go(p)) return let_go(t);
+        if (may_be_let_go(p)) return detacher_.let_go(t);
     }
     go_on_at_home(p, t.tid);
 }
 
-void Job::end_long_write(Thread& t) {
+void end_long_write(DeputyThread& t) {
     if (!t.long_write) return;
     ProcessMemory memory;
     memory.through(t.tid);

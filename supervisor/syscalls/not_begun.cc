@@ -12,10 +12,12 @@
 #include <fstream>
 
 #include "loader/os/task_status.h"
+#include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
-#include "remote/kernel_abi.h"
-#include "supervisor/job.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -48,7 +50,7 @@ bool has_silent_children(HomePid pid) {
 }
 }  // namespace
 
-bool Job::would_wait(const Thread& t, const HomeCall& call) {
+static bool would_wait(const DeputyThread& t, const HomeCall& call) {
     if (waits_for_children(call.nr, call.guest)) return has_silent_children(t.process->pid);
     short events = waits_for(call.nr, call.guest);
     if (!events) return false;
@@ -59,7 +61,7 @@ bool Job::would_wait(const Thread& t, const HomeCall& call) {
 }
 
 // It begins anew, behind the handler. But one that would wait is over then, or the alarm that should end it would be lost.
-uint16_t Job::restart_of_not_begun(const Thread& t, const HomeCall& call, const FindOurs& ours) {
+uint16_t restart_of_not_begun(const DeputyThread& t, const HomeCall& call, const FindOurs& ours) {
     auto takes_time = [&](uint64_t at) {
         timespec time{};
         if (auto there = ours(at)) std::memcpy(&time, there, sizeof time);
@@ -69,18 +71,18 @@ uint16_t Job::restart_of_not_begun(const Thread& t, const HomeCall& call, const 
     return waits_for_lock(call.nr, call.guest) || would_wait(t, call) ? abi::kErestartSys : abi::kErestartNoIntr;
 }
 
-uint16_t Job::restart_of_not_begun(Thread& t, const HomeCall& call) {
+uint16_t restart_of_not_begun(DeputyThread& t, const HomeCall& call) {
     return restart_of_not_begun(t, call, [&](uint64_t at) { return in_slot(t, at, sizeof(timespec)); });
 }
 
-bool Job::misses_signals(const CallHead& head) {
+bool misses_signals(const CallHead& head) {
     return place_of(head.nr, head.args).place != Place::life &&
            (may_block(head.nr, head.args) || head.nr == SYS_rt_sigprocmask);
 }
 
 // A write may travel for longer than a timer takes to ring again, and would never begin. A file keeps nobody waiting, so it may
 // begin in front of the handler. A stream may take less than it is given if a handler runs (remote/process/overtaken_write.h).
-Job::Sink Job::sink_of_long_write(const Thread& t, const CallHead& head, View body) {
+Sink sink_of_long_write(const DeputyThread& t, const CallHead& head, View body) {
     if (body.size() <= kLongWriteBytes || waits_for(head.nr, {}) != POLLOUT) return Sink::other;
     auto file = borrow_descriptor(t, static_cast<int>(head.args[0]));
     struct stat facts;
@@ -93,10 +95,10 @@ Job::Sink Job::sink_of_long_write(const Thread& t, const CallHead& head, View bo
     return type == SOCK_STREAM || S_ISFIFO(facts.st_mode) || isatty(file->get()) ? Sink::stream : Sink::other;
 }
 
-void Job::answer_not_begun(const Thread& t, const CallHead& head, const CallOrigin& from, View body) {
+void SyscallServer::answer_not_begun(const Thread& t, const CallHead& head, const CallOrigin& from, View body) {
     not_begun_arena_.reset();
     auto call = decode_call(body, not_begun_arena_);
-    if (!call) return link_lost(call.error());
+    if (!call) return session_.link_lost(call.error());
     auto ours = [&](uint64_t at) {
         return at == not_begun_arena_.bad_address().value ? nullptr : reinterpret_cast<const std::byte*>(at);
     };
@@ -107,7 +109,7 @@ void Job::answer_not_begun(const Thread& t, const CallHead& head, const CallOrig
 }
 
 // The same of a call that is here and waits for its deputy, which has just been seen to get the signal.
-void Job::interrupt_waiting(Thread& t) {
+void SyscallServer::interrupt_waiting(Thread& t) {
     if (!t.waiting) return;
     auto head = peek_call(View(t.waiting->second));
     if (!head || !misses_signals(*head)) return;

@@ -6,8 +6,16 @@
 #include <atomic>
 
 #include "policy/policy.h"
-#include "remote/masks.h"
-#include "supervisor/job.h"
+#include "protocol/base/masks.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/fs/metadata_server.h"
+#include "supervisor/lifecycle/deputy_stops.h"
+#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -23,33 +31,35 @@ bool is_at_told_calls(const DeputyThread* t) {
 }
 }  // namespace
 
+static void follow_in_file(DeputyThread&, const SlotOp&);
+
 // Mostly a call comes right behind it and takes it along.
-void Job::on_told(Thread& t, const CallHead& head, View body) {
+void SyscallServer::on_told(Thread& t, const CallHead& head, View body) {
     if (decide({.program = t.process->program, .call = head.nr, .node = setup_.node_name}) != Verdict::allow)
-        return link_lost({fmt::format("{} without asking, which policy forbids", call_name(head.nr))});
+        return session_.link_lost({fmt::format("{} without asking, which policy forbids", call_name(head.nr))});
     auto& a = head.args;
     switch (head.nr) {
-        case SYS_readlink: return on_looked_up(static_cast<uint32_t>(a[1]), a[0]);
-        case SYS_shmdt: on_detached(t, head); break;
+        case SYS_readlink: return metadata_.on_looked_up(static_cast<uint32_t>(a[1]), a[0]);
+        case SYS_shmdt: mappings_.on_detached(t, head); break;
         case SYS_rt_sigaction:
-            if (!note_action(t, head, body)) return link_lost({"an action for a signal that makes no sense"});
+            if (!note_action(t, head, body)) return session_.link_lost({"an action for a signal that makes no sense"});
             break;
         case SYS_openat:
-            if (!open_promised(t, head, body)) return link_lost({"a file opened that it wasn't told of"});
+            if (!metadata_.open_promised(t, head, body)) return session_.link_lost({"a file opened that it wasn't told of"});
             break;
         case SYS_close: case SYS_dup2: t.told.waiting.push_back({op(head.nr, {a[0], a[1]})}); break;
         case SYS_lseek: follow_in_file(t, op(SYS_lseek, {a[0], a[1], a[2] == SEEK_SET ? a[2] : SEEK_CUR})); break;
         case SYS_fcntl: follow_in_file(t, op(SYS_fcntl, {a[0], F_SETFL, a[2]})); break;
-        default: return link_lost({"a call without a number"});
+        default: return session_.link_lost({"a call without a number"});
     }
-    if (t.told.waiting.size() > kMostTold) return link_lost({"too much that a guest has done without waiting"});
+    if (t.told.waiting.size() > kMostTold) return session_.link_lost({"too much that a guest has done without waiting"});
     auto& count = stats_.calls[head.nr];
     count.count++, count.told++;
     told_by_ = t.tid;
     if (!link_.has_buffered_frame()) see_to_told(t);
 }
 
-bool Job::note_action(Thread& t, const CallHead& head, View body) {
+bool SyscallServer::note_action(Thread& t, const CallHead& head, View body) {
     if (auto signal = static_cast<int>(head.args[0]); head.args[5] && ignored_by_default(signal)) {
         t.process->used_up |= bit(signal);
         return true;
@@ -66,10 +76,10 @@ bool Job::note_action(Thread& t, const CallHead& head, View body) {
 
 // It has found its thread blocking it (remote/signals/pending.cc). Only to itself may a thread queue what claims to be somebody else's; there it is
 // also ahead of later ones of its kind that wait for the process.
-void Job::on_handed_back(const SignalFrame& f) {
-    auto t = thread(f.tid);
+void SyscallServer::on_handed_back(const SignalFrame& f) {
+    auto t = table_.thread(f.tid);
     if (!t || t->process->pid != f.pid || !t->process->away) return;
-    if (t->told.waiting.size() >= kMostTold) return link_lost({"too many signals handed back"});
+    if (t->told.waiting.size() >= kMostTold) return session_.link_lost({"too many signals handed back"});
     auto number = [](int n) { return static_cast<uint64_t>(n); };
     ToldCall call{.op = op(SYS_rt_tgsigqueueinfo, {number(f.pid.value), number(f.tid.value), number(f.info.si_signo)}), .pointer = 3};
     std::memcpy(call.memory.emplace().data(), &f.info, sizeof(ToldCall::Memory));
@@ -78,13 +88,13 @@ void Job::on_handed_back(const SignalFrame& f) {
 }
 
 // Position and flags are the open file's, so a copy of the descriptor will do, if there is that file yet.
-void Job::follow_in_file(Thread& t, const SlotOp& call) {
+static void follow_in_file(DeputyThread& t, const SlotOp& call) {
     if (t.told.have_files_to_open()) t.told.waiting.push_back({call});
     else if (auto file = borrow_descriptor(t, static_cast<int>(call.args[0]))) syscall(call.nr, file->get(), call.args[1], call.args[2]);
 }
 
 // Of those that wait as many as one hand-over takes. They are to be the first operations that its deputy is posted next.
-std::vector<SlotOp> Job::take_told(Thread& t) {
+std::vector<SlotOp> take_told(DeputyThread& t) {
     constexpr size_t kBehindOthers = OMX_PAGE / 2, kBytes = sizeof(ToldCall::Memory);
     constexpr size_t kAtOnce = (OMX_PAGE - kBehindOthers - sizeof(siginfo_t)) / kBytes;              // see put_faults_back
     static_assert(kAtOnce <= OMX_MAX_OPS);
@@ -101,31 +111,31 @@ std::vector<SlotOp> Job::take_told(Thread& t) {
 }
 
 // Its deputy is done with them.
-void Job::check_told(Thread& t) {
+void SyscallServer::check_told(Thread& t) {
     auto made = t.process->slots->slot(t.slot).ops;
     for (auto& call : std::exchange(t.told.posted, {}))
         if (auto result = made++->result; call.opens && result != *call.opens)
-            link_lost({fmt::format("the node has opened a file as descriptor {}, which gives {} here", *call.opens, result)});
+            session_.link_lost({fmt::format("the node has opened a file as descriptor {}, which gives {} here", *call.opens, result)});
 }
 
-void Job::see_to_told(Thread& t) {
+void SyscallServer::see_to_told(Thread& t) {
     if (!t.told.waiting.empty() && t.state == Thread::State::idle) run_waiting(t);
 }
 
 // Of who was the last to tell. His own next call waits for his deputy anyway; but another thread, or process, may have heard from him
 // through memory, and has a deputy of its own. None of these calls waits for anything but a CPU.
-void Job::see_to_told() {
+void SyscallServer::see_to_told() {
     auto tid = std::exchange(told_by_, {});
-    if (auto t = thread(tid)) see_to_told(*t);
-    wait_for_deputy(tid, [](const Thread& t) {
+    if (auto t = table_.thread(tid)) see_to_told(*t);
+    stops_.wait_for_deputy(tid, [](const Thread& t) {
         return !t.told.all_made() && t.state == Thread::State::calling && !t.active_for_guest();
     });
     constexpr unsigned kLooks = 16, kRestUs = 50;
-    for (unsigned looks = 0; is_at_told_calls(thread(tid)); looks++) {
+    for (unsigned looks = 0; is_at_told_calls(table_.thread(tid)); looks++) {
         int status = 0;
         if (waitpid(tid.value, &status, __WALL | WNOHANG) != tid.value) looks < kLooks ? sched_yield() : usleep(kRestUs);
-        else if (WIFSTOPPED(status)) on_stop(tid, status);
-        else on_thread_ended(tid, status);
+        else if (WIFSTOPPED(status)) stops_.on_stop(tid, status);
+        else lifecycle_.on_thread_ended(tid, status);
     }
 }
 

@@ -1,8 +1,10 @@
 // A guest's call at home: checked against table and policy, laid out in the deputy's slot, posted, collected, answered.
+#include "supervisor/syscalls/syscall_server.h"
+
+#include <fcntl.h>
 #include <linux/futex.h>
 #include <linux/magic.h>
 #include <linux/nsfs.h>
-#include <fcntl.h>
 #include <sys/ioctl.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -10,14 +12,34 @@
 
 #include <algorithm>
 #include <atomic>
+#include <csignal>
 #include <ctime>
 
 #include "policy/policy.h"
+#include "protocol/base/kernel_abi.h"
+#include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/trace.h"
-#include "remote/kernel_abi.h"
-#include "remote/masks.h"
-#include "supervisor/job.h"
+#include "supervisor/base/output.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/calls/descriptors.h"
+#include "supervisor/fs/home_procfs.h"
+#include "supervisor/fs/metadata_server.h"
+#include "supervisor/lifecycle/deputy_stops.h"
+#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/lifecycle/termination.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/migration/thread_restorer.h"
+#include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/lanes.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/scheduling_sync.h"
+#include "supervisor/signals/signal_router.h"
 
 namespace omx {
 
@@ -76,18 +98,20 @@ bool waited_last_time(const DeputyThread& t, const CallHead& head) {
 }
 }  // namespace
 
-void Job::on_call(const CallOrigin& from, View body) {
+static bool leads_to_own_numbers(const DeputyThread&, const CallHead&);
+
+void SyscallServer::on_call(const CallOrigin& from, View body) {
     auto head = peek_call(body);
-    if (!head) return link_lost(head.error());
+    if (!head) return session_.link_lost(head.error());
     if (told_by_ != HomeTid() && head->tid != told_by_) see_to_told();
-    auto t = thread(head->tid);
+    auto t = table_.thread(head->tid);
     if (auto lane = lanes_.find(from.lane); t && lane && lane->process != t->process->pid)
-        return link_lost({fmt::format("thread {} called over another process's lane", head->tid.value)});
+        return session_.link_lost({fmt::format("thread {} called over another process's lane", head->tid.value)});
     if (!t || t->state == Thread::State::ended || t->process->ending) return;  // crossed its end on the way
     if (t->process->image_on_its_way) return;
     if (from.ours() && head->nr != SYS_exit) return on_told(*t, *head, body);
     if (!from.lane) lanes_.drop_ended_of(t->process->pid);
-    if (t->interrupted && is_ended_by_signals(*t, *head, from)) return;
+    if (t->interrupted && outgoing_.is_ended_by_signals(*t, *head, from)) return;
     t->aside.reset();                                              // it has been left, and is made again
     if (is_made_already(*t, *head, from, body)) return;
     // The call and a signal have crossed: nothing would interrupt it any more. It begins anew, behind the handler; but a wait
@@ -110,23 +134,23 @@ void Job::on_call(const CallOrigin& from, View body) {
     if (t->waiting && head->nr == SYS_clone)
         return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
     if (t->waiting || (t->active_for_guest() && !asked_ahead))
-        return link_lost({fmt::format("thread {} made two calls at once", head->tid.value)});
+        return session_.link_lost({fmt::format("thread {} made two calls at once", head->tid.value)});
     if (may_keep(body.size()))
         t->waiting.emplace(from, Bytes(body.begin(), body.end()));  // its deputy isn't ready yet
-    if (head->nr == SYS_exit) see_it_end(head->tid);               // only something of ours is in its way
+    if (head->nr == SYS_exit) stops_.see_it_end(head->tid);               // only something of ours is in its way
 }
 
-bool Job::may_keep(size_t bytes) {
-    for (auto& [tid, t] : threads_)
+bool SyscallServer::may_keep(size_t bytes) {
+    for (auto& [tid, t] : table_.threads())
         if (t->waiting) bytes += t->waiting->second.size();
     if (bytes <= setup_.limits.queue_bytes) return true;
-    too_much("queue-bytes", setup_.limits.queue_bytes, "bytes of calls that can't be begun yet");
+    session_.too_much("queue-bytes", setup_.limits.queue_bytes, "bytes of calls that can't be begun yet");
     return false;
 }
 
-void Job::start_call(Thread& t, const CallOrigin& from, View body) {
+void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
     auto head = peek_call(body);
-    if (Clock::now() - clocks_told_ > kClocksToldEvery) tell_clocks();
+    session_.tell_clocks_every(kClocksToldEvery);
     t.process->calls++;
     if (from.lane) stats_.calls_over_lanes++;
     auto& count = stats_.calls[head->nr];
@@ -147,25 +171,25 @@ void Job::start_call(Thread& t, const CallOrigin& from, View body) {
     }
     if (decide({.program = t.process->program, .call = head->nr, .node = setup_.node_name}) != Verdict::allow)
         return answer_without_deputy(*head, from, {.result = -EPERM});
-    if (locks_memory(head->nr, head->args)) return say_what_it_may_lock(t, *head, from);
+    if (locks_memory(head->nr, head->args)) return mappings_.say_what_it_may_lock(t, *head, from);
     switch (head->nr) {
         case SYS_clone:
-            return start_clone(t, *head, from);
+            return lifecycle_.start_clone(t, *head, from);
         case SYS_exit:
-            return start_thread_exit(t, *head, from);
+            return stops_.start_thread_exit(t, *head, from);
         case SYS_mmap:
-            return start_mmap(t, *head, from);
+            return mappings_.start_mmap(t, *head, from);
         case SYS_msync:
-            return sync_shared(t, *head, from);
+            return mappings_.sync_shared(t, *head, from);
         case SYS_shmat:
-            return start_attach(t, *head, from);
+            return mappings_.start_attach(t, *head, from);
         case SYS_setns:
             if (leads_to_own_numbers(t, *head)) return send_caller_home(t, *head, from, kOwnNumbers);
             break;
         case SYS_process_vm_readv:
         case SYS_process_vm_writev:
         case SYS_get_robust_list:
-            return start_memory_check(t, *head, from);
+            return mappings_.start_memory_check(t, *head, from);
         case SYS_shmdt:
         case SYS_fork:
         case SYS_vfork:
@@ -190,7 +214,7 @@ void Job::start_call(Thread& t, const CallOrigin& from, View body) {
 }
 
 // Runs the call right here if that is provably the same. False: nothing has happened, the deputy must run it.
-bool Job::run_by_supervisor(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
+bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
     auto& p = *t.process;
     if (answering_ || !may_run_directly(head.nr, head.args)) return false;
     bool remembered = !p.shares_descriptors;
@@ -213,7 +237,7 @@ bool Job::run_by_supervisor(Thread& t, const CallHead& head, const CallOrigin& f
     if (allowed && fresh && *kind != DescriptorKind::other && !calling(p))
         descriptors_.keep(p.pid, number, std::move(fresh));
     if (*kind == DescriptorKind::proc) {
-        if (run_on_proc(t, head, from, body, fd)) return true;
+        if (procfs_.run_on_proc(t, head, from, body, fd)) return true;
         if (writes(head.nr)) return false;             // to many of these only the process itself may write
     }
     if (!allowed) return false;
@@ -223,32 +247,33 @@ bool Job::run_by_supervisor(Thread& t, const CallHead& head, const CallOrigin& f
     auto call = decode_call(body, own_arena_);
     if (own_arena_.unusual) return false;
     if (!call) {
-        link_lost(call.error());
+        session_.link_lost(call.error());
         return true;
     }
     auto result = run_directly(*call, fd, *kind, pages_);
     if (!result) return false;
     Bytes ahead;
-    if (*kind == DescriptorKind::regular && !from.lane) ahead = what_loader_asks_next(p, *call, fd, *result);
+    if (*kind == DescriptorKind::regular && !from.lane) ahead = metadata_.what_loader_asks_next(p, *call, fd, *result);
     answering_ = true;                            // news may begin another thread's call
-    hear_children();                              // a signal that came before the data must leave before it (F4)
+    hooks_.hear_children();                              // a signal that came before the data must leave before it (F4)
     answering_ = false;
-    if (thread(head.tid) != &t) return true;      // or an exec of another thread has ended this one
+    if (table_.thread(head.tid) != &t) return true;      // or an exec of another thread has ended this one
     if (p.ending || !p.held.empty()) return true;
     active.call = std::move(*call);
     if (pages_.bytes()) active.pages = &pages_;
     if (setup_.trace_file) active.text = format_call(head, body);
     stats_.run_by_supervisor++;
+    t.interrupted_wait.forget();
     t.active = std::move(active);
     reply(t, {*result, 0}, View(ahead), "supervisor");
     return true;
 }
 
-void Job::start_plain_call(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
+void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
     ActiveCall active{.from = from, .since = steady_clock::now()};
     active.arena = std::make_unique<SlotArena>(*t.process->slots, t.slot);
     auto call = decode_call(body, *active.arena);
-    if (!call) return link_lost(call.error());
+    if (!call) return session_.link_lost(call.error());
     active.call = std::move(*call);
     if (setup_.trace_file) active.text = format_call(head, body);
     if (head.nr == SYS_execve || head.nr == SYS_execveat) {
@@ -267,7 +292,8 @@ void Job::start_plain_call(Thread& t, const CallHead& head, const CallOrigin& fr
     bool may_last = head.nr == SYS_rt_sigprocmask || (may_block(head.nr, head.args) && spinner_.worth_it());
     bool waits = !may_last && waited_last_time(t, head);
     t.active = std::move(active);
-    post(t, ops, stops || waits);
+    if (auto began = t.interrupted_wait.take(head.nr, head.args)) t.active->since = *began, signals_.shorten_restarted_call(t);
+    injector_.post(t, ops, stops || waits);
     if (stops || may_last) {
         if (!stops) watched_.push_back(t.tid);         // a mask may let a signal through, for which it stops
         stats_.run_async++;
@@ -275,7 +301,7 @@ void Job::start_plain_call(Thread& t, const CallHead& head, const CallOrigin& fr
     }
     // Of hundreds of threads that all begin to wait at once (they have just arrived) the last would be served late.
     int64_t patience_us = !may_block(head.nr, head.args) ? 300 : link_.has_buffered_frame() ? 0 : 60;
-    if (!waits && wait_inline(t, patience_us)) {
+    if (!waits && injector_.wait_inline(t, patience_us)) {
         stats_.run_inline++;
         collect(t);
         return;
@@ -287,119 +313,59 @@ void Job::start_plain_call(Thread& t, const CallHead& head, const CallOrigin& fr
 
 // ---- slots ----
 
-namespace {
-long futex(uint32_t& word, int what, uint32_t value, const timespec* timeout = nullptr) {
-    return syscall(SYS_futex, &word, what, value, timeout, nullptr, 0);
-}
-}  // namespace
-
-void Job::hand_over(Slot& slot, uint32_t state) {
-    std::atomic_ref(slot.state).store(state);          // full barrier: see blob.S
-    if (std::atomic_ref(slot.sleeping).load()) futex(slot.state, FUTEX_WAKE, 1);
-}
-
-void Job::post(Thread& t, const std::vector<SlotOp>& ops, bool async) {
-    t.changes_descriptors = descriptors_.before(t.process->pid, ops);
-    t.sets_actions = std::ranges::find(ops, uint32_t{SYS_rt_sigaction}, &SlotOp::nr) != ops.end();
-    if (t.sets_actions) t.process->actions.reset();
-    for (auto& o : ops)
-        if (o.nr == SYS_rt_sigaction && o.args[1] && ignored_by_default(static_cast<int>(o.args[0])))
-            t.process->used_up &= ~bit(static_cast<int>(o.args[0]));
-    auto& slot = t.process->slots->slot(t.slot);
-    std::copy(ops.begin(), ops.end(), ops_of(slot));
-    if (t.active) slot.ops[t.active->guest_op].result = -ENOMEM;  // stays if what must come before it fails
-    slot.op_count = static_cast<uint32_t>(ops.size());
-    slot.cancel = 0;
-    slot.watcher = 0;
-    t.state = Thread::State::calling;
-    t.signals_met = 0;
-    hand_over(slot, async ? OMX_POSTED_ASYNC : OMX_POSTED_WATCHED);
-    unpark(t);  // the node may have no word for it before this call is over
-}
-
-void Job::post_ours(Thread& t, const std::vector<SlotOp>& ops) {
-    t.active.emplace();
-    post(t, ops, true);
-}
-
-// Most calls are over in microseconds: wait for them right here. True: done. False: it takes longer; from now on the
-// deputy itself reports by a ptrace stop, and the loop goes on meanwhile.
-bool Job::wait_inline(Thread& t, int64_t patience_us) {
-    auto& slot = t.process->slots->slot(t.slot);
-    std::atomic_ref state(slot.state);
-    // Looked at for a moment before sleeping: that costs the deputy no wake-up and us no timer. On one CPU with it the
-    // first look lets it run.
-    if (deputy_spinner_.wait([&] { return state.load() != OMX_POSTED_WATCHED; })) return true;
-    std::atomic_ref(slot.watcher).store(1);      // full barrier: the deputy sees it, or we see that it is done
-    auto slept_at = Spinner::Clock::now(), until = slept_at + microseconds(patience_us);
-    while (state.load() == OMX_POSTED_WATCHED) {
-        auto left = duration_cast<nanoseconds>(until - steady_clock::now()).count();
-        if (left <= 0) break;
-        timespec timeout{0, left};
-        futex(slot.state, FUTEX_WAIT, OMX_POSTED_WATCHED, &timeout);
-    }
-    deputy_spinner_.slept(Spinner::Clock::now() - slept_at);
-    return !leave_to_report(t);
-}
-
-// False: it is done already.
-bool Job::leave_to_report(Thread& t) {
-    uint32_t expected = OMX_POSTED_WATCHED;
-    return std::atomic_ref(t.process->slots->slot(t.slot).state).compare_exchange_strong(expected, OMX_POSTED_ASYNC);
-}
-
-void Job::collect(Thread& t) {
+void SyscallServer::collect(Thread& t) {
     t.state = Thread::State::idle;
     if (std::exchange(t.stops_when_ready, false)) interrupt(t);
     if (!t.active) return;
     if (!t.told.posted.empty()) check_told(t);
-    if (was_woken_in_vain(t)) return;
+    if (signals_.was_woken_in_vain(t)) return;
     take_answers(t);
-    if (t.process->homecoming) return collect_at_home(t);
-    if (t.process->departure) return collect_leaving(t);
+    if (t.process->homecoming) return restorer_.collect_at_home(t);
+    if (t.process->departure) return outgoing_.collect_leaving(t);
     auto& active = *t.active;
     if (active.made_again) return keep_result(t), run_waiting(t);
     if (active.from.ours()) {
         t.active.reset();
-        if (auto& p = *t.process; p.undo && p.undo->reaping && p.undo->caller == t.tid) return undo_done(p);
+        if (auto& p = *t.process; p.undo && p.undo->reaping && p.undo->caller == t.tid) return lifecycle_.undo_done(p);
         return run_waiting(t);
     }
     note_trap(t);
     constexpr auto kNoTime = microseconds(120);               // twice as long as it is watched: the news takes some, too
     if (active.call.nr == t.waited.nr && steady_clock::now() - active.since < kNoTime) t.waited = {};
     auto head = head_of(t, active);
+    if (head.result >= 0) add_earlier_stays(t, active.call);
     switch (active.call.nr) {
         case SYS_clone:
-            return finish_clone_if_ready(t);
+            return lifecycle_.finish_clone_if_ready(t);
         case SYS_mmap:
-            return finish_mmap(t, head);
+            return mappings_.finish_mmap(t, head);
         case SYS_shmat:
-            return finish_attach(t, head);
+            return mappings_.finish_attach(t, head);
         case SYS_process_vm_readv:
         case SYS_process_vm_writev:
         case SYS_get_robust_list:
-            return finish_memory_check(t, head);
+            return mappings_.finish_memory_check(t, head);
         case SYS_execve:
         case SYS_execveat:
-            exec_failed(*t.process);
+            lifecycle_.exec_failed(*t.process);
             break;
         default:
             break;
     }
     if (auto& p = *t.process; std::exchange(p.identity_unsure, false)) p.identity_changed = !has_our_rights(p.pid);
     auto changes = changed_by(active.call.nr);
-    if (changes == Changes::scheduling) follow_scheduling(t, active.call);
+    if (changes == Changes::scheduling) scheduling_.follow_scheduling(t, active.call);
     if (changes == Changes::signals && head.result == 0) {
         t.held_reply = head;
-        return senders_.push_back(t.tid);
+        return signals_.hold_reply_of(t.tid);
     }
-    auto ahead = what_opener_asks_next(t, head.result);
-    if (!head.restart) tell_of_names(t, head.result);
-    if (active.from.lane && !head.restart) note_listed(t, head.result), tell_of_entries(t, head.result), tell_of_opened(t, head.result);
+    auto ahead = metadata_.what_opener_asks_next(t, head.result);
+    if (!head.restart) metadata_.tell_of_names(t, head.result);
+    if (active.from.lane && !head.restart) metadata_.note_listed(t, head.result), metadata_.tell_of_entries(t, head.result), metadata_.tell_of_opened(t, head.result);
     reply(t, head, View(ahead));
 }
 
-ReplyHead Job::head_of(Thread& t, const ActiveCall& active) {
+ReplyHead head_of(DeputyThread& t, const ActiveCall& active) {
     auto& slot = t.process->slots->slot(t.slot);
     ReplyHead head{std::atomic_ref(slot.ops[active.guest_op].result).load(), active.restart};
     if (head.result == -EINTR && slot.cancel && !head.restart) head.restart = restart_of_not_begun(t, active.call);
@@ -408,12 +374,12 @@ ReplyHead Job::head_of(Thread& t, const ActiveCall& active) {
     return head;
 }
 
-void Job::reply(Thread& t, const ReplyHead& head, View attachment, std::string_view where) {
+void SyscallServer::reply(Thread& t, const ReplyHead& head, View attachment, std::string_view where) {
     bool waited = t.active->call.nr == SYS_wait4 || t.active->call.nr == SYS_waitid;
     if (waited && setup_.colleagues) setup_.colleagues->hear();            // what that child has used
     auto active = std::move(*t.active);
     t.active.reset();
-    if (changed_by(active.call.nr) == Changes::clocks) tell_clocks();      // ahead of the answer
+    if (changed_by(active.call.nr) == Changes::clocks) session_.tell_clocks();      // ahead of the answer
     auto w = begin_reply(active.from);
     View tail;
     if (attachment.empty())
@@ -424,42 +390,42 @@ void Job::reply(Thread& t, const ReplyHead& head, View attachment, std::string_v
     auto& count = stats_.calls[active.call.nr];
     count.bytes_in += scratch_.size() + tail.size() + sizeof(FrameHeader);
     count.home_us += static_cast<uint64_t>(duration_cast<microseconds>(steady_clock::now() - active.since).count());
-    if (setup_.trace_file) trace(t.tid, active.text, active.call.nr, head.result, where);
+    if (setup_.trace_file) report_.trace(t.tid, active.text, active.call.nr, head.result, where);
 }
 
 // In scratch_. What is on the link already must be seen there before what a lane says (a signal, the reply after it).
-Writer Job::begin_reply(const CallOrigin& to) {
-    if (!to.lane) tell_shared();
+Writer SyscallServer::begin_reply(const CallOrigin& to) {
+    if (!to.lane) mappings_.tell_shared();
     scratch_.clear();
     Writer w(scratch_);
     if (to.lane) link_.send_leader(), w.put(link_.counters().frames_out);
     return w;
 }
 
-void Job::send_reply(const CallOrigin& to, View tail, PagePipe* pages) {
+void SyscallServer::send_reply(const CallOrigin& to, View tail, PagePipe* pages) {
     auto send = [&](Link& link, FrameType type) {
         if (pages) link.send(type, to.id, View(scratch_), *pages);
         else link.send(type, to.id, View(scratch_), Link::Priority::urgent, tail);
     };
     if (to.lane) {
         if (auto lane = lanes_.find(to.lane)) send(lane->answers_over_link ? link_ : lane->link, FrameType::lane_reply);
-    } else if (link_up_) {
+    } else if (session_.is_up()) {
         send(link_, FrameType::reply);
     }
 }
 
 // An answer that no deputy had to be asked for.
-void Job::answer_without_deputy(const CallHead& head, const CallOrigin& from, const ReplyHead& reply, View attachment) {
+void SyscallServer::answer_without_deputy(const CallHead& head, const CallOrigin& from, const ReplyHead& reply, View attachment) {
     HomeCall call{.tid = head.tid, .nr = head.nr, .guest = head.args};
     auto w = begin_reply(from);
     encode_reply(call, reply, w, attachment);
     send_reply(from);
     if (setup_.trace_file)
-        trace(head.tid, std::string(call_name(head.nr)) + "(…)", head.nr, reply.result, "supervisor");
+        report_.trace(head.tid, std::string(call_name(head.nr)) + "(…)", head.nr, reply.result, "supervisor");
 }
 
 // setns without flags: its descriptor says of what kind the namespace is.
-bool Job::leads_to_own_numbers(const Thread& t, const CallHead& head) {
+static bool leads_to_own_numbers(const DeputyThread& t, const CallHead& head) {
     auto space = head.args[1] ? fail("told by the flags") : borrow_descriptor(t, static_cast<int>(head.args[0]));
     struct statfs fs;
     if (!space || fstatfs(space->get(), &fs) < 0 || fs.f_type != NSFS_MAGIC) return false;
@@ -467,7 +433,7 @@ bool Job::leads_to_own_numbers(const Thread& t, const CallHead& head) {
 }
 
 // Home knows better than the table that only a process that is here can make this call.
-void Job::send_caller_home(Thread& t, const CallHead& head, const CallOrigin& from, std::string_view why) {
+void SyscallServer::send_caller_home(Thread& t, const CallHead& head, const CallOrigin& from, std::string_view why) {
     t.active = ActiveCall{.from = from, .since = steady_clock::now()};
     t.active->call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
     if (setup_.trace_file) t.active->text = fmt::format("{}(…)", call_name(head.nr));
@@ -475,33 +441,83 @@ void Job::send_caller_home(Thread& t, const CallHead& head, const CallOrigin& fr
 }
 
 // The node asks for something that it may not ask for: a bug there, or worse. Nothing is run.
-void Job::refuse_call(Thread& t, const CallHead& head, std::string_view why) {
+void SyscallServer::refuse_call(Thread& t, const CallHead& head, std::string_view why) {
     stats_.not_yet[std::string(call_name(head.nr))]++;
-    end_guest_with_line(*t.process, fmt::format("{} was refused at home: {}", call_name(head.nr), why));
+    termination_.end_guest_with_line(*t.process, fmt::format("{} was refused at home: {}", call_name(head.nr), why));
 }
 
-void Job::run_waiting(Thread& t) {
+void SyscallServer::run_waiting(Thread& t) {
     if (t.active_for_guest()) return;  // its call isn't over yet
     if (auto mask = std::exchange(t.new_mask, std::nullopt)) {
         t.trap_blocked = *mask >> (SIGTRAP - 1) & 1;
         t.active.emplace();
-        post(t, {op(SYS_rt_sigprocmask, {SIG_SETMASK, own_data(t, &*mask, sizeof *mask), 0, 8})}, false);
-        return wait_inline(t, 300) ? collect(t) : void();
+        injector_.post(t, {op(SYS_rt_sigprocmask, {SIG_SETMASK, own_data(t, &*mask, sizeof *mask), 0, 8})}, false);
+        return injector_.wait_inline(t, 300) ? collect(t) : void();
     }
     if (!t.told.waiting.empty()) {
         t.active.emplace();
-        post(t, take_told(t), false);
-        return wait_inline(t, 300) ? collect(t) : void();
+        injector_.post(t, take_told(t), false);
+        return injector_.wait_inline(t, 300) ? collect(t) : void();
     }
-    if (!t.waiting) return go_on_emptying(t);
+    if (!t.waiting) return deferred_.go_on_emptying(t);
     auto [from, body] = std::move(*t.waiting);
     t.waiting.reset();
     start_call(t, from, body);
 }
 
-void Job::trace(HomeTid tid, const std::string& call, uint32_t nr, int64_t result, std::string_view where) {
-    auto line = fmt::format("{:>7} {:<10} {} = {}\n", tid.value, where, call, format_result(nr, result));
-    (void)!write(setup_.trace_file.get(), line.data(), line.size());
+// ---- calls that may wait ----
+//
+// The two ends of a pipe, or a server and its clients, wait for each other all the time, and never for long. To wait for one of them
+// would keep the other from being served, and a deputy's report by a stop takes as long as the rest of its call. So while we look
+// for frames we look at their slots, too.
+
+// True: one of them is over.
+bool SyscallServer::collect_watched() {
+    if (watched_.empty()) return false;
+    auto long_ago = Spinner::Clock::now() - spinner_.budget();
+    auto is_due = [&](HomeTid tid) {
+        auto t = table_.thread(tid);
+        if (!t || !t->active || t->active->since < long_ago) return true;
+        return std::atomic_ref(t->process->slots->slot(t->slot).state).load() != OMX_POSTED_WATCHED;
+    };
+    auto due = std::ranges::find_if(watched_, is_due);
+    return due != watched_.end() && stop_watching(*due);
+}
+
+// Before we sleep, and before any stop of that thread is seen to: from then on it reports by itself. True: it was done.
+bool SyscallServer::stop_watching(HomeTid tid) {
+    bool done = false;
+    while (std::erase(watched_, tid)) {                  // what has waited behind that call begins, too
+        auto t = table_.thread(tid);
+        if (!t || t->state != Thread::State::calling || leave_to_report(*t)) break;
+        stats_.run_inline++, stats_.run_async--;
+        collect(*t);
+        done = true;
+    }
+    return done;
+}
+
+// A call that its guest has left behind when it moved, or would have, and makes again: it is being made, or is over. True: that was
+// it.
+bool SyscallServer::is_made_already(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
+    auto same = [&](uint32_t nr, const CallArgs& args) { return nr == head.nr && args == head.args; };
+    if (t.late_reply && !t.process->homecoming && same(t.late_reply->nr, t.late_reply->args)) {
+        auto late = *std::exchange(t.late_reply, std::nullopt);
+        if (late.restart) return false;                            // it has brought nothing
+        begin_reply(from).raw(late.body.data(), late.body.size());
+        send_reply(from);
+        return true;
+    }
+    if (!t.active_for_guest() || !t.active->made_again) return false;
+    if (same(t.active->call.nr, t.active->call.guest)) {
+        t.active->from = from;
+        t.active->made_again = false;
+    } else if (may_keep(body.size())) {                            // a handler's: natively its signal would have ended that one
+        t.waiting.emplace(from, Bytes(body.begin(), body.end()));
+        t.asked_to_leave_call = true;
+        interrupt(t);
+    }
+    return true;
 }
 
 }  // namespace omx

@@ -3,7 +3,6 @@
 #include "protocol/syscalls/marshal.h"
 #include "protocol/syscalls/trace.h"
 #include "tests/fuzz/mutate.h"
-#include <chrono>
 #include <cstdio>
 #include <cstdlib>
 #include <memory>
@@ -151,14 +150,10 @@ const char* try_one(Random& random, FakeMemory& memory) {
 }  // namespace
 
 int main(int argc, char** argv) {
-    double seconds = argc > 1 ? std::atof(argv[1]) : 5;
-    uint64_t seed = argc > 2 ? std::strtoull(argv[2], nullptr, 0) : std::random_device()();
-    std::printf("seed %llu\n", static_cast<unsigned long long>(seed));
-    std::fflush(stdout);
-    Random random(seed);
-    auto end = std::chrono::steady_clock::now() + std::chrono::duration<double>(seconds);
+    fuzz::Session session(argc, argv);
+    auto& random = session.random;
     size_t runs = 0;
-    for (; std::chrono::steady_clock::now() < end; runs++) {
+    for (; session.goes_on(); runs++) {
         FakeMemory memory(random);
         for (int i = 0; i < 100; ++i)
             if (const char* wrong = try_one(random, memory)) return std::puts(wrong), 1;

@@ -1,6 +1,5 @@
 // Feeds broken datagrams and daemon messages to their decoders, and whatever they accept to a cluster member.
 // fuzz_cluster SECONDS [SEED]
-#include <chrono>
 #include <cstdio>
 
 #include "policy/cluster/member.h"
@@ -57,7 +56,8 @@ public:
               {.send = [this](const UdpAddress& to, const Datagram& datagram) { on_sent(to, datagram); },
                .propose = [this](ClientId, const Proposal& proposal) { on_proposal(proposal); },
                .log = [](const std::string&) {},
-               .judge = [](const NodeDescription& node) { return NodeFit{node.name, "", node.lent_cpus.size()}; }}) {
+               .judge = [](const NodeDescription& node) { return NodeFit{.name = node.name, .cpu = node.cpu}; },
+.measure_memory = [this](int32_t) { return some_memory(); }}) {
         member_.membership().add_seed(address(some_node()));
     }
 
@@ -67,13 +67,17 @@ public:
         if (kind < 4) return feed_datagram();
         if (kind < 6) return feed_message();
         auto threads = static_cast<float>(random_() % 8);
-        double wait_s = member_.tick({.load = threads, .outside = threads, .free_mib = 1000}, now_);
+        double wait_s = member_.tick({.load = threads, .outside = threads}, some_memory(), now_);
         if (!(wait_s > 0 && wait_s <= 1)) broken("a member asks for an odd time until its next tick");
         if (rarely()) member_.balancer().on_disconnect(some_client());
         if (rarely() && random_() % 8 == 0) member_.leave(now_);
     }
 
 private:
+    MemoryStatus some_memory() {
+        return {.total = 1 << 30, .available = random_() % (1 << 30), .domain = random_() % 2, .stalled_us = random_() % 1000};
+    }
+
     bool rarely() { return random_() % 100 == 0; }
     bool coin() { return random_() % 2 == 0; }
     NodeId some_node() { return 1 + random_() % kNodes; }
@@ -189,14 +193,10 @@ private:
 }  // namespace
 
 int main(int argc, char** argv) {
-    double seconds = argc > 1 ? std::atof(argv[1]) : 5;
-    uint64_t seed = argc > 2 ? std::strtoull(argv[2], nullptr, 0) : std::random_device{}();
-    std::printf("fuzz_cluster: seed %llu\n", static_cast<unsigned long long>(seed));
-    std::fflush(stdout);
-    Random random(seed);
+    fuzz::Session session(argc, argv);
+    auto& random = session.random;
     Totals totals;
-    auto end = std::chrono::steady_clock::now() + std::chrono::duration<double>(seconds);
-    while (std::chrono::steady_clock::now() < end) {
+    while (session.goes_on()) {
         Trial trial(random, totals);
         for (int i = 0; i < 2000; i++) trial.step();
     }

@@ -1,11 +1,10 @@
 // Feeds broken bodies to every frame decoder and broken streams to a link. fuzz_frames SECONDS [SEED]
-#include "loader/cache_socket.h"
+#include "remote/cache/cache_socket.h"
 #include "loader/os/cpu.h"
 #include "protocol/metadata/file_ahead.h"
 #include "protocol/transport/link.h"
 #include "protocol/metadata/names.h"
 #include "tests/fuzz/mutate.h"
-#include <chrono>
 #include <cstdio>
 #include <random>
 #include <sys/socket.h>
@@ -68,7 +67,8 @@ bool try_grant(Random& random) {
 }
 
 bool try_decoders(Random& random) {
-    switch (random() % 42) {
+    switch (random() % 43) {
+        case 42: return try_body(EvictFrame{pid(random), random(), some_text(random)}, random);
         case 40: return try_body(HeldFrame{pid(random), {}, random() << 12, {{random(), random()}}}, random);
         case 41: return try_body(ToComeFrame{pid(random), {{4096, 8192}, {8192, 4096 * (3 + random() % 100)}}}, random);
         case 38: return try_body(NeighbourFrame{.pid = pid(random), .address = some_text(random)}, random);
@@ -248,16 +248,12 @@ void try_link(Loop& loop, Random& random) {
 }  // namespace
 
 int main(int argc, char** argv) {
-    double seconds = argc > 1 ? std::atof(argv[1]) : 5;
-    uint64_t seed = argc > 2 ? std::strtoull(argv[2], nullptr, 0) : std::random_device{}();
-    std::printf("fuzz_frames: seed %llu\n", static_cast<unsigned long long>(seed));
-    std::fflush(stdout);
-    Random random(seed);
+    fuzz::Session session(argc, argv);
+    auto& random = session.random;
     auto loop = Loop::make(random() % 2 ? LoopKind::automatic : LoopKind::epoll);
     if (!loop) broken("no loop");
-    auto end = std::chrono::steady_clock::now() + std::chrono::duration<double>(seconds);
     unsigned long bodies = 0, accepted = 0, streams = 0;
-    while (std::chrono::steady_clock::now() < end) {
+    while (session.goes_on()) {
         for (int i = 0; i < 500; ++i, ++bodies) accepted += try_decoders(random);
         try_link(**loop, random);
         ++streams;

@@ -2,7 +2,6 @@
 #include "loader/image/image.h"
 #include "loader/restore/restore.h"
 #include "tests/fuzz/mutate.h"
-#include <chrono>
 #include <cstdio>
 #include <elf.h>
 #include <random>
@@ -69,14 +68,10 @@ bool try_one(const Bytes& body) {
 }  // namespace
 
 int main(int argc, char** argv) {
-    double seconds = argc > 1 ? std::atof(argv[1]) : 5;
-    uint64_t seed = argc > 2 ? std::strtoull(argv[2], nullptr, 0) : std::random_device()();
-    std::printf("seed %llu\n", static_cast<unsigned long long>(seed));
-    std::fflush(stdout);
-    Random random(seed);
-    auto end = std::chrono::steady_clock::now() + std::chrono::duration<double>(seconds);
+    fuzz::Session session(argc, argv);
+    auto& random = session.random;
     size_t runs = 0;
-    for (; std::chrono::steady_clock::now() < end; runs++) {
+    for (; session.goes_on(); runs++) {
         Bytes body = encode_frame(sample(random));
         if (!Image::decode(View(body))) return std::puts("a good image was refused"), 1;
         if (random() % 8) mutate(body, random);

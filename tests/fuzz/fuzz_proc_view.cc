@@ -1,7 +1,6 @@
 // Feeds broken texts of /proc, the node's and home's, to what makes one of the two. fuzz_proc_view SECONDS [SEED]
 #include "loader/dump/proc_view.h"
 #include "tests/fuzz/mutate.h"
-#include <chrono>
 #include <cstdio>
 #include <fstream>
 #include <random>
@@ -40,18 +39,14 @@ std::string broken(const std::string& text, Random& random) {
 }  // namespace
 
 int main(int argc, char** argv) {
-    double seconds = argc > 1 ? std::atof(argv[1]) : 5;
-    uint64_t seed = argc > 2 ? std::strtoull(argv[2], nullptr, 0) : std::random_device()();
-    std::printf("seed %llu\n", static_cast<unsigned long long>(seed));
-    std::fflush(stdout);
-    Random random(seed);
+    fuzz::Session session(argc, argv);
+    auto& random = session.random;
     std::vector<std::string> texts;
     for (uint8_t n = 0; auto file = proc_file(n); n++) texts.push_back(is_text(*file) ? own(name(*file)) : "");
     static const FileKey key{.handle = 1, .device = 2, .inode = 3};
     NodeView node{.ours = {{0x1000, 0x7f0000000000}, {0, ~0ull}}, .file = [](FileId) { return &key; }};
-    auto until = std::chrono::steady_clock::now() + std::chrono::duration<double>(seconds);
     size_t runs = 0;
-    while (std::chrono::steady_clock::now() < until) {
+    while (session.goes_on()) {
         auto n = static_cast<uint8_t>(random() % texts.size());
         auto text = broken(texts[n], random), home = broken(texts[n], random), maps = broken(texts[0], random);
         node.ours.resize(random() % 3);

@@ -2,12 +2,33 @@
 #pragma once
 #include "protocol/base/bytes.h"
 #include <algorithm>
+#include <chrono>
+#include <cstdio>
+#include <cstdlib>
 #include <cstring>
 #include <random>
 
 namespace omx::fuzz {
 
 using Random = std::mt19937_64;
+
+// A fuzzer's arguments: SECONDS [SEED]. The seed is printed first, so that a crash can be repeated.
+class Session {
+public:
+    Session(int argc, char** argv) : seconds_(argc > 1 ? std::strtod(argv[1], nullptr) : 5) {
+        uint64_t seed = argc > 2 ? std::strtoull(argv[2], nullptr, 0) : std::random_device()();
+        std::printf("seed %llu\n", static_cast<unsigned long long>(seed));
+        std::fflush(stdout);
+        random.seed(seed);
+    }
+    bool goes_on() const { return std::chrono::steady_clock::now() - start_ < seconds_; }
+
+    Random random;
+
+private:
+    std::chrono::duration<double> seconds_;
+    std::chrono::steady_clock::time_point start_ = std::chrono::steady_clock::now();
+};
 
 inline Bytes noise(Random& random, size_t most) {
     Bytes bytes(random() % (most + 1));

@@ -12,6 +12,8 @@ import sys
 import time
 
 IMAGE, ARRIVAL = 12, 48
+# No frame can be seen under TLS. Both handshakes and the longest hello take fewer bytes than this.
+TLS_HANDSHAKE, TLS_GREETING_BYTES = b"\x16\x03", 3500
 
 
 class Side:
@@ -24,7 +26,7 @@ class Connection:
     def __init__(self, breaker, home, node):
         self.home, self.node, self.breaker = Side(home), Side(node), breaker
         self.begun, self.header, self.left = None, b"", 0
-        self.last_moment, self.bytes_left = None, None
+        self.last_moment, self.bytes_left, self.tls_bytes = None, None, 0
         home.setblocking(False)
         node.setblocking(False)
 
@@ -35,6 +37,11 @@ class Connection:
 
     def look_at_frames(self, data):
         """Of what home says at first: its first frame tells what the connection is."""
+        if self.tls_bytes or self.begun is None and not self.header and data.startswith(TLS_HANDSHAKE):
+            self.tls_bytes += len(data)
+            if self.tls_bytes > TLS_GREETING_BYTES and self.last_moment is None:
+                self.may_break_from_now_on()
+            return
         while data and self.last_moment is None:
             if self.left:
                 skipped = min(self.left, len(data))
@@ -86,7 +93,9 @@ class Breaker:
 
     def accept(self):
         home, _ = self.listener.accept()
-        node = socket.socket(socket.AF_UNIX)
+        node = socket.socket(self.listener.family)
+        for end in (home, node) if node.family == socket.AF_INET else ():
+            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             node.connect(self.node)
         except OSError:
@@ -135,14 +144,18 @@ class Breaker:
 
 
 def main(node, path, seed, longest_s):
-    listener = socket.socket(socket.AF_UNIX)
+    is_tcp = not node.startswith("/")
+    if is_tcp:
+        node, path = ("127.0.0.1", int(node.rpartition(":")[2])), ("127.0.0.1", 0)
+    listener = socket.socket(socket.AF_INET if is_tcp else socket.AF_UNIX)
     listener.bind(path)
     listener.listen(64)
-    print("ready", flush=True)
+    print("ready", *["%s:%d" % listener.getsockname()] if is_tcp else (), flush=True)
     breaker = Breaker(node, listener, int(seed), float(longest_s))
     while breaker.turn():
         pass
-    os.unlink(path)
+    if not is_tcp:
+        os.unlink(path)
     print(breaker.broken, flush=True)
 
 

@@ -106,9 +106,10 @@ class Host:
 
 
 class Cluster:
-    """Use it in a `with` statement. With `home_cpu`, home's daemon and commands are kept to that CPU."""
+    """Use it in a `with` statement. Home's daemon and commands are kept to `home_cpu` and `home_cgroups`."""
 
-    def __init__(self, stage, home_cpu=None):
+    def __init__(self, stage, home_cpu=None, home_cgroups=None):
+        self.home_cgroups = home_cgroups
         self.stage, self.home_cpu, self.hosts, self.daemons = stage, home_cpu, [], []
         # The daemons have their default socket, which belongs to their network namespace.
         self.environment = {name: value for name, value in stage.environment().items() if name != "OMXSUP_DAEMON"}
@@ -139,6 +140,8 @@ class Cluster:
     def _enter_home(self):
         if self.home_cpu is not None:
             os.sched_setaffinity(0, {self.home_cpu})
+        if self.home_cgroups:
+            self.home_cgroups.enter()
         self.stage.user.become()
 
     def daemon(self, *options, **variables):

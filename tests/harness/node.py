@@ -10,7 +10,7 @@ from .processes import PATIENCE_S, Child
 
 class Node:
     def __init__(self, omxsup, directory, user, environment, options=(), under=(), name="testnode",
-                 listen=None):
+                 listen=None, prepare=lambda: None):
         self.socket = os.path.join(directory, "node.sock")
         self.address = listen or "unix:" + self.socket
         self.log_path = os.path.join(directory, "node.log")
@@ -18,7 +18,7 @@ class Node:
             self.process = Child(
                 [*under, omxsup, "node", "--listen", self.address, "--name", name, *options],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=directory, env=environment,
-                start_new_session=True, preexec_fn=user.become)
+                start_new_session=True, preexec_fn=lambda: (prepare(), user.become()))
         self._wait_until_listening()
         self.address = self.log().partition(" listening on ")[2].split()[0]
         self.first_fds = self.fds()
@@ -47,6 +47,8 @@ class Node:
 
     def fd_growth(self, patience_s=PATIENCE_S):
         """Descriptors the daemon didn't have before its first job. Cached file contents (sealed memfds) are wanted."""
+        if self.first_fds is None:
+            return []
         end = time.monotonic() + patience_s
         while True:
             more = [fd for fd in self.fds() if "memfd:" not in fd]

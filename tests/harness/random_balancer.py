@@ -27,8 +27,9 @@ class Fields:
 class RandomBalancer(threading.Thread):
     """Use it in a `with` statement. `moves` counts those that have succeeded, by "home" and "away"."""
 
-    def __init__(self, path, nodes, seed, moves):
+    def __init__(self, path, nodes, seed, moves, own_user_only=True):
         super().__init__(daemon=True)
+        self.own_user_only = own_user_only
         self.path, self.places, self.chance, self.moves = path, ["", *nodes], random.Random(seed), moves
         self.selector, self.proposed, self.last = selectors.DefaultSelector(), {}, 0
         self.listener = socket.create_server(path, family=socket.AF_UNIX)
@@ -80,5 +81,6 @@ class RandomBalancer(threading.Thread):
     def propose(self, client, pid, place):
         self.last += 1
         self.proposed[self.last] = pid, place
-        body = struct.pack(f"<HBQiI{len(place)}s?", VERSION, PROPOSAL, self.last, pid, len(place), place.encode(), True)
+        body = struct.pack(f"<HBQiI{len(place)}s?", VERSION, PROPOSAL, self.last, pid, len(place), place.encode(),
+                           self.own_user_only)
         client.sendall(HEADER.pack(len(body), DAEMON_FRAME, 0, 0) + body)

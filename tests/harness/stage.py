@@ -34,7 +34,7 @@ NODE_OPTIONS = {"epoll": ("--link=epoll",), "lazy": ("--lazy-above=0",),
                 **dict.fromkeys(("lanes", "broken", "moved-and-broken", "onward-and-broken", "far", "moved-and-far"),
                                 ("--lanes=always",))}
 # Who is brought home is let go of, unless --stats wants to see it to its end. `settling` is `moved` without that.
-MOVED_AND_TRACED = ("recalled", "no-room", "moved", "moved-and-broken", "moved-and-disturbed", "moved-and-far", "hurried",
+MOVED_AND_TRACED = ("recalled", "no-room", "moved", "moved-and-broken", "moved-and-disturbed", "moved-and-far", "moved-and-unlike", "hurried",
                     "without-precopy", "without-rooms", "without-write-tracking", "without-quiet-clones")
 NETWORKS = {"broken": BreakingNetwork, "far": DistantNetwork}
 # `skewed`: a node that was started a day later than home (it sees so; all guests' clocks are home's all the same).
@@ -47,6 +47,10 @@ for what in ("procmap-query", "sync-wake-up", "waitid", "cache", "userfaultfd", 
              "write-tracking", "quiet-clones"):
     MODES["without-" + what] = ["--on"]
     NODE_OPTIONS["without-" + what] = ("--without=" + what,)
+# `unlike`: a node with another XSAVE layout, on which CPU numbers are folded as for a home with one CPU.
+for mode in "unlike", "moved-and-unlike":
+    MODES[mode] = ["--on"]
+    NODE_OPTIONS[mode] = ("--without=cpu-numbers", "--test-cpu=+cpuid_fault,+xstate:bndcsr,+xstate:xtilecfg")
 
 
 class TimedOut(Exception):
@@ -54,7 +58,7 @@ class TimedOut(Exception):
 
 
 class Stage:
-    def __init__(self, omxsup, user, timeout_s, seed=0):
+    def __init__(self, omxsup, user, timeout_s, seed=0, tls=False):
         self.user, self.timeout_s = user, timeout_s
         self.seed, self.moves = seed, {"home": 0, "away": 0}
         self.directory = tempfile.mkdtemp(prefix="omxsup-test-")
@@ -64,6 +68,11 @@ class Stage:
         self.omxsup = self.reachable(omxsup)
         self.nodes = {}
         self.network, self.breaks = None, 0
+        self.keys = {"XDG_CONFIG_HOME": os.path.join(self.directory, "config")} if tls else {}
+        if tls:
+            self.fresh_work()
+            if self.start([self.omxsup, "cluster", "init", "--no-start"], stdout=subprocess.DEVNULL).wait() != 0:
+                raise RuntimeError("cluster init has failed")
 
     def reachable(self, path):
         if self.user.can_reach(path):
@@ -77,7 +86,8 @@ class Stage:
         # A fixed one: the same output whoever calls, and nothing of the caller's leaks into a comparison.
         return {"PATH": "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "HOME": self.work, "LANG": "C.UTF-8",
                 "TZ": "UTC", "TMPDIR": self.work, "USER": self.user.name,
-                "OMXSUP_DAEMON": os.path.join(self.directory, "daemon")}
+                "OMXSUP_GUEST_NICE": "0",          # else the tests that run beside would starve the guests
+                "OMXSUP_DAEMON": os.path.join(self.directory, "daemon")} | self.keys
 
     def node(self, options=(), under=(), name="testnode"):
         """With these options, and started by the command `under`."""
@@ -89,7 +99,9 @@ class Stage:
             # What it logs is in the report of a test that fails.
             debug = {k: v for k, v in os.environ.items() if k == "OMXSUP_DEBUG"}
             self.nodes[key] = Node(self.omxsup, directory, self.user, self.environment() | debug, options, under,
-                                   name)
+                                   name, listen="127.0.0.1:0" if self.keys else None)
+            if self.keys:
+                self.nodes[key].first_fds = None          # a member's timers and sockets appear as it meets others
         return self.nodes[key]
 
     def lose(self, node):

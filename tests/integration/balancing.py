@@ -6,6 +6,7 @@ import shutil
 import signal
 import time
 
+from clocks_and_waits import compute
 from context import read_line, tracer_of
 from harness import isolation, processes
 from harness.cluster import Cluster, await_value
@@ -17,10 +18,10 @@ STILL_S = 7
 
 
 class TwoHosts:
-    def __init__(self, ctx, cluster, cpu):
+    def __init__(self, ctx, cluster, cpu, options):
         self.ctx, self.cluster, self.there = ctx, cluster, cluster.host("there", cpu)
         self.compute = f"/usr/bin/python3 {ctx.stage.reachable(COMPUTE)}"
-        self.node = self.there.daemon()
+        self.node = self.there.daemon(*options)
         self.start_home_daemon()
 
     def start_home_daemon(self):
@@ -66,12 +67,12 @@ class TwoHosts:
 
 
 @contextlib.contextmanager
-def two_hosts(ctx):
+def two_hosts(ctx, *options):
     cpus = sorted(os.sched_getaffinity(0))
     if not isolation.is_private() or len(cpus) < 2:
         ctx.skip("two hosts need root and two CPUs")
     with Cluster(ctx.stage, home_cpu=cpus[0]) as cluster:
-        yield TwoHosts(ctx, cluster, cpus[1])
+        yield TwoHosts(ctx, cluster, cpus[1], options)
 
 
 def case_eight_processes_spread_and_stay(ctx):
@@ -96,7 +97,7 @@ def case_eight_processes_spread_and_stay(ctx):
 
 
 def case_guests_yield_to_a_nodes_own_users_and_return(ctx):
-    with two_hosts(ctx) as hosts:
+    with two_hosts(ctx, "--guest-nice=19") as hosts:
         job, pids = hosts.computers(4)
         away, _ = hosts.await_away(pids, 2)
         spinner = hosts.there.spin()
@@ -173,6 +174,21 @@ def case_attach_pin_and_balance(ctx):
         cluster.omxsup("migrate", second, "balance")
         hosts.await_away([second], 0)
         hosts.finish(job, [second], 2)
+
+
+def case_cpu_time_survives_the_execs_of_a_balanced_process(ctx):
+    with two_hosts(ctx) as hosts:
+        cluster = hosts.cluster
+        job = cluster.start(ctx.stage.omxsup, "run", "--", ctx.guest("cpu_time_never_decreases"), "in steps")
+        ctx.expect(read_line(job.stdout.fileno(), ctx.stage.timeout_s) == b"computed\n", "it did not start")
+        for _ in range(2):
+            cluster.omxsup("migrate", job.pid, "there")
+            compute(ctx, job)
+            cluster.omxsup("migrate", job.pid, "balance")
+            compute(ctx, job, "xx")
+            hosts.await_away([job.pid], 0)
+        out, err = job.communicate(b"", timeout=ctx.stage.timeout_s)
+        ctx.expect((job.returncode, out.count(b": yes\n"), out.count(b"\n")) == (0, 2, 2), f"{out!r} {err!r}")
 
 
 def case_processes_that_share_memory_move_as_one(ctx):

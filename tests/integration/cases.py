@@ -360,9 +360,10 @@ def case_listening_beyond_loopback_needs_a_word(ctx):
 def run(options, name, user, stage):
     ctx = Context(options, user, stage)
     function = "case_" + name
-    for module in ("cases", "attaching", "away", "balancing", "membership", "big_files", "broken_journeys", "cores", "failures", "interface", "movers", "names", "onward", "returning",
-                   "other_cpus", "programs", "rejoining", "scheduling", "settling", "several_nodes", "shared_files", "steps",
-                   "storms", "terminals", "waiting", "wire"):
+    for file in sorted(os.listdir(os.path.dirname(os.path.abspath(__file__)))):
+        module, extension = os.path.splitext(file)
+        if extension != ".py":
+            continue
         case = getattr(importlib.import_module(module), function, None)
         if case:
             return ctx.complaints + (case(ctx) or [])

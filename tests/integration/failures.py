@@ -84,7 +84,7 @@ def case_supervisor_asked_to_end(ctx):
 
 
 def case_supervisor_asked_to_end_while_a_call_is_under_way(ctx):
-    """It waits for a write that is half done; asked again it ends, and the process with it."""
+    """It waits for a write that is half done, however often it is asked."""
     writer = "import os\nos.write(2, b'ready\\n')\nos.write(1, bytes(1 << 20))\nos.write(2, b'written\\n')"
     for mode, number in itertools.product(FAR_MODES, (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)):
         for again in False, True:
@@ -97,11 +97,11 @@ def case_supervisor_asked_to_end_while_a_call_is_under_way(ctx):
             ctx.expect(tracer_of(process.pid) == supervisor, f"{mode}: {number!r}: it has left its write")
             if again:
                 os.kill(supervisor, number)
-                process.wait(10)
+                said = read_line(process.stderr.fileno(), 10)
+                ctx.expect(b"still waiting" in said, f"{mode}: {number!r}: asked again, it said {said!r}")
             status, out, err = ctx.end(process)
-            expected = (-signal.SIGKILL, b"") if again else (0, b"written\n")
-            ctx.expect((status, err) == expected, f"{mode}: {number!r}, again {again}: {status} {err!r}")
-            ctx.expect(again or len(out) == 1 << 20, f"{mode}: {number!r}: {len(out)} bytes came")
+            ctx.expect((status, err) == (0, b"written\n"), f"{mode}: {number!r}, again {again}: {status} {err!r}")
+            ctx.expect(len(out) == 1 << 20, f"{mode}: {number!r}: {len(out)} bytes came")
 
 
 class Cgroup:
@@ -148,18 +148,15 @@ def node_within(ctx, controller, limit, value):
         group.close()
 
 
-def case_memory_exhausted_on_a_node(ctx):
-    """The kernel there kills the guest that wants too much: one line and 125; the other guest and the node go on."""
-    with node_within(ctx, "memory", "memory.limit_in_bytes", 100 << 20) as (node, _):
-        run = [ctx.stage.omxsup, "run", "--on=" + node.address, "--"]
-        other = ctx.start([*run, ctx.guest("outsider")])
-        read_line(other.stdout.fileno(), 10)
-        wants = "print(1, flush=True); wanted = bytearray(300 << 20); print(2)"
-        status, out, err = ctx.run_beside([*run, "python3", "-c", wants])
-        ctx.expect((status, out) == (125, b"1\n") and re.fullmatch(rb"omxsup: \S+ was killed on node [^\n]+\n", err),
-                   f"the greedy one: {status} {out!r} {err!r}")
-        ctx.expect(ctx.run_beside([*run, "echo", "well"]) == (0, b"well\n", b""), "the node isn't well")
-        ctx.expect(ctx.end(other, b"x") == (5, b"read 1\n", b""), "the other guest isn't well")
+def case_guest_killed_on_its_node(ctx):
+    """As by the kernel there when memory is short: one line and 125; the other guest and the node go on."""
+    victim, other = ctx.outsider("remote"), ctx.outsider("remote")
+    os.kill(guest_of(victim.pid), signal.SIGKILL)
+    out, err = victim.communicate(timeout=ctx.stage.timeout_s)
+    ctx.expect(victim.returncode == 125 and re.fullmatch(rb"omxsup: \S+ was killed on node [^\n]+\n", err),
+               f"the killed one: {victim.returncode} {out!r} {err!r}")
+    ctx.expect(ctx.run_beside(ctx.stage.words("remote", ["echo", "well"])) == (0, b"well\n", b""), "the node isn't well")
+    ctx.expect(ctx.end(other, b"x") == (5, b"read 1\n", b""), "the other guest isn't well")
 
 
 FORKS_UNTIL_IT_FAILS = """

@@ -20,16 +20,18 @@ NO_NODE = "unix:/nonexistent/node.sock"
 POLICY_V1 = os.path.join(os.path.dirname(__file__), "..", "samples", "policy-v1.toml")
 
 FLAGS = {
-    "run": "--on --local-node --home --stats --trace --limit --grace",
+    "run": "--on --to --local-node --home --stats --trace --limit --grace --insecure --allow-richer-cpus",
     "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes "
-            "--join --discover --cpus",
-    "nodes": "--json",
+            "--join --discover --cpus --max-jobs --max-jobs-per-user --token --system "
+            "--max-memory --job-memory --max-processes --job-processes --guest-nice",
+    "cluster": "",
+    "nodes": "--json --cpus --allow-richer-cpus",
     "why": "--json",
-    "attach": "--to --local-node --family --grace",
+    "attach": "--to --on --local-node --family --grace --insecure --allow-richer-cpus",
     "doctor": "--json",
     "syscalls": "--json --markdown",
-    "ps": "--json",
-    "migrate": "",
+    "ps": "--json -l --long",
+    "migrate": "--to --on --insecure --allow-richer-cpus",
     "detach": "",
 }
 # These are not in --help, but docs/kernels.md and docs/debugging.md name them.
@@ -44,7 +46,8 @@ def typed(kind, names):
 SYSCALL = typed(str, "name place why") | typed(bool, "by_arguments may_block") | {"number": int}
 SUBCOMMAND = typed(str, "name place why")
 FINDING = typed(str, "what state detail remedy")
-PS_ROW = typed(int, "pid since_ms moves cpu_ms resident_bytes calls calls_s") | typed(str, "place why program")
+PS_ROW = (typed(int, "pid since_ms moves cpu_ms resident_bytes calls calls_s uid")
+          | typed(str, "place why program user state"))
 NODE_ROW = (typed(str, "name address why") | typed(bool, "home usable") | typed(int, "cpus free_bytes guests age_ms")
             | typed(float, "speed load outside_load"))
 WHY = (typed(int, "pid calls_s memory_bytes") | typed(str, "program place why") | typed(float, "runnable cpu")
@@ -52,7 +55,8 @@ WHY = (typed(int, "pid calls_s memory_bytes") | typed(str, "program place why") 
 WHY_NODE = typed(str, "node why") | typed(float, "gain_s cost_s")
 STATS = (typed(int, "round_trips execs run_by_supervisor run_inline run_async lanes calls_over_lanes files_fetched "
                     "file_reads file_bytes_fetched")
-         | typed(dict, "link calls not_yet came_home") | {"node": str, "where_defaulted": bool, "processes": list})
+         | typed(dict, "link calls not_yet came_home") | typed(bool, "where_defaulted complete")
+         | {"node": str, "processes": list})
 STATS_LINK = typed(int, "bytes_to_node bytes_to_home frames_to_node frames_to_home sends receives")
 STATS_CALL = typed(int, "count forwarded served_on_node told bytes_to_home bytes_to_node home_us")
 STATS_PROCESS = typed(int, "pid wall_us user_us system_us max_rss_kib") | typed(str, "program where reason")
@@ -139,12 +143,14 @@ class Script:
 
 def case_interface_of_help_and_usage(ctx):
     script = Script(ctx)
-    script.call("--version", out=r"\Aomxsup \d+\.\d+")
-    for flag in "-h", "--help":
+    for flag in "--version", "-V", "version":
+        script.call(flag, out=r"\Aomxsup \d+\.\d+")
+    for flag in "-h", "--help", "help":
         commands = re.findall(r"^  ([a-z]+) ", script.call(flag)[0], re.MULTILINE)
         ctx.expect(set(commands) == set(FLAGS), f"{flag} lists {commands}, but this test knows {list(FLAGS)}")
     for command, known in FLAGS.items():
-        flags = re.findall(r"^  (--[a-z-]+)", script.call(command, "--help")[0], re.MULTILINE)
+        spellings = re.findall(r"^  (-[a-z,-]+)", script.call(command, "--help")[0], re.MULTILINE)
+        flags = [flag for flag in ",".join(spellings).split(",") if flag not in ("-h", "--help")]
         ctx.expect(set(flags) == set(known.split()), f"{command} has {flags}, but this test knows {known.split()}")
     for command in "attach", "migrate", "detach", "why":
         script.call(command, "--help", out="PID")

@@ -57,7 +57,7 @@ class Journey:
         self.asked = self.ctx.start([self.ctx.stage.omxsup, "migrate", str(self.pid), "home" if self.way == "home" else self.wire.address])
         is_asked.set()
         try:
-            self.asked.communicate(timeout=self.ctx.stage.timeout_s)
+            self.said = self.asked.communicate(timeout=self.ctx.stage.timeout_s)[1]
         except subprocess.TimeoutExpired:
             there = "\n".join(map(processes.describe, processes.descendants()))
             raise RuntimeError(f"{self.way}, at {name}: migrate doesn't end\n{there}") from None
@@ -190,6 +190,8 @@ def case_supervisor_or_its_copy_fails_at_every_step_of_their_fork(ctx):
             journey.expect(status == 0, f"{fault}: migrate has ended with {status}")
             journey.is_whole(journey.node)
         else:
+            said = journey.said
+            journey.expect(status == 125 and b"its supervisor has ended" in said, f"{fault}: migrate has ended with {status} {said!r}")
             ended = journey.end(b"x")
             journey.expect(ended == (-signal.SIGKILL, b"whole\n" if fault.startswith("shutdown") else b"", b""), f"{fault}: {ended}")
 

@@ -17,7 +17,8 @@ def case_who_waits_for_an_hour_moves_at_once(ctx):
         ctx.expect(place_of(ctx, process.pid) == place, f"it isn't at {place}")
     ask(ctx, "detach", process.pid)
     ctx.expect(tracer_of(process.pid) == 0, "somebody traces it still")
-    ctx.expect(state_of(process.pid) == "S", "it waits no more")
+    # It runs for a moment, to enter its sleep again.
+    wait_until(ctx, lambda: state_of(process.pid) == "S", "it waits no more")
     process.kill()
     ctx.end(process)
 

@@ -4,7 +4,6 @@ namespace omx::sim {
 namespace {
 
 constexpr ClientId kClient = 1;
-constexpr uint32_t kFreeMib = 16384;
 constexpr int kMaxSpikesInARow = 4;  // A longer run would be real load, not noise.
 
 }  // namespace
@@ -35,7 +34,8 @@ void Cluster::start(size_t node) {
                     world_.clock.after(0, [this, node, proposal] { propose(node, proposal); });
                 },
             .log = [this](const std::string& line) { log(line); },
-            .judge = [](const NodeDescription& description) { return NodeFit{.name = description.name}; }});
+            .judge = [](const NodeDescription& description) { return NodeFit{.name = description.name}; },
+.measure_memory = [this, node](int32_t) { return memory_of(node); }});
     member(node).membership().add_seed(address_of(0));
     tick(node, id);
 }
@@ -46,7 +46,7 @@ NodeState Cluster::sample(size_t node) {
     // A sample counts whole threads, so one that is runnable at times is caught by chance.
     auto caught = [&](double threads) { return static_cast<float>(std::floor(threads + random.uniform())); };
     NodeState load{
-        .speed = static_cast<float>(machine.speed), .cpus = static_cast<uint16_t>(machine.cpus), .free_mib = kFreeMib};
+        .speed = static_cast<float>(machine.speed), .cpus = static_cast<uint16_t>(machine.cpus)};
     auto& in_a_row = nodes_[node].spikes_in_a_row;
     in_a_row = in_a_row < kMaxSpikesInARow && random.chance(spikes) ? in_a_row + 1 : 0;
     load.load = load.outside = caught(machine.outside + (in_a_row ? random.uniform(1, 2) : 0));
@@ -62,10 +62,15 @@ NodeState Cluster::sample(size_t node) {
     return load;
 }
 
+MemoryStatus Cluster::memory_of(size_t node) const {
+    double total = world_.machine(node).memory_bytes;
+    return {static_cast<uint64_t>(total), static_cast<uint64_t>(std::max(0.0, total - world_.memory_in_use(node)))};
+}
+
 void Cluster::tick(size_t node, NodeId id) {
     constexpr double kTimerJitterS = 2e-3;
     if (!nodes_[node].member || nodes_[node].id != id) return;
-    double wait_s = member(node).tick(sample(node), world_.clock.now());
+    double wait_s = member(node).tick(sample(node), memory_of(node), world_.clock.now());
     world_.clock.after(wait_s + world_.random.uniform(0, kTimerJitterS), [this, node, id] { tick(node, id); });
 }
 

@@ -35,6 +35,7 @@ private:
         int spikes_in_a_row = 0;
     };
     NodeState sample(size_t node);
+    [[nodiscard]] MemoryStatus memory_of(size_t node) const;
     void tick(size_t node, NodeId);
     void adopt(Job&);
     void report(size_t node);

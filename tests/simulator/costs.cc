@@ -24,7 +24,7 @@ double decision_s(size_t peers, int32_t processes, uint64_t seed) {
     for (int32_t pid = 1; pid <= processes; pid++)
         report.processes.push_back({.pid = pid, .group = pid, .measured = true, .usage = {1, 1 / load}, .busy_s = 10});
     member.balancer().on_report(1, report, kNow);
-    member.tick({.load = load, .outside = load}, kNow);
+    member.tick({.load = load, .outside = load}, {}, kNow);
     auto began = std::clock();
     for (int i = 0; i < kDecisions; i++) member.balancer().decide(kNow);
     return static_cast<double>(std::clock() - began) / CLOCKS_PER_SEC / kDecisions;

@@ -2,9 +2,10 @@
 simulator_lib = static_library('simulator', 'cluster.cc', 'network.cc', 'scenario.cc', 'supervisor.cc', 'world.cc',
   dependencies: policy_dep)
 
-scenarios = executable('scenarios', 'test_balancing.cc', 'test_membership.cc', link_whole: unit_main,
+scenarios = executable('scenarios', 'test_balancing.cc', 'test_membership.cc', 'test_ushering.cc',
+  link_whole: unit_main,
   link_with: simulator_lib, dependencies: [policy_dep, doctest_dep], override_options: ['optimization=0'])
-foreach group : ['balancing', 'membership']
+foreach group : ['balancing', 'membership', 'ushering']
   test('simulated ' + group, scenarios, args: ['--test-suite=' + group], suite: 'unit', timeout: 120)
 endforeach
 

@@ -21,7 +21,7 @@ ProcessReport Supervisor::measure(Watched& watched) {
                          .in_transit = job.moving,
                          .measured = watched.time >= 0 && watched.moves == job.moves,
                          .busy_s = each(job.runnable_s),
-                         .memory_bytes = each(job.program.memory_bytes)};
+                         .memory_bytes = each(job.memory_bytes(now))};
     if (report.measured) {
         float cpu = each((job.cpu_s - watched.cpu_s) / (now - watched.time));
         // Home cannot see how long a remote process waits for a CPU.
@@ -58,7 +58,7 @@ void Supervisor::carry_out(const Proposal& proposal, size_t target,
     world_.move(job, target, [this, &job, tell, move = proposal.move, began = world_.clock.now()](bool moved) {
         tell({.move = move,
               .error = moved ? "" : "it did not arrive",
-              .bytes = static_cast<float>(job.program.memory_bytes),
+              .bytes = static_cast<float>(job.memory_bytes(world_.clock.now())),
               .seconds = static_cast<float>(world_.clock.now() - began)});
     });
 }

@@ -5,7 +5,11 @@
 namespace omx::sim {
 
 double Job::demand() const {
-    return program.processes / (1 + (is_away() ? program.calls_per_cpu_s * 2 * kLatencyS : 0));
+    return program.activity * program.processes / (1 + (is_away() ? program.calls_per_cpu_s * 2 * kLatencyS : 0));
+}
+
+double Job::memory_bytes(double now) const {
+    return program.growth > 0 ? std::min(program.memory_bytes, program.growth * (now - started)) : program.memory_bytes;
 }
 
 World::World(const std::vector<Machine>& machines, uint64_t seed) : random(seed) {
@@ -29,9 +33,11 @@ void World::end(Job& job) {
 void World::move(Job& job, size_t target, OnMoveEnd on_move_end) {
     constexpr double kLeastS = 0.05, kMostS = 0.2;
     job.moving = true;
-    double seconds = random.uniform(kLeastS, kMostS) + job.program.memory_bytes / kLinkBytesPerS;
+    double seconds = random.uniform(kLeastS, kMostS) + job.memory_bytes(clock.now()) / kLinkBytesPerS;
+    nodes_[target].arriving[&job] = clock.now();
     clock.after(seconds, [this, &job, target, tell = std::move(on_move_end)] {
         job.moving = false;
+        nodes_[target].arriving.erase(&job);
         bool moved = !job.ended && !machine(target).rejects_moves;
         if (moved) {
             remove(job);
@@ -58,6 +64,13 @@ void World::change(Job& job, const Program& program) {
 double World::load(size_t node) const {
     double sum = machine(node).outside;
     for (const auto* job : jobs_on(node)) sum += job->demand();
+    return sum;
+}
+
+double World::memory_in_use(size_t node) const {
+    double sum = 0, now = clock.now();
+    for (const auto* job : jobs_on(node)) sum += job->memory_bytes(now);
+    for (auto [job, since] : nodes_[node].arriving) sum += std::min(job->memory_bytes(now), (now - since) * kLinkBytesPerS);
     return sum;
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 #include <deque>
 #include <limits>
+#include <map>
 
 #include "tests/simulator/clock.h"
 #include "tests/simulator/random.h"
@@ -17,6 +18,8 @@ struct Program {
     unsigned processes = 1;
     double memory_bytes = 10e6;
     double calls_per_cpu_s = 0;  // Away from home, each one waits for a round trip.
+    double growth = 0;           // It starts without memory, and gains so many bytes a second. 0: it has all at once.
+    double activity = 1;         // The share of its time in which it is runnable.
 };
 
 struct Job {
@@ -31,6 +34,7 @@ struct Job {
     [[nodiscard]] bool is_away() const { return node != home; }
     // The mean number of its threads that are runnable.
     [[nodiscard]] double demand() const;
+    [[nodiscard]] double memory_bytes(double now) const;
 };
 
 struct Machine {
@@ -39,6 +43,7 @@ struct Machine {
     double outside = 0;      // Runnable threads that belong to no job.
     double guest_share = 1;  // Guests get only this part of their CPU time, for a reason that no load shows.
     bool rejects_moves = false;
+    double memory_bytes = 16e9;
 };
 
 class World {
@@ -64,6 +69,8 @@ public:
     [[nodiscard]] const std::vector<Job*>& jobs_on(size_t node) const { return nodes_[node].jobs; }
     [[nodiscard]] const std::deque<Job>& jobs() const { return jobs_; }
     [[nodiscard]] double load(size_t node) const;
+    // A job that moves has its memory at both ends.
+    [[nodiscard]] double memory_in_use(size_t node) const;
     // The integral of the load over time, as of the last update.
     [[nodiscard]] double load_seconds(size_t node) const { return nodes_[node].load_seconds; }
     [[nodiscard]] size_t moves() const { return moves_; }
@@ -77,6 +84,7 @@ private:
     struct Node {
         Machine machine;
         std::vector<Job*> jobs;
+        std::map<const Job*, double> arriving;  // Since when.
         double updated = 0, load_seconds = 0;
         uint64_t version = 0;  // A change of the node makes its scheduled end of a job obsolete.
     };

@@ -23,9 +23,11 @@ waiting_guests = '''
   time_outs_of_sockets timers waits_end_with_their_child waits_until
 '''.split()
 
-# Cases that take more than five seconds and do the same for root and for an ordinary user.
+# Cases that take more than five seconds and do the same for root and for an ordinary user, or choose their own users.
 busy_cases = '''
   a_mapped_file_may_be_bigger_than_the_nodes_room a_storm_of_threads a_supervisor_with_few_descriptors
+  a_system_service_limits_each_user doctor_recognises_a_user_namespace_without_rights
+  users_share_a_system_service_and_nothing_else
   a_thousand_children_at_once all_travels_where_who_kept_it_is_gone_or_does_not_answer
   attached_over_a_network_that_breaks attached_while_its_threads_execute interrupted_while_it_executes_programs
   interrupted_while_it_starts killed_while_its_family_leaves let_go_in_the_midst_of_leaving
@@ -37,6 +39,8 @@ busy_cases = '''
 
 # Cases that spend nearly all of their time waiting for a time-out.
 waiting_cases = '''
+  a_guest_that_must_come_home_waits_for_room a_guest_with_no_place_is_ended_with_the_reason
+  commands_name_a_silent_node commands_name_a_stopped_supervisor
   many_daemons_join_by_one_address_and_heal_a_partition node_that_asks_for_too_much person_is_told_of_a_broken_link process_that_is_stopped_in_a_sleep_travels
 '''.split()
 
@@ -44,11 +48,18 @@ waiting_cases = '''
 alone_cases = '''
   a_node_that_restarts_is_used_again a_process_that_does_io_stays_at_home_or_returns attach_pin_and_balance
   eight_processes_spread_and_stay guests_yield_to_a_nodes_own_users_and_return jobs_outlive_their_daemon_and_a_dead_node
-  processes_that_share_memory_move_as_one the_demo_shows_a_job_spread
+  processes_that_share_memory_move_as_one the_demo_shows_a_job_spread three_commands_balance_a_job
+  a_system_service_balances_two_users_jobs a_job_uses_more_memory_than_its_home_has
+  a_hog_and_a_fork_bomb_in_delegated_cgroups a_hog_and_a_fork_bomb_without_cgroups
+  a_hog_and_a_fork_bomb_in_a_cgroup_around_the_node a_node_refuses_a_process_that_does_not_fit
+  a_guest_that_outgrows_its_node_goes_to_another a_node_that_stops_passes_on_what_does_not_fit_at_home
+  home_makes_room_for_a_guest_that_must_come without_room_nothing_moves_and_why_says_so
+  guests_yield_cpu_and_memory_to_the_owner guests_use_cpus_whose_numbers_home_lacks
+  the_balancer_knows_which_cpus_suit_a_process
 '''.split()
 
 # Likewise, but they take so long that only the soak runs them.
 long_alone_cases = '''
   a_process_that_came_home_for_a_call_leaves_again a_python_sweep_uses_both_hosts ffmpeg_encodes_use_both_hosts
-  an_r_sweep_uses_both_hosts xz_under_xargs_uses_both_hosts
+  an_r_sweep_uses_both_hosts xz_under_xargs_uses_both_hosts numpy_uses_more_memory_than_its_home_has
 '''.split()

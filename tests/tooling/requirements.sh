@@ -10,7 +10,7 @@ build_requirements=(
     libstdc++-12-dev:library:libstdc++.a libc6-dev:library:libc.a libseccomp-dev:library:libseccomp.a
     liburing-dev:library:liburing.a nettle-dev:library:libnettle.a libfmt-dev:header:fmt/core.h
     libcli11-dev:header:CLI/CLI.hpp doctest-dev:header:doctest/doctest.h libtomlplusplus-dev:header:toml++/toml.h
-    libxxhash-dev:header:xxhash.h
+    libxxhash-dev:header:xxhash.h libssl-dev:library:libssl.a
 )
 # The real programs that the tests run, and what the harness itself calls.
 test_requirements=(
@@ -19,6 +19,7 @@ test_requirements=(
     gzip:program:gzip iproute2:program:ip make:program:make openssl:program:openssl less:program:less perl:program:perl
     procps:program:ps rsync:program:rsync sed:program:sed sqlite3:program:sqlite3 strace:program:strace tar:program:tar
     tmux:program:tmux util-linux:program:setpriv vim-tiny:program:vi xz-utils:program:xz
+    openssh-client:program:ssh openssh-server:program:sshd libnss-wrapper:library:libnss_wrapper.so
 )
 lint_requirements=(
     'clang-format-19:program:clang-format-19|clang-format' 'clang-tidy-19:program:clang-tidy-19|clang-tidy'
@@ -64,6 +65,11 @@ install_with_apt() {
     [ ${#missing[@]} != 0 ] || return 0
     [ "$EUID" = 0 ] || as_root=(sudo)
     say "installing ${missing[*]}"
+    # The tests start their own sshd. Installing one must not open the machine to logins.
+    if [[ " ${missing[*]} " == *" openssh-server "* ]]; then
+        say "creating /etc/ssh/sshd_not_to_be_run, so that the new ssh service stays off"
+        "${as_root[@]}" install -D -m 644 /dev/null /etc/ssh/sshd_not_to_be_run
+    fi
     "${as_root[@]}" apt-get -q update >&2 &&
         "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qy install --no-install-recommends \
             "${missing[@]}" >&2 &&

@@ -1,4 +1,4 @@
-"""Tests of ./dev, the lint and the test driver, each on a small checkout or build directory of its own."""
+"""Tests of ./dev, the lint, the structure test and the test driver, each on a checkout or build of its own."""
 import pathlib
 import shutil
 import subprocess
@@ -131,6 +131,49 @@ class Tiers(InDirectory):
         lines = self.driver([("long", "echo seed $OMXSUP_TEST_SEED,; false", ["soak"])],
                             "--soak", "0.001", "build", status=1)
         self.assertIn("  " + " ".join(lines[0].split()[1:3]), lines)
+
+
+class Structure(InDirectory):
+    """Plants one violation of each rule in a copy of the checkout."""
+
+    def setUp(self):
+        super().setUp()
+        for folder in "protocol", "loader", "policy", "remote", "supervisor", "docs", "tests", "examples":
+            shutil.copytree(ROOT / folder, self.directory / folder)
+
+    def append(self, name, text):
+        self.write(name, (self.directory / name).read_text() + text)
+
+    def replace(self, name, old, new):
+        self.write(name, (self.directory / name).read_text().replace(old, new, 1))
+
+    def test_reports_each_planted_violation(self):
+        self.append("protocol/base/result.cc", '#include "protocol/transport/link.h"\n')
+        self.append("supervisor/cli/ps.cc", '#include "supervisor/job/job.h"\n')
+        self.replace("tests/structure/rules.toml", "upward_includes = [", 'upward_includes = [["a.cc", "b.h"],')
+        self.write("remote/stray.cc", "")
+        self.replace("supervisor/job/job.h", "private:", "private:" + "void more(int);" * 40)
+        self.write("remote/base/big.h", "class Big {\n" + "int get() const { return 1; }\n" * 61 + "};\n")
+        self.append("supervisor/cli/ps.cc", "void FileServer::elsewhere() {}\n")
+        self.write("remote/base/twice.h", "struct JobSetup {};\n")
+        self.replace("supervisor/fs/file_server.h", "private:", "void wider();\nprivate:\nfriend class Job;")
+        self.replace("supervisor/session/old_copies.h", "private:", "private:\nDetacher& detacher_;")
+        self.write("remote/fs/hub.h", "class Hub {\n    Restorer& restorer_;\n};\n")
+        self.append("supervisor/migration/stays.cc", "void go(DeputyProcess& p) { p.away = true; }\n")
+        self.append("remote/migration/stays.cc", "void reset(Homing& h) { h.state = MigrationState(kind); }\n")
+        for number in range(36):
+            self.write(f"remote/time/file{number}.cc", "")
+        self.append("docs/design.md", "See supervisor/gone.cc.\n")
+        said = self.call(sys.executable, ROOT / "tests/structure/run", "--root", self.directory, status=1)
+        expected = ["result.cc: includes protocol/transport/link.h", "ps.cc: includes supervisor/job/job.h",
+                    "a.cc no longer includes b.h", "stray.cc: its folder is in no layer", "and may have 40",
+                    "Big has 61 methods", "ps.cc: defines a method of FileServer", "JobSetup is also defined",
+                    "FileServer has public =", "FileServer has a friend", "OldCopies has references =",
+                    "Hub refers to components", "assigns a process's location", "replaces the state of a migration",
+                    "remote/time: has", "design.md: names supervisor/gone.cc"]
+        for finding in expected:
+            self.assertIn(finding, said)
+        self.assertIn(f" {len(expected)} violations", said)
 
 
 if __name__ == "__main__":

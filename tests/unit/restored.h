@@ -1,7 +1,7 @@
 // Runs a program twice over: exec'ed and stopped as at home, captured, killed; then rebuilt in a stub under a filter
 // that asks this process, as a worker would, for what the restore needs and lets everything else run.
 #pragma once
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "loader/restore/restore.h"
 #include <string>
 #include <vector>

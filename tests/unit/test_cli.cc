@@ -12,7 +12,9 @@ std::expected<Invocation, Finished> parse(std::vector<std::string> words) {
     std::vector<char*> argv;
     for (auto& word : words) argv.push_back(word.data());
     argv.push_back(nullptr);
-    return parse_command_line(static_cast<int>(words.size()), argv.data());
+    auto line = parse_command_line(static_cast<int>(words.size()), argv.data());
+    if (!line) return std::unexpected(line.error());
+    return line->invocation;
 }
 
 RunOptions run(std::vector<std::string> words) {

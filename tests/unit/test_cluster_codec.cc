@@ -47,7 +47,7 @@ std::vector<GossipEntry> entries(size_t count) {
 Datagram largest(Datagram::Body body) {
     return {7,
             {.load = 2.5F, .outside = 1, .cpus = 4, .guests = 1, .free_mib = 100, .leaving = true},
-            {.name = std::string(kMaxNodeNameBytes, 'n'), .lent_cpus = std::vector<uint64_t>(kMaxLentCpuWords, 5)},
+            {.name = std::string(kMaxNodeNameBytes, 'n'), .pid_max = 5},
             std::move(body)};
 }
 
@@ -140,7 +140,6 @@ TEST_CASE("an implausible datagram is refused") {
     SUBCASE("no speed") { datagram.load.speed = 0; }
     SUBCASE("a huge load") { datagram.load.load = 1e9F; }
     SUBCASE("a long name") { datagram.description.name.assign(kMaxNodeNameBytes + 1, 'n'); }
-    SUBCASE("too many CPUs") { datagram.description.lent_cpus.resize(kMaxLentCpuWords + 1); }
     SUBCASE("an entry without an id") { entry.id = 0; }
     SUBCASE("an entry without a CPU") { entry.load.cpus = 0; }
     SUBCASE("an entry with a multicast address") { entry.address.ip[0] = 0xff; }

@@ -39,7 +39,7 @@ TEST_CASE_FIXTURE(TwoSites, "the planner says why a process stays at home") {
     auto expected = MoveReason::faster;
     SUBCASE("unusable") { node.usable = false, expected = MoveReason::unusable; }
     SUBCASE("avoided") { work.avoided = node.id, expected = MoveReason::avoided; }
-    SUBCASE("no memory") { work.memory_bytes = node.free_bytes = 1e6F, expected = MoveReason::no_memory; }
+    SUBCASE("no memory") { work.memory_bytes = node.memory.free_bytes = 1e6F, expected = MoveReason::no_memory; }
     SUBCASE("in use") { home.load = 9, node.load = node.outside = 1, expected = MoveReason::in_use; }
     SUBCASE("idle") { work.demand = 0.1F, expected = MoveReason::idle; }
     SUBCASE("many calls") { work.calls_per_cpu_s = 5000, expected = MoveReason::io_bound; }

@@ -1,4 +1,4 @@
-#include "loader/cache_socket.h"
+#include "remote/cache/cache_socket.h"
 #include "remote/cache/contents.h"
 #include <doctest/doctest.h>
 #include <sys/socket.h>

@@ -79,7 +79,7 @@ TEST_CASE("another CPU's description can be made up for a test") {
     CHECK(!change_features(node, "+"));
 }
 
-TEST_CASE("versions are compared as numbers and places of state as places") {
+TEST_CASE("versions are compared as numbers, and places of state not at all") {
     CpuFeatures home{}, node{};
     home[kAvx10] = 2;
     node[kAvx10] = 1;
@@ -89,5 +89,6 @@ TEST_CASE("versions are compared as numbers and places of state as places") {
     node[kPlaceOfOpmask] = 832;
     CHECK(features_beyond(node, home).empty());
     home[kPlaceOfOpmask] = 1088;
-    CHECK(features_beyond(node, home) == "xsave place of opmask 832 (home: 1088)");
+    CHECK(features_beyond(node, home).empty());
+    CHECK(xsave_offset(node, 5) == 832);
 }

@@ -1,5 +1,5 @@
-#include "loader/cache_socket.h"
-#include "loader/file_cache.h"
+#include "remote/cache/cache_socket.h"
+#include "remote/cache/file_cache.h"
 #include "remote/daemon/sandbox.h"
 #include <dirent.h>
 #include <doctest/doctest.h>
@@ -192,12 +192,13 @@ TEST_CASE("file cache: one content, many names, each only its owner's") {
     auto second = bert.store(key(77, 4), memfd("same"));
     REQUIRE(first);
     REQUIRE(second);
-    CHECK(same_file(first->get(), second->get()));
-    CHECK(cache.contents_held() == 1);
+    CHECK_FALSE(same_file(first->get(), second->get()));
+    CHECK(same_file(first->get(), Worker(cache, "1000@home2").store(key(5, 4), memfd("same"))->get()));
+    CHECK(cache.contents_held() == 2);
     auto other = anna.store(key(2, 4), memfd("diff"));
     REQUIRE(other);
     CHECK_FALSE(same_file(first->get(), other->get()));
-    CHECK(cache.contents_held() == 2);
+    CHECK(cache.contents_held() == 3);
 
     // The same name with a new content, as after a poisoned or a changed file, hides the old one only for its owner.
     auto newer = bert.store(key(77, 4), memfd("evil"));
@@ -272,6 +273,15 @@ TEST_CASE("file cache: the least recently used goes first, and the limit holds")
     CHECK_FALSE(worker.find(key('b', 4096))->valid());
     CHECK_FALSE(worker.find(key('c', 4096))->valid());
     CHECK(worker.find(key('d', 4096))->valid());
+    CHECK(cache.bytes_held() == 4 * 4096);
+}
+
+TEST_CASE("file cache: a user who fills it displaces no smaller user") {
+    FileCache cache(4 * 4096);
+    Worker modest(cache, "1000@home"), greedy(cache, "1001@home");
+    REQUIRE(modest.store(key(1, 4), memfd("mine")));
+    for (char c = 'a'; c < 'k'; c++) REQUIRE(greedy.store(key(static_cast<uint64_t>(c), 1), memfd(std::string(1, c))));
+    CHECK(modest.find(key(1, 4))->valid());
     CHECK(cache.bytes_held() == 4 * 4096);
 }
 

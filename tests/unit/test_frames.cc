@@ -89,12 +89,12 @@ TEST_CASE("home's clocks travel as they are, and none that a sum could overflow"
 
 TEST_CASE("hello of another version is told apart from a broken one") {
     auto h = some_hello();
-    h.version = kProtocolVersion + 1;
+    h.version = kProtocolVersion + 2;
     auto body = encode_frame(h);
     body.resize(4);      // nothing but the version may be looked at
     auto decoded = Hello::decode(body);
     REQUIRE(decoded);
-    CHECK(decoded->version == kProtocolVersion + 1);
+    CHECK(decoded->version == kProtocolVersion + 2);
     CHECK(decoded->uid == 0);
 }
 
@@ -345,7 +345,7 @@ TEST_CASE("lane frames keep token and number") {
 TEST_CASE("each frame type has a name and no other number has") {
     int names = 0;
     for (unsigned type = 0; type <= 0xffff; ++type) names += known(static_cast<FrameType>(type));
-    CHECK(names == 62);
+    CHECK(names == 63);
     CHECK(name(FrameType::file_data) == std::string("file_data"));
     CHECK(name(static_cast<FrameType>(999)) == std::string("unknown"));
 }

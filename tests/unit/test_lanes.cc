@@ -1,7 +1,7 @@
 // Lanes at home: how they begin, and that their end harms nobody.
 #include "supervisor/session/lanes.h"
 #include "remote/daemon/newcomers.h"
-#include "remote/pass_socket.h"
+#include "protocol/transport/pass_socket.h"
 #include <doctest/doctest.h>
 #include <cstdlib>
 #include <netinet/in.h>

@@ -1,5 +1,5 @@
 #include "loader/os/address_gaps.h"
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "loader/procfs/smaps.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/os/vdso_symbols.h"

@@ -1,5 +1,5 @@
 #include "remote/process/mask_gates.h"
-#include "remote/masks.h"
+#include "protocol/base/masks.h"
 #include <cstring>
 #include <doctest/doctest.h>
 #include <sys/mman.h>

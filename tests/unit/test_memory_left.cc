@@ -47,3 +47,18 @@ TEST_CASE("memory left: a container with the first version of cgroups has its ow
     machine.has("sys/fs/cgroup/memory/memory.usage_in_bytes", "5100\n");
     CHECK(machine.left() == 0);
 }
+
+TEST_CASE("memory status: the nearest limited cgroup is the domain, and swap is not available") {
+    Machine machine;
+    machine.has("proc/meminfo", "MemTotal: 9000 kB\nMemAvailable: 1000 kB\nSwapFree: 500 kB\n");
+    machine.has("proc/pressure/memory", "some avg10=0.00 avg60=0.00 avg300=0.00 total=12\nfull total=3\n");
+    machine.has("proc/7/cgroup", "0::/user/job\n");
+    auto status = memory_status(HomePid(7), machine.root);
+    CHECK(std::tuple(status.total, status.available, status.domain, status.stalled_us) == std::tuple(9000u << 10, 1000u << 10, 0u, 12u));
+    machine.has("sys/fs/cgroup/user/memory.high", "5000\n");
+    machine.has("sys/fs/cgroup/user/memory.current", "1000\n");
+    machine.has("sys/fs/cgroup/user/memory.pressure", "some avg10=0.00 total=99\n");
+    status = memory_status(HomePid(7), machine.root);
+    CHECK(std::tuple(status.total, status.available, status.stalled_us) == std::tuple(5000u, 4000u, 99u));
+    CHECK(status.domain != 0);
+}

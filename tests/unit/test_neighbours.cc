@@ -1,6 +1,6 @@
 // The way from a session to one on another node: it leads there and nowhere else.
 #include "remote/peers/neighbours.h"
-#include "remote/pass_socket.h"
+#include "protocol/transport/pass_socket.h"
 #include <doctest/doctest.h>
 #include <filesystem>
 #include <poll.h>

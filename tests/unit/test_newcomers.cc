@@ -1,6 +1,6 @@
 // Who connects to a node is looked at before anybody takes him in; and sockets find their way into a session.
 #include "remote/daemon/newcomers.h"
-#include "remote/pass_socket.h"
+#include "protocol/transport/pass_socket.h"
 #include <doctest/doctest.h>
 #include <fcntl.h>
 #include <sys/socket.h>
@@ -62,7 +62,9 @@ TEST_CASE("newcomers: the first frame is seen without being read") {
     CHECK(seen(hello) == FirstFrame::hello);
     CHECK(seen(lane) == FirstFrame::lane);
     for (size_t n = 1; n < lane.size(); ++n) CHECK(seen({lane.begin(), lane.begin() + n}) == FirstFrame::part);
-    CHECK(seen({hello.begin(), hello.begin() + 16}) == FirstFrame::hello);
+    CHECK(seen({hello.begin(), hello.end() - 1}) == FirstFrame::part);
+    CHECK(seen(frame(FrameType::hello, Bytes(kMaxHelloBytes))) == FirstFrame::hello);
+    CHECK(seen(frame(FrameType::hello, Bytes(kMaxHelloBytes + 1))) == FirstFrame::long_hello);
     CHECK(seen({hello.begin(), hello.begin() + 15}) == FirstFrame::part);
     CHECK(seen(frame(FrameType::join_pages, encode_frame(JoinHello{}))) == FirstFrame::join_pages);
     CHECK(seen(frame(FrameType::call, {})) == FirstFrame::nonsense);

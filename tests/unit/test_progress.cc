@@ -30,3 +30,13 @@ TEST_CASE("it is never as wide as its terminal") {
         for (uint64_t gone : {0u, 1u, 500u}) CHECK(progress.line(has_gone(gone), kStart + 1s * gone, columns).size() < columns);
     }
 }
+
+TEST_CASE("a stall is noticed once, and again after progress") {
+    Stall stall(3s, kStart);
+    CHECK_FALSE(stall.begins({}, kStart + 2s));
+    CHECK(stall.begins({}, kStart + 3s));
+    CHECK_FALSE(stall.begins({}, kStart + 9s));
+    CHECK_FALSE(stall.begins(has_gone(1), kStart + 10s));
+    CHECK_FALSE(stall.begins(has_gone(2), kStart + 13s));
+    CHECK(stall.begins(has_gone(2), kStart + 16s));
+}

@@ -1,4 +1,4 @@
-#include "loader/procfs/maps.h"
+#include "loader/dump/capture.h"
 #include "loader/image/protection_keys.h"
 #include <doctest/doctest.h>
 #include <sys/mman.h>

@@ -21,11 +21,13 @@ Scheduling scheduled(std::string_view list, int nice = 0, uint32_t policy = SCHE
 // A node with these CPUs, whose guests' home has `home` of them.
 SchedulingHere node(std::string_view own, uint32_t home, bool all_cpus = false, std::vector<CpuSet> memory = {}) {
     SchedulingHere here(scheduled(own), std::move(memory), all_cpus);
-    REQUIRE(here.keep_within({.cpus = home, .memory_nodes = 1}));
+    here.keep_within({.cpus = home, .memory_nodes = 1});
     return here;
 }
 
-CpuSet given(const SchedulingHere& here, std::string_view at_home) { return here.wanted(scheduled(at_home)).cpus; }
+CpuSet given(const SchedulingHere& here, std::string_view at_home, bool folds = false) {
+    return here.wanted(scheduled(at_home), folds).cpus;
+}
 
 // In a child, because nobody gets its priority back.
 template <class Check> bool in_a_child(Check check) {
@@ -72,7 +74,7 @@ TEST_CASE("what travels arrives, and what no kernel says is refused") {
     CHECK_FALSE(other.ok());
 }
 
-TEST_CASE("a guest runs on CPUs whose numbers home has") {
+TEST_CASE("a guest that sees real CPU numbers runs on those that home has") {
     CHECK(given(node("0-63", 2), "0-1") == cpus("0-1"));
     CHECK(given(node("0-3", 64), "0-63") == cpus("0-3"));
     CHECK(given(node("1-63", 4), "0-3") == cpus("1-3"));
@@ -90,11 +92,12 @@ TEST_CASE("a node that lends all its CPUs lends them to who is not pinned") {
     CHECK(given(node("8-63", 2, true), "1") == cpus("8-63"));
 }
 
-TEST_CASE("a node without a CPU whose number home has refuses") {
-    SchedulingHere here(scheduled("32-63"), {}, false);
-    auto refused = here.keep_within({.cpus = 4, .memory_nodes = 1});
-    REQUIRE_FALSE(refused);
-    CHECK(refused.error().what.find("up to 3") != std::string::npos);
+TEST_CASE("a guest whose CPU numbers are folded runs on all CPUs, unless it is pinned") {
+    CHECK(node("0-63", 8).needs_folding());
+    CHECK_FALSE(node("0-7", 8).needs_folding());
+    CHECK(given(node("0-63", 8), "0-7", true) == cpus("0-63"));
+    CHECK(given(node("0-63", 8), "6", true) == cpus("6"));
+    CHECK_FALSE(node("32-63", 4).can_confine());
 }
 
 TEST_CASE("CPUs of memory nodes that home doesn't have are not used") {
@@ -104,15 +107,15 @@ TEST_CASE("CPUs of memory nodes that home doesn't have are not used") {
 
 TEST_CASE("a guest has the weaker of home's and the node's priority") {
     SchedulingHere polite(scheduled("0", 10, SCHED_BATCH), {}, false);
-    REQUIRE(polite.keep_within({.cpus = 1, .memory_nodes = 1}));
-    CHECK(polite.wanted(scheduled("0", 5)).nice == 10);
-    CHECK(polite.wanted(scheduled("0", 15)).nice == 15);
-    CHECK(polite.wanted(scheduled("0")).policy == SCHED_BATCH);
-    CHECK(polite.wanted(scheduled("0", 0, SCHED_IDLE)).policy == SCHED_IDLE);
-    CHECK(node("0", 1).wanted(scheduled("0", -5)).nice == 0);
+    polite.keep_within({.cpus = 1, .memory_nodes = 1});
+    CHECK(polite.wanted(scheduled("0", 5), false).nice == 10);
+    CHECK(polite.wanted(scheduled("0", 15), false).nice == 15);
+    CHECK(polite.wanted(scheduled("0"), false).policy == SCHED_BATCH);
+    CHECK(polite.wanted(scheduled("0", 0, SCHED_IDLE), false).policy == SCHED_IDLE);
+    CHECK(node("0", 1).wanted(scheduled("0", -5), false).nice == 0);
     constexpr uint32_t deadline = 6;
-    CHECK(node("0", 1).wanted(scheduled("0", 0, deadline)).policy == SCHED_OTHER);
-    CHECK(node("0", 1).wanted({.policy = SCHED_FIFO, .priority = 7}).priority == 7);
+    CHECK(node("0", 1).wanted(scheduled("0", 0, deadline), false).policy == SCHED_OTHER);
+    CHECK(node("0", 1).wanted({.policy = SCHED_FIFO, .priority = 7}, false).priority == 7);
 }
 
 TEST_CASE("the kernel is told, one thing after the other") {
@@ -121,14 +124,14 @@ TEST_CASE("the kernel is told, one thing after the other") {
     CHECK(numbers.memory_nodes > 0);
     auto here = SchedulingHere::of_this_node(false);
     REQUIRE(here);
-    REQUIRE(here->keep_within(numbers));
+    here->keep_within(numbers);
     auto own = scheduling_of(HomeTid());
     REQUIRE(own);
     CHECK_FALSE(own->cpus.empty());
     CHECK(in_a_child([&] {
         auto wish = *own;
         wish.nice = 19, wish.policy = SCHED_BATCH, wish.reset_on_fork = true;
-        here->apply(HomeTid(), wish);
+        here->apply(HomeTid(), wish, false);
         return scheduling_of(HomeTid()) == wish;
     }));
     // Who may not be a realtime thread, as nobody may here, is an ordinary one, and as nice as it should be.
@@ -138,7 +141,7 @@ TEST_CASE("the kernel is told, one thing after the other") {
         if (geteuid() == 0 && setresuid(65534, 65534, 65534) < 0) return false;
         auto wish = *own;
         wish.policy = SCHED_FIFO, wish.priority = 3, wish.nice = 7;
-        here->apply(HomeTid(), wish);
+        here->apply(HomeTid(), wish, false);
         wish.policy = SCHED_OTHER, wish.priority = 0;
         return scheduling_of(HomeTid()) == wish;
     }));

@@ -1,0 +1,33 @@
+#include "loader/dump/held_files.h"
+
+#include <dirent.h>
+#include <fmt/core.h>
+#include <unistd.h>
+
+#include <array>
+#include <charconv>
+#include <climits>
+#include <memory>
+
+namespace omx {
+
+std::multimap<std::string, int> descriptors_by_name(HomeTid tid) {
+    std::multimap<std::string, int> all;
+    std::unique_ptr<DIR, int (*)(DIR*)> entries(opendir(fmt::format("/proc/{}/fd", tid.value).c_str()), closedir);
+    std::array<char, PATH_MAX> name;
+    while (auto entry = entries ? readdir(entries.get()) : nullptr) {
+        std::string_view digits = entry->d_name;
+        int number = 0;
+        if (std::from_chars(digits.begin(), digits.end(), number).ec != std::errc()) continue;
+        auto length = readlinkat(dirfd(entries.get()), entry->d_name, name.data(), name.size());
+        if (length > 0) all.emplace(std::string(name.data(), static_cast<size_t>(length)), number);
+    }
+    return all;
+}
+
+Status holds_no_fanotify(HomePid pid) {
+    if (descriptors_by_name(HomeTid(pid.value)).contains("anon_inode:[fanotify]")) return fail("it uses fanotify");
+    return {};
+}
+
+}  // namespace omx

@@ -1,0 +1,18 @@
+// The files that a process has open, by the names that /proc gives them.
+#pragma once
+#include <map>
+#include <string>
+
+#include "protocol/base/result.h"
+#include "protocol/base/types.h"
+
+namespace omx {
+
+// Descriptor numbers by the target of their link in /proc/TID/fd. No file server is asked.
+std::multimap<std::string, int> descriptors_by_name(HomeTid);
+
+// A move opens the files that a process maps. A fanotify listener would see that, and a permission event would wait for
+// an answer from the very process that is stopped for the move.
+Status holds_no_fanotify(HomePid);
+
+}  // namespace omx

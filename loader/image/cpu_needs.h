@@ -1,0 +1,32 @@
+// Which CPUs a process may run on, and whether a node's CPU can serve a home at all. docs/cpus.md gives the reasons.
+#pragma once
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "loader/os/cpu.h"
+
+namespace omx {
+
+// The features of `set` that `node` lacks, and whose absence would not always end in SIGILL. Empty if there are none.
+std::string essentials_missing(const CpuFeatures& set, const CpuFeatures& node);
+// The features beyond home's that a guest would see on that node. Empty if there are none, or the node hides them.
+std::string features_exposed(const CpuFeatures& node, const CpuFeatures& home);
+// Fails if the node's CPU would corrupt home's programs, whatever their user allows.
+Status check_register_saving(const CpuFeatures& node, const CpuFeatures& home);
+
+// A process inherits it, and loses it at exec.
+class CpuNeeds {
+public:
+    void start_on(const CpuFeatures& node, const CpuFeatures& home) { set_ = common_features(node, home); }
+    void note_unknown_instruction(const CpuFeatures& node, const CpuFeatures& home);
+    [[nodiscard]] Status check(const CpuFeatures& node, const CpuFeatures& home) const;
+    // A node must have at least one feature of each of these.
+    [[nodiscard]] const std::vector<CpuFeatures>& suspects() const { return suspects_; }
+
+private:
+    std::optional<CpuFeatures> set_;  // None: all of home's.
+    std::vector<CpuFeatures> suspects_;
+};
+
+}  // namespace omx

@@ -1,0 +1,109 @@
+#include "loader/tracing/asleep.h"
+
+#include <fmt/core.h>
+#include <linux/futex.h>
+#include <sched.h>
+#include <sys/syscall.h>
+
+#include <charconv>
+#include <fstream>
+#include <sstream>
+
+#include "loader/os/cpu_usage.h"
+#include "loader/os/task_stat.h"
+#include "loader/os/task_status.h"
+
+namespace omx {
+
+using namespace std::chrono;
+
+namespace {
+
+// What the scheduler says of a task (/proc/PID/sched, kernel/sched/debug.c): the milliseconds of its clock at which it
+// was last seen running, and how often it has given up its CPU by itself.
+struct Scheduled {
+    double last_ran = 0;
+    double sleeps = 0;
+};
+
+std::optional<Scheduled> scheduled(const std::string& task) {
+    Scheduled s;
+    int found = 0;
+    std::ifstream file("/proc/" + task + "/sched");
+    for (std::string line; std::getline(file, line);) {
+        auto into = line.starts_with("se.exec_start")           ? &s.last_ran
+                    : line.starts_with("nr_voluntary_switches") ? &s.sleeps
+                                                                : nullptr;
+        auto at = line.find_last_of(' ') + 1;
+        if (into) found += std::from_chars(line.data() + at, line.data() + line.size(), *into).ec == std::errc();
+    }
+    return found == 2 ? std::optional(s) : std::nullopt;
+}
+
+std::optional<size_t> last_cpu(HomeTid tid) {
+    auto cpu = TaskStat(HomePid(tid.value)).number(TaskStat::last_cpu);
+    return cpu < uint64_t{CPU_SETSIZE} ? cpu : std::nullopt;
+}
+
+// Each CPU has a scheduler's clock of its own, without the time that interrupts and other virtual machines have taken:
+// two moments can only be compared if they are of one.
+class OnCpu {
+public:
+    explicit OnCpu(size_t cpu) {
+        cpu_set_t one;
+        CPU_ZERO(&one);
+        CPU_SET(cpu, &one);
+        there_ = sched_getaffinity(0, sizeof before_, &before_) == 0 && sched_setaffinity(0, sizeof one, &one) == 0;
+    }
+    ~OnCpu() {
+        if (there_) sched_setaffinity(0, sizeof before_, &before_);
+    }
+    OnCpu(const OnCpu&) = delete;
+    explicit operator bool() const { return there_; }
+
+private:
+    cpu_set_t before_{};
+    bool there_;
+};
+
+}  // namespace
+
+std::optional<Asleep> time_asleep(HomeTid tid) {
+    if (TaskStatus(tid).state() != 'S') return std::nullopt;
+    auto then = scheduled(std::to_string(tid.value));
+    auto cpu = last_cpu(tid);
+    OnCpu there(cpu.value_or(0));
+    if (!cpu || !there) return std::nullopt;
+    sched_yield();  // else our own moment may be as old as a tick
+    auto now = scheduled("thread-self");
+    if (!then || !now || now->last_ran < then->last_ran) return std::nullopt;
+    auto since = duration<double, std::milli>(now->last_ran - then->last_ran);
+    return Asleep{duration_cast<nanoseconds>(since), static_cast<uint64_t>(then->sleeps)};
+}
+
+// Its stop is one more.
+bool was_still_asleep(HomeTid tid, const Asleep& then) {
+    auto now = scheduled(std::to_string(tid.value));
+    return now && static_cast<uint64_t>(now->sleeps) <= then.sleeps + 1;
+}
+
+std::optional<uint64_t> sleeps_of(HomeTid tid) {
+    auto task = scheduled(std::to_string(tid.value));
+    return task ? std::optional(static_cast<uint64_t>(task->sleeps)) : std::nullopt;
+}
+
+BlockedCall blocked_call(HomeTid tid) {
+    std::istringstream text(read_proc_file(fmt::format("/proc/{}/syscall", tid.value)));
+    BlockedCall call;
+    uint64_t stack = 0;
+    text >> call.nr >> std::hex;
+    for (auto& argument : call.args) text >> argument;
+    return text >> stack >> call.site ? call : BlockedCall{};
+}
+
+bool is_relative_futex_wait(uint64_t nr, const std::array<uint64_t, 6>& args) {
+    auto operation = static_cast<uint32_t>(args[1]) & ~uint32_t{FUTEX_PRIVATE_FLAG};
+    return nr == SYS_futex && operation == FUTEX_WAIT && args[3] != 0;
+}
+
+}  // namespace omx

@@ -1,0 +1,43 @@
+#include "protocol/cluster/system_service.h"
+
+#include <sys/stat.h>
+
+#include "protocol/cluster/daemon_socket.h"
+
+namespace omx {
+
+namespace {
+
+// In a user namespace, every user without a mapping appears as this one.
+constexpr uid_t kUnmappedUser = 65534;
+
+bool has_member_key(const std::filesystem::path& directory) {
+    return access((directory / "member.key").c_str(), F_OK) == 0;
+}
+
+}  // namespace
+
+std::filesystem::path user_key_directory() {
+    const char *config = std::getenv("XDG_CONFIG_HOME"), *home = std::getenv("HOME");
+    if (config && config[0] == '/') return std::filesystem::path(config) / "omxsup";
+    return std::filesystem::path(home && home[0] == '/' ? home : "/nonexistent") / ".config/omxsup";
+}
+
+std::optional<uid_t> system_account() {
+    struct stat about{};
+    if (stat(kSystemKeyDirectory, &about) != 0 || about.st_uid == 0 || about.st_uid == kUnmappedUser)
+        return std::nullopt;
+    return about.st_uid;
+}
+
+bool is_system_service() { return system_account() == geteuid(); }
+
+std::optional<uid_t> system_service_in_use() {
+    auto account = system_account();
+    if (!account || account == geteuid() || !has_member_key(kSystemKeyDirectory)) return std::nullopt;
+    if (has_member_key(user_key_directory())) return std::nullopt;
+    auto own = own_daemon_socket_name();
+    return own != daemon_socket_name_of(*account) && connect_to_daemon(own) ? std::nullopt : account;
+}
+
+}  // namespace omx

@@ -1,0 +1,184 @@
+#include "protocol/security/key_store.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "protocol/cluster/system_service.h"
+#include "protocol/security/hex.h"
+
+namespace omx {
+
+namespace {
+
+using Lines = PrivateFile::Lines;
+
+constexpr std::string_view kTokenPrefix = "omxsup1-";
+
+struct StoredIdentity {
+    Secret secret{};
+    PublicKey cluster{};
+    Admission admission;
+    OMX_FIELDS(secret, cluster, admission)
+};
+
+struct StoredToken {
+    Secret digest{};
+    int64_t expires_s = 0;
+    MemberRole role = MemberRole::submit;
+    OMX_FIELDS(digest, expires_s, role)
+};
+
+template <class Record>
+Result<std::vector<Record>> records_of(const PrivateFile& file) {
+    auto lines = file.read();
+    if (!lines) return std::unexpected(lines.error());
+    std::vector<Record> records;
+    for (const auto& line : *lines) {
+        auto record = from_hex<Record>(line);
+        if (!record) return file.damaged(records.size());
+        records.push_back(std::move(*record));
+    }
+    return records;
+}
+
+template <class Record>
+Result<Record> only_record_of(const PrivateFile& file) {
+    auto records = records_of<Record>(file);
+    if (!records) return std::unexpected(records.error());
+    if (records->size() != 1) return file.damaged(std::min<size_t>(records->size(), 1));
+    return records->front();
+}
+
+void add_once(Lines& lines, const std::string& line) {
+    if (std::ranges::find(lines, line) == lines.end()) lines.push_back(line);
+}
+
+void drop_expired(Lines& lines, int64_t now_s) {
+    std::erase_if(lines,
+                  [&](auto& line) { return from_hex<StoredToken>(line).value_or(StoredToken{}).expires_s <= now_s; });
+}
+
+}  // namespace
+
+std::string JoinToken::text() const { return std::string(kTokenPrefix) + to_hex(*this); }
+
+Result<JoinToken> JoinToken::parse(std::string_view text) {
+    constexpr std::string_view kBlanks = " \t\r\n";
+    text.remove_prefix(std::min(text.find_first_not_of(kBlanks), text.size()));
+    text = text.substr(0, text.find_last_not_of(kBlanks) + 1);
+    auto token = text.starts_with(kTokenPrefix) ? from_hex<JoinToken>(text.substr(kTokenPrefix.size())) : std::nullopt;
+    if (!token) return fail("that is not a token; copy the whole line that `omxsup cluster token` prints");
+    return *token;
+}
+
+KeyStore KeyStore::of_user() { return KeyStore(is_system_service() ? kSystemKeyDirectory : user_key_directory()); }
+
+std::filesystem::file_time_type KeyStore::stamp() const {
+    std::error_code missing;
+    return std::filesystem::last_write_time(directory_, missing);
+}
+
+Result<MemberIdentity> KeyStore::identity() const {
+    if (!is_member())
+        return fail(
+            "this machine is in no cluster; run `omxsup cluster init` here, or `omxsup cluster add` on a member");
+    auto stored = only_record_of<StoredIdentity>(file("member.key"));
+    auto key = stored ? SigningKey::from(stored->secret) : std::unexpected(stored.error());
+    if (!key) return std::unexpected(key.error());
+    if (stored->admission.member != key->public_key()) return file("member.key").damaged(0);
+    return MemberIdentity{*key, stored->cluster, stored->admission};
+}
+
+Status KeyStore::save_identity(const MemberIdentity& identity) const {
+    auto line = to_hex(StoredIdentity{identity.key.secret(), identity.cluster, identity.admission});
+    OMX_TRY(add_member(identity.admission));
+    return file("member.key").update([&](Lines& lines) { return lines = {line}, Status(); });
+}
+
+Result<SigningKey> KeyStore::cluster_key() const {
+    if (!has_cluster_key())
+        return fail("the cluster key is not here; use the machine on which `omxsup cluster init` was run");
+    auto secret = only_record_of<Secret>(file("cluster.key"));
+    return secret ? SigningKey::from(*secret) : std::unexpected(secret.error());
+}
+
+Status KeyStore::save_cluster_key(const SigningKey& key) const {
+    return file("cluster.key").update([&](Lines& lines) -> Status {
+        if (!lines.empty()) return fail("there is a cluster key already");
+        return lines = {to_hex(key.secret())}, Status();
+    });
+}
+
+Result<Admission> KeyStore::admit(const PublicKey& member, MemberRole role, std::string_view name) const {
+    auto key = cluster_key();
+    if (!key) return std::unexpected(key.error());
+    auto admission = Admission::make(*key, member, role, name);
+    OMX_TRY(add_member(admission));
+    return admission;
+}
+
+Result<std::vector<Admission>> KeyStore::members() const { return records_of<Admission>(file("members")); }
+
+Status KeyStore::add_member(const Admission& admission) const {
+    return file("members").update([&](Lines& lines) { return add_once(lines, to_hex(admission)), Status(); });
+}
+
+Result<std::vector<Revocation>> KeyStore::revocations() const { return records_of<Revocation>(file("revoked")); }
+
+Status KeyStore::add_revocations(std::span<const Revocation> revocations) const {
+    return file("revoked").update([&](Lines& lines) -> Status {
+        for (const auto& revocation : revocations) add_once(lines, to_hex(revocation));
+        if (lines.size() <= kMaxRevocations) return {};
+        return fail(fmt::format("a cluster can remove {} members at most; make a new one", kMaxRevocations));
+    });
+}
+
+Status KeyStore::add_address(const std::string& address) const {
+    // Without a lock in the usual case, which also works in a read-only directory.
+    if (auto known = addresses(); known && std::ranges::find(*known, address) != known->end()) return {};
+    return file("addresses").update([&](Lines& lines) {
+        add_once(lines, address);
+        if (lines.size() > kMaxAddresses) lines.erase(lines.begin());
+        return Status();
+    });
+}
+
+Result<JoinToken> KeyStore::issue_token(MemberRole role, int64_t now_s) const {
+    auto own = identity();
+    auto key = own ? cluster_key() : std::unexpected(own.error());
+    auto secret = key ? random_secret() : std::unexpected(key.error());
+    if (!secret) return std::unexpected(secret.error());
+    OMX_TRY(file("tokens").update([&](Lines& lines) -> Status {
+        drop_expired(lines, now_s);
+        if (lines.size() >= kMaxTokens)
+            return fail(fmt::format("{} tokens are unused; wait until they expire", kMaxTokens));
+        lines.push_back(to_hex(StoredToken{sha256_of(to_bytes(*secret)), now_s + JoinToken::kLifeS, role}));
+        return {};
+    }));
+    return JoinToken{key->public_key(), own->admission.member, *secret};
+}
+
+// Digests are compared, so the time that it takes tells nothing about a token.
+Result<MemberRole> KeyStore::redeem_token(const Secret& secret, int64_t now_s) const {
+    auto digest = sha256_of(to_bytes(secret));
+    auto role = MemberRole::submit;
+    OMX_TRY(file("tokens").update([&](Lines& lines) -> Status {
+        drop_expired(lines, now_s);
+        for (auto line = lines.begin(); line != lines.end(); ++line) {
+            auto token = from_hex<StoredToken>(*line);
+            if (token && token->digest == digest) return role = token->role, lines.erase(line), Status();
+        }
+        return fail("the token is used, expired or another machine's; get a new one with `omxsup cluster token`");
+    }));
+    return role;
+}
+
+Status KeyStore::remove_all() const {
+    for (const char* name : {"member.key", "cluster.key", "members", "revoked", "addresses", "tokens", "lock"})
+        if (unlink(file(name).path().c_str()) != 0 && errno != ENOENT)
+            return fail_errno("can't remove " + printable(file(name).path().string()));
+    return {};
+}
+
+}  // namespace omx

@@ -1,0 +1,46 @@
+// The worker's side of the file cache.
+#include "remote/cache/cache_socket.h"
+#include "remote/cache/file_cache.h"
+#include <sys/socket.h>
+
+namespace omx {
+
+CacheClient::CacheClient(UniqueFd socket) : socket_(std::move(socket)) {}
+
+Result<UniqueFd> CacheClient::find(const FileKey& key) {
+    if (!key.cacheable) return UniqueFd();
+    OMX_TRY(send_packet(socket_.get(), CacheRequest{CacheOperation::find, key}.encode(), -1, 0));
+    UniqueFd file;
+    auto answer = receive(file, 0);
+    if (!answer) return std::unexpected(answer.error());
+    if (!*answer) return fail("the file cache's socket is not meant to be non-blocking");
+    return file;
+}
+
+// The next answer; what is offered ahead of it is kept.
+Result<std::optional<CacheAnswer>> CacheClient::receive(UniqueFd& file, int flags) {
+    for (;;) {
+        auto packet = receive_packet(socket_.get(), flags);
+        if (!packet) return std::unexpected(packet.error());
+        if (!*packet) return std::nullopt;
+        auto answer = CacheAnswer::decode((*packet)->data);
+        if (!answer) return answer;
+        if (answer->found && !(*packet)->file) return fail("no descriptor left for a file of the cache");
+        if (!answer->offered) return file = std::move((*packet)->file), answer;
+        if (answer->found) offered_.emplace_back(*answer->offered, std::move((*packet)->file));
+    }
+}
+
+Result<std::vector<std::pair<FileKey, UniqueFd>>> CacheClient::take_offered() {
+    UniqueFd file;
+    auto answer = receive(file, MSG_DONTWAIT);
+    if (!answer) return std::unexpected(answer.error());
+    if (*answer) return fail("the file cache answers what nobody has asked");
+    return std::exchange(offered_, {});
+}
+
+Status CacheClient::store(const FileKey& key, const UniqueFd& content) {
+    return send_packet(socket_.get(), CacheRequest{CacheOperation::store, key}.encode(), content.get(), 0);
+}
+
+}  // namespace omx

@@ -1,0 +1,32 @@
+#include "remote/cluster/client_rights.h"
+
+#include <sys/stat.h>
+
+namespace omx {
+
+std::optional<uid_t> owner_of_process(int32_t pid) {
+    struct stat about{};
+    return stat(fmt::format("/proc/{}", pid).c_str(), &about) == 0 ? std::optional(about.st_uid) : std::nullopt;
+}
+
+void ClientRights::note_proposal(uid_t user, uint64_t move) {
+    moves_[move] = user;
+    if (moves_.size() > kMaxMoves) moves_.erase(moves_.begin());
+}
+
+DaemonMessage ClientRights::restricted(uid_t user, DaemonMessage message) const {
+    if (user == daemon_ || user == 0) return message;
+    auto is_foreign = [&](int32_t pid) { return owner_of_(pid).value_or(user) != user; };
+    if (auto* report = std::get_if<Report>(&message.body)) {
+        std::erase_if(report->processes, [&](auto& process) { return is_foreign(process.pid); });
+        for (auto& process : report->processes)
+            if (process.group != process.pid && is_foreign(process.group)) process.group = process.pid;
+    } else if (auto* query = std::get_if<WhyQuery>(&message.body)) {
+        if (is_foreign(query->pid)) query->pid = 0;
+    } else if (const auto* outcome = std::get_if<MoveOutcome>(&message.body)) {
+        if (auto move = moves_.find(outcome->move); move == moves_.end() || move->second != user) return {Proposal{}};
+    }
+    return message;
+}
+
+}  // namespace omx

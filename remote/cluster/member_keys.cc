@@ -1,0 +1,72 @@
+#include "remote/cluster/member_keys.h"
+
+#include <arpa/inet.h>
+
+#include <ranges>
+
+#include "protocol/transport/link.h"
+#include "remote/base/node_log.h"
+
+namespace omx {
+
+namespace {
+
+// Gossip finds the other members.
+constexpr size_t kSeedsAtOnce = 8;
+
+// Names are left out, because the daemon must not wait for a name service.
+std::optional<UdpAddress> numeric_address(const std::string& text) {
+    auto address = Address::parse(text);
+    in6_addr unused{};
+    if (!address || (inet_pton(AF_INET, address->host.c_str(), &unused) != 1 &&
+                     inet_pton(AF_INET6, address->host.c_str(), &unused) != 1))
+        return std::nullopt;
+    auto endpoints = endpoints_of(address->host, address->port);
+    return endpoints && !endpoints->empty() ? std::optional(UdpAddress::of(endpoints->front())) : std::nullopt;
+}
+
+void log_failure(const Status& done) {
+    if (!done) node_log(done.error().what);
+}
+
+}  // namespace
+
+MemberKeys::MemberKeys(KeyStore store, GossipKeys keys, Hooks hooks)
+    : store_(std::move(store)),
+      hooks_(std::move(hooks)),
+      seal_(std::move(keys.key), std::move(keys.credential), keys.cluster,
+            {hooks_.send, std::bind_front(&MemberKeys::on_met, this), [this](auto news) {
+                 on_revocations(news);
+                 log_failure(store_.add_revocations(news));
+             }}) {}
+
+Status MemberKeys::refresh() {
+    // A file system's times are coarse, so a recent stamp may stand for several changes.
+    auto stamp = store_.stamp();
+    bool is_recent = std::chrono::abs(std::filesystem::file_time_type::clock::now() - stamp) < std::chrono::seconds(3);
+    if (std::exchange(stamp_, stamp) == stamp && !is_recent) return {};
+    auto revocations = store_.revocations();
+    auto addresses = revocations ? store_.addresses() : std::unexpected(revocations.error());
+    if (!addresses) return std::unexpected(addresses.error());
+    seal_.add_revocations(*revocations);
+    on_revocations(*revocations);
+    size_t seeds = 0;
+    for (const auto& text : *addresses | std::views::reverse) {
+        if (!addresses_.insert(text).second || seeds == kSeedsAtOnce) continue;
+        if (auto address = numeric_address(text)) hooks_.add_seed(*address), seeds++;
+    }
+    return {};
+}
+
+void MemberKeys::on_met(const Admission& member, const UdpAddress& at) {
+    addresses_.insert(at.text());
+    log_failure(store_.add_member(member));
+    log_failure(store_.add_address(at.text()));
+}
+
+void MemberKeys::on_revocations(std::span<const Revocation> revocations) {
+    for (const auto& revocation : revocations)
+        if (revoked_.insert(revocation.member).second) hooks_.revoked(revocation.member);
+}
+
+}  // namespace omx

@@ -1,0 +1,42 @@
+// Keeps a member's daemon and its key files in step. It owns the GossipSeal, stores what gossip brings, and notices
+// what commands have stored.
+#pragma once
+#include <set>
+
+#include "protocol/security/gossip_seal.h"
+#include "protocol/security/key_store.h"
+
+namespace omx {
+
+struct GossipKeys {
+    SigningKey key;
+    GossipCredential credential;
+    PublicKey cluster{};
+};
+
+class MemberKeys {
+public:
+    struct Hooks {
+        std::function<void(const UdpAddress&, View)> send;
+        std::function<void(const UdpAddress&)> add_seed;
+        std::function<void(const PublicKey&)> revoked;
+    };
+    MemberKeys(KeyStore, GossipKeys, Hooks);
+
+    GossipSeal& seal() { return seal_; }
+    // Reads the files again if one has changed.
+    Status refresh();
+
+private:
+    void on_met(const Admission&, const UdpAddress&);
+    void on_revocations(std::span<const Revocation>);
+
+    KeyStore store_;
+    Hooks hooks_;
+    GossipSeal seal_;
+    std::optional<std::filesystem::file_time_type> stamp_;
+    std::set<PublicKey> revoked_;
+    std::set<std::string> addresses_;
+};
+
+}  // namespace omx

@@ -1,0 +1,58 @@
+#include "remote/daemon/gate_process.h"
+
+#include <sys/prctl.h>
+#include <sys/socket.h>
+
+#include "protocol/security/hex.h"
+#include "protocol/transport/descriptor_message.h"
+#include "remote/base/node_log.h"
+#include "remote/daemon/sandbox.h"
+
+namespace omx {
+
+Result<GateGreeting> GateProcess::start() {
+    int ends[2];
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) return fail_errno("socketpair");
+    UniqueFd ours(ends[0]), its(ends[1]);
+    pid_t daemon = getpid(), pid = fork();
+    if (pid < 0) return fail_errno("can't start the gate");
+    if (pid == 0) {
+        prctl(PR_SET_NAME, "omxsup-gate");
+        // The daemon's stop signals stay blocked: the gate ends with the daemon, whose jobs may still need a way in.
+        if (!die_with_parent(daemon) || !keep_descriptors_only(std::array{its.get()})) _exit(1);
+        _exit(run_gate(std::move(its), gossip_key_));
+    }
+    its.reset();
+    auto message = receive_message(ours.get());
+    auto greeting = message ? from_bytes<GateGreeting>(message->data) : std::nullopt;
+    if (!greeting) return fail("the gate has ended at its start");
+    if (!greeting->error.empty()) return fail(greeting->error);
+    gate_ = std::move(ours);
+    loop_.watch_readable(gate_.get(), [this] { on_readable(); });
+    return *greeting;
+}
+
+void GateProcess::hand_over(UniqueFd socket) {
+    if (gate_) std::ignore = send_message(gate_.get(), std::array{std::byte{}}, std::array{socket.get()});
+}
+
+void GateProcess::restart() {
+    auto started = start();
+    if (!started) node_log(started.error().what), restart_.ring_in(std::chrono::seconds(10));
+}
+
+void GateProcess::on_readable() {
+    auto message = receive_message(gate_.get());
+    // The pause keeps a stranger who could crash the gate from making the daemon fork at will.
+    if (!message) return restart_.ring_in(std::chrono::seconds(1)), close();
+    auto owner = from_bytes<JobOwner>(message->data);
+    if (owner && message->descriptors.size() == 2)
+        on_member_({*owner, std::move(message->descriptors[0]), std::move(message->descriptors[1])});
+}
+
+void GateProcess::close() {
+    if (gate_) loop_.unwatch_readable(gate_.get());
+    gate_.reset();
+}
+
+}  // namespace omx

@@ -1,0 +1,39 @@
+// The daemon's handle on its gate (gate.h). It owns the connection to that process, and starts it again if it has died.
+#pragma once
+#include "protocol/event/alarm.h"
+#include "remote/daemon/gate.h"
+
+namespace omx {
+
+// A member's connection, before the job's own handshake. The daemon passes `key_pipe` on unread.
+struct MemberConnection {
+    JobOwner owner;
+    UniqueFd socket, key_pipe;
+};
+
+class GateProcess {
+public:
+    using OnMember = std::function<void(MemberConnection)>;
+    GateProcess(Loop& loop, const PublicKey& gossip_key, OnMember on_member)
+        : loop_(loop), gossip_key_(gossip_key), on_member_(std::move(on_member)) {}
+    ~GateProcess() { close(); }
+    GateProcess(const GateProcess&) = delete;
+    GateProcess& operator=(const GateProcess&) = delete;
+
+    Result<GateGreeting> start();
+    // The connection is closed if the gate cannot take it.
+    void hand_over(UniqueFd);
+
+private:
+    void on_readable();
+    void restart();
+    void close();
+
+    Loop& loop_;
+    PublicKey gossip_key_;
+    OnMember on_member_;
+    UniqueFd gate_;
+    Alarm restart_{loop_, [this] { restart(); }};
+};
+
+}  // namespace omx

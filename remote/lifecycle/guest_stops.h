@@ -1,0 +1,73 @@
+// Routes guests' ptrace stops and exits to the component that waits for them. It owns no state. It may call the
+// services and the other core components. A GuestThread or GuestProcess may be gone when on_wait returns.
+#pragma once
+#include "remote/process/guest.h"
+
+namespace omx {
+
+class CloneQueue;
+class GuestInjector;
+class GuestMappings;
+class MigrationDestination;
+class MigrationSource;
+class OneWayCalls;
+class ReadAhead;
+class Restorer;
+class SignalDelivery;
+class SignalMasks;
+class SyscallForwarder;
+class Timekeeper;
+
+class GuestStops {
+public:
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+
+    GuestStops(Loop& loop, Link& link, Guests& guests, GuestInjector& injector, OneWayCalls& one_way,
+               Timekeeper& timekeeper, ReadAhead& read_ahead, GuestMappings& mappings, SyscallForwarder& forwarder,
+               SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones, Restorer& restorer,
+               MigrationSource& source, MigrationDestination& destination)
+        : loop_(loop),
+          link_(link),
+          guests_(guests),
+          injector_(injector),
+          one_way_(one_way),
+          timekeeper_(timekeeper),
+          read_ahead_(read_ahead),
+          mappings_(mappings),
+          forwarder_(forwarder),
+          masks_(masks),
+          signals_(signals),
+          clones_(clones),
+          restorer_(restorer),
+          source_(source),
+          destination_(destination) {}
+
+    void take_stops();
+    void on_wait(HomeTid, int status, const rusage&);
+    void held_reply(Thread&, const GuestCall&, const Reply&);
+
+private:
+    void on_stop(Thread&, int status);
+    void on_trace_stop(Thread&);
+    void on_thread_end(Thread&);
+    void on_process_end(Process&, int status, const rusage&);
+
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    GuestInjector& injector_;
+    OneWayCalls& one_way_;
+    Timekeeper& timekeeper_;
+    ReadAhead& read_ahead_;
+    GuestMappings& mappings_;
+    SyscallForwarder& forwarder_;
+    SignalMasks& masks_;
+    SignalDelivery& signals_;
+    CloneQueue& clones_;
+    Restorer& restorer_;
+    MigrationSource& source_;
+    MigrationDestination& destination_;
+};
+
+}  // namespace omx

@@ -1,0 +1,58 @@
+// Keeps a node's guests within its limits (docs/memory.md). It owns their cgroups and counts, samples their memory, and
+// tells a job's worker when that has to give some up.
+#pragma once
+#include <functional>
+
+#include "protocol/event/alarm.h"
+#include "remote/limits/guest_cgroups.h"
+#include "remote/limits/job_meter.h"
+
+namespace omx {
+
+class GuestAccounts {
+public:
+    struct Settings {
+        MemoryLimits memory;
+        std::optional<unsigned> max_processes, job_processes;
+        unsigned max_jobs = 0;
+        bool lowers_weight = true, uses_cgroups = true;
+    };
+    // Returns false if the verdict could not be sent.
+    using Tell = std::function<bool(pid_t session, MemoryVerdict)>;
+
+    GuestAccounts(Loop& loop, Tell tell) : tell_(std::move(tell)), next_sample_(loop, [this] { sample(); }) {}
+    // Before the daemon has children.
+    Status start(const Settings&);
+
+    // In this order: before a session is forked, in the session, and in the daemon. `session` is -1 if the fork failed.
+    size_t prepare_session() { return board_.take_slot(); }
+    [[nodiscard]] TaskQuota enter_session(size_t slot) const;
+    void add_session(pid_t session, size_t slot);
+    void begin_job(pid_t session, std::string name);
+    void remove_session(pid_t session);
+
+    // Fails with the reason if a new job would be beyond a limit at once.
+    [[nodiscard]] Status has_room() const;
+    [[nodiscard]] MemoryStatus memory_for_guests() const;
+
+private:
+    struct Account {
+        size_t slot = 0;
+        std::string job;  // Its name for the log. Empty: it has none yet.
+        JobMeter meter;
+        uint64_t ceiling = kUnlimited, oom_kills = 0;
+        std::optional<double> told;  // When its worker was last told of an excess.
+    };
+    void sample();
+    void enforce(pid_t session, const MemoryLimiter::Job&, double now);
+
+    Tell tell_;
+    MemoryLimits limits_;
+    std::unique_ptr<GuestCgroups> cgroups_;
+    TaskBoard board_;
+    MemoryLimiter limiter_{{}};
+    std::map<pid_t, Account> accounts_;
+    Alarm next_sample_;
+};
+
+}  // namespace omx

@@ -1,0 +1,103 @@
+// The node's side of a migration to it: it receives a running process's pages and recreates its threads. It owns the
+// list of pre-copies that arrive. It may call the services and the other core components.
+#pragma once
+#include <vector>
+
+#include "loader/restore/restore.h"
+#include "remote/cache/shared_copies.h"
+#include "remote/process/guest.h"
+
+namespace omx {
+
+class GuestInjector;
+class GuestMappings;
+class HomeSession;
+class Restorer;
+class SignalDelivery;
+class SignalMasks;
+class Timekeeper;
+struct WorkerSetup;
+
+class MigrationDestination {
+public:
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+
+    MigrationDestination(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, GuestClocks& clocks,
+                         Contents& contents, SharedCopies& shared_copies, Keeper& keeper, GuestInjector& injector,
+                         HomeSession& session, Timekeeper& timekeeper, GuestMappings& mappings, SignalMasks& masks,
+                         SignalDelivery& signals, Restorer& restorer)
+        : setup_(setup),
+          loop_(loop),
+          link_(link),
+          guests_(guests),
+          clocks_(clocks),
+          contents_(contents),
+          shared_copies_(shared_copies),
+          keeper_(keeper),
+          injector_(injector),
+          session_(session),
+          timekeeper_(timekeeper),
+          mappings_(mappings),
+          masks_(masks),
+          signals_(signals),
+          restorer_(restorer) {}
+
+    void take_way_in(UniqueFd, HomePid);
+    void on_expect(const ExpectFrame&);
+    void give_rooms(Process&, uint64_t notification);
+    void rooms_decided(Process&, bool there);
+    void on_to_come(const ToComeFrame&);
+    bool fill_rooms();
+    void on_pages_ahead(const PagesFrame&);
+    void on_arrival(const ArrivalFrame&);
+    void on_pages(const PagesFrame&);
+    void give_intake(Process&, uint64_t notification);
+    void take_in_pages_of(Link&);
+    void make_threads(Process&);
+    Status make_threads(Thread& leader, std::span<const ThreadState>);
+    void on_go_on(const KillFrame&);
+    bool sleep_broken_off(Thread&, user_regs_struct&);
+    // Home's clocks are known now.
+    void take_early_expects();
+    void forget_early_expect(HomePid);
+    bool receives_memory() const { return !filling_.empty(); }
+
+private:
+    void on_way_in(HomePid);
+    void way_in_ended(Process&);
+    bool has_rooms_for(HomePid, std::span<const AddressRange>);
+    void refuse_awaited(HomePid);
+    bool have_arrival_call(Process&, std::span<const ListedCall>);
+    bool close_intake(Process&);
+    Status make_thread(Thread& leader, const ThreadState&);
+    bool sleeps_on(Thread&, const ThreadState&, int64_t since);
+
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    GuestClocks& clocks_;
+    Contents& contents_;
+    SharedCopies& shared_copies_;
+    Keeper& keeper_;
+    GuestInjector& injector_;
+    HomeSession& session_;
+    Timekeeper& timekeeper_;
+    GuestMappings& mappings_;
+    SignalMasks& masks_;
+    SignalDelivery& signals_;
+    Restorer& restorer_;
+
+    std::vector<ExpectFrame> expected_early_;  // These came before home's clocks were known.
+    // Processes whose memory is being pre-copied to this node.
+    std::vector<HomePid> filling_;
+};
+
+bool fill(GuestProcess&, uint64_t address, View);
+bool leave_call(GuestThread&);
+bool write_scratch(GuestProcess&, View);
+void put_into_call(const GuestThread&, user_regs_struct&);
+bool ends_what_it_met(const GuestThread&, user_regs_struct&, const siginfo_t&);
+
+}  // namespace omx

@@ -1,0 +1,100 @@
+// Makes guests' mappings of home's files and System V segments, private, lazy or shared, and follows their memory
+// limits. It owns the timer that polls shared mappings. It may call the services and the other core components.
+#pragma once
+#include <optional>
+
+#include "remote/cache/shared_copies.h"
+#include "remote/process/guest.h"
+
+namespace omx {
+
+class FastPath;
+class GuestInjector;
+class HomeSession;
+class MigrationSource;
+class Restorer;
+class SyscallForwarder;
+struct WorkerSetup;
+
+class GuestMappings {
+public:
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+
+    GuestMappings(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Contents& contents,
+                  LazyFiles& lazy_files, SharedCopies& shared_copies, GuestInjector& injector, HomeSession& session,
+                  FastPath& fast_path, SyscallForwarder& forwarder, Restorer& restorer, MigrationSource& source)
+        : setup_(setup),
+          loop_(loop),
+          link_(link),
+          guests_(guests),
+          contents_(contents),
+          lazy_files_(lazy_files),
+          shared_copies_(shared_copies),
+          injector_(injector),
+          session_(session),
+          fast_path_(fast_path),
+          forwarder_(forwarder),
+          restorer_(restorer),
+          source_(source) {}
+
+    void finish_mmap(Thread&, const GuestCall&, const Reply&);
+    void finish_lock(Thread&, const GuestCall&, const Reply&);
+    void finish_attach(Thread&, const GuestCall&, const Reply&);
+    void tell_detached(Thread&);
+    void tell_shared(uint32_t nr = 0);
+    void look_for_done();
+    void let_go_of_shared(Process&);
+    void look_at_shared();
+    void on_shared(const SharedFrame&);
+    void on_shared_over(const SharedOver&);
+    void sync_shared(Thread&, uint64_t notification, const CallArgs&);
+    const FileKey* file_of(FileId) const;
+    bool may_be_lazy(const FileKey&, bool program);
+    void watch_arrivals_files(Process&);
+    void begin_lazy_mapping(Thread&);
+    bool watch_childs_mappings(Thread& child, const std::shared_ptr<LazySpace>& parents);
+    void wait_for_content(Thread&, uint64_t notification, const ProcessMemory::Missing&);
+    void follow_limit(Thread&, const GuestCall&);
+
+private:
+    void install_and_proceed(HomeTid, const GuestCall&, Result<SharedFd>);
+    void map_shared(Thread&, const GuestCall&, const FileKey&, const SharedGrant&);
+    bool may_be_mapping(const Process&, uint64_t handle);
+    void tick_for_shared(unsigned ms);
+    void on_shared_tick();
+    bool to_be_mapped_lazily(const Process&, const CallArgs&, const FileKey&);
+    void map_lazily(Thread&, const GuestCall&, const FileKey&);
+    void make_lazy_mapping(Thread&);
+    void lazy_mapping_made(Thread&, uint64_t at);
+    void lazy_mapping_failed(Thread&, uint64_t at, int64_t error);
+    void give_up_laziness(Thread&, const Error&);
+    bool watch_faults(Thread&, int number);
+    void on_faults(const std::weak_ptr<LazySpace>&);
+    void fill_hole(Process&, uint64_t page);
+    void childs_mappings_watched(Thread&, int number);
+    void begin_again(Thread&, uint64_t notification);
+
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    Contents& contents_;
+    LazyFiles& lazy_files_;
+    SharedCopies& shared_copies_;
+    GuestInjector& injector_;
+    HomeSession& session_;
+    FastPath& fast_path_;
+    SyscallForwarder& forwarder_;
+    Restorer& restorer_;
+    MigrationSource& source_;
+
+    Alarm shared_tick_{loop_, [this] { on_shared_tick(); }};  // Polls shared mappings between calls.
+    unsigned shared_tick_ms_ = 0, shared_ticks_ = 0;          // Its last period, and how often it has fired.
+    uint64_t last_wanted_ = 0;
+};
+
+void apply_limits(HomePid, const NodeLimits&);
+std::optional<rlimit> wanted_limit(GuestThread&, uint32_t nr, const CallArgs&);
+
+}  // namespace omx

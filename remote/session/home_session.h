@@ -1,0 +1,51 @@
+// Owns the state of the link to the home node: up, broken and waiting for a reconnection, or ended. It calls higher
+// layers only through its hooks.
+#pragma once
+#include <functional>
+#include <optional>
+
+#include "protocol/event/alarm.h"
+#include "protocol/transport/link.h"
+#include "remote/session/secure_rejoins.h"
+
+namespace omx {
+
+struct WorkerSetup;
+
+class HomeSession {
+public:
+    struct Hooks {
+        std::function<void()> end_lanes;
+        std::function<void()> on_link;
+    };
+
+    HomeSession(const WorkerSetup& setup, Loop& loop, Link& link, Hooks hooks)
+        : setup_(setup), loop_(loop), link_(link), hooks_(std::move(hooks)) {}
+
+    void link_ended(const Error&);
+    void link_broke(const Error&);
+    void go_on_over(UniqueFd, uint64_t frames_there);
+    bool is_over() const { return ended_.has_value(); }
+    bool is_broken() const { return broken_.has_value(); }
+    // A link that home has closed is the normal end of a job.
+    Status outcome() const {
+        return ended_ && ended_->code != ECONNRESET ? Status(std::unexpected(*ended_)) : Status();
+    }
+
+private:
+    void resume(std::unique_ptr<Channel>, uint64_t frames_there);
+
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Hooks hooks_;
+
+    SecureRejoins rejoins_{loop_, std::bind_front(&HomeSession::resume, this)};
+    std::optional<Error> ended_;
+    std::optional<Error> broken_;  // Set until home reconnects.
+    Alarm grace_over_{loop_, [this] {
+                          if (broken_) link_ended(*broken_);
+                      }};
+};
+
+}  // namespace omx

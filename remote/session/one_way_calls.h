@@ -1,0 +1,57 @@
+// Owns the calls and notices that home must learn of but nobody waits for. They leave ahead of the next forwarded call,
+// or after a short delay. It calls higher layers only through its hooks.
+#pragma once
+#include <functional>
+#include <map>
+#include <vector>
+
+#include "remote/process/guest.h"
+
+namespace omx {
+
+struct OneWayCall {
+    HomeTid tid;
+    uint32_t nr;
+    CallArgs args;
+    Bytes body{};  // The encoded frame, if the call has buffers.
+};
+
+class OneWayCalls {
+public:
+    using Process = GuestProcess;
+    struct Hooks {
+        std::function<void(uint32_t nr)> tell_shared;
+    };
+
+    OneWayCalls(Loop& loop, Link& link, Guests& guests, Contents& contents, Hooks hooks)
+        : loop_(loop), link_(link), guests_(guests), contents_(contents), hooks_(std::move(hooks)) {}
+
+    void tell_the_rest();
+    void tell_in_time();
+    void tell(const OneWayCall&);
+    void tell_what_was_looked_up(HomeTid by);
+    void tell_position(HomeTid, int32_t fd, int64_t position);
+    void tell_signals_are_here(Process&);
+    void tell_soon(const Process&);
+    void tell_later(OneWayCall call) { calls_to_tell_.push_back(std::move(call)); }
+    // Calls that the node has answered by itself, for home's statistics.
+    void count_lookups(uint32_t nr, uint64_t count = 1) { looked_up_[nr] += count; }
+    bool has_more_to_tell() const {
+        return !about_to_stop_.empty() || !calls_to_tell_.empty() || contents_.has_to_tell();
+    }
+
+private:
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    Contents& contents_;
+    Hooks hooks_;
+
+    std::map<uint32_t, uint64_t> looked_up_;  // Counts by system call number.
+    Alarm time_to_tell_{loop_, [this] { tell_the_rest(); }};
+    std::vector<HomePid> about_to_stop_;  // Processes with signals whose arrival home has not been told.
+    std::vector<OneWayCall> calls_to_tell_;
+    Bytes scratch_;
+};
+
+}  // namespace omx

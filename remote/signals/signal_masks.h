@@ -1,0 +1,67 @@
+// Keeps guests' signal masks, actions and pending signals in step with their deputies'. Its state is in each guest's
+// record. It may call the services and the other core components.
+#pragma once
+#include "remote/process/guest.h"
+
+namespace omx {
+
+class CloneQueue;
+class FastPath;
+class GuestInjector;
+class OneWayCalls;
+class SyscallForwarder;
+struct WorkerSetup;
+
+class SignalMasks {
+public:
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+
+    SignalMasks(const WorkerSetup& setup, Link& link, Guests& guests, GuestInjector& injector, OneWayCalls& one_way,
+                FastPath& fast_path, SyscallForwarder& forwarder, CloneQueue& clones)
+        : setup_(setup),
+          link_(link),
+          guests_(guests),
+          injector_(injector),
+          one_way_(one_way),
+          fast_path_(fast_path),
+          forwarder_(forwarder),
+          clones_(clones) {}
+
+    void use_up_handler(Thread&, int signal, uint64_t stack);
+    void on_more_signals(const MaskFrame&);
+    bool asks_for_next_signal(Thread&);
+    void on_next_signal(Thread&, const Reply&);
+    bool hands_back(Thread&, int status);
+    void tell_mask(Thread&);
+    bool tells_action(Thread&, const CallArgs&);
+    void follow_mask(Thread&, const CallArgs&);
+    void weigh_gates(Process&);
+    void note_mask_call(Thread&);
+    void build_gates(Thread&);
+
+private:
+    bool tell_action(Thread&, int signal, GuestAddr action, bool used_up = false);
+
+    const WorkerSetup& setup_;
+    Link& link_;
+    Guests& guests_;
+    GuestInjector& injector_;
+    OneWayCalls& one_way_;
+    FastPath& fast_path_;
+    SyscallForwarder& forwarder_;
+    CloneQueue& clones_;
+};
+
+void note_handler(GuestThread&, const CallArgs&);
+void note_handlers(GuestProcess&, const Image&);
+void note_pending_call(GuestThread&, const GuestCall&);
+bool hands_back_first(GuestThread&, const GuestCall&);
+void begin_handing_back(GuestThread&, uint64_t wanted);
+bool hides_from_signals(const GuestThread&);
+bool action_stays(GuestThread&, const CallArgs&);
+bool mask_stays_here(GuestThread&, const CallArgs&);
+void note_first_call(GuestThread&);
+void put_gates_back(GuestProcess&);
+
+}  // namespace omx

@@ -1,0 +1,103 @@
+// The worker: pid 1 of the guests' namespace, and parent and tracer of all of them. It runs one event loop, owns the
+// components (docs/architecture.md) and routes the link's frames to them.
+#pragma once
+#include "protocol/event/spin.h"
+#include "remote/fastpath/fast_path.h"
+#include "remote/fs/metadata_cache.h"
+#include "remote/fs/node_procfs.h"
+#include "remote/fs/read_ahead.h"
+#include "remote/lifecycle/clone_queue.h"
+#include "remote/lifecycle/guest_stops.h"
+#include "remote/lifecycle/restorer.h"
+#include "remote/migration/migration_destination.h"
+#include "remote/migration/migration_source.h"
+#include "remote/mm/guest_limits.h"
+#include "remote/mm/guest_mappings.h"
+#include "remote/process/guest_injector.h"
+#include "remote/process/worker_setup.h"
+#include "remote/session/home_session.h"
+#include "remote/session/one_way_calls.h"
+#include "remote/signals/signal_delivery.h"
+#include "remote/signals/signal_masks.h"
+#include "remote/syscalls/syscall_forwarder.h"
+#include "remote/time/timekeeper.h"
+
+namespace omx {
+
+class Worker {
+public:
+    Worker(WorkerSetup, Loop&, Link&);
+    ~Worker();
+    // Until the link ends. No guest is left afterwards.
+    Status run();
+    Estate estate();               // behind that; empty unless the job has moved on
+
+private:
+    void on_link();
+    void on_frame(const Frame&);
+    void on_clock(const ClockFrame&);
+    void end_everything();
+    void on_side_door();
+    Status spin_for_reply();
+    template <class Component, class Message>
+    void dispatch(const Frame&, Component&, void (Component::*handler)(const Message&));
+
+    WorkerSetup setup_;
+    Loop& loop_;
+    Link& link_;
+    GuestClocks clocks_;
+    Contents contents_;
+    LazyFiles lazy_files_;                    // outlives all who have one
+    SharedCopies shared_copies_;
+    Guests guests_;
+    Keeper keeper_{loop_};
+    Spinner spinner_;
+    bool moved_on_ = false;
+    unsigned looks_ = 0;
+    Load load_;
+    bool clock_asked_ = false;                // before the first guest: the sooner the answer comes, the more it says
+
+    // Components refer to later ones, so no constructor may call another component.
+    GuestInjector injector_{
+        {.has_to_clone = std::bind_front(&CloneQueue::has_to_clone, &clones_),
+         .lose = std::bind_front(&SyscallForwarder::lose, &forwarder_),
+         .rest = std::bind_front(&MigrationSource::rest, &source_)}};
+    HomeSession session_{setup_, loop_, link_,
+        {.end_lanes = std::bind_front(&FastPath::end_lanes, &fast_path_),
+         .on_link = std::bind_front(&Worker::on_link, this)}};
+    OneWayCalls one_way_{loop_, link_, guests_, contents_,
+        {.tell_shared = std::bind_front(&GuestMappings::tell_shared, &mappings_)}};
+    Timekeeper timekeeper_{loop_, link_, guests_, clocks_, injector_,
+        {.sleep_broken_off = std::bind_front(&MigrationDestination::sleep_broken_off, &destination_)}};
+    NodeProcfs procfs_{link_, guests_, session_,
+        {.file_of = std::bind_front(&GuestMappings::file_of, &mappings_)}};
+    MetadataCache metadata_{guests_, contents_, one_way_,
+        {.heat_site = std::bind_front(&FastPath::heat_site, &fast_path_),
+         .note_ahead = std::bind_front(&ReadAhead::note_ahead, &read_ahead_),
+         .tell_island = std::bind_front(&FastPath::tell_island, &fast_path_)}};
+    ReadAhead read_ahead_{contents_, session_, one_way_, metadata_,
+        {.is_alone = std::bind_front(&FastPath::is_alone, &fast_path_),
+         .turn_lane_off = std::bind_front(&FastPath::turn_lane_off, &fast_path_)}};
+    GuestMappings mappings_{setup_, loop_, link_, guests_, contents_, lazy_files_, shared_copies_, injector_, session_,
+        fast_path_, forwarder_, restorer_, source_};
+    FastPath fast_path_{setup_, link_, guests_, spinner_, session_, one_way_, metadata_, read_ahead_, masks_, clones_};
+    SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, spinner_, injector_, session_, one_way_,
+        timekeeper_, metadata_, read_ahead_, mappings_, fast_path_, masks_, clones_, restorer_, stops_, source_};
+    SignalMasks masks_{setup_, link_, guests_, injector_, one_way_, fast_path_, forwarder_, clones_};
+    SignalDelivery signals_{setup_, link_, guests_, injector_, session_, one_way_, read_ahead_, mappings_, fast_path_,
+        forwarder_, masks_, clones_, restorer_, source_, destination_};
+    CloneQueue clones_{setup_, loop_, link_, guests_, injector_, session_, one_way_, timekeeper_, metadata_, mappings_,
+        fast_path_, forwarder_, masks_, signals_, restorer_, stops_, source_};
+    Restorer restorer_{setup_, loop_, link_, guests_, clocks_, contents_, lazy_files_, shared_copies_, injector_,
+        session_, one_way_, timekeeper_, metadata_, mappings_, fast_path_, forwarder_, masks_, clones_, source_,
+        destination_};
+    GuestStops stops_{loop_, link_, guests_, injector_, one_way_, timekeeper_, read_ahead_, mappings_, forwarder_,
+        masks_, signals_, clones_, restorer_, source_, destination_};
+    MigrationSource source_{setup_, loop_, link_, guests_, clocks_, keeper_, injector_, one_way_, timekeeper_,
+        read_ahead_, mappings_, fast_path_, forwarder_, masks_, signals_, clones_, restorer_};
+    MigrationDestination destination_{setup_, loop_, link_, guests_, clocks_, contents_, shared_copies_, keeper_,
+        injector_, session_, timekeeper_, mappings_, masks_, signals_, restorer_};
+    GuestLimits limits_{setup_, link_, guests_, signals_, restorer_};
+};
+
+}  // namespace omx

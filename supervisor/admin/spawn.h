@@ -1,0 +1,18 @@
+// Runs the system's tools, and starts a node that outlives us.
+#pragma once
+#include <sys/types.h>
+
+#include <string>
+#include <vector>
+
+#include "protocol/base/result.h"
+
+namespace omx {
+
+using Words = std::vector<std::string>;
+
+// In a session of its own, with none of our descriptors and signal settings. `output` is a path.
+Result<pid_t> spawn(Words, const char* output, char* const* environment);
+bool succeeds(Words);
+
+}  // namespace omx

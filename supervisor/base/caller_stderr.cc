@@ -1,0 +1,32 @@
+#include "supervisor/base/caller_stderr.h"
+
+#include <sys/stat.h>
+#include <sys/syscall.h>
+
+#include "supervisor/base/output.h"
+
+namespace omx {
+
+bool reader_awaits_end(int fd) {
+    struct stat status{};
+    return fstat(fd, &status) == 0 && (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode));
+}
+
+CallerStderr::CallerStderr(Loop& loop, int fd, HomePid command) : loop_(loop) {
+    if (!reader_awaits_end(fd)) return;
+    command_.reset(static_cast<int>(syscall(SYS_pidfd_open, command.value, 0)));
+    if (!command_) {
+        if (errno == ESRCH) redirect_to_null(fd);
+        return;
+    }
+    loop_.watch_readable(command_.get(), [this, fd] {
+        redirect_to_null(fd);
+        loop_.unwatch_readable(command_.get());
+    });
+}
+
+CallerStderr::~CallerStderr() {
+    if (command_) loop_.unwatch_readable(command_.get());
+}
+
+}  // namespace omx

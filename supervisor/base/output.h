@@ -1,0 +1,19 @@
+// Writing what a user has asked for, so that a failure is noticed.
+#pragma once
+#include <functional>
+#include <string_view>
+
+#include "protocol/base/result.h"
+
+namespace omx {
+
+// Writes all of `text`. The error begins with `failure`.
+Status write_text(int fd, std::string_view text, std::string_view failure);
+
+// Closes what `fd` refers to, but keeps its number valid for those that still write to it.
+void redirect_to_null(int fd);
+
+// Runs a command and returns its status, or 125 with a message if its standard output could not be written.
+int with_checked_stdout(const std::function<int()>& command);
+
+}  // namespace omx

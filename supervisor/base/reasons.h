@@ -1,0 +1,13 @@
+// Reasons for where a process is that the supervisor both shows and acts on.
+#pragma once
+#include <string_view>
+
+namespace omx {
+
+constexpr std::string_view kAsked = "it was asked to come home";
+constexpr std::string_view kCalledOff = "its journey was called off";
+constexpr std::string_view kLeaderless = "its main thread has ended";
+constexpr std::string_view kStartsAtHome = "its program starts here, so that it chooses its code for this CPU";
+constexpr std::string_view kReadsClock = "a signal's handler has interrupted it while it read a clock";
+
+}  // namespace omx

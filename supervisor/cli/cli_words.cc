@@ -1,0 +1,89 @@
+#include "supervisor/cli/cli_words.h"
+
+#include <algorithm>
+#include <cctype>
+#include <charconv>
+#include <cmath>
+
+namespace omx {
+namespace {
+
+std::string_view stripped(std::string_view text) {
+    constexpr std::string_view kBlanks = " \t\r\n";
+    text.remove_prefix(std::min(text.find_first_not_of(kBlanks), text.size()));
+    return text.substr(0, text.find_last_not_of(kBlanks) + 1);
+}
+
+std::string lower_case(std::string_view text) {
+    std::string lower(text);
+    for (char& c : lower) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    return lower;
+}
+
+// The power of two that a unit stands for.
+std::optional<unsigned> shift_of(const std::string& unit) {
+    if (unit.empty() || unit == "b") return 0;
+    auto prefix = std::string_view("kmgtpe").find(unit[0]);
+    auto rest = unit.substr(1);
+    if (prefix == std::string_view::npos || !(rest.empty() || rest == "b" || rest == "i" || rest == "ib")) return {};
+    return 10 * (prefix + 1);
+}
+
+// Insertions, deletions, substitutions and swaps of neighbours count as one edit each.
+size_t edit_distance(std::string_view a, std::string_view b) {
+    std::vector edits(a.size() + 1, std::vector<size_t>(b.size() + 1));
+    for (size_t i = 0; i <= a.size(); i++) {
+        for (size_t j = 0; j <= b.size(); j++) {
+            auto& here = edits[i][j];
+            here = i + j;
+            if (i == 0 || j == 0) continue;
+            size_t substituted = edits[i - 1][j - 1] + (a[i - 1] == b[j - 1] ? 0 : 1);
+            here = std::min({edits[i - 1][j] + 1, edits[i][j - 1] + 1, substituted});
+            if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1])
+                here = std::min(here, edits[i - 2][j - 2] + 1);
+        }
+    }
+    return edits[a.size()][b.size()];
+}
+
+}  // namespace
+
+std::vector<std::string> split_list(std::string_view list) {
+    std::vector<std::string> items;
+    for (list = stripped(list); !list.empty();) {
+        auto item = list.substr(0, list.find(','));
+        items.emplace_back(stripped(item));
+        list.remove_prefix(std::min(item.size() + 1, list.size()));
+    }
+    return items;
+}
+
+std::optional<uint64_t> parse_size(std::string_view text) {
+    text = stripped(text);
+    auto number = text.substr(0, text.find_first_not_of("0123456789."));
+    auto shift = shift_of(lower_case(stripped(text.substr(number.size()))));
+    uint64_t whole = 0;
+    auto [point, error] = std::from_chars(number.begin(), number.end(), whole);
+    if (!shift || error != std::errc() || whole > UINT64_MAX >> *shift) return {};
+    if (point == number.end()) return whole << *shift;
+    double fraction = 0;
+    if (*shift == 0 || std::from_chars(point, number.end(), fraction).ptr != number.end() || fraction >= 1) return {};
+    return (whole << *shift) + static_cast<uint64_t>(std::ldexp(fraction, static_cast<int>(*shift)));
+}
+
+std::string_view closest_word(std::string_view typed, std::span<const std::string> known) {
+    auto lower = lower_case(typed);
+    auto letters = lower.size() - std::min(lower.find_first_not_of('-'), lower.size());
+    std::string_view closest;
+    size_t too_far = letters < 3 ? 1 : letters < 6 ? 2 : 3;
+    for (const auto& word : known) {
+        auto distance = edit_distance(lower, word);
+        if (letters >= 3 && word.starts_with(lower)) distance = std::min<size_t>(distance, 1);
+        if (distance >= too_far) continue;
+        closest = word;
+        too_far = distance;
+    }
+    return closest;
+}
+
+}  // namespace omx

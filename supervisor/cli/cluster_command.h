@@ -1,0 +1,23 @@
+// `omxsup cluster`: founding a cluster, and admitting and removing its members.
+#pragma once
+#include <string>
+#include <vector>
+
+namespace omx {
+
+struct ClusterOptions {
+    enum class Action { init, add, token, list, remove, leave };
+    Action action = Action::list;
+    std::vector<std::string> machines;  // Places to add, or the member to remove.
+    std::string name, listen;           // Of the first node.
+    bool no_start = false, submit_only = false, json = false, force = false, system = false, restart = false;
+};
+
+// Returns 0, or 125 after a line that says why.
+int cluster_main(const ClusterOptions&);
+
+struct NodeOptions;
+// `omxsup node`, which first joins a cluster if it is given a token.
+int join_and_run_node(const NodeOptions&);
+
+}  // namespace omx

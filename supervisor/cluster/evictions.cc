@@ -1,0 +1,63 @@
+#include "supervisor/cluster/evictions.h"
+
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/relay_migration.h"
+#include "supervisor/mm/room_waits.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+
+namespace omx {
+namespace {
+
+using namespace std::chrono_literals;
+
+// The balancer gets the first word on a bigger process, since it knows who else is on the way home.
+constexpr uint64_t kSmallBytes = 32 << 20;
+constexpr auto kBalancersTurn = 2s, kLapse = 3s, kTryAgain = 3s, kAnnounceAfter = 5s;
+
+}  // namespace
+
+void Evictions::on_evict(const EvictFrame& frame) {
+    if (auto* p = table_.process(frame.pid); p && p->away) add(*p, frame.memory_bytes, frame.reason, Clock::now() + kLapse);
+}
+
+void Evictions::add_for_good(const DeputyProcess& p, uint64_t bytes, const std::string& reason) {
+    add(p, bytes, reason, Clock::time_point::max());
+}
+
+void Evictions::add(const DeputyProcess& p, uint64_t bytes, const std::string& reason, Clock::time_point lapses) {
+    auto now = Clock::now();
+    if (!has(p)) requests_[p.pid] = {.moves = p.moves, .since = now, .next_try = p.balanced && bytes > kSmallBytes ? now + kBalancersTurn : now};
+    auto& request = requests_.at(p.pid);
+    request.bytes = bytes, request.reason = reason, request.lapses = std::max(request.lapses, lapses);
+    next_look_.ring_in({});
+}
+
+bool Evictions::has(const DeputyProcess& p) const {
+    auto found = requests_.find(p.pid);
+    return found != requests_.end() && p.away && found->second.moves == p.moves;
+}
+
+void Evictions::look() {
+    std::erase_if(requests_, [this](auto& each) {
+        auto* p = table_.process(each.first);
+        return !p || !has(*p) || Clock::now() > each.second.lapses;
+    });
+    for (auto& [pid, request] : requests_)
+        if (auto* p = table_.process(pid); p && Clock::now() >= request.next_try) try_home(*p, request);
+    if (!requests_.empty()) next_look_.ring_in(250ms);
+}
+
+void Evictions::try_home(DeputyProcess& p, Request& request) {
+    if (p.homecoming || p.coming_ahead || p.wanted_home || relay_.moves_on(p.pid)) return;
+    bool has_room = home_has_room(p.pid, request.bytes);
+    if (!has_room) p.why = fmt::format("it can't come home: {}", kNoMemoryLeft);
+    if (Clock::now() - request.since > kAnnounceAfter && !p.why.empty() && !std::exchange(request.is_announced, true))
+        report_.say(fmt::format("{} has to leave its node ({}), but {}", p.program, request.reason, p.why));
+    if (!has_room) return;
+    request.next_try = Clock::now() + kTryAgain;
+    p.called_off = false;
+    incoming_.ask_home(p, request.reason);
+}
+
+}  // namespace omx

@@ -1,0 +1,25 @@
+// A command's side of a supervisor's control socket: reaching it, and listing the processes of jobs.
+#pragma once
+#include "protocol/transport/link.h"
+
+namespace omx {
+
+struct SupervisorPeer {
+    std::unique_ptr<Link> link;
+    uid_t user = 0;
+};
+Result<SupervisorPeer> reach_supervisor(pid_t supervisor, Loop& loop);
+
+struct JobListing {
+    pid_t supervisor = 0;
+    std::vector<PlacedFrame> processes;  // Only those that this supervisor may speak for.
+    bool silent = false;                 // It has not finished its answer in time.
+};
+// Asks all at once and waits two seconds at most. There is one listing for each, which is empty if that supervisor
+// has exited or refuses.
+std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& loop);
+
+// What the kernel shows of why a supervisor does not get on, and the remedy if there is one.
+std::string why_silent(pid_t supervisor);
+
+}  // namespace omx

@@ -1,0 +1,53 @@
+// The sockets by which commands find supervisors. They are in the abstract namespace, so a supervisor that is killed
+// leaves nothing behind, but any user can bind any name there. A name is therefore only a hint, and the kernel's
+// credentials decide whom to believe.
+//
+//     omxsup/SUPERVISOR        takes requests (control.h)
+//     omxsup/SUPERVISOR/PID    only shows which supervisor to ask about an untraced process (residents.h)
+//
+// If a name is taken, the supervisor appends a dash and a random number to it.
+#pragma once
+#include <sys/types.h>
+
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "protocol/base/result.h"
+#include "protocol/base/types.h"
+#include "protocol/base/unique_fd.h"
+
+namespace omx {
+
+// A non-blocking socket with the first name above for this process, or with the second for `resident`.
+Result<UniqueFd> bind_control_socket(HomePid resident = {});
+
+struct ControlName {
+    std::string text;
+    pid_t supervisor = 0;
+    HomePid resident;  // 0 for the socket that takes requests.
+};
+// All that are bound in this network namespace, each once.
+std::vector<ControlName> control_names();
+// The supervisors that take requests or, given `residents`, those that claim one of them. In ascending order.
+std::vector<pid_t> find_supervisors(std::span<const HomePid> residents = {});
+
+struct ControlConnection {
+    UniqueFd socket;
+    uid_t user = 0;
+};
+// Connects to a socket that this very process listens on as its present user. Never waits: the error's code is EAGAIN
+// if a socket of that name has a full backlog.
+Result<ControlConnection> connect_to_supervisor(pid_t supervisor);
+
+struct ProcessUsers {
+    uid_t real = 0, effective = 0;
+};
+// nullopt if there is no such process.
+std::optional<ProcessUsers> users_of(HomePid pid);
+// True for the caller's own user and for root.
+bool is_trusted_user(uid_t user);
+// Whether to believe what a supervisor of `user` says about a process. An untrusted user speaks only for its own.
+bool may_speak_for(uid_t user, HomePid pid);
+
+}  // namespace omx

@@ -1,0 +1,120 @@
+// Files whose content the node wants: named by a handle that home gave out, sent in pieces that never delay a call.
+#include "supervisor/fs/file_server.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <cstring>
+
+#include "loader/dump/capture.h"
+#include "loader/dump/original_files.h"
+#include "supervisor/base/silent_read.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/outsiders.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+
+namespace omx {
+
+namespace {
+constexpr size_t kPieceBytes = 256 << 10;
+constexpr size_t kQueueBytes = 1 << 20;  // so much may wait in the link
+}  // namespace
+
+Result<FileKey> FileServer::register_file(const Process& p, UniqueFd file) {
+    if (is_path_only(file.get())) file = OriginalFiles(p.pid, HomeTid(p.pid.value)).readable(file.get(), files_);
+    if (!file) return fail("a file that it maps can't be opened any more");
+    auto key = key_of(file.get());
+    if (!key) return key;
+    key->handle = next_file_++;
+    auto reader = kept_.keep(p.pid, *key, file.get());
+    files_[key->handle] = {.fd = std::move(file), .reader = std::move(reader)};
+    if (kept_.has_many_new(p.pid)) ask_what_is_mapped(p);
+    return key;
+}
+
+// See kept_files.h.
+void FileServer::ask_what_is_mapped(const Process& p) {
+    auto lives = std::ranges::find_if(p.threads, [](auto& t) { return t.second->state != Thread::State::ended; });
+    if (!p.away || p.homecoming || p.image_on_its_way || !session_.is_up() || session_.is_broken() || lives == p.threads.end()) return;
+    auto question = session_.new_query_id();                       // of no thread
+    kept_.ask(p.pid, question);
+    link_.send(FrameType::proc_ask, question, ProcAsk{.pid = p.pid, .task = lives->first,
+                                                      .file = static_cast<uint8_t>(ProcFile::maps), .data = {}});
+}
+
+void FileServer::on_what_is_mapped(uint64_t question, std::string_view text) {
+    auto maps = parse_maps(text);
+    auto stale = maps ? kept_.sweep(question, *maps, [this](uint64_t handle) { return files_.contains(handle); }) : std::nullopt;
+    if (auto p = stale ? table_.process(*stale) : nullptr) hooks_.ask_home(*p, "a file that it has mapped shared has been changed");
+}
+
+void FileServer::on_file_get(uint64_t id, const FileGet& get) {
+    auto file = files_.find(get.handle);
+    if (file == files_.end())
+        return session_.link_lost({fmt::format("the node asked for a file by the unknown handle {}", get.handle)});
+    stats_.file_reads++;
+    if (!std::exchange(file->second.fetched, true)) stats_.files_fetched++;
+    transfers_.push_back(
+        {id, get.handle, get.offset, get.offset + std::min<uint64_t>(get.bytes, ~uint64_t{0} - get.offset)});
+    send_files();
+}
+
+void FileServer::on_file_done(const FileDone& done) {
+    files_.erase(done.handle);
+    std::erase_if(transfers_, [&](auto& t) { return t.handle == done.handle; });
+}
+
+// A piece of it, by reference to the file's own pages where that can be: a copy would need memory for itself and for what
+// the link has to keep, and to make that takes longer than to send it.
+FileData FileServer::send_piece(const Transfer& t, uint64_t bytes) {
+    auto& named = files_.at(t.handle);
+    auto reader = named.reader.lock();                   // reading by the program's own open file would count as an access
+    bool silently = reader && is_path_only(reader->get());
+    int file = reader && !silently ? reader->get() : named.fd.get();
+    MappedPiece mapped(file, t.at, silently ? bytes : 0);
+    FileData data{.handle = t.handle, .offset = t.at, .last = t.at + bytes >= t.end, .data = {}};
+    auto fill = [&] { return mapped.bytes().empty() ? file_pages_.fill(file, t.at, bytes) : file_pages_.fill(mapped.bytes()); };
+    if (file_pages_.has_room(t.at, bytes) && fill()) {
+        data.data = View(static_cast<const std::byte*>(nullptr), bytes);        // its size counts: the rest is in the pipe
+        scratch_.clear();
+        Writer head(scratch_);
+        data.encode_head(head);
+        hooks_.link_for(t).send(FrameType::file_data, t.id, View(scratch_), file_pages_, Link::Priority::bulk);
+        return data;
+    }
+    Bytes piece(bytes);
+    auto n = read_silently(file, t.at, mapped.bytes(), piece);
+    if (n < 0) data.error = errno;
+    data.last |= n <= 0 || t.at + static_cast<uint64_t>(n) >= t.end;
+    data.data = View(piece.data(), static_cast<size_t>(std::max<ssize_t>(n, 0)));
+    hooks_.link_for(t).send(FrameType::file_data, t.id, data, Link::Priority::bulk);
+    return data;
+}
+
+bool FileServer::send_files() {
+    auto more = [&] {
+        return session_.is_up() && !transfers_.empty() && hooks_.link_for(transfers_.front()).queued_bytes() < kQueueBytes;
+    };
+    while (more()) {
+        auto& t = transfers_.front();
+        auto sent = send_piece(t, std::min<uint64_t>(kPieceBytes, t.end - t.at));
+        stats_.file_bytes_fetched += sent.data.size();
+        t.at += sent.data.size();
+        // In turns: what a guest waits for at a page of one file must not wait until all of another has been sent.
+        std::rotate(transfers_.begin(), transfers_.begin() + 1, transfers_.end());
+        if (sent.last) transfers_.pop_back();
+    }
+    return more();
+}
+
+// A copy may stand for the file only where nobody can change it unseen: by this descriptor or as another user (F25).
+bool is_steady(int file) {
+    struct stat st;
+    return fstat(file, &st) == 0 && S_ISREG(st.st_mode) && st.st_uid == 0 && !(st.st_mode & (S_IWGRP | S_IWOTH)) &&
+           (fcntl(file, F_GETFL) & O_ACCMODE) == O_RDONLY && !somebody_has_it_to_write(file);
+}
+
+}  // namespace omx

@@ -1,0 +1,83 @@
+// Sends the node the contents of files that guests map. It owns the handles of those files and the transfers in
+// progress. It calls higher layers only through its hooks.
+#pragma once
+#include <algorithm>
+#include <functional>
+#include <set>
+#include <unordered_map>
+#include <vector>
+
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+struct JobStats;
+class KeptFiles;
+class NodeSession;
+class ProcessTable;
+
+struct Transfer {
+    uint64_t id, handle, at, end;
+};
+struct NamedFile {
+    UniqueFd fd;
+    std::weak_ptr<UniqueFd> reader;
+    bool fetched = false;  // It has been counted in the statistics.
+};
+
+class FileServer {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+    struct Hooks {
+        std::function<void(Process&, std::string_view reason)> ask_home;
+        std::function<Link&(const Transfer&)> link_for;
+    };
+
+    FileServer(Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session, Hooks hooks)
+        : link_(link), stats_(stats), kept_(kept), table_(table), session_(session), hooks_(std::move(hooks)) {}
+
+    Result<FileKey> register_file(const Process&, UniqueFd);
+    void ask_what_is_mapped(const Process&);
+    void on_what_is_mapped(uint64_t question, std::string_view maps);
+    void on_file_get(uint64_t id, const FileGet&);
+    void on_file_done(const FileDone&);
+    // True: there is more to send at once.
+    bool send_files();
+    const auto& named_files() const { return files_; }
+    size_t transfer_count() const { return transfers_.size(); }
+    // Shared memory takes its names from the same counter as files.
+    uint64_t& next_handle() { return next_file_; }
+    void release_file(uint64_t handle) { files_.erase(handle); }
+    // Their transfers are dropped, too.
+    void drop_files_if(const std::function<bool(uint64_t handle)>& is_dropped) {
+        std::erase_if(transfers_, [&](auto& t) { return is_dropped(t.handle); });
+        std::erase_if(files_, [&](auto& f) { return is_dropped(f.first); });
+    }
+    void take_files_from(FileServer& former, const std::set<uint64_t>& handles) {
+        for (auto handle : handles) files_.insert(former.files_.extract(handle));
+        std::ranges::copy_if(former.transfers_, std::back_inserter(transfers_),
+                             [&](auto& t) { return files_.contains(t.handle); });
+        next_file_ = former.next_file_;
+    }
+
+private:
+    FileData send_piece(const Transfer&, uint64_t bytes);
+
+    Link& link_;
+    JobStats& stats_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    Hooks hooks_;
+
+    std::unordered_map<uint64_t, NamedFile> files_;  // By handle.
+    std::vector<Transfer> transfers_;
+    uint64_t next_file_ = 1;
+    PagePipe file_pages_;
+    Bytes scratch_;
+};
+
+bool is_steady(int file);
+
+}  // namespace omx

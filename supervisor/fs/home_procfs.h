@@ -1,0 +1,66 @@
+// Serves guests' reads and writes of /proc files about remote processes. It owns the texts that are being read. It
+// calls higher layers only through its hooks.
+#pragma once
+#include <functional>
+#include <optional>
+
+#include "supervisor/fs/proc_texts.h"
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class FileServer;
+struct JobSetup;
+struct JobStats;
+class KeptFiles;
+class NodeSession;
+class ProcessTable;
+
+class HomeProcfs {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+    struct Hooks {
+        std::function<void(Thread&, const ReplyHead&, View attachment, std::string_view where)> reply;
+        std::function<void(Thread&)> run_waiting;
+    };
+
+    HomeProcfs(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table,
+               NodeSession& session, FileServer& file_server, Hooks hooks)
+        : setup_(setup),
+          link_(link),
+          stats_(stats),
+          kept_(kept),
+          table_(table),
+          session_(session),
+          file_server_(file_server),
+          hooks_(std::move(hooks)) {}
+
+    bool run_on_proc(Thread&, const CallHead&, const CallOrigin&, View body, int file);
+    void on_proc_told(uint64_t id, const ProcTold&);
+    std::string proc_text(const Thread& reader, const ProcCall&, std::optional<std::string_view> node);
+    std::string proc_text(const Thread& of, ProcFile, std::string_view home, std::optional<std::string_view> node,
+                          bool self);
+    void keep_texts(const Process&);
+    void go_on_in_texts(const Process&);
+    void forget_texts(HomePid pid) { proc_texts_.forget(pid); }
+    void take_texts_from(HomeProcfs& former, HomePid);
+
+private:
+    std::optional<ProcPath> proc_file_away(int file);
+    void read_proc(Thread&, std::optional<std::string_view> node);
+    void finish_proc_call(Thread&, int64_t result);
+
+    const JobSetup& setup_;
+    Link& link_;
+    JobStats& stats_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    FileServer& file_server_;
+    Hooks hooks_;
+
+    ProcTexts proc_texts_;
+};
+
+}  // namespace omx

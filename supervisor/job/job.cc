@@ -1,0 +1,259 @@
+#include "supervisor/job/job.h"
+
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+
+#include <algorithm>
+
+#include "loader/os/scheduling.h"
+#include "supervisor/base/caller_stderr.h"
+#include "supervisor/session/greeting.h"
+
+namespace omx {
+
+Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
+      lanes_(loop, link, std::move(setup_.lane_door), setup_.token, [this](uint64_t lane) { hear_lane(lane); }),
+      control_(loop, [this](uint64_t client, const AskFrame& ask) { control_server_.on_ask(client, ask); }) {
+    stats_.node = session_.is_up() ? setup_.node_name : "home";
+    stats_.where_defaulted = setup_.where_defaulted;
+    sigset_t ours;                               // who starts us may send one as soon as he hears of us
+    sigemptyset(&ours);
+    for (int signal : {SIGCHLD, SIGTERM, SIGINT, SIGHUP, kLetGo}) sigaddset(&ours, signal);
+    sigprocmask(SIG_BLOCK, &ours, nullptr);
+    sigdelset(&ours, SIGCHLD);                   // the loop's
+    own_signals_ = UniqueFd(signalfd(-1, &ours, SFD_CLOEXEC | SFD_NONBLOCK));
+    signal(SIGIO, SIG_IGN);     // of a lease that somebody wants us to give up: see outsiders.cc
+    if (auto open = control_.open(); !open) report_.say(open.error().what);     // who starts us may ask for something at once
+    for (auto& held : setup_.held) {
+        auto& p = lifecycle_.take_on(held);
+        p.balanced = !setup_.daemon.empty();
+        p.moves = setup_.moves;
+    }
+    if (setup_.daemon.empty()) return;
+    metadata_.do_without_names();                 // a user has 128 inotify instances, and a balanced job may have more supervisors
+    balancing_.start_balancing(setup_.daemon);
+}
+
+Job::~Job() = default;
+
+Status Job::run() {
+    ask_for_short_turns();
+    prctl(PR_SET_TIMERSLACK, 1);                 // ns; 50 µs otherwise, in which nobody else is served: see wait_inline
+    if (!own_signals_) return fail("no descriptor for signals");
+    if (setup_.messages) say_bugs_to(setup_.messages.get());
+    CallerStderr caller_stderr(loop_, setup_.messages.get(), setup_.command);
+    OMX_TRY(loop_.watch_children([this] { stops_.on_children(); }));
+    loop_.watch_readable(own_signals_.get(), [this] { on_own_signals(); });
+    if (session_.is_up()) {
+        loop_.watch_readable(link_.fd(), [this] { hear_link(); });
+        session_.watch_clocks();
+        session_.prepare_to_rejoin();
+        link_.lead_each_by(FrameType::names, [this] { return metadata_.news_of_names(); });
+        session_.answer_first_questions(link_.fd(), [this] { return hear_link(); }, 5);
+        for (auto& held : setup_.held)
+            if (!held.runs) link_.send(FrameType::expect, 0, ExpectFrame{held.pid, {}, {}});
+    }
+    if (setup_.colleagues) placement_.meet_colleagues();
+    stops_.on_children();  // stops from before SIGCHLD was blocked
+    Spinner::Clock::time_point burst_at{};
+    for (bool in_burst = false; placement_.goes_on() && !detacher_.may_end();) {
+        heard_at_.reset();
+        syscalls_.stop_watching_all();
+        signals_.answer_senders();
+        tend_journeys();
+        detacher_.let_debuggers_go_on();
+        auto idle_since = Spinner::Clock::now();
+        deferred_.go_on_emptying();
+        bool more = file_server_.send_files();
+        more |= outgoing_.send_pages();
+        more |= incoming_.fill_rooms();
+        auto ran = loop_.run_once(more || in_burst ? 0 : -1);
+        if (!ran) return std::unexpected(ran.error());
+        if (heard_at_) spinner_.slept(*heard_at_ - idle_since), burst_at = *heard_at_;
+        // What was asked for may have taken some turns of deputies. Until the burst is over the node wakes nobody.
+        in_burst |= Spinner::Clock::now() - burst_at < spinner_.budget();
+        auto spun = in_burst ? spin() : false;
+        if (!spun) return std::unexpected(spun.error());
+        in_burst = *spun;
+    }
+    relay_.stay_on_node("its job is over");
+    control_server_.tell_askers();
+    report_.write_stats();  // unless the last one was held for that: it has been let go
+    return {};
+}
+
+template <class Component, class Message>
+void Job::dispatch(const Frame& f, Component& component, void (Component::*handler)(const Message&)) {
+    auto m = Message::decode(f.body);
+    if (!m) return session_.link_lost(m.error());
+    (component.*handler)(*m);
+}
+
+void Job::on_frame(const Frame& f) {
+    if (syscalls_.has_told_calls() && f.type != FrameType::call && f.type != FrameType::file_done) syscalls_.see_to_told();
+    if (relay_.is_relaying() && relay_.pass_on(f)) return;
+    switch (f.type) {
+        case FrameType::call:
+            return syscalls_.on_call({f.id}, f.body);
+        case FrameType::image_done:
+            return dispatch(f, termination_, &Termination::on_image_done);
+        case FrameType::gone:
+            return dispatch(f, termination_, &Termination::on_gone);
+        case FrameType::used: {
+            auto m = UsedFrame::decode(f.body);
+            auto p = m ? table_.process(m->pid) : nullptr;
+            if (p) p->used = m->in_all;
+            HomeTid about(m ? m->pid.value : 0);
+            if (auto t = table_.thread(about)) p = t->process;
+            if (p) p->remote_cpu.report(p->pid, about, m->in_all);
+            return m ? void() : session_.link_lost(m.error());
+        }
+        case FrameType::lost:
+            return dispatch(f, termination_, &Termination::on_lost);
+        case FrameType::mask:
+            return dispatch(f, signals_, &SignalRouter::on_mask);
+        case FrameType::signal:
+            return dispatch(f, syscalls_, &SyscallServer::on_handed_back);
+        case FrameType::undo:
+            return dispatch(f, lifecycle_, &Lifecycle::on_undo);
+        case FrameType::raise:
+            return dispatch(f, signals_, &SignalRouter::on_raise);
+        case FrameType::file_done:
+            return dispatch(f, file_server_, &FileServer::on_file_done);
+        case FrameType::lane_ask:
+            return dispatch(f, session_, &NodeSession::on_lane_ask);
+        case FrameType::lane_over: {
+            auto m = LaneAsk::decode(f.body);
+            return m ? session_.on_lane_over(f.id, *m) : session_.link_lost(m.error());
+        }
+        case FrameType::seen:                                      // the link has seen to it
+        case FrameType::neighboured:                               // it stays after all: see pass_on
+        case FrameType::passed:
+            return;
+        case FrameType::leave:
+            return dispatch(f, incoming_, &IncomingMigration::on_leave);
+        case FrameType::homecoming:
+            return dispatch(f, incoming_, &IncomingMigration::on_homecoming);
+        case FrameType::stays:
+            return dispatch(f, incoming_, &IncomingMigration::on_stays);
+        case FrameType::pages:
+            return dispatch(f, incoming_, &IncomingMigration::on_pages);
+        case FrameType::pages_ahead:
+            return dispatch(f, incoming_, &IncomingMigration::on_pages_ahead);
+        case FrameType::expect:
+            return dispatch(f, incoming_, &IncomingMigration::on_expect);
+        case FrameType::expected:
+            return dispatch(f, outgoing_, &OutgoingMigration::on_expected);
+        case FrameType::held:
+            return dispatch(f, outgoing_, &OutgoingMigration::on_held);
+        case FrameType::to_come:
+            return dispatch(f, incoming_, &IncomingMigration::on_to_come);
+        case FrameType::ready:
+            return dispatch(f, outgoing_, &OutgoingMigration::on_ready);
+        case FrameType::shared:
+            return dispatch(f, mappings_, &DeputyMappings::on_shared);
+        case FrameType::shared_done:
+            return dispatch(f, mappings_, &DeputyMappings::on_shared_done);
+        case FrameType::file_get: {
+            auto m = FileGet::decode(f.body);
+            return m ? file_server_.on_file_get(f.id, *m) : session_.link_lost(m.error());
+        }
+        case FrameType::proc_told: {
+            auto m = ProcTold::decode(f.body);
+            return m ? route_proc_told(f.id, *m) : session_.link_lost(m.error());
+        }
+        case FrameType::clock_ask:
+            return dispatch(f, session_, &NodeSession::on_clock_ask);
+        case FrameType::ping:
+            return link_.send(FrameType::pong, f.id, f.body);
+        case FrameType::evict:
+            return dispatch(f, evictions_, &Evictions::on_evict);
+        case FrameType::ending:
+            return balancing_.on_node_ending();
+        case FrameType::pong:
+            return signals_.on_signal_arrived(f.body);
+        default:
+            return session_.link_lost({fmt::format("the node sent a {} frame, which only home may send", name(f.type))});
+    }
+}
+
+void Job::route_proc_told(uint64_t id, const ProcTold& told) {
+    auto text = std::string_view(reinterpret_cast<const char*>(told.data.data()), told.data.size());
+    if (!control_server_.completes_listing(id, text) && !balancing_.answers_balancer(id, text)) procfs_.on_proc_told(id, told);
+}
+
+// After a frame over this link, or lane.
+void Job::check_limits(const Link& link) {
+    auto& most = setup_.limits;
+    if (link.kept_bytes() > most.queue_bytes)
+        session_.too_much("queue-bytes", most.queue_bytes, "bytes of answers that it doesn't take");
+    if (table_.threads().size() > most.deputies) session_.too_much("deputies", most.deputies, "processes and threads");
+    if (file_server_.named_files().size() > most.files) session_.too_much("files", most.files, "files at once");
+    if (file_server_.transfer_count() > most.files) session_.too_much("files", most.files, "pieces of files at once");
+}
+
+void Job::on_own_signals() {
+    constexpr size_t kAtOnce = 4;                            // signals of one kind merge: more than there ever are
+    signalfd_siginfo infos[kAtOnce];
+    auto got = read(own_signals_.get(), infos, sizeof infos);
+    for (auto& info : std::span(infos).first(got > 0 ? static_cast<size_t>(got) / sizeof infos[0] : 0)) {
+        if (info.ssi_signo == kLetGo) {
+            detacher_.let_go_who_is_home();
+            continue;
+        }
+        if (setup_.colleagues) setup_.colleagues->tell_all(Colleagues::News::end);
+        detacher_.on_asked_to_end();
+    }
+}
+
+// Runs in the fork that a relay makes (supervisor/migration/parts.cc).
+// This job is never used again, nor destroyed: its loop is the other supervisor's.
+void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
+    auto& next = relay_.next_node();
+    auto& p = *table_.process(next.pid);
+    std::set<int> kept{word.get(), next.link.fd(), setup_.messages.get(), p.slots->fd(), p.pidfd.get(), setup_.tie.get()};
+    for (int file : kept_.of(p.pid)) kept.insert(file);
+    for (auto handle : next.files)
+        if (auto file = file_server_.named_files().find(handle); file != file_server_.named_files().end()) kept.insert(file->second.fd.get());
+    if (!next.rooms.empty()) relay_.note_former_node(p, next, {});
+    for (auto& node : p.former_nodes) kept.insert(node.link.get());
+    p.still_watched.reset();
+    setsid();
+    let_go_of_inherited(kept, p.slots->fd());
+    auto loop = Loop::make(loop_.kind() == std::string_view("epoll") ? LoopKind::epoll : LoopKind::automatic);
+    if (!loop) _exit(1);
+    next.link.go_on_in(**loop);
+    Job own({.node_name = next.hello.host, .node_address = next.address, .lanes = setup_.lanes,
+             .messages = std::move(setup_.messages), .limits = setup_.limits, .grace = setup_.grace, .hello = setup_.hello,
+             .token = next.hello.token, .patience_s = setup_.patience_s, .node_cpus = next.hello.cpus, .node_cpu = next.hello.cpu,
+             .daemon = p.balanced ? balancing_.daemon_socket() : "", .tie = std::move(setup_.tie), .command = setup_.command},
+            **loop, next.link);
+    own.take_from(*this, p);
+    char none;
+    while (read(word.get(), &none, 1) < 0 && errno == EINTR) {}    // until it has been let go of
+    if (!take_hold(threads)) _exit(1);
+    send(word.get(), "+", 1, MSG_NOSIGNAL);
+    word.reset();
+    auto journey = std::move(p.homecoming);
+    own.relay_.go_on_there(p, next, *journey, threads);
+    bool done = own.run().has_value();
+    say_job_is_over(next.link, FrameType::over, kFarewellMs);
+    _exit(done ? 0 : 1);
+}
+
+// All that a job knows of one of its processes, and has named to the node that it goes to.
+void Job::take_from(Job& former, Process& p) {
+    table_.take_process_from(former.table_, p);
+    p.parent_at.reset();
+    kept_.take_from(former.kept_, p.pid);
+    keeper_.keep(p.pid, former.keeper_.take(p.pid));
+    former.keeper_.take_all();
+    procfs_.take_texts_from(former.procfs_, p.pid);
+    file_server_.take_files_from(former.file_server_, former.relay_.next_node().files);
+    session_.take_query_ids_from(former.session_);
+    lifecycle_.take_unseen_from(former.lifecycle_);
+    scheduling_.look_at_scheduling();
+}
+
+}  // namespace omx

@@ -1,0 +1,156 @@
+// A job as its supervisor runs it: one thread and one event loop over the link and the ptrace stops. It owns the
+// components (docs/architecture.md) and routes the link's frames to them.
+#pragma once
+#include "protocol/event/bell.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/calls/descriptors.h"
+#include "supervisor/cluster/evictions.h"
+#include "supervisor/cluster/job_balancing.h"
+#include "supervisor/control/migration_requests.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/fs/home_procfs.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/fs/metadata_server.h"
+#include "supervisor/lifecycle/deputy_stops.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/exec_placement.h"
+#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/lifecycle/residents.h"
+#include "supervisor/lifecycle/termination.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/migration/relay_migration.h"
+#include "supervisor/migration/thread_restorer.h"
+#include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/requests/control_server.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/lanes.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
+#include "supervisor/session/scheduling_sync.h"
+#include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/syscall_server.h"
+
+namespace omx {
+
+class Job {
+public:
+    // The link of a job that has no node has no descriptor.
+    Job(JobSetup, Loop&, Link&);
+    ~Job();
+    // Until the last process of the job has ended.
+    Status run();
+
+private:
+    using Process = DeputyProcess;
+
+    Result<bool> spin();
+    bool hear();
+    void heard_over(uint64_t lane);
+    bool hear_link();
+    bool hear_lane(uint64_t number);
+    void on_frame(const Frame&);
+    void check_limits(const Link&);
+    void on_own_signals();
+    bool hear_children();                     // the same, mostly without a system call if there is none
+    [[noreturn]] void supervise_alone(std::span<StandingThread>, UniqueFd word);
+    void take_from(Job& former, Process&);
+    void tend_journeys();
+    void route_proc_told(uint64_t id, const ProcTold&);
+    template <class Component, class Message>
+    void dispatch(const Frame&, Component&, void (Component::*handler)(const Message&));
+
+    JobSetup setup_;
+    Loop& loop_;
+    Link& link_;
+    Lanes lanes_;
+    Control control_;
+    Residents residents_{loop_};
+    JobStats stats_;
+    SharedFiles shared_{[this](HomePid pid) {
+        auto p = table_.process(pid);
+        return p && (p->away || (p->departure && p->departure->state.phase() > MigrationPhase::freezing));
+    }};
+    KeptFiles kept_;
+    PageKeeper keeper_{loop_};
+    KnownDescriptors descriptors_;
+    Spinner spinner_;
+    UniqueFd own_signals_;                                      // signalfd of SIGCHLD and of what asks to end
+    uint64_t last_heard_ = 0;                 // the lane that the last frame came over; 0: the link
+    std::optional<Spinner::Clock::time_point> heard_at_;       // first in this turn
+    uint64_t looks_ = 0;                      // since that was another one
+    std::unique_ptr<Bell> children_bell_;
+    bool may_have_bell_ = loop_.kind() == std::string_view("io_uring");
+
+    // Components refer to later ones, so no constructor may call another component.
+    ProcessTable table_{};
+    DeputyInjector injector_{descriptors_, table_,
+        {.on_stop = std::bind_front(&DeputyStops::on_stop, &stops_),
+         .on_thread_ended = std::bind_front(&Lifecycle::on_thread_ended, &lifecycle_)}};
+    JobReport report_{setup_, link_, lanes_, stats_, table_};
+    NodeSession session_{setup_, loop_, link_, lanes_, spinner_, table_, report_,
+        {.end_job = std::bind_front(&Termination::end_job, &termination_),
+         .hear_link = std::bind_front(&Job::hear_link, this)}};
+    OldCopies old_copies_{link_, session_};
+    SchedulingSync scheduling_{loop_, link_, kept_, table_, session_, old_copies_,
+        {.ask_what_is_mapped = std::bind_front(&FileServer::ask_what_is_mapped, &file_server_)}};
+    MigrationRequests requests_{};
+    FileServer file_server_{link_, stats_, kept_, table_, session_,
+        {.ask_home = std::bind_front(&IncomingMigration::ask_home, &incoming_),
+         .link_for = std::bind_front(&RelayMigration::link_for, &relay_)}};
+    MetadataServer metadata_{setup_, loop_, link_, stats_, kept_, table_, session_, file_server_};
+    HomeProcfs procfs_{setup_, link_, stats_, kept_, table_, session_, file_server_,
+        {.reply = std::bind_front(&SyscallServer::reply, &syscalls_),
+         .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_)}};
+    DeputyMappings mappings_{setup_, loop_, link_, shared_, kept_, table_, injector_, session_, file_server_,
+        {.answer_without_deputy = std::bind_front(&SyscallServer::answer_without_deputy, &syscalls_),
+         .collect = std::bind_front(&SyscallServer::collect, &syscalls_),
+         .reply = std::bind_front(&SyscallServer::reply, &syscalls_),
+         .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_)}};
+    SyscallServer syscalls_{setup_, link_, lanes_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
+        scheduling_, metadata_, procfs_, mappings_, signals_, lifecycle_, termination_, stops_, deferred_, outgoing_,
+        restorer_,
+        {.hear_children = std::bind_front(&Job::hear_children, this)}};
+    SignalRouter signals_{loop_, link_, table_, injector_, report_, session_, old_copies_, mappings_, syscalls_,
+        lifecycle_, stops_, detacher_, deferred_, incoming_};
+    Lifecycle lifecycle_{setup_, link_, lanes_, stats_, shared_, kept_, keeper_, descriptors_, table_, injector_,
+        report_, session_, old_copies_, scheduling_, file_server_, metadata_, procfs_, syscalls_, signals_,
+        termination_, stops_, detacher_, placement_, outgoing_, incoming_, restorer_};
+    Termination termination_{setup_, link_, lanes_, control_, stats_, residents_, shared_, kept_, keeper_, descriptors_,
+        table_, injector_, report_, session_, old_copies_, requests_, procfs_, signals_, detacher_, outgoing_,
+        incoming_, restorer_, relay_,
+        {.has_balancer = std::bind_front(&JobBalancing::has_balancer, &balancing_),
+         .placed = std::bind_front(&ControlServer::placed, &control_server_)}};
+    DeputyStops stops_{setup_, link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
+        signals_, lifecycle_, detacher_, placement_, deferred_, outgoing_, incoming_};
+    Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
+        lifecycle_, termination_, placement_, outgoing_, incoming_,
+        {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_)}};
+    ExecPlacement placement_{setup_, loop_, link_, residents_, table_, injector_, report_, session_, lifecycle_,
+        termination_, detacher_, outgoing_};
+    DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};
+    OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, descriptors_, table_, injector_, session_, old_copies_,
+        scheduling_, requests_, file_server_, procfs_, mappings_, syscalls_, signals_, lifecycle_, stops_, detacher_,
+        deferred_, incoming_, restorer_};
+    IncomingMigration incoming_{setup_, loop_, link_, lanes_, stats_, shared_, kept_, keeper_, descriptors_, table_,
+        injector_, report_, session_, old_copies_, file_server_, procfs_, mappings_, syscalls_, termination_, detacher_,
+        deferred_, outgoing_, restorer_, relay_};
+    ThreadRestorer restorer_{kept_, table_, injector_, requests_, syscalls_, lifecycle_, stops_, detacher_, incoming_};
+    RelayMigration relay_{setup_, loop_, link_, lanes_, control_, stats_, residents_, shared_, kept_, table_, report_,
+        session_, scheduling_, requests_, file_server_, metadata_, syscalls_, lifecycle_, termination_, stops_,
+        outgoing_, incoming_,
+        {.hear_link = std::bind_front(&Job::hear_link, this),
+         .repeat_listing_queries = std::bind_front(&ControlServer::repeat_listing_queries, &control_server_),
+         .supervise_alone = std::bind_front(&Job::supervise_alone, this)}};
+    ControlServer control_server_{setup_, link_, control_, residents_, table_, session_, requests_, procfs_, detacher_,
+        outgoing_, incoming_, relay_, balancing_};
+    Evictions evictions_{loop_, table_, report_, incoming_, relay_};
+    JobBalancing balancing_{setup_, loop_, link_, control_, stats_, residents_, table_, session_, old_copies_,
+        requests_, file_server_, metadata_, termination_, detacher_, outgoing_, incoming_, relay_, evictions_};
+};
+
+}  // namespace omx

@@ -1,0 +1,89 @@
+// Routes the ptrace stops of the job's threads to the component that waits for them. It owns no state. It may call the
+// services and the other core components. A DeputyThread or DeputyProcess may be gone when on_stop returns.
+#pragma once
+#include <optional>
+
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class DeferredWork;
+class DeputyInjector;
+class Detacher;
+class ExecPlacement;
+class IncomingMigration;
+class JobReport;
+struct JobSetup;
+class KnownDescriptors;
+class Lifecycle;
+class NodeSession;
+class OldCopies;
+class OutgoingMigration;
+class ProcessTable;
+class SignalRouter;
+class SyscallServer;
+
+class DeputyStops {
+public:
+    using Thread = DeputyThread;
+
+    DeputyStops(const JobSetup& setup, Link& link, KnownDescriptors& descriptors, ProcessTable& table,
+                DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
+                SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, Detacher& detacher,
+                ExecPlacement& placement, DeferredWork& deferred, OutgoingMigration& outgoing,
+                IncomingMigration& incoming)
+        : setup_(setup),
+          link_(link),
+          descriptors_(descriptors),
+          table_(table),
+          injector_(injector),
+          report_(report),
+          session_(session),
+          old_copies_(old_copies),
+          syscalls_(syscalls),
+          signals_(signals),
+          lifecycle_(lifecycle),
+          detacher_(detacher),
+          placement_(placement),
+          deferred_(deferred),
+          outgoing_(outgoing),
+          incoming_(incoming) {}
+
+    void see_it_end(HomeTid);
+    void wait_for_deputy(HomeTid, bool (*is_at_it)(const Thread&));
+    void start_thread_exit(Thread&, const CallHead&, const CallOrigin&);
+    // True if there was any news.
+    bool on_children();
+    void on_stop(HomeTid, int status);
+    void on_event_stop(HomeTid, int status);
+    void died_before_it_was_ready(Thread&);
+
+private:
+    void ask_to_stop_again(HomeTid, int status);
+    bool finishes_its_call(Thread&);
+    void take_back_clone(Thread&);
+    void on_exit_event(HomeTid);
+    void run_forced(Thread&);
+
+    const JobSetup& setup_;
+    Link& link_;
+    KnownDescriptors& descriptors_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    SyscallServer& syscalls_;
+    SignalRouter& signals_;
+    Lifecycle& lifecycle_;
+    Detacher& detacher_;
+    ExecPlacement& placement_;
+    DeferredWork& deferred_;
+    OutgoingMigration& outgoing_;
+    IncomingMigration& incoming_;
+};
+
+void wait_on_at_home(DeputyThread&);
+std::optional<std::chrono::nanoseconds> slept(const DeputyThread&);
+
+}  // namespace omx

@@ -1,0 +1,111 @@
+// Keeps programs at home and detaches from them. It owns the processes and debuggers that wait for a detach, and
+// whether the supervisor is to end. It may call the services and the other core components.
+#pragma once
+#include <functional>
+#include <set>
+#include <vector>
+
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class DeputyInjector;
+class ExecPlacement;
+class IncomingMigration;
+class JobReport;
+struct JobSetup;
+struct JobStats;
+class Lifecycle;
+class MigrationRequests;
+class NodeSession;
+class OldCopies;
+class OutgoingMigration;
+class ProcessTable;
+class Residents;
+class Termination;
+
+class Detacher {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+    struct Hooks {
+        std::function<void()> tell_askers;
+    };
+
+    Detacher(const JobSetup& setup, Loop& loop, JobStats& stats, Residents& residents, ProcessTable& table,
+             DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
+             MigrationRequests& requests, Lifecycle& lifecycle, Termination& termination, ExecPlacement& placement,
+             OutgoingMigration& outgoing, IncomingMigration& incoming, Hooks hooks)
+        : setup_(setup),
+          loop_(loop),
+          stats_(stats),
+          residents_(residents),
+          table_(table),
+          injector_(injector),
+          report_(report),
+          session_(session),
+          old_copies_(old_copies),
+          requests_(requests),
+          lifecycle_(lifecycle),
+          termination_(termination),
+          placement_(placement),
+          outgoing_(outgoing),
+          incoming_(incoming),
+          hooks_(std::move(hooks)) {}
+
+    void stay_home(Process&, Judgement);
+    void settle_at_home(Process&);
+    void let_go(Process&);
+    void let_go(Thread&);
+    void look_for_taken_over();
+    bool waits_to_debug(const Thread&, const user_regs_struct&);
+    void let_debuggers_go_on();
+    void on_first_call(Process&);
+    void on_asked_to_end();
+    void end_at_home(std::string_view why, std::string_view warning);
+    void let_go_who_is_home();
+    bool may_end() const;
+    void detach_at_home(Process&);
+    void settle_when_home(const Process&);
+    void settle_who_is_home();
+    Status take_back_residents(HomePid);
+    bool is_asked_to_end() const { return asked_to_end_; }
+    bool is_to_settle(HomePid pid) const { return to_settle_.contains(pid); }
+    void cancel_settling(HomePid pid) { to_settle_.erase(pid); }
+
+private:
+    bool enter_call_again(HomeTid);
+    bool name_next_tracer(Thread&);
+    void let_go_for_debugger(HomePid, const std::string& reason);
+    std::vector<HomePid> let_go_of_debugging_family(const Process&, bool is_debugged);
+    void exec_again(Process&);
+
+    const JobSetup& setup_;
+    Loop& loop_;
+    JobStats& stats_;
+    Residents& residents_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    MigrationRequests& requests_;
+    Lifecycle& lifecycle_;
+    Termination& termination_;
+    ExecPlacement& placement_;
+    OutgoingMigration& outgoing_;
+    IncomingMigration& incoming_;
+    Hooks hooks_;
+
+    std::set<HomePid> to_settle_;  // These are detached as soon as they are at home, and stay in the job.
+    Alarm taken_over_look_{loop_, [this] { look_for_taken_over(); }};
+    std::chrono::milliseconds look_again_in_{1};
+    std::vector<Debugger> debuggers_;
+    bool asked_to_end_ = false;
+    bool privileged_ = may_trace_anybody();
+};
+
+bool may_be_let_go(const DeputyProcess&);
+void go_on_at_home(const DeputyProcess&, HomeTid, int signal = 0);
+
+}  // namespace omx

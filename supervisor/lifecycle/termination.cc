@@ -1,0 +1,246 @@
+#include "supervisor/lifecycle/termination.h"
+
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <csignal>
+
+#include "protocol/base/text.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/reasons.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/calls/descriptors.h"
+#include "supervisor/control/migration_requests.h"
+#include "supervisor/fs/home_procfs.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/residents.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/migration/relay_migration.h"
+#include "supervisor/migration/thread_restorer.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/lanes.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
+#include "supervisor/signals/signal_router.h"
+
+namespace omx {
+
+namespace {
+bool is_no_deputy_yet(const DeputyProcess& p) {
+    return !p.slots && p.away && p.threads.begin()->second->state == DeputyThread::State::preparing;
+}
+}  // namespace
+
+static bool used_up_its_time(HomePid, const GoneFrame&);
+
+void Termination::end_job(const std::string& line, const std::string& line_of_each) {
+    if (!session_.is_up()) return;
+    session_.go_down(line_of_each);
+    if (!hooks_.has_balancer()) residents_.clear();
+    if (!line.empty()) report_.say(line);
+    std::vector<Process*> away, travelling;
+    for (auto& [pid, p] : table_.processes()) {
+        if (p->away && !p->guest_gone) away.push_back(p.get());
+        if (p->departure || p->homecoming) travelling.push_back(p.get());
+    }
+    for (auto p : travelling)
+        if (p->departure)
+            outgoing_.stay(*p, "the link to its node is gone");
+        else
+            restorer_.go_back(*p);  // if all of it is here
+    for (auto p : away) {
+        p->guest_gone = true;  // as far as home can ever know
+        p->homecoming.reset();
+        if (!p->held.empty())
+            signals_.release_held(*p);
+        else if (p->staying)
+            detacher_.settle_at_home(*p);
+        else
+            end_with_line(*p, line_of_each);
+    }
+    shared_.forget_all();
+}
+
+void Termination::on_image_done(const ImageDone& done) {
+    if (old_copies_.has_old_copy(done.pid)) {  // it was to be there no more when this was said
+        if (!done.error.empty()) on_gone({.pid = done.pid});
+        return;
+    }
+    auto p = table_.process(done.pid);
+    if (!p) return;
+    if (p->departure) {
+        if (done.error.empty() && p->departure->state.phase() != MigrationPhase::transferred)
+            return session_.link_lost({"the node says that it has a process which it can't have yet"});
+        p->guest_gone = !done.error.empty();
+        return done.error.empty() ? outgoing_.is_there(*p) : outgoing_.stay(*p, done.error);
+    }
+    if (p->staying) {  // see on_exec; it is told to end
+        if (done.error.empty()) return;
+        p->guest_gone = true;
+        return p->held.empty() ? detacher_.settle_at_home(*p) : signals_.release_held(*p);
+    }
+    p->image_on_its_way = false;
+    if (!done.error.empty()) {
+        p->guest_gone = true;
+        if (!p->held.empty()) return signals_.release_held(*p);  // it can't because it was killed
+        end_with_line(*p, fmt::format("node {} can't run {}: {}", setup_.node_name, p->program, done.error));
+    } else if (p->wanted_home) {
+        incoming_.ask_home(*p, kAsked);
+    } else if (relay_.moves_on(p->pid)) {
+        relay_.call_for_next_node(*p);
+    }
+}
+
+void Termination::on_gone(const GoneFrame& gone) {
+    auto p = table_.process(gone.pid);
+    if (p && std::exchange(p->borrowed, nullptr)) return;  // its parent has ended there, or the node has no room
+    if (p) p->used = gone.in_all;
+    if (old_copies_.forget_old_copy(gone.pid)) {
+        auto late = old_copies_.take_late_image(gone.pid);
+        bool to_end = late && p && p->kill_sent;  // before the node has seen its next program
+        if (late && !to_end) link_.send(FrameType::image, 0, View(*late));
+        if (p && p->departure) outgoing_.have_expected(*p);  // it wants to be there once more
+        if (p) restorer_.go_back(*p);
+        if (!to_end) return;
+    }
+    if (!p) return;
+    p->homecoming.reset();
+    stats_.processes.push_back(
+        {gone.pid.value, p->program, "away", "", gone.wall_us, gone.user_us, gone.system_us, gone.max_rss_kib});
+    p->guest_gone = true;
+    if (p->staying) p->remote_cpu.commit_at_exec(p->pid, gone.in_all);
+    if (p->staying && p->held.empty()) return detacher_.settle_at_home(*p);
+    if (p->parent_at) setup_.colleagues->tell_used({.pid = p->pid, .parent_at = *p->parent_at, .used = p->used});
+    if (!p->held.empty()) return signals_.release_held(*p);
+    if (auto line = std::exchange(p->end_line, std::nullopt)) return end_with_line(*p, *line);
+    if (p->dies_of) return end_like_guest(*p, *p->dies_of);
+    if (p->ending) return;
+    bool killed = WIFSIGNALED(gone.wait_status) && WTERMSIG(gone.wait_status) == SIGKILL;
+    if (killed && !used_up_its_time(p->pid, gone))
+        return end_with_line(
+            *p, fmt::format("{} was killed on node {} (out of memory there?)", p->program, setup_.node_name));
+    end_like_guest(*p, gone.wait_status);
+}
+
+// The node's kernel keeps the limit by the number of ticks that met the process running: on a busy machine that may be
+// far from the time used, which is what we are told.
+static bool used_up_its_time(HomePid pid, const GoneFrame& gone) {
+    constexpr uint64_t half_a_second = 500'000;
+    rlimit limit{};
+    if (prlimit(pid.value, RLIMIT_CPU, nullptr, &limit) < 0 || limit.rlim_max == RLIM_INFINITY) return false;
+    return gone.user_us + gone.system_us >= limit.rlim_max * half_a_second;
+}
+
+void Termination::on_lost(const LostFrame& lost) {
+    auto p = table_.process(lost.pid);
+    if (!p) return;
+    p->homecoming.reset();
+    if (!lost.call.empty()) stats_.not_yet[lost.call]++;
+    stats_.processes.push_back({lost.pid.value, p->program, "away", lost.reason, 0, 0, 0, 0});
+    p->guest_gone = true;
+    if (!p->held.empty()) return signals_.release_held(*p);
+    if (p->staying) return detacher_.settle_at_home(*p);
+    end_with_line(*p, lost.reason);
+}
+
+void Termination::end_like_guest(Process& p, int status) {
+    if (is_no_deputy_yet(p)) return void(p.last_status = status);  // see thread_ready
+    p.ending = true;
+    if (WIFEXITED(status))
+        return injector_.run_now(p, {op(SYS_exit_group, {static_cast<uint64_t>(WEXITSTATUS(status))})});
+    // Dying of a signal: its default action in a deputy whose mask lets it through. `ending` lets it pass.
+    auto signal = static_cast<uint64_t>(WTERMSIG(status));
+    auto& t = ending_thread(p);
+    struct {
+        uint64_t handler = 0, flags = 0, restorer = 0, mask = 0, unblock;
+    } data;
+    data.unblock = uint64_t{1} << (signal - 1);
+    uint64_t at = own_data(t, &data, sizeof data);
+    // No core: it would be the deputy's. The guest had no way home, or may leave none.
+    injector_.run_now(p,
+                      {op(SYS_prctl, {PR_SET_DUMPABLE, 0}), op(SYS_rt_sigaction, {signal, at, 0, 8}),
+                       op(SYS_rt_sigprocmask, {SIG_UNBLOCK, at + offsetof(decltype(data), unblock), 0, 8}),
+                       op(SYS_tgkill, {static_cast<uint64_t>(p.pid.value), static_cast<uint64_t>(t.tid.value), signal}),
+                       op(SYS_exit_group, {128 + signal})});
+}
+
+// The process's memory is lost or can't go on: its deputy says so on its own stderr and exits 125.
+void Termination::end_with_line(Process& p, const std::string& line) {
+    if (is_no_deputy_yet(p)) return void(p.last_words = line);
+    p.ending = true;
+    auto text = line.empty() ? "" : fmt::format("omxsup: {}\n", printable(line));
+    auto& t = ending_thread(p);
+    if (!p.slots) {  // it never became a deputy
+        (void)!write(setup_.messages.get(), text.data(), text.size());
+        syscall(SYS_tgkill, p.pid.value, t.tid.value, SIGKILL);
+        return;
+    }
+    constexpr size_t kBehindOthers = 1024;  // what it is at now, a clone perhaps, may still write before that
+    injector_.run_now(p, {op(SYS_write, {2, own_data(t, text.data(), text.size(), kBehindOthers), text.size()}),
+                          op(SYS_exit_group, {125})});
+}
+
+// Ends a guest because of something only home knows; the rest follows when the node has confirmed.
+void Termination::end_guest_with_line(Process& p, const std::string& line) {
+    p.end_line = line;
+    old_copies_.send_kill(p);
+}
+
+namespace {
+// Who waits for the command may want this CPU, and what we do now is only to tidy up. sched_yield(2) would often come
+// back at once; and whoever wakes up sooner takes the CPU away from a parent that is still in its wait(2), which frees
+// the process.
+void let_others_go_first() {
+    constexpr timespec moment{0, 1'000'000};
+    clock_nanosleep(CLOCK_MONOTONIC, 0, &moment, nullptr);
+}
+}  // namespace
+
+void Termination::forget(HomeTid tid) {
+    auto t = table_.thread(tid);
+    if (!t) return;
+    auto p = t->process;
+    if (p->slots && t->state != Thread::State::unborn) p->slots->give_back(t->slot);
+    table_.remove_thread(*p, tid);
+    if (!p->to_be_let_go) p->remote_cpu.forget_thread(tid);  // else its next supervisor needs it
+    if (!p->threads.empty()) return;
+    for (auto& a : requests_.requests()) {
+        if (a.pid != p->pid || a.wish != Wish::detach) continue;
+        a.asleep = p->left_asleep;
+        if (!a.takes_over) continue;
+        for (auto& report : p->remote_cpu.as_reports(p->pid))
+            control_.send(a.client, FrameType::used, report, p->remote_cpu.was_read() ? kCpuTimeWasRead : 0);
+    }
+    if (p->settles && (session_.is_up() || hooks_.has_balancer()))
+        residents_.add(hooks_.placed(*p), std::move(p->left_asleep));
+    else if (table_.threads().empty() && !setup_.colleagues && !p->to_be_let_go)
+        let_others_go_first();
+    // SIGKILL takes a thread out of any stop, and on to the one at its exit. If that happens just before we let it go
+    // on from the first, it is the second that it goes on from, unseen: no request names the stop that it is meant for.
+    bool leaving = p->departure && p->departure->state.phase() >= MigrationPhase::mapping;
+    bool left_behind = (p->away && !p->guest_gone && session_.is_up()) || p->borrowed || leaving;
+    if (left_behind) old_copies_.end_what_is_left(*p);
+    outgoing_.breaks_away(*p);
+    // Not of one that is only let go of: the node doesn't say when that stub is gone, and might take it for that of its
+    // next journey.
+    if (p->has_stub && session_.is_up() && TaskStatus(p->pid).has_ended())
+        link_.send(FrameType::kill, 0, KillFrame{p->pid});
+    if (!setup_.stats_file) stats_.processes.clear();  // a job may make millions
+    old_copies_.take_late_image(p->pid);
+    descriptors_.forget(p->pid);
+    lanes_.drop_of(p->pid);
+    kept_.forget(p->pid);
+    keeper_.take(p->pid);
+    shared_.segments().take(p->pid);
+    procfs_.forget_texts(p->pid);
+    table_.remove_process(p->pid);
+}
+
+}  // namespace omx

@@ -1,0 +1,107 @@
+// Ends a deputy as its guest has ended, ends the job when its node is lost, and forgets what has exited. It owns no
+// state. It may call the services and the other core components.
+#pragma once
+#include <functional>
+
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class Control;
+class DeputyInjector;
+class Detacher;
+class HomeProcfs;
+class IncomingMigration;
+class JobReport;
+struct JobSetup;
+struct JobStats;
+class KeptFiles;
+class KnownDescriptors;
+class Lanes;
+class MigrationRequests;
+class NodeSession;
+class OldCopies;
+class OutgoingMigration;
+class ProcessTable;
+class RelayMigration;
+class Residents;
+class SignalRouter;
+class ThreadRestorer;
+
+class Termination {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+    struct Hooks {
+        std::function<bool()> has_balancer;
+        std::function<PlacedFrame(Process&)> placed;
+    };
+
+    Termination(const JobSetup& setup, Link& link, Lanes& lanes, Control& control, JobStats& stats,
+                Residents& residents, SharedFiles& shared, KeptFiles& kept, PageKeeper& keeper,
+                KnownDescriptors& descriptors, ProcessTable& table, DeputyInjector& injector, JobReport& report,
+                NodeSession& session, OldCopies& old_copies, MigrationRequests& requests, HomeProcfs& procfs,
+                SignalRouter& signals, Detacher& detacher, OutgoingMigration& outgoing, IncomingMigration& incoming,
+                ThreadRestorer& restorer, RelayMigration& relay, Hooks hooks)
+        : setup_(setup),
+          link_(link),
+          lanes_(lanes),
+          control_(control),
+          stats_(stats),
+          residents_(residents),
+          shared_(shared),
+          kept_(kept),
+          keeper_(keeper),
+          descriptors_(descriptors),
+          table_(table),
+          injector_(injector),
+          report_(report),
+          session_(session),
+          old_copies_(old_copies),
+          requests_(requests),
+          procfs_(procfs),
+          signals_(signals),
+          detacher_(detacher),
+          outgoing_(outgoing),
+          incoming_(incoming),
+          restorer_(restorer),
+          relay_(relay),
+          hooks_(std::move(hooks)) {}
+
+    void end_job(const std::string& line, const std::string& line_of_each);
+    void on_image_done(const ImageDone&);
+    void on_gone(const GoneFrame&);
+    void on_lost(const LostFrame&);
+    void end_like_guest(Process&, int wait_status);
+    void end_with_line(Process&, const std::string& line);
+    void end_guest_with_line(Process&, const std::string& line);
+    void forget(HomeTid);
+
+private:
+    const JobSetup& setup_;
+    Link& link_;
+    Lanes& lanes_;
+    Control& control_;
+    JobStats& stats_;
+    Residents& residents_;
+    SharedFiles& shared_;
+    KeptFiles& kept_;
+    PageKeeper& keeper_;
+    KnownDescriptors& descriptors_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    MigrationRequests& requests_;
+    HomeProcfs& procfs_;
+    SignalRouter& signals_;
+    Detacher& detacher_;
+    OutgoingMigration& outgoing_;
+    IncomingMigration& incoming_;
+    ThreadRestorer& restorer_;
+    RelayMigration& relay_;
+    Hooks hooks_;
+};
+
+}  // namespace omx

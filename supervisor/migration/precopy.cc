@@ -1,0 +1,86 @@
+// Who is about to leave sends what big memory he has while he still runs (loader/pages/precopy.h), and stands still for the rest only.
+#include <fcntl.h>
+#include <linux/userfaultfd.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/dump/capture.h"
+#include "loader/os/task_status.h"
+#include "remote/process/guest_process_memory.h"
+#include "supervisor/calls/interrupted_calls.h"
+#include "supervisor/lifecycle/deputy_stops.h"
+#include "supervisor/migration/outgoing_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/old_copies.h"
+
+namespace omx {
+
+// The journey of which the node speaks, if that hasn't been called off. Else rooms that it has, which may be full by now, go.
+Departure* OutgoingMigration::awaits_rooms(HomePid pid, bool node_has_some) {
+    auto p = table_.process(pid);
+    if (old_copies_.has_old_copy(pid)) return nullptr;
+    if (p && p->departure) return p->departure->state.phase() == MigrationPhase::setup ? p->departure.get() : nullptr;
+    if (node_has_some && p && p->is_in_its_own_code() && !p->image_on_its_way) old_copies_.end_what_is_left(*p);
+    if (node_has_some && !p) link_.send(FrameType::kill, 0, KillFrame{pid}), old_copies_.note_old_copy(pid);
+    return nullptr;
+}
+
+void OutgoingMigration::on_held(const HeldFrame& held) {
+    if (auto d = awaits_rooms(held.pid, true); d && !d->expected_there) d->other.holds(held);
+}
+
+// The node has room for it. Only a thread of its own can make what watches its memory: at the next stop of the main one.
+void OutgoingMigration::start_precopy(Process& p, bool stop_and_copy) {
+    p.departure->has_rooms = true;
+    if (stop_and_copy) return send_ahead(p, Precopy::stop_and_copy(p.pid, p.departure->other));
+    auto lead = table_.thread(HomeTid(p.pid.value));
+    if (!lead || p.stopped || lead->long_write || lead->state != Thread::State::home || TaskStatus(p.pid).has_ended()) return;
+    p.departure->precopy = Departure::Precopying::starts;
+    lead->asleep = asleep(lead->tid);
+    interrupt(*lead);
+}
+
+void OutgoingMigration::send_ahead(Process& p, Result<Precopy> watch) {
+    if (!watch) return;
+    p.departure->precopy = Departure::Precopying::goes_on;
+    p.departure->watch = std::move(*watch);
+    sending_.push_back(p.pid);
+}
+
+void OutgoingMigration::watch_memory(Thread& lead, int status) {
+    auto& p = *lead.process;
+    auto tid = lead.tid;
+    auto& d = *p.departure;
+    d.precopy = Departure::Precopying::no;
+    UniqueFd userfault;
+    auto instruction = tracee::syscall_instruction_in(tid);
+    if (bool by_job_control = WSTOPSIG(status) != SIGTRAP; !by_job_control && instruction) {
+        wait_on_at_home(lead);
+        auto made = injector_.call_in_place(tid, *instruction, SYS_userfaultfd, {O_CLOEXEC | UFFD_USER_MODE_ONLY}, status);
+        if (!made) return;
+        if (*made >= 0) userfault = borrow_descriptor(lead, static_cast<int>(*made)).value_or(UniqueFd());
+        if (*made >= 0 && !injector_.call_in_place(tid, *instruction, SYS_close, {static_cast<uint64_t>(*made)}, status)) return;
+        if (lead.waits_on) lead.waits_on->sleeps = sleeps_of(tid).value_or(0);     // these stops were no waits of its own
+    }
+    send_ahead(p, Precopy::begin(p.pid, std::move(userfault), d.other));
+    stop_to_leave(p);
+    stops_.on_event_stop(tid, status);
+}
+
+// In every turn of the loop. True: there is more to send at once.
+bool OutgoingMigration::precopy(Process& p) {
+    auto& d = *p.departure;
+    auto next = d.watch->send_some(link_);
+    d.bytes = d.watch->bytes();
+    if (next != Precopy::Next::done) return next == Precopy::Next::at_once;
+    auto to_come = d.watch->to_come();
+    d.precopy = to_come.empty() ? Departure::Precopying::no : Departure::Precopying::waits_for_pages;
+    if (!to_come.empty()) link_.send(FrameType::to_come, 0, ToComeFrame{p.pid, std::move(to_come)});
+    stop_to_leave(p);
+    return false;
+}
+
+}  // namespace omx

@@ -1,0 +1,137 @@
+// Moves a process from the job's node to another node. It owns the link to that node until the commit. It may call the
+// services and the other core components.
+#pragma once
+#include <functional>
+#include <vector>
+
+#include "supervisor/fs/file_server.h"
+#include "supervisor/migration/handover.h"
+
+namespace omx {
+
+class Control;
+class DeputyStops;
+class FileServer;
+class IncomingMigration;
+class JobReport;
+struct JobSetup;
+struct JobStats;
+class KeptFiles;
+class Lanes;
+class Lifecycle;
+class MetadataServer;
+class MigrationRequests;
+class NodeSession;
+class OutgoingMigration;
+class ProcessTable;
+class Residents;
+class SchedulingSync;
+class SyscallServer;
+class Termination;
+
+class RelayMigration {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+    struct Hooks {
+        std::function<bool()> hear_link;
+        std::function<void()> repeat_listing_queries;
+        std::function<void(std::span<StandingThread>, UniqueFd word)> supervise_alone;
+    };
+
+    RelayMigration(JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Control& control, JobStats& stats,
+                   Residents& residents, SharedFiles& shared, KeptFiles& kept, ProcessTable& table, JobReport& report,
+                   NodeSession& session, SchedulingSync& scheduling, MigrationRequests& requests,
+                   FileServer& file_server, MetadataServer& metadata, SyscallServer& syscalls, Lifecycle& lifecycle,
+                   Termination& termination, DeputyStops& stops, OutgoingMigration& outgoing,
+                   IncomingMigration& incoming, Hooks hooks)
+        : setup_(setup),
+          loop_(loop),
+          link_(link),
+          lanes_(lanes),
+          control_(control),
+          stats_(stats),
+          residents_(residents),
+          shared_(shared),
+          kept_(kept),
+          table_(table),
+          report_(report),
+          session_(session),
+          scheduling_(scheduling),
+          requests_(requests),
+          file_server_(file_server),
+          metadata_(metadata),
+          syscalls_(syscalls),
+          lifecycle_(lifecycle),
+          termination_(termination),
+          stops_(stops),
+          outgoing_(outgoing),
+          incoming_(incoming),
+          hooks_(std::move(hooks)) {}
+
+    bool moves_on(HomePid) const;
+    std::string send_on(const Process&, const std::string& place);
+    void call_for_next_node(Process&);
+    bool pass_on(const Frame&);
+    void tend_next_node();
+    void stay_on_node(std::string why);
+    void on_next_homecoming(Process&, const HomecomingFrame&);
+    void ask_for_next_image(Process&, Thread* lead);
+    void send_next_image(Process&);
+    void note_former_node(Process&, const NextNode&, UniqueFd link);
+    Link& link_for(const Transfer&);
+    bool is_relaying() const { return next_ != nullptr; }
+    // Only while a process is being relayed.
+    NextNode& next_node() const { return *next_; }
+    const std::string& why_not_next() const { return why_not_next_; }
+    void go_on_there(Process&, NextNode&, Homecoming&, std::span<const StandingThread> = {});
+
+private:
+    bool hear_next_node();
+    void greet_next_node(const Frame&);
+    Result<FileKey> name_for_next_node(int file);
+    void on_next_frame(const Frame&);
+    void on_next_expects(const ExpectedFrame&);
+    Result<Image> next_image(Process&);
+    Status put_in_front(const Thread&, ThreadState&);
+    void on_next_has_it(const ImageDone&);
+    void has_moved_on(Process&);
+    void take_up_link(NextNode&);
+    std::unique_ptr<NextNode> drop_next_node();
+    bool leaves_others_behind() const;
+    bool stand_still(HomePid, std::vector<StandingThread>&);
+    void go_on_from(std::span<const StandingThread>);
+    void part_with(HomePid);
+    void has_parted(Process&);
+
+    JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Lanes& lanes_;
+    Control& control_;
+    JobStats& stats_;
+    Residents& residents_;
+    SharedFiles& shared_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    JobReport& report_;
+    NodeSession& session_;
+    SchedulingSync& scheduling_;
+    MigrationRequests& requests_;
+    FileServer& file_server_;
+    MetadataServer& metadata_;
+    SyscallServer& syscalls_;
+    Lifecycle& lifecycle_;
+    Termination& termination_;
+    DeputyStops& stops_;
+    OutgoingMigration& outgoing_;
+    IncomingMigration& incoming_;
+    Hooks hooks_;
+
+    std::unique_ptr<NextNode> next_;  // The destination.
+    std::string why_not_next_;        // Why the last relay was aborted.
+};
+
+Status may_part(const DeputyProcess&);
+
+}  // namespace omx

@@ -1,0 +1,63 @@
+// Returns threads from the deputy's code to the program's, after an incoming migration or an aborted outgoing one. It
+// owns no state. It may call the services and the other core components.
+#pragma once
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class DeputyInjector;
+class DeputyStops;
+class Detacher;
+class IncomingMigration;
+class KeptFiles;
+class Lifecycle;
+class MigrationRequests;
+class ProcessTable;
+class SyscallServer;
+
+class ThreadRestorer {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+
+    ThreadRestorer(KeptFiles& kept, ProcessTable& table, DeputyInjector& injector, MigrationRequests& requests,
+                   SyscallServer& syscalls, Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher,
+                   IncomingMigration& incoming)
+        : kept_(kept),
+          table_(table),
+          injector_(injector),
+          requests_(requests),
+          syscalls_(syscalls),
+          lifecycle_(lifecycle),
+          stops_(stops),
+          detacher_(detacher),
+          incoming_(incoming) {}
+
+    void collect_at_home(Thread&);
+    void note_sleeps(Process&);
+    void go_back(Thread&);
+    void go_back(Process&);
+    void leave_blob(Thread&);
+
+private:
+    bool takes_up_sleep(Thread&, ThreadState&);
+    bool put_signals_in_order(Thread&);
+    bool put_traps_back(Thread&);
+    bool take_blob_away(Thread&);
+
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    MigrationRequests& requests_;
+    SyscallServer& syscalls_;
+    Lifecycle& lifecycle_;
+    DeputyStops& stops_;
+    Detacher& detacher_;
+    IncomingMigration& incoming_;
+};
+
+void keep_result(DeputyThread&);
+void keep_result(DeputyThread&, const ActiveCall&, const ReplyHead&);
+bool met_signals(const DeputyThread&);
+
+}  // namespace omx

@@ -1,0 +1,33 @@
+#include "supervisor/process/dispositions.h"
+
+#include <algorithm>
+
+#include "loader/os/task_status.h"
+#include "protocol/base/masks.h"
+
+namespace omx {
+
+namespace {
+// As long as no deputy of it sets one, a process's actions stay as they were read last: to read them takes longer than
+// all else that a signal needs here. SIGTRAP's is changed by other ways, too (see mend_trap).
+DeputyProcess::Actions actions_of(DeputyProcess& p, int signal) {
+    auto sets_them = [](auto& t) { return t.second->state == DeputyThread::State::calling && t.second->sets_actions; };
+    bool known = p.away && signal != SIGTRAP && std::ranges::none_of(p.threads, sets_them);
+    if (known && p.actions) return *p.actions;
+    TaskStatus status(p.pid);
+    DeputyProcess::Actions now{status.mask("SigIgn"), status.mask("SigCgt")};
+    p.actions = known ? std::optional(now) : std::nullopt;
+    return now;
+}
+}  // namespace
+
+Disposition disposition(DeputyProcess& p, int signal) {
+    auto actions = actions_of(p, signal);
+    uint64_t bit = uint64_t{1} << (signal - 1);
+    if ((actions.ignored | p.used_up) & bit) return Disposition::ignored;
+    if (actions.handled & bit) return Disposition::handled;
+    if (ignored_by_default(signal)) return Disposition::ignored;
+    return stops_by_default(signal) ? Disposition::stops : Disposition::fatal;
+}
+
+}  // namespace omx

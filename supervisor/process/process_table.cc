@@ -1,0 +1,35 @@
+#include "supervisor/process/process_table.h"
+
+#include <algorithm>
+
+namespace omx {
+
+DeputyThread* ProcessTable::thread(HomeTid tid) {
+    auto it = threads_.find(tid);
+    return it == threads_.end() ? nullptr : it->second;
+}
+
+DeputyProcess* ProcessTable::process(HomePid pid) {
+    auto it = processes_.find(pid);
+    return it == processes_.end() ? nullptr : it->second.get();
+}
+
+DeputyThread& ProcessTable::add_thread(Process& p, HomeTid tid, unsigned slot) {
+    auto t = std::make_unique<Thread>();
+    t->tid = tid;
+    t->process = &p;
+    t->slot = slot;
+    auto& added = *t;
+    p.threads[tid] = std::move(t);
+    threads_[tid] = &added;
+    return added;
+}
+
+size_t ProcessTable::count_away() const {
+    auto needs_us = [](auto& p) {
+        return p.second->away || p.second->homecoming || p.second->departure || p.second->borrowed;
+    };
+    return static_cast<size_t>(std::ranges::count_if(processes(), needs_us));
+}
+
+}  // namespace omx

@@ -1,0 +1,41 @@
+// Owns the records of the job's processes and threads. It calls no other component.
+#pragma once
+#include <unordered_map>
+
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class ProcessTable {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+
+    size_t count_away() const;
+    Thread* thread(HomeTid);
+    Process* process(HomePid);
+    Thread& add_thread(Process&, HomeTid, unsigned slot);
+    const auto& processes() const { return processes_; }
+    const auto& threads() const { return threads_; }
+    void remove_thread(Process& p, HomeTid tid) { threads_.erase(tid), p.threads.erase(tid); }
+    // The caller removes its record from the process.
+    void unlist_thread(HomeTid tid) { threads_.erase(tid); }
+    // Returns the record that is there already, if any.
+    Process& add_process(HomePid pid) { return *processes_.emplace(pid, std::make_unique<Process>()).first->second; }
+    void put_process(std::unique_ptr<Process> p) {
+        auto& place = processes_[p->pid];
+        place = std::move(p);
+    }
+    // Its threads must have been removed.
+    void remove_process(HomePid pid) { processes_.erase(pid); }
+    void take_process_from(ProcessTable& former, Process& p) {
+        processes_.insert(former.processes_.extract(p.pid));
+        for (auto& [tid, t] : p.threads) threads_[tid] = t.get();
+    }
+
+private:
+    std::unordered_map<HomePid, std::unique_ptr<Process>> processes_;
+    std::unordered_map<HomeTid, Thread*> threads_;
+};
+
+}  // namespace omx

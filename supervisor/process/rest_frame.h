@@ -1,0 +1,27 @@
+// The rest of a long write (long_writes.h) of a thread at home, made in our vDSO (loader/vdso/wait.S). A frame on the
+// thread's stack holds the count so far and the program's registers, and the program's iovecs stay as they are. So the
+// call ends with the right count even if the thread has no tracer by then.
+#pragma once
+#include <sys/user.h>
+
+#include <optional>
+
+#include "supervisor/calls/long_writes.h"
+
+namespace omx {
+
+struct DeputyThread;
+
+// Like woken_from_write, and also for the calls that go on only in a frame: sendmsg, recvmsg and sendfile.
+std::optional<LongWrite> woken_from_transfer(HomePid, const user_regs_struct&, ProcessMemory&);
+bool needs_rest_frame(const LongWrite&);
+
+// Whether the call with these registers may be interrupted at any point: it has then done nothing, or is over, or goes
+// on in a frame.
+bool can_finish_in_frame(const DeputyThread&, const user_regs_struct&);
+
+// Writes the frame and returns the registers in front of the rest. Returns nothing if the frame cannot be written,
+// or if the process has never been away and so lacks our vDSO.
+std::optional<user_regs_struct> enter_rest_frame(const DeputyThread&, const LongWrite&, ProcessMemory&);
+
+}  // namespace omx

@@ -1,0 +1,67 @@
+#include "supervisor/session/job_report.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "protocol/base/text.h"
+#include "protocol/syscalls/trace.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/output.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/lanes.h"
+
+namespace omx {
+
+void JobReport::say(std::string_view line) {
+    auto text = fmt::format("omxsup: {}\n", printable(line));
+    (void)!write(setup_.messages.get(), text.data(), text.size());
+}
+
+// Of a program's output nobody must find a word of ours, unless he sits there and reads.
+void JobReport::tell_person(const std::string& line) {
+    if (isatty(setup_.messages.get())) say(line);
+}
+
+void JobReport::trace(HomeTid tid, const std::string& call, uint32_t nr, int64_t result, std::string_view where) {
+    auto line = fmt::format("{:>7} {:<10} {} = {}\n", tid.value, where, call, format_result(nr, result));
+    if (auto written = write_text(setup_.trace_file.get(), line, "the trace stops: can't write it"); !written) {
+        say(written.error().what);
+        redirect_to_null(setup_.trace_file.get());
+    }
+}
+
+// All others of the job have come to their end, reaped or not. Then is the time to tell what it cost: nobody waits for
+// us.
+bool JobReport::is_last(const Thread& t) const {
+    bool here = std::ranges::all_of(table_.threads(), [&](auto& other) {
+        return other.second == &t || other.second->state == Thread::State::ended;
+    });
+    auto all = setup_.colleagues;
+    if (!here || !all || !setup_.stats_file) return here;
+    return all->ask_all(Colleagues::News::are_you_done) && all->ask_all(Colleagues::News::write_stats);
+}
+
+// The caller may read the file as soon as the command has exited, even if other processes go on.
+void JobReport::write_stats_at_end_of(const Thread& t) {
+    if (!setup_.stats_file) return;
+    if (is_last(t)) return write_stats();
+    auto is_over = [&](auto& other) { return other.second.get() == &t || other.second->state == Thread::State::ended; };
+    if (t.process->pid != setup_.command || !std::ranges::all_of(t.process->threads, is_over)) return;
+    if (setup_.colleagues) setup_.colleagues->ask_all(Colleagues::News::write_stats_so_far);
+    write_stats(false);
+}
+
+void JobReport::write_stats(bool complete) {
+    if (!setup_.stats_file) return;
+    stats_.complete = complete;
+    stats_.lanes = lanes_.opened();
+    auto bytes = lanes_.counters();
+    bytes += link_.counters(), bytes += former_links_;
+    auto text = stats_.json(bytes);
+    auto written = complete ? stats_file_.write_final(text) : stats_file_.write_interim(text);
+    if (!written) say(written.error().what);
+}
+
+}  // namespace omx

@@ -1,0 +1,40 @@
+// Writes the job's messages, call trace and statistics. It owns the statistics file.
+#pragma once
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/stats_file.h"
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+struct JobStats;
+class Lanes;
+class ProcessTable;
+
+class JobReport {
+public:
+    using Thread = DeputyThread;
+
+    JobReport(const JobSetup& setup, Link& link, Lanes& lanes, JobStats& stats, ProcessTable& table)
+        : setup_(setup), link_(link), lanes_(lanes), stats_(stats), table_(table) {}
+
+    void tell_person(const std::string& line);
+    void trace(HomeTid, const std::string& call, uint32_t nr, int64_t result, std::string_view where);
+    void write_stats(bool complete = true);
+    void write_stats_at_end_of(const Thread&);
+    void say(std::string_view line);
+    void add_former_link(const Link& link) { former_links_ += link.counters(); }
+
+private:
+    bool is_last(const Thread&) const;
+
+    const JobSetup& setup_;
+    Link& link_;
+    Lanes& lanes_;
+    JobStats& stats_;
+    ProcessTable& table_;
+
+    StatsFile stats_file_{setup_.stats_file.get(), setup_.messages.get()};
+    LinkCounters former_links_;
+};
+
+}  // namespace omx

@@ -1,0 +1,79 @@
+#include "supervisor/session/node_channel.h"
+
+#include <algorithm>
+
+#include "protocol/cluster/system_service.h"
+#include "protocol/security/handshakes.h"
+#include "protocol/security/voucher.h"
+#include "protocol/transport/listener_owner.h"
+#include "supervisor/base/node_trust.h"
+#include "supervisor/session/greeting.h"
+
+namespace omx {
+
+namespace {
+
+using Opened = Result<std::unique_ptr<Channel>>;
+
+Opened open_plain(const std::string& address, const NodeChannelOptions& options) {
+    auto socket = connect_to_node(address, options.timeout_ms);
+    if (!socket) return std::unexpected(socket.error());
+    return plain_channel(std::move(*socket), options.patience_s);
+}
+
+Opened open_as_member(const KeyStore& store, const Address& address, const NodeChannelOptions& options) {
+    auto own = store.identity();
+    auto revocations = own ? store.revocations() : std::unexpected(own.error());
+    auto known = revocations ? store.addresses() : std::unexpected(revocations.error());
+    auto socket = known ? connect_to(address, options.timeout_ms) : std::unexpected(known.error());
+    if (!socket) return std::unexpected(socket.error());
+    auto name = address.text(), numbers = peer_address(socket->get()).value_or(name);
+    bool is_local = is_local_connection(socket->get());
+    auto link = open_secure_link(std::move(*socket), *own, *revocations, options.timeout_ms, options.patience_s);
+    if (link) {
+        // A read-only directory only costs the memory of this address.
+        for (const auto& text : {name, numbers}) std::ignore = store.add_address(text);
+        return link;
+    }
+    if (link.error().code != kSpeaksNoTls) return fail(fmt::format("node {} {}", name, link.error().what));
+    if (std::ranges::count(*known, name) || std::ranges::count(*known, numbers))
+        return fail(fmt::format("node {} {}, but a member was there before; if it has left, remove its lines from {}",
+                                name, link.error().what, printable((store.directory() / "addresses").string())));
+    if (options.plain == PlainLinks::never && !is_local)
+        return fail(fmt::format("node {} {}", name, link.error().what));
+    return open_plain(numbers, options);
+}
+
+Opened open_as_user(uid_t service, const Address& address, const NodeChannelOptions& options) {
+    auto socket = connect_to(address, options.timeout_ms);
+    if (!socket) return std::unexpected(socket.error());
+    auto name = address.text(), numbers = peer_address(socket->get()).value_or(name);
+    bool is_local = is_local_connection(socket->get());
+    auto link = open_vouched_link(std::move(*socket), service, options.timeout_ms, options.patience_s);
+    if (link) return link;
+    auto why = fmt::format("node {} {}", name, link.error().what);
+    if (link.error().code != kSpeaksNoTls) return fail(why);
+    // On this machine the kernel tells whose node it is.
+    if (is_local) return open_plain(numbers, options);
+    if (options.plain == PlainLinks::never) return fail(why);
+    auto answer = ask_for_voucher(service, {.address = name, .numbers = numbers});
+    if (!answer) return fail(fmt::format("{}, and {}", why, answer.error().what));
+    return answer->address_is_known ? fail(why + ", but a member was there before") : open_plain(numbers, options);
+}
+
+}  // namespace
+
+bool has_cluster_identity() { return KeyStore::of_user().is_member() || system_service_in_use(); }
+
+Opened open_node_channel(const std::string& text, const NodeChannelOptions& options) {
+    auto address = Address::parse(text);
+    if (!address) return std::unexpected(address.error());
+    if (address->is_unix) return open_plain(text, options);
+    if (auto store = KeyStore::of_user(); store.is_member()) return open_as_member(store, *address, options);
+    auto service = system_service_in_use();
+    return service ? open_as_user(*service, *address, options) : open_plain(text, options);
+}
+
+bool is_exposed(const Link& link) { return link.fd() >= 0 && !link.key() && !is_local_connection(link.fd()); }
+
+}  // namespace omx

@@ -1,0 +1,146 @@
+#include "supervisor/session/node_session.h"
+
+#include <poll.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+
+#include "protocol/base/kernel_abi.h"
+#include "supervisor/base/home_clocks.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/lanes.h"
+
+namespace omx {
+
+void NodeSession::prepare_to_rejoin() {
+    revocation_.start();
+    if (setup_.grace.count() == 0) return;
+    reconnection_.emplace(
+        loop_, link_, setup_.token, setup_.patience_s, std::bind_front(&NodeSession::go_on_over, this),
+        [this] { link_lost(*broken_); });
+    addresses_.emplace(loop_, [this] { look_at_address(); });
+}
+
+void NodeSession::link_broke(const Error& why) {
+    if (!reconnection_ || why.code != ECONNRESET) return link_lost(why);
+    broken_ = why;
+    loop_.unwatch_readable(link_.fd());
+    lanes_.end_all();
+    report_.tell_person(fmt::format("the link to node {} is broken ({}): trying for {} s to join it anew", setup_.node_name,
+                            why.what, setup_.grace.count()));
+    reconnection_->begin(link_.counters().frames_in, setup_.grace);
+}
+
+void NodeSession::go_on_over(std::unique_ptr<Channel> channel, uint64_t frames_there) {
+    if (!link_up_) return;
+    auto goes_on = link_.resume(std::move(channel), frames_there);
+    if (!goes_on) return link_lost(goes_on.error());
+    broken_.reset();
+    loop_.watch_readable(link_.fd(), [this] { hooks_.hear_link(); });
+    report_.tell_person(fmt::format("the link to node {} is back", setup_.node_name));
+}
+
+void NodeSession::go_on_with_new_node() {
+    broken_.reset(), reconnection_.reset(), addresses_.reset();
+    prepare_to_rejoin();
+    loop_.watch_readable(link_.fd(), [this] { hooks_.hear_link(); });
+}
+
+void NodeSession::go_down(const std::string& last_words) {
+    link_up_ = false;
+    line_of_each_ = last_words;
+    loop_.unwatch_readable(link_.fd());
+    lanes_.drop_all();
+}
+
+void NodeSession::close_link() {
+    reconnection_.reset();
+    addresses_.reset();
+    report_.add_former_link(link_);
+    Link none(plain_channel(UniqueFd()), loop_);
+    link_.swap(none);
+}
+
+// Without the address that it speaks from the connection is dead; TCP would take minutes to find that out.
+void NodeSession::look_at_address() {
+    if (link_up_ && !broken_ && !has_its_address(link_.fd()))
+        link_broke({"the address of this end is gone", ECONNRESET});
+}
+
+// The node wants to know what became of a lane's last call: it gets the answer, now or when there is one; or the call
+// has never come, and is made again.
+void NodeSession::on_lane_over(uint64_t call, const LaneAsk& about) {
+    auto lane = lanes_.find(about);
+    if (lane) lanes_.end(*lane);
+    if (!lane || lane->last_call != call) {
+        scratch_.clear();
+        Writer w(scratch_);
+        w.put(link_.counters().frames_out);
+        encode_reply({}, {.result = -EINTR, .restart = abi::kErestartNoIntr}, w);
+        return link_.send(FrameType::lane_reply, call, View(scratch_));
+    }
+    lane->answers_over_link = true;
+    auto unseen = lane->link.take_unseen();
+    if (unseen.empty()) return;
+    FrameHeader header;
+    std::memcpy(&header, unseen.back().data(), sizeof header);
+    if (header.id == call) link_.send(FrameType::lane_reply, call, View(unseen.back()).subspan(sizeof header));
+}
+
+void NodeSession::on_lane_ask(const LaneAsk& ask) {
+    auto p = table_.process(ask.pid);
+    if (setup_.lanes && p && p->away && !p->ending && !p->image_on_its_way) lanes_.open(ask);
+}
+
+void NodeSession::on_clock_ask(const ClockAsk& ask) {
+    link_.send(FrameType::clock, 0, home_clocks(ask.asked));
+    if (setup_.colleagues) setup_.colleagues->node_says(ask.at_work);
+}
+
+// A guest's clock must follow when somebody sets ours, also a guest that waits for nothing else.
+void NodeSession::watch_clocks() {
+    constexpr time_t kNever = 9'000'000'000;
+    auto arm = [this] {
+        itimerspec never{{}, {kNever, 0}};
+        timerfd_settime(clock_set_.get(), TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET, &never, nullptr);
+    };
+    clock_set_.reset(timerfd_create(CLOCK_REALTIME, TFD_NONBLOCK | TFD_CLOEXEC));
+    if (!clock_set_) return;
+    arm();
+    loop_.watch_readable(clock_set_.get(), [this, arm] {
+        uint64_t unused;
+        if (read(clock_set_.get(), &unused, sizeof unused) < 0 && errno == ECANCELED) tell_clocks();
+        arm();
+    });
+}
+
+// The node asks then, and so learns how its clock and ours have moved against each other.
+void NodeSession::tell_clocks() {
+    clocks_told_ = Spinner::Clock::now();
+    if (link_up_) link_.send(FrameType::clock, 0, home_clocks(0));
+}
+
+void NodeSession::link_lost(const Error& why) {
+    hooks_.end_job("", fmt::format("lost the link to node {}: {}", setup_.node_name, why.what));
+}
+
+// The node takes up more than it may (job_limits.h). There may be thousands of processes by now: it is said once.
+void NodeSession::too_much(std::string_view limit, uint64_t most, std::string_view what) {
+    hooks_.end_job(fmt::format("node {} asks for too much: more than {} {} (--limit {}=N allows it more)", setup_.node_name,
+                        most, what, limit),
+            "");
+}
+
+// The node measures the way by asking for our clocks, and for that each answer must come at once. Until its first image
+// it has nothing else to do, and until our command is exec'ed nor have we.
+void NodeSession::answer_first_questions(int fd, const std::function<bool()>& hear, int questions) {
+    constexpr auto kLongest = std::chrono::milliseconds(2);
+    constexpr int kPatienceMs = 1;
+    auto since = Spinner::Clock::now();
+    pollfd link{fd, POLLIN, 0};
+    for (int i = 0; i < questions && Spinner::Clock::now() - since < kLongest; i++)
+        if (!spinner_.wait(hear) && (poll(&link, 1, kPatienceMs) != 1 || !hear())) return;
+}
+
+}  // namespace omx

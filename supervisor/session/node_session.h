@@ -1,0 +1,89 @@
+// Owns the state of the link to the job's node (up, broken or down), its reconnection and the clock synchronisation.
+// link_lost and too_much end the job at once, so a DeputyThread may be gone when they return. It calls higher layers
+// only through its hooks.
+#pragma once
+#include <functional>
+#include <optional>
+
+#include "protocol/event/spin.h"
+#include "protocol/transport/link.h"
+#include "supervisor/session/reconnection.h"
+#include "supervisor/session/revocation_watch.h"
+
+namespace omx {
+
+class JobReport;
+struct JobSetup;
+class Lanes;
+class ProcessTable;
+
+class NodeSession {
+public:
+    struct Hooks {
+        std::function<void(const std::string& line, const std::string& line_of_each)> end_job;
+        std::function<bool()> hear_link;
+    };
+
+    NodeSession(const JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Spinner& spinner, ProcessTable& table,
+                JobReport& report, Hooks hooks)
+        : setup_(setup),
+          loop_(loop),
+          link_(link),
+          lanes_(lanes),
+          spinner_(spinner),
+          table_(table),
+          report_(report),
+          hooks_(std::move(hooks)) {}
+
+    void answer_first_questions(int link, const std::function<bool()>& hear, int questions);
+    void on_lane_ask(const LaneAsk&);
+    void on_clock_ask(const ClockAsk&);
+    void watch_clocks();
+    void tell_clocks();
+    void link_lost(const Error&);
+    void link_broke(const Error&);
+    void prepare_to_rejoin();
+    void on_lane_over(uint64_t call, const LaneAsk&);
+    void too_much(std::string_view limit, uint64_t most, std::string_view what);
+    // The link now leads to another node.
+    void go_on_with_new_node();
+    // The link is given up for good. Processes that are on the node end with `last_words`.
+    void go_down(const std::string& last_words);
+    // Only after go_down.
+    void close_link();
+    bool is_up() const { return link_up_; }
+    bool is_broken() const { return broken_.has_value(); }
+    const std::string& last_words() const { return line_of_each_; }
+    // For a query about /proc. The lower half is free for the id of the thread that asks.
+    uint64_t new_query_id() { return ++last_query_ << 32; }
+    void take_query_ids_from(const NodeSession& former) { last_query_ = former.last_query_; }
+    void tell_clocks_every(Spinner::Clock::duration period) {
+        if (Spinner::Clock::now() - clocks_told_ > period) tell_clocks();
+    }
+
+private:
+    void go_on_over(std::unique_ptr<Channel>, uint64_t frames_there);
+    void look_at_address();
+
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Lanes& lanes_;
+    Spinner& spinner_;
+    ProcessTable& table_;
+    JobReport& report_;
+    Hooks hooks_;
+
+    bool link_up_ = link_.fd() >= 0;  // Also while it is broken.
+    std::optional<Error> broken_;     // Why its connection has ended, until it is reconnected.
+    std::optional<Reconnection> reconnection_;
+    std::optional<AddressWatch> addresses_;
+    RevocationWatch revocation_{loop_, link_, [this] { link_lost({"it has been removed from the cluster"}); }};
+    std::string line_of_each_;
+    Spinner::Clock::time_point clocks_told_ = Spinner::Clock::now();
+    UniqueFd clock_set_;  // Readable when CLOCK_REALTIME has been set.
+    uint64_t last_query_ = 0;
+    Bytes scratch_;
+};
+
+}  // namespace omx

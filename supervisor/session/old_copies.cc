@@ -1,0 +1,27 @@
+#include "supervisor/session/old_copies.h"
+
+#include "protocol/wire/kill_kind.h"
+#include "supervisor/session/node_session.h"
+
+namespace omx {
+
+void OldCopies::send_kill(Process& p, Link::Priority priority) {
+    if (p.kill_sent || p.guest_gone || !session_.is_up()) return;
+    p.kill_sent = true;
+    auto kind = p.away || p.departure ? kKillProcess : kKillOldCopy;
+    if (!has_late_image(p.pid)) link_.send(FrameType::kill, kind, KillFrame{p.pid}, priority);
+}
+
+// On the node: its threads stand still.
+void OldCopies::end_what_is_left(Process& p, Link::Priority priority) {
+    send_kill(p, priority);
+    p.kill_sent = p.has_stub = false;  // the next one is for its next program
+    came_home_.insert(p.pid);
+}
+
+// It has ended before the node could make its half, which is to end at once, and unseen.
+void OldCopies::end_guest_of(HomePid pid) {
+    if (came_home_.insert(pid).second && session_.is_up()) link_.send(FrameType::kill, 0, KillFrame{pid});
+}
+
+}  // namespace omx

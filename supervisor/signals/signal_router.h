@@ -1,0 +1,100 @@
+// Passes a deputy's signals to its guest, interrupts the calls that they end, and hides spurious wake-ups. It owns the
+// replies that wait for a signal to arrive. It may call the services and the other core components.
+#pragma once
+#include <vector>
+
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class DeferredWork;
+class DeputyInjector;
+class DeputyMappings;
+class DeputyStops;
+class Detacher;
+class IncomingMigration;
+class JobReport;
+class Lifecycle;
+class NodeSession;
+class OldCopies;
+class ProcessTable;
+class SyscallServer;
+
+class SignalRouter {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+
+    SignalRouter(Loop& loop, Link& link, ProcessTable& table, DeputyInjector& injector, JobReport& report,
+                 NodeSession& session, OldCopies& old_copies, DeputyMappings& mappings, SyscallServer& syscalls,
+                 Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher, DeferredWork& deferred,
+                 IncomingMigration& incoming)
+        : loop_(loop),
+          link_(link),
+          table_(table),
+          injector_(injector),
+          report_(report),
+          session_(session),
+          old_copies_(old_copies),
+          mappings_(mappings),
+          syscalls_(syscalls),
+          lifecycle_(lifecycle),
+          stops_(stops),
+          detacher_(detacher),
+          deferred_(deferred),
+          incoming_(incoming) {}
+
+    void on_mask(const MaskFrame&);
+    void on_signal(HomeTid, const siginfo_t&);
+    void wait_on(Thread&, int signal);
+    void shorten_restarted_call(Thread&);
+    void deputy_writes_on(Thread&);
+    bool was_woken_in_vain(Thread&);
+    void on_part_written(Thread&);
+    bool mend_trap(Thread&, const user_regs_struct&, bool all_blocked = false);
+    bool put_faults_back(Thread&, const user_regs_struct&);
+    void answer_senders();
+    void deliver_to_guest(Thread&, const siginfo_t&);
+    void on_signal_arrived(View body);
+    void on_raise(const SignalFrame&);
+    void kill_guest_first(Process&, HomeTid, int signal);
+    void release_held(Process&);
+    void hold_reply_of(HomeTid sender) { senders_.push_back(sender); }
+
+private:
+    bool reads_clock_first(Thread&, int signal);
+    bool waits_on_at_socket(Thread&, std::chrono::nanoseconds longest);
+    void end_socket_waits();
+    bool rest_of_call(Thread&, user_regs_struct&);
+    bool signal_on_its_way(const HomeCall&);
+    void answer_interrupted(Thread&);
+
+    Loop& loop_;
+    Link& link_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    DeputyMappings& mappings_;
+    SyscallServer& syscalls_;
+    Lifecycle& lifecycle_;
+    DeputyStops& stops_;
+    Detacher& detacher_;
+    DeferredWork& deferred_;
+    IncomingMigration& incoming_;
+
+    Alarm socket_waits_look_{loop_, [this] { end_socket_waits(); }};
+    std::vector<HomeTid> senders_;  // Threads whose reply waits until their signal has arrived.
+};
+
+void interrupt_call(DeputyThread&);
+void unblock_after_call(const DeputyThread& caller, HomeTid);
+bool handled_signal_waits(const DeputyThread&);
+bool writes_on_at_home(DeputyThread&, const user_regs_struct&);
+void end_long_write(DeputyThread&);
+void shorten(DeputyThread&, uint64_t address);
+void note_trap(DeputyThread&);
+bool waits_for_its_guest(DeputyThread&, const siginfo_t&);
+
+}  // namespace omx

@@ -1,0 +1,144 @@
+// Runs the calls that guests forward, in a deputy or in the supervisor, and replies. It owns the buffers of replies and
+// the list of calls that it polls. It may call the services and the other core components.
+#pragma once
+#include <functional>
+#include <vector>
+
+#include "protocol/event/spin.h"
+#include "supervisor/calls/direct.h"
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class DeferredWork;
+class DeputyInjector;
+class DeputyMappings;
+class DeputyStops;
+class HomeProcfs;
+class JobReport;
+struct JobSetup;
+struct JobStats;
+class KnownDescriptors;
+class Lanes;
+class Lifecycle;
+class MetadataServer;
+class NodeSession;
+class OutgoingMigration;
+class ProcessTable;
+class SchedulingSync;
+class SignalRouter;
+class Termination;
+class ThreadRestorer;
+
+using FindOurs = std::function<const std::byte*(uint64_t address)>;  // Finds a call's argument in our memory.
+enum class Sink { other, file, stream };
+
+class SyscallServer {
+public:
+    using Thread = DeputyThread;
+    struct Hooks {
+        std::function<bool()> hear_children;
+    };
+
+    SyscallServer(const JobSetup& setup, Link& link, Lanes& lanes, JobStats& stats, KnownDescriptors& descriptors,
+                  Spinner& spinner, ProcessTable& table, DeputyInjector& injector, JobReport& report,
+                  NodeSession& session, SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs,
+                  DeputyMappings& mappings, SignalRouter& signals, Lifecycle& lifecycle, Termination& termination,
+                  DeputyStops& stops, DeferredWork& deferred, OutgoingMigration& outgoing, ThreadRestorer& restorer,
+                  Hooks hooks)
+        : setup_(setup),
+          link_(link),
+          lanes_(lanes),
+          stats_(stats),
+          descriptors_(descriptors),
+          spinner_(spinner),
+          table_(table),
+          injector_(injector),
+          report_(report),
+          session_(session),
+          scheduling_(scheduling),
+          metadata_(metadata),
+          procfs_(procfs),
+          mappings_(mappings),
+          signals_(signals),
+          lifecycle_(lifecycle),
+          termination_(termination),
+          stops_(stops),
+          deferred_(deferred),
+          outgoing_(outgoing),
+          restorer_(restorer),
+          hooks_(std::move(hooks)) {}
+
+    void on_call(const CallOrigin&, View body);
+    bool collect_watched();
+    bool stop_watching(HomeTid);
+    void run_waiting(Thread&);
+    void collect(Thread&);
+    void reply(Thread&, const ReplyHead&, View attachment = {}, std::string_view where = "deputy");
+    void answer_without_deputy(const CallHead&, const CallOrigin&, const ReplyHead&, View attachment = {});
+    void interrupt_waiting(Thread&);
+    void on_handed_back(const SignalFrame&);
+    void see_to_told();
+    void see_to_told(Thread&);
+    bool has_told_calls() const { return told_by_ != HomeTid(); }
+    void forget_watched(HomeTid tid) { std::erase(watched_, tid); }
+    void stop_watching_all() {
+        while (!watched_.empty()) stop_watching(watched_.back());
+    }
+
+private:
+    bool may_keep(size_t bytes);
+    void start_call(Thread&, const CallOrigin&, View body);
+    void start_plain_call(Thread&, const CallHead&, const CallOrigin&, View body);
+    bool run_by_supervisor(Thread&, const CallHead&, const CallOrigin&, View body);
+    Writer begin_reply(const CallOrigin&);
+    void send_reply(const CallOrigin&, View tail = {}, PagePipe* pages = nullptr);
+    void refuse_call(Thread&, const CallHead&, std::string_view why);
+    void send_caller_home(Thread&, const CallHead&, const CallOrigin&, std::string_view why);
+    void answer_not_begun(const Thread&, const CallHead&, const CallOrigin&, View body);
+    bool is_made_already(Thread&, const CallHead&, const CallOrigin&, View body);
+    void on_told(Thread&, const CallHead&, View body);
+    bool note_action(Thread&, const CallHead&, View body);
+    void check_told(Thread&);
+
+    const JobSetup& setup_;
+    Link& link_;
+    Lanes& lanes_;
+    JobStats& stats_;
+    KnownDescriptors& descriptors_;
+    Spinner& spinner_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    SchedulingSync& scheduling_;
+    MetadataServer& metadata_;
+    HomeProcfs& procfs_;
+    DeputyMappings& mappings_;
+    SignalRouter& signals_;
+    Lifecycle& lifecycle_;
+    Termination& termination_;
+    DeputyStops& stops_;
+    DeferredWork& deferred_;
+    OutgoingMigration& outgoing_;
+    ThreadRestorer& restorer_;
+    Hooks hooks_;
+
+    HomeTid told_by_;               // This thread's one-way calls wait to run with its next call.
+    std::vector<HomeTid> watched_;  // Threads in blocking calls whose mailboxes are polled.
+    OwnArena not_begun_arena_;      // Used while own_arena_ still holds a reply.
+    PagePipe pages_;                // Holds the data of a call's reply.
+    bool answering_ = false;        // own_arena_ and pages_ hold what a call has read.
+    Bytes scratch_;
+    OwnArena own_arena_;
+    bool direct_ = may_run_calls_directly();
+};
+
+ReplyHead head_of(DeputyThread&, const ActiveCall&);
+bool misses_signals(const CallHead&);
+uint16_t restart_of_not_begun(const DeputyThread&, const HomeCall&, const FindOurs&);
+uint16_t restart_of_not_begun(DeputyThread&, const HomeCall&);
+Sink sink_of_long_write(const DeputyThread&, const CallHead&, View body);
+std::vector<SlotOp> take_told(DeputyThread&);
+
+}  // namespace omx

@@ -1,0 +1,34 @@
+#include <doctest/doctest.h>
+
+#include "supervisor/cli/cli_words.h"
+
+using namespace omx;
+
+TEST_CASE("command words: lists") {
+    using Items = std::vector<std::string>;
+    CHECK(split_list(" a, b ,c,") == Items{"a", "b", "c"});
+    CHECK(split_list("a,,b") == Items{"a", "", "b"});
+    CHECK(split_list("unix:/a b") == Items{"unix:/a b"});
+    CHECK(split_list(" ").empty());
+}
+
+TEST_CASE("command words: sizes") {
+    CHECK(parse_size("0") == 0);
+    CHECK(parse_size("12B") == 12);
+    CHECK(parse_size("64k") == 64 << 10);
+    CHECK(parse_size("2 MiB") == 2 << 20);
+    CHECK(parse_size("1.5GB") == 3 << 29);
+    CHECK(parse_size("18446744073709551615") == UINT64_MAX);
+    for (const char* wrong : {"", "-1", "G", "1.5", "1.2.3G", "1X", "1Gx", "16E", "18446744073709551616"})
+        CHECK_MESSAGE(!parse_size(wrong), std::string(wrong));
+}
+
+TEST_CASE("command words: the closest one") {
+    const std::vector<std::string> known{"run", "node", "nodes", "ps", "migrate"};
+    CHECK(closest_word("rnu", known) == "run");
+    CHECK(closest_word("PS", known) == "ps");
+    CHECK(closest_word("mig", known) == "migrate");
+    CHECK(closest_word("ndoes", known) == "nodes");
+    CHECK(closest_word("ls", known).empty());
+    CHECK(closest_word("make", known).empty());
+}

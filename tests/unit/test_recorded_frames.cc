@@ -1,0 +1,171 @@
+// A stable version's frames must never change (docs/protocol.md, "Versions"). For a new version, keep this test and its
+// recording, and add another.
+#include <doctest/doctest.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+
+#include <filesystem>
+#include <fstream>
+#include <map>
+
+#include "loader/image/image.h"
+#include "protocol/metadata/names.h"
+#include "protocol/security/hex.h"
+#include "protocol/syscalls/marshal.h"
+
+using namespace omx;
+
+namespace {
+
+const HomePid kPid(101);
+const HomeTid kTid(102);
+const View kData = std::as_bytes(std::span("data", 4));
+const FileKey kFile{1, 2, 3, 4, 5, 6, true};
+
+std::string hex(View bytes) {
+    std::string text;
+    for (auto byte : bytes) text += to_hex(std::to_integer<uint8_t>(byte));
+    return text;
+}
+
+class Recording {
+public:
+    explicit Recording(const char* name) {
+        std::ifstream file(std::filesystem::path(__FILE__).parent_path() / "../samples" / name);
+        for (std::string frame, body; file >> frame >> body;) bodies_[frame] = body;
+    }
+
+    void check_bytes(const std::string& name, View body) {
+        auto recorded = bodies_.extract(name);
+        CHECK_MESSAGE((recorded && recorded.mapped() == hex(body)), "it is now: ", name, " ", hex(body));
+    }
+
+    template <class Body>
+    void check(const std::string& name, const Body& sample) {
+        auto body = encode_frame(sample);
+        check_bytes(name, body);
+        auto decoded = Body::decode(View(body));
+        CHECK_MESSAGE((decoded && encode_frame(*decoded) == body), name);
+    }
+
+    [[nodiscard]] bool is_used_up() const { return bodies_.empty(); }
+
+private:
+    std::map<std::string, std::string> bodies_;
+};
+
+struct Letters : GuestMemory {
+    size_t read(GuestAddr, std::span<std::byte> out) override {
+        std::ranges::fill(out, std::byte{'x'});
+        return out.size();
+    }
+    size_t write(GuestAddr, View in) override { return in.size(); }
+    size_t writable(GuestAddr, size_t bytes) override { return bytes; }
+};
+
+Image small_image() {
+    Image image;
+    image.pid = kPid;
+    auto& thread = image.threads.emplace_back();
+    thread.tid = HomeTid(kPid.value), thread.regs.rip = 0x400100, thread.regs.rsp = 0x7ffc00000ff0;
+    thread.scheduling = {.policy = 3, .nice = 5, .cpus = CpuSet::below(3)};
+    image.files = {kFile};
+    image.regions = {{0x400000, 0x401000, PROT_READ | PROT_EXEC, RegionKind::file, 0, 0},
+                     {0x7ffc00000000, 0x7ffc00001000, PROT_READ | PROT_WRITE, RegionKind::stack, -1, 0}};
+    image.contents = {{0x7ffc00000ff0, kData}};
+    image.name = "program";
+    return image;
+}
+
+void check_session(Recording& frames) {
+    frames.check("hello", Hello{30, 1, 2, 3, 4, 5, {6}, "host", "kernel", "command", "boot", 7, 8, {9}, true});
+    frames.check("refuse", Refuse{"reason"});
+    frames.check("rejoin", JoinHello{30, {1}, 2});
+    frames.check("rejoined", Rejoined{1});
+    frames.check("lane_ask", LaneAsk{kPid, 1});
+    frames.check("clock_ask", ClockAsk{1, 2});
+    frames.check("clock", ClockFrame{1, 2, 3, 4, 5, 6});
+    frames.check("ask", AskFrame{30, Wish::away, kPid, "place", true});
+    frames.check("placed", PlacedFrame{kPid, "program", "place", "why", 1, 2, 3, 4, 5, 6});
+    frames.check("moved", MovedFrame{MovedFrame::Step::done, 1, 2, "text", {{kTid, 3, 4, 5, 6}}});
+}
+
+void check_processes(Recording& frames) {
+    Bytes call;
+    Writer out(call);
+    Letters memory;
+    REQUIRE(encode_call(kTid, SYS_write, {1, 0x1000, 3}, memory, out));
+    frames.check_bytes("call", call);
+    frames.check_bytes("process_image", encode_frame(small_image()));
+    frames.check("image", ImageFrame{kPid, kTid, true, false, kData});
+    frames.check("image_done", ImageDone{kPid, "why"});
+    SignalFrame signal{kPid, kTid};
+    signal.info.si_signo = SIGUSR1;
+    frames.check("signal", signal);
+    frames.check("kill", KillFrame{kPid});
+    frames.check("gone", GoneFrame{kPid, 256});
+    frames.check("lost", LostFrame{kPid, "program", "why"});
+    frames.check("used", UsedFrame{kPid, {1, 2, 3, 4}});
+    frames.check("freeze", FreezeFrame{kPid, true});
+    frames.check("mask", MaskFrame{kTid, 1});
+    frames.check("undo", UndoFrame{kPid, kTid, 1});
+    frames.check("scheduling", SchedulingFrame{kTid, {.policy = 3, .nice = -5, .cpus = CpuSet::below(2)}});
+    frames.check("proc_ask", ProcAsk{kPid, kTid, 1, true, false, 2, 3, kData});
+    frames.check("proc_told", ProcTold{1, 2, kData});
+}
+
+void check_files(Recording& frames) {
+    frames.check("file_get", FileGet{1, 2, 3});
+    frames.check("file_data", FileData{1, 2, 3, true, kData});
+    frames.check("file_done", FileDone{1});
+    frames.check("shared", SharedFrame{1, 2, 30, {{4, kData}}});
+    frames.check("shared_done", SharedDone{1, 2});
+    frames.check("shared_over", SharedOver{1, "why"});
+    NamesFrame names{.afresh = true, .pid = kPid, .directory = "/a"};
+    names.told.push_back({"/", true, {{"a", NameKind::directory}, {"b", NameKind::link, "a"}}});
+    frames.check("names", names);
+}
+
+void check_migration(Recording& frames) {
+    frames.check("leave", LeaveFrame{kPid, "program", "why", kTid, 4096});
+    frames.check("evict", EvictFrame{kPid, 4096, "why"});
+    frames.check("come", ComeFrame{kPid, "why"});
+    frames.check("homecoming", HomecomingFrame{kPid, 1, {{4096, 8192}}, kData});
+    frames.check("ready", ReadyFrame{kPid, {1, 2}});
+    frames.check("pages", PagesFrame{kPid, 4096, true, kData});
+    frames.check("expect", ExpectFrame{kPid, {kFile}, {{{4096, 8192}, true}}});
+    frames.check("expected", ExpectedFrame{kPid, true, false});
+    frames.check("arrival", ArrivalFrame{kPid, 1, {{kFile, {.content = kData}}}, {{4096, 8192}}, kData});
+    frames.check("held", HeldFrame{kPid, {1}, 4096, {{2, 3}}});
+    frames.check("to_come", ToComeFrame{kPid, {{4096, 8192}}});
+    frames.check("neighbour", NeighbourFrame{kPid, {1}, "192.0.2.1:7117"});
+    frames.check("passed", PassedFrame{kPid, 1});
+}
+
+}  // namespace
+
+TEST_CASE("the frames of version 30 are as they were recorded") {
+    Recording frames("frames-v30.txt");
+    check_session(frames);
+    check_processes(frames);
+    check_files(frames);
+    check_migration(frames);
+    CHECK(frames.is_used_up());
+}
+
+TEST_CASE("two releases agree on the older version if they are neighbours") {
+    CHECK(agreed_version(30, 30) == 30U);
+    CHECK(agreed_version(31, 30) == 30U);
+    CHECK(agreed_version(31, 32) == 31U);
+    CHECK_FALSE(agreed_version(29, 30));
+    CHECK_FALSE(agreed_version(30, 32));
+    CHECK_FALSE(agreed_version(~0U, 30));
+}
+
+TEST_CASE("only the next version may append fields to a hello") {
+    for (auto version : {kProtocolVersion, kProtocolVersion + 1}) {
+        auto body = encode_frame(Hello{.version = version, .host = "host"});
+        body.resize(body.size() + 3);
+        CHECK((Hello::decode(body).value_or(Hello()).host == "host") == (version > kProtocolVersion));
+    }
+}

@@ -1,0 +1,173 @@
+// The supervisor's services, without a Job.
+#include <doctest/doctest.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "protocol/wire/kill_kind.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/control/migration_requests.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/lanes.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
+#include "tests/unit/link_pair.h"
+
+using namespace omx;
+
+namespace {
+
+constexpr HomePid kPid{100}, kOtherPid{200};
+
+DeputyProcess& add(ProcessTable& table, HomePid pid) {
+    auto& p = table.add_process(pid);
+    p.pid = pid;
+    table.add_thread(p, HomeTid(pid.value), 0);
+    return p;
+}
+
+struct Services : LinkPair {
+    JobSetup setup{.node_name = "there"};
+    JobStats stats;
+    Lanes lanes{*loop, link, UniqueFd(), setup.token, [](uint64_t) {}};
+    Spinner spinner;
+    KeptFiles kept;
+    ProcessTable table;
+    JobReport report{setup, link, lanes, stats, table};
+    NodeSession session{setup,
+                        *loop,
+                        link,
+                        lanes,
+                        spinner,
+                        table,
+                        report,
+                        {.end_job = [this](auto&, auto& last_words) { session.go_down(last_words); },
+                         .hear_link = [] { return false; }}};
+    OldCopies old_copies{link, session};
+    FileServer files{link,    stats,
+                     kept,    table,
+                     session, {.ask_home = [](auto&, auto) {}, .link_for = [this](auto&) -> Link& { return link; }}};
+    DeputyProcess& process = add(table, kPid);
+
+    uint64_t serve(std::string_view text) {
+        UniqueFd file(memfd_create("served", MFD_CLOEXEC));
+        REQUIRE(write(file.get(), text.data(), text.size()) == std::ssize(text));
+        return files.register_file(process, std::move(file)).value().handle;
+    }
+};
+
+}  // namespace
+
+TEST_CASE("the process table finds threads and processes until they are removed") {
+    ProcessTable table;
+    auto& p = add(table, kPid);
+    auto& second = table.add_thread(p, HomeTid(101), 1);
+    CHECK(table.process(kPid) == &p);
+    CHECK(table.thread(HomeTid(101)) == &second);
+    CHECK(second.process == &p);
+    table.remove_thread(p, HomeTid(101));
+    CHECK(table.thread(HomeTid(101)) == nullptr);
+    CHECK(p.threads.size() == 1);
+    table.remove_thread(p, HomeTid(100));
+    table.remove_process(kPid);
+    CHECK(table.process(kPid) == nullptr);
+    CHECK(table.threads().empty());
+}
+
+TEST_CASE("the process table counts a migrating process as away") {
+    ProcessTable table;
+    auto& p = add(table, kPid);
+    CHECK(table.count_away() == 0);
+    p.departure = std::make_unique<Departure>();
+    add(table, kOtherPid).is_now(true, "");
+    CHECK(table.count_away() == 2);
+}
+
+TEST_CASE("a forked supervisor's table takes one process with its threads") {
+    ProcessTable former, own;
+    auto& p = add(former, kPid);
+    add(former, kOtherPid);
+    own.take_process_from(former, p);
+    CHECK(own.process(kPid) == &p);
+    CHECK(own.thread(HomeTid(kPid.value)) != nullptr);
+    CHECK(own.process(kOtherPid) == nullptr);
+    CHECK(former.process(kPid) == nullptr);
+}
+
+TEST_CASE("migration requests are told apart by process and kind") {
+    MigrationRequests pending;
+    pending.requests() = {{.client = 1, .pid = kPid, .wish = Wish::next_node},
+                          {.client = 2, .pid = kPid, .wish = Wish::detach},
+                          {.client = 3, .pid = kOtherPid, .wish = Wish::detach, .place = "4711"}};
+    pending.tell_how_far(kPid, 4096, std::chrono::milliseconds(2));
+    CHECK(pending.requests()[1].bytes == 4096);
+    CHECK(pending.requests()[1].still_us == 2000);
+    CHECK(pending.requests()[2].bytes == 0);
+    CHECK(pending.next_tracer_of(kPid) == nullptr);
+    CHECK(pending.next_tracer_of(kOtherPid) == &pending.requests()[2]);
+    CHECK(pending.take_requests(kPid, Wish::next_node) == std::vector<uint64_t>{1});
+    CHECK_FALSE(pending.is_requested(kPid, Wish::next_node));
+    CHECK(pending.is_requested(kPid, Wish::detach));
+}
+
+TEST_CASE_FIXTURE(Services, "without a grace period a broken link takes the node session down") {
+    CHECK(session.is_up());
+    session.prepare_to_rejoin();
+    session.link_broke({"reset by peer", ECONNRESET});
+    CHECK_FALSE(session.is_up());
+    CHECK(session.last_words() == "lost the link to node there: reset by peer");
+    session.tell_clocks();
+    CHECK(has_sent_nothing());
+}
+
+TEST_CASE_FIXTURE(Services, "query ids differ and leave room for a thread id") {
+    auto first = session.new_query_id(), second = session.new_query_id();
+    CHECK(first != second);
+    CHECK(static_cast<uint32_t>(first | second) == 0);
+}
+
+TEST_CASE_FIXTURE(Services, "an old copy is killed once and remembered until it is gone") {
+    old_copies.end_what_is_left(process);
+    CHECK(sent(FrameType::kill).id == kKillOldCopy);
+    CHECK(old_copies.has_old_copy(kPid));
+    old_copies.end_guest_of(kPid);
+    CHECK(has_sent_nothing());
+    CHECK(old_copies.forget_old_copy(kPid));
+    CHECK_FALSE(old_copies.has_old_copies());
+}
+
+TEST_CASE_FIXTURE(Services, "a guest is killed once, but not before the node has its image") {
+    process.is_now(true, "");
+    old_copies.send_kill(process);
+    CHECK(sent(FrameType::kill).id == kKillProcess);
+    old_copies.send_kill(process);
+    auto& late = add(table, kOtherPid);
+    old_copies.keep_late_image({.pid = kOtherPid});
+    old_copies.send_kill(late);
+    CHECK(late.kill_sent);
+    CHECK(has_sent_nothing());
+    CHECK(old_copies.take_late_image(kOtherPid).has_value());
+    CHECK_FALSE(old_copies.has_late_image(kOtherPid));
+}
+
+TEST_CASE_FIXTURE(Services, "the file server sends the range that the node asks for") {
+    files.on_file_get(7, {.handle = serve("one two three"), .offset = 4, .bytes = 3});
+    auto frame = sent(FrameType::file_data);
+    auto piece = FileData::decode(frame.body, frame.tail).value();
+    CHECK(frame.id == 7);
+    CHECK(piece.last);
+    CHECK(std::string_view(reinterpret_cast<const char*>(piece.data.data()), piece.data.size()) == "two");
+    CHECK(files.transfer_count() == 0);
+    CHECK(stats.files_fetched == 1);
+}
+
+TEST_CASE_FIXTURE(Services, "a node that asks for a released file is given up") {
+    auto released = serve("secret"), other = serve("text");
+    files.drop_files_if([&](uint64_t handle) { return handle == released; });
+    CHECK(files.named_files().contains(other));
+    files.on_file_get(1, {.handle = released, .offset = 0, .bytes = 6});
+    CHECK(has_sent_nothing());
+    CHECK(session.last_words().contains("unknown handle"));
+}

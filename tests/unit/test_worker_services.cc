@@ -1,0 +1,83 @@
+// The worker's services, without a Worker.
+#include <doctest/doctest.h>
+#include <sys/syscall.h>
+
+#include "remote/process/worker_setup.h"
+#include "remote/session/home_session.h"
+#include "remote/session/one_way_calls.h"
+#include "tests/unit/link_pair.h"
+
+using namespace omx;
+using namespace std::chrono_literals;
+
+namespace {
+
+struct WorkerServices : LinkPair {
+    WorkerSetup setup;
+    Guests guests;
+    Contents contents{link, std::nullopt};
+    int lanes_ended = 0, shared_told = 0;
+    HomeSession session{setup, *loop, link, {.end_lanes = [this] { lanes_ended++; }, .on_link = [] {}}};
+    OneWayCalls one_way{*loop, link, guests, contents, {.tell_shared = [this](uint32_t) { shared_told++; }}};
+
+    CallHead sent_call() {
+        auto frame = sent(FrameType::call);
+        CHECK(frame.id == 0);
+        return peek_call(frame.body).value();
+    }
+};
+
+}  // namespace
+
+TEST_CASE_FIXTURE(WorkerServices, "without a grace period a closed link is the normal end of a job") {
+    session.link_broke({"closed", ECONNRESET});
+    CHECK(session.is_over());
+    CHECK(session.outcome().has_value());
+}
+
+TEST_CASE_FIXTURE(WorkerServices, "a protocol error ends the home session at once, and the first error counts") {
+    setup.grace = 1h;
+    session.link_broke({"nonsense", EPROTO});
+    session.link_ended({"later", ECONNRESET});
+    CHECK(session.is_over());
+    CHECK(session.outcome().error().what == "nonsense");
+}
+
+TEST_CASE_FIXTURE(WorkerServices, "a broken link ends the lanes at once and the job after the grace period") {
+    setup.grace = 1ms;
+    session.link_broke({"reset", ECONNRESET});
+    CHECK(session.is_broken());
+    CHECK_FALSE(session.is_over());
+    CHECK(lanes_ended == 1);
+    while (!session.is_over()) REQUIRE(loop->run_once(10'000).value());
+}
+
+TEST_CASE_FIXTURE(WorkerServices, "one-way calls wait, and leave in order behind changes to shared files") {
+    one_way.tell_position(HomeTid(5), 3, 100);
+    one_way.tell_later({HomeTid(5), SYS_close, {3}});
+    CHECK(one_way.has_more_to_tell());
+    CHECK(has_sent_nothing());
+    one_way.tell_the_rest();
+    CHECK(shared_told == 2);
+    CHECK(sent_call().nr == SYS_lseek);
+    CHECK(sent_call().nr == SYS_close);
+    CHECK_FALSE(one_way.has_more_to_tell());
+}
+
+TEST_CASE_FIXTURE(WorkerServices, "a one-way call leaves by itself if no call follows") {
+    one_way.tell_later({HomeTid(5), SYS_close, {3}});
+    one_way.tell_in_time();
+    while (one_way.has_more_to_tell()) REQUIRE(loop->run_once(10'000).value());
+    CHECK(sent_call().args[0] == 3);
+}
+
+TEST_CASE_FIXTURE(WorkerServices, "lookups that the node has answered are reported once, as a sum") {
+    one_way.count_lookups(SYS_access);
+    one_way.count_lookups(SYS_access, 4);
+    one_way.tell_what_was_looked_up(HomeTid(5));
+    auto counts = sent_call();
+    CHECK(counts.args[0] == 5);
+    CHECK(counts.args[1] == SYS_access);
+    one_way.tell_what_was_looked_up(HomeTid(5));
+    CHECK(has_sent_nothing());
+}
