@@ -11,7 +11,8 @@ std::string essentials_missing(const CpuFeatures& set, const CpuFeatures& node) 
     auto names = components ? xsave_names(components) : "";
     // A CPU without these runs LZCNT and TZCNT as BSR and BSF, which give other results.
     for (const char* name : {"abm", "bmi1"})
-        if (has_feature(set, name) && !has_feature(node, name)) names += (names.empty() ? "" : ", ") + std::string(name);
+        if (has_feature(set, name) && !has_feature(node, name))
+            names += (names.empty() ? "" : ", ") + std::string(name);
     return names;
 }
 
@@ -24,8 +25,10 @@ Status check_register_saving(const CpuFeatures& node, const CpuFeatures& home) {
     constexpr uint64_t kSavedByLinker = 0xee | 1 << 19;
     auto more = xsave_components(node) & ~xsave_components(home) & kSavedByLinker;
     if (!more || !has_feature(home, "xsave") || has_feature(home, "xsavec")) return {};
-    return fail(fmt::format("its CPU has more registers than home's ({}), which programs can skip only if home's has "
-                            "xsavec", xsave_names(more)));
+    return fail(
+        fmt::format("its CPU has more registers than home's ({}), which programs can skip only if home's has "
+                    "xsavec",
+                    xsave_names(more)));
 }
 
 void CpuNeeds::note_unknown_instruction(const CpuFeatures& node, const CpuFeatures& home) {

@@ -52,8 +52,8 @@ XsaveLayout::XsaveLayout(const CpuFeatures& cpu) {
     for (const auto& each : kComponents) {
         if (!has(xsave_components(cpu), each)) continue;
         // The tile configuration lies just before the tiles. The offsets come from a peer, and may be anything.
-        uint32_t told = each.number == kTileConfig ? xsave_offset(cpu, kTileData) - each.bytes
-                                                   : xsave_offset(cpu, each.number);
+        uint32_t told =
+            each.number == kTileConfig ? xsave_offset(cpu, kTileData) - each.bytes : xsave_offset(cpu, each.number);
         offsets_[each.number] = told >= kLeastBytes && told <= kMostBytes - each.bytes ? told : each.usual_offset;
         components_ |= uint64_t{1} << each.number;
     }

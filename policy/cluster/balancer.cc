@@ -164,7 +164,8 @@ void Balancer::begin(const PlannedMove& plan, const MigrationGroup& group, std::
 
 void Balancer::on_verdict(NodeId from, const ClaimVerdict& verdict, double now) {
     if (!moves_.awaits(from, verdict.move)) return;
-    if (!verdict.granted) return cancel(verdict.move, view_.name_of(from) + " declined, because its load or memory had changed", now);
+    if (!verdict.granted)
+        return cancel(verdict.move, view_.name_of(from) + " declined, because its load or memory had changed", now);
     auto* move = moves_.on_granted(from, verdict.move, now);
     if (!move) return;
     // The verdict may have been the first datagram that describes the node.

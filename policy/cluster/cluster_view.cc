@@ -43,7 +43,7 @@ std::vector<Site> ClusterView::sites(double now, bool has_consent) const {
                          .memory = outlook_of(peer.load),
                          .age_s = static_cast<float>(now - peer.measured),
                          .usable = fits && !peer.load.leaving && membership_.is_fresh(peer, now),
-.fit = peer.fit.get()});
+                         .fit = peer.fit.get()});
     }
     for (const auto& [id, experience] : experiences_) {
         auto index = site_of(id);

@@ -1,4 +1,5 @@
-// The memory that a home's own processes can use. Each lives in a domain: the nearest cgroup with a limit, or the machine.
+// The memory that a home's own processes can use. Each lives in a domain: the nearest cgroup with a limit, or the
+// machine.
 #pragma once
 #include <functional>
 

@@ -75,7 +75,8 @@ float LoadLedger::peak_load() const {
 bool LoadLedger::admits(const Claim& claim) const {
     constexpr float kSoonS = 5;
     auto node = current();
-    if (node.leaving || memory_.outlook(MemoryGauge::Counting::arrivals).spare_in(kSoonS) < claim.memory_mib * kMib) return false;
+    if (node.leaving || memory_.outlook(MemoryGauge::Counting::arrivals).spare_in(kSoonS) < claim.memory_mib * kMib)
+        return false;
     bool squeezes_users = has_own_users(node.outside) &&
                           is_overloaded({.cpus = static_cast<float>(node.cpus), .load = node.load + claim.demand});
     return claim.ignores_load || (!squeezes_users && node.load <= claim.bound);
@@ -84,7 +85,8 @@ bool LoadLedger::admits(const Claim& claim) const {
 // Arriving pages count both in their claim and in the samples, which would look like a shortage.
 bool LoadLedger::releases(const Claim& claim) const {
     if (!claim.ignores_load) return lasting_load() >= claim.bound;
-    return claim.shortage_in_s == 0 || memory_.outlook(MemoryGauge::Counting::departures).spare_in(claim.shortage_in_s) < 0;
+    return claim.shortage_in_s == 0 ||
+           memory_.outlook(MemoryGauge::Counting::departures).spare_in(claim.shortage_in_s) < 0;
 }
 
 bool LoadLedger::grant(NodeId home, const Claim& claim, double now) {

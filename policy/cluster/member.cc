@@ -23,7 +23,8 @@ double ClusterMember::tick(NodeState measured, const MemoryStatus& for_guests, d
     ledger_.record_memory(for_guests, now);
     membership_.tick(now);
     balancer_.decide(now);
-    bool is_busy = ledger_.current().load > kIdleLoad || measured.guests > 0 || ledger_.has_claims() || balancer_.has_work();
+    bool is_busy =
+        ledger_.current().load > kIdleLoad || measured.guests > 0 || ledger_.has_claims() || balancer_.has_work();
     return is_busy ? kBusyTickS : kIdleTickS;
 }
 

@@ -90,7 +90,9 @@ std::vector<size_t> shortlist(std::span<const Site> sites) {
     ranked.reserve(sites.size());
     for (uint32_t i = 1; i < sites.size(); i++) {
         const auto& site = sites[i];
-        if (!site.usable || site.memory.spare_in(0) < 0 || (has_own_users(site.outside) && !has_room(site, site.load, 1))) continue;
+        if (!site.usable || site.memory.spare_in(0) < 0 ||
+            (has_own_users(site.outside) && !has_room(site, site.load, 1)))
+            continue;
         float time = std::max(1.0F, (site.load + 1) / site.cpus) / site.speed;
         ranked.emplace_back(time + site.age_s * kPenaltyPerSecond, i);
     }
@@ -143,7 +145,8 @@ const MemoryOutlook& memory_at(const Workload& work, std::span<const Site> sites
     return site == kHomeSite && work.home_memory ? *work.home_memory : sites[site].memory;
 }
 
-std::optional<MoveReason> obstacle_at(const Workload& work, std::span<const Site> sites, size_t target, Urgency urgency) {
+std::optional<MoveReason> obstacle_at(const Workload& work, std::span<const Site> sites, size_t target,
+                                      Urgency urgency) {
     const auto& site = sites[target];
     if (!site.usable) return MoveReason::unusable;
     if (target != kHomeSite && site.id == work.avoided) return MoveReason::avoided;

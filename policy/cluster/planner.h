@@ -81,7 +81,9 @@ enum class MoveReason : uint8_t {
     resident,
 };
 constexpr bool is_move(MoveReason reason) { return reason < MoveReason::unusable; }
-constexpr bool is_for_memory(MoveReason reason) { return reason == MoveReason::short_of_memory || reason == MoveReason::evicted; }
+constexpr bool is_for_memory(MoveReason reason) {
+    return reason == MoveReason::short_of_memory || reason == MoveReason::evicted;
+}
 std::string_view describe(MoveReason);
 
 struct Assessment {

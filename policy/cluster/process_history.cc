@@ -80,8 +80,7 @@ void ProcessRecord::arrive(NodeId at, std::string address, MoveReason reason, fl
     node = at;
     report.node = std::move(address);
     report.measured = report.is_evicted = false;
-    if (is_for_memory(reason))
-        resident_until = std::max(resident_until, now + kResidenceAfterShortageS);
+    if (is_for_memory(reason)) resident_until = std::max(resident_until, now + kResidenceAfterShortageS);
     recalled = false;
 }
 

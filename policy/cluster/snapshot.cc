@@ -94,8 +94,10 @@ std::string why_stuck(const Workload& work, std::span<const Site> sites, const s
 
 }  // namespace
 
-Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, const HomeMemory& memory, ProcessHistory& history, double now) {
-    bool has_consent = std::ranges::any_of(history.all(), [](auto& each) { return each.second.report.allows_richer_cpus; });
+Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, const HomeMemory& memory,
+                       ProcessHistory& history, double now) {
+    bool has_consent =
+        std::ranges::any_of(history.all(), [](auto& each) { return each.second.report.allows_richer_cpus; });
     Snapshot snapshot{.sites = view.sites(now, has_consent), .home_memory = memory.outlooks()};
     // A node's figures include a move only from its verdict on.
     for (const auto& [number, move] : moves.all())
@@ -103,7 +105,8 @@ Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, const 
             if (auto site = end->granted ? std::nullopt : view.site_of(end->node)) {
                 float sign = end->claim.arrives ? 1 : -1;
                 snapshot.sites[*site].load += sign * end->claim.demand;
-                snapshot.sites[*site].memory.add(sign * end->claim.memory_mib * kMib, sign * end->claim.growth_mib_s * kMib);
+                snapshot.sites[*site].memory.add(sign * end->claim.memory_mib * kMib,
+                                                 sign * end->claim.growth_mib_s * kMib);
             }
     std::map<std::pair<int32_t, std::string_view>, size_t> index;
     for (auto& [pid, record] : history.all()) {

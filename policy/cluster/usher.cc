@@ -28,7 +28,8 @@ bool cures(const Workload& work, const MemoryOutlook& memory, float lead) {
     return after.spare_in(lead + kCalmS) >= memory.reserve_bytes / 2;
 }
 
-PlannedMove move_of(size_t index, std::span<const Workload> workloads, std::span<Site> sites, size_t target, MoveReason reason) {
+PlannedMove move_of(size_t index, std::span<const Workload> workloads, std::span<Site> sites, size_t target,
+                    MoveReason reason) {
     const auto& work = workloads[index];
     float travel = travel_s(work, sites, target);
     PlannedMove move{.workload = index, .target = target, .assessment = {.reason = reason, .cost_s = travel}};
@@ -38,7 +39,8 @@ PlannedMove move_of(size_t index, std::span<const Workload> workloads, std::span
 }
 
 // The smallest of the candidates that cures the shortage, or else the largest, once it is time for that one to leave.
-std::optional<std::pair<size_t, size_t>> choose_victim(std::span<const size_t> ascending, std::span<const Workload> workloads,
+std::optional<std::pair<size_t, size_t>> choose_victim(std::span<const size_t> ascending,
+                                                       std::span<const Workload> workloads,
                                                        std::span<const Site> sites) {
     std::optional<std::pair<size_t, size_t>> chosen;
     bool is_due = false;
@@ -70,7 +72,8 @@ std::optional<size_t> place_with_room(const Workload& work, std::span<const Site
     };
     std::optional<size_t> best;
     for (size_t i = 0; i < sites.size(); i++)
-        if (i != work.site && !obstacle_at(work, sites, i, Urgency::memory) && (!best || rank(i) > rank(*best))) best = i;
+        if (i != work.site && !obstacle_at(work, sites, i, Urgency::memory) && (!best || rank(i) > rank(*best)))
+            best = i;
     return best;
 }
 

@@ -17,7 +17,8 @@ double reserve_of(double total) { return std::min(total / 4, std::clamp(total / 
 void MemoryGauge::record(const MemoryStatus& status, double now) {
     Sample sample{now, static_cast<double>(status.available), static_cast<double>(status.stalled_us) / 1e6};
     total_ = static_cast<double>(status.total);
-    bool is_disturbed = std::ranges::any_of(moves_, [](auto& move) { return std::abs(move.second.bytes) >= kNoticeableBytes; });
+    bool is_disturbed =
+        std::ranges::any_of(moves_, [](auto& move) { return std::abs(move.second.bytes) >= kNoticeableBytes; });
     if (samples_.empty())
         samples_.push_back(sample);
     else

@@ -14,7 +14,9 @@ constexpr double kFastestBytesPerS = 8e9, kShortestS = 0.002, kLongestS = 1, kWh
 
 int64_t room_below(uint64_t limit, uint64_t used) { return static_cast<int64_t>(limit) - static_cast<int64_t>(used); }
 
-uint64_t machine_reserve(uint64_t total) { return std::min(total / 4, std::clamp<uint64_t>(total / 32, 32 * kMiB, 256 * kMiB)); }
+uint64_t machine_reserve(uint64_t total) {
+    return std::min(total / 4, std::clamp<uint64_t>(total / 32, 32 * kMiB, 256 * kMiB));
+}
 
 double growth_of(const MemoryLimiter::Job& job) {
     double growth = static_cast<double>(job.bytes) - job.recent_bytes;
@@ -27,7 +29,8 @@ uint64_t soft_limit(uint64_t limit) { return limit - std::min<uint64_t>(limit / 
 
 std::string_view MemoryVerdict::reason() const {
     if (limit == Limit::job) return "its job has reached the node's --job-memory";
-    return limit == Limit::node ? "the node's guests have reached its --max-memory" : "the node is running out of memory";
+    return limit == Limit::node ? "the node's guests have reached its --max-memory"
+                                : "the node is running out of memory";
 }
 
 double MemoryLimiter::update(const Usage& usage, uint64_t in_all, const MemoryStatus& machine, double now) {
@@ -49,10 +52,13 @@ double MemoryLimiter::update(const Usage& usage, uint64_t in_all, const MemorySt
         job.ceiling = std::min(limits_.job, bytes + static_cast<uint64_t>(std::max(hard_room - 4 * kMiB, 8 * kMiB)));
         if (own_room >= 0) least_room = std::min(least_room, own_room);
     }
-    if (room < 0) blame(-room, node_room < machine_room ? MemoryVerdict::Limit::node : MemoryVerdict::Limit::machine, blamed_before);
+    if (room < 0)
+        blame(-room, node_room < machine_room ? MemoryVerdict::Limit::node : MemoryVerdict::Limit::machine,
+              blamed_before);
     if (room < 0) return kWhileOverS;
     bool is_over = std::ranges::any_of(jobs_, [](auto& each) { return each.second.verdict.excess_bytes > 0; });
-    return std::clamp(static_cast<double>(least_room) / kFastestBytesPerS, kShortestS, is_over ? kWhileOverS : kLongestS);
+    return std::clamp(static_cast<double>(least_room) / kFastestBytesPerS, kShortestS,
+                      is_over ? kWhileOverS : kLongestS);
 }
 
 // Jobs are blamed until they hold enough to end the excess, and so is any job that goes on growing meanwhile.
@@ -71,7 +77,8 @@ void MemoryLimiter::blame(int64_t excess, MemoryVerdict::Limit limit, const std:
         bool keeps_growing = job.bytes > job.bytes_at_onset + 4 * kMiB;
         if (job.bytes == 0 || (excess <= 0 && !keeps_growing)) continue;
         if (!job.verdict.excess_bytes) job.verdict.limit = limit;
-        job.verdict.excess_bytes = std::max(job.verdict.excess_bytes, static_cast<uint64_t>(std::max<int64_t>(excess, 1)));
+        job.verdict.excess_bytes =
+            std::max(job.verdict.excess_bytes, static_cast<uint64_t>(std::max<int64_t>(excess, 1)));
         excess -= static_cast<int64_t>(job.bytes);
     }
 }

@@ -24,7 +24,9 @@ struct MemoryVerdict {
     Limit limit = Limit::job;
 
     [[nodiscard]] uint64_t packed() const { return excess_bytes << 2 | static_cast<uint64_t>(limit); }
-    static MemoryVerdict unpacked(uint64_t word) { return {word >> 2, static_cast<Limit>(std::min<uint64_t>(word & 3, 2))}; }
+    static MemoryVerdict unpacked(uint64_t word) {
+        return {word >> 2, static_cast<Limit>(std::min<uint64_t>(word & 3, 2))};
+    }
     [[nodiscard]] std::string_view reason() const;
 };
 

@@ -29,8 +29,8 @@ struct ProcessReport {
     float busy_s = 0;  // How long it has been runnable in all.
     float memory_bytes = 0;
     uint32_t threads = 1;
-    bool is_evicted = false;   // Its node wants it to leave.
-    float awaited_bytes = 0;   // It must come home, and waits for this much memory there.
+    bool is_evicted = false;  // Its node wants it to leave.
+    float awaited_bytes = 0;  // It must come home, and waits for this much memory there.
     bool allows_richer_cpus = false;
     std::vector<CpuFeatures> suspects;  // A node must have at least one feature of each.
     OMX_FIELDS(pid, started, group, program, node, reason, in_transit, measured, usage, busy_s, memory_bytes, threads,
@@ -78,7 +78,7 @@ struct NodeRow {
     float load = 0;
     float outside = 0;
     float age_s = 0;
-    std::string unusable;  // Empty: it can take guests from here.
+    std::string unusable;        // Empty: it can take guests from here.
     bool needs_consent = false;  // It is unusable only for jobs without --allow-richer-cpus.
     OMX_FIELDS(name, address, is_home, cpus, guests, free_mib, speed, load, outside, age_s, unusable, needs_consent)
 };

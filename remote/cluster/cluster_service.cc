@@ -34,7 +34,8 @@ ClusterMember::Hooks ClusterService::hooks(const NodeDescription& own) {
         clients_.send(client, {std::move(proposal)});
     };
     auto judge = [own](const NodeDescription& node) { return judge_fit(node, own); };
-    return {std::bind_front(&GossipSocket::send, &socket_), propose, node_log, judge, [](int32_t pid) { return memory_status(HomePid(pid)); }};
+    return {std::bind_front(&GossipSocket::send, &socket_), propose, node_log, judge,
+            [](int32_t pid) { return memory_status(HomePid(pid)); }};
 }
 
 Status ClusterService::use_keys(GossipKeys keys, std::function<void(const PublicKey&)> revoked) {
@@ -104,8 +105,8 @@ void ClusterService::activate() {
 void ClusterService::tick() {
     if (!meter_) return;
     auto load = meter_->measure(sessions_(), monotonic_seconds());
-    next_tick_.ring_in(
-        std::chrono::duration_cast<std::chrono::nanoseconds>(Seconds(member_.tick(load, memory_(), monotonic_seconds()))));
+    next_tick_.ring_in(std::chrono::duration_cast<std::chrono::nanoseconds>(
+        Seconds(member_.tick(load, memory_(), monotonic_seconds()))));
     if (auto fresh = keys_ ? keys_->refresh() : Status(); !fresh) node_log(fresh.error().what);
     if (seeds_) seeds_->tick(monotonic_seconds());
     if (discovery_) discovery_->tick(monotonic_seconds());

@@ -48,11 +48,16 @@ NodeDescription describe_this_node(const NodeOptions& options) {
 }
 
 NodeFit judge_fit(const NodeDescription& node, const NodeDescription& home) {
-    NodeFit fit{.name = node.name, .obstacle = obstacle_at(node, home), .cpu = node.cpu, .job_bytes = static_cast<float>(node.job_mib) * kMib};
+    NodeFit fit{.name = node.name,
+                .obstacle = obstacle_at(node, home),
+                .cpu = node.cpu,
+                .job_bytes = static_cast<float>(node.job_mib) * kMib};
     auto exposed = features_exposed(node.cpu, home.cpu);
     fit.needs_consent = fit.obstacle.empty() && !exposed.empty();
     if (fit.needs_consent)
-        fit.obstacle = fmt::format("its CPU has features that this machine's lacks ({}), so only jobs with --allow-richer-cpus use it", exposed);
+        fit.obstacle = fmt::format(
+            "its CPU has features that this machine's lacks ({}), so only jobs with --allow-richer-cpus use it",
+            exposed);
     return fit;
 }
 

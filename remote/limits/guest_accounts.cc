@@ -6,16 +6,20 @@
 namespace omx {
 namespace {
 
-// A cgroup around the node keeps a quarter of its tasks for sessions and workers, and one job leaves a quarter to others.
+// A cgroup around the node keeps a quarter of its tasks for sessions and workers, and one job leaves a quarter to
+// others.
 TaskLimits task_limits(const GuestAccounts::Settings& settings, std::optional<uint64_t> left) {
     auto most = [](uint64_t tasks) { return std::max<uint64_t>(1, tasks - tasks / 4); };
-    uint64_t node = std::min<uint64_t>(settings.max_processes.value_or(TaskLimits::kNone), left ? most(*left) : TaskLimits::kNone);
+    uint64_t node =
+        std::min<uint64_t>(settings.max_processes.value_or(TaskLimits::kNone), left ? most(*left) : TaskLimits::kNone);
     uint64_t job = settings.job_processes.value_or(node == TaskLimits::kNone ? node : most(node));
     return {static_cast<int32_t>(node), static_cast<int32_t>(job)};
 }
 
 void log_kills(const std::string& job, uint64_t kills) {
-    if (kills > 0) node_log(fmt::format("{} ran out of memory before it could be stopped, and the kernel killed {} of its processes", job, kills));
+    if (kills > 0)
+        node_log(fmt::format(
+            "{} ran out of memory before it could be stopped, and the kernel killed {} of its processes", job, kills));
 }
 
 }  // namespace
@@ -28,7 +32,8 @@ Status GuestAccounts::start(const Settings& settings) {
     board_ = std::move(*board);
     limits_ = settings.memory;
     limiter_ = MemoryLimiter(limits_);
-    bool has_limits = limits_.node != kUnlimited || limits_.job != kUnlimited || settings.max_processes || settings.job_processes;
+    bool has_limits =
+        limits_.node != kUnlimited || limits_.job != kUnlimited || settings.max_processes || settings.job_processes;
     // Root may write to every cgroup, so that shows no delegation.
     if (!settings.uses_cgroups || (geteuid() == 0 && !has_limits)) own.clear();
     cgroups_ = std::make_unique<GuestCgroups>(own, GuestCgroups::Settings{limits_, tasks, settings.lowers_weight});
@@ -92,14 +97,16 @@ void GuestAccounts::sample() {
     double wait_s = limiter_.update(usage, of_cgroup.value_or(sum), machine, now);
     for (const auto& [session, job] : limiter_.jobs()) enforce(session, job, now);
     wait_s = std::max(wait_s, kRestPerSample * (monotonic_seconds() - now));
-    if (!usage.empty()) next_sample_.ring_in(std::chrono::microseconds(static_cast<int64_t>(std::min(wait_s, 1.0) * 1e6)));
+    if (!usage.empty())
+        next_sample_.ring_in(std::chrono::microseconds(static_cast<int64_t>(std::min(wait_s, 1.0) * 1e6)));
 }
 
 void GuestAccounts::enforce(pid_t session, const MemoryLimiter::Job& job, double now) {
     constexpr double kRepeatS = 0.1;
     auto& account = accounts_.at(session);
     uint64_t change = std::max(job.ceiling, account.ceiling) - std::min(job.ceiling, account.ceiling);
-    if (change > (job.ceiling - std::min(job.ceiling, job.bytes)) / 8) cgroups_->limit_memory(session, account.ceiling = job.ceiling);
+    if (change > (job.ceiling - std::min(job.ceiling, job.bytes)) / 8)
+        cgroups_->limit_memory(session, account.ceiling = job.ceiling);
     auto kills = cgroups_->oom_kills(session);
     log_kills(account.job, kills - std::exchange(account.oom_kills, kills));
     bool is_over = job.verdict.excess_bytes > 0;

@@ -50,7 +50,9 @@ fs::path directory_of(const OwnCgroup& guests, pid_t job) {
     return job ? guests.directory / fmt::format("job-{}", job) : guests.directory;
 }
 
-const char* memory_limit_file(const OwnCgroup& group) { return group.is_unified ? "memory.max" : "memory.limit_in_bytes"; }
+const char* memory_limit_file(const OwnCgroup& group) {
+    return group.is_unified ? "memory.max" : "memory.limit_in_bytes";
+}
 
 void remove_tree(const fs::path& guests) {
     std::error_code ignored;
@@ -88,9 +90,11 @@ bool make_room_below(OwnCgroup& own) {
 std::vector<OwnCgroup> own_cgroups(const fs::path& root) {
     std::vector<OwnCgroup> groups;
     std::istringstream lines(read_proc_file(root / "proc/self/cgroup"));
-    for (std::string id, list, name; std::getline(lines, id, ':') && std::getline(lines, list, ':') && std::getline(lines, name);) {
+    for (std::string id, list, name;
+         std::getline(lines, id, ':') && std::getline(lines, list, ':') && std::getline(lines, name);) {
         auto directory = root / "sys/fs/cgroup" / list / fs::path(name).relative_path();
-        auto controllers = list.empty() ? wanted_among(read_proc_file(directory / "cgroup.controllers"), ' ') : wanted_among(list, ',');
+        auto controllers = list.empty() ? wanted_among(read_proc_file(directory / "cgroup.controllers"), ' ')
+                                        : wanted_among(list, ',');
         if (!controllers.empty()) groups.push_back({directory, list.empty(), controllers});
     }
     return groups;
@@ -101,7 +105,8 @@ std::optional<uint64_t> tasks_left(const std::vector<OwnCgroup>& groups) {
     for (const auto& group : groups)
         for (auto directory = group.directory; directory.has_relative_path(); directory = directory.parent_path())
             if (auto most = number_in(directory / "pids.max"))
-                left = std::min(left.value_or(*most), *most - std::min(*most, number_in(directory / "pids.current").value_or(0)));
+                left = std::min(left.value_or(*most),
+                                *most - std::min(*most, number_in(directory / "pids.current").value_or(0)));
     return left;
 }
 
@@ -114,7 +119,8 @@ GuestCgroups::GuestCgroups(const std::vector<OwnCgroup>& candidates, Settings se
         if (group.is_unified) enable_below(group.directory, group.controllers);
         if (settings.memory.node != kUnlimited) set(group.directory / memory_limit_file(group), settings.memory.node);
         if (settings.lowers_weight)
-            set(group.directory / (group.is_unified ? "cpu.weight" : "cpu.shares"), group.is_unified ? kUnifiedWeight : kLegacyShares);
+            set(group.directory / (group.is_unified ? "cpu.weight" : "cpu.shares"),
+                group.is_unified ? kUnifiedWeight : kLegacyShares);
         groups_.push_back(std::move(group));
     }
 }
@@ -134,7 +140,8 @@ void GuestCgroups::enter(pid_t job) const {
         auto directory = directory_of(group, job);
         mkdir(directory.c_str(), 0755);
         if (settings_.memory.job != kUnlimited) set(directory / memory_limit_file(group), settings_.memory.job);
-        if (settings_.tasks.job != TaskLimits::kNone) set(directory / "pids.max", settings_.tasks.job + kTasksBesideGuests);
+        if (settings_.tasks.job != TaskLimits::kNone)
+            set(directory / "pids.max", settings_.tasks.job + kTasksBesideGuests);
         set(directory / "cgroup.procs", 0);
     }
 }
@@ -168,7 +175,9 @@ void GuestCgroups::limit_memory(pid_t job, uint64_t bytes) const {
 uint64_t GuestCgroups::oom_kills(pid_t job) const {
     const auto* group = with_memory();
     if (!group) return 0;
-    return field_in(read_proc_file(directory_of(*group, job) / (group->is_unified ? "memory.events" : "memory.oom_control")), "oom_kill");
+    return field_in(
+        read_proc_file(directory_of(*group, job) / (group->is_unified ? "memory.events" : "memory.oom_control")),
+        "oom_kill");
 }
 
 }  // namespace omx

@@ -51,7 +51,7 @@ private:
     [[nodiscard]] const OwnCgroup* with_memory() const;
 
     Settings settings_;
-    std::vector<OwnCgroup> groups_;  // The directories are those of all guests.
+    std::vector<OwnCgroup> groups_;            // The directories are those of all guests.
     std::vector<std::filesystem::path> busy_;  // These could not be removed yet.
 };
 

@@ -1,5 +1,5 @@
-// Carries out the daemon's verdicts on a job's memory: it suspends the guests, asks home to take some away, and ends one
-// as the last resort. It owns the times of a shortage. It may call the services and the other core components.
+// Carries out the daemon's verdicts on a job's memory: it suspends the guests, asks home to take some away, and ends
+// one as the last resort. It owns the times of a shortage. It may call the services and the other core components.
 #pragma once
 #include "policy/memory/memory_limiter.h"
 #include "remote/process/guest.h"

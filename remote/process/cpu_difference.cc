@@ -48,7 +48,8 @@ bool CpuDifference::emulate_cpuid(GuestMemory& memory, user_regs_struct& regs) c
     if (leaf == 0xd && subleaf == 0) {
         // A buffer of this size must do at home and on other nodes, too.
         constexpr uint32_t kWithAvx512 = 2696;
-        for (size_t i : {1, 2}) answer[i] = std::max({answer[i], kWithAvx512, static_cast<uint32_t>(home_layout_.bytes())});
+        for (size_t i : {1, 2})
+            answer[i] = std::max({answer[i], kWithAvx512, static_cast<uint32_t>(home_layout_.bytes())});
     }
     regs.rax = answer[0], regs.rbx = answer[1], regs.rcx = answer[2], regs.rdx = answer[3];
     regs.rip += sizeof code;

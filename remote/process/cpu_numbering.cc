@@ -57,7 +57,8 @@ bool CpuNumbering::needs_real_numbers(const Image& image, std::span<const int> f
     return std::ranges::any_of(image.threads, has_own_signature) ||
            std::ranges::any_of(image.regions, [&](const Region& region) {
                return region.file >= 0 && (region.prot & PROT_EXEC) &&
-                      needs_real_numbers(files[static_cast<size_t>(region.file)], region.file_offset, region.end - region.start);
+                      needs_real_numbers(files[static_cast<size_t>(region.file)], region.file_offset,
+                                         region.end - region.start);
            });
 }
 
@@ -70,7 +71,8 @@ std::optional<int64_t> CpuNumbering::answer(GuestThread& t, uint32_t nr, const C
     auto cpu = static_cast<uint32_t>(TaskStat(t.process->pid, t.tid)[TaskStat::last_cpu]) % homes_.cpus;
     auto& memory = t.process->memory;
     memory.through(t.tid);
-    bool told = (!args[0] || write_object(memory, args[0], cpu)) && (!args[1] || write_object(memory, args[1], uint32_t{0}));
+    bool told =
+        (!args[0] || write_object(memory, args[0], cpu)) && (!args[1] || write_object(memory, args[1], uint32_t{0}));
     return told ? 0 : -EFAULT;
 }
 

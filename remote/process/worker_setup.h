@@ -39,7 +39,7 @@ struct WorkerSetup {
     std::unique_ptr<CpuNumbering> numbering;  // Null unless CPU numbers are folded.
     TaskQuota tasks;
     int guest_nice = 0;
-    std::string owner;              // The job's owner, for the node's log. If it is empty, nothing is logged.
+    std::string owner;  // The job's owner, for the node's log. If it is empty, nothing is logged.
 };
 
 }  // namespace omx

@@ -1,7 +1,7 @@
 #include <algorithm>
 
-#include "protocol/base/stderr.h"
 #include "loader/os/scheduling.h"
+#include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/cli/commands.h"

@@ -99,9 +99,9 @@ Finding resource_groups() {
     auto path = fmt::format("/sys/fs/cgroup{}/omxsup-doctor-{}", mine, getpid());
     if (mkdir(path.c_str(), 0755) == 0) {
         rmdir(path.c_str());
-        return found("a cgroup can be made (not used yet)");
+        return found("a cgroup can be made");
     }
-    return degraded(fmt::format("no cgroup of its own ({}); not used yet: limits will be per process", error()),
+    return degraded(fmt::format("no cgroup of its own ({}); without one, a node keeps its limits by sampling", error()),
                     "systemd-run --user --scope -p Delegate=yes omxsup node ...");
 }
 

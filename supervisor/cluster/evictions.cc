@@ -18,7 +18,8 @@ constexpr auto kBalancersTurn = 2s, kLapse = 3s, kTryAgain = 3s, kAnnounceAfter 
 }  // namespace
 
 void Evictions::on_evict(const EvictFrame& frame) {
-    if (auto* p = table_.process(frame.pid); p && p->away) add(*p, frame.memory_bytes, frame.reason, Clock::now() + kLapse);
+    if (auto* p = table_.process(frame.pid); p && p->away)
+        add(*p, frame.memory_bytes, frame.reason, Clock::now() + kLapse);
 }
 
 void Evictions::add_for_good(const DeputyProcess& p, uint64_t bytes, const std::string& reason) {
@@ -27,7 +28,9 @@ void Evictions::add_for_good(const DeputyProcess& p, uint64_t bytes, const std::
 
 void Evictions::add(const DeputyProcess& p, uint64_t bytes, const std::string& reason, Clock::time_point lapses) {
     auto now = Clock::now();
-    if (!has(p)) requests_[p.pid] = {.moves = p.moves, .since = now, .next_try = p.balanced && bytes > kSmallBytes ? now + kBalancersTurn : now};
+    if (!has(p))
+        requests_[p.pid] = {
+            .moves = p.moves, .since = now, .next_try = p.balanced && bytes > kSmallBytes ? now + kBalancersTurn : now};
     auto& request = requests_.at(p.pid);
     request.bytes = bytes, request.reason = reason, request.lapses = std::max(request.lapses, lapses);
     next_look_.ring_in({});

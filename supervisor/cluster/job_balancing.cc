@@ -31,7 +31,7 @@ void JobBalancing::start_balancing(const std::string& daemon) {
                                .grace_s = static_cast<uint32_t>(setup_.grace.count()),
                                .patience_s = setup_.patience_s,
                                .lanes = setup_.lanes,
-.allows_richer_cpus = setup_.hello.allows_richer_cpu,
+                               .allows_richer_cpus = setup_.hello.allows_richer_cpu,
                                .limits = setup_.limits},
                      .messages = reader_awaits_end(setup_.messages.get()) ? -1 : setup_.messages.get(),
                      .stats = setup_.stats_file.get(),
@@ -65,10 +65,10 @@ std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
     std::vector<BalancedProcess> all;
     for (const auto& [pid, p] : table_.processes()) {
         if (!p->balanced || p->ending || p->to_be_let_go || detacher_.is_asked_to_end()) continue;
-        bool in_transit =
-            p->departure || p->homecoming || p->coming_ahead || p->image_on_its_way || relay_.moves_on(pid) || (p->away && p->wanted_home);
+        bool in_transit = p->departure || p->homecoming || p->coming_ahead || p->image_on_its_way ||
+                          relay_.moves_on(pid) || (p->away && p->wanted_home);
         all.push_back({pid, p->program, p->away ? node_as_numbers() : "", p->why, in_transit, p->moves, p->calls,
- evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu, p->cpu_needs.suspects()});
+                       evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu, p->cpu_needs.suspects()});
     }
     return all;
 }
@@ -100,8 +100,10 @@ void JobBalancing::on_node_ending() {
     balancer_->link_has_been_used();
     for (auto& [pid, p] : table_.processes()) {
         p->called_off = false;
-        if (p->away) evictions_.add_for_good(*p, balancer_->memory_of(pid), why);
-        else if (p->departure) incoming_.ask_home(*p, why);
+        if (p->away)
+            evictions_.add_for_good(*p, balancer_->memory_of(pid), why);
+        else if (p->departure)
+            incoming_.ask_home(*p, why);
     }
 }
 

@@ -64,7 +64,8 @@ void UsageSampler::sample_at_home(Entry& entry, double now) {
                       .system_s = seconds(stat[TaskStat::system]),
                       .faults = static_cast<double>(stat[TaskStat::minor_faults])};
     auto& last = entry.last;
-    if (last && !is_runnable(text) && counters.user_s == last->user_s && counters.system_s == last->system_s && counters.faults == last->faults) {
+    if (last && !is_runnable(text) && counters.user_s == last->user_s && counters.system_s == last->system_s &&
+        counters.faults == last->faults) {
         last->time = now;  // Most processes sleep, and cost one read.
         report.usage = {};
         report.measured = true;
@@ -144,7 +145,8 @@ bool UsageSampler::take_regrouping_turn(double now) {
     constexpr double kAgainS = 3;
     auto is_due = [&](auto& each) {
         const auto& report = each.second.report;
-        return each.second.is_grouped ? report.usage.demand > kBusy && now >= next_regrouping_ : report.usage.demand > kBusy || report.memory_bytes > kBigBytes;
+        return each.second.is_grouped ? report.usage.demand > kBusy && now >= next_regrouping_
+                                      : report.usage.demand > kBusy || report.memory_bytes > kBigBytes;
     };
     if (entries_.size() < 2 || std::ranges::none_of(entries_, is_due)) return false;
     next_regrouping_ = now + kAgainS;

@@ -1,5 +1,6 @@
 // Chooses the node for a new program in a job with several nodes, and hands the process to that node's supervisor. It
-// owns the timers for the node's load and for programs that start at home. It may call the services and the other core components.
+// owns the timers for the node's load and for programs that start at home. It may call the services and the other core
+// components.
 #pragma once
 #include "supervisor/process/deputies.h"
 

@@ -34,12 +34,13 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    OutgoingMigration(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, PageKeeper& keeper, KnownDescriptors& descriptors,
-                      ProcessTable& table, DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
-                      SchedulingSync& scheduling, MigrationRequests& requests, FileServer& file_server,
-                      HomeProcfs& procfs, DeputyMappings& mappings, SyscallServer& syscalls, SignalRouter& signals,
-                      Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher, DeferredWork& deferred,
-                      IncomingMigration& incoming, ThreadRestorer& restorer)
+    OutgoingMigration(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, PageKeeper& keeper,
+                      KnownDescriptors& descriptors, ProcessTable& table, DeputyInjector& injector,
+                      NodeSession& session, OldCopies& old_copies, SchedulingSync& scheduling,
+                      MigrationRequests& requests, FileServer& file_server, HomeProcfs& procfs,
+                      DeputyMappings& mappings, SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle,
+                      DeputyStops& stops, Detacher& detacher, DeferredWork& deferred, IncomingMigration& incoming,
+                      ThreadRestorer& restorer)
         : setup_(setup),
           link_(link),
           stats_(stats),

@@ -14,7 +14,9 @@ uint64_t bytes_to_come(const Homecoming& h) { return h.expected_bytes - std::min
 
 }  // namespace
 
-bool home_has_room(HomePid pid, uint64_t bytes) { return bytes <= kAlwaysFitsBytes || memory_left(pid) >= bytes + kReserveBytes; }
+bool home_has_room(HomePid pid, uint64_t bytes) {
+    return bytes <= kAlwaysFitsBytes || memory_left(pid) >= bytes + kReserveBytes;
+}
 
 uint64_t awaited_bytes(const DeputyProcess& p) {
     const auto* h = p.homecoming.get();
@@ -35,7 +37,8 @@ Result<bool> RoomWaits::admits(const DeputyProcess& p) {
     auto& wait = waiting_.try_emplace(p.pid, retried_[p.pid]).first->second;
     if (wait.since != h.since) wait = {h.since};
     if (waited > kAnnounceAfter && !std::exchange(wait.is_announced, true))
-        hooks_.say(fmt::format("{} must come home ({}), and waits for {} MiB of memory there", p.program, h.reason, bytes >> 20));
+        hooks_.say(fmt::format("{} must come home ({}), and waits for {} MiB of memory there", p.program, h.reason,
+                               bytes >> 20));
     if (!next_try_.is_set()) next_try_.ring_in(kTryEvery);
     return false;
 }

@@ -51,13 +51,12 @@ public:
     Trial(Random& random, Totals& totals)
         : random_(random),
           totals_(totals),
-          member_(
-              {.id = 1, .description = {.name = "home"}, .user = "user", .max_peers = 1 + random() % (2 * kNodes)},
-              {.send = [this](const UdpAddress& to, const Datagram& datagram) { on_sent(to, datagram); },
-               .propose = [this](ClientId, const Proposal& proposal) { on_proposal(proposal); },
-               .log = [](const std::string&) {},
-               .judge = [](const NodeDescription& node) { return NodeFit{.name = node.name, .cpu = node.cpu}; },
-.measure_memory = [this](int32_t) { return some_memory(); }}) {
+          member_({.id = 1, .description = {.name = "home"}, .user = "user", .max_peers = 1 + random() % (2 * kNodes)},
+                  {.send = [this](const UdpAddress& to, const Datagram& datagram) { on_sent(to, datagram); },
+                   .propose = [this](ClientId, const Proposal& proposal) { on_proposal(proposal); },
+                   .log = [](const std::string&) {},
+                   .judge = [](const NodeDescription& node) { return NodeFit{.name = node.name, .cpu = node.cpu}; },
+                   .measure_memory = [this](int32_t) { return some_memory(); }}) {
         member_.membership().add_seed(address(some_node()));
     }
 
@@ -75,7 +74,10 @@ public:
 
 private:
     MemoryStatus some_memory() {
-        return {.total = 1 << 30, .available = random_() % (1 << 30), .domain = random_() % 2, .stalled_us = random_() % 1000};
+        return {.total = 1 << 30,
+                .available = random_() % (1 << 30),
+                .domain = random_() % 2,
+                .stalled_us = random_() % 1000};
     }
 
     bool rarely() { return random_() % 100 == 0; }

@@ -2,7 +2,8 @@
 //   n  the greatest CPU number that it sees by any call, and on how many CPUs it has really run
 //   h  comes home, and says whether the C library's restartable sequence is registered
 //   l  loads the library that the argument names
-//   c  CPUID's bit for AVX2, with SIGSEGV handled and blocked; C: the same with the stand-in for a CPU that cannot fault
+//   c  CPUID's bit for AVX2, with SIGSEGV handled and blocked; C: the same with the stand-in for a CPU that cannot
+//   fault
 #include <dlfcn.h>
 #include <sched.h>
 #include <sys/rseq.h>
@@ -12,7 +13,7 @@
 
 static unsigned greatest, real_cpus;
 
-static void *look(void *unused) {
+static void* look(void* unused) {
     unsigned by_vdso = 0, by_call = 0, real = 0;
     for (time_t end = time(NULL) + 3; time(NULL) < end && __builtin_popcount(real_cpus) < 2;) {
         getcpu(&by_vdso, NULL);
@@ -52,14 +53,14 @@ static void tell_avx2(int stands_in) {
     SAY("avx2 %u, blocked %d, handled %d\n", b >> 5 & 1, sigismember(&mask, SIGSEGV), action.sa_handler == on_fault);
 }
 
-int main(int argc, char **argv) {
+int main(int argc, char** argv) {
     for (char letter; read(0, &letter, 1) == 1;) {
         if (letter == 'n') tell_numbers();
         if (letter == 'c' || letter == 'C') tell_avx2(letter == 'C');
         if (letter == 'l') SAY("loaded %d\n", argc > 1 && dlopen(argv[1], RTLD_NOW));
         if (letter != 'h') continue;
         syscall(SYS_arch_prctl, 0x1012, 1);
-        volatile struct rseq *area = (void *)((char *)__builtin_thread_pointer() + __rseq_offset);
+        volatile struct rseq* area = (void*)((char*)__builtin_thread_pointer() + __rseq_offset);
         SAY("registered %d\n", (int)area->cpu_id >= 0);
     }
 }

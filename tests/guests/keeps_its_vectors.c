@@ -11,7 +11,7 @@ static void on_alarm(int number) {
     if (--left > 0) ualarm(500, 0);
 }
 
-int main(int argc, char **argv) {
+int main(int argc, char** argv) {
     uint64_t before[4] = {1, 2, 3, 4}, after[2][4];
     if (!__builtin_cpu_supports("avx")) return SAY("no AVX\n"), 0;
     left = argc > 1 ? atoi(argv[1]) : 40;

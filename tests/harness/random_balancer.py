@@ -6,9 +6,10 @@ import socket
 import struct
 import threading
 
-DAEMON_FRAME, VERSION = 68, 1
+DAEMON_FRAME, VERSION = 68, 2
 REPORT, PROPOSAL, OUTCOME = range(3)
 HEADER = struct.Struct("<IHHQ")
+CPU_FEATURES_BYTES = 128
 
 
 class Fields:
@@ -72,7 +73,8 @@ class RandomBalancer(threading.Thread):
         candidates = []
         for _ in range(fields.take("I")[0]):
             pid = fields.take("iQi")[0]
-            fields.text(), fields.text(), fields.text(), fields.take("??7fI")
+            fields.text(), fields.text(), fields.text(), fields.take("??7fI?f?")
+            fields.take(f"{fields.take('I')[0] * CPU_FEATURES_BYTES}x")
             if all(pid != moving for moving, _ in self.proposed.values()):
                 candidates.append(pid)
         if candidates:

@@ -116,7 +116,8 @@ def case_guests_yield_cpu_and_memory_to_the_owner(ctx):
 
     environment = {name: value for name, value in ctx.stage.environment().items() if name != "OMXSUP_GUEST_NICE"}
     node = ctx.stage.nodes["polite"] = Node(ctx.stage.omxsup, ctx.stage.directory, ctx.user, environment)
-    process = ctx.start([ctx.stage.omxsup, "run", "--on=" + node.address, "--", "sh", "-c", "nice; cat /proc/$$/oom_score_adj; read x"])
+    script = "nice; cat /proc/$$/oom_score_adj; read x"
+    process = ctx.start([ctx.stage.omxsup, "run", "--on=" + node.address, "--", "sh", "-c", script])
     said = [holders.read_line(process.stdout.fileno(), 100).decode().strip() for _ in range(2)]
     own = str(os.nice(0)), read("self", "oom_score_adj")
     ctx.expect(tuple(said) == own, f"the program sees {said}, natively {own}")
@@ -132,6 +133,7 @@ def case_guests_yield_cpu_and_memory_to_the_owner(ctx):
 
 
 def case_limits_that_make_no_sense(ctx):
-    for option, words in ("--max-memory=512", b"4G"), ("--job-memory=lots", b"not a size"), ("--job-processes=0", b"range"):
+    for option, words in (("--max-memory=512", b"4G"), ("--job-memory=lots", b"not a size"),
+                          ("--job-processes=0", b"range")):
         err = ctx.expect_failure([ctx.stage.omxsup, "node", option], 125)
         ctx.expect(words in err, f"{option}: {err}")

@@ -48,7 +48,8 @@ def case_a_richer_node_answers_cpuid(ctx):
     node = ctx.stage.node((RICHER + ",+cpuid_fault",))
     process = ctx.start([ctx.stage.omxsup, "run", "--on=" + node.address, ctx.guest("asks_about_its_cpu")])
     for _ in range(2):
-        expect_answer(ctx, process, "c" if "cpuid_fault" in flags else "C", f"avx2 {int('avx2' in flags)}, blocked 1, handled 1")
+        expect_answer(ctx, process, "c" if "cpuid_fault" in flags else "C",
+                      f"avx2 {int('avx2' in flags)}, blocked 1, handled 1")
     ctx.expect(guest_of(process.pid) != process.pid, "it has come home")
     ctx.expect(ctx.end(process, b"")[0] == 0, "it has not ended well")
 
@@ -94,7 +95,8 @@ def case_the_balancer_knows_which_cpus_suit_a_process(ctx):
         cluster.daemon("--insecure", "--name=here")
         for name, cpu in ("poor", "--test-cpu=-sse4_2"), ("rich", RICHER):
             cluster.host(name).daemon("--join=10.98.0.1", cpu)
-        await_value(lambda: sorted(node["name"] for node in cluster.json("nodes")), ["here", "poor", "rich"].__eq__, "all nodes")
+        await_value(lambda: sorted(node["name"] for node in cluster.json("nodes")),
+                    ["here", "poor", "rich"].__eq__, "all nodes")
         counts = [int(cluster.omxsup("nodes", "--cpus", *more)) for more in ([], ["--allow-richer-cpus"])]
         ctx.expect(counts == [2 * cpus, 3 * cpus], f"nodes --cpus says {counts}")
         jobs = [cluster.start(ctx.stage.omxsup, "run", *more, program) for more in ([], ["--allow-richer-cpus"])]
@@ -106,7 +108,8 @@ def case_the_balancer_knows_which_cpus_suit_a_process(ctx):
 
         def reasons(job):
             return {row["node"]: row["why"] for row in cluster.json("why", job.pid)["passed_over"]}
-        barred = await_value(lambda: reasons(jobs[0]), lambda why: "has used an instruction" in why.get("poor", ""), "a bar")
+        barred = await_value(lambda: reasons(jobs[0]),
+                             lambda why: "has used an instruction" in why.get("poor", ""), "a bar")
         free = await_value(lambda: reasons(jobs[1]), bool, "reasons")
         ctx.expect("--allow-richer-cpus" in barred["rich"] and "CPU" not in json.dumps(free), f"{barred} {free}")
         again = cluster.start(ctx.stage.omxsup, "migrate", jobs[0].pid, "poor")
@@ -121,11 +124,11 @@ def case_guests_use_cpus_whose_numbers_home_lacks(ctx):
     online = os.path.join(ctx.stage.directory, "online")
     with open(online, "w") as file:
         file.write("0\n")
-    small_home = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /sys/devices/system/cpu/online && exec "$@"', online,
-                  "taskset", "-c", "0", *as_user(ctx.user)]
+    small_home = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /sys/devices/system/cpu/online && exec "$@"',
+                  online, "taskset", "-c", "0", *as_user(ctx.user)]
     node, library = ctx.stage.node(), compiled(ctx, "rseq.so", RSEQ_LIBRARY, "-shared", "-fPIC")
-    process = ctx.start([*small_home, ctx.stage.omxsup, "run", "--on=" + node.address, ctx.guest("asks_about_its_cpu"), library],
-                        preexec_fn=None)
+    process = ctx.start([*small_home, ctx.stage.omxsup, "run", "--on=" + node.address, ctx.guest("asks_about_its_cpu"),
+                         library], preexec_fn=None)
     for _ in range(2):
         expect_answer(ctx, process, "n", "sees 0, ran on several")
         expect_answer(ctx, process, "h", "registered 1")

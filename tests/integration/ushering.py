@@ -77,7 +77,8 @@ def case_numpy_uses_more_memory_than_its_home_has(ctx):
 def case_without_room_nothing_moves_and_why_says_so(ctx):
     with tight_home(ctx, 200, small=["--max-memory=128M"]) as site:
         holder = site.holder().do("grow 150 200")
-        await_value(lambda: site.cluster.omxsup("why", holder.pid), lambda said: "no other machine has room" in said, "why")
+        await_value(lambda: site.cluster.omxsup("why", holder.pid),
+                    lambda said: "no other machine has room" in said, "why")
         ctx.expect(site.cluster.moves([holder.pid]) == 0, site.home.log())
         holder.expect_whole(150)
 

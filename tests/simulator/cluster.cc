@@ -35,7 +35,7 @@ void Cluster::start(size_t node) {
                 },
             .log = [this](const std::string& line) { log(line); },
             .judge = [](const NodeDescription& description) { return NodeFit{.name = description.name}; },
-.measure_memory = [this, node](int32_t) { return memory_of(node); }});
+            .measure_memory = [this, node](int32_t) { return memory_of(node); }});
     member(node).membership().add_seed(address_of(0));
     tick(node, id);
 }
@@ -45,8 +45,7 @@ NodeState Cluster::sample(size_t node) {
     const auto& machine = world_.machine(node);
     // A sample counts whole threads, so one that is runnable at times is caught by chance.
     auto caught = [&](double threads) { return static_cast<float>(std::floor(threads + random.uniform())); };
-    NodeState load{
-        .speed = static_cast<float>(machine.speed), .cpus = static_cast<uint16_t>(machine.cpus)};
+    NodeState load{.speed = static_cast<float>(machine.speed), .cpus = static_cast<uint16_t>(machine.cpus)};
     auto& in_a_row = nodes_[node].spikes_in_a_row;
     in_a_row = in_a_row < kMaxSpikesInARow && random.chance(spikes) ? in_a_row + 1 : 0;
     load.load = load.outside = caught(machine.outside + (in_a_row ? random.uniform(1, 2) : 0));

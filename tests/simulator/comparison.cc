@@ -21,14 +21,22 @@ double draw_lifetime(Random& random) {
 
 double mean_lifetime() { return kShortestS * (kShape - std::pow(kShortestS / kLongestS, kShape - 1)) / (kShape - 1); }
 
-void start_jobs(World& world, Random& random) {
+std::vector<Machine> machines_of(size_t nodes, bool are_mixed, uint64_t seed) {
+    std::vector<Machine> machines(nodes);
+    Random random(seed);
+    if (are_mixed)
+        for (auto& machine : machines) machine = {.cpus = 1U << random.below(4), .speed = random.uniform(1, 2)};
+    return machines;
+}
+
+void start_jobs(World& world, Random& random, double capacity) {
     auto nodes = static_cast<double>(world.size());
-    world.clock.after(random.exponential(mean_lifetime() / (kUtilisation * nodes)), [&world, &random, nodes] {
+    world.clock.after(random.exponential(mean_lifetime() / (kUtilisation * capacity)), [=, &world, &random] {
         double place =
             random.chance(kJobsOfBusyHomes) ? random.uniform(1 - kBusyHomes) : random.uniform(0, 1 - kBusyHomes);
         world.start(static_cast<size_t>(place * nodes),
                     {.work_s = draw_lifetime(random), .memory_bytes = random.uniform(kLeastBytes, kMostBytes)});
-        start_jobs(world, random);
+        start_jobs(world, random, capacity);
     });
 }
 
@@ -46,7 +54,9 @@ Score run(World& world, const char* name, uint64_t seed) {
         sum.moves += job.moves;
         sum.jobs++;
     });
-    world.clock.after(kJoinS, [&] { start_jobs(world, random); });
+    double capacity = 0;
+    for (size_t i = 0; i < world.size(); i++) capacity += world.machine(i).cpus * world.machine(i).speed;
+    world.clock.after(kJoinS, [&] { start_jobs(world, random, capacity); });
     constexpr int kTotalS = kJoinS + kWarmUpS + kMeasuredS;
     for (int done = 0; done < kTotalS; done += kProgressS) {
         fmt::print(stderr, "{} nodes, {}: {} of {} s\n", world.size(), name, done, kTotalS);
@@ -58,7 +68,7 @@ Score run(World& world, const char* name, uint64_t seed) {
 
 }  // namespace
 
-void print_comparison(size_t nodes, uint64_t seed) {
+void print_comparison(size_t nodes, bool are_mixed, uint64_t seed) {
     auto max_peers = nodes <= Membership::kMaxPeers ? Membership::kMaxPeers : kBoundedPeers;
     std::optional<Cluster> cluster;
     auto schedule_ours = [&](World& world) { cluster.emplace(world, max_peers).network.encodes = false; };
@@ -71,7 +81,7 @@ void print_comparison(size_t nodes, uint64_t seed) {
                              "moves/job", "jobs");
     double best = 0;
     for (const auto& [name, schedule] : schedulers) {
-        World world(std::vector<Machine>(nodes), seed);
+        World world(machines_of(nodes, are_mixed, seed), seed);
         schedule(world);
         auto score = run(world, name, seed);
         cluster.reset();
@@ -79,7 +89,8 @@ void print_comparison(size_t nodes, uint64_t seed) {
         table += fmt::format("{:12} {:9.3f} {:+13.1f} % {:10.2f} {:7}\n", name, score.slowdown,
                              100 * (score.slowdown / best - 1), score.moves, score.jobs);
     }
-    fmt::print("{} nodes of one CPU that know up to {} peers, seed {}.\n", nodes, max_peers, seed);
+    fmt::print("{} nodes of {} that know up to {} peers, seed {}.\n", nodes,
+               are_mixed ? "1 to 8 CPUs and speeds from 1 to 2" : "one CPU", max_peers, seed);
     fmt::print("Poisson arrivals for utilisation {}; {:.0f} % of the jobs start on {:.0f} % of the nodes.\n",
                kUtilisation, 100 * kJobsOfBusyHomes, 100 * kBusyHomes);
     fmt::print("Pareto lifetimes of shape {} from {} to {} s; {} to {} MB of memory.\n", kShape, kShortestS, kLongestS,

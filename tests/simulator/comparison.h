@@ -6,6 +6,6 @@
 namespace omx::sim {
 
 // Prints the workload and a table on stdout, and progress on stderr.
-void print_comparison(size_t nodes, uint64_t seed);
+void print_comparison(size_t nodes, bool are_mixed, uint64_t seed);
 
 }  // namespace omx::sim

@@ -10,7 +10,7 @@ using namespace omx::sim;
 namespace {
 
 int usage() {
-    std::fputs("usage: simulate costs\n       simulate compare NODES    (from 10 to 100000)\n", stderr);
+    std::fputs("usage: simulate costs\n       simulate compare[-mixed] NODES    (from 10 to 100000)\n", stderr);
     return 2;
 }
 
@@ -22,10 +22,10 @@ int main(int argc, char** argv) {
         print_costs(base_seed());
         return 0;
     }
-    if (words.size() != 2 || words[0] != "compare") return usage();
+    if (words.size() != 2 || (words[0] != "compare" && words[0] != "compare-mixed")) return usage();
     size_t nodes = 0;
     if (std::from_chars(words[1].begin(), words[1].end(), nodes).ptr != words[1].end()) return usage();
     if (nodes < 10 || nodes > 100'000) return usage();
-    print_comparison(nodes, base_seed());
+    print_comparison(nodes, words[0] == "compare-mixed", base_seed());
     return 0;
 }

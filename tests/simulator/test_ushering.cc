@@ -13,11 +13,13 @@ constexpr double kGb = 1e9, kMb = 1e6, kAsleep = 1e-3;
 // The greatest share of its memory that any machine has in use meanwhile. Above 1 it swaps.
 double peak_use_within(Scenario& s, double seconds) {
     double peak = 0;
-    s.time_until([&] {
-        for (size_t node = 0; node < s.world.size(); node++)
-            peak = std::max(peak, s.world.memory_in_use(node) / s.world.machine(node).memory_bytes);
-        return false;
-    }, seconds);
+    s.time_until(
+        [&] {
+            for (size_t node = 0; node < s.world.size(); node++)
+                peak = std::max(peak, s.world.memory_in_use(node) / s.world.machine(node).memory_bytes);
+            return false;
+        },
+        seconds);
     return peak;
 }
 
@@ -32,7 +34,8 @@ TEST_CASE("with 70 % of a mixed cluster's memory in use, no node swaps") {
         std::vector<Machine> machines;
         double room = 0;
         for (double gb : {4, 4, 4, 8, 8, 16}) {
-            machines.push_back({.cpus = 1U << random.below(4), .speed = random.uniform(1, 2), .memory_bytes = gb * kGb});
+            machines.push_back(
+                {.cpus = 1U << random.below(4), .speed = random.uniform(1, 2), .memory_bytes = gb * kGb});
             room += 0.7 * gb * kGb;
         }
         Scenario s(machines, seed);
@@ -40,8 +43,10 @@ TEST_CASE("with 70 % of a mixed cluster's memory in use, no node swaps") {
         // All jobs start on two small machines, which could hold a quarter of them.
         double peak = 0;
         for (double bytes = 0; (bytes = random.uniform(100 * kMb, 1200 * kMb)) <= room; room -= bytes) {
-            s.start(random.below(2), 1, {.memory_bytes = bytes, .growth = random.uniform(5 * kMb, 30 * kMb),
-                                         .activity = random.chance(0.5) ? 1 : kAsleep});
+            s.start(random.below(2), 1,
+                    {.memory_bytes = bytes,
+                     .growth = random.uniform(5 * kMb, 30 * kMb),
+                     .activity = random.chance(0.5) ? 1 : kAsleep});
             peak = std::max(peak, peak_use_within(s, random.exponential(5)));
         }
         CHECK(std::max(peak, peak_use_within(s, 300)) <= 1);

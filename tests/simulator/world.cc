@@ -70,7 +70,8 @@ double World::load(size_t node) const {
 double World::memory_in_use(size_t node) const {
     double sum = 0, now = clock.now();
     for (const auto* job : jobs_on(node)) sum += job->memory_bytes(now);
-    for (auto [job, since] : nodes_[node].arriving) sum += std::min(job->memory_bytes(now), (now - since) * kLinkBytesPerS);
+    for (auto [job, since] : nodes_[node].arriving)
+        sum += std::min(job->memory_bytes(now), (now - since) * kLinkBytesPerS);
     return sum;
 }
 

@@ -17,9 +17,13 @@ struct SampledLedger {
     }
     void hold(float load, float outside = 0) { sample(load, outside, 12); }
     bool admits(uint64_t move, float bound, float memory_mib = 0) {
-        return ledger.grant(kHome, {.move = move, .arrives = true, .demand = 1, .bound = bound, .memory_mib = memory_mib, .lease_s = 30}, now);
+        return ledger.grant(
+            kHome,
+            {.move = move, .arrives = true, .demand = 1, .bound = bound, .memory_mib = memory_mib, .lease_s = 30}, now);
     }
-    bool releases(uint64_t move, float bound) { return ledger.grant(kHome, {.move = move, .demand = 1, .bound = bound, .lease_s = 30}, now); }
+    bool releases(uint64_t move, float bound) {
+        return ledger.grant(kHome, {.move = move, .demand = 1, .bound = bound, .lease_s = 30}, now);
+    }
 
     LoadLedger ledger;
     double now = 0;
@@ -115,7 +119,9 @@ TEST_CASE_FIXTURE(SampledLedger, "a node that is short of memory releases only a
     available_mib = 40;
     hold(0);
     auto releases_for_memory = [&](uint64_t move) {
-        return ledger.grant(kHome + move, {.move = move, .memory_mib = 100, .ignores_load = true, .shortage_in_s = 3, .lease_s = 30}, now);
+        return ledger.grant(kHome + move,
+                            {.move = move, .memory_mib = 100, .ignores_load = true, .shortage_in_s = 3, .lease_s = 30},
+                            now);
     };
     CHECK(releases_for_memory(1));
     CHECK_FALSE(releases_for_memory(2));

@@ -13,8 +13,11 @@ struct SampledGauge {
     void use(double mib_per_s, double seconds, double stalled_share = 0) {
         for (int i = 0; i < seconds * 4; i++) {
             available_mib -= mib_per_s / 4, stalled_s += stalled_share / 4;
-            gauge.record({.total = 1024 * kMiB, .available = static_cast<uint64_t>(available_mib) * kMiB, .free_swap = 1024 * kMiB,
-                          .stalled_us = static_cast<uint64_t>(stalled_s * 1e6)}, now += 0.25);
+            gauge.record({.total = 1024 * kMiB,
+                          .available = static_cast<uint64_t>(available_mib) * kMiB,
+                          .free_swap = 1024 * kMiB,
+                          .stalled_us = static_cast<uint64_t>(stalled_s * 1e6)},
+                         now += 0.25);
         }
     }
     [[nodiscard]] bool is_short_in(float seconds) const { return gauge.outlook().spare_in(seconds) < 0; }
@@ -33,7 +36,8 @@ struct ShortHome {
     }
 
     MemoryOutlook home{.free_bytes = 10 * kMib, .reserve_bytes = 50 * kMib};
-    std::vector<Site> sites{{.id = 1}, {.id = 2, .load = 9, .memory = {.free_bytes = 1000 * kMib, .reserve_bytes = 50 * kMib}}};
+    std::vector<Site> sites{{.id = 1},
+                            {.id = 2, .load = 9, .memory = {.free_bytes = 1000 * kMib, .reserve_bytes = 50 * kMib}}};
     std::vector<Workload> workloads;
 };
 

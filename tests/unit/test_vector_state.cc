@@ -34,10 +34,12 @@ CpuFeatures amd() { return cpu_with("+sse4a", with_avx512(832)); }
 Bytes state_of(const CpuFeatures& cpu, uint64_t in_use) {
     Bytes state(XsaveLayout(cpu).bytes());
     auto fill = [&](unsigned component, size_t at, size_t bytes) {
-        for (size_t i = 0; i < bytes && (in_use >> component & 1); i++) state[at + i] = static_cast<std::byte>((i + size_t{component} * 40) % 251);
+        for (size_t i = 0; i < bytes && (in_use >> component & 1); i++)
+            state[at + i] = static_cast<std::byte>((i + size_t{component} * 40) % 251);
     };
     fill(0, 0, 416), fill(2, 576, 256);
-    for (auto [component, bytes] : {std::pair(5U, 64U), {6, 512}, {7, 1024}, {9, 8}}) fill(component, xsave_offset(cpu, component), bytes);
+    for (auto [component, bytes] : {std::pair(5U, 64U), {6, 512}, {7, 1024}, {9, 8}})
+        fill(component, xsave_offset(cpu, component), bytes);
     uint64_t enabled = xsave_components(cpu);
     std::memcpy(&state[kEnabledAt], &enabled, sizeof enabled);
     std::memcpy(&state[kInUseAt], &in_use, sizeof in_use);
@@ -54,12 +56,14 @@ Result<Bytes> converted(const Bytes& state, const XsaveLayout& from, const Xsave
 
 // A stack with one signal frame, as the kernel of that CPU builds it.
 struct Stack : GuestMemory {
-    static constexpr uint64_t kState = 8192, kFrame = kState - 456, kPointerAt = 8 + offsetof(ucontext_t, uc_mcontext.fpregs);
+    static constexpr uint64_t kState = 8192, kFrame = kState - 456,
+                              kPointerAt = 8 + offsetof(ucontext_t, uc_mcontext.fpregs);
 
     Stack(const CpuFeatures& cpu, uint64_t in_use) {
         auto state = state_of(cpu, in_use);
         auto size = static_cast<uint32_t>(state.size());
-        std::array<uint32_t, 5> description{0x46505853, size + 4, static_cast<uint32_t>(xsave_components(cpu)), 0, size};
+        std::array<uint32_t, 5> description{0x46505853, size + 4, static_cast<uint32_t>(xsave_components(cpu)), 0,
+                                            size};
         std::memcpy(&state[kEnabledAt], description.data(), sizeof description);
         Writer(state).put(uint32_t{0x46505845});
         bytes.resize(kState + state.size());
@@ -75,7 +79,9 @@ struct Stack : GuestMemory {
         if (!writable(to, in.size())) return 0;
         return std::memcpy(&bytes[to.value], in.data(), in.size()), in.size();
     }
-    size_t writable(GuestAddr at, size_t size) override { return at.value >= bottom && at.value + size <= bytes.size() ? size : 0; }
+    size_t writable(GuestAddr at, size_t size) override {
+        return at.value >= bottom && at.value + size <= bytes.size() ? size : 0;
+    }
 
     // Whether the kernel of that CPU would restore the registers that state_of made.
     [[nodiscard]] bool restores_on(const CpuFeatures& cpu, uint64_t in_use) const {
@@ -123,7 +129,8 @@ TEST_CASE("a state that is cut short, or a peer's odd offsets, do no harm") {
 }
 
 TEST_CASE("a signal handler that begins on a node can return at home or there") {
-    for (auto [node, home, in_use] : {std::tuple(intel(), amd(), kAvx512), {amd(), intel(), kAvx512}, {intel(), skylake(), kAvx}}) {
+    for (auto [node, home, in_use] :
+         {std::tuple(intel(), amd(), kAvx512), {amd(), intel(), kAvx512}, {intel(), skylake(), kAvx}}) {
         Stack stack(node, in_use);
         SignalVectors vectors{XsaveLayout(node), XsaveLayout(home)};
         REQUIRE(vectors.on_entry(stack, stack.regs));
