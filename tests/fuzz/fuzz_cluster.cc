@@ -123,7 +123,8 @@ private:
         Datagram::Body bodies[] = {Gossip{sent_us, entries},
                                    GossipProbe{sent_us},
                                    GossipReply{sent_us, entries},
-                                   Claim{random_() % 4, coin(), measure(), measure(), measure(), measure(), "text"},
+                                   Claim{random_() % 4, coin(), measure(), measure(), measure(), measure(), coin(),
+                                         measure(), measure(), "text"},
                                    ClaimVerdict{some_move(), true},
                                    ClaimVerdict{some_move(), coin()},
                                    Settlement{random_() % 4, coin()}};

@@ -4,6 +4,7 @@
 //   l  loads the library that the argument names
 //   c  CPUID's bit for AVX2, with SIGSEGV handled and blocked; C: the same with the stand-in for a CPU that cannot
 //   fault
+#define _GNU_SOURCE
 #include <dlfcn.h>
 #include <sched.h>
 #include <sys/rseq.h>

@@ -55,7 +55,7 @@ std::vector<Datagram> largest_datagrams() {
     return {largest(Gossip{1, entries(kMaxGossipEntries)}),
             largest(GossipProbe{2}),
             largest(GossipReply{3, entries(kMaxGossipEntries)}),
-            largest(Claim{4, true, kMaxClaimDemand, 2, 3, 4, std::string(kMaxClaimTextBytes, 't')}),
+            largest(Claim{4, true, kMaxClaimDemand, 2, 3, 4, true, 5, 6, std::string(kMaxClaimTextBytes, 't')}),
             largest(ClaimVerdict{5, true}),
             largest(Settlement{6, true})};
 }
