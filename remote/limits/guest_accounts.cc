@@ -32,6 +32,8 @@ Status GuestAccounts::start(const Settings& settings) {
     board_ = std::move(*board);
     limits_ = settings.memory;
     limiter_ = MemoryLimiter(limits_);
+    // The timer takes its descriptor now, because none may be left when a job comes.
+    if (!next_sample_.ring_in({})) return fail_errno("no timer to watch the guests with");
     bool has_limits =
         limits_.node != kUnlimited || limits_.job != kUnlimited || settings.max_processes || settings.job_processes;
     // Root may write to every cgroup, so that shows no delegation.
