@@ -9,7 +9,7 @@ import signal
 import struct
 import time
 
-from context import FAR_MODES, read_line, supervisor_of, tracer_of
+from context import FAR_MODES, guest_of, read_line, supervisor_of, tracer_of
 from fake_node import FakeNode
 from harness.frames import HELLO, REFUSE, REPLY, frame
 from harness import processes

@@ -114,6 +114,6 @@ def case_a_process_whose_registers_a_node_lacks_stays(ctx):
     node = ctx.stage.node(("--test-cpu=-xstate:sse",))
     process = ctx.outsider("native", "compute")
     status, _, err = ctx.run_beside([ctx.stage.omxsup, "migrate", str(process.pid), node.address])
-    ctx.expect(status == 125 and b"registers that this node's CPU lacks (xstate:sse)" in err, f"{status} {err!r}")
+    ctx.expect(status == 125 and b"lacks features that it may rely on (xstate:sse)" in err, f"{status} {err!r}")
     os.kill(process.pid, signal.SIGUSR2)
     ctx.expect(ctx.end(process) == (12, b"USR2\n", b""), "it has not gone on at home")

@@ -126,7 +126,10 @@ def script_with_stranger(ctx):
 
 class Unchanged:
     """Stands in for a user, for a node that setpriv starts."""
-    become = None
+
+    @staticmethod
+    def become():
+        pass
 
 
 def node_of(ctx, under, name, listen="127.0.0.1:0"):

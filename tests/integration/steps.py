@@ -201,7 +201,7 @@ def case_who_arrives_is_first_to_die_while_it_has_another_place(ctx):
     def score(journey):
         there = [pid for pid in processes.descendants(journey.node.pid) if is_guest(pid, journey.pid) and not processes.has_ended(pid)]
         return [open(f"/proc/{pid}/oom_score_adj").read() for pid in there]
-    usual = [open("/proc/self/oom_score_adj").read()]
+    usual = ["900\n"]
     for step, wanted in (("expected", ["1000\n"]), ("ready", ["1000\n"]), ("image_done", usual)) if ctx.user.uid == os.getuid() else ():
         journey, seen = Journey(ctx, "out", (step, False), 60), []
         journey.go(lambda: seen.extend(score(journey)))
