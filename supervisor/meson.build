@@ -1,11 +1,11 @@
 # The command line is a library of its own, so that unit tests can ask it; CLI11 is compiled nowhere else.
-cli_lib = static_library('cli', 'cli/cli.cc', 'cli/cli_words.cc',
+cli_lib = static_library('cli', 'cli/cli.cc',
   cpp_args: '-DOMX_VERSION="@0@"'.format(meson.project_version()),
   dependencies: [protocol_dep, cli11_dep])
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: [protocol_dep])
 
 supervisor_lib = static_library('supervisor',
-  'base/accounts.cc', 'base/bus_guard.cc', 'base/caller_stderr.cc', 'base/colleagues.cc', 'base/home_clocks.cc',
+  'base/bus_guard.cc', 'base/caller_stderr.cc', 'base/colleagues.cc', 'base/home_clocks.cc',
   'base/node_trust.cc', 'base/output.cc', 'base/remote_cpu_time.cc', 'base/silent_read.cc', 'base/stats.cc',
   'base/stats_file.cc',
   'calls/blob.S', 'calls/descriptors.cc', 'calls/direct.cc', 'calls/interrupted_calls.cc', 'calls/long_writes.cc',
@@ -17,7 +17,7 @@ supervisor_lib = static_library('supervisor',
   'session/node_session.cc', 'session/old_copies.cc', 'session/reconnection.cc', 'session/revocation_watch.cc',
   'session/scheduling_sync.cc',
   'control/asking.cc', 'control/control.cc', 'control/control_client.cc', 'control/control_socket.cc',
-  'control/migration_requests.cc', 'control/movers.cc', 'control/policy_parser.cc', 'control/progress.cc',
+  'control/migration_requests.cc', 'control/movers.cc', 'control/progress.cc',
   'fs/entries.cc', 'fs/file_server.cc', 'fs/home_procfs.cc', 'fs/known_names.cc', 'fs/locked_files.cc',
   'fs/metadata_server.cc', 'fs/prefetch.cc', 'fs/proc_texts.cc', 'fs/promised_files.cc',
   'mm/attached_segments.cc', 'mm/deputy_mappings.cc', 'mm/memory_checks.cc', 'mm/room_waits.cc', 'mm/shared_mappings.cc',

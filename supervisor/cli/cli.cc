@@ -1,7 +1,7 @@
 #include "supervisor/cli/cli.h"
 #include "protocol/base/stderr.h"
 #include "protocol/base/text.h"
-#include "supervisor/cli/cli_words.h"
+#include "protocol/base/words.h"
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <charconv>

@@ -5,10 +5,10 @@
 #include <thread>
 
 #include "loader/os/task_status.h"
+#include "policy/files/accounts.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/stderr.h"
 #include "protocol/base/text.h"
-#include "supervisor/base/accounts.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/cli/run.h"
 #include "supervisor/control/asking.h"

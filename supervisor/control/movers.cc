@@ -11,8 +11,8 @@
 
 #include "protocol/base/text.h"
 #include "protocol/base/unique_fd.h"
-#include "supervisor/base/accounts.h"
-#include "supervisor/control/policy_parser.h"
+#include "policy/files/accounts.h"
+#include "policy/files/policy_parser.h"
 
 namespace omx {
 

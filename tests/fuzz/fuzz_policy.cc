@@ -1,7 +1,7 @@
 // Feeds broken policy files to the parser that supervisors use. fuzz_policy SECONDS [SEED]
 #include <array>
 
-#include "supervisor/control/policy_parser.h"
+#include "policy/files/policy_parser.h"
 #include "tests/fuzz/mutate.h"
 
 using namespace omx;

@@ -1,6 +1,6 @@
 #include <doctest/doctest.h>
 
-#include "supervisor/cli/cli_words.h"
+#include "protocol/base/words.h"
 
 using namespace omx;
 

@@ -4,9 +4,9 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "supervisor/base/accounts.h"
+#include "policy/files/accounts.h"
+#include "policy/files/policy_parser.h"
 #include "supervisor/control/control_socket.h"
-#include "supervisor/control/policy_parser.h"
 
 using namespace omx;
 

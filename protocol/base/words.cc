@@ -1,4 +1,4 @@
-#include "supervisor/cli/cli_words.h"
+#include "protocol/base/words.h"
 
 #include <algorithm>
 #include <cctype>

@@ -1,4 +1,4 @@
-#include "supervisor/control/policy_parser.h"
+#include "policy/files/policy_parser.h"
 
 #include <sys/mman.h>
 #include <sys/prctl.h>

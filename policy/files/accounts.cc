@@ -1,4 +1,4 @@
-#include "supervisor/base/accounts.h"
+#include "policy/files/accounts.h"
 
 #include <charconv>
 #include <limits>
