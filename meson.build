@@ -1,6 +1,7 @@
 project('omxsup', 'cpp', 'c',
-  version: '0.1.0', license: 'GPL-2.0-or-later', meson_version: '>=1.0',
-  default_options: ['c_std=gnu11', 'warning_level=3', 'werror=true', 'optimization=2', 'debug=false', 'b_ndebug=false'])
+  version: '0.2.0', license: 'GPL-2.0-or-later', meson_version: '>=1.0',
+  default_options: ['c_std=gnu11', 'warning_level=3', 'werror=true', 'optimization=2', 'debug=false', 'b_ndebug=false',
+    'strip=true'])
 
 if host_machine.cpu_family() != 'x86_64' or host_machine.system() != 'linux'
   error('omxsup runs on x86-64 Linux only: it forwards that kernel interface and no other')
@@ -32,6 +33,7 @@ tls_dep = [dependency('libssl', static: true), dependency('libcrypto', static: t
 digest_dep = dependency('libxxhash').partial_dependency(includes: true)      # all of it is in its header
 sanitized = get_option('b_sanitize') != 'none'
 add_project_link_arguments(sanitized ? [] : ['-static'], '-no-pie', language: 'cpp')
+curses_dep = dependency('ncursesw', static: true).partial_dependency(link_args: true, links: true)
 cli11_dep = dependency('CLI11')
 toml_dep = dependency('tomlplusplus').partial_dependency(includes: true)     # all of it is in its header
 doctest_dep = declare_dependency()     # one header; Debian's package tells CMake only where it is

@@ -1,4 +1,4 @@
-// What is known of programs by their names. A policy file will add to these lists (docs/limits.md).
+// What is known of programs by their names.
 #pragma once
 #include <string_view>
 

@@ -18,6 +18,7 @@ supervisor_lib = static_library('supervisor',
   'session/scheduling_sync.cc',
   'control/asking.cc', 'control/control.cc', 'control/control_client.cc', 'control/control_socket.cc',
   'control/migration_requests.cc', 'control/movers.cc', 'control/progress.cc',
+  'rules/confinement.cc', 'rules/job_policy.cc', 'rules/landlock.cc',
   'fs/entries.cc', 'fs/file_server.cc', 'fs/home_procfs.cc', 'fs/known_names.cc', 'fs/locked_files.cc',
   'fs/metadata_server.cc', 'fs/prefetch.cc', 'fs/proc_texts.cc', 'fs/promised_files.cc',
   'mm/attached_segments.cc', 'mm/deputy_mappings.cc', 'mm/memory_checks.cc', 'mm/room_waits.cc', 'mm/shared_mappings.cc',
@@ -37,10 +38,16 @@ supervisor_lib = static_library('supervisor',
   'ssh/ssh_command.cc', 'ssh/ssh_session.cc', 'ssh/tunnel.cc',
   'admin/enrolment.cc', 'admin/node_service.cc', 'admin/spawn.cc', 'admin/system_setup.cc',
   'cli/attach.cc', 'cli/cluster_command.cc', 'cli/command.cc', 'cli/migrate.cc', 'cli/nodes_command.cc', 'cli/ps.cc',
-  'cli/run.cc', 'cli/why_command.cc',
+  'cli/process_rows.cc', 'cli/run.cc', 'cli/why_command.cc',
+  'tools/background_command.cc', 'tools/completion.cc', 'tools/ctl_command.cc', 'tools/events_command.cc',
+  'tools/library_requests.cc', 'tools/lock_command.cc', 'tools/policy_command.cc', 'tools/screen.cc',
+  'tools/top_command.cc', 'tools/top_view.cc',
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 supervisor_dep = declare_dependency(link_with: supervisor_lib, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 
 omxsup = executable('omxsup',
   'cli/main.cc', 'cli/doctor.cc', 'cli/probe.cc', 'cli/probe_comforts.cc', 'cli/probe_namespaces.cc', 'cli/probe_tracing.cc',
-  dependencies: [cli_dep, supervisor_dep, remote_dep, loader_dep, policy_dep, protocol_dep], install: true)
+  dependencies: [cli_dep, supervisor_dep, curses_dep, remote_dep, loader_dep, policy_dep, protocol_dep], install: true)
+
+subdir('library')
+subdir('packaging')

@@ -69,6 +69,7 @@ void Balancer::decide(double now) {
     if (now >= next_watch_) watch_hosts(now);
     auto home = ledger_.current();
     bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = ledger_.lasting_load()});
+    memory_.follow_guests(ledger_.memory(), self_, now);
     memory_.update(history_, now);
     if (history_.all().empty() || (!is_busy && !has_away_ && !memory_.may_become_short()) || home.leaving) return;
     auto snapshot = take_snapshot(view_, moves_, memory_, history_, now);
@@ -87,7 +88,7 @@ void Balancer::usher(Snapshot& snapshot, double now) {
         if (work.site != kHomeSite && snapshot.sites[work.site].memory.spare_in(INFINITY) < 0) next_watch_ = now;
     }
     for (const auto& move : plan_ushering(workloads, snapshot.sites, kMaxMovesAtOnce - moves_.all().size()))
-        begin(move, snapshot.groups[move.workload], snapshot.sites, now);
+        begin(move, snapshot, now);
 }
 
 void Balancer::balance(Snapshot& snapshot, double now) {
@@ -103,7 +104,7 @@ void Balancer::balance(Snapshot& snapshot, double now) {
         workloads.push_back(group.workload);
     }
     for (const auto& move : plan_moves(workloads, snapshot.sites, kMaxMovesAtOnce - moves_.all().size()))
-        begin(move, snapshot.groups[move.workload], snapshot.sites, now);
+        begin(move, snapshot, now);
 }
 
 // Gossip alone would tell too late that a node with our guests has become busy.
@@ -118,11 +119,15 @@ void Balancer::watch_hosts(double now) {
         if (const auto* peer = membership_.find(id)) membership_.probe(peer->address, now);
 }
 
-void Balancer::begin(const PlannedMove& plan, const MigrationGroup& group, std::span<const Site> sites, double now) {
+void Balancer::begin(const PlannedMove& plan, Snapshot& snapshot, double now) {
+    const auto& group = snapshot.groups[plan.workload];
+    const auto& sites = snapshot.sites;
+    if (group.workload.site == kHomeSite && !snapshot.budgets.take(group.shares())) return;
     const auto &from = sites[group.workload.site], &to = sites[plan.target];
     const auto& [reason, gain_s, cost_s] = plan.assessment;
     auto& first = *group.members.front();
     auto why = reason == MoveReason::recalled ? "it got less done there than before its move" : describe(reason);
+    if (reason == MoveReason::recalled && group.is_over_budget) why = kOverAwayBudget;
     auto others = group.members.size() > 1 ? fmt::format(" and {} more", group.members.size() - 1) : "";
     auto name = [&](NodeId id) { return view_.name_of(id); };
     Claim claim{.demand = std::min(group.workload.demand, kMaxClaimDemand),
@@ -192,6 +197,8 @@ void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
     has_away_ |= moved && !went_home;
     float transfer_s = std::min(outcome.seconds, outcome.bytes / Site().bytes_per_s * 10);
     for (auto* record : release(*move, outcome.error)) {
+        hooks_.event({record->report.pid, record->report.program, view_.name_of(move->source.node),
+                      view_.name_of(move->target.node), record->last_decision.reason, outcome.error});
         if (moved) {
             record->arrive(went_home ? 0 : node, went_home ? "" : move->target.address.text(), move->reason, transfer_s,
                            now);
@@ -212,7 +219,9 @@ void Balancer::on_report(ClientId client, const Report& report, double now) {
         auto reason = "it came home: " + record->report.reason;
         hooks_.log(fmt::format("process {} ({}) of {} came home from {}: {}", record->report.pid,
                                base_name(record->report.program), owner_, view_.name_of(node), record->report.reason));
-        if (peer && !peer->load.leaving) record->back_off(reason, kAfterReturnS, now);
+        hooks_.event({record->report.pid, record->report.program, view_.name_of(node), "home", record->report.reason});
+        if (peer && !peer->load.leaving && peer->load.closure == Closure::open)
+            record->back_off(reason, kAfterReturnS, now);
     }
 }
 

@@ -11,6 +11,7 @@ public:
         std::function<void(ClientId, const Proposal&)> propose;
         std::function<void(const std::string&)> log;
         HomeMemory::Measure measure_memory;
+        std::function<void(const MoveEvent&)> event;
     };
     // `owner` says in the logs of other nodes whose processes these are.
     Balancer(NodeId self, std::string owner, Membership&, LoadLedger&, Hooks);
@@ -24,6 +25,8 @@ public:
     [[nodiscard]] float demand_at_home() const { return history_.demand_at_home(); }
     [[nodiscard]] bool has_work() const { return !moves_.all().empty() || history_.has_live_processes(); }
     [[nodiscard]] const ClusterView& view() const { return view_; }
+    [[nodiscard]] size_t moves_under_way() const { return moves_.all().size(); }
+    void keep_at_home(bool keeps) { view_.keep_at_home(keeps); }
     Explanation why(int32_t pid, double now);
 
 private:
@@ -31,7 +34,7 @@ private:
     void watch_hosts(double now);
     void usher(Snapshot&, double now);
     void balance(Snapshot&, double now);
-    void begin(const PlannedMove&, const MigrationGroup&, std::span<const Site>, double now);
+    void begin(const PlannedMove&, Snapshot&, double now);
     void cancel(uint64_t move, const std::string& why, double now);
     std::vector<ProcessRecord*> release(const Move&, const std::string& error);
 

@@ -31,7 +31,8 @@ std::vector<Site> ClusterView::sites(double now, bool has_consent) const {
     sites.push_back({.id = self_,
                      .cpus = static_cast<float>(home.cpus),
                      .load = whole_threads(ledger_.lasting_load()),
-                     .peak_load = ledger_.peak_load()});
+                     .peak_load = ledger_.peak_load(),
+                     .keeps_processes = keeps_at_home_});
     for (const auto& peer : membership_.peers()) {
         bool fits = peer.fits || (has_consent && peer.needs_consent);
         sites.push_back({.id = peer.id,
@@ -42,8 +43,10 @@ std::vector<Site> ClusterView::sites(double now, bool has_consent) const {
                          .round_trip_s = peer.round_trip_s > 0 ? peer.round_trip_s : kUnknownRoundTripS,
                          .memory = outlook_of(peer.load),
                          .age_s = static_cast<float>(now - peer.measured),
-                         .usable = fits && !peer.load.leaving && membership_.is_fresh(peer, now),
-                         .fit = peer.fit.get()});
+                         .usable = fits && !peer.load.leaving && peer.load.closure == Closure::open &&
+                                   membership_.is_fresh(peer, now),
+                         .fit = peer.fit.get(),
+                         .keeps_processes = peer.load.keeps_guests});
     }
     for (const auto& [id, experience] : experiences_) {
         auto index = site_of(id);
@@ -77,6 +80,7 @@ std::string ClusterView::why_unusable(const Peer& peer, double now, bool has_con
     if (peer.load.leaving) return "it has been stopped";
     if (!membership_.is_fresh(peer, now))
         return fmt::format("there is no news of it for {:.0f} s", now - peer.measured);
+    if (peer.load.closure != Closure::open) return std::string(describe(peer.load.closure));
     if (!peer.fits && !(has_consent && peer.needs_consent)) return peer.fit->obstacle;
     auto found = experiences_.find(peer.id);
     if (found == experiences_.end() || found->second.barred_until <= now) return {};
@@ -105,6 +109,7 @@ std::vector<NodeRow> ClusterView::rows(double now) const {
         auto& row = rows.emplace_back(row_of(peer.load));
         row.name = name_of(peer.id);
         row.address = peer.address.text();
+        row.total_mib = peer.fit ? peer.fit->total_mib : 0;
         row.age_s = static_cast<float>(now - peer.measured);
         row.unusable = why_unusable(peer, now, false);
         row.needs_consent = peer.needs_consent && why_unusable(peer, now, true).empty();

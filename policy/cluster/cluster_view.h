@@ -27,6 +27,7 @@ public:
     // The time doubles with each failure in a row.
     void bar(NodeId, std::string reason, double now);
     void note_transfer(NodeId, float bytes, float seconds);
+    void keep_at_home(bool keeps) { keeps_at_home_ = keeps; }
 
 private:
     struct Experience {
@@ -41,6 +42,7 @@ private:
     const Membership& membership_;
     const LoadLedger& ledger_;
     std::map<NodeId, Experience> experiences_;
+    bool keeps_at_home_ = false;
 };
 
 }  // namespace omx

@@ -21,9 +21,16 @@ void HomeMemory::update(ProcessHistory& history, double now) {
             auto& domain = domains_[status.domain];
             if (std::exchange(domain.sampled, now) < now) domain.gauge.record(status, now);
         }
-        domains_[record.domain].awaited_bytes += record.report.awaited_bytes;
+        const auto& report = record.report;
+        bool grows_here = !record.is_away() && report.rules.expected_bytes > report.memory_bytes;
+        domains_[record.domain].awaited_bytes +=
+            grows_here ? report.rules.expected_bytes - report.memory_bytes : report.awaited_bytes;
     }
     std::erase_if(domains_, [now](auto& each) { return now - each.second.sampled > kForgetS; });
+}
+
+void HomeMemory::follow_guests(const MemoryGauge& of_node, NodeId self, double now) {
+    for (auto& [id, domain] : domains_) domain.gauge.follow_moves_of(of_node, self, now);
 }
 
 void HomeMemory::begin_move(uint64_t move, uint64_t domain, float bytes, float growth) {

@@ -15,10 +15,12 @@ public:
 
     // Samples each domain once, and sets the processes' `domain`.
     void update(ProcessHistory&, double now);
+    // Guests that come and go take the same memory, and are no trend.
+    void follow_guests(const MemoryGauge& of_node, NodeId self, double now);
     void begin_move(uint64_t move, uint64_t domain, float bytes, float growth);
     void end_move(uint64_t move, bool moved, double now);
 
-    // As if the processes that wait to come home were there.
+    // As if the processes that wait to come home were there, and all had the memory that they have announced.
     [[nodiscard]] std::map<uint64_t, MemoryOutlook> outlooks() const;
     [[nodiscard]] bool may_become_short() const;
 

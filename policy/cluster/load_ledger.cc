@@ -75,7 +75,8 @@ float LoadLedger::peak_load() const {
 bool LoadLedger::admits(const Claim& claim) const {
     constexpr float kSoonS = 5;
     auto node = current();
-    if (node.leaving || memory_.outlook(MemoryGauge::Counting::arrivals).spare_in(kSoonS) < claim.memory_mib * kMib)
+    if (node.leaving || node.closure != Closure::open ||
+        memory_.outlook(MemoryGauge::Counting::arrivals).spare_in(kSoonS) < claim.memory_mib * kMib)
         return false;
     bool squeezes_users = has_own_users(node.outside) &&
                           is_overloaded({.cpus = static_cast<float>(node.cpus), .load = node.load + claim.demand});

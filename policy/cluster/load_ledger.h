@@ -28,6 +28,7 @@ public:
     void reserve(NodeId home, const Claim&, double now);
     // Returns the claim that this ends, if there was one.
     std::optional<Claim> settle(NodeId home, const Settlement&, double now);
+    [[nodiscard]] const MemoryGauge& memory() const { return memory_; }
     [[nodiscard]] bool has_claims() const { return !claims_.empty(); }
 
 private:

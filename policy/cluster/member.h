@@ -20,6 +20,7 @@ public:
         std::function<void(const std::string&)> log;
         Membership::Judge judge;
         HomeMemory::Measure measure_memory = [](int32_t) { return MemoryStatus(); };
+        std::function<void(const MoveEvent&)> event = [](const MoveEvent&) {};
     };
     ClusterMember(Setup, Hooks);
     ClusterMember(const ClusterMember&) = delete;
@@ -30,6 +31,8 @@ public:
     void receive(const Datagram&, const UdpAddress& from, double now);
     // From now on it admits nobody, and says so.
     void leave(double now);
+    void set_modes(NodeModes, Closure, double now);
+    void set_description(NodeDescription description) { setup_.description = std::move(description); }
 
     Membership& membership() { return membership_; }
     Balancer& balancer() { return balancer_; }
@@ -44,6 +47,7 @@ private:
     Membership membership_;
     Balancer balancer_;
     NodeState measured_;
+    bool is_quiet_ = false;
 };
 
 }  // namespace omx

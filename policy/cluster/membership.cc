@@ -26,6 +26,7 @@ void note_round_trip(Peer& peer, uint64_t sent_us, double now) {
 }
 
 void note_fit(Peer& peer, NodeFit fit) {
+    fit.address = peer.address.text();
     peer.needs_consent = fit.needs_consent;
     peer.fits = fit.obstacle.empty();
     peer.fit = std::make_unique<NodeFit>(std::move(fit));
@@ -128,7 +129,9 @@ void Membership::receive(const Datagram& datagram, const UdpAddress& from, doubl
     }
     bool is_new = !by_id_.contains(datagram.sender);
     auto* peer = update(datagram.sender, from, datagram.load, now, true);
-    if (peer && !peer->fit) note_fit(*peer, judge_(datagram.description));
+    // A reload may have changed the limit.
+    if (peer && (!peer->fit || peer->fit->job_bytes != static_cast<float>(datagram.description.job_mib) * kMib))
+        note_fit(*peer, judge_(datagram.description));
     if (const auto* reply = std::get_if<GossipReply>(&datagram.body)) {
         if (peer) note_round_trip(*peer, reply->sent_us, now);
         if (is_new && peers_.size() < kMaxGossipEntries) gossip(from, now);

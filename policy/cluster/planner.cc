@@ -20,6 +20,7 @@ constexpr float kRoomForS = 10;
 constexpr size_t kShortlist = 96;
 
 float io_overhead(const Workload& work, const Site& site) {
+    if (work.rules.bound != Bound::unknown) return work.rules.bound == Bound::cpu ? 0 : 2 * kMaxIoToStayAway;
     return work.calls_per_cpu_s * (site.round_trip_s + kCallHandlingS) + work.bytes_per_cpu_s / site.bytes_per_s;
 }
 
@@ -41,6 +42,7 @@ bool waits_for_home(const Workload& work, const Site& site) {
 
 bool has_memory(const Workload& work, const MemoryOutlook& memory, Urgency urgency, bool has_fled) {
     float bytes = work.memory_bytes + std::min(work.memory_bytes, work.growth * kRoomForS);
+    if (memory.low_bytes < bytes + memory.reserve_bytes) return false;
     if (urgency == Urgency::memory) return memory.spare_in(kRoomForS) >= bytes + memory.reserve_bytes / 2;
     return memory.spare_in(kRoomForS) >= bytes * (has_fled ? 2 : 1.25F) + memory.reserve_bytes;
 }
@@ -128,6 +130,16 @@ std::optional<PlannedMove> best_move(const Workload& work, std::span<const Site>
     return best;
 }
 
+// The nodes that rules name may be missing from the shortlist.
+std::optional<PlannedMove> best_move_by_rules(const Workload& work, std::span<const Site> sites) {
+    std::vector<size_t> all(sites.size()), preferred;
+    std::iota(all.begin(), all.end(), 0);
+    std::ranges::copy_if(all, std::back_inserter(preferred),
+                         [&](size_t i) { return i == kHomeSite || prefers(work, sites[i]); });
+    auto move = best_move(work, sites, preferred);
+    return move ? move : best_move(work, sites, all);
+}
+
 void note_assumptions(PlannedMove& move, const Workload& work, const Site& from, const Site& to) {
     constexpr float kNoise = 0.03F;
     move.source_load = from.load;
@@ -150,6 +162,9 @@ std::optional<MoveReason> obstacle_at(const Workload& work, std::span<const Site
     const auto& site = sites[target];
     if (!site.usable) return MoveReason::unusable;
     if (target != kHomeSite && site.id == work.avoided) return MoveReason::avoided;
+    if (target != kHomeSite && work.rules.names_nodes() &&
+        !(site.fit && allows_node(work.rules, {site.fit->name, site.fit->address})))
+        return MoveReason::forbidden;
     if (const auto* fit = site.fit) {
         if (fit->needs_consent && !work.allows_richer_cpus) return MoveReason::richer_cpu;
         if (!std::ranges::all_of(work.suspects, [&](auto& features) { return has_any(fit->cpu, features); }))
@@ -166,9 +181,17 @@ void apply_move(const Workload& work, std::span<Site> sites, size_t target) {
         auto& site = sites[index];
         site.load = std::max(0.0F, site.load + sign * work.demand);
         auto& memory = index == kHomeSite && work.home_memory ? *work.home_memory : site.memory;
+        // What it frees is no room for another process before it has left.
+        if (sign < 0 && memory.low_in_s == 0)
+            memory.low_bytes = std::min(memory.low_bytes, memory.free_bytes) - work.memory_bytes;
         memory.add(sign * work.memory_bytes, sign * work.growth);
     }
     sites[target].peak_load += work.demand;
+}
+
+bool prefers(const Workload& work, const Site& site) {
+    return site.fit && !work.rules.preferred.empty() &&
+           matches_node(work.rules.preferred, {site.fit->name, site.fit->address});
 }
 
 bool is_overloaded(const Site& site) { return site.load > site.cpus + kHalfThread; }
@@ -204,7 +227,7 @@ std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::sp
         const auto& work = workloads[index];
         auto& from = sites[work.site];
         if (work.site == kHomeSite && !is_overloaded(from)) continue;
-        auto move = best_move(work, sites, targets);
+        auto move = work.rules.names_nodes() ? best_move_by_rules(work, sites) : best_move(work, sites, targets);
         if (!move) continue;
         // Going below the cluster's mean would take room that busier hosts need, and draw their processes here.
         bool has_enough = relieved[work.site] && from.load / (from.cpus * from.speed) <= mean;
@@ -235,6 +258,8 @@ std::string_view describe(MoveReason reason) {
             return "memory was running short where it was";
         case MoveReason::evicted:
             return "its node has asked it to leave";
+        case MoveReason::forbidden:
+            return "its policy or --nodes does not allow that node";
         case MoveReason::richer_cpu:
             return "the node's CPU has features that home's lacks, and the job has no --allow-richer-cpus";
         case MoveReason::lacks_instruction:

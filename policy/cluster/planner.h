@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "policy/memory/memory_gauge.h"
+#include "policy/rules/program_rules.h"
 #include "protocol/cluster/datagram.h"
 
 namespace omx {
@@ -17,6 +18,8 @@ struct NodeFit {
     bool needs_consent = false;  // The obstacle is none for a job that allows richer CPUs.
     CpuFeatures cpu{};
     float job_bytes = 0;  // The most that one job may use there. 0: no limit.
+    uint32_t total_mib = 0;
+    std::string address;
 };
 
 // A machine as one home sees it. The first site of a snapshot is that home.
@@ -28,11 +31,12 @@ struct Site {
     float outside = 0;
     float peak_load = 0;  // Of home only: the highest load of the last seconds.
     float round_trip_s = 0;
-    float bytes_per_s = 1e8F;
+    float bytes_per_s = kUsualBytesPerS;
     MemoryOutlook memory;  // Of a node. At home each workload has its own.
     float age_s = 0;       // Of these figures.
     bool usable = true;
     const NodeFit* fit = nullptr;  // Null: the node has not described itself yet.
+    bool keeps_processes = false;  // Its owner wants none moved away.
 };
 constexpr size_t kHomeSite = 0;
 
@@ -54,6 +58,7 @@ struct Workload {
     std::vector<CpuFeatures> suspects;
     uint64_t domain = 0;
     MemoryOutlook* home_memory = nullptr;  // Shared by the workloads of that domain. Null: not known.
+    PlacementRules rules;
 };
 
 enum class MoveReason : uint8_t {
@@ -67,6 +72,7 @@ enum class MoveReason : uint8_t {
     evicted,
     // These do not.
     unusable,
+    forbidden,
     richer_cpu,
     lacks_instruction,
     over_job_limit,
@@ -114,6 +120,8 @@ enum class Urgency { cpu_time, memory };
 // Why it cannot go there at all, whatever the loads are.
 std::optional<MoveReason> obstacle_at(const Workload&, std::span<const Site>, size_t target, Urgency);
 const MemoryOutlook& memory_at(const Workload&, std::span<const Site>, size_t site);
+
+bool prefers(const Workload&, const Site&);
 
 bool is_overloaded(const Site&);
 // The CPU share that one runnable thread gets there now.

@@ -10,7 +10,7 @@ constexpr double kReportValidS = 5;
 // After a failure and its back-off, the other nodes get their turn first.
 constexpr double kAvoidS = 2;
 // Most processes end sooner, and start-up says little about what a program does afterwards.
-constexpr float kMinAgeS = 0.8F;
+constexpr float kMinAgeS = 0.8F, kLifeOfCpuBoundS = 60;
 // A process that makes fewer calls than this and uses no CPU is asleep, not waiting for home.
 constexpr float kMinCallsPerS = 50, kMinCpu = 1e-3F;
 
@@ -32,7 +32,8 @@ void add(MigrationGroup& group, const ProcessRecord& record, const Site& site, d
     group.usage.demand += demand;
     for (auto field : {&ProcessUsage::cpu, &ProcessUsage::user_cpu, &ProcessUsage::calls, &ProcessUsage::bytes})
         group.usage.*field += report.usage.*field;
-    work.memory_bytes += report.memory_bytes;
+    work.memory_bytes += std::max(report.memory_bytes, report.rules.expected_bytes);
+    merge_rules(work.rules, report.rules);
     work.growth += std::max(0.0F, record.growth);
     work.is_evicted |= report.is_evicted;
     work.allows_richer_cpus = report.allows_richer_cpus;
@@ -44,6 +45,24 @@ void add(MigrationGroup& group, const ProcessRecord& record, const Site& site, d
     work.recalled |= record.recalled;
     if (record.avoided && now < record.blocked_until + kAvoidS) work.avoided = record.avoided;
     if (group.held.empty()) group.held = why_held(record, now);
+}
+
+std::string why_held_by_order(const Workload& work, const Site& site) {
+    if (work.is_evicted) return {};
+    if (work.rules.locked) return "it is locked; `omxsup unlock PID` lets it move";
+    if (site.keeps_processes) return "the owner of that machine wants no process moved away (`omxsup ctl status`)";
+    return work.rules.stays;
+}
+
+// Those that are away come first. One that has outgrown its budget there is recalled.
+void count_budgets(Snapshot& snapshot) {
+    auto counts = [](auto& group) { return group.workload.site != kHomeSite || group.members.front()->moving; };
+    for (auto& group : snapshot.groups)
+        if (counts(group) && !snapshot.budgets.take(group.shares()))
+            group.workload.recalled = group.is_over_budget = true;
+    for (auto& group : snapshot.groups)
+        if (!counts(group) && group.held.empty() && !snapshot.budgets.fits(group.shares()))
+            group.held = kOverAwayBudget;
 }
 
 void complete(MigrationGroup& group, std::span<const Site> sites, const ClusterView& view, double now) {
@@ -59,6 +78,8 @@ void complete(MigrationGroup& group, std::span<const Site> sites, const ClusterV
         work.calls_per_cpu_s = first.is_away() && group.usage.calls < kMinCallsPerS ? 0 : group.usage.calls / cpu;
         work.bytes_per_cpu_s = group.usage.bytes / cpu;
     }
+    if (work.rules.bound == Bound::cpu) work.remaining_s = std::max(work.remaining_s, kLifeOfCpuBoundS);
+    if (auto order = why_held_by_order(work, sites[work.site]); !order.empty()) group.held = order;
     if (!group.held.empty()) return;
     bool failed_to_leave_node = first.is_away() && !first.last_error.empty() && first.blocked_until > now;
     if (!site)
@@ -94,6 +115,13 @@ std::string why_stuck(const Workload& work, std::span<const Site> sites, const s
 
 }  // namespace
 
+std::vector<AwayBudgets::Share> MigrationGroup::shares() const {
+    std::vector<AwayBudgets::Share> all;
+    for (const auto* member : members)
+        if (!member->report.rules.budgets.empty()) all.push_back({&member->report.rules, member->report.memory_bytes});
+    return all;
+}
+
 Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, const HomeMemory& memory,
                        ProcessHistory& history, double now) {
     bool has_consent =
@@ -120,6 +148,7 @@ Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, const 
         auto domain = snapshot.home_memory.find(group.workload.domain);
         if (domain != snapshot.home_memory.end()) group.workload.home_memory = &domain->second;
     }
+    count_budgets(snapshot);
     return snapshot;
 }
 

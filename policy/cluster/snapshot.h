@@ -1,5 +1,6 @@
 // The planner's input, made from what the daemon knows at one moment.
 #pragma once
+#include "policy/cluster/away_budgets.h"
 #include "policy/cluster/cluster_view.h"
 #include "policy/cluster/home_memory.h"
 #include "policy/cluster/move_tracker.h"
@@ -14,12 +15,16 @@ struct MigrationGroup {
     Workload workload;
     std::string held;     // Why it cannot move at all now. Empty: it is a candidate.
     std::string unknown;  // Why it can move only for memory: too little is known of its use of the CPU.
+    bool is_over_budget = false;
+
+    [[nodiscard]] std::vector<AwayBudgets::Share> shares() const;
 };
 
 struct Snapshot {
     std::vector<Site> sites;
     std::map<uint64_t, MemoryOutlook> home_memory;  // By domain. The workloads point into it.
     std::vector<MigrationGroup> groups;
+    AwayBudgets budgets;
 };
 
 Snapshot take_snapshot(const ClusterView&, const MoveTracker&, const HomeMemory&, ProcessHistory&, double now);

@@ -43,18 +43,46 @@ std::optional<std::pair<size_t, size_t>> choose_victim(std::span<const size_t> a
                                                        std::span<const Workload> workloads,
                                                        std::span<const Site> sites) {
     std::optional<std::pair<size_t, size_t>> chosen;
-    bool is_due = false;
+    bool is_due = false, has_timely = false;
     for (auto index : ascending) {
         const auto& work = workloads[index];
         const auto& memory = memory_at(work, sites, work.site);
         auto target = place_with_room(work, sites);
         if (!target) continue;
-        float lead = lead_s(travel_s(work, sites, *target));
+        float travel = travel_s(work, sites, *target), lead = lead_s(travel);
+        // This one and all larger ones would still be here when memory runs out.
+        bool is_late = memory.spare_in(travel + kReactionS) < -memory.reserve_bytes;
+        if (is_late && has_timely) return chosen;
+        has_timely = !is_late;
         chosen = {index, *target};
         is_due = memory.spare_in(lead) < 0;
         if (cures(work, memory, lead)) break;
     }
     return is_due ? chosen : std::nullopt;
+}
+
+// Growth may speed up while a big process is on its way. This is the one that helps most before that has left.
+std::optional<std::pair<size_t, size_t>> choose_stopgap(std::span<const size_t> candidates,
+                                                        std::span<const Workload> workloads,
+                                                        std::span<const Site> sites) {
+    std::optional<std::pair<size_t, size_t>> chosen;
+    float most = 0;
+    for (auto index : candidates) {
+        const auto& work = workloads[index];
+        const auto& memory = memory_at(work, sites, work.site);
+        if (memory.low_bytes >= memory.reserve_bytes / 2) break;
+        auto target = place_with_room(work, sites);
+        float relief = work.memory_bytes + work.growth * memory.low_in_s;
+        if (!target || work.growth < kMib || relief <= most || travel_s(work, sites, *target) > memory.low_in_s / 2)
+            continue;
+        chosen = {index, *target};
+        most = relief;
+    }
+    return chosen;
+}
+
+bool may_run_short(const MemoryOutlook& memory) {
+    return memory.spare_in(kMaxLeadS) < 0 || memory.low_bytes < memory.reserve_bytes;
 }
 
 }  // namespace
@@ -67,8 +95,8 @@ bool faces_shortage(const Workload& work, std::span<const Site> sites) {
 std::optional<size_t> place_with_room(const Workload& work, std::span<const Site> sites) {
     auto rank = [&](size_t i) {
         const auto& site = sites[i];
-        return std::tuple(i == kHomeSite, !has_own_users(site.outside), site.load + work.demand <= site.cpus,
-                          site.memory.spare_in(kMaxLeadS));
+        return std::tuple(i == kHomeSite, prefers(work, site), !has_own_users(site.outside),
+                          site.load + work.demand <= site.cpus, site.memory.spare_in(kMaxLeadS));
     };
     std::optional<size_t> best;
     for (size_t i = 0; i < sites.size(); i++)
@@ -85,13 +113,14 @@ std::vector<PlannedMove> plan_ushering(std::span<const Workload> workloads, std:
         const auto& work = workloads[i];
         if (auto target = work.is_evicted ? place_with_room(work, sites) : std::nullopt)
             moves.push_back(move_of(i, workloads, sites, *target, MoveReason::evicted));
-        else if (work.memory_bytes >= kLeastVictimBytes && memory_at(work, sites, work.site).spare_in(kMaxLeadS) < 0)
+        else if (work.memory_bytes >= kLeastVictimBytes && may_run_short(memory_at(work, sites, work.site)))
             candidates[{work.site, work.site == kHomeSite ? work.domain : 0}].push_back(i);
     }
     for (auto& [place, indices] : candidates) {
         std::ranges::stable_sort(indices, {}, [&](size_t i) { return workloads[i].memory_bytes; });
         while (moves.size() < max_moves) {
-            auto victim = choose_victim(indices, workloads, sites);
+            auto victim = choose_stopgap(indices, workloads, sites);
+            if (!victim) victim = choose_victim(indices, workloads, sites);
             if (!victim) break;
             moves.push_back(move_of(victim->first, workloads, sites, victim->second, MoveReason::short_of_memory));
             std::erase(indices, victim->first);

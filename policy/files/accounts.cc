@@ -41,6 +41,13 @@ std::optional<uint32_t> Accounts::id_of(const std::string& name) const {
     return known == ids_.end() ? std::nullopt : std::optional(known->second);
 }
 
+std::vector<std::string> Accounts::names() const {
+    std::vector<std::string> all;
+    all.reserve(ids_.size());
+    for (const auto& [name, id] : ids_) all.push_back(name);
+    return all;
+}
+
 std::string Accounts::name_of(uint32_t id) const {
     auto known = names_.find(id);
     return known == names_.end() ? std::to_string(id) : known->second;

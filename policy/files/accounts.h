@@ -5,6 +5,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 namespace omx {
 
@@ -19,6 +20,7 @@ public:
     [[nodiscard]] std::optional<uint32_t> id_of(const std::string& name) const;
     // Gives the id in digits if it has no name.
     [[nodiscard]] std::string name_of(uint32_t id) const;
+    [[nodiscard]] std::vector<std::string> names() const;
 
 private:
     std::map<std::string, uint32_t> ids_;

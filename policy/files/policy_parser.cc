@@ -16,7 +16,7 @@ namespace {
 
 constexpr itimerval kPatience{.it_interval = {}, .it_value = {.tv_sec = 1, .tv_usec = 0}};
 
-// The answer is the error's text, which is empty on success, the number of groups, and their names.
+// The answer is the error's text, which is empty on success, and the file.
 [[noreturn]] void answer_and_exit(int answer, std::string_view text, const PolicyParser& parse) noexcept {
     prctl(PR_SET_DUMPABLE, 0);  // A crash here leaves neither a core file nor the report of a bug.
     for (int signal : {SIGSEGV, SIGILL, SIGFPE, SIGABRT, SIGALRM}) std::signal(signal, SIG_DFL);
@@ -25,12 +25,10 @@ constexpr itimerval kPatience{.it_interval = {}, .it_value = {.tv_sec = 1, .tv_u
     sigprocmask(SIG_SETMASK, &none, nullptr);
     setitimer(ITIMER_REAL, &kPatience, nullptr);
     auto policy = parse(text);
-    auto movers = policy.value_or(PolicyFile{}).movers;
     Bytes bytes;
     Writer out(bytes);
     out.text(policy ? "" : policy.error().what);
-    out.put(static_cast<uint32_t>(movers.size()));
-    for (const auto& group : movers) out.text(group);
+    codec::put(out, policy.value_or(PolicyFile{}));
     _exit(write(answer, bytes.data(), bytes.size()) < 0 ? 1 : 0);
 }
 
@@ -39,8 +37,7 @@ Result<PolicyFile> read_answer(int answer) {
     Reader in(std::as_bytes(std::span(bytes)));
     std::string error(in.text());
     PolicyFile policy;
-    auto count = std::min<size_t>(in.get<uint32_t>(), bytes.size());
-    while (policy.movers.size() < count) policy.movers.emplace_back(in.text());
+    codec::get(in, policy);
     if (!in.finished()) return fail(R"(which is not valid TOML: it should read like movers = ["render"])");
     return error.empty() ? Result<PolicyFile>(std::move(policy)) : fail(error);
 }

@@ -16,9 +16,13 @@ double reserve_of(double total) { return std::min(total / 4, std::clamp(total / 
 
 void MemoryGauge::record(const MemoryStatus& status, double now) {
     Sample sample{now, static_cast<double>(status.available), static_cast<double>(status.stalled_us) / 1e6};
+    domain_ = status.domain;
     total_ = static_cast<double>(status.total);
-    bool is_disturbed =
-        std::ranges::any_of(moves_, [](auto& move) { return std::abs(move.second.bytes) >= kNoticeableBytes; });
+    // A process that leaves frees nothing before it has left.
+    bool is_disturbed = std::ranges::any_of(moves_, [](auto& each) {
+        const auto& move = each.second;
+        return (move.until > 0 ? std::abs(move.bytes) : move.bytes) >= kNoticeableBytes;
+    });
     if (samples_.empty())
         samples_.push_back(sample);
     else
@@ -45,7 +49,9 @@ void MemoryGauge::extend_trend(const Sample& sample) {
     is_stalling_ = false;
 }
 
-void MemoryGauge::begin_move(MoveKey key, float bytes, float growth) { moves_[key] = {bytes, growth}; }
+void MemoryGauge::begin_move(MoveKey key, float bytes, float growth) {
+    moves_[key] = {bytes, growth, (samples_.empty() ? 0 : samples_.back().time) + std::abs(bytes) / kUsualBytesPerS};
+}
 
 void MemoryGauge::end_move(MoveKey key, bool moved, double now) {
     constexpr double kFreeingS = 0.5, kFreedBytesPerS = 2e9;
@@ -56,6 +62,15 @@ void MemoryGauge::end_move(MoveKey key, bool moved, double now) {
     growth_ = std::max(0.0, growth_ + std::exchange(move.growth, 0));
     move.until = move.bytes > 0 ? now : now + kFreeingS - move.bytes / kFreedBytesPerS;
     move.available_at_end = samples_.back().available;
+}
+
+void MemoryGauge::follow_moves_of(const MemoryGauge& other, uint64_t own, double now) {
+    if (samples_.empty() || domain_ != other.domain_) return;
+    for (const auto& [key, move] : other.moves_)
+        if (key.first != own && move.until == 0) moves_.emplace(key, move);
+    for (const auto& [key, move] : moves_)
+        if (key.first != 0 && move.until == 0 && (!other.moves_.contains(key) || other.moves_.at(key).until > 0))
+            end_move(key, true, now);
 }
 
 MemoryOutlook MemoryGauge::outlook(Counting counting) const {
@@ -72,7 +87,24 @@ MemoryOutlook MemoryGauge::outlook(Counting counting) const {
         auto freed = static_cast<float>(move.until > 0 ? std::max(0.0, available - move.available_at_end) : 0);
         outlook.add(move.bytes < 0 ? std::min(0.0F, move.bytes + freed) : move.bytes, move.growth);
     }
+    find_low_point(outlook);
     return outlook;
+}
+
+// Memory is lowest just before one of the departures ends.
+void MemoryGauge::find_low_point(MemoryOutlook& outlook) const {
+    std::multimap<double, const PendingMove*, std::greater<>> last_first;
+    for (const auto& [key, move] : moves_)
+        if (move.bytes < 0 && move.until == 0) last_first.emplace(move.due, &move);
+    auto before = outlook;
+    for (auto [due, move] : last_first) {
+        before.add(-move->bytes, -move->growth);
+        auto in_s = static_cast<float>(std::max(0.0, due - samples_.back().time));
+        if (float left = before.spare_in(in_s) + before.reserve_bytes; left < outlook.low_bytes) {
+            outlook.low_bytes = left;
+            outlook.low_in_s = in_s;
+        }
+    }
 }
 
 }  // namespace omx

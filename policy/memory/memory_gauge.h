@@ -9,12 +9,16 @@
 namespace omx {
 
 constexpr float kMib = 1 << 20;
+// Of a link whose rate is not known.
+constexpr float kUsualBytesPerS = 1e8F;
 
 struct MemoryOutlook {
     float free_bytes = 1e15F;
     float reserve_bytes = 0;
     float growth = 0;   // Of the memory in use, in bytes a second.
     float trend_s = 0;  // The growth is expected to go on for as long as it has lasted.
+    // The figures above count departures as over. This is the least that is free before they are, and when.
+    float low_bytes = 1e15F, low_in_s = 0;
 
     // Below zero there is a shortage.
     [[nodiscard]] float spare_in(float seconds) const {
@@ -23,6 +27,7 @@ struct MemoryOutlook {
     // Both are negative for a process that leaves.
     void add(float bytes, float its_growth) {
         free_bytes -= bytes;
+        low_bytes -= bytes + its_growth * low_in_s;
         growth = std::max(0.0F, growth + its_growth);
     }
 };
@@ -36,6 +41,9 @@ public:
     // `bytes` and `growth` are negative for a departure.
     void begin_move(MoveKey, float bytes, float growth);
     void end_move(MoveKey, bool moved, double now);
+    // If the other gauge measures the same memory, its moves count here too, except those whose key begins with `own`.
+    // The keys of this gauge's own moves must begin with 0.
+    void follow_moves_of(const MemoryGauge&, uint64_t own, double now);
     [[nodiscard]] MemoryOutlook outlook(Counting = Counting::all_moves) const;
 
 private:
@@ -44,15 +52,18 @@ private:
     };
     struct PendingMove {
         float bytes, growth;
+        double due = 0;    // When it should be over.
         double until = 0;  // 0: it is under way. Else it is over, but its memory may not have been freed yet.
         double available_at_end = 0;
     };
     void follow_trend(const Sample&);
     void extend_trend(const Sample&);
+    void find_low_point(MemoryOutlook&) const;
 
     std::deque<Sample> samples_;
     std::map<MoveKey, PendingMove> moves_;
     double total_ = 0, growth_ = 0, grown_ = 0;
+    uint64_t domain_ = 0;
     bool is_stalling_ = false;
 };
 

@@ -8,7 +8,7 @@ namespace omx {
 namespace {
 
 constexpr int64_t kMiB = 1 << 20;
-constexpr double kLagS = 2, kNoticeableGrowth = 8 * kMiB;
+constexpr double kLagS = 2, kFreeingS = 1, kNoticeableGrowth = 8 * kMiB;
 // The next sample must come before a hog can use up the room that is left.
 constexpr double kFastestBytesPerS = 8e9, kShortestS = 0.002, kLongestS = 1, kWhileOverS = 0.02;
 
@@ -71,16 +71,23 @@ void MemoryLimiter::blame(int64_t excess, MemoryVerdict::Limit limit, const std:
     order.reserve(jobs_.size());
     for (const auto& [id, job] : jobs_) order.push_back(id);
     std::ranges::sort(order, std::greater(), rank);
+    if (updated_ >= blamed_until_) blamed_bytes_ = 0;
+    uint64_t held = 0;
     for (int id : order) {
         auto& job = jobs_.at(id);
         if (blamed_before.empty()) job.bytes_at_onset = job.bytes;
         bool keeps_growing = job.bytes > job.bytes_at_onset + 4 * kMiB;
-        if (job.bytes == 0 || (excess <= 0 && !keeps_growing)) continue;
+        bool is_spared = excess <= 0 || (!std::get<0>(rank(id)) && excess + held <= blamed_bytes_);
+        if (job.bytes == 0 || (is_spared && !keeps_growing)) continue;
         if (!job.verdict.excess_bytes) job.verdict.limit = limit;
         job.verdict.excess_bytes =
             std::max(job.verdict.excess_bytes, static_cast<uint64_t>(std::max<int64_t>(excess, 1)));
         excess -= static_cast<int64_t>(job.bytes);
+        held += job.bytes;
     }
+    if (held < blamed_bytes_ / 2) return;
+    blamed_bytes_ = std::max(blamed_bytes_, held);
+    blamed_until_ = updated_ + kFreeingS;
 }
 
 MemoryStatus MemoryLimiter::for_guests(MemoryStatus machine) const {

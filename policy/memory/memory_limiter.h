@@ -42,6 +42,7 @@ public:
     using Usage = std::map<int, uint64_t>;
 
     explicit MemoryLimiter(MemoryLimits limits) : limits_(limits) {}
+    void set_limits(MemoryLimits limits) { limits_ = limits; }
 
     // `in_all` includes what no job owns any more, such as cached files. Returns the time until the next sample.
     double update(const Usage&, uint64_t in_all, const MemoryStatus& machine, double now);
@@ -56,6 +57,8 @@ private:
     std::map<int, Job> jobs_;
     uint64_t in_all_ = 0;
     double updated_ = 0;
+    uint64_t blamed_bytes_ = 0;  // What the blamed jobs held lately. Freeing it lags behind their exit.
+    double blamed_until_ = 0;
 };
 
 }  // namespace omx

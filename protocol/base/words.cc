@@ -14,12 +14,6 @@ std::string_view stripped(std::string_view text) {
     return text.substr(0, text.find_last_not_of(kBlanks) + 1);
 }
 
-std::string lower_case(std::string_view text) {
-    std::string lower(text);
-    for (char& c : lower) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-    return lower;
-}
-
 // The power of two that a unit stands for.
 std::optional<unsigned> shift_of(const std::string& unit) {
     if (unit.empty() || unit == "b") return 0;
@@ -47,6 +41,17 @@ size_t edit_distance(std::string_view a, std::string_view b) {
 }
 
 }  // namespace
+
+std::string lower_case(std::string_view text) {
+    std::string lower(text);
+    for (char& c : lower) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    return lower;
+}
+
+std::string did_you_mean(std::string_view typed, std::span<const std::string> known) {
+    auto meant = closest_word(typed, known);
+    return meant.empty() ? "" : "; did you mean " + std::string(meant) + "?";
+}
 
 std::vector<std::string> split_list(std::string_view list) {
     std::vector<std::string> items;

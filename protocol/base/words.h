@@ -1,4 +1,4 @@
-// Single words of a command line, read as people type them.
+// Single words of a command line or a policy file, read as people type them.
 #pragma once
 #include <cstdint>
 #include <optional>
@@ -17,5 +17,9 @@ std::optional<uint64_t> parse_size(std::string_view);
 
 // The known word that `typed` is most likely a misspelling or the beginning of, or an empty one.
 std::string_view closest_word(std::string_view typed, std::span<const std::string> known);
+// The same as the end of a message.
+std::string did_you_mean(std::string_view typed, std::span<const std::string> known);
+
+std::string lower_case(std::string_view);
 
 }  // namespace omx

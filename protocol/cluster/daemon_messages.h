@@ -1,7 +1,8 @@
 // What supervisors and commands exchange with the daemon of their own machine.
 #pragma once
 #include "protocol/base/result.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/cluster/node_control.h"
+#include "protocol/cluster/placement_rules.h"
 #include "protocol/wire/frames.h"
 
 namespace omx {
@@ -33,8 +34,9 @@ struct ProcessReport {
     float awaited_bytes = 0;  // It must come home, and waits for this much memory there.
     bool allows_richer_cpus = false;
     std::vector<CpuFeatures> suspects;  // A node must have at least one feature of each.
+    PlacementRules rules;
     OMX_FIELDS(pid, started, group, program, node, reason, in_transit, measured, usage, busy_s, memory_bytes, threads,
-               is_evicted, awaited_bytes, allows_richer_cpus, suspects)
+               is_evicted, awaited_bytes, allows_richer_cpus, suspects, rules)
 };
 
 // Supervisor to daemon: all of its balanced processes.
@@ -80,7 +82,9 @@ struct NodeRow {
     float age_s = 0;
     std::string unusable;        // Empty: it can take guests from here.
     bool needs_consent = false;  // It is unusable only for jobs without --allow-richer-cpus.
-    OMX_FIELDS(name, address, is_home, cpus, guests, free_mib, speed, load, outside, age_s, unusable, needs_consent)
+    uint32_t total_mib = 0;
+    OMX_FIELDS(name, address, is_home, cpus, guests, free_mib, speed, load, outside, age_s, unusable, needs_consent,
+               total_mib)
 };
 
 struct NodeList {
@@ -119,7 +123,9 @@ struct Explanation {
 
 struct DaemonMessage {
     static constexpr uint16_t kVersion = 2;
-    std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation> body;
+    std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation, NodeCommand, NodeStatus,
+                 MoveEvent, EventsQuery, EventList>
+        body;
 
     void encode(Writer&) const;
     static Result<DaemonMessage> decode(View);

@@ -74,8 +74,7 @@ std::string own_daemon_socket_name() {
     return name.starts_with('@') ? std::string(name) : (std::filesystem::current_path(no_directory) / name).native();
 }
 
-Result<UniqueFd> listen_as_daemon() {
-    auto text = own_daemon_socket_name();
+Result<UniqueFd> listen_as_daemon(const std::string& text) {
     if (!text.starts_with('@')) return listen_on({.is_unix = true, .host = text});
     auto name = parse_name(text);
     if (!name) return std::unexpected(name.error());
@@ -137,6 +136,18 @@ Status tell_daemon(const DaemonMessage& message, const std::string& name) {
 }
 
 Result<DaemonMessage> ask_daemon(const DaemonMessage& message) { return exchange(message, daemon_socket_name(), true); }
+
+Result<NodeStatus> command_node(const std::string& verb) {
+    for (const auto& name : {own_daemon_socket_name(), lone_socket_name(), daemon_socket_name()}) {
+        if (!connect_to_daemon(name)) continue;
+        auto answer = exchange({NodeCommand{verb}}, name, true);
+        if (!answer) return std::unexpected(answer.error());
+        auto* status = std::get_if<NodeStatus>(&answer->body);
+        if (!status || !status->error.empty()) return fail(status ? status->error : "the daemon's answer is no status");
+        return std::move(*status);
+    }
+    return fail("no node of yours runs on this machine: start `omxsup node`, or set $OMXSUP_DAEMON to its socket");
+}
 
 Result<std::vector<NodeRow>> nodes_of_cluster() {
     auto answer = ask_daemon({NodesQuery{}});

@@ -12,7 +12,10 @@ std::string own_daemon_socket_name();
 // That, or the system service's if this user's jobs go through it.
 std::string daemon_socket_name();
 
-Result<UniqueFd> listen_as_daemon();
+// A node that is in no cluster listens under this name, so that jobs do not take it for a balancer.
+inline std::string lone_socket_name() { return own_daemon_socket_name() + ".lone"; }
+
+Result<UniqueFd> listen_as_daemon(const std::string& name);
 // The socket is invalid if no client waits, or if the client is neither our user nor root and may not be another.
 UniqueFd accept_daemon_client(int listener, bool takes_any_user = false);
 // Never waits. The error names the remedy.
@@ -44,5 +47,7 @@ private:
 Status tell_daemon(const DaemonMessage&, const std::string& name);
 Result<DaemonMessage> ask_daemon(const DaemonMessage&);
 Result<std::vector<NodeRow>> nodes_of_cluster();
+// Also reaches a node that is in no cluster.
+Result<NodeStatus> command_node(const std::string& verb);
 
 }  // namespace omx

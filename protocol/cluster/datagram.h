@@ -1,5 +1,6 @@
 // What daemons say to each other over UDP. docs/cluster.md describes the exchanges.
 #pragma once
+#include "protocol/cluster/node_control.h"
 #include "protocol/cluster/udp_address.h"
 #include "protocol/transport/default_port.h"
 #include "protocol/wire/frames.h"
@@ -28,10 +29,13 @@ struct NodeState {
     uint16_t growth_mib_s = 0;
     uint8_t trend_s = 0;
     bool leaving = false;
-    OMX_FIELDS(load, outside, speed, cpus, guests, free_mib, reserve_mib, growth_mib_s, trend_s, leaving)
+    Closure closure = Closure::open;
+    bool keeps_guests = false;  // The balancer is to move none away.
+    OMX_FIELDS(load, outside, speed, cpus, guests, free_mib, reserve_mib, growth_mib_s, trend_s, leaving, closure,
+               keeps_guests)
 };
 
-// What never changes while a daemon runs.
+// What seldom changes while a daemon runs.
 struct NodeDescription {
     std::string name;
     uint32_t protocol = kProtocolVersion;
@@ -39,8 +43,9 @@ struct NodeDescription {
     uint32_t pid_max = 0;        // The greatest pid that a process of this machine can have.
     uint32_t guest_pid_max = 0;  // The greatest that a guest can have.
     uint32_t job_mib = 0;        // The most memory that one job may use here. 0: no limit.
-    bool submits_only = false;   // Not sent: the receiver takes it from the sender's admission.
-    OMX_FIELDS(name, protocol, cpu, pid_max, guest_pid_max, job_mib)
+    uint32_t total_mib = 0;
+    bool submits_only = false;  // Not sent: the receiver takes it from the sender's admission.
+    OMX_FIELDS(name, protocol, cpu, pid_max, guest_pid_max, job_mib, total_mib)
 };
 
 struct GossipEntry {

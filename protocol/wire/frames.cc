@@ -203,6 +203,7 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::held: return "held";
         case FrameType::to_come: return "to_come";
         case FrameType::moved_on: return "moved_on";
+        case FrameType::library: return "library";
         case FrameType::daemon: return "daemon";
     }
     return "unknown";
@@ -399,7 +400,7 @@ void fields(auto& a, Of<AskFrame> auto& f) {
     auto code = static_cast<uint8_t>(std::to_underlying(f.wish) | (f.by_balancer ? kByBalancer : 0));
     a(code), a(f.pid), a.text("place", f.place, kMaxNameBytes);
     if constexpr (requires { f.by_balancer = true; }) f.by_balancer = code & kByBalancer, f.wish = Wish(code & ~kByBalancer);
-    a.require(f.wish >= Wish::list && f.wish <= Wish::balance, "wish", "is none that there is");
+    a.require(f.wish >= Wish::list && f.wish <= Wish::steer, "wish", "is none that there is");
     a.require(f.pid.value >= 0, "pid", "is negative");
 }
 void fields(auto& a, Of<PlacedFrame> auto& f) {
@@ -408,6 +409,7 @@ void fields(auto& a, Of<PlacedFrame> auto& f) {
     a.text("place", f.place, kMaxNameBytes);
     a.text("why", f.why, kMaxReasonBytes);
     a(f.calls), a(f.since_ms), a(f.calls_s), a(f.moves), a(f.cpu_ms), a(f.resident_bytes);
+    a.flag("locked", f.locked);
 }
 void fields(auto& a, Of<MovedFrame> auto& f) {
     a(f.step), a(f.bytes), a(f.still_us), a.text("text", f.text, kMaxReasonBytes);

@@ -82,8 +82,11 @@ enum class FrameType : uint16_t {
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is
     moved = 43,       // supervisor -> command: how far what was asked for is
+    library = 70,     // libomxsup -> supervisor: a request as text (docs/library.md)
     daemon = 68,      // both ways between a daemon and its local clients (protocol/cluster/daemon_messages.h)
 };
+// The id of an `ending` frame from a node that goes on without guests.
+constexpr uint64_t kNodeExpels = 1;
 const char* name(FrameType);      // "unknown" for a number that is none of these
 bool known(FrameType);
 
@@ -379,7 +382,7 @@ struct FileKey {
 // What a command wants of a supervisor, of process `pid` (0: of all). Its version is treated as that of hello.
 // `whose`: only whether it is of this job. `call_off`: the journey that was asked for over this connection, if that can be.
 // `balance`: the balancer places it from now on.
-enum class Wish : uint8_t { list = 1, home = 2, detach = 3, away = 4, next_node = 5, whose = 6, call_off = 7, balance = 8 };
+enum class Wish : uint8_t { list = 1, home = 2, detach = 3, away = 4, next_node = 5, whose = 6, call_off = 7, balance = 8, steer = 9 };
 struct AskFrame {
     uint32_t version = kProtocolVersion;
     Wish wish = Wish::list;
@@ -399,6 +402,7 @@ struct PlacedFrame {
     uint32_t moves = 0;         // there and back are two
     uint64_t cpu_ms = 0;        // used on both sides
     uint64_t resident_bytes = 0;
+    bool locked = false;
     void encode(Writer&) const;
     static Result<PlacedFrame> decode(View);
 };

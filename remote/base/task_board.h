@@ -15,20 +15,27 @@ struct TaskLimits {
     int32_t node = kNone, job = kNone;
 };
 
+struct BoardHead {
+    std::atomic<TaskLimits> limits;
+    std::atomic<int32_t> all;
+    std::atomic<bool> is_closed;
+};
+
 // One job's place on the board. Without one there are no limits.
 class TaskQuota {
 public:
     TaskQuota() = default;
-    TaskQuota(std::atomic<int32_t>& all, std::atomic<int32_t>& own, TaskLimits limits)
-        : all_(&all), own_(&own), limits_(limits) {}
+    TaskQuota(BoardHead& head, std::atomic<int32_t>& own) : head_(&head), own_(&own) {}
 
+    // No process may arrive, but guests may still fork.
+    [[nodiscard]] bool is_closed() const { return head_ && head_->is_closed; }
     void publish(size_t tasks) const;
     // Whether a job that has `tasks` may have `more`.
     [[nodiscard]] bool allows(size_t tasks, size_t more = 1) const;
 
 private:
-    std::atomic<int32_t>*all_ = nullptr, *own_ = nullptr;
-    TaskLimits limits_;
+    BoardHead* head_ = nullptr;
+    std::atomic<int32_t>* own_ = nullptr;
 };
 
 class TaskBoard {
@@ -38,12 +45,14 @@ public:
     size_t take_slot();
     // When its worker has ended, in whatever way.
     void release_slot(size_t);
-    [[nodiscard]] TaskQuota quota(size_t slot) const { return {counts_.get()[0], counts_.get()[slot], limits_}; }
-    [[nodiscard]] bool is_full() const { return counts_.get()[0] >= limits_.node; }
+    [[nodiscard]] TaskQuota quota(size_t slot) const { return {*head_, counts_[slot]}; }
+    [[nodiscard]] bool is_full() const { return head_->all >= head_->limits.load().node; }
+    void set_limits(TaskLimits limits) { head_->limits = limits; }
+    void set_closed(bool is_closed) { head_->is_closed = is_closed; }
 
 private:
-    std::shared_ptr<std::atomic<int32_t>> counts_;  // The sum, then each job's.
-    TaskLimits limits_;
+    std::shared_ptr<BoardHead> head_;
+    std::atomic<int32_t>* counts_ = nullptr;  // Each job's, behind the head.
     std::vector<size_t> free_;
     size_t last_ = 0;
 };

@@ -19,10 +19,14 @@ DaemonMessage ClientRights::restricted(uid_t user, DaemonMessage message) const 
     auto is_foreign = [&](int32_t pid) { return owner_of_(pid).value_or(user) != user; };
     if (auto* report = std::get_if<Report>(&message.body)) {
         std::erase_if(report->processes, [&](auto& process) { return is_foreign(process.pid); });
-        for (auto& process : report->processes)
+        for (auto& process : report->processes) {
             if (process.group != process.pid && is_foreign(process.group)) process.group = process.pid;
+            for (auto& budget : process.rules.budgets) budget.id = budget.id << 32 | user;
+        }
     } else if (auto* query = std::get_if<WhyQuery>(&message.body)) {
         if (is_foreign(query->pid)) query->pid = 0;
+    } else if (const auto* event = std::get_if<MoveEvent>(&message.body)) {
+        if (owner_of_(event->pid) != user) return {Proposal{}};
     } else if (const auto* outcome = std::get_if<MoveOutcome>(&message.body)) {
         if (auto move = moves_.find(outcome->move); move == moves_.end() || move->second != user) return {Proposal{}};
     }

@@ -17,14 +17,19 @@ NodeId new_node_id() {
 
 }  // namespace
 
-ClusterService::ClusterService(const NodeOptions& options, Loop& loop, Sessions sessions, MemoryForGuests memory)
+ClusterService::ClusterService(const NodeOptions& options, Loop& loop, Sessions sessions, MemoryForGuests memory,
+                               OnCommand on_command)
     : options_(options),
       loop_(loop),
       sessions_(std::move(sessions)),
       memory_(std::move(memory)),
+      on_command_(std::move(on_command)),
       socket_(loop, !options.insecure, std::bind_front(&ClusterService::on_datagram, this)),
       clients_(loop, std::bind_front(&ClusterService::on_message, this),
-               [this](ClientId client) { member_.balancer().on_disconnect(client); }),
+               [this](ClientId client) {
+                   member_.balancer().on_disconnect(client);
+                   events_.forget(client);
+               }),
       member_({new_node_id(), describe_this_node(options), fmt::format("user {}", geteuid())},
               hooks(describe_this_node(options))) {}
 
@@ -34,8 +39,12 @@ ClusterMember::Hooks ClusterService::hooks(const NodeDescription& own) {
         clients_.send(client, {std::move(proposal)});
     };
     auto judge = [own](const NodeDescription& node) { return judge_fit(node, own); };
-    return {std::bind_front(&GossipSocket::send, &socket_), propose, node_log, judge,
-            [](int32_t pid) { return memory_status(HomePid(pid)); }};
+    return {std::bind_front(&GossipSocket::send, &socket_),
+            propose,
+            node_log,
+            judge,
+            [](int32_t pid) { return memory_status(HomePid(pid)); },
+            std::bind_front(&ClusterService::note_event, this)};
 }
 
 Status ClusterService::use_keys(GossipKeys keys, std::function<void(const PublicKey&)> revoked) {
@@ -52,6 +61,8 @@ Status ClusterService::use_keys(GossipKeys keys, std::function<void(const Public
 
 Status ClusterService::start(int listener) {
     bool is_asked = options_.listen.empty() || !options_.join.empty() || options_.discover;
+    // Of several lone nodes of one user, `omxsup ctl` reaches the first.
+    if (!is_asked && !keys_ && options_.starter < 0) std::ignore = clients_.listen(lone_socket_name());
     if (options_.insecure && KeyStore::of_user().is_member()) {
         if (!is_asked) return {};
         return fail(
@@ -96,7 +107,7 @@ Status ClusterService::open_sockets(int listener) {
 void ClusterService::activate() {
     raise_limit_of_files();
     meter_.emplace();
-    if (auto listens = clients_.listen(); !listens)
+    if (auto listens = clients_.listen(own_daemon_socket_name()); !listens)
         node_log(fmt::format("{}. This node takes guests but balances no jobs; $OMXSUP_DAEMON names another socket",
                              listens.error().what));
     tick();
@@ -116,6 +127,29 @@ void ClusterService::leave() {
     if (meter_) member_.leave(monotonic_seconds());
 }
 
+void ClusterService::set_modes(NodeModes modes, Closure closure) {
+    member_.set_modes(modes, closure, monotonic_seconds());
+}
+
+void ClusterService::reconfigure() { member_.set_description(describe_this_node(options_)); }
+
+std::string ClusterService::metrics() {
+    auto list = meter_ ? member_.nodes(monotonic_seconds()) : NodeList();
+    return metrics_text(command("status", true),
+                        {std::move(list.nodes), memory_().available, events_.moved(), events_.failed()});
+}
+
+NodeStatus ClusterService::command(std::string_view verb, bool is_owner) {
+    auto status = on_command_(verb, is_owner);
+    status.moves = static_cast<uint32_t>(member_.balancer().moves_under_way());
+    return status;
+}
+
+void ClusterService::note_event(MoveEvent event) {
+    event.uid = owner_of_process(event.pid).value_or(geteuid());
+    events_.add(std::move(event));
+}
+
 void ClusterService::on_datagram(const Datagram& datagram, const UdpAddress& from) {
     if (!meter_) activate();
     member_.receive(datagram, from, monotonic_seconds());
@@ -123,7 +157,15 @@ void ClusterService::on_datagram(const Datagram& datagram, const UdpAddress& fro
 
 void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
     auto& balancer = member_.balancer();
-    if (const auto* report = std::get_if<Report>(&message.body)) {
+    auto user = clients_.user_of(client);
+    bool is_owner = user == geteuid() || user == 0;
+    if (const auto* order = std::get_if<NodeCommand>(&message.body)) {
+        clients_.send(client, {command(order->verb, is_owner)});
+    } else if (const auto* event = std::get_if<MoveEvent>(&message.body)) {
+        note_event(*event);
+    } else if (std::holds_alternative<EventsQuery>(message.body)) {
+        events_.follow(client, is_owner ? std::nullopt : std::optional(user));
+    } else if (const auto* report = std::get_if<Report>(&message.body)) {
         balancer.on_report(client, *report, monotonic_seconds());
     } else if (const auto* outcome = std::get_if<MoveOutcome>(&message.body)) {
         balancer.on_outcome(*outcome, monotonic_seconds());

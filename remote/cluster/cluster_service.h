@@ -2,7 +2,9 @@
 #pragma once
 #include "policy/cluster/member.h"
 #include "protocol/event/alarm.h"
+#include "remote/admin/metrics.h"
 #include "remote/cluster/discovery.h"
+#include "remote/cluster/event_log.h"
 #include "remote/cluster/load_meter.h"
 #include "remote/cluster/local_clients.h"
 #include "remote/cluster/member_keys.h"
@@ -15,18 +17,24 @@ class ClusterService {
 public:
     using Sessions = std::function<std::vector<HomePid>()>;
     using MemoryForGuests = std::function<MemoryStatus()>;
-    ClusterService(const NodeOptions&, Loop&, Sessions, MemoryForGuests);
+    using OnCommand = std::function<NodeStatus(std::string_view verb, bool is_owner)>;
+    ClusterService(const NodeOptions&, Loop&, Sessions, MemoryForGuests, OnCommand);
 
     // Before start(), on a member of a cluster with keys. `revoked` hears of each removed member.
     Status use_keys(GossipKeys, std::function<void(const PublicKey&)> revoked);
     // `listener` is the node's socket for jobs. A node that was given only --listen waits until another one joins it.
     Status start(int listener);
     void leave();
+    void set_modes(NodeModes, Closure);
+    void reconfigure();
+    std::string metrics();
 
 private:
     Status open_sockets(int listener);
     void activate();
     void tick();
+    void note_event(MoveEvent);
+    NodeStatus command(std::string_view verb, bool is_owner);
     void on_datagram(const Datagram&, const UdpAddress& from);
     void on_message(ClientId, const DaemonMessage&);
     ClusterMember::Hooks hooks(const NodeDescription& own);
@@ -35,9 +43,11 @@ private:
     Loop& loop_;
     Sessions sessions_;
     MemoryForGuests memory_;
+    OnCommand on_command_;
     GossipSocket socket_;
     UdpAddress address_;
     LocalClients clients_;
+    EventLog events_{std::bind_front(&LocalClients::send, &clients_)};
     ClusterMember member_;
     std::optional<MemberKeys> keys_;
     std::optional<LoadMeter> meter_;  // It exists once the node is in a cluster.

@@ -8,15 +8,18 @@
 
 namespace omx {
 
-LocalClients::~LocalClients() {
+void LocalClients::stop_listening() {
     if (!listener_) return;
     loop_.unwatch_readable(listener_.get());
-    if (auto name = own_daemon_socket_name(); !name.starts_with('@')) unlink(name.c_str());
+    listener_.reset();
+    if (!name_.starts_with('@')) unlink(name_.c_str());
 }
 
-Status LocalClients::listen() {
-    auto listener = listen_as_daemon();
+Status LocalClients::listen(const std::string& name) {
+    auto listener = listen_as_daemon(name);
     if (!listener) return std::unexpected(listener.error());
+    stop_listening();
+    name_ = name;
     listener_ = std::move(*listener);
     is_shared_ = is_system_service();
     loop_.watch_readable(listener_.get(), [this] { on_connection(); });

@@ -14,21 +14,25 @@ public:
     using OnEnd = std::function<void(ClientId)>;
     LocalClients(Loop& loop, OnMessage on_message, OnEnd on_end)
         : loop_(loop), on_message_(std::move(on_message)), on_end_(std::move(on_end)) {}
-    ~LocalClients();
+    ~LocalClients() { stop_listening(); }
     LocalClients(const LocalClients&) = delete;
     LocalClients& operator=(const LocalClients&) = delete;
 
-    Status listen();
+    // In place of any former name.
+    Status listen(const std::string& name);
+    [[nodiscard]] uid_t user_of(ClientId client) const { return users_.at(client); }
     // Sends nothing to a client that has gone.
     void send(ClientId, const DaemonMessage&);
 
 private:
     void on_connection();
+    void stop_listening();
 
     Loop& loop_;
     OnMessage on_message_;
     OnEnd on_end_;
     UniqueFd listener_;
+    std::string name_;
     bool is_shared_ = false;  // By all users of the machine.
     std::map<ClientId, DaemonChannel> clients_;
     std::map<ClientId, uid_t> users_;

@@ -42,6 +42,7 @@ NodeDescription describe_this_node(const NodeOptions& options) {
     if (auto changed = change_features(node.cpu, options.test_cpu); !changed) node.cpu = cpu_features();
     node.pid_max = pid_max_at_least(0).value_or(0);
     node.guest_pid_max = namespaces_have_own_pid_max() ? kGreatestPidMax : node.pid_max;
+    node.total_mib = static_cast<uint32_t>(std::min(memory_status(HomePid(getpid())).total, options.max_memory) >> 20);
     if (options.job_memory != kUnlimited)
         node.job_mib = static_cast<uint32_t>(std::clamp<uint64_t>(soft_limit(options.job_memory) >> 20, 1, UINT32_MAX));
     return node;
@@ -51,7 +52,8 @@ NodeFit judge_fit(const NodeDescription& node, const NodeDescription& home) {
     NodeFit fit{.name = node.name,
                 .obstacle = obstacle_at(node, home),
                 .cpu = node.cpu,
-                .job_bytes = static_cast<float>(node.job_mib) * kMib};
+                .job_bytes = static_cast<float>(node.job_mib) * kMib,
+                .total_mib = node.total_mib};
     auto exposed = features_exposed(node.cpu, home.cpu);
     fit.needs_consent = fit.obstacle.empty() && !exposed.empty();
     if (fit.needs_consent)

@@ -94,9 +94,9 @@ private:
         auto admission = peer ? peer->admitted_by(own_.cluster, *revocations) : std::unexpected(peer.error());
         if (!admission) return fail("the caller " + admission.error().what);
         if (own_.admission.role != MemberRole::node) return fail("it is admitted only to submit jobs");
-        if (!voucher) return JobOwner{admission->member};
+        if (!voucher) return JobOwner{.member = admission->member, .name = admission->name};
         node_log(fmt::format("{} vouches for its user {}", admission->name, voucher->uid));
-        return JobOwner{admission->member, voucher->uid};
+        return JobOwner{admission->member, voucher->uid, admission->name};
     }
 
     void admit_job(TlsChannel& channel, std::string_view voucher) {

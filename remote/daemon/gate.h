@@ -17,7 +17,8 @@ struct JobOwner {
     static constexpr uint32_t kMemberItself = ~0U;  // No user has this number.
     PublicKey member{};
     uint32_t uid = kMemberItself;
-    OMX_FIELDS(member, uid)
+    std::string name;  // The member's.
+    OMX_FIELDS(member, uid, name)
 
     bool operator==(const JobOwner&) const = default;
 };

@@ -39,6 +39,13 @@ FirstFrame peek_first_frame(int socket) {
     return type == FrameType::lane ? FirstFrame::lane : type == FrameType::rejoin ? FirstFrame::rejoin : FirstFrame::join_pages;
 }
 
+Hello peek_hello(int socket) {
+    struct { FrameHeader header; std::array<std::byte, kMaxHelloBytes> body; } frame{};
+    auto bytes = recv(socket, &frame, sizeof frame, MSG_PEEK | MSG_DONTWAIT);
+    if (bytes < static_cast<ssize_t>(sizeof frame.header + frame.header.length)) return {};
+    return Hello::decode(View(frame.body).first(frame.header.length)).value_or(Hello());
+}
+
 Result<JoinHello> read_join_hello(int socket) {
     std::array<std::byte, kJoinFrameBytes> bytes;
     if (recv(socket, bytes.data(), bytes.size(), MSG_DONTWAIT) != static_cast<ssize_t>(bytes.size()))

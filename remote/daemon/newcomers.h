@@ -27,6 +27,8 @@ enum class FirstFrame {
     nonsense,     // or the end
 };
 FirstFrame peek_first_frame(int socket);
+// Of a connection whose first frame is a hello. It is empty if that makes no sense, which the worker will say.
+Hello peek_hello(int socket);
 // Reads what peek_first_frame called a lane, to rejoin or to join, and not a byte more.
 Result<JoinHello> read_join_hello(int socket);
 

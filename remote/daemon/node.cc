@@ -3,6 +3,9 @@
 #include "protocol/cluster/system_service.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/listener_owner.h"
+#include "remote/admin/metrics_server.h"
+#include "remote/admin/node_admin.h"
+#include "remote/admin/service_notifier.h"
 #include "remote/cache/file_cache.h"
 #include "loader/os/scheduling.h"
 #include "protocol/transport/link.h"
@@ -54,6 +57,7 @@ struct Session {
     UniqueFd news;             // home's boot id comes here
     std::string owner;         // for the file cache: user and home
     std::optional<JobOwner> member;       // as the gate has verified it; none: its link is plain
+    std::optional<HostedJob> job;
 };
 
 std::optional<BigPageFiles> big_pages(const NodeOptions& options) {
@@ -65,16 +69,20 @@ std::optional<BigPageFiles> big_pages(const NodeOptions& options) {
 
 class Node {
 public:
-    Node(const NodeOptions& options, Loop& loop)
-        : options_(options), loop_(loop), cache_(options.cache_bytes, big_pages(options)),
+    Node(NodeConfig& config, Loop& loop)
+        : options_(config.options()), loop_(loop), cache_(options_.cache_bytes, big_pages(options_)),
           newcomers_(loop, std::bind_front(&Node::on_first_frame, this)), refusals_(loop),
           accounts_(loop, std::bind_front(&Node::tell_verdict, this)),
-          cluster_(options, loop, [this] { return session_pids(); }, [this] { return accounts_.memory_for_guests(); }) {}
+          cluster_(options_, loop, [this] { return session_pids(); }, [this] { return accounts_.memory_for_guests(); },
+                   std::bind_front(&NodeAdmin::on_command, &admin_)),
+          admin_(loop, config, admin_hooks()), notifier_(loop) {}
     Status start();
     Status serve();            // until it is asked to end and its jobs have gone home, or it is asked again
     void end_sessions();
 
 private:
+    NodeAdmin::Hooks admin_hooks();
+    Status serve_metrics();
     void on_signal();
     void send_jobs_home();
     size_t jobs() const;
@@ -87,7 +95,7 @@ private:
     bool refuses_plain(UniqueFd&);
     void begin_job(UniqueFd);
     void begin_members_job(MemberConnection);
-    Status prepare_session();
+    Status prepare_session(Visitor);
     void join_session(UniqueFd, FirstFrame);
     void make_spare();
     bool has_free_cpu() const;
@@ -110,6 +118,9 @@ private:
     Refusals refusals_;
     GuestAccounts accounts_;
     ClusterService cluster_;
+    NodeAdmin admin_;
+    ServiceNotifier notifier_;
+    std::optional<MetricsServer> metrics_;
     std::optional<GateProcess> gate_;          // of a member of a cluster with keys
     UniqueFd listener_, signals_, latency_;
     std::map<pid_t, Session> sessions_;
@@ -163,6 +174,41 @@ Status lend_only(const std::string& list) {
     return fail(fmt::format("--cpus: this node may not use all of {}; `lscpu` shows the machine's CPUs", list));
 }
 
+GuestAccounts::Settings limits_of(const NodeOptions& o) {
+    return {{o.max_memory, o.job_memory}, o.max_processes, o.job_processes, o.guest_nice != 0,
+            o.starter < 0 && !std::ranges::count(o.without, "cgroups")};
+}
+
+NodeAdmin::Hooks Node::admin_hooks() {
+    auto jobs = [this] {
+        std::vector<HostedJob> all;
+        for (auto& [pid, s] : sessions_)
+            if (s.job) all.push_back(*s.job);
+        return all;
+    };
+    auto expel = [this](HomePid session) { (void)pass_socket(sessions_.at(session.value).side_door.get(), -1, kNodeExpels, Joins::no_more); };
+    auto publish = [this](NodeModes modes, Closure closure) {
+        accounts_.set_closed(closure != Closure::open);
+        cluster_.set_modes(modes, closure);
+    };
+    auto reconfigure = [this] {
+        accounts_.reconfigure(limits_of(options_));
+        cluster_.reconfigure();
+        spare_ = 0;                            // it was made with the former options, and ends with its door
+        spare_door_.reset();
+    };
+    return {jobs, expel, publish, reconfigure};
+}
+
+Status Node::serve_metrics() {
+    auto address = Address::parse(options_.metrics);
+    auto listener = address ? listen_on(*address) : std::unexpected(address.error());
+    if (!listener) return fail("--metrics: " + listener.error().what);
+    print_to_stderr("omxsup node: metrics are at http://{}/metrics\n", bound_address(listener->get(), *address).text());
+    metrics_.emplace(loop_, std::move(*listener), [this] { return cluster_.metrics(); });
+    return {};
+}
+
 Status Node::start() {
     bool has_key = !options_.insecure && KeyStore::of_user().is_member();
     auto address = address_to_listen_on(options_, has_key || options_.insecure);
@@ -182,14 +228,15 @@ Status Node::start() {
     std::signal(SIGXFSZ, SIG_IGN);                 // a content beyond the limit of file sizes is an error like others
     signals_.reset(signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC));
     if (!signals_) return fail_errno("signalfd");
-    OMX_TRY(accounts_.start({{options_.max_memory, options_.job_memory}, options_.max_processes, options_.job_processes, options_.max_jobs,
-                             options_.guest_nice != 0, options_.starter < 0 && !std::ranges::count(options_.without, "cgroups")}));
+    OMX_TRY(accounts_.start(limits_of(options_)));
     if (has_key && !address->is_unix) OMX_TRY(open_gate());
     make_spare();                              // before anybody can see that we listen
     auto listener = listen_on(*address);
     if (!listener) return std::unexpected(listener.error());
     listener_ = std::move(*listener);
+    admin_.follow_rules();
     OMX_TRY(cluster_.start(listener_.get()));
+    if (!options_.metrics.empty()) OMX_TRY(serve_metrics());
     loop_.watch_readable(signals_.get(), [this] { on_signal(); });
     loop_.watch_readable(listener_.get(), [this] { on_connection(); });
     if (options_.starter >= 0)
@@ -204,6 +251,7 @@ Status Node::start() {
         print_to_stderr("omxsup node: --insecure: whoever reaches {} can run any program here as user {}. "
                         "Anyone on the network can join this node's cluster and act as its users\n",
                         bound.text(), geteuid());
+    notifier_.ready();
     fmt::print("omxsup node {} listening on {}\n", printable(node_name(options_)), bound.text());
     std::fflush(stdout);
     return {};
@@ -245,6 +293,11 @@ void Node::on_signal() {
     signalfd_siginfo info;
     while (read(signals_.get(), &info, sizeof info) == sizeof info) {
         if (info.ssi_signo == SIGCHLD) continue;
+        // A node with nothing to reload ends with its terminal, as in release 0.1.0.
+        if (info.ssi_signo == SIGHUP && (notifier_.is_service() || admin_.has_settings())) {
+            (void)admin_.reload();
+            continue;
+        }
         // A terminal that closes sends SIGHUP twice, and systemd may send it right after SIGTERM.
         if (info.ssi_signo != SIGHUP) ++interrupts_;
         if (!std::exchange(asked_to_end_, true)) send_jobs_home();
@@ -254,6 +307,7 @@ void Node::on_signal() {
 
 // Nothing may be lost by a ^C. Until they have left they are served as ever: a link that is broken may be joined anew.
 void Node::send_jobs_home() {
+    notifier_.stopping();
     cluster_.leave();
     for (auto& [pid, s] : sessions_) (void)pass_socket(s.side_door.get(), -1, 0, Joins::no_more);
     if (auto count = jobs())
@@ -323,18 +377,22 @@ void Node::on_first_frame(UniqueFd socket, FirstFrame first) {
     refuse(std::move(socket), fmt::format("home's hello is longer than {} bytes", kMaxHelloBytes));
 }
 
-Status Node::prepare_session() {
+Status Node::prepare_session(Visitor visitor) {
     if (asked_to_end_) return fail("the node is ending");
-    if (sessions_.size() - (spare_ ? 1 : 0) >= options_.max_jobs)
+    OMX_TRY(admin_.admit(visitor));
+    if (std::ranges::count_if(sessions_, [](auto& s) { return s.second.job.has_value(); }) >= options_.max_jobs)
         return fail(fmt::format("the node is full (--max-jobs {}): try again later, or start it with a higher limit",
                                 options_.max_jobs));
     OMX_TRY(accounts_.has_room());
     if (!spare_) make_spare();
-    return spare_ ? Status() : fail("the node can't make another process or descriptor");
+    if (!spare_) return fail("the node can't make another process or descriptor");
+    sessions_.at(spare_).job = {HomePid(spare_), std::move(visitor)};
+    return {};
 }
 
 void Node::begin_job(UniqueFd socket) {
-    if (auto ready = prepare_session(); !ready) return refuse(std::move(socket), ready.error().what);
+    auto claimed = peek_hello(socket.get());
+    if (auto ready = prepare_session(visitor_of(claimed.host, claimed.uid)); !ready) return refuse(std::move(socket), ready.error().what);
     auto passed = pass_socket(spare_door_.get(), socket.get());
     spare_ = 0;
     spare_door_.reset();
@@ -347,7 +405,8 @@ void Node::begin_members_job(MemberConnection connection) {
     auto jobs = std::ranges::count_if(sessions_, [&](auto& s) { return s.second.member == connection.owner; });
     if (most < options_.max_jobs && jobs >= most)
         return refuse(std::move(connection.socket), fmt::format("you have as many jobs here as one user may (--max-jobs-per-user {})", most));
-    if (auto ready = prepare_session(); !ready) return refuse(std::move(connection.socket), ready.error().what);
+    auto vouched = connection.owner.uid == JobOwner::kMemberItself ? std::nullopt : std::optional(connection.owner.uid);
+    if (auto ready = prepare_session(visitor_of(connection.owner.name, vouched)); !ready) return refuse(std::move(connection.socket), ready.error().what);
     sessions_.at(spare_).member = connection.owner;
     if (pass_socket(spare_door_.get(), connection.key_pipe.get(), kKeyComesFirst))
         (void)pass_socket(spare_door_.get(), connection.socket.get());
@@ -432,6 +491,8 @@ void Node::on_news(pid_t pid) {
     if (n <= 0) return drop_cache(s);
     std::string_view news(text, static_cast<size_t>(n));
     accounts_.begin_job(pid, std::string(news.substr(0, news.find('\n'))));
+    news.remove_prefix(news.find('\n') + 1);
+    if (s.job) s.job->command = news.substr(0, news.find('\n'));
     // Home merely claims its boot id, so only the identity in front of it keeps one member out of another's files.
     s.owner = fmt::format("{}@{}", s.member ? to_hex(*s.member) : std::to_string(geteuid()), news.substr(news.find('\n') + 1));
     loop_.watch_readable(s.cache.get(), [this, pid] { on_cache_request(pid); });
@@ -485,26 +546,19 @@ void Node::end_sessions() {
     }
 }
 
-// Cached and lazily mapped files count as the guests' memory.
-NodeOptions within_memory(NodeOptions options) {
-    auto status = memory_status(HomePid(getpid()));
-    auto most = std::min<uint64_t>(options.max_memory, status.domain ? status.total : kUnlimited);
-    options.cache_bytes = std::min(options.cache_bytes, most / 4);
-    if (most = std::min(most, options.job_memory); most != kUnlimited) options.lazy_bytes = std::min(options.lazy_bytes, most / 4);
-    return options;
-}
-
 }  // namespace
 
 int node_main(const NodeOptions& given) {
-    auto options = within_memory(given);
+    NodeConfig config(given);
+    Status done = config.load();
+    const auto& options = config.options();
     LoopKind kind = options.link == "epoll"      ? LoopKind::epoll
                     : options.link == "io_uring" ? LoopKind::io_uring
                                                  : LoopKind::automatic;
     auto loop = Loop::make(kind);
-    Status done = loop ? lend_only(options.cpus) : Status(std::unexpected(loop.error()));
+    if (done) done = loop ? lend_only(options.cpus) : Status(std::unexpected(loop.error()));
     if (done) {
-        Node node(options, **loop);
+        Node node(config, **loop);
         done = node.start();
         if (done) done = node.serve();
         if (done) node.end_sessions();

@@ -4,6 +4,7 @@
 #include "protocol/transport/link.h"
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -43,6 +44,8 @@ struct NodeOptions {
     int64_t test_skew[2] = {0, 0};             // tests only: seconds by which CLOCK_REALTIME, CLOCK_MONOTONIC are off
     bool ignore_cpu = false;                   // tests only: take guests whose home lacks features of this CPU
     std::string test_cpu;                      // tests only: as if this CPU had other features (change_features)
+    std::string metrics;                       // HOST:PORT for Prometheus
+    std::set<std::string> given;               // the flags on the command line, which take precedence over policy files
     int starter = -1;                          // a pipe; once that is closed, the node ends as soon as it has no job
 };
 

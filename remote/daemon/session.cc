@@ -179,7 +179,7 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estat
     ours.token = setup.token;
     if (home->grace_s) link.keep_unseen();
     link.send(FrameType::hello, 0, ours);
-    tell(setup.news, fmt::format("job {} of {}\n{}", home->job, owner, home->boot_id));                              // home waits for the hello, and the daemon for nothing
+    tell(setup.news, fmt::format("job {} of {}\n{}\n{}", home->job, owner, printable(home->command.substr(0, 400)), home->boot_id));  // home waits for the hello, and the daemon for nothing
     setup.news.reset();
     if (!owner.empty()) node_log(fmt::format("job {} of {} begins: {}", home->job, owner, home->command));
     OMX_DEBUG("job {} of {}: {} (loop: {})", home->job, home->host, home->command, loop->kind());

@@ -18,7 +18,7 @@ struct SessionSetup {
     UniqueFd cache;            // the worker's end of the cache's socketpair; invalid: no cache
     UniqueFd side_door;        // over it come further connections for the same worker
     SessionToken token{};      // what the daemon knows them by
-    UniqueFd news;             // write end of a pipe: the worker tells its job's name and home's boot id, a line each; may be invalid
+    UniqueFd news;             // write end of a pipe: the worker tells its job's name, its command and home's boot id, a line each; may be invalid
     std::optional<LinkKey> key;
     TaskQuota tasks;
 

@@ -29,7 +29,7 @@ constexpr int kOurFailure = 125, kConnectMs = 5000;
     dup2(starter, kStarter);
     close_range(kStarter + 1, ~0U, 0);
     if (chdir("/") != 0) _exit(kOurFailure);
-    _exit(node_main({.listen = address, .max_jobs = 1, .lanes = "none", .starter = kStarter}));
+    _exit(node_main({.listen = address, .max_jobs = 1, .lanes = "none", .given = {"max-jobs"}, .starter = kStarter}));
 }
 
 // The node waits for its job as long as the returned descriptor is open.
@@ -41,10 +41,15 @@ Result<UniqueFd> start_node(const std::string& address) {
     if (node == 0) become_node(address, report[1], starter[0]);
     close(report[1]), close(starter[0]);
     UniqueFd reader(report[0]), tie(starter[1]);
-    // Its first line says that it listens, or why it cannot.
+    // It says that it listens, or its last line says why it cannot.
     std::string line;
-    for (char next = 0; read(reader.get(), &next, 1) == 1 && next != '\n';) line += next;
-    if (line.contains(" listening on ")) return tie;
+    for (char next = 0, last = 0; read(reader.get(), &next, 1) == 1; last = next) {
+        if (last == '\n') line.clear();
+        if (next != '\n')
+            line += next;
+        else if (line.contains(" listening on "))
+            return tie;
+    }
     return fail("the node did not start: " + line);
 }
 

@@ -149,6 +149,7 @@ bool ReadAhead::answered_ahead(Thread& t, uint64_t notification, uint32_t nr, co
     if (!holds || static_cast<int>(args[its]) != a.number) return drop_ahead(p), false;
     p.memory.through(t.tid);
     bool maps = nr == SYS_mmap && a.lib && is_plain_mapping(args, a.lib->executable);
+    maps &= !(p.folds_cpus && (args[2] & PROT_EXEC));       // its code must be looked at first: see CpuNumbering
     if (maps && maps_ahead(p, notification, args)) return true;
     if (nr == SYS_close && a.read_only) return close_ahead(p, notification), true;
     if (auto result = known_ahead(p, nr, args)) return p.listener->answer(notification, *result), true;

@@ -28,6 +28,8 @@ static_assert(omx::kMostRooms == OMX_MOST_ROOMS);
 
 namespace omx {
 
+constexpr std::string_view kClosed = "the node takes no more guests";
+
 // The program that this thread waits for has been executed at home. Its image comes next, into what the stub makes meanwhile.
 void Restorer::begin_exec(Thread& t) {
     auto restore = std::make_unique<Restore>();
@@ -82,6 +84,7 @@ void Restorer::take_in(std::unique_ptr<Restore> restore) {
     if (image->threads[0].tid.value != image->pid.value || (image->threads.size() > 1 && !r.arrives))
         return image_failed(r.pid, "a new program has one thread");
     if (auto fits = setup_.cpu.convert_arriving(*image); !fits) return image_failed(r.pid, fits.error().what);
+    if (r.arrives && setup_.tasks.is_closed()) return image_failed(r.pid, std::string(kClosed));
     if (r.arrives && !setup_.tasks.allows(guests_.thread_count(), image->threads.size() - (guests_.process(r.pid) ? 1 : 0)))
         return image_failed(r.pid, std::string(kTooManyProcesses));
     r.image = std::move(*image);
@@ -208,6 +211,7 @@ bool Restorer::has_room_for_stub() {
 
 // Of a new program.
 void Restorer::send_home_if_unwelcome(Process& p, bool is_exec) {
+    if (!is_exec && setup_.tasks.is_closed()) return source_.on_come({p.pid, std::string(kClosed)});
     if (!is_exec && p.pid == surplus_) return source_.on_come({p.pid, std::string(kTooManyProcesses)});
     if (!p.folds_cpus && !setup_.scheduling->can_confine()) source_.on_come({p.pid, std::string(kNeedsRealCpuNumbers)});
 }

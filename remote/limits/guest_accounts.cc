@@ -6,6 +6,9 @@
 namespace omx {
 namespace {
 
+// Above any --max-jobs. Only the pages that are used take memory.
+constexpr size_t kMostSessions = 1 << 20;
+
 // A cgroup around the node keeps a quarter of its tasks for sessions and workers, and one job leaves a quarter to
 // others.
 TaskLimits task_limits(const GuestAccounts::Settings& settings, std::optional<uint64_t> left) {
@@ -26,8 +29,9 @@ void log_kills(const std::string& job, uint64_t kills) {
 
 Status GuestAccounts::start(const Settings& settings) {
     auto own = own_cgroups();
-    auto tasks = task_limits(settings, tasks_left(own));
-    auto board = TaskBoard::make(settings.max_jobs + 1, tasks);
+    tasks_left_ = tasks_left(own);
+    auto tasks = task_limits(settings, tasks_left_);
+    auto board = TaskBoard::make(kMostSessions, tasks);
     if (!board) return std::unexpected(board.error());
     board_ = std::move(*board);
     limits_ = settings.memory;
@@ -44,6 +48,18 @@ Status GuestAccounts::start(const Settings& settings) {
     else if (has_limits)
         node_log("no cgroup is delegated to this node, so its limits are kept by sampling alone");
     return {};
+}
+
+void GuestAccounts::reconfigure(const Settings& settings) {
+    auto tasks = task_limits(settings, tasks_left_);
+    board_.set_limits(tasks);
+    limiter_.set_limits(limits_ = settings.memory);
+    cgroups_->reconfigure({limits_, tasks, settings.lowers_weight});
+    for (auto& [session, account] : accounts_) {
+        cgroups_->limit_tasks(session);
+        account.is_shrinking = true;
+    }
+    next_sample_.ring_in({});
 }
 
 TaskQuota GuestAccounts::enter_session(size_t slot) const {
@@ -96,6 +112,7 @@ void GuestAccounts::sample() {
         sum -= bytes;
         sum += bytes = accounts_.at(session).meter.measure(HomePid(session), true, now);
     }
+    cgroups_->tighten();
     double wait_s = limiter_.update(usage, of_cgroup.value_or(sum), machine, now);
     for (const auto& [session, job] : limiter_.jobs()) enforce(session, job, now);
     wait_s = std::max(wait_s, kRestPerSample * (monotonic_seconds() - now));
@@ -106,8 +123,10 @@ void GuestAccounts::sample() {
 void GuestAccounts::enforce(pid_t session, const MemoryLimiter::Job& job, double now) {
     constexpr double kRepeatS = 0.1;
     auto& account = accounts_.at(session);
+    account.is_shrinking &= job.verdict.excess_bytes > 0;
     uint64_t change = std::max(job.ceiling, account.ceiling) - std::min(job.ceiling, account.ceiling);
-    if (change > (job.ceiling - std::min(job.ceiling, job.bytes)) / 8)
+    // After a reload has lowered a limit, a job keeps its former ceiling until it has shrunk.
+    if (!account.is_shrinking && change > (job.ceiling - std::min(job.ceiling, job.bytes)) / 8)
         cgroups_->limit_memory(session, account.ceiling = job.ceiling);
     auto kills = cgroups_->oom_kills(session);
     log_kills(account.job, kills - std::exchange(account.oom_kills, kills));

@@ -14,7 +14,6 @@ public:
     struct Settings {
         MemoryLimits memory;
         std::optional<unsigned> max_processes, job_processes;
-        unsigned max_jobs = 0;
         bool lowers_weight = true, uses_cgroups = true;
     };
     // Returns false if the verdict could not be sent.
@@ -23,6 +22,9 @@ public:
     GuestAccounts(Loop& loop, Tell tell) : tell_(std::move(tell)), next_sample_(loop, [this] { sample(); }) {}
     // Before the daemon has children.
     Status start(const Settings&);
+    // The new limits hold for running jobs too.
+    void reconfigure(const Settings&);
+    void set_closed(bool is_closed) { board_.set_closed(is_closed); }
 
     // In this order: before a session is forked, in the session, and in the daemon. `session` is -1 if the fork failed.
     size_t prepare_session() { return board_.take_slot(); }
@@ -40,6 +42,7 @@ private:
         size_t slot = 0;
         std::string job;  // Its name for the log. Empty: it has none yet.
         JobMeter meter;
+        bool is_shrinking = false;
         uint64_t ceiling = kUnlimited, oom_kills = 0;
         std::optional<double> told;  // When its worker was last told of an excess.
     };
@@ -48,6 +51,7 @@ private:
 
     Tell tell_;
     MemoryLimits limits_;
+    std::optional<uint64_t> tasks_left_;  // By the cgroups around the node, at its start.
     std::unique_ptr<GuestCgroups> cgroups_;
     TaskBoard board_;
     MemoryLimiter limiter_{{}};

@@ -135,15 +135,35 @@ std::string GuestCgroups::controllers() const {
     return fmt::format("{}", fmt::join(all, ", "));
 }
 
+void GuestCgroups::reconfigure(Settings settings) {
+    is_lifted_ |= std::exchange(settings_, settings).memory.node != settings.memory.node;
+    if (is_lifted_) limit_memory(0, kUnlimited);
+}
+
+void GuestCgroups::tighten() {
+    if (!is_lifted_ || memory_in_use(0) > soft_limit(settings_.memory.node)) return;
+    limit_memory(0, settings_.memory.node);
+    is_lifted_ = false;
+}
+
+// Never below the present count, since the worker needs some tasks to send guests away.
+void GuestCgroups::limit_tasks(pid_t job) const {
+    for (const auto& group : groups_) {
+        auto directory = directory_of(group, job);
+        auto tasks = std::max<uint64_t>(settings_.tasks.job, number_in(directory / "pids.current").value_or(0));
+        set(directory / "pids.max",
+            settings_.tasks.job == TaskLimits::kNone ? "max" : std::to_string(tasks + kTasksBesideGuests));
+    }
+}
+
 void GuestCgroups::enter(pid_t job) const {
     for (const auto& group : groups_) {
         auto directory = directory_of(group, job);
         mkdir(directory.c_str(), 0755);
         if (settings_.memory.job != kUnlimited) set(directory / memory_limit_file(group), settings_.memory.job);
-        if (settings_.tasks.job != TaskLimits::kNone)
-            set(directory / "pids.max", settings_.tasks.job + kTasksBesideGuests);
         set(directory / "cgroup.procs", 0);
     }
+    if (settings_.tasks.job != TaskLimits::kNone) limit_tasks(job);
 }
 
 uint64_t GuestCgroups::remove(pid_t job) {

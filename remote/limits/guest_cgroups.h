@@ -37,6 +37,11 @@ public:
     // As in "memory, pids". Empty: it has none.
     [[nodiscard]] std::string controllers() const;
 
+    // A hard limit below the present use would kill guests. So it is lifted, until `tighten` finds that they have left.
+    void reconfigure(Settings);
+    void tighten();
+    void limit_tasks(pid_t job) const;
+
     // Makes a job's cgroups, and puts the calling process into them.
     void enter(pid_t job) const;
     // Returns how many of its processes the kernel has killed for memory.
@@ -51,6 +56,7 @@ private:
     [[nodiscard]] const OwnCgroup* with_memory() const;
 
     Settings settings_;
+    bool is_lifted_ = false;
     std::vector<OwnCgroup> groups_;            // The directories are those of all guests.
     std::vector<std::filesystem::path> busy_;  // These could not be removed yet.
 };

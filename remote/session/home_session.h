@@ -25,6 +25,9 @@ public:
     void link_ended(const Error&);
     void link_broke(const Error&);
     void go_on_over(UniqueFd, uint64_t frames_there);
+    // Tells home that all guests must leave. `id` is that of the frame.
+    void say_ending(uint64_t id) { is_ending_ = true, link_.send(FrameType::ending, id, View()); }
+    bool is_ending() const { return is_ending_; }
     bool is_over() const { return ended_.has_value(); }
     bool is_broken() const { return broken_.has_value(); }
     // A link that home has closed is the normal end of a job.
@@ -41,6 +44,7 @@ private:
     Hooks hooks_;
 
     SecureRejoins rejoins_{loop_, std::bind_front(&HomeSession::resume, this)};
+    bool is_ending_ = false;
     std::optional<Error> ended_;
     std::optional<Error> broken_;  // Set until home reconnects.
     Alarm grace_over_{loop_, [this] {

@@ -55,6 +55,7 @@ Status Worker::run() {
 }
 
 Estate Worker::estate() {
+    if (session_.is_ending()) return {};       // a keeper would hold up the daemon
     if (!moved_on_ || !setup_.has_daemon) return {};
     return {keeper_.pages.take_all(), UniqueFd(fcntl(link_.fd(), F_DUPFD_CLOEXEC, 0)), std::move(setup_.side_door)};
 }
@@ -164,7 +165,7 @@ void Worker::on_side_door() {
     if (taken.gone) loop_.unwatch_readable(setup_.side_door.get());      // the daemon has ended
     HomePid pid(static_cast<pid_t>(taken.number));
     if (!taken.gone && taken.as == Joins::pages_out) return source_.take_way_out(std::move(taken.socket), pid);
-    if (!taken.gone && taken.as == Joins::no_more) return link_.send(FrameType::ending, 0, View());
+    if (!taken.gone && taken.as == Joins::no_more) return session_.say_ending(taken.number);
     if (!taken.gone && taken.as == Joins::memory_verdict) return limits_.on_verdict(MemoryVerdict::unpacked(taken.number));
     if (auto p = guests_.process(pid); taken.as == Joins::kept_in && p && p->rooms && p->rooms->former)
         return p->rooms->former->connect(std::move(taken.socket));

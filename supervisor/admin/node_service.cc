@@ -106,7 +106,8 @@ std::string systemd_unit(ServiceKind kind, const Words& command) {
         if (const char* value = std::getenv(name); value && !is_system)
             environment += fmt::format("Environment={}\n", quoted(fmt::format("{}={}", name, value), false));
     return fmt::format(
-        "[Unit]\nDescription=omxsup node\n\n[Service]\nExecStart={}\n{}"
+        "[Unit]\nDescription=omxsup node\n\n[Service]\nType=notify\nExecStart={}\n{}"
+        "ExecReload=kill -HUP $MAINPID\nWatchdogSec=10min\n"
         "# On a stop the guests go home, which takes time if they are big.\nKillMode=mixed\nTimeoutStopSec=10min\n"
         "# The node divides its cgroup among the guests, and all of it yields to the machine's own users.\n"
         "Delegate=yes\nOOMPolicy=continue\nSlice=-.slice\nCPUWeight=8\n"

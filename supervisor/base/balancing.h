@@ -3,6 +3,7 @@
 #include <cstdint>
 #include <string>
 
+#include "protocol/cluster/placement_rules.h"
 #include "protocol/wire/frames.h"
 
 namespace omx {
@@ -30,6 +31,7 @@ struct BalancedProcess {
     uint64_t awaited_bytes = 0;
     bool allows_richer_cpus = false;
     std::vector<CpuFeatures> suspects;
+    PlacementRules rules;
 };
 
 }  // namespace omx

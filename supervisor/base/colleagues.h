@@ -15,6 +15,7 @@
 #include "protocol/base/types.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/base/remote_cpu_time.h"
+#include "supervisor/base/steering.h"
 #include "supervisor/base/run_options.h"
 
 namespace omx {
@@ -26,6 +27,7 @@ struct NewProgram {
     size_t parent_at = 0;              // who has the process that made it
     CpuTimeUsed used;                  // in all; only with News::used
     RemoteCpuTime::PastExec cpu_time{};
+    Steering steering{};
 };
 
 class Colleagues {

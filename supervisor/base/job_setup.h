@@ -9,6 +9,7 @@
 #include "protocol/base/unique_fd.h"
 #include "supervisor/base/colleagues.h"
 #include "supervisor/base/job_limits.h"
+#include "supervisor/base/job_rules.h"
 #include "supervisor/base/remote_cpu_time.h"
 
 namespace omx {
@@ -20,6 +21,7 @@ struct HeldProcess {
     bool runs = false;               // in the middle of its life; else it is about to exec the command
     std::vector<LeftAsleep> asleep;  // as who has let go of it has said
     RemoteCpuTime remote_cpu{};      // likewise
+    Steering steering{};             // likewise
 };
 
 // Sent to a supervisor, it lets go of all who are at home.
@@ -46,6 +48,7 @@ struct JobSetup {
     UniqueFd tie;
     uint32_t moves = 0;
     HomePid command;                 // the process that the job's caller waits for
+    JobRules rules;
 };
 
 }  // namespace omx

@@ -31,6 +31,11 @@ void redirect_to_null(int fd) {
     if (null) dup3(null.get(), fd, O_CLOEXEC);
 }
 
+int exit_status_after(const Error& error) {
+    print_to_stderr("omxsup: {}\n", printable(error.what));
+    return kExitOurFailure;
+}
+
 int with_checked_stdout(const std::function<int()>& command) {
     int status = 0, error = 0;
     try {

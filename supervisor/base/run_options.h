@@ -7,6 +7,7 @@
 #include "protocol/transport/link.h"
 #include "supervisor/base/balancing.h"
 #include "supervisor/base/job_limits.h"
+#include "supervisor/base/job_rules.h"
 
 namespace omx {
 
@@ -30,6 +31,8 @@ struct RunOptions {
     JobLimits limits;
     std::vector<std::string> command;  // never empty
     BalancingOptions balancing;
+    JobRules rules;
+    HomePid subject;  // a running process that is to go to the node
 };
 
 // What `omxsup` exits with when it isn't COMMAND that speaks. As env(1), timeout(1) and nohup(1) do it.

@@ -13,6 +13,7 @@
 
 #include "loader/dump/common_files.h"
 #include "loader/os/task_status.h"
+#include "policy/files/policy_files.h"
 #include "policy/programs.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
@@ -28,7 +29,7 @@ namespace {
 // Out of the job that it is in, if any.
 Result<HeldProcess> take_over(HomePid pid, bool by_balancer) {
     auto job = job_of(pid);
-    HeldProcess held{.pid = pid, .runs = true};
+    HeldProcess held{.pid = pid, .runs = true, .steering = steering_of(pid)};
     auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), by_balancer, &held.remote_cpu)
                                          : MovedFrame{};
     if (!let_go) return std::unexpected(let_go.error());
@@ -62,7 +63,7 @@ void hold_new_descendants(std::vector<HeldProcess>& all, const std::vector<HomeP
         for (auto child : children_of(all[i].pid)) {
             if (std::ranges::find(older, child) != older.end() || TaskStatus(child).number("TracerPid") != 0) continue;
             if (traces_others(program_of(child))) continue;
-            HeldProcess held{.pid = child, .runs = true};
+            HeldProcess held{.pid = child, .runs = true, .steering = all[i].steering.for_child()};
             (void)hold_running(held);
             if (!held.threads.empty()) all.push_back(std::move(held));
         }
@@ -185,7 +186,8 @@ int attach_to_balancer(AttachOptions o) {
 
 }  // namespace
 
-Result<MovedFrame> take_on(HomePid pid, const RunOptions& job) {
+Result<MovedFrame> take_on(HomePid pid, RunOptions job) {
+    job.subject = pid;
     OMX_TRY(may_be_attached(pid));
     bool by_balancer = job.balancing.by_balancer;
     auto supervisor = start_supervisor(job, [&] { return hold_all(pid, false, by_balancer); }, SupervisorMemory::copy,
@@ -198,8 +200,10 @@ Result<MovedFrame> take_on(HomePid pid, const RunOptions& job) {
     return moved;
 }
 
-int attach_main(const AttachOptions& o) {
+int attach_main(AttachOptions o) {
     HomePid pid(o.pid);
+    o.job.subject = pid;
+    o.job.rules.policy = load_policy().policy;
     if (auto may = may_be_attached(pid); !may) return failed(may.error().what);
     if (o.job.where == RunOptions::Where::home) return attach_to_balancer(o);
     auto job = o.job;

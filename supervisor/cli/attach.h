@@ -15,10 +15,10 @@ struct AttachOptions {
 
 // Until the job has ended or been let go: 0. 125 with one line that says why, if the process could not be taken on or
 // moved: then it goes on as if nobody had asked.
-int attach_main(const AttachOptions&);
+int attach_main(AttachOptions);
 
 // The same for one that may be in a job already, which lets go of it when the node has said that it takes it. Its new
 // supervisor stays with it, in nobody's foreground.
-Result<MovedFrame> take_on(HomePid, const RunOptions& job);
+Result<MovedFrame> take_on(HomePid, RunOptions job);
 
 }  // namespace omx

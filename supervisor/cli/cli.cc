@@ -23,6 +23,10 @@ struct Parsed {
     NodesOptions cluster;
     WhyOptions why;
     ClusterOptions members;
+    PolicyOptions policy;
+    TopOptions top;
+    CtlOptions ctl;
+    EventsOptions events;
     std::vector<std::string> nodes;      // each may be a list
     bool insecure = false, local_node = false, home = false, json = false, markdown = false;
     std::string stats, trace;            // empty: stderr
@@ -100,6 +104,12 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
     report("--trace", p.trace, "Tell every forwarded call, to FILE or stderr");
     run->add_option("--limit", p.limits, "The most that a node may take up here: deputies=N, files=N, queue-bytes=SIZE")
         ->take_all()->allow_extra_args(false)->type_name("NAME=N");
+    auto& steering = p.run.rules.steering;
+    run->add_flag("--lock", steering.locked, "Let nothing move by itself until `omxsup unlock`");
+    run->add_option("--nodes", p.run.rules.nodes, "Let the balancer use only these nodes besides home; wildcards work")
+        ->allow_extra_args(false)->type_name("NAME[,NAME...]")->excludes(on, local, home);
+    auto cpu = run->add_flag_callback("--cpu-bound", [&] { steering.bound = Bound::cpu; }, "Tell the balancer that it will mostly compute");
+    run->add_flag_callback("--io-bound", [&] { steering.bound = Bound::io; }, "Tell the balancer that it will mostly do I/O")->excludes(cpu);
     add_grace_option(*run, p.run.grace_s);
     add_insecure_flag(*run, p);
     add_richer_cpus_flag(*run, p.run.allows_richer_cpus);
@@ -173,6 +183,7 @@ CLI::App* add_node(CLI::App& app, Parsed& p) {
         ->check(CLI::Range(1, 1'000'000).description(""))->type_name("N");
     node->add_option("--max-jobs-per-user", p.node.max_jobs_per_user, "The same for each user with a key (--system: half of that)")
         ->check(CLI::Range(1, 1'000'000).description(""))->type_name("N");
+    node->add_option("--metrics", p.node.metrics, "Serve Prometheus metrics at HOST:PORT")->type_name("ADDR");
     add_guest_limits(*node, p.node);
     add_size_option(*node, "--cache-bytes", p.node.cache_bytes, "File contents kept for later guests");
     add_size_option(*node, "--lazy-above", p.node.lazy_above, "Mapped files bigger than that are fetched as they are touched");
@@ -205,6 +216,7 @@ CLI::App* add_ps(CLI::App& app, Parsed& p) {
     auto ps = app.add_subcommand("ps", "Show the processes of running jobs, and where each is");
     ps->add_flag("--json", p.ps.json, "Print JSON");
     ps->add_flag("-l,--long", p.ps.wide, "Add the user and the state of each process");
+    ps->add_flag("--guests", p.ps.guests, "Show who runs what on this machine's node instead");
     return ps;
 }
 
@@ -266,6 +278,57 @@ CLI::App* add_detach(CLI::App& app, Parsed& p) {
     return detach;
 }
 
+CLI::App* add_lock(CLI::App& app, Parsed& p) {
+    auto lock = app.add_subcommand("lock", "Keep a process, and those that it starts, from moving by themselves");
+    lock->add_option("PID", p.move.pid, "Its number, here")->required()->check(is_pid);
+    return lock;
+}
+
+CLI::App* add_unlock(CLI::App& app, Parsed& p) {
+    auto unlock = app.add_subcommand("unlock", "Let a locked process move again");
+    unlock->add_option("PID", p.move.pid, "Its number, here")->required()->check(is_pid);
+    return unlock;
+}
+
+CLI::App* add_top(CLI::App& app, Parsed& p) {
+    auto top = app.add_subcommand("top", "Watch and steer the cluster and your processes; ? shows the keys");
+    top->add_flag("--once", p.top.once, "Print one view as text");
+    top->add_flag("--json", p.top.json, "Print one view as JSON");
+    return top;
+}
+
+CLI::App* add_events(CLI::App& app, Parsed& p) {
+    auto events = app.add_subcommand("events", "Show the latest moves of your processes, and their reasons");
+    events->add_flag("-f,--follow", p.events.follow, "Go on showing them as they happen");
+    events->add_flag("--json", p.events.json, "Print a line of JSON for each");
+    return events;
+}
+
+CLI::App* add_ctl(CLI::App& app, Parsed& p) {
+    constexpr std::pair<const char*, const char*> kVerbs[] = {
+        {"status", "Show the switches, and whether guests may come"}, {"block", "Let no guest arrive"}, {"noblock", "Undo block and expel"},
+        {"expel", "Block, send all guests away, and wait for that"}, {"bring", "Set lstay, bring this machine's processes home, and wait for that"},
+        {"stay", "Let the balancer move no process away from here"}, {"nostay", "Undo stay"},
+        {"lstay", "The same for this machine's own processes only"}, {"nolstay", "Undo lstay and bring"},
+        {"quiet", "Tell other nodes no load, so that their balancers send nothing"}, {"noquiet", "Undo quiet"},
+        {"reload", "Read the policy files again"}};
+    auto ctl = app.add_subcommand("ctl", "Steer this machine's node")->require_subcommand(0, 1);
+    ctl->add_flag("--json", p.ctl.json, "Print the status as JSON");
+    for (auto [verb, what] : kVerbs) ctl->add_subcommand(verb, what)->fallthrough();
+    return ctl;
+}
+
+CLI::App* add_policy(CLI::App& app, Parsed& p) {
+    auto policy = app.add_subcommand("policy", "Check and show the policy files")->require_subcommand(0, 1);
+    policy->add_subcommand("check", "Check the files in force, or FILE")->add_option("FILE", p.policy.subject, "Any policy file");
+    auto show = policy->add_subcommand("show", "Show the settings in force, and where each is from");
+    auto explain = policy->add_subcommand("explain", "Show the rules that apply to COMMAND")->prefix_command();
+    explain->add_option("COMMAND", p.policy.subject, "A program, as you would run it")->required();
+    for (auto prints : {show, explain}) prints->add_flag("--json", p.policy.json, "Print JSON");
+    policy->add_subcommand("keys", "List all keys");
+    return policy;
+}
+
 // Where COMMAND begins in `run`'s words: behind "--" or at the first word that is no option. CLI11 has prefix_command
 // for this, but lets "--" through in some places only, so COMMAND is cut off before CLI11 sees it.
 int find_command(const CLI::App& run, int argc, const char* const* argv) {
@@ -325,7 +388,10 @@ std::string finish_run(const CLI::App& run, Parsed& p) {
     } else if (run.count("--on") != 0) {
         p.run.where = Where::on;
     } else if (!p.home) {
-        const char* on = std::getenv("OMXSUP_ON");
+        p.run.rules.nodes = items_of(p.run.rules.nodes);
+        for (auto& node : p.run.rules.nodes)
+            if (auto mistake = mistake_in_node(node); !mistake.empty()) return "run: --nodes " + mistake;
+        const char* on = p.run.rules.nodes.empty() ? std::getenv("OMXSUP_ON") : nullptr;
         p.nodes = split_list(on ? on : "");
         p.run.where_defaulted = p.nodes.empty();
         p.run.where = p.run.where_defaulted ? Where::home : Where::on;
@@ -360,7 +426,9 @@ struct {
 } constexpr kCommands[] = {{"run", add_run},           {"node", add_node},       {"doctor", add_doctor},
                            {"syscalls", add_syscalls}, {"ps", add_ps},           {"migrate", add_migrate},
                            {"detach", add_detach},     {"attach", add_attach},   {"nodes", add_nodes},
-                           {"why", add_why},           {"cluster", add_cluster}};
+                           {"why", add_why},           {"cluster", add_cluster}, {"top", add_top},
+                           {"ctl", add_ctl},           {"lock", add_lock},       {"unlock", add_unlock},
+                           {"events", add_events},     {"policy", add_policy}};
 
 std::unexpected<Finished> wrong(std::string what, std::string_view command = {}) {
     for (char& c : what) c = c == '\n' ? ' ' : c;      // one line, whatever CLI11 has to say
@@ -385,9 +453,17 @@ std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
         p.node.listen = with_default_port(p.node.listen);
         p.node.join = items_of(p.node.join);
         for (auto& seed : p.node.join) seed = with_default_port(seed);
+        for (auto option : chosen.get_options())
+            if (option->count()) p.node.given.insert(option->get_single_name());
         return std::move(p.node);
     }
     if (name == "nodes") return p.cluster;
+    if (name == "top") return p.top;
+    if (name == "events") return p.events;
+    if (name == "lock" || name == "unlock") return LockOptions{p.move.pid, name};
+    for (auto verb : chosen.get_subcommands()) p.ctl.verb = p.policy.verb = verb->get_name();
+    if (name == "ctl") return std::move(p.ctl);
+    if (name == "policy") return std::move(p.policy);
     if (name == "why") return p.why;
     if (name == "cluster") {
         if (chosen.get_subcommands().empty()) return wrong("cluster: say init, add, token, list, remove or leave", name);
@@ -446,6 +522,35 @@ std::vector<const char*> words_of(int argc, char** argv) {
 }
 
 }  // namespace
+
+std::vector<std::string> words_that_may_follow(std::span<char*> typed) {
+    CLI::App app;
+    Parsed p;
+    for (auto& command : kCommands) command.add(app, p);
+    const CLI::App* at = &app;
+    const CLI::Option* wants_value = nullptr;
+    size_t operands = 0;
+    for (std::string word : typed) {
+        auto named = at->get_subcommands([&](const CLI::App* each) { return each->get_name() == word; });
+        if (std::exchange(wants_value, nullptr)) continue;
+        if (!named.empty()) at = named.front();
+        else if (!word.starts_with('-')) operands++;
+        else if (auto option = at->get_option_no_throw(word); option && option->get_items_expected_min() > 0) wants_value = option;
+    }
+    bool runs = at->get_name() == "run" || at->get_name() == "explain";
+    if (runs && operands) return {":file"};
+    if (wants_value) return {wants_value->check_lname("on") || wants_value->check_lname("nodes") ? ":place" : ":file"};
+    std::vector<std::string> words;
+    for (auto command : at->get_subcommands({})) words.push_back(command->get_name());
+    for (auto option : at->get_options())
+        for (auto& name : option->get_lnames())
+            if (!option->get_group().empty()) words.push_back("--" + name);
+    if (runs) words.emplace_back(":command");
+    else if (at->get_option_no_throw("FILE")) words.emplace_back(":file");
+    else if (at->get_option_no_throw("PID") && !operands) words.emplace_back(":pid");
+    else if (at->get_option_no_throw("PLACE")) words.insert(words.end(), {"home", "balance", ":place"});
+    return words;
+}
 
 std::expected<CommandLine, Finished> parse_command_line(int argc, char** argv) {
     auto words = words_of(argc, argv);

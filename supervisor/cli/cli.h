@@ -8,6 +8,7 @@
 #include "supervisor/cli/doctor.h"
 #include "supervisor/cli/migrate.h"
 #include "supervisor/cli/run.h"
+#include "supervisor/tools/tools.h"
 #include <expected>
 #include <variant>
 
@@ -20,7 +21,7 @@ struct SyscallsOptions {
 
 using Invocation =
     std::variant<RunOptions, NodeOptions, DoctorOptions, SyscallsOptions, PsOptions, MoveOptions, AttachOptions,
-                 NodesOptions, WhyOptions, ClusterOptions>;
+                 NodesOptions, WhyOptions, ClusterOptions, PolicyOptions, TopOptions, CtlOptions, LockOptions, EventsOptions>;
 
 struct CommandLine {
     Invocation invocation;
@@ -31,5 +32,10 @@ struct CommandLine {
 struct Finished { int status; };
 
 std::expected<CommandLine, Finished> parse_command_line(int argc, char** argv);
+
+// For shells: `omxsup --complete WORD...` prints what may follow those words.
+constexpr std::string_view kCompleteArgument = "--complete";
+// Subcommands and options, and at most one of :command, :pid, :place and :file.
+std::vector<std::string> words_that_may_follow(std::span<char*> typed);
 
 }  // namespace omx

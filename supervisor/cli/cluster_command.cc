@@ -4,12 +4,14 @@
 #include <csignal>
 #include <thread>
 
+#include "policy/files/policy_files.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/default_port.h"
 #include "protocol/transport/tunnel_address.h"
+#include "remote/admin/node_config.h"
 #include "remote/daemon/node.h"
 #include "supervisor/admin/enrolment.h"
 #include "supervisor/admin/node_service.h"
@@ -193,7 +195,10 @@ int cluster_main(const ClusterOptions& o) {
     return done.error().what.empty() ? kExitOurFailure : failed(done.error().what);
 }
 
-int join_and_run_node(const NodeOptions& o) {
+int join_and_run_node(const NodeOptions& given) {
+    auto configured = with_policy(given, load_policy().policy);
+    if (!configured) return failed(configured.error().what);
+    const auto& o = *configured;
     if (o.system) {
         auto keys = open_system_keys(o.token ? IfAbsent::create : IfAbsent::fail);
         auto ready = keys ? become_system_service() : std::unexpected(keys.error());
@@ -202,7 +207,7 @@ int join_and_run_node(const NodeOptions& o) {
         if (!ready) return failed(ready.error().what);
     }
     auto joined = o.token ? join_with_token(KeyStore::of_user(), o.join, *o.token, o.name) : Status();
-    return joined ? node_main(o) : failed(joined.error().what);
+    return joined ? node_main(given) : failed(joined.error().what);
 }
 
 }  // namespace omx

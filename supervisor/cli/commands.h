@@ -3,6 +3,7 @@
 #include <sys/types.h>
 
 #include <string>
+#include <vector>
 
 namespace omx {
 
@@ -17,5 +18,10 @@ struct WhyOptions {
 // Both return 0, or 125 after one line that says why.
 int nodes_main(const NodesOptions&);
 int why_main(const WhyOptions&);
+
+struct NodeRow;
+// This machine comes first.
+void sort_nodes(std::vector<NodeRow>&);
+std::string json_of(const std::vector<NodeRow>&);
 
 }  // namespace omx

@@ -13,7 +13,9 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/session/node_channel.h"
 #include "supervisor/ssh/tunnel.h"
+#include "supervisor/tools/policy_command.h"
 #include <chrono>
+#include <fmt/format.h>
 #include <vector>
 
 namespace omx {
@@ -97,6 +99,13 @@ Finding examine_keys() {
                              fingerprint(own->cluster)));
 }
 
+Finding examine_policy() {
+    auto loaded = load_policy();
+    auto problems = problems_of(loaded);
+    if (!problems.empty()) return degraded(problems.front(), "correct it, and run `omxsup policy check`");
+    return found(loaded.files.empty() ? "no file" : fmt::format("{}", fmt::join(loaded.files, ", ")));
+}
+
 Result<std::vector<Line>> try_node(const std::string& text) {
     auto start = Clock::now();
     trust_other_users(true);                               // a hello and pings give the node no power
@@ -134,6 +143,7 @@ std::vector<Line> examine(const DoctorOptions& options) {
     for (auto list : {comfort_probes(), namespace_probes(), tracing_probes()})
         for (auto& probe : list) lines.push_back({std::string(probe.what), run_isolated(probe)});
     lines.push_back({"cluster keys", examine_keys()});
+    lines.push_back({"policy", examine_policy()});
     if (options.node.empty()) return lines;
     auto address = open_tunnel(options.node, kPatienceSeconds);
     auto node = address ? try_node(*address) : std::unexpected(address.error());

@@ -5,6 +5,7 @@
 #include "supervisor/cluster/mover.h"
 #include "supervisor/base/node_trust.h"
 #include "supervisor/base/output.h"
+#include "supervisor/tools/library_requests.h"
 #include <cstdio>
 #include <fmt/core.h>
 
@@ -32,13 +33,20 @@ struct Dispatch {
     int operator()(const NodesOptions& o) const { return nodes_main(o); }
     int operator()(const ClusterOptions& o) const { return cluster_main(o); }
     int operator()(const WhyOptions& o) const { return why_main(o); }
+    int operator()(const PolicyOptions& o) const { return policy_main(o); }
+    int operator()(const TopOptions& o) const { return top_main(o); }
+    int operator()(const CtlOptions& o) const { return ctl_main(o); }
+    int operator()(const LockOptions& o) const { return lock_main(o); }
+    int operator()(const EventsOptions& o) const { return events_main(o); }
 };
 
 }  // namespace
 
 int main(int argc, char** argv) {
-    if (argc == 2 && argv[1] == kMoverArgument) return mover_main();
+    if (argc == 2 && argv[1] == kMoverArgument) return mover_main(serve_library);
     if (argc == 4 && argv[1] == kSshNodeArgument) return argv[2] == kSshAdmit ? ssh_admit_main(argv[3]) : ssh_node_main(argv[2], argv[3]);
+    if (argc >= 2 && argv[1] == kCompleteArgument)
+        return with_checked_stdout([&] { return complete_main(words_that_may_follow({argv + 2, argv + argc})); });
     auto line = parse_command_line(argc, argv);
     if (!line) return line.error().status;
     trust_other_users(line->insecure);

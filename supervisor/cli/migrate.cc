@@ -2,11 +2,13 @@
 
 #include <algorithm>
 
+#include "policy/files/policy_files.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/cli/attach.h"
+#include "supervisor/process/new_program.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/node_channel.h"
 #include "supervisor/ssh/tunnel.h"
@@ -64,14 +66,20 @@ Result<MovedFrame> hand_to_balancer(HomePid pid, RunOptions job) {
     return is_in_cluster ? done : ask_to_move(pid, Wish::home, {}, true);
 }
 
-Result<MovedFrame> move(const MoveOptions& o) {
-    HomePid pid(o.pid);
-    RunOptions job{.allows_richer_cpus = o.allows_richer_cpus, .command = {"migrate", std::to_string(pid.value)}};
-    if (o.detach) return ask_to_move(pid, Wish::detach);
-    return o.to == "balance" ? hand_to_balancer(pid, job) : move_process(pid, o.to, job);
-}
-
 }  // namespace
+
+Result<MovedFrame> move_on_request(const MoveOptions& o, const RunOptions& job) {
+    HomePid pid(o.pid);
+    if (o.to == "balance") return hand_to_balancer(pid, job);
+    auto daemon = daemon_socket_name();
+    bool is_logged = connect_to_daemon(daemon).has_value();
+    auto before = is_logged ? standing_in_job(pid) : fail("");
+    auto moved = o.detach ? ask_to_move(pid, Wish::detach) : move_process(pid, o.to, job);
+    MoveEvent event{o.pid, program_of(pid), before ? before->placed.place : "home", o.to, "it was requested by " + job.command.at(0),
+                    moved ? "" : moved.error().what};
+    if (is_logged && (!moved || moved->still_us)) (void)tell_daemon({event}, daemon);
+    return moved;
+}
 
 Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOptions& job) {
     bool by_balancer = job.balancing.by_balancer;
@@ -102,7 +110,8 @@ Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOpt
 
 int move_main(const MoveOptions& o) {
     let_interrupt_call_off();
-    auto moved = move(o);
+    auto moved = move_on_request(o, {.allows_richer_cpus = o.allows_richer_cpus, .command = {o.detach ? "detach" : "migrate", std::to_string(o.pid)},
+                                     .rules = {load_policy().policy}});
     if (!moved) {
         print_to_stderr("omxsup: {}\n", moved.error().what);
         if (was_interrupted()) raise(SIGINT);

@@ -18,6 +18,9 @@ struct MoveOptions {
 // To "home" or to a node. `job` has the settings for a new supervisor, should it need one.
 Result<MovedFrame> move_process(HomePid, const std::string& to, const RunOptions& job);
 
+// What `migrate` and `detach` do. This machine's daemon hears of it, for `omxsup events`.
+Result<MovedFrame> move_on_request(const MoveOptions&, const RunOptions& job);
+
 // 0, or 125 with one line that says why.
 int move_main(const MoveOptions&);
 

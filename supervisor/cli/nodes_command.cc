@@ -10,18 +10,6 @@
 namespace omx {
 namespace {
 
-void print_json(const std::vector<NodeRow>& nodes) {
-    std::string text = "[";
-    for (const auto& node : nodes)
-        text += fmt::format(
-            R"({}{{"name": {}, "address": {}, "home": {}, "cpus": {}, "speed": {:.2f}, "load": {:.2f}, )"
-            R"("outside_load": {:.2f}, "free_bytes": {}, "guests": {}, "age_ms": {:.0f}, "usable": {}, "why": {}}})",
-            text.size() > 1 ? ",\n  " : "\n  ", json_string(node.name), json_string(node.address), node.is_home,
-            node.cpus, node.speed, node.load, node.outside, uint64_t{node.free_mib} << 20, node.guests,
-            node.age_s * 1000, node.unusable.empty(), json_string(node.unusable));
-    fmt::print("{}\n]\n", text);
-}
-
 void print_table(const std::vector<NodeRow>& nodes) {
     size_t name = 4, address = 7;
     for (const auto& node : nodes)
@@ -48,6 +36,23 @@ void print_cpus(const std::vector<NodeRow>& nodes) {
 
 }  // namespace
 
+std::string json_of(const std::vector<NodeRow>& nodes) {
+    std::string text = "[";
+    for (const auto& node : nodes)
+        text += fmt::format(
+            R"({}{{"name": {}, "address": {}, "home": {}, "cpus": {}, "speed": {:.2f}, "load": {:.2f}, )"
+            R"("outside_load": {:.2f}, "free_bytes": {}, "guests": {}, "age_ms": {:.0f}, "usable": {}, "why": {}, )"
+            R"("total_bytes": {}}})",
+            text.size() > 1 ? ",\n  " : "\n  ", json_string(node.name), json_string(node.address), node.is_home,
+            node.cpus, node.speed, node.load, node.outside, uint64_t{node.free_mib} << 20, node.guests,
+            node.age_s * 1000, node.unusable.empty(), json_string(node.unusable), uint64_t{node.total_mib} << 20);
+    return text + "\n]";
+}
+
+void sort_nodes(std::vector<NodeRow>& nodes) {
+    std::ranges::sort(nodes, {}, [](auto& node) { return std::tuple(!node.is_home, node.name, node.address); });
+}
+
 int nodes_main(const NodesOptions& options) {
     auto nodes = nodes_of_cluster();
     if (nodes && options.allows_richer_cpus)
@@ -58,8 +63,8 @@ int nodes_main(const NodesOptions& options) {
         print_to_stderr("omxsup: {}\n", nodes.error().what);
         return kExitOurFailure;
     }
-    std::ranges::sort(*nodes, {}, [](auto& node) { return std::tuple(!node.is_home, node.name, node.address); });
-    options.json ? print_json(*nodes) : print_table(*nodes);
+    sort_nodes(*nodes);
+    options.json ? fmt::print("{}\n", json_of(*nodes)) : print_table(*nodes);
     return 0;
 }
 

@@ -1,110 +1,17 @@
 #include "supervisor/cli/ps.h"
 
 #include <algorithm>
-#include <map>
-#include <thread>
 
-#include "loader/os/task_status.h"
-#include "policy/files/accounts.h"
+#include "policy/files/policy_files.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/stderr.h"
-#include "protocol/base/text.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "supervisor/base/output.h"
 #include "supervisor/base/stats.h"
-#include "supervisor/cli/run.h"
-#include "supervisor/control/asking.h"
-#include "supervisor/control/control_client.h"
-#include "supervisor/control/control_socket.h"
-#include "supervisor/control/movers.h"
-#include "supervisor/process/new_program.h"
+#include "supervisor/cli/process_rows.h"
 
 namespace omx {
 namespace {
-
-constexpr std::string_view kRunning = "running", kStopped = "stopped", kNotAnswering = "not answering";
-
-struct PsRow {
-    PlacedFrame placed;
-    std::string_view state = kRunning;
-    uid_t uid = 0;
-    std::string user;
-};
-using PsRows = std::map<HomePid, PsRow>;
-
-// The kernel still knows which processes a silent supervisor traces, and which untraced ones it claims.
-void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
-    std::map<pid_t, uid_t> silent;
-    for (const auto& job : jobs) {
-        auto users = job.silent ? users_of(HomePid(job.supervisor)) : std::nullopt;
-        if (users && (geteuid() == 0 || users->effective == geteuid())) silent[job.supervisor] = users->effective;
-    }
-    if (silent.empty()) return;
-    auto add = [&](HomePid pid, pid_t supervisor) {
-        if (!silent.contains(supervisor) || !may_speak_for(silent[supervisor], pid)) return;
-        PlacedFrame placed{.pid = pid, .program = printable(program_of(pid)), .place = "?"};
-        placed.why = fmt::format("{}: {}", kNotAnswering, why_silent(supervisor));
-        rows.try_emplace(pid, PsRow{.placed = std::move(placed), .state = kNotAnswering});
-    };
-    for (auto pid : all_processes()) add(pid, supervisor_of(pid).value_or(0));
-    // Anybody can bind a name that holds another's pid, so a claim counts only if that process is a supervisor.
-    for (const auto& name : control_names())
-        if (name.resident.value && TaskStatus(HomePid(name.supervisor)).name() == "omxsup")
-            add(name.resident, name.supervisor);
-}
-
-// A traced process also stops briefly for each ptrace event, so only a stop that lasts counts.
-void mark_stopped(PsRows& rows) {
-    constexpr int kLooks = 3;
-    constexpr std::chrono::milliseconds kPause{5};
-    std::vector<HomePid> stopped;
-    for (const auto& [pid, row] : rows)
-        if (row.state == kRunning) stopped.push_back(pid);
-    for (int look = 0; look < kLooks && !stopped.empty(); look++) {
-        if (look > 0) std::this_thread::sleep_for(kPause);
-        std::erase_if(stopped, [](HomePid pid) { return std::tolower(TaskStatus(pid).state()) != 't'; });
-    }
-    for (auto pid : stopped) rows[pid].state = kStopped;
-}
-
-PsRows collect_rows(Loop& loop) {
-    auto jobs = list_jobs(find_supervisors(), loop);
-    PsRows rows;
-    for (const auto& job : jobs)
-        for (const auto& placed : job.processes) rows.try_emplace(placed.pid, PsRow{.placed = placed});
-    add_unanswered(jobs, rows);
-    mark_stopped(rows);
-    auto accounts = Accounts::users();
-    for (auto each = rows.begin(); each != rows.end();) {
-        auto users = users_of(each->first);
-        if (!users) {  // It has exited meanwhile.
-            each = rows.erase(each);
-            continue;
-        }
-        each->second.uid = users->real;
-        each->second.user = printable(accounts.name_of(users->real));
-        ++each;
-    }
-    return rows;
-}
-
-std::string as_clock(uint64_t ms) {
-    auto s = ms / 1000;
-    if (s < 3600) return fmt::format("{}:{:02}", s / 60, s % 60);
-    return fmt::format("{}:{:02}:{:02}", s / 3600, s / 60 % 60, s % 60);
-}
-
-void print_json(const PsRows& rows) {
-    std::string text = "[";
-    for (const auto& [pid, row] : rows) {
-        const auto& p = row.placed;
-        text += fmt::format(
-            R"({}{{"pid": {}, "place": {}, "since_ms": {}, "moves": {}, "cpu_ms": {}, "resident_bytes": {}, )"
-            R"("calls": {}, "calls_s": {}, "why": {}, "program": {}, "user": {}, "uid": {}, "state": {}}})",
-            text.size() > 1 ? ",\n  " : "\n  ", pid.value, json_string(p.place), p.since_ms, p.moves, p.cpu_ms,
-            p.resident_bytes, p.calls, p.calls_s, json_string(p.why), json_string(p.program), json_string(row.user),
-            row.uid, json_string(row.state));
-    }
-    fmt::print("{}\n]\n", text);
-}
 
 void print_table(const PsRows& rows, bool wide) {
     size_t place = 5, user = 4, state = 5;
@@ -120,36 +27,51 @@ void print_table(const PsRows& rows, bool wide) {
                "PLACE", place);
     for (const auto& [pid, row] : rows) {
         const auto& p = row.placed;
-        fmt::print("{:>7}  {}{:<{}}  {:>8}  {:>5}  {:>8}  {:>7.1f}  {:>7}  {}{}\n", pid.value,
+        fmt::print("{:>7}  {}{:<{}}  {:>8}  {:>5}  {:>8}  {:>7.1f}  {:>7}  {}{}{}\n", pid.value,
                    extra(row.user, row.state), p.place, place, as_clock(p.since_ms), p.moves, as_clock(p.cpu_ms),
                    static_cast<double>(p.resident_bytes) / (1 << 20), p.calls_s, p.program,
-                   p.why.empty() ? "" : fmt::format("  ({})", p.why));
+                   p.locked ? "  (locked)" : "", p.why.empty() ? "" : fmt::format("  ({})", p.why));
     }
 }
 
 // Supervisors tell only other users that the file is wrong, so its owner learns the details here.
 void warn_of_policy() {
-    auto policy = own_policy();
-    if (!policy) return print_to_stderr("omxsup: {}\n", policy.error().what);
-    auto groups = Accounts::groups();
-    for (const auto& name : policy->movers)
-        if (!groups.id_of(name))
-            print_to_stderr("omxsup: policy.toml: \"{}\" is ignored: give a name from /etc/group, or a valid gid\n",
-                            printable(name));
+    auto loaded = load_policy();
+    for (const auto& line : loaded.mistake.empty() ? policy_warnings(loaded.policy) : std::vector{loaded.mistake})
+        print_to_stderr("omxsup: {}\n", line);
+}
+
+std::string json_of(const GuestRow& row) {
+    return fmt::format(R"({{"pid": {}, "home_pid": {}, "owner": {}, "cpu_ms": {}, "resident_bytes": {}, )"
+                       R"("program": {}, "command": {}}})",
+                       row.pid, row.home_pid, json_string(row.owner), row.cpu_ms, row.resident_bytes,
+                       json_string(row.program), json_string(row.command));
+}
+
+int list_guests(bool as_json) {
+    auto status = command_node("guests");
+    if (!status) return exit_status_after(status.error());
+    if (as_json) return fmt::print("{}\n", json_array(status->rows, json_of)), 0;
+    size_t owner = 5;
+    for (const auto& row : status->rows) owner = std::max(owner, row.owner.size());
+    fmt::print("    PID  {:<{}}  AT HOME       CPU      MIB  PROGRAM          JOB\n", "OWNER", owner);
+    for (const auto& row : status->rows)
+        fmt::print("{:>7}  {:<{}}  {:>7}  {:>8}  {:>7.1f}  {:<15}  {}\n", row.pid, row.owner, owner, row.home_pid,
+                   as_clock(row.cpu_ms), static_cast<double>(row.resident_bytes) / (1 << 20), row.program, row.command);
+    return 0;
 }
 
 }  // namespace
 
 int ps_main(const PsOptions& options) {
+    if (options.guests) return list_guests(options.json);
     auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) {
-        print_to_stderr("omxsup: {}\n", loop.error().what);
-        return kExitOurFailure;
-    }
+    if (!loop) return exit_status_after(loop.error());
     warn_of_policy();
     raise_limit_of_files();  // All supervisors are asked at once.
     auto rows = collect_rows(**loop);
-    options.json ? print_json(rows) : print_table(rows, options.wide);
+    mark_stopped(rows);
+    options.json ? fmt::print("{}\n", json_of(rows)) : print_table(rows, options.wide);
     return 0;
 }
 

@@ -11,6 +11,7 @@
 #include <random>
 
 #include "loader/os/task_status.h"
+#include "policy/files/policy_files.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
 #include "protocol/transport/tunnel_address.h"
@@ -23,6 +24,8 @@
 namespace omx {
 
 namespace {
+
+int start_job(const RunOptions&);
 
 int complain(std::string_view what, int status) {
     print_to_stderr("omxsup: {}\n", what);
@@ -67,7 +70,7 @@ int run_without_place(RunOptions o) {
     auto obstacle = why_not_balanced();
     if (obstacle.empty()) {
         o.balancing.daemon = daemon_socket_name();
-        return run_main(o);
+        return start_job(o);
     }
     // Only a person is told: a script's output stays that of its command.
     if (isatty(STDERR_FILENO)) print_to_stderr("omxsup: the command runs at home: {}\n", obstacle);
@@ -112,12 +115,10 @@ int run_through_tunnels(RunOptions o) {
     if (o.more_nodes.empty()) return kExitOurFailure;
     o.node = o.more_nodes.back();
     o.more_nodes.pop_back();
-    return run_main(o);
+    return start_job(o);
 }
 
-}  // namespace
-
-int run_main(const RunOptions& o) {
+int start_job(const RunOptions& o) {
     if (names_ssh_place(o)) return run_through_tunnels(o);
     bool at_home = o.where == RunOptions::Where::home;
     if (at_home && o.balancing.daemon.empty()) return o.where_defaulted ? run_without_place(o) : run_at_home(o);
@@ -130,6 +131,18 @@ int run_main(const RunOptions& o) {
     if (!held && at_home) return complain(held.error().what + ": the command runs here, unbalanced", 0), run_at_home(o);
     if (!held) return complain(held.error().what, kExitOurFailure);
     command.become();
+}
+
+}  // namespace
+
+int run_main(const RunOptions& given) {
+    if (given.where == RunOptions::Where::home && !given.where_defaulted) return start_job(given);
+    auto loaded = load_policy();
+    if (!loaded.mistake.empty()) complain(loaded.mistake, 0);
+    if (!loaded.policy.mistake.empty()) complain("the job stays at home until its policy is corrected", 0);
+    auto o = given;
+    o.rules.policy = std::move(loaded.policy);
+    return start_job(o);
 }
 
 }  // namespace omx

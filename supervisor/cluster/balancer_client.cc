@@ -67,6 +67,7 @@ void BalancerClient::on_message(const DaemonMessage& message) {
     if (!proposal || !channel_) return;
     const auto* process = sampler_.find(HomePid(proposal->pid));
     mover_.order.proposal = *proposal;
+    mover_.order.rules = hooks_.rules();
     mover_.order.moves = process ? process->moves : 0;
     mover_.order.program = process ? process->program : "";
     auto started = process ? start_mover(mover_) : fail("it has ended");

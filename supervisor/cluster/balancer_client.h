@@ -16,6 +16,7 @@ public:
         // Asks the node for a file of /proc. Returns the question's id, or 0 if the node cannot be asked now.
         std::function<uint64_t(HomePid, ProcFile)> ask_node;
         std::function<void()> drop_idle_link;
+        std::function<JobRules()> rules;
     };
     BalancerClient(Loop&, MoverSetup, Hooks);
 

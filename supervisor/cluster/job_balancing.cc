@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "supervisor/base/caller_stderr.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/cluster/balancer_client.h"
@@ -20,6 +19,7 @@
 #include "supervisor/migration/relay_migration.h"
 #include "supervisor/mm/room_waits.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/rules/job_policy.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
@@ -27,16 +27,8 @@
 namespace omx {
 
 void JobBalancing::start_balancing(const std::string& daemon) {
-    MoverSetup mover{.order = {.daemon = daemon,
-                               .grace_s = static_cast<uint32_t>(setup_.grace.count()),
-                               .patience_s = setup_.patience_s,
-                               .lanes = setup_.lanes,
-                               .allows_richer_cpus = setup_.hello.allows_richer_cpu,
-                               .limits = setup_.limits},
-                     .messages = reader_awaits_end(setup_.messages.get()) ? -1 : setup_.messages.get(),
-                     .stats = setup_.stats_file.get(),
-                     .trace = setup_.trace_file.get(),
-                     .tie = setup_.tie.get()};
+    auto mover = mover_for(setup_);
+    mover.order.daemon = daemon;
     auto call_bytes = [this] {
         uint64_t bytes = 0;
         for (const auto& [number, call] : stats_.calls) bytes += call.bytes_in + call.bytes_out;
@@ -49,10 +41,10 @@ void JobBalancing::start_balancing(const std::string& daemon) {
                    ProcAsk{.pid = pid, .task = HomeTid(pid.value), .file = static_cast<uint8_t>(file), .data = {}});
         return question;
     };
-    balancer_ =
-        std::make_unique<BalancerClient>(loop_, std::move(mover),
-                                         BalancerClient::Hooks{[this] { return balanced_processes(); }, call_bytes,
-                                                               ask_node, [this] { drop_idle_link(); }});
+    balancer_ = std::make_unique<BalancerClient>(
+        loop_, std::move(mover),
+        BalancerClient::Hooks{[this] { return balanced_processes(); }, call_bytes, ask_node,
+                              [this] { drop_idle_link(); }, [this] { return policy_.rules(); }});
     if (!setup_.tie) return;
     loop_.watch_readable(setup_.tie.get(), [this] {
         loop_.unwatch_readable(setup_.tie.get());
@@ -68,7 +60,8 @@ std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
         bool in_transit = p->departure || p->homecoming || p->coming_ahead || p->image_on_its_way ||
                           relay_.moves_on(pid) || (p->away && p->wanted_home);
         all.push_back({pid, p->program, p->away ? node_as_numbers() : "", p->why, in_transit, p->moves, p->calls,
-                       evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu, p->cpu_needs.suspects()});
+                       evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu, p->cpu_needs.suspects(),
+                       policy_.for_balancer(*p)});
     }
     return all;
 }
@@ -93,9 +86,11 @@ void JobBalancing::drop_idle_link() {
     session_.close_link();
 }
 
-void JobBalancing::on_node_ending() {
+bool JobBalancing::is_locked(const DeputyProcess& p) const { return p.steering.locked && !evictions_.has(p); }
+
+void JobBalancing::on_node_ending(bool only_expels) {
     if (detacher_.is_asked_to_end()) return;  // Each process of the node that gets a stop signal reports it.
-    auto why = fmt::format("node {} is ending", setup_.node_name);
+    auto why = fmt::format("node {} {}", setup_.node_name, only_expels ? "sends its guests away" : "is ending");
     if (!balancer_ || !is_balanced_job()) return detacher_.end_at_home(why, "");
     balancer_->link_has_been_used();
     for (auto& [pid, p] : table_.processes()) {

@@ -7,6 +7,7 @@
 namespace omx {
 
 class Control;
+struct DeputyProcess;
 class Detacher;
 class Evictions;
 class FileServer;
@@ -18,6 +19,7 @@ class MigrationRequests;
 class NodeSession;
 class OldCopies;
 class OutgoingMigration;
+class JobPolicy;
 class ProcessTable;
 class RelayMigration;
 class Residents;
@@ -26,9 +28,10 @@ class Termination;
 class JobBalancing {
 public:
     JobBalancing(const JobSetup& setup, Loop& loop, Link& link, Control& control, JobStats& stats, Residents& residents,
-                 ProcessTable& table, NodeSession& session, OldCopies& old_copies, MigrationRequests& requests,
-                 FileServer& file_server, MetadataServer& metadata, Termination& termination, Detacher& detacher,
-                 OutgoingMigration& outgoing, IncomingMigration& incoming, RelayMigration& relay, Evictions& evictions)
+                 ProcessTable& table, JobPolicy& policy, NodeSession& session, OldCopies& old_copies,
+                 MigrationRequests& requests, FileServer& file_server, MetadataServer& metadata,
+                 Termination& termination, Detacher& detacher, OutgoingMigration& outgoing, IncomingMigration& incoming,
+                 RelayMigration& relay, Evictions& evictions)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -36,6 +39,7 @@ public:
           stats_(stats),
           residents_(residents),
           table_(table),
+          policy_(policy),
           session_(session),
           old_copies_(old_copies),
           requests_(requests),
@@ -49,7 +53,9 @@ public:
           evictions_(evictions) {}
 
     void start_balancing(const std::string& daemon);
-    void on_node_ending();
+    void on_node_ending(bool only_expels);
+    // A lock does not hold a process on a node that evicts it.
+    [[nodiscard]] bool is_locked(const DeputyProcess&) const;
     void unpin(uint64_t client, const AskFrame&);
     bool has_balancer() const { return balancer_ != nullptr; }
     // Only with a balancer.
@@ -74,6 +80,7 @@ private:
     JobStats& stats_;
     Residents& residents_;
     ProcessTable& table_;
+    JobPolicy& policy_;
     NodeSession& session_;
     OldCopies& old_copies_;
     MigrationRequests& requests_;

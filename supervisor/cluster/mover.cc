@@ -4,13 +4,17 @@
 #include <spawn.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/socket.h>
 
 #include <csignal>
 
 #include "loader/os/cpu_usage.h"
+#include "policy/rules/node_rules.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "supervisor/base/caller_stderr.h"
 #include "supervisor/base/node_trust.h"
+#include "supervisor/base/output.h"
 #include "supervisor/cli/migrate.h"
 #include "supervisor/session/greeting.h"
 
@@ -18,7 +22,7 @@ namespace omx {
 namespace {
 
 // Where a mover finds its descriptors.
-enum Slot : int { order_slot = 3, messages_slot, stats_slot, trace_slot, tie_slot, first_free_slot };
+enum Slot : int { order_slot = 3, messages_slot, stats_slot, trace_slot, tie_slot, caller_slot, first_free_slot };
 
 int if_open(Slot slot) { return fcntl(slot, F_SETFD, FD_CLOEXEC) == 0 ? slot : -1; }
 
@@ -35,7 +39,8 @@ RunOptions job_of(const MoverOrder& order) {
                           .messages = if_open(messages_slot),
                           .stats = if_open(stats_slot),
                           .trace = if_open(trace_slot),
-                          .tie = if_open(tie_slot)}};
+                          .tie = if_open(tie_slot)},
+            .rules = order.rules};
 }
 
 MoveOutcome carry_out(const Proposal& proposal, const RunOptions& job) {
@@ -50,13 +55,33 @@ MoveOutcome carry_out(const Proposal& proposal, const RunOptions& job) {
         return outcome;
     }
     std::string_view error = moved.error().what;
-    outcome.node_fault = !reached || moved.error().code == kNodeDoesNotGreet;
+    outcome.node_fault = !reached || (moved.error().code == kNodeDoesNotGreet && !error.contains(kNotAdmitted));
     if (auto own = fmt::format("process {}: ", proposal.pid); error.starts_with(own)) error.remove_prefix(own.size());
     outcome.error = error.empty() ? "it failed" : error;
     return outcome;
 }
 
 }  // namespace
+
+MoverSetup mover_for(const JobSetup& setup) {
+    return {.order = {.grace_s = static_cast<uint32_t>(setup.grace.count()),
+                      .patience_s = setup.patience_s,
+                      .lanes = setup.lanes,
+                      .allows_richer_cpus = setup.hello.allows_richer_cpu,
+                      .limits = setup.limits},
+            .messages = reader_awaits_end(setup.messages.get()) ? -1 : setup.messages.get(),
+            .stats = setup.stats_file.get(),
+            .trace = setup.trace_file.get(),
+            .tie = setup.tie.get()};
+}
+
+void answer_library(int socket, const Result<std::string>& answer) {
+    auto text =
+        answer ? "0 " + *answer
+               : fmt::format("{} {}", answer.error().code ? answer.error().code : EIO, printable(answer.error().what));
+    std::ignore = write_text(socket, text, "");
+    shutdown(socket, SHUT_WR);
+}
 
 Status start_mover(const MoverSetup& setup) {
     Bytes bytes;
@@ -70,7 +95,7 @@ Status start_mover(const MoverSetup& setup) {
     posix_spawn_file_actions_init(&actions);
     std::vector<UniqueFd> copies;  // Above the slots, so that filling one slot overwrites no other's source.
     int slot = order_slot;
-    for (int fd : {order.get(), setup.messages, setup.stats, setup.trace, setup.tie}) {
+    for (int fd : {order.get(), setup.messages, setup.stats, setup.trace, setup.tie, setup.caller}) {
         const auto& copy = copies.emplace_back(fcntl(fd, F_DUPFD_CLOEXEC, first_free_slot));
         if (copy) posix_spawn_file_actions_adddup2(&actions, copy.get(), slot);
         slot++;
@@ -90,7 +115,7 @@ Status start_mover(const MoverSetup& setup) {
     return error ? fail_errno("can't start a mover", error) : Status();
 }
 
-int mover_main() {
+int mover_main(ServeLibrary serve) {
     prctl(PR_SET_NAME, "omxsup-mover");
     auto bytes = read_proc_file(fmt::format("/proc/self/fd/{}", std::to_underlying(order_slot)));
     close(order_slot);
@@ -101,6 +126,11 @@ int mover_main() {
     codec::get(in, insecure);
     if (!in.finished()) return kExitOurFailure;
     trust_other_users(insecure);
+    if (order.library.caller) {
+        fcntl(if_open(caller_slot), F_SETFL, 0);  // A list of nodes may be more than the socket holds.
+        answer_library(caller_slot, serve(order.library, job_of(order)));
+        return 0;
+    }
     return tell_daemon({carry_out(order.proposal, job_of(order))}, order.daemon) ? 0 : kExitOurFailure;
 }
 

@@ -193,6 +193,7 @@ Report UsageSampler::report() const {
         report.awaited_bytes = static_cast<float>(entry.process.awaited_bytes);
         report.allows_richer_cpus = entry.process.allows_richer_cpus;
         report.suspects = entry.process.suspects;
+        report.rules = entry.process.rules;
     }
     return all;
 }

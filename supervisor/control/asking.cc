@@ -8,6 +8,7 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/stderr.h"
+#include "protocol/security/hex.h"
 #include "supervisor/control/control.h"
 #include "supervisor/control/control_client.h"
 #include "supervisor/control/control_socket.h"
@@ -123,6 +124,12 @@ Result<StandingInJob> standing_in_job(HomePid pid) {
     return StandingInJob{std::move(*its), whose && whose->text == kIsBalanced};
 }
 
+Steering steering_of(HomePid pid) {
+    if (supervisor_of(pid).value_or(getpid()) == getpid()) return {};
+    auto said = ask_to_move(pid, Wish::steer);
+    return said ? from_hex<Steering>(said->text).value_or(Steering()) : Steering();
+}
+
 void let_interrupt_call_off() {
     struct sigaction call_off{}, now{};
     call_off.sa_handler = [](int) { interrupts = 1; };
@@ -142,7 +149,7 @@ Result<MovedFrame> ask_to_move(HomePid pid, Wish wish, const std::string& place,
     if (!peer) return std::unexpected(peer.error());
     if (!may_speak_for(peer->user, pid))
         return fail(fmt::format("process {}: its supervisor {} belongs to another user", pid.value, *supervisor));
-    Progress progress(bytes_to_travel(pid, *supervisor, **loop));
+    Progress progress(wish == Wish::steer ? 0 : bytes_to_travel(pid, *supervisor, **loop));
     peer->link->send(FrameType::ask, 0, AskFrame{.wish = wish, .pid = pid, .place = place, .by_balancer = by_balancer});
     auto moved = await_outcome(*peer->link, pid, *supervisor, progress, carried);
     if (carried) carried->commit();

@@ -7,6 +7,7 @@
 
 #include "protocol/wire/frames.h"
 #include "supervisor/base/remote_cpu_time.h"
+#include "supervisor/base/steering.h"
 
 namespace omx {
 
@@ -21,6 +22,9 @@ struct StandingInJob {
 };
 // An error if it is in no job that we may ask, or its job does not answer.
 Result<StandingInJob> standing_in_job(HomePid);
+
+// The default if it is in no job.
+Steering steering_of(HomePid);
 
 // From now on the first SIGINT calls off the journey that is waited for, as far as that can be. The second one ends us.
 void let_interrupt_call_off();

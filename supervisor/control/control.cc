@@ -13,7 +13,8 @@ constexpr size_t kMostClients = 64;
 constexpr ptrdiff_t kMostOthers = 16;                          // others must not take the owner's places
 }  // namespace
 
-Control::Control(Loop& loop, Handler handler) : loop_(loop), handler_(std::move(handler)) {}
+Control::Control(Loop& loop, Handler handler, LibraryHandler on_library)
+    : loop_(loop), handler_(std::move(handler)), on_library_(std::move(on_library)) {}
 
 Control::~Control() {
     // The last answer about a process with many threads may be more than the socket has taken.
@@ -51,6 +52,10 @@ void Control::on_client(uint64_t number) {
         auto frame = client->receive();
         if (!frame) return drop(number);
         if (!*frame) return;
+        if (auto body = (*frame)->body; (*frame)->type == FrameType::library) {
+            if (is_owner(number)) on_library_(client->fd(), {reinterpret_cast<const char*>(body.data()), body.size()});
+            return drop(number);
+        }
         auto ask = AskFrame::decode((*frame)->body);
         if ((*frame)->type != FrameType::ask || !ask) return drop(number);
         answer(number, *ask);

@@ -14,6 +14,8 @@ namespace omx {
 
 // The text of the answer to `whose` if the balancer places that process.
 constexpr const char* kIsBalanced = "balanced";
+// The place of a `home` request that pins nothing, like the balancer's, but also moves a locked process.
+constexpr const char* kByOwnerOfHome = "bring";
 
 // Somebody who waits for a journey.
 struct Asker {
@@ -32,7 +34,9 @@ struct Asker {
 class Control {
 public:
     using Handler = std::function<void(uint64_t client, const AskFrame&)>;
-    Control(Loop&, Handler);
+    // The connection is closed when it returns, unless another process has it then.
+    using LibraryHandler = std::function<void(int socket, std::string_view request)>;
+    Control(Loop&, Handler, LibraryHandler);
     ~Control();
     // Whatever is wrong with it: the job goes on, but nobody can ask it for anything.
     Status open();
@@ -56,6 +60,7 @@ private:
 
     Loop& loop_;
     Handler handler_;
+    LibraryHandler on_library_;
     UniqueFd door_;
     uint64_t last_ = 0;
     struct Client {

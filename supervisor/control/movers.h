@@ -1,15 +1,12 @@
 // Who may see and move a user's processes: he, root, and members of the groups that his policy file names
-// (policy/policy_file.h; $XDG_CONFIG_HOME/omxsup/policy.toml, ~/.config by default). It is read anew for whoever asks, so
+// (docs/policy.md; $XDG_CONFIG_HOME/omxsup/policy.toml, ~/.config by default). It is read anew for whoever asks, so
 // that a change counts for jobs that run already.
 #pragma once
-#include "policy/policy_file.h"
+#include "protocol/base/result.h"
 
 namespace omx {
 
 enum class Standing { owner, mover };          // root counts as the owner
-
-// One that isn't there says nothing. The error is for the user himself: it names file, line and remedy.
-Result<PolicyFile> own_policy();
 
 // Of who is at the other end of a unix socket, as the kernel says. The error is for him.
 Result<Standing> standing_of(int socket);

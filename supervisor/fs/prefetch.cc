@@ -12,7 +12,6 @@
 #include <cstring>
 
 #include "loader/island/island.h"
-#include "policy/policy.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/direct.h"
@@ -59,15 +58,7 @@ bool take_list(int fd, Bytes& list) {
 
 // What is answered on the node is not seen here; and files tell another identity of other owners than us.
 bool MetadataServer::may_tell_ahead(const Process& p) const {
-    if (setup_.trace_file || p.shares_descriptors || p.identity_changed) return false;
-    constexpr std::array answered{SYS_read,    SYS_pread64,    SYS_fstat,        SYS_newfstatat, SYS_lseek,
-                                  SYS_ioctl,   SYS_mmap,       SYS_close,        SYS_access,     SYS_readlink,
-                                  SYS_openat,  SYS_fcntl,      SYS_getuid,       SYS_geteuid,    SYS_getgid,
-                                  SYS_getegid, SYS_getdents64, SYS_rt_sigaction, SYS_epoll_ctl,  SYS_dup2};
-    return std::ranges::all_of(answered, [&](auto nr) {
-        return decide({.program = p.program, .call = static_cast<uint32_t>(nr), .node = setup_.node_name}) ==
-               Verdict::allow;
-    });
+    return !setup_.trace_file && !p.shares_descriptors && !p.identity_changed && !p.steering.denies_paths;
 }
 
 // `is_locale`: every program in a UTF-8 locale opens a dozen of its files, and maps them.

@@ -14,7 +14,8 @@ namespace omx {
 
 Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
       lanes_(loop, link, std::move(setup_.lane_door), setup_.token, [this](uint64_t lane) { hear_lane(lane); }),
-      control_(loop, [this](uint64_t client, const AskFrame& ask) { control_server_.on_ask(client, ask); }) {
+      control_(loop, [this](uint64_t client, const AskFrame& ask) { control_server_.on_ask(client, ask); },
+               std::bind_front(&ControlServer::on_library, &control_server_)) {
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us
@@ -170,7 +171,7 @@ void Job::on_frame(const Frame& f) {
         case FrameType::evict:
             return dispatch(f, evictions_, &Evictions::on_evict);
         case FrameType::ending:
-            return balancing_.on_node_ending();
+            return balancing_.on_node_ending(f.id == kNodeExpels);
         case FrameType::pong:
             return signals_.on_signal_arrived(f.body);
         default:
@@ -227,7 +228,8 @@ void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
     Job own({.node_name = next.hello.host, .node_address = next.address, .lanes = setup_.lanes,
              .messages = std::move(setup_.messages), .limits = setup_.limits, .grace = setup_.grace, .hello = setup_.hello,
              .token = next.hello.token, .patience_s = setup_.patience_s, .node_cpus = next.hello.cpus, .node_cpu = next.hello.cpu,
-             .daemon = p.balanced ? balancing_.daemon_socket() : "", .tie = std::move(setup_.tie), .command = setup_.command},
+             .daemon = p.balanced ? balancing_.daemon_socket() : "", .tie = std::move(setup_.tie), .command = setup_.command,
+             .rules = policy_.rules()},
             **loop, next.link);
     own.take_from(*this, p);
     char none;

@@ -27,6 +27,7 @@
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/requests/control_server.h"
+#include "supervisor/rules/job_policy.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/lanes.h"
 #include "supervisor/session/node_session.h"
@@ -92,6 +93,7 @@ private:
         {.on_stop = std::bind_front(&DeputyStops::on_stop, &stops_),
          .on_thread_ended = std::bind_front(&Lifecycle::on_thread_ended, &lifecycle_)}};
     JobReport report_{setup_, link_, lanes_, stats_, table_};
+    JobPolicy policy_{setup_, loop_, table_, injector_, report_, std::bind_front(&IncomingMigration::ask_home, &incoming_)};
     NodeSession session_{setup_, loop_, link_, lanes_, spinner_, table_, report_,
         {.end_job = std::bind_front(&Termination::end_job, &termination_),
          .hear_link = std::bind_front(&Job::hear_link, this)}};
@@ -117,7 +119,7 @@ private:
         {.hear_children = std::bind_front(&Job::hear_children, this)}};
     SignalRouter signals_{loop_, link_, table_, injector_, report_, session_, old_copies_, mappings_, syscalls_,
         lifecycle_, stops_, detacher_, deferred_, incoming_};
-    Lifecycle lifecycle_{setup_, link_, lanes_, stats_, shared_, kept_, keeper_, descriptors_, table_, injector_,
+    Lifecycle lifecycle_{setup_, link_, lanes_, stats_, shared_, kept_, keeper_, descriptors_, table_, policy_, injector_,
         report_, session_, old_copies_, scheduling_, file_server_, metadata_, procfs_, syscalls_, signals_,
         termination_, stops_, detacher_, placement_, outgoing_, incoming_, restorer_};
     Termination termination_{setup_, link_, lanes_, control_, stats_, residents_, shared_, kept_, keeper_, descriptors_,
@@ -133,23 +135,23 @@ private:
     ExecPlacement placement_{setup_, loop_, link_, residents_, table_, injector_, report_, session_, lifecycle_,
         termination_, detacher_, outgoing_};
     DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};
-    OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, descriptors_, table_, injector_, session_, old_copies_,
+    OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, descriptors_, table_, policy_, injector_, session_, old_copies_,
         scheduling_, requests_, file_server_, procfs_, mappings_, syscalls_, signals_, lifecycle_, stops_, detacher_,
         deferred_, incoming_, restorer_};
     IncomingMigration incoming_{setup_, loop_, link_, lanes_, stats_, shared_, kept_, keeper_, descriptors_, table_,
         injector_, report_, session_, old_copies_, file_server_, procfs_, mappings_, syscalls_, termination_, detacher_,
         deferred_, outgoing_, restorer_, relay_};
     ThreadRestorer restorer_{kept_, table_, injector_, requests_, syscalls_, lifecycle_, stops_, detacher_, incoming_};
-    RelayMigration relay_{setup_, loop_, link_, lanes_, control_, stats_, residents_, shared_, kept_, table_, report_,
+    RelayMigration relay_{setup_, loop_, link_, lanes_, control_, stats_, residents_, shared_, kept_, table_, policy_, report_,
         session_, scheduling_, requests_, file_server_, metadata_, syscalls_, lifecycle_, termination_, stops_,
         outgoing_, incoming_,
         {.hear_link = std::bind_front(&Job::hear_link, this),
          .repeat_listing_queries = std::bind_front(&ControlServer::repeat_listing_queries, &control_server_),
          .supervise_alone = std::bind_front(&Job::supervise_alone, this)}};
-    ControlServer control_server_{setup_, link_, control_, residents_, table_, session_, requests_, procfs_, detacher_,
+    ControlServer control_server_{setup_, link_, control_, residents_, table_, policy_, session_, requests_, procfs_, detacher_,
         outgoing_, incoming_, relay_, balancing_};
     Evictions evictions_{loop_, table_, report_, incoming_, relay_};
-    JobBalancing balancing_{setup_, loop_, link_, control_, stats_, residents_, table_, session_, old_copies_,
+    JobBalancing balancing_{setup_, loop_, link_, control_, stats_, residents_, table_, policy_, session_, old_copies_,
         requests_, file_server_, metadata_, termination_, detacher_, outgoing_, incoming_, relay_, evictions_};
 };
 

@@ -13,7 +13,9 @@
 
 #include "loader/tracing/bare_call.h"
 #include "protocol/base/descriptor_limit.h"
+#include "protocol/transport/tunnel_address.h"
 #include "remote/daemon/node.h"
+#include "supervisor/control/asking.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/node_channel.h"
 
@@ -166,6 +168,11 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
     }
     std::optional<Farewell> farewell;
     if (has_node && hello.grace_s) farewell.emplace(link);
+    // Before the process is taken out of the job that it is in.
+    if (has_node && o.subject.value && o.rules.policy.has_program_rules()) {
+        auto why = why_forbidden(o.rules.policy, o.subject, steering_of(o.subject), {node->host, std::string(place_of_address(o.node))});
+        if (!why.empty()) return tell(fmt::format("process {}: {}", o.subject.value, why));
+    }
     // Last, because from here on our end is the original's: EXITKILL would keep it from telling why we failed.
     auto held = is_waited_for ? hold() : std::vector<HeldProcess>();
     if (!held) return tell(held.error().what);
@@ -192,7 +199,8 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
                    .daemon = o.balancing.daemon,
                    .tie = std::move(d.tie),
                    .moves = o.balancing.moves,
-                   .command = command};
+                   .command = command,
+                   .rules = o.rules};
     Job job(std::move(setup), **loop, link);
     if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more
     d.go_read.reset();

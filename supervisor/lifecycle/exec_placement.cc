@@ -104,7 +104,8 @@ void ExecPlacement::hand_over(Process& p) {
     p.is_now(false, "it is about to begin");
     auto& all = *setup_.colleagues;
     auto to = node_for_next();                                 // things may have changed
-    NewProgram program{.pid = p.pid, .parent_at = p.parent_at.value_or(all.own()), .cpu_time = p.remote_cpu.past_exec(tid)};
+    NewProgram program{.pid = p.pid, .parent_at = p.parent_at.value_or(all.own()), .cpu_time = p.remote_cpu.past_exec(tid),
+                       .steering = p.steering};
     if (to == all.own() || !tracee::registers(tid, program.registers)) return lifecycle_.begin_away(p, tid, false);
     auto parked = park(tid, HomePid(all.supervisor_of(to)));
     if (!parked) return lifecycle_.begin_away(p, tid, false);
@@ -150,6 +151,7 @@ void ExecPlacement::take_over(const NewProgram& program) {
     p.program = program_of(p.pid);
     p.is_now(false, "it is about to begin");
     p.handed = program;
+    p.steering = program.steering;
     p.remote_cpu = RemoteCpuTime(p.pid, program.cpu_time);
     if (program.parent_at != setup_.colleagues->own()) p.parent_at = program.parent_at;
     auto& t = table_.add_thread(p, HomeTid(p.pid.value), 0);

@@ -35,6 +35,7 @@
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/rules/job_policy.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/lanes.h"
 #include "supervisor/session/node_session.h"
@@ -117,12 +118,15 @@ void Lifecycle::on_exec(HomeTid tid) {
     if (former == 0) return;  // killed meanwhile: its end is reported next
 
     auto judged = judge_program(*p, was_away);
-    if (!judged.reason.empty() || judged.hold == Hold::hand_over) return injector_.reach_call_stop(tid) ? detacher_.stay_home(*p, std::move(judged)) : void();
+    auto after = policy_.on_exec(*p, judged.hold == Hold::exec_again);
+    if (after == JobPolicy::AfterExec::gone) return;
+    bool stands = after == JobPolicy::AfterExec::at_call_end;
+    if (!judged.reason.empty() || judged.hold == Hold::hand_over) return stands || injector_.reach_call_stop(tid) ? detacher_.stay_home(*p, std::move(judged)) : void();
     // Its guest there can make room for its image while we take that.
     if (was_away && session_.is_up() && !asked.ours() && !asked.lane)
         syscalls_.answer_without_deputy({.tid = HomeTid(static_cast<pid_t>(former)), .nr = SYS_execve, .args = {}}, asked, {});
     p->raises_privileges = judged.raises_privileges;
-    begin_away(*p, HomeTid(static_cast<pid_t>(former)), was_away, false);
+    begin_away(*p, HomeTid(static_cast<pid_t>(former)), was_away, stands);
 }
 
 // A reason: it stays at home, or goes on with another node's supervisor.
@@ -136,8 +140,9 @@ Judgement Lifecycle::judge_program(Process& p, bool was_away) {
     bool lets_go = detacher_.is_asked_to_end() || p.to_be_let_go;
     if (lets_go || (p.wanted_home && !p.balanced)) return {lets_go ? Hold::let_go : Hold::keep, std::string(kAsked)};
     auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
-    if (p.balanced && judged.reason.empty()) judged.reason = "its program began here";
-    bool stays = std::exchange(p.keeps_its_node, false) || !setup_.colleagues;
+    bool is_locked_away = was_away && p.steering.locked && !p.wanted_home;
+    if (p.balanced && !is_locked_away && judged.reason.empty()) judged.reason = "its program began here";
+    bool stays = std::exchange(p.keeps_its_node, false) || !setup_.colleagues || p.steering.locked;
     if (judged.reason.empty() && !stays && placement_.node_for_next() != setup_.colleagues->own()) judged.hold = Hold::hand_over;
     return judged;
 }
@@ -146,7 +151,8 @@ Judgement Lifecycle::judge_program(Process& p, bool was_away) {
 // `stands`: at the end of its execve. It needn't until we have calls for it, and the node waits for its image.
 void Lifecycle::begin_away(Process& p, HomeTid former, bool is_exec, bool stands) {
     auto& t = *table_.thread(HomeTid(p.pid.value));
-    auto image = session_.is_up() || is_exec ? capture(p, t.tid) : fail("the link is gone");
+    auto forbidden = policy_.why_not_to(p);
+    auto image = !forbidden.empty() ? fail(forbidden) : session_.is_up() || is_exec ? capture(p, t.tid) : fail("the link is gone");
     Judgement stays;
     if (!image) stays = {Hold::keep, image.error().what};
     else stays = judge_preloaded(p.pid, {image->mm.env_start, image->mm.env_end});
@@ -408,6 +414,7 @@ void Lifecycle::on_new_tracee(HomeTid child) {
         p->pid = HomePid(child.value);
         p->program = parent->process->program;
         p->balanced = parent->process->balanced;
+        p->steering = parent->process->steering.for_child();
         p->cpu_needs = parent->process->cpu_needs;
         uint64_t flags = parent->active->call.guest[0];
         if (flags & CLONE_FS) parent->process->identity_changed = true;     // each may give the other another root
@@ -618,6 +625,7 @@ DeputyProcess& Lifecycle::take_on(const HeldProcess& held) {
     for (auto& sleep : held.asleep)
         if (p.threads.contains(sleep.tid)) table_.thread(sleep.tid)->sleeps_here = if_still_in(sleep);
     p.remote_cpu = held.remote_cpu;
+    p.steering = held.runs ? held.steering : setup_.rules.steering;
     if (p.remote_cpu.must_be_added_at_home()) {  // its calls can be watched only from a stop on
         for (auto& [tid, t] : p.threads) t->asleep = asleep(tid);
         for (auto& [tid, t] : p.threads) interrupt(*t);

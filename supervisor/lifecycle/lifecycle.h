@@ -26,6 +26,7 @@ class MetadataServer;
 class NodeSession;
 class OldCopies;
 class OutgoingMigration;
+class JobPolicy;
 class ProcessTable;
 class SchedulingSync;
 class SignalRouter;
@@ -39,11 +40,11 @@ public:
     using Process = DeputyProcess;
 
     Lifecycle(const JobSetup& setup, Link& link, Lanes& lanes, JobStats& stats, SharedFiles& shared, KeptFiles& kept,
-              PageKeeper& keeper, KnownDescriptors& descriptors, ProcessTable& table, DeputyInjector& injector,
-              JobReport& report, NodeSession& session, OldCopies& old_copies, SchedulingSync& scheduling,
-              FileServer& file_server, MetadataServer& metadata, HomeProcfs& procfs, SyscallServer& syscalls,
-              SignalRouter& signals, Termination& termination, DeputyStops& stops, Detacher& detacher,
-              ExecPlacement& placement, OutgoingMigration& outgoing, IncomingMigration& incoming,
+              PageKeeper& keeper, KnownDescriptors& descriptors, ProcessTable& table, JobPolicy& policy,
+              DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
+              SchedulingSync& scheduling, FileServer& file_server, MetadataServer& metadata, HomeProcfs& procfs,
+              SyscallServer& syscalls, SignalRouter& signals, Termination& termination, DeputyStops& stops,
+              Detacher& detacher, ExecPlacement& placement, OutgoingMigration& outgoing, IncomingMigration& incoming,
               ThreadRestorer& restorer)
         : setup_(setup),
           link_(link),
@@ -54,6 +55,7 @@ public:
           keeper_(keeper),
           descriptors_(descriptors),
           table_(table),
+          policy_(policy),
           injector_(injector),
           report_(report),
           session_(session),
@@ -115,6 +117,7 @@ private:
     PageKeeper& keeper_;
     KnownDescriptors& descriptors_;
     ProcessTable& table_;
+    JobPolicy& policy_;
     DeputyInjector& injector_;
     JobReport& report_;
     NodeSession& session_;

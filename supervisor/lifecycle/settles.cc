@@ -22,7 +22,7 @@ void Detacher::settle_when_home(const Process& p) {
 void Detacher::settle_who_is_home() {
     auto done = std::erase_if(to_settle_, [&](HomePid pid) {
         auto p = table_.process(pid);
-        if (!p || p->to_be_let_go || (p->away && !p->wanted_home)) return true;
+        if (!p || p->to_be_let_go || p->steering.must_be_kept() || (p->away && !p->wanted_home)) return true;
         bool is_to_leave = requests_.is_requested(pid, Wish::away);
         if (!p->is_in_its_own_code() || p->borrowed || p->fresh || is_to_leave) return false;
         auto lead = table_.thread(HomeTid(pid.value));

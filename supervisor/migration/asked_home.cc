@@ -68,6 +68,7 @@ void IncomingMigration::stay_like_parent(Process& child) {
     auto maker = table_.process(HomePid(number(is_thread ? "Tgid" : "PPid")));
     // An orphan's maker is not known any more.
     child.balanced = maker ? maker->balanced : !setup_.daemon.empty();
+    child.steering = maker ? maker->steering.for_child() : setup_.rules.steering;
     if (maker) child.cpu_needs = maker->cpu_needs;
     if (!maker || maker->away) return;
     child.why = maker->why;

@@ -13,6 +13,7 @@
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/rules/job_policy.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
 
@@ -61,6 +62,8 @@ std::string OutgoingMigration::send_away(Process& p) {
             return pid == p.pid ? std::string(why) : fmt::format("process {} shares memory with it: {}", pid.value, why);
     for (auto pid : company->all)
         if (auto fits = table_.process(pid)->cpu_needs.check(setup_.node_cpu, setup_.hello.cpu); !fits) return fits.error().what;
+    for (auto pid : company->all)
+        if (auto why = policy_.why_not_to(*table_.process(pid)); !why.empty()) return why;
     for (auto& [pid, other] : table_.processes())
         if (!other->away && std::ranges::find(company->all, pid) == company->all.end()) company->at_home.push_back(pid);
     for (auto pid : company->all) announce(*table_.process(pid), company);

@@ -23,6 +23,7 @@ class Lifecycle;
 class MigrationRequests;
 class NodeSession;
 class OldCopies;
+class JobPolicy;
 class ProcessTable;
 class SchedulingSync;
 class SignalRouter;
@@ -35,7 +36,7 @@ public:
     using Process = DeputyProcess;
 
     OutgoingMigration(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, PageKeeper& keeper,
-                      KnownDescriptors& descriptors, ProcessTable& table, DeputyInjector& injector,
+                      KnownDescriptors& descriptors, ProcessTable& table, JobPolicy& policy, DeputyInjector& injector,
                       NodeSession& session, OldCopies& old_copies, SchedulingSync& scheduling,
                       MigrationRequests& requests, FileServer& file_server, HomeProcfs& procfs,
                       DeputyMappings& mappings, SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle,
@@ -48,6 +49,7 @@ public:
           keeper_(keeper),
           descriptors_(descriptors),
           table_(table),
+          policy_(policy),
           injector_(injector),
           session_(session),
           old_copies_(old_copies),
@@ -112,6 +114,7 @@ private:
     PageKeeper& keeper_;
     KnownDescriptors& descriptors_;
     ProcessTable& table_;
+    JobPolicy& policy_;
     DeputyInjector& injector_;
     NodeSession& session_;
     OldCopies& old_copies_;

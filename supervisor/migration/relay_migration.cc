@@ -23,6 +23,7 @@
 #include "loader/image/image_check.h"
 #include "loader/os/scheduling.h"
 #include "protocol/wire/reasons.h"
+#include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/home_clocks.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
@@ -37,6 +38,7 @@
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/rules/job_policy.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/lanes.h"
@@ -107,8 +109,11 @@ bool RelayMigration::hear_next_node() {
 void RelayMigration::greet_next_node(const Frame& frame) {
     auto hello = hello_of_node(frame, next_->address);
     if (!hello) return stay_on_node(hello.error().what);
-    if (auto p = table_.process(next_->pid))
+    if (auto p = table_.process(next_->pid)) {
+        auto forbidden = policy_.why_not_to(*p, NodeName{hello->host, std::string(place_of_address(next_->address))});
+        if (!forbidden.empty()) return stay_on_node(forbidden);
         if (auto fits = p->cpu_needs.check(hello->cpu, setup_.hello.cpu); !fits) return stay_on_node(fits.error().what);
+    }
     next_->hello = std::move(*hello), next_->greeted = true;
     next_->link.send(FrameType::clock, 0, home_clocks(next_->hello.asked));
     // All that it asks: its clock is to go on from what the other node's has shown.

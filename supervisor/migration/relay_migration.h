@@ -23,6 +23,7 @@ class MetadataServer;
 class MigrationRequests;
 class NodeSession;
 class OutgoingMigration;
+class JobPolicy;
 class ProcessTable;
 class Residents;
 class SchedulingSync;
@@ -40,8 +41,8 @@ public:
     };
 
     RelayMigration(JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Control& control, JobStats& stats,
-                   Residents& residents, SharedFiles& shared, KeptFiles& kept, ProcessTable& table, JobReport& report,
-                   NodeSession& session, SchedulingSync& scheduling, MigrationRequests& requests,
+                   Residents& residents, SharedFiles& shared, KeptFiles& kept, ProcessTable& table, JobPolicy& policy,
+                   JobReport& report, NodeSession& session, SchedulingSync& scheduling, MigrationRequests& requests,
                    FileServer& file_server, MetadataServer& metadata, SyscallServer& syscalls, Lifecycle& lifecycle,
                    Termination& termination, DeputyStops& stops, OutgoingMigration& outgoing,
                    IncomingMigration& incoming, Hooks hooks)
@@ -55,6 +56,7 @@ public:
           shared_(shared),
           kept_(kept),
           table_(table),
+          policy_(policy),
           report_(report),
           session_(session),
           scheduling_(scheduling),
@@ -114,6 +116,7 @@ private:
     SharedFiles& shared_;
     KeptFiles& kept_;
     ProcessTable& table_;
+    JobPolicy& policy_;
     JobReport& report_;
     NodeSession& session_;
     SchedulingSync& scheduling_;

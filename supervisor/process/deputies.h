@@ -169,6 +169,7 @@ struct DeputyProcess {
     CpuTimeUsed used;                         // on nodes, as of its last program's end there
     RemoteCpuTime remote_cpu;
     CpuNeeds cpu_needs;
+    Steering steering;
     bool keeps_its_node = false;              // its next program: see kKeepsItsNode
     // Its image is on its way: calls that still come are of threads that the exec has ended, and get no answer.
     bool image_on_its_way = false;

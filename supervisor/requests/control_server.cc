@@ -6,6 +6,7 @@
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "loader/procfs/proc_files.h"
+#include "protocol/security/hex.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
@@ -19,6 +20,7 @@
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/migration/relay_migration.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/rules/job_policy.h"
 #include "supervisor/session/node_session.h"
 
 namespace omx {
@@ -43,8 +45,11 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (!p && !residents_.find(ask.pid)) return control_.refuse(client, "it is no process of this job");
     if (ask.wish == Wish::detach && !control_.is_owner(client))
         return control_.refuse(client, "only its owner can let go of it");
+    if (ask.wish == Wish::steer) return on_steer(client, ask);
     if (ask.wish == Wish::balance) return balancing_.unpin(client, ask);
     if (ask.by_balancer && !(p && p->balanced)) return control_.refuse(client, "it has been pinned");
+    if (ask.by_balancer && ask.place != kByOwnerOfHome && balancing_.is_locked(*p)) return control_.refuse(client, "it is locked");
+    if (ask.wish == Wish::away || ask.wish == Wish::next_node) policy_.reread();
     if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
     if ((p && p->ending) || !(session_.is_up() || balancing_.has_balancer())) return control_.refuse(client, "it is about to end");
     if (ask.wish == Wish::away) {
@@ -74,13 +79,43 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
         p->settles &= ask.wish != Wish::detach;
         p->called_off = false;
         if (!ask.by_balancer && !p->away && balancing_.has_balancer()) p->why = kAsked;
-        incoming_.ask_home(*p, ask.by_balancer ? "the balancer moved it" : kAsked);
+        incoming_.ask_home(*p, ask.by_balancer && ask.place.empty() ? "the balancer moved it" : kAsked);
         if (p->departure) outgoing_.stay(*p, kAsked);
         if (ask.wish == Wish::home && !ask.by_balancer) detacher_.settle_when_home(*p);
     }
     requests_.requests().push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place,
                        .takes_over = ask.wish == Wish::detach && !ask.place.empty()});
     if (ask.wish == Wish::detach) detacher_.detach_at_home(*p);
+}
+
+// An untraced process has no record that could hold a lock, or pass it to its children.
+void ControlServer::on_steer(uint64_t client, const AskFrame& ask) {
+    if (ask.place == "lock" && !table_.process(ask.pid)) {
+        if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
+        if (auto p = table_.process(ask.pid)) p->wanted_home = true;
+    }
+    Steering of_untraced;
+    auto p = table_.process(ask.pid);
+    auto& steering = p ? p->steering : of_untraced;
+    if (auto done = steer(steering, ask.place); !done) return control_.refuse(client, done.error().what);
+    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = to_hex(steering)});
+}
+
+// A mover answers, with the rights of this supervisor. So a caller in a sandbox is marked as such.
+void ControlServer::on_library(int socket, std::string_view request) {
+    ucred peer{};
+    socklen_t size = sizeof peer;
+    if (getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &size) < 0) return;
+    HomePid pid(peer.pid);
+    auto p = table_.process(pid);
+    if (!p && !residents_.find(pid)) return;
+    auto mover = mover_for(setup_);
+    bool has_fewer_rights = TaskStatus(pid).number("NoNewPrivs") != TaskStatus(HomePid(getpid())).number("NoNewPrivs");
+    mover.order.library = {peer.pid, has_fewer_rights || (p && p->steering.confinement), std::string(request)};
+    policy_.reread();
+    mover.order.rules = policy_.rules();
+    mover.caller = socket;
+    if (auto started = start_mover(mover); !started) answer_library(socket, std::unexpected(started.error()));
 }
 
 // Nothing has to travel: it is one of the residents, or somebody only wants to know whether it is ours.
@@ -162,7 +197,7 @@ PlacedFrame ControlServer::placed(Process& p) {
     return {.pid = p.pid, .program = p.program, .place = away ? setup_.node_name : "home",
             .why = !p.homecoming || !away ? p.why : relay_.moves_on(p.pid) ? std::string(kMovesOn) : "comes home: " + p.homecoming->reason,
             .calls = p.calls, .since_ms = passed(p.since, milliseconds()),
-            .calls_s = (p.calls - looked.calls) * 1000 / ms, .moves = p.moves};
+            .calls_s = (p.calls - looked.calls) * 1000 / ms, .moves = p.moves, .locked = p.steering.locked};
 }
 
 // `use_there`: the node's /proc/PID/stat, of one that is away.

@@ -1,4 +1,4 @@
-// Answers ps, migrate and detach. It owns the listings that wait for the node. It may call every component.
+// Answers commands and the library. It owns the listings that wait for the node. It may call every component.
 #pragma once
 #include <map>
 #include <optional>
@@ -17,6 +17,7 @@ struct JobSetup;
 class MigrationRequests;
 class NodeSession;
 class OutgoingMigration;
+class JobPolicy;
 class ProcessTable;
 class RelayMigration;
 class Residents;
@@ -32,14 +33,15 @@ public:
     using Process = DeputyProcess;
 
     ControlServer(const JobSetup& setup, Link& link, Control& control, Residents& residents, ProcessTable& table,
-                  NodeSession& session, MigrationRequests& requests, HomeProcfs& procfs, Detacher& detacher,
-                  OutgoingMigration& outgoing, IncomingMigration& incoming, RelayMigration& relay,
+                  JobPolicy& policy, NodeSession& session, MigrationRequests& requests, HomeProcfs& procfs,
+                  Detacher& detacher, OutgoingMigration& outgoing, IncomingMigration& incoming, RelayMigration& relay,
                   JobBalancing& balancing)
         : setup_(setup),
           link_(link),
           control_(control),
           residents_(residents),
           table_(table),
+          policy_(policy),
           session_(session),
           requests_(requests),
           procfs_(procfs),
@@ -50,6 +52,7 @@ public:
           balancing_(balancing) {}
 
     void on_ask(uint64_t client, const AskFrame&);
+    void on_library(int socket, std::string_view request);
     PlacedFrame placed(Process&);
     void tell_askers();
     // True if `ps` had asked the node this.
@@ -58,6 +61,7 @@ public:
     void repeat_listing_queries();
 
 private:
+    void on_steer(uint64_t client, const AskFrame&);
     void call_off(uint64_t client);
     void tell_all(uint64_t client);
     void tell_one(uint64_t client, PlacedFrame, std::optional<std::string_view> use_there);
@@ -69,6 +73,7 @@ private:
     Control& control_;
     Residents& residents_;
     ProcessTable& table_;
+    JobPolicy& policy_;
     NodeSession& session_;
     MigrationRequests& requests_;
     HomeProcfs& procfs_;

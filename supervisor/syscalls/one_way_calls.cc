@@ -5,7 +5,6 @@
 
 #include <atomic>
 
-#include "policy/policy.h"
 #include "protocol/base/masks.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/fs/metadata_server.h"
@@ -35,8 +34,6 @@ static void follow_in_file(DeputyThread&, const SlotOp&);
 
 // Mostly a call comes right behind it and takes it along.
 void SyscallServer::on_told(Thread& t, const CallHead& head, View body) {
-    if (decide({.program = t.process->program, .call = head.nr, .node = setup_.node_name}) != Verdict::allow)
-        return session_.link_lost({fmt::format("{} without asking, which policy forbids", call_name(head.nr))});
     auto& a = head.args;
     switch (head.nr) {
         case SYS_readlink: return metadata_.on_looked_up(static_cast<uint32_t>(a[1]), a[0]);

@@ -15,7 +15,6 @@
 #include <csignal>
 #include <ctime>
 
-#include "policy/policy.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
@@ -35,6 +34,7 @@
 #include "supervisor/mm/deputy_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/rules/confinement.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/lanes.h"
 #include "supervisor/session/node_session.h"
@@ -46,6 +46,9 @@ namespace omx {
 using namespace std::chrono;
 
 namespace {
+// No process has this pid. libomxsup asks for its session, since a guest sees no tracer (docs/library.md).
+constexpr pid_t kAsksForSupervisor = -0x4f4d58;
+
 // After these the supervisor may no longer take its own right to act for the process's.
 bool changes_identity(uint32_t nr, const CallArgs& args) {
     switch (nr) {
@@ -169,8 +172,7 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
         default:
             return refuse_call(t, *head, placement.why);
     }
-    if (decide({.program = t.process->program, .call = head->nr, .node = setup_.node_name}) != Verdict::allow)
-        return answer_without_deputy(*head, from, {.result = -EPERM});
+    if (is_denied(t.process->steering, head->nr, head->args)) return answer_without_deputy(*head, from, {.result = -EACCES});
     if (locks_memory(head->nr, head->args)) return mappings_.say_what_it_may_lock(t, *head, from);
     switch (head->nr) {
         case SYS_clone:
@@ -183,6 +185,9 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
             return mappings_.sync_shared(t, *head, from);
         case SYS_shmat:
             return mappings_.start_attach(t, *head, from);
+        case SYS_getsid:
+            if (static_cast<pid_t>(head->args[0]) == kAsksForSupervisor) return answer_without_deputy(*head, from, {.result = getpid()});
+            break;
         case SYS_setns:
             if (leads_to_own_numbers(t, *head)) return send_caller_home(t, *head, from, kOwnNumbers);
             break;

@@ -142,7 +142,9 @@ private:
                 .measured = !rarely(),
                 .usage = {measure(), measure(), measure(), measure(), measure()},
                 .busy_s = 10 * measure(),
-                .memory_bytes = measure()};
+                .memory_bytes = measure(),
+                .rules = {
+                    .locked = rarely(), .denied = Patterns(rarely(), "*"), .budgets = {{.processes = random_() % 16}}}};
     }
 
     DaemonMessage some_message() {

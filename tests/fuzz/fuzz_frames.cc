@@ -128,7 +128,7 @@ bool try_decoders(Random& random) {
         }
         case 24: return try_body(ComeFrame{pid(random), some_text(random)}, random);
         case 25:
-            return try_body(AskFrame{.wish = static_cast<Wish>(1 + random() % 8), .pid = pid(random), .place = "n", .by_balancer = random() % 2 == 0},
+            return try_body(AskFrame{.wish = static_cast<Wish>(1 + random() % 9), .pid = pid(random), .place = "n", .by_balancer = random() % 2 == 0},
                             random);
         case 26: return try_body(PlacedFrame{pid(random), some_text(random), some_text(random), "", random()}, random);
         case 27: return try_body(MovedFrame{MovedFrame::Step::done, random(), random(), some_text(random)}, random);

@@ -2,13 +2,19 @@
 #include <array>
 
 #include "policy/files/policy_parser.h"
+#include "policy/rules/node_rules.h"
+#include "policy/rules/program_rules.h"
+#include "remote/admin/node_config.h"
 #include "tests/fuzz/mutate.h"
 
 using namespace omx;
 
 namespace {
 
-constexpr std::string_view kSample = "# Groups.\r\nmovers = [\"render\", '4000',\n  \"\"\"caf\\u00e9\"\"\"]\n";
+constexpr std::string_view kSample =
+    "# Groups.\r\nmovers = [\"render\", '4000',\n  \"\"\"caf\\u00e9\"\"\"]\n"
+    "[[program]]\nmatch = 'a*'\nbound = 'io'\nmax-memory-away = '1.5G'\ndeny-paths = ['~/a']\n"
+    "[node]\nhours = ['Mon-Fri 19:00-7']\ncpus = '0-3'\njoin = '[::1]:7'\nmax-jobs = 3\n";
 constexpr std::array kWords{"[",  "]",   "[[",     "{",  "}",  ",",    "=",   ".",        "a.",
                             "\"", "'''", "\"\"\"", "\\", "\r", "\n",   "#",   "\xc3\xa9", "\xef\xbb\xbf",
                             "0x", "1e",  "inf",    "-",  ":",  "true", "\\U", "movers",   "1979-05-27T07:32:00Z"};
@@ -27,9 +33,13 @@ std::string broken_policy(fuzz::Random& random) {
     return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
 }
 
-// A text gives groups, or an error for its owner.
+// A text gives rules that can be applied, or an error for its owner.
 bool is_sound(const Result<PolicyFile>& policy) {
-    if (policy) return std::ranges::none_of(policy->movers, &std::string::empty);
+    if (policy) {
+        Policy whole{.user = *policy};
+        std::ignore = std::tuple(rules_for(whole, {"/a", "a"}, 0), closure_by(whole, {}), with_policy({}, whole));
+        return std::ranges::none_of(policy->top.words("movers"), &std::string::empty);
+    }
     return policy.error().what.starts_with("line ") || policy.error().what.starts_with("which ");
 }
 

@@ -44,7 +44,7 @@ class Machine:
         pin = [] if self.cpu is None else ["taskset", "-c", str(self.cpu)]
         words = [self.stage.omxsup if word == "omxsup" and uid == 0 else str(word) for word in words]
         return [*pin, "nsenter", f"--target={self.pid}", "--net", "--mount", "--uts", "--pid", f"--setuid={uid}",
-                f"--setgid={uid}", "env", "-i", f"HOME={'/nonexistent' if uid else '/run/root'}",
+                f"--setgid={uid}", "env", "-i", f"HOME=/run/{uid or 'root'}",
                 "PATH=/run/tools:/usr/local/bin:/usr/bin:/bin", "OMXSUP_GUEST_NICE=0", *words]
 
     def start(self, uid, *words):

@@ -70,11 +70,14 @@ class RandomBalancer(threading.Thread):
             _, place = self.proposed.pop(fields.take("Q")[0])
             self.moves["away" if place else "home"] += not fields.text()
             return
+        if kind != REPORT:
+            return
         candidates = []
         for _ in range(fields.take("I")[0]):
             pid = fields.take("iQi")[0]
             fields.text(), fields.text(), fields.text(), fields.take("??7fI?f?")
             fields.take(f"{fields.take('I')[0] * CPU_FEATURES_BYTES}x")
+            fields.text(), fields.take("?Bf4I")  # Its rules, whose lists are empty without a policy.
             if all(pid != moving for moving, _ in self.proposed.values()):
                 candidates.append(pid)
         if candidates:

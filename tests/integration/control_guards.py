@@ -24,15 +24,16 @@ def write_policy(ctx, content):
     """None makes it a FIFO."""
     path = os.path.join(ctx.stage.work, ".config/omxsup/policy.toml")
     os.makedirs(os.path.dirname(path), exist_ok=True)
-    with contextlib.suppress(FileNotFoundError):
-        os.remove(path)
+    # A running job must not see half of it.
+    draft = path + ".new"
     if content is None:
-        os.mkfifo(path)
+        os.mkfifo(draft)
     else:
-        with open(path, "wb") as file:
+        with open(draft, "wb") as file:
             file.write(content)
-    os.chmod(path, 0o644)
-    ctx.stage.user.give(path)
+    os.chmod(draft, 0o644)
+    ctx.stage.user.give(draft)
+    os.rename(draft, path)
 
 
 def need_other_users(ctx):
@@ -95,7 +96,7 @@ def moved(step, words=b""):
 
 def placed(pid, program):
     texts = text(program) + text(b"forged") + text(b"")
-    return frame(PLACED, struct.pack("<i", pid) + texts + struct.pack("<QQQIQQ", 0, 0, 0, 0, 0, 0))
+    return frame(PLACED, struct.pack("<i", pid) + texts + struct.pack("<QQQIQQ?", 0, 0, 0, 0, 0, 0, False))
 
 
 @contextlib.contextmanager

@@ -20,19 +20,26 @@ NO_NODE = "unix:/nonexistent/node.sock"
 POLICY_V1 = os.path.join(os.path.dirname(__file__), "..", "samples", "policy-v1.toml")
 
 FLAGS = {
-    "run": "--on --to --local-node --home --stats --trace --limit --grace --insecure --allow-richer-cpus",
+    "run": "--on --to --local-node --home --stats --trace --limit --grace --insecure --allow-richer-cpus "
+           "--lock --nodes --cpu-bound --io-bound",
     "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes "
             "--join --discover --cpus --max-jobs --max-jobs-per-user --token --system "
-            "--max-memory --job-memory --max-processes --job-processes --guest-nice",
+            "--max-memory --job-memory --max-processes --job-processes --guest-nice --metrics",
     "cluster": "",
     "nodes": "--json --cpus --allow-richer-cpus",
     "why": "--json",
     "attach": "--to --on --local-node --family --grace --insecure --allow-richer-cpus",
     "doctor": "--json",
     "syscalls": "--json --markdown",
-    "ps": "--json -l --long",
+    "ps": "--json -l --long --guests",
     "migrate": "--to --on --insecure --allow-richer-cpus",
     "detach": "",
+    "top": "--once --json",
+    "ctl": "--json",
+    "lock": "",
+    "unlock": "",
+    "events": "-f --follow --json",
+    "policy": "",
 }
 # These are not in --help, but docs/kernels.md and docs/debugging.md name them.
 FALLBACKS = ("procmap-query,sync-wake-up,waitid,cache,userfaultfd,big-pages,lent-memory,write-tracking,precopy,rooms,"
@@ -47,9 +54,9 @@ SYSCALL = typed(str, "name place why") | typed(bool, "by_arguments may_block") |
 SUBCOMMAND = typed(str, "name place why")
 FINDING = typed(str, "what state detail remedy")
 PS_ROW = (typed(int, "pid since_ms moves cpu_ms resident_bytes calls calls_s uid")
-          | typed(str, "place why program user state"))
+          | typed(str, "place why program user state") | {"locked": bool})
 NODE_ROW = (typed(str, "name address why") | typed(bool, "home usable") | typed(int, "cpus free_bytes guests age_ms")
-            | typed(float, "speed load outside_load"))
+            | typed(float, "speed load outside_load") | {"total_bytes": int})
 WHY = (typed(int, "pid calls_s memory_bytes") | typed(str, "program place why") | typed(float, "runnable cpu")
        | typed(list, "moves_with passed_over") | {"balanced": bool})
 WHY_NODE = typed(str, "node why") | typed(float, "gain_s cost_s")

@@ -10,7 +10,8 @@ build_requirements=(
     libstdc++-12-dev:library:libstdc++.a libc6-dev:library:libc.a libseccomp-dev:library:libseccomp.a
     liburing-dev:library:liburing.a nettle-dev:library:libnettle.a libfmt-dev:header:fmt/core.h
     libcli11-dev:header:CLI/CLI.hpp doctest-dev:header:doctest/doctest.h libtomlplusplus-dev:header:toml++/toml.h
-    libxxhash-dev:header:xxhash.h libssl-dev:library:libssl.a
+    libxxhash-dev:header:xxhash.h libssl-dev:library:libssl.a libncurses-dev:library:libncursesw.a
+    scdoc:program:scdoc
 )
 # The real programs that the tests run, and what the harness itself calls.
 test_requirements=(
@@ -20,6 +21,7 @@ test_requirements=(
     procps:program:ps rsync:program:rsync sed:program:sed sqlite3:program:sqlite3 strace:program:strace tar:program:tar
     tmux:program:tmux util-linux:program:setpriv vim-tiny:program:vi xz-utils:program:xz
     openssh-client:program:ssh openssh-server:program:sshd libnss-wrapper:library:libnss_wrapper.so
+    zsh:program:zsh fish:program:fish
 )
 lint_requirements=(
     'clang-format-19:program:clang-format-19|clang-format' 'clang-tidy-19:program:clang-tidy-19|clang-tidy'

@@ -67,6 +67,9 @@ std::vector<DaemonMessage> daemon_messages() {
             {NodesQuery{}},
             {NodeList{{{.name = "a", .is_home = true, .load = 2}}}},
             {WhyQuery{5}},
+            {NodeCommand{"block"}},
+            {NodeStatus{.name = "a", .rows = {{1, 2, "owner"}}}},
+            {EventList{{{1, "program"}}}},
             {Explanation{.known = true, .group = {1, 2}, .passed_over = {{"a", "b", 1, 2}}}}};
 }
 

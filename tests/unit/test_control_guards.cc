@@ -21,10 +21,10 @@ TEST_CASE("an account is found by its whole name, or by an id that is in range")
 }
 
 TEST_CASE("a policy that is parsed in a child gives its groups, or its error") {
-    CHECK(parse_policy_in_child("\xef\xbb\xbfmovers = [\r\n'a',\r\n\"b\"]\r\n")->movers ==
+    CHECK(parse_policy_in_child("\xef\xbb\xbfmovers = [\r\n'a',\r\n\"b\"]\r\n")->top.words("movers") ==
           std::vector<std::string>{"a", "b"});
-    CHECK(parse_policy_in_child("\nmovers = [\"render\",}").error().what.starts_with("line 2: "));
-    CHECK(parse_policy_in_child("[").error().what.starts_with("line 1: "));
+    CHECK(parse_policy_in_child("\nmovers = [\"render\",}").error().what.starts_with("line 2, "));
+    CHECK(parse_policy_in_child("[").error().what.starts_with("line 1, "));
 }
 
 TEST_CASE("a policy parser that crashes or hangs only gives an error") {

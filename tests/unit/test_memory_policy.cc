@@ -109,6 +109,26 @@ TEST_CASE_FIXTURE(ShortHome, "nothing moves to a node that it would make short")
     CHECK(faces_shortage(workloads[0], sites));
 }
 
+TEST_CASE_FIXTURE(ShortHome, "a process that would leave too late is not the first choice") {
+    home = {.free_bytes = 300 * kMib, .reserve_bytes = 50 * kMib, .growth = 60 * kMib, .trend_s = 100};
+    add(150), add(800);
+    CHECK(victims().at(0) == 0);
+}
+
+TEST_CASE("a bystander is not blamed while a hog's memory is being freed") {
+    MemoryLimiter limiter({});
+    auto blames_bystander = [&](uint64_t hog_mib, uint64_t free_mib, double now) {
+        limiter.update({{1, 150 * kMiB}, {2, hog_mib * kMiB}}, 0, {.total = 512 * kMiB, .available = free_mib * kMiB},
+                       now);
+        return limiter.jobs().at(1).verdict.excess_bytes > 0;
+    };
+    CHECK_FALSE(blames_bystander(0, 320, 0));
+    CHECK_FALSE(blames_bystander(300, 20, 20));
+    CHECK_FALSE(blames_bystander(0, 20, 20.1));
+    CHECK_FALSE(blames_bystander(0, 20, 20.2));
+    CHECK(blames_bystander(0, 20, 22));
+}
+
 TEST_CASE_FIXTURE(ShortHome, "a big process sets out sooner than a small one would") {
     home = {.free_bytes = 500 * kMib, .reserve_bytes = 50 * kMib, .growth = 50 * kMib, .trend_s = 100};
     add(100);

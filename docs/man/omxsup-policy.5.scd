@@ -1,0 +1,35 @@
+omxsup-policy(5)
+
+# NAME
+
+omxsup-policy - rules for processes and nodes of omxsup
+
+# SYNOPSIS
+
+_/etc/omxsup/policy.toml_++
+_/etc/omxsup/policy.d/USER.toml_++
+_~/.config/omxsup/policy.toml_
+
+# DESCRIPTION
+
+The files are TOML. The second continues the first. The third is the user's, and
+can narrow what the others allow but not widen it.
+
+Each *[[program]]* table is a rule for the programs that it matches. Denials and
+limits of all matching rules add up, and of any other key the last one counts.
+The *[node]* table has the rules and options of *omxsup node*, which reads them
+again on SIGHUP.
+
+*omxsup policy check* finds mistakes. While a file has one, running jobs and nodes
+keep their last good policy, and new jobs stay at home.
+
+*deny-paths* and *deny-calls* are no complete sandbox. _docs/policy.md_ in
+_share/doc/omxsup_ says what they do not protect against.
+
+# KEYS
+
+@KEYS@
+
+# SEE ALSO
+
+*omxsup*(1), *landlock*(7)

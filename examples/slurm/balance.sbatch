@@ -1,0 +1,59 @@
+#!/bin/bash
+#SBATCH --job-name=omxsup
+#SBATCH --ntasks-per-node=1
+#
+# Makes a cluster of the allocation's nodes, and runs a command on it:
+#
+#     sbatch --nodes=4 --exclusive balance.sbatch ./sweep.sh
+#
+# omxsup has to be on each node's PATH. The cluster has keys of its own, which end with the job.
+set -euo pipefail
+[ $# -gt 0 ] || { echo "usage: sbatch --nodes=N balance.sbatch COMMAND [ARG...]" >&2; exit 2; }
+users_config=${XDG_CONFIG_HOME:-$HOME/.config}
+XDG_CONFIG_HOME=$(mktemp -d)
+export XDG_CONFIG_HOME OMXSUP_DAEMON=$XDG_CONFIG_HOME/daemon
+log=$XDG_CONFIG_HOME/node.log
+mapfile -t hosts < <(scontrol show hostnames "$SLURM_JOB_NODELIST")
+
+# Slurm stops the other nodes when this script ends.
+trap 'kill "${own_node:-}" 2>/dev/null || true; rm -rf "$XDG_CONFIG_HOME"' EXIT
+
+await() {
+    local end=$((SECONDS + 60))
+    until "$@"; do
+        ((SECONDS < end)) || { echo "the cluster did not form within a minute" | cat - "$log" >&2; exit 1; }
+        sleep 0.2
+    done
+}
+
+all_have_joined() { [ "$(omxsup nodes --json | grep -c '"name"')" -ge ${#hosts[@]} ]; }
+
+# Runs on each other node. The token comes on standard input, since other users can read a command line.
+serve() {
+    local token
+    read -r token
+    XDG_CONFIG_HOME=$(mktemp -d)
+    trap 'rm -rf "$XDG_CONFIG_HOME"' EXIT
+    umask 077
+    mkdir "$XDG_CONFIG_HOME/omxsup"
+    printf '[node]\ntoken = "%s"\n' "$token" >"$XDG_CONFIG_HOME/omxsup/policy.toml"
+    OMXSUP_DAEMON=$XDG_CONFIG_HOME/daemon omxsup node --name "$SLURMD_NODENAME" --listen 0.0.0.0:0 --guest-nice 0 --join "$1"
+}
+
+omxsup cluster init --no-start --name "$SLURMD_NODENAME" >"$log"
+omxsup node --name "$SLURMD_NODENAME" --listen 0.0.0.0:0 >>"$log" 2>&1 &
+own_node=$!
+await grep -q 'listening on' "$log"
+address=$(scontrol show node "$SLURMD_NODENAME" | sed -n 's/.*NodeAddr=\([^ ]*\).*/\1/p')
+port=$(sed -n 's/.*listening on .*://p' "$log")
+for host in "${hosts[@]}"; do
+    [ "$host" != "$SLURMD_NODENAME" ] || continue
+    srun --nodes=1 --ntasks=1 --nodelist="$host" --cpu-bind=none bash -c "$(declare -f serve); serve $address:$port" \
+        <<<"$(omxsup cluster token 2>>"$log")" >>"$log" 2>&1 &
+done
+await all_have_joined
+omxsup nodes >&2
+
+# Your rules for programs still hold, and the command finds its own configuration.
+ln -s "$users_config/omxsup/policy.toml" "$XDG_CONFIG_HOME/omxsup/"
+omxsup run -- env XDG_CONFIG_HOME="$users_config" "$@"

@@ -1,0 +1,131 @@
+#include "policy/files/policy_files.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "policy/files/accounts.h"
+#include "policy/files/policy_parser.h"
+#include "policy/rules/keys.h"
+#include "protocol/base/unique_fd.h"
+#include "protocol/base/words.h"
+#include "protocol/cluster/system_service.h"
+
+namespace omx {
+namespace {
+
+constexpr size_t kMaxBytes = 64 << 10;
+constexpr const char *kAdminFile = "/etc/omxsup/policy.toml", *kAdminDirectory = "/etc/omxsup/policy.d";
+
+enum class Author { admin, user, anyone };
+
+// `text` has what could be read even if the file is refused.
+Status read_text(int file, const std::string& path, Author author, std::string& text) {
+    struct stat about{};
+    if (file < 0 || fstat(file, &about) < 0) return fail_errno(path);
+    if (!S_ISREG(about.st_mode)) return fail(path + " is not a regular file: replace it with one, or remove it");
+    text.resize(kMaxBytes);
+    auto bytes = read(file, text.data(), text.size());
+    if (bytes < 0) return fail_errno(path);
+    text.resize(static_cast<size_t>(bytes));
+    if (text.size() == kMaxBytes)
+        return fail_errno(fmt::format("{} must stay below {} KiB", path, kMaxBytes >> 10), EFBIG);
+    bool is_own = (about.st_uid == geteuid() || about.st_uid == 0) && !(about.st_mode & (S_IWGRP | S_IWOTH));
+    if (author == Author::user && !is_own)
+        return fail(path + " doesn't count: it must be yours, and nobody else may write to it (chmod go-w)");
+    return {};
+}
+
+// Other users can make a supervisor read the files as often as they like, so an unchanged text is not parsed again.
+Status parse_into(PolicyFile& layer, const std::string& path, const std::string& text) {
+    static std::map<std::string, std::pair<std::string, Result<PolicyFile>>> known;
+    auto& [last_text, parsed] = known[path];
+    if (text != last_text || (!parsed && parsed.error().code)) parsed = parse_policy_in_child(text), last_text = text;
+    if (!parsed) return fail(fmt::format("{}, {}", path, parsed.error().what));
+    layer.append(*parsed, path);
+    return {};
+}
+
+bool may_have_rules(std::string_view given) {
+    auto text = lower_case(given);
+    std::erase(text, '\0');  // Of UTF-16.
+    std::ranges::replace(text, '_', '-');
+    auto is_named = [&](auto& key) { return key.table != PolicyTable::top && text.contains(key.name); };
+    return text.contains("program") || text.contains("node") || std::ranges::any_of(policy_keys(), is_named);
+}
+
+bool is_absent(const std::string& path, Author author, int error) {
+    if (author == Author::anyone) return false;
+    // sudo leaves $HOME, which may be closed to the new user.
+    return error == ENOENT || error == ENOTDIR ||
+           (error == EACCES && author == Author::user && access(path.c_str(), F_OK) != 0);
+}
+
+void load(const std::string& path, Author author, LoadedPolicy& loaded) {
+    UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY));
+    if (!file && is_absent(path, author, errno)) return;
+    std::string text;
+    auto done = read_text(file.get(), path, author, text);
+    if (done) done = parse_into(author == Author::admin ? loaded.policy.admin : loaded.policy.user, path, text);
+    loaded.files.push_back(printable(path));
+    if (done || !loaded.policy.mistake.empty()) return;
+    loaded.mistake = printable(done.error().what);
+    if (done.error().code || may_have_rules(text)) loaded.policy.mistake = loaded.mistake;
+}
+
+}  // namespace
+
+std::string user_policy_path() { return user_key_directory() / "policy.toml"; }
+
+LoadedPolicy load_policy() {
+    LoadedPolicy loaded;
+    load(kAdminFile, Author::admin, loaded);
+    if (access(kAdminDirectory, F_OK) == 0) {
+        // Accounts from LDAP have no name here, so the uid works too.
+        auto uid = std::to_string(geteuid()), name = Accounts::users().name_of(geteuid());
+        if (name != uid) load(fmt::format("{}/{}.toml", kAdminDirectory, name), Author::admin, loaded);
+        load(fmt::format("{}/{}.toml", kAdminDirectory, uid), Author::admin, loaded);
+    }
+    if (!is_system_service()) load(user_policy_path(), Author::user, loaded);
+    return loaded;
+}
+
+LoadedPolicy load_policy_from(const std::string& path) {
+    LoadedPolicy loaded;
+    load(path, Author::anyone, loaded);
+    return loaded;
+}
+
+std::vector<std::string> policy_warnings(const Policy& policy) {
+    std::vector<std::string> lines;
+    for (const auto* layer : policy.layers()) {
+        const auto* movers = layer->top.find("movers");
+        if (!movers) continue;
+        auto groups = Accounts::groups();
+        for (const auto& name : movers->words)
+            if (!groups.id_of(name))
+                lines.push_back(
+                    fmt::format(R"({}, column {}: "{}" is ignored: give a name from /etc/group, or a valid gid{})",
+                                movers->origin(), movers->column, name, did_you_mean(name, groups.names())));
+    }
+    return lines;
+}
+
+std::vector<uint32_t> mover_groups(const Policy& policy) {
+    auto groups = Accounts::groups();
+    std::vector<uint32_t> allowed;
+    bool is_bounded = false;
+    for (const auto* layer : policy.layers()) {
+        if (!layer->top.find("movers")) continue;
+        std::vector<uint32_t> named;
+        for (const auto& name : layer->top.words("movers"))
+            if (auto gid = groups.id_of(name); gid && (!is_bounded || std::ranges::count(allowed, *gid)))
+                named.push_back(*gid);
+        allowed = std::move(named);
+        is_bounded = true;
+    }
+    return allowed;
+}
+
+}  // namespace omx

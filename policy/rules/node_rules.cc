@@ -1,0 +1,53 @@
+#include "policy/rules/node_rules.h"
+
+#include <fnmatch.h>
+
+#include <algorithm>
+
+#include "policy/rules/hours.h"
+
+namespace omx {
+namespace {
+
+constexpr uint64_t kDefaultIdleS = 300;
+
+bool is_listed(const std::vector<std::string>& patterns, const Visitor& visitor) {
+    return std::ranges::any_of(patterns, [&](const std::string& pattern) {
+        auto fits = [&](const std::string& text) { return fnmatch(pattern.c_str(), text.c_str(), FNM_CASEFOLD) == 0; };
+        if (!pattern.contains('@')) return fits(visitor.host);
+        return fits(visitor.uid + "@" + visitor.host) || fits(visitor.user + "@" + visitor.host);
+    });
+}
+
+}  // namespace
+
+bool admits(const Policy& policy, const Visitor& visitor) {
+    return std::ranges::all_of(policy.layers(), [&](const PolicyFile* layer) {
+        const auto* allowed = layer->node.find("allow");
+        return (!allowed || is_listed(allowed->words, visitor)) && !is_listed(layer->node.words("deny"), visitor);
+    });
+}
+
+Closure closure_by(const Policy& policy, const NodeConditions& now) {
+    auto is_now = [&](const std::string& text) {
+        return parse_hours(text).value_or(Hours{0}).contains(now.weekday, now.minute);
+    };
+    for (const auto* layer : policy.layers()) {
+        const auto& node = layer->node;
+        if (node.number("send-only")) return Closure::send_only;
+        if (const auto* hours = node.find("hours"); hours && std::ranges::none_of(hours->words, is_now))
+            return Closure::hours;
+        if (node.number("not-on-battery") && now.is_on_battery) return Closure::battery;
+        if (node.number("only-when-idle") &&
+            now.idle_s < static_cast<double>(node.number("idle-seconds", kDefaultIdleS)))
+            return Closure::in_use;
+    }
+    return Closure::open;
+}
+
+bool sets_node_key(const Policy& policy, std::string_view key) {
+    return std::ranges::any_of(policy.layers(),
+                               [&](auto* layer) { return layer->node.number(key) || !layer->node.words(key).empty(); });
+}
+
+}  // namespace omx

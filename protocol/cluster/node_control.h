@@ -1,0 +1,71 @@
+// What a node's owner sets and sees through the daemon's local socket.
+#pragma once
+#include "protocol/cluster/codec.h"
+
+namespace omx {
+
+// Why a node takes no guests.
+enum class Closure : uint8_t { open, blocked, send_only, hours, in_use, battery, quiet };
+
+constexpr std::string_view describe(Closure closure) {
+    constexpr std::array<std::string_view, 7> kTexts{"",
+                                                     "its owner has blocked guests",
+                                                     "it only sends jobs",
+                                                     "it takes no guests at this hour",
+                                                     "its owner is using it",
+                                                     "it runs on battery",
+                                                     "it does not tell its load"};
+    auto index = static_cast<size_t>(closure);
+    return index < kTexts.size() ? kTexts[index] : "it takes no guests";
+}
+
+// The switches of `omxsup ctl`.
+struct NodeModes {
+    bool block = false, stay = false, lstay = false, quiet = false;
+    OMX_FIELDS(block, stay, lstay, quiet)
+};
+
+// Answered by a NodeStatus.
+struct NodeCommand {
+    std::string verb;  // One of `omxsup ctl`, or "guests".
+    OMX_FIELDS(verb)
+};
+
+struct GuestRow {
+    int32_t pid = 0, home_pid = 0;
+    std::string owner, program, command;
+    uint64_t cpu_ms = 0, resident_bytes = 0;
+    OMX_FIELDS(pid, home_pid, owner, program, command, cpu_ms, resident_bytes)
+};
+
+struct NodeStatus {
+    std::string error, name;
+    NodeModes modes;
+    Closure closure = Closure::open;
+    uint32_t jobs = 0, guests = 0;
+    uint32_t moves = 0;          // Of its own processes, under way.
+    std::vector<GuestRow> rows;  // Only for "guests".
+    OMX_FIELDS(error, name, modes, closure, jobs, guests, moves, rows)
+};
+
+// A command sends one for a move that it has made. The daemon sets the time and the user.
+struct MoveEvent {
+    int32_t pid = 0;
+    std::string program, from, to, reason;
+    std::string error;  // Empty: the process has moved.
+    uint64_t unix_ms = 0;
+    uint32_t uid = 0;
+    OMX_FIELDS(pid, program, from, to, reason, error, unix_ms, uid)
+};
+
+// Answered by an EventList, and by another for each event while the connection lasts.
+struct EventsQuery {
+    OMX_FIELDS()
+};
+
+struct EventList {
+    std::vector<MoveEvent> events;
+    OMX_FIELDS(events)
+};
+
+}  // namespace omx

@@ -1,0 +1,14 @@
+// A node's figures in the text format of Prometheus.
+#pragma once
+#include "protocol/cluster/daemon_messages.h"
+
+namespace omx {
+
+struct NodeFigures {
+    std::vector<NodeRow> nodes;  // This one first. Empty outside a cluster.
+    uint64_t available_bytes = 0, moved = 0, failed = 0;
+};
+
+std::string metrics_text(const NodeStatus&, const NodeFigures&);
+
+}  // namespace omx

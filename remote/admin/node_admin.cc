@@ -1,0 +1,83 @@
+#include "remote/admin/node_admin.h"
+
+#include "policy/files/accounts.h"
+#include "policy/files/policy_files.h"
+#include "protocol/base/monotonic.h"
+#include "remote/base/node_log.h"
+#include "remote/daemon/session.h"
+
+namespace omx {
+
+Visitor visitor_of(const std::string& host, std::optional<uint32_t> uid) {
+    return uid ? Visitor{host, std::to_string(*uid), Accounts::users().name_of(*uid)} : Visitor{host};
+}
+
+void NodeAdmin::follow_rules() {
+    const auto& policy = config_.policy();
+    std::vector<HomePid> sessions;
+    for (const auto& job : hooks_.jobs()) sessions.push_back(job.session);
+    auto before = std::exchange(by_rules_, closure_by(policy, owner_.look(policy, sessions, monotonic_seconds())));
+    had_settings_ |= policy.has_node_rules();
+    if (policy.has_node_rules()) next_look_.ring_in(std::chrono::seconds(1));
+    if (by_rules_ == before) return;
+    hooks_.publish(modes_, closure());
+    if (by_rules_ == Closure::open) return node_log("its policy admits guests again");
+    node_log(fmt::format("closed to guests: {}", describe(by_rules_)));
+    for (auto session : sessions) hooks_.expel(session);
+}
+
+Status NodeAdmin::reload() {
+    if (auto loaded = config_.load(); !loaded) {
+        node_log("keeps its last good policy: " + loaded.error().what);
+        return loaded;
+    }
+    hooks_.reconfigure();
+    follow_rules();
+    for (const auto& job : hooks_.jobs())
+        if (!admits(config_.policy(), job.visitor)) hooks_.expel(job.session);
+    node_log("has reloaded its policy");
+    return {};
+}
+
+bool NodeAdmin::has_settings() const {
+    auto now = load_policy().policy;
+    return had_settings_ || now.has_node_rules() || !now.mistake.empty();
+}
+
+Status NodeAdmin::admit(const Visitor& visitor) const {
+    if (closure() != Closure::open) return fail(std::string(describe(closure())));
+    return admits(config_.policy(), visitor) ? Status() : fail(fmt::format("{} {}", kNotAdmitted, visitor.text()));
+}
+
+NodeStatus NodeAdmin::on_command(std::string_view verb, bool is_owner) {
+    if (verb != "status" && !is_owner) return {.error = "only root and the account that runs the node may do that"};
+    if (verb != "status" && verb != "guests")
+        if (auto done = carry_out(verb); !done) return {.error = done.error().what};
+    NodeStatus status{.name = node_name(config_.options()), .modes = modes_, .closure = closure()};
+    for (const auto& job : hooks_.jobs()) {
+        status.jobs++;
+        for (auto guest : guests_of(job)) {
+            status.guests++;
+            if (verb == "guests") status.rows.push_back(describe_guest(job, guest));
+        }
+    }
+    return status;
+}
+
+Status NodeAdmin::carry_out(std::string_view verb) {
+    if (verb == "reload") return reload();
+    const std::map<std::string_view, bool*> switches{{"block", &modes_.block}, {"expel", &modes_.block},
+                                                     {"stay", &modes_.stay},   {"lstay", &modes_.lstay},
+                                                     {"bring", &modes_.lstay}, {"quiet", &modes_.quiet}};
+    bool is_off = verb.starts_with("no");
+    auto found = switches.find(verb.substr(is_off ? 2 : 0));
+    if (found == switches.end()) return fail(fmt::format("the node does not know '{}': restart it", verb));
+    *found->second = !is_off;
+    node_log(fmt::format("ctl {}", verb));
+    hooks_.publish(modes_, closure());
+    if (verb == "expel")
+        for (const auto& job : hooks_.jobs()) hooks_.expel(job.session);
+    return {};
+}
+
+}  // namespace omx

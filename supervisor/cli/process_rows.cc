@@ -1,0 +1,95 @@
+#include "supervisor/cli/process_rows.h"
+
+#include <thread>
+
+#include "loader/os/task_status.h"
+#include "policy/files/accounts.h"
+#include "protocol/base/text.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/control/asking.h"
+#include "supervisor/control/control_client.h"
+#include "supervisor/control/control_socket.h"
+#include "supervisor/process/new_program.h"
+
+namespace omx {
+namespace {
+
+// The kernel still knows which processes a silent supervisor traces, and which untraced ones it claims.
+void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
+    std::map<pid_t, uid_t> silent;
+    for (const auto& job : jobs) {
+        auto users = job.silent ? users_of(HomePid(job.supervisor)) : std::nullopt;
+        if (users && (geteuid() == 0 || users->effective == geteuid())) silent[job.supervisor] = users->effective;
+    }
+    if (silent.empty()) return;
+    auto add = [&](HomePid pid, pid_t supervisor) {
+        if (!silent.contains(supervisor) || !may_speak_for(silent[supervisor], pid)) return;
+        PlacedFrame placed{.pid = pid, .program = printable(program_of(pid)), .place = "?"};
+        placed.why = fmt::format("{}: {}", kNotAnswering, why_silent(supervisor));
+        rows.try_emplace(pid, PsRow{.placed = std::move(placed), .state = kNotAnswering});
+    };
+    for (auto pid : all_processes()) add(pid, supervisor_of(pid).value_or(0));
+    // Anybody can bind a name that holds another's pid, so a claim counts only if that process is a supervisor.
+    for (const auto& name : control_names())
+        if (name.resident.value && TaskStatus(HomePid(name.supervisor)).name() == "omxsup")
+            add(name.resident, name.supervisor);
+}
+
+}  // namespace
+
+// A traced process also stops briefly for each ptrace event, so only a stop that lasts counts.
+void mark_stopped(PsRows& rows) {
+    constexpr int kLooks = 3;
+    constexpr std::chrono::milliseconds kPause{5};
+    std::vector<HomePid> stopped;
+    for (const auto& [pid, row] : rows)
+        if (row.state == kRunning) stopped.push_back(pid);
+    for (int look = 0; look < kLooks && !stopped.empty(); look++) {
+        if (look > 0) std::this_thread::sleep_for(kPause);
+        std::erase_if(stopped, [](HomePid pid) { return std::tolower(TaskStatus(pid).state()) != 't'; });
+    }
+    for (auto pid : stopped) rows[pid].state = kStopped;
+}
+
+PsRows collect_rows(Loop& loop) {
+    auto jobs = list_jobs(find_supervisors(), loop);
+    PsRows rows;
+    for (const auto& job : jobs)
+        for (const auto& placed : job.processes) rows.try_emplace(placed.pid, PsRow{.placed = placed});
+    add_unanswered(jobs, rows);
+    auto accounts = Accounts::users();
+    for (auto each = rows.begin(); each != rows.end();) {
+        auto users = users_of(each->first);
+        if (!users) {  // It has exited meanwhile.
+            each = rows.erase(each);
+            continue;
+        }
+        each->second.uid = users->real;
+        each->second.user = printable(accounts.name_of(users->real));
+        ++each;
+    }
+    return rows;
+}
+
+std::string as_clock(uint64_t ms) {
+    auto s = ms / 1000;
+    if (s < 3600) return fmt::format("{}:{:02}", s / 60, s % 60);
+    return fmt::format("{}:{:02}:{:02}", s / 3600, s / 60 % 60, s % 60);
+}
+
+std::string json_of(const PsRows& rows) {
+    std::string text = "[";
+    for (const auto& [pid, row] : rows) {
+        const auto& p = row.placed;
+        text += fmt::format(
+            R"({}{{"pid": {}, "place": {}, "since_ms": {}, "moves": {}, "cpu_ms": {}, "resident_bytes": {}, )"
+            R"("calls": {}, "calls_s": {}, "why": {}, "program": {}, "user": {}, "uid": {}, "state": {}, )"
+            R"("locked": {}}})",
+            text.size() > 1 ? ",\n  " : "\n  ", pid.value, json_string(p.place), p.since_ms, p.moves, p.cpu_ms,
+            p.resident_bytes, p.calls, p.calls_s, json_string(p.why), json_string(p.program), json_string(row.user),
+            row.uid, json_string(row.state), p.locked);
+    }
+    return text + "\n]";
+}
+
+}  // namespace omx

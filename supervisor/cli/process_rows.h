@@ -1,0 +1,26 @@
+// The processes of all jobs that the caller may see, for `ps`, `top` and `ctl bring`.
+#pragma once
+#include <map>
+
+#include "protocol/transport/link.h"
+
+namespace omx {
+
+constexpr std::string_view kRunning = "running", kStopped = "stopped", kNotAnswering = "not answering";
+
+struct PsRow {
+    PlacedFrame placed;
+    std::string_view state = kRunning;
+    uid_t uid = 0;
+    std::string user;
+};
+using PsRows = std::map<HomePid, PsRow>;
+
+PsRows collect_rows(Loop&);
+// It takes 10 ms if one is stopped.
+void mark_stopped(PsRows&);
+
+std::string json_of(const PsRows&);
+std::string as_clock(uint64_t ms);
+
+}  // namespace omx

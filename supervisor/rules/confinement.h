@@ -1,0 +1,18 @@
+// Enforces `deny-paths` and `deny-calls` (docs/policy.md).
+#pragma once
+#include "policy/rules/program_rules.h"
+#include "protocol/base/result.h"
+#include "protocol/syscalls/table.h"
+#include "supervisor/base/steering.h"
+
+namespace omx {
+
+class DeputyInjector;
+
+// Makes a process that stands at the end of its execve restrict itself. False: it has been killed meanwhile.
+Result<bool> confine(DeputyInjector&, HomePid, const Confinement&);
+
+// Of a forwarded call, for what Landlock does not cover: other protocols than TCP, and programs in a memfd.
+bool is_denied(const Steering&, uint32_t nr, const CallArgs&);
+
+}  // namespace omx

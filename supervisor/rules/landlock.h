@@ -1,0 +1,18 @@
+// Turns a confinement into a Landlock ruleset (landlock(7)).
+#pragma once
+#include "policy/rules/program_rules.h"
+#include "protocol/base/result.h"
+
+namespace omx {
+
+// The argument of landlock_create_ruleset. Debian 12's header lacks the second field.
+struct HandledAccess {
+    uint64_t files = 0, network = 0;
+};
+// Both are 0 if Landlock has nothing to add. It fails if the kernel cannot enforce the confinement.
+Result<HandledAccess> access_handled_for(const Confinement&);
+
+// Landlock only grants. So each entry of each directory above a denied path gets a rule, but for that path.
+Status grant_all_but(int ruleset, const Confinement&, HandledAccess);
+
+}  // namespace omx

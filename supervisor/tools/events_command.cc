@@ -1,0 +1,61 @@
+#include "protocol/cluster/daemon_socket.h"
+#include "supervisor/base/output.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/tools/tools.h"
+
+namespace omx {
+namespace {
+
+std::string json_line(const MoveEvent& event) {
+    return fmt::format(R"({{"time_ms": {}, "pid": {}, "uid": {}, "program": {}, "from": {}, "to": {}, "why": {}, )"
+                       R"("error": {}}})",
+                       event.unix_ms, event.pid, event.uid, json_string(event.program), json_string(event.from),
+                       json_string(event.to), json_string(event.reason), json_string(event.error));
+}
+
+std::string text_line(const MoveEvent& event) {
+    auto seconds = static_cast<time_t>(event.unix_ms / 1000);
+    tm local{};
+    localtime_r(&seconds, &local);
+    std::array<char, 32> time{};
+    strftime(time.data(), time.size(), "%F %T", &local);
+    return fmt::format("{}  {} ({}) {} from {} to {}: {}", time.data(), event.pid,
+                       event.program.substr(event.program.rfind('/') + 1),
+                       event.error.empty() ? "moved" : "could not move", event.from, event.to,
+                       event.error.empty() ? event.reason : event.error);
+}
+
+Status print(const DaemonMessage& message, bool as_json) {
+    std::string text;
+    if (const auto* list = std::get_if<EventList>(&message.body))
+        for (const auto& event : list->events)
+            text.append(as_json ? json_line(event) : text_line(event)).push_back('\n');
+    return write_text(STDOUT_FILENO, text, "can't write to standard output");
+}
+
+Status show(bool as_json) {
+    auto answer = ask_daemon({EventsQuery{}});
+    return answer ? print(*answer, as_json) : std::unexpected(answer.error());
+}
+
+Status follow(bool as_json) {
+    auto socket = connect_to_daemon(daemon_socket_name());
+    auto loop = socket ? Loop::make(LoopKind::epoll) : std::unexpected(socket.error());
+    if (!loop) return std::unexpected(loop.error());
+    Status state;
+    DaemonChannel channel(
+        std::move(*socket), **loop, [&](const DaemonMessage& message) { state = print(message, as_json); },
+        [&] { state = fail("this machine's daemon has ended"); });
+    channel.send({EventsQuery{}});
+    while (state) OMX_TRY((*loop)->run_once());
+    return state;
+}
+
+}  // namespace
+
+int events_main(const EventsOptions& options) {
+    auto done = options.follow ? follow(options.json) : show(options.json);
+    return done ? 0 : exit_status_after(done.error());
+}
+
+}  // namespace omx

@@ -1,0 +1,157 @@
+#include "supervisor/tools/policy_command.h"
+
+#include <fmt/format.h>
+
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+#include "policy/rules/keys.h"
+#include "protocol/base/stderr.h"
+#include "remote/admin/node_config.h"
+#include "supervisor/base/output.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/rules/landlock.h"
+#include "supervisor/tools/tools.h"
+
+namespace omx {
+namespace {
+
+namespace fs = std::filesystem;
+
+// It is valid both as TOML and as JSON.
+std::string value_of(const PolicySetting& setting) {
+    auto kind = find_policy_key(setting.key)->kind;
+    if (kind == ValueKind::flag) return setting.number ? "true" : "false";
+    if (kind <= ValueKind::size) return std::to_string(setting.number);
+    auto words = setting.words;
+    for (auto& word : words) word = json_string(word);
+    return kind < ValueKind::groups ? words.at(0) : fmt::format("[{}]", fmt::join(words, ", "));
+}
+
+std::string json_of_setting(const PolicySetting* setting) {
+    return fmt::format(R"({{"key": {}, "value": {}, "file": {}, "line": {}}})", json_string(setting->key),
+                       value_of(*setting), json_string(setting->file), setting->line);
+}
+
+void print_setting(const PolicySetting& setting) {
+    fmt::print("{:<40}  # {}\n", fmt::format("{} = {}", setting.key, value_of(setting)), setting.origin());
+}
+
+std::string json_of_section(const PolicySection& section) {
+    return json_array(section.settings, [](auto& setting) { return json_of_setting(&setting); });
+}
+
+std::string json_of_layer(const PolicyFile& layer) {
+    return fmt::format(R"({{"top": {}, "program": {}, "node": {}}})", json_of_section(layer.top),
+                       json_array(layer.programs, json_of_section), json_of_section(layer.node));
+}
+
+void print_layer(const PolicyFile& layer, std::string title) {
+    auto print = [&](const PolicySection& section, std::string_view header) {
+        if (section.settings.empty()) return;
+        fmt::print("{}{}", std::exchange(title, ""), header);
+        for (const auto& setting : section.settings) print_setting(setting);
+        fmt::print("\n");
+    };
+    print(layer.top, "");
+    for (const auto& rule : layer.programs) print(rule, "[[program]]\n");
+    print(layer.node, "[node]\n");
+}
+
+void say_if_none(const LoadedPolicy& loaded) {
+    if (loaded.files.empty())
+        fmt::print("There is no policy file. Yours would be {}.\n", printable(user_policy_path()));
+}
+
+void show(const LoadedPolicy& loaded, bool as_json) {
+    const auto& policy = loaded.policy;
+    if (as_json)
+        return fmt::print("{{\"administrator\": {}, \"user\": {}}}\n", json_of_layer(policy.admin),
+                          json_of_layer(policy.user));
+    say_if_none(loaded);
+    print_layer(policy.admin, "# The administrator's policy, which yours can only narrow.\n");
+    print_layer(policy.user, "# Your policy.\n");
+}
+
+int check(const LoadedPolicy& loaded) {
+    auto problems = problems_of(loaded);
+    for (const auto& line : problems) print_to_stderr("omxsup: {}\n", line);
+    if (!problems.empty()) return 1;
+    say_if_none(loaded);
+    for (const auto& file : loaded.files) fmt::print("{}: ok\n", file);
+    return 0;
+}
+
+// Empty if there is none.
+fs::path executable_of(const std::string& command) {
+    const char* path = std::getenv("PATH");
+    std::istringstream directories(command.contains('/') ? "." : path ? path : "/bin:/usr/bin");
+    std::error_code unknown;
+    for (std::string directory; std::getline(directories, directory, ':');)
+        if (auto file = fs::path(directory) / command; fs::is_regular_file(file, unknown))
+            return fs::canonical(file, unknown);
+    return {};
+}
+
+// As the supervisor will see it. Behind `#!/usr/bin/env`, that is the program which env executes.
+Result<ProgramName> program_named(std::string command) {
+    auto path = executable_of(command);
+    std::array<char, 256> line{};
+    std::ifstream(path).get(line.data(), line.size());
+    if (line[0] == '#' && line[1] == '!') {
+        std::istringstream words(&line[2]);
+        std::string interpreter;
+        words >> interpreter;
+        bool is_env = interpreter.ends_with("/env");
+        while (is_env && words >> command && (command.starts_with('-') || command.contains('='))) {
+        }
+        path = executable_of(is_env ? command : interpreter);
+    }
+    if (path.empty()) return fail(command + ": command not found");
+    return ProgramName{path, command.substr(command.rfind('/') + 1, ProgramName::kMaxNameBytes)};
+}
+
+int explain(const Policy& policy, const PolicyOptions& options) {
+    auto program = program_named(options.subject);
+    if (!program) return exit_status_after(program.error());
+    auto rules = rules_for(policy, *program, geteuid());
+    bool may_leave = rules.placement.stays.empty();
+    if (options.json) {
+        fmt::print("{{\"name\": {}, \"program\": {}, \"may_leave\": {}, \"settings\": {}}}\n",
+                   json_string(program->name), json_string(program->path), may_leave,
+                   json_array(rules.applied, json_of_setting));
+        return 0;
+    }
+    fmt::print("{} ({}) {}. {}\n", printable(program->name), printable(program->path),
+               may_leave ? "may leave home" : "stays at home",
+               rules.applied.empty() ? "No rule applies." : "These settings apply:");
+    for (const auto* setting : rules.applied) print_setting(*setting);
+    return 0;
+}
+
+}  // namespace
+
+std::vector<std::string> problems_of(const LoadedPolicy& loaded) {
+    if (!loaded.mistake.empty()) return {loaded.mistake};
+    auto problems = policy_warnings(loaded.policy);
+    if (auto options = with_policy({}, loaded.policy); !options) problems.push_back(options.error().what);
+    for (const auto* layer : loaded.policy.layers())
+        for (const auto& rule : layer->programs)
+            if (auto handled = access_handled_for({rule.words("deny-paths")}); !handled)
+                problems.push_back(fmt::format("{}: {}", rule.find("deny-paths")->origin(), handled.error().what));
+    return problems;
+}
+
+int policy_main(const PolicyOptions& options) {
+    if (options.verb == "keys") return fmt::print("{}", policy_reference()), 0;
+    if (options.verb == "check")
+        return check(options.subject.empty() ? load_policy() : load_policy_from(options.subject));
+    auto loaded = load_policy();
+    if (!loaded.mistake.empty()) return exit_status_after({loaded.mistake});
+    if (options.verb == "explain") return explain(loaded.policy, options);
+    show(loaded, options.json);
+    return 0;
+}
+
+}  // namespace omx

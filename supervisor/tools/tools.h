@@ -1,0 +1,45 @@
+// The commands that watch and steer a cluster. Each returns 0, or 125 after one line that says why.
+#pragma once
+#include <sys/types.h>
+
+#include <string>
+#include <vector>
+
+namespace omx {
+
+struct PolicyOptions {
+    std::string verb = "show", subject;
+    bool json = false;
+};
+// `check` returns 1 if it has found a mistake.
+int policy_main(const PolicyOptions&);
+
+struct TopOptions {
+    bool once = false, json = false;
+};
+int top_main(const TopOptions&);
+
+struct CtlOptions {
+    std::string verb = "status";
+    bool json = false;
+};
+int ctl_main(const CtlOptions&);
+struct NodeStatus;
+std::string json_of(const NodeStatus&);
+std::string summary_of(const NodeStatus&);
+
+struct LockOptions {
+    pid_t pid = 0;
+    std::string verb;
+};
+int lock_main(const LockOptions&);
+
+struct EventsOptions {
+    bool follow = false, json = false;
+};
+int events_main(const EventsOptions&);
+
+// Prints the words, with :pid and :place replaced by what there is.
+int complete_main(const std::vector<std::string>& words);
+
+}  // namespace omx

@@ -1,0 +1,43 @@
+// What `omxsup top` shows, as lines of text. It owns the latest sample and the selection, and does no I/O.
+#pragma once
+#include "protocol/cluster/daemon_messages.h"
+#include "supervisor/cli/process_rows.h"
+
+namespace omx {
+
+struct TopSample {
+    std::vector<NodeRow> nodes;
+    PsRows processes;
+    std::optional<NodeStatus> status;  // Of this machine's node.
+    double time = 0;
+};
+
+struct TopLine {
+    enum class Style { plain, heading, selected, dim };
+    std::string text;
+    Style style = Style::plain;
+};
+
+class TopView {
+public:
+    void update(TopSample);
+    // With a height of 0 it has all rows.
+    [[nodiscard]] std::vector<TopLine> lines(size_t width, size_t height) const;
+
+    void move_selection(int rows);
+    void switch_list() { is_on_nodes_ = !is_on_nodes_; }
+    // Both are null if their list is empty.
+    [[nodiscard]] const PlacedFrame* process() const;
+    [[nodiscard]] const NodeRow* node() const;
+
+private:
+    [[nodiscard]] std::string summary() const;
+    [[nodiscard]] std::string process_line(const PsRow&) const;
+
+    TopSample sample_;
+    std::map<HomePid, double> cpu_percent_;
+    size_t process_ = 0, node_ = 0;
+    bool is_on_nodes_ = false;
+};
+
+}  // namespace omx
