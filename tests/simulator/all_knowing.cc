@@ -10,7 +10,7 @@ namespace {
 class AllKnowing {
 public:
     explicit AllKnowing(World& world) : world_(world), loads_(world.size()) {
-        for (size_t node = 0; node < world.size(); node++) by_load_.emplace(0, node);
+        for (size_t node = 0; node < world.size(); node++) add(node, 0);
     }
 
     void on_start(const Job& job) {
@@ -24,9 +24,19 @@ public:
     }
 
 private:
+    // How long a second's work takes there, with so many more jobs.
+    [[nodiscard]] std::pair<double, size_t> time_on(size_t node, int more) const {
+        const auto& machine = world_.machine(node);
+        double jobs = loads_[node] + more;
+        return {jobs > 0 ? std::max(1.0, jobs / machine.cpus) / machine.speed : 0, node};
+    }
+
     void add(size_t node, int change) {
-        by_load_.erase({loads_[node], node});
-        by_load_.emplace(loads_[node] += change, node);
+        by_time_.erase(time_on(node, 0));
+        with_one_more_.erase(time_on(node, 1));
+        loads_[node] += change;
+        by_time_.insert(time_on(node, 0));
+        with_one_more_.insert(time_on(node, 1));
     }
 
     Job* longest_job_on(size_t node) {
@@ -40,9 +50,9 @@ private:
 
     void balance() {
         for (;;) {
-            auto [least, target] = *by_load_.begin();
-            auto [most, source] = *by_load_.rbegin();
-            auto* job = most - least >= 2 ? longest_job_on(source) : nullptr;
+            auto [least, target] = *with_one_more_.begin();
+            auto [most, source] = *by_time_.rbegin();
+            auto* job = least < most ? longest_job_on(source) : nullptr;
             if (!job) return;
             add(source, -1);
             add(places_[job->id] = target, 1);
@@ -51,9 +61,9 @@ private:
     }
 
     World& world_;
-    // All three are as if every move were over.
+    // All four are as if every move were over.
     std::vector<int> loads_;
-    std::set<std::pair<int, size_t>> by_load_;
+    std::set<std::pair<double, size_t>> by_time_, with_one_more_;
     std::unordered_map<size_t, size_t> places_;
 };
 
