@@ -34,7 +34,7 @@ class WithoutApt(InDirectory):
         return self.call(ROOT / "dev", *command, status=status, env={"PATH": str(self.directory)})
 
     def test_lists_only_what_is_missing(self):
-        said = self.dev(["build"], ["c++", "python3", "pkg-config"], status=1)
+        said = self.dev(["build"], ["c++", "python3", "pkg-config", "scdoc"], status=1)
         self.assertEqual([line.split() for line in said.splitlines() if line.startswith(" ")],
                          [["program", "meson", "meson"], ["program", "ninja", "ninja-build"]])
 
