@@ -6,7 +6,7 @@
 namespace omx {
 namespace {
 
-constexpr double kWindowS = 2, kLeastSpanS = 1, kForgetS = 120;
+constexpr double kWindowS = 2, kLeastSpanS = 1, kForgetS = 120, kFillingS = 1.5;
 constexpr double kStallingShare = 0.1;
 constexpr float kNoticeableBytes = 4 * kMib;
 
@@ -18,10 +18,10 @@ void MemoryGauge::record(const MemoryStatus& status, double now) {
     Sample sample{now, static_cast<double>(status.available), static_cast<double>(status.stalled_us) / 1e6};
     domain_ = status.domain;
     total_ = static_cast<double>(status.total);
-    // A process that leaves frees nothing before it has left.
-    bool is_disturbed = std::ranges::any_of(moves_, [](auto& each) {
+    // A process that leaves takes buffers at first, and then changes nothing until it has left.
+    bool is_disturbed = std::ranges::any_of(moves_, [now](auto& each) {
         const auto& move = each.second;
-        return (move.until > 0 ? std::abs(move.bytes) : move.bytes) >= kNoticeableBytes;
+        return (move.until > 0 || now - move.began < kFillingS ? std::abs(move.bytes) : move.bytes) >= kNoticeableBytes;
     });
     if (samples_.empty())
         samples_.push_back(sample);
@@ -50,7 +50,7 @@ void MemoryGauge::extend_trend(const Sample& sample) {
 }
 
 void MemoryGauge::begin_move(MoveKey key, float bytes, float growth) {
-    moves_[key] = {bytes, growth, (samples_.empty() ? 0 : samples_.back().time) + std::abs(bytes) / kUsualBytesPerS};
+    moves_[key] = {bytes, growth, samples_.empty() ? 0 : samples_.back().time};
 }
 
 void MemoryGauge::end_move(MoveKey key, bool moved, double now) {
@@ -95,7 +95,7 @@ MemoryOutlook MemoryGauge::outlook(Counting counting) const {
 void MemoryGauge::find_low_point(MemoryOutlook& outlook) const {
     std::multimap<double, const PendingMove*, std::greater<>> last_first;
     for (const auto& [key, move] : moves_)
-        if (move.bytes < 0 && move.until == 0) last_first.emplace(move.due, &move);
+        if (move.bytes < 0 && move.until == 0) last_first.emplace(move.began - move.bytes / kUsualBytesPerS, &move);
     auto before = outlook;
     for (auto [due, move] : last_first) {
         before.add(-move->bytes, -move->growth);

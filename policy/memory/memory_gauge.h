@@ -52,7 +52,7 @@ private:
     };
     struct PendingMove {
         float bytes, growth;
-        double due = 0;    // When it should be over.
+        double began = 0;
         double until = 0;  // 0: it is under way. Else it is over, but its memory may not have been freed yet.
         double available_at_end = 0;
     };

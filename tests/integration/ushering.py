@@ -69,8 +69,9 @@ def case_numpy_uses_more_memory_than_its_home_has(ctx):
     if native.returncode != 0:
         ctx.skip("numpy is not installed")
     with tight_home(ctx, 700) as site:
-        lines = lines_of(ctx, site.cluster.start(*four_growing(ctx, "numpy")))
-        ctx.expect(b"status 137\n" in lines, f"natively none was killed: {lines}")
+        job = site.cluster.start(*four_growing(ctx, "numpy"))
+        await_value(site.cluster.home_cgroups.oom_kills, bool, "the kernel to kill one")
+        ctx.expect(b"status 137\n" in job.communicate(b"")[0], "natively none was killed")
     ushers_four(ctx, "numpy", native.stdout.splitlines(keepends=True)[-1])
 
 
