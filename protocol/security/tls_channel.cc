@@ -184,6 +184,8 @@ Result<Secret> TlsChannel::export_secret(Export what) const {
 
 ssize_t TlsChannel::peek_ciphertext() {
     incoming_.resize(key_ && SSL_is_init_finished(ssl_) ? kBatchBytes : kHandshakeBytes);
+    // A plain refusal may follow the gate's one line at once, and must stay in the socket for the next channel.
+    if (!key_ && SSL_is_init_finished(ssl_) && !SSL_is_server(ssl_)) incoming_.resize(1);
     auto got = recv(fd(), incoming_.data(), incoming_.size(), MSG_PEEK | MSG_DONTWAIT);
     if (got < 0) return errno == EINTR ? -EAGAIN : -errno;
     peeked_ = static_cast<size_t>(got);

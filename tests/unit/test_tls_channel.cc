@@ -68,6 +68,18 @@ TEST_CASE("a job's handshake needs the same secret and the same label") {
     CHECK_FALSE(TlsPair::with_secrets(kKey, 8).shakes_hands());
 }
 
+TEST_CASE("what follows the gate's line stays in the socket") {
+    auto key = SigningKey::generate().value();
+    auto pair = TlsPair::with_keys(key, nullptr, key);
+    REQUIRE(pair.shakes_hands());
+    REQUIRE(send_line(*pair.server, "+"));
+    REQUIRE(write(pair.server->fd(), "refusal", 7) == 7);
+    std::string line, rest(7, ' ');
+    while (!receive_line(*pair.client, line).value()) REQUIRE(is_readable(*pair.client));
+    CHECK(read(pair.client->fd(), rest.data(), rest.size()) == 7);
+    CHECK(line + rest == "+refusal");
+}
+
 TEST_CASE("a server that shows a key cannot stand in for one that knows the secret") {
     auto [one, other] = LinkPair::sockets();
     auto context = TlsContext::with_key(SigningKey::generate().value(), nullptr).value();
