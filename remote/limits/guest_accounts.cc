@@ -97,6 +97,7 @@ MemoryStatus GuestAccounts::memory_for_guests() const { return limiter_.for_gues
 void GuestAccounts::sample() {
     constexpr double kRestPerSample = 10;
     double now = monotonic_seconds();
+    auto cpu_before = std::clock();  // Time spent waiting for a CPU must not delay the next sample.
     auto machine = memory_status(HomePid(getpid()));
     MemoryLimiter::Usage usage;
     uint64_t sum = 0;
@@ -115,7 +116,7 @@ void GuestAccounts::sample() {
     cgroups_->tighten();
     double wait_s = limiter_.update(usage, of_cgroup.value_or(sum), machine, now);
     for (const auto& [session, job] : limiter_.jobs()) enforce(session, job, now);
-    wait_s = std::max(wait_s, kRestPerSample * (monotonic_seconds() - now));
+    wait_s = std::max(wait_s, kRestPerSample * static_cast<double>(std::clock() - cpu_before) / CLOCKS_PER_SEC);
     if (!usage.empty())
         next_sample_.ring_in(std::chrono::microseconds(static_cast<int64_t>(std::min(wait_s, 1.0) * 1e6)));
 }

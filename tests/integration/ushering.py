@@ -55,7 +55,8 @@ def ushers_four(ctx, arguments, last_line):
         lines = lines_of(ctx, site.cluster.start(ctx.stage.omxsup, "run", "--", *four_growing(ctx, arguments)))
         log = site.home.log()
         ctx.expect(lines == sorted([b"grow\n", last_line, b"status 0\n"] * 4), f"{lines}\n{log}")
-        ctx.expect(2 <= log.count("from home to there: memory was running short") <= 3, log)
+        # How many more leave depends on how long the moves take. The simulator bounds that.
+        ctx.expect(log.count("from home to there: memory was running short") >= 2, log)
         ctx.expect("from there to home" not in log, log)
         print(log)
 
