@@ -14,7 +14,7 @@ private:
     double seconds_since_load(const std::vector<HomePid>& sessions, double now);
 
     std::optional<LoadMeter> meter_;
-    double last_calm_ = 0, last_busy_ = -INFINITY;
+    double last_calm_ = 0, last_busy_ = -HUGE_VAL;
 };
 
 }  // namespace omx

@@ -10,7 +10,7 @@ namespace {
 
 constexpr int kThreadsField = 20;
 constexpr double kMinIntervalS = 0.2;
-constexpr float kBusy = 0.1F, kBigBytes = 32 << 20;
+constexpr float kBusy = 0.1F, kBigBytes = 32.0F * (1 << 20);
 
 double seconds(uint64_t ticks) { return static_cast<double>(ticks) / static_cast<double>(sysconf(_SC_CLK_TCK)); }
 

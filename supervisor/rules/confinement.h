@@ -2,6 +2,7 @@
 #pragma once
 #include "policy/rules/program_rules.h"
 #include "protocol/base/result.h"
+#include "protocol/base/types.h"
 #include "protocol/syscalls/table.h"
 #include "supervisor/base/steering.h"
 

@@ -42,7 +42,10 @@ TEST_CASE("with 70 % of a mixed cluster's memory in use, no node swaps") {
         s.cluster.network.encodes = false;
         // All jobs start on two small machines, which could hold a quarter of them.
         double peak = 0;
-        for (double bytes = 0; (bytes = random.uniform(100 * kMb, 1200 * kMb)) <= room; room -= bytes) {
+        for (;;) {
+            double bytes = random.uniform(100 * kMb, 1200 * kMb);
+            room -= bytes;
+            if (room < 0) break;
             s.start(random.below(2), 1,
                     {.memory_bytes = bytes,
                      .growth = random.uniform(5 * kMb, 30 * kMb),

@@ -6,7 +6,7 @@ using namespace omx;
 
 namespace {
 
-constexpr Workload kLongJob{.remaining_s = 100};
+const Workload kLongJob{.remaining_s = 100};
 
 struct TwoSites {
     [[nodiscard]] MoveReason reason() const { return assess(work, sites, 1 - work.site).reason; }
