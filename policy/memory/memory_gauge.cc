@@ -6,7 +6,7 @@
 namespace omx {
 namespace {
 
-constexpr double kWindowS = 2, kLeastSpanS = 1, kForgetS = 120, kFillingS = 1.5;
+constexpr double kWindowS = 2, kLeastSpanS = 1, kForgetS = 120;
 constexpr double kStallingShare = 0.1;
 constexpr float kNoticeableBytes = 4 * kMib;
 
@@ -18,10 +18,10 @@ void MemoryGauge::record(const MemoryStatus& status, double now) {
     Sample sample{now, static_cast<double>(status.available), static_cast<double>(status.stalled_us) / 1e6};
     domain_ = status.domain;
     total_ = static_cast<double>(status.total);
-    // A process that leaves takes buffers at first, and then changes nothing until it has left.
-    bool is_disturbed = std::ranges::any_of(moves_, [now](auto& each) {
+    // A process that leaves frees nothing before it has left. Its buffers count as growth, which errs on the safe side.
+    bool is_disturbed = std::ranges::any_of(moves_, [](auto& each) {
         const auto& move = each.second;
-        return (move.until > 0 || now - move.began < kFillingS ? std::abs(move.bytes) : move.bytes) >= kNoticeableBytes;
+        return (move.until > 0 ? std::abs(move.bytes) : move.bytes) >= kNoticeableBytes;
     });
     if (samples_.empty())
         samples_.push_back(sample);
