@@ -126,9 +126,9 @@ int mover_main(ServeLibrary serve) {
     codec::get(in, insecure);
     if (!in.finished()) return kExitOurFailure;
     trust_other_users(insecure);
-    if (order.library.caller) {
+    if (order.request.caller) {
         fcntl(if_open(caller_slot), F_SETFL, 0);  // A list of nodes may be more than the socket holds.
-        answer_library(caller_slot, serve(order.library, job_of(order)));
+        answer_library(caller_slot, serve(order.request, job_of(order)));
         return 0;
     }
     return tell_daemon({carry_out(order.proposal, job_of(order))}, order.daemon) ? 0 : kExitOurFailure;

@@ -28,8 +28,8 @@ struct MoverOrder {
     bool lanes = true, allows_richer_cpus = false;
     JobLimits limits;
     JobRules rules;
-    LibraryRequest library;
-    OMX_FIELDS(daemon, proposal, program, moves, grace_s, patience_s, lanes, allows_richer_cpus, limits, rules, library)
+    LibraryRequest request;
+    OMX_FIELDS(daemon, proposal, program, moves, grace_s, patience_s, lanes, allows_richer_cpus, limits, rules, request)
 };
 
 struct MoverSetup {

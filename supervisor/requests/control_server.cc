@@ -111,7 +111,7 @@ void ControlServer::on_library(int socket, std::string_view request) {
     if (!p && !residents_.find(pid)) return;
     auto mover = mover_for(setup_);
     bool has_fewer_rights = TaskStatus(pid).number("NoNewPrivs") != TaskStatus(HomePid(getpid())).number("NoNewPrivs");
-    mover.order.library = {peer.pid, has_fewer_rights || (p && p->steering.confinement), std::string(request)};
+    mover.order.request = {peer.pid, has_fewer_rights || (p && p->steering.confinement), std::string(request)};
     policy_.reread();
     mover.order.rules = policy_.rules();
     mover.caller = socket;
