@@ -468,7 +468,8 @@ long omx_lane_call(struct omx_lane_frame* f) {
     entries->bytes = 0;
     if (!(on & OMX_ON_LANE) || f->rax >= OMX_LANE_CALLS || !is_for_lane(f)) return OMX_LANE_FALL_BACK;
     unsigned row = lane->row_of[f->rax];
-    if (row == 0) return OMX_LANE_FALL_BACK;
+    if (row == 0 || lane->budget == 1) return OMX_LANE_FALL_BACK;
+    if (lane->budget) lane->budget--;
     const uint64_t args[6] = {f->rdi, f->rsi, f->rdx, f->r10, f->r8, f->r9};
     struct outgoing out;
     size_t before = write_position(f->rax == nr_close && (int32_t)f->rdi == file->fd);

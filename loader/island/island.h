@@ -126,7 +126,7 @@ struct omx_lane {
     uint64_t link_frames; /* so many frames of the link come before the reply */
     int32_t tid;
     int32_t fd; /* the lane's, in the node's table, where the program has no descriptors */
-    uint32_t zero;
+    uint32_t budget; /* counts calls down to 1, from which on they go by notification; 0: no limit */
     uint32_t failures; /* waits that spun in vain in a row */
     uint64_t calls; /* made so far: ids of frames */
     uint64_t spin_cycles, hold_off_cycles, hold_off, not_before; /* of the time stamp counter */

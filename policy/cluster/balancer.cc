@@ -107,10 +107,42 @@ void Balancer::balance(Snapshot& snapshot, double now) {
         begin(move, snapshot, now);
 }
 
+void Balancer::on_started(ClientId client, const ProgramStarted& started, double now) {
+    auto pid = started.process.pid;
+    auto expected = programs_.on_started(pid, started.key, self_, now);
+    if (!expected || moves_.all().size() >= kMaxMovesAtOnce || ledger_.current().leaving) return;
+    auto* record = history_.add(client, started.process, now);
+    if (!record) return;
+    auto snapshot = take_snapshot(view_, moves_, memory_, history_, now);
+    auto group = std::ranges::find(snapshot.groups, record, [](auto& each) { return each.members.front(); });
+    if (group == snapshot.groups.end() || !group->held.empty() || record->is_away()) return;
+    auto& work = group->workload;
+    work.demand = 1;
+    work.remaining_s = expected->cpu_s;
+    work.calls_per_cpu_s = expected->calls / expected->cpu_s;
+    work.bytes_per_cpu_s = expected->bytes / expected->cpu_s;
+    work.memory_bytes = std::max(work.memory_bytes, expected->memory_bytes);
+    auto sites = snapshot.sites;
+    programs_.correct_loads(sites, pid, now);
+    auto plan = plan_placement(work, sites);
+    if (!plan) return;
+    plan->workload = static_cast<size_t>(group - snapshot.groups.begin());
+    // The node still counts runs that have ended. It declines only if other homes have filled it meanwhile.
+    plan->target_load = std::max(snapshot.sites[plan->target].load, sites[plan->target].load);
+    plan->target_slack = sites[plan->target].cpus + 1;
+    begin(*plan, snapshot, now);
+}
+
+void Balancer::on_ended(const ProgramEnded& ended, double now) {
+    programs_.on_ended(ended, now);
+    if (auto* record = history_.find(ended.pid)) record->client = 0;
+}
+
 // Gossip alone would tell too late that a node with our guests has become busy.
 void Balancer::watch_hosts(double now) {
     next_watch_ = now + kWatchS * 0.9;
     history_.forget_ended(now);
+    programs_.forget_unless([&](int32_t pid) { return history_.find(pid) && history_.find(pid)->client; }, now);
     std::set<NodeId> hosts;
     for (const auto& [pid, record] : history_.all())
         if (record.client && record.is_away()) hosts.insert(record.node);
@@ -151,6 +183,7 @@ void Balancer::begin(const PlannedMove& plan, Snapshot& snapshot, double now) {
               .reason = reason};
     for (auto* record : group.members) {
         move.pids.push_back(record->report.pid);
+        programs_.on_moved(record->report.pid, to.id, now);
         record->moving = true;
         record->last_decision = {name(to.id), std::string(why), gain_s, cost_s};
         record->last_error.clear();
@@ -163,7 +196,7 @@ void Balancer::begin(const PlannedMove& plan, Snapshot& snapshot, double now) {
     auto number = moves_.begin(std::move(move), now);
     const auto& work = group.workload;
     float sign = work.site == kHomeSite ? -1 : 1;
-    if (work.site == kHomeSite || plan.target == kHomeSite)
+    if (reason != MoveReason::placed && (work.site == kHomeSite || plan.target == kHomeSite))
         memory_.begin_move(number, work.domain, sign * work.memory_bytes, sign * work.growth);
 }
 
@@ -196,7 +229,7 @@ void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
     if (outcome.node_fault) view_.bar(node, outcome.error, now);
     has_away_ |= moved && !went_home;
     float transfer_s = std::min(outcome.seconds, outcome.bytes / Site().bytes_per_s * 10);
-    for (auto* record : release(*move, outcome.error)) {
+    for (auto* record : release(*move, outcome.error, now)) {
         hooks_.event({record->report.pid, record->report.program, view_.name_of(move->source.node),
                       view_.name_of(move->target.node), record->last_decision.reason, outcome.error});
         if (moved) {
@@ -216,6 +249,7 @@ void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
 void Balancer::on_report(ClientId client, const Report& report, double now) {
     for (auto [record, node] : history_.update(client, report, now)) {
         const auto* peer = membership_.find(node);
+        programs_.on_moved(record->report.pid, self_, now);
         auto reason = "it came home: " + record->report.reason;
         hooks_.log(fmt::format("process {} ({}) of {} came home from {}: {}", record->report.pid,
                                base_name(record->report.program), owner_, view_.name_of(node), record->report.reason));
@@ -240,16 +274,16 @@ void Balancer::expire_moves(double now) {
 
 void Balancer::cancel(uint64_t number, const std::string& why, double now) {
     memory_.end_move(number, false, now);
-    if (auto move = moves_.finish(number, false, now)) release(*move, why);
+    if (auto move = moves_.finish(number, false, now)) release(*move, why, now);
 }
 
-std::vector<ProcessRecord*> Balancer::release(const Move& move, const std::string& error) {
+std::vector<ProcessRecord*> Balancer::release(const Move& move, const std::string& error, double now) {
     std::vector<ProcessRecord*> records;
     for (auto pid : move.pids) {
         auto* record = history_.find(pid);
         if (!record || !std::exchange(record->moving, false)) continue;
         record->last_error = error;
-        if (!error.empty()) record->trial = {};
+        if (!error.empty()) record->trial = {}, programs_.on_moved(pid, move.source.node, now);
         records.push_back(record);
     }
     return records;

@@ -1,5 +1,6 @@
 // A home's side of load balancing: it plans moves for its own processes, and learns from how they turn out.
 #pragma once
+#include "policy/cluster/program_history.h"
 #include "policy/cluster/snapshot.h"
 
 namespace omx {
@@ -18,6 +19,8 @@ public:
 
     void decide(double now);
     void on_report(ClientId, const Report&, double now);
+    void on_started(ClientId, const ProgramStarted&, double now);
+    void on_ended(const ProgramEnded&, double now);
     void on_disconnect(ClientId client) { history_.disconnect(client); }
     void on_verdict(NodeId from, const ClaimVerdict&, double now);
     void on_outcome(const MoveOutcome&, double now);
@@ -36,7 +39,7 @@ private:
     void balance(Snapshot&, double now);
     void begin(const PlannedMove&, Snapshot&, double now);
     void cancel(uint64_t move, const std::string& why, double now);
-    std::vector<ProcessRecord*> release(const Move&, const std::string& error);
+    std::vector<ProcessRecord*> release(const Move&, const std::string& error, double now);
 
     NodeId self_;
     std::string owner_;
@@ -45,6 +48,7 @@ private:
     Hooks hooks_;
     ClusterView view_;
     ProcessHistory history_;
+    ProgramHistory programs_;
     MoveTracker moves_;
     HomeMemory memory_;
     double next_watch_ = 0, last_moving_ = Peer::kNever;

@@ -176,6 +176,23 @@ std::optional<MoveReason> obstacle_at(const Workload& work, std::span<const Site
     return std::nullopt;
 }
 
+std::optional<PlannedMove> plan_placement(const Workload& work, std::span<const Site> sites) {
+    constexpr float kCostS = 0.05F;
+    const auto& home = sites[kHomeSite];
+    if (has_room(home, home.load, 1)) return std::nullopt;
+    std::optional<PlannedMove> best;
+    auto rank = [&](size_t target, float gain_s) { return std::pair(prefers(work, sites[target]), gain_s); };
+    for (size_t target = 1; target < sites.size(); target++) {
+        const auto& node = sites[target];
+        float gain_s = work.remaining_s *
+                       (slowdown(work, sites, kHomeSite, home.load + 1) - slowdown(work, sites, target, node.load + 1));
+        if (gain_s <= kCostS || (best && rank(target, gain_s) <= rank(best->target, best->assessment.gain_s))) continue;
+        if (obstacle_at(work, sites, target, Urgency::cpu_time) || load_obstacle(work, node)) continue;
+        best = PlannedMove{.target = target, .assessment = {MoveReason::placed, gain_s, kCostS}};
+    }
+    return best;
+}
+
 void apply_move(const Workload& work, std::span<Site> sites, size_t target) {
     for (auto [index, sign] : {std::pair(work.site, -1.0F), std::pair(target, 1.0F)}) {
         auto& site = sites[index];
@@ -244,6 +261,8 @@ std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::sp
 
 std::string_view describe(MoveReason reason) {
     switch (reason) {
+        case MoveReason::placed:
+            return "it has just started, its program usually computes for long, and home is busy";
         case MoveReason::faster:
             return "it gets more CPU time there";
         case MoveReason::home_is_free:

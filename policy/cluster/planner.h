@@ -64,6 +64,7 @@ struct Workload {
 enum class MoveReason : uint8_t {
     // These move a process.
     faster,
+    placed,
     home_is_free,
     yields,
     does_io,
@@ -111,6 +112,9 @@ struct PlannedMove {
 };
 // Greedy, and linear in the number of sites. It leaves the sites with the loads that follow from its moves.
 std::vector<PlannedMove> plan_moves(std::span<const Workload>, std::span<Site>, size_t max_moves);
+
+// For a program that has just started at home, and is not a part of any load yet. Nothing: home is best.
+std::optional<PlannedMove> plan_placement(const Workload&, std::span<const Site>);
 
 // Updates the loads and outlooks of both ends.
 void apply_move(const Workload&, std::span<Site>, size_t target);

@@ -108,6 +108,14 @@ std::vector<std::pair<ProcessRecord*, NodeId>> ProcessHistory::update(ClientId c
     return came_home;
 }
 
+ProcessRecord* ProcessHistory::add(ClientId client, const ProcessReport& process, double now) {
+    auto& record = records_[process.pid];
+    if (record.moving) return nullptr;
+    record = {.report = process, .client = client, .reported = now};
+    reported_by_[client].push_back(process.pid);
+    return &record;
+}
+
 void ProcessHistory::disconnect(ClientId client) {
     auto former = reported_by_.extract(client);
     if (!former) return;

@@ -56,6 +56,8 @@ class ProcessHistory {
 public:
     // Returns the processes that have come home without the balancer's asking, and the nodes that they were on.
     std::vector<std::pair<ProcessRecord*, NodeId>> update(ClientId, const Report&, double now);
+    // One process, ahead of its supervisor's next report. Null if it is moving.
+    ProcessRecord* add(ClientId, const ProcessReport&, double now);
     void disconnect(ClientId);
     void forget_ended(double now);
 

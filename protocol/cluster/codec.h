@@ -1,4 +1,4 @@
-// Encodes the cluster's messages from their lists of fields. The decoder accepts any bytes without harm.
+// Encodes messages from their lists of fields. The decoder accepts any bytes without harm.
 #pragma once
 #include <array>
 #include <cmath>
@@ -41,6 +41,8 @@ void put(Writer& out, const T& value) {
         for (const auto& each : value) put(out, each);
     } else if constexpr (std::is_same_v<T, std::string>) {
         out.text(std::string_view(value).substr(0, kMaxTextBytes));
+    } else if constexpr (std::is_same_v<T, View>) {
+        out.bytes(value);
     } else if constexpr (std::is_same_v<T, float>) {
         out.put(value > 0 ? std::min(value, kMaxMeasure) : 0.0F);
     } else {
@@ -73,6 +75,8 @@ void get(Reader& in, T& value) {
     } else if constexpr (std::is_same_v<T, std::string>) {
         value = printable(in.text());
         if (value.size() > kMaxTextBytes) in.refuse();
+    } else if constexpr (std::is_same_v<T, View>) {
+        value = in.bytes();
     } else if constexpr (std::is_same_v<T, bool>) {
         value = in.get<uint8_t>() != 0;
     } else {
@@ -81,6 +85,24 @@ void get(Reader& in, T& value) {
             if (std::isnan(value) || value < 0 || value > kMaxMeasure) in.refuse();
         }
     }
+}
+
+// Appends one of the messages that a body may hold.
+template <class Variant>
+void append(Bytes& body, const Variant& message) {
+    Writer out(body);
+    put(out, message);
+}
+
+// Passes each message of a body to `take`. False if one is malformed, or if `take` returns false.
+template <class Variant>
+bool for_each(View body, auto&& take) {
+    for (Reader in(body); in.left() > 0;) {
+        Variant message;
+        get(in, message);
+        if (!in.ok() || !std::visit(take, message)) return false;
+    }
+    return true;
 }
 
 }  // namespace omx::codec

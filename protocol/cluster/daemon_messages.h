@@ -45,6 +45,25 @@ struct Report {
     OMX_FIELDS(processes)
 };
 
+// Supervisor to daemon: a balanced process has executed a program at home.
+struct ProgramStarted {
+    ProcessReport process;
+    std::string key;  // Runs with the same key are expected to be alike.
+    OMX_FIELDS(process, key)
+};
+
+struct ProgramRun {
+    float cpu_s = 0, calls = 0, bytes = 0, memory_bytes = 0;
+    OMX_FIELDS(cpu_s, calls, bytes, memory_bytes)
+};
+
+// Supervisor to daemon, before the process's parent can learn of its end.
+struct ProgramEnded {
+    int32_t pid = 0;
+    ProgramRun run;
+    OMX_FIELDS(pid, run)
+};
+
 // Daemon to supervisor.
 struct Proposal {
     uint64_t move = 0;
@@ -124,7 +143,7 @@ struct Explanation {
 struct DaemonMessage {
     static constexpr uint16_t kVersion = 2;
     std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation, NodeCommand, NodeStatus,
-                 MoveEvent, EventsQuery, EventList>
+                 MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded>
         body;
 
     void encode(Writer&) const;

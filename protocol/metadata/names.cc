@@ -99,7 +99,13 @@ std::optional<NameQuestion> NameQuestion::of(uint32_t nr, const CallArgs& a) {
         case SYS_execve: return NameQuestion{.path = a[0]};
         default: break;
     }
-    if (static_cast<int>(a[0]) != AT_FDCWD) return std::nullopt;
+    if (auto directory = static_cast<int>(a[0]); directory != AT_FDCWD) {
+        auto flags = nr == SYS_statx ? a[2] : nr == SYS_newfstatat || nr == SYS_faccessat2 ? a[3] : 0;
+        if (directory < 0 || (flags & AT_EMPTY_PATH)) return std::nullopt;
+        auto question = of(nr, {static_cast<uint64_t>(AT_FDCWD), a[1], a[2], a[3], a[4]});
+        if (question) question->directory = directory;
+        return question;
+    }
     bool makes_sense = !(a[2] & ~of_statx) && (a[2] & AT_STATX_SYNC_TYPE) != AT_STATX_SYNC_TYPE && !(a[3] & STATX__RESERVED);
     switch (nr) {
         case SYS_readlinkat: return reads(a[1], a[2], a[3]);

@@ -26,7 +26,7 @@ struct ToldName {
     std::string name;             // one part of a path
     NameKind kind = NameKind::unknown;
     std::string target{};         // of a link: never empty
-    std::optional<struct stat> facts{};       // of a directory or an installed file, if somebody has asked for them
+    std::optional<struct stat> facts{};       // of a directory or a regular file, if somebody has asked for them
 };
 
 struct ToldDirectory {
@@ -52,6 +52,7 @@ struct NameQuestion {
     bool follows = true;          // if the last part is a link
     enum class Wants : uint8_t { no_more, existence, facts, target } wants = Wants::no_more;       // than that there is nothing
     uint64_t to = 0, room = 0;    // where the caller wants that, and for how many bytes it has room there
+    int directory = -1;           // the descriptor at which a relative path begins; negative: the working directory
     // nullopt: another call, one that does more than ask, or that is refused for another reason first.
     static std::optional<NameQuestion> of(uint32_t nr, const CallArgs&);
 };

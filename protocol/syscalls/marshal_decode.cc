@@ -323,7 +323,7 @@ private:
         if (user_pointer(guest)) {
             Laid laid = piece(guest, size_of(rule.inner, call_.guest, words_, view.data()), rule.direction);
             theirs = laid.theirs;
-            if (rule.direction == Direction::out && laid.n) {
+            if (rule.direction != Direction::in && laid.n) {
                 OutPiece& out = add_out(laid, guest, rule.back);
                 if (rule.back.rule == BackRule::total_inside) out.word = outer.ours + rule.back_at;
             }

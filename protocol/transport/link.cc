@@ -308,14 +308,16 @@ Link::~Link() {
     if (impl_->watching) impl_->loop->unwatch_writable(impl_->channel->fd());
 }
 
-void Link::lead_each_by(FrameType type, std::function<Bytes()> body) { leader_ = type, leader_body_ = std::move(body); }
+void Link::lead_each_by(FrameType type, std::function<Bytes()> body) { leaders_.emplace_back(type, std::move(body)); }
 
 void Link::lead(std::optional<Together>& together) {
-    if (!leader_body_ || leading_) return;
+    if (leading_) return;
     leading_ = true;
-    if (auto body = leader_body_(); !body.empty()) {
-        together.emplace(*this);
-        send(leader_, 0, View(body));
+    for (auto& [type, make_body] : leaders_) {
+        auto body = make_body();
+        if (body.empty()) continue;
+        if (!together) together.emplace(*this);
+        give(type, 0, body);
     }
     leading_ = false;
 }

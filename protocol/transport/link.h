@@ -138,7 +138,7 @@ public:
     private:
         Link& link_;
     };
-    // Asked ahead of each frame for the body of one that has to be there first: empty, there is none.
+    // Asked ahead of each frame for the body of one that has to be there first: empty, there is none. Several may be added.
     void lead_each_by(FrameType, std::function<Bytes()>);
     // That one goes now, if there is one.
     void send_leader() { std::optional<Together> together; lead(together); }
@@ -187,8 +187,7 @@ private:
     void lead(std::optional<Together>&);
     std::unique_ptr<Impl> impl_;
     Bytes scratch_;
-    FrameType leader_ = FrameType::seen;
-    std::function<Bytes()> leader_body_;
+    std::vector<std::pair<FrameType, std::function<Bytes()>>> leaders_;
     bool leading_ = false;
 };
 

@@ -199,6 +199,8 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::passed: return "passed";
         case FrameType::ending: return "ending";
         case FrameType::evict: return "evict";
+        case FrameType::delegation: return "delegation";
+        case FrameType::mapping: return "mapping";
         case FrameType::stays: return "stays";
         case FrameType::held: return "held";
         case FrameType::to_come: return "to_come";
@@ -239,6 +241,7 @@ void fields(auto& a, Of<Hello> auto& f) {
     a.text("command", f.command, kMaxCommandBytes);
     a.text("boot_id", f.boot_id, kMaxNameBytes);
     a.flag("allows_richer_cpu", f.allows_richer_cpu);
+    if (f.version >= kFirstVersionWithFeatures) a(f.features);
 }
 void fields(auto& a, Of<Refuse> auto& f) { a.text("reason", f.reason, kMaxReasonBytes); }
 

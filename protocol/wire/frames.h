@@ -78,6 +78,8 @@ enum class FrameType : uint16_t {
     to_come = 66,     // both ways: for these pages it is going to stand still: make them now; answered by expected
     moved_on = 67,    // home -> node: as over, but its process may come back: keep its pages while this connection is there
     evict = 69,       // node -> home: this guest has to leave, for any place that has room
+    delegation = 71,  // both ways: messages about descriptors that the node serves (protocol/delegation/messages.h)
+    mapping = 72,     // both ways: messages about shared mappings (protocol/delegation/mapping_messages.h)
     // Between a supervisor and the commands that ask it for something (supervisor/control/control.h), on one machine:
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is
@@ -122,6 +124,7 @@ struct Hello {
     uint32_t grace_s = 0;           // home: for so long it tries to join a broken link anew; 0: it doesn't
     SessionToken token{};           // node: what home must say then, and on each lane
     bool allows_richer_cpu = false; // home: guests may see CPU features that home lacks
+    Features features{};
 
     void encode(Writer&) const;
     static Result<Hello> decode(View);

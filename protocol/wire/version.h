@@ -6,8 +6,26 @@
 
 namespace omx {
 
-constexpr uint32_t kProtocolVersion = 30;
+constexpr uint32_t kProtocolVersion = 31;
 constexpr uint32_t kFirstStableVersion = 30;
+constexpr uint32_t kFirstVersionWithFeatures = 31;
+
+// The optional mechanisms. Home's hello has those that it knows, and the node's those that the link uses.
+enum class Feature : uint32_t {
+    write_behind = 1,
+    read_ahead = 2,
+    local_pipes = 4,
+    user_files = 8,
+    large_mappings = 16,
+    remote_memory = 32,
+};
+
+struct Features {
+    uint32_t bits = 0;
+    static constexpr Features all() { return {63}; }
+    [[nodiscard]] constexpr bool has(Feature one) const { return bits & static_cast<uint32_t>(one); }
+    constexpr void remove(Feature one) { bits &= ~static_cast<uint32_t>(one); }
+};
 
 // Each release speaks its own version and the one before it. None: the two have no version in common.
 constexpr std::optional<uint32_t> agreed_version(uint32_t theirs, uint32_t ours = kProtocolVersion) {

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <optional>
 #include <set>
+#include <utility>
 
 namespace omx {
 
@@ -14,13 +15,15 @@ public:
         if (asked_) *this = {};
         asked_ = true;
     }
-    void answered() { asked_ = false; }
+    // False: another thread has changed the table meanwhile.
+    bool answered() { return std::exchange(asked_, false); }
     void opened(int number) {
         free_.erase(free_.begin(), free_.upper_bound(number));
         known_below_ = std::max(known_below_, number + 1);
     }
     // Also if that has failed: the number is free all the same (close(2)).
     void closed(int number) {
+        if (asked_) *this = {};
         if (number >= 0 && number < known_below_) free_.insert(number);
     }
     std::optional<int> lowest() const { return asked_ || free_.empty() ? std::nullopt : std::optional(*free_.begin()); }

@@ -1,5 +1,6 @@
 #include "remote/cache/shared_copies.h"
 #include "loader/dump/guest_capture.h"
+#include "loader/os/memory_left.h"
 #include "remote/base/debug.h"
 #include <algorithm>
 #include <fcntl.h>
@@ -11,7 +12,7 @@ namespace omx {
 
 SharedCopies::File::~File() {
     if (segment >= 0) shmdt(memory);
-    else if (memory) munmap(const_cast<std::byte*>(memory), kMaxSharedBytes);
+    else if (memory) munmap(const_cast<std::byte*>(memory), mapped_bytes());
 }
 
 const SharedCopies::File* SharedCopies::find(uint64_t handle) const {
@@ -28,13 +29,13 @@ const SharedCopies::File* SharedCopies::of_inode(uint64_t inode) const {
 Status SharedCopies::make_memfd(File& f, View content) {
     UniqueFd memfd(memfd_create(kSharedFileName, MFD_CLOEXEC | MFD_ALLOW_SEALING));
     struct stat st;
-    if (!memfd || ftruncate(memfd.get(), static_cast<off_t>(content.size())) < 0 ||
+    if (!memfd || ftruncate(memfd.get(), static_cast<off_t>(f.key.bytes)) < 0 ||
         pwrite(memfd.get(), content.data(), content.size(), 0) != static_cast<ssize_t>(content.size()) ||
         fstat(memfd.get(), &st) < 0)
         return fail_errno("a memfd for a file mapped shared");
     UniqueFd reader(open(fmt::format("/proc/self/fd/{}", memfd.get()).c_str(), O_RDONLY | O_CLOEXEC));
     if (!reader) return fail_errno("opening a memfd read-only");
-    void* p = mmap(nullptr, kMaxSharedBytes, PROT_READ, MAP_SHARED, reader.get(), 0);
+    void* p = mmap(nullptr, f.mapped_bytes(), PROT_READ, MAP_SHARED, reader.get(), 0);
     if (p == MAP_FAILED) return fail_errno("mmap of a memfd");
     f.memory = static_cast<const std::byte*>(p);
     f.inode = st.st_ino;
@@ -50,7 +51,7 @@ Status SharedCopies::make_segment(File& f, View content, key_t name, int next) {
     auto text = fmt::format("{}", wanted);
     if (pwrite(next, text.data(), text.size(), 0) != static_cast<ssize_t>(text.size()))
         return fail_errno("the number of a segment can't be chosen on the node");
-    int id = shmget(name, content.size(), IPC_CREAT | IPC_EXCL | 0666);
+    int id = shmget(name, f.key.bytes, IPC_CREAT | IPC_EXCL | 0666);
     if (id < 0) return fail_errno("shmget on the node");
     void* p = shmat(id, nullptr, 0);
     shmctl(id, IPC_RMID, nullptr);
@@ -58,7 +59,7 @@ Status SharedCopies::make_segment(File& f, View content, key_t name, int next) {
     f.memory = static_cast<const std::byte*>(p);
     f.segment = id;
     if (id != wanted) return fail("the number of a segment is taken on the node");
-    std::memcpy(p, content.data(), content.size());
+    std::ranges::copy(content, static_cast<std::byte*>(p));
     f.inode = segment_inode(f.key.inode);
     f.twin = Twin(content);
     return {};
@@ -70,7 +71,10 @@ Result<SharedCopies::File*> SharedCopies::take(const FileKey& key, const SharedG
         f = std::make_unique<File>();
         f->key = key;
         f->number = grant.number;
-        if (auto made = make(*f, grant.content); !made) {
+        f->filled = grant.content.size();
+        auto made = f->filled == key.bytes ? Status() : begin_large(*f);
+        if (made) made = make(*f, grant.content);
+        if (!made) {
             f->grants = grant.grant;
             done(key.handle);
             return std::unexpected(made.error());
@@ -79,6 +83,75 @@ Result<SharedCopies::File*> SharedCopies::take(const FileKey& key, const SharedG
     f->grants = grant.grant;
     (grant.writable ? f->writable : f->readable) = true;
     return f.get();
+}
+
+// The content, its twin, and changes on their way home may each take the whole size.
+Status SharedCopies::begin_large(File& f) {
+    uint64_t bytes = 0;
+    for (auto& [handle, each] : files_) bytes += each->key.bytes;
+    if (f.filled || f.key.bytes <= kMaxSharedBytes) return fail("home sent a part of a shared file");
+    if (std::max(bytes, f.key.bytes) > memory_status(HomePid(getpid())).available / 3)
+        return fail("a shared mapping needs three times its size on a node, and this one has less memory");
+    auto twin = LargeTwin::make(f.key.bytes);
+    if (!twin) return std::unexpected(twin.error());
+    f.large = std::move(*twin);
+    ask_for_content(f);
+    return {};
+}
+
+void SharedCopies::ask_for_content(const File& f) {
+    Bytes body;
+    codec::append<mapping::FromNode>(body, mapping::Fill{f.key.handle, f.filled});
+    link_.send(FrameType::mapping, 0, View(body));
+}
+
+bool SharedCopies::on_content(const mapping::Filling& content) {
+    auto it = files_.find(content.handle);
+    if (it == files_.end() || !it->second->large || it->second->filled != content.offset) return true;       // for a former copy
+    auto& f = *it->second;
+    uint64_t left = f.key.bytes - f.filled, at = f.filled + content.zeroes;
+    if (content.zeroes > left || content.data.size() > left - content.zeroes) return false;
+    f.filled = at + content.data.size();
+    if (f.filled < f.key.bytes) ask_for_content(f);
+    if (!content.data.empty() && !store(f, at, content.data)) return false;
+    f.large->agree(at, content.data);
+    if (f.filled == f.key.bytes)
+        for (auto& then : std::exchange(f.waiting, {})) then();
+    return true;
+}
+
+void SharedCopies::when_filled(uint64_t handle, std::function<void()> then) {
+    auto it = files_.find(handle);
+    if (it == files_.end() || it->second->filled == it->second->key.bytes) then();
+    else it->second->waiting.push_back(std::move(then));
+}
+
+bool SharedCopies::has_large() const {
+    return std::ranges::any_of(files_, [](auto& f) { return f.second->large && f.second->writable; });
+}
+
+void SharedCopies::tell_large() {
+    for (auto& [handle, f] : files_) tell_large(*f);
+}
+
+// It waits for the link, since guests can store much faster than that sends.
+void SharedCopies::tell_large(File& f) {
+    constexpr size_t kFrameBytes = 4 << 20;
+    constexpr int kPatienceMs = 10'000;
+    if (!f.large || !f.writable || f.filled < f.key.bytes) return;
+    Bytes body;
+    bool is_flowing = true;
+    auto send = [&] {
+        if (is_flowing && link_.queued_bytes() > kFrameBytes) is_flowing = link_.flush(kPatienceMs).has_value();
+        link_.send(FrameType::mapping, 0, View(body));
+        body.clear();
+    };
+    f.large->take(f.memory, f.reader ? f.reader->get() : -1, [&](mapping::Stores stores) {
+        stores.handle = f.key.handle;
+        codec::append<mapping::FromNode>(body, stores);
+        if (body.size() >= kFrameBytes) send();
+    });
+    if (!body.empty()) send();
 }
 
 bool SharedCopies::tell() {
@@ -91,7 +164,7 @@ bool SharedCopies::tell() {
 // one moment; who never stops for that long gets no better than other readers of his file.
 bool SharedCopies::tell(File& f) {
     constexpr int kMostLooks = 8;
-    if (f.twin.same(f.memory)) return false;
+    if (f.large || f.twin.same(f.memory)) return false;
     Bytes now(f.twin.size());
     for (int looks = 0; looks < kMostLooks; looks++) {
         std::memcpy(now.data(), f.memory, now.size());
@@ -115,6 +188,7 @@ Status SharedCopies::on_changes(const SharedFrame& news) {
     auto it = files_.find(news.handle);
     if (it == files_.end()) return {};                      // nobody has it any more, and home will hear of that
     auto& f = *it->second;
+    if (f.large) return fail("home changed a large shared file");
     if (news.bytes != f.twin.size()) {
         if (f.segment >= 0) return fail("home changed the size of a segment");
         if (ftruncate(f.memfd->get(), static_cast<off_t>(news.bytes)) < 0) return fail_errno("a memfd for a file mapped shared");
@@ -143,7 +217,7 @@ void SharedCopies::done(uint64_t handle) {
     auto it = files_.find(handle);
     if (it == files_.end()) return;
     OMX_DEBUG("shared file {} is done", handle);
-    if (it->second->writable) tell(*it->second);
+    if (it->second->writable) tell(*it->second), tell_large(*it->second);
     link_.send(FrameType::shared_done, 0, SharedDone{handle, it->second->grants});
     files_.erase(it);
 }

@@ -3,6 +3,7 @@
 #pragma once
 #include "protocol/transport/link.h"
 #include "remote/cache/contents.h"
+#include "remote/cache/large_twin.h"
 #include <functional>
 #include <map>
 #include <sys/types.h>
@@ -14,10 +15,14 @@ public:
     struct File {
         FileKey key;
         SharedFd memfd, reader;                  // for guests that may write to the file, and for those that may not
-        const std::byte* memory = nullptr;       // kMaxSharedBytes of it, for us to look at
+        const std::byte* memory = nullptr;       // for us to look at
         uint64_t inode = 0;                      // of the memfd, as shared_inode has it
         int segment = -1;                        // System V shared memory instead of a memfd
         Twin twin;
+        std::unique_ptr<LargeTwin> large;        // in its place, above kMaxSharedBytes
+        uint64_t filled = 0;                     // so much of the content has come
+        std::vector<std::function<void()>> waiting;          // for the rest
+        size_t mapped_bytes() const { return std::max(key.bytes, kMaxSharedBytes); }
         uint64_t number = 0;                     // of the last frame of home's that has been seen
         uint32_t grants = 0;                     // of home's
         bool writable = false, readable = false; // guests have been given the one, the other
@@ -32,6 +37,12 @@ public:
     static Status make_segment(File&, View content, key_t name, int next);
     // What guests have changed, onto the link. True if there was anything.
     bool tell();
+    // The same of the large ones, which takes long.
+    void tell_large();
+    bool has_large() const;
+    // At once if its content is here.
+    void when_filled(uint64_t handle, std::function<void()>);
+    bool on_content(const mapping::Filling&);
     Status on_changes(const SharedFrame&);
     // No guest has it mapped any more.
     void done(uint64_t handle);
@@ -47,7 +58,10 @@ public:
 private:
     static Status make_memfd(File&, View content);
     static Status store(const File&, size_t offset, View);
+    Status begin_large(File&);
+    void ask_for_content(const File&);
     bool tell(File&);
+    void tell_large(File&);
     Link& link_;
     std::map<uint64_t, std::unique_ptr<File>> files_;       // by handle
 };

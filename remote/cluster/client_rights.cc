@@ -17,12 +17,19 @@ void ClientRights::note_proposal(uid_t user, uint64_t move) {
 DaemonMessage ClientRights::restricted(uid_t user, DaemonMessage message) const {
     if (user == daemon_ || user == 0) return message;
     auto is_foreign = [&](int32_t pid) { return owner_of_(pid).value_or(user) != user; };
+    auto confine = [&](ProcessReport& process) {
+        if (process.group != process.pid && is_foreign(process.group)) process.group = process.pid;
+        for (auto& budget : process.rules.budgets) budget.id = budget.id << 32 | user;
+    };
     if (auto* report = std::get_if<Report>(&message.body)) {
         std::erase_if(report->processes, [&](auto& process) { return is_foreign(process.pid); });
-        for (auto& process : report->processes) {
-            if (process.group != process.pid && is_foreign(process.group)) process.group = process.pid;
-            for (auto& budget : process.rules.budgets) budget.id = budget.id << 32 | user;
-        }
+        std::ranges::for_each(report->processes, confine);
+    } else if (auto* started = std::get_if<ProgramStarted>(&message.body)) {
+        if (is_foreign(started->process.pid)) return {Proposal{}};
+        confine(started->process);
+        started->key = fmt::format("{} {}", user, started->key);
+    } else if (const auto* ended = std::get_if<ProgramEnded>(&message.body)) {
+        if (is_foreign(ended->pid)) return {Proposal{}};
     } else if (auto* query = std::get_if<WhyQuery>(&message.body)) {
         if (is_foreign(query->pid)) query->pid = 0;
     } else if (const auto* event = std::get_if<MoveEvent>(&message.body)) {

@@ -167,6 +167,11 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
         events_.follow(client, is_owner ? std::nullopt : std::optional(user));
     } else if (const auto* report = std::get_if<Report>(&message.body)) {
         balancer.on_report(client, *report, monotonic_seconds());
+    } else if (const auto* started = std::get_if<ProgramStarted>(&message.body)) {
+        if (!std::ranges::count(options_.without, "exec-placement"))
+            balancer.on_started(client, *started, monotonic_seconds());
+    } else if (const auto* ended = std::get_if<ProgramEnded>(&message.body)) {
+        balancer.on_ended(*ended, monotonic_seconds());
     } else if (const auto* outcome = std::get_if<MoveOutcome>(&message.body)) {
         balancer.on_outcome(*outcome, monotonic_seconds());
     } else if (const auto* query = std::get_if<WhyQuery>(&message.body)) {

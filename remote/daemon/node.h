@@ -13,7 +13,8 @@ namespace omx {
 // What a node can do without, or refuses without (docs/kernels.md), as options to try that: --without=A,B.
 inline const std::vector<std::string> kForegone{"killable-recv", "procmap-query", "sync-wake-up", "waitid", "cache", "userfaultfd",
                                                  "big-pages", "lent-memory", "precopy", "rooms", "write-tracking", "load",
-                                                 "quiet-clones", "cgroups", "cpu-numbers"};
+                                                 "quiet-clones", "cgroups", "cpu-numbers", "write-behind", "read-ahead",
+                                                 "local-pipes", "user-files", "large-mappings", "exec-placement"};
 
 // `omxsup migrate` gives these words a meaning of their own, so no node may have them as its name.
 inline bool is_reserved_place(std::string_view name) { return name == "home" || name == "balance"; }

@@ -93,6 +93,7 @@ Status acceptable(const Hello& home, const NodeOptions& options, Hello& ours) {
         return fail(fmt::format("home speaks protocol {}, this node {}: install the same omxsup on both", home.version,
                                 kProtocolVersion));
     ours.version = *version;
+    ours.features.bits &= home.features.bits;
     if (home.pid_max == 0 || home.pid_max > kGreatestPidMax)
         return fail(fmt::format("home's hello makes no sense: process numbers up to {}", home.pid_max));
     if (home.cpus == 0 || home.cpus > CpuSet::kMostCpus)
@@ -109,7 +110,8 @@ Status acceptable(const Hello& home, const NodeOptions& options, Hello& ours) {
     return {};
 }
 
-Status adapt_to_cpus(WorkerSetup& worker, const Hello& home, const Hello& ours, const NodeOptions& options) {
+Status adapt_to_home(WorkerSetup& worker, const Hello& home, const Hello& ours, const NodeOptions& options) {
+    worker.features = ours.features;
     worker.cpu = CpuDifference(ours.cpu, home.cpu);
     CpuNumbers homes{foregoes(options, "cpu-numbers") ? 1 : home.cpus, home.memory_nodes};
     worker.scheduling->keep_within(homes);
@@ -136,6 +138,11 @@ Hello our_hello(const NodeOptions& options) {
     if (auto changed = change_features(h.cpu, options.test_cpu); !changed) complain(changed.error().what);
     h.host = node_name(options);
     h.kernel = system.release;
+    h.features = Features::all();
+    for (auto [name, feature] : {std::pair("write-behind", Feature::write_behind), {"read-ahead", Feature::read_ahead},
+                                 {"local-pipes", Feature::local_pipes}, {"user-files", Feature::user_files},
+                                 {"large-mappings", Feature::large_mappings}})
+        if (foregoes(options, name)) h.features.remove(feature);
     return h;
 }
 
@@ -164,7 +171,7 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estat
     }
     if (!home) { refuse(link, fmt::format("home's hello makes no sense: {}", home.error().what)); return 1; }
     auto fine = acceptable(*home, options, ours);
-    if (fine) fine = adapt_to_cpus(worker_setup, *home, ours, options);
+    if (fine) fine = adapt_to_home(worker_setup, *home, ours, options);
     if (!fine) { refuse(link, fine.error().what); return 1; }
     if (setup.cache) worker_setup.cache.emplace(std::move(setup.cache));
     worker_setup.has_daemon = setup.news.valid();

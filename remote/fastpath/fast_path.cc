@@ -13,6 +13,7 @@
 
 #include "loader/restore/restore.h"
 #include "remote/base/debug.h"
+#include "remote/delegation/delegations.h"
 #include "remote/fastpath/call_sites.h"
 #include "remote/fastpath/lane_rows.h"
 #include "remote/fs/metadata_cache.h"
@@ -69,7 +70,23 @@ bool prepare(int socket, unsigned patience_s) {
     return flags >= 0 && fcntl(socket, F_SETFL, flags & ~O_NONBLOCK) == 0;
 }
 
+// The worker does not see the calls on a lane. So a guest leaves it at growing intervals, and may get delegations instead.
+constexpr uint32_t kFirstBudget = 512, kMostBudget = 32768, kUsedUp = 1;
+constexpr uint64_t kBudgetAt = OMX_ISLAND_DATA + offsetof(omx_lane, budget);
+
+bool has_used_up_budget(GuestProcess& p) {
+    uint32_t left = 0;
+    p.memory.through(HomeTid(p.pid.value));
+    return p.lane.budget && read_object(p.memory, kBudgetAt, left) && left == kUsedUp;
+}
+
 }  // namespace
+
+void avoid_lane(GuestProcess& p) {
+    p.lane.calls = 0;
+    p.memory.through(HomeTid(p.pid.value));
+    if (p.lane.state == GuestLane::State::on && p.lane.budget) write_object(p.memory, kBudgetAt, kUsedUp);
+}
 
 static void hold_nothing_back(GuestThread&);
 
@@ -96,7 +113,8 @@ void FastPath::heat(Thread& t, uint64_t notification, uint32_t nr, const CallArg
     if (!lane.has_island || !lane.alone || p.threads.size() != 1 || !may_use_lane(nr)) return;
     bool always = setup_.lanes == "always";
     auto calls = weight(nr, args);
-    lane.calls += calls;
+    if (lane.state == GuestLane::State::on && has_used_up_budget(p)) turn_lane_off(p), lane.calls = 0;
+    lane.calls = std::min(lane.calls + calls, 2 * kCallsToLane);
     if (lane.calls < (always ? 2 : kCallsToLane)) return;
     if (lane.state == GuestLane::State::none) return ask_for_lane(p);
     if (lane.state == GuestLane::State::asked) return;
@@ -156,6 +174,9 @@ bool FastPath::turn_lane_on(Process& p, uint64_t notification) {
         lane.broken = 0;
     }
     release_closed(p, notification);
+    delegations_.release(p);
+    bool may_delegate = setup_.features.has(Feature::write_behind) || setup_.features.has(Feature::read_ahead);
+    lane.budget = p.lane.budget = may_delegate && setup_.lanes != "always" ? std::clamp(2 * p.lane.budget, kFirstBudget, kMostBudget) : 0;
     lane.tid = p.pid.value;
     lane.defer = 0;
     lane.spin_cycles = spinner_.budget().count() ? cycles.in(kSpin) : 0;

@@ -9,6 +9,7 @@
 
 namespace omx {
 
+class Delegations;
 class CloneQueue;
 class HomeSession;
 class MetadataCache;
@@ -23,14 +24,15 @@ public:
     using Process = GuestProcess;
 
     FastPath(const WorkerSetup& setup, Link& link, Guests& guests, Spinner& spinner, HomeSession& session,
-             OneWayCalls& one_way, MetadataCache& metadata, ReadAhead& read_ahead, SignalMasks& masks,
-             CloneQueue& clones)
+             OneWayCalls& one_way, Delegations& delegations, MetadataCache& metadata, ReadAhead& read_ahead,
+             SignalMasks& masks, CloneQueue& clones)
         : setup_(setup),
           link_(link),
           guests_(guests),
           spinner_(spinner),
           session_(session),
           one_way_(one_way),
+          delegations_(delegations),
           metadata_(metadata),
           read_ahead_(read_ahead),
           masks_(masks),
@@ -70,6 +72,7 @@ private:
     Spinner& spinner_;
     HomeSession& session_;
     OneWayCalls& one_way_;
+    Delegations& delegations_;
     MetadataCache& metadata_;
     ReadAhead& read_ahead_;
     SignalMasks& masks_;
@@ -81,6 +84,8 @@ private:
     std::vector<HomeTid> leaving_;  // Threads that are leaving their islands.
 };
 
+// It has more to gain from a delegation: it leaves its lane at its next call, and does not get one soon.
+void avoid_lane(GuestProcess&);
 void forget_files(GuestProcess&);
 IslandMove leave_island(GuestThread&);
 IslandMove leave_island(GuestThread&, bool faulted, user_regs_struct&);

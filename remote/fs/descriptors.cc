@@ -19,19 +19,28 @@ bool opens_or_closes(uint32_t nr) { return nr == SYS_openat || nr == SYS_open ||
 
 static void release_installed(GuestThread&, const GuestCall&);
 
+bool others_change_numbers(Guests& guests, const GuestThread& t) {
+    return std::ranges::any_of(t.process->threads, [&](pid_t tid) {
+        auto& call = guests.thread(HomeTid(tid))->call;
+        return tid != t.tid.value && call.id && !leaves_numbers(call.nr);
+    });
+}
+
 // Home is asked for this.
-void note_descriptors(GuestProcess& p, uint32_t nr, const CallArgs& args) {
+void note_descriptors(Guests& guests, GuestThread& t, uint32_t nr, const CallArgs& args) {
+    auto& p = *t.process;
     bool of_flags = nr == SYS_fcntl && (args[1] == F_GETFD || args[1] == F_SETFD || args[1] == F_GETFL);
     bool only_asks = (nr == SYS_prlimit64 && !args[2]) || (nr == SYS_ioctl && args[1] == TCGETS);
-    if (opens_or_closes(nr)) p.free_numbers.ask();
+    if (opens_or_closes(nr) && !others_change_numbers(guests, t)) p.free_numbers.ask();
     else if (!leaves_numbers(nr) && !only_asks && !of_flags) p.free_numbers = {};
 }
 
 // … and has answered.
-void follow_numbers(GuestProcess& p, const GuestCall& call, int64_t result) {
+void follow_numbers(Guests& guests, GuestThread& t, const GuestCall& call, int64_t result) {
     if (!opens_or_closes(call.nr)) return;
-    p.free_numbers.answered();
-    bool sees_all_in_order = p.lane.state != GuestLane::State::on && p.threads.size() == 1 && p.open.use_count() == 1;
+    auto& p = *t.process;
+    bool sees_all_in_order = p.free_numbers.answered() && p.lane.state != GuestLane::State::on && p.open.use_count() == 1 &&
+                             !others_change_numbers(guests, t);
     if (!sees_all_in_order) p.free_numbers = {};
     else if (call.nr == SYS_close) p.free_numbers.closed(static_cast<int>(call.args[0]));
     else if (result >= 0) p.free_numbers.opened(static_cast<int>(result));

@@ -6,6 +6,7 @@
 #include <climits>
 
 #include "remote/base/debug.h"
+#include "remote/delegation/delegations.h"
 #include "remote/process/island_state.h"
 #include "remote/session/one_way_calls.h"
 
@@ -35,6 +36,7 @@ void MetadataCache::on_names(const NamesFrame& frame) {
         board_.take_back(told);
         names_.tell(told);
     }
+    if (frame.moved) delegations_.forget_paths();
     if (frame.moved)
         for (auto& [pid, p] : guests_.processes()) names_change_for(*p);
     if (auto p = guests_.process(frame.pid)) p->names_from = frame.directory;
@@ -49,7 +51,7 @@ std::optional<int64_t> MetadataCache::known_by_name(Thread& t, uint32_t nr, cons
     if (!question) return std::nullopt;
     p.memory.through(t.tid);
     auto path = path_at(p.memory, question->path);
-    auto found = names_.find(path, *p.names_from, question->follows);
+    auto found = names_.find(path, question->directory < 0 ? *p.names_from : delegations_.path_of(p, question->directory), question->follows);
     if (found.kind == NameKind::unknown) return std::nullopt;
     uint16_t error = found.kind != NameKind::nothing ? 0 : found.through_file ? ENOTDIR : ENOENT;
     if (!found.through_link && found.kind != NameKind::link) board_.put(path, error, found.facts);
@@ -74,6 +76,7 @@ bool MetadataCache::looked_up_here(Thread& t, uint64_t notification, uint32_t nr
     if (!result) return false;
     OMX_DEBUG("{}: {} = {}, by names that are known", t.tid.value, call_name(nr), *result);
     one_way_.count_lookups(nr);
+    t.process->lane.cool();
     let_look(t);
     if (t.site_to_rewrite) tracee::interrupt(t.tid);      // at the stop its site is rewritten
     t.process->listener->answer(notification, *result);

@@ -11,6 +11,7 @@
 
 namespace omx {
 
+class Delegations;
 class OneWayCalls;
 
 class MetadataCache {
@@ -23,8 +24,12 @@ public:
         std::function<bool(Process&)> tell_island;
     };
 
-    MetadataCache(Guests& guests, Contents& contents, OneWayCalls& one_way, Hooks hooks)
-        : guests_(guests), contents_(contents), one_way_(one_way), hooks_(std::move(hooks)) {}
+    MetadataCache(Guests& guests, Contents& contents, OneWayCalls& one_way, Delegations& delegations, Hooks hooks)
+        : guests_(guests),
+          contents_(contents),
+          one_way_(one_way),
+          delegations_(delegations),
+          hooks_(std::move(hooks)) {}
 
     void note_known_file(const FileAhead&, View body);
     bool opens_known_file(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
@@ -43,6 +48,7 @@ private:
     Guests& guests_;
     Contents& contents_;
     OneWayCalls& one_way_;
+    Delegations& delegations_;
     Hooks hooks_;
 
     NameTree names_;

@@ -44,8 +44,10 @@ private:
     Hooks hooks_;
 };
 
-void note_descriptors(GuestProcess&, uint32_t nr, const CallArgs&);
-void follow_numbers(GuestProcess&, const GuestCall&, int64_t result);
+// Whether home is making a call for another thread that may open or close a descriptor.
+bool others_change_numbers(Guests&, const GuestThread&);
+void note_descriptors(Guests&, GuestThread&, uint32_t nr, const CallArgs&);
+void follow_numbers(Guests&, GuestThread&, const GuestCall&, int64_t result);
 void follow_descriptors(GuestThread&, const GuestCall&, int64_t result);
 void release_closed(GuestProcess&, uint64_t notification);
 

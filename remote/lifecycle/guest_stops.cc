@@ -7,6 +7,7 @@
 #include <csignal>
 
 #include "remote/base/debug.h"
+#include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/fs/read_ahead.h"
 #include "remote/lifecycle/clone_queue.h"
@@ -109,6 +110,7 @@ void GuestStops::on_thread_end(Thread& t) {
 
 void GuestStops::on_process_end(Process& p, int status, const rusage& usage) {
     read_ahead_.drop_ahead(p);
+    delegations_.forget(p);
     if (p.rooms) destination_.rooms_decided(p, false);
     one_way_.tell_what_was_looked_up(HomeTid(p.pid.value));
     one_way_.tell_the_rest();

@@ -5,6 +5,7 @@
 
 namespace omx {
 
+class Delegations;
 class CloneQueue;
 class GuestInjector;
 class GuestMappings;
@@ -24,14 +25,15 @@ public:
     using Process = GuestProcess;
 
     GuestStops(Loop& loop, Link& link, Guests& guests, GuestInjector& injector, OneWayCalls& one_way,
-               Timekeeper& timekeeper, ReadAhead& read_ahead, GuestMappings& mappings, SyscallForwarder& forwarder,
-               SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones, Restorer& restorer,
-               MigrationSource& source, MigrationDestination& destination)
+               Delegations& delegations, Timekeeper& timekeeper, ReadAhead& read_ahead, GuestMappings& mappings,
+               SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones,
+               Restorer& restorer, MigrationSource& source, MigrationDestination& destination)
         : loop_(loop),
           link_(link),
           guests_(guests),
           injector_(injector),
           one_way_(one_way),
+          delegations_(delegations),
           timekeeper_(timekeeper),
           read_ahead_(read_ahead),
           mappings_(mappings),
@@ -58,6 +60,7 @@ private:
     Guests& guests_;
     GuestInjector& injector_;
     OneWayCalls& one_way_;
+    Delegations& delegations_;
     Timekeeper& timekeeper_;
     ReadAhead& read_ahead_;
     GuestMappings& mappings_;

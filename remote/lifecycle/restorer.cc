@@ -99,7 +99,7 @@ void Restorer::take_in(std::unique_ptr<Restore> restore) {
     auto serial = r.serial;
     for (size_t i = 0; i < files.size(); i++)
         if (files[i].device == 0) file_arrived(pid, serial, i, arriving_memory(files[i]));
-        else if (shared[i]) file_arrived(pid, serial, i, shared[i]);
+        else if (shared[i]) shared_copies_.when_filled(files[i].handle, [=, this, file = shared[i]] { file_arrived(pid, serial, i, file); });
         else if (lazy[i]) file_arrived(pid, serial, i, SharedFd(lazy[i], &lazy[i]->reader()));
         else contents_.want(files[i], [=, this](Result<SharedFd> f) {
             file_arrived(pid, serial, i, std::move(f));

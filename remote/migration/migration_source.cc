@@ -32,6 +32,7 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
+#include "remote/delegation/delegations.h"
 #include "remote/base/node_log.h"
 #include "remote/fastpath/call_sites.h"
 #include "remote/fastpath/fast_path.h"
@@ -121,6 +122,7 @@ void MigrationSource::bring_home(Process& p, const std::string& reason, const st
 }
 
 void MigrationSource::set_out(Process& p, Homing how) {
+    delegations_.release(p);
     clones_.give_back_next_thread();
     read_ahead_.drop_ahead(p);
     one_way_.tell_the_rest();
@@ -306,7 +308,7 @@ void MigrationSource::ask_to_leave(Process& p) {
     };
     auto with = p.homing->with;
     if (!std::ranges::all_of(with, at_rest)) return;
-    mappings_.tell_shared();
+    mappings_.tell_stores(p, SYS_exit_group, {});
     mappings_.look_for_done();                                           // at home nothing may be left of what it has unmapped
     for (auto pid : with) {
         auto each = guests_.process(pid);

@@ -7,6 +7,7 @@
 
 namespace omx {
 
+class Delegations;
 class CloneQueue;
 class FastPath;
 class GuestInjector;
@@ -26,9 +27,10 @@ public:
     using Process = GuestProcess;
 
     MigrationSource(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, GuestClocks& clocks,
-                    Keeper& keeper, GuestInjector& injector, OneWayCalls& one_way, Timekeeper& timekeeper,
-                    ReadAhead& read_ahead, GuestMappings& mappings, FastPath& fast_path, SyscallForwarder& forwarder,
-                    SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones, Restorer& restorer)
+                    Keeper& keeper, GuestInjector& injector, OneWayCalls& one_way, Delegations& delegations,
+                    Timekeeper& timekeeper, ReadAhead& read_ahead, GuestMappings& mappings, FastPath& fast_path,
+                    SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones,
+                    Restorer& restorer)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -37,6 +39,7 @@ public:
           keeper_(keeper),
           injector_(injector),
           one_way_(one_way),
+          delegations_(delegations),
           timekeeper_(timekeeper),
           read_ahead_(read_ahead),
           mappings_(mappings),
@@ -105,6 +108,7 @@ private:
     Keeper& keeper_;
     GuestInjector& injector_;
     OneWayCalls& one_way_;
+    Delegations& delegations_;
     Timekeeper& timekeeper_;
     ReadAhead& read_ahead_;
     GuestMappings& mappings_;

@@ -33,7 +33,7 @@ void GuestMappings::finish_mmap(Thread& t, const GuestCall& call, const Reply& r
         auto grant = SharedGrant::read(r);
         if (r.finished() && key.device == 0)
             return install_and_proceed(t.tid, call, shared_memory(call.args[1], grant.writable));
-        if (r.finished() && grant.content.size() == key.bytes) return map_shared(t, call, key, grant);
+        if (r.finished()) return map_shared(t, call, key, grant);
     }
     if (!r.finished()) return session_.link_ended({"home's answer to mmap makes no sense", EPROTO});
     if (to_be_mapped_lazily(*t.process, call.args, key)) return map_lazily(t, call, key);

@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "remote/cache/shared_copies.h"
+#include "remote/mm/sync_budget.h"
 #include "remote/process/guest.h"
 
 namespace omx {
@@ -43,6 +44,9 @@ public:
     void finish_attach(Thread&, const GuestCall&, const Reply&);
     void tell_detached(Thread&);
     void tell_shared(uint32_t nr = 0);
+    // The same, and also those to large mappings if this call of the process could reveal them.
+    void tell_stores(Process&, uint32_t nr, const CallArgs&);
+    void on_messages(View body);
     void look_for_done();
     void let_go_of_shared(Process&);
     void look_at_shared();
@@ -60,6 +64,10 @@ public:
 private:
     void install_and_proceed(HomeTid, const GuestCall&, Result<SharedFd>);
     void map_shared(Thread&, const GuestCall&, const FileKey&, const SharedGrant&);
+    bool tell_large();
+    bool take(const mapping::Filling& content) { return shared_copies_.on_content(content); }
+    bool take(const mapping::Stale&);
+    void attach_filled(Thread&, const GuestCall&, const FileKey&, bool writable);
     bool may_be_mapping(const Process&, uint64_t handle);
     void tick_for_shared(unsigned ms);
     void on_shared_tick();
@@ -91,6 +99,8 @@ private:
 
     Alarm shared_tick_{loop_, [this] { on_shared_tick(); }};  // Polls shared mappings between calls.
     unsigned shared_tick_ms_ = 0, shared_ticks_ = 0;          // Its last period, and how often it has fired.
+    SyncBudget sync_budget_;
+    bool is_too_costly_ = false;  // Guests cannot be sent home in the middle of a call, so the timer does it.
     uint64_t last_wanted_ = 0;
 };
 

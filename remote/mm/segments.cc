@@ -35,26 +35,33 @@ void GuestMappings::finish_attach(Thread& t, const GuestCall& call, const Reply&
     auto key = FileKey::read(r);
     auto grant = SharedGrant::read(r);
     auto name = static_cast<key_t>(r.get<uint32_t>());
-    if (!r.finished() || grant.content.size() != key.bytes)
+    if (!r.finished())
         return session_.link_ended({"home's answer to shmat makes no sense", EPROTO});
+    auto segment = shared_copies_.take(key, grant, [&](SharedCopies::File& f, View content) {
+        return SharedCopies::make_segment(f, content, name, setup_.next_segment.get());
+    });
+    if (!segment) return forwarder_.call_over(t), forwarder_.go_home_for(t, call.notification, call.nr, call.args, segment.error().what);
+    t.maps_shared = key.handle;
+    shared_copies_.when_filled(key.handle, [this, tid = t.tid, call, key, writable = grant.writable] {
+        if (auto thread = guests_.thread(tid); thread && thread->call.id == call.id) attach_filled(*thread, call, key, writable);
+    });
+}
+
+void GuestMappings::attach_filled(Thread& t, const GuestCall& call, const FileKey& key, bool writable) {
     auto& p = *t.process;
     forwarder_.call_over(t);
     // It begins anew: at home, where its deputy's half goes, or here, where home must first hear that nobody has that.
     if (p.homing) {
-        p.segments.push_back({key.inode, grant.writable});
+        t.maps_shared = 0;
+        p.segments.push_back({key.inode, writable});
         p.segments_changed = true;
         p.listener->answer(call.notification, -abi::kErestartNoIntr);
         return;
     }
-    auto segment = shared_copies_.take(key, grant, [&](SharedCopies::File& f, View content) {
-        return SharedCopies::make_segment(f, content, name, setup_.next_segment.get());
-    });
-    if (!segment) return forwarder_.go_home_for(t, call.notification, call.nr, call.args, segment.error().what);
     OMX_DEBUG("{}: attaches segment {}, {} bytes", t.tid.value, key.inode, key.bytes);
     p.lane.alone = false;                                       // see map_shared
     fast_path_.turn_lane_off(p);
-    p.segments.push_back({key.inode, grant.writable});
-    t.maps_shared = key.handle;
+    p.segments.push_back({key.inode, writable});
     t.attaches = p.segments_changed = true;
     p.listener->proceed(call.notification);
     tick_for_shared(1);
@@ -65,6 +72,7 @@ void GuestMappings::finish_attach(Thread& t, const GuestCall& call, const Reply&
 void GuestMappings::tell_detached(Thread& t) {
     auto& p = *t.process;
     if (std::ranges::any_of(p.threads, [&](pid_t tid) { return guests_.thread(HomeTid(tid))->attaches; })) return;
+    shared_copies_.tell_large();                                // home stores through the deputy's own attachment
     auto gone = p.segments;
     std::set<std::pair<uint64_t, uint64_t>> seen;               // a segment, and where it would begin
     for (auto& e : mappings_of(t.tid)) {

@@ -1,5 +1,6 @@
 // Guests' shared mappings of home's files (shared_copies.h): made here, told of ahead of everything that a guest says,
 // and once in a while in between, for those at home who only read the file.
+#include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
@@ -8,6 +9,7 @@
 #include "loader/dump/guest_capture.h"
 #include "protocol/base/kernel_abi.h"
 #include "remote/base/debug.h"
+#include "remote/fastpath/fast_path.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_source.h"
 #include "remote/mm/guest_mappings.h"
@@ -22,8 +24,22 @@ constexpr unsigned kSoonestMs = 1, kLatestMs = 8, kTicksToLookForDone = 16;
 // Calls by which it could be seen that a file is still open for a mapping that is no more.
 bool may_meet_lock_or_count(uint32_t nr) {
     switch (nr) {
-        case SYS_close: case SYS_execve: case SYS_execveat: case SYS_fcntl: case SYS_flock: case SYS_umount2:
+        case SYS_close: case SYS_execve: case SYS_execveat: case SYS_fcntl: case SYS_flock: case SYS_umount2: case SYS_ftruncate:
             return true;
+        default: return false;
+    }
+}
+
+// Such a call neither reads a file's content nor tells anything to another process.
+bool reveals_no_stores(uint32_t nr, const CallArgs& args) {
+    switch (nr) {
+        case SYS_stat: case SYS_lstat: case SYS_fstat: case SYS_newfstatat: case SYS_statx: case SYS_access: case SYS_faccessat:
+        case SYS_faccessat2: case SYS_readlink: case SYS_getdents64: case SYS_getcwd: case SYS_lseek: case SYS_clone:
+        case SYS_rt_sigaction: case SYS_rt_sigprocmask: case SYS_clock_gettime: case SYS_clock_nanosleep: case SYS_getrusage:
+        case SYS_times: case SYS_getppid: case SYS_sched_getaffinity: case SYS_sysinfo: case SYS_wait4: case SYS_waitid:
+        case SYS_poll: case SYS_ppoll: case SYS_select: case SYS_pselect6: case SYS_epoll_wait: case SYS_epoll_pwait:
+            return true;
+        case SYS_openat: return !(args[2] & (O_ACCMODE | O_CREAT | O_TRUNC));
         default: return false;
     }
 }
@@ -37,14 +53,16 @@ void GuestMappings::map_shared(Thread& t, const GuestCall& call, const FileKey& 
     OMX_DEBUG("{}: maps shared file {}, {} bytes", t.tid.value, key.handle, key.bytes);
     // Its calls must come behind what it has written, which we tell.
     p.lane.alone = false;
-    if (p.homing) {                                          // with those who share with it now; this will be one more
-        forwarder_.call_over(t);
-        p.listener->answer(call.notification, -abi::kErestartNoIntr);
-        return;
-    }
     t.maps_shared = key.handle;
-    install_and_proceed(t.tid, call, grant.writable ? (*file)->memfd : (*file)->reader);
-    tick_for_shared(kSoonestMs);
+    shared_copies_.when_filled(key.handle, [this, tid = t.tid, call, content = grant.writable ? (*file)->memfd : (*file)->reader] {
+        auto thread = guests_.thread(tid);
+        if (!thread || thread->call.id != call.id) return;
+        tick_for_shared(kSoonestMs);
+        if (!thread->process->homing) return install_and_proceed(tid, call, content);
+        thread->maps_shared = 0;                             // it leaves with those who share with it now; this would be one more
+        forwarder_.call_over(*thread);
+        thread->process->listener->answer(call.notification, -abi::kErestartNoIntr);
+    });
 }
 
 // Ahead of a call, or of the news of an end.
@@ -52,6 +70,20 @@ void GuestMappings::tell_shared(uint32_t nr) {
     if (shared_copies_.empty()) return;
     shared_copies_.tell();
     if (may_meet_lock_or_count(nr)) look_for_done();
+}
+
+void GuestMappings::tell_stores(Process& p, uint32_t nr, const CallArgs& args) {
+    if (shared_copies_.has_large() && !reveals_no_stores(nr, args) && !fast_path_.is_alone(p) && !tell_large()) {
+        is_too_costly_ = true;
+        tick_for_shared(kSoonestMs);
+    }
+    tell_shared(nr);
+}
+
+bool GuestMappings::tell_large() {
+    auto start = SyncBudget::Clock::now();
+    shared_copies_.tell_large();
+    return sync_budget_.spend(start, SyncBudget::Clock::now());
 }
 
 // It may have: its mmap has been let go on, and it hasn't been heard of since.
@@ -85,6 +117,7 @@ void GuestMappings::look_for_done() {
 void GuestMappings::let_go_of_shared(Process& p) {
     if (shared_copies_.empty()) return;
     for (pid_t tid : p.threads) guests_.thread(HomeTid(tid))->maps_shared = 0;
+    if (!p.lane.alone || p.lane.may_share) shared_copies_.tell_large();
     shared_copies_.tell();
     look_for_done();
 }
@@ -105,18 +138,42 @@ void GuestMappings::look_at_shared() {
 void GuestMappings::on_shared_tick() {
     if (shared_copies_.empty()) return;
     bool any = shared_copies_.tell();
+    bool is_due = sync_budget_.is_due(SyncBudget::Clock::now());
+    if (is_due) tell_large();
+    std::vector<uint64_t> costly;
+    if (std::exchange(is_too_costly_, false))
+        for (auto& [handle, f] : shared_copies_.files())
+            if (f->large) costly.push_back(handle);
+    for (auto handle : costly) on_shared_over({handle, "it makes too many calls for a shared mapping of that size"});
     if (++shared_ticks_ % kTicksToLookForDone == 0) look_for_done();
     bool somebody_runs = std::ranges::any_of(guests_.processes(), [&](auto& p) {
         return !p.second->awaited && std::ranges::any_of(p.second->threads,
                                    [&](pid_t tid) { return guests_.thread(HomeTid(tid))->call.id == 0; });
     });
-    if (somebody_runs && !shared_copies_.empty()) tick_for_shared(any ? kSoonestMs : std::min(2 * shared_tick_ms_, kLatestMs));
+    if ((somebody_runs || !is_due) && !shared_copies_.empty()) tick_for_shared(any ? kSoonestMs : std::min(2 * shared_tick_ms_, kLatestMs));
 }
 
 // ---- what home says ----
 
 void GuestMappings::on_shared(const SharedFrame& news) {
     if (auto done = shared_copies_.on_changes(news); !done) session_.link_ended(done.error());
+}
+
+void GuestMappings::on_messages(View body) {
+    if (!codec::for_each<mapping::FromHome>(body, [this](const auto& message) { return take(message); }))
+        session_.link_ended({"home sent a mapping frame that makes no sense", EPROTO});
+}
+
+// A file that is fetched in pieces is always mapped privately here.
+bool GuestMappings::take(const mapping::Stale& stale) {
+    auto is_stale = [&](const MapsEntry& e) {
+        auto key = e.shared ? contents_.file_of(e.id()) : lazy_files_.file_of(e.inode);
+        return key && key->device == stale.device && key->inode == stale.inode && key->mtime_ns == stale.mtime_ns;
+    };
+    for (auto& [pid, p] : guests_.processes())
+        if (p->stage == Process::Stage::running && !p->arrival && !p->landing && std::ranges::any_of(maps_of(pid), is_stale))
+            source_.bring_home(*p, "a file that it has mapped shared has been changed", "mmap");
+    return true;
 }
 
 void GuestMappings::on_shared_over(const SharedOver& over) {

@@ -31,12 +31,16 @@ struct GuestLane {
     unsigned opened = 0;                 // files, while it may share
     int epoll = -1;                      // the number of one that has refused a file
     unsigned calls = 0;                  // notified, of those that could use a lane
+    uint32_t budget = 0;                 // calls that it may make over the lane until the worker has another look
     std::vector<uint64_t> sites;         // rewritten; the index is the stub's
     std::map<uint64_t, unsigned> heat;   // calls by site not rewritten; kNever: it can't be
     Gates gates;
     std::vector<Bytes> pongs;            // home waits for these: held back until it is known where the guest stands
 
     static constexpr unsigned kNever = ~0u;
+
+    // The worker has saved it a round trip, which is worth more than a lane saves on several calls.
+    void cool() { calls -= calls < 8 ? calls : 8; }
 
     // Of a forked child: the same pages, the same rewritten sites, no lane.
     GuestLane of_child(bool alone_too) const {

@@ -35,6 +35,7 @@ struct WorkerSetup {
          quiet_clones = true;  // Each is used only if the kernel has it.
     uint64_t lazy_above = 0;   // A larger file is mapped without being fetched as a whole.
     uint64_t lazy_bytes = UINT64_MAX;
+    Features features;
     CpuDifference cpu;
     std::unique_ptr<CpuNumbering> numbering;  // Null unless CPU numbers are folded.
     TaskQuota tasks;

@@ -20,6 +20,7 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
+#include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/fs/read_ahead.h"
 #include "remote/lifecycle/clone_queue.h"
@@ -136,6 +137,7 @@ void SignalDelivery::on_signal(const SignalFrame& from_home) {
         frame.tid.value ? syscall(SYS_tgkill, p->pid.value, frame.tid.value, signal) : kill(p->pid.value, signal);
     if (sent < 0 && !merges) p->signals.pop_back();
     if (!frame.tid.value && p->threads.size() > 1) let_others_take(*p, signal);
+    for (auto& [tid, call] : delegations_.take_interruptible_calls(p->pid)) interrupt_call(*guests_.thread(tid), call, abi::kErestartSys);
 }
 
 namespace {
@@ -203,6 +205,7 @@ void SignalDelivery::on_freeze(const FreezeFrame& frame) {
 void SignalDelivery::update_freeze(Process& p) {
     if (p.frozen == (p.is_stopped || p.is_suspended)) return;
     p.frozen = !p.frozen;
+    if (p.frozen) delegations_.release(p);
     OMX_DEBUG("{}: {}", p.pid.value, p.frozen ? "frozen" : "thawed");
     for (pid_t tid : p.threads) {
         auto t = guests_.thread(HomeTid(tid));

@@ -7,6 +7,7 @@
 
 namespace omx {
 
+class Delegations;
 class CloneQueue;
 class FastPath;
 class GuestInjector;
@@ -30,15 +31,16 @@ public:
     using Process = GuestProcess;
 
     SignalDelivery(const WorkerSetup& setup, Link& link, Guests& guests, GuestInjector& injector, HomeSession& session,
-                   OneWayCalls& one_way, ReadAhead& read_ahead, GuestMappings& mappings, FastPath& fast_path,
-                   SyscallForwarder& forwarder, SignalMasks& masks, CloneQueue& clones, Restorer& restorer,
-                   MigrationSource& source, MigrationDestination& destination)
+                   OneWayCalls& one_way, Delegations& delegations, ReadAhead& read_ahead, GuestMappings& mappings,
+                   FastPath& fast_path, SyscallForwarder& forwarder, SignalMasks& masks, CloneQueue& clones,
+                   Restorer& restorer, MigrationSource& source, MigrationDestination& destination)
         : setup_(setup),
           link_(link),
           guests_(guests),
           injector_(injector),
           session_(session),
           one_way_(one_way),
+          delegations_(delegations),
           read_ahead_(read_ahead),
           mappings_(mappings),
           fast_path_(fast_path),
@@ -77,6 +79,7 @@ private:
     GuestInjector& injector_;
     HomeSession& session_;
     OneWayCalls& one_way_;
+    Delegations& delegations_;
     ReadAhead& read_ahead_;
     GuestMappings& mappings_;
     FastPath& fast_path_;

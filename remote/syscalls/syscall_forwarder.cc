@@ -9,6 +9,7 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal_sizes.h"
 #include "remote/base/debug.h"
+#include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/fs/metadata_cache.h"
 #include "remote/fs/read_ahead.h"
@@ -23,6 +24,7 @@
 #include "remote/session/one_way_calls.h"
 #include "remote/signals/signal_delivery.h"
 #include "remote/signals/signal_masks.h"
+#include "remote/syscalls/ethtool.h"
 #include "remote/syscalls/libuv.h"
 #include "remote/time/timekeeper.h"
 
@@ -177,8 +179,9 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
         t.process->listener->answer(notification, *id);
         return;
     }
+    if (placement.place == Place::forward && delegations_.serves(t, call)) return;
     if (placement.place != Place::local && read_ahead_.answered_ahead(t, notification, nr, args)) return;
-    if (read_ahead_.tells_descriptor_call(t, notification, nr, args)) return;
+    if (read_ahead_.tells_descriptor_call(t, notification, nr, args)) return mappings_.tell_stores(*t.process, SYS_write, {});
     if (metadata_.looked_up_here(t, notification, nr, args) || metadata_.opens_known_file(t, notification, nr, args)) return;
     bool ends = nr == SYS_exit || nr == SYS_exit_group;
     if (placement.place != Place::local && !(ends && hides_from_signals(t))) masks_.tell_mask(t);
@@ -192,6 +195,7 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
             if (answered_here(t, notification, nr, args)) return;
             [[fallthrough]];
         case Place::forward: case Place::tell:
+            if (is_ethtool_call(nr, args)) return begin_ethtool_call(t, call);
             if (begins_shorter_write(t, call) || begins_long_transfer(t, call)) return;
             if (fast_path_.is_on()) fast_path_.heat(t, notification, nr, args);
             forward(t, notification, nr, args);
@@ -215,6 +219,14 @@ void SyscallForwarder::begin_cpu_number_call(Thread& t, uint64_t notification, u
     auto result = setup_.numbering->answer(t, nr, args);
     if (result) t.process->listener->answer(notification, *result);
     else go_home_for(t, notification, nr, args, kNeedsRealCpuNumbers);
+}
+
+// The size of its buffer follows from a command in memory, so it travels in an argument that ioctl does not have.
+void SyscallForwarder::begin_ethtool_call(Thread& t, GuestCall call) {
+    t.process->memory.through(t.tid);
+    call.args[3] = setup_.features.bits ? ethtool_query_bytes(t.process->memory, call.args[2]) : 0;
+    if (call.args[3]) forward(t, call.notification, call.nr, call.args);
+    else go_home_for(t, call.notification, call.nr, call.args, "only the common queries of SIOCETHTOOL are forwarded");
 }
 
 void SyscallForwarder::begin_life_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
@@ -246,9 +258,10 @@ bool SyscallForwarder::answered_here(Thread& t, uint64_t notification, uint32_t 
 // False: the guest is being ended.
 bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args, bool both) {
     std::optional<Link::Together> together;
+    delegations_.before_call(*t.process, nr, args);
     if (t.process->lane.read_to) fast_path_.tell_read_file(*t.process);
     if (changes_view_of_names(nr)) metadata_.names_change_for(*t.process);
-    note_descriptors(*t.process, nr, args);
+    note_descriptors(guests_, t, nr, args);
     if (changed_by(nr) == Changes::rights || nr == SYS_unshare) t.process->ids.reset();
     if (one_way_.has_more_to_tell()) together.emplace(link_);
     if (clones_.last_thread_maker() != HomeTid() && nr != SYS_clone) clones_.give_back_next_thread();
@@ -267,7 +280,7 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
         lose(*t.process, nr, args, encoded.error().what);
         return false;
     }
-    mappings_.tell_shared(nr);
+    mappings_.tell_stores(*t.process, nr, args);
     if (t.process->segments_changed || (nr == SYS_shmctl && !t.process->segments.empty())) mappings_.tell_detached(t);
     note_long_calls();
     t.call = {.id = new_call_id(t.tid), .notification = notification, .nr = nr, .both = both, .args = args,
@@ -277,6 +290,7 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
     note_call_sent(t.tid);
     if (nr != SYS_clock_gettime) t.process->cpu.calls++;
     t.wanted_limit = wanted_limit(t, nr, args);
+    delegations_.ask(t);
     link_.give(FrameType::call, t.call.id, scratch_);
     return true;
 }
@@ -307,6 +321,7 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     if (of_file && !refused) read_ahead_.note_ahead(*t, call, *reply);
     if (changes_view_of_names(call.nr)) metadata_.names_change_for(*t->process);           // home may have told of it while it was on its way
     call_over(*t);
+    delegations_.on_reply(*t, call, reply->head);
     mappings_.look_at_shared();
     if (call.notification) finish_call(*t, call, *reply);
     else stops_.held_reply(*t, call, *reply);
@@ -325,7 +340,7 @@ void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply
     if (reply.head.restart) return interrupt_call(t, call, reply.head.restart);
     t.overtaken_write.made({call.nr, call.args}, reply.head.result);
     t.made_again = {};
-    follow_numbers(*t.process, call, reply.head.result);
+    follow_numbers(guests_, t, call, reply.head.result);
     bool failed = reply.head.result < 0 && reply.head.result > -4096;
     bool copies = call.nr == SYS_process_vm_readv || call.nr == SYS_process_vm_writev;
     if (copies && !failed) return finish_memory_copy(t, call);

@@ -6,6 +6,7 @@
 
 namespace omx {
 
+class Delegations;
 class CloneQueue;
 class FastPath;
 class GuestInjector;
@@ -28,9 +29,9 @@ public:
 
     SyscallForwarder(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Contents& contents,
                      Spinner& spinner, GuestInjector& injector, HomeSession& session, OneWayCalls& one_way,
-                     Timekeeper& timekeeper, MetadataCache& metadata, ReadAhead& read_ahead, GuestMappings& mappings,
-                     FastPath& fast_path, SignalMasks& masks, CloneQueue& clones, Restorer& restorer, GuestStops& stops,
-                     MigrationSource& source)
+                     Delegations& delegations, Timekeeper& timekeeper, MetadataCache& metadata, ReadAhead& read_ahead,
+                     GuestMappings& mappings, FastPath& fast_path, SignalMasks& masks, CloneQueue& clones,
+                     Restorer& restorer, GuestStops& stops, MigrationSource& source)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -40,6 +41,7 @@ public:
           injector_(injector),
           session_(session),
           one_way_(one_way),
+          delegations_(delegations),
           timekeeper_(timekeeper),
           metadata_(metadata),
           read_ahead_(read_ahead),
@@ -72,6 +74,7 @@ private:
     bool take_notification(Listener&);
     void begin_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     void begin_cpu_number_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
+    void begin_ethtool_call(Thread&, GuestCall);
     void begin_life_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     bool begins_shorter_write(Thread&, const GuestCall&);
     void go_on_transferring(Thread&, uint64_t notification, const ReplyHead&);
@@ -91,6 +94,7 @@ private:
     GuestInjector& injector_;
     HomeSession& session_;
     OneWayCalls& one_way_;
+    Delegations& delegations_;
     Timekeeper& timekeeper_;
     MetadataCache& metadata_;
     ReadAhead& read_ahead_;

@@ -81,7 +81,9 @@ void Worker::dispatch(const Frame& f, Component& component, void (Component::*ha
 }
 
 void Worker::on_frame(const Frame& f) {
+    if (!delegations_.on_frame(f)) return session_.link_ended({"home sent a delegation frame that makes no sense", EPROTO});
     switch (f.type) {
+        case FrameType::delegation: return;
         case FrameType::names: return dispatch(f, metadata_, &MetadataCache::on_names);
         case FrameType::reply: return forwarder_.on_reply(f.id, f.body);
         case FrameType::image: return dispatch(f, restorer_, &Restorer::on_image);
@@ -112,6 +114,7 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::clock: return dispatch(f, *this, &Worker::on_clock);
         case FrameType::written: return dispatch(f, source_, &MigrationSource::on_written);
         case FrameType::used: return dispatch(f, timekeeper_, &Timekeeper::on_used);
+        case FrameType::mapping: return mappings_.on_messages(f.body);
         case FrameType::shared: return dispatch(f, mappings_, &GuestMappings::on_shared);
         case FrameType::shared_over: return dispatch(f, mappings_, &GuestMappings::on_shared_over);
         case FrameType::file_data: {

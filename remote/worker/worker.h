@@ -1,7 +1,10 @@
 // The worker: pid 1 of the guests' namespace, and parent and tracer of all of them. It runs one event loop, owns the
 // components (docs/architecture.md) and routes the link's frames to them.
 #pragma once
+#include <sys/syscall.h>
+
 #include "protocol/event/spin.h"
+#include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/fs/metadata_cache.h"
 #include "remote/fs/node_procfs.h"
@@ -69,9 +72,15 @@ private:
         {.tell_shared = std::bind_front(&GuestMappings::tell_shared, &mappings_)}};
     Timekeeper timekeeper_{loop_, link_, guests_, clocks_, injector_,
         {.sleep_broken_off = std::bind_front(&MigrationDestination::sleep_broken_off, &destination_)}};
+    Delegations delegations_{setup_, loop_, link_, guests_, one_way_,
+        {.forward = [this](auto& t, auto& call) { masks_.tell_mask(t), forwarder_.forward(t, call.notification, call.nr, call.args); },
+         .drop_ahead = std::bind_front(&ReadAhead::drop_ahead, &read_ahead_),
+         .tell_stores = [this](auto& p) { mappings_.tell_stores(p, SYS_write, {}); },
+         .is_alone = std::bind_front(&FastPath::is_alone, &fast_path_),
+         .avoid_lane = avoid_lane}};
     NodeProcfs procfs_{link_, guests_, session_,
         {.file_of = std::bind_front(&GuestMappings::file_of, &mappings_)}};
-    MetadataCache metadata_{guests_, contents_, one_way_,
+    MetadataCache metadata_{guests_, contents_, one_way_, delegations_,
         {.heat_site = std::bind_front(&FastPath::heat_site, &fast_path_),
          .note_ahead = std::bind_front(&ReadAhead::note_ahead, &read_ahead_),
          .tell_island = std::bind_front(&FastPath::tell_island, &fast_path_)}};
@@ -80,20 +89,20 @@ private:
          .turn_lane_off = std::bind_front(&FastPath::turn_lane_off, &fast_path_)}};
     GuestMappings mappings_{setup_, loop_, link_, guests_, contents_, lazy_files_, shared_copies_, injector_, session_,
         fast_path_, forwarder_, restorer_, source_};
-    FastPath fast_path_{setup_, link_, guests_, spinner_, session_, one_way_, metadata_, read_ahead_, masks_, clones_};
-    SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, spinner_, injector_, session_, one_way_,
+    FastPath fast_path_{setup_, link_, guests_, spinner_, session_, one_way_, delegations_, metadata_, read_ahead_, masks_, clones_};
+    SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, spinner_, injector_, session_, one_way_, delegations_,
         timekeeper_, metadata_, read_ahead_, mappings_, fast_path_, masks_, clones_, restorer_, stops_, source_};
     SignalMasks masks_{setup_, link_, guests_, injector_, one_way_, fast_path_, forwarder_, clones_};
-    SignalDelivery signals_{setup_, link_, guests_, injector_, session_, one_way_, read_ahead_, mappings_, fast_path_,
+    SignalDelivery signals_{setup_, link_, guests_, injector_, session_, one_way_, delegations_, read_ahead_, mappings_, fast_path_,
         forwarder_, masks_, clones_, restorer_, source_, destination_};
     CloneQueue clones_{setup_, loop_, link_, guests_, injector_, session_, one_way_, timekeeper_, metadata_, mappings_,
         fast_path_, forwarder_, masks_, signals_, restorer_, stops_, source_};
     Restorer restorer_{setup_, loop_, link_, guests_, clocks_, contents_, lazy_files_, shared_copies_, injector_,
         session_, one_way_, timekeeper_, metadata_, mappings_, fast_path_, forwarder_, masks_, clones_, source_,
         destination_};
-    GuestStops stops_{loop_, link_, guests_, injector_, one_way_, timekeeper_, read_ahead_, mappings_, forwarder_,
+    GuestStops stops_{loop_, link_, guests_, injector_, one_way_, delegations_, timekeeper_, read_ahead_, mappings_, forwarder_,
         masks_, signals_, clones_, restorer_, source_, destination_};
-    MigrationSource source_{setup_, loop_, link_, guests_, clocks_, keeper_, injector_, one_way_, timekeeper_,
+    MigrationSource source_{setup_, loop_, link_, guests_, clocks_, keeper_, injector_, one_way_, delegations_, timekeeper_,
         read_ahead_, mappings_, fast_path_, forwarder_, masks_, signals_, clones_, restorer_};
     MigrationDestination destination_{setup_, loop_, link_, guests_, clocks_, contents_, shared_copies_, keeper_,
         injector_, session_, timekeeper_, mappings_, masks_, signals_, restorer_};

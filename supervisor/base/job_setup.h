@@ -43,6 +43,7 @@ struct JobSetup {
     Colleagues* colleagues = nullptr;    // of a job on several nodes
     unsigned node_cpus = 0;              // that its guests may use
     CpuFeatures node_cpu{};
+    Features node_features{};
     bool spread = false, no_room = false;                // see RunOptions
     std::string daemon;              // of a job that the balancer places: see BalancingOptions
     UniqueFd tie;

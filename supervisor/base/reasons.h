@@ -10,4 +10,6 @@ constexpr std::string_view kLeaderless = "its main thread has ended";
 constexpr std::string_view kStartsAtHome = "its program starts here, so that it chooses its code for this CPU";
 constexpr std::string_view kReadsClock = "a signal's handler has interrupted it while it read a clock";
 
+constexpr std::string_view kBeganHere = "its program began here";
+
 }  // namespace omx

@@ -102,6 +102,12 @@ next:
         test    $OMX_OP_ALWAYS, %ebx
         jz      advance
 load:
+        test    $OMX_OP_IF_FAILED, %ebx
+        jz      first_argument
+        mov     -8(%r14), %rax                  // a success counts as this operation's, too
+        cmp     $-4096, %rax
+        jbe     store
+first_argument:
         mov     8(%r14), %rdi
         test    $OMX_OP_RESULT_AS_ARG0, %ebx
         jz      rest

@@ -18,6 +18,7 @@ BalancerClient::BalancerClient(Loop& loop, MoverSetup mover, Hooks hooks)
       hooks_(std::move(hooks)),
       keep_link_until_(monotonic_seconds() + kFirstAskS) {
     next_tick_.ring_in(kFirstTick);
+    connect();
 }
 
 void BalancerClient::tick() {
@@ -65,7 +66,9 @@ bool BalancerClient::on_answer(uint64_t question, std::string_view text) {
 void BalancerClient::on_message(const DaemonMessage& message) {
     const auto* proposal = std::get_if<Proposal>(&message.body);
     if (!proposal || !channel_) return;
-    const auto* process = sampler_.find(HomePid(proposal->pid));
+    auto all = hooks_.processes();  // One that has just started has not been sampled yet.
+    auto found = std::ranges::find(all, HomePid(proposal->pid), &BalancedProcess::pid);
+    const auto* process = found == all.end() ? nullptr : &*found;
     mover_.order.proposal = *proposal;
     mover_.order.rules = hooks_.rules();
     mover_.order.moves = process ? process->moves : 0;

@@ -20,6 +20,10 @@ public:
     };
     BalancerClient(Loop&, MoverSetup, Hooks);
 
+    // Without a daemon the message is dropped.
+    void tell(const DaemonMessage& message) {
+        if (channel_) channel_->send(message);
+    }
     // False if that question was not ours.
     bool on_answer(uint64_t question, std::string_view text);
     // A new supervisor's link is idle until its process has been asked to leave.

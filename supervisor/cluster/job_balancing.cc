@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "loader/os/task_stat.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/cluster/balancer_client.h"
@@ -29,11 +30,6 @@ namespace omx {
 void JobBalancing::start_balancing(const std::string& daemon) {
     auto mover = mover_for(setup_);
     mover.order.daemon = daemon;
-    auto call_bytes = [this] {
-        uint64_t bytes = 0;
-        for (const auto& [number, call] : stats_.calls) bytes += call.bytes_in + call.bytes_out;
-        return bytes;
-    };
     auto ask_node = [this](HomePid pid, ProcFile file) -> uint64_t {
         if (!session_.is_up() || session_.is_broken()) return 0;
         auto question = session_.new_query_id();
@@ -43,7 +39,7 @@ void JobBalancing::start_balancing(const std::string& daemon) {
     };
     balancer_ = std::make_unique<BalancerClient>(
         loop_, std::move(mover),
-        BalancerClient::Hooks{[this] { return balanced_processes(); }, call_bytes, ask_node,
+        BalancerClient::Hooks{[this] { return balanced_processes(); }, [this] { return call_bytes(); }, ask_node,
                               [this] { drop_idle_link(); }, [this] { return policy_.rules(); }});
     if (!setup_.tie) return;
     loop_.watch_readable(setup_.tie.get(), [this] {
@@ -64,6 +60,35 @@ std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
                        policy_.for_balancer(*p)});
     }
     return all;
+}
+
+uint64_t JobBalancing::call_bytes() const {
+    uint64_t bytes = 0;
+    for (const auto& [number, call] : stats_.calls) bytes += call.bytes_in + call.bytes_out;
+    return bytes;
+}
+
+// The program runs on at home meanwhile. So a short one waits for nothing, and a move that fails loses nothing.
+void JobBalancing::on_program_started(DeputyProcess& p) {
+    if (!balancer_ || !p.balanced) return;
+    ProcessReport report{.pid = p.pid.value,
+                         .started = TaskStat(p.pid)[TaskStat::began],
+                         .group = p.pid.value,
+                         .program = p.program,
+                         .rules = policy_.for_balancer(p)};
+    balancer_->tell({ProgramStarted{std::move(report), program_key(p.pid, p.program)}});
+}
+
+void JobBalancing::on_program_ending(const DeputyProcess& p) {
+    if (!balancer_ || !p.balanced) return;
+    auto run = run_at_home(p.pid);
+    run.cpu_s += static_cast<float>(p.used.user_us + p.used.system_us) / 1e6F;
+    if (p.away) {
+        run.calls = static_cast<float>(p.calls);
+        run.bytes = static_cast<float>(call_bytes()) * run.calls / static_cast<float>(stats_.round_trips + 1);
+        run.memory_bytes = std::max(run.memory_bytes, static_cast<float>(balancer_->memory_of(p.pid)));
+    }
+    balancer_->tell({ProgramEnded{p.pid.value, run}});
 }
 
 std::string JobBalancing::node_as_numbers() const { return peer_address(link_.fd()).value_or(setup_.node_name); }

@@ -53,6 +53,8 @@ public:
           evictions_(evictions) {}
 
     void start_balancing(const std::string& daemon);
+    void on_program_started(DeputyProcess&);
+    void on_program_ending(const DeputyProcess&);
     void on_node_ending(bool only_expels);
     // A lock does not hold a process on a node that evicts it.
     [[nodiscard]] bool is_locked(const DeputyProcess&) const;
@@ -70,6 +72,7 @@ public:
 private:
     std::vector<BalancedProcess> balanced_processes() const;
     std::string node_as_numbers() const;
+    uint64_t call_bytes() const;
     bool is_balanced_job() const;
     void drop_idle_link();
 

@@ -20,17 +20,6 @@ double age_of(const TaskStat& stat) {
     return static_cast<double>(up.tv_sec) + static_cast<double>(up.tv_nsec) / 1e9 - seconds(stat[TaskStat::began]);
 }
 
-double io_field(const std::string& text, std::string_view name) {
-    auto at = text.find(name);
-    return at == std::string::npos ? 0 : std::strtod(text.c_str() + at + name.size(), nullptr);
-}
-
-// The kernel counts only reads and writes. Much system time that page faults do not explain shows other calls.
-double calls_in(double system_s, double cpu_s, double faults) {
-    constexpr double kFaultS = 3e-6, kUsualShare = 0.25, kCallS = 5e-6;
-    return (system_s - faults * kFaultS - cpu_s * kUsualShare) / kCallS;
-}
-
 }  // namespace
 
 void UsageSampler::update(std::vector<BalancedProcess> processes, uint64_t call_bytes, double now) {
@@ -76,9 +65,10 @@ void UsageSampler::sample_at_home(Entry& entry, double now) {
         counters.running_s += times.running_s;
         counters.runnable_s += times.running_s + times.waiting_s;
     }
-    auto io = read_proc_file(fmt::format("/proc/{}/io", pid.value));
-    counters.calls = io_field(io, "syscr:") + io_field(io, "syscw:");
-    counters.bytes = io_field(io, "rchar:") + io_field(io, "wchar:");
+    const auto& io = counters.io = IoCounters::of(pid);
+    if (last)
+        counters.calls = last->calls + round_trips_for(pid, io.reads - last->io.reads, io.writes - last->io.writes);
+    counters.bytes = io.bytes;
     TaskStatus status(pid);
     counters.sleeps = static_cast<double>(status.number("voluntary_ctxt_switches").value_or(0));
     report.threads = static_cast<uint32_t>(std::max<uint64_t>(1, stat[kThreadsField]));
@@ -208,11 +198,6 @@ std::vector<HomePid> UsageSampler::remote_processes() const {
 uint64_t UsageSampler::memory_of(HomePid pid) const {
     auto found = entries_.find(pid);
     return found == entries_.end() ? 0 : static_cast<uint64_t>(found->second.report.memory_bytes);
-}
-
-const BalancedProcess* UsageSampler::find(HomePid pid) const {
-    auto found = entries_.find(pid);
-    return found == entries_.end() ? nullptr : &found->second.process;
 }
 
 }  // namespace omx

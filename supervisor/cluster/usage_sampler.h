@@ -5,6 +5,7 @@
 #include "loader/dump/common_files.h"
 #include "protocol/cluster/daemon_messages.h"
 #include "supervisor/base/balancing.h"
+#include "supervisor/cluster/program_usage.h"
 
 namespace omx {
 
@@ -20,7 +21,6 @@ public:
 
     [[nodiscard]] Report report() const;
     [[nodiscard]] std::vector<HomePid> remote_processes() const;
-    [[nodiscard]] const BalancedProcess* find(HomePid) const;
     [[nodiscard]] uint64_t memory_of(HomePid) const;
 
 private:
@@ -28,6 +28,7 @@ private:
         double time = 0;
         double user_s = 0, system_s = 0, running_s = 0, runnable_s = 0;
         double faults = 0, calls = 0, bytes = 0, sleeps = 0;
+        IoCounters io;
     };
     struct Entry {
         BalancedProcess process;

@@ -18,8 +18,7 @@
 namespace omx {
 
 namespace {
-constexpr unsigned kFewQuestions = 16;                 // whoever asks for less costs nobody a watch
-constexpr size_t kMostDirectories = 2048, kMostFiles = 2048, kMostNames = 1 << 16, kMostListed = 1024;
+constexpr size_t kMostDirectories = 2048, kMostNames = 1 << 16, kMostListed = 1024;
 constexpr uint64_t kMostBytesToList = 32 << 10, kBytesForAsk = 2048;          // a directory of 4 KiB may have 200 names
 constexpr unsigned kAsksToList = 2, kMostChanges = 32;
 constexpr unsigned kStepsToFind = 64;
@@ -65,11 +64,23 @@ bool is_installed(const struct stat& facts) {
     constexpr time_t hour = 3600;
     return S_ISREG(facts.st_mode) && facts.st_uid == 0 && !(facts.st_mode & (S_IWGRP | S_IWOTH)) && facts.st_mtime + hour < time(nullptr);
 }
+
+// One that has just been written will be written again, perhaps through a mapping.
+bool is_at_rest(const struct stat& facts) { return S_ISREG(facts.st_mode) && facts.st_mtime + 2 < time(nullptr); }
+
+size_t most_files() {
+    static const size_t most = [] {
+        size_t of_user = 0;
+        std::ifstream("/proc/sys/fs/inotify/max_user_watches") >> of_user;
+        return std::clamp<size_t>(of_user / 8, 2048, 12288);
+    }();
+    return most;
+}
 }  // namespace
 
 bool KnownNames::begin() {
     if (changes_) return true;
-    if (gave_up_ || ++questions_ <= kFewQuestions) return false;
+    if (gave_up_ || ++questions_ <= few_questions_) return false;
     changes_.reset(inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
     mounts_.reset(open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC));
     if (changes_ && mounts_) return true;
@@ -107,13 +118,13 @@ std::optional<KnownNames::Directory> KnownNames::may_tell_of(uint64_t mount) {
     return found == ordinary_.end() ? std::nullopt : std::optional(found->second);
 }
 
-void KnownNames::asked(std::string_view path, const std::string& directory, const NameQuestion& question) {
+void KnownNames::asked(std::string_view path, const std::string& directory, const NameQuestion& question, bool users_files) {
     if (!begin()) return;
-    if (tree_.size() > kMostNames || directories_.size() > kMostDirectories) forget();
+    if (tree_.size() > kMostNames || directories_.size() > kMostDirectories || files_.size() > most_files()) forget();
     for (unsigned step = 0; step < kStepsToFind; step++) {
         auto found = tree_.find(path, directory, question.follows);
         bool wants_facts = question.wants == NameQuestion::Wants::facts && !found.facts && !found.path.empty();
-        if (wants_facts) return found.kind == NameKind::directory ? tell_facts(found.path) : tell_facts_of_file(found.path);
+        if (wants_facts) return found.kind == NameKind::directory ? tell_facts(found.path) : tell_facts_of_file(found.path, users_files);
         if (found.kind != NameKind::unknown || found.unknown.empty() || !look_at(found.unknown)) return;
     }
 }
@@ -209,41 +220,76 @@ bool KnownNames::watches(const std::string& path, const struct stat& facts) {
     auto [in, name] = split(path);
     auto d = changes_ && tree_.knows(in, name) ? watched(in) : nullptr;
     if (!d || d->is_read_unseen || !hold_for_now(facts)) return false;
-    return files_.contains(path) || watch_file(path, 0);
+    return !written_.contains({facts.st_dev, facts.st_ino}) && watch_file(path, facts, facts.st_uid == geteuid() ? IN_OPEN : 0);
 }
 
 // Stores through a mapping raise no event, but the end of the mapping does: its file is closed then. Another name may have the same watch.
-bool KnownNames::watch_file(const std::string& path, uint32_t also) {
+bool KnownNames::watch_file(const std::string& path, const struct stat& facts, uint32_t also) {
+    auto known = files_.find(path);
+    if (known != files_.end() && !(also & ~known->second.also)) return true;
     int watch = inotify_add_watch(changes_.get(), path.c_str(), IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | also | IN_DONT_FOLLOW | IN_MASK_ADD);
     if (watch < 0) return false;
+    if (known != files_.end()) return known->second.also |= also, known->second.watch == watch;
     paths_[watch].push_back(path);
-    files_[path] = watch;
+    files_[path] = {watch, {facts.st_dev, facts.st_ino}, also};
+    watches_[files_[path].id] = watch;
     return true;
 }
 
-// An interpreter asks for the source of each module, and doesn't read it: so whoever does may change its time of access.
-void KnownNames::tell_facts_of_file(const std::string& path) {
-    if (asked_for_facts_.size() >= kMostNames) asked_for_facts_.clear();
-    if (asked_for_facts_.insert(path).second) return;                    // most are asked for once
-    struct stat facts;
-    auto is_so = [&] { return lstat(path.c_str(), &facts) == 0 && is_installed(facts); };
-    auto [in, name] = split(path);
+void KnownNames::note_writer(FileId id, bool begins) {
+    if (!begins) return void(written_.extract(id));
+    written_.insert(id);
+    if (auto watch = watches_.find(id); watch != watches_.end())
+        for (auto& path : std::vector(paths_[watch->second])) on_change(path, IN_MODIFY, {});
+}
+
+// Most files are asked for once, unless a program goes through their directory.
+void KnownNames::tell_facts_of_file(const std::string& path, bool users_files) {
+    auto in = split(path).first;
     auto d = watched(in);
-    if (!d || !is_so() || is_mounted_there(path, in)) return;
-    bool holds = files_.contains(path) ? !d->is_read_unseen && hold_for_now(facts)
-                                       : files_.size() < kMostFiles && watch_file(path, IN_OPEN | IN_ACCESS) && is_so();
-    if (holds) tell(in, {{.name = name, .kind = NameKind::file, .facts = facts}});
+    if (!d) return;
+    if (users_files && ++d->asked_for_facts == d->asks_to_list + 1) tell_facts_of_all(in);
+    if (asked_for_facts_.size() >= kMostNames) asked_for_facts_.clear();
+    if (asked_for_facts_.insert(path).second) return;
+    if (auto told = watched_facts(path, users_files)) tell(in, {std::move(*told)});
+}
+
+void KnownNames::tell_facts_of_all(const std::string& directory) {
+    constexpr size_t kMostLookedAt = 2048;
+    std::unique_ptr<DIR, int (*)(DIR*)> in(busy_.contains(directory) ? nullptr : opendir(directory.c_str()), closedir);
+    std::vector<ToldName> names;
+    for (size_t n = 0; auto entry = in && n < kMostLookedAt ? readdir(in.get()) : nullptr; n++) {
+        auto path = join(directory, entry->d_name);
+        if (entry->d_type != DT_REG || files_.contains(path)) continue;
+        if (auto told = watched_facts(path, true)) names.push_back(std::move(*told));
+    }
+    if (!names.empty()) tell(directory, std::move(names));
+}
+
+// An interpreter asks for the source of each module, and doesn't read it: so whoever does may change its time of access.
+std::optional<ToldName> KnownNames::watched_facts(const std::string& path, bool users_files) {
+    struct stat facts;
+    auto is_so = [&] {
+        return lstat(path.c_str(), &facts) == 0 && (users_files ? is_at_rest(facts) : is_installed(facts)) &&
+               !written_.contains({facts.st_dev, facts.st_ino});
+    };
+    auto [in, name] = split(path);
+    if (!is_so() || is_mounted_there(path, in)) return std::nullopt;
+    bool holds = files_.contains(path) ? !directories_.at(in).is_read_unseen && hold_for_now(facts)
+                                       : watch_file(path, facts, IN_OPEN | IN_ACCESS) && is_so();
+    return holds ? std::optional(ToldName{.name = name, .kind = NameKind::file, .facts = facts}) : std::nullopt;
 }
 
 // It, and all below it.
 void KnownNames::stop_watching_files(const std::string& path) {
     for (auto at = files_.lower_bound(path); at != files_.end() && at->first.starts_with(path);) {
         if (!is_below(at->first, path)) { ++at; continue; }
-        auto& paths = paths_[at->second];
+        auto& paths = paths_[at->second.watch];
         std::erase(paths, at->first);
         if (paths.empty()) {
-            inotify_rm_watch(changes_.get(), at->second);
-            paths_.erase(at->second);
+            inotify_rm_watch(changes_.get(), at->second.watch);
+            paths_.erase(at->second.watch);
+            watches_.erase(at->second.id);
         }
         at = files_.erase(at);
     }
@@ -306,8 +352,11 @@ void KnownNames::on_change(const std::string& directory, uint32_t what, std::str
         return take_back(directory, name, is_directory);
     }
     if (files_.contains(directory)) {
+        if (what == IN_OPEN && !(files_.at(directory).also & IN_ACCESS) && has_no_writer_ && has_no_writer_(directory)) return;
         auto [in, file] = split(directory);
-        return take_back(in, file, false);
+        if (!(what & (IN_OPEN | IN_ACCESS)) || !tree_.knows(in, file)) return take_back(in, file, false);
+        stop_watching_files(directory);
+        return tell(in, {{.name = file, .kind = NameKind::file}});
     }
     if (directory == "/") return forget();
     if (what & kMoves) news_.moved = true, news_.pid = {};

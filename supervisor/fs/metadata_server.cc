@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <sstream>
 
 #include "supervisor/base/job_setup.h"
@@ -22,6 +23,18 @@ std::string working_directory(HomePid pid) {
     auto n = readlink(fmt::format("/proc/{}/cwd", pid.value).c_str(), text.data(), text.size());
     std::string path(text.data(), n > 0 && n < PATH_MAX ? static_cast<size_t>(n) : 0);
     return path.starts_with('/') && !path.ends_with(" (deleted)") ? path : std::string();
+}
+
+// Of the directory that a link in /proc leads to. Empty: that path leads elsewhere, or it is no directory.
+std::string path_behind(const std::string& link) {
+    std::error_code gone;
+    std::string path = std::filesystem::read_symlink(link, gone);
+    struct statx opened, named;
+    auto look = [](const std::string& at, struct statx& facts) {
+        return statx(AT_FDCWD, at.c_str(), AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO | STATX_MNT_ID, &facts) == 0;
+    };
+    bool is_there = path.starts_with('/') && look(link, opened) && look(path, named) && S_ISDIR(opened.stx_mode);
+    return is_there && opened.stx_ino == named.stx_ino && opened.stx_mnt_id == named.stx_mnt_id ? path : std::string();
 }
 
 // Where programs are looked for: $PATH.
@@ -57,14 +70,21 @@ void MetadataServer::tell_of_names(Thread& t, int64_t result) {
     auto text = in_slot(t, question->path, 1);                     // it ends by a NUL: see decode_call
     if (!text) return;
     std::string path(reinterpret_cast<const char*>(text)), directory = p.names_from.value_or("");
-    bool from_there = !path.starts_with('/');
+    bool users_files = setup_.node_features.has(Feature::user_files), from_there = !path.starts_with('/') && question->directory < 0;
+    if (question->directory >= 0 && !users_files) return;
     if (from_there) directory = working_directory(p.pid);
-    known_names_.asked(path, directory, *question);
+    auto from = question->directory < 0 ? directory : path_behind(fmt::format("/proc/{}/fd/{}", t.tid.value, question->directory));
+    known_names_.asked(path, from, *question, users_files);
     if (result == -ENOENT) tell_along_path(path);
     if (from_there && working_directory(p.pid) != directory) directory.clear();
     if (!known_names_.in_use() || p.names_from == directory) return;
     p.names_from = directory;
     known_names_.may_use(p.pid, directory);
+}
+
+std::string MetadataServer::watched_path_of(int fd) const {
+    auto path = known_names_.in_use() ? path_behind(fmt::format("/proc/self/fd/{}", fd)) : "";
+    return known_names_.is_watched(path) ? path : "";
 }
 
 // Who waits for a file by asking again and again hears nothing else from us, ahead of which he could be told. Changes come in bursts,

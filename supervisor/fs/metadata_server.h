@@ -43,7 +43,11 @@ public:
     Bytes news_of_names();
     void on_looked_up(uint32_t nr, uint64_t number);
     bool caches_names() const { return known_names_.in_use(); }
-    void do_without_names() { known_names_.do_without(); }
+    void cache_names_late() { known_names_.begin_late(); }
+    // Of an open directory whose names the node has. Else it is empty.
+    std::string watched_path_of(int fd) const;
+    // The node begins or ends writing to the file without a reply.
+    void note_writer(FileId id, bool begins) { known_names_.note_writer(id, begins); }
     void forget_names() { known_names_.forget(); }
 
 private:
@@ -62,11 +66,13 @@ private:
     FileServer& file_server_;
 
     Alarm names_look_{loop_, [this] { watch_names(); }};
-    KnownNames known_names_;
+    KnownNames known_names_{[this](const std::string& path) { return promised_.has_no_writer(path); }};
     PromisedFiles promised_;
     Bytes entries_, opened_, content_;
     OwnArena own_arena_;
     bool direct_ = may_run_calls_directly();
 };
+
+bool is_ordinary_file(int fd);
 
 }  // namespace omx

@@ -21,9 +21,8 @@
 
 namespace omx {
 
-namespace {
 // Of a file system whose files are what was written to them, and nothing else. (FUSE's say what they like.)
-bool is_ordinary(int fd) {
+bool is_ordinary_file(int fd) {
     constexpr long kZfs = 0x2fc12fc1, kLustre = 0x0bd00bd0;
     struct statfs fs;
     if (SharedFiles::one_page_cache(fd)) return true;
@@ -31,6 +30,7 @@ bool is_ordinary(int fd) {
     return fs.f_type == NFS_SUPER_MAGIC || fs.f_type == SQUASHFS_MAGIC || fs.f_type == kZfs || fs.f_type == kLustre;
 }
 
+namespace {
 // So many bytes at its beginning, and its facts behind that: the program would read it, too, and see that in its times.
 // Nobody may have written to it meanwhile, or new times would come with an old content.
 bool take_beginning(int fd, size_t most, FileAhead& ahead, Bytes& bytes) {
@@ -106,7 +106,7 @@ Bytes MetadataServer::what_opener_asks_next(Thread& t, int64_t result) {
     FileAhead ahead;
     if (!copy || kind_of(copy.get()) == DescriptorKind::proc || fstat(copy.get(), &ahead.facts) < 0) return {};
     bool is_file = S_ISREG(ahead.facts.st_mode);
-    ahead.plain = (is_file || S_ISDIR(ahead.facts.st_mode)) && is_ordinary(copy.get());
+    ahead.plain = (is_file || S_ISDIR(ahead.facts.st_mode)) && is_ordinary_file(copy.get());
     ahead.flags = fcntl(copy.get(), F_GETFL);
     Bytes beginning;
     if (!ahead.plain || !FileAhead::reads_only(call.guest[call.nr == SYS_openat ? 2 : 1])) return encode_frame(ahead);
@@ -139,7 +139,7 @@ void MetadataServer::tell_of_opened(Thread& t, int64_t result) {
     FileAhead ahead;
     if (!copy || fstat(copy.get(), &ahead.facts) < 0) return;
     bool is_file = S_ISREG(ahead.facts.st_mode);
-    if ((!is_file && !S_ISDIR(ahead.facts.st_mode)) || !is_ordinary(copy.get())) return;
+    if ((!is_file && !S_ISDIR(ahead.facts.st_mode)) || !is_ordinary_file(copy.get())) return;
     bool is_small = is_file && ahead.facts.st_size > 0 && ahead.facts.st_size <= OMX_ISLAND_CONTENT_BYTES;
     omx_file file{
         .holds = 1, .fd = static_cast<int32_t>(result), .size = is_file ? ahead.facts.st_size : 0, .facts = {}};

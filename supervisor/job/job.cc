@@ -32,7 +32,7 @@ Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loo
         p.moves = setup_.moves;
     }
     if (setup_.daemon.empty()) return;
-    metadata_.do_without_names();                 // a user has 128 inotify instances, and a balanced job may have more supervisors
+    metadata_.cache_names_late();                 // a user has 128 inotify instances, and a balanced job may have more supervisors
     balancing_.start_balancing(setup_.daemon);
 }
 
@@ -58,7 +58,7 @@ Status Job::run() {
     if (setup_.colleagues) placement_.meet_colleagues();
     stops_.on_children();  // stops from before SIGCHLD was blocked
     Spinner::Clock::time_point burst_at{};
-    for (bool in_burst = false; placement_.goes_on() && !detacher_.may_end();) {
+    for (bool in_burst = false; (placement_.goes_on() && !detacher_.may_end()) || late_writes_.output().held_bytes();) {
         heard_at_.reset();
         syscalls_.stop_watching_all();
         signals_.answer_senders();
@@ -92,7 +92,9 @@ void Job::dispatch(const Frame& f, Component& component, void (Component::*handl
 }
 
 void Job::on_frame(const Frame& f) {
+    if (f.type == FrameType::delegation) return delegations_.on_frame(f.body);
     if (syscalls_.has_told_calls() && f.type != FrameType::call && f.type != FrameType::file_done) syscalls_.see_to_told();
+    if (late_writes_.defers(f)) return;
     if (relay_.is_relaying() && relay_.pass_on(f)) return;
     switch (f.type) {
         case FrameType::call:
@@ -154,6 +156,9 @@ void Job::on_frame(const Frame& f) {
             return dispatch(f, outgoing_, &OutgoingMigration::on_ready);
         case FrameType::shared:
             return dispatch(f, mappings_, &DeputyMappings::on_shared);
+        case FrameType::mapping:
+            if (codec::for_each<mapping::FromNode>(f.body, [this](auto& message) { return large_mappings_.apply(message); })) return;
+            return session_.link_lost({"the node sent a mapping frame that makes no sense"});
         case FrameType::shared_done:
             return dispatch(f, mappings_, &DeputyMappings::on_shared_done);
         case FrameType::file_get: {
@@ -228,6 +233,7 @@ void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
     Job own({.node_name = next.hello.host, .node_address = next.address, .lanes = setup_.lanes,
              .messages = std::move(setup_.messages), .limits = setup_.limits, .grace = setup_.grace, .hello = setup_.hello,
              .token = next.hello.token, .patience_s = setup_.patience_s, .node_cpus = next.hello.cpus, .node_cpu = next.hello.cpu,
+             .node_features = next.hello.features,
              .daemon = p.balanced ? balancing_.daemon_socket() : "", .tie = std::move(setup_.tie), .command = setup_.command,
              .rules = policy_.rules()},
             **loop, next.link);

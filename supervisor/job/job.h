@@ -8,6 +8,8 @@
 #include "supervisor/cluster/evictions.h"
 #include "supervisor/cluster/job_balancing.h"
 #include "supervisor/control/migration_requests.h"
+#include "supervisor/delegation/delegation_server.h"
+#include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/process/kept_files.h"
@@ -24,6 +26,7 @@
 #include "supervisor/migration/relay_migration.h"
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/mm/large_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/requests/control_server.h"
@@ -95,7 +98,7 @@ private:
     JobReport report_{setup_, link_, lanes_, stats_, table_};
     JobPolicy policy_{setup_, loop_, table_, injector_, report_, std::bind_front(&IncomingMigration::ask_home, &incoming_)};
     NodeSession session_{setup_, loop_, link_, lanes_, spinner_, table_, report_,
-        {.end_job = std::bind_front(&Termination::end_job, &termination_),
+        {.end_job = [this](auto& line, auto& line_of_each) { delegations_.clear(), termination_.end_job(line, line_of_each); },
          .hear_link = std::bind_front(&Job::hear_link, this)}};
     OldCopies old_copies_{link_, session_};
     SchedulingSync scheduling_{loop_, link_, kept_, table_, session_, old_copies_,
@@ -108,6 +111,12 @@ private:
     HomeProcfs procfs_{setup_, link_, stats_, kept_, table_, session_, file_server_,
         {.reply = std::bind_front(&SyscallServer::reply, &syscalls_),
          .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_)}};
+    LateWrites late_writes_{loop_, table_, report_,
+        {.run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
+         .on_frame = std::bind_front(&Job::on_frame, this)}};
+    DelegationServer delegations_{setup_, loop_, link_, stats_, shared_, late_writes_.output(), table_, session_, metadata_,
+        late_writes_, [this] { syscalls_.see_to_told(); }};
+    LargeMappings large_mappings_{setup_, loop_, link_, shared_, kept_, report_};
     DeputyMappings mappings_{setup_, loop_, link_, shared_, kept_, table_, injector_, session_, file_server_,
         {.answer_without_deputy = std::bind_front(&SyscallServer::answer_without_deputy, &syscalls_),
          .collect = std::bind_front(&SyscallServer::collect, &syscalls_),
@@ -115,7 +124,7 @@ private:
          .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_)}};
     SyscallServer syscalls_{setup_, link_, lanes_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
         scheduling_, metadata_, procfs_, mappings_, signals_, lifecycle_, termination_, stops_, deferred_, outgoing_,
-        restorer_,
+        restorer_, delegations_, late_writes_,
         {.hear_children = std::bind_front(&Job::hear_children, this)}};
     SignalRouter signals_{loop_, link_, table_, injector_, report_, session_, old_copies_, mappings_, syscalls_,
         lifecycle_, stops_, detacher_, deferred_, incoming_};
@@ -128,10 +137,12 @@ private:
         {.has_balancer = std::bind_front(&JobBalancing::has_balancer, &balancing_),
          .placed = std::bind_front(&ControlServer::placed, &control_server_)}};
     DeputyStops stops_{setup_, link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
-        signals_, lifecycle_, detacher_, placement_, deferred_, outgoing_, incoming_};
+        signals_, lifecycle_, detacher_, placement_, deferred_, outgoing_, incoming_,
+        std::bind_front(&JobBalancing::on_program_ending, &balancing_)};
     Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
         lifecycle_, termination_, placement_, outgoing_, incoming_,
-        {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_)}};
+        {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_),
+         .on_program_started = std::bind_front(&JobBalancing::on_program_started, &balancing_)}};
     ExecPlacement placement_{setup_, loop_, link_, residents_, table_, injector_, report_, session_, lifecycle_,
         termination_, detacher_, outgoing_};
     DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};

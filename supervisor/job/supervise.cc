@@ -194,6 +194,7 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
                    .colleagues = colleagues,
                    .node_cpus = node->cpus,
                    .node_cpu = node->cpu,
+                   .node_features = node->features,
                    .spread = o.spread,
                    .no_room = o.no_room,
                    .daemon = o.balancing.daemon,

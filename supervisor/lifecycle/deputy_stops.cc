@@ -256,6 +256,7 @@ void DeputyStops::on_exit_event(HomeTid tid) {
         signals_.kill_guest_first(p, tid, 0);
         return;
     }
+    if (tid.value == p.pid.value) on_program_ending_(p);
     report_.write_stats_at_end_of(*t);
     t->state = Thread::State::ended;
     if (auto parent = lifecycle_.undoer_of(tid)) lifecycle_.hold_waiting_threads(*parent);

@@ -31,7 +31,7 @@ public:
                 DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
                 SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, Detacher& detacher,
                 ExecPlacement& placement, DeferredWork& deferred, OutgoingMigration& outgoing,
-                IncomingMigration& incoming)
+                IncomingMigration& incoming, std::function<void(const DeputyProcess&)> on_program_ending)
         : setup_(setup),
           link_(link),
           descriptors_(descriptors),
@@ -47,7 +47,8 @@ public:
           placement_(placement),
           deferred_(deferred),
           outgoing_(outgoing),
-          incoming_(incoming) {}
+          incoming_(incoming),
+          on_program_ending_(std::move(on_program_ending)) {}
 
     void see_it_end(HomeTid);
     void wait_for_deputy(HomeTid, bool (*is_at_it)(const Thread&));
@@ -81,6 +82,7 @@ private:
     DeferredWork& deferred_;
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
+    std::function<void(const DeputyProcess&)> on_program_ending_;
 };
 
 void wait_on_at_home(DeputyThread&);

@@ -53,7 +53,8 @@ void Detacher::settle_at_home(Process& p) {
     switch (hold) {
         case Hold::keep:
             table_.thread(tid)->state = Thread::State::home;
-            return go_on_at_home(p, tid);
+            go_on_at_home(p, tid);
+            return reason == kBeganHere ? hooks_.on_program_started(p) : void();
         case Hold::let_go:
             return let_go(p);
         case Hold::exec_again:

@@ -30,6 +30,7 @@ public:
     using Process = DeputyProcess;
     struct Hooks {
         std::function<void()> tell_askers;
+        std::function<void(DeputyProcess&)> on_program_started;
     };
 
     Detacher(const JobSetup& setup, Loop& loop, JobStats& stats, Residents& residents, ProcessTable& table,

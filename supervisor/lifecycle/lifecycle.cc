@@ -141,7 +141,7 @@ Judgement Lifecycle::judge_program(Process& p, bool was_away) {
     if (lets_go || (p.wanted_home && !p.balanced)) return {lets_go ? Hold::let_go : Hold::keep, std::string(kAsked)};
     auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
     bool is_locked_away = was_away && p.steering.locked && !p.wanted_home;
-    if (p.balanced && !is_locked_away && judged.reason.empty()) judged.reason = "its program began here";
+    if (p.balanced && !is_locked_away && judged.reason.empty()) judged.reason = kBeganHere;
     bool stays = std::exchange(p.keeps_its_node, false) || !setup_.colleagues || p.steering.locked;
     if (judged.reason.empty() && !stays && placement_.node_for_next() != setup_.colleagues->own()) judged.hold = Hold::hand_over;
     return judged;

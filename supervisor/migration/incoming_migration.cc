@@ -140,6 +140,7 @@ void IncomingMigration::on_homecoming(const HomecomingFrame& frame) {
     if (!image) return session_.link_lost(image.error());
     h.image = std::move(*image);
     if (h.image->pid != p->pid) return session_.link_lost({"the node sent another process's image home"});
+    kept_.restore_sharing(*h.image);
     if (h.dies.value) {
         if (auto fine = plan_death(*p); !fine) return session_.link_lost(fine.error());
     } else {

@@ -46,6 +46,7 @@
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/mm/large_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
@@ -111,7 +112,7 @@ Status OutgoingMigration::take_image(Process& p) {
     auto would_return_there = [&](HomeTid tid) { return is_in_handler_over(tid, vdsos); };
     if (p.untraced_before && std::ranges::any_of(tids, would_return_there)) return fail(std::string(kReadsClock));
     OMX_TRY(step_out_of_vdsos(tids, vdsos));
-    auto capture = capture_at_home(p.pid, *d.company->others, registrar, is_steady);
+    auto capture = capture_at_home(p.pid, *d.company->others, registrar, [this](int file) { return may_map_copy(file, setup_.node_features); });
     if (!capture) return std::unexpected(capture.error());
     OMX_TRY(leave_room_for_deputy(capture->image.regions));
     d.capture = std::move(*capture);

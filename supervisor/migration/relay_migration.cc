@@ -466,6 +466,7 @@ void RelayMigration::take_up_link(NextNode& next) {
     setup_.node_address = next.address;
     setup_.node_cpus = next.hello.cpus;
     setup_.node_cpu = next.hello.cpu;
+    setup_.node_features = next.hello.features;
     setup_.token = next.hello.token;
     lanes_.begin_anew(setup_.token);
     session_.go_on_with_new_node();

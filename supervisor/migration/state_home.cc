@@ -86,7 +86,7 @@ Status IncomingMigration::plan_segments(Process& p) {
                                       g.start, 0}));
         ops.push_back(op(SYS_mprotect, {g.start, bytes, g.prot}));
     }
-    for (auto& place : places) ops.push_back(op(SYS_munmap, {place.at, kMaxSharedBytes}));
+    for (auto& place : places) ops.push_back(op(SYS_munmap, {place.at, place.bytes}));
     plan_ops(h, std::move(ops));
     return {};
 }

@@ -43,8 +43,8 @@ std::string DeputyMappings::why_not_to_attach(const Process& p, int id) const {
         return "its System V memory is in a namespace of its own";
     shmid_ds about{};
     if (shmctl(id, IPC_STAT, &about) < 0) return "its supervisor may not look at that segment";
-    if (about.shm_segsz > kMaxSharedBytes)
-        return fmt::format("a segment of more than {} KiB can't be on two machines at once", kMaxSharedBytes >> 10);
+    auto most = setup_.node_features.has(Feature::large_mappings) ? uint64_t{OMX_BIG_BASE - OMX_SEGMENTS_BASE} / 8 : kMaxSharedBytes;
+    if (about.shm_segsz > most) return fmt::format("a segment of more than {} KiB can't be on two machines at once", most >> 10);
     if (!counts_change(table_.threads()) && shared_.segments().others_have(id))
         return "a segment that somebody at home has can't be on two machines at once";
     return shared_.has_room_for(about.shm_segsz) ? "" : "more shared memory than a node may have at once";
@@ -57,8 +57,10 @@ void DeputyMappings::start_attach(Thread& t, const CallHead& head, const CallOri
     active.call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
     if (setup_.trace_file) active.text = fmt::format("shmat({}, …)", static_cast<int>(head.args[0]));
     active.only_home = why_not_to_attach(*t.process, static_cast<int>(head.args[0]));
+    shmid_ds about{};
+    shmctl(static_cast<int>(head.args[0]), IPC_STAT, &about);
     std::vector<SlotOp> ops{op(
-        SYS_shmat, {head.args[0], shared_.segments().room_for(t.process->pid), head.args[2] & SHM_RDONLY},
+        SYS_shmat, {head.args[0], shared_.segments().room_for(t.process->pid, about.shm_segsz), head.args[2] & SHM_RDONLY},
         OMX_OP_STOP_ON_ERROR)};
     if (!active.only_home.empty()) ops.push_back(op(SYS_shmdt, {0}, OMX_OP_RESULT_AS_ARG0));
     t.active = std::move(active);
@@ -75,7 +77,7 @@ void DeputyMappings::finish_attach(Thread& t, const ReplyHead& head) {
     bool writable = !(args[2] & SHM_RDONLY);
     shmid_ds about{};
     shmctl(id, IPC_STAT, &about);
-    shared_.segments().attached({t.process->pid, id, static_cast<uint64_t>(head.result), writable});
+    shared_.segments().attached({t.process->pid, id, static_cast<uint64_t>(head.result), writable, about.shm_segsz});
     auto& f = shared_.segment(id, ipc_namespace("self"), about.shm_segsz, writable, file_server_.next_handle());
     tell_shared();
     auto [key, grant] = shared_.grant(f, writable);

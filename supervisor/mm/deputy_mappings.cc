@@ -15,6 +15,7 @@
 #include "loader/dump/original_files.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/mm/large_mappings.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/outsiders.h"
@@ -82,7 +83,7 @@ void DeputyMappings::answer_mmap(Thread& t, const ReplyHead& head) {
     if (zeroes) return answer_with_zeroes(t, SharedFiles::may_write(file->get()));
     // If it has the file mapped through another open file already, this one must not stand in for both.
     if (is_data_file(file->get()) && kept_.path_of(t.process->pid, st.st_dev, st.st_ino).empty()) mark_as_mapped(file->get());
-    if ((args[3] & MAP_SHARED) && !is_steady(file->get())) return share_file(t, std::move(*file));
+    if ((args[3] & MAP_SHARED) && !may_map_copy(file->get(), setup_.node_features)) return share_file(t, std::move(*file));
     auto key = file_server_.register_file(*t.process, std::move(*file));
     if (key && args[5] >= key->bytes) key = fail("what it maps is behind the end of a file that may grow");
     if (!key) return reply(t, {0, kComeHome}, std::as_bytes(std::span(key.error().what)));

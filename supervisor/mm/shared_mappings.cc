@@ -3,8 +3,10 @@
 #include <fcntl.h>
 #include <sys/mman.h>
 
+#include "supervisor/base/job_setup.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/process/kept_files.h"
 #include "supervisor/session/node_session.h"
 
 namespace omx {
@@ -20,7 +22,8 @@ void DeputyMappings::answer_with_zeroes(Thread& t, bool writable) {
 // Its mmap has been tried, and succeeds. What is told meanwhile must not be missing in the content.
 void DeputyMappings::share_file(Thread& t, UniqueFd file) {
     bool writable = SharedFiles::may_write(file.get());
-    auto shared = shared_.share(std::move(file), file_server_.next_handle());
+    if (writable) kept_.outdate_copies_of(file.get());
+    auto shared = shared_.share(std::move(file), file_server_.next_handle(), setup_.node_features);
     if (!shared) return reply(t, {0, kComeHome}, std::as_bytes(std::span(shared.error().what)));
     tell_shared();
     auto [key, grant] = shared_.grant(**shared, writable);
@@ -36,7 +39,7 @@ void DeputyMappings::share_file(Thread& t, UniqueFd file) {
 Status DeputyMappings::share_files(Process& p) {
     auto& d = *p.departure;
     for (auto& c : d.capture.common) {
-        auto f = shared_.share(std::move(c.file), file_server_.next_handle(), d.company->all);
+        auto f = shared_.share(std::move(c.file), file_server_.next_handle(), setup_.node_features, d.company->all);
         if (!f) return std::unexpected(f.error());
         d.shared.push_back(shared_.await(**f));
         d.capture.image.files[c.index] = {.handle = (*f)->handle, .device = (*f)->device, .inode = (*f)->inode};
@@ -71,6 +74,7 @@ void DeputyMappings::on_shared_events() {
 
 // Ahead of everything from which a guest may learn that something has happened here.
 void DeputyMappings::tell_shared() {
+    if (shared_.has_large()) on_shared_events();
     if (!shared_.empty() && session_.is_up()) shared_.tell(link_);
 }
 

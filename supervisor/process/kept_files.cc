@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <fmt/core.h>
 #include <limits.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -46,7 +47,27 @@ std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd)
 }
 
 void KeptFiles::watch(HomePid pid, const FileKey& key) {
-    if (find(pid, key) >= 0) of_[pid].own()[identity(key)].watched = true;
+    if (find(pid, key) < 0) return;
+    auto& file = of_[pid].own()[identity(key)];
+    file.watched = true;
+    if (key.bytes <= kMaxSharedBytes) return;
+    std::erase_if(large_, [&](auto& copy) { return copy.key.same_content(key); });
+    large_.push_back({key, file.fd});
+}
+
+void KeptFiles::restore_sharing(Image& image) const {
+    for (auto& copy : large_) {
+        auto maps_it = [&](const Region& g) { return g.file >= 0 && image.files[static_cast<size_t>(g.file)].same_content(copy.key); };
+        auto is_other = [&](const Region& g) { return maps_it(g) && (g.kind != RegionKind::file || g.prot != PROT_READ); };
+        if (!is_watched(image.pid, copy.key) || std::ranges::any_of(image.regions, is_other)) continue;
+        for (auto& g : image.regions)
+            if (maps_it(g)) g.kind = RegionKind::shared_file, g.traits |= trait::never_written;
+    }
+}
+
+void KeptFiles::outdate_copies_of(int fd) {
+    auto key = key_of(fd).value_or(FileKey());
+    for (auto& copy : large_) copy.is_stale |= copy.key.device == key.device && copy.key.inode == key.inode;
 }
 
 // Not by its ctime: a library that an update replaces only loses its name. A store through a mapping sets the mtime, too.
@@ -66,6 +87,8 @@ void KeptFiles::inherit(HomePid parent, HomePid child) {
 
 void KeptFiles::take_from(const KeptFiles& others, HomePid pid) {
     for (auto& [id, file] : of_[pid].own() = others.files_of(pid)) open_[std::get<FileId>(id)] = file.fd;
+    for (auto& copy : others.large_)
+        if (is_watched(pid, copy.key)) large_.push_back(copy);
 }
 
 void KeptFiles::forget(HomePid pid) {
@@ -73,6 +96,7 @@ void KeptFiles::forget(HomePid pid) {
 }
 
 void KeptFiles::forget_closed() {
+    std::erase_if(large_, [](auto& copy) { return copy.fd.expired(); });
     std::erase_if(open_, [](auto& f) { return f.second.expired(); });
 }
 

@@ -28,6 +28,17 @@ public:
     std::weak_ptr<UniqueFd> keep(HomePid, const FileKey&, int fd);
     // … and it is mapped shared, as a copy: it looked steady (is_steady), but root may change it all the same.
     void watch(HomePid, const FileKey&);
+    // Those that are watched and large, of all processes. They are checked before every frame (supervisor/mm/large_mappings.h).
+    struct LargeCopy {
+        FileKey key;
+        std::weak_ptr<UniqueFd> fd;
+        bool is_stale = false, is_reported = false;
+    };
+    std::vector<LargeCopy>& large_copies() { return large_; }
+    void outdate_copies_of(int fd);
+    // A node maps a file privately if it fetches it in pieces, even where the program has mapped it shared.
+    void restore_sharing(Image&) const;
+    bool is_watched(HomePid pid, const FileKey& key) const { return find(pid, key) >= 0 && files_of(pid).at(identity(key)).watched; }
     void inherit(HomePid parent, HomePid child);
     void take_from(const KeptFiles& others, HomePid);
     void forget(HomePid);
@@ -67,6 +78,7 @@ private:
 
     std::unordered_map<HomePid, OfProcess> of_;
     std::map<FileId, std::weak_ptr<UniqueFd>> open_;
+    std::vector<LargeCopy> large_;
 };
 
 }  // namespace omx

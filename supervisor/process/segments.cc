@@ -5,20 +5,25 @@
 
 #include <algorithm>
 
-#include "protocol/wire/twin.h"
 #include "supervisor/calls/slot.h"
 
 namespace omx {
 
 namespace {
 constexpr uint64_t kRoomBytes = 2 << 20;         // whatever pages it has, they are aligned there
-static_assert(kRoomBytes >= kMaxSharedBytes);
 }  // namespace
 
-uint64_t Segments::room_for(HomePid pid) const {
+uint64_t Segments::room_for(HomePid pid, uint64_t bytes) const {
     uint64_t at = OMX_SEGMENTS_BASE;
-    while (std::ranges::any_of(places_, [&](auto& p) { return p.pid == pid && p.at == at; })) at += kRoomBytes;
+    auto overlaps = [&](auto& p) { return p.pid == pid && p.at <= at + bytes && at < p.at + p.bytes; };
+    while (std::ranges::any_of(places_, overlaps)) at += kRoomBytes;
     return at;
+}
+
+void Segments::attached(Place place) {
+    if (places_.empty()) attachers_.clear();
+    attachers_.insert(place.pid);
+    places_.push_back(place);
 }
 
 std::optional<Segments::Place> Segments::detached(HomePid pid, int id, bool writable) {
@@ -34,7 +39,7 @@ std::optional<Segments::Place> Segments::detached(HomePid pid, int id, bool writ
 void Segments::inherit(HomePid parent, HomePid child) {
     auto before = places_;
     for (auto p : before)
-        if (p.pid == parent) p.pid = child, places_.push_back(p);
+        if (p.pid == parent) p.pid = child, attached(p);
 }
 
 std::vector<Segments::Place> Segments::take(HomePid pid) {
@@ -50,9 +55,14 @@ bool Segments::others_have(int id) const {
     return about.shm_nattch > static_cast<uint64_t>(std::ranges::count(places_, id, &Place::id));
 }
 
-bool Segments::read(int id, std::span<std::byte> all) const {
+bool Segments::others_had(int id) const {
+    shmid_ds about{};
+    return shmctl(id, IPC_STAT, &about) == 0 && !attachers_.contains(HomePid(about.shm_lpid));
+}
+
+bool Segments::read(int id, std::span<std::byte> all, uint64_t offset) const {
     return std::ranges::any_of(places_, [&](auto& p) {
-        iovec to{all.data(), all.size()}, from{reinterpret_cast<void*>(p.at), all.size()};
+        iovec to{all.data(), all.size()}, from{reinterpret_cast<void*>(p.at + offset), all.size()};
         return p.id == id && process_vm_readv(p.pid.value, &to, 1, &from, 1, 0) == static_cast<ssize_t>(all.size());
     });
 }

@@ -11,6 +11,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "loader/dump/capture.h"
 #include "supervisor/base/bus_guard.h"
 #include "supervisor/process/outsiders.h"
 #include "supervisor/base/silent_read.h"
@@ -19,6 +20,7 @@ namespace omx {
 
 namespace {
 constexpr size_t kMostFiles = 128, kMostBytes = 4 * kMaxSharedBytes;
+constexpr const char* kLargeHasChanged = "a large shared mapping of it has been changed at home";
 constexpr long kXfs = 0x58465342;
 
 }  // namespace
@@ -47,9 +49,15 @@ bool SharedFiles::may_write(int fd) {
 }
 
 namespace {
-std::byte* map(int fd, bool writable) {
-    void* p = mmap(nullptr, kMaxSharedBytes, PROT_READ | (writable ? PROT_WRITE : 0), MAP_SHARED, fd, 0);
+std::byte* map(int fd, size_t bytes, bool writable) {
+    void* p = mmap(nullptr, bytes, PROT_READ | (writable ? PROT_WRITE : 0), MAP_SHARED, fd, 0);
     return p == MAP_FAILED ? nullptr : static_cast<std::byte*>(p);
+}
+
+// A memfd's file system has no size.
+bool has_space_for_holes(int fd, const struct stat& st) {
+    struct statfs fs;
+    return fstatfs(fd, &fs) == 0 && (fs.f_blocks == 0 || st.st_size - st.st_blocks * 512 <= static_cast<int64_t>(fs.f_bavail) * fs.f_bsize);
 }
 
 // Up to `bytes` of it, as far as it is there.
@@ -62,7 +70,7 @@ Bytes content_of(const SharedFiles::File& f, size_t bytes) {
 }  // namespace
 
 SharedFiles::File::~File() {
-    if (memory) munmap(memory, kMaxSharedBytes);
+    if (memory) munmap(memory, mapped_bytes());
 }
 
 SharedFiles::File* SharedFiles::find(uint64_t handle) {
@@ -78,8 +86,18 @@ SharedFiles::File* SharedFiles::find(uint64_t device, uint64_t inode) {
 }
 
 bool SharedFiles::has_room_for(uint64_t bytes) const {
+    if (bytes > kMaxSharedBytes) bytes = 0;                        // the node decides on those
     for (auto& [handle, f] : files_) bytes += f->twin.size();
     return files_.size() < kMostFiles && bytes <= kMostBytes;
+}
+
+bool SharedFiles::has_large() const {
+    return std::ranges::any_of(files_, [](auto& f) { return f.second->large_bytes > 0; });
+}
+
+void SharedFiles::check_large(File& f, Link& link) {
+    auto now = f.segment < 0 ? key_of(f.fd.get()).value_or(FileKey()) : FileKey();
+    if (f.segment < 0 ? now.bytes != f.large_bytes || now.mtime_ns != f.mtime_ns : segments_.others_had(f.segment)) end(f, link, kLargeHasChanged);
 }
 
 bool SharedFiles::has_segments() const {
@@ -93,25 +111,31 @@ SharedFiles::File& SharedFiles::segment(int id, uint64_t space, uint64_t bytes, 
     auto fresh = std::make_unique<File>();
     auto& f = *fresh;
     f.handle = next_handle++, f.device = space, f.inode = inode, f.segment = id, f.writable = writable;
-    f.twin.resize((bytes + page - 1) & ~(page - 1));
+    bytes = (bytes + page - 1) & ~(page - 1);
+    if (bytes > kMaxSharedBytes) f.large_bytes = bytes;
+    else f.twin.resize(bytes);
     files_.emplace(f.handle, std::move(fresh));
     return f;
 }
 
-Result<SharedFiles::File*> SharedFiles::share(UniqueFd file, uint64_t& next_handle, const std::vector<HomePid>& leaving) {
+Result<SharedFiles::File*> SharedFiles::share(UniqueFd file, uint64_t& next_handle, Features features,
+                                              const std::vector<HomePid>& leaving) {
     struct stat st;
     if (fstat(file.get(), &st) < 0 || !S_ISREG(st.st_mode)) return fail("only a file can be shared with a node");
     if (!one_page_cache(file.get())) return fail("a file of such a file system can't be shared with a node");
-    if (static_cast<uint64_t>(st.st_size) > kMaxSharedBytes)
+    auto large_bytes = static_cast<uint64_t>(st.st_size) > kMaxSharedBytes ? static_cast<uint64_t>(st.st_size) : 0;
+    if (large_bytes && !features.has(Feature::large_mappings))
         return fail(fmt::format("a file mapped shared of more than {} KiB can't be on two machines at once",
                                 kMaxSharedBytes >> 10));
     bool writable = may_write(file.get());
     auto known = find(st.st_dev, st.st_ino);
     if (!known && !has_room_for(static_cast<uint64_t>(st.st_size)))
         return fail("more files mapped shared than a node may have at once");
-    if (known && known->over) return fail("a file mapped shared is coming home");
+    if (known && (known->over || known->large_bytes != large_bytes)) return fail("a file mapped shared is coming home");
     auto fresh = std::make_unique<File>();
-    fresh->memory = map(file.get(), writable);
+    if (large_bytes && writable && !has_space_for_holes(file.get(), st)) return fail("a file mapped shared may not fit on its disk");
+    fresh->large_bytes = large_bytes;
+    fresh->memory = map(file.get(), fresh->mapped_bytes(), writable);
     if (!fresh->memory) return fail_errno("mmap of a shared file");
     auto left = [&](HomePid pid) { return std::ranges::find(leaving, pid) != leaving.end() || is_away_(pid); };
     if (auto who = somebody_else_has(file.get(), fresh->memory, left); !who.empty()) {
@@ -127,7 +151,8 @@ Result<SharedFiles::File*> SharedFiles::share(UniqueFd file, uint64_t& next_hand
     }
     fresh->handle = next_handle++, fresh->device = st.st_dev, fresh->inode = st.st_ino;
     fresh->fd = std::move(file), fresh->writable = writable;
-    fresh->twin.resize(static_cast<size_t>(st.st_size));
+    fresh->mtime_ns = key_of(fresh->fd.get()).value_or(FileKey()).mtime_ns;
+    if (!large_bytes) fresh->twin.resize(static_cast<size_t>(st.st_size));
     auto& added = *fresh;
     watch(added);
     files_.emplace(added.handle, std::move(fresh));
@@ -135,7 +160,7 @@ Result<SharedFiles::File*> SharedFiles::share(UniqueFd file, uint64_t& next_hand
 }
 
 ArrivalFrame::Shared SharedFiles::grant(File& f, bool writable) {
-    if (f.grants++ == 0) {
+    if (f.grants++ == 0 && !f.large_bytes) {
         Bytes content(f.segment < 0 ? 0 : f.twin.size());
         struct stat st;
         if (f.segment >= 0) segments_.read(f.segment, content);
@@ -143,7 +168,7 @@ ArrivalFrame::Shared SharedFiles::grant(File& f, bool writable) {
         f.twin = Twin(View(content));
     }
     f.being_granted = true;
-    FileKey key{.handle = f.handle, .device = f.device, .inode = f.inode, .bytes = f.twin.size(), .mtime_ns = 0,
+    FileKey key{.handle = f.handle, .device = f.device, .inode = f.inode, .bytes = f.large_bytes + f.twin.size(), .mtime_ns = 0,
                 .ctime_ns = 0, .cacheable = false};
     return {key, {writable, f.grants, f.number, f.twin.bytes()}};
 }
@@ -180,7 +205,8 @@ void SharedFiles::tell(Link& link, bool files_too) {
     for (auto& [handle, file] : files_) {
         auto& f = *file;
         if (f.grants == 0 || f.being_granted || f.over) continue;
-        if (!files_too && f.tells_changes) continue;
+        if (f.large_bytes) check_large(f, link);
+        if (f.large_bytes || (!files_too && f.tells_changes)) continue;
         Bytes now(f.segment < 0 ? 0 : f.twin.size());
         bool changed = f.segment < 0 ? file_has_changed(f, link, now)
                                      : segments_.read(f.segment, now) && !f.twin.same(now.data());
@@ -266,9 +292,11 @@ bool SharedFiles::on_events(Link& link) {
             std::memcpy(&event, events + at, sizeof event);
             at += static_cast<ssize_t>(sizeof event + event.len);
             changed |= event.mask & IN_MODIFY;
-            if (!(event.mask & IN_OPEN)) continue;
-            for (auto& [handle, f] : files_)
-                if (f->watch == event.wd) f->opened = opened = true;
+            for (auto& [handle, f] : files_) {
+                if (f->watch != event.wd) continue;
+                if (event.mask & IN_OPEN) f->opened = opened = true;
+                if ((event.mask & IN_MODIFY) && f->large_bytes) f->mtime_ns = -1;
+            }
         }
     if (changed) tell(link, true);
     return opened;
@@ -291,7 +319,7 @@ void SharedFiles::end(File& f, Link& link, const std::string& reason) {
 int64_t SharedFiles::sync(uint64_t handle, int flags) const {
     int64_t result = 0;
     for (auto& [number, f] : files_)
-        if (f->memory && (handle == 0 || number == handle) && msync(f->memory, kMaxSharedBytes, flags) < 0 && !result)
+        if (f->memory && (handle == 0 || number == handle) && msync(f->memory, f->mapped_bytes(), flags) < 0 && !result)
             result = -errno;
     return result;
 }

@@ -23,6 +23,8 @@ public:
         int segment = -1;                        // it is no file, but System V shared memory of this number
         bool writable = false;
         std::byte* memory = nullptr;             // kMaxSharedBytes of it, however long it is
+        uint64_t large_bytes = 0;                // not 0: all of it is mapped, and only the node has a twin (large_mappings.h)
+        int64_t mtime_ns = 0;                    // of a large one, after our last store
         Twin twin;
         uint64_t number = 0;                     // frames sent of it
         uint32_t grants = 0;
@@ -33,6 +35,7 @@ public:
         bool opened = false;                     // by somebody, who may map it, since it was looked at
         bool over = false;                       // who has it mapped has been told to come home
         std::vector<uint64_t> changed_in;        // for each byte: the frame in which home last told of it
+        size_t mapped_bytes() const { return large_bytes ? large_bytes : kMaxSharedBytes; }
         ~File();
     };
 
@@ -42,7 +45,7 @@ public:
     // `file` is a guest's own descriptor, with which it has just mapped `file` shared, or the file of such a mapping of
     // those who are `leaving`. An error says why it can't be shared with a node. `next_handle` is used up if the file is
     // a new one.
-    Result<File*> share(UniqueFd file, uint64_t& next_handle, const std::vector<HomePid>& leaving = {});
+    Result<File*> share(UniqueFd file, uint64_t& next_handle, Features, const std::vector<HomePid>& leaving = {});
     static bool may_write(int fd);
     // Of a file system where stores into a mapping and write() meet in one page cache, and nobody on another machine has
     // the file, too.
@@ -53,6 +56,9 @@ public:
     Segments& segments() { return segments_; }
     const Segments& segments() const { return segments_; }
     bool has_segments() const;
+    bool has_large() const;
+    // Ends a large one if something other than our stores has changed it.
+    void check_large(File&, Link&);
     // What the node is told of it, content included; `writable`: by this descriptor. Until `granted` nothing else is.
     ArrivalFrame::Shared grant(File&, bool writable);
     static void granted(File& f) { f.being_granted = false; }

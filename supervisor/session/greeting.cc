@@ -46,6 +46,7 @@ Hello hello_of_home(std::string command) {
     h.cpus = numbers.cpus;
     h.memory_nodes = numbers.memory_nodes;
     h.cpu = cpu_features();
+    h.features = Features::all();
     utsname u{};
     uname(&u);
     h.host = u.nodename;

@@ -97,6 +97,7 @@ std::vector<SlotOp> take_told(DeputyThread& t) {
     static_assert(kAtOnce <= OMX_MAX_OPS);
     auto& [waiting, posted] = t.told;
     auto end = waiting.begin() + std::min<ptrdiff_t>(std::ssize(waiting), kAtOnce);
+    if (end != waiting.end() && (end->op.flags & OMX_OP_IF_FAILED)) --end;
     posted.assign(waiting.begin(), end);
     waiting.erase(waiting.begin(), end);
     std::vector<SlotOp> ops;

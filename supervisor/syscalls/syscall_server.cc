@@ -22,6 +22,8 @@
 #include "supervisor/base/output.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
+#include "supervisor/delegation/delegation_server.h"
+#include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/fs/metadata_server.h"
 #include "supervisor/lifecycle/deputy_stops.h"
@@ -127,7 +129,7 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
         return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
     if (!takes_told_along(*t, head->nr)) see_to_told(*t);
     bool free = t->state == Thread::State::idle && !t->active_for_guest();
-    if (free && !t->process->undo) {
+    if (free && !t->process->undo && !late_writes_.holds_up(*t, body)) {
         start_call(*t, from, body);
         if (two_halves && t->state == Thread::State::calling) interrupt(*t);
         return;
@@ -173,6 +175,7 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
             return refuse_call(t, *head, placement.why);
     }
     if (is_denied(t.process->steering, head->nr, head->args)) return answer_without_deputy(*head, from, {.result = -EACCES});
+    if (int error = late_writes_.error_before(t, *head)) return answer_without_deputy(*head, from, {.result = -error});
     if (locks_memory(head->nr, head->args)) return mappings_.say_what_it_may_lock(t, *head, from);
     switch (head->nr) {
         case SYS_clone:
@@ -379,11 +382,15 @@ ReplyHead head_of(DeputyThread& t, const ActiveCall& active) {
     return head;
 }
 
-void SyscallServer::reply(Thread& t, const ReplyHead& head, View attachment, std::string_view where) {
+void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::string_view where) {
     bool waited = t.active->call.nr == SYS_wait4 || t.active->call.nr == SYS_waitid;
     if (waited && setup_.colleagues) setup_.colleagues->hear();            // what that child has used
+    late_writes_.correct_result(t, head);
     auto active = std::move(*t.active);
     t.active.reset();
+    std::optional<Link::Together> together;
+    if (delegations_.is_wanted_by(t.tid) && !active.pages) together.emplace(link_);
+    if (active.call.nr != SYS_read || attachment.empty()) delegations_.before_reply(t, active, head);       // not of a library
     if (changed_by(active.call.nr) == Changes::clocks) session_.tell_clocks();      // ahead of the answer
     auto w = begin_reply(active.from);
     View tail;
@@ -465,6 +472,7 @@ void SyscallServer::run_waiting(Thread& t) {
         return injector_.wait_inline(t, 300) ? collect(t) : void();
     }
     if (!t.waiting) return deferred_.go_on_emptying(t);
+    if (late_writes_.holds_up(t, t.waiting->second)) return;
     auto [from, body] = std::move(*t.waiting);
     t.waiting.reset();
     start_call(t, from, body);

@@ -11,6 +11,7 @@
 namespace omx {
 
 class DeferredWork;
+class DelegationServer;
 class DeputyInjector;
 class DeputyMappings;
 class DeputyStops;
@@ -20,6 +21,7 @@ struct JobSetup;
 struct JobStats;
 class KnownDescriptors;
 class Lanes;
+class LateWrites;
 class Lifecycle;
 class MetadataServer;
 class NodeSession;
@@ -45,7 +47,7 @@ public:
                   NodeSession& session, SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs,
                   DeputyMappings& mappings, SignalRouter& signals, Lifecycle& lifecycle, Termination& termination,
                   DeputyStops& stops, DeferredWork& deferred, OutgoingMigration& outgoing, ThreadRestorer& restorer,
-                  Hooks hooks)
+                  DelegationServer& delegations, LateWrites& late_writes, Hooks hooks)
         : setup_(setup),
           link_(link),
           lanes_(lanes),
@@ -67,6 +69,8 @@ public:
           deferred_(deferred),
           outgoing_(outgoing),
           restorer_(restorer),
+          delegations_(delegations),
+          late_writes_(late_writes),
           hooks_(std::move(hooks)) {}
 
     void on_call(const CallOrigin&, View body);
@@ -74,7 +78,7 @@ public:
     bool stop_watching(HomeTid);
     void run_waiting(Thread&);
     void collect(Thread&);
-    void reply(Thread&, const ReplyHead&, View attachment = {}, std::string_view where = "deputy");
+    void reply(Thread&, ReplyHead, View attachment = {}, std::string_view where = "deputy");
     void answer_without_deputy(const CallHead&, const CallOrigin&, const ReplyHead&, View attachment = {});
     void interrupt_waiting(Thread&);
     void on_handed_back(const SignalFrame&);
@@ -122,6 +126,8 @@ private:
     DeferredWork& deferred_;
     OutgoingMigration& outgoing_;
     ThreadRestorer& restorer_;
+    DelegationServer& delegations_;
+    LateWrites& late_writes_;
     Hooks hooks_;
 
     HomeTid told_by_;               // This thread's one-way calls wait to run with its next call.

@@ -1,0 +1,58 @@
+// The messages in a `mapping` frame (docs/shared-memory.md). A body is any number of them.
+#pragma once
+#include "protocol/cluster/codec.h"
+
+namespace omx::mapping {
+
+constexpr uint64_t kChunkBytes = 256 << 10;
+
+// ---- from the node ----
+
+// Asks for the next content of a large shared file or segment.
+struct Fill {
+    uint64_t handle = 0, offset = 0;
+    OMX_FIELDS(handle, offset)
+};
+
+// What guests have stored. Only the bytes whose bit is set in `mask` count.
+struct Stores {
+    uint64_t handle = 0, offset = 0;
+    View mask, data;
+    OMX_FIELDS(handle, offset, mask, data)
+
+    [[nodiscard]] bool fits(uint64_t file_bytes) const {
+        return offset <= file_bytes && data.size() <= file_bytes - offset && mask.size() == (data.size() + 7) / 8;
+    }
+    // No other byte is written, since a process at home may be storing to it.
+    void apply_to(std::byte* target) const {
+        for (size_t at = 0; at < data.size(); at += 8) {
+            auto bits = std::to_integer<unsigned>(mask[at / 8]);
+            size_t bytes = std::min<size_t>(8, data.size() - at);
+            if (bits == 0xff && bytes == 8) std::memcpy(target + at, &data[at], 8), bits = 0;
+            for (size_t i = 0; bits && i < bytes; i++, bits >>= 1)
+                if (bits & 1) target[at + i] = data[at + i];
+        }
+    }
+};
+
+using FromNode = std::variant<Fill, Stores>;
+
+// ---- from home ----
+
+// At `offset` the file has so many zeroes, and then `data`.
+struct Filling {
+    uint64_t handle = 0, offset = 0, zeroes = 0;
+    View data;
+    OMX_FIELDS(handle, offset, zeroes, data)
+};
+
+// The guests that map a read-only copy of this file must come home.
+struct Stale {
+    uint64_t device = 0, inode = 0;
+    int64_t mtime_ns = 0;
+    OMX_FIELDS(device, inode, mtime_ns)
+};
+
+using FromHome = std::variant<Filling, Stale>;
+
+}  // namespace omx::mapping

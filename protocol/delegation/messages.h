@@ -1,0 +1,189 @@
+// The messages in a `delegation` frame (docs/delegations.md). A body is any number of them.
+#pragma once
+#include "protocol/base/types.h"
+#include "protocol/cluster/codec.h"
+
+namespace omx::delegation {
+
+using Id = uint64_t;
+using Digest = std::array<uint64_t, 2>;
+
+constexpr uint32_t kMaxTransferBytes = 1 << 20;  // A longer read or write is forwarded.
+constexpr uint32_t kMaxPieceBytes = 256 << 10;   // Replies wait behind one such piece of a file at most.
+constexpr uint64_t kWindowBytes = 4 << 20;       // Of writes to files that home has not confirmed.
+constexpr uint64_t kMaxKeptFileBytes = 8 << 20;  // Of a file that the node keeps after writing it.
+constexpr int64_t kMaxWriteOffset = int64_t{1} << 40;
+constexpr int64_t kAtFileOffset = -1;
+constexpr int kReservedPipeBytes = 1 << 20;
+
+// ---- from the node ----
+
+// Precedes a call, and asks for the descriptor that the call uses or opens.
+struct Want {
+    HomeTid tid;
+    uint64_t call = 0;
+    bool writes = false, streams = false, reads = false, directory = false;
+    bool is_exclusive = false;  // No other descriptor refers to the open file.
+    bool scans = false;         // Home should find out whether that is so.
+    uint32_t ahead_bytes = 0;
+    OMX_FIELDS(tid, call, writes, streams, reads, directory, is_exclusive, scans, ahead_bytes)
+};
+
+struct Write {
+    Id id = 0;
+    int64_t offset = kAtFileOffset;
+    View data;
+    OMX_FIELDS(id, offset, data)
+};
+
+struct StreamWrite {
+    Id id = 0;
+    HomeTid tid;
+    View data;
+    OMX_FIELDS(id, tid, data)
+};
+
+struct Seek {
+    Id id = 0;
+    int64_t distance = 0;
+    OMX_FIELDS(id, distance)
+};
+
+// fchmod or fchown with its arguments, or utimensat with its two times.
+struct SetAttributes {
+    Id id = 0;
+    uint32_t nr = 0;
+    std::array<int64_t, 4> values{};
+    OMX_FIELDS(id, nr, values)
+};
+
+struct Fetch {
+    Id id = 0;
+    int64_t offset = 0;
+    uint32_t bytes = 0;
+    OMX_FIELDS(id, offset, bytes)
+};
+
+// A guest waits for home without a forwarded call. This only counts a round trip.
+struct Stall {
+    Id id = 0;
+    OMX_FIELDS(id)
+};
+
+// Home sends it back, behind all recalls that are due.
+struct Renewal {
+    OMX_FIELDS()
+};
+
+struct Return {
+    Id id = 0;
+    OMX_FIELDS(id)
+};
+
+struct WantPipe {
+    HomeTid tid;
+    int32_t fd = 0;
+    int64_t asked = 0;  // The node's time, which comes back with the offer.
+    OMX_FIELDS(tid, fd, asked)
+};
+
+// To home, for a reader that waits there. From home, all that the pipe held at a TakePipe.
+struct PipeData {
+    Id id = 0;
+    View data;
+    OMX_FIELDS(id, data)
+};
+
+struct TakePipe {
+    Id id = 0;
+    OMX_FIELDS(id)
+};
+
+struct ReturnPipe {
+    Id id = 0;
+    bool has_taken = false;  // Home's PipeData had arrived.
+    View unread;
+    OMX_FIELDS(id, has_taken, unread)
+};
+
+using FromNode = std::variant<Want, Write, StreamWrite, Seek, SetAttributes, Fetch, Stall, Renewal, Return, WantPipe,
+                              PipeData, TakePipe, ReturnPipe>;
+
+// ---- from home ----
+
+enum class Kind : uint8_t { file, stream, directory };
+
+struct Terms {
+    Kind kind = Kind::file;
+    uint64_t device = 0, inode = 0;
+    bool reads = false, writes = false;
+    bool appends = false, is_read_only = false;
+    bool is_guarded = false;  // Home recalls the delegation when the content changes.
+    bool is_owner = false;
+    uint32_t uid = 0, gid = 0;
+    int64_t offset = -1;  // Negative if the offset stays with home.
+    int64_t bytes = 0;    // The size of a file, or the credit of a stream.
+    OMX_FIELDS(kind, device, inode, reads, writes, appends, is_read_only, is_guarded, is_owner, uid, gid, offset, bytes)
+};
+
+// Precedes the reply to the call.
+struct Grant {
+    Id id = 0;
+    HomeTid tid;
+    uint64_t call = 0;
+    int32_t fd = 0;
+    Terms terms;
+    Digest digest{};  // Of the whole file, in place of `data`, if the node has written it.
+    int64_t data_offset = 0;
+    View data;  // Of a directory, its path.
+    OMX_FIELDS(id, tid, call, fd, terms, digest, data_offset, data)
+};
+
+struct Data {
+    Id id = 0;
+    int64_t offset = 0;
+    View data;
+    OMX_FIELDS(id, offset, data)
+};
+
+// So much more of the window is free again.
+struct Written {
+    uint64_t bytes = 0;
+    OMX_FIELDS(bytes)
+};
+
+struct Credit {
+    Id id = 0;
+    uint64_t written = 0;  // Since the grant.
+    uint32_t room = 0;
+    OMX_FIELDS(id, written, room)
+};
+
+struct Recall {
+    Id id = 0;
+    OMX_FIELDS(id)
+};
+
+struct PipeEnd {
+    HomePid pid;
+    int32_t fd = 0;
+    bool writes = false;
+    OMX_FIELDS(pid, fd, writes)
+};
+
+struct PipeOffer {
+    Id id = 0;
+    int64_t asked = 0;
+    uint32_t capacity = 0;
+    std::vector<PipeEnd> ends;
+    OMX_FIELDS(id, asked, capacity, ends)
+};
+
+struct RecallPipe {
+    Id id = 0;
+    OMX_FIELDS(id)
+};
+
+using FromHome = std::variant<Grant, Data, Written, Credit, Recall, Renewal, PipeOffer, PipeData, RecallPipe>;
+
+}  // namespace omx::delegation

@@ -1,0 +1,69 @@
+// What the node knows of one delegated descriptor, and what the components that serve calls on it have in common.
+#pragma once
+#include "remote/delegation/descriptor_use.h"
+#include "remote/delegation/outbox.h"
+#include "remote/delegation/read_buffer.h"
+
+namespace omx {
+
+// A call that waits on the node, for data from home or for the other end of a pipe.
+struct ParkedCall {
+    HomeTid tid;
+    GuestCall call;
+};
+
+struct CallOutcome {
+    enum class Kind : uint8_t { forward, wait, done };
+    Kind kind = Kind::forward;
+    int64_t result = 0;
+
+    static CallOutcome done(int64_t result) { return {Kind::done, result}; }
+    static CallOutcome wait() { return {Kind::wait}; }
+};
+
+struct Delegation {
+    delegation::Id id = 0;
+    HomePid pid;
+    int fd = -1;
+    delegation::Terms terms;  // The node keeps `offset` current, and may withdraw `reads`.
+    ReadBuffer buffer;
+    // Content that is not guarded holds until home's next news, and for a short time.
+    uint64_t valid_at_news = 0;
+    std::chrono::steady_clock::time_point granted;
+    uint64_t sent = 0, written = 0, limit = 0;  // Of a stream.
+    std::string path;                           // Of a directory.
+    std::vector<ParkedCall> parked;
+
+    [[nodiscard]] FileId file() const { return {terms.device, terms.inode}; }
+    [[nodiscard]] bool has_offset() const { return terms.offset >= 0; }
+    void stop_reading() { terms.reads = false, buffer = ReadBuffer(); }
+};
+
+// Home sends due recalls ahead of every frame, so the time since the last frame bounds how stale a delegation is.
+class Freshness {
+public:
+    using Clock = std::chrono::steady_clock;
+    explicit Freshness(DelegationOutbox& outbox) : outbox_(outbox) {}
+
+    // News is whatever could tell a guest that something has happened at home.
+    void on_frame(bool is_news) { heard_ = Clock::now(), news_ += is_news; }
+    void on_renewal() { is_renewing_ = false; }
+    [[nodiscard]] uint64_t news() const { return news_; }
+    // Asks for a renewal early enough that a busy guest does not wait for it.
+    bool is_within(Clock::duration limit) {
+        auto age = Clock::now() - heard_;
+        if (age > limit / 5 && !std::exchange(is_renewing_, true)) {
+            outbox_.add(delegation::Renewal());
+            outbox_.send_now();
+        }
+        return age <= limit;
+    }
+
+private:
+    DelegationOutbox& outbox_;
+    Clock::time_point heard_;
+    uint64_t news_ = 0;
+    bool is_renewing_ = false;
+};
+
+}  // namespace omx

@@ -1,0 +1,355 @@
+#include "remote/delegation/delegations.h"
+
+#include <fcntl.h>
+#include <sys/syscall.h>
+
+#include "protocol/metadata/names.h"
+#include "remote/base/debug.h"
+#include "remote/process/worker_setup.h"
+#include "remote/session/one_way_calls.h"
+
+namespace omx {
+
+using namespace delegation;
+using Use = DescriptorUse::Kind;
+
+namespace {
+
+constexpr int64_t kMaxBufferBytes = 64 << 20;
+
+bool opens(uint32_t nr) { return nr == SYS_openat || nr == SYS_open || nr == SYS_creat; }
+bool sets_attributes(uint32_t nr) { return nr == SYS_fchmod || nr == SYS_fchown || nr == SYS_utimensat; }
+int descriptor_of(const GuestCall& call) { return static_cast<int>(call.args[0]); }
+
+bool opens_to_write(const GuestCall& call) {
+    return opens(call.nr) &&
+           (call.nr == SYS_creat || (call.args[call.nr == SYS_openat ? 2 : 1] & O_ACCMODE) != O_RDONLY);
+}
+
+bool is_sound(const Grant& grant) {
+    const auto& terms = grant.terms;
+    if (grant.fd < 0 || grant.id == 0 || terms.kind > Kind::directory) return false;
+    if (terms.bytes < 0 || terms.bytes > INT64_MAX / 2 || terms.offset > INT64_MAX / 2) return false;
+    return terms.kind != Kind::file ||
+           (grant.data_offset >= 0 && grant.data_offset <= terms.bytes - std::ssize(grant.data));
+}
+
+}  // namespace
+
+Delegations::Delegations(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, OneWayCalls& one_way,
+                         Hooks hooks)
+    : setup_(setup),
+      guests_(guests),
+      one_way_(one_way),
+      hooks_(std::move(hooks)),
+      outbox_(loop, [&link] { link.send_leader(); }),
+      pipes_(loop, guests, outbox_,
+             {std::bind_front(&Delegations::answer, this), std::bind_front(&Delegations::forward, this)}) {
+    link.lead_each_by(FrameType::delegation, [this] { return outbox_.take(); });
+}
+
+// Calls on a lane bypass the worker, and would overtake its messages.
+bool Delegations::may_delegate_to(const Process& p) const {
+    return setup_.features.bits && p.stage == Process::Stage::running && !p.homing && !p.arrival && !p.frozen &&
+           !p.killed && p.lane.state != GuestLane::State::on && p.open.use_count() == 1;
+}
+
+Delegation* Delegations::find(Id id) {
+    auto found = delegations_.find(id);
+    return found == delegations_.end() ? nullptr : &found->second;
+}
+
+Delegation* Delegations::find(HomePid pid, int fd) {
+    auto& descriptors = tables_[pid].descriptors;
+    auto found = descriptors.find(fd);
+    return found == descriptors.end() ? nullptr : find(found->second.delegation);
+}
+
+// ---- calls ----
+
+bool Delegations::serves(Thread& t, const GuestCall& call) {
+    if (try_to_serve(t, call)) return true;
+    before_call(*t.process, call.nr, call.args);
+    return false;
+}
+
+bool Delegations::try_to_serve(Thread& t, const GuestCall& call) {
+    auto& p = *t.process;
+    auto use = DescriptorUse::of(call.nr, call.args);
+    if ((!use.transfers() && call.nr != SYS_lseek && !sets_attributes(call.nr)) || !may_delegate_to(p)) return false;
+    auto* held = find(p.pid, descriptor_of(call));
+    if (!held && !pipes_.has(p.pid, descriptor_of(call))) return false;
+    hooks_.drop_ahead(p);
+    if (use.kind == Use::writes || sets_attributes(call.nr)) keep_order(p);
+    if (!held) return pipes_.serve(t, call);
+    auto outcome = attempt(*held, t, call);
+    if (outcome.kind == CallOutcome::Kind::done) answer(t, call, outcome.result);
+    if (outcome.kind == CallOutcome::Kind::wait) {
+        held->parked.push_back({t.tid, call});
+        outbox_.add(Stall{held->id});
+    }
+    return outcome.kind != CallOutcome::Kind::forward;
+}
+
+void Delegations::keep_order(Process& p) {
+    if (one_way_.has_more_to_tell()) one_way_.tell_the_rest();
+    hooks_.tell_stores(p);
+}
+
+CallOutcome Delegations::attempt(Delegation& held, Thread& t, const GuestCall& call) {
+    if (call.nr == SYS_lseek) return reader_.seek(held, static_cast<int64_t>(call.args[1]), call.args[2]);
+    if (sets_attributes(call.nr)) return writer_.set_attributes(held, t, call);
+    auto transfer = GuestTransfer::of(t, call);
+    if (!transfer) return {};
+    return transfer->writes ? writer_.write(held, t, *transfer) : reader_.read(held, t, *transfer);
+}
+
+void Delegations::answer(Thread& t, const GuestCall& call, int64_t result) {
+    auto& p = *t.process;
+    OMX_DEBUG("{}: {} = {}, delegated", t.tid.value, call_name(call.nr), result);
+    auto& history = tables_[p.pid].descriptors[descriptor_of(call)];
+    history.asks = Backoff(1);
+    if (DescriptorUse::of(call.nr, call.args).kind == Use::reads) history.served_bytes += static_cast<uint64_t>(result);
+    if (call.nr == SYS_pread64) history.next_offset = call.args[3] + call.args[2];
+    hooks_.drop_ahead(p);  // Another thread may have opened a file while this one waited.
+    one_way_.count_lookups(call.nr);
+    p.lane.cool();
+    t.made_again = {};
+    p.listener->answer(call.notification, result);
+}
+
+void Delegations::forward(const ParkedCall& parked) {
+    auto* t = guests_.thread(parked.tid);
+    if (t && t->process->listener->valid(parked.call.notification)) hooks_.forward(*t, parked.call);
+}
+
+void Delegations::retry(Id id) {
+    auto* held = find(id);
+    if (!held) return;
+    bool needs_home = false;
+    for (const auto& parked : std::exchange(held->parked, {})) {
+        auto* t = guests_.thread(parked.tid);
+        if (!t) continue;
+        auto outcome = attempt(*held, *t, parked.call);
+        needs_home |= outcome.kind == CallOutcome::Kind::forward;
+        outcome.kind == CallOutcome::Kind::done ? answer(*t, parked.call, outcome.result)
+                                                : held->parked.push_back(parked);
+    }
+    if (needs_home) give_back(id);
+}
+
+void Delegations::retry_all() {
+    std::vector<Id> ids;
+    for (const auto& [id, held] : delegations_)
+        if (!held.parked.empty()) ids.push_back(id);
+    for (auto id : ids) retry(id);
+}
+
+// ---- returning ----
+
+void Delegations::give_back(Id id) {
+    auto entry = delegations_.extract(id);
+    if (!entry) return;
+    outbox_.add_return(id);
+    for (const auto& parked : entry.mapped().parked) forward(parked);
+}
+
+void Delegations::before_call(Process& p, uint32_t nr, const CallArgs& args) {
+    auto use = DescriptorUse::of(nr, args);
+    if (use.kind == Use::none) return;
+    if (use.kind == Use::replaces_all) return release(p);
+    if (use.kind == Use::affects_job) {
+        for (const auto& [pid, each] : guests_.processes()) release(*each);
+        return;
+    }
+    pipes_.give_back(p.pid, use);
+    for (int fd : use.fds)
+        if (const auto* held = find(p.pid, fd)) give_back(held->id);
+    if (use.kind != Use::replaces) return;
+    auto& table = tables_[p.pid];
+    for (int fd : use.fds) table.descriptors.erase(fd);
+    table.changed = Clock::now();
+}
+
+void Delegations::release(Process& p) {
+    pipes_.give_back(p.pid, {Use::replaces_all});
+    auto& table = tables_[p.pid];
+    for (const auto& [fd, history] : std::exchange(table.descriptors, {})) give_back(history.delegation);
+    table.changed = Clock::now();
+}
+
+void Delegations::forget(Process& p) {
+    release(p);
+    tables_.erase(p.pid);
+}
+
+void Delegations::trim_buffers() {
+    int64_t bytes = 0;
+    for (const auto& [id, held] : delegations_) bytes += held.buffer.held_bytes();
+    if (bytes <= kMaxBufferBytes) return;
+    give_back(
+        std::ranges::max_element(delegations_, {}, [](auto& each) { return each.second.buffer.held_bytes(); })->first);
+}
+
+// ---- directories ----
+
+std::string_view Delegations::path_of(const Process& p, int fd) {
+    const auto* held = find(p.pid, fd);
+    return held ? held->path : std::string_view();
+}
+
+void Delegations::forget_paths() {
+    for (auto& [id, held] : delegations_) held.path.clear();
+    paths_forgotten_ = Clock::now();
+}
+
+// ---- asking ----
+
+void Delegations::ask(Thread& t) {
+    constexpr uint64_t kBytesOfOneCall = 16 << 10, kMaxWeight = 3;
+    auto& p = *t.process;
+    const auto& call = t.call;
+    if (!may_delegate_to(p) || t.transfer) return;
+    auto features = setup_.features;
+    Want want{.tid = t.tid,
+              .call = call.id,
+              .writes = features.has(Feature::write_behind),
+              .reads = features.has(Feature::read_ahead)};
+    if (opens_to_write(call)) {
+        want.is_exclusive = true;
+        return outbox_.add(want);
+    }
+    int fd = descriptor_of(call);
+    if (auto question = NameQuestion::of(call.nr, call.args); question && question->directory >= 0) {
+        if (!features.has(Feature::user_files) || opens(call.nr) || !path_of(p, fd).empty()) return;
+        if (const auto* held = find(p.pid, fd); held && held->terms.kind == Kind::directory) give_back(held->id);
+        return outbox_.add(Want{.tid = t.tid, .call = call.id, .directory = true});
+    }
+    auto use = DescriptorUse::of(call.nr, call.args);
+    if (!use.transfers() && call.nr != SYS_lseek) return;
+    auto& history = tables_[p.pid].descriptors[fd];
+    history.forwarded++;
+    bool reads_on = call.nr == SYS_read || call.nr == SYS_readv;
+    auto weight = static_cast<unsigned>(std::clamp<uint64_t>(call.args[2] / kBytesOfOneCall, 1, kMaxWeight));
+    want.is_exclusive = history.is_exclusive();
+    want.scans = (reads_on || call.nr == SYS_lseek) && !want.is_exclusive && history.scans.is_due(weight);
+    if (want.scans && reads_on && features.has(Feature::local_pipes))
+        outbox_.add(WantPipe{t.tid, fd, Clock::now().time_since_epoch().count()});
+    if (call.nr == SYS_pread64)
+        reads_on = std::exchange(history.next_offset, call.args[3] + call.args[2]) == call.args[3] && call.args[3];
+    if ((!history.asks.is_due() && !want.scans) || call.args[2] > kMaxTransferBytes) return;
+    // Processes that share memory are frozen together, and one's held output could wait for another to read.
+    want.streams =
+        use.kind == Use::writes && history.forwarded >= DescriptorHistory::kCallsBeforeCredit && hooks_.is_alone(p);
+    if (reads_on) want.ahead_bytes = history.next_ahead_bytes();
+    outbox_.add(want);
+}
+
+void Delegations::on_reply(Thread& t, const GuestCall& call, const ReplyHead& head) {
+    auto& p = *t.process;
+    auto use = DescriptorUse::of(call.nr, call.args);
+    if (use.transfers()) pipes_.on_reply(p.pid, descriptor_of(call));
+    if (use.transfers() && head.result == -EBADF && !find(p.pid, use.fds[0]))
+        tables_[p.pid].descriptors.erase(use.fds[0]);
+    if (use.kind == Use::replaces_all) tables_[p.pid].changed = Clock::now();
+    if (!opens(call.nr) || head.result < 0 || !may_delegate_to(p)) return;
+    auto fd = static_cast<int>(head.result);
+    CallsInFlight calls;
+    calls.add(guests_, p, fd, &t);
+    auto& table = tables_[p.pid];
+    table.descriptors[fd].was_opened_here = !calls.others && table.changed < call.since;
+}
+
+// ---- what home says ----
+
+bool Delegations::on_frame(const Frame& frame) {
+    bool is_ours = frame.type == FrameType::delegation;
+    freshness_.on_frame(!is_ours && frame.type != FrameType::seen);
+    return !is_ours ||
+           codec::for_each<FromHome>(frame.body, [this](const auto& message) { return take(message), true; });
+}
+
+void Delegations::take(const Grant& grant) {
+    if (accept(grant)) return trim_buffers();
+    outbox_.add_return(grant.id);
+    outbox_.send_now();
+}
+
+bool Delegations::accept(const Grant& grant) {
+    auto* t = guests_.thread(grant.tid);
+    if (!t || t->call.id != grant.call || !may_delegate_to(*t->process) || !is_sound(grant) || find(grant.id))
+        return false;
+    auto& p = *t->process;
+    auto& table = tables_[p.pid];
+    CallsInFlight crossing;
+    crossing.add(guests_, p, grant.fd, t);
+    if (crossing.others || table.changed > t->call.since || find(p.pid, grant.fd) || pipes_.has(p.pid, grant.fd))
+        return false;
+    Delegation held{.id = grant.id,
+                    .pid = p.pid,
+                    .fd = grant.fd,
+                    .terms = grant.terms,
+                    .valid_at_news = freshness_.news() + 1,
+                    .granted = Clock::now()};
+    auto& history = table.descriptors[grant.fd];
+    history.delegation = held.id;
+    history.was_found_exclusive = held.has_offset();
+    if (crossing.reads || crossing.writes) held.terms.offset = -1;
+    if (held.terms.kind == Kind::stream) held.limit = static_cast<uint64_t>(held.terms.bytes);
+    if (held.terms.kind == Kind::directory && paths_forgotten_ < t->call.since)
+        held.path.assign(reinterpret_cast<const char*>(grant.data.data()), grant.data.size());
+    if (held.terms.kind == Kind::file) {
+        if (p.ahead && p.ahead->number == grant.fd) hooks_.drop_ahead(p);
+        auto kept = written_.find(held.file(), grant.digest);
+        held.buffer = kept.empty() ? ReadBuffer(held.terms.bytes, grant.data_offset, grant.data)
+                                   : ReadBuffer(std::ssize(kept), 0, kept);
+        if (held.terms.writes && held.terms.bytes == 0 && setup_.features.has(Feature::user_files))
+            written_.begin(held.file());
+        if (held.terms.is_read_only) p.open->insert(grant.fd);
+    }
+    // A write that is still on its way home must not be missing from a read here.
+    for (auto& [id, other] : delegations_) {
+        if (other.file() != held.file()) continue;
+        if (other.terms.writes) held.stop_reading();
+        if (held.terms.writes) other.stop_reading();
+    }
+    delegations_.emplace(grant.id, std::move(held));
+    return true;
+}
+
+void Delegations::take(const Data& data) {
+    if (auto* held = find(data.id); held && !held->buffer.store(data.offset, data.data)) held->stop_reading();
+    retry(data.id);
+    trim_buffers();
+}
+
+void Delegations::take(const Credit& credit) {
+    if (auto* held = find(credit.id)) writer_.on_credit(*held, credit);
+}
+
+void Delegations::take(const Recall& recall) {
+    const auto* held = find(recall.id);
+    if (!held) return;
+    auto& table = tables_[held->pid];
+    table.descriptors[held->fd].was_found_exclusive = false;
+    table.changed = Clock::now();
+    give_back(recall.id);
+    outbox_.send_now();
+}
+
+void Delegations::take(const PipeOffer& offer) {
+    bool is_possible = true;
+    for (const auto& end : offer.ends) {
+        auto* p = guests_.process(end.pid);
+        if (p) hooks_.avoid_lane(*p);
+        is_possible &= p && may_delegate_to(*p) && tables_[end.pid].changed.time_since_epoch().count() < offer.asked;
+    }
+    if (!is_possible || !pipes_.accept(offer)) {
+        outbox_.add(ReturnPipe{.id = offer.id});
+        return outbox_.send_now();
+    }
+    for (const auto& end : offer.ends)
+        if (const auto* held = find(end.pid, end.fd)) give_back(held->id);
+}
+
+}  // namespace omx

@@ -1,0 +1,88 @@
+// Owns the descriptors that home has delegated to this node (docs/delegations.md). It asks for them, routes calls on
+// them, and returns one before home sees a call that depends on it. It calls higher layers only through its hooks.
+#pragma once
+#include "remote/delegation/descriptor_history.h"
+#include "remote/delegation/file_reader.h"
+#include "remote/delegation/local_pipes.h"
+#include "remote/delegation/write_behind.h"
+
+namespace omx {
+
+class OneWayCalls;
+struct WorkerSetup;
+
+class Delegations {
+public:
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+    struct Hooks {
+        std::function<void(Thread&, const GuestCall&)> forward;
+        std::function<void(Process&)> drop_ahead;
+        std::function<void(Process&)> tell_stores;  // Those to shared mappings, which must precede a write.
+        std::function<bool(Process&)> is_alone;
+        std::function<void(Process&)> avoid_lane;
+    };
+    Delegations(const WorkerSetup&, Loop&, Link&, Guests&, OneWayCalls&, Hooks);
+
+    // False if the call has to take the usual way. The delegations that it concerns have then been returned.
+    bool serves(Thread&, const GuestCall&);
+    void before_call(Process&, uint32_t nr, const CallArgs&);
+    // The thread's call is about to be sent.
+    void ask(Thread&);
+    void on_reply(Thread&, const GuestCall&, const ReplyHead&);
+    // Returns all that the process has, and forwards its calls that wait here.
+    void release(Process&);
+    void forget(Process&);
+    std::vector<ParkedCall> take_interruptible_calls(HomePid pid) { return pipes_.take_parked(pid); }
+    // Of a delegated directory. Empty if it is not known.
+    std::string_view path_of(const Process&, int fd);
+    void forget_paths();
+    // Sees every frame from home. False if a `delegation` frame is malformed.
+    bool on_frame(const Frame&);
+
+private:
+    using Clock = std::chrono::steady_clock;
+    struct Table {
+        std::map<int, DescriptorHistory> descriptors;
+        Clock::time_point changed;  // An answer to an older question may be about another file.
+    };
+    [[nodiscard]] bool may_delegate_to(const Process&) const;
+    Delegation* find(delegation::Id);
+    Delegation* find(HomePid, int fd);
+    bool try_to_serve(Thread&, const GuestCall&);
+    CallOutcome attempt(Delegation&, Thread&, const GuestCall&);
+    void keep_order(Process&);
+    void answer(Thread&, const GuestCall&, int64_t result);
+    void forward(const ParkedCall&);
+    void retry(delegation::Id);
+    void retry_all();
+    void give_back(delegation::Id);
+    void trim_buffers();
+    bool accept(const delegation::Grant&);
+    void take(const delegation::Grant&);
+    void take(const delegation::Data&);
+    void take(const delegation::Written& written) { writer_.on_written(written); }
+    void take(const delegation::Credit&);
+    void take(const delegation::Recall&);
+    void take(const delegation::Renewal&) { freshness_.on_renewal(), retry_all(); }
+    void take(const delegation::PipeOffer&);
+    void take(const delegation::PipeData& data) { pipes_.on_data(data); }
+    void take(const delegation::RecallPipe& recall) { pipes_.give_back(recall.id); }
+
+    const WorkerSetup& setup_;
+    Guests& guests_;
+    OneWayCalls& one_way_;
+    Hooks hooks_;
+
+    DelegationOutbox outbox_;
+    Freshness freshness_{outbox_};
+    WrittenFiles written_;
+    FileReader reader_{outbox_, freshness_};
+    WriteBehind writer_{outbox_, freshness_, written_};
+    LocalPipes pipes_;
+    std::unordered_map<HomePid, Table> tables_;
+    std::map<delegation::Id, Delegation> delegations_;
+    Clock::time_point paths_forgotten_;
+};
+
+}  // namespace omx

@@ -1,0 +1,83 @@
+#include "supervisor/cluster/program_usage.h"
+
+#include <sys/stat.h>
+
+#include <sstream>
+
+#include "loader/dump/held_files.h"
+#include "loader/os/cpu_usage.h"
+#include "loader/os/task_stat.h"
+#include "loader/os/task_status.h"
+
+namespace omx {
+namespace {
+
+bool is_interpreter(std::string_view path) {
+    constexpr std::array kNames{"sh", "dash",  "bash", "zsh", "busybox", "python", "pypy", "perl", "ruby",      "node",
+                                "R",  "julia", "java", "lua", "php",     "awk",    "mawk", "gawk", "octave-cli"};
+    auto name = path.substr(path.rfind('/') + 1);
+    return std::ranges::count(kNames, name.substr(0, name.find_first_of("0123456789"))) > 0;
+}
+
+}  // namespace
+
+std::string program_key(HomePid pid, const std::string& path) {
+    constexpr size_t kMaxWordBytes = 256;
+    if (!is_interpreter(path)) return path;
+    std::istringstream words(read_proc_file(fmt::format("/proc/{}/cmdline", pid.value)));
+    std::string word;
+    std::getline(words, word, '\0');
+    while (std::getline(words, word, '\0'))
+        if (!word.starts_with('-') || word.starts_with("--file=")) return path + " " + word.substr(0, kMaxWordBytes);
+    return path;
+}
+
+IoCounters IoCounters::of(HomePid pid) {
+    auto text = read_proc_file(fmt::format("/proc/{}/io", pid.value));
+    auto field = [&](std::string_view name) {
+        auto at = text.find(name);
+        return at == std::string::npos ? 0 : std::strtod(text.c_str() + at + name.size(), nullptr);
+    };
+    return {field("syscr:"), field("syscw:"), field("rchar:") + field("wchar:")};
+}
+
+double round_trips_for(HomePid pid, double reads, double writes) {
+    constexpr double kFew = 100, kServedShare = 1.0 / 16;
+    if (reads + writes < kFew) return reads + writes;
+    bool reads_wait = false, writes_wait = false;
+    for (const auto& [name, fd] : descriptors_by_name(HomeTid(pid.value))) {
+        bool is_device = name.starts_with("/dev/") && !name.starts_with("/dev/shm/") &&
+                         !name.starts_with("/dev/pts/") && name != "/dev/null";
+        struct stat link{};
+        if ((name.starts_with('/') && !is_device) ||
+            lstat(fmt::format("/proc/{}/fd/{}", pid.value, fd).c_str(), &link) < 0)
+            continue;
+        reads_wait |= (link.st_mode & S_IRUSR) != 0;
+        writes_wait |= (link.st_mode & S_IWUSR) && !name.starts_with("pipe:");
+    }
+    return reads * (reads_wait ? 1 : kServedShare) + writes * (writes_wait ? 1 : kServedShare);
+}
+
+double calls_in(double system_s, double cpu_s, double faults) {
+    constexpr double kFaultS = 3e-6, kUsualShare = 0.25, kCallS = 5e-6;
+    return (system_s - faults * kFaultS - cpu_s * kUsualShare) / kCallS;
+}
+
+ProgramRun run_at_home(HomePid pid) {
+    constexpr float kWorthALookS = 0.05F;
+    clockid_t clock{};
+    timespec used{};
+    if (clock_getcpuclockid(pid.value, &clock) == 0) clock_gettime(clock, &used);
+    ProgramRun run{.cpu_s = static_cast<float>(used.tv_sec) + static_cast<float>(used.tv_nsec) / 1e9F};
+    if (run.cpu_s < kWorthALookS) return run;
+    TaskStat stat(pid);
+    auto io = IoCounters::of(pid);
+    double system_s = static_cast<double>(stat[TaskStat::system]) / static_cast<double>(sysconf(_SC_CLK_TCK));
+    double others = calls_in(system_s, run.cpu_s, static_cast<double>(stat[TaskStat::minor_faults]));
+    run.calls = static_cast<float>(std::max(round_trips_for(pid, io.reads, io.writes), others));
+    run.bytes = static_cast<float>(io.bytes);
+    run.memory_bytes = static_cast<float>(TaskStatus(pid).number("VmHWM").value_or(0) << 10);
+    return run;
+}
+
+}  // namespace omx

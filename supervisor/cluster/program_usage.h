@@ -1,0 +1,24 @@
+// What the balancer needs to know of a program that runs at home in order to foresee how it would fare on a node.
+#pragma once
+#include "protocol/cluster/daemon_messages.h"
+
+namespace omx {
+
+// The path of the program and, for an interpreter, what it interprets.
+std::string program_key(HomePid, const std::string& path);
+
+struct IoCounters {
+    double reads = 0, writes = 0, bytes = 0;
+    static IoCounters of(HomePid);
+};
+
+// How many round trips these calls would cost. The kinds of the process's descriptors tell whether a node serves them.
+double round_trips_for(HomePid, double reads, double writes);
+
+// The kernel counts only reads and writes. Much system time that page faults do not explain shows other calls.
+double calls_in(double system_s, double cpu_s, double faults);
+
+// Of a process that is about to exit.
+ProgramRun run_at_home(HomePid);
+
+}  // namespace omx

@@ -1,0 +1,107 @@
+#include "supervisor/delegation/delegated_file.h"
+
+#include <fcntl.h>
+#include <sys/quota.h>
+#include <sys/statvfs.h>
+#include <sys/syscall.h>
+
+#include "loader/dump/original_files.h"
+
+namespace omx {
+
+using namespace delegation;
+
+namespace {
+
+constexpr uint64_t kSpareBytes = 4 * kWindowBytes;
+
+bool is_near_quota(int fd, int type, uint32_t id) {
+    dqblk quota{};
+    if (syscall(SYS_quotactl_fd, fd, QCMD(static_cast<unsigned>(Q_GETQUOTA), type), id, &quota) < 0) return false;
+    auto is_near = [&](uint64_t blocks) { return blocks && blocks * QIF_DQBLKSIZE < quota.dqb_curspace + kSpareBytes; };
+    return is_near(quota.dqb_bsoftlimit) || is_near(quota.dqb_bhardlimit);
+}
+
+// A change within the same clock tick leaves the ctime alone, and so does a write or mapping that has begun already.
+bool will_show_changes(int fd, const struct stat& file, bool is_read_only) {
+    using namespace std::chrono;
+    auto age =
+        system_clock::now().time_since_epoch() - seconds(file.st_ctim.tv_sec) - nanoseconds(file.st_ctim.tv_nsec);
+    if (age < (file.st_ctim.tv_nsec ? 20ms : 2s)) return false;
+    int refusal = try_lease(fd, is_read_only ? F_RDLCK : F_WRLCK);
+    return refusal == 0 || (refusal == EACCES && age > 60s);
+}
+
+int error_of(long result) { return result < 0 ? errno : 0; }
+
+}  // namespace
+
+DelegatedFile::DelegatedFile(UniqueFd copy, const struct stat& file, Wishes wishes)
+    : fd_(std::move(copy)),
+      terms_{
+          .device = file.st_dev, .inode = file.st_ino, .uid = file.st_uid, .gid = file.st_gid, .bytes = file.st_size},
+      changed_(file.st_ctim) {
+    int flags = fcntl(fd(), F_GETFL), access = flags & O_ACCMODE;
+    if ((flags & (O_DIRECT | O_PATH)) || access == O_ACCMODE || fcntl(fd(), F_GETLEASE) != F_UNLCK) return;
+    auto offset = lseek(fd(), 0, SEEK_CUR);
+    terms_.is_read_only = access == O_RDONLY;
+    terms_.appends = flags & O_APPEND;
+    terms_.reads = wishes.reads && access != O_WRONLY;
+    terms_.is_guarded =
+        terms_.reads && wishes.guard && offset < file.st_size && will_show_changes(fd(), file, terms_.is_read_only);
+    if (wishes.offset) terms_.offset = offset;
+    if (!wishes.writes || terms_.is_read_only || (flags & O_DSYNC) || std::max(offset, file.st_size) > kMaxWriteOffset)
+        return;
+    int seals = fcntl(fd(), F_GET_SEALS);
+    terms_.writes = (seals < 0 || seals == F_SEAL_SEAL) && has_room();
+    terms_.is_owner = file.st_uid == geteuid() && !terms_.appends;  // The file may be append-only.
+}
+
+bool DelegatedFile::is_unchanged() const {
+    if (terms_.is_read_only && terms_.offset >= 0 && lseek(fd(), 0, SEEK_CUR) != terms_.offset) return false;
+    struct stat now{};
+    return !terms_.is_guarded || (fstat(fd(), &now) == 0 && now.st_size == terms_.bytes &&
+                                  now.st_ctim.tv_sec == changed_.tv_sec && now.st_ctim.tv_nsec == changed_.tv_nsec);
+}
+
+bool DelegatedFile::has_room() const {
+    struct statvfs system{};
+    return fstatvfs(fd(), &system) == 0 && !(system.f_flag & ST_SYNCHRONOUS) &&
+           system.f_bavail * system.f_frsize >= kSpareBytes && !is_near_quota(fd(), USRQUOTA, terms_.uid) &&
+           !is_near_quota(fd(), GRPQUOTA, terms_.gid);
+}
+
+bool DelegatedFile::read(int64_t offset, size_t bytes, Bytes& data) const {
+    data.resize(bytes);
+    return bytes == 0 || pread(fd(), data.data(), bytes, offset) == std::ssize(data);
+}
+
+int DelegatedFile::apply(const Write& write) {
+    terms_.is_guarded = false;
+    for (auto rest = write.data; !rest.empty();) {
+        auto bytes = write.offset == kAtFileOffset
+                         ? ::write(fd(), rest.data(), rest.size())
+                         : pwrite(fd(), rest.data(), rest.size(), write.offset + (rest.data() - write.data.data()));
+        if (bytes <= 0) return bytes < 0 ? errno : EIO;
+        rest = rest.subspan(static_cast<size_t>(bytes));
+    }
+    return 0;
+}
+
+int DelegatedFile::apply(const Seek& seek) {
+    if (lseek(fd(), seek.distance, SEEK_CUR) < 0) return errno;
+    if (terms_.is_read_only) terms_.offset += seek.distance;
+    return 0;
+}
+
+int DelegatedFile::apply(const SetAttributes& change) {
+    const auto& values = change.values;
+    if (change.nr == SYS_utimensat) return error_of(syscall(SYS_utimensat, fd(), nullptr, values.data(), 0));
+    return change.nr == SYS_fchmod || change.nr == SYS_fchown ? error_of(syscall(change.nr, fd(), values[0], values[1]))
+                                                              : EINVAL;
+}
+
+// A file server reports its errors at the first close, which is this one.
+int DelegatedFile::close() { return error_of(::close(fd_.release())); }
+
+}  // namespace omx

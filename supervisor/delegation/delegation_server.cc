@@ -1,0 +1,280 @@
+#include "supervisor/delegation/delegation_server.h"
+
+#include <sys/syscall.h>
+
+#include "remote/delegation/written_files.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/spare_descriptors.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/calls/descriptors.h"
+#include "supervisor/delegation/late_writes.h"
+#include "supervisor/fs/metadata_server.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+
+namespace omx {
+
+using namespace delegation;
+
+namespace {
+
+bool opens(uint32_t nr) { return nr == SYS_openat || nr == SYS_open || nr == SYS_creat || nr == SYS_openat2; }
+
+bool has_size_limit(HomePid pid) {
+    rlimit limit{};
+    return prlimit(pid.value, RLIMIT_FSIZE, nullptr, &limit) < 0 || limit.rlim_cur != RLIM_INFINITY;
+}
+
+}  // namespace
+
+DelegationServer::DelegationServer(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
+                                   StreamOutput& output, ProcessTable& table, NodeSession& session,
+                                   MetadataServer& metadata, LateWrites& late,
+                                   std::function<void()> finish_one_way_calls)
+    : setup_(setup),
+      link_(link),
+      stats_(stats),
+      shared_(shared),
+      output_(output),
+      table_(table),
+      session_(session),
+      metadata_(metadata),
+      late_(late),
+      finish_one_way_calls_(std::move(finish_one_way_calls)),
+      pipes_(loop, scan_, output,
+             {std::bind_front(&DelegationServer::borrow, this), std::bind_front(&DelegationServer::send, this)}) {
+    link.lead_each_by(FrameType::delegation, [this] { return due_recalls(); });
+}
+
+// We act with our own rights, and a trace must show every call.
+bool DelegationServer::may_delegate_to(const DeputyProcess& p) const {
+    return direct_ && !setup_.trace_file && p.away && !p.homecoming && !p.ending && !p.image_on_its_way &&
+           !p.exec_in_progress && !p.shares_descriptors && !p.identity_changed;
+}
+
+UniqueFd DelegationServer::borrow(FileHolder holder) {
+    const auto* p = table_.process(holder.pid);
+    if (!p || !may_delegate_to(*p) || !can_spare_descriptor(WantedFor::lane)) return {};
+    return get_descriptor(p->pidfd.get(), holder.fd);
+}
+
+DelegationServer::Entry* DelegationServer::find(Id id) {
+    auto found = entries_.find(id);
+    return found == entries_.end() ? nullptr : &found->second;
+}
+
+void DelegationServer::send(const FromHome& message) {
+    body_.clear();
+    codec::append(body_, message);
+    link_.send(FrameType::delegation, 0, View(body_),
+               std::holds_alternative<Data>(message) ? Link::Priority::bulk : Link::Priority::urgent);
+}
+
+// ---- granting ----
+
+void DelegationServer::before_reply(Thread& t, const ActiveCall& active, const ReplyHead& reply) {
+    auto want = wants_.extract(t.tid);
+    const auto& call = active.call;
+    if (reply.restart || !session_.is_up()) return;
+    if (auto file = opens(call.nr) && !pipes_.empty() ? file_behind(t, reply.result) : std::nullopt)
+        pipes_.on_opened(*file);
+    if (!want || want.mapped().call != active.from.id || reply.result < 0 || entries_.size() >= kMaxDelegations) return;
+    auto fd = opens(call.nr) ? static_cast<int>(reply.result) : static_cast<int>(call.guest[0]);
+    grant(want.mapped(), {t.process->pid, fd}, call, reply.result);
+}
+
+void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall& call, int64_t result) {
+    auto copy = borrow(holder);
+    struct stat file{};
+    if (!copy || fstat(copy.get(), &file) < 0) return;
+    Entry entry{.pid = holder.pid, .id = {file.st_dev, file.st_ino}};
+    Grant grant{.id = ++last_id_, .tid = want.tid, .call = want.call, .fd = holder.fd};
+    std::string path;
+    if (want.directory) {
+        path = metadata_.watched_path_of(copy.get());
+        if (path.empty()) return;
+        grant.terms.kind = Kind::directory;
+        grant.data = std::as_bytes(std::span(path));
+    } else if (S_ISREG(file.st_mode)) {
+        if (!is_ordinary_file(copy.get()) || shared_.find(file.st_dev, file.st_ino)) return;
+        auto guarded = std::ranges::count_if(
+            entries_, [](auto& each) { return each.second.file && each.second.file->terms().is_guarded; });
+        DelegatedFile::Wishes wishes{
+            .reads = want.reads,
+            .writes = want.writes && !has_size_limit(holder.pid),
+            .offset = want.reads && (want.is_exclusive || (want.scans && scan_.is_exclusive(holder, copy.get()))),
+            .guard = !opens(call.nr) && std::cmp_less(guarded, kMaxGuarded)};
+        entry.file = std::make_unique<DelegatedFile>(std::move(copy), file, wishes);
+        if (!grant_file(grant, entry, want, call, result)) return;
+    } else {
+        if (!want.writes || !want.streams || output_.holds(entry.id) || pipes_.has(entry.id)) return;
+        entry.stream = OutputStream::open(std::move(copy), file, holder.pid);
+        if (!entry.stream) return;
+        output_.shrink(*entry.stream);
+        grant.terms = {.kind = Kind::stream, .writes = true, .bytes = entry.stream->room()};
+        if (grant.terms.bytes < result) return;
+    }
+    send(grant);  // First, so that its recall cannot precede it.
+    entries_.emplace(grant.id, std::move(entry));
+}
+
+bool DelegationServer::grant_file(Grant& grant, Entry& entry, const Want& want, const HomeCall& call, int64_t result) {
+    constexpr int64_t kWholeFileBytes = 64 << 10;
+    const auto& terms = grant.terms = entry.file->terms();
+    bool is_positional = call.nr == SYS_pread64 || call.nr == SYS_preadv;
+    if (!terms.writes && terms.offset < 0 && !(terms.reads && is_positional)) return false;
+    int64_t from = is_positional ? static_cast<int64_t>(call.guest[3]) + result : terms.offset;
+    int64_t bytes = std::min<int64_t>({want.ahead_bytes, kMaxPieceBytes, terms.bytes - from});
+    // An assembler goes back and forth in its output, and the node can follow writes only in a whole copy.
+    if (call.nr == SYS_read && terms.writes && terms.bytes <= kWholeFileBytes) from = 0, bytes = terms.bytes;
+    if (terms.reads && from >= 0 && bytes > 0 && !offers_digest(grant, entry)) {
+        if (!entry.file->read(from, static_cast<size_t>(bytes), data_)) return false;
+        grant.data_offset = from, grant.data = data_;
+        stats_.calls[SYS_read].bytes_in += data_.size();
+    }
+    if (terms.writes) metadata_.note_writer(entry.id, true);
+    return true;
+}
+
+// The node may have dropped its copy, so the offers for one file are few.
+bool DelegationServer::offers_digest(Grant& grant, const Entry& entry) {
+    constexpr int kMaxOffers = 4;
+    auto copy = std::ranges::find(copies_, entry.id, &NodesCopy::id);
+    if (copy == copies_.end() || !grant.terms.is_read_only || std::cmp_not_equal(copy->bytes, grant.terms.bytes) ||
+        copy->offers++ >= kMaxOffers || !entry.file->read(0, copy->bytes, data_))
+        return false;
+    grant.digest = WrittenFiles::digest_of(data_);
+    return true;
+}
+
+// ---- recalling ----
+
+Bytes DelegationServer::due_recalls() {
+    Bytes body;
+    for (auto& [id, entry] : entries_) {
+        if (entry.is_recalled) continue;
+        entry.is_recalled = entry.file ? !entry.file->is_unchanged() || shared_.find(entry.id.device, entry.id.inode)
+                                       : entry.stream && (output_.holds(entry.id) || !entry.stream->is_ready());
+        if (entry.is_recalled) codec::append<FromHome>(body, Recall{id});
+    }
+    pipes_.add_recalls(body);
+    return body;
+}
+
+void DelegationServer::recall(Id id) {
+    if (!std::exchange(entries_.at(id).is_recalled, true)) send(Recall{id});
+}
+
+void DelegationServer::clear() {
+    while (!entries_.empty()) apply(Return{entries_.begin()->first});
+    pipes_.clear();
+}
+
+// ---- what the node says ----
+
+void DelegationServer::on_frame(View body) {
+    auto most = setup_.limits.queue_bytes;
+    bool is_sound = codec::for_each<FromNode>(body, [&]<class Message>(const Message& message) {
+        if (!std::is_same_v<Message, Want> && !std::is_same_v<Message, Return> && !std::is_same_v<Message, Seek>)
+            finish_one_way_calls_();
+        if (link_.kept_bytes() + output_.held_bytes() > most)
+            session_.too_much("queue-bytes", most, "bytes that are not taken");
+        return session_.is_up() && apply(message);
+    });
+    if (!session_.is_up()) return;
+    is_sound ? confirm_writes() : session_.link_lost({"the node sent a delegation frame that makes no sense"});
+}
+
+void DelegationServer::confirm_writes() {
+    for (auto id : std::exchange(written_to_, {})) {
+        const auto* entry = find(id);
+        if (entry && entry->stream) send(Credit{id, entry->written, entry->stream->room()});
+        if (entry && entry->file && !entry->file->has_room()) recall(id);
+    }
+    if (unconfirmed_ >= kWindowBytes / 8) send(Written{std::exchange(unconfirmed_, 0)});
+}
+
+bool DelegationServer::apply(const Want& want) {
+    if (wants_.size() > table_.threads().size())
+        std::erase_if(wants_, [&](auto& each) { return !table_.thread(each.first); });
+    wants_[want.tid] = want;
+    return true;
+}
+
+// Nothing follows a failure, so that the file has a prefix of what was written.
+bool DelegationServer::change_file(const auto& message, uint64_t window_bytes) {
+    auto* entry = find(message.id);
+    if (!entry || !entry->file || (window_bytes && !entry->file->terms().writes)) return false;
+    unconfirmed_ += window_bytes;
+    int error = entry->has_failed ? 0 : entry->file->apply(message);
+    if (!error) return true;
+    entry->has_failed = true;
+    if (entry->file->terms().writes)
+        late_.note_failure(entry->pid, entry->id, link_of_descriptor(entry->file->fd()), error);
+    recall(message.id);
+    return true;
+}
+
+bool DelegationServer::apply(const Write& write) {
+    if (write.offset > kMaxWriteOffset || !change_file(write, write.data.size())) return false;
+    entries_.at(write.id).written += write.data.size();
+    stats_.calls[SYS_write].bytes_out += write.data.size();
+    written_to_.insert(write.id);
+    return true;
+}
+
+bool DelegationServer::apply(const Seek& seek) { return change_file(seek, 0); }
+
+bool DelegationServer::apply(const SetAttributes& change) { return change_file(change, sizeof change); }
+
+bool DelegationServer::apply(const StreamWrite& write) {
+    auto* entry = find(write.id);
+    if (!entry || !entry->stream || write.data.empty()) return false;
+    output_.write(entry->stream, {entry->pid, write.tid}, write.data);
+    entry->written += write.data.size();
+    stats_.calls[SYS_write].bytes_out += write.data.size();
+    written_to_.insert(write.id);
+    return true;
+}
+
+// After an error the guest's own read comes here, and gets the kernel's answer.
+bool DelegationServer::apply(const Fetch& fetch) {
+    const auto* entry = find(fetch.id);
+    if (!entry || !entry->file || !entry->file->terms().reads || fetch.bytes > kMaxPieceBytes) return false;
+    if (entry->is_recalled || !entry->file->read(fetch.offset, fetch.bytes, data_)) return recall(fetch.id), true;
+    stats_.calls[SYS_read].bytes_in += data_.size();
+    send(Data{fetch.id, fetch.offset, data_});
+    return true;
+}
+
+bool DelegationServer::apply(const Stall& stall) {
+    const auto* entry = find(stall.id);
+    if (auto* p = entry ? table_.process(entry->pid) : nullptr) p->calls++;
+    stats_.round_trips++;
+    return entry != nullptr;
+}
+
+bool DelegationServer::apply(const Return& returned) {
+    auto node = entries_.extract(returned.id);
+    if (!node) return false;
+    auto& entry = node.mapped();
+    if (!entry.file || !entry.file->terms().writes) return true;
+    metadata_.note_writer(entry.id, false);
+    if (entry.written && entry.written <= kMaxKeptFileBytes && entry.file->terms().bytes == 0 &&
+        setup_.node_features.has(Feature::user_files)) {
+        if (copies_.size() == WrittenFiles::kMaxFiles) copies_.pop_back();
+        copies_.push_front({entry.id, entry.written});
+    }
+    auto path = link_of_descriptor(entry.file->fd());
+    if (int error = entry.file->close(); error && !entry.has_failed)
+        late_.note_failure(entry.pid, entry.id, path, error);
+    return true;
+}
+
+bool DelegationServer::apply(const WantPipe& want) {
+    if (const auto* t = table_.thread(want.tid)) pipes_.offer({t->process->pid, want.fd}, want.asked);
+    return true;
+}
+
+}  // namespace omx

@@ -1,0 +1,95 @@
+// Delegates descriptors to the node, carries out what the node has done with them, and recalls them
+// (docs/delegations.md). It owns a copy of each. It calls higher layers only through its hooks.
+#pragma once
+#include "supervisor/calls/direct.h"
+#include "supervisor/delegation/delegated_file.h"
+#include "supervisor/delegation/delegated_pipes.h"
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+struct JobSetup;
+struct JobStats;
+class LateWrites;
+class MetadataServer;
+class NodeSession;
+class ProcessTable;
+
+class DelegationServer {
+public:
+    using Thread = DeputyThread;
+    static constexpr size_t kMaxDelegations = 512, kMaxGuarded = 64;
+
+    // `finish_one_way_calls` waits for the calls that precede a message.
+    DelegationServer(const JobSetup&, Loop&, Link&, JobStats&, SharedFiles&, StreamOutput&, ProcessTable&, NodeSession&,
+                     MetadataServer&, LateWrites&, std::function<void()> finish_one_way_calls);
+
+    void on_frame(View body);
+    [[nodiscard]] bool is_wanted_by(HomeTid tid) const { return wants_.contains(tid); }
+    // Sends the grant that the node has asked for with this call.
+    void before_reply(Thread&, const ActiveCall&, const ReplyHead&);
+    // The node is gone.
+    void clear();
+
+private:
+    struct Entry {
+        HomePid pid;
+        FileId id{};
+        std::unique_ptr<DelegatedFile> file;
+        std::shared_ptr<OutputStream> stream;
+        uint64_t written = 0;
+        bool is_recalled = false, has_failed = false;
+    };
+    // A file that the node has written from its beginning, and so probably has.
+    struct NodesCopy {
+        FileId id;
+        uint64_t bytes;
+        int offers = 0;
+    };
+    [[nodiscard]] bool may_delegate_to(const DeputyProcess&) const;
+    UniqueFd borrow(FileHolder);
+    void send(const delegation::FromHome&);
+    Bytes due_recalls();
+    void recall(delegation::Id);
+    void grant(const delegation::Want&, FileHolder, const HomeCall&, int64_t result);
+    bool grant_file(delegation::Grant&, Entry&, const delegation::Want&, const HomeCall&, int64_t result);
+    bool offers_digest(delegation::Grant&, const Entry&);
+    void confirm_writes();
+    Entry* find(delegation::Id);
+    bool change_file(const auto& message, uint64_t window_bytes);
+    bool apply(const delegation::Want&);
+    bool apply(const delegation::Write&);
+    bool apply(const delegation::StreamWrite&);
+    bool apply(const delegation::Seek&);
+    bool apply(const delegation::SetAttributes&);
+    bool apply(const delegation::Fetch&);
+    bool apply(const delegation::Stall&);
+    bool apply(const delegation::Renewal& renewal) { return send(renewal), true; }
+    bool apply(const delegation::Return&);
+    bool apply(const delegation::WantPipe&);
+    bool apply(const auto& about_pipe) { return pipes_.apply(about_pipe); }
+
+    const JobSetup& setup_;
+    Link& link_;
+    JobStats& stats_;
+    SharedFiles& shared_;
+    StreamOutput& output_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    MetadataServer& metadata_;
+    LateWrites& late_;
+    std::function<void()> finish_one_way_calls_;
+
+    HolderScan scan_;
+    DelegatedPipes pipes_;
+    std::unordered_map<HomeTid, delegation::Want> wants_;
+    std::map<delegation::Id, Entry> entries_;
+    std::set<delegation::Id> written_to_;  // By the current frame.
+    std::deque<NodesCopy> copies_;
+    delegation::Id last_id_ = 0;
+    uint64_t unconfirmed_ = 0;
+    Bytes data_, body_;
+    bool direct_ = may_run_calls_directly();
+};
+
+}  // namespace omx

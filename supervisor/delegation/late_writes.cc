@@ -1,0 +1,96 @@
+#include "supervisor/delegation/late_writes.h"
+
+#include <sys/syscall.h>
+
+#include "remote/delegation/descriptor_use.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/job_report.h"
+
+namespace omx {
+
+std::optional<FileId> file_behind(const DeputyThread& t, int64_t fd) {
+    struct stat file{};
+    if (stat(fmt::format("/proc/{}/fd/{}", t.tid.value, static_cast<int>(fd)).c_str(), &file) < 0) return std::nullopt;
+    return FileId{file.st_dev, file.st_ino};
+}
+
+void LateWrites::note_failure(HomePid pid, FileId file, const std::string& path, int error) {
+    report_.say(fmt::format("{} is incomplete: a write of process {} failed after it had returned: {}", path, pid.value,
+                            std::strerror(error)));
+    std::erase_if(failures_,
+                  [&](auto& each) { return !table_.process(each.pid) || (each.pid == pid && each.file == file); });
+    failures_.push_back({pid, file, error});
+}
+
+// A program may repeat a write that has failed and then believe that all is well, so fsync or close says it again.
+int LateWrites::error_before(const Thread& t, const CallHead& call) {
+    if (failures_.empty()) return 0;
+    bool writes = DescriptorUse::of(call.nr, call.args).kind == DescriptorUse::Kind::writes || call.nr == SYS_pwritev2;
+    if (!writes && call.nr != SYS_fsync && call.nr != SYS_fdatasync && call.nr != SYS_close) return 0;
+    auto file = file_behind(t, static_cast<int>(call.args[0]));
+    auto failure =
+        std::ranges::find_if(failures_, [&](auto& each) { return each.pid == t.process->pid && each.file == file; });
+    if (failure == failures_.end() || (std::exchange(failure->is_reported, true) && writes)) return 0;
+    if (call.nr == SYS_close) return failure->closer = t.tid, 0;
+    int error = failure->error;
+    if (!writes) failures_.erase(failure);
+    return error;
+}
+
+void LateWrites::correct_result(const Thread& t, ReplyHead& reply) {
+    auto failure = std::ranges::find(failures_, t.tid, &Failure::closer);
+    if (failure == failures_.end()) return;
+    failure->closer = {};
+    if (reply.restart || !t.active || t.active->call.nr != SYS_close) return;
+    reply.result = -failure->error;
+    failures_.erase(failure);
+}
+
+// Natively the author would still be in its write. Other threads go on, since one of them may be the reader.
+bool LateWrites::holds_up(const Thread& t, View body) const {
+    if (output_.held_bytes() == 0) return false;
+    auto call = peek_call(body);
+    if (!call || call->nr == SYS_exit) return false;
+    if (output_.holds([&](auto author) { return author.tid == t.tid; })) return true;
+    if (DescriptorUse::of(call->nr, call->args).kind != DescriptorUse::Kind::writes) return false;
+    auto file = file_behind(t, static_cast<int>(call->args[0]));
+    return file && output_.holds(*file);
+}
+
+bool LateWrites::defers(const Frame& frame) {
+    if (frame.type != FrameType::gone && frame.type != FrameType::leave && frame.type != FrameType::lost) return false;
+    auto pid = Reader(frame.body).get<HomePid>();
+    auto* p = table_.process(pid);
+    deferred_.erase(pid);
+    if (!p || !p->away || p->kill_sent) return false;
+    if (frame.type != FrameType::lost && output_.holds([&](auto author) { return author.pid == pid; })) {
+        deferred_[pid] = {frame.type, {frame.body.begin(), frame.body.end()}};
+        check_.ring_in(std::chrono::milliseconds(50));
+        return true;
+    }
+    if (frame.type == FrameType::gone) on_end(*p, GoneFrame::decode(frame.body).value_or(GoneFrame()).wait_status == 0);
+    return false;
+}
+
+void LateWrites::on_end(DeputyProcess& p, bool has_succeeded) {
+    if (has_succeeded &&
+        std::ranges::any_of(failures_, [&](auto& each) { return each.pid == p.pid && !each.is_reported; }))
+        p.end_line = fmt::format("{} exited before it could learn that a write had failed", p.program);
+    std::erase_if(failures_, [&](auto& each) { return each.pid == p.pid; });
+}
+
+void LateWrites::go_on() {
+    std::vector<HomeTid> waiting;
+    for (const auto& [tid, t] : table_.threads())
+        if (t->waiting) waiting.push_back(tid);
+    for (auto tid : waiting) {
+        auto* t = table_.thread(tid);
+        if (t && t->state == Thread::State::idle && !t->process->undo && !t->process->homecoming)
+            hooks_.run_waiting(*t);
+    }
+    for (const auto& [pid, frame] : std::exchange(deferred_, {}))
+        if (const auto* p = table_.process(pid); p && !p->guest_gone) hooks_.on_frame({frame.first, 0, frame.second});
+}
+
+}  // namespace omx
