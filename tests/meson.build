@@ -49,6 +49,8 @@ run_arguments = ['--build', meson.project_build_root()]
 # At home a thread that is woken in vain isn't seen (docs/limits.md).
 only_away = ['waits_while_others_take_signals']
 
+delegating = ['large_shared_mappings', 'pipes_between_guests', 'shares_an_offset', 'uses_delegated_files_at_random']
+
 # A handful of them in each degraded way (docs/kernels.md).
 some_guests = ['bad_pointers', 'buffers_at_guard_pages', 'exec_keeps', 'files', 'forks',
   'goes_on_without_its_main_thread', 'mapped_files', 'maps_a_library_file', 'pipes', 'signal_handlers', 'threads']
@@ -171,7 +173,7 @@ test('guests hurried four times', python, args: arguments + ['--times=4'], depen
 far = ['exec_keeps', 'executes_while_its_main_thread_forks', 'file_status', 'files', 'forks', 'kills_between_processes', 'lists_in_parts',
   'many_names', 'masks_of_handlers', 'orphans', 'pipes', 'signal_handlers', 'signal_masks',
   'signals_come_before_news', 'signals_interrupt', 'stopped_children', 'temporary_masks', 'threads', 'threads_and_fork', 'unix_sockets',
-  'vforks', 'waits']
+  'vforks', 'waits'] + delegating
 far_guests = []
 foreach name : far
   far_guests += guests[name]
@@ -216,9 +218,9 @@ broken = {
   'broken': ['big_files_mapped', 'big_transfers', 'exec_keeps', 'files', 'fork_tree', 'forks', 'hot_calls',
     'hot_calls_and_signals', 'long_reads', 'long_streams', 'many_calls', 'mapped_files', 'pipes', 'readiness',
     'shared_file_and_calls', 'signals_interrupt', 'signals_while_threads_begin_and_end', 'threads',
-    'threads_that_block', 'uses_files_at_random'],
+    'threads_that_block', 'uses_files_at_random'] + delegating,
   'moved-and-broken': ['comes_home_and_leaves_again', 'comes_home_with_threads', 'keeps_busy', 'long_streams',
-    'signals_interrupt', 'takes_shared_files_along'],
+    'signals_interrupt', 'takes_shared_files_along'] + delegating,
 }
 broken_guests = []
 foreach way, names : broken
@@ -233,7 +235,7 @@ foreach way, names : broken
 endforeach
 
 # Over TLS. ./dev test runs a few guests in each way, and the soak the suites for moves and broken links.
-few_secure = ['big_transfers', 'forks', 'keeps_busy', 'signals_interrupt', 'threads']
+few_secure = ['big_transfers', 'forks', 'keeps_busy', 'signals_interrupt', 'threads'] + delegating
 foreach name : few_secure
   broken_guests += guests[name]
 endforeach

@@ -65,7 +65,7 @@ struct Fetch {
 };
 
 // A guest waits for home without a forwarded call. This only counts a round trip.
-struct Stall {
+struct WaitNotice {
     Id id = 0;
     OMX_FIELDS(id)
 };
@@ -106,8 +106,8 @@ struct ReturnPipe {
     OMX_FIELDS(id, has_taken, unread)
 };
 
-using FromNode = std::variant<Want, Write, StreamWrite, Seek, SetAttributes, Fetch, Stall, Renewal, Return, WantPipe,
-                              PipeData, TakePipe, ReturnPipe>;
+using FromNode = std::variant<Want, Write, StreamWrite, Seek, SetAttributes, Fetch, WaitNotice, Renewal, Return,
+                              WantPipe, PipeData, TakePipe, ReturnPipe>;
 
 // ---- from home ----
 

@@ -347,7 +347,7 @@ void fields(auto& a, Of<ArrivalFrame> auto& f) {
     a.pid(f.pid), a.nanoseconds("monotonic", f.monotonic, kLongestUp);
     a.list("shared", f.shared, kMostShared, [&](auto& shared) {
         a.file(shared.file), a.grant(shared.grant);
-        a.require(shared.grant.content.size() == shared.file.bytes, "content", "is not as long as its file");
+        a.require(shared.grant.content.size() == (shared.file.bytes > kMaxSharedBytes ? 0 : shared.file.bytes), "content", "is not as long as its file");
     });
     in_place(a, f.in_place);
     a.bytes(f.image);

@@ -86,7 +86,7 @@ bool Delegations::try_to_serve(Thread& t, const GuestCall& call) {
     if (outcome.kind == CallOutcome::Kind::done) answer(t, call, outcome.result);
     if (outcome.kind == CallOutcome::Kind::wait) {
         held->parked.push_back({t.tid, call});
-        outbox_.add(Stall{held->id});
+        outbox_.add(WaitNotice{held->id});
     }
     return outcome.kind != CallOutcome::Kind::forward;
 }

@@ -22,6 +22,7 @@ namespace {
 // holds for a tracer (clone, execve), and without one that is ENOSYS.
 constexpr uint64_t kOfLibraries = CLONE_THREAD | CLONE_SETTLS | CLONE_CHILD_CLEARTID;
 constexpr milliseconds kPatience{1};
+constexpr unsigned kYields = 32, kRestUs = 20;
 }  // namespace
 
 bool CloneQueue::needs_no_stop(const Thread& caller, const Clone& c) const {
@@ -39,8 +40,8 @@ void CloneQueue::make_without_stop(Thread& caller) {
         tracee::request(PTRACE_SETOPTIONS, caller.tid, 0, tracee::kGuestOptions & ~PTRACE_O_TRACECLONE);
     tracee::request(PTRACE_CONT, caller.tid);
     auto until = steady_clock::now() + kPatience;
-    for (;;) {
-        sched_yield();                                            // they may need this CPU
+    for (unsigned looks = 0;; looks++) {
+        looks < kYields ? sched_yield() : usleep(kRestUs);        // they may need this CPU, and a yield seldom gives it to a nice guest
         if (tracee::seize_guest(clone_->number)) break;
         int status;
         rusage usage;

@@ -42,7 +42,7 @@ IoCounters IoCounters::of(HomePid pid) {
 }
 
 double round_trips_for(HomePid pid, double reads, double writes) {
-    constexpr double kFew = 100, kServedShare = 1.0 / 16;
+    constexpr double kFew = 100, kServedShare = 1.0 / 64;
     if (reads + writes < kFew) return reads + writes;
     bool reads_wait = false, writes_wait = false;
     for (const auto& [name, fd] : descriptors_by_name(HomeTid(pid.value))) {

@@ -248,8 +248,8 @@ bool DelegationServer::apply(const Fetch& fetch) {
     return true;
 }
 
-bool DelegationServer::apply(const Stall& stall) {
-    const auto* entry = find(stall.id);
+bool DelegationServer::apply(const WaitNotice& notice) {
+    const auto* entry = find(notice.id);
     if (auto* p = entry ? table_.process(entry->pid) : nullptr) p->calls++;
     stats_.round_trips++;
     return entry != nullptr;

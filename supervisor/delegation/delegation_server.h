@@ -63,7 +63,7 @@ private:
     bool apply(const delegation::Seek&);
     bool apply(const delegation::SetAttributes&);
     bool apply(const delegation::Fetch&);
-    bool apply(const delegation::Stall&);
+    bool apply(const delegation::WaitNotice&);
     bool apply(const delegation::Renewal& renewal) { return send(renewal), true; }
     bool apply(const delegation::Return&);
     bool apply(const delegation::WantPipe&);

@@ -356,7 +356,7 @@ void KnownNames::on_change(const std::string& directory, uint32_t what, std::str
         auto [in, file] = split(directory);
         if (!(what & (IN_OPEN | IN_ACCESS)) || !tree_.knows(in, file)) return take_back(in, file, false);
         stop_watching_files(directory);
-        return tell(in, {{.name = file, .kind = NameKind::file}});
+        return tell(in, {{.name = file}});               // no change, so it does not make the directory busy
     }
     if (directory == "/") return forget();
     if (what & kMoves) news_.moved = true, news_.pid = {};

@@ -66,12 +66,12 @@ void MetadataServer::tell_of_names(Thread& t, int64_t result) {
     auto question = NameQuestion::of(call.nr, call.deputy);
     if (changes_view_of_names(call.nr)) p.names_from.reset();
     bool opened = result >= 0 && (call.nr == SYS_openat || call.nr == SYS_open);
-    if (!question || opened || t.active->from.lane || !direct_ || !may_tell_ahead(p)) return;
+    if (!question || t.active->from.lane || !direct_ || !may_tell_ahead(p)) return;
     auto text = in_slot(t, question->path, 1);                     // it ends by a NUL: see decode_call
     if (!text) return;
     std::string path(reinterpret_cast<const char*>(text)), directory = p.names_from.value_or("");
     bool users_files = setup_.node_features.has(Feature::user_files), from_there = !path.starts_with('/') && question->directory < 0;
-    if (question->directory >= 0 && !users_files) return;
+    if ((question->directory >= 0 && !users_files) || (opened && !(users_files && from_there && directory.empty()))) return;
     if (from_there) directory = working_directory(p.pid);
     auto from = question->directory < 0 ? directory : path_behind(fmt::format("/proc/{}/fd/{}", t.tid.value, question->directory));
     known_names_.asked(path, from, *question, users_files);

@@ -25,7 +25,7 @@ static int goes_back(Times from, Times to, long long by) {
 }
 
 static void come_home(void) {
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, 0600);
+    int id = guest_segment_only_for_home();
     shmdt(shmat(id, NULL, 0));
     shmctl(id, IPC_RMID, NULL);
 }

@@ -38,7 +38,7 @@ int main(int argc, char** argv) {
     struct timespec before, after;
     clock_gettime(CLOCK_MONOTONIC, &before);
     pid_t pid = getpid();
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     IS(id >= 0);
     SAY("%d frames kept\n", deep(40, id));
     TRY(shmctl(id, IPC_RMID, NULL));

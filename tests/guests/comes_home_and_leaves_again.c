@@ -4,7 +4,7 @@
 #include <sys/shm.h>
 
 static int executes(char *self, int ready) {
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     IS(shmat(id, NULL, 0) != (void *)-1);
     shmctl(id, IPC_RMID, NULL);
     char number[16];

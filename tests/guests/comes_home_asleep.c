@@ -55,7 +55,7 @@ int main(void) {
     for (int i = 0; i < 5; i++) pthread_create(&threads[i], NULL, bodies[i], hows[i]);
     pthread_barrier_wait(&all_there);
     guest_sleep_ms(350);
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     IS(shmat(id, NULL, 0) != (void *)-1);
     shmctl(id, IPC_RMID, NULL);
     for (int i = 0; i < 4; i++) {

@@ -29,7 +29,7 @@ int main(void) {
     pthread_create(&reader, NULL, reads, NULL);
     pthread_create(&sleeper, NULL, sleeps, &rest);
     guest_sleep_ms(50);
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     IS(shmat(id, NULL, 0) != (void *)-1);
     shmctl(id, IPC_RMID, NULL);
     TRY(prctl(PR_GET_DUMPABLE));

@@ -19,7 +19,7 @@ int main(int argc, char **argv) {
         SAY("executed with %s\n", argv[1]);
         return 4;
     }
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     volatile int *on_heap = calloc(60000, sizeof(int));
     volatile int on_stack = 0;
     on_heap[10000] = 7;

@@ -9,7 +9,7 @@ int main(void) {
     for (int i = 0; i < 3; i++) {
         pid_t child = fork();
         if (child == 0) {
-            int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+            int id = guest_segment_only_for_home();
             IS(shmat(id, NULL, 0) != (void *)-1);
             shmctl(id, IPC_RMID, NULL);
             common[i] = (char)('a' + i);

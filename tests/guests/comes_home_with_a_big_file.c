@@ -25,7 +25,7 @@ int main(void) {
         memcpy(maps[i] + 5 * GIB, "written", 7);
         memcpy(maps[i] + 6 * GIB + 4096, "behind", 7);
     }
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     IS(shmat(id, NULL, 0) != (void *)-1);
     TRY(shmctl(id, IPC_RMID, NULL));
     for (int i = 0; i < 2; i++) {

@@ -48,7 +48,7 @@ int main(int argc, char **argv) {
     TRY(mlock(locked, PAGES));
     TRY(mlock2(on_fault, PAGES, MLOCK_ONFAULT));
     TRY(mlockall(MCL_FUTURE));
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     IS(shmat(id, NULL, 0) != (void *)-1);
     shmctl(id, IPC_RMID, NULL);
     for (int i = 0; i < COUNT; i++) {

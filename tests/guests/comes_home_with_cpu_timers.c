@@ -29,7 +29,7 @@ static double burned_until(int signal) {
     return used() - start;
 }
 static void comes_home(void) {
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     if (shmat(id, NULL, 0) == (void *)-1) SAY("no shared memory\n");
     shmctl(id, IPC_RMID, NULL);
 }

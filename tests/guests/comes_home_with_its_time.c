@@ -35,7 +35,7 @@ int main(int count, char **words) {
         if (grandchild == 0) burn(0.1), _exit(0);
         waitpid(grandchild, NULL, 0);
         burn(0.2);
-        int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+        int id = guest_segment_only_for_home();
         IS(shmat(id, NULL, 0) != (void *)-1);
         shmctl(id, IPC_RMID, NULL);
         burn(0.1);

@@ -19,7 +19,7 @@ int main(void) {
         strcpy(c->text, "written by the child");
         return 0;
     }
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     IS(id >= 0);
     TRY(shmctl(id, IPC_RMID, NULL));
     c->go = 1;

@@ -13,7 +13,7 @@ struct common {
 };
 
 static int attaches(void) {
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     char *memory = shmat(id, NULL, 0);
     shmctl(id, IPC_RMID, NULL);
     return memory != (char *)-1 && shmdt(memory) == 0;

@@ -15,7 +15,7 @@ static void collects(int signal, siginfo_t *info, void *context) {
 static void attaches(int signal) {
     char here;
     on_alternate = &here > alternate && &here < alternate + sizeof alternate;
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     char *memory = shmat(id, NULL, 0);
     shmctl(id, IPC_RMID, NULL);
     SAY("attached in the handler of signal %d: %d\n", signal, memory != (char *)-1);

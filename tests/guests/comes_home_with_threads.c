@@ -71,7 +71,7 @@ int main(void) {
     for (int i = 0; i < COUNT; i++) pthread_create(&threads[i], NULL, bodies[i], NULL);
     pthread_barrier_wait(&all_there);
     guest_sleep_ms(50);                      // most are where they will wait; natively it makes no difference
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     char *memory = shmat(id, NULL, 0);
     IS(memory != (char *)-1);
     shmctl(id, IPC_RMID, NULL);

@@ -89,7 +89,7 @@ static void* execute_again(void* unused) {
 }
 
 static long come_home(void) {
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     long address = (long)shmat(id, NULL, 0);
     shmctl(id, IPC_RMID, NULL);
     return address;

@@ -33,7 +33,7 @@ static int races(int threads) {
 int main(int argc, char **argv) {
     if (argc > 1) return 9;
     self = argv[0];
-    id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    id = guest_segment_only_for_home();
     int executed = 0, status;
     for (int i = 0; i < 40; i++) {
         pid_t child = fork();

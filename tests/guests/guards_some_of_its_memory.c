@@ -34,7 +34,7 @@ int main(void) {
     if (!guards) return SAY("no guards on this kernel\n"), 0;
     show("there", memory);
     for (int i = 0; i < 5; ++i) guest_sleep_ms(20), show("on the way", memory);
-    int id = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int id = guest_segment_only_for_home();
     IS(shmat(id, NULL, 0) != (void *)-1);
     shmctl(id, IPC_RMID, NULL);
     show("at home", memory);

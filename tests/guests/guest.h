@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/shm.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
@@ -51,8 +52,8 @@ static inline void guest_wait_for(const char *who, pid_t pid) {
     else guest_say_status(who, status);
 }
 
-// Bytes of System V shared memory: so much can't be on two machines at once, and who attaches it comes home.
-#define ONLY_AT_HOME (1 << 20)
+// A System V segment that no node takes, so that a guest which attaches it comes home.
+static inline int guest_segment_only_for_home(void) { return shmget(IPC_PRIVATE, 65L << 30, IPC_CREAT | SHM_NORESERVE | 0600); }
 
 static inline void guest_sleep_ms(long ms) {
     struct timespec t = {ms / 1000, ms % 1000 * 1000000};

@@ -54,7 +54,9 @@ static void hold_and_come_home(struct shared* shared, int semaphore) {
     pthread_create(&thread, NULL, holds_a_lock, shared);
     read(from_thread[0], &byte, 1);
     guest_sleep_ms(30);  // time for the harness to move it
-    munmap(map_file("big", ONLY_AT_HOME), ONLY_AT_HOME);
+    int segment = guest_segment_only_for_home();
+    shmdt(shmat(segment, NULL, 0));
+    shmctl(segment, IPC_RMID, NULL);
     guest_sleep_ms(30);
     IS(shared->exit_word == 1 && shared->thread_exit_word == 1);
     TRY(semctl(semaphore, 0, GETVAL));

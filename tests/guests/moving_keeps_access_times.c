@@ -29,7 +29,7 @@ int main(void) {
     IS(is_still_old("small"));
     IS(is_still_old("big"));
 
-    int segment = shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600);
+    int segment = guest_segment_only_for_home();
     void* attached = shmat(segment, NULL, 0);  // This brings a guest home.
     shmctl(segment, IPC_RMID, NULL);
     TRY(shmdt(attached));

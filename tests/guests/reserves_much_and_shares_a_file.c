@@ -12,7 +12,7 @@ int main(void) {
         file[i] = (char)i;
         guest_sleep_ms(10);
     }
-    WORKS(shmat(shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600), NULL, 0));
+    WORKS(shmat(guest_segment_only_for_home(), NULL, 0));
     SAY("%d\n", file[59]);
     unlink("shared.file");
     return 0;

@@ -23,7 +23,7 @@ int main(int argc, char **argv) {
     }
     SAY("%d\n", sum);
     SAY("%d deep\n", depth(100));
-    WORKS(shmat(shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600), NULL, 0));
+    WORKS(shmat(guest_segment_only_for_home(), NULL, 0));
     SAY("%d deep\n", depth(300));
     return argc;
 }

@@ -13,7 +13,7 @@ static int child(void *attaches) {
         while (question != i) sched_yield();
         answer = getppid() > 0 ? 2 * i : -1;
     }
-    if (attaches) shmat(shmget(IPC_PRIVATE, ONLY_AT_HOME, IPC_CREAT | 0600), NULL, 0);
+    if (attaches) shmat(guest_segment_only_for_home(), NULL, 0);
     return 5;
 }
 

@@ -1,7 +1,7 @@
 """Frames of the protocol (docs/protocol.md), as far as tests speak it by hand."""
 import struct
 
-PROTOCOL_VERSION = 30
+PROTOCOL_VERSION = 31
 HELLO, REFUSE, CALL, REPLY, IMAGE, IMAGE_DONE, KILL, GONE = 1, 2, 10, 11, 12, 13, 15, 16
 PING, LANE_ASK, LANE, LANE_REPLY, READY, PAGES, CLOCK = 23, 25, 26, 27, 33, 34, 38
 LEAVE, LET_COME, HOMECOMING, COME, PAGES_AHEAD = 30, 31, 32, 40, 57

@@ -78,8 +78,9 @@ class Stage:
         if self.user.can_reach(path):
             return os.path.abspath(path)
         copy = os.path.join(self.directory, os.path.basename(path))
-        shutil.copy(path, copy)
-        os.chmod(copy, 0o755)
+        shutil.copy(path, copy + ".new")        # the former copy may be running
+        os.chmod(copy + ".new", 0o755)
+        os.rename(copy + ".new", copy)
         return copy
 
     def environment(self):

@@ -24,8 +24,8 @@ class TwoHosts:
         self.node = self.there.daemon(*options)
         self.start_home_daemon()
 
-    def start_home_daemon(self):
-        self.home = self.cluster.daemon("--insecure", "--name=here", "--join", self.there.address)
+    def start_home_daemon(self, *options):
+        self.home = self.cluster.daemon("--insecure", "--name=here", "--join", self.there.address, *options)
         await_value(self.cluster.usable_nodes, ["here", "there"].__eq__, "both nodes")
 
     def run(self, script):
@@ -264,3 +264,30 @@ def case_the_demo_shows_a_job_spread(ctx):
         ctx.skip("the demo needs two CPUs")
     status, out, err = ctx.run(["bash", ctx.stage.reachable(DEMO), ctx.stage.omxsup])
     ctx.expect(status == 0 and b"is on demo-there" in out and not err, f"{status}\n{out.decode()}\n{err.decode()}")
+
+
+def case_programs_are_placed_when_they_start(ctx):
+    """Each run is over before the balancer would consider it."""
+    burn = "perl -e '$x++ until $x % 9999 == 0 && (times)[0] > 0.2; print qq(@ARGV\\n)'"
+    script = f"for i in $(seq 6); do {burn} $i & {burn} $i & /bin/true; wait; done"
+    with two_hosts(ctx) as hosts:
+        out, err = hosts.run(script).communicate(timeout=ctx.stage.timeout_s)
+        ctx.expect((out.split(), err) == ([b"%d" % (i // 2) for i in range(2, 14)], b""), f"{out} {err}")
+        placed = re.findall(r"moved process \d+ \((\w+)\).*it has just started", hosts.home.log())
+        ctx.expect(len(placed) >= 3 and set(placed) == {"perl"}, f"these were placed: {placed}\n{hosts.home.log()}")
+        hosts.home.stop()
+        hosts.start_home_daemon("--without=exec-placement")
+        hosts.run(script).communicate(timeout=ctx.stage.timeout_s)
+        ctx.expect("it has just started" not in hosts.home.log(), hosts.home.log())
+
+
+def case_a_simulation_that_logs_leaves_home(ctx):
+    logs = "perl -e 'open F, q(>), $$; syswrite STDOUT, qq($$\\n); while (1) { $x++ for 1..5000; syswrite F, $x }'"
+    with two_hosts(ctx) as hosts:
+        job = hosts.run(f"{logs} & {logs} & wait")
+        pids = hosts.pids_from(job) + hosts.pids_from(job)
+        hosts.await_away(pids, 1)
+        hosts.stays_still(pids, 2)
+        for pid in pids:
+            os.kill(pid, signal.SIGTERM)
+        job.communicate(timeout=ctx.stage.timeout_s)

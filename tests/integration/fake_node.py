@@ -88,7 +88,7 @@ class FakeNode:
         numbers_and_cpu = body[16:152]
         asked = struct.pack("<q", 1)
         numbers = struct.pack("<IIII", version, 0, pid_max, 0)
-        self.link.send(HELLO, numbers + numbers_and_cpu + asked + bytes(4) + TOKEN + text(b"fake") + text(b"") * 3 + bytes(1))
+        self.link.send(HELLO, numbers + numbers_and_cpu + asked + bytes(4) + TOKEN + text(b"fake") + text(b"") * 3 + bytes(5))
         kind, _, body = self.link.receive()
         assert (kind, body[:8], len(body)) == (CLOCK, asked, 48), (kind, body)
         self.version = version

@@ -8,6 +8,7 @@ from harness.wiretap import Wiretap, endpoint
 from secure_links import plain_node
 from ssh_nodes import expect_echo, start_echo
 
+LAST_FRAME_OF_VERSION_30 = 70
 NEW_FIELD = b"a field of the next version"
 
 
@@ -19,6 +20,32 @@ class FromNextRelease(Wiretap):
         if kind != HELLO:
             return data
         return frame(HELLO, struct.pack("<I", PROTOCOL_VERSION + 1) + data[20:16 + length] + NEW_FIELD)
+
+
+class FromPreviousRelease(Wiretap):
+    """Gives home's hello the previous version, which has no features."""
+
+    def rewrite_first(self, data):
+        length, kind = struct.unpack_from("<IH", data)
+        return frame(HELLO, struct.pack("<I", PROTOCOL_VERSION - 1) + data[20:12 + length]) if kind == HELLO else data
+
+
+def frame_types(record):
+    types, at = set(), 0
+    while at + 16 <= len(record):
+        length, kind = struct.unpack_from("<IH", record, at)
+        types.add(kind)
+        at += 16 + length
+    return types
+
+
+def case_a_link_of_the_previous_version_has_no_newer_frames(ctx):
+    tap = FromPreviousRelease(plain_node(ctx).address)
+    script = "seq 99999 | cat >f; python3 -c 'import mmap; f = open(\"f\", \"r+\"); print(mmap.mmap(3, 0)[-6:])'"
+    got = ctx.run([ctx.stage.omxsup, "run", "--on", tap.address, "sh", "-c", script])
+    ctx.expect(got == (0, b"b'99999\\n'\n", b""), got)
+    for record in tap.connections[0]:
+        ctx.expect(max(frame_types(record)) <= LAST_FRAME_OF_VERSION_30, f"frames: {frame_types(record)}")
 
 
 def first_answer(connection, request):

@@ -17,7 +17,7 @@ def case_hello_that_makes_no_sense(ctx):
     """Whoever connects and says something wrong is told what."""
     def words(pid_max, cpus=1024):
         return struct.pack("<6I", PROTOCOL_VERSION, os.getuid(), pid_max, 1, cpus, 1) + bytes(156)
-    texts = struct.pack("<I", 0) * 4 + bytes(1)
+    texts = struct.pack("<I", 0) * 4 + bytes(5)
     first_words = {
         "a short hello": (frame(HELLO, words(32768)), b"makes no sense"),
         "too much": (frame(HELLO, words(32768) + texts + b"x"), b"makes no sense"),

@@ -2,7 +2,7 @@
 
 compute.py NUMBER [once | shares | maps]
 SIGUSR2 switches between computing and asking for the attributes of a file. With `shares` it forks a child with which
-it shares memory. With `maps`, SIGUSR2 maps a big shared file instead, which only home can do, or unmaps it again.
+it shares memory. With `maps`, SIGUSR2 maps a shared terabyte instead, which only home can do, or unmaps it again.
 """
 import mmap
 import os
@@ -28,7 +28,7 @@ def on_signal(which, _):
 
 def map_big_file():
     with open(f"big-{number}", "w+b") as file:
-        file.truncate(8 << 20)
+        file.truncate(1 << 40)
         return mmap.mmap(file.fileno(), 0)
 
 

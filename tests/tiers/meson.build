@@ -13,7 +13,7 @@ busy_guests = '''
   stopped_while_it_forks threads_fork_while_it_arrives timers_without_pause traces_beside_who_waits
   transfers_all_at_once unblocked_signals_come_at_once uses_descriptors_at_random uses_files_at_random
   uses_memory_at_random uses_processes_at_random uses_signals_at_random walks_while_it_changes
-  writes_while_a_timer_rings
+  writes_while_a_timer_rings uses_delegated_files_at_random
 '''.split()
 
 # One run sleeps for about a second or more.
@@ -58,6 +58,7 @@ alone_cases = '''
   guests_yield_cpu_and_memory_to_the_owner guests_use_cpus_whose_numbers_home_lacks
   the_balancer_knows_which_cpus_suit_a_process the_balancer_obeys_locks_and_modes the_balancer_obeys_options_and_rules
   the_balancer_follows_the_librarys_hints a_process_goes_to_its_preferred_node_under_the_last_good_policy
+  programs_are_placed_when_they_start a_simulation_that_logs_leaves_home
   a_node_closes_on_battery_and_while_its_owner_works limits_that_a_reload_lowers_send_guests_away_unharmed
 '''.split()
 

@@ -66,7 +66,8 @@ TEST_CASE("names: a question is known by its call, and calls that do more, or ar
     CHECK_FALSE(NameQuestion::of(SYS_readlink, {1, 2, 0}));
     CHECK_FALSE(NameQuestion::of(SYS_newfstatat, {here, 7, 2, AT_SYMLINK_NOFOLLOW})->follows);
     CHECK(NameQuestion::of(SYS_newfstatat, {here, 7, 2, 0})->path == 7);
-    CHECK_FALSE(NameQuestion::of(SYS_newfstatat, {3, 1, 2, 0}));
+    CHECK(NameQuestion::of(SYS_newfstatat, {3, 1, 2, 0})->directory == 3);
+    CHECK_FALSE(NameQuestion::of(SYS_newfstatat, {3, 1, 2, AT_EMPTY_PATH}));
     CHECK_FALSE(NameQuestion::of(SYS_newfstatat, {here, 1, 2, 1 << 20}));
     CHECK(NameQuestion::of(SYS_openat, {here, 1, O_RDONLY | O_DIRECTORY}));
     CHECK_FALSE(NameQuestion::of(SYS_openat, {here, 1, O_RDWR | O_CREAT}));

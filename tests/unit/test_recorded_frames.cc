@@ -9,6 +9,8 @@
 #include <map>
 
 #include "loader/image/image.h"
+#include "protocol/delegation/mapping_messages.h"
+#include "protocol/delegation/messages.h"
 #include "protocol/metadata/names.h"
 #include "protocol/security/hex.h"
 #include "protocol/syscalls/marshal.h"
@@ -142,7 +144,35 @@ void check_migration(Recording& frames) {
     frames.check("passed", PassedFrame{kPid, 1});
 }
 
+template <class Variant>
+Bytes body_of(std::initializer_list<Variant> messages) {
+    Bytes body;
+    for (const auto& message : messages) codec::append(body, message);
+    return body;
+}
+
 }  // namespace
+
+TEST_CASE("what version 31 has added is as it was recorded") {
+    using namespace delegation;
+    Recording frames("frames-v31.txt");
+    frames.check("hello", Hello{.version = 31, .features = {5}});
+    frames.check_bytes("delegation-from-node",
+                       body_of<FromNode>({Want{kTid, 1, true, false, true, false, true, false, 2}, Write{1, 2, kData},
+                                          StreamWrite{1, kTid, kData}, Seek{1, -2}, SetAttributes{1, 2, {3, 4, 5, 6}},
+                                          Fetch{1, 2, 3}, WaitNotice{1}, Renewal(), Return{1}, WantPipe{kTid, 1, 2},
+                                          PipeData{1, kData}, TakePipe{1}, ReturnPipe{1, true, kData}}));
+    Terms terms{Kind::stream, 1, 2, true, false, true, false, true, false, 3, 4, 5, 6};
+    frames.check_bytes("delegation-from-home",
+                       body_of<FromHome>({Grant{1, kTid, 2, 3, terms, {4, 5}, 6, kData}, Data{1, 2, kData}, Written{1},
+                                          Credit{1, 2, 3}, Recall{1}, Renewal(), PipeOffer{1, 2, 3, {{kPid, 4, true}}},
+                                          PipeData{1, kData}, RecallPipe{1}}));
+    frames.check_bytes("mapping-from-node",
+                       body_of<mapping::FromNode>({mapping::Fill{1, 2}, mapping::Stores{1, 2, kData.first(1), kData}}));
+    frames.check_bytes("mapping-from-home",
+                       body_of<mapping::FromHome>({mapping::Filling{1, 2, 3, kData}, mapping::Stale{1, 2, 3}}));
+    CHECK(frames.is_used_up());
+}
 
 TEST_CASE("the frames of version 30 are as they were recorded") {
     Recording frames("frames-v30.txt");

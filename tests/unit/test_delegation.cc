@@ -1,0 +1,97 @@
+#include <doctest/doctest.h>
+
+#include <random>
+
+#include "policy/cluster/program_history.h"
+#include "remote/cache/large_twin.h"
+#include "remote/delegation/read_buffer.h"
+#include "remote/delegation/written_files.h"
+
+using namespace omx;
+
+namespace {
+
+// Returns how many pieces the read has asked for.
+size_t read_through(ReadBuffer& buffer, View file, ReadBuffer::Range range) {
+    auto wanted = buffer.request(range);
+    for (auto piece : wanted) REQUIRE(buffer.store(piece.offset, file.subspan(piece.offset, piece.bytes)));
+    auto at = static_cast<size_t>(range.offset);
+    for (auto part : buffer.find(range).value_or(std::vector<View>())) {
+        REQUIRE(std::memcmp(part.data(), &file[at], part.size()) == 0);
+        at += part.size();
+    }
+    REQUIRE(at == std::min<size_t>(range.offset + range.bytes, file.size()));
+    REQUIRE(buffer.held_bytes() <= ReadBuffer::kMaxBytes);
+    return wanted.size();
+}
+
+}  // namespace
+
+TEST_CASE("a read buffer stays ahead of sequential readers, and fetches little for random ones") {
+    Bytes file((12 << 20) + 5);
+    for (size_t i = 0; i < file.size(); i += 61) file[i] = static_cast<std::byte>(i % 251);
+    ReadBuffer buffer(std::ssize(file), 0, {});
+    size_t pieces = 0, waits = 0;
+    for (int64_t at = 0; at < 6 << 20; at += 4096)
+        for (int64_t offset : {at, at + (6 << 20)}) {
+            waits += !buffer.find({offset, 4096});
+            pieces += read_through(buffer, file, {offset, 4096});
+        }
+    CHECK(waits <= 8);
+    CHECK(pieces <= 80);
+    buffer = ReadBuffer(std::ssize(file), 0, {});
+    std::mt19937 random(1);
+    auto somewhere = [&] { return static_cast<int64_t>(random() % file.size()); };
+    for (int i = 0; i < 100; i++) read_through(buffer, file, {somewhere(), 100});
+    CHECK(buffer.held_bytes() < 100 * 8192);
+    for (int i = 0; i < 300; i++) read_through(buffer, file, {somewhere(), 1U << random() % 21});
+}
+
+TEST_CASE("a written file is used only if it has home's digest") {
+    WrittenFiles files;
+    Bytes content(100, std::byte{1});
+    files.begin({1, 1});
+    files.append({1, 1}, content);
+    auto digest = WrittenFiles::digest_of(content);
+    CHECK(files.find({1, 1}, digest).size() == 100);
+    content[50] = {};
+    CHECK(files.find({1, 1}, WrittenFiles::digest_of(content)).empty());
+    for (uint64_t inode = 0; inode < WrittenFiles::kMaxFiles; inode++) files.begin({2, inode});
+    CHECK(files.find({1, 1}, digest).empty());
+}
+
+TEST_CASE("a large twin reports exactly the bytes that have changed") {
+    constexpr size_t kBytes = 2 * mapping::kChunkBytes + 77;
+    auto twin = LargeTwin::make(kBytes).value();
+    Bytes node(kBytes + 4096), home(kBytes, std::byte{9}), wanted = home;
+    for (size_t at : {size_t{0}, size_t{255}, size_t{256}, mapping::kChunkBytes - 1, mapping::kChunkBytes, kBytes - 1})
+        node[at] = wanted[at] = std::byte{1};
+    twin->take(node.data(), -1, [&](const mapping::Stores& stores) {
+        REQUIRE(stores.fits(kBytes));
+        stores.apply_to(&home[stores.offset]);
+    });
+    CHECK((home == wanted));
+    twin->take(node.data(), -1, [](auto) { FAIL("a change is reported twice"); });
+}
+
+TEST_CASE("programs are placed by their usual run and by the runs that are under way") {
+    ProgramHistory history;
+    auto run = [&](const std::string& key, float cpu_s) {
+        bool was_expected = history.on_started(1, key, 1, 0).has_value();
+        history.on_ended({1, {cpu_s}}, 0);
+        return was_expected;
+    };
+    CHECK_FALSE(run("sh", 0.005F));
+    CHECK_FALSE(run("sh", 60));
+    CHECK_FALSE(run("sh", 0.005F));
+    CHECK_FALSE(run("cc1", 1));
+    std::vector<size_t> places;
+    for (int32_t pid = 2; pid < 6; pid++) {
+        REQUIRE(history.on_started(pid, "cc1", 1, 1));
+        std::vector<Site> sites{{.id = 1, .load = 1}, {.id = 2, .memory = {1e9F}}};  // Home's load is the ended run's.
+        history.correct_loads(sites, pid, 1);
+        places.push_back(plan_placement({.remaining_s = 1}, sites).value_or(PlannedMove()).target);
+        if (places.back()) history.on_moved(pid, 2, 1);
+    }
+    CHECK(places == std::vector<size_t>{0, 1, 0, 1});
+}
