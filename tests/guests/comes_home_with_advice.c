@@ -1,8 +1,7 @@
 // What a process has told the kernel about its memory comes home with the memory: what its children get, what is locked,
 // what grows, what is huge.
 #include "guest.h"
-#include <sys/ipc.h>
-#include <sys/shm.h>
+#include <sys/uio.h>
 
 #define PAGES 4096
 
@@ -48,9 +47,8 @@ int main(int argc, char **argv) {
     TRY(mlock(locked, PAGES));
     TRY(mlock2(on_fault, PAGES, MLOCK_ONFAULT));
     TRY(mlockall(MCL_FUTURE));
-    int id = guest_segment_only_for_home();
-    IS(shmat(id, NULL, 0) != (void *)-1);
-    shmctl(id, IPC_RMID, NULL);
+    int ends[2];
+    IS(pipe(ends) == 0 && vmsplice(ends[1], &(struct iovec){plain, 1}, 1, 0) == 1);
     for (int i = 0; i < COUNT; i++) {
         say_flags("advised", advised[i]);
         IS(strcmp(advised[i], "content") == 0);

@@ -386,8 +386,8 @@ def case_what_cannot_leave_goes_on_at_home(ctx):
     """With a sentence that says why, as if nobody had asked."""
     script = """import mmap, sys
 f = open("shared", "w+b")
-f.write(bytes(1 << 20)), f.flush()
-m = mmap.mmap(f.fileno(), 1 << 20)
+f.truncate(1 << 40)
+m = mmap.mmap(f.fileno(), 1 << 40)
 print("ready", flush=True)
 sys.stdin.read(1)
 print(len(m))"""
@@ -397,7 +397,7 @@ print(len(m))"""
     ctx.expect(b"shared" in err, f"the reason isn't named: {err!r}")
     ctx.expect(tracer_of(process.pid) == 0, "somebody traces it still")
     out, _ = process.communicate(b"x", timeout=ctx.stage.timeout_s)
-    ctx.expect((process.returncode, out) == (0, b"1048576\n"), f"it ended with {process.returncode} {out!r}")
+    ctx.expect((process.returncode, out) == (0, b"1099511627776\n"), f"it ended with {process.returncode} {out!r}")
     ctx.expect_failure([ctx.stage.omxsup, "attach", "999999999", "--to=unix:/none"], 125)
 
 
