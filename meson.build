@@ -34,6 +34,7 @@ digest_dep = dependency('libxxhash').partial_dependency(includes: true)      # a
 sanitized = get_option('b_sanitize') != 'none'
 add_project_link_arguments(sanitized ? [] : ['-static'], '-no-pie', language: 'cpp')
 curses_dep = dependency('ncursesw', static: true).partial_dependency(link_args: true, links: true)
+fuse_dep = dependency('fuse3', version: '>=3.14', static: true).partial_dependency(link_args: true, links: true)
 cli11_dep = dependency('CLI11')
 toml_dep = dependency('tomlplusplus').partial_dependency(includes: true)     # all of it is in its header
 doctest_dep = declare_dependency()     # one header; Debian's package tells CMake only where it is

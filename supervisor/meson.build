@@ -41,6 +41,8 @@ supervisor_lib = static_library('supervisor',
   'job/job.cc', 'job/job_listens.cc', 'job/supervise.cc',
   'ssh/ssh_command.cc', 'ssh/ssh_session.cc', 'ssh/tunnel.cc',
   'admin/enrolment.cc', 'admin/node_service.cc', 'admin/spawn.cc', 'admin/system_setup.cc',
+  'mount/file_node.cc', 'mount/file_operations.cc', 'mount/inode_table.cc', 'mount/mount_command.cc',
+  'mount/mounted_nodes.cc', 'mount/name_operations.cc',
   'cli/attach.cc', 'cli/cluster_command.cc', 'cli/command.cc', 'cli/migrate.cc', 'cli/nodes_command.cc', 'cli/ps.cc',
   'cli/process_rows.cc', 'cli/run.cc', 'cli/why_command.cc',
   'tools/background_command.cc', 'tools/completion.cc', 'tools/ctl_command.cc', 'tools/events_command.cc',
@@ -51,7 +53,7 @@ supervisor_dep = declare_dependency(link_with: supervisor_lib, dependencies: [re
 
 omxsup = executable('omxsup',
   'cli/main.cc', 'cli/doctor.cc', 'cli/probe.cc', 'cli/probe_comforts.cc', 'cli/probe_namespaces.cc', 'cli/probe_tracing.cc',
-  dependencies: [cli_dep, supervisor_dep, curses_dep, remote_dep, loader_dep, policy_dep, protocol_dep], install: true)
+  dependencies: [cli_dep, supervisor_dep, curses_dep, fuse_dep, remote_dep, loader_dep, policy_dep, protocol_dep], install: true)
 
 subdir('library')
 subdir('packaging')

@@ -34,7 +34,7 @@ public:
         else if (sharing_ == Sharing::ends && is_shared(e)) everything = true;
         else if (is_shared_anonymous(e)) add_shared(e, g), everything = true;
         else if (e.path == "[stack]") g.kind = RegionKind::stack;
-        else if (e.path.starts_with("/memfd:") || is_segment(e)) add_file(e, g);
+        else if (e.path.starts_with("/memfd:") || is_segment(e) || (e.inode && find_(e.id()))) add_file(e, g);
         else if (e.shared || (!e.path.empty() && e.path != "[heap]" && !e.path.starts_with("[anon:")))
             return fail(fmt::format("its memory at {:x}-{:x} is of a kind not known to omxsup ({})", e.start, e.end,
                                     e.path));

@@ -68,7 +68,8 @@ void Balancer::decide(double now) {
     moves_.repeat_unanswered();
     if (now >= next_watch_) watch_hosts(now);
     auto home = ledger_.current();
-    bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = ledger_.lasting_load()});
+    bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = ledger_.lasting_load()}) ||
+                   history_.has_traffic(now);
     memory_.follow_guests(ledger_.memory(), self_, now);
     memory_.update(history_, now);
     if (history_.all().empty() || (!is_busy && !has_away_ && !memory_.may_become_short()) || home.leaving) return;
@@ -287,6 +288,13 @@ std::vector<ProcessRecord*> Balancer::release(const Move& move, const std::strin
         records.push_back(record);
     }
     return records;
+}
+
+DataTraffic Balancer::traffic_of(int32_t pid, double now) {
+    DataTraffic traffic;
+    if (const auto* record = history_.find(pid); record && now < record->data_until)
+        for (const auto& [node, rate] : record->data) traffic.flows.push_back({pid, node, rate});
+    return traffic;
 }
 
 Explanation Balancer::why(int32_t pid, double now) {

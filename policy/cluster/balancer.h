@@ -21,6 +21,8 @@ public:
     void on_report(ClientId, const Report&, double now);
     void on_started(ClientId, const ProgramStarted&, double now);
     void on_ended(const ProgramEnded&, double now);
+    void on_traffic(const DataTraffic& traffic, double now) { history_.note_traffic(traffic, now); }
+    DataTraffic traffic_of(int32_t pid, double now);
     void on_disconnect(ClientId client) { history_.disconnect(client); }
     void on_verdict(NodeId from, const ClaimVerdict&, double now);
     void on_outcome(const MoveOutcome&, double now);

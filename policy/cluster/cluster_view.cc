@@ -77,7 +77,7 @@ std::string ClusterView::name_of(NodeId id) const {
 }
 
 std::string ClusterView::why_unusable(const Peer& peer, double now, bool has_consent) const {
-    if (peer.load.leaving) return "it has been stopped";
+    if (peer.load.leaving) return kNodeHasStopped;
     if (!membership_.is_fresh(peer, now))
         return fmt::format("there is no news of it for {:.0f} s", now - peer.measured);
     if (peer.load.closure != Closure::open) return std::string(describe(peer.load.closure));

@@ -65,7 +65,7 @@ NodeList ClusterMember::nodes(double now) const {
     NodeList list{balancer_.view().rows(now)};
     list.nodes.front().name = setup_.description.name;
     list.nodes.front().total_mib = setup_.description.total_mib;
-    if (measured_.leaving) list.nodes.front().unusable = "it has been stopped";
+    if (measured_.leaving) list.nodes.front().unusable = kNodeHasStopped;
     return list;
 }
 

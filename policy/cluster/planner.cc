@@ -24,10 +24,20 @@ float io_overhead(const Workload& work, const Site& site) {
     return work.calls_per_cpu_s * (site.round_trip_s + kCallHandlingS) + work.bytes_per_cpu_s / site.bytes_per_s;
 }
 
+// From a third machine the data passes through home, and so crosses two links.
+float data_overhead(const Workload& work, std::span<const Site> sites, size_t at) {
+    float overhead = 0;
+    for (auto [holder, bytes] : work.data)
+        if (holder != at)
+            overhead += bytes / sites[holder].bytes_per_s + (at == kHomeSite ? 0 : bytes / sites[at].bytes_per_s);
+    return overhead;
+}
+
 // Wall time for the work of one CPU second at home.
 float slowdown(const Workload& work, std::span<const Site> sites, size_t at, float load) {
     const auto& site = sites[at];
-    return std::max(1.0F, load / site.cpus) / site.speed + (at == kHomeSite ? 0 : io_overhead(work, site));
+    return std::max(1.0F, load / site.cpus) / site.speed + (at == kHomeSite ? 0 : io_overhead(work, site)) +
+           data_overhead(work, sites, at);
 }
 
 bool has_room(const Site& site, float load, float demand) { return load + demand < site.cpus + kHalfThread; }
@@ -63,11 +73,27 @@ bool returns_to_free_home(const Workload& work, std::span<const Site> sites, flo
            work.remaining_s * kValueOfHome > cost_s;
 }
 
+// Nothing if the data makes no difference, or is outweighed.
+std::optional<MoveReason> judge_by_data(const Workload& work, std::span<const Site> sites, size_t target,
+                                        const Assessment& numbers) {
+    const auto& to = sites[target];
+    float saved = data_overhead(work, sites, work.site) - data_overhead(work, sites, target);
+    if (saved == 0 || must_yield(work, sites[work.site])) return std::nullopt;
+    bool is_faster = slowdown(work, sites, target, to.load + std::max(1.0F, work.demand)) <
+                     slowdown(work, sites, work.site, sites[work.site].load);
+    if (saved < 0) return is_faster ? std::nullopt : std::optional(MoveReason::near_data);
+    if (!is_faster || target == kHomeSite) return std::nullopt;
+    if (has_own_users(to.outside) && !has_room(to, to.load, work.demand)) return MoveReason::in_use;
+    if (numbers.gain_s <= numbers.cost_s) return MoveReason::too_costly;
+    return work.resident ? MoveReason::resident : MoveReason::to_data;
+}
+
 MoveReason judge(const Workload& work, std::span<const Site> sites, size_t target, const Assessment& numbers) {
     const auto &from = sites[work.site], &to = sites[target];
     bool goes_home = target == kHomeSite;
     if (auto why = obstacle_at(work, sites, target, Urgency::cpu_time)) return *why;
     if (goes_home && work.recalled) return MoveReason::recalled;
+    if (auto why = work.recalled ? std::nullopt : judge_by_data(work, sites, target, numbers)) return *why;
     if (goes_home && waits_for_home(work, from)) return MoveReason::does_io;
     if (work.demand < kMinDemand) return MoveReason::idle;
     if (auto why = goes_home ? std::nullopt : load_obstacle(work, to)) return *why;
@@ -243,8 +269,9 @@ std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::sp
         if (moves.size() == max_moves) break;
         const auto& work = workloads[index];
         auto& from = sites[work.site];
-        if (work.site == kHomeSite && !is_overloaded(from)) continue;
-        auto move = work.rules.names_nodes() ? best_move_by_rules(work, sites) : best_move(work, sites, targets);
+        if (work.site == kHomeSite && !is_overloaded(from) && work.data.empty()) continue;
+        auto move = work.rules.names_nodes() || !work.data.empty() ? best_move_by_rules(work, sites)
+                                                                   : best_move(work, sites, targets);
         if (!move) continue;
         // Going below the cluster's mean would take room that busier hosts need, and draw their processes here.
         bool has_enough = relieved[work.site] && from.load / (from.cpus * from.speed) <= mean;
@@ -263,6 +290,10 @@ std::string_view describe(MoveReason reason) {
     switch (reason) {
         case MoveReason::placed:
             return "it has just started, its program usually computes for long, and home is busy";
+        case MoveReason::to_data:
+            return "the files that it reads and writes are there";
+        case MoveReason::near_data:
+            return "it would be further from its files there";
         case MoveReason::faster:
             return "it gets more CPU time there";
         case MoveReason::home_is_free:

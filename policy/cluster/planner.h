@@ -59,12 +59,14 @@ struct Workload {
     uint64_t domain = 0;
     MemoryOutlook* home_memory = nullptr;  // Shared by the workloads of that domain. Null: not known.
     PlacementRules rules;
+    std::vector<std::pair<size_t, float>> data;  // Sites with files that it uses, and bytes for each CPU second.
 };
 
 enum class MoveReason : uint8_t {
     // These move a process.
     faster,
     placed,
+    to_data,
     home_is_free,
     yields,
     does_io,
@@ -84,6 +86,7 @@ enum class MoveReason : uint8_t {
     io_bound,
     not_overloaded,
     no_gain,
+    near_data,
     too_costly,
     resident,
 };

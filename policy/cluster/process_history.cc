@@ -116,6 +116,19 @@ ProcessRecord* ProcessHistory::add(ClientId client, const ProcessReport& process
     return &record;
 }
 
+void ProcessHistory::note_traffic(const DataTraffic& traffic, double now) {
+    constexpr double kValidS = 2, kIntervalS = 0.4;
+    for (const auto& flow : traffic.flows)
+        if (auto* record = find(flow.pid)) record->data.clear();
+    for (const auto& flow : traffic.flows) {
+        auto* record = find(flow.pid);
+        if (!record) continue;
+        if (now > record->data_until) record->data_since = now - kIntervalS;
+        record->data[flow.node] += flow.bytes_per_s;
+        traffic_until_ = record->data_until = now + kValidS;
+    }
+}
+
 void ProcessHistory::disconnect(ClientId client) {
     auto former = reported_by_.extract(client);
     if (!former) return;

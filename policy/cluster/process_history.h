@@ -39,6 +39,10 @@ struct ProcessRecord {
     double domain_until = 0;
     NodeId fled = 0;  // The place that it has last left for memory.
 
+    // Its traffic with exported files, in bytes a second by the node's name.
+    std::map<std::string, float> data;
+    double data_since = 0, data_until = 0;
+
     MoveTrial trial;
     bool recalled = false;
 
@@ -58,6 +62,8 @@ public:
     std::vector<std::pair<ProcessRecord*, NodeId>> update(ClientId, const Report&, double now);
     // One process, ahead of its supervisor's next report. Null if it is moving.
     ProcessRecord* add(ClientId, const ProcessReport&, double now);
+    void note_traffic(const DataTraffic&, double now);
+    [[nodiscard]] bool has_traffic(double now) const { return now < traffic_until_; }
     void disconnect(ClientId);
     void forget_ended(double now);
 
@@ -71,6 +77,7 @@ private:
 
     std::map<int32_t, ProcessRecord> records_;
     std::map<ClientId, std::vector<int32_t>> reported_by_;
+    double traffic_until_ = 0;
 };
 
 }  // namespace omx

@@ -65,6 +65,26 @@ void count_budgets(Snapshot& snapshot) {
             group.held = kOverAwayBudget;
 }
 
+// Such traffic is a part of the measured calls and bytes, unless the process is with its files already.
+void add_data(MigrationGroup& group, std::span<const Site> sites, double now) {
+    constexpr float kMinBytesPerS = 4e6F;
+    auto& work = group.workload;
+    float measured = 0;
+    for (const auto* record : group.members)
+        for (const auto& [name, rate] : record->data) {
+            if (now > record->data_until || rate < kMinBytesPerS) continue;
+            auto holder =
+                std::ranges::find_if(sites, [&name](const Site& site) { return site.fit && site.fit->name == name; });
+            if (holder == sites.end()) continue;
+            work.data.emplace_back(holder - sites.begin(), rate / std::max(group.usage.cpu, kMinCpu));
+            work.remaining_s = std::max(work.remaining_s, static_cast<float>(now - record->data_since));
+            if (work.data.back().first != work.site) measured += rate;
+        }
+    float rest = measured > 0 ? 1 - measured / std::max(measured, group.usage.bytes) : 1;
+    work.calls_per_cpu_s *= rest;
+    work.bytes_per_cpu_s *= rest;
+}
+
 void complete(MigrationGroup& group, std::span<const Site> sites, const ClusterView& view, double now) {
     auto& first = *group.members.front();
     auto& work = group.workload;
@@ -78,6 +98,7 @@ void complete(MigrationGroup& group, std::span<const Site> sites, const ClusterV
         work.calls_per_cpu_s = first.is_away() && group.usage.calls < kMinCallsPerS ? 0 : group.usage.calls / cpu;
         work.bytes_per_cpu_s = group.usage.bytes / cpu;
     }
+    add_data(group, sites, now);
     if (work.rules.bound == Bound::cpu) work.remaining_s = std::max(work.remaining_s, kLifeOfCpuBoundS);
     if (auto order = why_held_by_order(work, sites[work.site]); !order.empty()) group.held = order;
     if (!group.held.empty()) return;

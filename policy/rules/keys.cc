@@ -56,6 +56,7 @@ constexpr PolicyKey kKeys[] = {
     {node, "listen", text, R"("0.0.0.0:7117")", "The address to listen on."},
     {node, "metrics", text, R"("127.0.0.1:9717")", "Serves Prometheus metrics there."},
     {node, "join", list, R"(["lab1"])", "Joins the cluster that these nodes are in."},
+    {node, "export", list, R"(["genomes=/data/genomes:ro"])", "Offers these directories to `omxsup mount`."},
     {node, "token", text, R"("TOKEN")", "Is admitted by this token, unless it is a member already."},
     {node, "discover", flag, "true", "Finds the cluster by multicast."},
     {node, "insecure", flag, "false", "Serves whoever connects, without encryption."},

@@ -11,6 +11,8 @@ namespace {
 
 constexpr uint64_t kDefaultIdleS = 300;
 
+}  // namespace
+
 bool is_listed(const std::vector<std::string>& patterns, const Visitor& visitor) {
     return std::ranges::any_of(patterns, [&](const std::string& pattern) {
         auto fits = [&](const std::string& text) { return fnmatch(pattern.c_str(), text.c_str(), FNM_CASEFOLD) == 0; };
@@ -18,8 +20,6 @@ bool is_listed(const std::vector<std::string>& patterns, const Visitor& visitor)
         return fits(visitor.uid + "@" + visitor.host) || fits(visitor.user + "@" + visitor.host);
     });
 }
-
-}  // namespace
 
 bool admits(const Policy& policy, const Visitor& visitor) {
     return std::ranges::all_of(policy.layers(), [&](const PolicyFile* layer) {

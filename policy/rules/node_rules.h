@@ -14,6 +14,7 @@ struct Visitor {
 
     [[nodiscard]] std::string text() const { return uid.empty() ? host : user + "@" + host; }
 };
+bool is_listed(const std::vector<std::string>& patterns, const Visitor&);
 bool admits(const Policy&, const Visitor&);
 
 struct NodeConditions {

@@ -88,6 +88,8 @@ struct NodesQuery {
     OMX_FIELDS()
 };
 
+constexpr const char* kNodeHasStopped = "it has been stopped";
+
 struct NodeRow {
     std::string name;
     std::string address;
@@ -140,10 +142,28 @@ struct Explanation {
     OMX_FIELDS(known, place, reason, group, usage, memory_bytes, last, last_error, last_age_s, passed_over)
 };
 
+struct DataFlow {
+    int32_t pid = 0;
+    std::string node;  // The name of the node that exports the files.
+    float bytes_per_s = 0;
+    OMX_FIELDS(pid, node, bytes_per_s)
+};
+
+// From a mount to the daemon, and the daemon's answer to a TrafficQuery.
+struct DataTraffic {
+    std::vector<DataFlow> flows;
+    OMX_FIELDS(flows)
+};
+
+struct TrafficQuery {
+    int32_t pid = 0;
+    OMX_FIELDS(pid)
+};
+
 struct DaemonMessage {
     static constexpr uint16_t kVersion = 2;
     std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation, NodeCommand, NodeStatus,
-                 MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded>
+                 MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded, DataTraffic, TrafficQuery>
         body;
 
     void encode(Writer&) const;

@@ -80,6 +80,13 @@ struct Return {
     OMX_FIELDS(id)
 };
 
+// So much has been read or written of an exported file on the node itself.
+struct DirectBytes {
+    Id id = 0;
+    int64_t bytes = 0;
+    OMX_FIELDS(id, bytes)
+};
+
 struct WantPipe {
     HomeTid tid;
     int32_t fd = 0;
@@ -107,11 +114,11 @@ struct ReturnPipe {
 };
 
 using FromNode = std::variant<Want, Write, StreamWrite, Seek, SetAttributes, Fetch, WaitNotice, Renewal, Return,
-                              WantPipe, PipeData, TakePipe, ReturnPipe>;
+                              WantPipe, PipeData, TakePipe, ReturnPipe, DirectBytes>;
 
 // ---- from home ----
 
-enum class Kind : uint8_t { file, stream, directory };
+enum class Kind : uint8_t { file, stream, directory, exported };
 
 struct Terms {
     Kind kind = Kind::file;
@@ -135,7 +142,7 @@ struct Grant {
     Terms terms;
     Digest digest{};  // Of the whole file, in place of `data`, if the node has written it.
     int64_t data_offset = 0;
-    View data;  // Of a directory, its path.
+    View data;  // Of a directory, its path. Of an exported file, its handle.
     OMX_FIELDS(id, tid, call, fd, terms, digest, data_offset, data)
 };
 

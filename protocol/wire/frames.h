@@ -80,6 +80,7 @@ enum class FrameType : uint16_t {
     evict = 69,       // node -> home: this guest has to leave, for any place that has room
     delegation = 71,  // both ways: messages about descriptors that the node serves (protocol/delegation/messages.h)
     mapping = 72,     // both ways: messages about shared mappings (protocol/delegation/mapping_messages.h)
+    files = 73,       // between a mount and a node's file server (protocol/files/requests.h)
     // Between a supervisor and the commands that ask it for something (supervisor/control/control.h), on one machine:
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is

@@ -17,12 +17,13 @@ enum class Feature : uint32_t {
     local_pipes = 4,
     user_files = 8,
     large_mappings = 16,
-    remote_memory = 32,
+    exports = 32,  // Home has a mount, and the node has exports.
+    remote_memory = 64,
 };
 
 struct Features {
     uint32_t bits = 0;
-    static constexpr Features all() { return {63}; }
+    static constexpr Features all() { return {127}; }
     [[nodiscard]] constexpr bool has(Feature one) const { return bits & static_cast<uint32_t>(one); }
     constexpr void remove(Feature one) { bits &= ~static_cast<uint32_t>(one); }
 };

@@ -46,6 +46,10 @@ bool NodeAdmin::has_settings() const {
 
 Status NodeAdmin::admit(const Visitor& visitor) const {
     if (closure() != Closure::open) return fail(std::string(describe(closure())));
+    return allows(visitor);
+}
+
+Status NodeAdmin::allows(const Visitor& visitor) const {
     return admits(config_.policy(), visitor) ? Status() : fail(fmt::format("{} {}", kNotAdmitted, visitor.text()));
 }
 

@@ -25,6 +25,8 @@ public:
     [[nodiscard]] bool has_settings() const;
 
     [[nodiscard]] Status admit(const Visitor&) const;
+    // By the policy's `allow` and `deny` alone.
+    [[nodiscard]] Status allows(const Visitor&) const;
     NodeStatus on_command(std::string_view verb, bool is_owner);
 
 private:

@@ -3,6 +3,7 @@
 #include "loader/os/scheduling.h"
 #include "policy/files/policy_files.h"
 #include "policy/memory/memory_limiter.h"
+#include "policy/rules/exports.h"
 #include "remote/base/node_log.h"
 
 namespace omx {
@@ -30,6 +31,7 @@ void each_option(NodeOptions& o, auto visit) {
     visit("listen", o.listen);
     visit("metrics", o.metrics);
     visit("join", o.join);
+    visit("export", o.exports);
     visit("token", o.token);
     visit("discover", o.discover);
     visit("insecure", o.insecure);
@@ -74,6 +76,7 @@ Status check_word(const std::string& key, const std::string& word) {
     if (key == "cpus" && parse_cpu_list(word).value_or(CpuSet()).empty())
         return fail(R"(cpus is a list of CPUs, as in "0-3,8")");
     if (key == "listen" || key == "join") OMX_TRY(Address::parse(with_default_port(word)));
+    if (key == "export") OMX_TRY(ExportRule::parse(word));
     if (key == "metrics") OMX_TRY(Address::parse(word));
     return {};
 }

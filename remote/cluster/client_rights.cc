@@ -30,6 +30,10 @@ DaemonMessage ClientRights::restricted(uid_t user, DaemonMessage message) const 
         started->key = fmt::format("{} {}", user, started->key);
     } else if (const auto* ended = std::get_if<ProgramEnded>(&message.body)) {
         if (is_foreign(ended->pid)) return {Proposal{}};
+    } else if (auto* traffic = std::get_if<DataTraffic>(&message.body)) {
+        std::erase_if(traffic->flows, [&](auto& flow) { return is_foreign(flow.pid); });
+    } else if (auto* asked = std::get_if<TrafficQuery>(&message.body)) {
+        if (is_foreign(asked->pid)) asked->pid = 0;
     } else if (auto* query = std::get_if<WhyQuery>(&message.body)) {
         if (is_foreign(query->pid)) query->pid = 0;
     } else if (const auto* event = std::get_if<MoveEvent>(&message.body)) {

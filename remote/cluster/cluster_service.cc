@@ -172,6 +172,10 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
             balancer.on_started(client, *started, monotonic_seconds());
     } else if (const auto* ended = std::get_if<ProgramEnded>(&message.body)) {
         balancer.on_ended(*ended, monotonic_seconds());
+    } else if (const auto* traffic = std::get_if<DataTraffic>(&message.body)) {
+        balancer.on_traffic(*traffic, monotonic_seconds());
+    } else if (const auto* asked = std::get_if<TrafficQuery>(&message.body)) {
+        clients_.send(client, {balancer.traffic_of(asked->pid, monotonic_seconds())});
     } else if (const auto* outcome = std::get_if<MoveOutcome>(&message.body)) {
         balancer.on_outcome(*outcome, monotonic_seconds());
     } else if (const auto* query = std::get_if<WhyQuery>(&message.body)) {

@@ -33,6 +33,7 @@ FirstFrame peek_first_frame(int socket) {
     if (header.seen != 0 || header.length > kMaxFrameBytes) return FirstFrame::nonsense;
     auto type = static_cast<FrameType>(header.type);
     if (type == FrameType::hello) return state_of_hello(socket, header.length);
+    if (type == FrameType::files && header.length == 0) return FirstFrame::files;
     bool joins = type == FrameType::lane || type == FrameType::rejoin || type == FrameType::join_pages;
     if (!joins || header.length != JoinHello::kBytes) return FirstFrame::nonsense;
     if (static_cast<size_t>(n) < kJoinFrameBytes) return FirstFrame::part;
@@ -73,6 +74,7 @@ void Newcomers::look(int fd) {
             place->in_part = true;
             return loop_.unwatch_readable(fd);
         case FirstFrame::hello:
+        case FirstFrame::files:
         case FirstFrame::tls:
         case FirstFrame::long_hello:
         case FirstFrame::lane:

@@ -22,6 +22,7 @@ enum class FirstFrame {
     lane,         // likewise
     rejoin,       // likewise
     join_pages,   // likewise
+    files,        // the preface of a mount's connection
     tls,          // the beginning of a handshake
     long_hello,   // its header announces more than kMaxHelloBytes
     nonsense,     // or the end

@@ -15,6 +15,7 @@
 #include "protocol/base/text.h"
 #include "remote/cluster/cluster_service.h"
 #include "remote/base/debug.h"
+#include "remote/daemon/export_process.h"
 #include "remote/daemon/gate_process.h"
 #include "remote/limits/guest_accounts.h"
 #include "remote/peers/neighbours.h"
@@ -95,6 +96,7 @@ private:
     bool refuses_plain(UniqueFd&);
     void begin_job(UniqueFd);
     void begin_members_job(MemberConnection);
+    void begin_mount(const Visitor&, UniqueFd socket, int key_pipe = -1);
     Status prepare_session(Visitor);
     void join_session(UniqueFd, FirstFrame);
     void make_spare();
@@ -120,6 +122,7 @@ private:
     ClusterService cluster_;
     NodeAdmin admin_;
     ServiceNotifier notifier_;
+    ExportProcess exports_;
     std::optional<MetricsServer> metrics_;
     std::optional<GateProcess> gate_;          // of a member of a cluster with keys
     UniqueFd listener_, signals_, latency_;
@@ -194,6 +197,8 @@ NodeAdmin::Hooks Node::admin_hooks() {
     auto reconfigure = [this] {
         accounts_.reconfigure(limits_of(options_));
         cluster_.reconfigure();
+        if (auto done = exports_.configure(options_.exports, options_.patience_s); !done)
+            print_to_stderr("omxsup node: nothing is exported: {}\n", done.error().what);
         spare_ = 0;                            // it was made with the former options, and ends with its door
         spare_door_.reset();
     };
@@ -229,6 +234,7 @@ Status Node::start() {
     signals_.reset(signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC));
     if (!signals_) return fail_errno("signalfd");
     OMX_TRY(accounts_.start(limits_of(options_)));
+    OMX_TRY(exports_.configure(options_.exports, options_.patience_s));
     if (has_key && !address->is_unix) OMX_TRY(open_gate());
     make_spare();                              // before anybody can see that we listen
     auto listener = listen_on(*address);
@@ -266,6 +272,7 @@ Status Node::open_gate() {
 }
 
 void Node::end_jobs_of(const PublicKey& member) {
+    exports_.stop();
     for (auto& [pid, s] : sessions_)
         if (s.member && s.member->member == member) syscall(SYS_pidfd_send_signal, s.pidfd.get(), kEndSession, nullptr, 0);
 }
@@ -370,6 +377,7 @@ bool Node::refuses_plain(UniqueFd& socket) {
 }
 
 void Node::on_first_frame(UniqueFd socket, FirstFrame first) {
+    if (first == FirstFrame::files) return take_files_preface(socket.get()) ? newcomers_.add(std::move(socket)) : void();
     if (first == FirstFrame::tls) return gate_ ? gate_->hand_over(std::move(socket)) : void();
     if (first != FirstFrame::hello && first != FirstFrame::long_hello) return join_session(std::move(socket), first);
     if (gate_ && refuses_plain(socket)) return;
@@ -390,8 +398,16 @@ Status Node::prepare_session(Visitor visitor) {
     return {};
 }
 
+// A node that is closed to guests still serves its files.
+void Node::begin_mount(const Visitor& visitor, UniqueFd socket, int key_pipe) {
+    auto taken = admin_.allows(visitor);
+    if (taken) taken = exports_.hand_over(visitor, socket.get(), key_pipe);
+    if (!taken) refuse(std::move(socket), taken.error().what);
+}
+
 void Node::begin_job(UniqueFd socket) {
     auto claimed = peek_hello(socket.get());
+    if (is_for_files(socket.get())) return begin_mount(visitor_of(claimed.host, claimed.uid), std::move(socket));
     if (auto ready = prepare_session(visitor_of(claimed.host, claimed.uid)); !ready) return refuse(std::move(socket), ready.error().what);
     auto passed = pass_socket(spare_door_.get(), socket.get());
     spare_ = 0;
@@ -401,11 +417,13 @@ void Node::begin_job(UniqueFd socket) {
 
 // The daemon does not know the job's secret, so its refusal is a plain frame, which home only shows.
 void Node::begin_members_job(MemberConnection connection) {
+    auto vouched = connection.owner.uid == JobOwner::kMemberItself ? std::nullopt : std::optional(connection.owner.uid);
+    if (is_for_files(connection.socket.get()))
+        return begin_mount(visitor_of(connection.owner.name, vouched), std::move(connection.socket), connection.key_pipe.get());
     auto most = options_.max_jobs_per_user.value_or(is_system_service() ? (options_.max_jobs + 1) / 2 : options_.max_jobs);
     auto jobs = std::ranges::count_if(sessions_, [&](auto& s) { return s.second.member == connection.owner; });
     if (most < options_.max_jobs && jobs >= most)
         return refuse(std::move(connection.socket), fmt::format("you have as many jobs here as one user may (--max-jobs-per-user {})", most));
-    auto vouched = connection.owner.uid == JobOwner::kMemberItself ? std::nullopt : std::optional(connection.owner.uid);
     if (auto ready = prepare_session(visitor_of(connection.owner.name, vouched)); !ready) return refuse(std::move(connection.socket), ready.error().what);
     sessions_.at(spare_).member = connection.owner;
     if (pass_socket(spare_door_.get(), connection.key_pipe.get(), kKeyComesFirst))
@@ -466,7 +484,7 @@ void Node::make_spare() {
         if (!die_with_parent(daemon)) _exit(1);
         _exit(run_session({.socket = {}, .door = std::move(its_door), .cache = std::move(cache->second),
                            .side_door = std::move(its_side_door), .token = token, .news = std::move(news_writer),
-                           .tasks = accounts_.enter_session(slot)},
+                           .tasks = accounts_.enter_session(slot), .exports = exports_.door_for_worker()},
                           options_));
     }
     auto& s = sessions_[pid];

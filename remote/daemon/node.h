@@ -14,7 +14,7 @@ namespace omx {
 inline const std::vector<std::string> kForegone{"killable-recv", "procmap-query", "sync-wake-up", "waitid", "cache", "userfaultfd",
                                                  "big-pages", "lent-memory", "precopy", "rooms", "write-tracking", "load",
                                                  "quiet-clones", "cgroups", "cpu-numbers", "write-behind", "read-ahead",
-                                                 "local-pipes", "user-files", "large-mappings", "exec-placement"};
+                                                 "local-pipes", "user-files", "large-mappings", "exec-placement", "direct-access", "remote-memory"};
 
 // `omxsup migrate` gives these words a meaning of their own, so no node may have them as its name.
 inline bool is_reserved_place(std::string_view name) { return name == "home" || name == "balance"; }
@@ -45,6 +45,7 @@ struct NodeOptions {
     int64_t test_skew[2] = {0, 0};             // tests only: seconds by which CLOCK_REALTIME, CLOCK_MONOTONIC are off
     bool ignore_cpu = false;                   // tests only: take guests whose home lacks features of this CPU
     std::string test_cpu;                      // tests only: as if this CPU had other features (change_features)
+    std::vector<std::string> exports;          // as ExportRule::parse takes them
     std::string metrics;                       // HOST:PORT for Prometheus
     std::set<std::string> given;               // the flags on the command line, which take precedence over policy files
     int starter = -1;                          // a pipe; once that is closed, the node ends as soon as it has no job

@@ -141,7 +141,7 @@ Hello our_hello(const NodeOptions& options) {
     h.features = Features::all();
     for (auto [name, feature] : {std::pair("write-behind", Feature::write_behind), {"read-ahead", Feature::read_ahead},
                                  {"local-pipes", Feature::local_pipes}, {"user-files", Feature::user_files},
-                                 {"large-mappings", Feature::large_mappings}})
+                                 {"large-mappings", Feature::large_mappings}, {"direct-access", Feature::exports}})
         if (foregoes(options, name)) h.features.remove(feature);
     return h;
 }
@@ -170,6 +170,8 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estat
         return 1;
     }
     if (!home) { refuse(link, fmt::format("home's hello makes no sense: {}", home.error().what)); return 1; }
+    if (!setup.exports) ours.features.remove(Feature::exports);
+    worker_setup.exports = std::move(setup.exports);
     auto fine = acceptable(*home, options, ours);
     if (fine) fine = adapt_to_home(worker_setup, *home, ours, options);
     if (!fine) { refuse(link, fine.error().what); return 1; }
@@ -178,7 +180,8 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estat
     worker_setup.side_door = std::move(setup.side_door);
     worker_setup.patience_s = options.patience_s;
     worker_setup.grace = guests_grace(*home);
-    worker_setup.lanes = link.key() && options.lanes != "off" ? "none" : options.lanes;      // a guest holds no key
+    // A guest holds no key, and a lane would carry the data of exported files home.
+    worker_setup.lanes = (link.key() || ours.features.has(Feature::exports)) && options.lanes != "off" ? "none" : options.lanes;
     worker_setup.tasks = setup.tasks;
     auto owner = worker_setup.owner = setup.news ? fmt::format("user {}@{}", home->uid, home->host) : "";
     ours.cpus = static_cast<uint32_t>(worker_setup.scheduling->usable_cpus());

@@ -21,10 +21,11 @@ struct SessionSetup {
     UniqueFd news;             // write end of a pipe: the worker tells its job's name, its command and home's boot id, a line each; may be invalid
     std::optional<LinkKey> key;
     TaskQuota tasks;
+    UniqueFd exports;          // to the file server; invalid: the node exports nothing
 
     std::vector<int> descriptors() const {
         std::vector<int> all;
-        for (auto* fd : {&socket, &door, &cache, &side_door, &news})
+        for (auto* fd : {&socket, &door, &cache, &side_door, &news, &exports})
             if (*fd) all.push_back(fd->get());
         return all;
     }

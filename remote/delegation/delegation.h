@@ -1,5 +1,6 @@
 // What the node knows of one delegated descriptor, and what the components that serve calls on it have in common.
 #pragma once
+#include "remote/cache/contents.h"
 #include "remote/delegation/descriptor_use.h"
 #include "remote/delegation/outbox.h"
 #include "remote/delegation/read_buffer.h"
@@ -32,6 +33,8 @@ struct Delegation {
     std::chrono::steady_clock::time_point granted;
     uint64_t sent = 0, written = 0, limit = 0;  // Of a stream.
     std::string path;                           // Of a directory.
+    SharedFd direct;                            // Of a file that this node exports.
+    int64_t direct_bytes = 0;                   // Not yet reported.
     std::vector<ParkedCall> parked;
 
     [[nodiscard]] FileId file() const { return {terms.device, terms.inode}; }

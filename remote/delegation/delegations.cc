@@ -28,7 +28,7 @@ bool opens_to_write(const GuestCall& call) {
 
 bool is_sound(const Grant& grant) {
     const auto& terms = grant.terms;
-    if (grant.fd < 0 || grant.id == 0 || terms.kind > Kind::directory) return false;
+    if (grant.fd < 0 || grant.id == 0 || terms.kind > Kind::exported) return false;
     if (terms.bytes < 0 || terms.bytes > INT64_MAX / 2 || terms.offset > INT64_MAX / 2) return false;
     return terms.kind != Kind::file ||
            (grant.data_offset >= 0 && grant.data_offset <= terms.bytes - std::ssize(grant.data));
@@ -44,7 +44,8 @@ Delegations::Delegations(const WorkerSetup& setup, Loop& loop, Link& link, Guest
       hooks_(std::move(hooks)),
       outbox_(loop, [&link] { link.send_leader(); }),
       pipes_(loop, guests, outbox_,
-             {std::bind_front(&Delegations::answer, this), std::bind_front(&Delegations::forward, this)}) {
+             {std::bind_front(&Delegations::answer, this), std::bind_front(&Delegations::forward, this)}),
+      direct_(setup.exports.get(), outbox_) {
     link.lead_each_by(FrameType::delegation, [this] { return outbox_.take(); });
 }
 
@@ -68,7 +69,7 @@ Delegation* Delegations::find(HomePid pid, int fd) {
 // ---- calls ----
 
 bool Delegations::serves(Thread& t, const GuestCall& call) {
-    if (try_to_serve(t, call)) return true;
+    if (serve_exported(t, call) || try_to_serve(t, call)) return true;
     before_call(*t.process, call.nr, call.args);
     return false;
 }
@@ -78,7 +79,7 @@ bool Delegations::try_to_serve(Thread& t, const GuestCall& call) {
     auto use = DescriptorUse::of(call.nr, call.args);
     if ((!use.transfers() && call.nr != SYS_lseek && !sets_attributes(call.nr)) || !may_delegate_to(p)) return false;
     auto* held = find(p.pid, descriptor_of(call));
-    if (!held && !pipes_.has(p.pid, descriptor_of(call))) return false;
+    if (held ? held->direct != nullptr : !pipes_.has(p.pid, descriptor_of(call))) return false;
     hooks_.drop_ahead(p);
     if (use.kind == Use::writes || sets_attributes(call.nr)) keep_order(p);
     if (!held) return pipes_.serve(t, call);
@@ -145,11 +146,64 @@ void Delegations::retry_all() {
     for (auto id : ids) retry(id);
 }
 
+// ---- exported files ----
+
+bool Delegations::serve_exported(Thread& t, const GuestCall& call) {
+    auto& p = *t.process;
+    if (!setup_.features.has(Feature::exports) || !may_delegate_to(p)) return false;
+    auto use = DescriptorUse::of(call.nr, call.args);
+    bool moves_data = use.transfers() || call.nr == SYS_mmap;
+    auto fd = static_cast<int>(call.args[call.nr == SYS_mmap ? 4 : 0]);
+    auto* held = find(p.pid, fd);
+    if (held ? !held->direct : !moves_data || pipes_.has(p.pid, fd) || !tables_[p.pid].descriptors[fd].may_be_exported)
+        return false;
+    if (use.kind == Use::writes) keep_order(p);
+    Detour detour{call, held ? held->direct : nullptr, held ? DirectAccess::bytes_to_reserve(*held, t, call) : 0};
+    hooks_.drop_ahead(p);
+    if (held && !detour.reserved) {
+        auto outcome = direct_.serve(*held, t, call);
+        if (outcome.kind == CallOutcome::Kind::done) answer(t, call, outcome.result);
+        return outcome.kind == CallOutcome::Kind::done;
+    }
+    hooks_.forward(t, {.notification = call.notification,
+                       .nr = SYS_lseek,
+                       .both = true,
+                       .args = {static_cast<uint64_t>(fd), detour.reserved, SEEK_CUR}});
+    detours_[t.call.id] = std::move(detour);
+    return true;
+}
+
+void Delegations::end_detour(Thread& t, const Detour& detour, const ReplyHead& head) {
+    auto& p = *t.process;
+    auto fd = static_cast<int>(detour.call.args[detour.call.nr == SYS_mmap ? 4 : 0]);
+    auto* held = find(p.pid, fd);
+    if (detour.reserved && head.result >= detour.reserved) {
+        auto result = direct_.transfer(detour.file->get(), t, detour.call, head.result - detour.reserved);
+        if (auto back = std::max<int64_t>(result, 0) - detour.reserved)
+            one_way_.tell_later({t.tid, SYS_lseek, {detour.call.args[0], static_cast<uint64_t>(back), SEEK_CUR}});
+        if (held) direct_.count(*held, result);
+        if (result != -EFAULT) return answer(t, detour.call, result);
+    }
+    if (!head.restart && (!held || detour.reserved)) {
+        if (held) give_back(held->id);
+        tables_[p.pid].descriptors[fd].may_be_exported = false;
+    }
+    hooks_.restart(t, detour.call);
+}
+
+SharedFd Delegations::file_to_map(const Process& p, int fd, const FileKey& key) {
+    const auto* held = find(p.pid, fd);
+    if (!held || !held->direct) return nullptr;
+    direct_.note_mapped(held->direct->get(), key);
+    return held->direct;
+}
+
 // ---- returning ----
 
 void Delegations::give_back(Id id) {
     auto entry = delegations_.extract(id);
     if (!entry) return;
+    if (auto bytes = entry.mapped().direct_bytes) outbox_.add(DirectBytes{id, bytes});
     outbox_.add_return(id);
     for (const auto& parked : entry.mapped().parked) forward(parked);
 }
@@ -181,6 +235,7 @@ void Delegations::release(Process& p) {
 void Delegations::forget(Process& p) {
     release(p);
     tables_.erase(p.pid);
+    for (pid_t tid : p.threads) detours_.erase(guests_.thread(HomeTid(tid))->call.id);
 }
 
 void Delegations::trim_buffers() {
@@ -220,6 +275,12 @@ void Delegations::ask(Thread& t) {
         return outbox_.add(want);
     }
     int fd = descriptor_of(call);
+    bool is_detour = call.nr == SYS_lseek && call.both;
+    if (is_detour && call.args[1]) return;
+    if (is_detour || (opens(call.nr) && features.has(Feature::exports)))
+        return outbox_.add(Want{.tid = t.tid,
+                                .call = call.id,
+                                .is_exclusive = !is_detour || tables_[p.pid].descriptors[fd].is_exclusive()});
     if (auto question = NameQuestion::of(call.nr, call.args); question && question->directory >= 0) {
         if (!features.has(Feature::user_files) || opens(call.nr) || !path_of(p, fd).empty()) return;
         if (const auto* held = find(p.pid, fd); held && held->terms.kind == Kind::directory) give_back(held->id);
@@ -245,19 +306,23 @@ void Delegations::ask(Thread& t) {
     outbox_.add(want);
 }
 
-void Delegations::on_reply(Thread& t, const GuestCall& call, const ReplyHead& head) {
+bool Delegations::on_reply(Thread& t, const GuestCall& call, const ReplyHead& head) {
+    if (auto detour = detours_.extract(call.id)) return end_detour(t, detour.mapped(), head), true;
     auto& p = *t.process;
     auto use = DescriptorUse::of(call.nr, call.args);
     if (use.transfers()) pipes_.on_reply(p.pid, descriptor_of(call));
     if (use.transfers() && head.result == -EBADF && !find(p.pid, use.fds[0]))
         tables_[p.pid].descriptors.erase(use.fds[0]);
     if (use.kind == Use::replaces_all) tables_[p.pid].changed = Clock::now();
-    if (!opens(call.nr) || head.result < 0 || !may_delegate_to(p)) return;
+    if (!opens(call.nr) || head.result < 0 || !may_delegate_to(p)) return false;
     auto fd = static_cast<int>(head.result);
     CallsInFlight calls;
     calls.add(guests_, p, fd, &t);
     auto& table = tables_[p.pid];
     table.descriptors[fd].was_opened_here = !calls.others && table.changed < call.since;
+    const auto* held = find(p.pid, fd);
+    table.descriptors[fd].may_be_exported = held ? held->direct != nullptr : !table.descriptors[fd].was_opened_here;
+    return false;
 }
 
 // ---- what home says ----
@@ -291,7 +356,12 @@ bool Delegations::accept(const Grant& grant) {
                     .terms = grant.terms,
                     .valid_at_news = freshness_.news() + 1,
                     .granted = Clock::now()};
+    if (held.terms.kind == Kind::exported) {
+        held.direct = direct_.open(grant.data);
+        if (!held.direct) return false;
+    }
     auto& history = table.descriptors[grant.fd];
+    history.may_be_exported = held.direct != nullptr;
     history.delegation = held.id;
     history.was_found_exclusive = held.has_offset();
     if (crossing.reads || crossing.writes) held.terms.offset = -1;
@@ -309,7 +379,7 @@ bool Delegations::accept(const Grant& grant) {
     }
     // A write that is still on its way home must not be missing from a read here.
     for (auto& [id, other] : delegations_) {
-        if (other.file() != held.file()) continue;
+        if (other.file() != held.file() || held.direct) continue;
         if (other.terms.writes) held.stop_reading();
         if (held.terms.writes) other.stop_reading();
     }

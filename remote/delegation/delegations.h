@@ -2,6 +2,7 @@
 // them, and returns one before home sees a call that depends on it. It calls higher layers only through its hooks.
 #pragma once
 #include "remote/delegation/descriptor_history.h"
+#include "remote/delegation/direct_access.h"
 #include "remote/delegation/file_reader.h"
 #include "remote/delegation/local_pipes.h"
 #include "remote/delegation/write_behind.h"
@@ -21,6 +22,7 @@ public:
         std::function<void(Process&)> tell_stores;  // Those to shared mappings, which must precede a write.
         std::function<bool(Process&)> is_alone;
         std::function<void(Process&)> avoid_lane;
+        std::function<void(Thread&, const GuestCall&)> restart;
     };
     Delegations(const WorkerSetup&, Loop&, Link&, Guests&, OneWayCalls&, Hooks);
 
@@ -29,7 +31,8 @@ public:
     void before_call(Process&, uint32_t nr, const CallArgs&);
     // The thread's call is about to be sent.
     void ask(Thread&);
-    void on_reply(Thread&, const GuestCall&, const ReplyHead&);
+    // True if that call was ours, and the guest's own has been seen to.
+    bool on_reply(Thread&, const GuestCall&, const ReplyHead&);
     // Returns all that the process has, and forwards its calls that wait here.
     void release(Process&);
     void forget(Process&);
@@ -37,6 +40,9 @@ public:
     // Of a delegated directory. Empty if it is not known.
     std::string_view path_of(const Process&, int fd);
     void forget_paths();
+    // The file itself, if this node exports it.
+    SharedFd file_to_map(const Process&, int fd, const FileKey&);
+    [[nodiscard]] const FileKey* mapped_file(FileId id) const { return direct_.mapped_file(id); }
     // Sees every frame from home. False if a `delegation` frame is malformed.
     bool on_frame(const Frame&);
 
@@ -46,6 +52,14 @@ private:
         std::map<int, DescriptorHistory> descriptors;
         Clock::time_point changed;  // An answer to an older question may be about another file.
     };
+    // An lseek that is forwarded in place of a guest's call. It brings a grant, or reserves bytes at a shared offset.
+    struct Detour {
+        GuestCall call;
+        SharedFd file;
+        uint32_t reserved = 0;
+    };
+    bool serve_exported(Thread&, const GuestCall&);
+    void end_detour(Thread&, const Detour&, const ReplyHead&);
     [[nodiscard]] bool may_delegate_to(const Process&) const;
     Delegation* find(delegation::Id);
     Delegation* find(HomePid, int fd);
@@ -80,6 +94,8 @@ private:
     FileReader reader_{outbox_, freshness_};
     WriteBehind writer_{outbox_, freshness_, written_};
     LocalPipes pipes_;
+    DirectAccess direct_;
+    std::unordered_map<uint64_t, Detour> detours_;  // By the id of the lseek.
     std::unordered_map<HomePid, Table> tables_;
     std::map<delegation::Id, Delegation> delegations_;
     Clock::time_point paths_forgotten_;

@@ -30,6 +30,7 @@ struct DescriptorHistory {
     delegation::Id delegation = 0;
     bool was_opened_here = false;  // And it has not been shared since.
     bool was_found_exclusive = false;
+    bool may_be_exported = true;  // By this node.
     uint64_t forwarded = 0;
     Backoff asks{1}, scans{kCallsBeforeScan};
     uint32_t ahead_bytes = kFirstAheadBytes;

@@ -6,7 +6,6 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
-#include "protocol/delegation/messages.h"
 #include "protocol/syscalls/marshal_sizes.h"
 
 namespace omx {
@@ -109,7 +108,7 @@ void CallsInFlight::add(Guests& guests, const GuestProcess& process, int fd, con
     }
 }
 
-std::optional<GuestTransfer> GuestTransfer::of(GuestThread& thread, const GuestCall& call) {
+std::optional<GuestTransfer> GuestTransfer::of(GuestThread& thread, const GuestCall& call, uint32_t max_bytes) {
     auto use = DescriptorUse::of(call.nr, call.args);
     if (!use.transfers()) return std::nullopt;
     auto& memory = thread.process->memory;
@@ -122,12 +121,22 @@ std::optional<GuestTransfer> GuestTransfer::of(GuestThread& thread, const GuestC
         transfer.offset = static_cast<int64_t>(call.args[3]);
     }
     for (auto [at, bytes] : transfer.buffers) {
-        if (bytes > delegation::kMaxTransferBytes - transfer.bytes || (bytes && !marshal::user_range(at, bytes)))
-            return std::nullopt;
+        if (bytes > max_bytes - transfer.bytes || (bytes && !marshal::user_range(at, bytes))) return std::nullopt;
         transfer.bytes += static_cast<uint32_t>(bytes);
     }
     if (transfer.bytes == 0) return std::nullopt;
     return transfer;
+}
+
+GuestTransfer GuestTransfer::take_front(uint32_t max_bytes) {
+    GuestTransfer front{.writes = writes};
+    for (auto& [at, length] : buffers) {
+        auto taken = static_cast<uint32_t>(std::min<uint64_t>(length, max_bytes - front.bytes));
+        if (taken) front.buffers.push_back({at, taken});
+        at += taken, length -= taken, front.bytes += taken;
+    }
+    bytes -= front.bytes;
+    return front;
 }
 
 bool GuestTransfer::gather(GuestThread& thread, Bytes& data) const {

@@ -1,5 +1,6 @@
 // What a system call does to its process's descriptors, as far as a delegation depends on it.
 #pragma once
+#include "protocol/delegation/messages.h"
 #include "remote/process/guest.h"
 
 namespace omx {
@@ -38,7 +39,10 @@ struct GuestTransfer {
     uint32_t bytes = 0;
     std::vector<LongTransfer::Buffer> buffers;
 
-    static std::optional<GuestTransfer> of(GuestThread&, const GuestCall&);
+    static std::optional<GuestTransfer> of(GuestThread&, const GuestCall&,
+                                           uint32_t max_bytes = delegation::kMaxTransferBytes);
+    // Splits off up to so many bytes.
+    GuestTransfer take_front(uint32_t max_bytes);
     // Both fail at a bad pointer, whose error is home's to give.
     [[nodiscard]] bool gather(GuestThread&, Bytes& data) const;
     [[nodiscard]] bool scatter(GuestThread&, std::span<const View> pieces) const;

@@ -6,6 +6,7 @@
 #include <sys/syscall.h>
 
 #include "remote/base/debug.h"
+#include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/process/worker_setup.h"
@@ -36,6 +37,8 @@ void GuestMappings::finish_mmap(Thread& t, const GuestCall& call, const Reply& r
         if (r.finished()) return map_shared(t, call, key, grant);
     }
     if (!r.finished()) return session_.link_ended({"home's answer to mmap makes no sense", EPROTO});
+    if (auto file = delegations_.file_to_map(*t.process, static_cast<int>(call.args[4]), key))
+        return contents_.not_wanted(key), install_and_proceed(t.tid, call, file);
     if (to_be_mapped_lazily(*t.process, call.args, key)) return map_lazily(t, call, key);
     // Other guests' calls go on while the content comes. The thread may have died when it is here.
     contents_.want(key, [this, tid = t.tid, call](Result<SharedFd> content) {

@@ -9,6 +9,7 @@
 
 namespace omx {
 
+class Delegations;
 class FastPath;
 class GuestInjector;
 class HomeSession;
@@ -24,7 +25,8 @@ public:
 
     GuestMappings(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Contents& contents,
                   LazyFiles& lazy_files, SharedCopies& shared_copies, GuestInjector& injector, HomeSession& session,
-                  FastPath& fast_path, SyscallForwarder& forwarder, Restorer& restorer, MigrationSource& source)
+                  Delegations& delegations, FastPath& fast_path, SyscallForwarder& forwarder, Restorer& restorer,
+                  MigrationSource& source)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -34,6 +36,7 @@ public:
           shared_copies_(shared_copies),
           injector_(injector),
           session_(session),
+          delegations_(delegations),
           fast_path_(fast_path),
           forwarder_(forwarder),
           restorer_(restorer),
@@ -92,6 +95,7 @@ private:
     SharedCopies& shared_copies_;
     GuestInjector& injector_;
     HomeSession& session_;
+    Delegations& delegations_;
     FastPath& fast_path_;
     SyscallForwarder& forwarder_;
     Restorer& restorer_;

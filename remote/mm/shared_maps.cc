@@ -9,6 +9,7 @@
 #include "loader/dump/guest_capture.h"
 #include "protocol/base/kernel_abi.h"
 #include "remote/base/debug.h"
+#include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_source.h"
@@ -189,6 +190,7 @@ void GuestMappings::on_shared_over(const SharedOver& over) {
 // The file of home's for which this one stands. The others are memfds all, which an inode tells apart.
 const FileKey* GuestMappings::file_of(FileId id) const {
     if (auto content = contents_.file_of(id)) return content;
+    if (auto exported = delegations_.mapped_file(id)) return exported;
     if (auto shared = shared_copies_.of_inode(id.inode)) return &shared->key;
     return lazy_files_.file_of(id.inode);
 }

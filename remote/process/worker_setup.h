@@ -36,6 +36,7 @@ struct WorkerSetup {
     uint64_t lazy_above = 0;   // A larger file is mapped without being fetched as a whole.
     uint64_t lazy_bytes = UINT64_MAX;
     Features features;
+    UniqueFd exports;  // Leads to the node's file server.
     CpuDifference cpu;
     std::unique_ptr<CpuNumbering> numbering;  // Null unless CPU numbers are folded.
     TaskQuota tasks;

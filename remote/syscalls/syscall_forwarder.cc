@@ -179,7 +179,7 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
         t.process->listener->answer(notification, *id);
         return;
     }
-    if (placement.place == Place::forward && delegations_.serves(t, call)) return;
+    if ((placement.place == Place::forward || (nr == SYS_mmap && placement.place == Place::life)) && delegations_.serves(t, call)) return;
     if (placement.place != Place::local && read_ahead_.answered_ahead(t, notification, nr, args)) return;
     if (read_ahead_.tells_descriptor_call(t, notification, nr, args)) return mappings_.tell_stores(*t.process, SYS_write, {});
     if (metadata_.looked_up_here(t, notification, nr, args) || metadata_.opens_known_file(t, notification, nr, args)) return;
@@ -258,7 +258,7 @@ bool SyscallForwarder::answered_here(Thread& t, uint64_t notification, uint32_t 
 // False: the guest is being ended.
 bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args, bool both) {
     std::optional<Link::Together> together;
-    delegations_.before_call(*t.process, nr, args);
+    if (!both || nr != SYS_lseek) delegations_.before_call(*t.process, nr, args);       // that one is their own
     if (t.process->lane.read_to) fast_path_.tell_read_file(*t.process);
     if (changes_view_of_names(nr)) metadata_.names_change_for(*t.process);
     note_descriptors(guests_, t, nr, args);
@@ -321,7 +321,7 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     if (of_file && !refused) read_ahead_.note_ahead(*t, call, *reply);
     if (changes_view_of_names(call.nr)) metadata_.names_change_for(*t->process);           // home may have told of it while it was on its way
     call_over(*t);
-    delegations_.on_reply(*t, call, reply->head);
+    if (delegations_.on_reply(*t, call, reply->head)) return;
     mappings_.look_at_shared();
     if (call.notification) finish_call(*t, call, *reply);
     else stops_.held_reply(*t, call, *reply);

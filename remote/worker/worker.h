@@ -73,11 +73,12 @@ private:
     Timekeeper timekeeper_{loop_, link_, guests_, clocks_, injector_,
         {.sleep_broken_off = std::bind_front(&MigrationDestination::sleep_broken_off, &destination_)}};
     Delegations delegations_{setup_, loop_, link_, guests_, one_way_,
-        {.forward = [this](auto& t, auto& call) { masks_.tell_mask(t), forwarder_.forward(t, call.notification, call.nr, call.args); },
+        {.forward = [this](auto& t, auto& call) { masks_.tell_mask(t), forwarder_.forward(t, call.notification, call.nr, call.args, call.both); },
          .drop_ahead = std::bind_front(&ReadAhead::drop_ahead, &read_ahead_),
          .tell_stores = [this](auto& p) { mappings_.tell_stores(p, SYS_write, {}); },
          .is_alone = std::bind_front(&FastPath::is_alone, &fast_path_),
-         .avoid_lane = avoid_lane}};
+         .avoid_lane = avoid_lane,
+         .restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); }}};
     NodeProcfs procfs_{link_, guests_, session_,
         {.file_of = std::bind_front(&GuestMappings::file_of, &mappings_)}};
     MetadataCache metadata_{guests_, contents_, one_way_, delegations_,
@@ -88,7 +89,7 @@ private:
         {.is_alone = std::bind_front(&FastPath::is_alone, &fast_path_),
          .turn_lane_off = std::bind_front(&FastPath::turn_lane_off, &fast_path_)}};
     GuestMappings mappings_{setup_, loop_, link_, guests_, contents_, lazy_files_, shared_copies_, injector_, session_,
-        fast_path_, forwarder_, restorer_, source_};
+        delegations_, fast_path_, forwarder_, restorer_, source_};
     FastPath fast_path_{setup_, link_, guests_, spinner_, session_, one_way_, delegations_, metadata_, read_ahead_, masks_, clones_};
     SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, spinner_, injector_, session_, one_way_, delegations_,
         timekeeper_, metadata_, read_ahead_, mappings_, fast_path_, masks_, clones_, restorer_, stops_, source_};

@@ -13,6 +13,7 @@
 #include <fstream>
 
 #include "loader/procfs/proc_files.h"
+#include "supervisor/base/mounted_files.h"
 
 namespace omx {
 
@@ -172,6 +173,7 @@ bool is_in_proc(const struct stat& st) {
 DescriptorKind kind_of(int fd) {
     struct stat st;
     if (fstat(fd, &st) != 0) return DescriptorKind::other;  // O_PATH and the like: the kernel's words, from the deputy
+    if (!is_in_proc(st) && export_handle_of(fd, st)) return DescriptorKind::other;     // the mount counts bytes by their caller
     if (S_ISREG(st.st_mode)) return is_in_proc(st) ? DescriptorKind::proc : DescriptorKind::regular;
     if (S_ISFIFO(st.st_mode)) return DescriptorKind::pipe;
     bool harmless = S_ISCHR(st.st_mode) && major(st.st_rdev) == 1 && (minor(st.st_rdev) == 3 || minor(st.st_rdev) == 5);

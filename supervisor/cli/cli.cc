@@ -27,6 +27,7 @@ struct Parsed {
     TopOptions top;
     CtlOptions ctl;
     EventsOptions events;
+    MountOptions mount;
     std::vector<std::string> nodes;      // each may be a list
     bool insecure = false, local_node = false, home = false, json = false, markdown = false;
     std::string stats, trace;            // empty: stderr
@@ -171,6 +172,8 @@ CLI::App* add_node(CLI::App& app, Parsed& p) {
         ->type_name("ADDR");
     node->add_option("--join", p.node.join, "Join the cluster that these nodes are in")
         ->allow_extra_args(false)->type_name("HOST[:PORT],...");
+    node->add_option("--export", p.node.exports, "Offer this directory to `omxsup mount`")
+        ->allow_extra_args(false)->type_name("NAME=PATH[:ro][:allow=USER@HOST,...]");
     auto token = node->add_option("--token", p.node.token, "Be admitted by this line from `omxsup cluster token`")->type_name("TOKEN");
     node->add_flag("--discover", p.node.discover, "Find the cluster on the local network by multicast");
     node->add_option("--cpus", p.node.cpus, "Lend only these CPUs, as in 0-3,8")->type_name("LIST");
@@ -295,6 +298,14 @@ CLI::App* add_top(CLI::App& app, Parsed& p) {
     top->add_flag("--once", p.top.once, "Print one view as text");
     top->add_flag("--json", p.top.json, "Print one view as JSON");
     return top;
+}
+
+CLI::App* add_mount(CLI::App& app, Parsed& p) {
+    auto mount = app.add_subcommand("mount", "Show what all nodes export as DIRECTORY/NODE/EXPORT");
+    mount->add_option("DIRECTORY", p.mount.directory, "An empty directory, which is made if it is missing")->required();
+    auto stays = mount->add_flag("-f,--foreground", p.mount.foreground, "Stay in the foreground, and say why a node can't be reached");
+    mount->add_flag("-u,--unmount", p.mount.unmount, "End the mount")->excludes(stays);
+    return mount;
 }
 
 CLI::App* add_events(CLI::App& app, Parsed& p) {
@@ -428,7 +439,7 @@ struct {
                            {"detach", add_detach},     {"attach", add_attach},   {"nodes", add_nodes},
                            {"why", add_why},           {"cluster", add_cluster}, {"top", add_top},
                            {"ctl", add_ctl},           {"lock", add_lock},       {"unlock", add_unlock},
-                           {"events", add_events},     {"policy", add_policy}};
+                           {"events", add_events},     {"policy", add_policy},     {"mount", add_mount}};
 
 std::unexpected<Finished> wrong(std::string what, std::string_view command = {}) {
     for (char& c : what) c = c == '\n' ? ' ' : c;      // one line, whatever CLI11 has to say
@@ -459,6 +470,7 @@ std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
     }
     if (name == "nodes") return p.cluster;
     if (name == "top") return p.top;
+    if (name == "mount") return p.mount;
     if (name == "events") return p.events;
     if (name == "lock" || name == "unlock") return LockOptions{p.move.pid, name};
     for (auto verb : chosen.get_subcommands()) p.ctl.verb = p.policy.verb = verb->get_name();

@@ -8,6 +8,7 @@
 #include "supervisor/cli/doctor.h"
 #include "supervisor/cli/migrate.h"
 #include "supervisor/cli/run.h"
+#include "supervisor/mount/mount_command.h"
 #include "supervisor/tools/tools.h"
 #include <expected>
 #include <variant>
@@ -21,7 +22,8 @@ struct SyscallsOptions {
 
 using Invocation =
     std::variant<RunOptions, NodeOptions, DoctorOptions, SyscallsOptions, PsOptions, MoveOptions, AttachOptions,
-                 NodesOptions, WhyOptions, ClusterOptions, PolicyOptions, TopOptions, CtlOptions, LockOptions, EventsOptions>;
+                 NodesOptions, WhyOptions, ClusterOptions, PolicyOptions, TopOptions, CtlOptions, LockOptions, EventsOptions,
+                 MountOptions>;
 
 struct CommandLine {
     Invocation invocation;

@@ -11,6 +11,7 @@
 #include "protocol/transport/listener_owner.h"
 #include "supervisor/cli/probe.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/mount/mount_command.h"
 #include "supervisor/session/node_channel.h"
 #include "supervisor/ssh/tunnel.h"
 #include "supervisor/tools/policy_command.h"
@@ -144,6 +145,8 @@ std::vector<Line> examine(const DoctorOptions& options) {
         for (auto& probe : list) lines.push_back({std::string(probe.what), run_isolated(probe)});
     lines.push_back({"cluster keys", examine_keys()});
     lines.push_back({"policy", examine_policy()});
+    auto obstacle = fuse_obstacle();
+    lines.push_back({"FUSE", obstacle ? degraded(obstacle->what + ", which `omxsup mount` needs", obstacle->remedy) : found("`omxsup mount` can use it")});
     if (options.node.empty()) return lines;
     auto address = open_tunnel(options.node, kPatienceSeconds);
     auto node = address ? try_node(*address) : std::unexpected(address.error());

@@ -38,6 +38,7 @@ struct Dispatch {
     int operator()(const CtlOptions& o) const { return ctl_main(o); }
     int operator()(const LockOptions& o) const { return lock_main(o); }
     int operator()(const EventsOptions& o) const { return events_main(o); }
+    int operator()(const MountOptions& o) const { return mount_main(o); }
 };
 
 }  // namespace

@@ -16,6 +16,7 @@ struct Answer {
     std::string program;
     bool balanced = false;
     Explanation why;
+    DataTraffic traffic;
 };
 
 // The daemon knows only balanced processes. Of the others their supervisor knows enough.
@@ -28,6 +29,9 @@ Result<Answer> find_out(HomePid pid) {
     auto said = answer.balanced ? ask_daemon({WhyQuery{pid.value}}) : DaemonMessage{};
     if (auto* why = said ? std::get_if<Explanation>(&said->body) : nullptr; why && why->known) {
         answer.why = std::move(*why);
+        auto counted = ask_daemon({TrafficQuery{pid.value}});
+        if (auto* traffic = counted ? std::get_if<DataTraffic>(&counted->body) : nullptr)
+            answer.traffic = std::move(*traffic);
         return answer;
     }
     answer.why.place = placed.place;
@@ -52,14 +56,18 @@ void print_json(const Answer& answer) {
     std::vector<std::string> rows;
     rows.reserve(why.passed_over.size());
     for (const auto& row : why.passed_over) rows.push_back(fmt::format("\n    {{{}}}", json_fields(row)));
+    std::vector<std::string> flows;
+    flows.reserve(answer.traffic.flows.size());
+    for (const auto& flow : answer.traffic.flows)
+        flows.push_back(fmt::format(R"({{"node": {}, "bytes_s": {:.0f}}})", json_string(flow.node), flow.bytes_per_s));
     fmt::print(
         "{{\n  \"pid\": {}, \"program\": {}, \"place\": {}, \"balanced\": {},\n  \"why\": {},\n"
         "  \"moves_with\": [{}],\n"
         "  \"runnable\": {:.2f}, \"cpu\": {:.2f}, \"calls_s\": {:.0f}, \"memory_bytes\": {:.0f},\n"
-        "  \"last_decision\": {},\n  \"passed_over\": [{}]\n}}\n",
+        "  \"files_on\": [{}],\n  \"last_decision\": {},\n  \"passed_over\": [{}]\n}}\n",
         answer.pid, json_string(answer.program), json_string(why.place), answer.balanced, json_string(why.reason),
-        fmt::join(why.group, ", "), why.usage.demand, why.usage.cpu, why.usage.calls, why.memory_bytes, last,
-        fmt::join(rows, ","));
+        fmt::join(why.group, ", "), why.usage.demand, why.usage.cpu, why.usage.calls, why.memory_bytes,
+        fmt::join(flows, ", "), last, fmt::join(rows, ","));
 }
 
 std::string numbers_of(const MoveRow& row) {
@@ -76,6 +84,8 @@ void print_text(const Answer& answer) {
                    fmt::join(why.group, ", "));
     fmt::print("Usage: {:.1f} runnable threads, {:.0f} % of a CPU, {:.0f} calls a second, {:.1f} MiB.\n",
                why.usage.demand, why.usage.cpu * 100, why.usage.calls, why.memory_bytes / (1 << 20));
+    for (const auto& flow : answer.traffic.flows)
+        fmt::print("Files on {}: {:.1f} MB a second.\n", flow.node, flow.bytes_per_s / 1e6);
     if (!why.last.node.empty())
         fmt::print("Last decision, {:.0f} s ago: to {}, because {} ({}).{}\n", why.last_age_s, why.last.node,
                    why.last.reason, numbers_of(why.last),

@@ -4,6 +4,7 @@
 
 #include "remote/delegation/written_files.h"
 #include "supervisor/base/job_setup.h"
+#include "supervisor/base/mounted_files.h"
 #include "supervisor/base/spare_descriptors.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
@@ -91,13 +92,19 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
     Entry entry{.pid = holder.pid, .id = {file.st_dev, file.st_ino}};
     Grant grant{.id = ++last_id_, .tid = want.tid, .call = want.call, .fd = holder.fd};
     std::string path;
-    if (want.directory) {
+    uint64_t handle = setup_.node_features.has(Feature::exports) ? export_handle_of(copy.get(), file) : 0;
+    if (handle) {
+        grant.terms = terms_of_exported(want, holder, copy.get(), file);
+        grant.data = std::as_bytes(std::span(&handle, 1));
+        entry.exported = std::move(copy);
+    } else if (want.directory) {
         path = metadata_.watched_path_of(copy.get());
         if (path.empty()) return;
         grant.terms.kind = Kind::directory;
         grant.data = std::as_bytes(std::span(path));
     } else if (S_ISREG(file.st_mode)) {
-        if (!is_ordinary_file(copy.get()) || shared_.find(file.st_dev, file.st_ino)) return;
+        if ((!want.reads && !want.writes) || !is_ordinary_file(copy.get()) || shared_.find(file.st_dev, file.st_ino))
+            return;
         auto guarded = std::ranges::count_if(
             entries_, [](auto& each) { return each.second.file && each.second.file->terms().is_guarded; });
         DelegatedFile::Wishes wishes{
@@ -135,6 +142,19 @@ bool DelegationServer::grant_file(Grant& grant, Entry& entry, const Want& want, 
     }
     if (terms.writes) metadata_.note_writer(entry.id, true);
     return true;
+}
+
+Terms DelegationServer::terms_of_exported(const Want& want, FileHolder holder, int copy, const struct stat& file) {
+    int flags = fcntl(copy, F_GETFL), access = flags & O_ACCMODE;
+    return {.kind = Kind::exported,
+            .device = file.st_dev,
+            .inode = file.st_ino,
+            .reads = access == O_RDONLY || access == O_RDWR,
+            .writes = (access == O_WRONLY || access == O_RDWR) && !has_size_limit(holder.pid),
+            .appends = (flags & O_APPEND) != 0,
+            .uid = file.st_uid,
+            .gid = file.st_gid,
+            .offset = want.is_exclusive || scan_.is_exclusive(holder, copy) ? lseek(copy, 0, SEEK_CUR) : -1};
 }
 
 // The node may have dropped its copy, so the offers for one file are few.
@@ -224,7 +244,20 @@ bool DelegationServer::apply(const Write& write) {
     return true;
 }
 
-bool DelegationServer::apply(const Seek& seek) { return change_file(seek, 0); }
+bool DelegationServer::apply(const Seek& seek) {
+    const auto* entry = find(seek.id);
+    if (!entry || !entry->exported) return change_file(seek, 0);
+    lseek(entry->exported.get(), seek.distance, SEEK_CUR);
+    return true;
+}
+
+bool DelegationServer::apply(const DirectBytes& moved) {
+    const auto* entry = find(moved.id);
+    if (!entry || !entry->exported) return false;
+    files::DirectTraffic traffic{entry->pid.value, moved.bytes};
+    ioctl(entry->exported.get(), files::kCountTraffic, &traffic);
+    return true;
+}
 
 bool DelegationServer::apply(const SetAttributes& change) { return change_file(change, sizeof change); }
 

@@ -37,6 +37,7 @@ private:
         FileId id{};
         std::unique_ptr<DelegatedFile> file;
         std::shared_ptr<OutputStream> stream;
+        UniqueFd exported;  // A file of the mount, which the node may have itself.
         uint64_t written = 0;
         bool is_recalled = false, has_failed = false;
     };
@@ -53,6 +54,7 @@ private:
     void recall(delegation::Id);
     void grant(const delegation::Want&, FileHolder, const HomeCall&, int64_t result);
     bool grant_file(delegation::Grant&, Entry&, const delegation::Want&, const HomeCall&, int64_t result);
+    delegation::Terms terms_of_exported(const delegation::Want&, FileHolder, int copy, const struct stat&);
     bool offers_digest(delegation::Grant&, const Entry&);
     void confirm_writes();
     Entry* find(delegation::Id);
@@ -66,6 +68,7 @@ private:
     bool apply(const delegation::WaitNotice&);
     bool apply(const delegation::Renewal& renewal) { return send(renewal), true; }
     bool apply(const delegation::Return&);
+    bool apply(const delegation::DirectBytes&);
     bool apply(const delegation::WantPipe&);
     bool apply(const auto& about_pipe) { return pipes_.apply(about_pipe); }
 

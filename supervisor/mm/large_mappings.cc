@@ -6,6 +6,7 @@
 
 #include "supervisor/base/bus_guard.h"
 #include "supervisor/base/job_setup.h"
+#include "supervisor/base/mounted_files.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/metadata_server.h"
 #include "supervisor/process/kept_files.h"
@@ -39,7 +40,8 @@ bool may_map_copy(int file, Features features) {
     return features.has(Feature::large_mappings) && fstat(file, &facts) == 0 && S_ISREG(facts.st_mode) &&
            std::cmp_greater(facts.st_size, kMaxSharedBytes) && facts.st_nlink > 0 &&
            (fcntl(file, F_GETFL) & O_ACCMODE) == O_RDONLY &&
-           (SharedFiles::one_page_cache(file) ? !somebody_has_it_to_write(file) : is_ordinary_file(file));
+           (SharedFiles::one_page_cache(file) ? !somebody_has_it_to_write(file)
+                                              : is_ordinary_file(file) || export_handle_of(file, facts));
 }
 
 LargeMappings::LargeMappings(const JobSetup& setup, Loop& loop, Link& link, SharedFiles& shared, KeptFiles& kept,

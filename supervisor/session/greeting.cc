@@ -1,5 +1,6 @@
 #include "supervisor/session/greeting.h"
 #include "loader/os/cpu.h"
+#include "loader/os/cpu_usage.h"
 #include "loader/procfs/warm_up.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/home_clocks.h"
@@ -47,6 +48,7 @@ Hello hello_of_home(std::string command) {
     h.memory_nodes = numbers.memory_nodes;
     h.cpu = cpu_features();
     h.features = Features::all();
+    if (!read_proc_file("/proc/self/mounts").contains(" fuse.omxsup ")) h.features.remove(Feature::exports);
     utsname u{};
     uname(&u);
     h.host = u.nodename;

@@ -15,8 +15,15 @@ namespace {
 
 using Opened = Result<std::unique_ptr<Channel>>;
 
+Result<UniqueFd> with_preface(Result<UniqueFd> socket, const NodeChannelOptions& options) {
+    FrameHeader preface{.type = std::to_underlying(FrameType::files)};
+    if (socket && options.for_files && write(socket->get(), &preface, sizeof preface) != sizeof preface)
+        return fail_errno("can't write to the node");
+    return socket;
+}
+
 Opened open_plain(const std::string& address, const NodeChannelOptions& options) {
-    auto socket = connect_to_node(address, options.timeout_ms);
+    auto socket = with_preface(connect_to_node(address, options.timeout_ms), options);
     if (!socket) return std::unexpected(socket.error());
     return plain_channel(std::move(*socket), options.patience_s);
 }
@@ -25,7 +32,8 @@ Opened open_as_member(const KeyStore& store, const Address& address, const NodeC
     auto own = store.identity();
     auto revocations = own ? store.revocations() : std::unexpected(own.error());
     auto known = revocations ? store.addresses() : std::unexpected(revocations.error());
-    auto socket = known ? connect_to(address, options.timeout_ms) : std::unexpected(known.error());
+    auto socket =
+        known ? with_preface(connect_to(address, options.timeout_ms), options) : std::unexpected(known.error());
     if (!socket) return std::unexpected(socket.error());
     auto name = address.text(), numbers = peer_address(socket->get()).value_or(name);
     bool is_local = is_local_connection(socket->get());
@@ -45,7 +53,7 @@ Opened open_as_member(const KeyStore& store, const Address& address, const NodeC
 }
 
 Opened open_as_user(uid_t service, const Address& address, const NodeChannelOptions& options) {
-    auto socket = connect_to(address, options.timeout_ms);
+    auto socket = with_preface(connect_to(address, options.timeout_ms), options);
     if (!socket) return std::unexpected(socket.error());
     auto name = address.text(), numbers = peer_address(socket->get()).value_or(name);
     bool is_local = is_local_connection(socket->get());

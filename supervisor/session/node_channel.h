@@ -14,6 +14,7 @@ struct NodeChannelOptions {
     PlainLinks plain = PlainLinks::if_unknown;
     int timeout_ms = 0;
     unsigned patience_s = kPatienceSeconds;
+    bool for_files = false;  // It leads to the file server instead of a worker.
 };
 
 // Whether this user has a key, or a system service that vouches for them.

@@ -23,7 +23,7 @@ FLAGS = {
     "run": "--on --to --local-node --home --stats --trace --limit --grace --insecure --allow-richer-cpus "
            "--lock --nodes --cpu-bound --io-bound",
     "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes "
-            "--join --discover --cpus --max-jobs --max-jobs-per-user --token --system "
+            "--join --discover --export --cpus --max-jobs --max-jobs-per-user --token --system "
             "--max-memory --job-memory --max-processes --job-processes --guest-nice --metrics",
     "cluster": "",
     "nodes": "--json --cpus --allow-richer-cpus",
@@ -38,6 +38,7 @@ FLAGS = {
     "ctl": "--json",
     "lock": "",
     "unlock": "",
+    "mount": "-f --foreground -u --unmount",
     "events": "-f --follow --json",
     "policy": "",
 }

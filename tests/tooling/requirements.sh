@@ -8,6 +8,7 @@
 build_requirements=(
     g++:program:c++ meson:program:meson ninja-build:program:ninja pkg-config:program:pkg-config python3:program:python3
     libstdc++-12-dev:library:libstdc++.a libc6-dev:library:libc.a libseccomp-dev:library:libseccomp.a
+    libfuse3-dev:library:libfuse3.a
     liburing-dev:library:liburing.a nettle-dev:library:libnettle.a libfmt-dev:header:fmt/core.h
     libcli11-dev:header:CLI/CLI.hpp doctest-dev:header:doctest/doctest.h libtomlplusplus-dev:header:toml++/toml.h
     libxxhash-dev:header:xxhash.h libssl-dev:library:libssl.a libncurses-dev:library:libncursesw.a
@@ -21,7 +22,7 @@ test_requirements=(
     procps:program:ps rsync:program:rsync sed:program:sed sqlite3:program:sqlite3 strace:program:strace tar:program:tar
     tmux:program:tmux util-linux:program:setpriv vim-tiny:program:vi xz-utils:program:xz
     openssh-client:program:ssh openssh-server:program:sshd libnss-wrapper:library:libnss_wrapper.so
-    zsh:program:zsh fish:program:fish
+    zsh:program:zsh fish:program:fish fuse3:program:fusermount3
 )
 lint_requirements=(
     'clang-format-19:program:clang-format-19|clang-format' 'clang-tidy-19:program:clang-tidy-19|clang-tidy'

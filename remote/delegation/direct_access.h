@@ -1,0 +1,34 @@
+// Direct file system access (DFSA): a guest uses a file that this node exports, and the data stays here. Home's mount
+// still has the descriptor, with its flags and locks (docs/mfs.md).
+#pragma once
+#include "remote/delegation/delegation.h"
+
+namespace omx {
+
+class DirectAccess {
+public:
+    DirectAccess(int file_server, DelegationOutbox& outbox) : file_server_(file_server), outbox_(outbox) {}
+
+    // Null unless this node's file server has given out that handle.
+    [[nodiscard]] SharedFd open(View handle) const;
+    // Reads and writes that have an offset here, lseek and fstat.
+    CallOutcome serve(Delegation&, GuestThread&, const GuestCall&);
+    // By how much home must first advance an offset that others share. 0: this call needs no such step.
+    static uint32_t bytes_to_reserve(const Delegation&, GuestThread&, const GuestCall&);
+    // The result of the call. A negative offset appends.
+    int64_t transfer(int file, GuestThread&, const GuestCall&, int64_t offset);
+    void count(Delegation&, int64_t bytes);
+    // A migration finds the file of a mapping by this.
+    void note_mapped(int file, const FileKey&);
+    [[nodiscard]] const FileKey* mapped_file(FileId) const;
+
+private:
+    void set_offset(Delegation&, int64_t offset);
+
+    int file_server_;
+    DelegationOutbox& outbox_;
+    std::map<FileId, FileKey> mapped_;
+    Bytes buffer_;
+};
+
+}  // namespace omx

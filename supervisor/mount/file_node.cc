@@ -1,0 +1,123 @@
+#include "supervisor/mount/file_node.h"
+
+#include <poll.h>
+
+#include <random>
+
+#include "policy/rules/node_rules.h"
+#include "protocol/base/stderr.h"
+#include "supervisor/session/greeting.h"
+#include "supervisor/session/node_channel.h"
+
+namespace omx {
+
+using namespace files;
+
+namespace {
+
+constexpr int kPatienceMs = 3000, kMaxErrno = 511;
+constexpr size_t kMaxIdleConnections = 8;
+
+// `is_alive` is asked whenever the node has been silent for a while, since an fsync may take any time.
+Result<FileResponse> exchange(Link& link, const FileRequest& request, const std::function<bool()>& is_alive) {
+    thread_local Bytes body;
+    Bytes sent;
+    codec::append(sent, request);
+    link.send(FrameType::files, 0, View(sent));
+    for (auto before = link.queued_bytes(); !link.flush(kPatienceMs); before = link.queued_bytes())
+        if (link.queued_bytes() == before) return fail("it takes no data");
+    for (pollfd readable{link.fd(), POLLIN, 0};;) {
+        auto received = link.receive();
+        if (!received) return std::unexpected(received.error());
+        if (const auto& frame = *received) {
+            if (frame->type == FrameType::refuse) return fail(Refuse::decode(frame->body).value_or(Refuse()).reason);
+            body.assign(frame->body.begin(), frame->body.end());
+            auto response = decode<FileResponse>(body);
+            if (!response || response->error < 0 || response->error > kMaxErrno)
+                return fail("its response makes no sense");
+            return *response;
+        }
+        if (!link.has_buffered_frame() && poll(&readable, 1, kPatienceMs) == 0 && !is_alive())
+            return fail("it does not answer");
+    }
+}
+
+template <class Id>
+void swap_ids(Id& id, uint32_t one, uint32_t other) {
+    id = id == one ? other : id == other ? one : id;
+}
+
+}  // namespace
+
+FileNode::FileNode(std::string name) : name_(std::move(name)) {
+    std::random_device random;
+    client_ = std::uniform_int_distribution<int64_t>()(random);
+}
+
+void FileNode::set_address(const std::string& address) {
+    std::lock_guard guard(mutex_);
+    address_ = address;
+}
+
+uint64_t FileNode::shown_inode(uint64_t device, uint64_t inode) const {
+    constexpr int kUsualBits = 40;
+    return inode ^ (std::hash<std::string>()(fmt::format("{} {}", name_, device)) >> (kUsualBits + 1) << kUsualBits);
+}
+
+// One system call makes several requests, and only the first should wait for a node that is down.
+int FileNode::note_failure(const std::string& why) {
+    std::lock_guard guard(mutex_);
+    failing_until_ = std::chrono::steady_clock::now() + std::chrono::seconds(1);
+    failure_ = why.contains(kNoExports) || why.contains(kNotAdmitted) ? ENOENT : EHOSTDOWN;
+    if (std::exchange(last_said_, why) != why) print_to_stderr("omxsup mount: {}: {}\n", name_, printable(why));
+    return failure_;
+}
+
+FileNode::Connected FileNode::connect() {
+    static const auto hello = hello_of_home("mount");
+    auto address = (std::lock_guard(mutex_), std::string(address_));
+    auto loop = Loop::make(LoopKind::epoll);
+    auto channel = loop ? open_node_channel(address, {PlainLinks::never, kPatienceMs, kPatienceSeconds, true})
+                        : std::unexpected(loop.error());
+    if (!channel) return std::unexpected(note_failure(channel.error().what));
+    auto connection = std::make_unique<Connection>();
+    connection->loop = std::move(*loop);
+    connection->link = std::make_unique<Link>(std::move(*channel), *connection->loop);
+    connection->link->send(FrameType::hello, 0, hello);
+    auto attached = exchange(*connection->link, {.op = Op::attach, .values = {client_}}, [] { return false; });
+    if (!attached) return std::unexpected(note_failure(attached.error().what));
+    connection->uid = static_cast<uint32_t>(attached->values[0]),
+    connection->gid = static_cast<uint32_t>(attached->values[1]);
+    return connection;
+}
+
+FileNode::Connected FileNode::take_connection() {
+    {
+        std::lock_guard guard(mutex_);
+        if (std::chrono::steady_clock::now() < failing_until_) return std::unexpected(failure_);
+        while (!idle_.empty()) {
+            auto connection = std::move(idle_.back());
+            idle_.pop_back();
+            if (pollfd end{connection->link->fd(), POLLRDHUP, 0}; poll(&end, 1, 0) == 0) return connection;
+        }
+    }
+    return connect();
+}
+
+// A request is never repeated, because the node may have carried it out.
+FileResponse FileNode::ask(FileRequest request) {
+    auto taken = take_connection();
+    if (!taken) return {taken.error()};
+    const auto& connection = **taken;
+    if (request.op == Op::set_owner)
+        swap_ids(request.values[0], connection.uid, geteuid()), swap_ids(request.values[1], connection.gid, getegid());
+    auto response = exchange(*connection.link, request, [this] { return connect().has_value(); });
+    if (!response) return {note_failure(response.error().what)};
+    swap_ids(response->facts.st_uid, connection.uid, geteuid()),
+        swap_ids(response->facts.st_gid, connection.gid, getegid());
+    std::lock_guard guard(mutex_);
+    if (idle_.size() < kMaxIdleConnections) idle_.push_back(std::move(*taken));
+    return *response;
+}
+
+}  // namespace omx

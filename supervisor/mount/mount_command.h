@@ -1,0 +1,19 @@
+// `omxsup mount`: the exports of all nodes under one directory (docs/mfs.md).
+#pragma once
+#include <optional>
+#include <string>
+
+namespace omx {
+
+struct MountOptions {
+    std::string directory;
+    bool foreground = false, unmount = false;
+};
+int mount_main(const MountOptions&);
+
+struct FuseObstacle {
+    std::string what, remedy;
+};
+std::optional<FuseObstacle> fuse_obstacle();
+
+}  // namespace omx
