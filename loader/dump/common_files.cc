@@ -2,6 +2,7 @@
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/os/task_status.h"
+#include "protocol/syscalls/remote_memory.h"
 #include <algorithm>
 #include <dirent.h>
 #include <fcntl.h>
@@ -108,10 +109,26 @@ bool Others::have_no_part_in(const MapsEntry& e, const ProcDir& process, int fil
     return !open_->contains(e.id()) && !who_maps(e);
 }
 
+bool can_be_remote(const MapsEntry& e) {
+    bool is_device = e.path.starts_with("/dev/") && !e.path.starts_with("/dev/shm/") && !is_shared_anonymous(e);
+    bool is_memory = e.path.starts_with('/') && !is_device && !e.path.starts_with("/sys/") && !e.path.starts_with("/[") && !is_segment(e);
+    return is_memory && !(e.prot & PROT_EXEC) && e.end - e.start <= remote_memory::kMaxBytes;
+}
+
+void drop_separable(SharedMappings& all, const std::function<bool(HomePid)>& is_kept) {
+    std::set<FileId> tying;
+    for (auto& [pid, mappings] : all) {
+        bool all_tie = is_kept(pid) || mappings.size() > remote_memory::kMaxMappings;
+        for (auto& m : mappings)
+            if (all_tie || !m.may_be_remote) tying.insert(m.id);
+    }
+    for (auto& [pid, mappings] : all) std::erase_if(mappings, [&](auto& m) { return !tying.contains(m.id); });
+}
+
 std::vector<SharedMapping> shared_among(const std::vector<MapsEntry>& maps) {
     std::vector<SharedMapping> shared;
     for (auto& e : maps)
-        if (e.shared && e.inode != 0) shared.push_back({e.id(), (e.prot & PROT_WRITE) || is_shared_anonymous(e), is_deleted(e)});
+        if (e.shared && e.inode != 0) shared.push_back({e.id(), (e.prot & PROT_WRITE) || is_shared_anonymous(e), is_deleted(e), can_be_remote(e)});
     return shared;
 }
 

@@ -34,11 +34,16 @@ struct SharedMapping {
     FileId id;
     bool written = false;
     bool nameless = false;
+    bool may_be_remote = false;
     bool parts(const SharedMapping& other) const { return id == other.id && (written || other.written); }
 };
+// Whether it could stay at home as remote memory.
+bool can_be_remote(const MapsEntry&);
 std::vector<SharedMapping> shared_among(const std::vector<MapsEntry>&);
 using SharedMappings = std::map<HomePid, std::vector<SharedMapping>>;
 SharedMappings shared_mappings_of(const std::vector<HomePid>&);
+// Leaves only the mappings that tie processes together: those that can't be remote, and all of a process that `is_kept`.
+void drop_separable(SharedMappings&, const std::function<bool(HomePid)>& is_kept);
 // Who has to travel with a process because of them, itself included: taken out of `among`.
 std::vector<HomePid> who_travels_with(HomePid, SharedMappings& among);
 

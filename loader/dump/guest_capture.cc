@@ -5,6 +5,7 @@
 #include "loader/vdso/our_vdso.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/procfs/smaps.h"
+#include "protocol/syscalls/remote_memory.h"
 #include <algorithm>
 #include <sys/mman.h>
 
@@ -68,7 +69,8 @@ private:
 
     // Content that is no file's of home was a mapping of zeroes.
     void add_file(const MapsEntry& e, Region& g) {
-        const FileKey* key = find_({e.id().device, shared_inode(e)});
+        static const FileKey kWindow{.device = remote_memory::kDevice};
+        const FileKey* key = is_remote_memory(e) ? &kWindow : find_({e.id().device, shared_inode(e)});
         if (!key) return;
         g.file = index_of(*key);
         g.kind = e.shared ? RegionKind::shared_file : RegionKind::file;
@@ -107,6 +109,8 @@ bool is_shared_anonymous(const MapsEntry& e) {
 FileKey key_of_shared_memory(const MapsEntry& e) {
     return {.handle = 0, .device = 0, .inode = e.inode, .bytes = 0, .mtime_ns = 0, .ctime_ns = 0, .cacheable = false};
 }
+
+bool is_remote_memory(const MapsEntry& e) { return e.shared && e.path.starts_with(fmt::format("/memfd:{}", remote_memory::kMemfdName)); }
 
 bool is_segment(const MapsEntry& e) { return e.shared && e.path.starts_with("/SYSV"); }
 

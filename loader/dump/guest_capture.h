@@ -21,6 +21,8 @@ constexpr const char* kSharedMemoryName = "omxsup-memory";
 // A file of home's that guests have mapped shared, in the memfd that stands for it here.
 bool is_shared_file(const MapsEntry&);
 constexpr const char* kSharedFileName = "omxsup-shared";
+// The empty memfd that stands for remote memory.
+bool is_remote_memory(const MapsEntry&);
 // System V shared memory. Its inode is its number, which may be a memfd's, too: so there is a bit more for us.
 bool is_segment(const MapsEntry&);
 constexpr uint64_t segment_inode(uint64_t number) { return number | uint64_t{1} << 63; }

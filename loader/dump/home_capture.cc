@@ -11,6 +11,7 @@
 #include "loader/os/task_status.h"
 #include "loader/vdso/vdso_detours.h"
 #include "loader/os/vdso_symbols.h"
+#include "protocol/syscalls/remote_memory.h"
 #include <algorithm>
 #include <fcntl.h>
 #include <set>
@@ -39,9 +40,9 @@ uint64_t size_of(int fd) {
 class Regions {
 public:
     Regions(HomeCapture& capture, const ProcDir& process, Others& others, const FileRegistrar& registrar,
-            const std::function<bool(int)>& steady, std::optional<uint64_t> ours)
+            const std::function<bool(int)>& steady, std::optional<uint64_t> ours, bool may_be_remote)
         : capture_(capture), process_(process), everybody_else_(others), files_(process, registrar), steady_(steady),
-          ours_(ours) {}
+          ours_(ours), may_be_remote_(may_be_remote) {}
 
     Status add(const MapsEntry& e) {
         if (e.is_kernels_data()) return keep(e), Status{};
@@ -124,8 +125,20 @@ private:
         return add(g, RegionKind::shared_anonymous, true);
     }
 
+    bool becomes_remote(const MapsEntry& e) {
+        auto other = may_be_remote_ && can_be_remote(e) ? everybody_else_.who_maps(e) : std::nullopt;
+        return other && other->value != getpid() && remote_count_ < remote_memory::kMaxMappings;
+    }
+
+    Status add_remote(Region g) {
+        if (find_other(MapsEntry{}, g)) others_.back().key.device = remote_memory::kDevice;
+        g.file_offset = ++remote_count_ * remote_memory::kStride;
+        return add(g, RegionKind::shared_file);
+    }
+
     Status add_shared(const MapsEntry& e, Region g) {
         if (is_shared_anonymous(e)) {
+            if (becomes_remote(e)) return add_remote(g);
             auto other = everybody_else_.who_maps(e);
             return other ? stays(e, fmt::format("is shared with process {}", other->value)) : add_memory_to_share(e, g);
         }
@@ -135,6 +148,7 @@ private:
         auto file = files_.originals().behind(e, access);
         if (!file) file = open_common_file(process_, e, access);
         if (read_only && file && steady_(file.get())) return add_steady(e, g);
+        if (becomes_remote(e)) return add_remote(g);
         if (everybody_else_.have_no_part_in(e, process_, file.get())) return add_memory_to_share(e, g);
         if (!file) return stays(e, "is shared, of something that can't be opened again");
         if (find_other(e, g)) capture_.common.push_back({others_.size() - 1, std::move(file), !read_only});
@@ -174,6 +188,8 @@ private:
     std::vector<Other> others_;                // behind the files
     const std::function<bool(int)>& steady_;
     std::optional<uint64_t> ours_;
+    bool may_be_remote_;
+    uint64_t remote_count_ = 0;
 };
 
 }  // namespace
@@ -199,7 +215,7 @@ std::vector<FileKey> files_mapped_by(HomePid pid, const FileRegistrar& registrar
 }
 
 Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegistrar& registrar,
-                                    const std::function<bool(int)>& steady) {
+                                    const std::function<bool(int)>& steady, bool may_be_remote) {
     HomeCapture capture;
     capture.image.pid = pid;
     auto process = ProcDir::open(pid);
@@ -210,7 +226,7 @@ Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegis
     if (!maps) return std::unexpected(maps.error());
     auto ours = find_our_vdso(*process, *maps);
     capture.own.reserve(maps->size()), capture.image.regions.reserve(maps->size() + 1);
-    Regions regions(capture, *process, others, registrar, steady, ours);
+    Regions regions(capture, *process, others, registrar, steady, ours, may_be_remote);
     for (const auto& e : *maps) OMX_TRY(regions.add(e));
     if (!capture.vdso) return fail(std::string(kNoVdso));
     regions.finish();

@@ -35,8 +35,9 @@ std::vector<FileKey> files_mapped_by(HomePid, const FileRegistrar&);
 
 // All its threads are in a ptrace stop, and those of all who leave with it, as `others` knows them.
 // `steady` says of a file that a copy may stand for it where it is mapped shared, as nobody can change it unseen (F25).
+// With `may_be_remote`, small mappings that others have become remote memory.
 // An error says why it can't leave.
 Result<HomeCapture> capture_at_home(HomePid, Others& others, const FileRegistrar&,
-                                    const std::function<bool(int)>& steady);
+                                    const std::function<bool(int)>& steady, bool may_be_remote = false);
 
 }  // namespace omx

@@ -1,4 +1,5 @@
 #include "loader/restore/restore.h"
+#include "loader/image/remote_regions.h"
 #include "loader/os/address_gaps.h"
 #include "loader/blobs.h"
 #include "loader/image/image_check.h"
@@ -14,6 +15,7 @@
 #include <asm/prctl.h>
 #include <fcntl.h>
 #include <linux/prctl.h>
+#include <linux/seccomp.h>
 #include <sys/mman.h>
 #include <sys/personality.h>
 #include <sys/resource.h>
@@ -150,6 +152,7 @@ public:
         add_landing();
         add_layout();
         add_names();
+        add_remote_filter();
         add_signals();
         add_barriers();
         add_thread(image_.threads[0]);
@@ -319,6 +322,14 @@ private:
         plan_.call("setting the memory layout", SYS_prctl, {PR_SET_MM, PR_SET_MM_MAP, plan_.data(map), sizeof map});
     }
 
+    void add_remote_filter() {
+        auto regions = remote_regions(image_);
+        if (regions.empty()) return;
+        auto filter = remote_memory_filter(regions);
+        sock_fprog program{static_cast<uint16_t>(filter.size()), reinterpret_cast<sock_filter*>(plan_.data(View(std::as_bytes(std::span(filter)))))};
+        plan_.call("watching remote memory", SYS_prctl, {PR_SET_SECCOMP, SECCOMP_MODE_FILTER, plan_.data(program)});
+    }
+
     void add_names() {
         std::array<char, 16> name{};
         image_.name.copy(name.data(), name.size() - 1);
@@ -397,7 +408,7 @@ private:
 // An upper bound: every region and content may want four operations and round up its data.
 uint64_t plan_bytes(const Image& image, size_t in_place) {
     uint64_t bytes = plan_overhead_bytes(4 * (image.regions.size() + image.contents.size()) + in_place + kOtherOperations);
-    bytes += in_place * sizeof(omx_piece);
+    bytes += in_place * sizeof(omx_piece) + BPF_MAXINSNS * sizeof(sock_filter);
     for (const auto& c : image.contents) bytes += c.data.size() + 64;
     return page_up(bytes + image.auxv.size() + 64 * 64 + our_vdso().size() + 16 * kPage);
 }

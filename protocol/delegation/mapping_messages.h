@@ -35,7 +35,13 @@ struct Stores {
     }
 };
 
-using FromNode = std::variant<Fill, Stores>;
+// The thread is to leave its wait on remote memory, because its process is about to move.
+struct EndWait {
+    int32_t tid = 0;
+    OMX_FIELDS(tid)
+};
+
+using FromNode = std::variant<Fill, Stores, EndWait>;
 
 // ---- from home ----
 

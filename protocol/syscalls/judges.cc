@@ -1,4 +1,5 @@
 #include "protocol/syscalls/judges.h"
+#include "protocol/syscalls/remote_memory.h"
 #include "protocol/syscalls/row_words.h"
 #include <fcntl.h>
 #include <linux/mempolicy.h>
@@ -140,6 +141,12 @@ Placement place_unshare(const CallArgs& args) {
 // Without flags its descriptor says of what kind the namespace is: home looks (syscall_server.cc).
 Placement place_setns(const CallArgs& args) {
     return args[1] & kNamespacesOfTheNode ? home_for_namespace : forward;
+}
+
+Placement place_futex(const CallArgs& args) {
+    auto access = remote_memory::Access::of(args);
+    if (!access) return {Place::local, {}};
+    return {access->may_wait() ? Place::forward : Place::life, "the memory has stayed at home"};
 }
 
 Placement place_membarrier(const CallArgs& args) {

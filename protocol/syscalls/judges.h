@@ -34,6 +34,7 @@ Placement place_clone(const CallArgs&);
 Placement place_unshare(const CallArgs&);
 Placement place_setns(const CallArgs&);
 inline constexpr uint32_t kBarrierRegistrations = 0x154;           // all MEMBARRIER_CMD_REGISTER_…
+Placement place_futex(const CallArgs&);
 Placement place_membarrier(const CallArgs&);
 Placement place_personality(const CallArgs&);
 Placement place_setrlimit(const CallArgs&);

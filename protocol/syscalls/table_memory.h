@@ -93,7 +93,7 @@ inline constexpr Row memory_rows[] = {
     row(96, "gettimeofday", cached, {out(bytes(16)), out(bytes(8))}).because(told_clock),
     row(201, "time", cached, {out(bytes(8))}).because(told_clock),
     row(202, "futex", local, {address, num, uns, address, address, uns}).blocking()
-        .allowed_when(other_futexes).stopped_if(realtime_futexes).because(own_moment),
+        .allowed_when(other_futexes).stopped_if(realtime_futexes).by(place_futex).because(own_moment),
     row(219, "restart_syscall", local).blocking(),
     row(228, "clock_gettime", cached, {num, out(bytes(16))})
         .allowed_when(steady_clocks).by(place_clock_gettime).because(told_clock),

@@ -58,6 +58,7 @@ Status ExportProcess::start() {
 Status ExportProcess::hand_over(const Visitor& visitor, int socket, int key_pipe) {
     if (exports_.empty()) return fail(std::string(files::kNoExports));
     if (pollfd end{server_.get(), POLLIN, 0}; !server_ || poll(&end, 1, 0) != 0) OMX_TRY(start());
+    served_.emplace(visitor.text(), visitor);
     std::array descriptors{socket, key_pipe};
     return send_message(server_.get(), to_bytes(FileClient{visitor.host, visitor.uid, visitor.user}),
                         std::span(descriptors).first(key_pipe < 0 ? 1 : 2));

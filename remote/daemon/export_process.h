@@ -1,5 +1,7 @@
 // The daemon's end of the file server (remote/exports/export_server.h).
 #pragma once
+#include <map>
+
 #include "policy/rules/node_rules.h"
 #include "protocol/base/unique_fd.h"
 
@@ -11,7 +13,9 @@ public:
     Status configure(const std::vector<std::string>& exports, unsigned patience_s);
     Status hand_over(const Visitor&, int socket, int key_pipe = -1);
     // Ends all connections, so that each has to prove its right anew.
-    void stop() { server_.reset(); }
+    void stop() { server_.reset(), served_.clear(); }
+    // All who may still have a connection, by their text.
+    [[nodiscard]] const std::map<std::string, Visitor>& served() const { return served_; }
     // Invalid if nothing is exported.
     [[nodiscard]] UniqueFd door_for_worker() const;
 
@@ -19,6 +23,7 @@ private:
     Status start();
 
     std::vector<std::string> exports_;
+    std::map<std::string, Visitor> served_;
     unsigned patience_s_ = 0;
     UniqueFd server_, workers_end_, servers_end_;
 };

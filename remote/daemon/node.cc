@@ -197,6 +197,7 @@ NodeAdmin::Hooks Node::admin_hooks() {
     auto reconfigure = [this] {
         accounts_.reconfigure(limits_of(options_));
         cluster_.reconfigure();
+        if (std::ranges::any_of(exports_.served(), [this](auto& each) { return !admin_.allows(each.second); })) exports_.stop();
         if (auto done = exports_.configure(options_.exports, options_.patience_s); !done)
             print_to_stderr("omxsup node: nothing is exported: {}\n", done.error().what);
         spare_ = 0;                            // it was made with the former options, and ends with its door

@@ -155,6 +155,7 @@ void FastPath::take_lane(UniqueFd socket, uint64_t number) {
 // than a call.
 bool FastPath::is_alone(Process& p) {
     if (std::exchange(p.lane.may_share, false) && !shared_memory_of(p.pid).empty()) p.lane.alone = false;
+    if (p.memory.remote_file) p.lane.alone = false;
     return p.lane.alone;
 }
 

@@ -306,6 +306,7 @@ void CloneQueue::finish_clone_if_ready() {
         if (c.flags & CLONE_FS) metadata_.names_change_for(parent);           // each may change what the other sees
         if (!(c.flags & kNamespacesOfHome)) p.names_from = parent.names_from, p.ids = parent.ids;
         if (!apart && !(c.args.flags & CLONE_VFORK)) parent.lane.alone = false;
+        p.memory.remote_file = parent.memory.remote_file, p.memory.remote_device = parent.memory.remote_device;
     }
     // Both go on as if the call had been made as it was written: libc keeps values in the argument registers.
     user_regs_struct regs;

@@ -15,6 +15,7 @@
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
 #include "remote/mm/guest_mappings.h"
+#include "remote/mm/remote_accesses.h"
 #include "remote/process/guest_injector.h"
 #include "remote/session/one_way_calls.h"
 #include "remote/signals/signal_delivery.h"
@@ -76,6 +77,7 @@ void GuestStops::on_trace_stop(Thread& t) {
     auto nr = static_cast<uint32_t>(t.at_stop.orig_rax);
     OMX_DEBUG("{}: {} held", t.tid.value, call_name(nr));
     if (t.process->homing && !clones_.has_to_clone(t)) return note_held_wait(t), injector_.rerun_held_call(t);             // at home
+    if (remote_accesses_.on_held_call(t)) return;
     if (nr == SYS_rt_sigreturn) return signals_.on_sigreturn(t);
     if (nr == SYS_execve || nr == SYS_execveat) return restorer_.request_exec(t);
     if (auto row = find_row(nr); row && !row->stopped_when.empty()) return timekeeper_.begin_timed_call(t);
@@ -85,6 +87,7 @@ void GuestStops::on_trace_stop(Thread& t) {
 // What home said to a call that is held in a stop.
 void GuestStops::held_reply(Thread& t, const GuestCall& call, const Reply& reply) {
     if (call.nr == SYS_clone) return clones_.on_clone_reply(t, reply);
+    if (call.nr == SYS_futex) return remote_accesses_.on_reply(t, call, reply);
     if (call.before_handler) return masks_.on_next_signal(t, reply);
     if (reply.head.restart) return injector_.rerun_held_call(t);
     if ((call.nr == SYS_execve || call.nr == SYS_execveat) && reply.head.result == 0) return restorer_.begin_exec(t);
@@ -111,6 +114,7 @@ void GuestStops::on_thread_end(Thread& t) {
 void GuestStops::on_process_end(Process& p, int status, const rusage& usage) {
     read_ahead_.drop_ahead(p);
     delegations_.forget(p);
+    remote_accesses_.forget(p.pid);
     if (p.rooms) destination_.rooms_decided(p, false);
     one_way_.tell_what_was_looked_up(HomeTid(p.pid.value));
     one_way_.tell_the_rest();

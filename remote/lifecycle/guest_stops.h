@@ -5,6 +5,7 @@
 
 namespace omx {
 
+class RemoteAccesses;
 class Delegations;
 class CloneQueue;
 class GuestInjector;
@@ -26,8 +27,9 @@ public:
 
     GuestStops(Loop& loop, Link& link, Guests& guests, GuestInjector& injector, OneWayCalls& one_way,
                Delegations& delegations, Timekeeper& timekeeper, ReadAhead& read_ahead, GuestMappings& mappings,
-               SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones,
-               Restorer& restorer, MigrationSource& source, MigrationDestination& destination)
+               RemoteAccesses& remote_accesses, SyscallForwarder& forwarder, SignalMasks& masks,
+               SignalDelivery& signals, CloneQueue& clones, Restorer& restorer, MigrationSource& source,
+               MigrationDestination& destination)
         : loop_(loop),
           link_(link),
           guests_(guests),
@@ -37,6 +39,7 @@ public:
           timekeeper_(timekeeper),
           read_ahead_(read_ahead),
           mappings_(mappings),
+          remote_accesses_(remote_accesses),
           forwarder_(forwarder),
           masks_(masks),
           signals_(signals),
@@ -64,6 +67,7 @@ private:
     Timekeeper& timekeeper_;
     ReadAhead& read_ahead_;
     GuestMappings& mappings_;
+    RemoteAccesses& remote_accesses_;
     SyscallForwarder& forwarder_;
     SignalMasks& masks_;
     SignalDelivery& signals_;

@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "loader/image/remote_regions.h"
 #include "loader/procfs/proc_files.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
@@ -17,6 +18,7 @@
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
 #include "remote/mm/guest_mappings.h"
+#include "remote/mm/remote_accesses.h"
 #include "remote/process/guest_injector.h"
 #include "remote/process/worker_setup.h"
 #include "remote/session/home_session.h"
@@ -99,6 +101,7 @@ void Restorer::take_in(std::unique_ptr<Restore> restore) {
     auto serial = r.serial;
     for (size_t i = 0; i < files.size(); i++)
         if (files[i].device == 0) file_arrived(pid, serial, i, arriving_memory(files[i]));
+        else if (is_remote(files[i])) file_arrived(pid, serial, i, remote_memory_placeholder());
         else if (shared[i]) shared_copies_.when_filled(files[i].handle, [=, this, file = shared[i]] { file_arrived(pid, serial, i, file); });
         else if (lazy[i]) file_arrived(pid, serial, i, SharedFd(lazy[i], &lazy[i]->reader()));
         else contents_.want(files[i], [=, this](Result<SharedFd> f) {
@@ -134,7 +137,7 @@ void Restorer::open_lazily(Restore& r) {
     for (size_t i = 0; r.arrives && i < image.files.size(); i++) {
         auto maps = [&](auto& g) { return g.file == static_cast<int32_t>(i); };
         auto runs = [&](auto& g) { return maps(g) && (g.prot & PROT_EXEC); };
-        if (image.files[i].device == 0 || shared_copies_.find(image.files[i].handle)) continue;
+        if (image.files[i].device == 0 || is_remote(image.files[i]) || shared_copies_.find(image.files[i].handle)) continue;
         if (!mappings_.may_be_lazy(image.files[i], std::ranges::any_of(image.regions, runs))) continue;
         auto file = lazy_files_.open(image.files[i]);
         if (!file) continue;                                       // it is fetched as a whole
@@ -352,6 +355,9 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     auto& t = *guests_.thread(HomeTid(p.pid.value));
     t.mask = t.mask_at_home = first.blocked;
     p.memory.replaced(p.space);
+    for (size_t i = 0; i < r.files.size(); i++)
+        if (struct stat st; is_remote(r.image.files[i]) && fstat(r.files[i]->get(), &st) == 0)
+            p.memory.remote_file = st.st_ino, p.memory.remote_device = st.st_dev;
     p.locks_future = r.image.locks_future;
     p.core = r.image.core;
     note_handlers(p, r.image);
@@ -359,7 +365,7 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     p.lane.has_island = r.plan->has_island;
     // See map_shared.
     p.lane.alone &= std::ranges::none_of(
-        r.image.files, [&](auto& f) { return f.device == 0 || shared_copies_.find(f.handle); });
+        r.image.files, [&](auto& f) { return f.device == 0 || is_remote(f) || shared_copies_.find(f.handle); });
     p.ours = std::move(r.plan->ours), p.system_call = r.plan->system_call, p.scratch = r.plan->scratch,
     p.clocks = r.plan->clocks, p.vdsos = r.plan->vdsos;
     p.landing.emplace().way_in = r.plan->way_in;

@@ -256,6 +256,7 @@ void put_into_call(const GuestThread& t, user_regs_struct& r) {
 // (timekeeper.cc).
 bool MigrationDestination::sleeps_on(Thread& t, const ThreadState& s, int64_t since) {
     if (!s.sleep_ns || !t.process->clocks) return false;
+    if (s.regs.rax == SYS_futex && t.process->memory.remote_offset(s.regs.rdi)) return false;
     auto until = since + static_cast<int64_t>(s.sleep_ns);
     auto lent = clocks_.lend({until / kSecondNs, until % kSecondNs});
     auto regs = s.regs;

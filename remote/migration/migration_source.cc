@@ -42,6 +42,7 @@
 #include "remote/migration/migration_destination.h"
 #include "remote/mm/guest_limits.h"
 #include "remote/mm/guest_mappings.h"
+#include "remote/mm/remote_accesses.h"
 #include "remote/process/guest_injector.h"
 #include "remote/process/homing.h"
 #include "remote/process/stop_signals.h"
@@ -210,6 +211,7 @@ void MigrationSource::has_landed(Process& p) {
 }
 
 void MigrationSource::stop_for_home(Thread& t) {
+    if (t.call.nr == SYS_futex) return end_remote_wait(t, link_);                  // it rests when that is answered
     note_futex_wait(t);
     auto held = std::exchange(t.held, std::nullopt);                               // its process is frozen
     if (held && !t.lent_moment) return rest(t, *held);
@@ -258,7 +260,7 @@ void MigrationSource::join_homing(Process& parent, Process& child) {
 // Instead of going on from a stop. A signal that was to be delivered goes home with it. Whose call has left over a lane has
 // to hear its answer first: the island asks for the worker then. Of what home has made its half, ours is made first.
 void MigrationSource::rest(Thread& t, Resume how) {
-    if (clones_.has_to_clone(t) || (t.process->lane.has_island && leave_island(t) == IslandMove::wait)) {
+    if (clones_.has_to_clone(t) || has_pending_remote_fault(t) || (t.process->lane.has_island && leave_island(t) == IslandMove::wait)) {
         tracee::request(PTRACE_CONT, t.tid);
         return;
     }

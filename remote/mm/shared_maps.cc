@@ -199,6 +199,9 @@ const FileKey* GuestMappings::file_of(FileId id) const {
 
 // Where the guest maps none of these files it is the node's kernel's alone. Else home does its part first.
 void GuestMappings::sync_shared(Thread& t, uint64_t notification, const CallArgs& args) {
+    auto is_synced = [&](auto& e) { return is_remote_memory(e) && e.start < args[0] + args[1] && args[0] < e.end; };
+    if (t.process->memory.remote_file && std::ranges::any_of(maps_of(t.tid), is_synced))
+        return forwarder_.go_home_for(t, notification, SYS_msync, args, "that memory has stayed at home");
     std::vector<uint64_t> handles;
     if (!shared_copies_.empty())
         for (auto& e : maps_of(t.tid))

@@ -29,6 +29,7 @@ template <class Call> size_t moved(Call call, HomeTid tid, void* ours, uint64_t 
 size_t ProcessMemory::read(GuestAddr from, std::span<std::byte> out) {
     auto n = moved(process_vm_readv, tid_, out.data(), from.value, out.size());
     if (n < out.size()) look_for_missing(from.value + n, out.size() - n);
+    met_remote_ |= n < out.size() && remote_offset(from.value + n);
     return n;
 }
 
@@ -51,10 +52,16 @@ size_t ProcessMemory::writable(GuestAddr at, size_t bytes) {
     if (at.value >= kUserEnd) return 0;
     uint64_t end = at.value + std::min<uint64_t>(bytes, kUserEnd - at.value), reached = at.value;
     Mapping m{};
-    while (reached < end && mapping_at(reached, m) && m.writable) reached = m.end;
+    while (reached < end && mapping_at(reached, m) && m.writable && !is_remote(m)) reached = m.end;
+    met_remote_ |= is_remote(m);
     reached = std::min(reached, end);
     look_for_missing(at.value, reached - at.value, true);
     return reached - at.value;
+}
+
+uint64_t ProcessMemory::remote_offset(uint64_t at, uint64_t bytes) {
+    Mapping m{};
+    return remote_file && mapping_at(at, m) && is_remote(m) && bytes <= m.end - at ? m.offset + (at - m.start) : 0;
 }
 
 void ProcessMemory::look_for_missing(uint64_t at, uint64_t bytes, bool to_write) {

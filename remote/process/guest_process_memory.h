@@ -13,7 +13,7 @@ class ProcessMemory : public GuestMemory {
 public:
     void through(HomeTid tid) { tid_ = tid; }
     // After exec: /proc/PID/maps of the old memory is no use.
-    void replaced(std::shared_ptr<LazySpace> space) { maps_.reset(), space_ = std::move(space); }
+    void replaced(std::shared_ptr<LazySpace> space) { maps_.reset(), space_ = std::move(space), remote_file = 0; }
     void never_query() { has_query_ = false; }
 
     size_t read(GuestAddr from, std::span<std::byte> out) override;
@@ -35,8 +35,15 @@ public:
     // What a read or a check for writability since the last time met; it is not for the guest to see.
     std::optional<Missing> take_missing() { return std::exchange(missing_, std::nullopt); }
 
+    // The place of these bytes in the deputy's window, or 0 if they are no remote memory.
+    uint64_t remote_offset(uint64_t at, uint64_t bytes = 1);
+    // Whether a read or a check for writability has met remote memory since the last time.
+    bool take_met_remote() { return std::exchange(met_remote_, false); }
+    uint64_t remote_file = 0, remote_device = 0;     // the placeholder's inode (0: none) and device
+
 private:
     struct Mapping { uint64_t start, end; bool writable; uint64_t device, inode, offset; };
+    bool is_remote(const Mapping& m) const { return remote_file && m.inode == remote_file && m.device == remote_device; }
     void look_for_missing(uint64_t at, uint64_t bytes, bool to_write = false);
     bool mapping_at(uint64_t address, Mapping&);     // the one that covers it
     bool mapping_from_text(uint64_t address, Mapping&);
@@ -45,6 +52,7 @@ private:
     UniqueFd maps_;
     std::shared_ptr<LazySpace> space_;
     std::optional<Missing> missing_;
+    bool met_remote_ = false;
     bool has_query_ = true;                          // PROCMAP_QUERY, Linux 6.11
 };
 

@@ -28,6 +28,7 @@
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
 #include "remote/mm/guest_mappings.h"
+#include "remote/mm/remote_accesses.h"
 #include "remote/process/guest_injector.h"
 #include "remote/process/stop_signals.h"
 #include "remote/process/worker_setup.h"
@@ -250,6 +251,7 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return;
     if (signal == SIGSEGV && answers_cpuid(t, regs)) return;
+    if (signal == SIGBUS && remote_accesses_.on_bus_error(t, regs)) return;
     if (auto before = step_out_before_handler(t.tid, signal, regs, p.vdsos))
         return *before == kEnds ? void() : *before ? on_delivery(t, *before) : injector_.resume(t);
     if (!p.lane.pongs.empty()) in_island(regs) ? void(tracee::interrupt(t.tid)) : one_way_.tell_soon(p);
@@ -406,34 +408,37 @@ void SignalDelivery::finish_sigreturn(Thread& t) {
     injector_.resume(t);
 }
 
-// A fault whose signal is blocked makes the kernel unblock it and drop its handler, so both are put back.
 bool SignalDelivery::answers_cpuid(Thread& t, user_regs_struct regs) {
-    auto& p = *t.process;
     siginfo_t info{};
+    t.process->memory.through(t.tid);
+    if (!tracee::signal_info(t.tid, info) || info.si_code != SI_KERNEL || !setup_.cpu.emulate_cpuid(t.process->memory, regs)) return false;
+    return resume_after_fault(t, SIGSEGV, regs), true;
+}
+
+// A fault whose signal is blocked makes the kernel unblock it and drop its handler, so both are put back.
+void SignalDelivery::resume_after_fault(Thread& t, int signal, const user_regs_struct& regs) {
+    auto& p = *t.process;
     uint64_t mask = 0;
     p.memory.through(t.tid);
-    if (!tracee::signal_info(t.tid, info) || info.si_code != SI_KERNEL || !setup_.cpu.emulate_cpuid(p.memory, regs) ||
-        !tracee::signal_mask(t.tid, mask))
-        return false;
-    auto handler = p.handlers.find(SIGSEGV);
-    bool has_lost_handler = handler != p.handlers.end() && !(TaskStatus(t.tid).mask("SigCgt") & bit(SIGSEGV));
+    if (!tracee::signal_mask(t.tid, mask)) return;
+    auto handler = p.handlers.find(signal);
+    bool has_lost_handler = handler != p.handlers.end() && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal));
     bool blocks_all_others = std::popcount(mask) >= 56;           // perhaps by a gate, of which we hear nothing
-    if ((t.mask & bit(SIGSEGV)) || (has_lost_handler && blocks_all_others)) mask |= bit(SIGSEGV);
+    if ((t.mask & bit(signal)) || (has_lost_handler && blocks_all_others)) mask |= bit(signal);
     auto go_on = [this, regs, mask](Thread& thread) {
         tracee::set_registers(thread.tid, regs);
         tracee::set_signal_mask(thread.tid, mask);
         injector_.resume(thread);
     };
     if (!has_lost_handler || !p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span(&handler->second.action, 1))))
-        return go_on(t), true;
+        return go_on(t);
     t.injected = InjectedCall{.regs = regs, .mask = mask, .then = {}};
     t.injected->regs.rip = p.system_call + 2;
     tracee::set_signal_mask(t.tid, ~uint64_t{0});
-    inject(t, SYS_rt_sigaction, {SIGSEGV, p.scratch, 0, sizeof mask}, [go_on](Thread& thread, int64_t) {
+    inject(t, SYS_rt_sigaction, {static_cast<uint64_t>(signal), p.scratch, 0, sizeof mask}, [go_on](Thread& thread, int64_t) {
         thread.injected.reset();
         if (leave_call(thread)) go_on(thread);
     });
-    return true;
 }
 
 // ---- stops of ours ----

@@ -7,6 +7,7 @@
 
 namespace omx {
 
+class RemoteAccesses;
 class Delegations;
 class CloneQueue;
 class FastPath;
@@ -32,8 +33,9 @@ public:
 
     SignalDelivery(const WorkerSetup& setup, Link& link, Guests& guests, GuestInjector& injector, HomeSession& session,
                    OneWayCalls& one_way, Delegations& delegations, ReadAhead& read_ahead, GuestMappings& mappings,
-                   FastPath& fast_path, SyscallForwarder& forwarder, SignalMasks& masks, CloneQueue& clones,
-                   Restorer& restorer, MigrationSource& source, MigrationDestination& destination)
+                   RemoteAccesses& remote_accesses, FastPath& fast_path, SyscallForwarder& forwarder,
+                   SignalMasks& masks, CloneQueue& clones, Restorer& restorer, MigrationSource& source,
+                   MigrationDestination& destination)
         : setup_(setup),
           link_(link),
           guests_(guests),
@@ -43,6 +45,7 @@ public:
           delegations_(delegations),
           read_ahead_(read_ahead),
           mappings_(mappings),
+          remote_accesses_(remote_accesses),
           fast_path_(fast_path),
           forwarder_(forwarder),
           masks_(masks),
@@ -59,6 +62,7 @@ public:
     void update_freeze(Process&);
     void on_scheduling(const SchedulingFrame&);
     void on_delivery(Thread&, int signal);
+    void resume_after_fault(Thread&, int signal, const user_regs_struct&);
     void on_handler_entered(Thread&, int signal);
     void on_sigreturn(Thread&);
     void finish_sigreturn(Thread&);
@@ -82,6 +86,7 @@ private:
     Delegations& delegations_;
     ReadAhead& read_ahead_;
     GuestMappings& mappings_;
+    RemoteAccesses& remote_accesses_;
     FastPath& fast_path_;
     SyscallForwarder& forwarder_;
     SignalMasks& masks_;

@@ -8,6 +8,7 @@
 
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal_sizes.h"
+#include "protocol/syscalls/remote_memory.h"
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
@@ -268,7 +269,7 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
     one_way_.tell_the_rest();
     auto& memory = t.process->memory;
     memory.through(t.tid);
-    memory.take_missing();
+    memory.take_missing(), memory.take_met_remote();
     scratch_.clear();
     Writer w(scratch_);
     auto encoded = encode_call(t.tid, nr, args, memory, w);
@@ -276,6 +277,8 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
         mappings_.wait_for_content(t, notification, *missing);
         return true;
     }
+    if (memory.take_met_remote() && !t.transfer)
+        return go_home_for(t, notification, nr, args, fmt::format("its buffer is in shared memory, {}", remote_memory::kStaysWithSharers)), true;
     if (!encoded) {
         lose(*t.process, nr, args, encoded.error().what);
         return false;
@@ -311,7 +314,7 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     if (call.nr == SYS_epoll_ctl && reply->head.result == -EPERM) t->process->lane.epoll = static_cast<int>(call.args[0]);
     read_ahead_.hear_of_others(*t, call.nr);
     if (!reply->head.restart) t->told = 0;
-    if (reply->head.restart == kComeHome) return come_home(*t, call, reply->attachment);
+    if (reply->head.restart == kComeHome && call.nr != SYS_futex) return come_home(*t, call, reply->attachment);
     if (t->left_at_home) return source_.answer_at_rest(*t, call, reply->head);
     bool refused = reply->head.result < 0 || reply->head.restart;
     if (!refused && locks_memory(call.nr, call.args)) return mappings_.finish_lock(*t, call, *reply);

@@ -16,6 +16,7 @@
 #include "remote/migration/migration_source.h"
 #include "remote/mm/guest_limits.h"
 #include "remote/mm/guest_mappings.h"
+#include "remote/mm/remote_accesses.h"
 #include "remote/process/guest_injector.h"
 #include "remote/process/worker_setup.h"
 #include "remote/session/home_session.h"
@@ -90,19 +91,23 @@ private:
          .turn_lane_off = std::bind_front(&FastPath::turn_lane_off, &fast_path_)}};
     GuestMappings mappings_{setup_, loop_, link_, guests_, contents_, lazy_files_, shared_copies_, injector_, session_,
         delegations_, fast_path_, forwarder_, restorer_, source_};
+    RemoteAccesses remote_accesses_{injector_,
+        {.forward = [this](auto& t, auto& args) { read_ahead_.drop_ahead(*t.process), masks_.tell_mask(t), forwarder_.forward(t, 0, SYS_futex, args); },
+         .bring_home = [this](auto& p, auto& reason) { source_.bring_home(p, reason, "futex"); },
+         .resume_after_fault = [this](auto& t, auto& regs) { signals_.resume_after_fault(t, SIGBUS, regs); }}};
     FastPath fast_path_{setup_, link_, guests_, spinner_, session_, one_way_, delegations_, metadata_, read_ahead_, masks_, clones_};
     SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, spinner_, injector_, session_, one_way_, delegations_,
         timekeeper_, metadata_, read_ahead_, mappings_, fast_path_, masks_, clones_, restorer_, stops_, source_};
     SignalMasks masks_{setup_, link_, guests_, injector_, one_way_, fast_path_, forwarder_, clones_};
-    SignalDelivery signals_{setup_, link_, guests_, injector_, session_, one_way_, delegations_, read_ahead_, mappings_, fast_path_,
-        forwarder_, masks_, clones_, restorer_, source_, destination_};
+    SignalDelivery signals_{setup_, link_, guests_, injector_, session_, one_way_, delegations_, read_ahead_, mappings_,
+        remote_accesses_, fast_path_, forwarder_, masks_, clones_, restorer_, source_, destination_};
     CloneQueue clones_{setup_, loop_, link_, guests_, injector_, session_, one_way_, timekeeper_, metadata_, mappings_,
         fast_path_, forwarder_, masks_, signals_, restorer_, stops_, source_};
     Restorer restorer_{setup_, loop_, link_, guests_, clocks_, contents_, lazy_files_, shared_copies_, injector_,
         session_, one_way_, timekeeper_, metadata_, mappings_, fast_path_, forwarder_, masks_, clones_, source_,
         destination_};
-    GuestStops stops_{loop_, link_, guests_, injector_, one_way_, delegations_, timekeeper_, read_ahead_, mappings_, forwarder_,
-        masks_, signals_, clones_, restorer_, source_, destination_};
+    GuestStops stops_{loop_, link_, guests_, injector_, one_way_, delegations_, timekeeper_, read_ahead_, mappings_,
+        remote_accesses_, forwarder_, masks_, signals_, clones_, restorer_, source_, destination_};
     MigrationSource source_{setup_, loop_, link_, guests_, clocks_, keeper_, injector_, one_way_, delegations_, timekeeper_,
         read_ahead_, mappings_, fast_path_, forwarder_, masks_, signals_, clones_, restorer_};
     MigrationDestination destination_{setup_, loop_, link_, guests_, clocks_, contents_, shared_copies_, keeper_,

@@ -32,6 +32,7 @@ struct BalancedProcess {
     bool allows_richer_cpus = false;
     std::vector<CpuFeatures> suspects;
     PlacementRules rules;
+    bool stays_with_sharers = false;
 };
 
 }  // namespace omx

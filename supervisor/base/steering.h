@@ -1,6 +1,7 @@
 // What has been said about one process, and done to it by its policy. It follows the process from supervisor to
 // supervisor, and children inherit it.
 #pragma once
+#include "protocol/base/monotonic.h"
 #include "protocol/cluster/placement_rules.h"
 
 namespace omx {
@@ -13,7 +14,13 @@ struct Steering {
     bool denies_paths = false, denies_network = false, denies_exec = false;
     std::array<char, 16> name{};  // As it was executed, since a program may rename itself. Empty: not read yet.
     OMX_FIELDS(locked, bound, expected_bytes, confinement, denies_paths, denies_network, denies_exec, name)
+    // Remote memory does not suit it until then. Supervisors of version 30 lack this field, so it has its own question.
+    double with_sharers_until = 0;
+    static constexpr std::string_view kAskAboutSharers = "sharers?";
 
+    // Programs have phases, so it is tried again after a while.
+    void keep_with_sharers() { with_sharers_until = monotonic_seconds() + 300; }
+    [[nodiscard]] bool stays_with_sharers() const { return monotonic_seconds() < with_sharers_until; }
     // The supervisor would forget these if it stopped tracing the process.
     [[nodiscard]] bool must_be_kept() const { return locked || confinement; }
     [[nodiscard]] Steering for_child() const {

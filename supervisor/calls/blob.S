@@ -120,6 +120,8 @@ rest:
         mov     32(%r14), %r10
         mov     40(%r14), %r8
         mov     48(%r14), %r9
+        test    $OMX_OP_ATOMIC, %ebx
+        jnz     atomic
         test    $OMX_OP_GUEST_CALL, %ebx
         jz      omx_blob_call
         cmpl    $0, OMX_CANCEL(%r15)            // a signal came before the call began: see signals.cc
@@ -152,6 +154,33 @@ maybe_child:
         jz      store
         mov     %r9, %r15
         jmp     wait
+
+// The bits rsi of the word at rdi become ((old & rdx) ^ r10) + r8; with OMX_OP_IF_EQUAL only if they are r9. The result is
+// the old word.
+atomic:
+        mov     (%rdi), %rax
+        test    %rsi, %rsi
+        jz      atomic_done
+atomic_again:
+        test    $OMX_OP_IF_EQUAL, %ebx
+        jz      atomic_change
+        mov     %rax, %rcx
+        xor     %r9, %rcx
+        test    %rsi, %rcx
+        jnz     atomic_done
+atomic_change:
+        mov     %rax, %rcx
+        and     %rdx, %rcx
+        xor     %r10, %rcx
+        add     %r8, %rcx
+        xor     %rax, %rcx
+        and     %rsi, %rcx
+        xor     %rax, %rcx
+        lock cmpxchg %rcx, (%rdi)
+        jne     atomic_again
+atomic_done:
+        mov     %rax, 56(%r14)
+        jmp     advance
 
 done:
         mov     $OMX_DONE, %eax

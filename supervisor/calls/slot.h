@@ -15,6 +15,8 @@
 #define OMX_SLOTS_BASE 0x600000010000     /* close to the blob: the same page tables serve both */
 #define OMX_SLOTS_SPAN 0x000100000000     /* room for 65536 slots; mapped as far as threads need them */
 #define OMX_SLOT_BYTES 0x10000
+#define OMX_WINDOW_BASE (OMX_SLOTS_BASE + OMX_SLOTS_SPAN)  /* remote memory */
+#define OMX_WINDOW_SPAN 0x40000000
 #define OMX_SEGMENTS_BASE 0x608000000000  /* System V shared memory that its guest has attached */
 #define OMX_SEGMENTS_SPAN 0x001000000000
 #define OMX_BIG_BASE 0x610000000000       /* temporary room for buffers that no slot holds (F23) */
@@ -49,6 +51,8 @@
 #define OMX_OP_NEW_PROCESS 16    /* clone: the child makes slots of its own */
 #define OMX_OP_GUEST_CALL 32     /* the guest's own call: OMX_CANCEL applies to it */
 #define OMX_OP_IF_FAILED 128     /* skipped unless the previous operation failed */
+#define OMX_OP_ATOMIC 256        /* no call, but an access to a word: see blob.S */
+#define OMX_OP_IF_EQUAL 512      /* that access is a compare-and-exchange */
 #define OMX_OP_MAY_FAIL 64       /* for whoever posted it: see IncomingMigration::lead_done */
 
 #ifndef __ASSEMBLER__
@@ -68,7 +72,10 @@ static_assert(sizeof(SlotOp) == OMX_OP_BYTES);
 
 struct Slot {
     uint32_t state, op_count, sleeping, watcher, cancel;
-    uint32_t reserved[11];
+    // For remote memory (remote_window.h).
+    uint32_t last_word;
+    std::array<uint64_t, 3> robust_list;
+    std::array<uint64_t, 2> time_out;
     SlotOp ops[OMX_MAX_OPS];
 };
 // Also those behind the control page.

@@ -69,14 +69,15 @@ void hold_new_descendants(std::vector<HeldProcess>& all, const std::vector<HomeP
         }
 }
 
-// Itself, who shares such memory with it, and with `family` its descendants.
-Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool by_balancer) {
+// Itself, who shares such memory with it, and with `family` its descendants. With `may_part`, small mappings can become remote.
+Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool by_balancer, bool may_part = false) {
     auto older = by_balancer ? children_of(root) : std::vector<HomePid>();
     auto first = take_over(root, by_balancer);                     // which brings it home, with whom it shares memory
     if (!first) return std::unexpected(first.error());
     std::vector<HeldProcess> all{std::move(*first)};
     if (by_balancer) hold_new_descendants(all, older);
     auto mappings = inherited_memory(root);
+    if (may_part) drop_separable(mappings, [&](HomePid pid) { return pid == root && all.front().steering.stays_with_sharers(); });
     auto wanted = who_travels_with(root, mappings);
     for (size_t i = 0; i < wanted.size(); i++) {
         if (i > 0) {
@@ -90,6 +91,14 @@ Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool by_bal
             if (std::ranges::find(wanted, child) == wanted.end())
                 std::ranges::copy(who_travels_with(child, mappings), std::back_inserter(wanted));
     }
+    return all;
+}
+
+// They all go to one node, so their memory goes along.
+Result<std::vector<HeldProcess>> hold_together(HomePid root, bool family) {
+    auto all = hold_all(root, family, false);
+    if (all && all->size() > 1)
+        for (auto& held : *all) held.steering.keep_with_sharers();
     return all;
 }
 
@@ -174,7 +183,7 @@ int attach_to_balancer(AttachOptions o) {
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0) return failed(fail_errno("socketpair").error().what);
     UniqueFd ours(ends[0]), theirs(ends[1]);
     balancing.tie = theirs.get();
-    auto supervisor = start_supervisor(o.job, [&] { return hold_all(pid, o.family, false); }, SupervisorMemory::copy);
+    auto supervisor = start_supervisor(o.job, [&](Features) { return hold_all(pid, o.family, false); }, SupervisorMemory::copy);
     if (!supervisor) return failed(supervisor.error().what);
     theirs.reset();
     tie_end = ours.get();
@@ -190,7 +199,8 @@ Result<MovedFrame> take_on(HomePid pid, RunOptions job) {
     job.subject = pid;
     OMX_TRY(may_be_attached(pid));
     bool by_balancer = job.balancing.by_balancer;
-    auto supervisor = start_supervisor(job, [&] { return hold_all(pid, false, by_balancer); }, SupervisorMemory::copy,
+    auto hold = [&](Features node) { return hold_all(pid, false, by_balancer, node.has(Feature::remote_memory)); };
+    auto supervisor = start_supervisor(job, hold, SupervisorMemory::copy,
                                        standard_error_of(pid));
     if (!supervisor) return std::unexpected(supervisor.error());
     if (job.where == RunOptions::Where::home) return MovedFrame{.step = MovedFrame::Step::done};
@@ -210,7 +220,7 @@ int attach_main(AttachOptions o) {
     auto node = open_tunnel(job.node, job.patience_s);
     if (!node) return failed(node.error().what);
     job.node = *node;
-    auto supervisor = start_supervisor(job, [&] { return hold_all(pid, o.family, false); }, SupervisorMemory::copy);
+    auto supervisor = start_supervisor(job, [&](Features) { return hold_together(pid, o.family); }, SupervisorMemory::copy);
     if (!supervisor) return failed(supervisor.error().what);
     UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));
     supervisor_end = end.get();

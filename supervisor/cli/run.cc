@@ -123,7 +123,7 @@ int start_job(const RunOptions& o) {
     bool at_home = o.where == RunOptions::Where::home;
     if (at_home && o.balancing.daemon.empty()) return o.where_defaulted ? run_without_place(o) : run_at_home(o);
     Command command(o.command, hint_for(o));
-    auto hold = [root = HomePid(getpid())]() -> Result<std::vector<HeldProcess>> {
+    auto hold = [root = HomePid(getpid())](Features) -> Result<std::vector<HeldProcess>> {
         OMX_TRY(tracee::seize(root));
         return std::vector{HeldProcess{root, {HomeTid(root.value)}}};
     };

@@ -57,7 +57,7 @@ std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
                           relay_.moves_on(pid) || (p->away && p->wanted_home);
         all.push_back({pid, p->program, p->away ? node_as_numbers() : "", p->why, in_transit, p->moves, p->calls,
                        evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu, p->cpu_needs.suspects(),
-                       policy_.for_balancer(*p)});
+                       policy_.for_balancer(*p), p->steering.stays_with_sharers()});
     }
     return all;
 }

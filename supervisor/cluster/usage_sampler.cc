@@ -157,6 +157,7 @@ std::map<HomePid, HomePid> UsageSampler::groups(bool remote) const {
     for (const auto& [pid, entry] : entries_)
         for (const auto& mapping : entry.shared)
             if (entry.process.node.empty() != remote && written.contains(mapping.id)) mappings[pid].push_back(mapping);
+    drop_separable(mappings, [this](HomePid pid) { return entries_.at(pid).process.stays_with_sharers; });
     std::map<HomePid, HomePid> firsts;
     while (!mappings.empty()) {
         auto first = mappings.begin()->first;

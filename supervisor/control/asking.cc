@@ -127,7 +127,11 @@ Result<StandingInJob> standing_in_job(HomePid pid) {
 Steering steering_of(HomePid pid) {
     if (supervisor_of(pid).value_or(getpid()) == getpid()) return {};
     auto said = ask_to_move(pid, Wish::steer);
-    return said ? from_hex<Steering>(said->text).value_or(Steering()) : Steering();
+    if (!said) return {};
+    auto steering = from_hex<Steering>(said->text).value_or(Steering());
+    auto sharers = ask_to_move(pid, Wish::steer, std::string(Steering::kAskAboutSharers));
+    if (sharers && sharers->text == "yes") steering.keep_with_sharers();
+    return steering;
 }
 
 void let_interrupt_call_off() {

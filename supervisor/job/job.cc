@@ -156,9 +156,14 @@ void Job::on_frame(const Frame& f) {
             return dispatch(f, outgoing_, &OutgoingMigration::on_ready);
         case FrameType::shared:
             return dispatch(f, mappings_, &DeputyMappings::on_shared);
-        case FrameType::mapping:
-            if (codec::for_each<mapping::FromNode>(f.body, [this](auto& message) { return large_mappings_.apply(message); })) return;
+        case FrameType::mapping: {
+            auto apply = [this]<class Message>(const Message& message) {
+                if constexpr (std::is_same_v<Message, mapping::EndWait>) return deferred_.end_remote_wait(HomeTid(message.tid)), true;
+                else return large_mappings_.apply(message);
+            };
+            if (codec::for_each<mapping::FromNode>(f.body, apply)) return;
             return session_.link_lost({"the node sent a mapping frame that makes no sense"});
+        }
         case FrameType::shared_done:
             return dispatch(f, mappings_, &DeputyMappings::on_shared_done);
         case FrameType::file_get: {

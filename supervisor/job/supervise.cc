@@ -174,7 +174,7 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
         if (!why.empty()) return tell(fmt::format("process {}: {}", o.subject.value, why));
     }
     // Last, because from here on our end is the original's: EXITKILL would keep it from telling why we failed.
-    auto held = is_waited_for ? hold() : std::vector<HeldProcess>();
+    auto held = is_waited_for ? hold(node->features) : std::vector<HeldProcess>();
     if (!held) return tell(held.error().what);
     auto command = held->empty() ? starter : held->front().pid;
     JobSetup setup{.held = std::move(*held),

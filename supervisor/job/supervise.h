@@ -9,7 +9,7 @@
 namespace omx {
 
 // Run by the new supervisor, when the node has said that it takes the job: seizes the processes that it begins with.
-using TakeHold = std::function<Result<std::vector<HeldProcess>>()>;
+using TakeHold = std::function<Result<std::vector<HeldProcess>>(Features of_node)>;
 
 // Where a supervisor lives: in a copy of our memory; or in ours, which saves milliseconds. Then, once it is there, we may
 // do nothing but Command::become, which leaves the memory to it.

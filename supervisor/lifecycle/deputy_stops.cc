@@ -171,7 +171,8 @@ static bool works_for_journey(const DeputyThread& t) {
 bool DeputyStops::finishes_its_call(Thread& t) {
     if (t.state != Thread::State::calling || !t.active_for_guest() || !t.process->away) return false;
     auto& call = t.active->call;
-    if (!has_two_halves(call.nr, call.guest) || t.process->exec_in_progress) return false;
+    bool leaves_futex = call.nr == SYS_futex && (t.active->restart || t.process->slots->slot(t.slot).cancel);
+    if ((!has_two_halves(call.nr, call.guest) && !leaves_futex) || t.process->exec_in_progress) return false;
     if (call.nr == SYS_clone && !t.active->child_slot && !t.active->has_made) return take_back_clone(t), false;
     t.stops_when_ready = true;
     tracee::resume(t.tid);

@@ -102,6 +102,7 @@ void Lifecycle::on_exec(HomeTid tid) {
     kept_.forget(pid);
     keeper_.take(pid), p->former_nodes.clear();
     shared_.segments().take(pid);
+    p->steering.with_sharers_until = 0;
     procfs_.forget_texts(pid);
     if (auto other = table_.thread(HomeTid(static_cast<pid_t>(former)))) termination_.forget(other->tid);  // at home each has its record
     p->actions.reset();

@@ -24,6 +24,7 @@
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/process/remote_window.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/lanes.h"
 #include "supervisor/session/node_session.h"
@@ -183,8 +184,10 @@ void Termination::end_with_line(Process& p, const std::string& line) {
         return;
     }
     constexpr size_t kBehindOthers = 1024;  // what it is at now, a clone perhaps, may still write before that
-    injector_.run_now(p, {op(SYS_write, {2, own_data(t, text.data(), text.size(), kBehindOthers), text.size()}),
-                          op(SYS_exit_group, {125})});
+    auto ops = remote_window::wake_for_lost_guest(p);
+    ops.push_back(op(SYS_write, {2, own_data(t, text.data(), text.size(), kBehindOthers), text.size()}));
+    ops.push_back(op(SYS_exit_group, {125}));
+    injector_.run_now(p, std::move(ops));
 }
 
 // Ends a guest because of something only home knows; the rest follows when the node has confirmed.

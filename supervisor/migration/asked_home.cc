@@ -7,6 +7,7 @@
 #include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/kernel_abi.h"
+#include "protocol/syscalls/judges.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/process/rest_frame.h"
 #include "supervisor/migration/incoming_migration.h"
@@ -31,6 +32,7 @@ bool begins_again_unseen(uint32_t nr, const CallArgs& args) {
         case SYS_semop: case SYS_msgrcv: case SYS_msgsnd: case SYS_mq_timedreceive: case SYS_mq_timedsend:
         case SYS_semtimedop: case SYS_creat: case SYS_openat2: case SYS_tee:
             return true;
+        case SYS_futex: return !has_two_halves(nr, args);
         case SYS_recvfrom: return (args[3] & (MSG_WAITALL | MSG_PEEK)) != (MSG_WAITALL | MSG_PEEK);
         case SYS_recvmsg: return !(args[2] & MSG_WAITALL);
         case SYS_recvmmsg: return (args[3] & (MSG_WAITFORONE | MSG_WAITALL)) == MSG_WAITFORONE && !args[4];

@@ -31,6 +31,8 @@ std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
     for (auto& [other, p] : table_.processes())
         if (!p->away) at_home.push_back(other);
     auto mappings = shared_mappings_of(at_home);
+    if (!session_.is_up() || setup_.node_features.has(Feature::remote_memory))
+        drop_separable(mappings, [this](HomePid each) { return table_.process(each)->steering.stays_with_sharers(); });
     auto all = who_travels_with(pid, mappings);
     // The child of a vfork has all of its parent's, until it executes: that one can't come to rest before, nor needs it then.
     auto has_its_parents = [&](HomePid other) {
@@ -57,6 +59,7 @@ std::string OutgoingMigration::send_away(Process& p) {
     if (p.away || p.departure) return {};
     auto company = std::make_shared<Company>();
     company->all = who_leaves_with(p.pid);
+    if (company->all.size() > 1 && !setup_.node_features.has(Feature::remote_memory)) p.steering.keep_with_sharers();
     for (auto pid : company->all)
         if (auto why = why_not_now(*table_.process(pid)); !why.empty())
             return pid == p.pid ? std::string(why) : fmt::format("process {} shares memory with it: {}", pid.value, why);

@@ -104,6 +104,17 @@ void DeferredWork::answer_aside(Thread& t) {
     t.active = std::move(ours);
 }
 
+// The wait may be over, under way, put aside, or yet to begin.
+void DeferredWork::end_remote_wait(HomeTid tid) {
+    auto t = table_.thread(tid);
+    if (!t) return;
+    if (t->aside) return answer_aside(*t);
+    if (t->state == Thread::State::calling && t->active_for_guest() && t->active->call.nr == SYS_futex) t->asked_to_leave_call = true, interrupt(*t);
+    auto head = t->waiting ? peek_call(View(t->waiting->second)) : fail("");
+    if (head && head->nr == SYS_futex)
+        syscalls_.answer_without_deputy(*head, std::exchange(t->waiting, std::nullopt)->first, {-EINTR, abi::kErestartNoIntr});
+}
+
 // Its process comes home, and makes it again there.
 void keep_aside(DeputyThread& t) {
     auto call = std::move(t.aside->call);

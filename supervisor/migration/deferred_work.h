@@ -32,6 +32,7 @@ public:
     void go_on_emptying();
     void has_errands(HomePid);
     bool steps_aside(Thread&);
+    void end_remote_wait(HomeTid);
     void answer_aside(Thread&);
 
 private:

@@ -40,6 +40,7 @@
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/process/remote_window.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/lanes.h"
 #include "supervisor/session/node_session.h"
@@ -116,6 +117,7 @@ void IncomingMigration::on_leave(const LeaveFrame& leave) {
     p->homecoming->expected_bytes = leave.memory_bytes;
     if (leave.call == kUnknownInstruction) p->cpu_needs.note_unknown_instruction(setup_.node_cpu, setup_.hello.cpu);
     p->wanted_home |= leave.reason.contains(kTooManyProcesses);    // else each program that it starts would go there
+    if (leave.reason.contains(remote_memory::kStaysWithSharers)) p->steering.keep_with_sharers();
     if (p->coming_ahead) p->homecoming->bytes = p->coming_ahead->bytes;
     for (auto& [tid, t] : p->threads) {
         if (t->state == Thread::State::idle && t->active_for_guest()) keep_result(*t);
@@ -234,6 +236,9 @@ Status IncomingMigration::plan_mapping(Process& p) {
     if (has_protection_keys()) plan_ops(h, key_ops(taking_all_keys(*h.image)));
     plan_ops(h, std::move(plain));
     OMX_TRY(plan_segments(p));
+    auto remote = remote_window::map_back(*h.image);
+    if (!remote) return std::unexpected(remote.error());
+    plan_ops(h, std::move(*remote));
     OMX_TRY(plan_files(p));
     plan_ops(h, std::move(stack));                   // what `ps` shows goes last: until here it may have to stay
     plan_traits(p);
@@ -353,6 +358,7 @@ Status IncomingMigration::plan_files(Process& p) {
     };
     for (uint32_t i = 0; i < h.image->files.size(); i++) {
         if (auto shared = shared_.find(h.image->files[i].handle); shared && shared->segment >= 0) continue;
+        if (is_remote(h.image->files[i])) continue;
         uint64_t bytes = 0;
         for (auto& g : h.image->regions)
             if (g.file == static_cast<int32_t>(i)) bytes = std::max(bytes, g.file_offset + (g.end - g.start));

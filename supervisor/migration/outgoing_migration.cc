@@ -49,6 +49,7 @@
 #include "supervisor/mm/large_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/process/remote_window.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
 #include "supervisor/session/scheduling_sync.h"
@@ -112,7 +113,9 @@ Status OutgoingMigration::take_image(Process& p) {
     auto would_return_there = [&](HomeTid tid) { return is_in_handler_over(tid, vdsos); };
     if (p.untraced_before && std::ranges::any_of(tids, would_return_there)) return fail(std::string(kReadsClock));
     OMX_TRY(step_out_of_vdsos(tids, vdsos));
-    auto capture = capture_at_home(p.pid, *d.company->others, registrar, [this](int file) { return may_map_copy(file, setup_.node_features); });
+    bool may_be_remote = setup_.node_features.has(Feature::remote_memory) && !(p.balanced && p.steering.stays_with_sharers());
+    auto capture = capture_at_home(p.pid, *d.company->others, registrar, [this](int file) { return may_map_copy(file, setup_.node_features); },
+                                   may_be_remote);
     if (!capture) return std::unexpected(capture.error());
     OMX_TRY(leave_room_for_deputy(capture->image.regions));
     d.capture = std::move(*capture);
@@ -138,6 +141,7 @@ Status OutgoingMigration::take_image(Process& p) {
     memory.through(tids.front());
     for (auto tid : tids) {
         auto s = read_thread(tid);
+        OMX_TRY(remote_window::robust_word_of(tid, image));
         if (s.regs.cs != k64BitCode) return fail("it runs 32-bit code");
         auto woken = table_.thread(tid)->long_write ? table_.thread(tid)->long_write : woken_from_write(p.pid, s.regs, memory);
         if (woken && !can_begin_anew(*woken))
@@ -241,6 +245,7 @@ Status OutgoingMigration::set_out(Process& p) {
     d.state.advance(MigrationPhase::dumping);
     lead.state = Thread::State::preparing;
     d.errands.push_back([&lead] { return questions(lead); });
+    d.errands.push_back([&d] { return remote_window::map_in(d.capture.image); });
     d.errands.push_back([this, &lead] { return ask_for_actions(lead); });
     d.errands.push_back([this, &lead] { return take_actions(lead); });
     d.errands.push_back([this, &p] { return make_slots(p); });
@@ -259,7 +264,8 @@ static std::vector<SlotOp> questions(DeputyThread& t) {
     auto at = own_place(t);
     Ops ops{op(SYS_sigaltstack, {0, at + offsetof(Asked, stack)}),
             op(SYS_prctl, {PR_GET_TID_ADDRESS, at + offsetof(Asked, exit_word)}, OMX_OP_MAY_FAIL),
-            op(SYS_set_tid_address, {0}), op(SYS_set_robust_list, {0, s.robust_list_size}, OMX_OP_MAY_FAIL)};
+            op(SYS_set_tid_address, {0}),
+            remote_window::guard_robust_word(t, remote_window::robust_word_of(t.tid, t.process->departure->capture.image).value_or(0))};
     if (s.rseq) ops.push_back(op(SYS_rseq, {s.rseq, s.rseq_size, kUnregisterRseq, s.rseq_signature}));
     t.asked = true;
     return ops;

@@ -21,6 +21,7 @@
 
 #include "loader/dump/capture.h"
 #include "loader/image/image_check.h"
+#include "loader/image/remote_regions.h"
 #include "loader/os/scheduling.h"
 #include "protocol/wire/reasons.h"
 #include "protocol/transport/tunnel_address.h"
@@ -323,6 +324,7 @@ Result<Image> RelayMigration::next_image(Process& p) {
         memory.bytes = std::max(memory.bytes, g.file_offset + (g.end - g.start));
     }
     for (auto& key : image.files) {
+        if (is_remote(key) && next_->hello.features.has(Feature::remote_memory)) continue;
         if (key.device == 0) {                                     // memory that it could share, under a name of ours
             key.inode = file_server_.next_handle()++;
             continue;

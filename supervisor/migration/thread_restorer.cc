@@ -337,7 +337,7 @@ bool ThreadRestorer::take_blob_away(Thread& t) {
     auto vdso = t.process->homecoming->vdso_at;
     if (!offset) return true;
     constexpr std::pair<uint64_t, uint64_t> places[] = {
-        {OMX_BIG_BASE, OMX_BIG_SPAN}, {OMX_SLOTS_BASE, OMX_SLOTS_SPAN}, {OMX_BLOB_BASE, OMX_BLOB_BYTES}};
+        {OMX_BIG_BASE, OMX_BIG_SPAN}, {OMX_SLOTS_BASE, OMX_SLOTS_SPAN + OMX_WINDOW_SPAN}, {OMX_BLOB_BASE, OMX_BLOB_BYTES}};
     for (auto [at, bytes] : places) {
         user_regs_struct regs;
         if (!tracee::registers(tid, regs)) return false;

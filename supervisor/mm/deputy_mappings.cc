@@ -19,6 +19,8 @@
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/outsiders.h"
+#include "supervisor/process/remote_window.h"
+#include "supervisor/session/node_session.h"
 
 namespace omx {
 
@@ -31,6 +33,29 @@ void DeputyMappings::say_what_it_may_lock(Thread& t, const CallHead& head, const
     t.active->call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
     if (setup_.trace_file) t.active->text = fmt::format("{}(…)", call_name(head.nr));
     reply(t, {0, 0}, std::as_bytes(std::span(&*bytes, 1)), "supervisor");
+}
+
+// A process that a user has placed gets more time than one that the balancer is trying out.
+void DeputyMappings::start_remote_access(Thread& t, const CallHead& head, const CallOrigin& from) {
+    constexpr uint32_t kBalancedExcessMs = 150, kPinnedExcessMs = 10'000;
+    auto access = remote_memory::Access::of(head.args).value_or(remote_memory::Access());
+    if (!access.is_supported()) return session_.link_lost({"the node sent an access to memory that makes no sense"});
+    t.active = ActiveCall{.from = from, .since = std::chrono::steady_clock::now()};
+    t.active->call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
+    if (setup_.trace_file) t.active->text = fmt::format("futex(remote memory at {:#x}, …)", access.offset);
+    if (access.excess_ms > (t.process->balanced ? kBalancedExcessMs : kPinnedExcessMs)) return reply(t, {0, kComeHome});
+    auto ops = remote_window::carry_out(t, access);
+    if (access.kind == remote_memory::AccessKind::futex) t.active->guest_op = static_cast<unsigned>(ops.size() - 1);
+    if (access.may_wait()) t.active->arena = std::make_unique<SlotArena>(*t.process->slots, t.slot);
+    injector_.post(t, ops, false);
+    if (injector_.wait_inline(t, access.may_wait() ? 30 : 300)) hooks_.collect(t);
+}
+
+void DeputyMappings::finish_remote_access(Thread& t, const ReplyHead& head) {
+    auto access = remote_memory::Access::of(t.active->call.guest);
+    if (!access || access->kind == remote_memory::AccessKind::futex || head.result != 0) return reply(t, head);
+    auto content = remote_window::old_content(t, *access);
+    reply(t, head, std::as_bytes(std::span(content)));
 }
 
 // The deputy tries the mapping and undoes it, so that every error is the kernel's own; the node gets the file's key. One

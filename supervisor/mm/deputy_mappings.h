@@ -45,6 +45,8 @@ public:
     void finish_mmap(Thread&, const ReplyHead&);
     void start_memory_check(Thread&, const CallHead&, const CallOrigin&);
     void finish_memory_check(Thread&, ReplyHead);
+    void start_remote_access(Thread&, const CallHead&, const CallOrigin&);
+    void finish_remote_access(Thread&, const ReplyHead&);
     void tell_shared();
     void on_shared(const SharedFrame&);
     void on_shared_done(const SharedDone&);

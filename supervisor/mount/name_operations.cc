@@ -5,6 +5,9 @@ namespace omx {
 
 using namespace files;
 
+// The kernel may remember the names of nodes and exports, because each request names its export again.
+constexpr double kTopLevelsValidS = 1;
+
 MountCall::MountCall(fuse_req_t kernels, fuse_ino_t inode, const fuse_file_info* info)
     : request(kernels),
       mount(*static_cast<Mount*>(fuse_req_userdata(kernels))),
@@ -32,7 +35,9 @@ struct stat MountCall::shown(const FileResponse& response) const {
 
 fuse_entry_param MountCall::entry(std::string_view name, const FileResponse& found, bool is_new) const {
     MountedFile child{file.node, file.path_of(name), found.facts.st_dev, found.facts.st_ino, found.generation};
-    return {.ino = mount.inodes.remember(std::move(child), is_new), .attr = shown(found)};
+    return {.ino = mount.inodes.remember(std::move(child), is_new),
+            .attr = shown(found),
+            .entry_timeout = file.is_exported() ? 0 : kTopLevelsValidS};
 }
 
 namespace {
@@ -64,7 +69,7 @@ void look_up(fuse_req_t request, fuse_ino_t parent, const char* name) {
     auto* node = call.mount.nodes.find(name);
     if (!node && name != kHere) return call.reply_error(ENOENT);
     auto id = node ? call.mount.inodes.remember({node}) : InodeTable::kHereLink;
-    fuse_entry_param entry{.ino = id, .attr = own_attributes(id)};
+    fuse_entry_param entry{.ino = id, .attr = own_attributes(id), .entry_timeout = kTopLevelsValidS};
     fuse_reply_entry(request, &entry);
 }
 

@@ -97,6 +97,8 @@ void ControlServer::on_steer(uint64_t client, const AskFrame& ask) {
     Steering of_untraced;
     auto p = table_.process(ask.pid);
     auto& steering = p ? p->steering : of_untraced;
+    if (ask.place == Steering::kAskAboutSharers)
+        return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = steering.stays_with_sharers() ? "yes" : ""});
     if (auto done = steer(steering, ask.place); !done) return control_.refuse(client, done.error().what);
     control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = to_hex(steering)});
 }

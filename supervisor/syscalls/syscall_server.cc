@@ -184,6 +184,8 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
             return stops_.start_thread_exit(t, *head, from);
         case SYS_mmap:
             return mappings_.start_mmap(t, *head, from);
+        case SYS_futex:
+            return mappings_.start_remote_access(t, *head, from);
         case SYS_msync:
             return mappings_.sync_shared(t, *head, from);
         case SYS_shmat:
@@ -347,6 +349,8 @@ void SyscallServer::collect(Thread& t) {
             return lifecycle_.finish_clone_if_ready(t);
         case SYS_mmap:
             return mappings_.finish_mmap(t, head);
+        case SYS_futex:
+            return mappings_.finish_remote_access(t, head);
         case SYS_shmat:
             return mappings_.finish_attach(t, head);
         case SYS_process_vm_readv:

@@ -7,7 +7,7 @@ import signal
 from harness import processes
 from harness.cluster import await_value
 from harness.exporting import exporting, give_fuse_device, run
-from harness.random_balancer import RandomBalancer
+from harness.random_mover import move_until_it_ends
 from policy_rules import SOURCE, ask
 from secure_links import Member
 
@@ -61,14 +61,15 @@ def case_programs_work_in_the_mount_while_they_are_moved(ctx):
     with three_hosts(ctx) as hosts:
         native = hosts.shell(f"mkdir local; bash {work} local")
         ctx.expect("80|1640\nok" in native, f"on a local disk it prints {native}")
-        nodes, moves = [hosts.alpha.address, hosts.beta.address], ctx.stage.moves
-        for name, words in ("direct", f"--on {nodes[0]}"), ("moved", ""):
-            daemon, place = ctx.stage.environment()["OMXSUP_DAEMON"], f"mfs/alpha/scratch/{name}"
-            with RandomBalancer(daemon, nodes, ctx.stage.seed, moves, own_user_only=False):
-                said = hosts.shell(f"mkdir {place}; OMXSUP_DAEMON={daemon} {ctx.stage.omxsup} run {words} "
-                                   f"bash {work} {place}")
+        places = [hosts.alpha.address, hosts.beta.address, "home"]
+        for name in "direct", "moved":
+            job = hosts.cluster.start(ctx.stage.omxsup, "run", "--on", places[0], "sh", "-c",
+                                      f"mkdir $0; exec bash {work} $0 2>&1", f"mfs/alpha/scratch/{name}")
+            if name == "moved":
+                print(moves := move_until_it_ends(hosts.cluster, job, places))
+                ctx.expect(all(map(moves.get, places)), f"the moves were {moves}")
+            said = job.communicate(timeout=2 * processes.PATIENCE_S)[0].decode().strip()
             ctx.expect(said == native, f"{name}, it prints\n{said}\nand not\n{native}")
-        ctx.expect(moves["away"] > 0, "nothing was moved")
 
 
 def case_two_mounts_and_the_node_see_one_copy(ctx):
@@ -200,7 +201,8 @@ def case_only_members_mount_a_cluster_with_keys(ctx):
                         (f"x={first.directory}", "keys")):
         status, _, said = first.call("node", "--listen=127.0.0.1:0", "--export", export)
         ctx.expect(status != 0 and why in said, f"--export {export} gives {status} {said!r}")
-    (first.keys / "policy.toml").write_text(f'version = 1\n[node]\nexport = ["data={work}/data"]\n')
+    policy = f'version = 1\n[node]\nexport = ["data={work}/data"]\n'
+    (first.keys / "policy.toml").write_text(policy)
     second.join(first.start_node()).start_node()
     await_value(second.usable_nodes, ["first", "second"].__eq__, "both nodes")
     second.omxsup("mount", "mfs")
@@ -210,6 +212,10 @@ def case_only_members_mount_a_cluster_with_keys(ctx):
         ctx.expect(said == (0, b"text\n", b""), f"a member gets {said}")
         said = second.omxsup("run", "--on", first.node.address, "cat", "mfs/here/data/f")
         ctx.expect(said == "text\n", f"its guest gets {said}")
+        for more, wanted in ("deny = ['second']", b""), ("", b"text\n"):
+            (first.keys / "policy.toml").write_text(policy + more)
+            first.omxsup("ctl", "reload")
+            await_value(lambda: ctx.run_beside(["cat", "mfs/first/data/f"])[1], wanted.__eq__, f"a policy with {more}")
         first.omxsup("cluster", "remove", "second")
         await_value(lambda: ctx.run_beside(["cat", "mfs/first/data/f"])[1], b"".__eq__, "a refusal")
     finally:

@@ -2,7 +2,7 @@
 
 compute.py NUMBER [once | shares | maps]
 SIGUSR2 switches between computing and asking for the attributes of a file. With `shares` it forks a child with which
-it shares memory. With `maps`, SIGUSR2 maps a shared terabyte instead, which only home can do, or unmaps it again.
+it shares 1 MiB. With `maps`, SIGUSR2 maps a shared terabyte instead, which only home can do, or unmaps it again.
 """
 import mmap
 import os
@@ -34,7 +34,7 @@ def map_big_file():
 
 signal.signal(signal.SIGUSR1, on_signal)
 signal.signal(signal.SIGUSR2, on_signal)
-shared = mmap.mmap(-1, 4096) if mode == "shares" else None
+shared = mmap.mmap(-1, 1 << 20) if mode == "shares" else None
 child = os.fork() if shared else None
 if child == 0:
     while not shared[0]:

@@ -13,7 +13,7 @@ busy_guests = '''
   stopped_while_it_forks threads_fork_while_it_arrives timers_without_pause traces_beside_who_waits
   transfers_all_at_once unblocked_signals_come_at_once uses_descriptors_at_random uses_files_at_random
   uses_memory_at_random uses_processes_at_random uses_signals_at_random walks_while_it_changes
-  writes_while_a_timer_rings uses_delegated_files_at_random
+  writes_while_a_timer_rings uses_delegated_files_at_random counts_under_shared_locks
 '''.split()
 
 # One run sleeps for about a second or more.
@@ -31,6 +31,7 @@ busy_cases = '''
   the_packages_work_outside_the_checkout shells_complete_commands_and_options
   programs_work_in_the_mount_while_they_are_moved a_node_that_dies_keeps_what_was_synced_and_comes_back
   a_guest_uses_files_on_their_node_and_takes_descriptors_along
+  four_processes_on_three_hosts_count_exactly
   a_thousand_children_at_once all_travels_where_who_kept_it_is_gone_or_does_not_answer
   attached_over_a_network_that_breaks attached_while_its_threads_execute interrupted_while_it_executes_programs
   interrupted_while_it_starts killed_while_its_family_leaves let_go_in_the_midst_of_leaving
@@ -61,11 +62,13 @@ alone_cases = '''
   the_balancer_knows_which_cpus_suit_a_process the_balancer_obeys_locks_and_modes the_balancer_obeys_options_and_rules
   the_balancer_follows_the_librarys_hints a_process_goes_to_its_preferred_node_under_the_last_good_policy
   programs_are_placed_when_they_start a_simulation_that_logs_leaves_home a_reader_moves_to_its_data
+  python_pools_spread_over_both_hosts heavy_users_of_shared_memory_are_kept_together
   a_node_closes_on_battery_and_while_its_owner_works limits_that_a_reload_lowers_send_guests_away_unharmed
 '''.split()
 
 # Likewise, but they take so long that only the soak runs them.
 long_alone_cases = '''
   a_process_that_came_home_for_a_call_leaves_again a_python_sweep_uses_both_hosts ffmpeg_encodes_use_both_hosts
+  joblib_spreads_over_both_hosts mclapply_uses_both_hosts four_processes_on_three_hosts_count_to_forty_thousand
   an_r_sweep_uses_both_hosts xz_under_xargs_uses_both_hosts numpy_uses_more_memory_than_its_home_has
 '''.split()

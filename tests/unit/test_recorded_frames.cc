@@ -11,9 +11,11 @@
 #include "loader/image/image.h"
 #include "protocol/delegation/mapping_messages.h"
 #include "protocol/delegation/messages.h"
+#include "protocol/files/requests.h"
 #include "protocol/metadata/names.h"
 #include "protocol/security/hex.h"
 #include "protocol/syscalls/marshal.h"
+#include "protocol/syscalls/remote_memory.h"
 
 using namespace omx;
 
@@ -171,6 +173,15 @@ TEST_CASE("what version 31 has added is as it was recorded") {
                        body_of<mapping::FromNode>({mapping::Fill{1, 2}, mapping::Stores{1, 2, kData.first(1), kData}}));
     frames.check_bytes("mapping-from-home",
                        body_of<mapping::FromHome>({mapping::Filling{1, 2, 3, kData}, mapping::Stale{1, 2, 3}}));
+    frames.check_bytes("direct-bytes", body_of<FromNode>({DirectBytes{1, 2}}));
+    frames.check_bytes("end-wait", body_of<mapping::FromNode>({mapping::EndWait{1}}));
+    frames.check_bytes("file-request",
+                       to_bytes(files::FileRequest{files::Op::rename, {1, kData, 2, 3}, {4}, kData, {5, 6}, kData}));
+    frames.check_bytes("file-response", to_bytes(files::FileResponse{1, {.st_ino = 2}, 3, {4, 5}, kData}));
+    frames.check_bytes("remote-access",
+                       to_bytes(remote_memory::Access{
+                           1, 2, remote_memory::AccessKind::futex, 3, remote_memory::Access::kMark, {4, 5, 6}, 7, 8}
+                                    .arguments()));
     CHECK(frames.is_used_up());
 }
 
