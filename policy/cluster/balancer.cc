@@ -131,6 +131,7 @@ void Balancer::on_started(ClientId client, const ProgramStarted& started, double
     // The node still counts runs that have ended. It declines only if other homes have filled it meanwhile.
     plan->target_load = std::max(snapshot.sites[plan->target].load, sites[plan->target].load);
     plan->target_slack = sites[plan->target].cpus + 1;
+    record->forecast_until = now + std::min(1 + 4.0 * expected->cpu_s, 15.0);
     begin(*plan, snapshot, now);
 }
 

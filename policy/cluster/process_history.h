@@ -43,6 +43,7 @@ struct ProcessRecord {
     std::map<std::string, float> data;
     double data_since = 0, data_until = 0;
 
+    double forecast_until = 0;  // It was placed by its program's earlier runs, which count until then.
     MoveTrial trial;
     bool recalled = false;
 

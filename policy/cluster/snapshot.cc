@@ -98,6 +98,9 @@ void complete(MigrationGroup& group, std::span<const Site> sites, const ClusterV
         work.calls_per_cpu_s = first.is_away() && group.usage.calls < kMinCallsPerS ? 0 : group.usage.calls / cpu;
         work.bytes_per_cpu_s = group.usage.bytes / cpu;
     }
+    // A compiler reads its headers first, which says nothing about the rest of its run.
+    if (first.is_away() && now < first.forecast_until)
+        work.calls_per_cpu_s = work.bytes_per_cpu_s = 0, work.resident = true;
     add_data(group, sites, now);
     if (work.rules.bound == Bound::cpu) work.remaining_s = std::max(work.remaining_s, kLifeOfCpuBoundS);
     if (auto order = why_held_by_order(work, sites[work.site]); !order.empty()) group.held = order;

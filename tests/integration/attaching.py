@@ -451,8 +451,8 @@ def case_who_shares_a_file_is_on_one_machine_with_the_other(ctx):
     """A parent with so much to map that its child, which comes home with it, has long been there."""
     script = """import mmap, os
 shared = open("shared", "w+b")
-shared.truncate(4096)
-memory = mmap.mmap(shared.fileno(), 4096)
+shared.truncate(1 << 20)
+memory = mmap.mmap(shared.fileno(), 0)
 its, ours = os.pipe()
 child = os.fork()
 if child == 0:
