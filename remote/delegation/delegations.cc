@@ -51,6 +51,7 @@ Delegations::Delegations(const WorkerSetup& setup, Loop& loop, Link& link, Guest
 
 // Calls on a lane bypass the worker, and would overtake its messages.
 bool Delegations::may_delegate_to(const Process& p) const {
+    if (auto table = tables_.find(p.pid); table != tables_.end() && table->second.watches_files) return false;
     return setup_.features.bits && p.stage == Process::Stage::running && !p.homing && !p.arrival && !p.frozen &&
            !p.killed && p.lane.state != GuestLane::State::on && p.open.use_count() == 1;
 }
@@ -209,6 +210,7 @@ void Delegations::give_back(Id id) {
 }
 
 void Delegations::before_call(Process& p, uint32_t nr, const CallArgs& args) {
+    if (nr == SYS_inotify_add_watch) tables_[p.pid].watches_files = true, release(p);
     auto use = DescriptorUse::of(nr, args);
     if (use.kind == Use::none) return;
     if (use.kind == Use::replaces_all) return release(p);

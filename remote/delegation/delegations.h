@@ -50,7 +50,8 @@ private:
     using Clock = std::chrono::steady_clock;
     struct Table {
         std::map<int, DescriptorHistory> descriptors;
-        Clock::time_point changed;  // An answer to an older question may be about another file.
+        Clock::time_point changed;   // An answer to an older question may be about another file.
+        bool watches_files = false;  // By inotify, which would show that its reads and writes are merged.
     };
     // An lseek that is forwarded in place of a guest's call. It brings a grant, or reserves bytes at a shared offset.
     struct Detour {

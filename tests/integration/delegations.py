@@ -75,6 +75,15 @@ def case_each_delegation_saves_round_trips_and_has_a_switch(ctx):
         ctx.expect(3 * used < unused, f"{words}: {used} round trips, and {unused} without {name}")
 
 
+def case_a_guest_that_watches_a_file_sees_each_of_its_calls(ctx):
+    code = ("import ctypes, os; libc = ctypes.CDLL(None); f = os.open('f', os.O_RDWR | os.O_CREAT)\n"
+            "libc.inotify_add_watch(events := libc.inotify_init(), b'f', 3)\n"
+            "for _ in range(200): os.pwrite(f, b'x', 0), os.pread(f, 1, 0)\n"
+            "print(len(os.read(events, 10000)) // 16)")
+    said = ctx.run(ctx.stage.words("remote", ["python3", "-c", code]))
+    ctx.expect(said == (0, b"400\n", b""), f"it prints {said}")
+
+
 def case_a_file_that_the_node_has_written_is_not_read_back(ctx):
     script = "perl -e 'open F, q(>), q(new); print F for 1..300000'; cksum new; rm new"
     reads = stats_of(ctx, ["sh", "-c", script])["calls"]["read"]
