@@ -9,6 +9,7 @@
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/security/key_store.h"
 #include "protocol/transport/descriptor_message.h"
+#include "protocol/wire/frames.h"
 #include "remote/base/node_log.h"
 #include "remote/daemon/sandbox.h"
 #include "remote/exports/export_server.h"

@@ -3,6 +3,7 @@
 #include <map>
 
 #include "policy/rules/node_rules.h"
+#include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
 
 namespace omx {

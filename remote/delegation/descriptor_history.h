@@ -13,7 +13,8 @@ public:
 
     bool is_due(unsigned weight = 1) {
         constexpr unsigned kMaxInterval = 256;
-        if ((count_ += weight) < interval_) return false;
+        count_ += weight;
+        if (count_ < interval_) return false;
         interval_ = std::min(2 * interval_, kMaxInterval);
         count_ = 0;
         return true;

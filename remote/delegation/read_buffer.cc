@@ -1,5 +1,6 @@
 #include "remote/delegation/read_buffer.h"
 
+#include <algorithm>
 #include "protocol/delegation/messages.h"
 
 namespace omx {

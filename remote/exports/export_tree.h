@@ -1,5 +1,6 @@
 // The directories that a node exports, and the only way from a client's path to a file in them.
 #pragma once
+#include <memory>
 #include "policy/rules/exports.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/files/requests.h"

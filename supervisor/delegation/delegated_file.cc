@@ -5,6 +5,7 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 
+#include <chrono>
 #include "loader/dump/original_files.h"
 
 namespace omx {

@@ -9,6 +9,7 @@
 
 #include <climits>
 
+#include <algorithm>
 #include "loader/os/task_stat.h"
 
 namespace omx {

@@ -8,6 +8,7 @@
 #include <random>
 #include <set>
 
+#include <algorithm>
 #include "remote/mm/memory_instruction.h"
 
 using namespace omx;
