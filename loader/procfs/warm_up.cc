@@ -12,6 +12,8 @@ void warm_up(int heap_ahead) {
     constexpr uint64_t kMost = 16 << 20, kMostWritten = 2 << 20;
     mallopt(M_TOP_PAD, heap_ahead);
     mallopt(M_TRIM_THRESHOLD, kKept);
+    // These settings stop glibc from raising this threshold itself, and each large frame would then fault in new pages.
+    mallopt(M_MMAP_THRESHOLD, kKept / 2);
     free(malloc(kBelowMmap));
     auto self = ProcDir::open(HomePid(getpid()));
     auto text = self ? self->read_text("maps") : std::unexpected(self.error());

@@ -131,7 +131,7 @@ void ReadAhead::close_ahead(Process& p, uint64_t notification) {
     auto& a = *p.ahead;
     p.free_numbers.closed(a.number);
     p.open->erase(a.number);
-    p.lane.cool();
+    if (!p.lane.home.is_near()) p.lane.cool();
     a.untold = 0, a.flags = a.flags_at_home, a.list_goes_on.reset();
     one_way_.tell_later({a.tid, SYS_close, {static_cast<uint64_t>(a.number)}});
     if (p.installed->contains(a.number)) p.closed_there.insert(a.number);

@@ -7,6 +7,7 @@
 #include <map>
 #include <optional>
 #include <vector>
+#include "remote/process/home_distance.h"
 
 namespace omx {
 
@@ -21,6 +22,7 @@ struct GuestLane {
     bool alone = true;                   // memory and descriptor table are no other process's too
     bool may_share = false;              // anonymous memory, with a process that it has forked or that has forked it
     bool handlers_return_to_it = false;  // one may have interrupted a call there
+    HomeDistance home;
     State state = State::none;
     uint64_t number = 0;
     UniqueFd socket;                     // kept so that it can be ended from here
@@ -46,7 +48,7 @@ struct GuestLane {
     GuestLane of_child(bool alone_too) const {
         GuestLane l;
         l.has_island = has_island, l.sites = sites, l.alone = alone_too, l.may_share = true;
-        l.handlers_return_to_it = handlers_return_to_it;
+        l.handlers_return_to_it = handlers_return_to_it, l.home = home;
         l.gates = gates, l.gates.open = false;
         return l;
     }
