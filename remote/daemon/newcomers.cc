@@ -1,5 +1,6 @@
 #include "remote/daemon/newcomers.h"
 #include <algorithm>
+#include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
@@ -15,6 +16,11 @@ FirstFrame state_of_hello(int socket, size_t length) {
     int arrived = 0;
     if (ioctl(socket, FIONREAD, &arrived) != 0) return FirstFrame::nonsense;
     return static_cast<size_t>(arrived) < sizeof(FrameHeader) + length ? FirstFrame::part : FirstFrame::hello;
+}
+
+bool has_peer_closed(int socket) {
+    pollfd state{socket, POLLRDHUP, 0};
+    return poll(&state, 1, 0) > 0;
 }
 
 }  // namespace
@@ -67,7 +73,9 @@ void Newcomers::add(UniqueFd socket) {
 void Newcomers::look(int fd) {
     auto place = std::ranges::find(waiting_, fd, [](auto& n) { return n.socket.get(); });
     if (place == waiting_.end()) return;
+    bool is_closed = has_peer_closed(fd);  // Before the peek, which then sees all that was sent.
     auto first = peek_first_frame(fd);
+    if (first == FirstFrame::part && is_closed) first = FirstFrame::nonsense;
     switch (first) {
         case FirstFrame::nothing: return;
         case FirstFrame::part:

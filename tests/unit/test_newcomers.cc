@@ -142,6 +142,18 @@ TEST_CASE("newcomers: the silent ones have to go, after a time or for others") {
     CHECK_FALSE(closed(many.back().b));
 }
 
+TEST_CASE("newcomers: a connection that ends within its first frame is dropped at once") {
+    Door door;
+    Pair cut;
+    auto lane = lane_frame();
+    write(cut.b, View(lane).first(5));
+    door.newcomers.add(std::move(cut.a));
+    CHECK(door.newcomers.look_at_clock() > 0);
+    cut.b.reset();
+    CHECK(door.newcomers.look_at_clock() == -1);
+    CHECK(door.let_in.empty());
+}
+
 TEST_CASE("a passed socket takes its number along") {
     Pair door(SOCK_SEQPACKET), passed;
     REQUIRE(pass_socket(door.a.get(), passed.a.get(), 1ull << 40));
