@@ -180,14 +180,14 @@ def case_a_pipe_whose_reader_exits_gives_epipe(ctx):
 
 
 def case_output_to_a_slow_terminal_is_whole_and_in_order(ctx):
-    program = "import os; [os.write(1 + i // 20 % 2, b'%0299d ' % i) for i in range(1000)]"
+    program = "import os; [os.write(1 + i // 20 % 2, b'%099d ' % i) for i in range(1000)]"
     master, terminal = pty.openpty()
     os.fchown(terminal, ctx.user.uid, -1)
     words = ctx.stage.words("remote", ["python3", "-Sc", program], ["--stats=stats"])
     job = ctx.start(["setsid", "--ctty", "--wait", "sh", "-c", '"$@"; echo end', "sh", *words],
                     stdin=terminal, stdout=terminal, stderr=terminal)
     line = read_line(master, 3 * ctx.stage.timeout_s)  # It reads one byte at a time.
-    ctx.expect(line.split() == [b"%0299d" % i for i in range(1000)] + [b"end"], f"it ends with {line[-700:]}")
+    ctx.expect(line.split() == [b"%099d" % i for i in range(1000)] + [b"end"], f"it ends with {line[-700:]}")
     ctx.expect(ctx.end(job)[0] == 0, "the job has not ended well")
     writes = json.loads(pathlib.Path(ctx.stage.work, "stats").read_text())["calls"]["write"]
     ctx.expect(writes["served_on_node"] > 0, writes)

@@ -6,6 +6,7 @@
 #include "remote/cache/large_twin.h"
 #include "remote/delegation/read_buffer.h"
 #include "remote/delegation/written_files.h"
+#include "remote/process/home_distance.h"
 
 using namespace omx;
 
@@ -94,4 +95,18 @@ TEST_CASE("programs are placed by their usual run and by the runs that are under
         if (places.back()) history.on_moved(pid, 2, 1);
     }
     CHECK(places == std::vector<size_t>{0, 1, 0, 1});
+}
+
+TEST_CASE("only large transfers to a close home bypass delegations") {
+    using namespace std::chrono_literals;
+    HomeDistance home;
+    CHECK_FALSE(home.favours_forwarding(1 << 20));
+    home.note_round_trip(300us);
+    CHECK_FALSE(home.is_near());
+    CHECK_FALSE(home.favours_forwarding(1 << 20));
+    home.note_round_trip(20us);
+    home.note_round_trip(1s);  // A call that has blocked.
+    CHECK(home.is_near());
+    CHECK(home.favours_forwarding(1 << 20));
+    CHECK_FALSE(home.favours_forwarding(128 << 10));
 }
