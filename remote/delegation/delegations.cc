@@ -26,8 +26,9 @@ bool opens_to_write(const GuestCall& call) {
            (call.nr == SYS_creat || (call.args[call.nr == SYS_openat ? 2 : 1] & O_ACCMODE) != O_RDONLY);
 }
 
-bool is_better_forwarded(const GuestProcess& p, uint64_t bytes) {
-    return bytes > kMaxTransferBytes || (p.lane.home.favours_forwarding(bytes) && p.threads.size() == 1);
+bool is_better_forwarded(const WorkerSetup& setup, const GuestProcess& p, uint64_t bytes) {
+    bool may_get_lane = setup.lanes != "none" && p.lane.has_island && p.lane.alone && p.threads.size() == 1;
+    return bytes > kMaxTransferBytes || (may_get_lane && p.lane.home.favours_forwarding(bytes));
 }
 
 bool is_sound(const Grant& grant) {
@@ -106,7 +107,7 @@ CallOutcome Delegations::attempt(Delegation& held, Thread& t, const GuestCall& c
     if (call.nr == SYS_lseek) return reader_.seek(held, static_cast<int64_t>(call.args[1]), call.args[2]);
     if (sets_attributes(call.nr)) return writer_.set_attributes(held, t, call);
     auto transfer = GuestTransfer::of(t, call);
-    if (!transfer || is_better_forwarded(*t.process, transfer->bytes)) return {};
+    if (!transfer || is_better_forwarded(setup_, *t.process, transfer->bytes)) return {};
     return transfer->writes ? writer_.write(held, t, *transfer) : reader_.read(held, t, *transfer);
 }
 
@@ -163,7 +164,6 @@ bool Delegations::serve_exported(Thread& t, const GuestCall& call) {
     if (held ? !held->direct : !moves_data || pipes_.has(p.pid, fd) || !tables_[p.pid].descriptors[fd].may_be_exported)
         return false;
     if (use.kind == Use::writes) keep_order(p);
-    if (held) hooks_.avoid_lane(p);  // On a lane, the file's data would cross the link twice.
     Detour detour{call, held ? held->direct : nullptr, held ? DirectAccess::bytes_to_reserve(*held, t, call) : 0};
     hooks_.drop_ahead(p);
     if (held && !detour.reserved) {
@@ -305,7 +305,7 @@ void Delegations::ask(Thread& t) {
         outbox_.add(WantPipe{t.tid, fd, Clock::now().time_since_epoch().count()});
     if (call.nr == SYS_pread64)
         reads_on = std::exchange(history.next_offset, call.args[3] + call.args[2]) == call.args[3] && call.args[3];
-    if ((!history.asks.is_due() && !want.scans) || is_better_forwarded(p, call.args[2])) return;
+    if ((!history.asks.is_due() && !want.scans) || is_better_forwarded(setup_, p, call.args[2])) return;
     // Processes that share memory are frozen together, and one's held output could wait for another to read.
     want.streams =
         use.kind == Use::writes && history.forwarded >= DescriptorHistory::kCallsBeforeCredit && hooks_.is_alone(p);

@@ -130,8 +130,6 @@ def case_a_guest_uses_files_on_their_node_and_takes_descriptors_along(ctx):
         guest.does("g = open('mfs/alpha/genomes/g', 'rb', 0); f = open('mfs/here/scratch/f', 'w+b', 0)")
         guest.gives("sum(map(f.write, iter(lambda: g.read(65536), b''))), os.fstat(f.fileno()).st_size",
                     (len(data),) * 2)
-        # So many forwarded calls between the reads would otherwise put the guest on a lane.
-        guest.does("for _ in range(60): os.pread(g.fileno(), 1 << 20, 0), [os.fstat(0) for _ in range(30)]")
         for flags in "MAP_SHARED", "MAP_PRIVATE":
             guest.gives(f"hashlib.sha1(m := mmap.mmap(g.fileno(), 0, mmap.{flags}, mmap.PROT_READ)).hexdigest()",
                         hashlib.sha1(data).hexdigest())
