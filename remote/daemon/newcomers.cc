@@ -1,6 +1,6 @@
 #include "remote/daemon/newcomers.h"
+#include "protocol/transport/hang_up.h"
 #include <algorithm>
-#include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
@@ -16,11 +16,6 @@ FirstFrame state_of_hello(int socket, size_t length) {
     int arrived = 0;
     if (ioctl(socket, FIONREAD, &arrived) != 0) return FirstFrame::nonsense;
     return static_cast<size_t>(arrived) < sizeof(FrameHeader) + length ? FirstFrame::part : FirstFrame::hello;
-}
-
-bool has_peer_closed(int socket) {
-    pollfd state{socket, POLLRDHUP, 0};
-    return poll(&state, 1, 0) > 0;
 }
 
 }  // namespace
@@ -73,7 +68,7 @@ void Newcomers::add(UniqueFd socket) {
 void Newcomers::look(int fd) {
     auto place = std::ranges::find(waiting_, fd, [](auto& n) { return n.socket.get(); });
     if (place == waiting_.end()) return;
-    bool is_closed = has_peer_closed(fd);  // Before the peek, which then sees all that was sent.
+    bool is_closed = has_hung_up(fd);  // Before the peek, which then sees all that was sent.
     auto first = peek_first_frame(fd);
     if (first == FirstFrame::part && is_closed) first = FirstFrame::nonsense;
     switch (first) {

@@ -8,6 +8,7 @@
 #include "remote/admin/service_notifier.h"
 #include "remote/cache/file_cache.h"
 #include "loader/os/scheduling.h"
+#include "protocol/transport/hang_up.h"
 #include "protocol/transport/link.h"
 #include "protocol/event/load.h"
 #include "protocol/event/loop.h"
@@ -25,7 +26,6 @@
 #include "remote/daemon/sandbox.h"
 #include "remote/daemon/session.h"
 #include "remote/process/stop_signals.h"
-#include <poll.h>
 #include <algorithm>
 #include <arpa/inet.h>
 #include <csignal>
@@ -351,14 +351,6 @@ void Node::reap() {
     }
 }
 
-namespace {
-// It wanted a lane, say, for a process that has ended meanwhile. Whose that was can't be told any more, and nobody is there to hear it.
-bool has_hung_up(int socket) {
-    pollfd end{socket, POLLRDHUP, 0};
-    return poll(&end, 1, 0) == 1 && (end.revents & (POLLRDHUP | POLLHUP | POLLERR));
-}
-}  // namespace
-
 void Node::on_connection() {
     UniqueFd socket(accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
     if (!socket) return;
@@ -369,6 +361,7 @@ void Node::on_connection() {
 // True: the connection has been dealt with.
 bool Node::refuses_plain(UniqueFd& socket) {
     if (options_.insecure) return false;
+    // The owner of a closed connection cannot be found, as with a lane whose process has ended meanwhile.
     if (has_hung_up(socket.get())) return true;
     auto fine = gate_ && !is_local_connection(socket.get())
                     ? fail("it serves only the members of its cluster; run `omxsup cluster add` for this machine")

@@ -6,6 +6,7 @@
 
 #include "policy/rules/node_rules.h"
 #include "protocol/base/stderr.h"
+#include "protocol/transport/hang_up.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/node_channel.h"
 
@@ -98,7 +99,7 @@ FileNode::Connected FileNode::take_connection() {
         while (!idle_.empty()) {
             auto connection = std::move(idle_.back());
             idle_.pop_back();
-            if (pollfd end{connection->link->fd(), POLLRDHUP, 0}; poll(&end, 1, 0) == 0) return connection;
+            if (!has_hung_up(connection->link->fd())) return connection;
         }
     }
     return connect();

@@ -11,6 +11,7 @@
 #include <csignal>
 #include <deque>
 
+#include "protocol/transport/hang_up.h"
 #include "protocol/transport/link.h"
 #include "protocol/transport/pump.h"
 #include "protocol/transport/tunnel_address.h"
@@ -35,15 +36,10 @@ constexpr milliseconds kFirstPause = 250ms, kLongestPause = 8s;
 constexpr size_t kLoginsAtOnce = 8;
 constexpr char kLoggedIn = '+';
 
-bool is_hung_up(int socket, milliseconds patience = 0ms) {
-    pollfd end{socket, POLLRDHUP, 0};
-    return poll(&end, 1, static_cast<int>(patience.count())) == 1;
-}
-
 // False if the connection is another user's, or was only made to see whether somebody listens.
 bool brings_a_frame(int connection) {
     char first = 0;
-    return peer_uid(connection) == geteuid() && recv(connection, &first, 1, MSG_PEEK) == 1 && !is_hung_up(connection);
+    return peer_uid(connection) == geteuid() && recv(connection, &first, 1, MSG_PEEK) == 1 && !has_hung_up(connection);
 }
 
 // The job's process group gets the terminal's signals, and the link must outlast the job. ssh inherits this.
@@ -112,7 +108,7 @@ private:
             auto rejoined = log_in_again();
             if (!rejoined) return rejoined.error().code != kSshNodeGone;
             // The supervisor has given this attempt up meanwhile, and makes another.
-            if (is_hung_up(connection.get())) return true;
+            if (has_hung_up(connection.get())) return true;
         }
         auto [home_ended, node_spoke] = pump({connection.get(), connection.get()}, {ssh_.stream(), ssh_.stream()});
         if (home_ended && (node_spoke || !link_)) return false;
@@ -129,7 +125,7 @@ private:
         if (rejoined) rejoined = ssh_.log_in({kSshRejoin, id_, link_.get()});
         if (rejoined) return pause_ = kFirstPause, Status();
         ssh_.end(0ms);
-        if (rejoined.error().code != kSshNodeGone) is_hung_up(link_.get(), pause_);
+        if (rejoined.error().code != kSshNodeGone) has_hung_up(link_.get(), pause_);
         pause_ = std::min(pause_ * 2, kLongestPause);
         return rejoined;
     }
