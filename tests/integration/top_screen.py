@@ -92,7 +92,7 @@ def case_top_scrolls_a_thousand_nodes_and_resizes(ctx):
         os.chmod(listener.getsockname(), 0o777)
         threading.Thread(target=list_many_nodes, args=[listener], daemon=True).start()
         with top(ctx) as tmux:
-            lines = tmux.shows(r"\ANodes: 1000.*\n.*\nn000é\?\[2J").splitlines()
+            lines = tmux.shows(r"\ANodes: 1000.*\n.*\nn000é\?\[2J[\s\S]*q quit").splitlines()
             ctx.expect(len(lines) == 24 and lines[-1].endswith("q quit"), lines)
             tmux.shows(r"^n998.* 8 +\[\|{10}\] 8\.0 .*\nn999", after=["Tab", "End"])
             for width, height, pattern in (10, 3, r"\ANodes: 100$"), (139, 50, r"^n998.*\[\|{30}\]"):
