@@ -159,6 +159,16 @@ Address bound_address(int socket, Address wanted) {
     return {.host = host.data() + scope, .port = ntohs(is_v4 ? v4.sin_port : v6.sin6_port)};
 }
 
+// The kernel closes a killed node's io_uring, and with it the listener, shortly after the process is gone. No event tells when.
+Result<UniqueFd> listen_when_free(const Address& address) {
+    constexpr int kAttempts = 10, kPauseUs = 100'000;
+    for (int attempt = 1;; attempt++) {
+        auto listener = listen_on(address);
+        if (listener || listener.error().code != EADDRINUSE || attempt == kAttempts) return listener;
+        usleep(kPauseUs);
+    }
+}
+
 // Without --listen: all interfaces if the node may serve the network, else loopback.
 Result<Address> address_to_listen_on(const NodeOptions& options, bool serves_network) {
     if (!options.listen.empty()) return Address::parse(options.listen);
@@ -238,7 +248,7 @@ Status Node::start() {
     OMX_TRY(exports_.configure(options_.exports, options_.patience_s));
     if (has_key && !address->is_unix) OMX_TRY(open_gate());
     make_spare();                              // before anybody can see that we listen
-    auto listener = listen_on(*address);
+    auto listener = listen_when_free(*address);
     if (!listener) return std::unexpected(listener.error());
     listener_ = std::move(*listener);
     admin_.follow_rules();
