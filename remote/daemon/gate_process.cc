@@ -33,7 +33,20 @@ Result<GateGreeting> GateProcess::start() {
 }
 
 void GateProcess::hand_over(UniqueFd socket) {
-    if (gate_) std::ignore = send_message(gate_.get(), std::array{std::byte{}}, std::array{socket.get()});
+    constexpr size_t kMaxBacklog = 64;
+    if (backlog_.size() >= kMaxBacklog) backlog_.erase(first_to_drop(backlog_));
+    auto origin = origin_of(socket.get());
+    backlog_.push_back({std::move(socket), origin});
+    send_backlog();
+}
+
+void GateProcess::send_backlog() {
+    if (!gate_) backlog_.clear();
+    while (!backlog_.empty() &&
+           send_message(gate_.get(), std::array{std::byte{}}, std::array{backlog_.front().socket.get()}))
+        backlog_.pop_front();
+    // A timer, because a writable socket still refuses while the user has too many descriptors in flight.
+    if (!backlog_.empty() && !retry_.is_set()) retry_.ring_in(std::chrono::milliseconds(5));
 }
 
 void GateProcess::restart() {

@@ -1,6 +1,9 @@
 // The daemon's handle on its gate (gate.h). It owns the connection to that process, and starts it again if it has died.
 #pragma once
+#include <list>
+
 #include "protocol/event/alarm.h"
+#include "remote/daemon/crowding.h"
 #include "remote/daemon/gate.h"
 
 namespace omx {
@@ -21,10 +24,15 @@ public:
     GateProcess& operator=(const GateProcess&) = delete;
 
     Result<GateGreeting> start();
-    // The connection is closed if the gate cannot take it.
+    // The connection waits if the gate is busy, and is closed if there is no gate.
     void hand_over(UniqueFd);
 
 private:
+    struct Caller {
+        UniqueFd socket;
+        Origin origin;
+    };
+    void send_backlog();
     void on_readable();
     void restart();
     void close();
@@ -34,6 +42,8 @@ private:
     OnMember on_member_;
     UniqueFd gate_;
     Alarm restart_{loop_, [this] { restart(); }};
+    std::list<Caller> backlog_;  // While the gate's queue is full, so that a flood displaces only itself.
+    Alarm retry_{loop_, [this] { send_backlog(); }};
 };
 
 }  // namespace omx
