@@ -182,6 +182,7 @@ Status capture_limits(const ProcDir& process, Image& image) {
 
 Status capture_facts(const ProcDir& process, Image& image) {
     image.kernel_version = kernel_version();
+    image.handled = signalfd_signals(process.pid());
     OMX_TRY(capture_auxv(process, image));
     OMX_TRY(capture_layout(process, image));
     OMX_TRY(capture_personality(process, image));

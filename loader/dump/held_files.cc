@@ -9,6 +9,9 @@
 #include <climits>
 #include <memory>
 
+#include "loader/os/cpu_usage.h"
+#include "loader/os/text_scan.h"
+
 namespace omx {
 
 std::multimap<std::string, int> descriptors_by_name(HomeTid tid) {
@@ -28,6 +31,20 @@ std::multimap<std::string, int> descriptors_by_name(HomeTid tid) {
 Status holds_no_fanotify(HomePid pid) {
     if (descriptors_by_name(HomeTid(pid.value)).contains("anon_inode:[fanotify]")) return fail("it uses fanotify");
     return {};
+}
+
+uint64_t signalfd_signals(HomePid pid) {
+    constexpr std::string_view kField = "sigmask:\t";
+    uint64_t signals = 0;
+    for (const auto& [name, fd] : descriptors_by_name(HomeTid(pid.value))) {
+        if (name != "anon_inode:[signalfd]") continue;
+        auto info = read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid.value, fd));
+        auto at = info.find(kField);
+        uint64_t mask = 0;
+        if (at != std::string::npos && TextScan(std::string_view(info).substr(at + kField.size())).hex(mask))
+            signals |= mask;
+    }
+    return signals;
 }
 
 }  // namespace omx

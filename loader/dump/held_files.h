@@ -15,4 +15,7 @@ std::multimap<std::string, int> descriptors_by_name(HomeTid);
 // an answer from the very process that is stopped for the move.
 Status holds_no_fanotify(HomePid);
 
+// The signals that any of its signalfds reads, with signal n in bit n - 1.
+uint64_t signalfd_signals(HomePid);
+
 }  // namespace omx

@@ -113,7 +113,8 @@ struct Image {
     uint32_t locks_future = 0;               // as given to mlockall: what will be mapped is locked
     uint32_t barriers = 0;                   // on the way to a node: the commands by which it has registered with membarrier(2)
     uint16_t keys = 0;                       // the protection keys that it has allocated; [key]
-    uint64_t handled = 0;                    // on the way home: the signals that have a handler; [signo - 1]
+    // [signo - 1]. On the way home: the signals that have a handler. On the way to a node: those that a signalfd reads.
+    uint64_t handled = 0;
     uint32_t kernel_version = 0;             // home's LINUX_VERSION_CODE, for the note in our vDSO; 0: not known
     std::string name;                        // comm, at most 15 bytes
     std::vector<PendingSignal> pending;

@@ -59,7 +59,7 @@ bool locks_memory(uint32_t nr, const CallArgs& args) {
 
 bool has_two_halves(uint32_t nr, const CallArgs& args) {
     auto place = place_of(nr, args).place;
-    return nr == SYS_mmap || place == Place::both || place == Place::life;
+    return nr == SYS_mmap || nr == SYS_rt_sigpending || place == Place::both || place == Place::life;
 }
 
 bool only_waits(uint32_t nr, const CallArgs& args, const std::function<bool(uint64_t)>& takes_time) {

@@ -232,6 +232,7 @@ static void leave_call_at_home(GuestThread& t) {
 // that it has set must not ring in front of it, while memory travels, and leave it waiting.
 bool goes_ahead_home(const GuestThread& t, uint32_t nr, const CallArgs& args) {
     auto& h = *t.process->homing;
+    if (signals_missed_by(t, nr, args)) return false;              // They travel in the image, so the call has to follow it.
     return h.state.phase() == MigrationPhase::freezing && !h.dies_of && may_block(nr, args) && place_of(nr, args).place == Place::forward;
 }
 

@@ -200,7 +200,7 @@ struct GuestProcess {
     bool killed = false;
     std::deque<PendingSignal> signals;           // sent to it natively, not yet seen at a delivery stop
     std::unordered_map<int, siginfo_t> last_signal;
-    uint64_t read_signals = 0;                   // for which it has made a signalfd
+    uint64_t read_signals = 0;                   // for which it has a signalfd
     struct Handler {
         SignalAction action;
         HomeTid set_by{};

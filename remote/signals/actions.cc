@@ -70,6 +70,7 @@ void note_handler(GuestThread& t, const CallArgs& args) {
 }
 
 void note_handlers(GuestProcess& p, const Image& image) {
+    p.read_signals |= image.handled;
     for (int signal = 1; auto& action : image.actions) {
         if (has_handler(action)) p.handlers[signal] = {.action = action};
         signal++;

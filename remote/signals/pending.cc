@@ -23,7 +23,7 @@
 namespace omx {
 namespace {
 
-uint64_t set_at(GuestThread& t, uint64_t address) {
+uint64_t set_at(const GuestThread& t, uint64_t address) {
     uint64_t set = 0;
     t.process->memory.through(t.tid);
     return read_object(t.process->memory, address, set) ? set : 0;
@@ -76,11 +76,16 @@ void note_pending_call(GuestThread& t, const GuestCall& call) {
         write_object(t.process->memory, call.args[0], set_at(t, call.args[0]) | here);
 }
 
+// The signals that are pending here and that this call would look for at home.
+uint64_t signals_missed_by(const GuestThread& t, uint32_t nr, const CallArgs& args) {
+    auto wanted = blocked_here(t) & ~bit(SIGTRAP);                 // a deputy can't block that: see mend_trap
+    if (wanted) wanted &= nr == SYS_rt_sigtimedwait ? set_at(t, args[0]) : may_block(nr, args) ? t.process->read_signals : 0;
+    return wanted ? wanted & TaskStatus(t.tid).pending() : 0;
+}
+
 // True: its call begins anew behind that.
 bool hands_back_first(GuestThread& t, const GuestCall& call) {
-    auto wanted = blocked_here(t) & ~bit(SIGTRAP);                 // a deputy can't block that: see mend_trap
-    if (wanted) wanted &= call.nr == SYS_rt_sigtimedwait ? set_at(t, call.args[0]) : may_block(call.nr, call.args) ? t.process->read_signals : 0;
-    if (wanted) wanted &= TaskStatus(t.tid).pending();
+    auto wanted = signals_missed_by(t, call.nr, call.args);
     if (!wanted || !t.may_run_ahead()) return false;
     t.to_hand_back = wanted;
     tracee::interrupt(t.tid);

@@ -56,6 +56,7 @@ private:
 void note_handler(GuestThread&, const CallArgs&);
 void note_handlers(GuestProcess&, const Image&);
 void note_pending_call(GuestThread&, const GuestCall&);
+uint64_t signals_missed_by(const GuestThread&, uint32_t nr, const CallArgs&);
 bool hands_back_first(GuestThread&, const GuestCall&);
 void begin_handing_back(GuestThread&, uint64_t wanted);
 bool hides_from_signals(const GuestThread&);

@@ -343,7 +343,7 @@ Result<Image> RelayMigration::next_image(Process& p) {
     OMX_TRY(capture_facts(*process, image));
     image.name = std::move(name), image.mm.brk = std::max(image.mm.start_brk, brk);
     read_actions(*table_.thread(h.lead), image);
-    image.handled = 0, image.pending.clear();                      // those come by themselves
+    image.pending.clear();                                         // those come by themselves
     next_->threads.clear(), next_->brought.clear();
     for (auto& s : image.threads) {
         OMX_TRY(put_in_front(*table_.thread(s.tid), s));

@@ -3,6 +3,7 @@
 A case is a function case_NAME(ctx), here or in a module beside this one. It returns complaints, an empty list if all is
 well, or calls ctx.skip().
 """
+import ctypes
 import importlib
 import itertools
 import json
@@ -127,6 +128,17 @@ def case_signals_from_outside(ctx):
         status, out, err = ctx.end(process)
         ctx.expect((said, status, out, err) == (b"USR1\n", 12, b"USR2\n", b""),
                    f"{mode}: computing, USR1, USR2: {said!r} {status} {out!r} {err!r}")
+
+
+def case_a_handler_takes_signals_in_order_from_a_signalfd_made_at_home(ctx):
+    mask = (ctypes.c_uint64 * 16)(1 << signal.SIGWINCH - 1 | 1 << signal.SIGRTMIN - 1)
+    guest = [ctx.guest("takes_signals_in_a_handler"), "in-order"]
+    with open(ctypes.CDLL(None).signalfd(-1, mask, os.O_NONBLOCK), "rb") as reader:
+        native = ctx.end(ctx.start(guest, stdin=reader))
+        ctx.expect(native[1].count(b"read ") == 4, f"natively {native}")
+        for mode in "home", "remote", "local", "lanes":
+            result = ctx.end(ctx.start(ctx.stage.words(mode, guest), stdin=reader))
+            ctx.expect(result == native, f"{mode}: {result}, natively {native}")
 
 
 def case_death_by_a_signal_from_outside(ctx):
