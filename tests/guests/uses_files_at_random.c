@@ -11,6 +11,12 @@ static void hear_bytes(const char *bytes, long n) {
 static void hear_facts(int result, const struct stat *s) {
     if (hear(result) == 0) hear(s->st_mode), hear(S_ISREG(s->st_mode) ? s->st_size : 0);
 }
+// The kernel ends a listing early when the process is asked to stop, as it is for a move. Each entry here takes 24 bytes.
+static long list(int fd, char *bytes, long room) {
+    long have = 0, n;
+    while ((n = syscall(SYS_getdents64, fd, bytes + have, room - have)) > 0 && (have += n) < room) {}
+    return n < 0 ? n : have;
+}
 static const char *name_of(int file) {
     static const char *names[] = {"a", "b", "c", "d/a", "d/b", "d/e/a", "a.so", "b.so", "f", "g", "h", "d/e/b", "d", "d/e", "link", "none", "d/../a"};
     return names[file < 0 ? roll(sizeof names / sizeof *names) : file];
@@ -60,7 +66,7 @@ static void do_something(int what, int *fd) {
         case 18: hear_bytes(bytes, pread(*fd, bytes, n, roll(5000) - 10)); break;
         case 19 ... 21:
             hear_facts(n = fstat(*fd, &s), &s);
-            if (n == 0 && S_ISDIR(s.st_mode)) hear(roll(4) ? syscall(SYS_getdents64, *fd, bytes, 24 * roll(5)) : lseek(*fd, 0, SEEK_SET));
+            if (n == 0 && S_ISDIR(s.st_mode)) hear(roll(4) ? list(*fd, bytes, 24 * roll(5)) : lseek(*fd, 0, SEEK_SET));
             else hear(lseek(*fd, roll(2) ? 0 : roll(400) - 200, roll(3)));
             break;
         case 22: case 23: hear_facts(fstatat(AT_FDCWD, name_of(-1), &s, roll(2) * AT_SYMLINK_NOFOLLOW), &s); break;
