@@ -178,9 +178,9 @@ bool Colleagues::send(size_t to, const Message& m) {
     return out_[to] && ::send(out_[to].get(), &m, sizeof m, MSG_NOSIGNAL) == sizeof m;
 }
 
-bool Colleagues::hand(size_t to, const NewProgram& program) {
+bool Colleagues::hand(size_t to, const NewProgram& program, UniqueFd lock) {
     shared_->each[to].arriving++;
-    if (send(to, {News::program, program, own_})) return handed_.push_back({to, program}), true;
+    if (send(to, {News::program, program, own_})) return handed_.push_back({to, program, std::move(lock)}), true;
     shared_->each[to].arriving--;
     return false;
 }

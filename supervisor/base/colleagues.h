@@ -75,8 +75,8 @@ public:
     size_t next() const;                                       // in turn: for tests
     size_t own() const { return own_; }
     pid_t supervisor_of(size_t number) const { return shared_->each[number].supervisor; }
-    // False: that one has just ended.
-    bool hand(size_t to, const NewProgram&);
+    // False: that one has just ended. The lock (control/handover_lock.h) is kept until it has taken the program.
+    bool hand(size_t to, const NewProgram&, UniqueFd lock);
     // What was handed to one who has ended without taking it: nobody holds it.
     std::vector<NewProgram> left_behind() { return std::exchange(left_behind_, {}); }
     void tell_used(const NewProgram& ended) { send(ended.parent_at, {News::used, ended}); }
@@ -110,7 +110,7 @@ private:
     Loop* loop_ = nullptr;
     Handler handler_;
     struct { unsigned yes = 0, no = 0; } answers_;
-    struct Handed { size_t to; NewProgram program; };
+    struct Handed { size_t to; NewProgram program; UniqueFd lock; };
     std::vector<Handed> handed_;                               // and not yet taken
     std::vector<NewProgram> left_behind_;
 };

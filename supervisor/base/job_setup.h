@@ -22,6 +22,7 @@ struct HeldProcess {
     std::vector<LeftAsleep> asleep;  // as who has let go of it has said
     RemoteCpuTime remote_cpu{};      // likewise
     Steering steering{};             // likewise
+    UniqueFd handover_lock{};        // held until the job answers commands
 };
 
 // Sent to a supervisor, it lets go of all who are at home.

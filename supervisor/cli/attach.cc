@@ -18,6 +18,7 @@
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
 #include "supervisor/control/asking.h"
+#include "supervisor/control/handover_lock.h"
 #include "supervisor/process/seizing.h"
 #include "supervisor/job/supervise.h"
 #include "supervisor/ssh/tunnel.h"
@@ -28,8 +29,10 @@ namespace {
 
 // Out of the job that it is in, if any.
 Result<HeldProcess> take_over(HomePid pid, bool by_balancer) {
+    auto lock = lock_handover(pid);
+    if (!lock) return fail(fmt::format("process {}: {}", pid.value, lock.error().what));
     auto job = job_of(pid);
-    HeldProcess held{.pid = pid, .runs = true, .steering = steering_of(pid)};
+    HeldProcess held{.pid = pid, .runs = true, .steering = steering_of(pid), .handover_lock = std::move(*lock)};
     auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), by_balancer, &held.remote_cpu)
                                          : MovedFrame{};
     if (!let_go) return std::unexpected(let_go.error());
@@ -71,10 +74,13 @@ void hold_new_descendants(std::vector<HeldProcess>& all, const std::vector<HomeP
 
 // Itself, who shares such memory with it, and with `family` its descendants. With `may_part`, small mappings can become remote.
 Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool by_balancer, bool may_part = false) {
+    // Only while we hold no lock, or two supervisors could wait for each other.
+    await_handover(root, std::chrono::steady_clock::now() + kHandoverPatience);
     auto older = by_balancer ? children_of(root) : std::vector<HomePid>();
     auto first = take_over(root, by_balancer);                     // which brings it home, with whom it shares memory
     if (!first) return std::unexpected(first.error());
-    std::vector<HeldProcess> all{std::move(*first)};
+    std::vector<HeldProcess> all;
+    all.push_back(std::move(*first));
     if (by_balancer) hold_new_descendants(all, older);
     auto mappings = inherited_memory(root);
     if (may_part) drop_separable(mappings, [&](HomePid pid) { return pid == root && all.front().steering.stays_with_sharers(); });
@@ -109,7 +115,8 @@ Status may_be_attached(HomePid pid) {
         return fail(fmt::format("{} is a thread of process {}", pid.value, status.number("Tgid").value_or(0)));
     auto tracer = status.number("TracerPid").value_or(0);
     if (has_kernels_threads(pid)) return fail(fmt::format("process {} can't leave: {}", pid.value, kHasRing));
-    if (tracer && !supervisor_of(pid)) return fail(fmt::format("process {} is traced by process {}", pid.value, tracer));
+    if (tracer && !supervisor_of(pid) && TaskStatus(pid).number("TracerPid") == tracer)
+        return fail(fmt::format("process {} is traced by process {}", pid.value, tracer));
     return {};
 }
 

@@ -1,5 +1,6 @@
 #include "supervisor/cli/process_rows.h"
 
+#include <set>
 #include <thread>
 
 #include "loader/os/task_status.h"
@@ -9,6 +10,7 @@
 #include "supervisor/control/asking.h"
 #include "supervisor/control/control_client.h"
 #include "supervisor/control/control_socket.h"
+#include "supervisor/control/handover_lock.h"
 #include "supervisor/process/new_program.h"
 
 namespace omx {
@@ -35,6 +37,20 @@ void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
             add(name.resident, name.supervisor);
 }
 
+// A process that changes its supervisor during a listing may be in neither's answer. These supervisors may have one.
+std::vector<pid_t> successors(const PsRows& rows, const std::vector<JobListing>& jobs,
+                              std::chrono::steady_clock::time_point deadline) {
+    std::set<pid_t> found;
+    for (auto pid : processes_in_handover()) {
+        if (rows.contains(pid)) continue;
+        await_handover(pid, deadline);
+        if (auto tracer = supervisor_of(pid)) found.insert(*tracer);
+    }
+    for (auto supervisor : find_supervisors())
+        if (!std::ranges::count(jobs, supervisor, &JobListing::supervisor)) found.insert(supervisor);
+    return {found.begin(), found.end()};
+}
+
 }  // namespace
 
 // A traced process also stops briefly for each ptrace event, so only a stop that lasts counts.
@@ -52,10 +68,19 @@ void mark_stopped(PsRows& rows) {
 }
 
 PsRows collect_rows(Loop& loop) {
-    auto jobs = list_jobs(find_supervisors(), loop);
+    constexpr int kRounds = 4;  // New jobs may start without end.
+    auto deadline = std::chrono::steady_clock::now() + kListingPatience;
+    std::vector<JobListing> jobs;
     PsRows rows;
-    for (const auto& job : jobs)
-        for (const auto& placed : job.processes) rows.try_emplace(placed.pid, PsRow{.placed = placed});
+    auto to_ask = find_supervisors();
+    for (int round = 0; round < kRounds && std::chrono::steady_clock::now() < deadline; round++) {
+        for (auto& job : list_jobs(to_ask, loop, deadline)) {
+            for (const auto& placed : job.processes) rows.try_emplace(placed.pid, PsRow{.placed = placed});
+            jobs.push_back(std::move(job));
+        }
+        to_ask = successors(rows, jobs, deadline);
+        if (to_ask.empty()) break;
+    }
     add_unanswered(jobs, rows);
     auto accounts = Accounts::users();
     for (auto each = rows.begin(); each != rows.end();) {

@@ -125,7 +125,9 @@ int start_job(const RunOptions& o) {
     Command command(o.command, hint_for(o));
     auto hold = [root = HomePid(getpid())](Features) -> Result<std::vector<HeldProcess>> {
         OMX_TRY(tracee::seize(root));
-        return std::vector{HeldProcess{root, {HomeTid(root.value)}}};
+        std::vector<HeldProcess> held;
+        held.push_back({root, {HomeTid(root.value)}});
+        return held;
     };
     auto held = o.more_nodes.empty() ? start_supervisor(o, hold, SupervisorMemory::ours) : start_supervisors(o, hold);
     if (!held && at_home) return complain(held.error().what + ": the command runs here, unbalanced", 0), run_at_home(o);

@@ -12,6 +12,7 @@
 #include "supervisor/control/control.h"
 #include "supervisor/control/control_client.h"
 #include "supervisor/control/control_socket.h"
+#include "supervisor/control/handover_lock.h"
 #include "supervisor/control/progress.h"
 
 namespace omx {
@@ -86,6 +87,26 @@ Result<MovedFrame> await_outcome(Link& link, HomePid pid, pid_t supervisor, Prog
     }
 }
 
+// The request has not reached the supervisor that has the process, so it can be repeated.
+std::unexpected<Error> missed(std::string what) { return std::unexpected(Error{std::move(what), ESRCH}); }
+
+// A miss is final only if no handover has overlapped the attempt. The first attempt waits for none, because the old
+// supervisor answers for as long as it brings the process home.
+template <class Ask>
+auto across_handovers(HomePid pid, Ask ask) -> decltype(ask()) {
+    using std::chrono::steady_clock;
+    auto answer = ask();
+    auto is_missed = [&] { return !answer && answer.error().code == ESRCH; };
+    for (auto deadline = steady_clock::now() + kHandoverPatience; is_missed() && !interrupts;) {
+        auto tracer = supervisor_of(pid);
+        await_handover(pid, deadline);
+        if (interrupts || steady_clock::now() >= deadline) return fail(fmt::format("process {}: {}", pid.value, kChangesSupervisor));
+        answer = ask();
+        if (is_missed() && !await_handover(pid, deadline) && supervisor_of(pid) == tracer) break;
+    }
+    return answer;
+}
+
 }  // namespace
 
 std::optional<pid_t> supervisor_of(HomePid pid) {
@@ -112,8 +133,8 @@ std::optional<pid_t> job_of(HomePid pid) {
     return silent;                                 // it may be that one's, and must not be given a second job
 }
 
-Result<StandingInJob> standing_in_job(HomePid pid) {
-    auto in_none = fail(fmt::format("process {0} is in no job of omxsup: `omxsup attach {0}` hands it to the balancer", pid.value));
+static Result<StandingInJob> look_up_once(HomePid pid) {
+    auto in_none = missed(fmt::format("process {0} is in no job of omxsup: `omxsup attach {0}` hands it to the balancer", pid.value));
     auto supervisor = job_of(pid);
     auto loop = Loop::make(LoopKind::epoll);
     if (!supervisor || !loop) return in_none;
@@ -122,6 +143,10 @@ Result<StandingInJob> standing_in_job(HomePid pid) {
     if (!its) return job.silent ? fail(fmt::format("process {}: {}", pid.value, why_silent(*supervisor))) : in_none;
     auto whose = ask_to_move(pid, Wish::whose);
     return StandingInJob{std::move(*its), whose && whose->text == kIsBalanced};
+}
+
+Result<StandingInJob> standing_in_job(HomePid pid) {
+    return across_handovers(pid, [&] { return look_up_once(pid); });
 }
 
 Steering steering_of(HomePid pid) {
@@ -143,27 +168,38 @@ void let_interrupt_call_off() {
 
 bool was_interrupted() { return interrupts; }
 
-Result<MovedFrame> ask_to_move(HomePid pid, Wish wish, const std::string& place, bool by_balancer, RemoteCpuTime* carried) {
+static Result<MovedFrame> ask_once(HomePid pid, Wish wish, const std::string& place, bool by_balancer, RemoteCpuTime* carried) {
     if (!TaskStatus(pid).exists()) return fail(fmt::format("there is no process {}", pid.value));
     auto supervisor = job_of(pid);
-    if (!supervisor) return fail(fmt::format("process {} is in no job of omxsup", pid.value));
+    if (!supervisor) return missed(fmt::format("process {} is in no job of omxsup", pid.value));
     auto loop = Loop::make(LoopKind::epoll);
     if (!loop) return std::unexpected(loop.error());
     auto peer = reach_supervisor(*supervisor, **loop);
-    if (!peer) return std::unexpected(peer.error());
+    if (!peer) return missed(peer.error().what);
     if (!may_speak_for(peer->user, pid))
         return fail(fmt::format("process {}: its supervisor {} belongs to another user", pid.value, *supervisor));
     Progress progress(wish == Wish::steer ? 0 : bytes_to_travel(pid, *supervisor, **loop));
     peer->link->send(FrameType::ask, 0, AskFrame{.wish = wish, .pid = pid, .place = place, .by_balancer = by_balancer});
     auto moved = await_outcome(*peer->link, pid, *supervisor, progress, carried);
     if (carried) carried->commit();
-    if (moved && moved->step == MovedFrame::Step::failed) return fail(fmt::format("process {}: {}", pid.value, moved->text));
+    // A supervisor ends when it has handed over its last process.
+    if (!moved && moved.error().code == EOWNERDEAD && wish != Wish::next_node &&
+        (await_handover(pid, {}) || job_of(pid).value_or(*supervisor) != *supervisor))
+        return missed(moved.error().what);
+    if (moved && moved->step == MovedFrame::Step::failed) {
+        auto why = fmt::format("process {}: {}", pid.value, moved->text);
+        return moved->text == kNotInThisJob || moved->text == kChangesSupervisor ? missed(why) : fail(why);
+    }
     // The caller would connect to that address with its own rights, so another user must not choose it.
     bool names_address = moved && moved->step == MovedFrame::Step::other_node && moved->text != place && Address::parse(moved->text);
     if (names_address && !is_trusted_user(peer->user))
         return fail(fmt::format("process {}: another user's supervisor says that {} is at {}; give that address if you trust it",
                                 pid.value, place, moved->text));
     return moved;
+}
+
+Result<MovedFrame> ask_to_move(HomePid pid, Wish wish, const std::string& place, bool by_balancer, RemoteCpuTime* carried) {
+    return across_handovers(pid, [&] { return ask_once(pid, wish, place, by_balancer, carried); });
 }
 
 void say_it_moved(HomePid pid, std::string_view where, const MovedFrame& moved) {

@@ -14,6 +14,8 @@ namespace omx {
 
 // The text of the answer to `whose` if the balancer places that process.
 constexpr const char* kIsBalanced = "balanced";
+// The refusal of a supervisor that does not have that process.
+constexpr const char* kNotInThisJob = "it is no process of this job";
 // The place of a `home` request that pins nothing, like the balancer's, but also moves a locked process.
 constexpr const char* kByOwnerOfHome = "bring";
 

@@ -10,8 +10,6 @@
 namespace omx {
 namespace {
 
-constexpr std::chrono::seconds kPatience{2};
-
 // One supervisor's answer, as it arrives.
 class ListRequest {
 public:
@@ -58,7 +56,8 @@ Result<SupervisorPeer> reach_supervisor(pid_t supervisor, Loop& loop) {
     return SupervisorPeer{std::make_unique<Link>(plain_channel(std::move(connection->socket)), loop), connection->user};
 }
 
-std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& loop) {
+std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& loop,
+                                  std::chrono::steady_clock::time_point deadline) {
     using std::chrono::steady_clock;
     std::vector<JobListing> listings(supervisors.size());
     std::deque<ListRequest> requests;
@@ -69,7 +68,6 @@ std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& l
         else
             listings[i].silent = peer.error().code == EAGAIN;
     }
-    auto deadline = steady_clock::now() + kPatience;
     while (std::ranges::any_of(requests, &ListRequest::is_open)) {
         auto left = std::chrono::ceil<std::chrono::microseconds>(deadline - steady_clock::now()).count();
         if (left <= 0 || !loop.run_once(left)) break;

@@ -4,6 +4,8 @@
 
 namespace omx {
 
+constexpr std::chrono::seconds kListingPatience{2};
+
 struct SupervisorPeer {
     std::unique_ptr<Link> link;
     uid_t user = 0;
@@ -15,9 +17,11 @@ struct JobListing {
     std::vector<PlacedFrame> processes;  // Only those that this supervisor may speak for.
     bool silent = false;                 // It has not finished its answer in time.
 };
-// Asks all at once and waits two seconds at most. There is one listing for each, which is empty if that supervisor
+// Asks all at once and waits until the deadline. There is one listing for each, which is empty if that supervisor
 // has exited or refuses.
-std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& loop);
+std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& loop,
+                                  std::chrono::steady_clock::time_point deadline = std::chrono::steady_clock::now() +
+                                                                                   kListingPatience);
 
 // What the kernel shows of why a supervisor does not get on, and the remedy if there is one.
 std::string why_silent(pid_t supervisor);

@@ -16,19 +16,9 @@ namespace {
 
 constexpr std::string_view kPrefix = "omxsup/";
 
-// `attach` is bind or connect.
-Result<UniqueFd> socket_with(const std::string& name, int (*attach)(int, const sockaddr*, socklen_t)) {
-    sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
-    auto length = name.copy(address.sun_path + 1, sizeof address.sun_path - 1);
-    auto size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + length);
-    UniqueFd socket(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-    if (!socket || attach(socket.get(), reinterpret_cast<const sockaddr*>(&address), size) < 0) return fail_errno(name);
-    return socket;
-}
-
 // The listener's pid alone proves nothing: its socket can outlive it, until a supervisor gets the same pid.
 Result<ControlConnection> connect_by_name(const std::string& name, pid_t supervisor) {
-    auto socket = socket_with(name, connect);
+    auto socket = abstract_socket(name, connect);
     if (!socket) return std::unexpected(socket.error());
     ucred peer{};
     socklen_t size = sizeof peer;
@@ -41,23 +31,36 @@ Result<ControlConnection> connect_by_name(const std::string& name, pid_t supervi
 
 }  // namespace
 
+Result<UniqueFd> abstract_socket(const std::string& name, int (*attach)(int, const sockaddr*, socklen_t)) {
+    sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
+    auto length = name.copy(address.sun_path + 1, sizeof address.sun_path - 1);
+    auto size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + length);
+    UniqueFd socket(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+    if (!socket || attach(socket.get(), reinterpret_cast<const sockaddr*>(&address), size) < 0) return fail_errno(name);
+    return socket;
+}
+
+std::set<std::string> abstract_names(std::string_view prefix) {
+    std::set<std::string> names;  // Each accepted connection repeats its listener's name.
+    std::istringstream sockets(read_proc_file("/proc/net/unix"));
+    auto marker = fmt::format(" @{}", prefix);
+    for (std::string line; std::getline(sockets, line);)
+        if (auto at = line.find(marker); at != std::string::npos) names.insert(line.substr(at + 2));
+    return names;
+}
+
 Result<UniqueFd> bind_control_socket(HomePid resident) {
     auto name = fmt::format("{}{}", kPrefix, getpid());
     if (resident.value) name += fmt::format("/{}", resident.value);
-    auto socket = socket_with(name, bind);
+    auto socket = abstract_socket(name, bind);
     if (socket || socket.error().code != EADDRINUSE) return socket;
     std::random_device random;
-    return socket_with(fmt::format("{}-{}", name, std::uniform_int_distribution<uint64_t>()(random)), bind);
+    return abstract_socket(fmt::format("{}-{}", name, std::uniform_int_distribution<uint64_t>()(random)), bind);
 }
 
 std::vector<ControlName> control_names() {
-    std::set<std::string> texts;  // Each accepted connection repeats its listener's name.
-    std::istringstream sockets(read_proc_file("/proc/net/unix"));
-    auto marker = fmt::format(" @{}", kPrefix);
-    for (std::string line; std::getline(sockets, line);)
-        if (auto at = line.find(marker); at != std::string::npos) texts.insert(line.substr(at + 2));
     std::vector<ControlName> names;
-    for (const auto& text : texts) {
+    for (const auto& text : abstract_names(kPrefix)) {
         ControlName name{.text = text};
         const char* end = text.data() + text.size();
         const char* next = std::from_chars(text.data() + kPrefix.size(), end, name.supervisor).ptr;

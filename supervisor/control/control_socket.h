@@ -7,9 +7,11 @@
 //
 // If a name is taken, the supervisor appends a dash and a random number to it.
 #pragma once
+#include <sys/socket.h>
 #include <sys/types.h>
 
 #include <optional>
+#include <set>
 #include <span>
 #include <vector>
 
@@ -18,6 +20,10 @@
 #include "protocol/base/unique_fd.h"
 
 namespace omx {
+
+// A non-blocking socket. `attach` is bind or connect.
+Result<UniqueFd> abstract_socket(const std::string& name, int (*attach)(int, const sockaddr*, socklen_t));
+std::set<std::string> abstract_names(std::string_view prefix);
 
 // A non-blocking socket with the first name above for this process, or with the second for `resident`.
 Result<UniqueFd> bind_control_socket(HomePid resident = {});

@@ -30,6 +30,7 @@ Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loo
         auto& p = lifecycle_.take_on(held);
         p.balanced = !setup_.daemon.empty();
         p.moves = setup_.moves;
+        held.handover_lock.reset();
     }
     if (setup_.daemon.empty()) return;
     metadata_.cache_names_late();                 // a user has 128 inotify instances, and a balanced job may have more supervisors

@@ -12,6 +12,7 @@
 #include "loader/os/task_status.h"
 #include "loader/procfs/proc_files.h"
 #include "supervisor/base/reasons.h"
+#include "supervisor/control/handover_lock.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/lifecycle/residents.h"
@@ -107,13 +108,15 @@ void ExecPlacement::hand_over(Process& p) {
     NewProgram program{.pid = p.pid, .parent_at = p.parent_at.value_or(all.own()), .cpu_time = p.remote_cpu.past_exec(tid),
                        .steering = p.steering};
     if (to == all.own() || !tracee::registers(tid, program.registers)) return lifecycle_.begin_away(p, tid, false);
+    auto lock = lock_handover(p.pid);
+    if (!lock && !setup_.spread) return lifecycle_.begin_away(p, tid, false);
     auto parked = park(tid, HomePid(all.supervisor_of(to)));
     if (!parked) return lifecycle_.begin_away(p, tid, false);
     if (!*parked) return;                                      // killed meanwhile
     bool awaited = std::erase_if(setup_.held, [&](auto& first) { return first.pid == p.pid; });
     if (awaited && session_.is_up()) link_.send(FrameType::kill, 0, KillFrame{p.pid});   // our node has made a process for it
     if (!tracee::detach(tid)) return;                          // killed meanwhile, and still ours until it has exited
-    bool taken = all.hand(to, program);
+    bool taken = all.hand(to, program, std::move(lock).value_or(UniqueFd()));
     termination_.forget(tid);
     if (!taken) take_over(program);
 }

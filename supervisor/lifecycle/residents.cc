@@ -34,11 +34,16 @@ Residents::Resident* Residents::watch(HomePid pid) {
     return &residents_.emplace(pid, Resident{.end = std::move(end)}).first->second;
 }
 
+void Residents::announce(HomePid pid) {
+    auto resident = has(pid) ? &residents_.at(pid) : watch(pid);
+    if (resident && !resident->sign) resident->sign = bind_control_socket(pid).value_or(UniqueFd());
+}
+
 void Residents::add(PlacedFrame said, std::vector<LeftAsleep> asleep) {
-    remove(said.pid);
-    auto resident = watch(said.pid);
-    if (!resident) return;
-    resident->sign = bind_control_socket(said.pid).value_or(UniqueFd());
+    announce(said.pid);
+    if (!has(said.pid)) return;
+    auto resident = &residents_.at(said.pid);
+    resident->since = steady_clock::now();
     resident->children = children_of(said.pid);
     resident->asleep = std::move(asleep);
     resident->said = std::move(said);

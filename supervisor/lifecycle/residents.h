@@ -16,6 +16,8 @@ public:
     explicit Residents(Loop& loop) : loop_(loop) {}
     ~Residents() { clear(); }
 
+    // Before its first thread is detached, so that commands find its job at every moment.
+    void announce(HomePid);
     // Until it ends, or is removed. With it count the descendants that nobody of omxsup's traces, and that it starts from now on.
     void add(PlacedFrame, std::vector<LeftAsleep>);
     // `for_good`: it isn't the job's any more, not as somebody's descendant either.
@@ -33,7 +35,7 @@ private:
         UniqueFd end;                          // its pidfd
         UniqueFd sign;                         // by which commands find its job: see control_socket.h
         std::vector<LeftAsleep> asleep;
-        std::optional<PlacedFrame> said;       // none: it has been removed for good
+        std::optional<PlacedFrame> said;       // none: it is only announced, or has been removed for good
         std::vector<HomePid> children;         // that it had before
         std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
     };

@@ -28,6 +28,7 @@ void Detacher::settle_who_is_home() {
         auto lead = table_.thread(HomeTid(pid.value));
         if (!lead || lead->state == Thread::State::ended || tracee::is_closed(lead->tid)) return true;
         p->to_be_let_go = p->settles = true;
+        residents_.announce(pid);
         detach_at_home(*p);
         return true;
     });

@@ -12,6 +12,7 @@
 
 #include "loader/os/task_status.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/control/handover_lock.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/lifecycle.h"
@@ -63,6 +64,8 @@ void RelayMigration::go_on_from(std::span<const StandingThread> threads) {
 
 // Its deputy has nothing to do, and the next node has all of it.
 void RelayMigration::part_with(HomePid pid) {
+    auto lock = lock_handover(pid);
+    if (!lock) return stay_on_node(lock.error().what);
     std::vector<StandingThread> threads;
     int ends[2];
     if (!stand_still(pid, threads) || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0)
@@ -78,7 +81,7 @@ void RelayMigration::part_with(HomePid pid) {
     shutdown(word.get(), SHUT_WR);
     char taken = 0;
     while (read(word.get(), &taken, 1) < 0 && errno == EINTR) {}
-    if (taken) return has_parted(*table_.process(pid));
+    if (taken) return lock->reset(), has_parted(*table_.process(pid));
     auto dies = [](const TaskStatus& s) { return s.has_ended() || s.pending() >> (SIGKILL - 1) & 1; };
     if (!take_hold(threads) && !dies(TaskStatus(pid)) && kill(pid.value, SIGKILL) == 0)
         report_.say(fmt::format("{} was on its way to another node, and no supervisor can trace it any more", table_.process(pid)->program));

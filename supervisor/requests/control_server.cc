@@ -12,6 +12,7 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/cluster/balancer_client.h"
 #include "supervisor/cluster/job_balancing.h"
+#include "supervisor/control/handover_lock.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/lifecycle/detacher.h"
@@ -42,7 +43,9 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::list) return tell_all(client);
     if (ask.wish == Wish::call_off) return call_off(client);
     auto p = table_.process(ask.pid);
-    if (!p && !residents_.find(ask.pid)) return control_.refuse(client, "it is no process of this job");
+    if (!p && !residents_.find(ask.pid)) return control_.refuse(client, kNotInThisJob);
+    // Its next supervisor would not hear of a change.
+    if (p && !p->away && ask.wish != Wish::whose && requests_.next_tracer_of(ask.pid)) return control_.refuse(client, kChangesSupervisor);
     if (ask.wish == Wish::detach && !control_.is_owner(client))
         return control_.refuse(client, "only its owner can let go of it");
     if (ask.wish == Wish::steer) return on_steer(client, ask);

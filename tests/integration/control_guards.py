@@ -107,7 +107,8 @@ def impostor(resident, answer):
     if pid == 0:
         try:
             os.setresuid(OTHER_UID, OTHER_UID, OTHER_UID)
-            with socket.socket(socket.AF_UNIX) as sign, socket.socket(socket.AF_UNIX) as door:
+            lock = socket.create_server(f"\0omxsup-handover/{resident or 0}", family=socket.AF_UNIX)
+            with lock, socket.socket(socket.AF_UNIX) as sign, socket.socket(socket.AF_UNIX) as door:
                 sign.bind(f"\0omxsup/{os.getpid()}/{resident or os.getpid()}")
                 door.bind(f"\0omxsup/{os.getpid()}")
                 door.listen()
@@ -135,6 +136,8 @@ def case_other_user_cannot_pose_as_a_supervisor(ctx):
     with impostor(victim.pid, lambda *_: moved(DONE)):
         script.fails("migrate", victim.pid, "home", naming="is in no job")
         script.fails("detach", victim.pid, naming="is in no job")
+        script.call("migrate", victim.pid, script.node("alpha").address)
+        script.call("detach", victim.pid)
     with impostor(victim.pid, lambda own, _: placed(victim.pid, b"cat") + placed(own, b"\x1b[2J") + moved(DONE)) as pid:
         rows = [(row["pid"], row["uid"], row["program"]) for row in json.loads(script.call("ps", "--json")[0])]
         ctx.expect(rows == [(pid, OTHER_UID, "?[2J")], f"it may speak only for its own process, but ps shows {rows}")
