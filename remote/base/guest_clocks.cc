@@ -144,8 +144,14 @@ Status GuestClocks::settle() {
 
 void GuestClocks::settle_without_namespace() {
     ahead_ = gap_.ahead();
+    settled_uncertainty_ = gap_.uncertainty();
     settled_ = true;
     tell();
+}
+
+// The time namespace keeps its error when later measurements are better.
+int64_t GuestClocks::max_lead() const {
+    return gap_.uncertainty() + std::clamp<int64_t>(ahead_ - gap_.ahead(), 0, settled_uncertainty_);
 }
 
 // Guests that read meanwhile begin anew (vdso.c). A clock that is found to be fast stands still until it is right, so

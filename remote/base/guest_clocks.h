@@ -66,6 +66,8 @@ public:
     int64_t now() const;                                 // CLOCK_MONOTONIC of this process
     void heard(const ClockFrame&);
     const ClockGap& gap() const { return gap_; }
+    // How far a guest's clocks may be ahead of home's through errors of measurement. Drift is not included.
+    int64_t max_lead() const;
     // From here on guests may be made; their CLOCK_MONOTONIC stays as it is set now.
     Status settle();
     void settle_without_namespace();                     // tests: as if guests' CLOCK_MONOTONIC were set
@@ -97,6 +99,7 @@ private:
     ClockFrame home_;                                    // the last that it said, without noise
     int64_t test_realtime_ns_ = 0;
     int64_t ahead_ = 0;                                  // of the guests' CLOCK_MONOTONIC, against ours
+    int64_t settled_uncertainty_ = 0;                    // of ahead_
     bool settled_ = false, set_ = false;
 };
 

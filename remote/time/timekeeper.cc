@@ -113,7 +113,7 @@ void Timekeeper::correct_time_left(Thread& t, const CallArgs& args) {
     if (t.process->memory.read(at, bytes) != sizeof told) return;
     int64_t left = told.it_value.tv_sec * kSecondNs + told.it_value.tv_nsec;
     if (left == 0) return;                                   // it isn't running
-    auto corrected = moment_of(std::max<int64_t>(left - clocks_.gap().uncertainty(), 1));
+    auto corrected = moment_of(std::max<int64_t>(left - clocks_.max_lead(), 1));
     told.it_value = {corrected.seconds, corrected.nanoseconds};
     t.process->memory.write(at, bytes);
 }

@@ -118,6 +118,22 @@ TEST_CASE("a clock that was fast stands still; one that somebody has set back go
     CHECK(c.guest.monotonic() >= 0);
 }
 
+TEST_CASE("the lead of a guest's clocks includes the error of a slow first measurement, but no drift") {
+    Clocks c;
+    auto measure = [&](int64_t delay, int64_t drift) {
+        c.home.asked = c.guest.now() - delay;
+        c.home.monotonic = c.guest.now() - drift;
+        c.guest.heard(c.home);
+    };
+    measure(kSecondNs, 0);
+    c.guest.settle_without_namespace();
+    auto first_uncertainty = c.guest.gap().uncertainty();
+    measure(0, 0);
+    CHECK(c.guest.max_lead() >= kSecondNs);
+    measure(0, 1000 * kSecondNs);
+    CHECK(c.guest.max_lead() == first_uncertainty + c.guest.gap().uncertainty());
+}
+
 TEST_CASE("a moment that is lent stands in the pages until it is given back") {
     Clocks c;
     std::vector<LentMoment> lent;
