@@ -120,9 +120,9 @@ not_recalled = needs_outsiders + only_away + ['clocks', 'clocks_agree', 'clocks_
   'proc_of_others', 'proc_status', 'reserves_memory', 'shared_file_and_programs',
   'sleeps_on_cpu_clocks', 'system_v_memory', 'time_outs', 'timer_overruns', 'traces_a_child', 'traces_beside_who_waits',
   'traces_its_family', 'traces_two_children', 'uses_signals_at_random']
-# timers_until sees if a node's first look at home's clocks was some 50 µs off, as it may be on a busy machine: one of a hundred
-# runs that go from node to node, each of which begins with such a look.
-kinds_of_move = {'recalled': [], 'moved': [], 'onward': ['timers_until'], 'settling': [], 'disturbed': []}
+# A move can make a timer on an absolute CPU time end late (docs/limits.md).
+not_recalled += 'timers_until'
+kinds_of_move = ['recalled', 'moved', 'onward', 'settling', 'disturbed']
 
 # A guest runs in every mode and every kind of move, which takes a second or two. For a slow guest that is left to the soak:
 # ./dev test runs it at home, away and in one kind of move, and the kinds take turns.
@@ -131,12 +131,7 @@ foreach name, guest : guests
   if name in needs_outsiders
     continue
   endif
-  moves = []
-  foreach way, but : kinds_of_move
-    if name not in not_recalled + but
-      moves += way
-    endif
-  endforeach
+  moves = name in not_recalled ? [] : kinds_of_move
   title = 'guest ' + name.replace('_', ' ')
   arguments = [runner, 'guest', name] + run_arguments
   every_way = ['--moves=' + ','.join(moves)] + (name in only_away ? ['--modes=remote,far'] : [])
@@ -265,7 +260,7 @@ endforeach
 # Jobs that begin at home, and that a stand-in for the daemon moves among home and two nodes.
 balanced_guests = []
 foreach name, guest : guests
-  balanced_guests += name in not_recalled + kinds_of_move['onward'] ? [] : [name]
+  balanced_guests += name in not_recalled ? [] : [name]
 endforeach
 arguments = ['--modes=balanced', '--users=nobody', '--timeout=120'] + run_arguments
 test('guests balanced', python, args: [runner, 'guest', 'keeps_busy'] + some_guests + arguments, suite: 'balanced', timeout: 300)

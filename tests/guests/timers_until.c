@@ -18,7 +18,11 @@ int main(void) {
             timer_settime(timer, TIMER_ABSTIME, &until, NULL);
             timer_gettime(timer, &left);
             too_much += left.it_value.tv_sec > 0 || left.it_value.tv_nsec > ahead;
-            over += left.it_value.tv_sec == 0 && left.it_value.tv_nsec == 0;
+            // On a busy machine the time may really be up.
+            struct timespec now;
+            clock_gettime(clocks[i], &now);
+            long to_go = (until.it_value.tv_sec - now.tv_sec) * 1000000000 + until.it_value.tv_nsec - now.tv_nsec;
+            over += left.it_value.tv_sec == 0 && left.it_value.tv_nsec == 0 && to_go > ahead / 2;
             timer_delete(timer);
         }
         SAY("clock %d: %d times too much, %d times nothing\n", (int)clocks[i], too_much, over);
