@@ -325,7 +325,7 @@ bool Lifecycle::take_on_thread(Thread& parent, HomeTid tid) {
         t.scheduling = parent.scheduling;
         ThreadClone data;
         std::memcpy(&data, in_slot(parent, own_place(parent), sizeof data), sizeof data);
-        t.new_mask = data.mask;
+        if (!parent.active->in_vain) t.new_mask = data.mask;
         return true;
     }
     if (errno == ESRCH) return true;             // killed already, with its process
@@ -337,6 +337,7 @@ bool Lifecycle::take_on_thread(Thread& parent, HomeTid tid) {
     hand_over(slot, OMX_POSTED_WATCHED);
     auto again = *std::exchange(parent.active, std::nullopt);
     start_clone(parent, {.tid = parent.tid, .nr = SYS_clone, .args = again.call.guest}, again.from);
+    if (parent.active) parent.active->in_vain = again.in_vain;
     return false;
 }
 
@@ -488,6 +489,8 @@ void Lifecycle::finish_clone_if_ready(Thread& parent) {
     if (auto made = table_.thread(HomeTid(static_cast<pid_t>(result))); made && made->new_mask) syscalls_.run_waiting(*made);
     end_nobodys_children();                       // which may have been its
     if (in_vain) end_unwanted(HomeTid(static_cast<pid_t>(result)));
+    // The migration may be using the parent by now. A call that is waiting begins anew after the move.
+    if (in_vain && parent.process->homecoming) return incoming_.goes_on_after_all(*parent.process);
     if (parent.waiting && !parent.process->undo) syscalls_.run_waiting(parent);
     auto child = table_.process(HomePid(static_cast<pid_t>(result)));
     if (!parent.process->wanted_home || !child) return;

@@ -114,7 +114,7 @@ void leave_call(DeputyThread& t) {
     if (says_so && !handled_signal_waits(t)) t.active->restart = abi::kErestartNoHand;
 }
 
-// A call of it is half done, and can't be left any more. Whoever waits for that sees how else to go on.
+// The migration may have waited for a call: one that is half done and cannot be left, or a clone that was given back.
 void IncomingMigration::goes_on_after_all(Process& p) {
     if (!p.homecoming) return;
     auto step = p.homecoming->state.phase();

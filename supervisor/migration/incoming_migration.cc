@@ -120,7 +120,7 @@ void IncomingMigration::on_leave(const LeaveFrame& leave) {
     if (leave.reason.contains(remote_memory::kStaysWithSharers)) p->steering.keep_with_sharers();
     if (p->coming_ahead) p->homecoming->bytes = p->coming_ahead->bytes;
     for (auto& [tid, t] : p->threads) {
-        if (t->state == Thread::State::idle && t->active_for_guest()) keep_result(*t);
+        if (t->state == Thread::State::idle && t->active_for_guest() && !t->active->in_vain) keep_result(*t);
         if (t->aside) keep_aside(*t);
         // Its guest hasn't made the call again in which it would have heard of them.
         for (auto& info : std::exchange(t->met_on_its_way, {})) p->homecoming->signals.push_back({tid, info});
@@ -176,6 +176,8 @@ RoomWaits IncomingMigration::room_waits() {
 void IncomingMigration::make_room(Process& p) {
     auto& h = *p.homecoming;
     if (h.state.phase() != MigrationPhase::dumping || !h.image) return;
+    // A thread that the node has given back is not in the image, and its clone may still be running.
+    if (std::ranges::any_of(p.threads, [](auto& t) { return t.second->active && t.second->active->in_vain; })) return;
     Thread* lead = nullptr;
     size_t threads = 0;
     for (auto& [tid, t] : p.threads) {
