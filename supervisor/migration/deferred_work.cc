@@ -43,7 +43,7 @@ void DeferredWork::look_at_errands() {
         auto p = table_.process(pid);
         if (!p || !p->away || p->homecoming || !session_.is_up()) continue;
         auto lead = table_.thread(HomeTid(pid.value));
-        bool room_awaited = p->coming_ahead && !p->coming_ahead->made;
+        bool room_awaited = p->coming_ahead && !p->coming_ahead->told;
         if (p->emptying.empty() && !room_awaited) continue;
         again = true;
         bool busy = lead && lead->active_for_guest(), there = lead && lead->state != Thread::State::ended;
