@@ -1,9 +1,10 @@
 """One job on several nodes."""
 import json
 import os
+import re
 
-from context import guest_of, read_line
-from harness import processes
+from context import guest_of, read_line, wait_until
+from harness import mover, processes
 
 BUSY = "awk 'BEGIN { for (i = 0; i < 3e6; i++) s += i }'"
 
@@ -93,6 +94,11 @@ def case_a_process_moves_to_another_node_of_its_job_by_name(ctx):
     def place():
         return {p["pid"]: p["place"] for p in json.loads(ctx.run_beside([ctx.stage.omxsup, "ps", "--json"])[1])}[process.pid]
 
+    def has_joined(node):
+        supervisor = re.search(r"job (\d+) of", node.log())
+        return supervisor and mover.move(int(supervisor[1]), process.pid, mover.WHOSE, ctx.stage.timeout_s) is not None
+
+    wait_until(ctx, lambda: all(map(has_joined, nodes)), "a node does not join the job")
     other = {"number0": "number1", "number1": "number0"}[place()]
     status, out, err = ctx.run_beside([ctx.stage.omxsup, "migrate", str(process.pid), other])
     ctx.expect(status == 0 and place() == other, f"to {other}: {status} {out!r} {err!r}, it is at {place()}")
