@@ -3,13 +3,13 @@
 
 static pthread_barrier_t over;
 
-static void *idles(void *unused) {
+static void* idles(void* unused) {
     pthread_barrier_wait(&over);
     return unused;
 }
 
-static void *counts(void *count) {
-    ++*(int *)count;
+static void* counts(void* count) {
+    ++*(int*)count;
     return NULL;
 }
 
