@@ -17,6 +17,7 @@ UniqueFd open_common_file(const ProcDir&, const MapsEntry&, int access);
 class Others {
 public:
     explicit Others(std::vector<HomePid> these) : these_(std::move(these)) {}
+    bool are_all_but_one() const { return these_.size() == 1; }
     // One of them that has the same mapped.
     std::optional<HomePid> who_maps(const MapsEntry&);
     // It has no name any more, and nobody has it open, nor any of them mapped: what is mapped there is memory. `file`: as

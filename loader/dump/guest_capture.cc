@@ -18,7 +18,7 @@ bool is_islands(const MapsEntry& e) {
     return e.start >= OMX_ISLAND_BASE && e.end <= OMX_ISLAND_BASE + OMX_ISLAND_BYTES;
 }
 
-bool is_shared(const MapsEntry& e) { return is_shared_anonymous(e) || is_shared_file(e) || is_segment(e); }
+bool is_shared(const MapsEntry& e) { return is_shared_anonymous(e) || is_shared_file(e); }
 
 class Regions {
 public:
@@ -35,7 +35,7 @@ public:
         else if (sharing_ == Sharing::ends && is_shared(e)) everything = true;
         else if (is_shared_anonymous(e)) add_shared(e, g), everything = true;
         else if (e.path == "[stack]") g.kind = RegionKind::stack;
-        else if (e.path.starts_with("/memfd:") || is_segment(e) || (e.inode && find_(e.id()))) add_file(e, g);
+        else if (e.path.starts_with("/memfd:") || (e.inode && find_(e.id()))) add_file(e, g);
         else if (e.shared || (!e.path.empty() && e.path != "[heap]" && !e.path.starts_with("[anon:")))
             return fail(fmt::format("its memory at {:x}-{:x} is of a kind not known to omxsup ({})", e.start, e.end,
                                     e.path));
@@ -70,7 +70,7 @@ private:
     // Content that is no file's of home was a mapping of zeroes.
     void add_file(const MapsEntry& e, Region& g) {
         static const FileKey kWindow{.device = remote_memory::kDevice};
-        const FileKey* key = is_remote_memory(e) ? &kWindow : find_({e.id().device, shared_inode(e)});
+        const FileKey* key = is_remote_memory(e) ? &kWindow : find_(e.id());
         if (!key) return;
         g.file = index_of(*key);
         g.kind = e.shared ? RegionKind::shared_file : RegionKind::file;

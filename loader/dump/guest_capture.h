@@ -25,8 +25,6 @@ constexpr const char* kSharedFileName = "omxsup-shared";
 bool is_remote_memory(const MapsEntry&);
 // System V shared memory. Its inode is its number, which may be a memfd's, too: so there is a bit more for us.
 bool is_segment(const MapsEntry&);
-constexpr uint64_t segment_inode(uint64_t number) { return number | uint64_t{1} << 63; }
-inline uint64_t shared_inode(const MapsEntry& e) { return is_segment(e) ? segment_inode(e.inode) : e.inode; }
 
 struct GuestCapture {
     Image image;                       // all but threads, pending signals and the exact brk

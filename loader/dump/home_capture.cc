@@ -40,9 +40,9 @@ uint64_t size_of(int fd) {
 class Regions {
 public:
     Regions(HomeCapture& capture, const ProcDir& process, Others& others, const FileRegistrar& registrar,
-            const std::function<bool(int)>& steady, std::optional<uint64_t> ours, bool may_be_remote)
-        : capture_(capture), process_(process), everybody_else_(others), files_(process, registrar), steady_(steady),
-          ours_(ours), may_be_remote_(may_be_remote) {}
+            const SharingRules& rules, std::optional<uint64_t> ours)
+        : capture_(capture), process_(process), everybody_else_(others), files_(process, registrar), rules_(rules),
+          ours_(ours) {}
 
     Status add(const MapsEntry& e) {
         if (e.is_kernels_data()) return keep(e), Status{};
@@ -125,9 +125,13 @@ private:
         return add(g, RegionKind::shared_anonymous, true);
     }
 
+    bool may_be_remote(const MapsEntry& e) const {
+        return rules_.may_be_remote && can_be_remote(e) && remote_count_ < remote_memory::kMaxMappings;
+    }
+
     bool becomes_remote(const MapsEntry& e) {
-        auto other = may_be_remote_ && can_be_remote(e) ? everybody_else_.who_maps(e) : std::nullopt;
-        return other && other->value != getpid() && remote_count_ < remote_memory::kMaxMappings;
+        auto other = may_be_remote(e) ? everybody_else_.who_maps(e) : std::nullopt;
+        return other && other->value != getpid();
     }
 
     Status add_remote(Region g) {
@@ -147,10 +151,15 @@ private:
         int access = read_only ? O_RDONLY : O_RDWR;
         auto file = files_.originals().behind(e, access);
         if (!file) file = open_common_file(process_, e, access);
-        if (read_only && file && steady_(file.get())) return add_steady(e, g);
+        if (read_only && file && rules_.may_be_copied(file.get())) return add_steady(e, g);
         if (becomes_remote(e)) return add_remote(g);
         if (everybody_else_.have_no_part_in(e, process_, file.get())) return add_memory_to_share(e, g);
         if (!file) return stays(e, "is shared, of something that can't be opened again");
+        auto [obstacle, is_new] = obstacles_.try_emplace(e.id());
+        if (is_new) obstacle->second = rules_.why_not_exclusive(file.get());
+        // Members of a group could decide differently, and would then no longer share it.
+        if (!obstacle->second.empty())
+            return may_be_remote(e) && everybody_else_.are_all_but_one() ? add_remote(g) : fail(obstacle->second);
         if (find_other(e, g)) capture_.common.push_back({others_.size() - 1, std::move(file), !read_only});
         return add(g, RegionKind::shared_file);
     }
@@ -186,9 +195,9 @@ private:
     Others& everybody_else_;
     MappedFiles files_;
     std::vector<Other> others_;                // behind the files
-    const std::function<bool(int)>& steady_;
+    const SharingRules& rules_;
+    std::map<FileId, std::string> obstacles_;
     std::optional<uint64_t> ours_;
-    bool may_be_remote_;
     uint64_t remote_count_ = 0;
 };
 
@@ -215,7 +224,7 @@ std::vector<FileKey> files_mapped_by(HomePid pid, const FileRegistrar& registrar
 }
 
 Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegistrar& registrar,
-                                    const std::function<bool(int)>& steady, bool may_be_remote) {
+                                    const SharingRules& rules) {
     HomeCapture capture;
     capture.image.pid = pid;
     auto process = ProcDir::open(pid);
@@ -226,7 +235,7 @@ Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegis
     if (!maps) return std::unexpected(maps.error());
     auto ours = find_our_vdso(*process, *maps);
     capture.own.reserve(maps->size()), capture.image.regions.reserve(maps->size() + 1);
-    Regions regions(capture, *process, others, registrar, steady, ours, may_be_remote);
+    Regions regions(capture, *process, others, registrar, rules, ours);
     for (const auto& e : *maps) OMX_TRY(regions.add(e));
     if (!capture.vdso) return fail(std::string(kNoVdso));
     regions.finish();

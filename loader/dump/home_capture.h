@@ -33,11 +33,15 @@ struct HomeCapture {
 // The files behind the mappings of a process that runs, as far as an image of it will name them.
 std::vector<FileKey> files_mapped_by(HomePid, const FileRegistrar&);
 
+// What may become of a shared mapping.
+struct SharingRules {
+    std::function<bool(int file)> may_be_copied;             // It is read-only, and each change will be noticed.
+    std::function<std::string(int file)> why_not_exclusive;  // Empty if no other process could use it meanwhile.
+    bool may_be_remote = false;                              // Small mappings may stay at home.
+};
+
 // All its threads are in a ptrace stop, and those of all who leave with it, as `others` knows them.
-// `steady` says of a file that a copy may stand for it where it is mapped shared, as nobody can change it unseen (F25).
-// With `may_be_remote`, small mappings that others have become remote memory.
 // An error says why it can't leave.
-Result<HomeCapture> capture_at_home(HomePid, Others& others, const FileRegistrar&,
-                                    const std::function<bool(int)>& steady, bool may_be_remote = false);
+Result<HomeCapture> capture_at_home(HomePid, Others& others, const FileRegistrar&, const SharingRules&);
 
 }  // namespace omx

@@ -23,6 +23,11 @@ constexpr f_owner_ex kMark{.type = F_OWNER_PGRP, .pid = 0};
 
 int access_mode(int fd) { return fcntl(fd, F_GETFL) & O_ACCMODE; }
 
+long file_system_of(int fd) {
+    struct statfs system;
+    return fstatfs(fd, &system) == 0 ? system.f_type : 0;
+}
+
 bool have_one_inode(int one, int other) {
     struct stat x, y;
     return fstat(one, &x) == 0 && fstat(other, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
@@ -54,11 +59,14 @@ bool is_data_file(int fd) {
     bool is_installed = file.st_uid == 0 && file.st_ctim.tv_sec + kInstalledAfterSeconds < time(nullptr);
     bool is_program = file.st_mode & (S_IXUSR | S_IXGRP | S_IXOTH);
     if ((is_installed || is_program) && access_mode(fd) == O_RDONLY) return false;
-    struct statfs system;
-    if (fstatfs(fd, &system) < 0) return false;
-    switch (system.f_type) {
-        case TMPFS_MAGIC:
-            return file.st_blocks * kBlockBytes >= file.st_size;  // reading a hole through a mapping would fill it
+    // Reading a hole through a mapping would fill it on tmpfs, and a file server may drop a file that nobody has open.
+    return is_on_tmpfs(fd) ? file.st_blocks * kBlockBytes >= file.st_size : is_on_local_disk(fd);
+}
+
+bool is_on_tmpfs(int fd) { return file_system_of(fd) == TMPFS_MAGIC; }
+
+bool is_on_local_disk(int fd) {
+    switch (file_system_of(fd)) {
         case EXT4_SUPER_MAGIC:
         case XFS_SUPER_MAGIC:
         case BTRFS_SUPER_MAGIC:
@@ -66,13 +74,14 @@ bool is_data_file(int fd) {
         case OVERLAYFS_SUPER_MAGIC:
             return true;
         default:
-            return false;  // a file server may drop a file that nobody has open
+            return false;
     }
 }
 
 int try_lease(int fd, int kind) {
     f_owner_ex owner{};
     fcntl(fd, F_GETOWN_EX, &owner);
+    if (owner.pid) return EAGAIN;  // It may hold a lease, ours or the program's, which this one would replace.
     if (fcntl(fd, F_SETLEASE, kind) < 0) return errno;
     fcntl(fd, F_SETLEASE, F_UNLCK);
     fcntl(fd, F_SETOWN_EX, &owner);  // the lease has replaced it

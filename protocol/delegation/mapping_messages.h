@@ -8,7 +8,7 @@ constexpr uint64_t kChunkBytes = 256 << 10;
 
 // ---- from the node ----
 
-// Asks for the next content of a large shared file or segment.
+// Asks for the next content of a large shared file.
 struct Fill {
     uint64_t handle = 0, offset = 0;
     OMX_FIELDS(handle, offset)

@@ -222,11 +222,6 @@ Placement place_mbind(const CallArgs& args) {
     return {Place::memory_of, words::named_nodes};
 }
 
-Placement place_shmat(const CallArgs& args) {
-    if (args[2] & SHM_EXEC) return {Place::home, "code in shared memory can't be on two machines at once"};
-    return {Place::life, "the deputy attaches the segment, the node one of the same number, and they are kept in step"};
-}
-
 Placement place_sendto(const CallArgs& args) { return place_zerocopy(args[3]); }
 Placement place_sendmsg(const CallArgs& args) { return place_zerocopy(args[2]); }
 Placement place_sendmmsg(const CallArgs& args) { return place_zerocopy(args[3]); }

@@ -47,7 +47,6 @@ Placement place_get_robust_list(const CallArgs&);
 Placement place_if_set(const CallArgs&);
 Placement place_get_mempolicy(const CallArgs&);
 Placement place_mbind(const CallArgs&);
-Placement place_shmat(const CallArgs&);
 Placement place_sendto(const CallArgs&);
 Placement place_sendmsg(const CallArgs&);
 Placement place_sendmmsg(const CallArgs&);

@@ -87,6 +87,7 @@ struct HomeCall {
     CallArgs deputy{};           // as the deputy must make it: pointers into the arena
     std::vector<OutPiece> outs;
     size_t in_bytes = 0, out_capacity = 0;
+    std::vector<int> passed;     // the descriptors in its SCM_RIGHTS messages
 };
 // Checks the body against the row and lays everything out. The caller has checked that the row's place allows it.
 Result<HomeCall> decode_call(View body, Arena&);

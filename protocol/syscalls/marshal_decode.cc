@@ -1,5 +1,7 @@
 // Home's half of the marshaller: the body of a `call` frame becomes a call that the deputy can make. Nothing in it is
 // believed: every size is computed again from row and arguments, every pointer is the arena's.
+#include <sys/socket.h>
+
 #include "protocol/syscalls/marshal_sizes.h"
 
 namespace omx {
@@ -277,7 +279,19 @@ private:
             out.word = header.ours + offsetof(Message, control_bytes);
             out.word_bytes = sizeof m.control_bytes;
         }
+        if (direction == Direction::in && laid.ours) note_passed(View(laid.ours, laid.n));
         return laid.theirs;
+    }
+    // The kernel refuses the whole message if a length is wrong.
+    void note_passed(View control) {
+        while (control.size() >= sizeof(cmsghdr)) {
+            auto head = load<cmsghdr>(control.data());
+            if (head.cmsg_len < sizeof head || head.cmsg_len > control.size()) return;
+            if (head.cmsg_level == SOL_SOCKET && head.cmsg_type == SCM_RIGHTS)
+                for (size_t at = sizeof head; at + sizeof(int) <= head.cmsg_len; at += sizeof(int))
+                    call_.passed.push_back(load<int>(control.data() + at));
+            control = control.subspan(std::min<size_t>(CMSG_ALIGN(head.cmsg_len), control.size()));
+        }
     }
 
     uint64_t messages(uint8_t i, const Arg& arg) {

@@ -58,10 +58,10 @@ inline constexpr Row network_rows[] = {
 
     // System V.
     row(29, "shmget", forward, {hex, size, hex}),
-    row(30, "shmat", life, {num, address, hex}).by(place_shmat).returning(Returns::address)
-        .because("the deputy attaches the segment, the node one of the same number, and they are kept in step"),
+    row(30, "shmat", home, {num, address, hex}).returning(Returns::address)
+        .because("any process may attach a segment, and none can be made to wait for a node's copy"),
     row(31, "shmctl", forward, {num, command, hex}).by(shm_commands),
-    row(67, "shmdt", life, {address}).because("the node detaches it, home is told ahead of the next call"),
+    row(67, "shmdt", local, {address}).because("a guest has no segment attached"),
     row(64, "semget", forward, {hex, num, hex}),
     row(65, "semop", forward, {num, in(at_most(1u << 20, times_unsigned(2, 6))), uns}).blocking(),
     row(66, "semctl", forward, {num, num, command, hex}).by(sem_commands),

@@ -5,14 +5,12 @@
 #include <algorithm>
 #include <fcntl.h>
 #include <sys/mman.h>
-#include <sys/shm.h>
 #include <sys/stat.h>
 
 namespace omx {
 
 SharedCopies::File::~File() {
-    if (segment >= 0) shmdt(memory);
-    else if (memory) munmap(const_cast<std::byte*>(memory), mapped_bytes());
+    if (memory) munmap(const_cast<std::byte*>(memory), mapped_bytes());
 }
 
 const SharedCopies::File* SharedCopies::find(uint64_t handle) const {
@@ -45,27 +43,7 @@ Status SharedCopies::make_memfd(File& f, View content) {
     return {};
 }
 
-// Marked at once to go with the last who has it: it can be attached all the same, and nothing of it is left behind.
-Status SharedCopies::make_segment(File& f, View content, key_t name, int next) {
-    auto wanted = static_cast<int>(f.key.inode);
-    auto text = fmt::format("{}", wanted);
-    if (pwrite(next, text.data(), text.size(), 0) != static_cast<ssize_t>(text.size()))
-        return fail_errno("the number of a segment can't be chosen on the node");
-    int id = shmget(name, f.key.bytes, IPC_CREAT | IPC_EXCL | 0666);
-    if (id < 0) return fail_errno("shmget on the node");
-    void* p = shmat(id, nullptr, 0);
-    shmctl(id, IPC_RMID, nullptr);
-    if (p == reinterpret_cast<void*>(-1)) return fail_errno("shmat on the node");
-    f.memory = static_cast<const std::byte*>(p);
-    f.segment = id;
-    if (id != wanted) return fail("the number of a segment is taken on the node");
-    std::ranges::copy(content, static_cast<std::byte*>(p));
-    f.inode = segment_inode(f.key.inode);
-    f.twin = Twin(content);
-    return {};
-}
-
-Result<SharedCopies::File*> SharedCopies::take(const FileKey& key, const SharedGrant& grant, const Maker& make) {
+Result<SharedCopies::File*> SharedCopies::take(const FileKey& key, const SharedGrant& grant) {
     auto& f = files_[key.handle];
     if (!f) {
         f = std::make_unique<File>();
@@ -73,7 +51,7 @@ Result<SharedCopies::File*> SharedCopies::take(const FileKey& key, const SharedG
         f->number = grant.number;
         f->filled = grant.content.size();
         auto made = f->filled == key.bytes ? Status() : begin_large(*f);
-        if (made) made = make(*f, grant.content);
+        if (made) made = make_memfd(*f, grant.content);
         if (!made) {
             f->grants = grant.grant;
             done(key.handle);
@@ -146,7 +124,7 @@ void SharedCopies::tell_large(File& f) {
         link_.send(FrameType::mapping, 0, View(body));
         body.clear();
     };
-    f.large->take(f.memory, f.reader ? f.reader->get() : -1, [&](mapping::Stores stores) {
+    f.large->take(f.memory, f.reader->get(), [&](mapping::Stores stores) {
         stores.handle = f.key.handle;
         codec::append<mapping::FromNode>(body, stores);
         if (body.size() >= kFrameBytes) send();
@@ -177,8 +155,7 @@ bool SharedCopies::tell(File& f) {
 }
 
 Status SharedCopies::store(const File& f, size_t offset, View data) {
-    if (f.segment >= 0) std::memcpy(const_cast<std::byte*>(f.memory) + offset, data.data(), data.size());
-    else if (pwrite(f.memfd->get(), data.data(), data.size(), static_cast<off_t>(offset)) < 0)
+    if (pwrite(f.memfd->get(), data.data(), data.size(), static_cast<off_t>(offset)) < 0)
         return fail_errno("a memfd for a file mapped shared");
     return {};
 }
@@ -190,7 +167,6 @@ Status SharedCopies::on_changes(const SharedFrame& news) {
     auto& f = *it->second;
     if (f.large) return fail("home changed a large shared file");
     if (news.bytes != f.twin.size()) {
-        if (f.segment >= 0) return fail("home changed the size of a segment");
         if (ftruncate(f.memfd->get(), static_cast<off_t>(news.bytes)) < 0) return fail_errno("a memfd for a file mapped shared");
         f.twin.resize(news.bytes);
     }
@@ -207,11 +183,7 @@ Status SharedCopies::on_changes(const SharedFrame& news) {
     return {};
 }
 
-bool SharedCopies::sealed_off(const File& f) {
-    if (f.segment < 0) return fcntl(f.memfd->get(), F_ADD_SEALS, F_SEAL_WRITE) == 0;
-    shmid_ds about{};
-    return shmctl(f.segment, IPC_STAT, &about) == 0 && about.shm_nattch == 1;      // we
-}
+bool SharedCopies::sealed_off(const File& f) { return fcntl(f.memfd->get(), F_ADD_SEALS, F_SEAL_WRITE) == 0; }
 
 void SharedCopies::done(uint64_t handle) {
     auto it = files_.find(handle);

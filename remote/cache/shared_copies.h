@@ -16,8 +16,7 @@ public:
         FileKey key;
         SharedFd memfd, reader;                  // for guests that may write to the file, and for those that may not
         const std::byte* memory = nullptr;       // for us to look at
-        uint64_t inode = 0;                      // of the memfd, as shared_inode has it
-        int segment = -1;                        // System V shared memory instead of a memfd
+        uint64_t inode = 0;                      // of the memfd
         Twin twin;
         std::unique_ptr<LargeTwin> large;        // in its place, above kMaxSharedBytes
         uint64_t filled = 0;                     // so much of the content has come
@@ -30,11 +29,8 @@ public:
     };
     explicit SharedCopies(Link& link) : link_(link) {}
 
-    using Maker = std::function<Status(File&, View content)>;
     // Home's answer to an mmap: this file, with this content if it is a new one here.
-    Result<File*> take(const FileKey&, const SharedGrant&, const Maker& = make_memfd);
-    // Of a segment. `next`: /proc/sys/kernel/shm_next_id, by which its number is chosen.
-    static Status make_segment(File&, View content, key_t name, int next);
+    Result<File*> take(const FileKey&, const SharedGrant&);
     // What guests have changed, onto the link. True if there was anything.
     bool tell();
     // The same of the large ones, which takes long.

@@ -226,7 +226,6 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     OMX_TRY(enter_empty_root());
     w.ns_last_pid.reset(open("/proc/sys/kernel/ns_last_pid", O_WRONLY | O_CLOEXEC));
     if (!w.ns_last_pid) return fail_errno("can't open ns_last_pid (a kernel without CONFIG_CHECKPOINT_RESTORE?)");
-    w.next_segment.reset(open("/proc/sys/kernel/shm_next_id", O_WRONLY | O_CLOEXEC));
     auto offsets = unshare_time();
     if (!offsets) return std::unexpected(offsets.error());
     auto clocks = GuestClocks::make(std::move(*offsets), options.test_skew[0]);
@@ -241,7 +240,6 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     if (!flags) return std::unexpected(flags.error());
     w.listener_flags = *flags;
     std::vector<int> keep{w.ns_last_pid.get(), report, w.clocks.offsets(), w.clocks.pages()};
-    if (w.next_segment) keep.push_back(w.next_segment.get());
     if (w.big_pages) std::ranges::copy(w.big_pages->descriptors(), std::back_inserter(keep));
     std::ranges::copy(setup.descriptors(), std::back_inserter(keep));
     OMX_TRY(keep_descriptors_only(keep));

@@ -301,7 +301,6 @@ void CloneQueue::finish_clone_if_ready() {
         bool apart = !(c.args.flags & (CLONE_VM | CLONE_FILES));
         p.lane = parent.lane.of_child(apart);
         parent.lane.may_share = true;
-        p.segments = parent.segments;
         p.may_tell = parent.may_tell;
         if (c.flags & CLONE_FS) metadata_.names_change_for(parent);           // each may change what the other sees
         if (!(c.flags & kNamespacesOfHome)) p.names_from = parent.names_from, p.ids = parent.ids;

@@ -103,7 +103,6 @@ void Restorer::on_exec_event(Thread& t) {
     std::erase_if(p.cpu_timers, [](auto& timer) { return timer.first >= 0; });    // setitimer's go on
     p.overruns.clear(), p.timers_until.clear();
     p.handlers.clear();
-    p.segments.clear();
     restoring_begins(p);
     p.space = std::make_shared<LazySpace>();
     p.memory.replaced(p.space);

@@ -72,7 +72,7 @@ bool is_fault(const siginfo_t& info) {
 std::vector<uint64_t> shared_memory_of(HomePid pid) {
     std::vector<uint64_t> inodes;
     for (auto& e : maps_of(pid))
-        if (is_shared_anonymous(e) || is_shared_file(e) || is_segment(e)) inodes.push_back(shared_inode(e));
+        if (is_shared_anonymous(e) || is_shared_file(e)) inodes.push_back(e.inode);
     return inodes;
 }
 

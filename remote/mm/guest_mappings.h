@@ -1,4 +1,4 @@
-// Makes guests' mappings of home's files and System V segments, private, lazy or shared, and follows their memory
+// Makes guests' mappings of home's files, private, lazy or shared, and follows their memory
 // limits. It owns the timer that polls shared mappings. It may call the services and the other core components.
 #pragma once
 #include <optional>
@@ -44,8 +44,6 @@ public:
 
     void finish_mmap(Thread&, const GuestCall&, const Reply&);
     void finish_lock(Thread&, const GuestCall&, const Reply&);
-    void finish_attach(Thread&, const GuestCall&, const Reply&);
-    void tell_detached(Thread&);
     void tell_shared(uint32_t nr = 0);
     // The same, and also those to large mappings if this call of the process could reveal them.
     void tell_stores(Process&, uint32_t nr, const CallArgs&);
@@ -70,7 +68,6 @@ private:
     bool tell_large();
     bool take(const mapping::Filling& content) { return shared_copies_.on_content(content); }
     bool take(const mapping::Stale&);
-    void attach_filled(Thread&, const GuestCall&, const FileKey&, bool writable);
     bool may_be_mapping(const Process&, uint64_t handle);
     void tick_for_shared(unsigned ms);
     void on_shared_tick();

@@ -96,7 +96,7 @@ bool GuestMappings::may_be_mapping(const Process& p, uint64_t handle) {
 
 static bool has_mapped(const GuestProcess& p, const SharedCopies::File& f) {
     return std::ranges::any_of(maps_of(p.pid), [&](auto& e) {
-        return (is_shared_file(e) || is_segment(e)) && shared_inode(e) == f.inode;
+        return is_shared_file(e) && e.inode == f.inode;
     });
 }
 
@@ -168,12 +168,13 @@ void GuestMappings::on_messages(View body) {
 // A file that is fetched in pieces is always mapped privately here.
 bool GuestMappings::take(const mapping::Stale& stale) {
     auto is_stale = [&](const MapsEntry& e) {
-        auto key = e.shared ? contents_.file_of(e.id()) : lazy_files_.file_of(e.inode);
+        auto key = contents_.file_of(e.id());
+        if (!key && !e.shared) key = lazy_files_.file_of(e.inode);
         return key && key->device == stale.device && key->inode == stale.inode && key->mtime_ns == stale.mtime_ns;
     };
     for (auto& [pid, p] : guests_.processes())
         if (p->stage == Process::Stage::running && !p->arrival && !p->landing && std::ranges::any_of(maps_of(pid), is_stale))
-            source_.bring_home(*p, "a file that it has mapped shared has been changed", "mmap");
+            source_.bring_home(*p, "a file that it has mapped has been changed", "mmap");
     return true;
 }
 

@@ -99,7 +99,6 @@ struct GuestThread {
     std::optional<InjectedCall> injected;
     std::optional<LazyMapping> lazy_mapping;
     uint64_t maps_shared = 0;                    // the shared file that its mmap, which it has been let do, maps
-    bool attaches = false;                       // the same of its shmat
     uint64_t content_wanted = 0;                 // not 0: its call begins anew when content is here (lazy_maps.cc)
     std::optional<Resume> held;                  // stopped while its process is frozen: how it goes on at the thaw
     std::optional<LentMoment> lent_moment;       // the argument of its wait: its registers are put back at the end
@@ -139,13 +138,6 @@ struct GuestThread {
     bool may_run_ahead() const { return told < kMostTold / 8; }
 };
 
-// System V shared memory.
-struct AttachedSegment {
-    uint64_t number = 0;
-    bool writable = false;
-    bool operator==(const AttachedSegment&) const = default;
-};
-
 // Descriptor numbers at which file contents stand for mmap's sake. Shared like the descriptor table they are in.
 using InstalledFiles = std::set<int>;
 
@@ -176,8 +168,6 @@ struct GuestProcess {
     std::optional<std::array<uint32_t, 4>> ids;
     // Where it is in home's file tree, or empty; and that its names are those that home tells of (metadata_cache.cc).
     std::optional<std::string> names_from;
-    std::vector<AttachedSegment> segments;       // that home has attached for it
-    bool segments_changed = false;               // it may have fewer by now
     std::unique_ptr<Homing> homing;              // it is on its way home
     std::unique_ptr<RoomsAhead> rooms;           // while it is awaited
     std::unique_ptr<Arrival> arrival;            // it comes from there, and doesn't run yet

@@ -20,7 +20,6 @@ struct WorkerSetup {
     std::optional<CacheClient> cache;
     std::optional<BigPageFiles> big_pages;
     UniqueFd ns_last_pid;   // /proc/sys/kernel/ns_last_pid, open for writing
-    UniqueFd next_segment;  // /proc/sys/kernel/shm_next_id, likewise
     GuestClocks clocks;
     FilterProgram filter;
     std::optional<SchedulingHere> scheduling;

@@ -125,7 +125,6 @@ bool SyscallForwarder::take_notification(Listener& l) {
     forget_files(*t->process);
     t->call_site = n->data.instruction_pointer;
     t->maps_shared = 0;
-    t->attaches = false;
     t->transfer.reset();
     t->restart_is_ours = false;
     if (t->made_again.nr != nr || t->made_again.rip + 2 != t->call_site) t->made_again = {};
@@ -238,9 +237,8 @@ void SyscallForwarder::begin_life_call(Thread& t, uint64_t notification, uint32_
     // several is told without waiting: whatever its joiner does at home comes behind that, and home lets it end first.
     if (nr == SYS_exit && clones_.last_thread_maker() == t.tid) clones_.give_back_next_thread();
     if (nr == SYS_exit && !ends_process) one_way_.tell_later({t.tid, SYS_exit, {args[0]}});
-    if (nr == SYS_shmdt) t.process->segments_changed = true;
     if (ends_process) metadata_.count_looks(*t.process);
-    if (nr == SYS_exit || ends_process || nr == SYS_shmdt) { t.process->listener->proceed(notification); return; }
+    if (nr == SYS_exit || ends_process) { t.process->listener->proceed(notification); return; }
     forward(t, notification, nr, args);
 }
 
@@ -284,7 +282,6 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
         return false;
     }
     mappings_.tell_stores(*t.process, nr, args);
-    if (t.process->segments_changed || (nr == SYS_shmctl && !t.process->segments.empty())) mappings_.tell_detached(t);
     note_long_calls();
     t.call = {.id = new_call_id(t.tid), .notification = notification, .nr = nr, .both = both, .args = args,
               .since = std::chrono::steady_clock::now()};
@@ -319,7 +316,6 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     bool refused = reply->head.result < 0 || reply->head.restart;
     if (!refused && locks_memory(call.nr, call.args)) return mappings_.finish_lock(*t, call, *reply);
     if (call.nr == SYS_mmap && call.notification && !reply->head.restart) return mappings_.finish_mmap(*t, call, *reply);
-    if (call.nr == SYS_shmat && !refused) return mappings_.finish_attach(*t, call, *reply);
     bool of_file = call.nr == SYS_read || call.nr == SYS_openat || call.nr == SYS_open;
     if (of_file && !refused) read_ahead_.note_ahead(*t, call, *reply);
     if (changes_view_of_names(call.nr)) metadata_.names_change_for(*t->process);           // home may have told of it while it was on its way

@@ -17,8 +17,6 @@
 #define OMX_SLOT_BYTES 0x10000
 #define OMX_WINDOW_BASE (OMX_SLOTS_BASE + OMX_SLOTS_SPAN)  /* remote memory */
 #define OMX_WINDOW_SPAN 0x40000000
-#define OMX_SEGMENTS_BASE 0x608000000000  /* System V shared memory that its guest has attached */
-#define OMX_SEGMENTS_SPAN 0x001000000000
 #define OMX_BIG_BASE 0x610000000000       /* temporary room for buffers that no slot holds (F23) */
 #define OMX_BIG_SPAN 0x010000000000
 #define OMX_BIG_OFFSET 0x000040000000     /* its offset in the memfd, behind all slots: a limit of file sizes counts for that, too */

@@ -11,6 +11,7 @@
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/metadata_server.h"
 #include "supervisor/process/kept_files.h"
+#include "supervisor/process/kept_files.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
 
@@ -30,13 +31,14 @@ bool has_size_limit(HomePid pid) {
 }  // namespace
 
 DelegationServer::DelegationServer(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
-                                   StreamOutput& output, ProcessTable& table, NodeSession& session,
+                                   KeptFiles& kept, StreamOutput& output, ProcessTable& table, NodeSession& session,
                                    MetadataServer& metadata, LateWrites& late,
                                    std::function<void()> finish_one_way_calls)
     : setup_(setup),
       link_(link),
       stats_(stats),
       shared_(shared),
+      kept_(kept),
       output_(output),
       table_(table),
       session_(session),
@@ -109,7 +111,7 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
             entries_, [](auto& each) { return each.second.file && each.second.file->terms().is_guarded; });
         DelegatedFile::Wishes wishes{
             .reads = want.reads,
-            .writes = want.writes && !has_size_limit(holder.pid),
+            .writes = want.writes && !has_size_limit(holder.pid) && !kept_.has_copy(file.st_dev, file.st_ino),
             .offset = want.reads && (want.is_exclusive || (want.scans && scan_.is_exclusive(holder, copy.get()))),
             .guard = !opens(call.nr) && std::cmp_less(guarded, kMaxGuarded)};
         entry.file = std::make_unique<DelegatedFile>(std::move(copy), file, wishes);
@@ -174,7 +176,11 @@ Bytes DelegationServer::due_recalls() {
     Bytes body;
     for (auto& [id, entry] : entries_) {
         if (entry.is_recalled) continue;
-        entry.is_recalled = entry.file ? !entry.file->is_unchanged() || shared_.find(entry.id.device, entry.id.inode)
+        auto is_mapped = [&, file = entry.file.get(), inode = entry.id] {
+            return shared_.find(inode.device, inode.inode) ||
+                   (file->terms().writes && kept_.has_copy(inode.device, inode.inode));
+        };
+        entry.is_recalled = entry.file ? !entry.file->is_unchanged() || is_mapped()
                                        : entry.stream && (output_.holds(entry.id) || !entry.stream->is_ready());
         if (entry.is_recalled) codec::append<FromHome>(body, Recall{id});
     }

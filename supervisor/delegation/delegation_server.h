@@ -10,6 +10,7 @@ namespace omx {
 
 struct JobSetup;
 struct JobStats;
+class KeptFiles;
 class LateWrites;
 class MetadataServer;
 class NodeSession;
@@ -21,8 +22,8 @@ public:
     static constexpr size_t kMaxDelegations = 512, kMaxGuarded = 64;
 
     // `finish_one_way_calls` waits for the calls that precede a message.
-    DelegationServer(const JobSetup&, Loop&, Link&, JobStats&, SharedFiles&, StreamOutput&, ProcessTable&, NodeSession&,
-                     MetadataServer&, LateWrites&, std::function<void()> finish_one_way_calls);
+    DelegationServer(const JobSetup&, Loop&, Link&, JobStats&, SharedFiles&, KeptFiles&, StreamOutput&, ProcessTable&,
+                     NodeSession&, MetadataServer&, LateWrites&, std::function<void()> finish_one_way_calls);
 
     void on_frame(View body);
     [[nodiscard]] bool is_wanted_by(HomeTid tid) const { return wants_.contains(tid); }
@@ -76,6 +77,7 @@ private:
     Link& link_;
     JobStats& stats_;
     SharedFiles& shared_;
+    KeptFiles& kept_;
     StreamOutput& output_;
     ProcessTable& table_;
     NodeSession& session_;

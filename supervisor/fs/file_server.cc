@@ -29,10 +29,24 @@ Result<FileKey> FileServer::register_file(const Process& p, UniqueFd file) {
     auto key = key_of(file.get());
     if (!key) return key;
     key->handle = next_file_++;
+    // Stores through a mapping leave the times alone while a page is dirty, and on tmpfs they may never set them.
+    struct stat facts{};
+    bool is_in_memory = is_on_tmpfs(file.get()), is_program = fstat(file.get(), &facts) == 0 && (facts.st_mode & S_IXUSR);
+    bool may_have_writer = is_in_memory || is_on_local_disk(file.get());
+    bool has_writer = SharedFiles::may_write(file.get()) || (may_have_writer && somebody_has_it_to_write(file.get()));
+    if (has_writer || (is_in_memory && !is_program)) key->cacheable = false;
     auto reader = kept_.keep(p.pid, *key, file.get());
+    if (has_writer) note_writer(file.get());
     files_[key->handle] = {.fd = std::move(file), .reader = std::move(reader)};
     if (kept_.has_many_new(p.pid)) ask_what_is_mapped(p);
     return key;
+}
+
+void FileServer::note_writer(int file) {
+    kept_.watch_private_mappings(file, [this](HomePid pid) {
+        auto p = table_.process(pid);
+        return p ? p->calls : 0;
+    });
 }
 
 // See kept_files.h.
@@ -48,7 +62,7 @@ void FileServer::ask_what_is_mapped(const Process& p) {
 void FileServer::on_what_is_mapped(uint64_t question, std::string_view text) {
     auto maps = parse_maps(text);
     auto stale = maps ? kept_.sweep(question, *maps, [this](uint64_t handle) { return files_.contains(handle); }) : std::nullopt;
-    if (auto p = stale ? table_.process(*stale) : nullptr) hooks_.ask_home(*p, "a file that it has mapped shared has been changed");
+    if (auto p = stale ? table_.process(*stale) : nullptr) hooks_.ask_home(*p, "a file that it has mapped has been changed");
 }
 
 void FileServer::on_file_get(uint64_t id, const FileGet& get) {

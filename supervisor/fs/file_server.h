@@ -38,6 +38,8 @@ public:
         : link_(link), stats_(stats), kept_(kept), table_(table), session_(session), hooks_(std::move(hooks)) {}
 
     Result<FileKey> register_file(const Process&, UniqueFd);
+    // `file` is open on a file that some process can write.
+    void note_writer(int file);
     void ask_what_is_mapped(const Process&);
     void on_what_is_mapped(uint64_t question, std::string_view maps);
     void on_file_get(uint64_t id, const FileGet&);

@@ -20,11 +20,11 @@ Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loo
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us
     sigemptyset(&ours);
-    for (int signal : {SIGCHLD, SIGTERM, SIGINT, SIGHUP, kLetGo}) sigaddset(&ours, signal);
+    for (int signal : {SIGCHLD, SIGTERM, SIGINT, SIGHUP, SIGIO, kLetGo}) sigaddset(&ours, signal);
     sigprocmask(SIG_BLOCK, &ours, nullptr);
     sigdelset(&ours, SIGCHLD);                   // the loop's
     own_signals_ = UniqueFd(signalfd(-1, &ours, SFD_CLOEXEC | SFD_NONBLOCK));
-    signal(SIGIO, SIG_IGN);     // of a lease that somebody wants us to give up: see outsiders.cc
+    signal(SIGIO, SIG_IGN);     // It reports that a lease is wanted. While it is blocked, it is queued all the same.
     if (auto open = control_.open(); !open) report_.say(open.error().what);     // who starts us may ask for something at once
     for (auto& held : setup_.held) {
         auto& p = lifecycle_.take_on(held);
@@ -158,12 +158,13 @@ void Job::on_frame(const Frame& f) {
         case FrameType::shared:
             return dispatch(f, mappings_, &DeputyMappings::on_shared);
         case FrameType::mapping: {
-            auto apply = [this]<class Message>(const Message& message) {
+            Status done;
+            auto apply = [&]<class Message>(const Message& message) {
                 if constexpr (std::is_same_v<Message, mapping::EndWait>) return deferred_.end_remote_wait(HomeTid(message.tid)), true;
-                else return large_mappings_.apply(message);
+                else return (done = large_mappings_.apply(message)).has_value();
             };
             if (codec::for_each<mapping::FromNode>(f.body, apply)) return;
-            return session_.link_lost({"the node sent a mapping frame that makes no sense"});
+            return session_.link_lost(done ? Error{"the node sent a mapping frame that makes no sense"} : done.error());
         }
         case FrameType::shared_done:
             return dispatch(f, mappings_, &DeputyMappings::on_shared_done);
@@ -206,10 +207,14 @@ void Job::check_limits(const Link& link) {
 }
 
 void Job::on_own_signals() {
-    constexpr size_t kAtOnce = 4;                            // signals of one kind merge: more than there ever are
+    constexpr size_t kAtOnce = 5;                            // signals of one kind merge: more than there ever are
     signalfd_siginfo infos[kAtOnce];
     auto got = read(own_signals_.get(), infos, sizeof infos);
     for (auto& info : std::span(infos).first(got > 0 ? static_cast<size_t>(got) / sizeof infos[0] : 0)) {
+        if (info.ssi_signo == SIGIO) {
+            recalls_.on_lease_break(), copy_guard_.check();
+            continue;
+        }
         if (info.ssi_signo == kLetGo) {
             detacher_.let_go_who_is_home();
             continue;

@@ -25,7 +25,9 @@
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/migration/relay_migration.h"
 #include "supervisor/migration/thread_restorer.h"
+#include "supervisor/mm/copy_guard.h"
 #include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/mm/file_recalls.h"
 #include "supervisor/mm/large_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
@@ -77,7 +79,7 @@ private:
     JobStats stats_;
     SharedFiles shared_{[this](HomePid pid) {
         auto p = table_.process(pid);
-        return p && (p->away || (p->departure && p->departure->state.phase() > MigrationPhase::freezing));
+        return p && p->away && !p->homecoming && !p->staying;
     }};
     KeptFiles kept_;
     PageKeeper keeper_{loop_};
@@ -114,9 +116,11 @@ private:
     LateWrites late_writes_{loop_, table_, report_,
         {.run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
          .on_frame = std::bind_front(&Job::on_frame, this)}};
-    DelegationServer delegations_{setup_, loop_, link_, stats_, shared_, late_writes_.output(), table_, session_, metadata_,
+    DelegationServer delegations_{setup_, loop_, link_, stats_, shared_, kept_, late_writes_.output(), table_, session_, metadata_,
         late_writes_, [this] { syscalls_.see_to_told(); }};
-    LargeMappings large_mappings_{setup_, loop_, link_, shared_, kept_, report_};
+    LargeMappings large_mappings_{link_, shared_};
+    CopyGuard copy_guard_{setup_, loop_, link_, kept_, table_};
+    FileRecalls recalls_{loop_, link_, shared_};
     DeputyMappings mappings_{setup_, loop_, link_, shared_, kept_, table_, injector_, session_, file_server_,
         {.answer_without_deputy = std::bind_front(&SyscallServer::answer_without_deputy, &syscalls_),
          .collect = std::bind_front(&SyscallServer::collect, &syscalls_),
@@ -142,7 +146,8 @@ private:
     Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
         lifecycle_, termination_, placement_, outgoing_, incoming_,
         {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_),
-         .on_program_started = std::bind_front(&JobBalancing::on_program_started, &balancing_)}};
+         .on_program_started = std::bind_front(&JobBalancing::on_program_started, &balancing_),
+         .hold_for_shared_files = std::bind_front(&FileRecalls::hold, &recalls_)}};
     ExecPlacement placement_{setup_, loop_, link_, residents_, table_, injector_, report_, session_, lifecycle_,
         termination_, detacher_, outgoing_};
     DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};
@@ -152,7 +157,7 @@ private:
     IncomingMigration incoming_{setup_, loop_, link_, lanes_, stats_, shared_, kept_, keeper_, descriptors_, table_,
         injector_, report_, session_, old_copies_, file_server_, procfs_, mappings_, syscalls_, termination_, detacher_,
         deferred_, outgoing_, restorer_, relay_};
-    ThreadRestorer restorer_{kept_, table_, injector_, requests_, syscalls_, lifecycle_, stops_, detacher_, incoming_};
+    ThreadRestorer restorer_{kept_, recalls_, table_, injector_, requests_, syscalls_, lifecycle_, stops_, detacher_, incoming_};
     RelayMigration relay_{setup_, loop_, link_, lanes_, control_, stats_, residents_, shared_, kept_, table_, policy_, report_,
         session_, scheduling_, requests_, file_server_, metadata_, syscalls_, lifecycle_, termination_, stops_,
         outgoing_, incoming_,

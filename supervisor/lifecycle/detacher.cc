@@ -42,6 +42,10 @@ void Detacher::stay_home(Process& p, Judgement why) {
 
 void Detacher::settle_at_home(Process& p) {
     HomeTid tid(p.pid.value);
+    auto retry = [this, pid = p.pid] {
+        if (auto held = table_.process(pid); held && held->staying && held->held.empty()) settle_at_home(*held);
+    };
+    if (hooks_.hold_for_shared_files(p.pid, tid, retry)) return;
     p.ending = p.guest_gone = p.kill_sent = p.image_on_its_way = false;
     p.program = program_of(p.pid);
     p.remote_cpu.roll_back();  // a report that no total has followed

@@ -31,6 +31,7 @@ public:
     struct Hooks {
         std::function<void()> tell_askers;
         std::function<void(DeputyProcess&)> on_program_started;
+        std::function<bool(HomePid, HomeTid, std::function<void()> retry)> hold_for_shared_files;
     };
 
     Detacher(const JobSetup& setup, Loop& loop, JobStats& stats, Residents& residents, ProcessTable& table,

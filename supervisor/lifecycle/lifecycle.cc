@@ -101,7 +101,7 @@ void Lifecycle::on_exec(HomeTid tid) {
     outgoing_.breaks_away(*p);
     kept_.forget(pid);
     keeper_.take(pid), p->former_nodes.clear();
-    shared_.segments().take(pid);
+    shared_.forget_user(pid);
     p->steering.with_sharers_until = 0;
     procfs_.forget_texts(pid);
     if (auto other = table_.thread(HomeTid(static_cast<pid_t>(former)))) termination_.forget(other->tid);  // at home each has its record
@@ -431,7 +431,7 @@ void Lifecycle::on_new_tracee(HomeTid child) {
         auto& added = *p;
         table_.put_process(std::move(p));
         kept_.inherit(parent->process->pid, added.pid);
-        shared_.segments().inherit(parent->process->pid, added.pid);
+        shared_.inherit(parent->process->pid, added.pid);
         added.emptying = parent->process->emptying;
         added.trap_action = parent->process->trap_action;
         added.used_up = parent->process->used_up;

@@ -241,7 +241,7 @@ void Termination::forget(HomeTid tid) {
     lanes_.drop_of(p->pid);
     kept_.forget(p->pid);
     keeper_.take(p->pid);
-    shared_.segments().take(p->pid);
+    shared_.forget_user(p->pid);
     procfs_.forget_texts(p->pid);
     table_.remove_process(p->pid);
 }

@@ -30,7 +30,7 @@ bool begins_again_unseen(uint32_t nr, const CallArgs& args) {
         case SYS_rt_sigsuspend: case SYS_rt_sigtimedwait: case SYS_wait4: case SYS_waitid: case SYS_flock:
         case SYS_fcntl: case SYS_openat: case SYS_open: case SYS_write: case SYS_writev: case SYS_sendto: case SYS_connect:
         case SYS_semop: case SYS_msgrcv: case SYS_msgsnd: case SYS_mq_timedreceive: case SYS_mq_timedsend:
-        case SYS_semtimedop: case SYS_creat: case SYS_openat2: case SYS_tee:
+        case SYS_semtimedop: case SYS_creat: case SYS_openat2: case SYS_tee: case SYS_truncate:
             return true;
         case SYS_futex: return !has_two_halves(nr, args);
         case SYS_recvfrom: return (args[3] & (MSG_WAITALL | MSG_PEEK)) != (MSG_WAITALL | MSG_PEEK);

@@ -215,7 +215,7 @@ bool has_in_common(const Departure& d, const Image& image) {
 // have it here.
 std::string_view OutgoingMigration::shares_no_more(const Departure& d) const {
     if (std::ranges::any_of(d.shared, [](auto& f) { return f->over; }))
-        return "somebody else has mapped a file that it has mapped shared";
+        return "another process is about to use a file that it has mapped shared";
     auto takes_one_home = [&](auto& other) {
         auto& p = *other.second;
         return p.away && p.homecoming && (!p.homecoming->image || has_in_common(d, *p.homecoming->image));

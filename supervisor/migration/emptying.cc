@@ -18,7 +18,6 @@ std::vector<SlotOp> emptying(std::vector<AddressRange> keep, const Image& image)
     constexpr uint64_t page = OMX_PAGE, top = 0x7ffffffff000;
     keep.push_back({OMX_BLOB_BASE, OMX_BLOB_BASE + OMX_BLOB_BYTES});
     keep.push_back({OMX_SLOTS_BASE, OMX_WINDOW_BASE + OMX_WINDOW_SPAN});
-    keep.push_back({OMX_SEGMENTS_BASE, OMX_SEGMENTS_BASE + OMX_SEGMENTS_SPAN});
     keep.push_back({OMX_BIG_BASE, OMX_BIG_BASE + OMX_BIG_SPAN});
     std::vector<SlotOp> ops;
     auto locked = [](auto& r) { return (r.traits & trait::locked) != 0; };

@@ -237,7 +237,6 @@ Status IncomingMigration::plan_mapping(Process& p) {
     }
     if (has_protection_keys()) plan_ops(h, key_ops(taking_all_keys(*h.image)));
     plan_ops(h, std::move(plain));
-    OMX_TRY(plan_segments(p));
     auto remote = remote_window::map_back(*h.image);
     if (!remote) return std::unexpected(remote.error());
     plan_ops(h, std::move(*remote));
@@ -359,7 +358,6 @@ Status IncomingMigration::plan_files(Process& p) {
             if (its(g)) by_its_own.push_back(map_op(g, *own));
     };
     for (uint32_t i = 0; i < h.image->files.size(); i++) {
-        if (auto shared = shared_.find(h.image->files[i].handle); shared && shared->segment >= 0) continue;
         if (is_remote(h.image->files[i])) continue;
         uint64_t bytes = 0;
         for (auto& g : h.image->regions)

@@ -115,7 +115,6 @@ private:
     void memory_is_whole(Process&);
     void go_on_who_is_due();
     void send_written(Process&, HomeTid);
-    Status plan_segments(Process&);
 
     const JobSetup& setup_;
     Loop& loop_;

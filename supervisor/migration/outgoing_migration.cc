@@ -45,8 +45,8 @@
 #include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/thread_restorer.h"
+#include "supervisor/mm/copy_guard.h"
 #include "supervisor/mm/deputy_mappings.h"
-#include "supervisor/mm/large_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/process/remote_window.h"
@@ -114,8 +114,10 @@ Status OutgoingMigration::take_image(Process& p) {
     if (p.untraced_before && std::ranges::any_of(tids, would_return_there)) return fail(std::string(kReadsClock));
     OMX_TRY(step_out_of_vdsos(tids, vdsos));
     bool may_be_remote = setup_.node_features.has(Feature::remote_memory) && !(p.balanced && p.steering.stays_with_sharers());
-    auto capture = capture_at_home(p.pid, *d.company->others, registrar, [this](int file) { return may_map_copy(file, setup_.node_features); },
-                                   may_be_remote);
+    SharingRules rules{.may_be_copied = [this](int file) { return may_map_copy(file, setup_.node_features); },
+                       .why_not_exclusive = [&](int file) { return mappings_.why_not_exclusive(p, file); },
+                       .may_be_remote = may_be_remote};
+    auto capture = capture_at_home(p.pid, *d.company->others, registrar, rules);
     if (!capture) return std::unexpected(capture.error());
     OMX_TRY(leave_room_for_deputy(capture->image.regions));
     d.capture = std::move(*capture);
@@ -124,8 +126,6 @@ Status OutgoingMigration::take_image(Process& p) {
         if (in_place) d.in_place = std::move(*in_place);           // else all goes once more
     }
     auto& image = d.capture.image;
-    for (auto& g : image.regions)
-        if (g.kind == RegionKind::shared_file) kept_.watch(p.pid, image.files[static_cast<size_t>(g.file)]);
     auto timers = cpu_timers_of(p);
     if (!timers) return std::unexpected(timers.error());
     image.cpu_timers = std::move(*timers);
@@ -226,6 +226,7 @@ Status OutgoingMigration::set_out(Process& p) {
     for (auto& [tid, t] : p.threads)
         if (tracee::intercepts_own_calls(tid)) return fail("it intercepts its own system calls (syscall user dispatch)");
     OMX_TRY(take_image(p));
+    if (!mappings_.remap_closed_files(p)) return {};               // killed meanwhile
     p.identity_changed = !has_our_rights(p.pid);
     descriptors_.forget(p.pid);
     auto& lead = *table_.thread(HomeTid(p.pid.value));
@@ -380,9 +381,7 @@ void OutgoingMigration::run_errands(Process& p) {
     Bytes body = encode_frame(d.capture.image);
     if (body.size() > kMaxFrameBytes / 2) return stay(p, "its memory has too many pieces");
     if (auto why = shares_no_more(d); !why.empty()) return stay(p, why);
-    d.state.advance(MigrationPhase::mapping);
-    if (auto& used = p.remote_cpu.total()) link_.send(FrameType::used, 0, UsedFrame{p.pid, *used});
-    mappings_.send_arrival(p, View(body));
+    if (auto sent = mappings_.send_arrival(p, View(body)); !sent) stay(p, sent.error().what);
 }
 
 // ---- its memory ----

@@ -317,6 +317,7 @@ Result<Image> RelayMigration::next_image(Process& p) {
     if (std::ranges::count(image.cpu_timers, CpuTimerState::Kind::limit, &CpuTimerState::kind))
         return fail("its CPU time is limited");
     OMX_TRY(may_leave(p.pid));
+    if (!shared_.used_by(p.pid, h.lead).empty() || !kept_.pass_copies_on({p.pid, p.calls})) return fail("it has mapped a file shared");
     for (auto& g : image.regions) {
         if (g.traits & trait::sealed) return fail("its memory is sealed");
         if (g.kind != RegionKind::shared_anonymous) continue;
@@ -329,8 +330,6 @@ Result<Image> RelayMigration::next_image(Process& p) {
             key.inode = file_server_.next_handle()++;
             continue;
         }
-        auto shared = shared_.find(key.handle);
-        if (shared && (shared->inode == key.inode || shared->segment >= 0)) return fail("it has mapped a file shared");
         int file = kept_.find(p.pid, key);
         auto named = file < 0 ? fail("a file that it maps can't be opened any more") : name_for_next_node(file);
         if (!named) return std::unexpected(named.error());

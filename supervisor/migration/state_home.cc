@@ -60,35 +60,4 @@ void IncomingMigration::plan_actions(Process& p) {
     }
 }
 
-// A process that comes home has them attached already, at the deputy's places. They move to where the guest had them, in
-// the pieces that it has made of them; what it had unmapped goes.
-Status IncomingMigration::plan_segments(Process& p) {
-    auto& h = *p.homecoming;
-    auto places = shared_.segments().take(p.pid);
-    auto left = places;
-    h.segments = places;
-    std::vector<SlotOp> ops;
-    std::map<uint64_t, uint64_t> moved;          // from where one began in the guest: where it is here
-    for (auto& g : h.image->regions) {
-        auto f = g.kind == RegionKind::shared_file ? shared_.find(h.image->files[static_cast<size_t>(g.file)].handle)
-                                                   : nullptr;
-        if (!f || f->segment < 0) continue;
-        uint64_t begins = g.start - g.file_offset, bytes = g.end - g.start;
-        if (!moved.contains(begins)) {
-            bool writable = !(g.traits & trait::never_written);
-            auto place = std::ranges::find_if(
-                left, [&](auto& s) { return s.id == f->segment && s.writable == writable; });
-            if (place == left.end()) return fail("a segment that it has attached is not attached here");
-            moved[begins] = place->at;
-            left.erase(place);
-        }
-        ops.push_back(op(SYS_mremap, {moved[begins] + g.file_offset, bytes, bytes, MREMAP_MAYMOVE | MREMAP_FIXED,
-                                      g.start, 0}));
-        ops.push_back(op(SYS_mprotect, {g.start, bytes, g.prot}));
-    }
-    for (auto& place : places) ops.push_back(op(SYS_munmap, {place.at, place.bytes}));
-    plan_ops(h, std::move(ops));
-    return {};
-}
-
 }  // namespace omx

@@ -98,7 +98,6 @@ void IncomingMigration::stay_there(Process& p) {
         t->asked_to_leave_call = false;                            // it was over before that
         if (auto more = std::exchange(t->blocked_for_call, 0)) t->new_mask = TaskStatus(tid).mask("SigBlk") & ~more;
     }
-    mappings_.attach_again(p, *h);
     outgoing_.tell_of_signals(p, h->signals);                                // before the answers that they have interrupted
     for (auto& [tid, t] : p.threads) answer_who_stays(*t, h->signals);
     if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});

@@ -21,6 +21,7 @@
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/migration/incoming_migration.h"
+#include "supervisor/mm/file_recalls.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/signals/signal_router.h"
@@ -351,6 +352,11 @@ bool ThreadRestorer::take_blob_away(Thread& t) {
 // Once its guest is gone, where that matters.
 void ThreadRestorer::go_back(Process& p) {
     if (!p.homecoming || p.homecoming->state.phase() != MigrationPhase::releasing) return;
+    auto retry = [this, pid = p.pid] {
+        if (auto held = table_.process(pid)) go_back(*held);
+    };
+    // One that dies runs no more. The child of a vfork is held at its exec, because its parent cannot move before.
+    if (!p.homecoming->dies.value && !p.borrowed && recalls_.hold(p.pid, p.homecoming->lead, retry)) return;
     p.homecoming->state.advance(MigrationPhase::resuming);
     leave_calls(p, Leaving::all);                    // half-done ones, too, from now on
     std::vector<HomeTid> tids;

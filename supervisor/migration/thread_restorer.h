@@ -8,6 +8,7 @@ namespace omx {
 class DeputyInjector;
 class DeputyStops;
 class Detacher;
+class FileRecalls;
 class IncomingMigration;
 class KeptFiles;
 class Lifecycle;
@@ -20,10 +21,11 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    ThreadRestorer(KeptFiles& kept, ProcessTable& table, DeputyInjector& injector, MigrationRequests& requests,
-                   SyscallServer& syscalls, Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher,
+    ThreadRestorer(KeptFiles& kept, FileRecalls& recalls, ProcessTable& table, DeputyInjector& injector,
+                   MigrationRequests& requests, SyscallServer& syscalls, Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher,
                    IncomingMigration& incoming)
         : kept_(kept),
+          recalls_(recalls),
           table_(table),
           injector_(injector),
           requests_(requests),
@@ -46,6 +48,7 @@ private:
     bool take_blob_away(Thread&);
 
     KeptFiles& kept_;
+    FileRecalls& recalls_;
     ProcessTable& table_;
     DeputyInjector& injector_;
     MigrationRequests& requests_;

@@ -15,7 +15,7 @@
 #include "loader/dump/original_files.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/fs/file_server.h"
-#include "supervisor/mm/large_mappings.h"
+#include "supervisor/mm/copy_guard.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/outsiders.h"
@@ -110,9 +110,14 @@ void DeputyMappings::answer_mmap(Thread& t, const ReplyHead& head) {
     if (is_data_file(file->get()) && kept_.path_of(t.process->pid, st.st_dev, st.st_ino).empty()) mark_as_mapped(file->get());
     if ((args[3] & MAP_SHARED) && !may_map_copy(file->get(), setup_.node_features)) return share_file(t, std::move(*file));
     auto key = file_server_.register_file(*t.process, std::move(*file));
-    if (key && args[5] >= key->bytes) key = fail("what it maps is behind the end of a file that may grow");
     if (!key) return reply(t, {0, kComeHome}, std::as_bytes(std::span(key.error().what)));
-    if (args[3] & MAP_SHARED) kept_.watch(t.process->pid, *key);
+    std::string_view why;
+    if (args[5] >= key->bytes) why = "what it maps is behind the end of a file that may grow";
+    else if ((args[3] & MAP_SHARED) && !watch_copy(*t.process, *key)) why = "a file that it maps shared cannot be watched";
+    if (!why.empty()) {
+        file_server_.release_file(key->handle);
+        return reply(t, {0, kComeHome}, std::as_bytes(std::span(why)));
+    }
     Bytes attachment = encode_frame(*key);
     reply(t, {0, 0}, View(attachment));
 }

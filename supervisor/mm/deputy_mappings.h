@@ -1,5 +1,5 @@
-// Runs home's half of guests' mmap and shmat, and keeps shared files and segments in step with the node. It owns the
-// watch on those files. It calls higher layers only through its hooks.
+// Runs home's half of guests' mmap, and keeps shared files in step with the node. It owns the watch on those files.
+// It calls higher layers only through its hooks.
 #pragma once
 #include <functional>
 
@@ -52,11 +52,14 @@ public:
     void on_shared_done(const SharedDone&);
     void sync_shared(Thread&, const CallHead&, const CallOrigin&);
     Status share_files(Process&);
-    void send_arrival(Process&, View image);
-    void start_attach(Thread&, const CallHead&, const CallOrigin&);
-    void finish_attach(Thread&, const ReplyHead&);
-    void on_detached(Thread&, const CallHead&);
-    void attach_again(Process&, const Homecoming&);
+    // False if the process has ended meanwhile. Its record may be gone then.
+    bool remap_closed_files(Process&);
+    std::string why_not_exclusive(const Process&, int file) const;
+    Status send_arrival(Process&, View image);
+    // Not empty if this call would give a file that the node has to another process, or disturb its lease.
+    std::string_view why_only_at_home(const Thread&, const HomeCall&);
+    // Behind any call. An open may be of a mapped file, or may have to be made again because it has met our lease.
+    void follow_open(const Thread&, ReplyHead&);
 
 private:
     void reply(Thread& t, const ReplyHead& head, View attachment = {}, std::string_view where = "deputy") const {
@@ -68,10 +71,8 @@ private:
     void answer_mmap(Thread&, const ReplyHead&);
     void share_file(Thread&, UniqueFd);
     void answer_with_zeroes(Thread&, bool writable);
+    bool watch_copy(const Process&, const FileKey&);
     void watch_shared();
-    void on_shared_events();
-    void look_at_shared();
-    std::string why_not_to_attach(const Process&, int id) const;
 
     const JobSetup& setup_;
     Loop& loop_;
@@ -85,7 +86,6 @@ private:
     Hooks hooks_;
 
     bool shared_watched_ = false;
-    Alarm opened_look_{loop_, [this] { look_at_shared(); }};
 };
 
 }  // namespace omx

@@ -68,7 +68,6 @@ struct ActiveCall {
     uint16_t restart = 0;                    // see ReplyHead
     uint16_t woken = 0;                      // by what ends nothing: how its kernel means to make it again
     bool opened = false;                     // mmap: the process was closed (PR_SET_DUMPABLE, 0), and will be again
-    std::string only_home;                   // shmat: why what it attaches can't be on the node; see attached_segments.cc
     // clone of a thread: the slot it will use. The reply waits until the new task stands ready.
     std::optional<unsigned> child_slot;
     bool made_untraced = false;              // that task: see take_on_thread
@@ -108,7 +107,7 @@ struct DeputyThread {
     bool sets_actions = false;                             // likewise: what its process does at signals
     std::optional<ReplyHead> held_reply;                   // of a call that sent a signal: see answer_senders
     std::optional<uint64_t> new_mask;                      // of its guest, to be set before the next call
-    ToldCalls told;                                        // by its guest, likewise: segments detached, libraries closed
+    ToldCalls told;                                        // by its guest, likewise: libraries closed
     bool trap_blocked = false;                             // SIGTRAP, by its guest: see mend_trap
     std::vector<siginfo_t> faults;                         // blocked ones that an int3 has brought out: see put_faults_back
     bool parked = false;                                   // not resumed behind a signal: see resume_behind

@@ -18,7 +18,6 @@
 #include "protocol/migration/migration_state.h"
 #include "protocol/wire/reasons.h"
 #include "protocol/base/unique_fd.h"
-#include "supervisor/process/segments.h"
 #include "supervisor/calls/slots.h"
 
 namespace omx {
@@ -81,7 +80,6 @@ struct Homecoming {
     std::vector<SharedPart> shared;      // where it has memory that it shares
     std::unique_ptr<Borrowed> borrowed;  // none: it is its own
     std::vector<CpuTimerState> timers_set;         // by its deputy
-    std::vector<Segments::Place> segments;         // System V's, as its deputy had them for it
     bool opened = false;                 // it has closed itself to us (PR_SET_DUMPABLE, 0), and will be again
     UniqueFd files_to;                   // over which the deputy gets descriptors
     std::shared_ptr<PageIntake> intake;  // … and then pages

@@ -46,20 +46,64 @@ std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd)
     return known;
 }
 
-void KeptFiles::watch(HomePid pid, const FileKey& key) {
-    if (find(pid, key) < 0) return;
-    auto& file = of_[pid].own()[identity(key)];
+WatchedCopy* KeptFiles::copy_of(const Identity& id) {
+    WatchedCopy* found = nullptr;
+    for (auto& copy : copies_)
+        if (copy.is_in_use() && identity(copy.key()) == id && (!found || copy.is_shared())) found = &copy;
+    return found;
+}
+
+// The node cannot tell two copies with one key apart, so a stale one stays stale for new mappings too.
+bool KeptFiles::watch(WatchedCopy::Grant grant, const FileKey& key, int readable) {
+    if (find(grant.pid, key) < 0) return false;
+    auto& file = of_[grant.pid].own()[identity(key)];
     file.watched = true;
-    if (key.bytes <= kMaxSharedBytes) return;
-    std::erase_if(large_, [&](auto& copy) { return copy.key.same_content(key); });
-    large_.push_back({key, file.fd});
+    auto* copy = copy_of(identity(key));
+    if (!copy || !copy->is_shared()) copy = &copies_.emplace_back(key, file.fd, readable);
+    copy->note_grant(grant);
+    return true;
+}
+
+void KeptFiles::watch_private_mappings(int fd, const std::function<uint64_t(HomePid)>& calls_of) {
+    struct stat facts{};
+    if (fstat(fd, &facts) < 0 || !open_.contains({facts.st_dev, facts.st_ino})) return;
+    FileId id{facts.st_dev, facts.st_ino};
+    outlast_tick(fd);
+    for (auto& [pid, its] : of_) {
+        if (path_of(pid, id.device, id.inode).empty()) continue;
+        for (auto& [version, file] : its.own()) {
+            auto& [its_id, mtime_ns, ctime_ns, bytes] = version;
+            if (its_id != id) continue;
+            file.watched = true;
+            FileKey key{.device = id.device, .inode = id.inode, .bytes = bytes, .mtime_ns = mtime_ns, .ctime_ns = ctime_ns};
+            auto* copy = copy_of(version);
+            (copy ? *copy : copies_.emplace_back(key, file.fd)).note_grant({pid, calls_of(pid)});
+        }
+    }
+}
+
+bool KeptFiles::has_copy(uint64_t device, uint64_t inode) const {
+    return std::ranges::any_of(copies_, [&](auto& copy) { return copy.is_of(device, inode); });
+}
+
+bool KeptFiles::pass_copies_on(WatchedCopy::Grant grant) {
+    for (auto& [id, file] : files_of(grant.pid)) {
+        auto* copy = file.watched ? copy_of(id) : nullptr;
+        if (!copy) continue;
+        // A new key, as after a chmod, would not be watched.
+        auto now = key_of(file.fd->get());
+        if (copy->is_stale() || copy->needs_lease() || !now || identity(*now) != id) return false;
+        copy->note_grant(grant);
+    }
+    return true;
 }
 
 void KeptFiles::restore_sharing(Image& image) const {
-    for (auto& copy : large_) {
-        auto maps_it = [&](const Region& g) { return g.file >= 0 && image.files[static_cast<size_t>(g.file)].same_content(copy.key); };
+    for (auto& copy : copies_) {
+        auto& key = copy.key();
+        auto maps_it = [&](const Region& g) { return g.file >= 0 && image.files[static_cast<size_t>(g.file)].same_content(key); };
         auto is_other = [&](const Region& g) { return maps_it(g) && (g.kind != RegionKind::file || g.prot != PROT_READ); };
-        if (!is_watched(image.pid, copy.key) || std::ranges::any_of(image.regions, is_other)) continue;
+        if (!copy.is_shared() || key.bytes <= kMaxSharedBytes || !is_watched(image.pid, key) || std::ranges::any_of(image.regions, is_other)) continue;
         for (auto& g : image.regions)
             if (maps_it(g)) g.kind = RegionKind::shared_file, g.traits |= trait::never_written;
     }
@@ -67,19 +111,18 @@ void KeptFiles::restore_sharing(Image& image) const {
 
 void KeptFiles::outdate_copies_of(int fd) {
     auto key = key_of(fd).value_or(FileKey());
-    for (auto& copy : large_) copy.is_stale |= copy.key.device == key.device && copy.key.inode == key.inode;
+    for (auto& copy : copies_)
+        if (copy.is_of(key.device, key.inode)) copy.outdate();
 }
 
-// Not by its ctime: a library that an update replaces only loses its name. A store through a mapping sets the mtime, too.
 bool KeptFiles::is_stale(const Files::value_type& file) {
-    auto& [id, mtime_ns, ctime_ns, bytes] = file.first;
-    struct statx now;
-    if (!file.second.watched) return false;
-    if (statx(file.second.fd->get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_MTIME | STATX_SIZE, &now) < 0) return false;
-    return now.stx_size != bytes || now.stx_mtime.tv_sec * 1'000'000'000 + now.stx_mtime.tv_nsec != mtime_ns;
+    auto* copy = file.second.watched ? copy_of(file.first) : nullptr;
+    return copy && copy->is_stale();
 }
 
-bool KeptFiles::has_changed(HomePid pid) const { return std::ranges::any_of(files_of(pid), is_stale); }
+bool KeptFiles::has_changed(HomePid pid) {
+    return std::ranges::any_of(files_of(pid), [this](auto& file) { return is_stale(file); });
+}
 
 void KeptFiles::inherit(HomePid parent, HomePid child) {
     if (auto theirs = of_.find(parent); theirs != of_.end()) of_.insert_or_assign(child, OfProcess{.files = theirs->second.files});
@@ -87,8 +130,8 @@ void KeptFiles::inherit(HomePid parent, HomePid child) {
 
 void KeptFiles::take_from(const KeptFiles& others, HomePid pid) {
     for (auto& [id, file] : of_[pid].own() = others.files_of(pid)) open_[std::get<FileId>(id)] = file.fd;
-    for (auto& copy : others.large_)
-        if (is_watched(pid, copy.key)) large_.push_back(copy);
+    for (auto& copy : others.copies_)
+        if (is_watched(pid, copy.key())) copies_.push_back(copy);
 }
 
 void KeptFiles::forget(HomePid pid) {
@@ -96,7 +139,10 @@ void KeptFiles::forget(HomePid pid) {
 }
 
 void KeptFiles::forget_closed() {
-    std::erase_if(large_, [](auto& copy) { return copy.fd.expired(); });
+    auto is_watched_by_any = [this](const WatchedCopy& copy) {
+        return std::ranges::any_of(of_, [&](auto& each) { return is_watched(each.first, copy.key()); });
+    };
+    std::erase_if(copies_, [&](auto& copy) { return !is_watched_by_any(copy); });
     std::erase_if(open_, [](auto& f) { return f.second.expired(); });
 }
 
@@ -152,8 +198,8 @@ std::optional<HomePid> KeptFiles::sweep(uint64_t question, std::span<const MapsE
     bool has_stale = false;
     for (auto& file : files) {
         if (!is_stale(file) || is_on_its_way(file.second.handle)) continue;
-        file.second.watched = false;
-        has_stale |= std::ranges::any_of(maps, [&](auto& e) { return e.shared && e.id() == std::get<FileId>(file.first); });
+        file.second.watched = mapped.contains(std::get<FileId>(file.first));
+        has_stale |= file.second.watched;
     }
     for (auto at = files.begin(); at != files.end();) {
         bool missed = !mapped.contains(std::get<FileId>(at->first)) && !is_on_its_way(at->second.handle);

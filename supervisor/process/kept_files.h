@@ -14,6 +14,7 @@
 #include "loader/dump/capture.h"
 #include "protocol/wire/frames.h"
 #include "protocol/base/unique_fd.h"
+#include "supervisor/process/watched_copy.h"
 
 namespace omx {
 
@@ -26,16 +27,16 @@ public:
     // of the process's own must not live longer than natively (its locks, its right to write).
     // Returns our own open file, which can be read without changing the file's access time.
     std::weak_ptr<UniqueFd> keep(HomePid, const FileKey&, int fd);
-    // … and it is mapped shared, as a copy: it looked steady (is_steady), but root may change it all the same.
-    void watch(HomePid, const FileKey&);
-    // Those that are watched and large, of all processes. They are checked before every frame (supervisor/mm/large_mappings.h).
-    struct LargeCopy {
-        FileKey key;
-        std::weak_ptr<UniqueFd> fd;
-        bool is_stale = false, is_reported = false;
-    };
-    std::vector<LargeCopy>& large_copies() { return large_; }
+    // … and it is mapped shared, as a copy, which is checked before every frame (supervisor/mm/copy_guard.h). `readable`
+    // is open on it. False if the file is not kept.
+    bool watch(WatchedCopy::Grant, const FileKey&, int readable);
+    // The file has a writer, so its private mappings are checked too. `fd` is open on it.
+    void watch_private_mappings(int fd, const std::function<uint64_t(HomePid)>& calls_of);
+    std::vector<WatchedCopy>& copies() { return copies_; }
+    bool has_copy(uint64_t device, uint64_t inode) const;
     void outdate_copies_of(int fd);
+    // For a move to another node. False if a copy of the process is stale, or could not be watched all the way.
+    bool pass_copies_on(WatchedCopy::Grant);
     // A node maps a file privately if it fetches it in pieces, even where the program has mapped it shared.
     void restore_sharing(Image&) const;
     bool is_watched(HomePid pid, const FileKey& key) const { return find(pid, key) >= 0 && files_of(pid).at(identity(key)).watched; }
@@ -50,10 +51,10 @@ public:
 
     bool has_many_new(HomePid) const;          // since the node was asked last
     bool has_removed(HomePid) const;
-    bool has_changed(HomePid) const;           // one that is watched
+    bool has_changed(HomePid);                 // one that is watched
     void ask(HomePid, uint64_t question);
     // The answer to that one. `is_on_its_way`: by handle, what the node is still about to map. Gives who has a stale copy
-    // mapped shared, once.
+    // mapped.
     std::optional<HomePid> sweep(uint64_t question, std::span<const MapsEntry>, const std::function<bool(uint64_t)>& is_on_its_way);
 
 private:
@@ -72,13 +73,14 @@ private:
         uint64_t question = 0;
         Files& own();
     };
-    static bool is_stale(const Files::value_type&);
+    bool is_stale(const Files::value_type&);
+    WatchedCopy* copy_of(const Identity&);
     const Files& files_of(HomePid) const;
     void forget_closed();
 
     std::unordered_map<HomePid, OfProcess> of_;
     std::map<FileId, std::weak_ptr<UniqueFd>> open_;
-    std::vector<LargeCopy> large_;
+    std::vector<WatchedCopy> copies_;
 };
 
 }  // namespace omx

@@ -7,38 +7,53 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <set>
 
-#include "loader/dump/capture.h"
+#include "loader/dump/held_files.h"
+#include "loader/dump/mapped_files.h"
 #include "loader/dump/original_files.h"
 #include "loader/os/task_status.h"
+#include "supervisor/calls/slot.h"
+#include "supervisor/process/kept_files.h"
 
 namespace omx {
 
-namespace {
-// The kernel gives a write lease only to the sole open file of an inode, so nobody else has a mapping of it either. A file
-// without a name is opened by handing descriptors on, which makes no other open file.
-bool nobody_else_has_it_open(int fd) {
-    struct stat st;
-    return fstat(fd, &st) == 0 && st.st_nlink > 0 && try_lease(fd, F_WRLCK) == 0;
+// Names are compared first, because a stat of every descriptor could wait for a file server.
+bool has_descriptor_of(HomeTid tid, int fd) {
+    struct stat ours, theirs;
+    if (fstat(fd, &ours) < 0) return false;
+    auto name = link_of_descriptor(fd);
+    return std::ranges::any_of(descriptors_by_name(tid), [&](auto& each) {
+        if (ours.st_nlink > 0 ? each.first != name : !each.first.ends_with(" (deleted)")) return false;
+        return stat(fmt::format("/proc/{}/fd/{}", tid.value, each.second).c_str(), &theirs) == 0 &&
+               theirs.st_ino == ours.st_ino && theirs.st_dev == ours.st_dev;
+    });
 }
-}  // namespace
 
-std::string somebody_else_has(int fd, const std::byte* ours, const std::function<bool(HomePid)>& left) {
-    if (nobody_else_has_it_open(fd)) return {};
-    // As maps name it: not every file system's device is stat's.
-    auto at = reinterpret_cast<uint64_t>(ours);
-    auto mine = maps_of(HomeTid(getpid()));
-    auto file = std::ranges::find_if(mine, [&](auto& e) { return e.start <= at && at < e.end; });
-    auto all = all_processes();
-    if (file == mine.end() || all.empty()) return "who else has a file mapped shared can't be found out";
-    for (auto pid : all) {
-        if (pid.value == getpid() || left(pid)) continue;
-        for (auto& e : maps_of(pid))
-            if (e.shared && e.inode == file->inode && e.dev_major == file->dev_major && e.dev_minor == file->dev_minor)
-                return fmt::format("a file that process {} has mapped shared, too, can't be on two machines at once",
-                                   pid.value);
+// A process may fork and exit while the others are read, so the search goes on until it finds no new process.
+std::string find_other_user(int fd, const std::function<bool(HomePid)>& is_in_group) {
+    constexpr int kMaxRounds = 16;
+    struct stat file;
+    if (fstat(fd, &file) < 0) return "a file that it maps shared cannot be examined";
+    auto name = link_of_descriptor(fd);
+    std::set<HomePid> seen{HomePid(getpid())};
+    for (int round = 0; round < kMaxRounds; round++) {
+        auto known = seen.size();
+        for (auto pid : all_processes()) {
+            if (!seen.insert(pid).second) continue;
+            bool is_member = is_in_group(pid);
+            auto maps_it = [&](const MapsEntry& e) {
+                bool is_remote = e.start - OMX_WINDOW_BASE < OMX_WINDOW_SPAN;
+                bool is_candidate = e.shared && (e.inode == file.st_ino || e.path == name);
+                return is_candidate && (!is_member || is_remote) && is_mapped_there(fd, e);
+            };
+            // Descriptors first: a process may map the file and then close it, but not the other way round.
+            if ((!is_member && has_descriptor_of(HomeTid(pid.value), fd)) || std::ranges::any_of(maps_of(pid), maps_it))
+                return fmt::format("process {} also uses a file that it maps shared", pid.value);
+        }
+        if (seen.size() == known && round > 0) return {};
     }
-    return {};
+    return "processes start too fast to tell which of them use a file that it maps shared";
 }
 
 // The kernel gives a read lease only while no open file may write.

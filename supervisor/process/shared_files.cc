@@ -1,45 +1,37 @@
 #include "supervisor/process/shared_files.h"
 
 #include <fcntl.h>
-#include <linux/magic.h>
 #include <sys/inotify.h>
-#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 
 #include <algorithm>
-#include <filesystem>
 
 #include "loader/dump/capture.h"
+#include "loader/dump/original_files.h"
 #include "supervisor/base/bus_guard.h"
+#include "supervisor/process/kept_files.h"
 #include "supervisor/process/outsiders.h"
 #include "supervisor/base/silent_read.h"
 
 namespace omx {
 
 namespace {
-constexpr size_t kMostFiles = 128, kMostBytes = 4 * kMaxSharedBytes;
+constexpr size_t kMostFiles = 128, kMostBytes = 4 * kMaxSharedBytes, kMostPassed = 1 << 16;
 constexpr const char* kLargeHasChanged = "a large shared mapping of it has been changed at home";
-constexpr long kXfs = 0x58465342;
+constexpr const char* kComingHome = "a file mapped shared is coming home";
+constexpr const char* kNoLease = "a file that it maps shared is open more than once, or is another user's";
 
+bool is_memfd(int fd) { return link_of_descriptor(fd).starts_with("/memfd:"); }
+
+bool has_name(int fd) {
+    struct stat st;
+    return fstat(fd, &st) < 0 || st.st_nlink > 0;
+}
 }  // namespace
 
-bool SharedFiles::one_page_cache(int fd) {
-    struct statfs fs;
-    if (fstatfs(fd, &fs) < 0) return false;
-    switch (fs.f_type) {
-        case TMPFS_MAGIC:
-        case EXT4_SUPER_MAGIC:
-        case BTRFS_SUPER_MAGIC:
-        case F2FS_SUPER_MAGIC:
-        case OVERLAYFS_SUPER_MAGIC:
-        case kXfs:
-            return true;
-        default:
-            return false;
-    }
-}
+bool SharedFiles::one_page_cache(int fd) { return is_on_tmpfs(fd) || is_on_local_disk(fd); }
 
 // Sealed memory can be mapped by a descriptor for writing, and never written.
 bool SharedFiles::may_write(int fd) {
@@ -51,7 +43,9 @@ bool SharedFiles::may_write(int fd) {
 namespace {
 std::byte* map(int fd, size_t bytes, bool writable) {
     void* p = mmap(nullptr, bytes, PROT_READ | (writable ? PROT_WRITE : 0), MAP_SHARED, fd, 0);
-    return p == MAP_FAILED ? nullptr : static_cast<std::byte*>(p);
+    if (p == MAP_FAILED) return nullptr;
+    madvise(p, bytes, MADV_DONTFORK);             // A supervisor that is split off would keep the file open for ever.
+    return static_cast<std::byte*>(p);
 }
 
 // A memfd's file system has no size.
@@ -91,35 +85,22 @@ bool SharedFiles::has_room_for(uint64_t bytes) const {
     return files_.size() < kMostFiles && bytes <= kMostBytes;
 }
 
-bool SharedFiles::has_large() const {
-    return std::ranges::any_of(files_, [](auto& f) { return f.second->large_bytes > 0; });
-}
-
 void SharedFiles::check_large(File& f, Link& link) {
-    auto now = f.segment < 0 ? key_of(f.fd.get()).value_or(FileKey()) : FileKey();
-    if (f.segment < 0 ? now.bytes != f.large_bytes || now.mtime_ns != f.mtime_ns : segments_.others_had(f.segment)) end(f, link, kLargeHasChanged);
+    auto now = key_of(f.fd.get()).value_or(FileKey());
+    if (now.bytes != f.large_bytes || now.mtime_ns != f.mtime_ns) recall(f, link, kLargeHasChanged);
 }
 
-bool SharedFiles::has_segments() const {
-    return std::ranges::any_of(files_, [](auto& f) { return f.second->segment >= 0; });
+// Without events only the time shows a guest's write, and one in the same clock tick would leave it as it is.
+void SharedFiles::note_time(File& f) {
+    struct stat st;
+    if (!f.tells_changes && fstat(f.fd.get(), &st) == 0 && st.st_mtim.tv_nsec > 0) {
+        const timespec earlier[] = {{0, UTIME_OMIT}, {st.st_mtim.tv_sec, st.st_mtim.tv_nsec - 1}};
+        futimens(f.fd.get(), earlier);
+    }
+    f.mtime_ns = key_of(f.fd.get()).value_or(FileKey()).mtime_ns;
 }
 
-SharedFiles::File& SharedFiles::segment(int id, uint64_t space, uint64_t bytes, bool writable, uint64_t& next_handle) {
-    constexpr uint64_t page = 4096;
-    auto inode = static_cast<uint64_t>(id);
-    if (auto known = find(space, inode)) return known->writable |= writable, *known;
-    auto fresh = std::make_unique<File>();
-    auto& f = *fresh;
-    f.handle = next_handle++, f.device = space, f.inode = inode, f.segment = id, f.writable = writable;
-    bytes = (bytes + page - 1) & ~(page - 1);
-    if (bytes > kMaxSharedBytes) f.large_bytes = bytes;
-    else f.twin.resize(bytes);
-    files_.emplace(f.handle, std::move(fresh));
-    return f;
-}
-
-Result<SharedFiles::File*> SharedFiles::share(UniqueFd file, uint64_t& next_handle, Features features,
-                                              const std::vector<HomePid>& leaving) {
+Result<SharedFiles::File*> SharedFiles::share(HomePid user, UniqueFd file, uint64_t& next_handle, Features features) {
     struct stat st;
     if (fstat(file.get(), &st) < 0 || !S_ISREG(st.st_mode)) return fail("only a file can be shared with a node");
     if (!one_page_cache(file.get())) return fail("a file of such a file system can't be shared with a node");
@@ -131,40 +112,93 @@ Result<SharedFiles::File*> SharedFiles::share(UniqueFd file, uint64_t& next_hand
     auto known = find(st.st_dev, st.st_ino);
     if (!known && !has_room_for(static_cast<uint64_t>(st.st_size)))
         return fail("more files mapped shared than a node may have at once");
-    if (known && (known->over || known->large_bytes != large_bytes)) return fail("a file mapped shared is coming home");
+    // A process at home may have changed it since the node's copy was made, which no event reports.
+    bool is_outdated = known && known->grants && !is_guest_(user);
+    if (known && (known->over || is_outdated || known->large_bytes != large_bytes)) return fail(kComingHome);
+    if (writable && !has_space_for_holes(file.get(), st)) return fail("a file mapped shared may not fit on its disk");
     auto fresh = std::make_unique<File>();
-    if (large_bytes && writable && !has_space_for_holes(file.get(), st)) return fail("a file mapped shared may not fit on its disk");
-    fresh->large_bytes = large_bytes;
-    fresh->memory = map(file.get(), fresh->mapped_bytes(), writable);
-    if (!fresh->memory) return fail_errno("mmap of a shared file");
-    auto left = [&](HomePid pid) { return std::ranges::find(leaving, pid) != leaving.end() || is_away_(pid); };
-    if (auto who = somebody_else_has(file.get(), fresh->memory, left); !who.empty()) {
-        if (known) return std::unexpected(Error{who, EBUSY});
-        return fail(std::move(who));
+    auto& f = known ? *known : *fresh;
+    if (!known || (writable && !known->writable)) {
+        if (f.lease) return fail(kNoLease);
+        f.large_bytes = large_bytes;
+        OMX_TRY(replace_descriptor(f, std::move(file)));
     }
-    if (known && (known->writable || !writable)) return known;
-    if (known) {
-        std::swap(known->memory, fresh->memory);
-        known->fd = std::move(file);
-        known->writable = true;
-        return known;
-    }
-    fresh->handle = next_handle++, fresh->device = st.st_dev, fresh->inode = st.st_ino;
-    fresh->fd = std::move(file), fresh->writable = writable;
-    fresh->mtime_ns = key_of(fresh->fd.get()).value_or(FileKey()).mtime_ns;
-    if (!large_bytes) fresh->twin.resize(static_cast<size_t>(st.st_size));
-    auto& added = *fresh;
-    watch(added);
-    files_.emplace(added.handle, std::move(fresh));
-    return &added;
+    f.users.insert(user);
+    if (known) return known;
+    f.handle = next_handle++, f.device = st.st_dev, f.inode = st.st_ino;
+    if (!large_bytes) f.twin.resize(static_cast<size_t>(st.st_size));
+    watch(f);
+    if (large_bytes) note_time(f);
+    files_.emplace(f.handle, std::move(fresh));
+    return &f;
 }
+
+Status SharedFiles::replace_descriptor(File& f, UniqueFd file) {
+    bool writable = may_write(file.get());
+    auto memory = map(file.get(), f.mapped_bytes(), writable);
+    if (!memory) return fail_errno("mmap of a shared file");
+    if (f.memory) munmap(f.memory, f.mapped_bytes());
+    f.memory = memory, f.fd = std::move(file), f.writable = writable;
+    return {};
+}
+
+// ---- who may use it ----
+
+std::string SharedFiles::obstacle_to(int file, const std::vector<HomePid>& leaving) const {
+    struct stat st{};
+    if (fstat(file, &st) < 0 || passed_.size() >= kMostPassed || passed_.contains({st.st_dev, st.st_ino}))
+        return "a descriptor of a file that it maps shared has been sent to another process";
+    return find_other_user(file, [&](HomePid pid) { return is_guest_(pid) || std::ranges::count(leaving, pid); });
+}
+
+// A mapping whose descriptor is closed prevents a lease, but can be replaced (supervisor/mm/remap.h).
+std::string SharedFiles::why_not_exclusive(int file, HomePid user, const std::vector<HomePid>& leaving) const {
+    if (!one_page_cache(file)) return "a file of such a file system can't be shared with a node";
+    if (auto obstacle = obstacle_to(file, leaving); !obstacle.empty()) return obstacle;
+    int refusal = has_name(file) ? try_lease(file, F_WRLCK) : 0;
+    return refusal == 0 || (refusal == EAGAIN && !has_descriptor_of(HomeTid(user.value), file)) ? "" : kNoLease;
+}
+
+// The lease comes first, so that nobody can begin to use the file behind the search. A file without a name cannot be
+// opened, but gets a lease where it can, because linkat may name it.
+Status SharedFiles::make_exclusive(File& f, const std::vector<HomePid>& leaving) {
+    auto is_here = [&](HomePid pid) { return is_guest_(pid) || std::ranges::count(leaving, pid); };
+    if (f.over || (f.lease && f.lease->state() != FileLease::State::held) || !std::ranges::all_of(f.users, is_here))
+        return fail(kComingHome);
+    if (f.grants) return {};
+    if (!f.lease && !is_memfd(f.fd.get())) f.lease = FileLease::take(f.fd.get(), F_WRLCK);
+    if (auto obstacle = obstacle_to(f.fd.get(), leaving); !obstacle.empty()) return fail(std::move(obstacle));
+    return f.lease || !has_name(f.fd.get()) ? Status() : fail(kNoLease);
+}
+
+void SharedFiles::note_passed(const struct stat& st) {
+    if (S_ISREG(st.st_mode) && passed_.size() < kMostPassed) passed_.emplace(st.st_dev, st.st_ino);
+}
+
+void SharedFiles::inherit(HomePid parent, HomePid child) {
+    for (auto& [handle, f] : files_)
+        if (f->users.contains(parent)) f->users.insert(child);
+}
+
+void SharedFiles::forget_user(HomePid pid) {
+    for (auto& [handle, f] : files_) f->users.erase(pid);
+}
+
+std::vector<SharedFiles::File*> SharedFiles::used_by(HomePid pid, HomeTid through) {
+    std::vector<File*> used;
+    // Nothing is known of the descriptors of a non-dumpable process.
+    bool is_hidden = !files_.empty() && access(fmt::format("/proc/{}/fd", through.value).c_str(), R_OK) < 0;
+    for (auto& [handle, f] : files_)
+        if (is_hidden || f->users.contains(pid) || has_descriptor_of(through, f->fd.get())) used.push_back(f.get());
+    return used;
+}
+
+// ---- its content ----
 
 ArrivalFrame::Shared SharedFiles::grant(File& f, bool writable) {
     if (f.grants++ == 0 && !f.large_bytes) {
-        Bytes content(f.segment < 0 ? 0 : f.twin.size());
-        struct stat st;
-        if (f.segment >= 0) segments_.read(f.segment, content);
-        else if (fstat(f.fd.get(), &st) == 0) content = content_of(f, static_cast<size_t>(st.st_size));
+        Bytes content;
+        if (struct stat st; fstat(f.fd.get(), &st) == 0) content = content_of(f, static_cast<size_t>(st.st_size));
         f.twin = Twin(View(content));
     }
     f.being_granted = true;
@@ -179,7 +213,7 @@ bool SharedFiles::file_has_changed(File& f, Link& link, Bytes& now) {
     if (fstat(f.fd.get(), &st) < 0) return false;
     auto size = static_cast<size_t>(st.st_size);
     if (size > kMaxSharedBytes) {
-        end(f, link, "a file that it has mapped shared has grown too big to be on two machines at once");
+        recall(f, link, "a file that it has mapped shared has grown too big to be on two machines at once");
         return false;
     }
     bool same = size == f.twin.size();
@@ -188,29 +222,17 @@ bool SharedFiles::file_has_changed(File& f, Link& link, Bytes& now) {
     return true;
 }
 
-// Whoever has changed a file by a call has had an event put here before that call was over. Only stores through a mapping that we
-// couldn't know of (docs/limits.md) come without one: for those each file is looked at now and then.
-bool SharedFiles::may_have_changed() {
-    constexpr std::chrono::milliseconds kNowAndThen{1};
-    int bytes = 0;
-    auto now = std::chrono::steady_clock::now();
-    if (now - looked_at_ < kNowAndThen && ioctl(events_.get(), FIONREAD, &bytes) == 0 && bytes == 0) return false;
-    looked_at_ = now;
-    return true;
-}
-
-void SharedFiles::tell(Link& link) { tell(link, may_have_changed()); }
-
-void SharedFiles::tell(Link& link, bool files_too) {
+// A guest that has changed a file by a call has had an event put here before that call was over.
+void SharedFiles::tell(Link& link) {
+    on_events(link);
+    bool has_changes = std::exchange(has_changes_, false);
     for (auto& [handle, file] : files_) {
         auto& f = *file;
+        has_changes_ |= has_changes && f.being_granted;
         if (f.grants == 0 || f.being_granted || f.over) continue;
         if (f.large_bytes) check_large(f, link);
-        if (f.large_bytes || (!files_too && f.tells_changes)) continue;
-        Bytes now(f.segment < 0 ? 0 : f.twin.size());
-        bool changed = f.segment < 0 ? file_has_changed(f, link, now)
-                                     : segments_.read(f.segment, now) && !f.twin.same(now.data());
-        if (!changed) continue;
+        Bytes now;
+        if (f.large_bytes || (!has_changes && f.tells_changes) || !file_has_changed(f, link, now)) continue;
         f.twin.resize(now.size());
         SharedFrame news{.handle = f.handle, .number = ++f.number, .bytes = now.size(),
                          .changes = f.twin.take(View(now))};
@@ -220,9 +242,22 @@ void SharedFiles::tell(Link& link, bool files_too) {
     }
 }
 
-bool SharedFiles::store(File& f, const Change& c) {
-    if (f.segment >= 0) return segments_.write(f.segment, c.offset, c.data);
-    return touch_mapped([&] { std::memcpy(f.memory + c.offset, c.data.data(), c.data.size()); });
+// The kernel ends a lease that is not given up in time, as during an outage. That is harmless if whoever opened the
+// file has closed it again unchanged.
+Status SharedFiles::may_store(File& f) {
+    if (!f.lease || f.lease->state() != FileLease::State::expired) return {};
+    bool is_unchanged = f.lease->renew();
+    auto now = key_of(f.fd.get()).value_or(FileKey());
+    is_unchanged &= f.large_bytes ? now.bytes == f.large_bytes && now.mtime_ns == f.mtime_ns
+                                  : now.bytes == f.twin.size() && std::ranges::equal(content_of(f, now.bytes), f.twin.bytes());
+    if (is_unchanged) return {};
+    return fail(fmt::format("its stores to {} come too late, because another process has begun to use that file",
+                            link_of_descriptor(f.fd.get())));
+}
+
+Status SharedFiles::store_failed(const File& f, uint64_t end) {
+    if (key_of(f.fd.get()).value_or(FileKey()).bytes < end) return {};
+    return fail(fmt::format("its stores to {} cannot be written; is that disk full?", link_of_descriptor(f.fd.get())));
 }
 
 // A byte that home has changed since the node last looked stays as home has it: the node learns of it, and so both have
@@ -230,6 +265,7 @@ bool SharedFiles::store(File& f, const Change& c) {
 Status SharedFiles::on_changes(const SharedFrame& news) {
     auto f = find(news.handle);
     if (!f || !f->writable) return fail("the node changed a file that it has not been given to write");
+    OMX_TRY(may_store(*f));
     for (auto c : news.changes) {
         if (c.offset >= f->twin.size()) break;                      // it has become shorter
         c.data = c.data.first(std::min(c.data.size(), f->twin.size() - c.offset));
@@ -240,7 +276,9 @@ Status SharedFiles::on_changes(const SharedFrame& news) {
             size_t end = from;
             while (end < c.data.size() && !unseen(end)) end++;
             Change part{c.offset + static_cast<uint32_t>(from), c.data.subspan(from, end - from)};
-            if (end > from && store(*f, part)) f->twin.agree(part);
+            auto store = [&] { std::memcpy(f->memory + part.offset, part.data.data(), part.data.size()); };
+            if (touch_mapped(store)) f->twin.agree(part);
+            else OMX_TRY(store_failed(*f, part.offset + part.data.size()));
             from = end + 1;
         }
     }
@@ -261,7 +299,8 @@ void SharedFiles::NoMore::operator()(File* f) const {
 
 void SharedFiles::forget(const File& f) {
     if (f.watch >= 0) inotify_rm_watch(events_.get(), f.watch);
-    files_.erase(f.handle);
+    files_.erase(uint64_t{f.handle});
+    hooks_.on_released();
 }
 
 void SharedFiles::forget_all() {
@@ -277,43 +316,51 @@ void SharedFiles::forget_all() {
 void SharedFiles::watch(File& f) {
     if (!events_) events_.reset(inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
     auto path = fmt::format("/proc/self/fd/{}", f.fd.get());
-    f.watch = inotify_add_watch(events_.get(), path.c_str(), IN_MODIFY | IN_OPEN);
+    f.watch = inotify_add_watch(events_.get(), path.c_str(), IN_MODIFY | (has_name(f.fd.get()) ? 0 : IN_OPEN));
     // What is done by the descriptor that memfd_create has given makes no event on newer kernels (FMODE_NONOTIFY).
-    std::error_code gone;
-    f.tells_changes = f.watch >= 0 && !std::filesystem::read_symlink(path, gone).native().starts_with("/memfd:");
+    f.tells_changes = f.watch >= 0 && !is_memfd(f.fd.get());
 }
 
-bool SharedFiles::on_events(Link& link) {
+// A file without a name can still be opened through /proc.
+void SharedFiles::on_events(Link& link) {
     alignas(inotify_event) char events[4096];
-    bool changed = false, opened = false;
-    for (ssize_t n; (n = read(events_.get(), events, sizeof events)) > 0;)
+    std::set<File*> opened;
+    for (ssize_t n; events_ && (n = read(events_.get(), events, sizeof events)) > 0;)
         for (ssize_t at = 0; at < n;) {
             inotify_event event;
             std::memcpy(&event, events + at, sizeof event);
             at += static_cast<ssize_t>(sizeof event + event.len);
-            changed |= event.mask & IN_MODIFY;
+            has_changes_ = true;
             for (auto& [handle, f] : files_) {
-                if (f->watch != event.wd) continue;
-                if (event.mask & IN_OPEN) f->opened = opened = true;
-                if ((event.mask & IN_MODIFY) && f->large_bytes) f->mtime_ns = -1;
+                if (f->watch != event.wd && !(event.mask & IN_Q_OVERFLOW)) continue;
+                if (event.mask & IN_OPEN) opened.insert(f.get());
+                if (event.mask & (IN_MODIFY | IN_Q_OVERFLOW)) f->mtime_ns = -1;
             }
         }
-    if (changed) tell(link, true);
-    return opened;
+    for (auto* f : opened) {
+        auto is_user = [&](HomePid pid) { return is_guest_(pid) || f->users.contains(pid); };
+        if (auto other = f->over ? "" : find_other_user(f->fd.get(), is_user); !other.empty()) recall(*f, link, other);
+    }
 }
 
-void SharedFiles::look_at_opened(Link& link) {
-    for (auto& [handle, f] : files_)
-        if (f->segment >= 0 && !f->over && segments_.others_have(f->segment))
-            end(*f, link, "somebody at home has attached a segment that it has attached");
-    for (auto& [handle, f] : files_)
-        if (std::exchange(f->opened, false) && !f->over)
-            if (auto who = somebody_else_has(f->fd.get(), f->memory, is_away_); !who.empty()) end(*f, link, who);
-}
-
-void SharedFiles::end(File& f, Link& link, const std::string& reason) {
+void SharedFiles::recall(File& f, Link& link, const std::string& reason) {
     if (std::exchange(f.over, true)) return;
+    f.why_over = reason;
     link.send(FrameType::shared_over, 0, SharedOver{f.handle, reason});
+    hooks_.on_recalled();
+}
+
+void SharedFiles::recall_wanted(Link& link) {
+    for (auto& [handle, f] : files_)
+        if (f->lease && f->lease->state() != FileLease::State::held)
+            recall(*f, link, "a file that it maps shared has been opened again");
+}
+
+bool SharedFiles::repeat_recalls(Link& link) {
+    bool any = false;
+    for (auto& [handle, f] : files_)
+        if (f->over) any = true, link.send(FrameType::shared_over, 0, SharedOver{handle, f->why_over});
+    return any;
 }
 
 int64_t SharedFiles::sync(uint64_t handle, int flags) const {

@@ -37,7 +37,6 @@ void SyscallServer::on_told(Thread& t, const CallHead& head, View body) {
     auto& a = head.args;
     switch (head.nr) {
         case SYS_readlink: return metadata_.on_looked_up(static_cast<uint32_t>(a[1]), a[0]);
-        case SYS_shmdt: mappings_.on_detached(t, head); break;
         case SYS_rt_sigaction:
             if (!note_action(t, head, body)) return session_.link_lost({"an action for a signal that makes no sense"});
             break;

@@ -163,6 +163,7 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
     (told ? count.told : stats_.round_trips)++;
     count.count++, count.forwarded += !told, count.bytes_out += body.size() + sizeof(FrameHeader);
     auto placement = place_of(head->nr, head->args);
+    if (head->nr == SYS_shmat) return send_caller_home(t, *head, from, placement.why);  // Nodes of 0.2 forward it.
     switch (placement.place) {
         case Place::forward:
         case Place::tell:
@@ -188,8 +189,6 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
             return mappings_.start_remote_access(t, *head, from);
         case SYS_msync:
             return mappings_.sync_shared(t, *head, from);
-        case SYS_shmat:
-            return mappings_.start_attach(t, *head, from);
         case SYS_getsid:
             if (static_cast<pid_t>(head->args[0]) == kAsksForSupervisor) return answer_without_deputy(*head, from, {.result = getpid()});
             break;
@@ -200,7 +199,6 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
         case SYS_process_vm_writev:
         case SYS_get_robust_list:
             return mappings_.start_memory_check(t, *head, from);
-        case SYS_shmdt:
         case SYS_fork:
         case SYS_vfork:
         case SYS_clone3:
@@ -285,6 +283,7 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
     auto call = decode_call(body, *active.arena);
     if (!call) return session_.link_lost(call.error());
     active.call = std::move(*call);
+    if (auto why = mappings_.why_only_at_home(t, active.call); !why.empty()) return send_caller_home(t, head, from, why);
     if (setup_.trace_file) active.text = format_call(head, body);
     if (head.nr == SYS_execve || head.nr == SYS_execveat) {
         t.process->exec_in_progress = true;
@@ -343,6 +342,7 @@ void SyscallServer::collect(Thread& t) {
     constexpr auto kNoTime = microseconds(120);               // twice as long as it is watched: the news takes some, too
     if (active.call.nr == t.waited.nr && steady_clock::now() - active.since < kNoTime) t.waited = {};
     auto head = head_of(t, active);
+    mappings_.follow_open(t, head);
     if (head.result >= 0) add_earlier_stays(t, active.call);
     switch (active.call.nr) {
         case SYS_clone:
@@ -351,8 +351,6 @@ void SyscallServer::collect(Thread& t) {
             return mappings_.finish_mmap(t, head);
         case SYS_futex:
             return mappings_.finish_remote_access(t, head);
-        case SYS_shmat:
-            return mappings_.finish_attach(t, head);
         case SYS_process_vm_readv:
         case SYS_process_vm_writev:
         case SYS_get_robust_list:

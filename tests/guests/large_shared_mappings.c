@@ -1,4 +1,4 @@
-// Stores to a large shared file or segment are seen by a child, by read, and in the file that is left.
+// Stores to a large shared file are seen by a child, by read, and in the file that is left.
 #include "guest.h"
 
 enum { bytes = (3 << 20) + 123 };
@@ -31,11 +31,4 @@ int main(void) {
     munmap(memory, bytes), close(fd);
     fd = open("file", O_RDONLY);
     SAY("read-only: %x\n", sum_of(mmap(NULL, bytes, PROT_READ, MAP_SHARED, fd, 0)));
-    int segment = shmget(IPC_PRIVATE, bytes, IPC_CREAT | 0600);
-    memory = shmat(segment, NULL, 0);
-    store_with_child(memory);
-    memory[9]++;
-    TRY(shmdt(memory));
-    SAY("attached again: %x\n", sum_of(shmat(segment, NULL, SHM_RDONLY)));
-    TRY(shmctl(segment, IPC_RMID, NULL));
 }

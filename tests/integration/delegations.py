@@ -229,9 +229,10 @@ def case_large_mappings_and_link_queries_stay_away(ctx):
     link = "echo 'char a[1 << 20] = {1}; int main() { return a[1]; }' | cc -fuse-ld=gold -xc - && ./a.out"
     mapper = [ctx.guest("large_shared_mappings")]
     for words in (["sh", "-c", '"$0" && rm file', *mapper], [ctx.guest("asks_about_network_links")],
-                  ["python3", "-c", pool], ["sh", "-c", link]):
+                  ["sh", "-c", link]):
         stats = stats_of(ctx, words)
         ctx.expect(not stats["came_home"], f"{words}: {[each['reason'] for each in stats['processes']]}")
+    ctx.expect(stats_of(ctx, ["python3", "-c", pool])["came_home"], "a file that is open twice has stayed away")
     ctx.expect(stats_of(ctx, ["sh", "-c", link], "--without=large-mappings")["came_home"], "the switch has no effect")
 
 

@@ -152,7 +152,7 @@ def case_files_mapped_away_raise_no_events(ctx):
     directory = make_files(ctx)
     process = start_away(ctx, PYTHON, "-c", MAPPER)
     tell(ctx, process, f"for name in {list(SIZES)}: open_file(name)")
-    with open(os.path.join(directory, "shared_writable"), "rb") as reader, watching(ctx, directory) as events:
+    with open(os.path.join(directory, "private_writable"), "rb"), watching(ctx, directory) as events:
         tell(ctx, process, "for name in files: map_file(name)")
         tell(ctx, process, "use_all()")
         seen = events()
@@ -160,6 +160,7 @@ def case_files_mapped_away_raise_no_events(ctx):
         ctx.expect(place_of(ctx, process.pid) == "testnode", "the process has not stayed away")
         move_unseen(ctx, process, events, ["home", ctx.stage.node().address] * 2)
         expect_real_close(ctx, process, events)
+    with open(os.path.join(directory, "shared_writable"), "rb") as reader:
         ctx.expect(reader.read(1) == b"\5", "stores to the shared mapping are lost")
     expect_end(ctx, process)
 

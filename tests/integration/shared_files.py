@@ -7,6 +7,8 @@ import signal
 from attaching import ask
 from context import FAR_MODES, read_line, wait_until
 
+OPENED_AGAIN = "a file that it maps shared has been opened again"
+
 
 def fresh_file(ctx):
     path = os.path.join(ctx.stage.work, "shared")
@@ -48,7 +50,7 @@ def answers(ctx, process, mode, store, load):
 
 
 def case_shared_file_read_and_written_by_others(ctx):
-    """While the guest makes no call at all."""
+    """While the guest makes no call at all. It comes home for that."""
     for mode in FAR_MODES:
         path = fresh_file(ctx)
         process = maps_shared(ctx, mode, path)
@@ -56,7 +58,7 @@ def case_shared_file_read_and_written_by_others(ctx):
             answers(ctx, process, mode, lambda turn: os.pwrite(file.fileno(), bytes([turn]), 0),
                     lambda: os.pread(file.fileno(), 1, 1)[0])
         where = ended(ctx, process, mode)
-        ctx.expect(where == [("away", "")], f"{mode}: {where}")
+        ctx.expect(where == [("came home", OPENED_AGAIN)], f"{mode}: {where}")
 
 
 def case_shared_file_mapped_by_others(ctx):
@@ -78,7 +80,7 @@ def case_shared_file_mapped_by_others(ctx):
             says(ctx, other, mode, b"saw the end\n")
             ctx.end(other, b"")
             where = ended(ctx, process, mode)
-            why = f"a file that process {other.pid} has mapped shared, too, can't be on two machines at once"
+            why = f"process {other.pid} also uses a file that it maps shared" if before else OPENED_AGAIN
             ctx.expect(any(place == "came home" and why in reason for place, reason in where), f"{mode}: {where}")
 
 
@@ -98,7 +100,7 @@ def case_file_of_root_that_is_changed_under_a_shared_mapping(ctx):
             file.write(b"\7")
         says(ctx, process, moves, b"7\n")
         where = ended(ctx, process, moves)
-        ctx.expect(("came home", "a file that it has mapped shared has been changed") in where, f"{where}")
+        ctx.expect(("came home", "a file that it has mapped has been changed") in where, f"{where}")
 
 
 def case_shared_memory_is_ahead_of_messages_without_inotify(ctx):

@@ -22,7 +22,7 @@ test_requirements=(
     procps:program:ps rsync:program:rsync sed:program:sed sqlite3:program:sqlite3 strace:program:strace tar:program:tar
     tmux:program:tmux util-linux:program:setpriv vim-tiny:program:vi xz-utils:program:xz
     openssh-client:program:ssh openssh-server:program:sshd libnss-wrapper:library:libnss_wrapper.so
-    zsh:program:zsh fish:program:fish fuse3:program:fusermount3
+    zsh:program:zsh fish:program:fish fuse3:program:fusermount3 liblmdb0:library:liblmdb.so.0
 )
 lint_requirements=(
     'clang-format-19:program:clang-format-19|clang-format' 'clang-tidy-19:program:clang-tidy-19|clang-tidy'

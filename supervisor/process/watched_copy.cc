@@ -1,0 +1,86 @@
+#include "supervisor/process/watched_copy.h"
+
+#include <linux/magic.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+
+#include <ctime>
+
+#include "loader/dump/original_files.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/outsiders.h"
+
+namespace omx {
+
+namespace {
+
+using namespace std::chrono;
+
+nanoseconds since_epoch(const timespec& time) { return seconds(time.tv_sec) + nanoseconds(time.tv_nsec); }
+
+// Files are stamped by the coarse clock, so this is negative for a fine-grained stamp of the current tick.
+nanoseconds age_of(const struct stat& file) {
+    timespec now{};
+    clock_gettime(CLOCK_REALTIME_COARSE, &now);
+    return since_epoch(now) - since_epoch(file.st_mtim);
+}
+
+// Installed files on the root file system of a live system are not changed in place.
+bool may_change_silently(int fd) { return is_on_tmpfs(fd) && !link_of_descriptor(fd).starts_with("/usr/"); }
+
+}  // namespace
+
+bool outlast_tick(int fd) {
+    constexpr auto kLongestTick = 10ms;
+    constexpr timespec kStep{0, 1'000'000};
+    struct stat file{};
+    for (auto waited = 0ms; waited <= 2 * kLongestTick && fstat(fd, &file) == 0; waited += 1ms) {
+        auto age = age_of(file);
+        if (age < -2s) return true;
+        if (!file.st_mtim.tv_nsec) return age > 2s;  // The file system may keep whole seconds only.
+        if (age > 0ns) return true;
+        nanosleep(&kStep, nullptr);
+    }
+    return false;
+}
+
+// On a disk, the first store to a clean page sets the modification time. Without a writer, or after a flush, each new
+// store is such a one. The kernel has long since cleaned the pages of an old file.
+bool prepare_to_watch(int fd) {
+    struct stat file{};
+    if (!outlast_tick(fd) || fstat(fd, &file) < 0) return false;
+    int refusal = try_lease(fd, F_RDLCK);
+    if (refusal == 0 || refusal == EAGAIN) return refusal == 0;
+    return !may_change_silently(fd) && (age_of(file) > 1h || fdatasync(fd) == 0);
+}
+
+// A writer may have come since the file was prepared, and before its key was taken.
+WatchedCopy::WatchedCopy(const FileKey& key, std::weak_ptr<UniqueFd> kept, int readable)
+    : key_(key), kept_(std::move(kept)), is_shared_(true), needs_lease_(may_change_silently(readable)) {
+    if (!needs_lease_) {
+        is_stale_ = is_on_local_disk(readable) && somebody_has_it_to_write(readable);
+        return;
+    }
+    // The program's own open file must not outlive its mapping, because of its locks.
+    UniqueFd own(open(fmt::format("/proc/self/fd/{}", readable).c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+    lease_ = FileLease::take(own.get(), F_RDLCK);
+    is_stale_ = !lease_;
+}
+
+bool WatchedCopy::is_stale() {
+    auto file = kept_.lock();
+    if (is_stale_ || !file) return is_stale_;
+    auto now = key_of(file->get()).value_or(key_);
+    bool has_writer = lease_ && lease_->state() != FileLease::State::held;
+    if (has_writer || now.bytes != key_.bytes || now.mtime_ns != key_.mtime_ns) outdate();
+    return is_stale_;
+}
+
+bool WatchedCopy::is_report_due(const std::function<bool(const Grant&)>& is_finished) {
+    bool may_be_unheard = !is_reported_ || !unfinished_.empty();
+    std::erase_if(unfinished_, is_finished);
+    is_reported_ = is_stale();
+    return is_reported_ && may_be_unheard;
+}
+
+}  // namespace omx
