@@ -19,10 +19,14 @@ Bytes without_signature(Record record) {
 
 }  // namespace
 
+std::string as_member_name(std::string_view given) {
+    std::string name(given.empty() ? "unnamed" : given.substr(0, kMaxMemberNameBytes));
+    std::ranges::replace_if(name, [](unsigned char c) { return !std::isalnum(c) && c != '.' && c != '_'; }, '-');
+    return name;
+}
+
 Admission Admission::make(const SigningKey& cluster, const PublicKey& member, MemberRole role, std::string_view name) {
-    Admission admission{member, role, std::string(name.empty() ? "unnamed" : name.substr(0, kMaxMemberNameBytes))};
-    std::ranges::replace_if(
-        admission.name, [](unsigned char c) { return !std::isalnum(c) && c != '.' && c != '_'; }, '-');
+    Admission admission{member, role, as_member_name(name)};
     admission.signature = cluster.sign(kAdmits, without_signature(admission));
     return admission;
 }

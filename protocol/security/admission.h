@@ -13,6 +13,9 @@ enum class MemberRole : uint8_t {
 constexpr size_t kMaxMemberNameBytes = 63;
 constexpr size_t kMaxRevocations = 1024;
 
+// Cuts it to length, and replaces characters that a host name would not have by '-'.
+std::string as_member_name(std::string_view);
+
 struct Admission {
     PublicKey member{};
     MemberRole role = MemberRole::submit;
@@ -20,7 +23,6 @@ struct Admission {
     Signature signature{};
     OMX_FIELDS(member, role, name, signature)
 
-    // Characters of `name` that a host name would not have become '-'.
     static Admission make(const SigningKey& cluster, const PublicKey& member, MemberRole, std::string_view name);
     [[nodiscard]] bool is_from(const PublicKey& cluster) const;
 };

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "protocol/base/words.h"
 #include "protocol/cluster/system_service.h"
 #include "protocol/security/hex.h"
 
@@ -27,6 +28,18 @@ struct StoredToken {
     int64_t expires_s = 0;
     MemberRole role = MemberRole::submit;
     OMX_FIELDS(digest, expires_s, role)
+
+    static constexpr const char* kFile = "tokens";
+    [[nodiscard]] Invitation invitation() const { return {role}; }
+};
+
+// They have a file of their own, so that an older omxsup refuses them instead of ignoring the name.
+struct StoredNamedToken : StoredToken {
+    std::string name;
+    OMX_FIELDS(digest, expires_s, role, name)
+
+    static constexpr const char* kFile = "named-tokens";
+    [[nodiscard]] Invitation invitation() const { return {role, name}; }
 };
 
 template <class Record>
@@ -54,9 +67,45 @@ void add_once(Lines& lines, const std::string& line) {
     if (std::ranges::find(lines, line) == lines.end()) lines.push_back(line);
 }
 
+template <class Token>
 void drop_expired(Lines& lines, int64_t now_s) {
-    std::erase_if(lines,
-                  [&](auto& line) { return from_hex<StoredToken>(line).value_or(StoredToken{}).expires_s <= now_s; });
+    std::erase_if(lines, [&](auto& line) { return from_hex<Token>(line).value_or(Token{}).expires_s <= now_s; });
+}
+
+template <class Token>
+Status add_token(const PrivateFile& file, const Token& token, int64_t now_s) {
+    return file.update([&](Lines& lines) -> Status {
+        drop_expired<Token>(lines, now_s);
+        if (lines.size() >= KeyStore::kMaxTokens)
+            return fail(fmt::format("{} tokens are unused; wait until they expire", KeyStore::kMaxTokens));
+        lines.push_back(to_hex(token));
+        return {};
+    });
+}
+
+// Digests are compared, so the time that it takes tells nothing about a token.
+template <class Token>
+Status take_token(const PrivateFile& file, const Secret& digest, int64_t now_s, std::optional<Invitation>& found) {
+    return file.update([&](Lines& lines) {
+        drop_expired<Token>(lines, now_s);
+        std::erase_if(lines, [&](auto& line) {
+            auto token = from_hex<Token>(line).value_or(Token{});
+            if (token.digest == digest) found = token.invitation();
+            return token.digest == digest;
+        });
+        return Status();
+    });
+}
+
+std::unexpected<Error> name_is_taken(const std::string& name) {
+    return fail(
+        fmt::format("a member is called {0} already; choose another name, or run `omxsup cluster remove {0}`", name));
+}
+
+// Digits of the key, unlike a counter, make no name that a policy may be keeping for another machine.
+std::string extended_name(const std::string& name, const PublicKey& member) {
+    constexpr size_t kDigits = 8;
+    return fmt::format("{}-{}", name.substr(0, kMaxMemberNameBytes - 1 - kDigits), to_hex(member).substr(0, kDigits));
 }
 
 }  // namespace
@@ -110,11 +159,45 @@ Status KeyStore::save_cluster_key(const SigningKey& key) const {
     });
 }
 
-Result<Admission> KeyStore::admit(const PublicKey& member, MemberRole role, std::string_view name) const {
+Result<std::set<std::string>> KeyStore::names_of_members() const {
+    auto all = members();
+    auto revoked = all ? revocations() : std::unexpected(all.error());
+    if (!revoked) return std::unexpected(revoked.error());
+    std::set<std::string> names;
+    for (const auto& each : *all)
+        if (!is_revoked(*revoked, each.member)) names.insert(lower_case(each.name));
+    return names;
+}
+
+Result<std::set<std::string>> KeyStore::names_in_tokens(int64_t now_s) const {
+    auto tokens = records_of<StoredNamedToken>(file(StoredNamedToken::kFile));
+    if (!tokens) return std::unexpected(tokens.error());
+    std::set<std::string> names;
+    for (const auto& token : *tokens)
+        if (token.expires_s > now_s) names.insert(lower_case(token.name));
+    return names;
+}
+
+Result<Admission> KeyStore::admit(const PublicKey& member, const Invitation& invitation, std::string_view wanted_name,
+                                  int64_t now_s) const {
     auto key = cluster_key();
     if (!key) return std::unexpected(key.error());
-    auto admission = Admission::make(*key, member, role, name);
-    OMX_TRY(add_member(admission));
+    Admission admission;
+    // The name is chosen under the lock, since the gate and `cluster add` may admit at the same time.
+    OMX_TRY(file("members").update([&](Lines& lines) -> Status {
+        auto taken = names_of_members();
+        auto reserved = taken ? names_in_tokens(now_s) : taken;
+        if (!reserved) return std::unexpected(reserved.error());
+        auto name = invitation.name;
+        if (name.empty()) {
+            taken->merge(*reserved);
+            name = as_member_name(wanted_name);
+            if (taken->contains(lower_case(name))) name = extended_name(name, member);
+        }
+        if (taken->contains(lower_case(name))) return name_is_taken(name);
+        admission = Admission::make(*key, member, invitation.role, name);
+        return add_once(lines, to_hex(admission)), Status();
+    }));
     return admission;
 }
 
@@ -144,38 +227,39 @@ Status KeyStore::add_address(const std::string& address) const {
     });
 }
 
-Result<JoinToken> KeyStore::issue_token(MemberRole role, int64_t now_s) const {
+Result<JoinToken> KeyStore::issue_token(const Invitation& invitation, int64_t now_s) const {
     auto own = identity();
     auto key = own ? cluster_key() : std::unexpected(own.error());
     auto secret = key ? random_secret() : std::unexpected(key.error());
     if (!secret) return std::unexpected(secret.error());
-    OMX_TRY(file("tokens").update([&](Lines& lines) -> Status {
-        drop_expired(lines, now_s);
-        if (lines.size() >= kMaxTokens)
-            return fail(fmt::format("{} tokens are unused; wait until they expire", kMaxTokens));
-        lines.push_back(to_hex(StoredToken{sha256_of(to_bytes(*secret)), now_s + JoinToken::kLifeS, role}));
-        return {};
-    }));
+    StoredToken token{sha256_of(to_bytes(*secret)), now_s + JoinToken::kLifeS, invitation.role};
+    const auto& name = invitation.name;
+    if (name.empty()) {
+        OMX_TRY(add_token(file(StoredToken::kFile), token, now_s));
+    } else {
+        if (name != as_member_name(name))
+            return fail(fmt::format("a member's name has at most {} letters, digits, '.', '_' and '-'; try {}",
+                                    kMaxMemberNameBytes, as_member_name(name)));
+        auto taken = names_of_members();
+        if (!taken) return std::unexpected(taken.error());
+        if (taken->contains(lower_case(name))) return name_is_taken(name);
+        OMX_TRY(add_token(file(StoredNamedToken::kFile), StoredNamedToken{token, name}, now_s));
+    }
     return JoinToken{key->public_key(), own->admission.member, *secret};
 }
 
-// Digests are compared, so the time that it takes tells nothing about a token.
-Result<MemberRole> KeyStore::redeem_token(const Secret& secret, int64_t now_s) const {
+Result<Invitation> KeyStore::redeem_token(const Secret& secret, int64_t now_s) const {
     auto digest = sha256_of(to_bytes(secret));
-    auto role = MemberRole::submit;
-    OMX_TRY(file("tokens").update([&](Lines& lines) -> Status {
-        drop_expired(lines, now_s);
-        for (auto line = lines.begin(); line != lines.end(); ++line) {
-            auto token = from_hex<StoredToken>(*line);
-            if (token && token->digest == digest) return role = token->role, lines.erase(line), Status();
-        }
-        return fail("the token is used, expired or another machine's; get a new one with `omxsup cluster token`");
-    }));
-    return role;
+    std::optional<Invitation> found;
+    OMX_TRY(take_token<StoredToken>(file(StoredToken::kFile), digest, now_s, found));
+    if (!found) OMX_TRY(take_token<StoredNamedToken>(file(StoredNamedToken::kFile), digest, now_s, found));
+    if (found) return *found;
+    return fail("the token is used, expired or another machine's; get a new one with `omxsup cluster token`");
 }
 
 Status KeyStore::remove_all() const {
-    for (const char* name : {"member.key", "cluster.key", "members", "revoked", "addresses", "tokens", "lock"})
+    for (const char* name :
+         {"member.key", "cluster.key", "members", "revoked", "addresses", "tokens", "named-tokens", "lock"})
         if (unlink(file(name).path().c_str()) != 0 && errno != ENOENT)
             return fail_errno("can't remove " + printable(file(name).path().string()));
     return {};

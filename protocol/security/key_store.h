@@ -1,6 +1,8 @@
 // A user's keys and what the user knows of the cluster, as files in one directory (docs/security.md has the formats).
 // It caches nothing, so it sees what other processes write.
 #pragma once
+#include <set>
+
 #include "protocol/security/admission.h"
 #include "protocol/security/private_file.h"
 
@@ -16,6 +18,12 @@ struct JoinToken {
 
     [[nodiscard]] std::string text() const;
     static Result<JoinToken> parse(std::string_view);
+};
+
+// What the holder of the cluster key grants to a new member.
+struct Invitation {
+    MemberRole role = MemberRole::submit;
+    std::string name;  // Empty: the machine may choose one.
 };
 
 class KeyStore {
@@ -38,8 +46,10 @@ public:
     [[nodiscard]] bool has_cluster_key() const { return file("cluster.key").exists(); }
     [[nodiscard]] Result<SigningKey> cluster_key() const;
     Status save_cluster_key(const SigningKey&) const;
-    // Signs with the cluster key, and records the member.
-    [[nodiscard]] Result<Admission> admit(const PublicKey& member, MemberRole, std::string_view name) const;
+    // Signs with the cluster key, and records the member. Policies grant rights by name, so it gets one that no other
+    // key has: `wanted_name` is extended if it is taken, and a name that the invitation fixes is refused.
+    [[nodiscard]] Result<Admission> admit(const PublicKey& member, const Invitation&, std::string_view wanted_name,
+                                          int64_t now_s) const;
 
     [[nodiscard]] Result<std::vector<Admission>> members() const;
     Status add_member(const Admission&) const;
@@ -49,15 +59,18 @@ public:
     [[nodiscard]] Result<std::vector<std::string>> addresses() const { return file("addresses").read(); }
     Status add_address(const std::string&) const;
 
-    [[nodiscard]] Result<JoinToken> issue_token(MemberRole, int64_t now_s) const;
+    [[nodiscard]] Result<JoinToken> issue_token(const Invitation&, int64_t now_s) const;
     // Succeeds once for each token.
-    [[nodiscard]] Result<MemberRole> redeem_token(const Secret&, int64_t now_s) const;
+    [[nodiscard]] Result<Invitation> redeem_token(const Secret&, int64_t now_s) const;
 
     // Leaves other files in the directory, such as policy.toml.
     Status remove_all() const;
 
 private:
     [[nodiscard]] PrivateFile file(const char* name) const { return PrivateFile(directory_ / name, owner_); }
+    // These are in lower case, since patterns ignore case. Removed members hold no name.
+    [[nodiscard]] Result<std::set<std::string>> names_of_members() const;
+    [[nodiscard]] Result<std::set<std::string>> names_in_tokens(int64_t now_s) const;
 
     std::filesystem::path directory_;
     uid_t owner_;

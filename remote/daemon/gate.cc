@@ -115,8 +115,10 @@ private:
         auto request = from_hex<JoinRequest>(line);
         auto peer = channel.peer();
         if (!request || !peer) return refuse(channel, "a machine", "the request makes no sense");
-        auto role = store_.redeem_token(request->token, std::time(nullptr));
-        auto admission = role ? store_.admit(peer->key, *role, request->name) : std::unexpected(role.error());
+        auto now_s = std::time(nullptr);
+        auto invited = store_.redeem_token(request->token, now_s);
+        auto admission =
+            invited ? store_.admit(peer->key, *invited, request->name, now_s) : std::unexpected(invited.error());
         if (!admission) return refuse(channel, "a machine", admission.error().what);
         node_log(fmt::format("admitted {} with key {}", admission->name, fingerprint(admission->member)));
         std::ignore = send_line(channel, kGateAccepts + to_hex(*admission));

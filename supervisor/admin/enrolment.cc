@@ -66,7 +66,7 @@ Result<Admission> admission_for(const KeyStore& store, const Application& applic
         return fail(
             fmt::format("it has another role; run `omxsup cluster remove {}` first", fingerprint(present.member)));
     }
-    return store.admit(application.new_key, role, application.name);
+    return store.admit(application.new_key, {role}, application.name, std::time(nullptr));
 }
 
 // The addresses of the ssh client and of this machine, as sshd has seen them. Both are empty if it has seen none.
@@ -117,6 +117,9 @@ Status show_token(const KeyStore& store, const std::string& member, const JoinTo
     auto identity = join_by_token(std::move(*socket), token, own_name(name));
     if (!identity) return fail(fmt::format("node {} {}", member, identity.error().what));
     OMX_TRY(store.save_identity(*identity));
+    if (auto wanted = as_member_name(own_name(name)); identity->admission.name != wanted)
+        print_to_stderr("omxsup: this machine is admitted as {}, because {} is taken or the token fixes the name\n",
+                        identity->admission.name, wanted);
     return store.add_address(numbers);
 }
 
@@ -171,7 +174,7 @@ Result<AddedMachine> add_over_ssh(const KeyStore& store, const std::string& plac
     if (!settled) return std::unexpected(settled.error());
     if (Address::parse(settled->address)) OMX_TRY(store.add_address(settled->address));
     ssh.end(std::chrono::seconds(1));
-    return AddedMachine{*admission, settled->address, settled->runs};
+    return AddedMachine{*admission, settled->address, settled->runs, application->name};
 }
 
 int ssh_admit_main(std::string_view service) {

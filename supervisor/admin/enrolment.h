@@ -16,6 +16,7 @@ struct AddedMachine {
     Admission admission;
     std::string address;  // Of its node, or empty if that is not known.
     std::string runs;     // How its node runs.
+    std::string host;     // The name that its node shows, which may be another member's too.
 };
 struct AddOptions {
     MemberRole role = MemberRole::node;

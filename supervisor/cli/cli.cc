@@ -249,6 +249,8 @@ CLI::App* add_cluster(CLI::App& app, Parsed& p) {
     add->add_option("MACHINE", o.machines, "[USER@]HOST, as for ssh")->required();
     add->add_flag("--restart", o.restart, "Upgrade: replace running nodes with this omxsup, one at a time");
     auto token = action("token", Action::token, "Print a line that admits one machine within an hour");
+    token->add_option("--name", o.name, "Its name in policies (default: it chooses a free one)")->check(is_node_name)
+        ->check([](const std::string& name) { return name.empty() ? "the name is empty" : ""; });
     for (auto admits : {add, token}) admits->add_flag("--submit-only", o.submit_only, "It may start jobs, but is never sent one");
     action("list", Action::list, "Show the members that this machine knows of")->add_flag("--json", o.json, "Print JSON");
     action("remove", Action::remove, "Revoke a member's key; processes that are on it end")

@@ -80,7 +80,7 @@ Status add(const KeyStore& store, const ClusterOptions& o) {
         fmt::print("Added {} with key {}. Its node runs {}.\n", added->admission.name,
                    fingerprint(added->admission.member), added->runs);
         std::fflush(stdout);
-        if (nodes && !is_seen_soon(added->address, added->admission.name))
+        if (nodes && !is_seen_soon(added->address, added->host))
             print_to_stderr(
                 "omxsup: this machine's node does not hear from {}; open UDP and TCP port {} between them\n",
                 printable(machine), kDefaultPort);
@@ -89,7 +89,7 @@ Status add(const KeyStore& store, const ClusterOptions& o) {
 }
 
 Status token(const KeyStore& store, const ClusterOptions& o) {
-    auto made = store.issue_token(role_of(o), std::time(nullptr));
+    auto made = store.issue_token({role_of(o), o.name}, std::time(nullptr));
     if (!made) return std::unexpected(made.error());
     fmt::print("{}\n", made->text());
     std::fflush(stdout);

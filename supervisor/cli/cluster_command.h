@@ -9,7 +9,7 @@ struct ClusterOptions {
     enum class Action { init, add, token, list, remove, leave };
     Action action = Action::list;
     std::vector<std::string> machines;  // Places to add, or the member to remove.
-    std::string name, listen;           // Of the first node.
+    std::string name, listen;           // Of the first node, or the name that a token fixes.
     bool no_start = false, submit_only = false, json = false, force = false, system = false, restart = false;
 };
 
