@@ -5,6 +5,7 @@
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"
+#include "policy/files/name_service.h"
 
 namespace omx {
 namespace {
@@ -19,7 +20,7 @@ std::optional<uint32_t> parse_id(const std::string& digits) {
 
 }  // namespace
 
-Accounts::Accounts(const std::string& text) {
+Accounts::Accounts(const std::string& text, std::string database) : database_(std::move(database)) {
     std::istringstream lines(text);
     for (std::string line; std::getline(lines, line);) {
         std::istringstream fields(line);
@@ -32,13 +33,20 @@ Accounts::Accounts(const std::string& text) {
     }
 }
 
-Accounts Accounts::users() { return Accounts(read_proc_file("/etc/passwd")); }
-Accounts Accounts::groups() { return Accounts(read_proc_file("/etc/group")); }
+Accounts Accounts::users() { return Accounts(read_proc_file("/etc/passwd"), "passwd"); }
+Accounts Accounts::groups() { return Accounts(read_proc_file("/etc/group"), "group"); }
+
+Accounts Accounts::looked_up(const std::string& key) const {
+    return Accounts(database_.empty() ? "" : look_up_account(database_, key));
+}
 
 std::optional<uint32_t> Accounts::id_of(const std::string& name) const {
     if (auto id = parse_id(name)) return id;
-    auto known = ids_.find(name);
-    return known == ids_.end() ? std::nullopt : std::optional(known->second);
+    if (auto known = ids_.find(name); known != ids_.end()) return known->second;
+    // getent would take a number that is out of range for another id.
+    if (name.find_first_not_of("0123456789+- \t") == std::string::npos) return std::nullopt;
+    auto found = looked_up(name).ids_;
+    return found.empty() ? std::nullopt : std::optional(found.begin()->second);
 }
 
 std::vector<std::string> Accounts::names() const {
@@ -49,8 +57,9 @@ std::vector<std::string> Accounts::names() const {
 }
 
 std::string Accounts::name_of(uint32_t id) const {
-    auto known = names_.find(id);
-    return known == names_.end() ? std::to_string(id) : known->second;
+    if (auto known = names_.find(id); known != names_.end()) return known->second;
+    auto found = looked_up(std::to_string(id)).names_;
+    return found.contains(id) ? found.at(id) : std::to_string(id);
 }
 
 }  // namespace omx

@@ -4,7 +4,9 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <filesystem>
 
+#include "loader/os/cpu_usage.h"
 #include "policy/files/accounts.h"
 #include "policy/files/policy_parser.h"
 #include "policy/rules/keys.h"
@@ -47,10 +49,21 @@ Status parse_into(PolicyFile& layer, const std::string& path, const std::string&
     return {};
 }
 
-bool may_have_rules(std::string_view given) {
+std::string spelled_as_keys(std::string_view given) {
     auto text = lower_case(given);
     std::erase(text, '\0');  // Of UTF-16.
     std::ranges::replace(text, '_', '-');
+    return text;
+}
+
+bool may_have_denials(std::string_view given) {
+    auto text = spelled_as_keys(given);
+    return text.contains("deny-path") || text.contains("deny-call");
+}
+
+bool may_have_rules(std::string_view given) {
+    if (may_have_denials(given)) return true;
+    auto text = spelled_as_keys(given);
     auto is_named = [&](auto& key) { return key.table != PolicyTable::top && text.contains(key.name); };
     return text.contains("program") || text.contains("node") || std::ranges::any_of(policy_keys(), is_named);
 }
@@ -69,9 +82,26 @@ void load(const std::string& path, Author author, LoadedPolicy& loaded) {
     auto done = read_text(file.get(), path, author, text);
     if (done) done = parse_into(author == Author::admin ? loaded.policy.admin : loaded.policy.user, path, text);
     loaded.files.push_back(printable(path));
+    loaded.has_unread_denials |= !done && may_have_denials(text);
     if (done || !loaded.policy.mistake.empty()) return;
     loaded.mistake = printable(done.error().what);
     if (done.error().code || may_have_rules(text)) loaded.policy.mistake = loaded.mistake;
+}
+
+// For an account without a name, any file that is called after an unknown user may be its own.
+void refuse_files_of_unknown_users(const Accounts& users, LoadedPolicy& loaded) {
+    std::error_code unlisted;
+    for (std::filesystem::directory_iterator entry(kAdminDirectory, unlisted), end; entry != end;
+         entry.increment(unlisted)) {
+        const auto& path = entry->path();
+        if (path.extension() != ".toml" || users.id_of(path.stem())) continue;
+        loaded.has_unread_denials |= may_have_denials(read_proc_file(path));
+        if (!loaded.policy.mistake.empty()) continue;
+        loaded.policy.mistake = loaded.mistake = printable(
+            fmt::format("{} may be meant for you, because this machine knows neither that user nor a name for uid {}: "
+                        "repair its name service, or call the file after a uid",
+                        path.native(), geteuid()));
+    }
 }
 
 }  // namespace
@@ -82,9 +112,12 @@ LoadedPolicy load_policy() {
     LoadedPolicy loaded;
     load(kAdminFile, Author::admin, loaded);
     if (access(kAdminDirectory, F_OK) == 0) {
-        // Accounts from LDAP have no name here, so the uid works too.
-        auto uid = std::to_string(geteuid()), name = Accounts::users().name_of(geteuid());
-        if (name != uid) load(fmt::format("{}/{}.toml", kAdminDirectory, name), Author::admin, loaded);
+        auto users = Accounts::users();
+        auto uid = std::to_string(geteuid()), name = users.name_of(geteuid());
+        if (name == uid)
+            refuse_files_of_unknown_users(users, loaded);
+        else
+            load(fmt::format("{}/{}.toml", kAdminDirectory, name), Author::admin, loaded);
         load(fmt::format("{}/{}.toml", kAdminDirectory, uid), Author::admin, loaded);
     }
     if (!is_system_service()) load(user_policy_path(), Author::user, loaded);
@@ -106,7 +139,7 @@ std::vector<std::string> policy_warnings(const Policy& policy) {
         for (const auto& name : movers->words)
             if (!groups.id_of(name))
                 lines.push_back(
-                    fmt::format(R"({}, column {}: "{}" is ignored: give a name from /etc/group, or a valid gid{})",
+                    fmt::format(R"({}, column {}: "{}" is ignored: give the name of a group, or a valid gid{})",
                                 movers->origin(), movers->column, name, did_you_mean(name, groups.names())));
     }
     return lines;

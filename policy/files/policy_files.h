@@ -13,6 +13,7 @@ struct LoadedPolicy {
     // It names the file, the place and the remedy. If that file can have nothing but `movers`, the policy's own
     // `mistake` stays empty, since such a file has never stopped a job or a node.
     std::string mistake;
+    bool has_unread_denials = false;  // A file with a mistake mentions `deny-paths` or `deny-calls`.
 };
 // The administrator's files and the user's. A system service has only the former.
 LoadedPolicy load_policy();

@@ -11,6 +11,20 @@ namespace {
 
 constexpr uint64_t kDefaultIdleS = 300;
 
+bool is_about_uids(const std::string& users) {
+    return users.find_first_not_of("0123456789*?[]!^-") == std::string::npos;
+}
+
+// A name that belongs to another uid settles it. A wildcard or an unknown name does not.
+bool may_mean(const std::string& pattern, const Visitor& nameless, const UidOfName& uid_of) {
+    auto at = pattern.rfind('@');
+    if (at == std::string::npos || !is_listed({pattern.substr(at + 1)}, nameless)) return false;
+    auto users = pattern.substr(0, at);
+    if (is_about_uids(users)) return false;
+    auto uid = uid_of && users.find_first_of("*?[\\") == std::string::npos ? uid_of(users) : std::nullopt;
+    return !uid || std::to_string(*uid) == nameless.uid;
+}
+
 }  // namespace
 
 bool is_listed(const std::vector<std::string>& patterns, const Visitor& visitor) {
@@ -21,7 +35,16 @@ bool is_listed(const std::vector<std::string>& patterns, const Visitor& visitor)
     });
 }
 
-bool admits(const Policy& policy, const Visitor& visitor) {
+std::string undecided_denial(const Policy& policy, const Visitor& visitor, const UidOfName& uid_of) {
+    if (visitor.uid.empty() || visitor.user != visitor.uid) return {};
+    for (const auto* layer : policy.layers())
+        for (const auto& pattern : layer->node.words("deny"))
+            if (may_mean(pattern, visitor, uid_of)) return pattern;
+    return {};
+}
+
+bool admits(const Policy& policy, const Visitor& visitor, const UidOfName& uid_of) {
+    if (!undecided_denial(policy, visitor, uid_of).empty()) return false;
     return std::ranges::all_of(policy.layers(), [&](const PolicyFile* layer) {
         const auto* allowed = layer->node.find("allow");
         return (!allowed || is_listed(allowed->words, visitor)) && !is_listed(layer->node.words("deny"), visitor);

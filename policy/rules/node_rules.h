@@ -1,5 +1,7 @@
 // What a policy says about when a node takes guests, and whose.
 #pragma once
+#include <functional>
+
 #include "policy/rules/policy.h"
 #include "protocol/cluster/node_control.h"
 
@@ -10,12 +12,17 @@ constexpr std::string_view kNotAdmitted = "its policy does not admit";
 
 struct Visitor {
     std::string host;
-    std::string uid, user;  // The name is the one that the node has for that uid. Both are empty if it is not known.
+    // `user` is the node's name for the uid, or the uid again if it has none. Both are empty for a member's own job.
+    std::string uid, user;
 
     [[nodiscard]] std::string text() const { return uid.empty() ? host : user + "@" + host; }
 };
 bool is_listed(const std::vector<std::string>& patterns, const Visitor&);
-bool admits(const Policy&, const Visitor&);
+
+using UidOfName = std::function<std::optional<uint32_t>(const std::string&)>;
+// A pattern in `deny` that names users and may mean this visitor, whose name is not known. Empty if there is none.
+std::string undecided_denial(const Policy&, const Visitor&, const UidOfName&);
+bool admits(const Policy&, const Visitor&, const UidOfName& = {});
 
 struct NodeConditions {
     int weekday = 0, minute = 0;

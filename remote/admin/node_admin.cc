@@ -7,6 +7,11 @@
 #include "remote/daemon/session.h"
 
 namespace omx {
+namespace {
+
+std::optional<uint32_t> uid_of(const std::string& name) { return Accounts::users().id_of(name); }
+
+}  // namespace
 
 Visitor visitor_of(const std::string& host, std::optional<uint32_t> uid) {
     return uid ? Visitor{host, std::to_string(*uid), Accounts::users().name_of(*uid)} : Visitor{host};
@@ -34,7 +39,7 @@ Status NodeAdmin::reload() {
     hooks_.reconfigure();
     follow_rules();
     for (const auto& job : hooks_.jobs())
-        if (!admits(config_.policy(), job.visitor)) hooks_.expel(job.session);
+        if (!allows(job.visitor)) hooks_.expel(job.session);
     node_log("has reloaded its policy");
     return {};
 }
@@ -50,7 +55,14 @@ Status NodeAdmin::admit(const Visitor& visitor) const {
 }
 
 Status NodeAdmin::allows(const Visitor& visitor) const {
-    return admits(config_.policy(), visitor) ? Status() : fail(fmt::format("{} {}", kNotAdmitted, visitor.text()));
+    if (admits(config_.policy(), visitor, uid_of)) return {};
+    auto refusal = fmt::format("{} {}", kNotAdmitted, visitor.text());
+    auto pattern = undecided_denial(config_.policy(), visitor, uid_of);
+    if (pattern.empty()) return fail(refusal);
+    return fail(
+        fmt::format(R"({}: it finds no name for that uid, so deny = "{}" may mean it; its owner can write a uid )"
+                    "in that rule, or repair its name service",
+                    refusal, pattern));
 }
 
 NodeStatus NodeAdmin::on_command(std::string_view verb, bool is_owner) {

@@ -1,0 +1,93 @@
+#include "policy/files/name_service.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <spawn.h>
+#include <sys/wait.h>
+
+#include <array>
+#include <chrono>
+#include <csignal>
+#include <map>
+#include <optional>
+
+#include "protocol/base/unique_fd.h"
+
+namespace omx {
+namespace {
+
+using namespace std::chrono_literals;
+using Clock = std::chrono::steady_clock;
+
+constexpr auto kPatience = 2s, kEntryHoldsFor = 60s, kAbsenceHoldsFor = 10s;
+constexpr size_t kMaxRemembered = 1024;
+
+// Neither $PATH nor any other variable has a say in who somebody is. Returns 0 if getent cannot be started.
+pid_t start_getent(std::string database, std::string key, int output) {
+    std::string program = "/usr/bin/getent", end_of_options = "--";
+    std::array<char*, 5> words{program.data(), end_of_options.data(), database.data(), key.data(), nullptr};
+    std::array<char*, 1> environment{};
+    posix_spawn_file_actions_t actions;
+    posix_spawn_file_actions_init(&actions);
+    posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
+    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDWR, 0);
+    posix_spawn_file_actions_adddup2(&actions, STDIN_FILENO, STDERR_FILENO);
+    posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
+    pid_t child = 0;
+    int error = posix_spawn(&child, program.c_str(), &actions, nullptr, words.data(), environment.data());
+    posix_spawn_file_actions_destroy(&actions);
+    return error ? 0 : child;
+}
+
+// Nothing if time runs out. The name and the id come first, so the rest of a long line is not read.
+std::optional<std::string> read_entry(int input) {
+    auto deadline = Clock::now() + kPatience;
+    std::array<char, 4096> text{};
+    for (size_t have = 0;;) {
+        auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
+        if (left <= 0) return std::nullopt;
+        if (pollfd ready{input, POLLIN, 0}; poll(&ready, 1, static_cast<int>(left)) <= 0) continue;
+        auto got = read(input, text.data() + have, text.size() - have);
+        if (got <= 0) return std::string();
+        std::string_view all(text.data(), have += static_cast<size_t>(got));
+        if (all.contains('\n') || have == text.size()) return std::string(all.substr(0, all.find('\n')));
+    }
+}
+
+std::optional<std::string> run_getent(const std::string& database, const std::string& key) {
+    std::array<int, 2> ends{};
+    if (pipe2(ends.data(), O_CLOEXEC) != 0) return std::nullopt;
+    UniqueFd input(ends[0]);
+    pid_t child = start_getent(database, key, UniqueFd(ends[1]).get());
+    if (!child) return std::nullopt;
+    auto entry = read_entry(input.get());
+    // Where SIGCHLD is ignored, a child that has exited no longer holds its pid.
+    if (waitpid(child, nullptr, WNOHANG) != 0) return entry;
+    kill(child, SIGKILL);
+    while (waitpid(child, nullptr, 0) < 0 && errno == EINTR) {
+    }
+    return entry;
+}
+
+}  // namespace
+
+std::string look_up_account(const std::string& database, const std::string& key) {
+    struct Answer {
+        std::string entry;
+        Clock::time_point until;
+    };
+    static std::map<std::pair<std::string, std::string>, Answer> answers;
+    // The caller may be an event loop, which a service that hangs must not hold up at every question.
+    static Clock::time_point silent_until;
+    if (answers.size() >= kMaxRemembered) answers.clear();
+    auto& answer = answers[{database, key}];
+    if (Clock::now() < std::max(answer.until, silent_until)) return answer.entry;
+    auto entry = run_getent(database, key);
+    if (entry)
+        answer = {*entry, Clock::now() + (entry->empty() ? kAbsenceHoldsFor : kEntryHoldsFor)};
+    else
+        silent_until = Clock::now() + kAbsenceHoldsFor;
+    return answer.entry;
+}
+
+}  // namespace omx
