@@ -21,10 +21,15 @@ The *[node]* table has the rules and options of *omxsup node*, which reads them
 again on SIGHUP.
 
 *omxsup policy check* finds mistakes. While a file has one, running jobs and nodes
-keep their last good policy, and new jobs stay at home.
+keep their last good policy, and new jobs stay at home. If that file mentions
+*deny-paths* or *deny-calls*, new jobs do not start.
 
-*deny-paths* and *deny-calls* are no complete sandbox. _docs/policy.md_ in
-_share/doc/omxsup_ says what they do not protect against.
+*deny-paths* and *deny-calls* also hold for a job that stays at home. They are no
+complete sandbox. _docs/policy.md_ in _share/doc/omxsup_ says what they do not
+protect against.
+
+Users and groups that are not in _/etc/passwd_ or _/etc/group_ are looked up with
+*getent*(1). A node refuses a uid without a name if a name in *deny* may mean it.
 
 # KEYS
 

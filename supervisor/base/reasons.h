@@ -12,4 +12,8 @@ constexpr std::string_view kReadsClock = "a signal's handler has interrupted it 
 
 constexpr std::string_view kBeganHere = "its program began here";
 
+constexpr std::string_view why_without_node(bool where_defaulted) {
+    return where_defaulted ? "neither --on nor $OMXSUP_ON names a node" : "--home";
+}
+
 }  // namespace omx

@@ -16,9 +16,11 @@
 #include "protocol/base/stderr.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/cli/command.h"
+#include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/base/stats_file.h"
 #include "supervisor/job/supervise.h"
+#include "supervisor/rules/confinement.h"
 #include "supervisor/ssh/tunnel.h"
 
 namespace omx {
@@ -26,6 +28,7 @@ namespace omx {
 namespace {
 
 int start_job(const RunOptions&);
+int run_supervised(const RunOptions&);
 
 int complain(std::string_view what, int status) {
     print_to_stderr("omxsup: {}\n", what);
@@ -51,19 +54,30 @@ int run_at_home(const RunOptions& o) {
         JobStats s;
         s.node = "home";
         s.where_defaulted = o.where_defaulted;
-        s.processes.push_back({getpid(), o.command.at(0), "home",
-                               o.where_defaulted ? "neither --on nor $OMXSUP_ON names a node" : "--home", 0, 0, 0, 0});
+        s.processes.push_back({getpid(), o.command.at(0), "home", std::string(why_without_node(o.where_defaulted)), 0, 0, 0, 0});
         if (auto written = StatsFile(stats->get(), STDERR_FILENO).write_final(s.json({})); !written)
             complain(written.error().what, 0);
     }
     Command(o.command, hint_for(o)).become();
 }
 
+bool is_traced() { return TaskStatus(HomePid(getpid())).number("TracerPid") != 0; }
+
+int refuse_unconfined(std::string_view why) {
+    return complain(fmt::format("the command is not started, because the policy's deny-paths and deny-calls can't be enforced: {}", why),
+                    kExitOurFailure);
+}
+
+int run_without_node(const RunOptions& o) {
+    if (!confines_programs(o.rules.policy)) return run_at_home(o);
+    return is_traced() ? refuse_unconfined("it is traced already; start it without the tracer") : run_supervised(o);
+}
+
 // Empty if the job can be balanced. A process has one tracer, so under strace or gdb the command stays as it is.
 std::string_view why_not_balanced() {
     if (!connect_to_daemon(daemon_socket_name()))
         return "this machine has no node in a cluster; start `omxsup node --join HOST`, or name a node with --on";
-    return TaskStatus(HomePid(getpid())).number("TracerPid") == 0 ? "" : "it is traced already";
+    return is_traced() ? "it is traced already" : "";
 }
 
 int run_without_place(RunOptions o) {
@@ -74,7 +88,7 @@ int run_without_place(RunOptions o) {
     }
     // Only a person is told: a script's output stays that of its command.
     if (isatty(STDERR_FILENO)) print_to_stderr("omxsup: the command runs at home: {}\n", obstacle);
-    return run_at_home(o);
+    return run_without_node(o);
 }
 
 // One for each node. We begin with one of them, so that many jobs on the same nodes don't all begin on the first.
@@ -120,8 +134,12 @@ int run_through_tunnels(RunOptions o) {
 
 int start_job(const RunOptions& o) {
     if (names_ssh_place(o)) return run_through_tunnels(o);
+    if (o.where != RunOptions::Where::home || !o.balancing.daemon.empty()) return run_supervised(o);
+    return o.where_defaulted ? run_without_place(o) : run_without_node(o);
+}
+
+int run_supervised(const RunOptions& o) {
     bool at_home = o.where == RunOptions::Where::home;
-    if (at_home && o.balancing.daemon.empty()) return o.where_defaulted ? run_without_place(o) : run_at_home(o);
     Command command(o.command, hint_for(o));
     auto hold = [root = HomePid(getpid())](Features) -> Result<std::vector<HeldProcess>> {
         OMX_TRY(tracee::seize(root));
@@ -130,6 +148,7 @@ int start_job(const RunOptions& o) {
         return held;
     };
     auto held = o.more_nodes.empty() ? start_supervisor(o, hold, SupervisorMemory::ours) : start_supervisors(o, hold);
+    if (!held && at_home && confines_programs(o.rules.policy)) return refuse_unconfined(held.error().what);
     if (!held && at_home) return complain(held.error().what + ": the command runs here, unbalanced", 0), run_at_home(o);
     if (!held) return complain(held.error().what, kExitOurFailure);
     command.become();
@@ -138,10 +157,11 @@ int start_job(const RunOptions& o) {
 }  // namespace
 
 int run_main(const RunOptions& given) {
-    if (given.where == RunOptions::Where::home && !given.where_defaulted) return start_job(given);
     auto loaded = load_policy();
-    if (!loaded.mistake.empty()) complain(loaded.mistake, 0);
-    if (!loaded.policy.mistake.empty()) complain("the job stays at home until its policy is corrected", 0);
+    if (loaded.has_unread_denials) return refuse_unconfined(loaded.mistake);
+    bool may_leave = given.where != RunOptions::Where::home || given.where_defaulted;
+    if (may_leave && !loaded.mistake.empty()) complain(loaded.mistake, 0);
+    if (may_leave && !loaded.policy.mistake.empty()) complain("the job stays at home until its policy is corrected", 0);
     auto o = given;
     o.rules.policy = std::move(loaded.policy);
     return start_job(o);

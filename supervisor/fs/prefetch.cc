@@ -57,8 +57,9 @@ bool take_list(int fd, Bytes& list) {
 }  // namespace
 
 // What is answered on the node is not seen here; and files tell another identity of other owners than us.
+// Under any Landlock ruleset a deputy cannot make a delegated open, which goes through our /proc/PID/fd.
 bool MetadataServer::may_tell_ahead(const Process& p) const {
-    return !setup_.trace_file && !p.shares_descriptors && !p.identity_changed && !p.steering.denies_paths;
+    return !setup_.trace_file && !p.shares_descriptors && !p.identity_changed && !p.steering.confinement;
 }
 
 // `is_locale`: every program in a UTF-8 locale opens a dozen of its files, and maps them.

@@ -35,6 +35,7 @@
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/rules/confinement.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/lanes.h"
@@ -143,6 +144,8 @@ Judgement Lifecycle::judge_program(Process& p, bool was_away) {
     auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
     bool is_locked_away = was_away && p.steering.locked && !p.wanted_home;
     if (p.balanced && !is_locked_away && judged.reason.empty()) judged.reason = kBeganHere;
+    if (judged.reason.empty() && setup_.node_name.empty() && setup_.daemon.empty())
+        judged.reason = why_without_node(setup_.where_defaulted);
     bool stays = std::exchange(p.keeps_its_node, false) || !setup_.colleagues || p.steering.locked;
     if (judged.reason.empty() && !stays && placement_.node_for_next() != setup_.colleagues->own()) judged.hold = Hold::hand_over;
     return judged;
@@ -171,7 +174,7 @@ void Lifecycle::begin_away(Process& p, HomeTid former, bool is_exec, bool stands
     p.image_on_its_way = leaves;
     // The node has begun; meanwhile:
     if (!stands && !injector_.reach_call_stop(t.tid)) return;               // killed meanwhile
-    if (!is_exec) p.identity_changed = !has_our_rights(p.pid);
+    if (!is_exec) p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
     auto placed = place_blob(t, auxv_value(View(image->auxv), AT_SYSINFO_EHDR), image->threads.at(0).regs);
     if (!placed) return detacher_.stay_home(p, {Hold::keep, placed.error().what});
     if (!*placed) return;  // killed meanwhile

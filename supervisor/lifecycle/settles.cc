@@ -10,11 +10,13 @@
 #include "supervisor/lifecycle/residents.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/process/seizing.h"
+#include "supervisor/rules/confinement.h"
 
 namespace omx {
 
 // Not if it couldn't be had back; and --stats and --trace have to see all, to the end.
 void Detacher::settle_when_home(const Process& p) {
+    if (confines_programs(setup_.rules.policy)) return;            // What it executes may have to be confined.
     if (!setup_.stats_file && !setup_.trace_file && (privileged_ || ptrace_scope() == 0)) to_settle_.insert(p.pid);
 }
 

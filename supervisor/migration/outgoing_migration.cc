@@ -49,6 +49,7 @@
 #include "supervisor/mm/deputy_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/rules/confinement.h"
 #include "supervisor/process/remote_window.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
@@ -227,7 +228,7 @@ Status OutgoingMigration::set_out(Process& p) {
         if (tracee::intercepts_own_calls(tid)) return fail("it intercepts its own system calls (syscall user dispatch)");
     OMX_TRY(take_image(p));
     if (!mappings_.remap_closed_files(p)) return {};               // killed meanwhile
-    p.identity_changed = !has_our_rights(p.pid);
+    p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
     descriptors_.forget(p.pid);
     auto& lead = *table_.thread(HomeTid(p.pid.value));
     p.trap_action.reset();

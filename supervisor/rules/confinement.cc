@@ -73,6 +73,18 @@ Status restrict_process(InjectedCalls& calls, HomePid pid, const Confinement& wa
 
 }  // namespace
 
+bool confines_programs(const Policy& policy) {
+    for (const auto* layer : policy.layers())
+        for (const auto& rule : layer->programs)
+            if (!rule.words("deny-paths").empty() || !rule.words("deny-calls").empty()) return true;
+    return false;
+}
+
+bool may_have_confined_itself(HomePid pid, const Steering& steering) {
+    return !steering.confinement && prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) == 0 &&
+           TaskStatus(pid).number("NoNewPrivs") == 1;
+}
+
 Result<bool> confine(DeputyInjector& injector, HomePid pid, const Confinement& wanted) {
     constexpr uint64_t k64BitCode = 0x33;
     HomeTid tid(pid.value);

@@ -10,6 +10,12 @@ namespace omx {
 
 class DeputyInjector;
 
+// Whether any rule denies paths or calls. Every exec of a job must then be seen, even if the job never leaves home.
+bool confines_programs(const Policy&);
+
+// Whether the process may be under a Landlock ruleset that is not ours. The kernel shows only what precedes one.
+bool may_have_confined_itself(HomePid, const Steering&);
+
 // Makes a process that stands at the end of its execve restrict itself. False: it has been killed meanwhile.
 Result<bool> confine(DeputyInjector&, HomePid, const Confinement&);
 

@@ -104,7 +104,9 @@ def case_denied_paths_hold_wherever_a_process_is(ctx):
         job.gives("open('data/new', 'w').close() or os.rename('data/new', 'data/sub/new') or open('data/file').read()",
                   "plain")
     script.ends(job.process, 0, err=r"\A\Z", given=b"")
+    write_policy(ctx, b"")
     unconfined = Evaluator(script, "--home")
+    rule(ctx, "match = 'python3'", "deny-paths = '~/.ssh'")
     script.fails("migrate", unconfined.pid, alpha, naming="was not started under these rules")
     script.ends(unconfined.process, 0, given=b"")
 
