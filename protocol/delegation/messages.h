@@ -10,7 +10,8 @@ using Digest = std::array<uint64_t, 2>;
 
 constexpr uint32_t kMaxTransferBytes = 1 << 20;  // A longer read or write is forwarded.
 constexpr uint32_t kMaxPieceBytes = 256 << 10;   // Replies wait behind one such piece of a file at most.
-constexpr uint64_t kWindowBytes = 4 << 20;       // Of writes to files that home has not confirmed.
+constexpr uint64_t kWindowBytes = 4 << 20;       // Of disk space for writes that home has not confirmed.
+constexpr uint64_t kBlockBytes = 4096;           // As the node counts them in that window.
 constexpr uint64_t kMaxKeptFileBytes = 8 << 20;  // Of a file that the node keeps after writing it.
 constexpr int64_t kMaxWriteOffset = int64_t{1} << 40;
 constexpr int64_t kAtFileOffset = -1;
@@ -153,7 +154,7 @@ struct Data {
     OMX_FIELDS(id, offset, data)
 };
 
-// So much more of the window is free again.
+// So many more bytes have been written. Only nodes of release 0.2.0 need this; others ask for a Renewal.
 struct Written {
     uint64_t bytes = 0;
     OMX_FIELDS(bytes)

@@ -35,6 +35,7 @@ struct Delegation {
     std::string path;                           // Of a directory.
     SharedFd direct;                            // Of a file that this node exports.
     int64_t direct_bytes = 0;                   // Not yet reported.
+    std::optional<int64_t> write_end;           // Of the last write to a file. Negative: at home's offset.
     std::vector<ParkedCall> parked;
 
     [[nodiscard]] FileId file() const { return {terms.device, terms.inode}; }
@@ -50,15 +51,19 @@ public:
 
     // News is whatever could tell a guest that something has happened at home.
     void on_frame(bool is_news) { heard_ = Clock::now(), news_ += is_news; }
-    void on_renewal() { is_renewing_ = false; }
+    void on_renewal() { answered_ = std::min(answered_ + 1, asked_); }
+    // When the renewal with the returned number is answered, home has carried out all messages before it.
+    uint64_t renew() {
+        outbox_.add(delegation::Renewal());
+        outbox_.send_now();
+        return ++asked_;
+    }
+    [[nodiscard]] bool is_answered(uint64_t renewal) const { return renewal <= answered_; }
     [[nodiscard]] uint64_t news() const { return news_; }
     // Asks for a renewal early enough that a busy guest does not wait for it.
     bool is_within(Clock::duration limit) {
         auto age = Clock::now() - heard_;
-        if (age > limit / 5 && !std::exchange(is_renewing_, true)) {
-            outbox_.add(delegation::Renewal());
-            outbox_.send_now();
-        }
+        if (age > limit / 5 && is_answered(asked_)) renew();
         return age <= limit;
     }
 
@@ -66,7 +71,7 @@ private:
     DelegationOutbox& outbox_;
     Clock::time_point heard_;
     uint64_t news_ = 0;
-    bool is_renewing_ = false;
+    uint64_t asked_ = 0, answered_ = 0;  // Renewals.
 };
 
 }  // namespace omx

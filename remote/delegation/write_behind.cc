@@ -17,7 +17,26 @@ bool keeps_id(uint64_t argument, uint32_t id) {
     return static_cast<uint32_t>(argument) == id || static_cast<uint32_t>(argument) == UINT32_MAX;
 }
 
+// A run of adjacent writes takes its bytes, and the rest of a block at either end.
+uint64_t space_for(const Delegation& file, int64_t offset, uint64_t bytes) {
+    return file.write_end == offset ? bytes : bytes + 2 * kBlockBytes;
+}
+
 }  // namespace
+
+bool WriteBehind::fits_window(uint64_t space) {
+    for (; !batches_.empty() && freshness_.is_answered(batches_.front().renewal); batches_.pop_front())
+        unconfirmed_ -= batches_.front().space;
+    return unconfirmed_ + space <= kWindowBytes;
+}
+
+// Its message must be in the outbox already.
+void WriteBehind::take_from_window(uint64_t space) {
+    unconfirmed_ += space;
+    unbatched_ += space;
+    if (unbatched_ < kWindowBytes / 8) return outbox_.send_soon();
+    batches_.push_back({freshness_.renew(), std::exchange(unbatched_, 0)});
+}
 
 bool WriteBehind::may_write(const Delegation& target) {
     return target.terms.writes && freshness_.is_within(std::chrono::seconds(1));
@@ -27,11 +46,11 @@ CallOutcome WriteBehind::write(Delegation& file, GuestThread& thread, const Gues
     if (!may_write(file)) return {};
     if (file.terms.kind == Kind::stream) return write_to_stream(file, thread, transfer);
     int64_t offset = transfer.offset.value_or(file.terms.offset);
-    if (unconfirmed_ + transfer.bytes > kWindowBytes || offset > kMaxWriteOffset || !transfer.gather(thread, data_))
-        return {};
-    unconfirmed_ += transfer.bytes;
+    auto space = space_for(file, offset, transfer.bytes);
+    if (!fits_window(space) || offset > kMaxWriteOffset || !transfer.gather(thread, data_)) return {};
     outbox_.add_write({file.id, transfer.offset.value_or(kAtFileOffset), data_});
-    outbox_.send_soon();
+    take_from_window(space);
+    file.write_end = offset < 0 ? offset : offset + std::ssize(data_);
     written_.append(file.file(), data_);
     if (file.terms.appends) offset = file.terms.offset = -1;
     if (file.has_offset() && !transfer.offset) file.terms.offset += transfer.bytes;
@@ -58,7 +77,7 @@ void WriteBehind::on_credit(Delegation& stream, const Credit& credit) {
 
 CallOutcome WriteBehind::set_attributes(Delegation& file, GuestThread& thread, const GuestCall& call) {
     const auto& args = call.args;
-    if (!file.terms.is_owner || !may_write(file) || unconfirmed_ >= kWindowBytes) return {};
+    if (!file.terms.is_owner || !may_write(file) || !fits_window(sizeof(SetAttributes))) return {};
     SetAttributes change{file.id, call.nr, {static_cast<int64_t>(args[1]), static_cast<int64_t>(args[2])}};
     if (call.nr == SYS_fchown && (!keeps_id(args[1], file.terms.uid) || !keeps_id(args[2], file.terms.gid))) return {};
     if (call.nr == SYS_utimensat) {
@@ -69,9 +88,8 @@ CallOutcome WriteBehind::set_attributes(Delegation& file, GuestThread& thread, c
             !is_valid_nanoseconds(change.values[1]) || !is_valid_nanoseconds(change.values[3]))
             return {};
     }
-    unconfirmed_ += sizeof change;
     outbox_.add(change);
-    outbox_.send_soon();
+    take_from_window(sizeof change);
     return CallOutcome::done(0);
 }
 

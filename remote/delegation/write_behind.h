@@ -1,5 +1,7 @@
 // Lets writes and changes of attributes leave without a reply: to files within a window, and to streams by credit.
 #pragma once
+#include <deque>
+
 #include "remote/delegation/delegation.h"
 #include "remote/delegation/written_files.h"
 
@@ -13,17 +15,23 @@ public:
     CallOutcome write(Delegation&, GuestThread&, const GuestTransfer&);
     // fchmod, fchown, or utimensat without a path.
     CallOutcome set_attributes(Delegation&, GuestThread&, const GuestCall&);
-    void on_written(const delegation::Written& written) { unconfirmed_ -= std::min(unconfirmed_, written.bytes); }
     void on_credit(Delegation&, const delegation::Credit&);
 
 private:
+    // A part of the window, which is free again when that renewal is answered.
+    struct Batch {
+        uint64_t renewal = 0, space = 0;
+    };
+    bool fits_window(uint64_t space);
+    void take_from_window(uint64_t space);
     bool may_write(const Delegation&);
     CallOutcome write_to_stream(Delegation&, GuestThread&, const GuestTransfer&);
 
     DelegationOutbox& outbox_;
     Freshness& freshness_;
     WrittenFiles& written_;
-    uint64_t unconfirmed_ = 0;
+    std::deque<Batch> batches_;
+    uint64_t unconfirmed_ = 0, unbatched_ = 0;  // The disk space that writes may take at home.
     Bytes data_;
 };
 
