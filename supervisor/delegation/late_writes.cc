@@ -20,12 +20,14 @@ void LateWrites::note_failure(HomePid pid, FileId file, const std::string& path,
                             std::strerror(error)));
     std::erase_if(failures_,
                   [&](auto& each) { return !table_.process(each.pid) || (each.pid == pid && each.file == file); });
-    failures_.push_back({pid, file, error});
+    failures_.push_back({pid, file, path, error});
 }
 
 // A program may repeat a write that has failed and then believe that all is well, so fsync or close says it again.
 int LateWrites::error_before(const Thread& t, const CallHead& call) {
     if (failures_.empty()) return 0;
+    // The new program may run at home or under another supervisor.
+    if (call.nr == SYS_execve || call.nr == SYS_execveat) return why_must_stay(t.process->pid).empty() ? 0 : EIO;
     bool writes = DescriptorUse::of(call.nr, call.args).kind == DescriptorUse::Kind::writes || call.nr == SYS_pwritev2;
     if (!writes && call.nr != SYS_fsync && call.nr != SYS_fdatasync && call.nr != SYS_close) return 0;
     auto file = file_behind(t, static_cast<int>(call.args[0]));
@@ -45,6 +47,13 @@ void LateWrites::correct_result(const Thread& t, ReplyHead& reply) {
     if (reply.restart || !t.active || t.active->call.nr != SYS_close) return;
     reply.result = -failure->error;
     failures_.erase(failure);
+}
+
+std::string LateWrites::why_must_stay(HomePid pid) const {
+    auto failure = std::ranges::find(failures_, pid, &Failure::pid);
+    if (failure == failures_.end()) return {};
+    return fmt::format("a write to {} has failed, which its next fsync or close of that file must report",
+                       printable(failure->path));
 }
 
 // Natively the author would still be in its write. Other threads go on, since one of them may be the reader.

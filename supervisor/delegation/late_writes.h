@@ -30,6 +30,8 @@ public:
     int error_before(const Thread&, const CallHead&);
     // A close takes place in any case, and only its result changes.
     void correct_result(const Thread&, ReplyHead&);
+    // Not empty while the process has yet to learn of a failure. Only its calls through this supervisor can report one.
+    [[nodiscard]] std::string why_must_stay(HomePid) const;
     [[nodiscard]] bool holds_up(const Thread&, View call) const;
     // True if the frame ends a process's stay, and is kept until its output has been written.
     bool defers(const Frame&);
@@ -38,6 +40,7 @@ private:
     struct Failure {
         HomePid pid;
         FileId file;
+        std::string path;
         int error = 0;
         bool is_reported = false;
         HomeTid closer;

@@ -30,6 +30,7 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/key_ops.h"
+#include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/process/kept_files.h"
@@ -193,6 +194,7 @@ void IncomingMigration::make_room(Process& p) {
         lead = t.get();
     }
     if (threads != h.image->threads.size()) return cannot_come_home(p, "its threads are not those of its image");
+    if (auto why = late_writes_.why_must_stay(p.pid); !why.empty() && !h.dies.value) return cannot_come_home(p, why);
     if (relay_.moves_on(p.pid)) return relay_.ask_for_next_image(p, lead);
     if (!lead) return leave_calls(p, Leaving::all);              // it came with others, and may wait for long
     auto fits = room_waits_.admits(p);

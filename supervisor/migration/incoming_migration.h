@@ -22,6 +22,7 @@ struct JobStats;
 class KeptFiles;
 class KnownDescriptors;
 class Lanes;
+class LateWrites;
 class NodeSession;
 class OldCopies;
 class OutgoingMigration;
@@ -43,7 +44,7 @@ public:
                       DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
                       FileServer& file_server, HomeProcfs& procfs, DeputyMappings& mappings, SyscallServer& syscalls,
                       Termination& termination, Detacher& detacher, DeferredWork& deferred, OutgoingMigration& outgoing,
-                      ThreadRestorer& restorer, RelayMigration& relay)
+                      ThreadRestorer& restorer, RelayMigration& relay, const LateWrites& late_writes)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -67,7 +68,8 @@ public:
           deferred_(deferred),
           outgoing_(outgoing),
           restorer_(restorer),
-          relay_(relay) {}
+          relay_(relay),
+          late_writes_(late_writes) {}
 
     void ask_home(Process&, std::string_view reason);
     void stay_like_parent(Process&);
@@ -140,6 +142,7 @@ private:
     OutgoingMigration& outgoing_;
     ThreadRestorer& restorer_;
     RelayMigration& relay_;
+    const LateWrites& late_writes_;
 
     Alarm due_{loop_, [this] { go_on_who_is_due(); }};  // Fires when a process in early_ may resume.
     std::vector<HomePid> early_;                        // These have arrived, but their clocks are ahead of home's.
