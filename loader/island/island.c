@@ -379,14 +379,16 @@ static int look_up(const struct omx_lane_frame* f, int64_t* result) {
     return 1;
 }
 
+/* Home has looked at them in this order. Those that are passed over are dropped, since they are older than the one that is found. */
 static const struct omx_entry* find_entry(const char* name) {
-    const unsigned char *at = (const unsigned char*)(entries + 1), *end = at + entries->bytes;
+    unsigned char *at = (unsigned char*)(entries + 1), *end = at + entries->bytes;
     while (at < end) {
-        const struct omx_entry* e = (const struct omx_entry*)(const void*)at;
+        struct omx_entry* e = (struct omx_entry*)(void*)at;
         const char* its = (const char*)(e + 1);
         uint16_t same = 0;
         while (same < e->name_bytes && its[same] == name[same]) same++;
-        if (same == e->name_bytes && name[same] == 0) return e;
+        if (same && same == e->name_bytes && name[same] == 0) return e;
+        e->name_bytes = 0;
         at += e->bytes;
     }
     return 0;
@@ -455,8 +457,9 @@ long omx_lane_call(struct omx_lane_frame* f) __attribute__((used));
 long omx_lane_call(struct omx_lane_frame* f) {
     int64_t known, position = file->position;
     uint32_t on = lane->on;
-    if (((on & OMX_ON_NAMES) && look_up(f, &known)) ||
-        ((on & OMX_ON_LANE) && (look_at_entry(f, &known) || look_at_file(f, &known, &position)))) {
+    int is_named = (on & OMX_ON_NAMES) && look_up(f, &known);
+    if (is_named) entries->bytes = 0; /* That answer may be newer than they are. */
+    if (is_named || ((on & OMX_ON_LANE) && (look_at_entry(f, &known) || look_at_file(f, &known, &position)))) {
         lane->result = known;
         lane->restart = 0;
         lane->link_frames = 0;

@@ -5,8 +5,10 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 
+#include <algorithm>
 #include <chrono>
-#include "loader/dump/original_files.h"
+
+#include "supervisor/fs/file_writers.h"
 
 namespace omx {
 
@@ -14,28 +16,44 @@ using namespace delegation;
 
 namespace {
 
-constexpr uint64_t kSpareBytes = 4 * kWindowBytes;
+// Beyond ZFS's records, what a file system calls its block is the size of a transfer.
+uint64_t spare_bytes_for(const struct statvfs& system) {
+    constexpr uint64_t kWindows = 4, kLargestBlockBytes = 128 << 10;
+    return kWindows * (kWindowBytes / kBlockBytes) *
+           std::clamp<uint64_t>(system.f_frsize, kBlockBytes, kLargestBlockBytes);
+}
 
-bool is_near_quota(int fd, int type, uint32_t id) {
+bool is_near_quota(int fd, int type, uint32_t id, uint64_t spare) {
     dqblk quota{};
     if (syscall(SYS_quotactl_fd, fd, QCMD(static_cast<unsigned>(Q_GETQUOTA), type), id, &quota) < 0) return false;
-    auto is_near = [&](uint64_t blocks) { return blocks && blocks * QIF_DQBLKSIZE < quota.dqb_curspace + kSpareBytes; };
+    auto is_near = [&](uint64_t blocks) { return blocks && blocks * QIF_DQBLKSIZE < quota.dqb_curspace + spare; };
     return is_near(quota.dqb_bsoftlimit) || is_near(quota.dqb_bhardlimit);
 }
 
 // A change within the same clock tick leaves the ctime alone, and so does a write or mapping that has begun already.
-bool will_show_changes(int fd, const struct stat& file, bool is_read_only) {
+bool will_show_changes(int fd, const struct stat& file) {
     using namespace std::chrono;
     auto age =
         system_clock::now().time_since_epoch() - seconds(file.st_ctim.tv_sec) - nanoseconds(file.st_ctim.tv_nsec);
     if (age < (file.st_ctim.tv_nsec ? 20ms : 2s)) return false;
-    int refusal = try_lease(fd, is_read_only ? F_RDLCK : F_WRLCK);
-    return refusal == 0 || (refusal == EACCES && age > 60s);
+    auto writers = other_writers_of(fd);
+    if (writers != OtherWriters::unknown) return writers == OtherWriters::none && stamps_new_mappings(fd);
+    // The age only saves time: such a file hardly has dirty pages, for which we would have to wait.
+    return age > 60s && make_stores_stamp(fd);
 }
 
 int error_of(long result) { return result < 0 ? errno : 0; }
 
 }  // namespace
+
+bool may_take_disk_space(uint32_t nr, const CallArgs& args) {
+    if (nr == SYS_open || nr == SYS_openat) return args[nr == SYS_openat ? 2 : 1] & O_CREAT;
+    constexpr std::array<uint32_t, 15> kCalls{SYS_write,    SYS_writev,    SYS_pwrite64,       SYS_pwritev,
+                                              SYS_pwritev2, SYS_fallocate, SYS_sendfile,       SYS_splice,
+                                              SYS_mkdir,    SYS_mkdirat,   SYS_symlink,        SYS_symlinkat,
+                                              SYS_creat,    SYS_openat2,   SYS_copy_file_range};
+    return std::ranges::count(kCalls, nr) > 0;
+}
 
 DelegatedFile::DelegatedFile(UniqueFd copy, const struct stat& file, Wishes wishes)
     : fd_(std::move(copy)),
@@ -48,8 +66,7 @@ DelegatedFile::DelegatedFile(UniqueFd copy, const struct stat& file, Wishes wish
     terms_.is_read_only = access == O_RDONLY;
     terms_.appends = flags & O_APPEND;
     terms_.reads = wishes.reads && access != O_WRONLY;
-    terms_.is_guarded =
-        terms_.reads && wishes.guard && offset < file.st_size && will_show_changes(fd(), file, terms_.is_read_only);
+    terms_.is_guarded = terms_.reads && wishes.guard && offset < file.st_size && will_show_changes(fd(), file);
     if (wishes.offset) terms_.offset = offset;
     if (!wishes.writes || terms_.is_read_only || (flags & O_DSYNC) || std::max(offset, file.st_size) > kMaxWriteOffset)
         return;
@@ -67,9 +84,10 @@ bool DelegatedFile::is_unchanged() const {
 
 bool DelegatedFile::has_room() const {
     struct statvfs system{};
-    return fstatvfs(fd(), &system) == 0 && !(system.f_flag & ST_SYNCHRONOUS) &&
-           system.f_bavail * system.f_frsize >= kSpareBytes && !is_near_quota(fd(), USRQUOTA, terms_.uid) &&
-           !is_near_quota(fd(), GRPQUOTA, terms_.gid);
+    if (fstatvfs(fd(), &system) != 0 || (system.f_flag & ST_SYNCHRONOUS)) return false;
+    auto spare = spare_bytes_for(system);
+    return system.f_bavail * system.f_frsize >= spare && !is_near_quota(fd(), USRQUOTA, terms_.uid, spare) &&
+           !is_near_quota(fd(), GRPQUOTA, terms_.gid, spare);
 }
 
 bool DelegatedFile::read(int64_t offset, size_t bytes, Bytes& data) const {

@@ -4,8 +4,12 @@
 
 #include "protocol/base/unique_fd.h"
 #include "protocol/delegation/messages.h"
+#include "protocol/syscalls/table.h"
 
 namespace omx {
+
+// Whether a forwarded call can use up the room on which delegated writes rely.
+bool may_take_disk_space(uint32_t nr, const CallArgs&);
 
 class DelegatedFile {
 public:
@@ -21,6 +25,8 @@ public:
     [[nodiscard]] bool is_unchanged() const;
     // Whether several more windows of writes will fit.
     [[nodiscard]] bool has_room() const;
+    // Files with the same key have the same room.
+    [[nodiscard]] std::array<uint64_t, 3> room_key() const { return {terms_.device, terms_.uid, terms_.gid}; }
     // False unless all of it could be read.
     bool read(int64_t offset, size_t bytes, Bytes& data) const;
     // These return 0 or an errno.

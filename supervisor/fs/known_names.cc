@@ -15,6 +15,8 @@
 #include <fstream>
 #include <memory>
 
+#include "supervisor/fs/file_writers.h"
+
 namespace omx {
 
 namespace {
@@ -275,8 +277,18 @@ std::optional<ToldName> KnownNames::watched_facts(const std::string& path, bool 
     };
     auto [in, name] = split(path);
     if (!is_so() || is_mounted_there(path, in)) return std::nullopt;
+    // It is opened before it is watched, and asked about afterwards: a later writer's open raises an event.
+    auto watch_without_writer = [&] {
+        bool is_asked = !is_installed(facts);
+        if (is_asked && facts.st_uid != geteuid() && geteuid() != 0) return false;  // The kernel tells only the owner.
+        UniqueFd file(is_asked ? open(path.c_str(), O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_NOCTTY | O_CLOEXEC) : -1);
+        if (is_asked && (!file || !has_no_other_writer(file.get()))) return false;
+        if (watch_file(path, facts, IN_OPEN | IN_ACCESS) && (!is_asked || has_no_other_writer(file.get()))) return true;
+        stop_watching_files(path);
+        return false;
+    };
     bool holds = files_.contains(path) ? !directories_.at(in).is_read_unseen && hold_for_now(facts)
-                                       : watch_file(path, facts, IN_OPEN | IN_ACCESS) && is_so();
+                                       : watch_without_writer() && is_so();
     return holds ? std::optional(ToldName{.name = name, .kind = NameKind::file, .facts = facts}) : std::nullopt;
 }
 

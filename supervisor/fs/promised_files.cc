@@ -8,10 +8,10 @@
 
 #include <ctime>
 
-#include "loader/dump/original_files.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/spare_descriptors.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/fs/file_writers.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/metadata_server.h"
 
@@ -47,7 +47,7 @@ bool PromisedFiles::promise(const std::string& path, int fd, const std::optional
 
 bool PromisedFiles::has_no_writer(const std::string& path) const {
     auto file = find(path);
-    return file && try_lease(file->fd.get(), F_RDLCK) == 0;
+    return file && has_no_other_writer(file->fd.get());
 }
 
 const PromisedFiles::File* PromisedFiles::find(const std::string& path) const {
@@ -95,7 +95,7 @@ bool MetadataServer::promises(Thread& t, int file, const FileAhead& ahead, const
     known_names_.asked(from_root ? std::string_view(reinterpret_cast<const char*>(text)) : path, "", *question);
     struct stat now;
     bool holds = known_names_.watches(path, ahead.facts) && fstat(file, &now) == 0 && same(now, ahead.facts);
-    if (!holds || (is_own_file && try_lease(file, F_RDLCK) != 0)) return false;
+    if (!holds || (is_own_file && !has_no_other_writer(file))) return false;
     return promised_.promise(path, file, ahead.lib ? std::optional(ahead.lib->file) : std::nullopt, is_own_file);
 }
 

@@ -1,0 +1,19 @@
+// Whether somebody can change a file unnoticed. A store through a shared mapping raises no inotify event, and changes
+// the file's times only if it faults.
+#pragma once
+
+namespace omx {
+
+// Others who have the file open or mapped for writing. If `fd` itself can write, readers count too.
+enum class OtherWriters { none, some, unknown };
+OtherWriters other_writers_of(int fd);
+inline bool has_no_other_writer(int fd) { return other_writers_of(fd) == OtherWriters::none; }
+
+// Whether the first store through any mapping that is made from now on changes the ctime.
+bool stamps_new_mappings(int fd);
+
+// Writes the file's dirty pages back, so that the next store through any mapping changes the ctime. False if the file
+// system does not do that.
+bool make_stores_stamp(int fd);
+
+}  // namespace omx
