@@ -1,7 +1,9 @@
 // A file gives and takes up to 2 GiB in one call, and programs rely on it: who reads his input by one read(2) takes less for an error.
 // A frame holds far less. So such a call is made as many, while its guest waits for the one answer. No signal ends it, as natively,
 // and no journey: a file never keeps anybody waiting for long. A pipe or a socket may, so there the call is made shorter instead, and
-// home is asked first which it is, by an lseek that changes nothing.
+// home is asked first which it is, by an lseek that changes nothing. An append must not be divided, because another process could
+// append between the pieces, so its guest migrates home for it.
+#include <fcntl.h>
 #include <sys/syscall.h>
 
 #include <climits>
@@ -90,11 +92,19 @@ void SyscallForwarder::transfer_piece(Thread& t, uint64_t notification) {
 }
 
 // Home has answered one of its calls.
-void SyscallForwarder::go_on_transferring(Thread& t, uint64_t notification, const ReplyHead& head) {
+void SyscallForwarder::go_on_transferring(Thread& t, const GuestCall& answered, const ReplyHead& head) {
+    auto notification = answered.notification;
     auto& p = *t.process;
     auto& transfer = *t.transfer;
     GuestCall whole{.notification = notification, .nr = transfer.whole.nr, .args = transfer.whole.args};
-    bool first = !std::exchange(transfer.begun, true);
+    bool has_flags = answered.nr == SYS_fcntl, first = !std::exchange(transfer.begun, true) || has_flags;
+    if (first && transfer.writes && !head.restart && head.result >= 0) {
+        if (!has_flags) return void(forward(t, notification, SYS_fcntl, {whole.args[0], F_GETFL}));
+        if (head.result & O_APPEND) {
+            t.transfer.reset();
+            return go_home_for(t, notification, whole.nr, whole.args, "so long an append can't be forwarded in one piece");
+        }
+    }
     bool crossed_signal = head.restart == abi::kErestartNoIntr && transfer.done > 0;
     if (crossed_signal) one_way_.tell_signals_are_here(p);
     if (crossed_signal || (!head.restart && (first ? head.result >= 0 : transfer.goes_on_after(head.result))))

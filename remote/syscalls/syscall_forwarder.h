@@ -77,7 +77,7 @@ private:
     void begin_ethtool_call(Thread&, GuestCall);
     void begin_life_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     bool begins_shorter_write(Thread&, const GuestCall&);
-    void go_on_transferring(Thread&, uint64_t notification, const ReplyHead&);
+    void go_on_transferring(Thread&, const GuestCall& answered, const ReplyHead&);
     void finish_call(Thread&, const GuestCall&, const Reply&);
     void come_home(Thread&, const GuestCall&, View reason);
     bool answered_here(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);

@@ -153,7 +153,8 @@ def case_a_write_that_fails_late_is_reported(ctx):
     if os.getuid() != 0:
         ctx.skip("only root can mount a small file system")
     mount = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=20m none "$PWD" && cd "$PWD" && exec "$@"', "sh"]
-    program = ("import os, sys; f = os.open('out', os.O_WRONLY | os.O_CREAT); print(flush=True); input()\n"
+    # It reports by closing its output, because after a write home would look at the free space again.
+    program = ("import os; f = os.open('out', os.O_WRONLY | os.O_CREAT); os.close(1); os.read(0, 1)\n"
                "os.write(f, bytes(9000)); os.getcwd()\n")
     for last in "os.write(f, b'x')", "os.fsync(f)", "os.close(f)", "":
         words = ctx.stage.words("remote", ["python3", "-Sc", program + last])
