@@ -76,7 +76,7 @@ private:
     bool accept(const delegation::Grant&);
     void take(const delegation::Grant&);
     void take(const delegation::Data&);
-    void take(const delegation::Written& written) { writer_.on_written(written); }
+    void take(const delegation::Written&) {}
     void take(const delegation::Credit&);
     void take(const delegation::Recall&);
     void take(const delegation::Renewal&) { freshness_.on_renewal(), retry_all(); }

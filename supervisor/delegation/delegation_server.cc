@@ -80,6 +80,7 @@ void DelegationServer::before_reply(Thread& t, const ActiveCall& active, const R
     auto want = wants_.extract(t.tid);
     const auto& call = active.call;
     if (reply.restart || !session_.is_up()) return;
+    if (may_take_disk_space(call.nr, call.guest)) recall_files_without_room();
     if (auto file = opens(call.nr) && !pipes_.empty() ? file_behind(t, reply.result) : std::nullopt)
         pipes_.on_opened(*file);
     if (!want || want.mapped().call != active.from.id || reply.result < 0 || entries_.size() >= kMaxDelegations) return;
@@ -212,11 +213,23 @@ void DelegationServer::on_frame(View body) {
     is_sound ? confirm_writes() : session_.link_lost({"the node sent a delegation frame that makes no sense"});
 }
 
+// Writes to one file take the room of all others on its file system.
+void DelegationServer::recall_files_without_room() {
+    std::map<std::array<uint64_t, 3>, bool> has_room;
+    for (const auto& [id, entry] : entries_) {
+        if (entry.is_recalled || !entry.file || !entry.file->terms().writes) continue;
+        auto [known, is_new] = has_room.try_emplace(entry.file->room_key());
+        if (is_new) known->second = entry.file->has_room();
+        if (!known->second) recall(id);
+    }
+}
+
 void DelegationServer::confirm_writes() {
+    if (std::ranges::any_of(written_to_, [&](Id id) { return !find(id) || find(id)->file; }))
+        recall_files_without_room();
     for (auto id : std::exchange(written_to_, {})) {
         const auto* entry = find(id);
         if (entry && entry->stream) send(Credit{id, entry->written, entry->stream->room()});
-        if (entry && entry->file && !entry->file->has_room()) recall(id);
     }
     if (unconfirmed_ >= kWindowBytes / 8) send(Written{std::exchange(unconfirmed_, 0)});
 }

@@ -57,6 +57,7 @@ private:
     bool grant_file(delegation::Grant&, Entry&, const delegation::Want&, const HomeCall&, int64_t result);
     delegation::Terms terms_of_exported(const delegation::Want&, FileHolder, int copy, const struct stat&);
     bool offers_digest(delegation::Grant&, const Entry&);
+    void recall_files_without_room();
     void confirm_writes();
     Entry* find(delegation::Id);
     bool change_file(const auto& message, uint64_t window_bytes);
