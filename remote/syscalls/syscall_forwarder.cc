@@ -334,7 +334,7 @@ void SyscallForwarder::call_over(Thread& t) {
 
 void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
     auto& listener = *t.process->listener;
-    if (t.transfer) return go_on_transferring(t, call.notification, reply.head);
+    if (t.transfer) return go_on_transferring(t, call, reply.head);
     if (reply.head.restart && !reply.attachment.empty()) t.overtaken_write.overtaken({call.nr, call.args}, t.process->memory);
     if (reply.head.restart) return interrupt_call(t, call, reply.head.restart);
     t.overtaken_write.made({call.nr, call.args}, reply.head.result);
