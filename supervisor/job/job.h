@@ -156,7 +156,7 @@ private:
         deferred_, incoming_, restorer_};
     IncomingMigration incoming_{setup_, loop_, link_, lanes_, stats_, shared_, kept_, keeper_, descriptors_, table_,
         injector_, report_, session_, old_copies_, file_server_, procfs_, mappings_, syscalls_, termination_, detacher_,
-        deferred_, outgoing_, restorer_, relay_};
+        deferred_, outgoing_, restorer_, relay_, late_writes_};
     ThreadRestorer restorer_{kept_, recalls_, table_, injector_, requests_, syscalls_, lifecycle_, stops_, detacher_, incoming_};
     RelayMigration relay_{setup_, loop_, link_, lanes_, control_, stats_, residents_, shared_, kept_, table_, policy_, report_,
         session_, scheduling_, requests_, file_server_, metadata_, syscalls_, lifecycle_, termination_, stops_,
