@@ -27,6 +27,8 @@ constexpr PolicyKey kKeys[] = {
      0, 0, "cpu, io"},
     {program, "max-processes-away", count, "16", "At most so many of them are away at once.", 0, kMostTasks},
     {program, "max-memory-away", size, R"("64G")", "Those that are away have at most so much memory together."},
+    {program, "lost", choice, R"("kill")",
+     "If one is lost with its node, it exits with status 125 (the default) or dies of SIGKILL.", 0, 0, "exit, kill"},
     {program, "deny-paths", paths, R"(["~/.ssh"])",
      "They cannot read, write, create or remove files at or below these paths."},
     {program, "deny-calls", choices, R"(["network"])", "They cannot use the network, or execute other programs.", 0, 0,

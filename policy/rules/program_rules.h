@@ -22,6 +22,7 @@ struct Confinement {
 struct ProgramRules {
     PlacementRules placement;
     Confinement confinement;
+    bool dies_when_lost = false;
     std::vector<const PolicySetting*> applied;  // They point into the policy.
 };
 

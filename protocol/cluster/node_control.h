@@ -48,14 +48,19 @@ struct NodeStatus {
     OMX_FIELDS(error, name, modes, closure, jobs, guests, moves, rows)
 };
 
-// A command sends one for a move that it has made. The daemon sets the time and the user.
+// A command sends one for a move that it has made, and a supervisor for a process that it has lost. The daemon sets the
+// time and the user.
 struct MoveEvent {
+    // In `to`. Then `reason` is the command line, and `error` the cause. Older releases show that as a failed move.
+    static constexpr const char* kLost = "(lost)";
     int32_t pid = 0;
     std::string program, from, to, reason;
     std::string error;  // Empty: the process has moved.
     uint64_t unix_ms = 0;
     uint32_t uid = 0;
     OMX_FIELDS(pid, program, from, to, reason, error, unix_ms, uid)
+
+    [[nodiscard]] bool is_loss() const { return to == kLost; }
 };
 
 // Answered by an EventList, and by another for each event while the connection lasts.

@@ -150,6 +150,13 @@ void ClusterService::note_event(MoveEvent event) {
     events_.add(std::move(event));
 }
 
+void ClusterService::note_loss(MoveEvent event, uid_t reporter) {
+    event.uid = owner_of_process(event.pid).value_or(reporter);
+    node_log(fmt::format("process {} ({}) of user {} was lost on {}, and its output files may be incomplete: {}",
+                         event.pid, event.reason, event.uid, event.from, event.error));
+    events_.add(std::move(event));
+}
+
 void ClusterService::on_datagram(const Datagram& datagram, const UdpAddress& from) {
     if (!meter_) activate();
     member_.receive(datagram, from, monotonic_seconds());
@@ -162,7 +169,7 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
     if (const auto* order = std::get_if<NodeCommand>(&message.body)) {
         clients_.send(client, {command(order->verb, is_owner)});
     } else if (const auto* event = std::get_if<MoveEvent>(&message.body)) {
-        note_event(*event);
+        event->is_loss() ? note_loss(*event, user) : note_event(*event);
     } else if (std::holds_alternative<EventsQuery>(message.body)) {
         events_.follow(client, is_owner ? std::nullopt : std::optional(user));
     } else if (const auto* report = std::get_if<Report>(&message.body)) {

@@ -30,6 +30,7 @@ public:
     std::string metrics();
 
 private:
+    void note_loss(MoveEvent, uid_t reporter);
     Status open_sockets(int listener);
     void activate();
     void tick();

@@ -73,7 +73,10 @@ void Job::heard_over(uint64_t lane) {
 bool Job::hear_link() {
     if (!heard_at_) heard_at_ = Spinner::Clock::now();
     bool any = false;
-    while (session_.is_up() && !session_.is_broken() && (!table_.processes().empty() || setup_.colleagues || !residents_.empty())) {
+    auto needs_node = [this] {
+        return !table_.processes().empty() || setup_.colleagues || !residents_.empty() || session_.silence().awaits_receipt();
+    };
+    while (session_.is_up() && !session_.is_broken() && needs_node()) {
         auto bytes = link_.counters().bytes_in;
         auto frame = link_.receive();
         if (!frame) return session_.link_broke(frame.error()), true;

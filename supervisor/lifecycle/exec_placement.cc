@@ -61,7 +61,8 @@ void ExecPlacement::meet_colleagues() {
 
 // A job on several nodes may still start something on this one.
 bool ExecPlacement::goes_on() {
-    if (!setup_.colleagues) return !table_.processes().empty() || !residents_.empty();
+    bool owes_kills = session_.silence().awaits_receipt();
+    if (!setup_.colleagues) return !table_.processes().empty() || !residents_.empty() || owes_kills;
     for (auto& program : setup_.colleagues->left_behind()) take_over(program);
     auto works = [](auto& t) {
         auto& [tid, thread] = t;
@@ -69,7 +70,7 @@ bool ExecPlacement::goes_on() {
         return begins || (thread->process->away && thread->state == Thread::State::idle);
     };
     setup_.colleagues->tell(table_.processes().size() + !residents_.empty(), static_cast<size_t>(std::ranges::count_if(table_.threads(), works)));
-    return !table_.processes().empty() || (session_.is_up() && setup_.colleagues->job_goes_on());
+    return !table_.processes().empty() || owes_kills || (session_.is_up() && setup_.colleagues->job_goes_on());
 }
 
 // With the clocks, which a node asks for then.

@@ -8,7 +8,6 @@
 
 #include <csignal>
 
-#include "protocol/base/text.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
@@ -16,6 +15,7 @@
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/losses.h"
 #include "supervisor/lifecycle/residents.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
@@ -67,6 +67,44 @@ void Termination::end_job(const std::string& line, const std::string& line_of_ea
             end_with_line(*p, line_of_each);
     }
     shared_.forget_all();
+}
+
+void Termination::on_silence() {
+    std::vector<HomePid> guests;
+    for (auto& [pid, p] : table_.processes())
+        if (p->away && !p->guest_gone && !p->ending) guests.push_back(pid);
+    for (auto pid : guests) {
+        auto* p = table_.process(pid);
+        // Other processes would go on with the part of their shared memory that has arrived with this one.
+        if (!p || brings_shared_memory(*p)) continue;
+        if (!p->held.empty()) {
+            abandon_guest(*p);
+            signals_.release_held(*p);
+        } else if (int signal = signals_.signal_that_ends(*p)) {
+            abandon_guest(*p);
+            if (p->staying)
+                detacher_.settle_at_home(*p);
+            else
+                end_like_guest(*p, signal);
+        } else {
+            for (auto& [tid, t] : p->threads)
+                if (t->parked && (p->stopped || is_to_end_or_stop(*t))) unpark(*t);
+        }
+    }
+}
+
+// The guest runs on until the node gets the kill, so nothing that it does from now on may take effect at home.
+void Termination::abandon_guest(Process& p) {
+    old_copies_.send_kill(p);
+    old_copies_.note_old_copy(p.pid);
+    old_copies_.take_late_image(p.pid);
+    session_.silence().ask_for_receipt();
+    hooks_.revoke_delegations(p.pid);
+    p.guest_gone = true;
+    p.homecoming.reset();
+    stats_.processes.push_back({p.pid.value, p.program, "away", "it ended while its node did not answer", 0, 0, 0, 0});
+    report_.say(fmt::format("process {} ({}) ends while node {} does not answer; its output files may be incomplete",
+                            p.pid.value, command_line_of(p), setup_.node_name));
 }
 
 void Termination::on_image_done(const ImageDone& done) {
@@ -141,6 +179,7 @@ static bool used_up_its_time(HomePid pid, const GoneFrame& gone) {
 
 void Termination::on_lost(const LostFrame& lost) {
     auto p = table_.process(lost.pid);
+    if ((!p || p->guest_gone) && old_copies_.forget_old_copy(lost.pid)) return;
     if (!p) return;
     p->homecoming.reset();
     if (!lost.call.empty()) stats_.not_yet[lost.call]++;
@@ -172,11 +211,11 @@ void Termination::end_like_guest(Process& p, int status) {
                        op(SYS_exit_group, {128 + signal})});
 }
 
-// The process's memory is lost or can't go on: its deputy says so on its own stderr and exits 125.
+// The process's memory is lost or can't go on: its deputy says so on its own stderr, and exits 125 or is killed.
 void Termination::end_with_line(Process& p, const std::string& line) {
     if (is_no_deputy_yet(p)) return void(p.last_words = line);
     p.ending = true;
-    auto text = line.empty() ? "" : fmt::format("omxsup: {}\n", printable(line));
+    auto text = line.empty() ? "" : report_loss(setup_, p, line);
     auto& t = ending_thread(p);
     if (!p.slots) {  // it never became a deputy
         (void)!write(setup_.messages.get(), text.data(), text.size());
@@ -186,6 +225,7 @@ void Termination::end_with_line(Process& p, const std::string& line) {
     constexpr size_t kBehindOthers = 1024;  // what it is at now, a clone perhaps, may still write before that
     auto ops = remote_window::wake_for_lost_guest(p);
     ops.push_back(op(SYS_write, {2, own_data(t, text.data(), text.size(), kBehindOthers), text.size()}));
+    if (dies_when_lost(hooks_.policy(), p)) ops.push_back(op(SYS_kill, {static_cast<uint64_t>(p.pid.value), SIGKILL}));
     ops.push_back(op(SYS_exit_group, {125}));
     injector_.run_now(p, std::move(ops));
 }

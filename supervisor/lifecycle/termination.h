@@ -24,6 +24,7 @@ class OldCopies;
 class OutgoingMigration;
 class ProcessTable;
 class RelayMigration;
+struct Policy;
 class Residents;
 class SignalRouter;
 class ThreadRestorer;
@@ -35,6 +36,8 @@ public:
     struct Hooks {
         std::function<bool()> has_balancer;
         std::function<PlacedFrame(Process&)> placed;
+        std::function<const Policy&()> policy;
+        std::function<void(HomePid)> revoke_delegations;
     };
 
     Termination(const JobSetup& setup, Link& link, Lanes& lanes, Control& control, JobStats& stats,
@@ -69,6 +72,8 @@ public:
           hooks_(std::move(hooks)) {}
 
     void end_job(const std::string& line, const std::string& line_of_each);
+    // The node does not answer. Signals that end or stop a process take effect without it.
+    void on_silence();
     void on_image_done(const ImageDone&);
     void on_gone(const GoneFrame&);
     void on_lost(const LostFrame&);
@@ -78,6 +83,8 @@ public:
     void forget(HomeTid);
 
 private:
+    void abandon_guest(Process&);
+
     const JobSetup& setup_;
     Link& link_;
     Lanes& lanes_;

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "loader/os/cpu_usage.h"
 #include "protocol/base/text.h"
 #include "protocol/syscalls/trace.h"
 #include "supervisor/base/job_setup.h"
@@ -13,6 +14,18 @@
 #include "supervisor/session/lanes.h"
 
 namespace omx {
+
+// A deputy keeps the program's arguments, but a main thread that has exited does not show them.
+std::string command_line_of(const DeputyProcess& p) {
+    constexpr size_t kMostBytes = 400;
+    std::string line;
+    for (const auto& [tid, t] : p.threads)
+        if (line.empty()) line = read_proc_file(fmt::format("/proc/{}/cmdline", tid.value));
+    line.erase(line.find_last_not_of('\0') + 1);
+    if (line.empty()) line = p.program;
+    std::ranges::replace(line, '\0', ' ');
+    return line.size() > kMostBytes ? printable(line.substr(0, kMostBytes)) + "..." : printable(line);
+}
 
 void JobReport::say(std::string_view line) {
     auto text = fmt::format("omxsup: {}\n", printable(line));

@@ -37,4 +37,7 @@ private:
     LinkCounters former_links_;
 };
 
+// Printable, and shortened to fit into a message.
+std::string command_line_of(const DeputyProcess&);
+
 }  // namespace omx

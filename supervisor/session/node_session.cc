@@ -1,5 +1,6 @@
 #include "supervisor/session/node_session.h"
 
+#include <fmt/format.h>
 #include <poll.h>
 #include <sys/timerfd.h>
 #include <unistd.h>
@@ -15,6 +16,7 @@ namespace omx {
 
 void NodeSession::prepare_to_rejoin() {
     revocation_.start();
+    silence_.reset();
     if (setup_.grace.count() == 0) return;
     reconnection_.emplace(
         loop_, link_, setup_.token, setup_.patience_s, std::bind_front(&NodeSession::go_on_over, this),
@@ -27,6 +29,7 @@ void NodeSession::link_broke(const Error& why) {
     broken_ = why;
     loop_.unwatch_readable(link_.fd());
     lanes_.end_all();
+    silence_.expect_answer();
     report_.tell_person(fmt::format("the link to node {} is broken ({}): trying for {} s to join it anew", setup_.node_name,
                             why.what, setup_.grace.count()));
     reconnection_->begin(link_.counters().frames_in, setup_.grace);
@@ -37,6 +40,8 @@ void NodeSession::go_on_over(std::unique_ptr<Channel> channel, uint64_t frames_t
     auto goes_on = link_.resume(std::move(channel), frames_there);
     if (!goes_on) return link_lost(goes_on.error());
     broken_.reset();
+    has_told_of_silence_ = false;
+    silence_.on_reconnection();
     loop_.watch_readable(link_.fd(), [this] { hooks_.hear_link(); });
     report_.tell_person(fmt::format("the link to node {} is back", setup_.node_name));
 }
@@ -52,6 +57,49 @@ void NodeSession::go_down(const std::string& last_words) {
     line_of_each_ = last_words;
     loop_.unwatch_readable(link_.fd());
     lanes_.drop_all();
+    silence_.reset();
+}
+
+SilenceWatch::Hooks NodeSession::silence_hooks() {
+    auto on_silence = [this](std::chrono::milliseconds length) {
+        constexpr std::chrono::seconds kWorthTelling{3};
+        hooks_.on_silence();
+        if (length >= kWorthTelling && !has_told_of_silence_) tell_what_waits();
+    };
+    auto on_end = [this] {
+        if (std::exchange(has_told_of_silence_, false))
+            report_.tell_person(fmt::format("node {} answers again", setup_.node_name));
+    };
+    return {[this] { return interest_in_node(); }, [this] { return is_broken(); }, on_silence, on_end};
+}
+
+// Without a signal that waits, only somebody at a terminal would be told of a silence.
+SilenceWatch::Interest NodeSession::interest_in_node() const {
+    using enum SilenceWatch::Interest;
+    if (!link_up_) return none;
+    auto is_signalled = [](const auto& each) {
+        const auto& p = *each.second;
+        return p.away && !p.guest_gone && (p.kill_sent || p.told_to_die || !p.held.empty() || p.signals_on_their_way);
+    };
+    if (broken_ || std::ranges::any_of(table_.processes(), is_signalled)) return urgent;
+    if (!isatty(setup_.messages.get())) return none;
+    return table_.count_away() > 0 ? occasional : latent;
+}
+
+void NodeSession::tell_what_waits() {
+    constexpr size_t kMostNamed = 3;
+    std::map<HomePid, const DeputyProcess*> waiting;
+    for (const auto& [pid, p] : table_.processes())
+        if ((p->away || p->departure || p->homecoming) && !p->ending) waiting[pid] = p.get();
+    if (waiting.empty()) return;
+    std::vector<std::string> names;
+    for (const auto& [pid, p] : waiting)
+        if (names.size() < kMostNamed) names.push_back(fmt::format("{} ({})", pid.value, command_line_of(*p)));
+    if (waiting.size() > kMostNamed) names.push_back(fmt::format("and {} more", waiting.size() - kMostNamed));
+    has_told_of_silence_ = true;
+    report_.tell_person(fmt::format("node {} does not answer; waiting for process{} {}. Signals that a program handles "
+                                    "wait too, but ^Z and kill -9 work",
+                                    setup_.node_name, waiting.size() > 1 ? "es" : "", fmt::join(names, ", ")));
 }
 
 void NodeSession::close_link() {

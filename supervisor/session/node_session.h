@@ -1,6 +1,6 @@
-// Owns the state of the link to the job's node (up, broken or down), its reconnection and the clock synchronisation.
-// link_lost and too_much end the job at once, so a DeputyThread may be gone when they return. It calls higher layers
-// only through its hooks.
+// Owns the state of the link to the job's node (up, silent, broken or down), its reconnection and the clock
+// synchronisation. link_lost and too_much end the job at once, so a DeputyThread may be gone when they return. It calls
+// higher layers only through its hooks.
 #pragma once
 #include <functional>
 #include <optional>
@@ -9,6 +9,7 @@
 #include "protocol/transport/link.h"
 #include "supervisor/session/reconnection.h"
 #include "supervisor/session/revocation_watch.h"
+#include "supervisor/session/silence_watch.h"
 
 namespace omx {
 
@@ -22,6 +23,8 @@ public:
     struct Hooks {
         std::function<void(const std::string& line, const std::string& line_of_each)> end_job;
         std::function<bool()> hear_link;
+        // Called several times a second while the node does not answer.
+        std::function<void()> on_silence = [] {};
     };
 
     NodeSession(const JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Spinner& spinner, ProcessTable& table,
@@ -53,6 +56,7 @@ public:
     void close_link();
     bool is_up() const { return link_up_; }
     bool is_broken() const { return broken_.has_value(); }
+    SilenceWatch& silence() { return silence_; }
     const std::string& last_words() const { return line_of_each_; }
     // For a query about /proc. The lower half is free for the id of the thread that asks.
     uint64_t new_query_id() { return ++last_query_ << 32; }
@@ -64,6 +68,9 @@ public:
 private:
     void go_on_over(std::unique_ptr<Channel>, uint64_t frames_there);
     void look_at_address();
+    SilenceWatch::Hooks silence_hooks();
+    SilenceWatch::Interest interest_in_node() const;
+    void tell_what_waits();
 
     const JobSetup& setup_;
     Loop& loop_;
@@ -79,6 +86,8 @@ private:
     std::optional<Reconnection> reconnection_;
     std::optional<AddressWatch> addresses_;
     RevocationWatch revocation_{loop_, link_, [this] { link_lost({"it has been removed from the cluster"}); }};
+    SilenceWatch silence_{loop_, link_, silence_hooks()};
+    bool has_told_of_silence_ = false;
     std::string line_of_each_;
     Spinner::Clock::time_point clocks_told_ = Spinner::Clock::now();
     UniqueFd clock_set_;  // Readable when CLOCK_REALTIME has been set.

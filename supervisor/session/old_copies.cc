@@ -10,6 +10,7 @@ void OldCopies::send_kill(Process& p, Link::Priority priority) {
     p.kill_sent = true;
     auto kind = p.away || p.departure ? kKillProcess : kKillOldCopy;
     if (!has_late_image(p.pid)) link_.send(FrameType::kill, kind, KillFrame{p.pid}, priority);
+    if (p.away) session_.silence().expect_answer();
 }
 
 // On the node: its threads stand still.

@@ -85,11 +85,11 @@ bool returns_with_child(const DeputyThread& t, const siginfo_t& info) {
 // blocked, and a deputy without a call that has sent many waits until the node has them. Natively one would be pending
 // meanwhile, and the timer would count the others. (Queued real-time signals are each somebody's: they all come before
 // the call returns.)
-void resume_behind(DeputyThread& t, const siginfo_t& info) {
+void resume_behind(DeputyThread& t, const siginfo_t& info, bool node_is_silent) {
     constexpr unsigned kMany = 16;
     bool merges = info.si_signo < kFirstRealTime || info.si_code == SI_TIMER;
     bool calls = t.state == DeputyThread::State::calling;
-    t.parked = merges && !calls && t.process->signals_on_their_way > kMany;
+    t.parked = merges && !calls && t.process->signals_on_their_way > kMany && !(node_is_silent && is_to_end_or_stop(t));
     if (t.parked) return;
     uint64_t bit = uint64_t{1} << (info.si_signo - 1), mask = 0;
     t.signals_met += calls;
@@ -99,7 +99,28 @@ void resume_behind(DeputyThread& t, const siginfo_t& info) {
     }
     tracee::resume(t.tid);
 }
+
+// The first pending signal that the thread does not block and that has this effect, or 0.
+int pending_signal(const DeputyThread& t, Disposition effect) {
+    TaskStatus status(t.tid);
+    uint64_t pending = status.pending() & ~status.mask("SigBlk");
+    for (int signal = 1; signal <= 64; signal++)
+        if (pending & bit(signal) && disposition(*t.process, signal) == effect) return signal;
+    return 0;
+}
 }  // namespace
+
+bool is_to_end_or_stop(const DeputyThread& t) {
+    return pending_signal(t, Disposition::fatal) || pending_signal(t, Disposition::stops);
+}
+
+int SignalRouter::signal_that_ends(Process& p) {
+    // Its deputy stands behind an exec, where it takes no signal.
+    if (auto t = table_.thread(HomeTid(p.pid.value)); t && p.staying) return pending_signal(*t, Disposition::fatal);
+    auto sent = core_signals_.find(p.pid);
+    bool waits = p.told_to_die && sent != core_signals_.end() && disposition(p, sent->second) == Disposition::fatal;
+    return waits ? sent->second : 0;
+}
 
 // Not at what is done ahead of its guest's call, or behind it.
 bool is_at_guests_own(const DeputyThread& t, const user_regs_struct& regs) {
@@ -161,7 +182,12 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
             tracee::resume(tid, signal);
             return;  // the group stop that follows is another event
         case Disposition::fatal:
-            if (incoming_.may_leave_core(p, signal)) break;  // it is as deadly there
+            if (incoming_.may_leave_core(p, signal)) {  // it is as deadly there
+                std::erase_if(core_signals_, [this](auto& each) { return !table_.process(each.first); });
+                core_signals_[p.pid] = signal;
+                session_.silence().expect_answer();
+                break;
+            }
             if (p.away) return kill_guest_first(p, tid, signal);
             tracee::resume(tid, signal);  // its memory is home, nothing of its guest runs any more
             return;
@@ -186,7 +212,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
             syscalls_.interrupt_waiting(t);
         }
     }
-    resume_behind(t, info);
+    resume_behind(t, info, session_.silence().is_silent());
 }
 
 // How a call ends is known as soon as the kernel has interrupted it. Its guest needn't wait for the deputy to come out
@@ -235,6 +261,7 @@ void SignalRouter::deliver_to_guest(Thread& t, const siginfo_t& info) {
     // Its answer tells that the node has the signal; what the guest calls until then doesn't know of it (see on_call).
     t.process->signals_on_their_way++;
     link_.send(FrameType::ping, 0, KillFrame{t.process->pid});
+    session_.silence().expect_answer();
 }
 
 // ---- signals that guests send ----
@@ -302,6 +329,7 @@ void SignalRouter::answer_senders() {
 }
 
 void SignalRouter::on_signal_arrived(View body) {
+    if (body.empty() && session_.silence().on_answer()) return;
     auto about = KillFrame::decode(body);
     if (!about) return session_.link_lost(about.error());
     auto p = table_.process(about->pid);

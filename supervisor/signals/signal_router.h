@@ -59,6 +59,8 @@ public:
     void on_raise(const SignalFrame&);
     void kill_guest_first(Process&, HomeTid, int signal);
     void release_held(Process&);
+    // While the node does not answer: the signal that ends a process but has had to wait for the node, or 0.
+    int signal_that_ends(Process&);
     void hold_reply_of(HomeTid sender) { senders_.push_back(sender); }
 
 private:
@@ -85,9 +87,12 @@ private:
     IncomingMigration& incoming_;
 
     Alarm socket_waits_look_{loop_, [this] { end_socket_waits(); }};
-    std::vector<HomeTid> senders_;  // Threads whose reply waits until their signal has arrived.
+    std::unordered_map<HomePid, int> core_signals_;  // Sent to guests, which are to come home for their core dumps.
+    std::vector<HomeTid> senders_;                   // Threads whose reply waits until their signal has arrived.
 };
 
+// Whether a signal that ends or stops the process waits for this thread.
+bool is_to_end_or_stop(const DeputyThread&);
 void interrupt_call(DeputyThread&);
 void unblock_after_call(const DeputyThread& caller, HomeTid);
 bool handled_signal_waits(const DeputyThread&);

@@ -7,10 +7,12 @@ namespace omx {
 namespace {
 
 std::string json_line(const MoveEvent& event) {
+    bool is_loss = event.is_loss();
     return fmt::format(R"({{"time_ms": {}, "pid": {}, "uid": {}, "program": {}, "from": {}, "to": {}, "why": {}, )"
-                       R"("error": {}}})",
+                       R"("error": {}, "lost": {}, "command": {}}})",
                        event.unix_ms, event.pid, event.uid, json_string(event.program), json_string(event.from),
-                       json_string(event.to), json_string(event.reason), json_string(event.error));
+                       json_string(is_loss ? "" : event.to), json_string(is_loss ? event.error : event.reason),
+                       json_string(event.error), is_loss, json_string(is_loss ? event.reason : ""));
 }
 
 std::string text_line(const MoveEvent& event) {
@@ -19,6 +21,9 @@ std::string text_line(const MoveEvent& event) {
     localtime_r(&seconds, &local);
     std::array<char, 32> time{};
     strftime(time.data(), time.size(), "%F %T", &local);
+    if (event.is_loss())
+        return fmt::format("{}  {} ({}) was lost on {}, and its output files may be incomplete: {}", time.data(),
+                           event.pid, event.reason, event.from, event.error);
     return fmt::format("{}  {} ({}) {} from {} to {}: {}", time.data(), event.pid,
                        event.program.substr(event.program.rfind('/') + 1),
                        event.error.empty() ? "moved" : "could not move", event.from, event.to,

@@ -6,7 +6,7 @@ import socket
 import struct
 
 from harness.frames import (ARRIVAL, CALL, CLOCK, EXPECT, EXPECTED, GO_ON, GONE, HELLO, IMAGE, IMAGE_DONE, LANE,
-                            LANE_ASK, PAGES, PROC_ASK, PROC_TOLD, READY, REPLY, frame, text)
+                            LANE_ASK, PAGES, PING, PROC_ASK, PROC_TOLD, READY, REPLY, frame, text)
 
 READ, WRITE, LSEEK, CLONE, GETPPID = 0, 1, 8, 56, 110
 TOKEN = bytes(range(16))
@@ -49,10 +49,10 @@ class Peer:
         return self.frames
 
     def _is_no_news(self, kind, number, body):
-        """The time is told now and then, unasked; and `omxsup ps` in a test beside this one asks about our process, too."""
+        """The time is told now and then, unasked; a slow node is probed; and `omxsup ps` in a test beside this one asks about our process, too."""
         if kind == PROC_ASK:
             self.send(PROC_TOLD, struct.pack("<iII", errno.ESRCH, 0, 0), number)
-        return kind == PROC_ASK or kind == CLOCK and body[:8] == bytes(8)
+        return kind == PROC_ASK or (kind, body) == (PING, b"") or kind == CLOCK and body[:8] == bytes(8)
 
     def _exactly(self, size):
         data = b""
