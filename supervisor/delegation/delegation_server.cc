@@ -5,6 +5,7 @@
 #include "remote/delegation/written_files.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/mounted_files.h"
+#include "supervisor/base/output.h"
 #include "supervisor/base/spare_descriptors.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
@@ -191,6 +192,17 @@ Bytes DelegationServer::due_recalls() {
 
 void DelegationServer::recall(Id id) {
     if (!std::exchange(entries_.at(id).is_recalled, true)) send(Recall{id});
+}
+
+// The entries stay until the node returns them, because its writes still count against the job's window.
+void DelegationServer::revoke(HomePid pid) {
+    for (auto& [id, entry] : entries_) {
+        if (entry.pid != pid) continue;
+        entry.is_recalled = entry.has_failed = true;
+        if (entry.file) entry.file->close();
+        if (entry.exported) redirect_to_null(entry.exported.get());
+        if (entry.stream) entry.stream = std::make_shared<OutputStream>();
+    }
 }
 
 void DelegationServer::clear() {

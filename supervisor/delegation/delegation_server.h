@@ -29,6 +29,8 @@ public:
     [[nodiscard]] bool is_wanted_by(HomeTid tid) const { return wants_.contains(tid); }
     // Sends the grant that the node has asked for with this call.
     void before_reply(Thread&, const ActiveCall&, const ReplyHead&);
+    // Closes the copies for a process that ends without its node. What its guest still sends is dropped.
+    void revoke(HomePid);
     // The node is gone.
     void clear();
 
