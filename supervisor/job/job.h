@@ -101,7 +101,8 @@ private:
     JobPolicy policy_{setup_, loop_, table_, injector_, report_, std::bind_front(&IncomingMigration::ask_home, &incoming_)};
     NodeSession session_{setup_, loop_, link_, lanes_, spinner_, table_, report_,
         {.end_job = [this](auto& line, auto& line_of_each) { delegations_.clear(), termination_.end_job(line, line_of_each); },
-         .hear_link = std::bind_front(&Job::hear_link, this)}};
+         .hear_link = std::bind_front(&Job::hear_link, this),
+         .on_silence = std::bind_front(&Termination::on_silence, &termination_)}};
     OldCopies old_copies_{link_, session_};
     SchedulingSync scheduling_{loop_, link_, kept_, table_, session_, old_copies_,
         {.ask_what_is_mapped = std::bind_front(&FileServer::ask_what_is_mapped, &file_server_)}};
@@ -139,7 +140,9 @@ private:
         table_, injector_, report_, session_, old_copies_, requests_, procfs_, signals_, detacher_, outgoing_,
         incoming_, restorer_, relay_,
         {.has_balancer = std::bind_front(&JobBalancing::has_balancer, &balancing_),
-         .placed = std::bind_front(&ControlServer::placed, &control_server_)}};
+         .placed = std::bind_front(&ControlServer::placed, &control_server_),
+         .policy = [this]() -> const Policy& { return policy_.rules().policy; },
+         .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_)}};
     DeputyStops stops_{setup_, link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
         signals_, lifecycle_, detacher_, placement_, deferred_, outgoing_, incoming_,
         std::bind_front(&JobBalancing::on_program_ending, &balancing_)};
