@@ -62,7 +62,11 @@ bool begin_rest(DeputyThread& t, ProcessMemory& memory) {
     // The frame of the last part is about to change: the thread must not be in it if we are killed meanwhile.
     tracee::set_registers(t.tid, end_of_write(w, memory));
     auto regs = enter_rest_frame(t, w, memory);
-    if (!regs && !needs_rest_frame(w)) regs = rest_of_write(w, memory);
+    if (!regs && !needs_rest_frame(w)) {
+        // Only we can add up the parts. Without us the program would get too small a count, and write some bytes twice.
+        tracee::die_with_supervisor(t.tid, true);
+        regs = rest_of_write(w, memory);
+    }
     return regs && tracee::set_registers(t.tid, *regs);
 }
 }  // namespace
@@ -221,6 +225,7 @@ void end_long_write(DeputyThread& t) {
     memory.through(t.tid);
     tracee::set_registers(t.tid, end_of_write(*t.long_write, memory));
     t.long_write.reset();
+    tracee::die_with_supervisor(t.tid, false);
 }
 
 }  // namespace omx

@@ -1,0 +1,13 @@
+// A signal handler that has interrupted a vDSO function returns into it, which it cannot do on another machine. A
+// tracer prevents such interruptions (leave_vdsos.h). In a process that has run untraced they have to be found on the
+// stacks.
+#pragma once
+#include "loader/image/image.h"
+#include "loader/vdso/leave_vdsos.h"
+
+namespace omx {
+
+// The process is stopped, and its image has its regions, threads and signal actions.
+bool has_handler_over(HomePid, const Image&, const Vdsos&);
+
+}  // namespace omx
