@@ -105,27 +105,6 @@ Vdsos vdsos_of(HomeTid tid) {
     return found;
 }
 
-// The kernel's struct rt_sigframe has the registers, and behind them where it has put the vectors: right above. One of a handler that
-// has returned may still lie about, but the thread has that one's mask again.
-bool is_in_handler_over(HomeTid tid, const Vdsos& vdsos) {
-    constexpr size_t kWords = 8192, kToVectors = 4096;             // a handler's stack is seldom deeper than 64 KiB
-    constexpr uint16_t k64BitCode = 0x33;
-    user_regs_struct regs;
-    uint64_t mask = 0;
-    if (!registers(tid, regs) || !request(PTRACE_GETSIGMASK, tid, &mask, sizeof mask) || !mask) return false;
-    uint64_t from = regs.rsp & ~uint64_t{7};
-    std::vector<uint64_t> stack(kWords);
-    iovec ours{stack.data(), kWords * 8}, its{reinterpret_cast<void*>(from), kWords * 8};
-    auto words = static_cast<size_t>(std::max<ssize_t>(0, process_vm_readv(tid.value, &ours, 1, &its, 1, 0))) / 8;
-    for (size_t at = 0; at + NGREG < words; at++) {
-        auto saved = &stack[at];
-        bool is_frame = static_cast<uint16_t>(saved[REG_CSGSFS]) == k64BitCode && saved[NGREG] - (from + at * 8) < kToVectors;
-        auto holds = [&](const AddressRange& r) { return r.start <= saved[REG_RIP] && saved[REG_RIP] < r.end; };
-        if (is_frame && saved[REG_OLDMASK] != mask && (holds(vdsos.machines) || holds(vdsos.ours))) return true;
-    }
-    return false;
-}
-
 Status step_out_of_vdsos(std::span<const HomeTid> threads, const Vdsos& vdsos) {
     for (auto tid : threads) {
         user_regs_struct regs;

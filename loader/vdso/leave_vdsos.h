@@ -23,10 +23,6 @@ Vdsos vdsos_of(HomeTid);
 // Threads that are to move. They must be in a stop, and are in one afterwards.
 Status step_out_of_vdsos(std::span<const HomeTid>, const Vdsos&);
 
-// Of a stopped thread that has run untraced, when nobody saw to the following: whether a handler that it is in will return into them.
-// Its frame is looked for on the stack, and one that blocks no signal (SA_NODEFER) isn't found.
-bool is_in_handler_over(HomeTid, const Vdsos&);
-
 // Of a thread that stands at a signal's delivery, with these registers. nullopt: the thread isn't there, a handler may run.
 // Else it has run on, and the signal will be delivered anew when it is resumed. At another one's delivery it stands now: it
 // is that one's turn first; 0: at none's; kEnds: it is being killed, let waitpid tell.

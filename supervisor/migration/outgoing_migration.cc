@@ -29,6 +29,7 @@
 #include "protocol/syscalls/judges.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/base/home_clocks.h"
+#include "loader/vdso/handler_frames.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/barriers.h"
@@ -111,8 +112,6 @@ Status OutgoingMigration::take_image(Process& p) {
         if (tid != tids.front()) tids.push_back(tid);
     if (!table_.thread(tids.front())) return fail(std::string(kLeaderless));
     auto vdsos = p.vdsos ? *p.vdsos : vdsos_of(tids.front());
-    auto would_return_there = [&](HomeTid tid) { return is_in_handler_over(tid, vdsos); };
-    if (p.untraced_before && std::ranges::any_of(tids, would_return_there)) return fail(std::string(kReadsClock));
     OMX_TRY(step_out_of_vdsos(tids, vdsos));
     bool may_be_remote = setup_.node_features.has(Feature::remote_memory) && !(p.balanced && p.steering.stays_with_sharers());
     SharingRules rules{.may_be_copied = [this](int file) { return may_map_copy(file, setup_.node_features); },
@@ -307,7 +306,10 @@ void read_actions(DeputyThread& lead, Image& image) {
 }
 
 static Result<std::vector<SlotOp>> take_actions(DeputyThread& lead) {
-    read_actions(lead, lead.process->departure->capture.image);
+    auto& p = *lead.process;
+    auto& image = p.departure->capture.image;
+    read_actions(lead, image);
+    if (p.untraced_before && has_handler_over(p.pid, image, p.vdsos ? *p.vdsos : vdsos_of(lead.tid))) return fail(std::string(kReadsClock));
     auto ops = asking_for_barriers();
     ops.push_back(op(SYS_brk, {0}));
     std::ranges::move(key_ops(asking_for_keys()), std::back_inserter(ops));

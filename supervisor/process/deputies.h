@@ -222,7 +222,7 @@ struct DeputyProcess {
     bool balanced = false;                    // the balancer places it; its children inherit that
     bool settles = false;                     // … but to be the job's still: see residents.h
     std::vector<LeftAsleep> left_asleep;      // of its threads that have been let go of
-    bool untraced_before = false;             // it has run so, and not left since: see is_in_handler_over
+    bool untraced_before = false;             // it has run so, and not left since: see has_handler_over
     bool called_off = false;                  // who has asked for that wants it no more
     // For people who ask where it is: since when, why, and how many calls have been made for it.
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
