@@ -22,6 +22,8 @@ struct CallOutcome {
     static CallOutcome wait() { return {Kind::wait}; }
 };
 
+struct DirectFile;
+
 struct Delegation {
     delegation::Id id = 0;
     HomePid pid;
@@ -33,7 +35,7 @@ struct Delegation {
     std::chrono::steady_clock::time_point granted;
     uint64_t sent = 0, written = 0, limit = 0;  // Of a stream.
     std::string path;                           // Of a directory.
-    SharedFd direct;                            // Of a file that this node exports.
+    std::shared_ptr<const DirectFile> direct;   // Of a file that this node exports.
     int64_t direct_bytes = 0;                   // Not yet reported.
     std::optional<int64_t> write_end;           // Of the last write to a file. Negative: at home's offset.
     std::vector<ParkedCall> parked;
