@@ -3,6 +3,8 @@
 #include <sys/ioctl.h>
 #include <sys/stat.h>
 
+#include <chrono>
+
 #include "protocol/cluster/codec.h"
 
 namespace omx::files {
@@ -11,6 +13,8 @@ constexpr size_t kMaxDataBytes = 1 << 20;
 // The server no longer has that handle, because it has restarted or has given the client up.
 constexpr int kUnknownHandle = EBADFD;
 constexpr std::string_view kNoExports = "it exports nothing";
+// A worker writes to an export only for so long after it has sent a call that home then answered.
+constexpr std::chrono::milliseconds kDirectWriteLease{1000};
 
 // The comments name `values` in order, and then what the response has.
 enum class Op : uint8_t {
@@ -22,17 +26,17 @@ enum class Op : uint8_t {
     stat_fs,  // a struct statvfs
     get_xattr,
     list_xattrs,
-    open,  // flags, mode; with `name` it creates: handle, is new, and attributes
+    open,  // flags, mode; with `name` it creates, with O_PATH it only holds: handle, is new, and attributes
     // These need a handle.
     release,
-    read,       // offset, bytes
+    read,       // offset, bytes, for the page cache
     list,       // offset, bytes: as getdents64
     seek,       // offset, whence: offset
     sync,       // data only
     test_lock,  // owner, type, start, length: type, start, length, pid
     set_lock,   // owner, type, start, length, pid. It never waits.
     flock,      // operation. It never waits.
-    write,      // offset, appends: bytes
+    write,      // offset, appends, from the page cache: bytes
     allocate,   // mode, offset, length
     copy,       // offset, offset in `other`, bytes: bytes
     // These need a writable export.

@@ -2,71 +2,76 @@
 
 #include <fcntl.h>
 #include <sys/random.h>
-#include <algorithm>
 
 namespace omx {
 
 using namespace files;
 
-UniqueFd open_again(const ExportedFile& file) {
-    UniqueFd again(open(file.link().c_str(), (fcntl(file.fd(), F_GETFL) & ~O_NOFOLLOW) | O_CLOEXEC));
-    return again ? std::move(again) : UniqueFd(fcntl(file.fd(), F_DUPFD_CLOEXEC, 0));
+// Direct access ends before the locks do.
+ClientFiles::~ClientFiles() {
+    for (const auto& [handle, open] : open_) sharing_.close(open.shared);
 }
 
-uint64_t ClientFiles::add(ExportedFile file) {
+FileResponse ClientFiles::add(ExportedFile file, int flags, bool is_open) {
+    FileSharing::Handle shared{file.id(), number_};
+    if (getrandom(&shared.number, sizeof shared.number, 0) != sizeof shared.number || !shared.number) return {ENFILE};
+    if (!sharing_.open(shared, flags & (O_ACCMODE | O_TRUNC))) return {EBUSY};
+    int opened = is_open ? file.fd() : open(file.link().c_str(), flags), error = errno;
+    if (!is_open) file.file = std::make_shared<UniqueFd>(opened);
+    auto response = opened < 0 ? FileResponse{error} : file.attributes();
     std::lock_guard guard(mutex_);
-    uint64_t handle = 0;
-    if (open_.size() >= kMaxOpenFiles || getrandom(&handle, sizeof handle, 0) != sizeof handle) return 0;
-    return handle && open_.emplace(handle, std::move(file)).second ? handle : 0;
+    if (!response.error && open_.size() >= kMaxOpenFiles) response = {ENFILE};
+    if (response.error) {
+        if (sharing_.close(shared)) locks_.admit_others(shared.file);
+        return response;
+    }
+    open_.emplace(shared.number, Open{std::move(file), shared});
+    response.values = {static_cast<int64_t>(shared.number)};
+    return response;
 }
 
 std::expected<ExportedFile, int> ClientFiles::find(uint64_t handle) {
     std::lock_guard guard(mutex_);
     auto found = open_.find(handle);
     if (found == open_.end()) return std::unexpected(kUnknownHandle);
-    return found->second;
+    return found->second.file;
 }
 
-// An OFD lock's owner ends with its open file. A process has unlocked everything at its close.
 void ClientFiles::release(uint64_t handle) {
     std::lock_guard guard(mutex_);
-    open_.erase(handle);
-    std::erase_if(lockers_, [&](auto& each) { return each.second.handle == handle; });
+    auto entry = open_.extract(handle);
+    if (!entry) return;
+    bool was_last = sharing_.close(entry.mapped().shared);
+    locks_.release(handle);
+    if (was_last) locks_.admit_others(entry.mapped().shared.file);
 }
 
 FileResponse ClientFiles::lock(const ExportedFile& file, const FileRequest& request) {
-    auto [owner, type, start, length, pid] = request.values;
-    struct flock range{.l_type = static_cast<short>(type), .l_whence = SEEK_SET, .l_start = start, .l_len = length};
-    auto facts = file.attributes().facts;
-    LockerKey key{facts.st_dev, facts.st_ino, owner};
     std::lock_guard guard(mutex_);
-    auto locker = lockers_.find(key);
-    if (request.op == Op::test_lock) {
-        if (fcntl(locker == lockers_.end() ? file.fd() : locker->second.file.get(), F_OFD_GETLK, &range) < 0)
-            return {errno};
-        // The kernel does not name an OFD lock's holder. It is the one of ours to which that range is not locked so.
-        auto holds = [&](auto& each) {
-            auto seen = range;
-            seen.l_type = F_WRLCK, seen.l_pid = 0;
-            return each.first == LockerKey{facts.st_dev, facts.st_ino, std::get<2>(each.first)} && each.first != key &&
-                   fcntl(each.second.file.get(), F_OFD_GETLK, &seen) == 0 &&
-                   (seen.l_type == F_UNLCK || range.l_type == F_RDLCK);
-        };
-        auto holder = range.l_pid == -1 ? std::ranges::find_if(lockers_, holds) : lockers_.end();
-        return {
-            .values = {range.l_type, range.l_start, range.l_len, holder == lockers_.end() ? 0 : holder->second.pid}};
-    }
-    if (locker == lockers_.end()) {
-        if (type == F_UNLCK) return {};
-        if (lockers_.size() >= kMaxOpenFiles) return {ENOLCK};
-        // The owner may go on to lock for writing through another descriptor.
-        UniqueFd own(file.in->rule.is_read_only ? -1 : open(file.link().c_str(), O_RDWR | O_NONBLOCK | O_CLOEXEC));
-        locker =
-            lockers_.emplace(key, Locker{own ? std::move(own) : open_again(file), request.target.handle, pid}).first;
-    }
-    if (fcntl(locker->second.file.get(), F_OFD_SETLK, &range) < 0) return {errno};
-    if (type == F_UNLCK && start == 0 && length == 0) lockers_.erase(locker);
-    return {};
+    return locks_.serve(file, request);
+}
+
+// FUSE does not report mappings. Only a file that is open for reading and writing can have one that changes it.
+int ClientFiles::allow_cache(uint64_t handle) {
+    std::lock_guard guard(mutex_);
+    auto found = open_.find(handle);
+    if (found == open_.end()) return kUnknownHandle;
+    const auto& [file, shared] = found->second;
+    sharing_.note_cache(shared);
+    if ((fcntl(file.fd(), F_GETFL) & O_ACCMODE) != O_RDWR) return 0;
+    if (!sharing_.reserve(shared)) return EBUSY;
+    int error = locks_.exclude_others(file);
+    if (error) sharing_.cancel_reservation(shared);
+    return error;
+}
+
+UniqueFd ClientFiles::open_for_worker(uint64_t handle, int tie) {
+    std::lock_guard guard(mutex_);
+    auto found = open_.find(handle);
+    if (found == open_.end() || !S_ISREG(found->second.file.attributes().facts.st_mode) ||
+        !sharing_.grant_direct_access(found->second.shared, UniqueFd(fcntl(tie, F_DUPFD_CLOEXEC, 0))))
+        return {};
+    return found->second.file.open_again();
 }
 
 }  // namespace omx

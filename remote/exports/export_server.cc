@@ -1,5 +1,7 @@
 #include "remote/exports/export_server.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 
 #include <atomic>
@@ -8,6 +10,7 @@
 #include "protocol/security/handshakes.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/transport/pass_socket.h"
+#include "remote/exports/client_leases.h"
 #include "remote/exports/file_requests.h"
 
 namespace omx {
@@ -17,34 +20,14 @@ using namespace files;
 namespace {
 
 constexpr unsigned kMaxConnections = 2048;
-constexpr int kGreetingMs = 10'000;
+constexpr int kGreetingMs = 10'000, kExpiryCheckMs = 1000;
 
-// A mount's files stay open for as long as it has a connection.
-class Clients {
-public:
-    std::shared_ptr<ClientFiles> attach(const Visitor& visitor, int64_t id) {
-        std::lock_guard guard(mutex_);
-        std::erase_if(all_, [](auto& each) { return each.second.expired(); });
-        auto& known = all_[{visitor.text(), id}];
-        auto files = known.lock();
-        if (!files) known = files = std::make_shared<ClientFiles>();
-        return files;
-    }
-
-    UniqueFd open(uint64_t handle) {
-        std::lock_guard guard(mutex_);
-        for (const auto& [key, known] : all_) {
-            auto files = known.lock();
-            auto file = files ? files->find(handle) : std::unexpected(0);
-            if (file && S_ISREG(file->attributes().facts.st_mode)) return open_again(*file);
-        }
-        return {};
-    }
-
-private:
-    std::mutex mutex_;
-    std::map<std::pair<std::string, int64_t>, std::weak_ptr<ClientFiles>> all_;
-};
+// By a reset or a time-out. A mount that ends closes its connections, and one that gives up on a request resets them.
+bool is_broken(int socket) {
+    tcp_info info{};
+    socklen_t bytes = sizeof info;
+    return getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &bytes) == 0 && info.tcpi_state == TCP_CLOSE;
+}
 
 std::unique_ptr<Channel> channel_of(std::vector<UniqueFd> descriptors, unsigned patience_s) {
     if (descriptors.size() == 1) return plain_channel(std::move(descriptors[0]), patience_s);
@@ -61,12 +44,14 @@ std::optional<FileRequest> next_request(Link& link, int timeout_ms) {
     return frame && frame->type == FrameType::files ? decode<FileRequest>(frame->body) : std::nullopt;
 }
 
-void serve(Link& link, const ExportTree& tree, const Visitor& visitor, Clients& clients) {
+void serve(Link& link, const ExportTree& tree, const Visitor& visitor, ClientLeases& clients,
+           std::chrono::seconds lease) {
     auto first = link.receive_wait(kGreetingMs);
     auto hello = first && first->type == FrameType::hello ? Hello::decode(first->body) : fail("");
     auto request = hello && agreed_version(hello->version) ? next_request(link, kGreetingMs) : std::nullopt;
     if (!request || request->op != Op::attach) return;
-    auto open = clients.attach(visitor, request->values[0]);
+    ClientLeases::Client client{visitor.text(), request->values[0]};
+    auto open = clients.attach(client);
     FileRequests requests(tree, visitor, *open);
     Bytes body;
     for (FileResponse response{.values = {geteuid(), getegid(), std::min(hello->version, kProtocolVersion)}};;) {
@@ -74,29 +59,33 @@ void serve(Link& link, const ExportTree& tree, const Visitor& visitor, Clients& 
         codec::append(body, response);
         link.send(FrameType::files, 0, View(body));
         request = link.flush(INT32_MAX) ? next_request(link, INT32_MAX) : std::nullopt;
-        if (!request) return;
+        if (!request) break;
         response = requests.serve(*request);
     }
+    if (is_broken(link.fd())) clients.keep(client, ClientLeases::Clock::now() + lease);
 }
 
 }  // namespace
 
 void run_export_server(const ExportTree& tree, int daemon, int workers, unsigned patience_s) {
-    Clients clients;
+    const std::chrono::seconds lease(patience_s / 3);  // By default, as long as a job waits for a broken link.
+    ClientLeases clients;
     std::atomic<unsigned> connections = 0;
     auto run = [&](const FileClient& client, std::vector<UniqueFd> descriptors) {
         auto loop = Loop::make(LoopKind::epoll);
         if (auto channel = loop ? channel_of(std::move(descriptors), patience_s) : nullptr) {
             Link link(std::move(channel), **loop);
-            serve(link, tree, {client.host, client.uid, client.user}, clients);
+            serve(link, tree, {client.host, client.uid, client.user}, clients, lease);
         }
         connections--;
     };
     umask(0);  // The client's kernel has applied its own.
     for (std::array<pollfd, 2> doors{{{daemon, POLLIN, 0}, {workers, POLLIN, 0}}};;) {
-        if (poll(doors.data(), doors.size(), -1) <= 0) continue;
+        clients.expire(ClientLeases::Clock::now());
+        if (poll(doors.data(), doors.size(), connections == 0 && clients.empty() ? -1 : kExpiryCheckMs) <= 0) continue;
         if (auto asked = doors[1].revents ? take_socket(workers) : PassedSocket(); asked.socket)
-            std::ignore = pass_socket(asked.socket.get(), clients.open(asked.number).get());
+            std::ignore =
+                pass_socket(asked.socket.get(), clients.open_for_worker(asked.number, asked.socket.get()).get());
         if (!doors[0].revents) continue;
         auto message = receive_message(daemon);
         if (!message) _exit(0);

@@ -13,6 +13,7 @@ struct FileClient {
 };
 
 // Ends the process when `daemon` is closed. A worker sends a handle and a socket for the answer over `workers`.
+// It may use the file until that socket is closed.
 [[noreturn]] void run_export_server(const ExportTree&, int daemon, int workers, unsigned patience_s);
 
 }  // namespace omx

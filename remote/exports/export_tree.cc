@@ -44,6 +44,17 @@ files::FileResponse ExportedFile::attributes() const {
     return response;
 }
 
+FileId ExportedFile::id() const {
+    struct stat facts{};
+    fstat(fd(), &facts);
+    return {facts.st_dev, facts.st_ino};
+}
+
+UniqueFd ExportedFile::open_again() const {
+    UniqueFd again(open(link().c_str(), (fcntl(fd(), F_GETFL) & ~O_NOFOLLOW) | O_CLOEXEC));
+    return again ? std::move(again) : UniqueFd(fcntl(fd(), F_DUPFD_CLOEXEC, 0));
+}
+
 Result<ExportTree> ExportTree::open(const std::vector<std::string>& rules, const std::string& secrets) {
     ExportTree tree;
     for (const auto& text : rules) {

@@ -1,6 +1,7 @@
 // The directories that a node exports, and the only way from a client's path to a file in them.
 #pragma once
 #include <memory>
+#include "loader/procfs/maps.h"
 #include "policy/rules/exports.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/files/requests.h"
@@ -23,6 +24,9 @@ struct ExportedFile {
     [[nodiscard]] std::expected<ExportedFile, int> open_below(const std::string& path, uint64_t flags,
                                                               uint64_t mode = 0) const;
     [[nodiscard]] files::FileResponse attributes() const;
+    [[nodiscard]] FileId id() const;
+    // Another open file with the same access, or else another descriptor of the same one.
+    [[nodiscard]] UniqueFd open_again() const;
 };
 
 class ExportTree {

@@ -7,6 +7,8 @@
 #include <sys/uio.h>
 #include <sys/xattr.h>
 
+#include <thread>
+
 namespace omx {
 
 using namespace files;
@@ -14,6 +16,16 @@ using namespace files;
 namespace {
 
 FileResponse outcome(int64_t result) { return result < 0 ? FileResponse{errno} : FileResponse{.values = {result}}; }
+
+// A mount reports a close in the background, so another that uses the file next gives it a moment.
+FileResponse retry_while_busy(const auto& attempt) {
+    using namespace std::chrono_literals;
+    for (auto pause = 1ms;; pause *= 2) {
+        FileResponse response = attempt();
+        if (response.error != EBUSY || pause > 128ms) return response;
+        std::this_thread::sleep_for(pause);
+    }
+}
 
 bool is_entry_name(View bytes) {
     auto name = as_text(bytes);
@@ -124,27 +136,26 @@ FileResponse FileRequests::open_file(const ExportedFile& target, const FileReque
     auto asked = static_cast<int>(request.values[0]);
     int flags = (asked & (O_ACCMODE | O_TRUNC | O_SYNC)) | O_CLOEXEC;
     auto name = as_text(request.name);
+    if (name.empty() && (asked & O_PATH)) return open_.add(target, O_PATH | O_CLOEXEC, !request.target.handle);
     if (target.in->rule.is_read_only && (!name.empty() || (flags & (O_ACCMODE | O_TRUNC)))) return {EROFS};
     auto file = name.empty() ? target
                              : target.open_below(name, flags | O_CREAT | O_EXCL, permissions(request.values[1], false));
     bool is_new = file && !name.empty();
     if (!file && file.error() == EEXIST && !(asked & O_EXCL)) file = target.open_below(name, O_PATH);
     if (!file) return {file.error()};
-    if (!is_new) {
-        auto mode = file->attributes().facts.st_mode;
-        if (!S_ISREG(mode) && !(S_ISDIR(mode) && name.empty())) return {ESTALE};
-        UniqueFd opened(open(file->link().c_str(), flags));
-        if (!opened) return {errno};
-        file->file = std::make_shared<UniqueFd>(std::move(opened));
-    }
-    auto response = file->attributes();
-    response.values = {static_cast<int64_t>(open_.add(*file)), is_new};
-    return response.values[0] ? response : FileResponse{ENFILE};
+    auto mode = file->attributes().facts.st_mode;
+    if (!S_ISREG(mode) && !(S_ISDIR(mode) && name.empty())) return {ESTALE};
+    auto response = retry_while_busy([&] { return open_.add(*file, flags, is_new); });
+    response.values[1] = is_new;
+    return response;
 }
 
 FileResponse FileRequests::use_open_file(const ExportedFile& file, const FileRequest& request) {
     auto values = request.values;
     auto room = std::min<size_t>(values[1], kMaxDataBytes);
+    bool is_cached = (request.op == Op::read || request.op == Op::write) && values[2];
+    auto allow_cache = [&] { return FileResponse{open_.allow_cache(request.target.handle)}; };
+    if (int error = is_cached ? retry_while_busy(allow_cache).error : 0) return {error};
     switch (request.op) {
         case Op::release:
             return open_.release(request.target.handle), FileResponse();

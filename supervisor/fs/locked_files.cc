@@ -1,7 +1,11 @@
 #include "supervisor/fs/locked_files.h"
 
+#include <fcntl.h>
 #include <fmt/core.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <sys/vfs.h>
 
 #include <charconv>
 #include <filesystem>
@@ -26,6 +30,14 @@ void add_locked(const std::filesystem::path& text, std::string_view label, HomeP
         if (std::from_chars(file.data() + at, file.data() + file.size(), inode).ec == std::errc()) inodes.insert(inode);
     }
 }
+
+// The server of a FUSE file keeps its locks, so /proc does not list them. It does not say reliably whose they are.
+bool may_be_locked_at_server(int file, const struct stat& facts) {
+    struct statfs system;
+    if (major(facts.st_dev) != 0 || fstatfs(file, &system) < 0 || system.f_type != FUSE_SUPER_MAGIC) return false;
+    struct flock whole{.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    return fcntl(file, F_GETLK, &whole) < 0 || whole.l_type != F_UNLCK;
+}
 }  // namespace
 
 // Who reads /proc/locks waits for a grace period of RCU, 10 ms and more: in that time a thousand descriptors tell of their own.
@@ -41,7 +53,7 @@ LockedFiles::LockedFiles(HomePid pid, HomeTid through) : through_(through) {
 
 std::optional<int> LockedFiles::own_number(int file, bool to_write) const {
     struct stat wanted, its, link;
-    if (inodes_.empty() || fstat(file, &wanted) < 0 || !inodes_.contains(wanted.st_ino)) return std::nullopt;
+    if (fstat(file, &wanted) < 0 || (!inodes_.contains(wanted.st_ino) && !may_be_locked_at_server(file, wanted))) return std::nullopt;
     std::optional<int> found;
     std::error_code gone;
     for (auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fd", through_.value), gone)) {

@@ -4,6 +4,7 @@
 
 #include "protocol/files/requests.h"
 #include "protocol/transport/link.h"
+#include "supervisor/mount/mount_lease.h"
 
 namespace omx {
 
@@ -16,6 +17,7 @@ public:
     // The response's data is valid until the thread's next request. The server's user and group appear as ours. A node
     // that is down gives EHOSTDOWN, and one that offers us nothing ENOENT.
     files::FileResponse ask(files::FileRequest);
+    MountLease& lease() { return lease_; }
     // Inode numbers of different nodes and disks must differ, since all of the mount is one device.
     [[nodiscard]] uint64_t shown_inode(uint64_t device, uint64_t inode) const;
 
@@ -25,9 +27,11 @@ private:
         std::unique_ptr<Link> link;
         uint32_t uid = 0, gid = 0;
     };
-    using Connected = std::expected<std::unique_ptr<Connection>, int>;
+    using Connected = Result<std::unique_ptr<Connection>>;
     Connected take_connection();
     Connected connect();
+    void keep_connection(std::unique_ptr<Connection>);
+    Result<files::FileResponse> attempt(files::FileRequest);
     int note_failure(const std::string& why);
 
     std::string name_;
@@ -37,6 +41,7 @@ private:
     std::vector<std::unique_ptr<Connection>> idle_;
     std::chrono::steady_clock::time_point failing_until_;
     int failure_ = 0;
+    MountLease lease_;  // Last, because its thread uses the rest.
 };
 
 }  // namespace omx

@@ -43,9 +43,10 @@ void release_file(fuse_req_t request, fuse_ino_t id, fuse_file_info* info) {
     fuse_reply_err(request, 0);
 }
 
+// The kernel names a lock owner in a read that a process has made, but not in one that fills the page cache.
 void read_file(fuse_req_t request, fuse_ino_t id, size_t bytes, off_t offset, fuse_file_info* info) {
     MountCall call(request, id, info);
-    auto response = call.ask({.op = Op::read, .values = {offset, static_cast<int64_t>(bytes)}});
+    auto response = call.ask({.op = Op::read, .values = {offset, static_cast<int64_t>(bytes), info->lock_owner == 0}});
     if (call.has_failed(response)) return;
     call.mount.nodes.count(call.caller(), *call.file.node, std::ssize(response.data));
     fuse_reply_buf(request, reinterpret_cast<const char*>(response.data.data()), std::min(bytes, response.data.size()));
@@ -55,7 +56,7 @@ void read_file(fuse_req_t request, fuse_ino_t id, size_t bytes, off_t offset, fu
 void write_file(fuse_req_t request, fuse_ino_t id, const char* data, size_t bytes, off_t offset, fuse_file_info* info) {
     MountCall call(request, id, info);
     auto response = call.ask({.op = Op::write,
-                              .values = {offset, (info->flags & O_APPEND) && !info->writepage},
+                              .values = {offset, (info->flags & O_APPEND) && !info->writepage, info->writepage},
                               .data = as_view({data, bytes})});
     if (call.has_failed(response)) return;
     call.mount.nodes.count(call.caller(), *call.file.node, response.values[0]);
@@ -174,7 +175,10 @@ void lock_whole_file(fuse_req_t request, fuse_ino_t id, fuse_file_info* info, in
 // Any close ends its process's record locks on that file.
 void flush_file(fuse_req_t request, fuse_ino_t id, fuse_file_info* info) {
     MountCall call(request, id, info);
-    call.reply_error(call.file.has_had_locks ? call.ask(about_lock(Op::set_lock, *info, {F_UNLCK})).error : 0);
+    auto unlock = about_lock(Op::set_lock, *info, {F_UNLCK});
+    int error = call.file.has_had_locks ? call.ask(unlock).error : 0;
+    if (error == EHOSTDOWN && call.handle) call.handle->send_later(unlock);
+    call.reply_error(error);
 }
 
 }  // namespace

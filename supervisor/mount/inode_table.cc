@@ -10,7 +10,7 @@ FileResponse MountedHandle::ask(const MountedFile& file, FileRequest request) {
     request.target = {handle_};
     auto response = node_.ask(request);
     if (response.error == kUnknownHandle) {
-        if (has_state_ || is_dirty_) return {EIO};
+        if (has_state_ || is_dirty_ || (file.has_had_locks && (flags_ & O_ACCMODE) != O_RDONLY)) return {EIO};
         if (std::lock_guard guard(reopening_); handle_ == request.target.handle) {
             auto opened = node_.ask({.op = Op::open, .target = file.target(), .values = {flags_ & ~O_TRUNC}});
             if (opened.error) return opened;
@@ -21,8 +21,14 @@ FileResponse MountedHandle::ask(const MountedFile& file, FileRequest request) {
     }
     if (response.error) return response;
     if (request.op == Op::flock || (request.op == Op::set_lock && request.values[1] != F_UNLCK)) has_state_ = true;
+    if (request.op == Op::read && request.values[2] && (flags_ & O_ACCMODE) == O_RDWR) has_state_ = true;
     if (request.op == Op::write || request.op == Op::sync) is_dirty_ = request.op == Op::write;
     return response;
+}
+
+void MountedHandle::send_later(FileRequest request) {
+    request.target = {handle_};
+    node_.lease().send_later(request);
 }
 
 uint64_t MountedHandle::lend() {

@@ -24,14 +24,18 @@ struct MountedFile {
 
 class MountedHandle {
 public:
-    MountedHandle(FileNode& node, uint64_t handle, int flags) : node_(node), handle_(handle), flags_(flags) {}
-    ~MountedHandle() { node_.ask({files::Op::release, {handle_}}); }
+    MountedHandle(FileNode& node, uint64_t handle, int flags) : node_(node), handle_(handle), flags_(flags) {
+        node_.lease().on_opened();
+    }
+    ~MountedHandle() { node_.lease().release(handle_); }
     MountedHandle(const MountedHandle&) = delete;
     MountedHandle& operator=(const MountedHandle&) = delete;
 
-    // If the server has lost the handle, the file is opened again. But if a lock or a write that was not synced may
-    // have been lost with it, the result is EIO.
+    // If the server has lost the handle, the file is opened again. But if a lock, a writable mapping or a write that
+    // was not synced may have been lost with it, the result is EIO.
     files::FileResponse ask(const MountedFile&, files::FileRequest);
+    // As MountLease::send_later.
+    void send_later(files::FileRequest);
     // For a worker or a copy on the node, whose writes are not seen here.
     uint64_t lend();
 

@@ -18,13 +18,16 @@ MountCall::MountCall(fuse_req_t kernels, fuse_ino_t inode, const fuse_file_info*
 FileResponse MountCall::ask(FileRequest question) const {
     if (!file.is_exported()) return {EACCES};
     if (handle) return handle->ask(file, question);
-    question.target = file.target();
-    auto response = file.node->ask(question);
     bool names_entry = !question.name.empty() && question.op != Op::get_xattr && question.op != Op::set_xattr &&
                        question.op != Op::remove_xattr;
-    auto any =
-        (response.error == ESTALE || response.error == EACCES) && !names_entry ? mount.inodes.handle(id, 0) : nullptr;
-    return any ? any->ask(file, question) : response;
+    bool looks_up = names_entry && question.op == Op::stat;
+    if (!looks_up && !held_.handle) held_ = mount.retries.take(caller(), question.op != Op::read_link);
+    question.target = file.target();
+    auto response = file.node->ask(question);
+    if (names_entry || (response.error != ESTALE && response.error != EACCES)) return response;
+    if (auto any = held_.id == id ? held_.handle : mount.inodes.handle(id, 0)) response = any->ask(file, question);
+    if (response.error == ESTALE) mount.retries.begin(caller());
+    return response;
 }
 
 struct stat MountCall::shown(const FileResponse& response) const {
@@ -62,9 +65,22 @@ void reply_entry(const MountCall& call, const char* name, const FileResponse& re
     fuse_reply_entry(call.request, &entry);
 }
 
+void look_up_exported(const MountCall& call, const char* name) {
+    auto found = call.ask({.op = Op::stat, .name = as_view(name)});
+    if (found.error || S_ISDIR(found.facts.st_mode) || !call.mount.retries.is_retrying(call.caller()))
+        return reply_entry(call, name, found);
+    auto path = call.file.path_of(name);
+    auto opened = call.file.node->ask({.op = Op::open, .target = {.path = as_view(path)}, .values = {O_PATH}});
+    if (opened.error) return reply_entry(call, name, found);
+    auto entry = call.entry(name, opened, false);
+    call.mount.retries.hold(call.caller(),
+                            {entry.ino, std::make_shared<MountedHandle>(*call.file.node, opened.values[0], O_PATH)});
+    fuse_reply_entry(call.request, &entry);
+}
+
 void look_up(fuse_req_t request, fuse_ino_t parent, const char* name) {
     MountCall call(request, parent);
-    if (call.file.is_exported()) return reply_entry(call, name, call.ask({.op = Op::stat, .name = as_view(name)}));
+    if (call.file.is_exported()) return look_up_exported(call, name);
     if (call.file.node) return reply_entry(call, name, call.file.node->ask({Op::stat, {.path = as_view(name)}}));
     auto* node = call.mount.nodes.find(name);
     if (!node && name != kHere) return call.reply_error(ENOENT);

@@ -5,12 +5,14 @@
 
 #include "supervisor/mount/inode_table.h"
 #include "supervisor/mount/mounted_nodes.h"
+#include "supervisor/mount/retried_calls.h"
 
 namespace omx {
 
 struct Mount {
     MountedNodes nodes;
     InodeTable inodes;
+    RetriedCalls retries;
 };
 
 // One request of the kernel about one file.
@@ -35,6 +37,9 @@ public:
     fuse_ino_t id;
     MountedFile file;
     std::shared_ptr<MountedHandle> handle;
+
+private:
+    mutable RetriedCalls::Held held_;
 };
 
 void add_name_operations(fuse_lowlevel_ops&);
