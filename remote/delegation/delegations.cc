@@ -16,10 +16,12 @@ using Use = DescriptorUse::Kind;
 namespace {
 
 constexpr int64_t kMaxBufferBytes = 64 << 20;
+constexpr uint32_t kMaxForwardedBytes = 32 << 20;  // Well within one frame.
 
 bool opens(uint32_t nr) { return nr == SYS_openat || nr == SYS_open || nr == SYS_creat; }
 bool sets_attributes(uint32_t nr) { return nr == SYS_fchmod || nr == SYS_fchown || nr == SYS_utimensat; }
 int descriptor_of(const GuestCall& call) { return static_cast<int>(call.args[0]); }
+int file_of(const GuestCall& call) { return static_cast<int>(call.args[call.nr == SYS_mmap ? 4 : 0]); }
 
 bool opens_to_write(const GuestCall& call) {
     return opens(call.nr) &&
@@ -29,6 +31,12 @@ bool opens_to_write(const GuestCall& call) {
 bool is_better_forwarded(const WorkerSetup& setup, const GuestProcess& p, uint64_t bytes) {
     bool may_get_lane = setup.lanes != "none" && p.lane.has_island && p.lane.alone && p.threads.size() == 1;
     return bytes > kMaxTransferBytes || (may_get_lane && p.lane.home.favours_forwarding(bytes));
+}
+
+GuestCall as_positional_write(GuestCall call, int64_t offset) {
+    call.nr = call.nr == SYS_write ? SYS_pwrite64 : SYS_pwritev;
+    call.args[3] = static_cast<uint64_t>(offset), call.args[4] = 0;
+    return call;
 }
 
 bool is_sound(const Grant& grant) {
@@ -159,49 +167,72 @@ bool Delegations::serve_exported(Thread& t, const GuestCall& call) {
     if (!setup_.features.has(Feature::exports) || !may_delegate_to(p)) return false;
     auto use = DescriptorUse::of(call.nr, call.args);
     bool moves_data = use.transfers() || call.nr == SYS_mmap;
-    auto fd = static_cast<int>(call.args[call.nr == SYS_mmap ? 4 : 0]);
+    int fd = file_of(call);
     auto* held = find(p.pid, fd);
     if (held ? !held->direct : !moves_data || pipes_.has(p.pid, fd) || !tables_[p.pid].descriptors[fd].may_be_exported)
         return false;
     if (use.kind == Use::writes) keep_order(p);
+    if (held && held->direct->is_revoked()) return end_direct_access(p.pid, fd), false;
     Detour detour{call, held ? held->direct : nullptr, held ? DirectAccess::bytes_to_reserve(*held, t, call) : 0};
     hooks_.drop_ahead(p);
     if (held && !detour.reserved) {
         auto outcome = direct_.serve(*held, t, call);
         if (outcome.kind == CallOutcome::Kind::done) answer(t, call, outcome.result);
-        return outcome.kind == CallOutcome::Kind::done;
+        if (outcome.kind != CallOutcome::Kind::wait) return outcome.kind == CallOutcome::Kind::done;
     }
-    hooks_.forward(t, {.notification = call.notification,
-                       .nr = SYS_lseek,
-                       .both = true,
-                       .args = {static_cast<uint64_t>(fd), detour.reserved, SEEK_CUR}});
-    detours_[t.call.id] = std::move(detour);
+    // Reserved bytes cannot be given up, so a link that is too slow for the lease must show that first.
+    if (use.kind == Use::writes && !direct_.lease().holds()) detour.reserved = 0;
+    begin_detour(t, std::move(detour));
     return true;
 }
 
-void Delegations::end_detour(Thread& t, const Detour& detour, const ReplyHead& head) {
+void Delegations::begin_detour(Thread& t, Detour detour) {
+    detour.sent = WriteLease::now();
+    uint64_t distance = detour.offset < 0 ? detour.reserved : 0;
+    hooks_.forward(t, {.notification = detour.call.notification,
+                       .nr = SYS_lseek,
+                       .both = true,
+                       .args = {static_cast<uint64_t>(file_of(detour.call)), distance, SEEK_CUR}});
+    detours_[t.call.id] = std::move(detour);
+}
+
+void Delegations::end_detour(Thread& t, Detour detour, const ReplyHead& head) {
     auto& p = *t.process;
-    auto fd = static_cast<int>(detour.call.args[detour.call.nr == SYS_mmap ? 4 : 0]);
+    int fd = file_of(detour.call);
     auto* held = find(p.pid, fd);
-    if (detour.reserved && head.result >= detour.reserved) {
-        auto result = direct_.transfer(detour.file->get(), t, detour.call, head.result - detour.reserved);
+    bool has_succeeded = !head.restart && head.result >= 0;
+    if (has_succeeded) direct_.lease().renew(detour.sent);
+    if (has_succeeded && detour.reserved && detour.offset < 0) detour.offset = head.result - detour.reserved;
+    bool writes = DescriptorUse::of(detour.call.nr, detour.call.args).kind == Use::writes;
+    bool is_late = writes && !direct_.lease().holds();
+    if (detour.offset >= 0) {
+        if (is_late && has_succeeded) return begin_detour(t, std::move(detour));
+        bool may_transfer = !is_late && !detour.file->is_revoked();
+        // Others may have written behind the reserved bytes by now.
+        if (!may_transfer && writes && detour.reserved <= kMaxForwardedBytes)
+            return hooks_.forward(t, as_positional_write(detour.call, detour.offset));
+        // A call that gives EFAULT here is left to home.
+        auto result = may_transfer ? direct_.transfer(detour.file->file.get(), t, detour.call, detour.offset) : -EFAULT;
         if (auto back = std::max<int64_t>(result, 0) - detour.reserved)
             one_way_.tell_later({t.tid, SYS_lseek, {detour.call.args[0], static_cast<uint64_t>(back), SEEK_CUR}});
         if (held) direct_.count(*held, result);
         if (result != -EFAULT) return answer(t, detour.call, result);
     }
-    if (!head.restart && (!held || detour.reserved)) {
-        if (held) give_back(held->id);
-        tables_[p.pid].descriptors[fd].may_be_exported = false;
-    }
+    if (!head.restart && (!held || detour.reserved || is_late)) end_direct_access(p.pid, fd);
     hooks_.restart(t, detour.call);
+}
+
+// The next calls go through home, and may bring a new grant.
+void Delegations::end_direct_access(HomePid pid, int fd) {
+    if (const auto* held = find(pid, fd)) give_back(held->id);
+    tables_[pid].descriptors[fd].may_be_exported = false;
 }
 
 SharedFd Delegations::file_to_map(const Process& p, int fd, const FileKey& key) {
     const auto* held = find(p.pid, fd);
     if (!held || !held->direct) return nullptr;
-    direct_.note_mapped(held->direct->get(), key);
-    return held->direct;
+    direct_.note_mapped(held->direct->file.get(), key);
+    return {held->direct, &held->direct->file};
 }
 
 // ---- returning ----
@@ -216,16 +247,19 @@ void Delegations::give_back(Id id) {
 
 void Delegations::before_call(Process& p, uint32_t nr, const CallArgs& args) {
     if (nr == SYS_inotify_add_watch) tables_[p.pid].watches_files = true, release(p);
+    tables_[p.pid].sole.before_call(nr, args, p.threads.size() == 1);
     auto use = DescriptorUse::of(nr, args);
     if (use.kind == Use::none) return;
-    if (use.kind == Use::replaces_all) return release(p);
+    if (use.kind == Use::replaces_all) return give_back_all(p);
     if (use.kind == Use::affects_job) {
         for (const auto& [pid, each] : guests_.processes()) release(*each);
         return;
     }
     pipes_.give_back(p.pid, use);
-    for (int fd : use.fds)
-        if (const auto* held = find(p.pid, fd)) give_back(held->id);
+    for (int fd : use.fds) {
+        const auto* held = find(p.pid, fd);
+        if (held && !(use.transfers() && held->direct && !held->has_offset())) give_back(held->id);
+    }
     if (use.kind != Use::replaces) return;
     auto& table = tables_[p.pid];
     for (int fd : use.fds) table.descriptors.erase(fd);
@@ -233,6 +267,11 @@ void Delegations::before_call(Process& p, uint32_t nr, const CallArgs& args) {
 }
 
 void Delegations::release(Process& p) {
+    tables_[p.pid].sole.clear();
+    give_back_all(p);
+}
+
+void Delegations::give_back_all(Process& p) {
     pipes_.give_back(p.pid, {Use::replaces_all});
     auto& table = tables_[p.pid];
     for (const auto& [fd, history] : std::exchange(table.descriptors, {})) give_back(history.delegation);
@@ -283,29 +322,27 @@ void Delegations::ask(Thread& t) {
     }
     int fd = descriptor_of(call);
     bool is_detour = call.nr == SYS_lseek && call.both;
-    if (is_detour && call.args[1]) return;
+    if (is_detour && (call.args[1] || find(p.pid, fd))) return;
     if (is_detour || (opens(call.nr) && features.has(Feature::exports)))
-        return outbox_.add(Want{.tid = t.tid,
-                                .call = call.id,
-                                .is_exclusive = !is_detour || tables_[p.pid].descriptors[fd].is_exclusive()});
+        return outbox_.add(
+            Want{.tid = t.tid, .call = call.id, .is_exclusive = !is_detour || tables_[p.pid].sole.has(fd)});
     if (auto question = NameQuestion::of(call.nr, call.args); question && question->directory >= 0) {
         if (!features.has(Feature::user_files) || opens(call.nr) || !path_of(p, fd).empty()) return;
         if (const auto* held = find(p.pid, fd); held && held->terms.kind == Kind::directory) give_back(held->id);
         return outbox_.add(Want{.tid = t.tid, .call = call.id, .directory = true});
     }
     auto use = DescriptorUse::of(call.nr, call.args);
-    if (!use.transfers() && call.nr != SYS_lseek) return;
+    if ((!use.transfers() && call.nr != SYS_lseek) || find(p.pid, fd)) return;
     auto& history = tables_[p.pid].descriptors[fd];
     history.forwarded++;
     bool reads_on = call.nr == SYS_read || call.nr == SYS_readv;
     auto weight = static_cast<unsigned>(std::clamp<uint64_t>(call.args[2] / kBytesOfOneCall, 1, kMaxWeight));
-    want.is_exclusive = history.is_exclusive();
-    want.scans = (reads_on || call.nr == SYS_lseek) && !want.is_exclusive && history.scans.is_due(weight);
-    if (want.scans && reads_on && features.has(Feature::local_pipes))
+    want.is_exclusive = tables_[p.pid].sole.has(fd);
+    if (reads_on && !want.is_exclusive && history.scans.is_due(weight) && features.has(Feature::local_pipes))
         outbox_.add(WantPipe{t.tid, fd, Clock::now().time_since_epoch().count()});
     if (call.nr == SYS_pread64)
         reads_on = std::exchange(history.next_offset, call.args[3] + call.args[2]) == call.args[3] && call.args[3];
-    if ((!history.asks.is_due() && !want.scans) || is_better_forwarded(setup_, p, call.args[2])) return;
+    if (!history.asks.is_due() || is_better_forwarded(setup_, p, call.args[2])) return;
     // Processes that share memory are frozen together, and one's held output could wait for another to read.
     want.streams =
         use.kind == Use::writes && history.forwarded >= DescriptorHistory::kCallsBeforeCredit && hooks_.is_alone(p);
@@ -314,7 +351,7 @@ void Delegations::ask(Thread& t) {
 }
 
 bool Delegations::on_reply(Thread& t, const GuestCall& call, const ReplyHead& head) {
-    if (auto detour = detours_.extract(call.id)) return end_detour(t, detour.mapped(), head), true;
+    if (auto detour = detours_.extract(call.id)) return end_detour(t, std::move(detour.mapped()), head), true;
     auto& p = *t.process;
     p.lane.home.note_round_trip(Clock::now() - call.since);
     auto use = DescriptorUse::of(call.nr, call.args);
@@ -327,9 +364,10 @@ bool Delegations::on_reply(Thread& t, const GuestCall& call, const ReplyHead& he
     CallsInFlight calls;
     calls.add(guests_, p, fd, &t);
     auto& table = tables_[p.pid];
-    table.descriptors[fd].was_opened_here = !calls.others && table.changed < call.since;
+    bool is_sole = !calls.others && table.changed < call.since;
+    if (is_sole) table.sole.on_opened(fd);
     const auto* held = find(p.pid, fd);
-    table.descriptors[fd].may_be_exported = held ? held->direct != nullptr : !table.descriptors[fd].was_opened_here;
+    table.descriptors[fd].may_be_exported = held ? held->direct != nullptr : !is_sole;
     return false;
 }
 
@@ -371,8 +409,8 @@ bool Delegations::accept(const Grant& grant) {
     auto& history = table.descriptors[grant.fd];
     history.may_be_exported = held.direct != nullptr;
     history.delegation = held.id;
-    history.was_found_exclusive = held.has_offset();
-    if (crossing.reads || crossing.writes) held.terms.offset = -1;
+    // An older home grants an offset also if it has found no other user.
+    if (crossing.reads || crossing.writes || (!opens(t->call.nr) && !table.sole.has(grant.fd))) held.terms.offset = -1;
     if (held.terms.kind == Kind::stream) held.limit = static_cast<uint64_t>(held.terms.bytes);
     if (held.terms.kind == Kind::directory && paths_forgotten_ < t->call.since)
         held.path.assign(reinterpret_cast<const char*>(grant.data.data()), grant.data.size());
@@ -408,9 +446,7 @@ void Delegations::take(const Credit& credit) {
 void Delegations::take(const Recall& recall) {
     const auto* held = find(recall.id);
     if (!held) return;
-    auto& table = tables_[held->pid];
-    table.descriptors[held->fd].was_found_exclusive = false;
-    table.changed = Clock::now();
+    tables_[held->pid].changed = Clock::now();
     give_back(recall.id);
     outbox_.send_now();
 }

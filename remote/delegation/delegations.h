@@ -5,6 +5,7 @@
 #include "remote/delegation/direct_access.h"
 #include "remote/delegation/file_reader.h"
 #include "remote/delegation/local_pipes.h"
+#include "remote/delegation/sole_descriptors.h"
 #include "remote/delegation/write_behind.h"
 
 namespace omx {
@@ -50,17 +51,24 @@ private:
     using Clock = std::chrono::steady_clock;
     struct Table {
         std::map<int, DescriptorHistory> descriptors;
+        SoleDescriptors sole;
         Clock::time_point changed;   // An answer to an older question may be about another file.
         bool watches_files = false;  // By inotify, which would show that its reads and writes are merged.
     };
-    // An lseek that is forwarded in place of a guest's call. It brings a grant, or reserves bytes at a shared offset.
+    // An lseek that is forwarded in place of a guest's call. It renews the lease for direct writes, and may bring a
+    // grant or reserve bytes at a shared offset.
     struct Detour {
         GuestCall call;
-        SharedFd file;
+        std::shared_ptr<const DirectFile> file;
         uint32_t reserved = 0;
+        int64_t offset = -1;  // Of those bytes, once home has answered.
+        WriteLease::Time sent{};
     };
     bool serve_exported(Thread&, const GuestCall&);
-    void end_detour(Thread&, const Detour&, const ReplyHead&);
+    void begin_detour(Thread&, Detour);
+    void end_detour(Thread&, Detour, const ReplyHead&);
+    void end_direct_access(HomePid, int fd);
+    void give_back_all(Process&);
     [[nodiscard]] bool may_delegate_to(const Process&) const;
     Delegation* find(delegation::Id);
     Delegation* find(HomePid, int fd);

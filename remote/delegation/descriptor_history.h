@@ -29,8 +29,6 @@ struct DescriptorHistory {
     static constexpr uint32_t kFirstAheadBytes = 32 << 10;
 
     delegation::Id delegation = 0;
-    bool was_opened_here = false;  // And it has not been shared since.
-    bool was_found_exclusive = false;
     bool may_be_exported = true;  // By this node.
     uint64_t forwarded = 0;
     Backoff asks{1}, scans{kCallsBeforeScan};
@@ -38,7 +36,6 @@ struct DescriptorHistory {
     uint64_t served_bytes = 0;  // Under the last delegation.
     uint64_t next_offset = 0;   // Behind the last pread.
 
-    [[nodiscard]] bool is_exclusive() const { return was_opened_here || was_found_exclusive; }
     // The window doubles while the guest uses what it is sent, and halves otherwise.
     uint32_t next_ahead_bytes() {
         constexpr uint32_t kMinBytes = 8 << 10;

@@ -7,6 +7,8 @@
 #include <sys/syscall.h>
 
 #include "loader/dump/capture.h"
+#include "protocol/files/requests.h"
+#include "protocol/transport/hang_up.h"
 #include "protocol/transport/pass_socket.h"
 
 namespace omx {
@@ -28,7 +30,7 @@ CallOutcome stat_here(const Delegation& file, GuestThread& thread, const GuestCa
     if (call.nr == SYS_newfstatat &&
         (call.args[3] != AT_EMPTY_PATH || !read_object(memory, call.args[1], path) || path))
         return {};
-    if (fstat(file.direct->get(), &facts) < 0) return {};
+    if (fstat(file.direct->file.get(), &facts) < 0) return {};
     facts.st_dev = file.terms.device, facts.st_ino = file.terms.inode, facts.st_uid = file.terms.uid,
     facts.st_gid = file.terms.gid;
     return write_object(memory, call.args[call.nr == SYS_fstat ? 1 : 2], facts) ? CallOutcome::done(0) : CallOutcome();
@@ -36,7 +38,17 @@ CallOutcome stat_here(const Delegation& file, GuestThread& thread, const GuestCa
 
 }  // namespace
 
-SharedFd DirectAccess::open(View handle) const {
+bool DirectFile::is_revoked() const { return has_hung_up(tie.get()); }
+
+WriteLease::Time WriteLease::now() {
+    timespec time{};
+    clock_gettime(CLOCK_BOOTTIME, &time);
+    return std::chrono::seconds(time.tv_sec) + Time(time.tv_nsec);
+}
+
+void WriteLease::renew(Time asked) { until_ = std::max(until_, asked + files::kDirectWriteLease); }
+
+std::shared_ptr<const DirectFile> DirectAccess::open(View handle) const {
     constexpr int kPatienceMs = 1000;
     int ends[2];
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) return nullptr;
@@ -44,7 +56,7 @@ SharedFd DirectAccess::open(View handle) const {
     pollfd answer{ours.get(), POLLIN, 0};
     bool has_asked = pass_socket(file_server_, UniqueFd(ends[1]).get(), Reader(handle).get<uint64_t>()).has_value();
     auto file = has_asked && poll(&answer, 1, kPatienceMs) == 1 ? take_socket(ours.get()).socket : UniqueFd();
-    return file ? std::make_shared<const UniqueFd>(std::move(file)) : nullptr;
+    return file ? std::make_shared<const DirectFile>(std::move(file), std::move(ours)) : nullptr;
 }
 
 void DirectAccess::set_offset(Delegation& file, int64_t offset) {
@@ -52,7 +64,7 @@ void DirectAccess::set_offset(Delegation& file, int64_t offset) {
 }
 
 CallOutcome DirectAccess::serve(Delegation& file, GuestThread& thread, const GuestCall& call) {
-    int fd = file.direct->get();
+    int fd = file.direct->file.get();
     if (call.nr == SYS_fstat || call.nr == SYS_newfstatat) return stat_here(file, thread, call);
     if (call.nr == SYS_lseek) {
         if (!file.has_offset() || lseek(fd, file.terms.offset, SEEK_SET) < 0) return {};
@@ -65,6 +77,7 @@ CallOutcome DirectAccess::serve(Delegation& file, GuestThread& thread, const Gue
     bool appends = asked->writes && file.terms.appends;
     int64_t offset = asked->offset.value_or(file.terms.offset);
     if (offset < 0 && !appends) return {};
+    if (asked->writes && !lease_.holds()) return CallOutcome::wait();
     auto result = transfer(fd, thread, call, appends ? -1 : offset);
     if (result == -EFAULT) return {};  // The buffer may lie in a part of a file that has yet to be fetched.
     if (result > 0 && !asked->offset) set_offset(file, appends ? lseek(fd, 0, SEEK_CUR) : offset + result);
@@ -72,9 +85,12 @@ CallOutcome DirectAccess::serve(Delegation& file, GuestThread& thread, const Gue
     return CallOutcome::done(result);
 }
 
+// Reserved bytes read as zeroes until they are written. So the lines of a shared log go through home, in one step.
 uint32_t DirectAccess::bytes_to_reserve(const Delegation& file, GuestThread& thread, const GuestCall& call) {
+    constexpr uint32_t kMinWriteBytes = 4096;
     auto asked = file.has_offset() ? std::nullopt : allowed_transfer(file, thread, call);
-    return !asked || asked->offset || (asked->writes && file.terms.appends) ? 0 : asked->bytes;
+    if (!asked || asked->offset) return 0;
+    return asked->writes && (file.terms.appends || asked->bytes < kMinWriteBytes) ? 0 : asked->bytes;
 }
 
 // A short writev is one write, so that what is appended stays in one piece.

@@ -5,13 +5,35 @@
 
 namespace omx {
 
+struct DirectFile {
+    UniqueFd file;
+    UniqueFd tie;  // The file server closes it before the mount's locks end, and when the mount caches the file.
+
+    [[nodiscard]] bool is_revoked() const;
+};
+
+// The right to write without home's knowledge. It counts from when the node asked, so that it ends before home gives a
+// guest up, however late the answer has come. The clock runs on while the machine sleeps.
+class WriteLease {
+public:
+    using Time = std::chrono::nanoseconds;
+    static Time now();
+
+    void renew(Time asked);
+    [[nodiscard]] bool holds() const { return now() < until_; }
+
+private:
+    Time until_{};
+};
+
 class DirectAccess {
 public:
     DirectAccess(int file_server, DelegationOutbox& outbox) : file_server_(file_server), outbox_(outbox) {}
 
     // Null unless this node's file server has given out that handle.
-    [[nodiscard]] SharedFd open(View handle) const;
-    // Reads and writes that have an offset here, lseek and fstat.
+    [[nodiscard]] std::shared_ptr<const DirectFile> open(View handle) const;
+    WriteLease& lease() { return lease_; }
+    // Reads and writes that have an offset here, lseek and fstat. A write has to wait if the lease has run out.
     CallOutcome serve(Delegation&, GuestThread&, const GuestCall&);
     // By how much home must first advance an offset that others share. 0: this call needs no such step.
     static uint32_t bytes_to_reserve(const Delegation&, GuestThread&, const GuestCall&);
@@ -28,6 +50,7 @@ private:
     int file_server_;
     DelegationOutbox& outbox_;
     std::map<FileId, FileKey> mapped_;
+    WriteLease lease_;
     Bytes buffer_;
 };
 

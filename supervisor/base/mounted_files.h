@@ -18,4 +18,10 @@ inline uint64_t export_handle_of(int fd, const struct stat& facts) {
     return handle;
 }
 
+// sendfile, splice and copy_file_range stop at the size that the kernel has last seen, and do not ask the mount.
+inline void refresh_size(int fd) {
+    struct stat facts{};
+    fstat(fd, &facts);
+}
+
 }  // namespace omx

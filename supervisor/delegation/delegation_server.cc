@@ -2,6 +2,8 @@
 
 #include <sys/syscall.h>
 
+#include <thread>
+
 #include "remote/delegation/written_files.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/mounted_files.h"
@@ -82,6 +84,7 @@ void DelegationServer::before_reply(Thread& t, const ActiveCall& active, const R
     const auto& call = active.call;
     if (reply.restart || !session_.is_up()) return;
     if (may_take_disk_space(call.nr, call.guest)) recall_files_without_room();
+    if (call.nr == SYS_lseek) lease_renewed_ = std::chrono::steady_clock::now();
     if (auto file = opens(call.nr) && !pipes_.empty() ? file_behind(t, reply.result) : std::nullopt)
         pipes_.on_opened(*file);
     if (!want || want.mapped().call != active.from.id || reply.result < 0 || entries_.size() >= kMaxDelegations) return;
@@ -101,6 +104,7 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
         grant.terms = terms_of_exported(want, holder, copy.get(), file);
         grant.data = std::as_bytes(std::span(&handle, 1));
         entry.exported = std::move(copy);
+        has_granted_direct_writes_ |= grant.terms.writes;
     } else if (want.directory) {
         path = metadata_.watched_path_of(copy.get());
         if (path.empty()) return;
@@ -111,11 +115,10 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
             return;
         auto guarded = std::ranges::count_if(
             entries_, [](auto& each) { return each.second.file && each.second.file->terms().is_guarded; });
-        DelegatedFile::Wishes wishes{
-            .reads = want.reads,
-            .writes = want.writes && !has_size_limit(holder.pid) && !kept_.has_copy(file.st_dev, file.st_ino),
-            .offset = want.reads && (want.is_exclusive || (want.scans && scan_.is_exclusive(holder, copy.get()))),
-            .guard = !opens(call.nr) && std::cmp_less(guarded, kMaxGuarded)};
+        DelegatedFile::Wishes wishes{.reads = want.reads,
+                                     .writes = want.writes && !has_size_limit(holder.pid) && !kept_.has_copy(file.st_dev, file.st_ino),
+                                     .offset = want.reads && want.is_exclusive,
+                                     .guard = !opens(call.nr) && std::cmp_less(guarded, kMaxGuarded)};
         entry.file = std::make_unique<DelegatedFile>(std::move(copy), file, wishes);
         if (!grant_file(grant, entry, want, call, result)) return;
     } else {
@@ -158,7 +161,7 @@ Terms DelegationServer::terms_of_exported(const Want& want, FileHolder holder, i
             .appends = (flags & O_APPEND) != 0,
             .uid = file.st_uid,
             .gid = file.st_gid,
-            .offset = want.is_exclusive || scan_.is_exclusive(holder, copy) ? lseek(copy, 0, SEEK_CUR) : -1};
+            .offset = want.is_exclusive ? lseek(copy, 0, SEEK_CUR) : -1};
 }
 
 // The node may have dropped its copy, so the offers for one file are few.
@@ -196,6 +199,7 @@ void DelegationServer::recall(Id id) {
 
 // The entries stay until the node returns them, because its writes still count against the job's window.
 void DelegationServer::revoke(HomePid pid) {
+    outlast_direct_writes();
     for (auto& [id, entry] : entries_) {
         if (entry.pid != pid) continue;
         entry.is_recalled = entry.has_failed = true;
@@ -205,7 +209,15 @@ void DelegationServer::revoke(HomePid pid) {
     }
 }
 
+// A guest must not write to an export after its end has been reported.
+void DelegationServer::outlast_direct_writes() const {
+    constexpr auto kLeaseOnSlowClock = files::kDirectWriteLease * 11 / 10;
+    if (has_granted_direct_writes_) std::this_thread::sleep_until(lease_renewed_ + kLeaseOnSlowClock);
+}
+
 void DelegationServer::clear() {
+    outlast_direct_writes();
+    std::erase_if(entries_, [](auto& each) { return each.second.exported.valid(); });  // Their node may not answer.
     while (!entries_.empty()) apply(Return{entries_.begin()->first});
     pipes_.clear();
 }
@@ -283,8 +295,9 @@ bool DelegationServer::apply(const Seek& seek) {
 }
 
 bool DelegationServer::apply(const DirectBytes& moved) {
-    const auto* entry = find(moved.id);
+    auto* entry = find(moved.id);
     if (!entry || !entry->exported) return false;
+    entry->was_used_directly = true;
     files::DirectTraffic traffic{entry->pid.value, moved.bytes};
     ioctl(entry->exported.get(), files::kCountTraffic, &traffic);
     return true;
@@ -323,6 +336,8 @@ bool DelegationServer::apply(const Return& returned) {
     auto node = entries_.extract(returned.id);
     if (!node) return false;
     auto& entry = node.mapped();
+    if (entry.was_used_directly && (fcntl(entry.exported.get(), F_GETFL) & O_ACCMODE) != O_RDONLY)
+        refresh_size(entry.exported.get());
     if (!entry.file || !entry.file->terms().writes) return true;
     metadata_.note_writer(entry.id, false);
     if (entry.written && entry.written <= kMaxKeptFileBytes && entry.file->terms().bytes == 0 &&

@@ -31,7 +31,7 @@ public:
     void before_reply(Thread&, const ActiveCall&, const ReplyHead&);
     // Closes the copies for a process that ends without its node. What its guest still sends is dropped.
     void revoke(HomePid);
-    // The node is gone.
+    // The node is gone. This waits until its guests can no longer write to its exports, which takes a second at most.
     void clear();
 
 private:
@@ -42,7 +42,7 @@ private:
         std::shared_ptr<OutputStream> stream;
         UniqueFd exported;  // A file of the mount, which the node may have itself.
         uint64_t written = 0;
-        bool is_recalled = false, has_failed = false;
+        bool is_recalled = false, has_failed = false, was_used_directly = false;
     };
     // A file that the node has written from its beginning, and so probably has.
     struct NodesCopy {
@@ -61,6 +61,7 @@ private:
     bool offers_digest(delegation::Grant&, const Entry&);
     void recall_files_without_room();
     void confirm_writes();
+    void outlast_direct_writes() const;
     Entry* find(delegation::Id);
     bool change_file(const auto& message, uint64_t window_bytes);
     bool apply(const delegation::Want&);
@@ -96,6 +97,8 @@ private:
     std::deque<NodesCopy> copies_;
     delegation::Id last_id_ = 0;
     uint64_t unconfirmed_ = 0;
+    bool has_granted_direct_writes_ = false;
+    std::chrono::steady_clock::time_point lease_renewed_;
     Bytes data_, body_;
     bool direct_ = may_run_calls_directly();
 };

@@ -1,4 +1,4 @@
-// Finds the descriptors of an open file or a pipe in all processes that we may look at. The kernel tells no count.
+// Finds the descriptors of a pipe in all processes that we may look at. The kernel tells no count.
 #pragma once
 #include <chrono>
 #include <optional>
@@ -15,8 +15,6 @@ struct FileHolder {
 
 class HolderScan {
 public:
-    // `ours` is a copy of the holder's descriptor. Ancestors that only wait for the holder do not count.
-    bool is_exclusive(FileHolder, int ours);
     // The descriptors with the same name in /proc. Nothing if the scans have used up their share of the time.
     std::optional<std::vector<FileHolder>> holders_of(int ours);
 
