@@ -25,7 +25,7 @@ struct Want {
     uint64_t call = 0;
     bool writes = false, streams = false, reads = false, directory = false;
     bool is_exclusive = false;  // No other descriptor refers to the open file.
-    bool scans = false;         // Home should find out whether that is so.
+    bool scans = false;         // Unused. Older nodes ask home to search for others.
     uint32_t ahead_bytes = 0;
     OMX_FIELDS(tid, call, writes, streams, reads, directory, is_exclusive, scans, ahead_bytes)
 };

@@ -66,7 +66,7 @@ def case_each_delegation_saves_round_trips_and_has_a_switch(ctx):
     let_age(last, 0.05)
     jobs = [("write-behind", ["python3", "-Sc", LOG]),
             ("write-behind", ["sh", "-c", "dd if=table bs=10 count=3000 status=none"]),
-            ("read-ahead", ["sh", "-c", "dd bs=1000 status=none <table >copy; cksum copy"]),
+            ("read-ahead", ["sh", "-c", "dd bs=1000 status=none if=table >copy; cksum copy"]),
             ("read-ahead", ["python3", "-Sc", IN_THREADS]),
             ("local-pipes", ["sh", "-c", "cat table | dd bs=1000 status=none >copy; cksum copy"]),
             ("user-files", ["sh", "-c", "for i in 1 2 3 4 5 6; do for f in tree/*; do test -s $f; done; done"])]
