@@ -126,19 +126,23 @@ def case_open_files_and_locks_outlast_an_outage_of_the_mount(ctx):
 
 
 def case_a_guest_stops_writing_to_an_export_before_it_is_reported_lost(ctx):
+    program = (f"import fcntl, os, sys, time; {SCRATCH}; f = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT)\n"
+               f"fcntl.flock(f, fcntl.LOCK_EX); {WRITES_ON}")
     with three_hosts(ctx, "--patience=3") as hosts:
-        log = hosts.alpha.disk / "scratch/log"
-        program = f"import fcntl, os, time; {SCRATCH}; f = os.open('log', os.O_WRONLY | os.O_CREAT | os.O_APPEND)\n" \
-                  f"fcntl.flock(f, fcntl.LOCK_SH); {WRITES_ON}"
-        lost, patient = (hosts.cluster.start(ctx.stage.omxsup, "run", "--on", hosts.alpha.address, *options, "python3",
-                                             "-Sc", program) for options in (("--grace=0", "--patience=1"), ()))
-        for job in lost, patient:
+        def start(name, *options):
+            job = hosts.cluster.start(ctx.stage.omxsup, "run", "--on", hosts.alpha.address, *options, "python3", "-Sc",
+                                      program, name)
             read_line(job.stdout.fileno(), ctx.stage.timeout_s)
+            return job, hosts.alpha.disk / "scratch" / name
+
+        (lost, its_log), (patient, log) = start("lost", "--grace=0", "--patience=2"), start("patient")
         hosts.alpha.host.cut(True)
         ctx.expect(lost.wait(ctx.stage.timeout_s) == 125, "the guest is not reported lost")
-        size = log.stat().st_size
+        at_report = its_log.read_bytes()
         wait_until(ctx, lambda: not is_locked(log, fcntl.flock), "the lease does not end")
+        at_unlock = log.read_bytes()
         hosts.alpha.host.cut(False)
         said = patient.communicate(timeout=ctx.stage.timeout_s)[1]
         ctx.expect(b"Input/output error" in said, f"the guest that has lost its lock says {said}")
-        ctx.expect(log.stat().st_size == size, f"{log.stat().st_size - size} bytes were written afterwards")
+        ctx.expect(its_log.read_bytes() == at_report, "a guest has written after it was reported lost")
+        ctx.expect(log.read_bytes() == at_unlock, "a guest has written without its lock")
