@@ -1,6 +1,8 @@
 // The record locks of one mount. Each owner's are the OFD locks of an open file of its own, so this node's kernel
 // decides between them, other mounts and local programs.
 #pragma once
+#include <fcntl.h>
+
 #include <map>
 
 #include "loader/procfs/maps.h"
