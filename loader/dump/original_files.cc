@@ -23,11 +23,6 @@ constexpr f_owner_ex kMark{.type = F_OWNER_PGRP, .pid = 0};
 
 int access_mode(int fd) { return fcntl(fd, F_GETFL) & O_ACCMODE; }
 
-long file_system_of(int fd) {
-    struct statfs system;
-    return fstatfs(fd, &system) == 0 ? system.f_type : 0;
-}
-
 bool have_one_inode(int one, int other) {
     struct stat x, y;
     return fstat(one, &x) == 0 && fstat(other, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
@@ -61,6 +56,11 @@ bool is_data_file(int fd) {
     if ((is_installed || is_program) && access_mode(fd) == O_RDONLY) return false;
     // Reading a hole through a mapping would fill it on tmpfs, and a file server may drop a file that nobody has open.
     return is_on_tmpfs(fd) ? file.st_blocks * kBlockBytes >= file.st_size : is_on_local_disk(fd);
+}
+
+long file_system_of(int fd) {
+    struct statfs system{};
+    return fstatfs(fd, &system) == 0 ? system.f_type : 0;
 }
 
 bool is_on_tmpfs(int fd) { return file_system_of(fd) == TMPFS_MAGIC; }

@@ -8,7 +8,7 @@
 #include <algorithm>
 #include <chrono>
 
-#include "supervisor/fs/file_writers.h"
+#include "supervisor/process/file_writers.h"
 
 namespace omx {
 

@@ -15,7 +15,8 @@
 #include <fstream>
 #include <memory>
 
-#include "supervisor/fs/file_writers.h"
+#include "supervisor/process/file_lease.h"
+#include "supervisor/process/file_writers.h"
 
 namespace omx {
 
@@ -281,6 +282,7 @@ std::optional<ToldName> KnownNames::watched_facts(const std::string& path, bool 
     auto watch_without_writer = [&] {
         bool is_asked = !is_installed(facts);
         if (is_asked && facts.st_uid != geteuid() && geteuid() != 0) return false;  // The kernel tells only the owner.
+        if (FileLease::excludes_opens_of(facts)) return false;
         UniqueFd file(is_asked ? open(path.c_str(), O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_NOCTTY | O_CLOEXEC) : -1);
         if (is_asked && (!file || !has_no_other_writer(file.get()))) return false;
         if (watch_file(path, facts, IN_OPEN | IN_ACCESS) && (!is_asked || has_no_other_writer(file.get()))) return true;

@@ -11,7 +11,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/spare_descriptors.h"
 #include "supervisor/fs/file_server.h"
-#include "supervisor/fs/file_writers.h"
+#include "supervisor/process/file_writers.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/metadata_server.h"
 

@@ -100,6 +100,7 @@ void Termination::abandon_guest(Process& p) {
     old_copies_.take_late_image(p.pid);
     session_.silence().ask_for_receipt();
     hooks_.revoke_delegations(p.pid);
+    shared_.abandon_user(p.pid);
     p.guest_gone = true;
     p.homecoming.reset();
     stats_.processes.push_back({p.pid.value, p.program, "away", "it ended while its node did not answer", 0, 0, 0, 0});

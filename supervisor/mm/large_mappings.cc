@@ -43,6 +43,7 @@ Status LargeMappings::apply(const Fill& fill) {
 Status LargeMappings::apply(const Stores& stores) {
     auto* file = shared_.find(stores.handle);
     if (!file || !file->writable || !file->large_bytes || !stores.fits(file->large_bytes)) return fail(kNoSense);
+    if (file->is_abandoned()) return {};
     OMX_TRY(SharedFiles::may_store(*file));
     shared_.check_large(*file, link_);
     bool is_stored = touch_mapped([&] { stores.apply_to(file->memory + stores.offset); });

@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <fstream>
 
 namespace omx {
@@ -13,10 +14,20 @@ std::unique_ptr<FileLease> FileLease::take(int fd, int kind) {
     UniqueFd copy(fcntl(fd, F_DUPFD_CLOEXEC, 3));
     if (!copy) return nullptr;
     std::unique_ptr<FileLease> lease(new FileLease(std::move(copy), kind, owner));
-    return lease->renew() ? std::move(lease) : nullptr;
+    if (!lease->renew()) return nullptr;
+    if (kind == F_WRLCK) write_leases_.insert(lease->fd_.get());
+    return lease;
+}
+
+bool FileLease::excludes_opens_of(const struct stat& file) {
+    return std::ranges::any_of(write_leases_, [&](int fd) {
+        struct stat leased{};
+        return fstat(fd, &leased) == 0 && leased.st_dev == file.st_dev && leased.st_ino == file.st_ino;
+    });
 }
 
 FileLease::~FileLease() {
+    write_leases_.erase(fd_.get());
     fcntl(fd_.get(), F_SETLEASE, F_UNLCK);
     fcntl(fd_.get(), F_SETOWN_EX, &former_owner_);
 }

@@ -2,9 +2,11 @@
 // and the supervisor gets SIGIO.
 #pragma once
 #include <fcntl.h>
+#include <sys/stat.h>
 
 #include <chrono>
 #include <memory>
+#include <set>
 
 #include "protocol/base/unique_fd.h"
 
@@ -29,6 +31,8 @@ public:
     // Takes an expired lease again. False if the file is still open elsewhere.
     bool renew();
 
+    // Whether this process has a write lease on that file, which its own open would break.
+    static bool excludes_opens_of(const struct stat&);
     // When state() has last found a lease of this process broken.
     static std::chrono::steady_clock::time_point last_break() { return last_break_; }
 
@@ -38,6 +42,7 @@ private:
     UniqueFd fd_;
     int kind_;
     f_owner_ex former_owner_;
+    static inline std::set<int> write_leases_;  // Their descriptors.
     static inline std::chrono::steady_clock::time_point last_break_;
 };
 

@@ -184,12 +184,23 @@ void SharedFiles::forget_user(HomePid pid) {
     for (auto& [handle, f] : files_) f->users.erase(pid);
 }
 
+void SharedFiles::abandon_user(HomePid pid) {
+    for (auto& [handle, f] : files_) {
+        if (!f->users.erase(pid) || !f->users.empty()) continue;
+        munmap(std::exchange(f->memory, nullptr), f->mapped_bytes());
+        f->lease.reset(), f->fd.reset();
+        f->inode = 0, f->over = true;
+        hooks_.on_released();
+    }
+}
+
 std::vector<SharedFiles::File*> SharedFiles::used_by(HomePid pid, HomeTid through) {
     std::vector<File*> used;
     // Nothing is known of the descriptors of a non-dumpable process.
     bool is_hidden = !files_.empty() && access(fmt::format("/proc/{}/fd", through.value).c_str(), R_OK) < 0;
     for (auto& [handle, f] : files_)
-        if (is_hidden || f->users.contains(pid) || has_descriptor_of(through, f->fd.get())) used.push_back(f.get());
+        if (!f->is_abandoned() && (is_hidden || f->users.contains(pid) || has_descriptor_of(through, f->fd.get())))
+            used.push_back(f.get());
     return used;
 }
 
@@ -265,6 +276,7 @@ Status SharedFiles::store_failed(const File& f, uint64_t end) {
 Status SharedFiles::on_changes(const SharedFrame& news) {
     auto f = find(news.handle);
     if (!f || !f->writable) return fail("the node changed a file that it has not been given to write");
+    if (f->is_abandoned()) return {};
     OMX_TRY(may_store(*f));
     for (auto c : news.changes) {
         if (c.offset >= f->twin.size()) break;                      // it has become shorter
@@ -359,7 +371,7 @@ void SharedFiles::recall_wanted(Link& link) {
 bool SharedFiles::repeat_recalls(Link& link) {
     bool any = false;
     for (auto& [handle, f] : files_)
-        if (f->over) any = true, link.send(FrameType::shared_over, 0, SharedOver{handle, f->why_over});
+        if (f->over && !f->is_abandoned()) any = true, link.send(FrameType::shared_over, 0, SharedOver{handle, f->why_over});
     return any;
 }
 

@@ -41,6 +41,7 @@ public:
         bool over = false;                       // who has it mapped has been told to come home
         std::string why_over;
         std::vector<uint64_t> changed_in;        // for each byte: the frame in which home last told of it
+        bool is_abandoned() const { return !fd; }
         size_t mapped_bytes() const { return large_bytes ? large_bytes : kMaxSharedBytes; }
         ~File();
     };
@@ -66,6 +67,8 @@ public:
     void note_passed(const struct stat&);
     void inherit(HomePid parent, HomePid child);
     void forget_user(HomePid);
+    // It ends without its node. Files that only it has used are released now, and their later stores are dropped.
+    void abandon_user(HomePid);
     // Those that the process has mapped or has open; `through` is one of its threads.
     std::vector<File*> used_by(HomePid, HomeTid through);
     static bool may_write(int fd);

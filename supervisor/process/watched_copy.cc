@@ -7,6 +7,7 @@
 #include <ctime>
 
 #include "loader/dump/original_files.h"
+#include "supervisor/process/file_writers.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/outsiders.h"
 
@@ -49,9 +50,9 @@ bool outlast_tick(int fd) {
 bool prepare_to_watch(int fd) {
     struct stat file{};
     if (!outlast_tick(fd) || fstat(fd, &file) < 0) return false;
-    int refusal = try_lease(fd, F_RDLCK);
-    if (refusal == 0 || refusal == EAGAIN) return refusal == 0;
-    return !may_change_silently(fd) && (age_of(file) > 1h || fdatasync(fd) == 0);
+    auto writers = other_writers_of(fd);
+    if (writers != OtherWriters::unknown) return writers == OtherWriters::none;
+    return !may_change_silently(fd) && (age_of(file) > 1h || make_stores_stamp(fd));
 }
 
 // A writer may have come since the file was prepared, and before its key was taken.

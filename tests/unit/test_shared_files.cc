@@ -84,6 +84,16 @@ TEST_CASE_FIXTURE(SharedFile, "stores after an expired lease are refused if the 
     }
 }
 
+TEST_CASE_FIXTURE(SharedFile, "a guest that ends without its node holds up nobody, and stores no more") {
+    auto& file = lend();
+    files.abandon_user(kGuest);
+    auto other = open_again(O_RDONLY);
+    CHECK(store(file));
+    char first = 1;
+    CHECK(read(other.get(), &first, 1) == 1);
+    CHECK(first == 0);
+}
+
 TEST_CASE_FIXTURE(SharedFile, "a stale copy is reported until each mapping of it exists") {
     auto kept = std::make_shared<UniqueFd>(open_again(O_RDONLY));
     CHECK_FALSE(prepare_to_watch(kept->get()));

@@ -1,22 +1,16 @@
-#include "supervisor/fs/file_writers.h"
+#include "supervisor/process/file_writers.h"
 
 #include <fcntl.h>
 #include <linux/fiemap.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
 #include <sys/ioctl.h>
-#include <sys/vfs.h>
 
 #include "loader/dump/original_files.h"
 #include "supervisor/process/shared_files.h"
 
 namespace omx {
 namespace {
-
-long file_system_of(int fd) {
-    struct statfs system{};
-    return fstatfs(fd, &system) == 0 ? system.f_type : 0;
-}
 
 // A local file system that has extents keeps clean pages write-protected, and sets the times when one faults. tmpfs
 // does neither. overlayfs passes this request on to the real file, which it does not do for sync_file_range.
