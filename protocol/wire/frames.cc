@@ -243,6 +243,7 @@ void fields(auto& a, Of<Hello> auto& f) {
     a.text("boot_id", f.boot_id, kMaxNameBytes);
     a.flag("allows_richer_cpu", f.allows_richer_cpu);
     if (f.version >= kFirstVersionWithFeatures) a(f.features);
+    if (f.features.has(Feature::has_limits)) a(f.hard_limits);
 }
 void fields(auto& a, Of<Refuse> auto& f) { a.text("reason", f.reason, kMaxReasonBytes); }
 

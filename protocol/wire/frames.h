@@ -108,6 +108,11 @@ using CpuFeatures = std::array<uint32_t, 32>;
 // What a further connection must say to belong to a session, known to the session's two ends only.
 using SessionToken = std::array<uint8_t, 16>;
 
+// The hard resource limits of a node's processes, in bytes and seconds. UINT64_MAX is no limit.
+struct HardLimits {
+    uint64_t stack = UINT64_MAX, data = UINT64_MAX, address_space = UINT64_MAX, cpu = UINT64_MAX;
+};
+
 // Of a version that we don't speak decode() gives the number alone: the caller must look at it first.
 struct Hello {
     uint32_t version = kProtocolVersion;
@@ -126,6 +131,7 @@ struct Hello {
     SessionToken token{};           // node: what home must say then, and on each lane
     bool allows_richer_cpu = false; // home: guests may see CPU features that home lacks
     Features features{};
+    HardLimits hard_limits{};       // node: only with Feature::has_limits
 
     void encode(Writer&) const;
     static Result<Hello> decode(View);

@@ -14,6 +14,7 @@
 #include <csignal>
 
 #include "loader/dump/capture.h"
+#include "loader/image/hard_limits.h"
 #include "loader/os/task_status.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/vdso/node_vdso.h"
@@ -205,6 +206,7 @@ Result<Image> Lifecycle::capture(Process& p, HomeTid) {
     if (!image) return image;
     OMX_TRY(leave_room_for_deputy(image->regions));
     OMX_TRY(leaves_room(*image));
+    OMX_TRY(check_limits(image->limits, setup_.node_limits));
     OMX_TRY(may_make_slots());
     return image;
 }
