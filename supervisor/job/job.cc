@@ -229,7 +229,8 @@ void Job::on_own_signals() {
 void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
     auto& next = relay_.next_node();
     auto& p = *table_.process(next.pid);
-    std::set<int> kept{word.get(), next.link.fd(), setup_.messages.get(), p.slots->fd(), p.pidfd.get(), setup_.tie.get()};
+    std::set<int> kept{word.get(), next.link.fd(), setup_.messages.get(), p.slots->fd(), p.pidfd.get(), setup_.tie.get(),
+                       setup_.stats_file.get(), setup_.trace_file.get()};
     for (int file : kept_.of(p.pid)) kept.insert(file);
     for (auto handle : next.files)
         if (auto file = file_server_.named_files().find(handle); file != file_server_.named_files().end()) kept.insert(file->second.fd.get());
@@ -241,13 +242,14 @@ void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
     auto loop = Loop::make(loop_.kind() == std::string_view("epoll") ? LoopKind::epoll : LoopKind::automatic);
     if (!loop) _exit(1);
     next.link.go_on_in(**loop);
-    Job own({.node_name = next.hello.host, .node_address = next.address, .lanes = setup_.lanes,
-             .messages = std::move(setup_.messages), .limits = setup_.limits, .grace = setup_.grace, .hello = setup_.hello,
-             .token = next.hello.token, .patience_s = setup_.patience_s, .node_cpus = next.hello.cpus, .node_cpu = next.hello.cpu,
-             .node_features = next.hello.features,
-             .daemon = p.balanced ? balancing_.daemon_socket() : "", .tie = std::move(setup_.tie), .command = setup_.command,
-             .rules = policy_.rules()},
-            **loop, next.link);
+    JobSetup setup{.node_name = next.hello.host, .node_address = next.address, .stats_file = std::move(setup_.stats_file),
+                   .trace_file = std::move(setup_.trace_file), .messages = std::move(setup_.messages), .grace = setup_.grace,
+                   .hello = setup_.hello, .token = next.hello.token, .node_cpus = next.hello.cpus, .node_cpu = next.hello.cpu,
+                   .node_features = next.hello.features, .node_limits = next.hello.hard_limits,
+                   .daemon = p.balanced ? balancing_.daemon_socket() : "", .tie = std::move(setup_.tie), .command = setup_.command};
+    setup.options() = setup_;
+    setup.rules = policy_.rules();
+    Job own(std::move(setup), **loop, next.link);
     own.take_from(*this, p);
     char none;
     while (read(word.get(), &none, 1) < 0 && errno == EINTR) {}    // until it has been let go of

@@ -138,7 +138,7 @@ void NodeSession::on_lane_over(uint64_t call, const LaneAsk& about) {
 
 void NodeSession::on_lane_ask(const LaneAsk& ask) {
     auto p = table_.process(ask.pid);
-    if (setup_.lanes && p && p->away && !p->ending && !p->image_on_its_way) lanes_.open(ask);
+    if (setup_.lanes != "off" && p && p->away && !p->ending && !p->image_on_its_way) lanes_.open(ask);
 }
 
 void NodeSession::on_clock_ask(const ClockAsk& ask) {
