@@ -123,9 +123,9 @@ void ExecPlacement::hand_over(Process& p) {
 }
 
 // So that it runs nothing of its program while nobody holds it. Yama lets only those trace it whom it names. Should that one
-// end in this very moment, it is taken back (goes_on); and should we, too, it dies when the wait is over, as it would have with us.
+// end in this very moment, it is taken back (goes_on); and should we, too, it waits until it is killed.
 Result<bool> ExecPlacement::park(HomeTid tid, HomePid for_whom) {
-    constexpr uint64_t kPatienceMs = 300'000;
+    constexpr uint64_t kForEver = ~uint64_t{0};                // a time-out would kill it if the next supervisor is only slow
     auto process = ProcDir::open(HomePid(tid.value));
     if (!process) return std::unexpected(process.error());
     auto auxv = process->read_text("auxv");
@@ -141,7 +141,7 @@ Result<bool> ExecPlacement::park(HomeTid tid, HomePid for_whom) {
     call.rip = vdso + *offset, call.orig_rax = ~uint64_t{0};
     call.rax = SYS_prctl, call.rdi = PR_SET_PTRACER, call.rsi = static_cast<uint64_t>(for_whom.value);
     if (!injector_.make_call(tid, call)) return false;
-    call.rax = SYS_poll, call.rdi = call.rsi = 0, call.rdx = kPatienceMs;
+    call.rax = SYS_poll, call.rdi = call.rsi = 0, call.rdx = kForEver;
     return tracee::set_registers(tid, call) && tracee::set_signal_mask(tid, mask);
 }
 

@@ -63,6 +63,8 @@ void Reconnection::on_connected() {
     socklen_t size = sizeof code;
     if (getsockopt(socket_.get(), SOL_SOCKET, SO_ERROR, &code, &size) != 0) code = errno;
     if (code != 0) return failed(code);
+    // The node is there, and may be slow to answer. A new attempt would only make it begin again.
+    if (auto third = (until_ - Clock::now()) / 3; third > kAttempt) next_.ring_in(third);
     // Another user may have taken the address. The rightful tunnel can still come back.
     if (!key_ && !check_node_owner(socket_.get())) return failed(EACCES);
     auto greeting = whole_frame(FrameType::rejoin, JoinHello{.token = token_, .number = frames_here_});
