@@ -5,6 +5,7 @@
 #include "loader/vdso/our_vdso.h"
 #include <algorithm>
 #include <chrono>
+#include <cstring>
 #include <sys/ptrace.h>
 #include <sys/ucontext.h>
 #include <sys/uio.h>
@@ -86,6 +87,45 @@ bool is_at_call_of_ours(uint64_t offset) {
     return offset + 1 < code.size() && code[offset] == std::byte{0x0f} && code[offset + 1] == std::byte{0x05};
 }
 
+bool is_fault(int status) { return status >> 16 == 0 && WSTOPSIG(status) != SIGTRAP && (bit(WSTOPSIG(status)) & kOfTheStep); }
+
+// It runs at full speed, and may get into its own code. A fault or breakpoint there comes again when it goes on. False: it ends.
+bool run_for(HomeTid tid, std::chrono::microseconds time) {
+    auto status = run_without_calls(tid, time);
+    if (!status || *status >> 16 == PTRACE_EVENT_STOP) return status.has_value();
+    siginfo_t info{};
+    user_regs_struct regs;
+    if (!signal_info(tid, info) || !registers(tid, regs)) return false;
+    if (info.si_signo == SIGTRAP && info.si_code == SI_KERNEL) regs.rip--, request(PTRACE_SETREGS, tid, &regs);
+    // Our interrupt must not be left pending.
+    long signal = info.si_signo == SIGSTOP ? SIGSTOP : 0;
+    return request(PTRACE_INTERRUPT, tid, 0L) && request(PTRACE_CONT, tid, signal) && next_stop(tid);
+}
+
+// Steps alone do where they are fast. Elsewhere each round finds the thread at another instruction, and sooner or later at one from
+// which it gets out. So the number of rounds does not depend on the machine's speed.
+Result<bool> step_out(HomeTid tid, const Vdsos& vdsos) {
+    constexpr int kMostRounds = 1000;
+    constexpr std::chrono::microseconds kLongest{250'000};
+    std::chrono::microseconds time{20};
+    HeldSignals held(tid, kOfTheStep);
+    if (!held) return fail_errno("its signals can't be held");
+    user_regs_struct regs, before;
+    for (int round = 0; round < kMostRounds; round++) {
+        for (int steps = 0; registers(tid, regs) && vdsos.hold(regs) && steps < kStepsAtOnce; steps++) {
+            auto status = step(tid, 0);
+            if (!status) return fail("it has ended");
+            // Let go on, it does so again, and its handler runs.
+            if (is_fault(*status)) return fail("a thread has just been told to write a clock to nowhere (try again)");
+        }
+        if (!registers(tid, before) || !vdsos.hold(before)) return round > 0;
+        if (!run_for(tid, time) || !registers(tid, regs)) return fail("it has ended");
+        bool got_no_cpu = std::memcmp(&before, &regs, sizeof regs) == 0;
+        if (got_no_cpu) time = std::min(2 * time, kLongest);
+    }
+    return fail("a thread doesn't come out of the kernel's vDSO");
+}
+
 }  // namespace
 
 bool Vdsos::hold(const user_regs_struct& regs) const {
@@ -105,21 +145,16 @@ Vdsos vdsos_of(HomeTid tid) {
     return found;
 }
 
-Status step_out_of_vdsos(std::span<const HomeTid> threads, const Vdsos& vdsos) {
+Result<bool> step_out_of_vdsos(std::span<const HomeTid> threads, const Vdsos& vdsos) {
+    bool some_have_run = false;
     for (auto tid : threads) {
         user_regs_struct regs;
         if (!registers(tid, regs) || !vdsos.hold(regs)) continue;
-        HeldSignals held(tid, kOfTheStep);
-        if (!held) return fail_errno("its signals can't be held");
-        for (int steps = 0; registers(tid, regs) && vdsos.hold(regs); steps++) {
-            auto status = steps < kMostSteps ? step(tid, 0) : std::nullopt;
-            if (!status) return fail("a thread doesn't come out of the kernel's vDSO");
-            // Let go on, it does so again, and its handler runs.
-            bool faults = *status >> 16 == 0 && WSTOPSIG(*status) != SIGTRAP && (bit(WSTOPSIG(*status)) & kOfTheStep);
-            if (faults) return fail("a thread has just been told to write a clock to nowhere (try again)");
-        }
+        auto has_run = step_out(tid, vdsos);
+        if (!has_run) return has_run;
+        some_have_run |= *has_run;
     }
-    return {};
+    return some_have_run;
 }
 
 std::optional<int> step_out_before_handler(HomeTid tid, int signal, user_regs_struct regs, const Vdsos& vdsos) {

@@ -20,8 +20,9 @@ struct Vdsos {
 };
 Vdsos vdsos_of(HomeTid);
 
-// Threads that are to move. They must be in a stop, and are in one afterwards.
-Status step_out_of_vdsos(std::span<const HomeTid>, const Vdsos&);
+// Threads that are to move. They must be in a stop, and are in one afterwards. True: one may have run code of its own, but no
+// system call.
+Result<bool> step_out_of_vdsos(std::span<const HomeTid>, const Vdsos&);
 
 // Of a thread that stands at a signal's delivery, with these registers. nullopt: the thread isn't there, a handler may run.
 // Else it has run on, and the signal will be delivered anew when it is resumed. At another one's delivery it stands now: it

@@ -365,7 +365,9 @@ Status MigrationSource::send_home(Process& p) {
     std::vector<HomeTid> threads(p.threads.begin(), p.threads.end());
     auto& last = p.homing->dies_of;
     if (last && is_fault(last->info)) std::erase(threads, last->tid);        // it gets no further
-    OMX_TRY(step_out_of_vdsos(threads, p.vdsos));
+    auto has_run = step_out_of_vdsos(threads, p.vdsos);
+    if (!has_run) return std::unexpected(has_run.error());
+    if (*has_run) mappings_.tell_stores(p, SYS_exit_group, {});
     auto capture = capture_guest(p.pid, through, [this](FileId id) { return mappings_.file_of(id); }, not_missed(p),
                                  p.homing->dies_of ? Sharing::ends : Sharing::goes_on);
     if (!capture) return std::unexpected(capture.error());

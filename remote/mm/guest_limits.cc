@@ -80,7 +80,9 @@ void GuestLimits::evict(const MemoryVerdict& verdict) {
             node_log(fmt::format("process {} of {} has {} MiB and is asked to leave: {}", p->pid.value, setup_.owner,
                                  bytes >> 20, verdict.reason()));
     }
-    bool one_leaves = std::ranges::any_of(sized, [](auto& each) { return each.second->homing != nullptr; });
+    bool one_leaves = std::ranges::any_of(sized, [](auto& each) {
+        return each.second->homing || each.second->going_ahead;  // A pre-copy over a slow link takes any time.
+    });
     if (sized.empty() || one_leaves || waited < std::chrono::seconds(setup_.patience_s)) return;
     auto [bytes, biggest] = sized.front();
     auto line = fmt::format("process {} ({} MiB) is ended: {}, and no other machine has taken it within {} s",
