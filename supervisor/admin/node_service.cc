@@ -11,6 +11,7 @@
 #include "protocol/cluster/system_service.h"
 #include "supervisor/admin/spawn.h"
 #include "supervisor/admin/system_setup.h"
+#include "supervisor/packaging/node_unit.h"
 
 namespace omx {
 
@@ -105,14 +106,13 @@ std::string systemd_unit(ServiceKind kind, const Words& command) {
     for (const char* name : {"XDG_CONFIG_HOME", "OMXSUP_DAEMON"})
         if (const char* value = std::getenv(name); value && !is_system)
             environment += fmt::format("Environment={}\n", quoted(fmt::format("{}={}", name, value), false));
-    return fmt::format(
-        "[Unit]\nDescription=omxsup node\n\n[Service]\nType=notify\nExecStart={}\n{}"
-        "ExecReload=kill -HUP $MAINPID\nWatchdogSec=10min\n"
-        "# On a stop the guests go home, which takes time if they are big.\nKillMode=mixed\nTimeoutStopSec=10min\n"
-        "# The node divides its cgroup among the guests, and all of it yields to the machine's own users.\n"
-        "Delegate=yes\nOOMPolicy=continue\nSlice=-.slice\nCPUWeight=8\n"
-        "Restart=on-failure\nRestartSec=5\n\n[Install]\nWantedBy={}.target\n",
-        line, environment, is_system ? "multi-user" : "default");
+    // From the last to the first, so that no value is searched.
+    std::string unit(kNodeUnit);
+    using Field = std::pair<std::string_view, std::string>;
+    for (const auto& [name, value] : {Field("@target@", is_system ? "multi-user" : "default"),
+                                      Field("@settings@", environment), Field("@command@", line)})
+        unit.replace(unit.find(name), name.size(), value);
+    return unit;
 }
 
 bool node_is_running() { return connect_to_daemon(own_daemon_socket_name()).has_value(); }

@@ -5,11 +5,17 @@ install_data('completion.bash', rename: 'omxsup', install_dir: share / 'bash-com
 install_data('completion.zsh', rename: '_omxsup', install_dir: share / 'zsh/site-functions')
 install_data('completion.fish', rename: 'omxsup.fish', install_dir: share / 'fish/vendor_completions.d')
 
-# The names are those of the units that `omxsup cluster init` writes, which take precedence.
+# Every systemd unit is made from node.service.in, also those that `omxsup cluster init` writes. These have the same names
+# as the two installed ones, and take precedence.
+configure_file(input: 'node_unit.h.in', output: 'node_unit.h',
+  configuration: {'text': import('fs').read('node.service.in')})
+node = '"@0@" node'.format(paths['omxsup'])
 configure_file(input: 'node.service.in', output: 'omxsup.service', install_dir: 'lib/systemd/system',
-  configuration: paths + {'options': ' --system', 'account': 'User=omxsup', 'target': 'multi-user'})
+  configuration: {'command': node + ' --system', 'settings': 'User=omxsup\n', 'target': 'multi-user'})
 configure_file(input: 'node.service.in', output: 'omxsup-cluster.service', install_dir: 'lib/systemd/user',
-  configuration: paths + {'options': '', 'account': '', 'target': 'default'})
+  configuration: {'command': node, 'settings': '', 'target': 'default'})
+configure_file(input: 'node.service.in', output: 'omxsup-node.service', install_dir: share / 'doc/omxsup/examples',
+  configuration: {'command': 'omxsup node --listen 127.0.0.1:7117', 'settings': '', 'target': 'default'})
 # Not in /etc/apparmor.d, because AppArmor 3 cannot parse it.
 configure_file(input: 'apparmor.in', output: 'omxsup', configuration: paths, install_dir: share / 'omxsup/apparmor')
 
