@@ -8,8 +8,7 @@
 #include "protocol/wire/frames.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/base/colleagues.h"
-#include "supervisor/base/job_limits.h"
-#include "supervisor/base/job_rules.h"
+#include "supervisor/base/job_options.h"
 #include "supervisor/base/remote_cpu_time.h"
 
 namespace omx {
@@ -23,34 +22,31 @@ struct HeldProcess {
     RemoteCpuTime remote_cpu{};      // likewise
     Steering steering{};             // likewise
     UniqueFd handover_lock{};        // held until the job answers commands
+    bool was_in_job = false;         // it stays in this one even if it can't leave
 };
 
 // Sent to a supervisor, it lets go of all who are at home.
 constexpr int kLetGo = SIGUSR1;
 
-struct JobSetup {
+struct JobSetup : JobOptions {
     std::vector<HeldProcess> held;
     std::string node_name, node_address;
     UniqueFd stats_file, trace_file; // invalid: not asked for
     bool where_defaulted = false;
-    bool lanes = true;
     UniqueFd lane_door;              // of an embedded node: see lanes.h
     UniqueFd messages;               // copy of the original process's descriptor 2
-    JobLimits limits;
     std::chrono::seconds grace{0};   // for so long a broken link may be joined anew
     Hello hello;                     // what we have said to it
     SessionToken token{};            // by this the node knows us then
-    unsigned patience_s = kPatienceSeconds;
     Colleagues* colleagues = nullptr;    // of a job on several nodes
     unsigned node_cpus = 0;              // that its guests may use
     CpuFeatures node_cpu{};
     Features node_features{};
-    bool spread = false, no_room = false;                // see RunOptions
+    HardLimits node_limits{};
     std::string daemon;              // of a job that the balancer places: see BalancingOptions
     UniqueFd tie;
     uint32_t moves = 0;
     HomePid command;                 // the process that the job's caller waits for
-    JobRules rules;
 };
 
 }  // namespace omx

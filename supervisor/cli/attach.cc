@@ -32,7 +32,8 @@ Result<HeldProcess> take_over(HomePid pid, bool by_balancer) {
     auto lock = lock_handover(pid);
     if (!lock) return fail(fmt::format("process {}: {}", pid.value, lock.error().what));
     auto job = job_of(pid);
-    HeldProcess held{.pid = pid, .runs = true, .steering = steering_of(pid), .handover_lock = std::move(*lock)};
+    HeldProcess held{.pid = pid, .runs = true, .steering = steering_of(pid), .handover_lock = std::move(*lock),
+                     .was_in_job = job.has_value()};
     auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), by_balancer, &held.remote_cpu)
                                          : MovedFrame{};
     if (!let_go) return std::unexpected(let_go.error());
@@ -76,12 +77,12 @@ void hold_new_descendants(std::vector<HeldProcess>& all, const std::vector<HomeP
 Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool by_balancer, bool may_part = false) {
     // Only while we hold no lock, or two supervisors could wait for each other.
     await_handover(root, std::chrono::steady_clock::now() + kHandoverPatience);
-    auto older = by_balancer ? children_of(root) : std::vector<HomePid>();
+    auto older = children_of(root);
     auto first = take_over(root, by_balancer);                     // which brings it home, with whom it shares memory
     if (!first) return std::unexpected(first.error());
     std::vector<HeldProcess> all;
     all.push_back(std::move(*first));
-    if (by_balancer) hold_new_descendants(all, older);
+    if (by_balancer || all.front().was_in_job) hold_new_descendants(all, older);
     auto mappings = inherited_memory(root);
     if (may_part) drop_separable(mappings, [&](HomePid pid) { return pid == root && all.front().steering.stays_with_sharers(); });
     auto wanted = who_travels_with(root, mappings);
@@ -200,20 +201,38 @@ int attach_to_balancer(AttachOptions o) {
     return 0;
 }
 
+Result<HomePid> hand_over(HomePid pid, RunOptions job) {
+    job.subject = pid;
+    OMX_TRY(may_be_attached(pid));
+    auto hold = [&](Features node) { return hold_all(pid, false, job.balancing.by_balancer, node.has(Feature::remote_memory)); };
+    return start_supervisor(job, hold, SupervisorMemory::copy, standard_error_of(pid));
+}
+
+// Its new supervisor could not move it, and would start its next programs on the node that it has not gone to. A balanced process
+// needs nothing, because the balancer places those.
+void put_back(HomePid pid, const JobStanding& was, RunOptions job) {
+    if (!was.daemon.empty()) return;
+    job.where = was.has_embedded_node ? RunOptions::Where::local_node : RunOptions::Where::on;
+    job.node = was.node.empty() ? "" : open_tunnel(was.node, job.patience_s).value_or("");
+    bool is_back = (was.has_embedded_node || !job.node.empty()) && hand_over(pid, job);
+    if (!is_back || was.is_away) std::ignore = ask_to_move(pid, is_back ? Wish::away : Wish::home);
+}
+
 }  // namespace
 
 Result<MovedFrame> take_on(HomePid pid, RunOptions job) {
-    job.subject = pid;
-    OMX_TRY(may_be_attached(pid));
     bool by_balancer = job.balancing.by_balancer;
-    auto hold = [&](Features node) { return hold_all(pid, false, by_balancer, node.has(Feature::remote_memory)); };
-    auto supervisor = start_supervisor(job, hold, SupervisorMemory::copy,
-                                       standard_error_of(pid));
+    auto former = by_balancer ? std::nullopt : inheritance_of(pid, job);       // a mover has the job's options already
+    if (!former) return std::unexpected(former.error());
+    if (*former) (*former)->pass_to(job);
+    auto supervisor = hand_over(pid, job);
     if (!supervisor) return std::unexpected(supervisor.error());
     if (job.where == RunOptions::Where::home) return MovedFrame{.step = MovedFrame::Step::done};
     UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));
     auto moved = ask_to_move(pid, Wish::away, {}, by_balancer);
-    if (!moved && !by_balancer) syscall(SYS_pidfd_send_signal, end.get(), kLetGo, nullptr, 0);
+    if (moved || by_balancer) return moved;
+    if (*former) put_back(pid, (*former)->standing, job);
+    else syscall(SYS_pidfd_send_signal, end.get(), kLetGo, nullptr, 0);
     return moved;
 }
 

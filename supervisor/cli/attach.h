@@ -18,7 +18,7 @@ struct AttachOptions {
 int attach_main(AttachOptions);
 
 // The same for one that may be in a job already, which lets go of it when the node has said that it takes it. Its new
-// supervisor stays with it, in nobody's foreground.
+// supervisor stays with it, in nobody's foreground, and has that job's options. If it can't leave, it stays in the job.
 Result<MovedFrame> take_on(HomePid, RunOptions job);
 
 }  // namespace omx

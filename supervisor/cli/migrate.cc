@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "loader/image/hard_limits.h"
 #include "policy/files/policy_files.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
@@ -49,6 +50,8 @@ Result<std::string> address_of(const std::string& place) {
     if (Address::parse(place) || is_ssh_place(place)) return place;
     auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
     auto named = std::ranges::find_if(nodes, [&](auto& node) { return node.name == place && (node.unusable.empty() || node.needs_consent); });
+    auto unusable = named == nodes.end() ? std::ranges::find(nodes, place, &NodeRow::name) : nodes.end();
+    if (unusable != nodes.end() && !unusable->is_home) return fail(fmt::format("node {} takes no guests now: {}", place, unusable->unusable));
     if (named == nodes.end() || named->is_home) return with_default_port(place);
     // A daemon on loopback has only its user's nodes, but another user can forge a datagram's sender there.
     auto own = Address::parse(nodes.front().address);
@@ -104,14 +107,17 @@ Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOpt
     auto on = take_along(pid, *address, connection->get(), by_balancer);
     // A supervisor that died may have left an untraced deputy for its forked copy, whose attach ours would make fail.
     if (on || was_interrupted() || on.error().code == EOWNERDEAD) return on;
+    if (on.error().what.contains(kAboveHardLimit)) return on;       // a detour through home would not help
     connection->reset();
     return move_to_other_node(pid, node, job);
 }
 
 int move_main(const MoveOptions& o) {
     let_interrupt_call_off();
-    auto moved = move_on_request(o, {.allows_richer_cpus = o.allows_richer_cpus, .command = {o.detach ? "detach" : "migrate", std::to_string(o.pid)},
-                                     .rules = {load_policy().policy}});
+    RunOptions job{.command = {o.detach ? "detach" : "migrate", std::to_string(o.pid)}};
+    job.allows_richer_cpus = o.allows_richer_cpus;
+    job.rules.policy = load_policy().policy;
+    auto moved = move_on_request(o, job);
     if (!moved) {
         print_to_stderr("omxsup: {}\n", moved.error().what);
         if (was_interrupted()) raise(SIGINT);

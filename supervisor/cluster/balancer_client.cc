@@ -70,7 +70,7 @@ void BalancerClient::on_message(const DaemonMessage& message) {
     auto found = std::ranges::find(all, HomePid(proposal->pid), &BalancedProcess::pid);
     const auto* process = found == all.end() ? nullptr : &*found;
     mover_.order.proposal = *proposal;
-    mover_.order.rules = hooks_.rules();
+    mover_.order.options.rules = hooks_.rules();
     mover_.order.moves = process ? process->moves : 0;
     mover_.order.program = process ? process->program : "";
     auto started = process ? start_mover(mover_) : fail("it has ended");

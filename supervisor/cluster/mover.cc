@@ -27,20 +27,16 @@ enum Slot : int { order_slot = 3, messages_slot, stats_slot, trace_slot, tie_slo
 int if_open(Slot slot) { return fcntl(slot, F_SETFD, FD_CLOEXEC) == 0 ? slot : -1; }
 
 RunOptions job_of(const MoverOrder& order) {
-    return {.lanes = order.lanes ? "auto" : "off",
-            .patience_s = order.patience_s,
-            .grace_s = order.grace_s,
-            .allows_richer_cpus = order.allows_richer_cpus,
-            .limits = order.limits,
-            .command = {order.program},
-            .balancing = {.daemon = order.daemon,
-                          .by_balancer = true,
-                          .moves = order.moves,
-                          .messages = if_open(messages_slot),
-                          .stats = if_open(stats_slot),
-                          .trace = if_open(trace_slot),
-                          .tie = if_open(tie_slot)},
-            .rules = order.rules};
+    RunOptions job{.command = {order.program},
+                   .balancing = {.daemon = order.daemon,
+                                 .by_balancer = true,
+                                 .moves = order.moves,
+                                 .messages = if_open(messages_slot),
+                                 .stats = if_open(stats_slot),
+                                 .trace = if_open(trace_slot),
+                                 .tie = if_open(tie_slot)}};
+    job.options() = order.options;
+    return job;
 }
 
 MoveOutcome carry_out(const Proposal& proposal, const RunOptions& job) {
@@ -64,11 +60,7 @@ MoveOutcome carry_out(const Proposal& proposal, const RunOptions& job) {
 }  // namespace
 
 MoverSetup mover_for(const JobSetup& setup) {
-    return {.order = {.grace_s = static_cast<uint32_t>(setup.grace.count()),
-                      .patience_s = setup.patience_s,
-                      .lanes = setup.lanes,
-                      .allows_richer_cpus = setup.hello.allows_richer_cpu,
-                      .limits = setup.limits},
+    return {.order = {.options = setup},
             .messages = reader_awaits_end(setup.messages.get()) ? -1 : setup.messages.get(),
             .stats = setup.stats_file.get(),
             .trace = setup.trace_file.get(),

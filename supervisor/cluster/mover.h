@@ -24,12 +24,9 @@ struct MoverOrder {
     Proposal proposal;
     std::string program;
     uint32_t moves = 0;
-    uint32_t grace_s = 0, patience_s = 0;
-    bool lanes = true, allows_richer_cpus = false;
-    JobLimits limits;
-    JobRules rules;
+    JobOptions options;
     LibraryRequest request;
-    OMX_FIELDS(daemon, proposal, program, moves, grace_s, patience_s, lanes, allows_richer_cpus, limits, rules, request)
+    OMX_FIELDS(daemon, proposal, program, moves, options, request)
 };
 
 struct MoverSetup {

@@ -8,6 +8,7 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/stderr.h"
+#include "protocol/cluster/daemon_socket.h"
 #include "protocol/security/hex.h"
 #include "supervisor/control/control.h"
 #include "supervisor/control/control_client.h"
@@ -147,6 +148,20 @@ static Result<StandingInJob> look_up_once(HomePid pid) {
 
 Result<StandingInJob> standing_in_job(HomePid pid) {
     return across_handovers(pid, [&] { return look_up_once(pid); });
+}
+
+static Result<std::optional<JobInheritance>> inherit_once(HomePid pid, const JobOptions& given) {
+    auto supervisor = job_of(pid);
+    if (!supervisor) return std::nullopt;
+    auto told = ask_for_inheritance(*supervisor, pid);
+    if (!told || *told) return told;
+    auto whose = ask_to_move(pid, Wish::whose);
+    bool is_balanced = whose && whose->text == kIsBalanced;
+    return JobInheritance{.standing = {.options = given, .daemon = is_balanced ? daemon_socket_name() : ""}};
+}
+
+Result<std::optional<JobInheritance>> inheritance_of(HomePid pid, const JobOptions& given) {
+    return across_handovers(pid, [&] { return inherit_once(pid, given); });
 }
 
 Steering steering_of(HomePid pid) {

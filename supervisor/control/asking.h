@@ -8,6 +8,7 @@
 #include "protocol/wire/frames.h"
 #include "supervisor/base/remote_cpu_time.h"
 #include "supervisor/base/steering.h"
+#include "supervisor/control/job_inheritance.h"
 
 namespace omx {
 
@@ -22,6 +23,9 @@ struct StandingInJob {
 };
 // An error if it is in no job that we may ask, or its job does not answer.
 Result<StandingInJob> standing_in_job(HomePid);
+
+// Empty if it is in no job. From a supervisor that does not tell, it has the options of `given`.
+Result<std::optional<JobInheritance>> inheritance_of(HomePid, const JobOptions& given);
 
 // The default if it is in no job.
 Steering steering_of(HomePid);

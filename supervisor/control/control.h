@@ -30,7 +30,8 @@ struct Asker {
     bool takes_over = false;                               // the asker is the process's next supervisor
     std::vector<LeftAsleep> asleep{};                      // when it has been let go of
     unsigned tries = 0;
-    bool waits = false;                                    // to leave, until it is home as a whole
+    bool waits = false;                                    // to leave, until it is home as a whole; to be let go, for its writers
+    bool has_pinned = false;                               // it was balanced, and is so again if the request fails
 };
 
 class Control {

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
+#include "loader/image/hard_limits.h"
 #include "loader/tracing/bare_call.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/transport/tunnel_address.h"
@@ -173,6 +174,14 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
         auto why = why_forbidden(o.rules.policy, o.subject, steering_of(o.subject), {node->host, std::string(place_of_address(o.node))});
         if (!why.empty()) return tell(fmt::format("process {}: {}", o.subject.value, why));
     }
+    // We have the limits that the command starts with.
+    if (auto fits = check_limits(o.subject.value ? o.subject : HomePid(getpid()), node->hard_limits); !fits) {
+        if (o.subject.value) return tell(fmt::format("process {}: {}", o.subject.value, fits.error().what));
+        auto why = fmt::format("the command can't run on node {}: {}", printable(node->host), fits.error().what);
+        if (colleagues) return tell(why);
+        auto line = fmt::format("omxsup: {}; it runs at home\n", why);
+        (void)!write(d.messages.get(), line.data(), line.size());
+    }
     // Last, because from here on our end is the original's: EXITKILL would keep it from telling why we failed.
     auto held = is_waited_for ? hold(node->features) : std::vector<HeldProcess>();
     if (!held) return tell(held.error().what);
@@ -183,25 +192,21 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
                    .stats_file = std::move(d.stats),
                    .trace_file = std::move(d.trace),
                    .where_defaulted = o.where_defaulted,
-                   .lanes = o.lanes != "off",
                    .lane_door = std::move(connection->lane_door),
                    .messages = std::move(d.messages),
-                   .limits = o.limits,
                    .grace = std::chrono::seconds(hello.grace_s),
                    .hello = std::move(hello),
                    .token = node->token,
-                   .patience_s = o.patience_s,
                    .colleagues = colleagues,
                    .node_cpus = node->cpus,
                    .node_cpu = node->cpu,
                    .node_features = node->features,
-                   .spread = o.spread,
-                   .no_room = o.no_room,
+                   .node_limits = node->hard_limits,
                    .daemon = o.balancing.daemon,
                    .tie = std::move(d.tie),
                    .moves = o.balancing.moves,
-                   .command = command,
-                   .rules = o.rules};
+                   .command = command};
+    setup.options() = o;
     Job job(std::move(setup), **loop, link);
     if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more
     d.go_read.reset();

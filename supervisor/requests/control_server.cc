@@ -3,16 +3,19 @@
 
 #include <sys/syscall.h>
 
+#include "loader/image/hard_limits.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "loader/procfs/proc_files.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/job_setup.h"
+#include "supervisor/base/node_trust.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/cluster/balancer_client.h"
 #include "supervisor/cluster/job_balancing.h"
 #include "supervisor/control/handover_lock.h"
+#include "supervisor/control/job_inheritance.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/lifecycle/detacher.h"
@@ -20,6 +23,7 @@
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/migration/relay_migration.h"
+#include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/node_session.h"
@@ -29,12 +33,30 @@ namespace omx {
 using namespace std::chrono;
 
 namespace {
+constexpr std::string_view kWritesTooMuch = "it writes more than there is room for, and nobody has read it yet";
+
 uint64_t passed(steady_clock::time_point since, auto unit) {
     return static_cast<uint64_t>(duration_cast<decltype(unit)>(steady_clock::now() - since).count());
 }
 
 // Whether there is such a process, still.
 bool is_leader(HomePid pid) { return UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0))).valid(); }
+
+// Whether a write has been done in part shows only when its thread stops. False: no thread is blocked in one.
+bool interrupt_writers(DeputyProcess& p) {
+    bool any = false;
+    for (auto& [tid, t] : p.threads) {
+        auto nr = blocked_call(tid).nr;
+        if (nr != SYS_write && nr != SYS_writev && nr != SYS_sendto && nr != SYS_recvfrom) continue;
+        t->asleep = asleep(tid);
+        any |= interrupt(*t);
+    }
+    return any;
+}
+
+bool has_long_write(const DeputyProcess& p) {
+    return std::ranges::any_of(p.threads, [](auto& t) { return t.second->long_write && !can_begin_anew(*t.second->long_write); });
+}
 }  // namespace
 
 static bool may_leave_later(DeputyProcess&);
@@ -55,6 +77,8 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::away || ask.wish == Wish::next_node) policy_.reread();
     if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
     if ((p && p->ending) || !(session_.is_up() || balancing_.has_balancer())) return control_.refuse(client, "it is about to end");
+    Asker asker{.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place,
+                .takes_over = ask.wish == Wish::detach && !ask.place.empty(), .has_pinned = p && p->balanced && !ask.by_balancer};
     if (ask.wish == Wish::away) {
         balancing_.note_link_used();
         if (!session_.is_up() && ask.place.empty()) return control_.refuse(client, "the link to its node is gone");
@@ -69,26 +93,44 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
         }
         if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
         if (p = table_.process(ask.pid); !p) return control_.refuse(client, "it has ended");
-        p->balanced &= ask.by_balancer;
-        if (may_leave_later(*p)) return requests_.requests().push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .waits = true});
-        if (auto refused = outgoing_.send_away(*p); !refused.empty()) return control_.refuse(client, refused);
+        if (auto fits = check_limits(ask.pid, setup_.node_limits); !fits && !p->away) return control_.refuse(client, fits.error().what);
+        asker.waits = may_leave_later(*p);
+        if (auto refused = asker.waits ? "" : outgoing_.send_away(*p); !refused.empty()) return control_.refuse(client, refused);
     } else if (ask.wish == Wish::next_node) {
         auto refused = control_.is_owner(client) ? relay_.send_on(*p, ask.place) : "only its owner can take it to another node";
         if (!refused.empty()) return control_.refuse(client, refused);
-        p->balanced &= ask.by_balancer;
-    } else {
-        p->balanced &= ask.by_balancer;
-        p->to_be_let_go |= ask.wish == Wish::detach;
-        p->settles &= ask.wish != Wish::detach;
-        p->called_off = false;
-        if (!ask.by_balancer && !p->away && balancing_.has_balancer()) p->why = kAsked;
-        incoming_.ask_home(*p, ask.by_balancer && ask.place.empty() ? "the balancer moved it" : kAsked);
-        if (p->departure) outgoing_.stay(*p, kAsked);
-        if (ask.wish == Wish::home && !ask.by_balancer) detacher_.settle_when_home(*p);
+    } else if (asker.takes_over && !ask.by_balancer) {
+        asker.waits = p->is_in_its_own_code() && interrupt_writers(*p);
     }
-    requests_.requests().push_back({.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place,
-                       .takes_over = ask.wish == Wish::detach && !ask.place.empty()});
-    if (ask.wish == Wish::detach) detacher_.detach_at_home(*p);
+    p->balanced &= ask.by_balancer;
+    bool comes_home = ask.wish != Wish::away && ask.wish != Wish::next_node && !asker.waits;
+    if (comes_home) bring_home(*p, ask.wish, ask.by_balancer, ask.place);
+    requests_.requests().push_back(std::move(asker));
+    if (comes_home && ask.wish == Wish::detach) detacher_.detach_at_home(*p);
+}
+
+void ControlServer::bring_home(Process& p, Wish wish, bool by_balancer, std::string_view place) {
+    p.to_be_let_go |= wish == Wish::detach;
+    p.settles &= wish != Wish::detach;
+    p.called_off = false;
+    if (!by_balancer && !p.away && balancing_.has_balancer()) p.why = kAsked;
+    incoming_.ask_home(p, by_balancer && place.empty() ? "the balancer moved it" : kAsked);
+    if (p.departure) outgoing_.stay(p, kAsked);
+    if (wish == Wish::home && !by_balancer) detacher_.settle_when_home(p);
+}
+
+// A thread can't be detached in the middle of a write, which may last for ever. The balancer waits for that, and a user is
+// told. Once another thread has been detached, the handover can only go on.
+bool ControlServer::gives_up_handover(Asker& a, Process& p) {
+    if (!a.takes_over || p.balanced) return false;
+    auto is_awaited = [](auto& t) { return t.second->to_stop && t.second->state == Thread::State::home; };
+    if (a.waits && std::ranges::any_of(p.threads, is_awaited)) return false;
+    if (!p.away && has_long_write(p) && TaskStatus(p.pid).number("Threads") == p.threads.size()) {
+        p.to_be_let_go = false;
+        return true;
+    }
+    if (std::exchange(a.waits, false)) bring_home(p, Wish::detach, false, a.place), detacher_.detach_at_home(p);
+    return false;
 }
 
 // An untraced process has no record that could hold a lock, or pass it to its children.
@@ -113,14 +155,33 @@ void ControlServer::on_library(int socket, std::string_view request) {
     if (getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &size) < 0) return;
     HomePid pid(peer.pid);
     auto p = table_.process(pid);
+    bool has_fewer_rights = TaskStatus(pid).number("NoNewPrivs") != TaskStatus(HomePid(getpid())).number("NoNewPrivs");
+    if (auto subject = asks_for_inheritance(request)) return send_job_of(*subject, socket, !has_fewer_rights);
     if (!p && !residents_.find(pid)) return;
     auto mover = mover_for(setup_);
-    bool has_fewer_rights = TaskStatus(pid).number("NoNewPrivs") != TaskStatus(HomePid(getpid())).number("NoNewPrivs");
     mover.order.request = {peer.pid, has_fewer_rights || (p && p->steering.confinement), std::string(request)};
     policy_.reread();
-    mover.order.rules = policy_.rules();
+    mover.order.options.rules = policy_.rules();
     mover.caller = socket;
     if (auto started = start_mover(mover); !started) answer_library(socket, std::unexpected(started.error()));
+}
+
+void ControlServer::send_job_of(HomePid pid, int socket, bool with_descriptors) {
+    auto p = table_.process(pid);
+    if (!p && !residents_.find(pid)) return send_no_inheritance(socket);
+    auto mover = mover_for(setup_);
+    JobStanding standing{.options = std::move(mover.order.options), .trusts_other_users = trusts_other_users(), .is_away = p && p->away};
+    standing.options.rules = policy_.rules();
+    if (p && p->balanced) {
+        standing.daemon = balancing_.daemon_socket();
+    } else if (p && !p->wanted_home && session_.is_up()) {
+        standing.node = place_of_address(setup_.node_address);
+        standing.has_embedded_node = setup_.node_address.empty();
+    }
+    // Only a supervisor with a balancer listens to the tie.
+    std::array descriptors{mover.messages, mover.stats, mover.trace, standing.daemon.empty() ? -1 : mover.tie};
+    if (!with_descriptors) descriptors.fill(-1);
+    send_inheritance(socket, standing, descriptors);
 }
 
 // Nothing has to travel: it is one of the residents, or somebody only wants to know whether it is ours.
@@ -139,7 +200,7 @@ void ControlServer::call_off(uint64_t client) {
     if (!p) return;
     if (asker->wish == Wish::next_node && relay_.moves_on(p->pid)) relay_.stay_on_node(std::string(kCalledOff));
     if (asker->wish == Wish::away && p->departure) outgoing_.stay(*p, kCalledOff);
-    if (asker->waits) control_.refuse(client, std::string(kCalledOff)), requests_.requests().erase(asker);
+    if (asker->waits) p->balanced |= asker->has_pinned, control_.refuse(client, std::string(kCalledOff)), requests_.requests().erase(asker);
     else if (asker->wish != Wish::away && p->away && p->wanted_home && !detacher_.is_asked_to_end()) {
         p->called_off = true;                                      // see lead_on
         if (p->coming_ahead && !p->homecoming) link_.send(FrameType::expected, 0, ExpectedFrame{p->pid, false});
@@ -251,7 +312,7 @@ MovedFrame ControlServer::how_far(const Asker& a) {
     // A main thread that has ended before the others stays ours until they have.
     auto ended = [](auto& t) { return t.second->state == Thread::State::ended; };
     if (p && a.wish == Wish::detach && !(p->to_be_let_go && std::ranges::all_of(p->threads, ended)))
-        return is(Step::under_way, "");
+        return is(Step::under_way, has_long_write(*p) ? kWritesTooMuch : "");
     if (incoming_.others_bring_shared_memory(a.pid)) return is(Step::under_way, "who shares memory with it comes, too");
     auto is_held_up = [](auto& t) { return t.second->long_write || t.second->state == Thread::State::ended; };
     bool settles = p && p->is_in_its_own_code() && !p->borrowed && (p->settles || detacher_.is_to_settle(a.pid));
@@ -266,6 +327,8 @@ void ControlServer::tell_askers() {
     std::erase_if(requests_.requests(), [&](Asker& a) {
         if (!control_.has(a.client)) return true;
         auto p = table_.process(a.pid);
+        auto refuse = [&](std::string why) { return p->balanced |= a.has_pinned, control_.refuse(a.client, std::move(why)), true; };
+        if (p && gives_up_handover(a, *p)) return refuse(fmt::format("it can't leave: {}", kWritesTooMuch));
         constexpr nanoseconds runs{};
         if (p && p->coming_ahead) requests_.tell_how_far(a.pid, p->coming_ahead->bytes, runs);
         if (p && p->homecoming) requests_.tell_how_far(a.pid, p->homecoming->bytes, p->homecoming->stood_still());
@@ -276,16 +339,18 @@ void ControlServer::tell_askers() {
         }
         constexpr unsigned kTries = 10;                            // such a handler is soon over, and none begins now that it is traced
         if (p && a.wish == Wish::away && p->is_in_its_own_code() && p->why.ends_with(kReadsClock)) a.waits = ++a.tries < kTries;
-        if (p && a.waits && !p->homecoming) {
+        if (p && a.waits && a.wish == Wish::away && !p->homecoming) {
             a.waits = false;
-            if (auto refused = outgoing_.send_away(*p); !refused.empty()) return control_.refuse(a.client, refused), true;
+            if (auto refused = outgoing_.send_away(*p); !refused.empty()) return refuse(refused);
         }
         auto said = how_far(a);
         if (said.step == Step::under_way && (said.text.empty() || passed(a.told, milliseconds()) < 100)) return false;
         a.told = steady_clock::now();
         // Who has attached it lets go of it now. What it executes until we hear of that isn't to leave either.
         auto& first = setup_.held;
-        bool was_to_begin = a.wish == Wish::away && !first.empty() && first.front().runs && first.front().pid == a.pid;
+        bool was_to_begin = a.wish == Wish::away && !first.empty() && first.front().runs && first.front().pid == a.pid &&
+                            !first.front().was_in_job;
+        if (said.step == Step::failed && p) p->balanced |= a.has_pinned;
         if (said.step == Step::failed && was_to_begin && p && !p->away && p->moves == 0 && !p->balanced) p->to_be_let_go = true;
         control_.send(a.client, FrameType::moved, said);
         return said.step != Step::under_way;

@@ -62,6 +62,9 @@ public:
 
 private:
     void on_steer(uint64_t client, const AskFrame&);
+    void send_job_of(HomePid, int socket, bool with_descriptors);
+    void bring_home(Process&, Wish, bool by_balancer, std::string_view place);
+    bool gives_up_handover(Asker&, Process&);
     void call_off(uint64_t client);
     void tell_all(uint64_t client);
     void tell_one(uint64_t client, PlacedFrame, std::optional<std::string_view> use_there);

@@ -2,6 +2,7 @@
 import itertools
 import json
 import os
+import re
 import select
 import signal
 import struct
@@ -49,9 +50,10 @@ def went_by_home(ctx, process, before):
     status, out, err = ctx.end(process)
     ctx.expect((status, out, err) == (0, b"", b""), f"{status} {out!r} {err!r}")
     with open(os.path.join(ctx.stage.work, "stats")) as file:
-        told = json.load(file)
-    ctx.expect([p["reason"] for p in told["processes"] if p["where"] == "moved on"] == ["other"], f"{told['processes']}")
-    return (told["link"]["bytes_to_home"] + told["link"]["bytes_to_node"]) >> 20
+        told = json.loads("[" + re.sub(r"(?m)^}\s*{", "},{", file.read()) + "]")      # one object for each supervisor
+    stays = [p for each in told for p in each["processes"]]
+    ctx.expect([p["reason"] for p in stays if p["where"] == "moved on"] == ["other"], f"{stays}")
+    return sum(each["link"]["bytes_to_home"] + each["link"]["bytes_to_node"] for each in told) >> 20
 
 
 def case_a_process_goes_straight_to_another_node(ctx):

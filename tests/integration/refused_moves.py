@@ -1,0 +1,103 @@
+"""A refused `migrate` changes nothing, and a successful one keeps the options of the job."""
+import json
+import os
+import pathlib
+import struct
+
+from context import wait_until
+from harness.wiretap import Wiretap
+from interface import Script
+from policy_rules import Evaluator, ask
+from secure_links import plain_node
+
+GRACE_IN_HELLO = 176
+# A timer_create on the CPU clock of another process, which keeps the caller at home.
+TIMER_OF_PARENT = "ctypes.CDLL(None).syscall(222, ~os.getppid() << 3 | 2, None, ctypes.byref(ctypes.c_int()))"
+
+
+def cluster_of_two(ctx, script):
+    """Returns the environment of commands on the other node."""
+    there = {"OMXSUP_DAEMON": os.path.join(ctx.stage.directory, "beta", "daemon")}
+    beta = script.node("beta", env=there)
+    script.node("alpha", "--join", beta.address).first_fds = beta.first_fds = None
+    wait_until(ctx, lambda: "beta" in script.call("nodes")[0], "nodes does not list the other node")
+    return there
+
+
+def is_balanced(script, pid):
+    return json.loads(script.call("why", pid, "--json")[0] or "{}").get("balanced")
+
+
+def start_child(ctx, job):
+    """It ends with its parent."""
+    return int(ask(ctx, job.process, "(child := subprocess.Popen('cat', stdin=subprocess.PIPE)).pid"))
+
+
+def case_a_refused_move_leaves_a_process_balanced(ctx):
+    script = Script(ctx)
+    there = cluster_of_two(ctx, script)
+    job = Evaluator(script, "--io-bound")
+    job.gives(TIMER_OF_PARENT, 0)
+    for _ in "to a new supervisor", "within it":
+        script.fails("migrate", job.pid, "beta", naming="timer")
+        ctx.expect(is_balanced(script, job.pid), "it is not balanced any more")
+    ctx.expect(is_balanced(script, start_child(ctx, job)), "its child is not balanced")
+    other = Evaluator(script, "--io-bound")
+    script.call("ctl", "block", env=there)
+    wait_until(ctx, lambda: "blocked" in script.call("nodes")[0], "nodes does not show the block")
+    script.fails("migrate", other.pid, "beta", naming="its owner has blocked guests")
+    for each in job, other:
+        script.ends(each.process, 0, err=r"\A\Z", given=b"")
+
+
+def case_a_refused_move_leaves_a_job_its_node(ctx):
+    script = Script(ctx)
+    alpha, beta = script.node("alpha").address, script.node("beta").address
+    for options, is_pinned, place in ((["--on", alpha], False, "alpha"), (["--on", alpha], True, "home"),
+                                      (["--local-node"], False, "local")):
+        job = Evaluator(script, *options)
+        job.gives("ctypes.CDLL(None).syscall(425, 0, None)", -1)  # io_uring_setup brings it home.
+        job.gives(TIMER_OF_PARENT, 0)
+        if is_pinned:
+            script.call("migrate", job.pid, "home")
+        script.fails("migrate", job.pid, beta, naming="timer")
+        script.is_at(job.pid, "home")
+        script.is_at(start_child(ctx, job), place)
+        script.ends(job.process, 0, err=r"\A\Z", given=b"")
+
+
+def case_a_move_is_refused_at_once_during_a_write_to_a_full_pipe(ctx):
+    script = Script(ctx)
+    cluster_of_two(ctx, script)
+    size = 1 << 20
+    for write in f"os.write(1, bytes({size}))", f"pool.submit(os.write, 1, bytes({size})).result()":
+        job = Evaluator(script, "--io-bound")
+        job.gives("not (pool := __import__('concurrent.futures').futures.ThreadPoolExecutor())", False)
+        os.write(job.process.stdin.fileno(), write.encode() + b"\n")
+        os.read(job.process.stdout.fileno(), 1)
+        tasks = pathlib.Path(f"/proc/{job.pid}/task")
+        wait_until(ctx, lambda: any(each.read_text().startswith("1 ") for each in tasks.glob("*/syscall")), "no write")
+        script.fails("migrate", job.pid, "beta", naming="nobody has read it")
+        ctx.expect(is_balanced(script, job.pid), "it is not balanced any more")
+        out, _ = script.ends(job.process, 0, err=r"\A\Z", given=b"")
+        ctx.expect(out == "\0" * (size - 1) + f"{size}\n", f"it has written {len(out)} bytes, ending {out[-20:]!r}")
+
+
+def case_the_options_of_a_job_follow_its_processes(ctx):
+    script = Script(ctx)
+    alpha, beta = ctx.stage.node().address, plain_node(ctx, "beta").address
+    for way in "through home", "by a split":
+        tap = Wiretap(beta)
+        job = Evaluator(script, "--on", alpha, "--grace=77", "--trace=trace", "--stats=stats", "--limit=deputies=5")
+        if way == "through home":
+            script.call("migrate", job.pid, "home")
+        else:
+            start_child(ctx, job)
+        script.call("migrate", job.pid, tap.address)
+        hello = next(sent for sent, _ in tap.connections if sent)
+        ctx.expect(struct.unpack_from("<I", hello, GRACE_IN_HELLO) == (77,), f"{way}: --grace is lost")
+        job.gives("os.mkdir('/proc/after-the-move')", "ENOENT")
+        many = b"[__import__('threading').Thread(target=__import__('signal').pause).start() for _ in range(9)]\n"
+        script.ends(job.process, 125, err="deputies", given=many)
+        ctx.expect("after-the-move" in script.report("trace"), f"{way}: --trace is lost")
+        ctx.expect('"node": "beta"' in script.report("stats"), f"{way}: --stats is lost")
