@@ -25,15 +25,6 @@ Placement place_zerocopy(uint64_t flags) {
     return {Place::home, "the guest's own pages would have to be sent after the call has returned"};
 }
 
-// Limits that the node's kernel has to keep, because the memory is there.
-Placement place_limit(uint64_t resource) {
-    switch (static_cast<uint32_t>(resource)) {
-    case RLIMIT_AS: case RLIMIT_DATA: case RLIMIT_STACK:
-        return {Place::both, "the memory that it limits is the node's"};
-    default: return forward;
-    }
-}
-
 constexpr Placement home_for_namespace{Place::home, kOwnNumbers};
 
 }  // namespace
@@ -59,7 +50,8 @@ bool locks_memory(uint32_t nr, const CallArgs& args) {
 
 bool has_two_halves(uint32_t nr, const CallArgs& args) {
     auto place = place_of(nr, args).place;
-    return nr == SYS_mmap || nr == SYS_rt_sigpending || place == Place::both || place == Place::life;
+    bool sets_limit = nr == SYS_setrlimit || (nr == SYS_prlimit64 && args[2]);       // the worker sets the guest's afterwards
+    return sets_limit || nr == SYS_mmap || nr == SYS_rt_sigpending || place == Place::both || place == Place::life;
 }
 
 bool only_waits(uint32_t nr, const CallArgs& args, const std::function<bool(uint64_t)>& takes_time) {
@@ -157,13 +149,6 @@ Placement place_membarrier(const CallArgs& args) {
 Placement place_personality(const CallArgs& args) {
     if (static_cast<uint32_t>(args[0]) == 0xffffffff) return forward;      // only asks
     return {Place::both, "it changes how memory is laid out on the node, too"};
-}
-
-Placement place_setrlimit(const CallArgs& args) { return place_limit(args[0]); }
-
-Placement place_prlimit(const CallArgs& args) {
-    bool own = static_cast<uint32_t>(args[0]) == 0, sets = args[2] != 0;
-    return own && sets ? place_limit(args[1]) : forward;
 }
 
 Placement place_itimer(const CallArgs& args) {

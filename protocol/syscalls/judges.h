@@ -37,8 +37,6 @@ inline constexpr uint32_t kBarrierRegistrations = 0x154;           // all MEMBAR
 Placement place_futex(const CallArgs&);
 Placement place_membarrier(const CallArgs&);
 Placement place_personality(const CallArgs&);
-Placement place_setrlimit(const CallArgs&);
-Placement place_prlimit(const CallArgs&);
 Placement place_itimer(const CallArgs&);
 Placement place_clock_gettime(const CallArgs&);
 Placement place_clock_nanosleep(const CallArgs&);

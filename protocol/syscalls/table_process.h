@@ -72,8 +72,8 @@ inline constexpr Row process_rows[] = {
 
     // Limits and accounts.
     row(97, "getrlimit", forward, {num, limit_out}),
-    row(160, "setrlimit", forward, {num, limit_in}).by(place_setrlimit),
-    row(302, "prlimit64", forward, {pid, num, limit_in, limit_out}).by(place_prlimit),
+    row(160, "setrlimit", forward, {num, limit_in}),
+    row(302, "prlimit64", forward, {pid, num, limit_in, limit_out}),
     // To what home says of CPU time the worker adds the node's part: remote/base/cpu_time.cc.
     row(98, "getrusage", forward, {num, out(bytes(144))}),
     row(100, "times", forward, {out(bytes(32))}),

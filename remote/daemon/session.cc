@@ -1,4 +1,5 @@
 #include "remote/daemon/session.h"
+#include "loader/image/hard_limits.h"
 #include "loader/os/cpu.h"
 #include "loader/vdso/node_vdso.h"
 #include "loader/image/cpu_needs.h"
@@ -8,6 +9,7 @@
 #include "remote/base/debug.h"
 #include "remote/base/node_log.h"
 #include "protocol/transport/pass_socket.h"
+#include "remote/daemon/own_limits.h"
 #include "remote/daemon/sandbox.h"
 #include "remote/base/scheduling.h"
 #include "remote/process/stop_signals.h"
@@ -94,6 +96,8 @@ Status acceptable(const Hello& home, const NodeOptions& options, Hello& ours) {
                                 kProtocolVersion));
     ours.version = *version;
     ours.features.bits &= home.features.bits;
+    ours.hard_limits = own_hard_limits();
+    if (home.features.has(Feature::asks_for_limits) && !describe(ours.hard_limits).empty()) ours.features.add(Feature::has_limits);
     if (home.pid_max == 0 || home.pid_max > kGreatestPidMax)
         return fail(fmt::format("home's hello makes no sense: process numbers up to {}", home.pid_max));
     if (home.cpus == 0 || home.cpus > CpuSet::kMostCpus)
@@ -318,6 +322,7 @@ int wait_for(pid_t worker) {
 // Makes the namespaces and the worker in them, and waits until it has locked itself in.
 Result<pid_t> start_worker(SessionSetup& setup, const NodeOptions& options) {
     allow_own_priority();
+    raise_own_limits();
     OMX_TRY(unshare_namespaces());
     if (options.test_skew[1]) OMX_TRY(shift_time(options.test_skew[1]));
     int report[2];

@@ -365,11 +365,14 @@ void CloneQueue::on_call_end_stop(Thread& t) {
     tracee::set_signal_mask(t.tid, clone_->mask);
     undo_home_clone();
     clone_.reset();
-    injector_.skip_held_call(t, result);
+    // Home has allowed it, so the limit is the node's own, and the guest goes home. But home must have undone its half first, and
+    // answers no call before that: see held_reply.
+    if (result == -EAGAIN) forwarder_.forward(t, 0, SYS_getpgrp, {});
+    else injector_.skip_held_call(t, result);
     clone_over();
 }
 
-// Home's half exists, the node's could not be made. The caller gets the node's errno; home's child ends at once, and
+// Home's half exists, the node's could not be made. The caller goes home or gets the node's errno; home's child ends at once, and
 // home lets nobody see that (F20). With CLONE_PARENT its parent is not a process whose calls home could hold meanwhile:
 // that one sees a child that has exited with 0.
 void CloneQueue::undo_home_clone() {

@@ -6,6 +6,7 @@
 
 #include <csignal>
 
+#include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
@@ -90,6 +91,7 @@ void GuestStops::held_reply(Thread& t, const GuestCall& call, const Reply& reply
     if (call.nr == SYS_futex) return remote_accesses_.on_reply(t, call, reply);
     if (call.before_handler) return masks_.on_next_signal(t, reply);
     if (reply.head.restart) return injector_.rerun_held_call(t);
+    if (call.nr == SYS_getpgrp) return forwarder_.go_home_for(t, 0, SYS_clone, {}, kTooManyProcesses);     // see on_call_end_stop
     if ((call.nr == SYS_execve || call.nr == SYS_execveat) && reply.head.result == 0) return restorer_.begin_exec(t);
     if (call.nr == SYS_rt_sigprocmask) {             // see on_sigreturn
         masks_.follow_mask(t, call.args);

@@ -3,7 +3,9 @@
 // begins with all signals blocked, and its first calls are answered by us or let through: by the first that we answer it has
 // to be traced, and it is much earlier.
 #include <sched.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
+#include <sys/sysinfo.h>
 #include <sys/wait.h>
 
 #include "loader/os/task_status.h"
@@ -23,6 +25,13 @@ namespace {
 constexpr uint64_t kOfLibraries = CLONE_THREAD | CLONE_SETTLS | CLONE_CHILD_CLEARTID;
 constexpr milliseconds kPatience{1};
 constexpr unsigned kYields = 32, kRestUs = 20;
+
+// Without a stop the guest would get the node's EAGAIN. The limit counts its user's threads, and we know those of all users.
+bool is_near_limit_of_processes(HomePid pid) {
+    rlimit limit{};
+    struct sysinfo machine{};
+    return prlimit(pid.value, RLIMIT_NPROC, nullptr, &limit) < 0 || sysinfo(&machine) < 0 || machine.procs >= limit.rlim_cur / 2;
+}
 }  // namespace
 
 bool CloneQueue::needs_no_stop(const Thread& caller, const Clone& c) const {
@@ -31,7 +40,8 @@ bool CloneQueue::needs_no_stop(const Thread& caller, const Clone& c) const {
     auto& gates = p.lane.gates;
     if (!gates.built.empty() && !gates.makers.contains(caller.at_stop.rip)) return false;          // might begin by a gate
     return (c.flags & kOfLibraries) == kOfLibraries && !(c.flags & seen) && c.blocks_all && !c.rewritten && !p.homing &&
-           !p.frozen && !source_.has_next_program(p.pid);                 // the kernel lets nobody trace who executes a program
+           !p.frozen && !source_.has_next_program(p.pid) &&               // the kernel lets nobody trace who executes a program
+           !is_near_limit_of_processes(p.pid);
 }
 
 // The caller stands in front of the call.

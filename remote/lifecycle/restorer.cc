@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "loader/image/hard_limits.h"
 #include "loader/image/remote_regions.h"
 #include "loader/procfs/proc_files.h"
 #include "protocol/wire/reasons.h"
@@ -89,6 +90,7 @@ void Restorer::take_in(std::unique_ptr<Restore> restore) {
     if (r.arrives && setup_.tasks.is_closed()) return image_failed(r.pid, std::string(kClosed));
     if (r.arrives && !setup_.tasks.allows(guests_.thread_count(), image->threads.size() - (guests_.process(r.pid) ? 1 : 0)))
         return image_failed(r.pid, std::string(kTooManyProcesses));
+    if (auto fits = check_limits(image->limits, own_hard_limits()); r.arrives && !fits) return image_failed(r.pid, fits.error().what);
     r.image = std::move(*image);
     r.files.resize(r.image.files.size());
     r.missing = r.files.size();
@@ -376,6 +378,8 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     if (r.uses_names) p.names_from.emplace();             // where it is, home says when it asks from there
     if (r.arrives) p.arrival = arrival_of(r);
     if (reads_its_pages(r)) p.arrival->lacks_rseq = true, destination_.give_intake(p, notification);
+    // A home of release 0.2.0 sends a new program without having checked. It must stop before its first instruction.
+    if (auto fits = check_limits(r.image.limits, own_hard_limits()); !fits) source_.on_come({p.pid, fits.error().what});
     restores_.erase(it);
     OMX_DEBUG("{}: {}", p.pid.value, p.arrival ? "has room" : "runs");
     if (p.arrival) tracee::interrupt(t.tid);

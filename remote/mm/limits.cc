@@ -1,12 +1,14 @@
 // Limits that the node's kernel has to keep, because memory and CPU time are used here. Home knows them, changes them
-// by its own rules and answers who asks; what it says is followed here as far as this node lets it: once lowered, a hard
-// limit stays so, even where home's root may raise it again.
+// by its own rules and answers who asks; what it says is followed here. A guest whose new limit is above its hard
+// limit on this node goes home.
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
 
+#include "loader/image/hard_limits.h"
 #include "loader/os/text_scan.h"
 #include "loader/procfs/proc_files.h"
+#include "remote/migration/migration_source.h"
 #include "remote/mm/guest_mappings.h"
 #include "remote/session/home_session.h"
 #include "remote/syscalls/syscall_forwarder.h"
@@ -67,7 +69,7 @@ std::optional<rlimit> wanted_limit(GuestThread& t, uint32_t nr, const CallArgs& 
     return wanted;
 }
 
-// Home has let a limit be changed, perhaps another process's. (A call on the caller's own is made here as well.)
+// Home has let a limit be changed, perhaps another process's. The caller has not been answered yet.
 void GuestMappings::follow_limit(Thread& t, const GuestCall& call) {
     auto wanted = std::exchange(t.wanted_limit, std::nullopt);
     bool any_process = call.nr == SYS_prlimit64;
@@ -77,9 +79,14 @@ void GuestMappings::follow_limit(Thread& t, const GuestCall& call) {
     auto p = guests_.process(pid);
     if (p && resource == RLIMIT_CPU)                               // what was left of the old one says nothing now
         for (int signal : {SIGXCPU, SIGKILL}) p->cpu_timers.erase(limit_timer(signal));
-    if (call.both) return;
     if (p && resource == RLIMIT_CORE) p->core.soft = wanted->rlim_cur;
-    if (p && is_kept_here(resource)) limit(pid, resource, wanted->rlim_cur, wanted->rlim_max);
+    rlimit here{};
+    if (!p || !is_kept_here(resource) || prlimit(pid.value, static_cast<__rlimit_resource>(resource), nullptr, &here) < 0) return;
+    limit(pid, resource, wanted->rlim_cur, wanted->rlim_max);
+    auto fits = check_limit(static_cast<int>(resource), *wanted, here.rlim_max);
+    if (fits) return;
+    if (p->stage != Process::Stage::running || p->landing) return source_.on_come({pid, fits.error().what});
+    source_.bring_home(*p, fits.error().what, std::string(call_name(call.nr)));
 }
 
 // Home has said how much its process may lock: by its limit, or all if it is privileged. This kernel then decides, if

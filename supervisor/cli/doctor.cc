@@ -1,5 +1,6 @@
 #include "supervisor/cli/doctor.h"
 #include "loader/image/cpu_needs.h"
+#include "loader/image/hard_limits.h"
 #include "loader/os/cpu.h"
 #include "protocol/base/text.h"
 #include "protocol/cluster/system_service.h"
@@ -69,6 +70,15 @@ Finding compare_pid_max(const Hello& home, const Hello& node) {
                    fmt::format("on the node: sudo sysctl kernel.pid_max={}", home.pid_max));
 }
 
+// A job that is started from the same shell has our limits.
+Finding compare_limits(const Hello& node) {
+    auto limits = describe(node.hard_limits);
+    if (limits.empty()) return found("it reports none");
+    if (check_limits(HomePid(getpid()), node.hard_limits)) return found(limits + "; a process that wants more stays at home");
+    return degraded(limits + "; jobs from this shell have higher limits, and stay at home",
+                    "lower theirs with `ulimit`, or start the node without these hard limits (see `ulimit -Ha` there)");
+}
+
 Finding protection_of(const Link& link, const std::string& address) {
     if (link.key()) return found(fmt::format("TLS 1.3, to the member with key {}", fingerprint(link.key()->peer)));
     if (!is_exposed(link)) return found(is_tunnel_address(address) ? "ssh" : "it stays on this machine");
@@ -126,6 +136,7 @@ Result<std::vector<Line>> try_node(const std::string& text) {
         {"node's version", found(fmt::format("both ends speak protocol {}", node->version))},
         {"node's process numbers", compare_pid_max(ours, *node)},
         {"node's CPU", compare_cpus(ours, *node)},
+        {"node's hard limits", compare_limits(*node)},
     };
     if (!owner)
         lines.push_back({"node's owner", degraded(fmt::format("{} {}", place_of_address(text), owner.error().what),

@@ -1,3 +1,4 @@
+#include "remote/daemon/own_limits.h"
 #include "supervisor/admin/enrolment.h"
 #include "remote/daemon/ssh_node.h"
 #include "protocol/syscalls/listing.h"
@@ -24,7 +25,7 @@ int syscalls_main(const SyscallsOptions& options) {
 
 struct Dispatch {
     int operator()(const RunOptions& o) const { return run_main(o); }
-    int operator()(const NodeOptions& o) const { return join_and_run_node(o); }
+    int operator()(const NodeOptions& o) const { return raise_own_limits(), join_and_run_node(o); }
     int operator()(const DoctorOptions& o) const { return doctor_main(o); }
     int operator()(const SyscallsOptions& o) const { return syscalls_main(o); }
     int operator()(const PsOptions& o) const { return ps_main(o); }

@@ -20,6 +20,7 @@
 #include <algorithm>
 
 #include "loader/dump/capture.h"
+#include "loader/image/hard_limits.h"
 #include "loader/image/image_check.h"
 #include "loader/image/remote_regions.h"
 #include "loader/os/scheduling.h"
@@ -114,6 +115,7 @@ void RelayMigration::greet_next_node(const Frame& frame) {
         auto forbidden = policy_.why_not_to(*p, NodeName{hello->host, std::string(place_of_address(next_->address))});
         if (!forbidden.empty()) return stay_on_node(forbidden);
         if (auto fits = p->cpu_needs.check(hello->cpu, setup_.hello.cpu); !fits) return stay_on_node(fits.error().what);
+        if (auto fits = check_limits(p->pid, hello->hard_limits); !fits) return stay_on_node(fits.error().what);
     }
     next_->hello = std::move(*hello), next_->greeted = true;
     next_->link.send(FrameType::clock, 0, home_clocks(next_->hello.asked));
@@ -468,6 +470,7 @@ void RelayMigration::take_up_link(NextNode& next) {
     setup_.node_cpus = next.hello.cpus;
     setup_.node_cpu = next.hello.cpu;
     setup_.node_features = next.hello.features;
+    setup_.node_limits = next.hello.hard_limits;
     setup_.token = next.hello.token;
     lanes_.begin_anew(setup_.token);
     session_.go_on_with_new_node();

@@ -48,6 +48,7 @@ Hello hello_of_home(std::string command) {
     h.memory_nodes = numbers.memory_nodes;
     h.cpu = cpu_features();
     h.features = Features::all();
+    h.features.add(Feature::asks_for_limits);
     if (!read_proc_file("/proc/self/mounts").contains(" fuse.omxsup ")) h.features.remove(Feature::exports);
     utsname u{};
     uname(&u);

@@ -152,13 +152,13 @@ def case_death_by_a_signal_from_outside(ctx):
                            f"{mode} {arguments} {number!r}: {status} {out!r} {err!r}")
 
 
-def case_clone_that_fails_on_the_node_only(ctx):
+def case_clone_beyond_the_limit_of_processes(ctx):
     if ctx.user.name == "root":
         return                                                # limits of processes don't bind root
     said = {}
     for mode in ("native", *FAR_MODES):
         process = ctx.outsider(mode, "fork")
-        subprocess.run(["prlimit", f"--pid={guest_of(process.pid)}", "--nproc=0:0"], check=True,
+        subprocess.run(["prlimit", f"--pid={process.pid}", "--nproc=0:0"], check=True,
                        preexec_fn=ctx.user.become)
         said[mode] = ctx.end(process, b"x")
         ctx.expect(said[mode] == said["native"], f"{mode}: {said[mode]}, natively {said['native']}")

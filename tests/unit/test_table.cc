@@ -160,7 +160,7 @@ TEST_CASE("commands are placed one by one") {
     CHECK(place(SYS_arch_prctl, {0x3001}) == Place::forward);                // EINVAL
     CHECK(place(SYS_seccomp, {1, 0, 0}) == Place::forward);
     CHECK(place(SYS_seccomp, {1, 0, 4096}) == Place::home);
-    CHECK(place(SYS_setrlimit, {9 /* RLIMIT_AS */}) == Place::both);
+    CHECK(place(SYS_setrlimit, {9 /* RLIMIT_AS */}) == Place::forward);
     CHECK(place(SYS_setrlimit, {7 /* RLIMIT_NOFILE */}) == Place::forward);
     CHECK(place(SYS_prlimit64, {0, 3, 0}) == Place::forward);
     CHECK(place(SYS_setitimer, {0}) == Place::forward);
