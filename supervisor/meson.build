@@ -4,7 +4,10 @@ cli_lib = static_library('cli', 'cli/cli.cc',
   dependencies: [protocol_dep, cli11_dep])
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: [protocol_dep])
 
-supervisor_lib = static_library('supervisor',
+node_unit = configure_file(input: 'packaging/node_unit.cc.in', output: 'node_unit.cc',
+  configuration: {'text': import('fs').read('packaging/node.service.in')})
+
+supervisor_lib = static_library('supervisor', node_unit,
   'base/bus_guard.cc', 'base/caller_stderr.cc', 'base/colleagues.cc', 'base/home_clocks.cc',
   'base/node_trust.cc', 'base/output.cc', 'base/remote_cpu_time.cc', 'base/silent_read.cc', 'base/stats.cc',
   'base/stats_file.cc',
