@@ -11,7 +11,6 @@
 #include "protocol/cluster/system_service.h"
 #include "supervisor/admin/spawn.h"
 #include "supervisor/admin/system_setup.h"
-#include "supervisor/packaging/node_unit.h"
 
 namespace omx {
 
@@ -107,7 +106,7 @@ std::string systemd_unit(ServiceKind kind, const Words& command) {
         if (const char* value = std::getenv(name); value && !is_system)
             environment += fmt::format("Environment={}\n", quoted(fmt::format("{}={}", name, value), false));
     // From the last to the first, so that no value is searched.
-    std::string unit(kNodeUnit);
+    std::string unit(node_unit_template());
     using Field = std::pair<std::string_view, std::string>;
     for (const auto& [name, value] : {Field("@target@", is_system ? "multi-user" : "default"),
                                       Field("@settings@", environment), Field("@command@", line)})

@@ -15,6 +15,8 @@ Result<std::string> start_node_service(ServiceKind, const std::vector<std::strin
 // Returns when its guests have gone home and it has ended.
 Status stop_node_service(ServiceKind);
 
+// The text of node.service.in, which the build embeds.
+std::string_view node_unit_template();
 std::string systemd_unit(ServiceKind, const std::vector<std::string>& command);
 
 }  // namespace omx

@@ -7,8 +7,6 @@ install_data('completion.fish', rename: 'omxsup.fish', install_dir: share / 'fis
 
 # Every systemd unit is made from node.service.in, also those that `omxsup cluster init` writes. These have the same names
 # as the two installed ones, and take precedence.
-configure_file(input: 'node_unit.h.in', output: 'node_unit.h',
-  configuration: {'text': import('fs').read('node.service.in')})
 node = '"@0@" node'.format(paths['omxsup'])
 configure_file(input: 'node.service.in', output: 'omxsup.service', install_dir: 'lib/systemd/system',
   configuration: {'command': node + ' --system', 'settings': 'User=omxsup\n', 'target': 'multi-user'})
