@@ -14,7 +14,6 @@
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/metadata_server.h"
 #include "supervisor/process/kept_files.h"
-#include "supervisor/process/kept_files.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
 
@@ -115,10 +114,11 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
             return;
         auto guarded = std::ranges::count_if(
             entries_, [](auto& each) { return each.second.file && each.second.file->terms().is_guarded; });
-        DelegatedFile::Wishes wishes{.reads = want.reads,
-                                     .writes = want.writes && !has_size_limit(holder.pid) && !kept_.has_copy(file.st_dev, file.st_ino),
-                                     .offset = want.reads && want.is_exclusive,
-                                     .guard = !opens(call.nr) && std::cmp_less(guarded, kMaxGuarded)};
+        DelegatedFile::Wishes wishes{
+            .reads = want.reads,
+            .writes = want.writes && !has_size_limit(holder.pid) && !kept_.has_copy(file.st_dev, file.st_ino),
+            .offset = want.reads && want.is_exclusive,
+            .guard = !opens(call.nr) && std::cmp_less(guarded, kMaxGuarded)};
         entry.file = std::make_unique<DelegatedFile>(std::move(copy), file, wishes);
         if (!grant_file(grant, entry, want, call, result)) return;
     } else {

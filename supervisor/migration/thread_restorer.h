@@ -22,8 +22,8 @@ public:
     using Process = DeputyProcess;
 
     ThreadRestorer(KeptFiles& kept, FileRecalls& recalls, ProcessTable& table, DeputyInjector& injector,
-                   MigrationRequests& requests, SyscallServer& syscalls, Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher,
-                   IncomingMigration& incoming)
+                   MigrationRequests& requests, SyscallServer& syscalls, Lifecycle& lifecycle, DeputyStops& stops,
+                   Detacher& detacher, IncomingMigration& incoming)
         : kept_(kept),
           recalls_(recalls),
           table_(table),
