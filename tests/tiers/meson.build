@@ -45,6 +45,8 @@ busy_cases = '''
 # Cases that spend nearly all of their time waiting for a time-out.
 waiting_cases = '''
   a_guest_that_must_come_home_waits_for_room a_guest_with_no_place_is_ended_with_the_reason
+  a_node_that_is_slow_to_answer_is_reconnected open_files_and_locks_outlast_an_outage_of_the_mount
+  a_guest_stops_writing_to_an_export_before_it_is_reported_lost
   commands_name_a_silent_node commands_name_a_stopped_supervisor
   many_daemons_join_by_one_address_and_heal_a_partition node_that_asks_for_too_much person_is_told_of_a_broken_link process_that_is_stopped_in_a_sleep_travels
   a_guest_that_is_killed_over_a_broken_link_writes_no_more signals_act_while_a_node_is_cut_off
