@@ -43,7 +43,8 @@ void try_requests(const fs::path& top, Random& random) {
     for (const char* name : {"secret", "ro/a"}) std::ofstream(top / name) << "text";
     auto tree =
         ExportTree::open({fmt::format("rw={}/rw", top.c_str()), fmt::format("ro={}/ro:ro", top.c_str())}, "").value();
-    ClientFiles open;
+    FileSharing sharing;
+    ClientFiles open(sharing, 1);
     FileRequests server(tree, {}, open);
     auto before = state_of(top);
     auto any = [&](const auto& list) { return list[random() % list.size()]; };
