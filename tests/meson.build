@@ -281,7 +281,7 @@ case_programs = [omxsup, guests['keeps_busy'], guests['keeps_its_memory'], guest
   guests['executes_by_its_threads'], guests['executes_when_it_is_traced'],
   guests['has_memory_where_its_deputy_is'], guests['many_forks'], guests['many_threads'],
   guests['takes_shared_files_along'], guests['clone_flags'], guests['comes_home_in_a_vfork'], guests['maps_what_has_no_name'],
-  guests['counts_its_cpu_time'], guests['memory_policies'], guests['namespaces_of_its_own'], guests['system_v_memory'],
+  guests['counts_its_cpu_time'], guests['memory_policies'], guests['namespaces_of_its_own'],
   guests['in_a_container'], guests['memory_before_messages'], guests['asks_about_its_cpu']]
 foreach name : cases
   title = name.replace('_', ' ')

@@ -31,10 +31,10 @@ Result<FileKey> FileServer::register_file(const Process& p, UniqueFd file) {
     key->handle = next_file_++;
     // Stores through a mapping leave the times alone while a page is dirty, and on tmpfs they may never set them.
     struct stat facts{};
-    bool is_in_memory = is_on_tmpfs(file.get()), is_program = fstat(file.get(), &facts) == 0 && (facts.st_mode & S_IXUSR);
-    bool may_have_writer = is_in_memory || is_on_local_disk(file.get());
-    bool has_writer = SharedFiles::may_write(file.get()) || (may_have_writer && somebody_has_it_to_write(file.get()));
-    if (has_writer || (is_in_memory && !is_program)) key->cacheable = false;
+    bool is_program = fstat(file.get(), &facts) == 0 && (facts.st_mode & S_IXUSR);
+    bool has_writer = SharedFiles::may_write(file.get()) ||
+                      (SharedFiles::one_page_cache(file.get()) && somebody_has_it_to_write(file.get()));
+    if (has_writer || (!is_program && may_change_silently(file.get()))) key->cacheable = false;
     auto reader = kept_.keep(p.pid, *key, file.get());
     if (has_writer) note_writer(file.get());
     files_[key->handle] = {.fd = std::move(file), .reader = std::move(reader)};

@@ -59,7 +59,7 @@ public:
     // Not empty if this call would give a file that the node has to another process, or disturb its lease.
     std::string_view why_only_at_home(const Thread&, const HomeCall&);
     // Behind any call. An open may be of a mapped file, or may have to be made again because it has met our lease.
-    void follow_open(const Thread&, ReplyHead&);
+    void follow_open(Thread&);
 
 private:
     void reply(Thread& t, const ReplyHead& head, View attachment = {}, std::string_view where = "deputy") const {

@@ -115,18 +115,19 @@ std::string_view DeputyMappings::why_only_at_home(const Thread& t, const HomeCal
     return {};
 }
 
-void DeputyMappings::follow_open(const Thread& t, ReplyHead& head) {
+void DeputyMappings::follow_open(Thread& t) {
     auto& call = t.active->call;
     if (call.nr != SYS_open && call.nr != SYS_openat && call.nr != SYS_openat2 && call.nr != SYS_creat) return;
-    if (head.result == -EWOULDBLOCK) {
+    auto& result = t.process->slots->slot(t.slot).ops[t.active->guest_op].result;
+    if (result == -EWOULDBLOCK) {
         shared_.recall_wanted(link_);
         for (auto& copy : kept_.copies()) copy.is_stale();
-        if (FileLease::last_break() >= t.active->since) head = {-EINTR, abi::kErestartNoIntr};
+        if (FileLease::last_break() >= t.active->since) result = -EINTR, t.active->restart = abi::kErestartNoIntr;
     }
     auto flags = call.nr == SYS_open ? call.guest[1] : call.nr == SYS_openat ? call.guest[2] : uint64_t{O_RDWR};
     bool is_new = (flags & (O_CREAT | O_EXCL)) == (O_CREAT | O_EXCL);
-    if (head.result < 0 || !(flags & O_ACCMODE) || is_new) return;
-    auto file = borrow_descriptor(t, static_cast<int>(head.result));
+    if (result < 0 || !(flags & O_ACCMODE) || is_new) return;
+    auto file = borrow_descriptor(t, static_cast<int>(result));
     if (file && (fcntl(file->get(), F_GETFL) & O_ACCMODE)) file_server_.note_writer(file->get());
 }
 

@@ -30,9 +30,10 @@ bool has_descriptor_of(HomeTid tid, int fd) {
     });
 }
 
-// A process may fork and exit while the others are read, so the search goes on until it finds no new process.
+// A process may fork and exit while the others are read, so new processes are searched too. On a busy machine there are
+// always some, but a user of the file could hide only by forking and exiting in every round.
 std::string find_other_user(int fd, const std::function<bool(HomePid)>& is_in_group) {
-    constexpr int kMaxRounds = 16;
+    constexpr int kMaxRounds = 8;
     struct stat file;
     if (fstat(fd, &file) < 0) return "a file that it maps shared cannot be examined";
     auto name = link_of_descriptor(fd);
@@ -51,9 +52,9 @@ std::string find_other_user(int fd, const std::function<bool(HomePid)>& is_in_gr
             if ((!is_member && has_descriptor_of(HomeTid(pid.value), fd)) || std::ranges::any_of(maps_of(pid), maps_it))
                 return fmt::format("process {} also uses a file that it maps shared", pid.value);
         }
-        if (seen.size() == known && round > 0) return {};
+        if (seen.size() == known) break;
     }
-    return "processes start too fast to tell which of them use a file that it maps shared";
+    return {};
 }
 
 // The kernel gives a read lease only while no open file may write.

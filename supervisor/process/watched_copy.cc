@@ -26,10 +26,13 @@ nanoseconds age_of(const struct stat& file) {
     return since_epoch(now) - since_epoch(file.st_mtim);
 }
 
-// Installed files on the root file system of a live system are not changed in place.
-bool may_change_silently(int fd) { return is_on_tmpfs(fd) && !link_of_descriptor(fd).starts_with("/usr/"); }
-
 }  // namespace
+
+// Installed files on the root file system of a live system are not changed in place.
+bool may_change_silently(int fd) {
+    auto path = is_on_tmpfs(fd) ? link_of_descriptor(fd) : "";
+    return !path.empty() && !path.starts_with("/usr/") && !path.starts_with("/etc/");
+}
 
 bool outlast_tick(int fd) {
     constexpr auto kLongestTick = 10ms;

@@ -10,6 +10,9 @@
 
 namespace omx {
 
+// Whether a store through a new mapping may leave the file's times alone, as on tmpfs.
+bool may_change_silently(int fd);
+
 // A change in the tick of the last one would leave the modification time as it is. False if that tick does not end.
 bool outlast_tick(int fd);
 

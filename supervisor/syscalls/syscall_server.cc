@@ -336,6 +336,7 @@ void SyscallServer::collect(Thread& t) {
     if (!t.told.posted.empty()) check_told(t);
     if (signals_.was_woken_in_vain(t)) return;
     take_answers(t);
+    if (t.active_for_guest()) mappings_.follow_open(t);
     if (t.process->homecoming) return restorer_.collect_at_home(t);
     if (t.process->departure) return outgoing_.collect_leaving(t);
     auto& active = *t.active;
@@ -349,7 +350,6 @@ void SyscallServer::collect(Thread& t) {
     constexpr auto kNoTime = microseconds(120);               // twice as long as it is watched: the news takes some, too
     if (active.call.nr == t.waited.nr && steady_clock::now() - active.since < kNoTime) t.waited = {};
     auto head = head_of(t, active);
-    mappings_.follow_open(t, head);
     if (head.result >= 0) add_earlier_stays(t, active.call);
     switch (active.call.nr) {
         case SYS_clone:

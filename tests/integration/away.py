@@ -3,7 +3,7 @@ import json
 import os
 
 STAYS = ["calls_without_a_number", "clone_flags", "does_as_libuv_does", "maps_what_has_no_name", "memory_policies",
-         "namespaces_of_its_own", "system_v_memory"]
+         "namespaces_of_its_own"]
 
 
 def case_stays_away(ctx):

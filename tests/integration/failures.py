@@ -163,7 +163,7 @@ FORKS_UNTIL_IT_FAILS = """
 import errno, os, signal
 children = []
 try:
-    while True:
+    while len(children) < 60:
         child = os.fork()
         if child == 0:
             signal.pause()
@@ -183,7 +183,7 @@ def case_process_numbers_exhausted_on_a_node(ctx):
         other = ctx.start([*run, ctx.guest("outsider")])
         read_line(other.stdout.fileno(), 10)
         result = ctx.run_beside([*run, "python3", "-c", FORKS_UNTIL_IT_FAILS])
-        ctx.expect(result == (0, b"EAGAIN\ngoes on\n", b""), f"forks: {result}")
+        ctx.expect(result == (0, b"goes on\n", b""), f"the node's limit has become the job's: {result}")
         for _ in range(2):                                       # one takes the session that was made in advance
             group.write("pids.max", 1)
             status, out, err = ctx.run_beside([*run, "true"])

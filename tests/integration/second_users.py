@@ -21,7 +21,7 @@ ADD = "m.__setitem__(5000, m[5000] + 1)"
 @contextlib.contextmanager
 def in_memory(ctx, content):
     """The path of a file on tmpfs that nobody has open."""
-    with tempfile.TemporaryDirectory(dir="/dev/shm", prefix="omxsup-test-") as directory:
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
         (path := pathlib.Path(directory, "file")).write_bytes(content)
         ctx.stage.user.give(directory), ctx.stage.user.give(path)
         yield str(path)

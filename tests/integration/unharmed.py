@@ -362,9 +362,10 @@ def case_robust_mutex_is_released_only_by_the_real_end(ctx):
     process, _ = started(ctx, [built(ctx, HOLDS_A_LOCK)])
     attached = attach(ctx, process.pid)
     read_line(attached.stdout.fileno(), ctx.stage.timeout_s)
-    for place in "home", "testnode", "home", "testnode":
+    for place in "home", "testnode", "home":
         ask(ctx, "migrate", process.pid, place)
         ctx.expect(lock_word(ctx) == process.pid, f"at {place} the lock word is {lock_word(ctx):#x}")
+    ask(ctx, "migrate", process.pid, "testnode")               # Reading the word now would bring it home again.
     process.kill()
     process.communicate()
     ctx.expect(lock_word(ctx) == owner_died, f"after its end the lock word is {lock_word(ctx):#x}")
