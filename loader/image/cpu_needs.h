@@ -18,6 +18,9 @@ Status check_register_saving(const CpuFeatures& node, const CpuFeatures& home);
 // A process inherits it, and loses it at exec.
 class CpuNeeds {
 public:
+    CpuNeeds() = default;
+    explicit CpuNeeds(std::vector<CpuFeatures> suspects) : suspects_(std::move(suspects)) {}
+
     void start_on(const CpuFeatures& node, const CpuFeatures& home) { set_ = common_features(node, home); }
     void note_unknown_instruction(const CpuFeatures& node, const CpuFeatures& home);
     [[nodiscard]] Status check(const CpuFeatures& node, const CpuFeatures& home) const;

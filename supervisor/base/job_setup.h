@@ -23,6 +23,7 @@ struct HeldProcess {
     Steering steering{};             // likewise
     UniqueFd handover_lock{};        // held until the job answers commands
     bool was_in_job = false;         // it stays in this one even if it can't leave
+    std::vector<CpuFeatures> cpu_suspects{};  // As its former supervisor has learnt them.
 };
 
 // Sent to a supervisor, it lets go of all who are at home.

@@ -201,10 +201,14 @@ int attach_to_balancer(AttachOptions o) {
     return 0;
 }
 
-Result<HomePid> hand_over(HomePid pid, RunOptions job) {
+Result<HomePid> hand_over(HomePid pid, RunOptions job, const std::vector<CpuFeatures>& cpu_suspects) {
     job.subject = pid;
     OMX_TRY(may_be_attached(pid));
-    auto hold = [&](Features node) { return hold_all(pid, false, job.balancing.by_balancer, node.has(Feature::remote_memory)); };
+    auto hold = [&](Features node) {
+        auto all = hold_all(pid, false, job.balancing.by_balancer, node.has(Feature::remote_memory));
+        if (all) all->front().cpu_suspects = cpu_suspects;
+        return all;
+    };
     return start_supervisor(job, hold, SupervisorMemory::copy, standard_error_of(pid));
 }
 
@@ -214,7 +218,7 @@ void put_back(HomePid pid, const JobStanding& was, RunOptions job) {
     if (!was.daemon.empty()) return;
     job.where = was.has_embedded_node ? RunOptions::Where::local_node : RunOptions::Where::on;
     job.node = was.node.empty() ? "" : open_tunnel(was.node, job.patience_s).value_or("");
-    bool is_back = (was.has_embedded_node || !job.node.empty()) && hand_over(pid, job);
+    bool is_back = (was.has_embedded_node || !job.node.empty()) && hand_over(pid, job, was.cpu_suspects);
     if (!is_back || was.is_away) std::ignore = ask_to_move(pid, is_back ? Wish::away : Wish::home);
 }
 
@@ -225,7 +229,7 @@ Result<MovedFrame> take_on(HomePid pid, RunOptions job) {
     auto former = by_balancer ? std::nullopt : inheritance_of(pid, job);       // a mover has the job's options already
     if (!former) return std::unexpected(former.error());
     if (*former) (*former)->pass_to(job);
-    auto supervisor = hand_over(pid, job);
+    auto supervisor = hand_over(pid, job, *former ? (*former)->standing.cpu_suspects : std::vector<CpuFeatures>());
     if (!supervisor) return std::unexpected(supervisor.error());
     if (job.where == RunOptions::Where::home) return MovedFrame{.step = MovedFrame::Step::done};
     UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));

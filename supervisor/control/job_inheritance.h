@@ -16,7 +16,8 @@ struct JobStanding {
     std::string node;
     bool has_embedded_node = false;
     bool is_away = false;
-    OMX_FIELDS(options, trusts_other_users, daemon, node, has_embedded_node, is_away)
+    std::vector<CpuFeatures> cpu_suspects;  // As in CpuNeeds.
+    OMX_FIELDS(options, trusts_other_users, daemon, node, has_embedded_node, is_away, cpu_suspects)
 };
 
 struct JobInheritance {

@@ -634,6 +634,7 @@ DeputyProcess& Lifecycle::take_on(const HeldProcess& held) {
     for (auto& sleep : held.asleep)
         if (p.threads.contains(sleep.tid)) table_.thread(sleep.tid)->sleeps_here = if_still_in(sleep);
     p.remote_cpu = held.remote_cpu;
+    p.cpu_needs = CpuNeeds(held.cpu_suspects);
     p.steering = held.runs ? held.steering : setup_.rules.steering;
     if (p.remote_cpu.must_be_added_at_home()) {  // its calls can be watched only from a stop on
         for (auto& [tid, t] : p.threads) t->asleep = asleep(tid);

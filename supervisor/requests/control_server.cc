@@ -172,6 +172,7 @@ void ControlServer::send_job_of(HomePid pid, int socket, bool with_descriptors) 
     auto mover = mover_for(setup_);
     JobStanding standing{.options = std::move(mover.order.options), .trusts_other_users = trusts_other_users(), .is_away = p && p->away};
     standing.options.rules = policy_.rules();
+    if (p) standing.cpu_suspects = p->cpu_needs.suspects();
     if (p && p->balanced) {
         standing.daemon = balancing_.daemon_socket();
     } else if (p && !p->wanted_home && session_.is_up()) {

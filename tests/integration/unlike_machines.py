@@ -113,7 +113,8 @@ def case_the_balancer_knows_which_cpus_suit_a_process(ctx):
         free = await_value(lambda: reasons(jobs[1]), bool, "reasons")
         ctx.expect("--allow-richer-cpus" in barred["rich"] and "CPU" not in json.dumps(free), f"{barred} {free}")
         again = cluster.start(ctx.stage.omxsup, "migrate", jobs[0].pid, "poor")
-        ctx.expect(b"has used an instruction" in again.communicate()[1], "migrate takes it there again")
+        said = again.communicate()
+        ctx.expect(b"has used an instruction" in said[1], f"migrate takes it there again: {said}")
         for job in jobs:
             job.communicate(b"")
 
