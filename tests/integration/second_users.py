@@ -154,6 +154,12 @@ def case_a_private_mapping_shows_its_own_jobs_writes(ctx):
         end(guest)
 
 
+def read_all_errors(jobs):
+    for job in jobs:
+        job.kill()
+    return [job.communicate()[1][-200:] for job in jobs]
+
+
 def write_database(ctx, here, nodes, kind, chance):
     """Returns the number of moves that were tried, and of those that have succeeded by place."""
     program = ["/usr/bin/python3", ctx.stage.reachable(SOURCE / "tests/programs/database_writer.py"), kind]
@@ -164,8 +170,9 @@ def write_database(ctx, here, nodes, kind, chance):
     writers, movable = [], []
     for start in starts[0], *others:
         writers.append(ctx.start([*start, *program, "write"]))
-        pid = int(read_line(writers[-1].stdout.fileno(), ctx.stage.timeout_s))
-        movable += [pid] if start else []
+        if not (pid := read_line(writers[-1].stdout.fileno(), ctx.stage.timeout_s)):
+            raise RuntimeError(f"{kind}: no commit: {read_all_errors(writers)}")
+        movable += [int(pid)] if start else []
     moves, places = collections.Counter(), ["home"] + [node.node.address for node in nodes]
     while min(moves[place] for place in places) < 2 and moves["tries"] < 200:
         place = chance.choice(places)

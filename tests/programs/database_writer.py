@@ -6,6 +6,7 @@ and the number of its commits at the end. `count` prints the counter.
 import contextlib
 import ctypes
 import os
+import random
 import sqlite3
 import sys
 import time
@@ -61,14 +62,14 @@ def write(database):
     commits = 0
     while not os.path.exists("stop"):
         with database() as add:
-            for _ in range(10):
+            for _ in range(100):
                 add(1)
                 commits += 1
                 if commits == 1:
                     print(os.getpid(), flush=True)
-                time.sleep(0.005)
+                time.sleep(0.0002)
         # A process can always leave while it has the database closed, and then opens it on a node.
-        time.sleep(0.03)
+        time.sleep(random.uniform(0.01, 0.2))
     print(commits)
 
 
