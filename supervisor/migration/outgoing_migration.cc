@@ -29,7 +29,7 @@
 #include "protocol/syscalls/judges.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/base/home_clocks.h"
-#include "loader/vdso/handler_frames.h"
+#include "loader/dump/handler_frames.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/barriers.h"

@@ -1,6 +1,6 @@
 // A signal handler that has interrupted a vDSO function returns into it, which it cannot do on another machine. A
-// tracer prevents such interruptions (leave_vdsos.h). In a process that has run untraced they have to be found on the
-// stacks.
+// tracer prevents such interruptions (loader/vdso/leave_vdsos.h). In a process that has run untraced they have to be
+// found on the stacks.
 #pragma once
 #include "loader/image/image.h"
 #include "loader/vdso/leave_vdsos.h"

@@ -1,4 +1,4 @@
-#include "loader/vdso/handler_frames.h"
+#include "loader/dump/handler_frames.h"
 
 #include <sys/ucontext.h>
 #include <sys/uio.h>
