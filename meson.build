@@ -43,6 +43,10 @@ if not meson.get_compiler('cpp').has_header('doctest/doctest.h')
 endif
 threads_dep = dependency('threads')
 
+unity_template = files('protocol/pch/unity.cc.in')
+# g++ takes every included file for a header, in which a member of a file-local type would be a mistake.
+unity_arguments = ['-Wno-subobject-linkage']
+
 subdir('protocol')     # table, frames, link: depends on nothing of ours
 subdir('loader')       # images: depends on protocol
 subdir('policy')       # decisions as a pure library: depends on protocol

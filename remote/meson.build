@@ -1,8 +1,9 @@
-remote_lib = static_library('remote',
+remote_sources = [
   'base/cpu_time.cc', 'base/debug.cc', 'base/guest_clocks.cc', 'base/scheduling.cc', 'base/task_board.cc',
   'cache/big_page_files.cc', 'cache/cache_client.cc', 'cache/cache_socket.cc', 'cache/contents.cc',
   'cache/file_cache.cc', 'cache/lazy_files.cc', 'cache/lazy_space.cc', 'cache/new_contents.cc',
   'cache/large_twin.cc', 'cache/shared_copies.cc',
+  'calls/forwarded_call.cc',
   'peers/keeper.cc', 'peers/neighbours.cc',
   'process/filter.cc', 'process/guest.cc', 'process/guest_injector.cc', 'process/guest_process_memory.cc',
   'process/island_state.cc', 'process/listener.cc', 'process/mask_gates.cc', 'process/stop_signals.cc',
@@ -35,6 +36,17 @@ remote_lib = static_library('remote',
   'exports/client_leases.cc', 'exports/file_sharing.cc', 'exports/record_locks.cc', 'delegation/sole_descriptors.cc',
   'daemon/export_process.cc',
   'daemon/gate.cc', 'daemon/gate_process.cc', 'daemon/newcomers.cc', 'daemon/node.cc', 'daemon/refusals.cc',
-  'daemon/sandbox.cc', 'daemon/session.cc', 'daemon/ssh_node.cc', 'daemon/voucher_desk.cc',
+  'daemon/sandbox.cc', 'daemon/session.cc', 'daemon/ssh_node.cc', 'daemon/voucher_desk.cc']
+# Each folder is compiled as one unit (docs/architecture.md).
+folders = {}
+foreach source : remote_sources
+  folder = source.split('/')[0]
+  folders += {folder: folders.get(folder, '') + '#include "remote/@0@"\n'.format(source)}
+endforeach
+units = []
+foreach folder, includes : folders
+  units += configure_file(input: unity_template, output: 'all_' + folder + '.cc', configuration: {'includes': includes})
+endforeach
+remote_lib = static_library('remote', units, cpp_args: unity_arguments,
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, loader_dep, policy_dep, seccomp_dep])
 remote_dep = declare_dependency(link_with: remote_lib, dependencies: [protocol_dep, loader_dep, policy_dep, seccomp_dep])

@@ -7,12 +7,12 @@ cli_dep = declare_dependency(link_with: cli_lib, dependencies: [protocol_dep])
 node_unit = configure_file(input: 'packaging/node_unit.cc.in', output: 'node_unit.cc',
   configuration: {'text': import('fs').read('packaging/node.service.in')})
 
-supervisor_lib = static_library('supervisor', node_unit,
+supervisor_sources = [
   'base/bus_guard.cc', 'base/caller_stderr.cc', 'base/colleagues.cc', 'base/home_clocks.cc',
   'base/node_trust.cc', 'base/output.cc', 'base/remote_cpu_time.cc', 'base/silent_read.cc', 'base/stats.cc',
   'base/stats_file.cc',
-  'calls/blob.S', 'calls/descriptors.cc', 'calls/direct.cc', 'calls/interrupted_calls.cc', 'calls/long_writes.cc',
-  'calls/slots.cc', 'calls/socket_waits.cc', 'calls/time_outs.cc', 'calls/wait_frame.cc',
+  'calls/deputy_area.cc', 'calls/deputy_call.cc', 'calls/descriptors.cc', 'calls/direct.cc',
+  'calls/interrupted_calls.cc', 'calls/long_writes.cc', 'calls/slots.cc', 'calls/socket_waits.cc', 'calls/time_outs.cc', 'calls/wait_frame.cc',
   'process/cpu_clocks.cc', 'process/deputy_injector.cc', 'process/dispositions.cc', 'process/kept_files.cc',
   'process/new_program.cc', 'process/outsiders.cc', 'process/process_table.cc', 'process/remote_window.cc', 'process/rest_frame.cc',
   'process/file_lease.cc', 'process/file_writers.cc',
@@ -33,7 +33,7 @@ supervisor_lib = static_library('supervisor', node_unit,
   'signals/signal_router.cc', 'signals/wait_time_outs.cc', 'signals/woken.cc',
   'lifecycle/debuggers.cc', 'lifecycle/deputy_stops.cc', 'lifecycle/detacher.cc', 'lifecycle/exec_again.cc',
   'lifecycle/exec_placement.cc', 'lifecycle/lifecycle.cc', 'lifecycle/residents.cc', 'lifecycle/settles.cc',
-  'lifecycle/losses.cc', 'lifecycle/termination.cc', 'lifecycle/undo.cc',
+  'lifecycle/losses.cc', 'lifecycle/program_start.cc', 'lifecycle/termination.cc', 'lifecycle/undo.cc',
   'migration/asked_home.cc', 'migration/borrowed.cc', 'migration/company.cc', 'migration/cores.cc',
   'migration/deferred_work.cc', 'migration/emptying.cc', 'migration/handover.cc', 'migration/incoming_migration.cc',
   'migration/incoming_precopy.cc', 'migration/outgoing_migration.cc', 'migration/pages.cc', 'migration/parts.cc',
@@ -52,13 +52,25 @@ supervisor_lib = static_library('supervisor', node_unit,
   'cli/process_rows.cc', 'cli/run.cc', 'cli/why_command.cc',
   'tools/background_command.cc', 'tools/completion.cc', 'tools/ctl_command.cc', 'tools/events_command.cc',
   'tools/library_requests.cc', 'tools/lock_command.cc', 'tools/policy_command.cc', 'tools/screen.cc',
-  'tools/top_command.cc', 'tools/top_view.cc',
+  'tools/top_command.cc', 'tools/top_view.cc']
+# Each folder is compiled as one unit (docs/architecture.md).
+folders = {}
+foreach source : supervisor_sources
+  folder = source.split('/')[0]
+  folders += {folder: folders.get(folder, '') + '#include "supervisor/@0@"\n'.format(source)}
+endforeach
+units = []
+foreach folder, includes : folders
+  units += configure_file(input: unity_template, output: 'all_' + folder + '.cc', configuration: {'includes': includes})
+endforeach
+supervisor_lib = static_library('supervisor', units, node_unit, 'calls/blob.S', cpp_args: unity_arguments,
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 supervisor_dep = declare_dependency(link_with: supervisor_lib, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 
+omxsup_dependencies = [cli_dep, supervisor_dep, curses_dep, fuse_dep, remote_dep, loader_dep, policy_dep, protocol_dep]
 omxsup = executable('omxsup',
   'cli/main.cc', 'cli/doctor.cc', 'cli/probe.cc', 'cli/probe_comforts.cc', 'cli/probe_namespaces.cc', 'cli/probe_tracing.cc',
-  dependencies: [cli_dep, supervisor_dep, curses_dep, fuse_dep, remote_dep, loader_dep, policy_dep, protocol_dep], install: true)
+  dependencies: omxsup_dependencies, install: true)
 
 subdir('library')
 subdir('packaging')

@@ -12,9 +12,11 @@ namespace omx {
 
 namespace {
 int bugs_go_to = STDERR_FILENO;
+void (*report_of_bug)(int fd) = nullptr;
 
 // Nobody waits for a supervisor: without this nobody would ever learn of its crash. The addresses are for addr2line(1).
 [[maybe_unused]] void on_fault(int signal) {
+    if (report_of_bug) report_of_bug(bugs_go_to);                // first, because a broken stack can crash backtrace
     std::array<void*, 12> calls;
     auto count = static_cast<size_t>(backtrace(calls.data(), calls.size()));
     std::array<char, 320> line;                  // the heap may be what is broken
@@ -30,7 +32,7 @@ void tell_of_faults() {
     struct sigaction action{};
     action.sa_handler = on_fault;
     action.sa_flags = static_cast<int>(SA_RESETHAND);
-    for (int signal : {SIGSEGV, SIGILL, SIGFPE}) sigaction(signal, &action, nullptr);
+    for (int signal : {SIGSEGV, SIGILL, SIGFPE, SIGABRT}) sigaction(signal, &action, nullptr);
 #endif
 }
 }  // namespace
@@ -51,6 +53,8 @@ void say_bugs_to(int fd) {
         __gnu_cxx::__verbose_terminate_handler();
     });
 }
+
+void after_bug(void (*report)(int fd)) { report_of_bug = report; }
 
 void check_failed(const char* file, int line, const char* expression, const std::string& doing) {
     auto text = fmt::format("omxsup: bug at {}:{}: {} does not hold while {}\n", file, line, expression, doing);

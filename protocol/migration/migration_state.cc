@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "protocol/base/result.h"
+#include "protocol/recorder/flight_recorder.h"
 
 namespace omx {
 
@@ -77,7 +78,14 @@ std::string_view name(MigrationPhase phase) {
     return kNames.at(std::to_underlying(phase));
 }
 
-MigrationState::MigrationState(MigrationKind kind) : kind_(kind), phase_(first_phase(kind)) {}
+MigrationState::MigrationState(MigrationKind kind, HomePid pid) : pid_(pid), kind_(kind), phase_(first_phase(kind)) {
+    record();
+}
+
+void MigrationState::record() const {
+    const auto event = static_cast<FlightEvent>(std::to_underlying(FlightEvent::outgoing) + std::to_underlying(kind_));
+    record_event(event, pid_.value, std::to_underlying(phase_));
+}
 
 bool MigrationState::may_advance(MigrationPhase next) const {
     return std::ranges::find(kTransitions, Transition{kind_, phase_, next}) != std::end(kTransitions);
@@ -87,6 +95,7 @@ void MigrationState::advance(MigrationPhase next) {
     OMX_CHECK(may_advance(next),
               fmt::format("advancing a migration ({}) from {} to {}", name(kind_), name(phase_), name(next)));
     phase_ = next;
+    record();
 }
 
 }  // namespace omx

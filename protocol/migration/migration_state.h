@@ -1,8 +1,10 @@
 // The state machine of a migration, for both ends of a link (docs/architecture.md has the diagram). It owns the phase,
-// which changes only in advance(), and calls nothing.
+// which changes only in advance(), and calls no component.
 #pragma once
 #include <cstdint>
 #include <string_view>
+
+#include "protocol/base/types.h"
 
 namespace omx {
 
@@ -33,7 +35,7 @@ std::string_view name(MigrationPhase);
 class MigrationState {
 public:
     // In the first phase of that kind.
-    explicit MigrationState(MigrationKind);
+    MigrationState(MigrationKind, HomePid);
 
     MigrationKind kind() const { return kind_; }
     MigrationPhase phase() const { return phase_; }
@@ -42,6 +44,9 @@ public:
     void advance(MigrationPhase next);
 
 private:
+    void record() const;
+
+    HomePid pid_;
     MigrationKind kind_;
     MigrationPhase phase_;
 };

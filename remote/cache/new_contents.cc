@@ -17,7 +17,7 @@ namespace omx {
 namespace {
 
 constexpr int kSeals = F_SEAL_SEAL | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_WRITE;
-constexpr uint64_t kPageBytes = 4096;
+constexpr uint64_t kSmallPageBytes = 4096;
 constexpr size_t kPieceBytes = 256u << 10;     // read at once
 constexpr size_t kWaitingAtMost = 256;         // each holds a descriptor of the daemon
 
@@ -101,7 +101,7 @@ Result<CachedContent> take_content(const FileKey& key, int file, uint64_t limit_
     auto sealed = seal(file);
     if (!sealed && !big_pages) return std::unexpected(sealed.error());
     auto bytes = key.bytes;
-    auto held = std::max(kPageBytes, (bytes + kPageBytes - 1) / kPageBytes * kPageBytes);
+    auto held = std::max(kSmallPageBytes, (bytes + kSmallPageBytes - 1) / kSmallPageBytes * kSmallPageBytes);
     if (held > limit_bytes) return fail("the content to be cached is bigger than the cache may become");
     Result<CachedContent> content = fail("no big pages");
     if (big_pages) content = copy_in_big_pages(*big_pages, file, bytes, stop);

@@ -1,3 +1,4 @@
+#include "protocol/recorder/flight_log.h"
 #include "remote/daemon/session.h"
 #include "loader/image/hard_limits.h"
 #include "loader/os/cpu.h"
@@ -301,7 +302,7 @@ sigset_t signals_of_session() {
 }
 
 // Until the worker ends. Killing it, as pid 1, ends its whole namespace.
-int wait_for(pid_t worker) {
+int wait_for(pid_t worker, const FlightLog* log = nullptr) {
     auto set = signals_of_session();
     bool asked = false;
     for (;;) {
@@ -309,6 +310,8 @@ int wait_for(pid_t worker) {
         if (waitpid(worker, &status, WNOHANG) == worker) {
             if (WIFSIGNALED(status) && !asked)
                 complain(fmt::format("a worker was killed by signal {}", WTERMSIG(status)));
+            bool has_crashed = WIFSIGNALED(status) && WTERMSIG(status) != SIGKILL;
+            if (log && (has_crashed || log->is_requested())) log->save(has_crashed ? STDERR_FILENO : -1);
             return WIFEXITED(status) ? WEXITSTATUS(status) : 1;
         }
         int signal = sigwaitinfo(&set, nullptr);
@@ -383,13 +386,17 @@ int run_session(SessionSetup setup, const NodeOptions& options) {
     if (chdir("/") < 0 && closed) closed = fail_errno("chdir");
     auto set = signals_of_session();
     sigprocmask(SIG_SETMASK, &set, nullptr);
+    // The worker can reach no file, and neither can this process once the worker has changed their root.
+    FlightLog log("worker");
+    log.open_directory();
+    share_flight_recorder();
     auto worker = closed ? start_worker(setup, options) : std::unexpected(closed.error());
     if (!worker) {
         if (!setup.socket) take_link(setup);
         return setup.socket ? refuse_peer(setup, worker.error().what) : 0;
     }
     setup = {};                                  // the worker's end is the only one: home sees at once when it is gone
-    return wait_for(*worker);
+    return wait_for(*worker, &log);
 }
 
 }  // namespace omx

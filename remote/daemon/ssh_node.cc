@@ -15,20 +15,20 @@ namespace omx {
 
 namespace {
 
-constexpr int kOurFailure = 125, kConnectMs = 5000;
+constexpr int kSshNodeFailure = 125, kConnectMs = 5000;
 
 // The node outlives this connection, so it keeps none of sshd's descriptors.
 [[noreturn]] void become_node(const std::string& address, int report, int starter) {
     constexpr int kStarter = 3;
     setsid();
     int nothing = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    if (nothing < 0) _exit(kOurFailure);
+    if (nothing < 0) _exit(kSshNodeFailure);
     dup2(nothing, STDIN_FILENO);
     dup2(report, STDOUT_FILENO);
     dup2(report, STDERR_FILENO);
     dup2(starter, kStarter);
     close_range(kStarter + 1, ~0U, 0);
-    if (chdir("/") != 0) _exit(kOurFailure);
+    if (chdir("/") != 0) _exit(kSshNodeFailure);
     _exit(node_main({.listen = address, .max_jobs = 1, .lanes = "none", .given = {"max-jobs"}, .starter = kStarter}));
 }
 
@@ -73,11 +73,11 @@ int ssh_node_main(std::string_view mode, std::string_view id) {
     bool rejoins = mode == kSshRejoin;
     auto tie = rejoins ? UniqueFd() : start_node(address);
     auto node = tie ? reach_own_node(address) : std::unexpected(tie.error());
-    if (!node && rejoins) return say_to_tunnel(kSshGone) ? 0 : kOurFailure;
-    if (!node) return print_to_stderr("{}\n", node.error().what), kOurFailure;
+    if (!node && rejoins) return say_to_tunnel(kSshGone) ? 0 : kSshNodeFailure;
+    if (!node) return print_to_stderr("{}\n", node.error().what), kSshNodeFailure;
     // A shutdown signals all processes at once, and the guests need this connection to get home.
     for (int ignored : {SIGPIPE, SIGHUP, SIGTERM}) std::signal(ignored, SIG_IGN);
-    if (!say_to_tunnel(kSshReady)) return kOurFailure;
+    if (!say_to_tunnel(kSshReady)) return kSshNodeFailure;
     pump({STDIN_FILENO, STDOUT_FILENO}, {node->get(), node->get()});
     return 0;
 }

@@ -5,6 +5,7 @@
 
 #include "protocol/metadata/names.h"
 #include "remote/base/debug.h"
+#include "remote/process/guest_registry.h"
 #include "remote/process/worker_setup.h"
 #include "remote/session/one_way_calls.h"
 
@@ -193,7 +194,7 @@ void Delegations::begin_detour(Thread& t, Detour detour) {
                        .nr = SYS_lseek,
                        .both = true,
                        .args = {static_cast<uint64_t>(file_of(detour.call)), distance, SEEK_CUR}});
-    detours_[t.call.id] = std::move(detour);
+    detours_[t.call.current().id] = std::move(detour);
 }
 
 void Delegations::end_detour(Thread& t, Detour detour, const ReplyHead& head) {
@@ -278,12 +279,6 @@ void Delegations::give_back_all(Process& p) {
     table.changed = Clock::now();
 }
 
-void Delegations::forget(Process& p) {
-    release(p);
-    tables_.erase(p.pid);
-    for (pid_t tid : p.threads) detours_.erase(guests_.thread(HomeTid(tid))->call.id);
-}
-
 void Delegations::trim_buffers() {
     int64_t bytes = 0;
     for (const auto& [id, held] : delegations_) bytes += held.buffer.held_bytes();
@@ -309,7 +304,7 @@ void Delegations::forget_paths() {
 void Delegations::ask(Thread& t) {
     constexpr uint64_t kBytesOfOneCall = 16 << 10, kMaxWeight = 3;
     auto& p = *t.process;
-    const auto& call = t.call;
+    const auto& call = t.call.current();
     if (!may_delegate_to(p) || t.transfer) return;
     auto features = setup_.features;
     Want want{.tid = t.tid,
@@ -388,13 +383,14 @@ void Delegations::take(const Grant& grant) {
 
 bool Delegations::accept(const Grant& grant) {
     auto* t = guests_.thread(grant.tid);
-    if (!t || t->call.id != grant.call || !may_delegate_to(*t->process) || !is_sound(grant) || find(grant.id))
+    if (!t || !t->call.awaits(grant.call) || !may_delegate_to(*t->process) || !is_sound(grant) || find(grant.id))
         return false;
     auto& p = *t->process;
     auto& table = tables_[p.pid];
     CallsInFlight crossing;
     crossing.add(guests_, p, grant.fd, t);
-    if (crossing.others || table.changed > t->call.since || find(p.pid, grant.fd) || pipes_.has(p.pid, grant.fd))
+    if (crossing.others || table.changed > t->call.current().since || find(p.pid, grant.fd) ||
+        pipes_.has(p.pid, grant.fd))
         return false;
     Delegation held{.id = grant.id,
                     .pid = p.pid,
@@ -410,9 +406,10 @@ bool Delegations::accept(const Grant& grant) {
     history.may_be_exported = held.direct != nullptr;
     history.delegation = held.id;
     // An older home grants an offset also if it has found no other user.
-    if (crossing.reads || crossing.writes || (!opens(t->call.nr) && !table.sole.has(grant.fd))) held.terms.offset = -1;
+    if (crossing.reads || crossing.writes || (!opens(t->call.current().nr) && !table.sole.has(grant.fd)))
+        held.terms.offset = -1;
     if (held.terms.kind == Kind::stream) held.limit = static_cast<uint64_t>(held.terms.bytes);
-    if (held.terms.kind == Kind::directory && paths_forgotten_ < t->call.since)
+    if (held.terms.kind == Kind::directory && paths_forgotten_ < t->call.current().since)
         held.path.assign(reinterpret_cast<const char*>(grant.data.data()), grant.data.size());
     if (held.terms.kind == Kind::file) {
         if (p.ahead && p.ahead->number == grant.fd) hooks_.drop_ahead(p);
@@ -464,6 +461,20 @@ void Delegations::take(const PipeOffer& offer) {
     }
     for (const auto& end : offer.ends)
         if (const auto* held = find(end.pid, end.fd)) give_back(held->id);
+}
+
+void Delegations::join(GuestRegistry& registry) {
+    const auto quiesce = [this](Process& p, const MigrationState& state) {
+        if (state.phase() == MigrationPhase::freezing) release(p);
+        return Status();
+    };
+    const auto forget = [this](Process& p, ProgramEnd end) {
+        if (end != ProgramEnd::exit) return;
+        release(p);
+        tables_.erase(p.pid);
+        for (pid_t tid : p.threads) detours_.erase(guests_.thread(HomeTid(tid))->call.current().id);
+    };
+    registry.add(this, {.quiesce = quiesce, .forget = forget});
 }
 
 }  // namespace omx

@@ -10,6 +10,7 @@
 
 namespace omx {
 
+class GuestRegistry;
 class OneWayCalls;
 struct WorkerSetup;
 
@@ -36,7 +37,7 @@ public:
     bool on_reply(Thread&, const GuestCall&, const ReplyHead&);
     // Returns all that the process has, and forwards its calls that wait here.
     void release(Process&);
-    void forget(Process&);
+    void join(GuestRegistry&);
     std::vector<ParkedCall> take_interruptible_calls(HomePid pid) { return pipes_.take_parked(pid); }
     // Of a delegated directory. Empty if it is not known.
     std::string_view path_of(const Process&, int fd);

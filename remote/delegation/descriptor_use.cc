@@ -11,13 +11,12 @@
 namespace omx {
 namespace {
 
-using Kind = DescriptorUse::Kind;
-
 bool is_among(uint64_t value, std::initializer_list<uint64_t> all) {
     return std::ranges::find(all, value) != all.end();
 }
 
-Kind kind_of_fcntl(uint32_t command) {
+DescriptorUse::Kind kind_of_fcntl(uint32_t command) {
+    using Kind = DescriptorUse::Kind;
     if (is_among(command, {F_DUPFD, F_DUPFD_CLOEXEC})) return Kind::replaces;
     bool is_harmless = is_among(
         command, {F_GETFD, F_SETFD, F_GETFL, F_GETLK, F_SETLK, F_SETLKW, F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW});
@@ -95,15 +94,15 @@ DescriptorUse DescriptorUse::of(uint32_t nr, const CallArgs& args) {
 void CallsInFlight::add(Guests& guests, const GuestProcess& process, int fd, const GuestThread* except) {
     for (pid_t tid : process.threads) {
         auto* thread = guests.thread(HomeTid(tid));
-        if (thread == except || !thread->call.id) continue;
-        auto use = DescriptorUse::of(thread->call.nr, thread->call.args);
+        if (thread == except || !thread->call.is_pending()) continue;
+        auto use = DescriptorUse::of(thread->call.current().nr, thread->call.current().args);
         if (!use.concerns(fd)) continue;
-        ++(use.kind == Kind::reads    ? reads
-           : use.kind == Kind::writes ? writes
-           : use.kind == Kind::polls  ? polls
-                                      : others);
-        if (use.kind != Kind::writes) continue;
-        auto transfer = GuestTransfer::of(*thread, thread->call);
+        ++(use.kind == DescriptorUse::Kind::reads    ? reads
+           : use.kind == DescriptorUse::Kind::writes ? writes
+           : use.kind == DescriptorUse::Kind::polls  ? polls
+                                                     : others);
+        if (use.kind != DescriptorUse::Kind::writes) continue;
+        auto transfer = GuestTransfer::of(*thread, thread->call.current());
         written_bytes += transfer ? transfer->bytes : delegation::kMaxTransferBytes;
     }
 }
@@ -114,7 +113,7 @@ std::optional<GuestTransfer> GuestTransfer::of(GuestThread& thread, const GuestC
     auto& memory = thread.process->memory;
     memory.through(thread.tid);
     bool has_vectors = is_among(call.nr, {SYS_readv, SYS_writev, SYS_preadv, SYS_pwritev});
-    GuestTransfer transfer{.writes = use.kind == Kind::writes,
+    GuestTransfer transfer{.writes = use.kind == DescriptorUse::Kind::writes,
                            .buffers = LongTransfer::buffers_of(call.args, has_vectors, memory)};
     if (is_among(call.nr, {SYS_pread64, SYS_pwrite64, SYS_preadv, SYS_pwritev})) {
         if (call.args[3] > INT64_MAX / 2) return std::nullopt;

@@ -19,6 +19,7 @@
 #include "remote/fs/metadata_cache.h"
 #include "remote/fs/read_ahead.h"
 #include "remote/lifecycle/clone_queue.h"
+#include "remote/process/guest_registry.h"
 #include "remote/process/island_state.h"
 #include "remote/process/worker_setup.h"
 #include "remote/session/one_way_calls.h"
@@ -430,7 +431,7 @@ void FastPath::on_ping(const Frame& f) {
     p->lane.pongs.emplace_back(f.body.begin(), f.body.end());
     if (!stops)
         for (pid_t tid : p->threads) tracee::interrupt(HomeTid(tid));
-    else if (!has_lane || guests_.thread(HomeTid(*p->threads.begin()))->call.id)
+    else if (!has_lane || guests_.thread(HomeTid(*p->threads.begin()))->call.is_pending())
         one_way_.tell_soon(*p);
     // Else its stop at the signal says where it stands: see on_delivery.
 }
@@ -441,8 +442,23 @@ bool FastPath::is_about_to_stop(const Process& p) {
     auto t = p.threads.size() == 1 ? guests_.thread(HomeTid(*p.threads.begin())) : nullptr;
     bool runs = t && !p.frozen && !p.homing && !p.arrival && p.stage == Process::Stage::running;
     // Who is in a call hears next what becomes of that.
-    auto lets_it_in = [&](auto& s) { return t->call.id || !(t->mask >> (s.info.si_signo - 1) & 1); };
+    auto lets_it_in = [&](auto& s) { return t->call.is_pending() || !(t->mask >> (s.info.si_signo - 1) & 1); };
     return runs && std::ranges::any_of(p.signals, lets_it_in);
+}
+
+void FastPath::join(GuestRegistry& registry) {
+    registry.add(this, {
+        .quiesce = [this](Process& p, const MigrationState& state) {
+            if (state.phase() == MigrationPhase::freezing) return Status();
+            forget_files(p);
+            tell_read_file(p);
+            one_way_.tell_the_rest();
+            close_island(p);
+            return Status();
+        },
+        .forget = [](Process& p, ProgramEnd end) {
+            if (end == ProgramEnd::exec) p.lane = {};
+        }});
 }
 
 }  // namespace omx

@@ -11,6 +11,7 @@ namespace omx {
 
 class Delegations;
 class CloneQueue;
+class GuestRegistry;
 class HomeSession;
 class MetadataCache;
 class OneWayCalls;
@@ -38,6 +39,7 @@ public:
           masks_(masks),
           clones_(clones) {}
 
+    void join(GuestRegistry&);
     void end_lanes();
     void on_lane_reply(uint64_t id, View body);
     Status prepare_for_lanes();

@@ -21,7 +21,7 @@ static void release_installed(GuestThread&, const GuestCall&);
 
 bool others_change_numbers(Guests& guests, const GuestThread& t) {
     return std::ranges::any_of(t.process->threads, [&](pid_t tid) {
-        auto& call = guests.thread(HomeTid(tid))->call;
+        auto& call = guests.thread(HomeTid(tid))->call.current();
         return tid != t.tid.value && call.id && !leaves_numbers(call.nr);
     });
 }

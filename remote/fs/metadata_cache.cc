@@ -7,6 +7,7 @@
 
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
+#include "remote/process/guest_registry.h"
 #include "remote/process/island_state.h"
 #include "remote/session/one_way_calls.h"
 
@@ -110,6 +111,10 @@ void MetadataCache::count_looks(Process& p) {
     for (size_t i = 0; i < looked.size(); i++)
         if (looked[i]) one_way_.count_lookups(asked_by[i], looked[i]);
     write_object(p.memory, at, decltype(looked){});         // a child has a copy of it
+}
+
+void MetadataCache::join(GuestRegistry& registry) {
+    registry.add(this, {.forget = [](Process& p, ProgramEnd) { p.names_from.reset(); }});
 }
 
 }  // namespace omx

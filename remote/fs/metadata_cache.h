@@ -12,6 +12,7 @@
 namespace omx {
 
 class Delegations;
+class GuestRegistry;
 class OneWayCalls;
 
 class MetadataCache {
@@ -31,6 +32,7 @@ public:
           delegations_(delegations),
           hooks_(std::move(hooks)) {}
 
+    void join(GuestRegistry&);
     void note_known_file(const FileAhead&, View body);
     bool opens_known_file(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     void on_names(const NamesFrame&);

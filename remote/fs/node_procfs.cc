@@ -12,7 +12,7 @@
 namespace omx {
 namespace {
 
-constexpr size_t kMostBytes = kMaxFrameBytes / 2;
+constexpr size_t kLongestText = kMaxFrameBytes / 2;
 
 std::string path_of(const ProcAsk& ask) {
     return ask.of_thread ? fmt::format("/proc/{}/task/{}", ask.pid.value, ask.task.value)
@@ -25,7 +25,7 @@ Result<std::string> whole_text(const std::string& path) {
     UniqueFd fd(open(path.c_str(), O_RDONLY | O_CLOEXEC));
     if (!fd) return fail_errno(path);
     std::string text;
-    while (text.size() < kMostBytes) {
+    while (text.size() < kLongestText) {
         size_t used = text.size();
         text.resize(used + 65536);
         ssize_t n = read(fd.get(), text.data() + used, text.size() - used);

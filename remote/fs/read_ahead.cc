@@ -17,6 +17,7 @@
 #include "protocol/base/dirents.h"
 #include "remote/fs/metadata_cache.h"
 #include "remote/process/ahead.h"
+#include "remote/process/guest_registry.h"
 #include "remote/session/home_session.h"
 #include "remote/session/one_way_calls.h"
 
@@ -256,6 +257,17 @@ bool ReadAhead::install_library(Process& p, uint64_t notification) {
     p.installed->insert(number), p.closed_there.erase(number);
     hooks_.turn_lane_off(p);
     return l.installed = true;
+}
+
+void ReadAhead::join(GuestRegistry& registry) {
+    registry.add(this, {
+        .quiesce = [this](Process& p, const MigrationState& state) {
+            if (state.phase() == MigrationPhase::freezing) drop_ahead(p);
+            return Status();
+        },
+        .forget = [this](Process& p, ProgramEnd end) {
+            if (end == ProgramEnd::exit) drop_ahead(p);
+        }});
 }
 
 }  // namespace omx

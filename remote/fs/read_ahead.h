@@ -7,6 +7,7 @@
 
 namespace omx {
 
+class GuestRegistry;
 class HomeSession;
 class MetadataCache;
 class OneWayCalls;
@@ -23,6 +24,7 @@ public:
     ReadAhead(Contents& contents, HomeSession& session, OneWayCalls& one_way, MetadataCache& metadata, Hooks hooks)
         : contents_(contents), session_(session), one_way_(one_way), metadata_(metadata), hooks_(std::move(hooks)) {}
 
+    void join(GuestRegistry&);
     void note_ahead(Thread&, const GuestCall&, const Reply&);
     void drop_ahead(Process&);
     void hear_of_others(const Thread&, uint32_t nr);

@@ -145,7 +145,7 @@ void CloneQueue::start_next_clone() {
         if (!next_threads_.empty() || last_made_.maker != t->tid) give_back_next_thread();
         // Home needs flags and exit signal only: memory, stack and TLS are the guest's.
         forwarder_.forward(*t, 0, SYS_clone, {clone_->flags});
-        clone_->call = t->call.id;
+        clone_->call = t->call.current().id;
     }
 }
 

@@ -13,6 +13,7 @@ namespace omx {
 class FastPath;
 class GuestInjector;
 class GuestMappings;
+class GuestRegistry;
 class GuestStops;
 class HomeSession;
 class MetadataCache;
@@ -81,6 +82,7 @@ public:
           stops_(stops),
           source_(source) {}
 
+    void join(GuestRegistry&);
     void give_back_next_thread();
     void request_clone(Thread&);
     void on_clone_reply(Thread&, const Reply&);
@@ -93,8 +95,6 @@ public:
     void clone_lost_caller(HomeTid);
     // True if the reply is to a clone that no thread waits for.
     bool takes_unawaited_reply(uint64_t id, HomeTid caller, View reply);
-    // Threads that home has made in advance end with their process.
-    void forget_next_threads(const Process&);
     bool is_cloning() const { return clone_.has_value(); }
     bool kernel_is_cloning() const { return clone_ && clone_->running; }
     Thread* forking_thread() { return clone_ && !clone_->is_thread ? guests_.thread(clone_->caller) : nullptr; }

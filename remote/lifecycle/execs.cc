@@ -13,6 +13,7 @@
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_source.h"
 #include "remote/process/guest_injector.h"
+#include "remote/process/guest_registry.h"
 #include "remote/session/one_way_calls.h"
 #include "remote/signals/signal_masks.h"
 #include "remote/syscalls/syscall_forwarder.h"
@@ -21,7 +22,7 @@
 namespace omx {
 namespace {
 
-constexpr uint64_t kRedZoneBytes = 128;
+constexpr uint64_t kRedZone = 128;
 
 // argv = {path, NULL}, envp = {NULL}, and the path, as they lie in the guest's memory.
 struct ExecStrings {
@@ -74,7 +75,7 @@ void Restorer::exec_stub(Thread& t) {
 static std::optional<GuestAddr> write_exec_strings(GuestThread& t, const user_regs_struct& regs) {
     auto& memory = t.process->memory;
     memory.through(t.tid);
-    GuestAddr below_stack((regs.rsp - kRedZoneBytes - sizeof(ExecStrings)) & ~uint64_t{15});
+    GuestAddr below_stack((regs.rsp - kRedZone - sizeof(ExecStrings)) & ~uint64_t{15});
     auto strings = exec_strings_at(below_stack);
     if (memory.write(below_stack, std::as_bytes(std::span(&strings, 1))) == sizeof strings) return below_stack;
     auto elsewhere = writable_place(t.tid);
@@ -89,7 +90,7 @@ void Restorer::on_exec_event(Thread& t) {
     auto& p = *t.process;
     OMX_DEBUG("{}: executes the stub", p.pid.value);
     auto threads = p.threads;
-    for (pid_t tid : threads) forwarder_.call_over(*guests_.thread(HomeTid(tid)));
+    registry_.forget(p, ProgramEnd::exec);
     auto restore = restores_.find(p.pid);
     auto caller = restore == restores_.end() ? nullptr : guests_.thread(restore->second->tid);
     auto told = caller ? caller->told_cpu_time : ToldCpuTime{};
@@ -100,15 +101,10 @@ void Restorer::on_exec_event(Thread& t) {
     p.installed = std::make_shared<InstalledFiles>();
     p.open = std::make_shared<std::set<int>>();
     p.closed_there.clear();
-    std::erase_if(p.cpu_timers, [](auto& timer) { return timer.first >= 0; });    // setitimer's go on
-    p.overruns.clear(), p.timers_until.clear();
-    p.handlers.clear();
     restoring_begins(p);
     p.space = std::make_shared<LazySpace>();
     p.memory.replaced(p.space);
     p.memory.through(leader.tid);
-    p.lane = {};
-    p.names_from.reset();
     for (pid_t tid : threads) {
         if (tid == p.pid.value) clones_.clone_lost_caller(HomeTid(tid));
         else clones_.clone_lost_thread(HomeTid(tid));

@@ -1,4 +1,5 @@
 // ptrace stops sorted out, and ends: everything that waitpid brings.
+#include "protocol/recorder/flight_recorder.h"
 #include "remote/lifecycle/guest_stops.h"
 
 #include <sys/syscall.h>
@@ -8,17 +9,14 @@
 
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
-#include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/fs/read_ahead.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
-#include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
-#include "remote/mm/guest_mappings.h"
 #include "remote/mm/remote_accesses.h"
 #include "remote/process/guest_injector.h"
-#include "remote/session/one_way_calls.h"
+#include "remote/process/guest_registry.h"
 #include "remote/signals/signal_delivery.h"
 #include "remote/signals/signal_masks.h"
 #include "remote/syscalls/syscall_forwarder.h"
@@ -33,6 +31,7 @@ void GuestStops::take_stops() {
 }
 
 void GuestStops::on_wait(HomeTid tid, int status, const rusage& usage) {
+    record_stop(tid.value, status);
     auto t = guests_.thread(tid);
     if (WIFSTOPPED(status)) {
         if (t) on_stop(*t, status);
@@ -114,13 +113,6 @@ void GuestStops::on_thread_end(Thread& t) {
 }
 
 void GuestStops::on_process_end(Process& p, int status, const rusage& usage) {
-    read_ahead_.drop_ahead(p);
-    delegations_.forget(p);
-    remote_accesses_.forget(p.pid);
-    if (p.rooms) destination_.rooms_decided(p, false);
-    one_way_.tell_what_was_looked_up(HomeTid(p.pid.value));
-    one_way_.tell_the_rest();
-    clones_.forget_next_threads(p);
     using namespace std::chrono;
     auto micros = [](const timeval& t) {
         return static_cast<uint64_t>(t.tv_sec) * 1000000 + static_cast<uint64_t>(t.tv_usec);
@@ -131,9 +123,8 @@ void GuestStops::on_process_end(Process& p, int status, const rusage& usage) {
     if (p.stage != Process::Stage::running && !p.killed && !struck)
         p.image_error = WIFSIGNALED(status) ? fmt::format("the stub was killed by signal {}", WTERMSIG(status))
                                             : fmt::format("the stub ended with status {}", WEXITSTATUS(status));
-    restorer_.forget_restore(pid);
+    registry_.forget(p, ProgramEnd::exit);
     auto& [own, childrens] = timekeeper_.keep_use_of_ended(p, usage);
-    mappings_.let_go_of_shared(p);
     if (p.awaited) OMX_DEBUG("{}: wasn't needed", pid.value);
     else if (p.lost) link_.send(FrameType::lost, 0, LostFrame{pid, p.lost->first, p.lost->second});
     else if (p.image_error) link_.send(FrameType::image_done, 0, ImageDone{pid, *p.image_error});
@@ -148,8 +139,6 @@ void GuestStops::on_process_end(Process& p, int status, const rusage& usage) {
                                  duration_cast<microseconds>(steady_clock::now() - p.since).count()),
                              .in_all = {own.user_us, own.system_us, childrens.user_us, childrens.system_us}});
     auto threads = p.threads;
-    for (pid_t tid : threads)
-        if (auto t = guests_.thread(HomeTid(tid))) forwarder_.call_over(*t);
     auto listener = p.listener;
     source_.stays_behind(p);
     guests_.remove_process(pid);

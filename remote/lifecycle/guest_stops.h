@@ -5,14 +5,11 @@
 
 namespace omx {
 
+class GuestRegistry;
 class RemoteAccesses;
-class Delegations;
 class CloneQueue;
 class GuestInjector;
-class GuestMappings;
-class MigrationDestination;
 class MigrationSource;
-class OneWayCalls;
 class ReadAhead;
 class Restorer;
 class SignalDelivery;
@@ -25,28 +22,24 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    GuestStops(Loop& loop, Link& link, Guests& guests, GuestInjector& injector, OneWayCalls& one_way,
-               Delegations& delegations, Timekeeper& timekeeper, ReadAhead& read_ahead, GuestMappings& mappings,
-               RemoteAccesses& remote_accesses, SyscallForwarder& forwarder, SignalMasks& masks,
-               SignalDelivery& signals, CloneQueue& clones, Restorer& restorer, MigrationSource& source,
-               MigrationDestination& destination)
+    GuestStops(Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry, GuestInjector& injector,
+               Timekeeper& timekeeper, ReadAhead& read_ahead, RemoteAccesses& remote_accesses,
+               SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones,
+               Restorer& restorer, MigrationSource& source)
         : loop_(loop),
           link_(link),
           guests_(guests),
+          registry_(registry),
           injector_(injector),
-          one_way_(one_way),
-          delegations_(delegations),
           timekeeper_(timekeeper),
           read_ahead_(read_ahead),
-          mappings_(mappings),
           remote_accesses_(remote_accesses),
           forwarder_(forwarder),
           masks_(masks),
           signals_(signals),
           clones_(clones),
           restorer_(restorer),
-          source_(source),
-          destination_(destination) {}
+          source_(source) {}
 
     void take_stops();
     void on_wait(HomeTid, int status, const rusage&);
@@ -61,12 +54,10 @@ private:
     Loop& loop_;
     Link& link_;
     Guests& guests_;
+    const GuestRegistry& registry_;
     GuestInjector& injector_;
-    OneWayCalls& one_way_;
-    Delegations& delegations_;
     Timekeeper& timekeeper_;
     ReadAhead& read_ahead_;
-    GuestMappings& mappings_;
     RemoteAccesses& remote_accesses_;
     SyscallForwarder& forwarder_;
     SignalMasks& masks_;
@@ -74,7 +65,6 @@ private:
     CloneQueue& clones_;
     Restorer& restorer_;
     MigrationSource& source_;
-    MigrationDestination& destination_;
 };
 
 }  // namespace omx

@@ -9,6 +9,7 @@
 
 #include "remote/base/debug.h"
 #include "remote/lifecycle/clone_queue.h"
+#include "remote/process/guest_registry.h"
 #include "remote/session/one_way_calls.h"
 #include "remote/syscalls/syscall_forwarder.h"
 
@@ -53,7 +54,7 @@ bool CloneQueue::take_next_thread(Thread& t, Clone& c) {
     c.number = next.number;
     if (c.number != HomeTid()) return true;
     c.call = next.call;                              // its number is on its way, as if it had been asked for now
-    t.call = {.id = next.call, .nr = SYS_clone, .args = {c.flags}, .since = steady_clock::now()};
+    t.call.send({.id = next.call, .nr = SYS_clone, .args = {c.flags}, .since = steady_clock::now()});
     forwarder_.note_call_sent(t.tid);
     return true;
 }
@@ -86,8 +87,16 @@ bool CloneQueue::takes_unawaited_reply(uint64_t id, HomeTid caller, View reply) 
     return true;
 }
 
-void CloneQueue::forget_next_threads(const Process& p) {
-    if (p.threads.contains(last_made_.maker.value)) last_made_ = {}, next_threads_.clear();
+void CloneQueue::join(GuestRegistry& registry) {
+    registry.add(this, {
+        .quiesce = [this](Process&, const MigrationState& state) {
+            if (state.phase() == MigrationPhase::freezing) give_back_next_thread();
+            return Status();
+        },
+        // Threads that home has made in advance end with their process.
+        .forget = [this](Process& p, ProgramEnd end) {
+            if (end == ProgramEnd::exit && p.threads.contains(last_made_.maker.value)) last_made_ = {}, next_threads_.clear();
+        }});
 }
 
 }  // namespace omx

@@ -21,6 +21,7 @@
 #include "remote/mm/guest_mappings.h"
 #include "remote/mm/remote_accesses.h"
 #include "remote/process/guest_injector.h"
+#include "remote/process/guest_registry.h"
 #include "remote/process/worker_setup.h"
 #include "remote/session/home_session.h"
 #include "remote/signals/signal_masks.h"
@@ -56,7 +57,7 @@ void Restorer::on_image(const ImageFrame& frame) {
     auto& r = *restore;
     r.pid = frame.pid, r.tid = frame.tid, r.is_exec = frame.is_exec, r.uses_names = frame.uses_names, r.serial = ++last_restore_;
     auto t = guests_.thread(r.tid);
-    bool waits = t && t->process->pid == r.pid && t->call.id && !t->call.notification;
+    bool waits = t && t->process->pid == r.pid && t->call.is_pending() && !t->call.current().notification;
     if (r.is_exec ? !waits : is_here(r.pid)) {
         // A guest that was killed while its deputy exec'ed: its end has been or will be told.
         if (r.is_exec) return;
@@ -393,6 +394,12 @@ bool Restorer::is_to_be_mapped(uint64_t handle) {
     return std::ranges::any_of(restores_, [&](auto& r) {
         return std::ranges::find(r.second->image.files, handle, &FileKey::handle) != r.second->image.files.end();
     });
+}
+
+void Restorer::join(GuestRegistry& registry) {
+    registry.add(this, {.forget = [this](Process& p, ProgramEnd end) {
+        if (end == ProgramEnd::exit) forget_restore(p.pid);
+    }});
 }
 
 }  // namespace omx

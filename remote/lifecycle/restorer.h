@@ -17,6 +17,7 @@ class CloneQueue;
 class FastPath;
 class GuestInjector;
 class GuestMappings;
+class GuestRegistry;
 class HomeSession;
 class MetadataCache;
 class MigrationDestination;
@@ -31,15 +32,16 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    Restorer(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, GuestClocks& clocks, Contents& contents,
-             LazyFiles& lazy_files, SharedCopies& shared_copies, GuestInjector& injector, HomeSession& session,
-             OneWayCalls& one_way, Timekeeper& timekeeper, MetadataCache& metadata, GuestMappings& mappings,
-             FastPath& fast_path, SyscallForwarder& forwarder, SignalMasks& masks, CloneQueue& clones,
-             MigrationSource& source, MigrationDestination& destination)
+    Restorer(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry,
+             GuestClocks& clocks, Contents& contents, LazyFiles& lazy_files, SharedCopies& shared_copies,
+             GuestInjector& injector, HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper,
+             MetadataCache& metadata, GuestMappings& mappings, FastPath& fast_path, SyscallForwarder& forwarder,
+             SignalMasks& masks, CloneQueue& clones, MigrationSource& source, MigrationDestination& destination)
         : setup_(setup),
           loop_(loop),
           link_(link),
           guests_(guests),
+          registry_(registry),
           clocks_(clocks),
           contents_(contents),
           lazy_files_(lazy_files),
@@ -59,6 +61,7 @@ public:
 
     bool is_to_be_mapped(uint64_t handle);
     void begin_exec(Thread&);
+    void join(GuestRegistry&);
     void on_image(const ImageFrame&);
     void take_in(std::unique_ptr<Restore>);
     void start_waiting_stubs();
@@ -95,6 +98,7 @@ private:
     Loop& loop_;
     Link& link_;
     Guests& guests_;
+    const GuestRegistry& registry_;
     GuestClocks& clocks_;
     Contents& contents_;
     LazyFiles& lazy_files_;

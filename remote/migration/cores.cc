@@ -21,7 +21,8 @@ bool MigrationSource::dies_at_home(Thread& t, const siginfo_t& info, bool from_h
     OMX_DEBUG("{}: goes home to die of signal {}", t.tid.value, signal);
     auto name = fmt::format("SIG{}", sigabbrev_np(signal));
     PendingSignal last{t.tid, info};
-    set_out(p, {.reason = name + " leaves a core file", .call = name, .with = {p.pid}, .dies_of = last});
+    set_out(p, {.state{MigrationKind::source, p.pid}, .reason = name + " leaves a core file",
+                .call = name, .with = {p.pid}, .dies_of = last});
     rest(t, {});
     return true;
 }

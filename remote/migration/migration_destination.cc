@@ -31,6 +31,7 @@
 #include "remote/mm/guest_mappings.h"
 #include "remote/process/arrivals.h"
 #include "remote/process/guest_injector.h"
+#include "remote/process/guest_registry.h"
 #include "remote/process/worker_setup.h"
 #include "remote/session/home_session.h"
 #include "remote/signals/signal_delivery.h"
@@ -340,6 +341,12 @@ void MigrationDestination::way_in_ended(Process& p) {
     p.neighbour.reset();
     p.awaited = false;                         // home is told
     restorer_.image_failed(p.pid, "the connection from the node that it was on has ended");
+}
+
+void MigrationDestination::join(GuestRegistry& registry) {
+    registry.add(this, {.forget = [this](Process& p, ProgramEnd end) {
+        if (end == ProgramEnd::exit && p.rooms) rooms_decided(p, false);
+    }});
 }
 
 }  // namespace omx

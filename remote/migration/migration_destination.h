@@ -11,6 +11,7 @@ namespace omx {
 
 class GuestInjector;
 class GuestMappings;
+class GuestRegistry;
 class HomeSession;
 class Restorer;
 class SignalDelivery;
@@ -43,6 +44,7 @@ public:
           signals_(signals),
           restorer_(restorer) {}
 
+    void join(GuestRegistry&);
     void take_way_in(UniqueFd, HomePid);
     void on_expect(const ExpectFrame&);
     void give_rooms(Process&, uint64_t notification);

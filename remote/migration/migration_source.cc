@@ -32,11 +32,9 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
-#include "remote/delegation/delegations.h"
 #include "remote/base/node_log.h"
 #include "remote/fastpath/call_sites.h"
 #include "remote/fastpath/fast_path.h"
-#include "remote/fs/read_ahead.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_destination.h"
@@ -44,10 +42,10 @@
 #include "remote/mm/guest_mappings.h"
 #include "remote/mm/remote_accesses.h"
 #include "remote/process/guest_injector.h"
+#include "remote/process/guest_registry.h"
 #include "remote/process/homing.h"
 #include "remote/process/stop_signals.h"
 #include "remote/process/worker_setup.h"
-#include "remote/session/one_way_calls.h"
 #include "remote/signals/signal_delivery.h"
 #include "remote/signals/signal_masks.h"
 #include "remote/syscalls/syscall_forwarder.h"
@@ -118,15 +116,12 @@ void MigrationSource::bring_home(Process& p, const std::string& reason, const st
             each.homing->with = all;
             continue;
         }
-        set_out(each, {.reason = why, .call = pid == p.pid ? call : "", .with = all});
+        set_out(each, {.state{MigrationKind::source, pid}, .reason = why, .call = pid == p.pid ? call : "", .with = all});
     }
 }
 
 void MigrationSource::set_out(Process& p, Homing how) {
-    delegations_.release(p);
-    clones_.give_back_next_thread();
-    read_ahead_.drop_ahead(p);
-    one_way_.tell_the_rest();
+    OMX_CHECK(registry_.quiesce(p, how.state), "freezing a guest, which no component may refuse");
     p.homing = std::make_unique<Homing>(std::move(how));
     auto threads = p.threads;
     for (pid_t tid : threads)
@@ -162,7 +157,7 @@ void MigrationSource::bring_who_is_alone() {
 // A main thread that has ended while others live never stops again, and its end is told with theirs only.
 bool MigrationSource::forget_ended_leader(Thread& t) {
     auto& p = *t.process;
-    if (!t.exiting || t.call.id || t.tid.value != p.pid.value || guests_.living(p) == 0) return false;
+    if (!t.exiting || t.call.is_pending() || t.tid.value != p.pid.value || guests_.living(p) == 0) return false;
     // Nothing tells of that moment either: its call has been let go on, and takes microseconds.
     while (!TaskStatus(t.tid).has_ended()) sched_yield();
     guests_.remove_thread(t.tid);
@@ -211,7 +206,7 @@ void MigrationSource::has_landed(Process& p) {
 }
 
 void MigrationSource::stop_for_home(Thread& t) {
-    if (t.call.nr == SYS_futex) return end_remote_wait(t, link_);                  // it rests when that is answered
+    if (t.call.current().nr == SYS_futex) return end_remote_wait(t, link_);                  // it rests when that is answered
     note_futex_wait(t);
     auto held = std::exchange(t.held, std::nullopt);                               // its process is frozen
     if (held && !t.lent_moment) return rest(t, *held);
@@ -222,10 +217,9 @@ void MigrationSource::stop_for_home(Thread& t) {
 }
 
 static void leave_call_at_home(GuestThread& t) {
-    auto& call = t.call;
-    if (!call.id || !call.notification || call.both || t.transfer || has_two_halves(call.nr, call.args)) return;
-    t.left_at_home = true;
-    t.process->listener->answer(call.notification, -abi::kErestartNoIntr);
+    if (t.transfer || !t.call.may_be_left()) return;
+    t.call.leave();
+    t.process->listener->answer(t.call.current().notification, -abi::kErestartNoIntr);
 }
 
 // Of a call that its thread makes on its way home. It could begin anew there, but for a program that waits it has begun: the alarm
@@ -252,7 +246,7 @@ void MigrationSource::join_homing(Process& parent, Process& child) {
     if (asks_for_relay(parent.homing->reason)) return;                 // home knows of the child, and has its parent stay
     auto all = parent.homing->with;
     all.push_back(child.pid);
-    child.homing = std::make_unique<Homing>();
+    child.homing = std::make_unique<Homing>(Homing{.state{MigrationKind::source, child.pid}});
     child.homing->reason = fmt::format("it shares memory with {}: {}", parent.pid.value, parent.homing->reason);
     for (auto pid : all)
         if (auto p = guests_.process(pid); p && p->homing) p->homing->with = all;
@@ -271,12 +265,12 @@ void MigrationSource::rest(Thread& t, Resume how) {
     if (tracee::registers(t.tid, regs) && begin_again_what_never_began(t, regs, info)) {
         tracee::set_registers(t.tid, regs);
         // Our interrupt has taken back a call before we saw it. It is made again, and we stop it then: see goes_ahead_home.
-        bool may_go = !how.signal && !t.at_rest && !t.process->frozen;
+        bool may_go = !how.signal && !t.call.is_at_rest() && !t.process->frozen;
         if (may_go && goes_ahead_home(t, static_cast<uint32_t>(regs.orig_rax), call_arguments(regs)))
             return void(tracee::request(PTRACE_CONT, t.tid));
     }
     if (comes && !is_fault(info)) t.undelivered.push_back({t.tid, info});
-    t.at_rest = true;
+    t.call.rest();
     OMX_DEBUG("{}: at rest", t.tid.value);
     ask_to_leave(*t.process);
 }
@@ -293,7 +287,7 @@ void MigrationSource::stays_behind(Process& p, bool comes_later) {
     auto homing = std::move(p.homing);
     if (!homing) return;
     for (pid_t tid : p.threads)
-        if (auto t = guests_.thread(HomeTid(tid))) t->at_rest = t->left_at_home = false;
+        if (auto t = guests_.thread(HomeTid(tid))) t->call.resume();
     for (auto& [pid, other] : guests_.processes()) {
         bool together = other->homing && std::ranges::find(other->homing->with, p.pid) != other->homing->with.end();
         if (together && !comes_later) ask_to_leave(*other);
@@ -307,7 +301,7 @@ void MigrationSource::ask_to_leave(Process& p) {
         auto each = guests_.process(pid);
         if (each && !each->killed && each->homing && each->homing->then && pid != p.pid) return false;    // see bring_home
         return !each || each->killed || !each->homing ||
-               std::ranges::all_of(each->threads, [&](pid_t tid) { return guests_.thread(HomeTid(tid))->at_rest; });
+               std::ranges::all_of(each->threads, [&](pid_t tid) { return guests_.thread(HomeTid(tid))->call.is_at_rest(); });
     };
     auto with = p.homing->with;
     if (!std::ranges::all_of(with, at_rest)) return;
@@ -328,7 +322,7 @@ void MigrationSource::ask_to_leave(Process& p) {
 void MigrationSource::answer_at_rest(Thread& t, const GuestCall& call, const ReplyHead& head) {
     forwarder_.call_over(t);
     if (head.result >= 0 && !head.restart) forwarder_.after_call(t, call, head.result);
-    t.answered = head;
+    t.call.keep_reply(head);
 }
 
 // ---- its image ----
@@ -356,10 +350,7 @@ void MigrationSource::cannot_go_home(Process& p, std::string_view why) {
 Status MigrationSource::send_home(Process& p) {
     HomeTid through(*p.threads.begin());
     if (p.frames_in_nodes_layout && !p.homing->dies_of) return fail("a signal handler has interrupted it while it used registers that only this node has");
-    forget_files(p);
-    fast_path_.tell_read_file(p);
-    one_way_.tell_the_rest();
-    fast_path_.close_island(p);
+    OMX_TRY(registry_.quiesce(p, p.homing->state));
     put_sites_back(p);
     p.homing->monotonic = clocks_.monotonic(), p.homing->since = std::chrono::steady_clock::now();
     std::vector<HomeTid> threads(p.threads.begin(), p.threads.end());
@@ -378,7 +369,7 @@ Status MigrationSource::send_home(Process& p) {
     for (auto& s : image.threads) {
         auto& stood = p.homing->stood.emplace_back(StoodStill{.tid = s.tid, .blocked = s.blocked});
         tracee::registers(s.tid, stood.regs);
-        take_answer(*guests_.thread(s.tid), stood.regs);
+        take_answer(guests_.thread(s.tid)->call.kept_reply(), stood.regs);
     }
     image.borrows = guests_.process(p.lender) != nullptr;
     image.handled = TaskStatus(through).mask("SigCgt");
@@ -440,10 +431,10 @@ static void put_sites_back(GuestProcess& p) {
 }
 
 // Of a call that home has answered when its thread had left it.
-void take_answer(const GuestThread& t, user_regs_struct& regs) {
-    if (!t.answered) return;
-    regs.rax = static_cast<uint64_t>(t.answered->restart ? -int64_t{t.answered->restart} : t.answered->result);
-    if (!t.answered->restart) regs.orig_rax = ~uint64_t{0};
+void take_answer(const std::optional<ReplyHead>& answer, user_regs_struct& regs) {
+    if (!answer) return;
+    regs.rax = static_cast<uint64_t>(answer->restart ? -int64_t{answer->restart} : answer->result);
+    if (!answer->restart) regs.orig_rax = ~uint64_t{0};
 }
 
 // It has been made to begin anew. But a signal that waits may be all that it would have waited for.
@@ -457,9 +448,9 @@ void end_what_never_began(GuestThread& t, user_regs_struct& regs) {
 // Registers and all that the kernel tells of a stopped thread.
 static ThreadState state_of(GuestThread& t) {
     auto s = read_thread(t.tid);
-    s.call = t.left_at_home ? t.call.id : 0;
+    s.call = t.call.left_unanswered();
     s.more_signals = t.more_signals;
-    take_answer(t, s.regs);
+    take_answer(t.call.kept_reply(), s.regs);
     become_what_was_masked(t, s.regs);
     put_into_call(t, s.regs);
     // A wait that this kernel would resume by itself: home's begins it anew, unless a handler ends it with EINTR or it is

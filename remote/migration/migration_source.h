@@ -7,13 +7,10 @@
 
 namespace omx {
 
-class Delegations;
 class CloneQueue;
-class FastPath;
 class GuestInjector;
 class GuestMappings;
-class OneWayCalls;
-class ReadAhead;
+class GuestRegistry;
 class Restorer;
 class SignalDelivery;
 class SignalMasks;
@@ -26,24 +23,20 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    MigrationSource(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, GuestClocks& clocks,
-                    Keeper& keeper, GuestInjector& injector, OneWayCalls& one_way, Delegations& delegations,
-                    Timekeeper& timekeeper, ReadAhead& read_ahead, GuestMappings& mappings, FastPath& fast_path,
-                    SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones,
-                    Restorer& restorer)
+    MigrationSource(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry,
+                    GuestClocks& clocks, Keeper& keeper, GuestInjector& injector, Timekeeper& timekeeper,
+                    GuestMappings& mappings, SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals,
+                    CloneQueue& clones, Restorer& restorer)
         : setup_(setup),
           loop_(loop),
           link_(link),
           guests_(guests),
+          registry_(registry),
           clocks_(clocks),
           keeper_(keeper),
           injector_(injector),
-          one_way_(one_way),
-          delegations_(delegations),
           timekeeper_(timekeeper),
-          read_ahead_(read_ahead),
           mappings_(mappings),
-          fast_path_(fast_path),
           forwarder_(forwarder),
           masks_(masks),
           signals_(signals),
@@ -104,15 +97,12 @@ private:
     Loop& loop_;
     Link& link_;
     Guests& guests_;
+    const GuestRegistry& registry_;
     GuestClocks& clocks_;
     Keeper& keeper_;
     GuestInjector& injector_;
-    OneWayCalls& one_way_;
-    Delegations& delegations_;
     Timekeeper& timekeeper_;
-    ReadAhead& read_ahead_;
     GuestMappings& mappings_;
-    FastPath& fast_path_;
     SyscallForwarder& forwarder_;
     SignalMasks& masks_;
     SignalDelivery& signals_;
@@ -130,7 +120,7 @@ private:
 
 bool goes_ahead_home(const GuestThread&, uint32_t nr, const CallArgs&);
 void rest_behind_call(GuestThread&);
-void take_answer(const GuestThread&, user_regs_struct&);
+void take_answer(const std::optional<ReplyHead>&, user_regs_struct&);
 void end_what_never_began(GuestThread&, user_regs_struct&);
 void turn_home(Homing&, const std::string& reason, const std::string& call);
 bool can_make_userfault(const GuestThread&);

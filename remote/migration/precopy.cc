@@ -83,7 +83,7 @@ void MigrationSource::look_who_goes_ahead() {
         again = true;
         std::vector<HomeTid> free;
         for (pid_t tid : p->threads)
-            if (!guests_.thread(HomeTid(tid))->call.id) free.emplace_back(tid);
+            if (!guests_.thread(HomeTid(tid))->call.is_pending()) free.emplace_back(tid);
         if (!p->going_ahead->to_be_watched || free.empty()) continue;
         tracee::interrupt(free[static_cast<size_t>(waited / kAgain) % free.size()]);
     }
@@ -101,7 +101,7 @@ bool can_make_userfault(const GuestThread& t) {
     auto& p = *t.process;
     user_regs_struct regs;
     if (!p.going_ahead || !p.going_ahead->to_be_watched || p.homing || p.frozen || p.landing) return false;
-    if (t.call.id || t.lent_moment || t.lane_exit || t.exiting || t.content_wanted || !p.system_call) return false;
+    if (t.call.is_pending() || t.lent_moment || t.lane_exit || t.exiting || t.content_wanted || !p.system_call) return false;
     return tracee::registers(t.tid, regs) && !in_island(regs);
 }
 

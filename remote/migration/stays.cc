@@ -6,20 +6,20 @@
 #include "protocol/base/kernel_abi.h"
 #include "remote/migration/migration_source.h"
 #include "remote/process/guest_injector.h"
+#include "remote/process/guest_registry.h"
 #include "remote/process/homing.h"
 #include "remote/signals/signal_delivery.h"
 #include "remote/syscalls/syscall_forwarder.h"
-#include "remote/time/timekeeper.h"
 
 namespace omx {
 
 // Of who stays: as home has answered it, or as that call ends which never began there.
 static void end_left_call(GuestThread& t, user_regs_struct& regs) {
-    if (auto& answer = t.answered) {
+    if (auto answer = t.call.kept_reply()) {
         // 516 would resume a wait that this thread never had: see interrupt_call.
         if (answer->restart == abi::kErestartBlock) answer->restart = abi::kErestartNoHand;
         t.goes_on_waiting = answer->restart != 0;
-        return take_answer(t, regs);
+        return take_answer(answer, regs);
     }
     end_what_never_began(t, regs);
 }
@@ -49,7 +49,6 @@ void MigrationSource::on_stays(const KillFrame& frame) {
     for (pid_t tid : std::vector(p->threads.begin(), p->threads.end())) {
         auto& t = *guests_.thread(HomeTid(tid));
         forwarder_.call_over(t);
-        t.answered.reset();
         t.temporary_mask.reset(), t.lazy_mapping.reset();        // of calls that it makes again
         note_made_again(t, true);
         auto later = std::ssize(p->signals);
@@ -60,7 +59,7 @@ void MigrationSource::on_stays(const KillFrame& frame) {
     }
     if (leaderless) guests_.add_thread(*p, HomeTid(p->pid.value)).exiting = true;
     p->frozen = frozen;
-    timekeeper_.look_at_cpu_timers();
+    registry_.resume(*p, Resumption::stayed_on_node);
     if (then) bring_home(*p, then->first, then->second);
 }
 

@@ -48,7 +48,7 @@ void GuestMappings::finish_mmap(Thread& t, const GuestCall& call, const Reply& r
 
 void GuestMappings::install_and_proceed(HomeTid tid, const GuestCall& call, Result<SharedFd> content) {
     auto t = guests_.thread(tid);
-    if (!t || t->call.id != call.id || t->process->killed) return;
+    if (!t || !t->call.awaits(call.id) || t->process->killed) return;
     forwarder_.call_over(*t);
     auto& p = *t->process;
     if (!content) return forwarder_.go_home_for(*t, call.notification, call.nr, call.args, content.error().what);

@@ -12,6 +12,7 @@ namespace omx {
 class Delegations;
 class FastPath;
 class GuestInjector;
+class GuestRegistry;
 class HomeSession;
 class MigrationSource;
 class Restorer;
@@ -42,6 +43,7 @@ public:
           restorer_(restorer),
           source_(source) {}
 
+    void join(GuestRegistry&);
     void finish_mmap(Thread&, const GuestCall&, const Reply&);
     void finish_lock(Thread&, const GuestCall&, const Reply&);
     void tell_shared(uint32_t nr = 0);
@@ -49,7 +51,6 @@ public:
     void tell_stores(Process&, uint32_t nr, const CallArgs&);
     void on_messages(View body);
     void look_for_done();
-    void let_go_of_shared(Process&);
     void look_at_shared();
     void on_shared(const SharedFrame&);
     void on_shared_over(const SharedOver&);
@@ -63,6 +64,7 @@ public:
     void follow_limit(Thread&, const GuestCall&);
 
 private:
+    void let_go_of_shared(Process&);
     void install_and_proceed(HomeTid, const GuestCall&, Result<SharedFd>);
     void map_shared(Thread&, const GuestCall&, const FileKey&, const SharedGrant&);
     bool tell_large();

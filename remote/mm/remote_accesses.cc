@@ -9,6 +9,7 @@
 #include "loader/tracing/tracee.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/delegation/mapping_messages.h"
+#include "remote/process/guest_registry.h"
 
 namespace omx {
 
@@ -70,7 +71,7 @@ bool has_pending_remote_fault(GuestThread& t) {
 }
 
 void end_remote_wait(const GuestThread& t, Link& link) {
-    if (t.call.nr != SYS_futex || !Access::of(t.call.args).value_or(Access()).may_wait()) return;
+    if (t.call.current().nr != SYS_futex || !Access::of(t.call.current().args).value_or(Access()).may_wait()) return;
     Bytes body;
     codec::append<mapping::FromNode>(body, mapping::EndWait{t.tid.value});
     link.send(FrameType::mapping, 0, View(body));
@@ -159,6 +160,13 @@ void RemoteAccesses::on_reply(GuestThread& t, const GuestCall& call, const Reply
     if (restart == abi::kErestartSys || restart == abi::kErestartNoHand)
         t.made_again = {t.at_stop.rip - 2, SYS_futex, restart};
     injector_.rerun_held_call(t);
+}
+
+void RemoteAccesses::join(GuestRegistry& registry) {
+    const auto forget = [this](GuestProcess& p, ProgramEnd end) {
+        if (end == ProgramEnd::exit) budgets_.erase(p.pid);
+    };
+    registry.add(this, {.forget = forget});
 }
 
 }  // namespace omx

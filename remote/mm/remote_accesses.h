@@ -8,6 +8,8 @@
 
 namespace omx {
 
+class GuestRegistry;
+
 class RemoteAccesses {
 public:
     struct Hooks {
@@ -18,11 +20,11 @@ public:
 
     RemoteAccesses(GuestInjector& injector, Hooks hooks) : injector_(injector), hooks_(std::move(hooks)) {}
 
+    void join(GuestRegistry&);
     // Both return false if the stop is not about remote memory.
     bool on_bus_error(GuestThread&, const user_regs_struct&);
     bool on_held_call(GuestThread&);
     void on_reply(GuestThread&, const GuestCall&, const Reply&);
-    void forget(HomePid pid) { budgets_.erase(pid); }
 
 private:
     bool forward(GuestThread&, remote_memory::Access);

@@ -14,6 +14,7 @@
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_source.h"
 #include "remote/mm/guest_mappings.h"
+#include "remote/process/guest_registry.h"
 #include "remote/session/home_session.h"
 #include "remote/syscalls/syscall_forwarder.h"
 
@@ -57,7 +58,7 @@ void GuestMappings::map_shared(Thread& t, const GuestCall& call, const FileKey& 
     t.maps_shared = key.handle;
     shared_copies_.when_filled(key.handle, [this, tid = t.tid, call, content = grant.writable ? (*file)->memfd : (*file)->reader] {
         auto thread = guests_.thread(tid);
-        if (!thread || thread->call.id != call.id) return;
+        if (!thread || !thread->call.awaits(call.id)) return;
         tick_for_shared(kSoonestMs);
         if (!thread->process->homing) return install_and_proceed(tid, call, content);
         thread->maps_shared = 0;                             // it leaves with those who share with it now; this would be one more
@@ -149,7 +150,7 @@ void GuestMappings::on_shared_tick() {
     if (++shared_ticks_ % kTicksToLookForDone == 0) look_for_done();
     bool somebody_runs = std::ranges::any_of(guests_.processes(), [&](auto& p) {
         return !p.second->awaited && std::ranges::any_of(p.second->threads,
-                                   [&](pid_t tid) { return guests_.thread(HomeTid(tid))->call.id == 0; });
+                                   [&](pid_t tid) { return !guests_.thread(HomeTid(tid))->call.is_pending(); });
     });
     if ((somebody_runs || !is_due) && !shared_copies_.empty()) tick_for_shared(any ? kSoonestMs : std::min(2 * shared_tick_ms_, kLatestMs));
 }
@@ -215,6 +216,12 @@ void GuestMappings::sync_shared(Thread& t, uint64_t notification, const CallArgs
     }
     bool one = std::ranges::all_of(handles, [&](auto h) { return h == handles[0]; });
     forwarder_.forward(t, notification, SYS_msync, {args[0], args[1], args[2], one ? handles[0] : 0}, true);
+}
+
+void GuestMappings::join(GuestRegistry& registry) {
+    registry.add(this, {.forget = [this](Process& p, ProgramEnd end) {
+        if (end == ProgramEnd::exit) let_go_of_shared(p);
+    }});
 }
 
 }  // namespace omx

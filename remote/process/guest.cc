@@ -23,9 +23,7 @@ GuestProcess& Guests::add_process(HomePid pid) {
 }
 
 GuestThread& Guests::add_thread(GuestProcess& p, HomeTid tid) {
-    auto t = std::make_unique<GuestThread>();
-    t->tid = tid;
-    t->process = &p;
+    auto t = std::make_unique<GuestThread>(GuestThread{.tid = tid, .process = &p});
     p.threads.insert(tid.value);
     auto [it, added] = threads_.emplace(tid, std::move(t));
     OMX_CHECK(added, fmt::format("adding thread {} of guest {}", tid.value, p.pid.value));

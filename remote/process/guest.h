@@ -6,6 +6,7 @@
 #include "loader/vdso/leave_vdsos.h"
 #include "loader/dump/proc_view.h"
 #include "protocol/syscalls/marshal.h"
+#include "remote/calls/forwarded_call.h"
 #include "remote/process/arrivals.h"
 #include "remote/process/cpu_timers.h"
 #include "remote/base/free_numbers.h"
@@ -31,18 +32,6 @@
 #include <unordered_map>
 
 namespace omx {
-
-// A call that home is asked to make. `id` names it on the link; 0: none is on its way.
-struct GuestCall {
-    uint64_t id = 0;
-    uint64_t notification = 0;         // 0: the thread is held in a ptrace stop instead
-    uint32_t nr = 0;
-    bool both = false;                 // the node's kernel runs it too when home's has
-    CallArgs args{};
-    std::chrono::steady_clock::time_point since{};                // it left
-    bool is_long = false;              // its answer hasn't come as soon as most do
-    bool before_handler = false;       // none of the thread's own: see asks_for_next_signal
-};
 
 // How a stopped thread is to go on.
 struct Resume {
@@ -89,7 +78,7 @@ struct RseqArea {
 struct GuestThread {
     HomeTid tid;
     GuestProcess* process = nullptr;
-    GuestCall call;
+    ForwardedCall call{tid};
     std::optional<LongTransfer> transfer;        // of which that is a piece
     OvertakenWrite overtaken_write;
     size_t told = 0;                             // calls that it hasn't waited for since its last reply
@@ -129,10 +118,7 @@ struct GuestThread {
     RseqArea unregistered_rseq;                  // what it believes to have registered: see CpuNumbering
     uint64_t home_cpu_ns = 0;                    // what home's half had used when its clock was last read
     std::optional<rlimit> wanted_limit;          // of its setrlimit or prlimit, while home makes the call
-    // On its way home (migration_source.cc): it stands still for good, its call goes on at home without it, or has been answered.
-    bool at_rest = false, left_at_home = false;
-    std::optional<ReplyHead> answered;
-    std::vector<PendingSignal> undelivered;
+    std::vector<PendingSignal> undelivered;      // that it had stopped for when it came to rest
 
     // Else it waits for its deputy, which may have all of those still to make. Behind an open three more may be told (read_ahead.cc).
     bool may_run_ahead() const { return told < kMostTold / 8; }

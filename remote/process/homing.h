@@ -25,7 +25,7 @@ struct StoodStill {
 };
 
 struct Homing {
-    MigrationState state{MigrationKind::source};
+    MigrationState state;
     std::string reason, call;
     std::optional<std::pair<std::string, std::string>> then;      // likewise, why it must come home should it stay here
     int64_t monotonic = 0;                 // its clock, when all stood still,

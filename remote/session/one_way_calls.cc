@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "protocol/syscalls/marshal_sizes.h"
+#include "remote/process/guest_registry.h"
 
 namespace omx {
 
@@ -65,6 +66,20 @@ void OneWayCalls::tell_signals_are_here(Process& p) {
 // For the statistics.
 void OneWayCalls::tell_what_was_looked_up(HomeTid by) {
     for (auto& [nr, number] : std::exchange(looked_up_, {})) tell({by, SYS_readlink, {number, nr}});
+}
+
+void OneWayCalls::join(GuestRegistry& registry) {
+    registry.add(this, {.quiesce =
+                            [this](Process&, const MigrationState& state) {
+                                if (state.phase() == MigrationPhase::freezing) tell_the_rest();
+                                return Status();
+                            },
+                        .forget =
+                            [this](Process& p, ProgramEnd end) {
+                                if (end != ProgramEnd::exit) return;
+                                tell_what_was_looked_up(HomeTid(p.pid.value));
+                                tell_the_rest();
+                            }});
 }
 
 }  // namespace omx

@@ -9,6 +9,8 @@
 
 namespace omx {
 
+class GuestRegistry;
+
 struct OneWayCall {
     HomeTid tid;
     uint32_t nr;
@@ -26,6 +28,7 @@ public:
     OneWayCalls(Loop& loop, Link& link, Guests& guests, Contents& contents, Hooks hooks)
         : loop_(loop), link_(link), guests_(guests), contents_(contents), hooks_(std::move(hooks)) {}
 
+    void join(GuestRegistry&);
     void tell_the_rest();
     void tell_in_time();
     void tell(const OneWayCall&);

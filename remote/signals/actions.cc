@@ -84,7 +84,7 @@ void SignalMasks::use_up_handler(Thread& t, int signal, uint64_t stack) {
     auto used = p.handlers.at(signal);
     auto may_set_one = [&](pid_t tid) {
         auto& other = *guests_.thread(HomeTid(tid));
-        return &other != &t && (other.call.nr == SYS_rt_sigaction || (other.tid == used.set_by && other.call_site == used.set_at));
+        return &other != &t && (other.call.current().nr == SYS_rt_sigaction || (other.tid == used.set_by && other.call_site == used.set_at));
     };
     if (signal == SIGTRAP || std::ranges::any_of(p.threads, may_set_one) || TaskStatus(t.tid).mask("SigCgt") & bit(signal)) return;
     p.handlers.erase(signal);

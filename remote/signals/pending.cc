@@ -57,7 +57,7 @@ bool SignalMasks::asks_for_next_signal(Thread& t) {
     if (p.homing || !tracee::registers(t.tid, regs) || !write_object(p.memory, regs.rsp - sizeof t.mask, t.mask)) return false;
     t.more_signals = false;
     one_way_.tell_signals_are_here(p);
-    if (forwarder_.forward(t, 0, SYS_rt_sigprocmask, {SIG_SETMASK, regs.rsp - sizeof t.mask, 0, sizeof t.mask})) t.call.before_handler = true;
+    if (forwarder_.forward(t, 0, SYS_rt_sigprocmask, {SIG_SETMASK, regs.rsp - sizeof t.mask, 0, sizeof t.mask})) t.call.mark_before_handler();
     return true;
 }
 

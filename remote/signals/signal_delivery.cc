@@ -84,13 +84,13 @@ HomeTid SignalDelivery::who_takes(const Process& p, HomeTid at_home, int signal)
     if (!t || t->process != &p || t->exiting) return HomeTid();
     auto is_ahead = [&](auto& s) { return s.info.si_signo == signal && s.tid == HomeTid(); };
     if (signal >= kFirstRealTime && std::ranges::any_of(p.signals, is_ahead)) return HomeTid();          // a thread's own would overtake it
-    return t->more_signals || (t->call.id && has_own_mask(t->call.nr)) || !(t->mask & bit(signal)) ? at_home : HomeTid();
+    return t->more_signals || (t->call.is_pending() && has_own_mask(t->call.current().nr)) || !(t->mask & bit(signal)) ? at_home : HomeTid();
 }
 
 // Ours has chosen among several, perhaps one that is in a call at home. Who isn't looks for it, too.
 void SignalDelivery::let_others_take(const Process& p, int signal) {
     for (pid_t tid : p.threads)
-        if (auto t = guests_.thread(HomeTid(tid)); t && !t->call.id && !t->exiting && !(t->mask & bit(signal)))
+        if (auto t = guests_.thread(HomeTid(tid)); t && !t->call.is_pending() && !t->exiting && !(t->mask & bit(signal)))
             return void(tracee::interrupt(t->tid));
 }
 
@@ -147,7 +147,7 @@ GuestThread* thread_in_exec(Guests& guests, const GuestProcess& p, HomeTid calle
     if (caller.value) return guests.thread(p.threads.contains(caller.value) ? caller : HomeTid(p.pid.value));
     for (pid_t tid : p.threads) {
         auto t = guests.thread(HomeTid(tid));
-        if (t->call.id && (t->call.nr == SYS_execve || t->call.nr == SYS_execveat)) return t;
+        if (t->call.is_pending() && (t->call.current().nr == SYS_execve || t->call.current().nr == SYS_execveat)) return t;
     }
     return nullptr;
 }
@@ -319,7 +319,7 @@ bool SignalDelivery::needs_homes_cpu(Thread& t, int signal, const siginfo_t& inf
 // handler's flags would decide whether the program sees EINTR, even from a call that can't give it. But nothing has
 // begun: it is made anew behind the handler, unless all that it would do is to wait for that.
 bool begin_again_what_never_began(GuestThread& t, user_regs_struct& regs, const siginfo_t& met) {
-    if (t.restart_is_ours || t.call.id) return false;
+    if (t.restart_is_ours || t.call.is_pending()) return false;
     if (static_cast<int64_t>(regs.orig_rax) < 0 || static_cast<int64_t>(regs.rax) != -abi::kErestartSys) return false;
     CallArgs args{regs.rdi, regs.rsi, regs.rdx, regs.r10, regs.r8, regs.r9};
     auto row = find_row(static_cast<uint32_t>(regs.orig_rax));

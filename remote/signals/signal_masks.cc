@@ -10,6 +10,7 @@
 #include "remote/base/debug.h"
 #include "remote/fastpath/call_sites.h"
 #include "remote/lifecycle/clone_queue.h"
+#include "remote/process/guest_registry.h"
 #include "remote/process/island_state.h"
 #include "remote/process/worker_setup.h"
 
@@ -170,6 +171,10 @@ void put_gates_back(GuestProcess& p) {
         }
     }
     gates = {};
+}
+
+void SignalMasks::join(GuestRegistry& registry) {
+    registry.add(this, {.forget = [](Process& p, ProgramEnd) { p.handlers.clear(); }});
 }
 
 }  // namespace omx

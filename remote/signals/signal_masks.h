@@ -8,6 +8,7 @@ namespace omx {
 class CloneQueue;
 class FastPath;
 class GuestInjector;
+class GuestRegistry;
 class OneWayCalls;
 class SyscallForwarder;
 struct WorkerSetup;
@@ -28,6 +29,7 @@ public:
           forwarder_(forwarder),
           clones_(clones) {}
 
+    void join(GuestRegistry&);
     void use_up_handler(Thread&, int signal, uint64_t stack);
     void on_more_signals(const MaskFrame&);
     bool asks_for_next_signal(Thread&);

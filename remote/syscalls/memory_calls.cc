@@ -13,7 +13,7 @@
 namespace omx {
 namespace {
 
-constexpr size_t kPieceBytes = 256 << 10;
+constexpr size_t kCopyBytes = 256 << 10;
 
 // The vectors of process_vm_readv and its sister, with the errors of the kernel's own order.
 struct Vectors {
@@ -62,9 +62,9 @@ struct Cursor {
 int64_t move_bytes(ProcessMemory& from, const std::vector<iovec>& there, ProcessMemory& to,
                    const std::vector<iovec>& here) {
     Cursor source{there}, target{here};
-    Bytes piece(kPieceBytes);
+    Bytes piece(kCopyBytes);
     int64_t moved = 0;
-    while (auto bytes = std::min({source.left(), target.left(), uint64_t{kPieceBytes}})) {
+    while (auto bytes = std::min({source.left(), target.left(), uint64_t{kCopyBytes}})) {
         auto got = from.read(GuestAddr(source.at()), std::span(piece).first(bytes));
         auto put = to.write(GuestAddr(target.at()), View(piece).first(got));
         moved += static_cast<int64_t>(put);

@@ -20,6 +20,7 @@
 #include "remote/migration/migration_source.h"
 #include "remote/mm/guest_mappings.h"
 #include "remote/process/guest_injector.h"
+#include "remote/process/guest_registry.h"
 #include "remote/process/worker_setup.h"
 #include "remote/session/home_session.h"
 #include "remote/session/one_way_calls.h"
@@ -73,7 +74,7 @@ void SyscallForwarder::on_listener(Listener& l) {
 
 bool SyscallForwarder::note_last_call_is_long() {
     auto t = guests_.thread(last_caller_);
-    if (!t || !t->call.id || std::exchange(t->call.is_long, true)) return false;
+    if (!t || !t->call.mark_long()) return false;
     long_calls_++;
     return true;
 }
@@ -87,9 +88,7 @@ void SyscallForwarder::note_long_calls() {
     for (auto& [pid, p] : guests_.processes())
         for (pid_t tid : p->threads) {
             auto& call = guests_.thread(HomeTid(tid))->call;
-            if (!call.id || call.is_long || now - call.since < spinner_.budget()) continue;
-            call.is_long = true;
-            long_calls_++;
+            if (now - call.current().since >= spinner_.budget()) long_calls_ += call.mark_long();
         }
 }
 
@@ -283,25 +282,24 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
     }
     mappings_.tell_stores(*t.process, nr, args);
     note_long_calls();
-    t.call = {.id = new_call_id(t.tid), .notification = notification, .nr = nr, .both = both, .args = args,
-              .since = std::chrono::steady_clock::now()};
-    t.call.is_long = waits_for_children(nr, args);        // they run meanwhile
-    long_calls_ += t.call.is_long;
+    t.call.send({.id = new_call_id(t.tid), .notification = notification, .nr = nr, .both = both, .args = args,
+                 .since = std::chrono::steady_clock::now()});
+    if (waits_for_children(nr, args)) long_calls_ += t.call.mark_long();        // they run meanwhile
     note_call_sent(t.tid);
     if (nr != SYS_clock_gettime) t.process->cpu.calls++;
     t.wanted_limit = wanted_limit(t, nr, args);
     delegations_.ask(t);
-    link_.give(FrameType::call, t.call.id, scratch_);
+    link_.give(FrameType::call, t.call.current().id, scratch_);
     return true;
 }
 
 void SyscallForwarder::on_reply(uint64_t id, View body) {
     auto t = guests_.thread(caller_of(id));
     if (clones_.takes_unawaited_reply(id, caller_of(id), body)) return;
-    if (!t || t->call.id != id) return;                  // it has died meanwhile
+    if (!t || !t->call.awaits(id)) return;                  // it has died meanwhile
     // A stopped thread's memory can be written, a dead one's can't, and its number isn't given to another before we
     // have reaped it: no check of the notification's id is needed before writing.
-    GuestCall call = t->call;
+    GuestCall call = t->call.current();
     auto& memory = t->process->memory;
     memory.through(t->tid);
     UnwrittenMemory unwritten(memory);
@@ -312,7 +310,7 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     read_ahead_.hear_of_others(*t, call.nr);
     if (!reply->head.restart) t->told = 0;
     if (reply->head.restart == kComeHome && call.nr != SYS_futex) return come_home(*t, call, reply->attachment);
-    if (t->left_at_home) return source_.answer_at_rest(*t, call, reply->head);
+    if (t->call.was_left()) return source_.answer_at_rest(*t, call, reply->head);
     bool refused = reply->head.result < 0 || reply->head.restart;
     if (!refused && locks_memory(call.nr, call.args)) return mappings_.finish_lock(*t, call, *reply);
     if (call.nr == SYS_mmap && call.notification && !reply->head.restart) return mappings_.finish_mmap(*t, call, *reply);
@@ -327,9 +325,9 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
 }
 
 void SyscallForwarder::call_over(Thread& t) {
-    if (t.call.id) calls_on_the_way_--;
-    if (t.call.is_long) long_calls_--;
-    t.call = {};
+    auto call = t.call.end();
+    if (call.id) calls_on_the_way_--;
+    if (call.is_long) long_calls_--;
 }
 
 void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
@@ -389,6 +387,12 @@ void SyscallForwarder::lose(Process& p, uint32_t nr, const CallArgs& args, std::
     OMX_DEBUG("{}: lost: {}", p.pid.value, text);
     if (!p.lost) p.lost.emplace(std::move(text), std::string(call_name(nr)));
     kill_guest(p);
+}
+
+void SyscallForwarder::join(GuestRegistry& registry) {
+    registry.add(this, {.forget = [this](Process& p, ProgramEnd) {
+        for (pid_t tid : p.threads) call_over(*guests_.thread(HomeTid(tid)));
+    }});
 }
 
 }  // namespace omx

@@ -11,6 +11,7 @@ class CloneQueue;
 class FastPath;
 class GuestInjector;
 class GuestMappings;
+class GuestRegistry;
 class GuestStops;
 class HomeSession;
 class MetadataCache;
@@ -53,6 +54,7 @@ public:
           stops_(stops),
           source_(source) {}
 
+    void join(GuestRegistry&);
     void on_listener(Listener&);
     void call_over(Thread&);
     bool forward(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, bool both = false);

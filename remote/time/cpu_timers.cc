@@ -16,25 +16,25 @@
 namespace omx {
 namespace {
 
-constexpr uint64_t kNsPerSecond = 1'000'000'000;
+constexpr uint64_t kTimerSecondNs = 1'000'000'000;
 constexpr uint64_t kSoonestNs = 1'000'000, kLatestIdleNs = 20'000'000;
 constexpr int kMaxOverrun = std::numeric_limits<int>::max();
 
-uint64_t to_ns(const timespec& t) {
+uint64_t saturated_ns(const timespec& t) {
     constexpr uint64_t most = std::numeric_limits<int64_t>::max();
     auto seconds = static_cast<uint64_t>(t.tv_sec);
-    return seconds >= most / kNsPerSecond ? most : seconds * kNsPerSecond + static_cast<uint64_t>(t.tv_nsec);
+    return seconds >= most / kTimerSecondNs ? most : seconds * kTimerSecondNs + static_cast<uint64_t>(t.tv_nsec);
 }
-timespec to_timespec(uint64_t ns) {
-    return {static_cast<time_t>(ns / kNsPerSecond), static_cast<long>(ns % kNsPerSecond)};
+timespec timer_timespec(uint64_t ns) {
+    return {static_cast<time_t>(ns / kTimerSecondNs), static_cast<long>(ns % kTimerSecondNs)};
 }
 bool valid(const timespec& t) {
-    return t.tv_sec >= 0 && t.tv_nsec >= 0 && static_cast<uint64_t>(t.tv_nsec) < kNsPerSecond;
+    return t.tv_sec >= 0 && t.tv_nsec >= 0 && static_cast<uint64_t>(t.tv_nsec) < kTimerSecondNs;
 }
 
 itimerval to_itimerval(const itimerspec& t) {                       // what is left is never nothing
     auto timeval_of = [](const timespec& s) {
-        auto us = (to_ns(s) + 999) / 1000;
+        auto us = (saturated_ns(s) + 999) / 1000;
         return timeval{static_cast<time_t>(us / 1'000'000), static_cast<suseconds_t>(us % 1'000'000)};
     };
     return {timeval_of(t.it_interval), timeval_of(t.it_value)};
@@ -51,13 +51,13 @@ itimerspec to_itimerspec(const itimerval& t) {
 template <class T> bool read_from(GuestMemory& memory, uint64_t at, T& value) {
     return memory.read(GuestAddr(at), std::as_writable_bytes(std::span(&value, 1))) == sizeof value;
 }
-template <class T> bool write_to(GuestMemory& memory, uint64_t at, const T& value) {
+template <class T> bool write_whole(GuestMemory& memory, uint64_t at, const T& value) {
     return memory.write(GuestAddr(at), std::as_bytes(std::span(&value, 1))) == sizeof value;
 }
 
 itimerspec time_left(const CpuTimer& timer, uint64_t now_ns) {
     uint64_t left = !timer.expires_ns ? 0 : *timer.expires_ns > now_ns ? *timer.expires_ns - now_ns : 1;
-    return {to_timespec(timer.interval_ns), to_timespec(left)};
+    return {timer_timespec(timer.interval_ns), timer_timespec(left)};
 }
 
 // SI_TIMER's own fields have no names in siginfo_t for all of them.
@@ -149,7 +149,7 @@ void Timekeeper::note_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
             if (!args[1] || !read_from(p.memory, args[1], taken)) break;
             note_overrun(p, taken);
             as_the_kernels(taken);
-            write_to(p.memory, args[1], taken);
+            write_whole(p.memory, args[1], taken);
             return;
         default: break;
     }
@@ -170,7 +170,7 @@ std::optional<int64_t> Timekeeper::cpu_timer_call(Thread& t, uint32_t nr, const 
     auto now_ns = read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0);
     switch (nr) {
         case SYS_timer_settime: return set_cpu_timer(t, timer, args, now_ns);
-        case SYS_timer_gettime: return write_to(memory, args[1], time_left(timer, now_ns)) ? 0 : -EFAULT;
+        case SYS_timer_gettime: return write_whole(memory, args[1], time_left(timer, now_ns)) ? 0 : -EFAULT;
         case SYS_timer_getoverrun: return timer.overrun;
         default: return std::nullopt;
     }
@@ -188,14 +188,14 @@ int64_t Timekeeper::set_cpu_timer(Thread& t, CpuTimer& timer, const CallArgs& ar
     auto whose = timer.clock.tid.value ? guests_.thread(timer.clock.tid) : nullptr;
     uint64_t home = timer.clock.tid.value ? (whose ? whose->home_cpu_ns : 0) : p.cpu.home_ns + p.cpu.earlier.total_us() * 1000;
     start_cpu_timer(timer, wanted, now_ns, args[1] & TIMER_ABSTIME ? std::optional(home) : std::nullopt);
-    return !args[3] || write_to(p.memory, args[3], before) ? 0 : -EFAULT;
+    return !args[3] || write_whole(p.memory, args[3], before) ? 0 : -EFAULT;
 }
 
 // `since`: the wanted moment is one of the guest's clock, which shows that much more than ours.
 void Timekeeper::start_cpu_timer(CpuTimer& timer, const itimerspec& wanted, uint64_t now_ns, std::optional<uint64_t> since) {
-    uint64_t value = to_ns(wanted.it_value);
+    uint64_t value = saturated_ns(wanted.it_value);
     timer.expires_ns.reset();
-    timer.interval_ns = to_ns(wanted.it_interval);
+    timer.interval_ns = saturated_ns(wanted.it_interval);
     timer.overrun = 0, timer.idle_looks = 0, timer.seen_ns = now_ns;
     if (!value) return;
     timer.expires_ns = since ? value - std::min(value, *since) : now_ns + value;
@@ -209,13 +209,13 @@ int64_t Timekeeper::interval_timer_call(Thread& t, uint32_t nr, const CallArgs& 
     auto& timer = interval_timer_of(p, static_cast<int32_t>(args[0]));
     auto now_ns = read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0);
     auto before = to_itimerval(time_left(timer, now_ns));
-    if (nr == SYS_getitimer) return write_to(p.memory, args[1], before) ? 0 : -EFAULT;
+    if (nr == SYS_getitimer) return write_whole(p.memory, args[1], before) ? 0 : -EFAULT;
     itimerval wanted{};                                            // without an address: never, as of old
     if (args[1] && !read_from(p.memory, args[1], wanted)) return -EFAULT;
     auto when = to_itimerspec(wanted);
     if (!valid(when.it_value) || !valid(when.it_interval)) return -EINVAL;
     start_cpu_timer(timer, when, now_ns, std::nullopt);
-    return !args[2] || write_to(p.memory, args[2], before) ? 0 : -EFAULT;
+    return !args[2] || write_whole(p.memory, args[2], before) ? 0 : -EFAULT;
 }
 
 // How long until the timer may have run out; nullopt: not before it is set again.
@@ -249,7 +249,7 @@ std::optional<uint64_t> Timekeeper::look_at(Process& p, int32_t id, CpuTimer& ti
 void Timekeeper::collect_cpu_timers(Process& p, Image& image) {
     using Kind = CpuTimerState::Kind;
     for (auto& [id, timer] : p.cpu_timers) {
-        auto left = to_ns(time_left(timer, read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0)).it_value);
+        auto left = saturated_ns(time_left(timer, read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0)).it_value);
         auto& how = timer.notify;
         auto [kind, number] = id >= 0                              ? std::pair(Kind::posix, id)
                               : id == limit_timer(how.sigev_signo) ? std::pair(Kind::limit, how.sigev_signo)
@@ -280,7 +280,7 @@ void Timekeeper::take_up_cpu_timers(Process& p, std::span<const CpuTimerState> t
             p.overruns[its.number].reset();
         }
         auto now_ns = read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0);
-        start_cpu_timer(timer, {to_timespec(its.interval_ns), to_timespec(its.left_ns)}, now_ns, std::nullopt);
+        start_cpu_timer(timer, {timer_timespec(its.interval_ns), timer_timespec(its.left_ns)}, now_ns, std::nullopt);
     }
 }
 

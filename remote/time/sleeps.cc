@@ -29,9 +29,9 @@ void note_sleep(GuestThread& t, uint32_t nr, const CallArgs& args) {
 
 // Futex waits are not trapped, so the scheduler is asked when this one began, just before its thread is stopped.
 void note_futex_wait(GuestThread& t) {
-    if (t.lent_moment || t.at_rest) return;
+    if (t.lent_moment || t.call.is_at_rest()) return;
     if (t.sleep && t.sleep->is_futex) t.sleep.reset();
-    auto call = t.call.id ? BlockedCall{} : blocked_call(t.tid);
+    auto call = t.call.is_pending() ? BlockedCall{} : blocked_call(t.tid);
     if (!is_relative_futex_wait(static_cast<uint64_t>(call.nr), call.args)) return;
     auto seen = time_asleep(t.tid);
     note_sleep(t, SYS_nanosleep, {call.args[3]});

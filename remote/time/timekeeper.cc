@@ -9,6 +9,7 @@
 
 #include "protocol/base/kernel_abi.h"
 #include "remote/process/guest_injector.h"
+#include "remote/process/guest_registry.h"
 
 namespace omx {
 namespace {
@@ -142,6 +143,15 @@ std::optional<int64_t> Timekeeper::told_time(Thread& t, uint32_t nr, const CallA
         }
         default: return std::nullopt;
     }
+}
+
+void Timekeeper::join(GuestRegistry& registry) {
+    registry.add(this, {
+        .resume = [this](Process&, Resumption) { look_at_cpu_timers(); },
+        .forget = [](Process& p, ProgramEnd) {
+            std::erase_if(p.cpu_timers, [](auto& timer) { return timer.first >= 0; });    // setitimer's outlast an exec
+            p.overruns.clear(), p.timers_until.clear();
+        }});
 }
 
 }  // namespace omx

@@ -10,6 +10,7 @@
 namespace omx {
 
 class GuestInjector;
+class GuestRegistry;
 
 class Timekeeper {
 public:
@@ -22,6 +23,7 @@ public:
     Timekeeper(Loop& loop, Link& link, Guests& guests, GuestClocks& clocks, GuestInjector& injector, Hooks hooks)
         : loop_(loop), link_(link), guests_(guests), clocks_(clocks), injector_(injector), hooks_(std::move(hooks)) {}
 
+    void join(GuestRegistry&);
     void begin_timed_call(Thread&);
     void timed_call_over(Thread&);
     void correct_time_left(Thread&, const CallArgs&);
@@ -36,10 +38,10 @@ public:
     std::optional<int64_t> cpu_timer_call(Thread&, uint32_t nr, const CallArgs&);
     void collect_cpu_timers(Process&, Image&);
     void take_up_cpu_timers(Process&, std::span<const CpuTimerState>);
-    void look_at_cpu_timers();
     void forget_use_of_ended(HomePid pid) { ended_use_.erase(pid); }
 
 private:
+    void look_at_cpu_timers();
     std::optional<timespec> for_this_kernel(Thread&, clockid_t, const timespec&);
     uint64_t restoring_ns(const CpuClock&);
     std::optional<uint64_t> used_here(const CpuClock&);

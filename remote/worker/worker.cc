@@ -1,3 +1,4 @@
+#include "protocol/recorder/flight_recorder.h"
 #include "remote/worker/worker.h"
 
 #include <fcntl.h>
@@ -16,7 +17,11 @@ namespace omx {
 Worker::Worker(WorkerSetup setup, Loop& loop, Link& link)
     : setup_(std::move(setup)), loop_(loop), link_(link), clocks_(std::move(setup_.clocks)),
       contents_(link, std::move(setup_.cache), std::move(setup_.big_pages)),
-      lazy_files_(link, setup_.lazy_bytes), shared_copies_(link) {}
+      lazy_files_(link, setup_.lazy_bytes), shared_copies_(link) {
+    // The order of their handlers: one-way calls are flushed after the components that queue them.
+    registry_.enlist(clones_, read_ahead_, delegations_, fast_path_, remote_accesses_, destination_, one_way_, restorer_,
+                     mappings_, timekeeper_, masks_, metadata_, forwarder_);
+}
 
 Worker::~Worker() { end_everything(); }
 
@@ -81,6 +86,7 @@ void Worker::dispatch(const Frame& f, Component& component, void (Component::*ha
 }
 
 void Worker::on_frame(const Frame& f) {
+    record_frame(f.type);
     if (!delegations_.on_frame(f)) return session_.link_ended({"home sent a delegation frame that makes no sense", EPROTO});
     switch (f.type) {
         case FrameType::delegation: return;

@@ -18,6 +18,7 @@
 #include "remote/mm/guest_mappings.h"
 #include "remote/mm/remote_accesses.h"
 #include "remote/process/guest_injector.h"
+#include "remote/process/guest_registry.h"
 #include "remote/process/worker_setup.h"
 #include "remote/session/home_session.h"
 #include "remote/session/one_way_calls.h"
@@ -54,6 +55,7 @@ private:
     LazyFiles lazy_files_;                    // outlives all who have one
     SharedCopies shared_copies_;
     Guests guests_;
+    GuestRegistry registry_;
     Keeper keeper_{loop_};
     Spinner spinner_;
     bool moved_on_ = false;
@@ -103,13 +105,13 @@ private:
         remote_accesses_, fast_path_, forwarder_, masks_, clones_, restorer_, source_, destination_};
     CloneQueue clones_{setup_, loop_, link_, guests_, injector_, session_, one_way_, timekeeper_, metadata_, mappings_,
         fast_path_, forwarder_, masks_, signals_, restorer_, stops_, source_};
-    Restorer restorer_{setup_, loop_, link_, guests_, clocks_, contents_, lazy_files_, shared_copies_, injector_,
-        session_, one_way_, timekeeper_, metadata_, mappings_, fast_path_, forwarder_, masks_, clones_, source_,
-        destination_};
-    GuestStops stops_{loop_, link_, guests_, injector_, one_way_, delegations_, timekeeper_, read_ahead_, mappings_,
-        remote_accesses_, forwarder_, masks_, signals_, clones_, restorer_, source_, destination_};
-    MigrationSource source_{setup_, loop_, link_, guests_, clocks_, keeper_, injector_, one_way_, delegations_, timekeeper_,
-        read_ahead_, mappings_, fast_path_, forwarder_, masks_, signals_, clones_, restorer_};
+    Restorer restorer_{setup_, loop_, link_, guests_, registry_, clocks_, contents_, lazy_files_, shared_copies_,
+        injector_, session_, one_way_, timekeeper_, metadata_, mappings_, fast_path_, forwarder_, masks_, clones_,
+        source_, destination_};
+    GuestStops stops_{loop_, link_, guests_, registry_, injector_, timekeeper_, read_ahead_, remote_accesses_,
+        forwarder_, masks_, signals_, clones_, restorer_, source_};
+    MigrationSource source_{setup_, loop_, link_, guests_, registry_, clocks_, keeper_, injector_, timekeeper_,
+        mappings_, forwarder_, masks_, signals_, clones_, restorer_};
     MigrationDestination destination_{setup_, loop_, link_, guests_, clocks_, contents_, shared_copies_, keeper_,
         injector_, session_, timekeeper_, mappings_, masks_, signals_, restorer_};
     GuestLimits limits_{setup_, link_, guests_, signals_, restorer_};

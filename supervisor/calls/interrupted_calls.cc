@@ -237,9 +237,10 @@ bool go_on_waiting(HomeTid tid, user_regs_struct& r, GuestMemory& memory, const 
     return true;
 }
 
-void put_behind_sleep(ThreadState& s) {
-    if (!s.sleep_ns) return;
-    s.regs.orig_rax = std::exchange(s.regs.rax, static_cast<uint64_t>(-int64_t{abi::kErestartNoHand}));
+void put_back_in_interrupted_call(ThreadState& s) {
+    if (!s.sleep_ns && !s.interrupted) return;
+    int64_t restart = s.sleep_ns ? abi::kErestartNoHand : std::exchange(s.interrupted, 0);
+    s.regs.orig_rax = std::exchange(s.regs.rax, static_cast<uint64_t>(-restart));
     s.regs.rip += 2;
 }
 

@@ -64,7 +64,7 @@ bool is_same_wait(HomeTid, const user_regs_struct&, const WaitsOn&);
 // still ends it. A time-out in memory can't be shortened there: such a wait begins anew, but not when its time is over.
 // When it began is not known to us as a rule: then it counts from its first interruption.
 bool go_on_waiting(HomeTid, user_regs_struct&, GuestMemory&, const Waited&, std::optional<WaitsOn>&);
-// The other way round: as the kernel shows a sleep that was interrupted.
-void put_behind_sleep(ThreadState&);
+// Undoes put_in_front_of_call, so that a signal which has come meanwhile still ends the call.
+void put_back_in_interrupted_call(ThreadState&);
 
 }  // namespace omx

@@ -6,6 +6,7 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <bit>
 
 namespace omx {
 
@@ -81,14 +82,7 @@ std::optional<unsigned> SlotMemory::take_slot() {
 void SlotMemory::give_back(unsigned index) { used_.at(index) = false; }
 
 std::vector<SlotOp> SlotMemory::growth_for(unsigned index) {
-    if (index < slots_mapped_) return {};
-    unsigned wanted = std::min(kMaxSlots, std::max(index + 1, slots_mapped_ * 2));
-    auto grow =
-        op(SYS_mremap,
-           {OMX_SLOTS_BASE, uint64_t{slots_mapped_} * OMX_SLOT_BYTES, uint64_t{wanted} * OMX_SLOT_BYTES, 0, 0, 0},
-           OMX_OP_STOP_ON_ERROR);
-    slots_mapped_ = wanted;
-    return {grow};
+    return slots_there_.growth_to(uint64_t{std::min(kMaxSlots, std::bit_ceil(index + 1))} * OMX_SLOT_BYTES);
 }
 
 SlotMemory::Big SlotMemory::take_big(uint64_t bytes) {
@@ -125,11 +119,12 @@ void SlotMemory::give_back(const Big& big) {
 }
 
 std::vector<SlotOp> SlotMemory::growth_for(const Big& big) {
-    uint64_t end = big.offset + big.bytes;
-    if (end <= big_mapped_) return {};
-    auto grow = op(SYS_mremap, {OMX_BIG_BASE, big_mapped_, end, 0, 0, 0}, OMX_OP_STOP_ON_ERROR);
-    big_mapped_ = end;
-    return {grow};
+    return big_there_.growth_to(big.offset + big.bytes + OMX_PAGE);      // the last page is never a guard, as it is what grows
+}
+
+void SlotMemory::note_growth(unsigned index) {
+    std::span done(ops_of(slot(index)), std::min<size_t>(slot(index).op_count, OMX_MAX_OPS));
+    slots_there_.note_results(done), big_there_.note_results(done);
 }
 
 SlotArena::SlotArena(SlotMemory& memory, unsigned slot) : memory_(memory), slot_(slot) {}
@@ -142,7 +137,8 @@ SlotMemory::Big SlotArena::take(size_t bytes) {
     if (!big.ours) return big;
     // One growth covers all of them, whatever their order: only the last matters.
     auto growth = memory_.growth_for(big);
-    before.insert(before.end(), growth.begin(), growth.end());
+    before.erase(before.begin(), before.begin() + static_cast<ptrdiff_t>(std::exchange(growth_ops_, growth.size())));
+    before.insert(before.begin(), growth.begin(), growth.end());
     bigs_.push_back(big);
     chunk_open_ = false;
     return big;

@@ -10,6 +10,7 @@
 #include "loader/image/image.h"
 #include "protocol/syscalls/marshal.h"
 #include "protocol/base/unique_fd.h"
+#include "supervisor/calls/deputy_area.h"
 #include "supervisor/calls/slot.h"
 
 namespace omx {
@@ -43,6 +44,8 @@ public:
     Big take_big(uint64_t bytes);
     void give_back(const Big&);
     std::vector<SlotOp> growth_for(const Big&);
+    // The deputy has finished what was posted to this slot.
+    void note_growth(unsigned index);
 
 private:
     explicit SlotMemory(UniqueFd memfd) : memfd_(std::move(memfd)) {}
@@ -50,8 +53,7 @@ private:
     UniqueFd memfd_;
     std::vector<std::byte*> ours_;           // where we have each slot
     std::vector<bool> used_{true};
-    unsigned slots_mapped_ = 1;              // in the deputy
-    uint64_t big_mapped_ = OMX_PAGE;         // in the deputy
+    DeputyArea slots_there_{OMX_SLOTS_BASE, OMX_SLOT_BYTES}, big_there_{OMX_BIG_BASE, OMX_PAGE};
     uint64_t big_size_ = OMX_PAGE;           // in the memfd
     std::map<uint64_t, uint64_t> big_used_;  // offset -> bytes
     Big kept_{};  // mapping of the first pages, kept between calls: no page faults in a loop of big reads
@@ -77,6 +79,7 @@ private:
     size_t chunk_used_ = 0;  // of the last of `bigs_`, if that is a chunk for many pieces
     bool chunk_open_ = false;
     std::vector<SlotMemory::Big> bigs_;
+    size_t growth_ops_ = 0;  // at the front of `before`
 
     SlotMemory::Big take(size_t bytes);
 };

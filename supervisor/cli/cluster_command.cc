@@ -29,7 +29,7 @@ MemberRole role_of(const ClusterOptions& o) { return o.submit_only ? MemberRole:
 
 ServiceKind service_of(const ClusterOptions& o) { return o.system ? ServiceKind::system : ServiceKind::personal; }
 
-int failed(std::string_view why) { return print_to_stderr("omxsup: {}\n", why), kExitOurFailure; }
+int cluster_failure(std::string_view why) { return print_to_stderr("omxsup: {}\n", why), kExitOurFailure; }
 
 Status init(const KeyStore& store, const ClusterOptions& o) {
     if (store.is_member()) return fail("this machine is in a cluster already; `omxsup cluster leave` ends that");
@@ -74,7 +74,7 @@ Status add(const KeyStore& store, const ClusterOptions& o) {
         auto place = is_ssh_place(machine) ? machine : "ssh://" + machine;
         auto added = add_over_ssh(store, place, {role_of(o), service_of(o), o.restart, own ? own->port : kDefaultPort});
         if (!added) {
-            failures++, failed(fmt::format("can't add {}: {}", printable(machine), added.error().what));
+            failures++, cluster_failure(fmt::format("can't add {}: {}", printable(machine), added.error().what));
             continue;
         }
         fmt::print("Added {} with key {}. Its node runs {}.\n", added->admission.name,
@@ -192,22 +192,22 @@ Status run_action(const ClusterOptions& o) {
 int cluster_main(const ClusterOptions& o) {
     auto done = run_action(o);
     if (done) return 0;
-    return done.error().what.empty() ? kExitOurFailure : failed(done.error().what);
+    return done.error().what.empty() ? kExitOurFailure : cluster_failure(done.error().what);
 }
 
 int join_and_run_node(const NodeOptions& given) {
     auto configured = with_policy(given, load_policy().policy);
-    if (!configured) return failed(configured.error().what);
+    if (!configured) return cluster_failure(configured.error().what);
     const auto& o = *configured;
     if (o.system) {
         auto keys = open_system_keys(o.token ? IfAbsent::create : IfAbsent::fail);
         auto ready = keys ? become_system_service() : std::unexpected(keys.error());
         if (ready && !o.token && !keys->is_member())
             ready = fail("the system service is in no cluster; run `omxsup cluster init --system`");
-        if (!ready) return failed(ready.error().what);
+        if (!ready) return cluster_failure(ready.error().what);
     }
     auto joined = o.token ? join_with_token(KeyStore::of_user(), o.join, *o.token, o.name) : Status();
-    return joined ? node_main(given) : failed(joined.error().what);
+    return joined ? node_main(given) : cluster_failure(joined.error().what);
 }
 
 }  // namespace omx

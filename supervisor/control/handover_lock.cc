@@ -9,9 +9,9 @@
 namespace omx {
 namespace {
 
-constexpr std::string_view kPrefix = "omxsup-handover/";
+constexpr std::string_view kLockPrefix = "omxsup-handover/";
 
-std::string lock_name(HomePid pid) { return fmt::format("{}{}", kPrefix, pid.value); }
+std::string lock_name(HomePid pid) { return fmt::format("{}{}", kLockPrefix, pid.value); }
 
 // A holder without a pid is in another PID namespace, and means another process.
 UniqueFd connect_to_holder(HomePid pid) {
@@ -43,8 +43,8 @@ bool await_handover(HomePid pid, std::chrono::steady_clock::time_point deadline)
 
 std::vector<HomePid> processes_in_handover() {
     std::vector<HomePid> all;
-    for (const auto& name : abstract_names(kPrefix))
-        std::from_chars(name.data() + kPrefix.size(), name.data() + name.size(), all.emplace_back().value);
+    for (const auto& name : abstract_names(kLockPrefix))
+        std::from_chars(name.data() + kLockPrefix.size(), name.data() + name.size(), all.emplace_back().value);
     return all;
 }
 

@@ -4,6 +4,7 @@
 
 #include "remote/delegation/descriptor_use.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
 
@@ -40,11 +41,11 @@ int LateWrites::error_before(const Thread& t, const CallHead& call) {
     return error;
 }
 
-void LateWrites::correct_result(const Thread& t, ReplyHead& reply) {
-    auto failure = std::ranges::find(failures_, t.tid, &Failure::closer);
+void LateWrites::correct_result(HomeTid tid, uint32_t nr, ReplyHead& reply) {
+    auto failure = std::ranges::find(failures_, tid, &Failure::closer);
     if (failure == failures_.end()) return;
     failure->closer = {};
-    if (reply.restart || !t.active || t.active->call.nr != SYS_close) return;
+    if (reply.restart || nr != SYS_close) return;
     reply.result = -failure->error;
     failures_.erase(failure);
 }
@@ -92,14 +93,22 @@ void LateWrites::on_end(DeputyProcess& p, bool has_succeeded) {
 void LateWrites::go_on() {
     std::vector<HomeTid> waiting;
     for (const auto& [tid, t] : table_.threads())
-        if (t->waiting) waiting.push_back(tid);
+        if (t->call.queued()) waiting.push_back(tid);
     for (auto tid : waiting) {
         auto* t = table_.thread(tid);
-        if (t && t->state == Thread::State::idle && !t->process->undo && !t->process->homecoming)
-            hooks_.run_waiting(*t);
+        if (t && t->call.is_idle() && !t->process->undo && !t->process->homecoming) hooks_.run_waiting(*t);
     }
     for (const auto& [pid, frame] : std::exchange(deferred_, {}))
         if (const auto* p = table_.process(pid); p && !p->guest_gone) hooks_.on_frame({frame.first, 0, frame.second});
+}
+
+void LateWrites::join(MigrationRegistry& registry) {
+    const auto quiesce = [this](DeputyProcess& p, const MigrationState& state) -> Status {
+        if (state.kind() == MigrationKind::outgoing || p.homecoming->dies.value) return {};
+        if (auto why = why_must_stay(p.pid); !why.empty()) return fail(why);
+        return {};
+    };
+    registry.add(this, {.quiesce = quiesce});
 }
 
 }  // namespace omx

@@ -8,6 +8,7 @@
 namespace omx {
 
 class JobReport;
+class MigrationRegistry;
 class ProcessTable;
 
 class LateWrites {
@@ -24,14 +25,13 @@ public:
           output_(loop, [this] { go_on(); }),
           check_(loop, [this] { go_on(); }) {}
 
+    void join(MigrationRegistry&);
     StreamOutput& output() { return output_; }
     void note_failure(HomePid, FileId, const std::string& path, int error);
     // Not 0: the call is not made, and gives this errno.
     int error_before(const Thread&, const CallHead&);
     // A close takes place in any case, and only its result changes.
-    void correct_result(const Thread&, ReplyHead&);
-    // Not empty while the process has yet to learn of a failure. Only its calls through this supervisor can report one.
-    [[nodiscard]] std::string why_must_stay(HomePid) const;
+    void correct_result(HomeTid, uint32_t nr, ReplyHead&);
     [[nodiscard]] bool holds_up(const Thread&, View call) const;
     // True if the frame ends a process's stay, and is kept until its output has been written.
     bool defers(const Frame&);
@@ -45,6 +45,8 @@ private:
         bool is_reported = false;
         HomeTid closer;
     };
+    // Not empty while the process has yet to learn of a failure. Only its calls through this supervisor can report one.
+    [[nodiscard]] std::string why_must_stay(HomePid) const;
     void on_end(DeputyProcess&, bool has_succeeded);
     void go_on();
 

@@ -15,8 +15,8 @@
 namespace omx {
 
 namespace {
-constexpr size_t kMostListed = 256 << 10;
-constexpr size_t kMostDirectories = 8;                     // on the way down to where it is
+constexpr size_t kMostListedBytes = 256 << 10;
+constexpr size_t kDeepestWalk = 8;                     // on the way down to where it is
 constexpr unsigned kFirstAtOnce = 4, kMostAtOnce = 32;
 
 bool is_itself(std::string_view name) { return name == "." || name == ".."; }
@@ -50,24 +50,24 @@ size_t put_entry(int directory, std::string_view name, std::span<std::byte> to) 
 // Nothing is asked ahead of a file server, which may be gone.
 void MetadataServer::note_listed(Thread& t, int64_t result) {
     auto& p = *t.process;
-    auto& call = t.active->call;
+    auto& call = t.call.active()->call;
     if (call.nr != SYS_getdents64 || result <= 0 || call.outs.empty() || !direct_ || !may_tell_ahead(p)) return;
     auto directory = borrow_descriptor(t, static_cast<int>(call.guest[0]));
     struct stat itself;
     if (!directory || fstat(directory->get(), &itself) < 0 || !SharedFiles::one_page_cache(directory->get())) return;
     auto known = std::ranges::find_if(p.listed, [&](auto& d) { return d.is(itself); });
-    bool goes_on = known != p.listed.end() && known->next == 0 && known->names.size() < kMostListed;
+    bool goes_on = known != p.listed.end() && known->next == 0 && known->names.size() < kMostListedBytes;
     auto at_once = p.listed.empty() ? 1 : std::max(p.listed.front().at_once, 1u);
     if (known != p.listed.end() && !goes_on) p.listed.erase(known);
     if (!goes_on) p.listed.insert(p.listed.begin(), {.device = itself.st_dev, .inode = itself.st_ino, .names = {}, .at_once = at_once});
-    if (p.listed.size() > kMostDirectories) p.listed.pop_back();
+    if (p.listed.size() > kDeepestWalk) p.listed.pop_back();
     auto& names = goes_on ? known->names : p.listed.front().names;
     names.insert(names.end(), call.outs[0].ours, call.outs[0].ours + result);
 }
 
 void MetadataServer::tell_of_entries(Thread& t, int64_t result) {
     auto& p = *t.process;
-    auto& call = t.active->call;
+    auto& call = t.call.active()->call;
     if (call.nr != SYS_newfstatat || p.listed.empty() || result != 0 || call.guest[3] != AT_SYMLINK_NOFOLLOW || !may_tell_ahead(p)) return;
     auto text = in_slot(t, call.deputy[1], 1);                     // it ends by a NUL: see decode_call
     std::string_view asked(text ? reinterpret_cast<const char*>(text) : "");
@@ -104,7 +104,7 @@ void MetadataServer::tell_of_entries(Thread& t, int64_t result) {
     if (at == sizeof(omx_entries)) return;
     omx_entries head{.bytes = static_cast<uint32_t>(at - sizeof head), .directory = static_cast<int32_t>(call.guest[0]), .since = 0};
     std::memcpy(entries_.data(), &head, sizeof head);
-    call.outs.push_back({.ours = entries_.data(), .capacity = static_cast<uint32_t>(at), .argument = 0, .guest = OMX_ISLAND_ENTRIES});
+    t.call.add_output({.ours = entries_.data(), .capacity = static_cast<uint32_t>(at), .argument = 0, .guest = OMX_ISLAND_ENTRIES});
 }
 
 }  // namespace omx

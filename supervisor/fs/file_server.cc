@@ -12,6 +12,7 @@
 #include "supervisor/base/silent_read.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/process/kept_files.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/outsiders.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
@@ -51,7 +52,7 @@ void FileServer::note_writer(int file) {
 
 // See kept_files.h.
 void FileServer::ask_what_is_mapped(const Process& p) {
-    auto lives = std::ranges::find_if(p.threads, [](auto& t) { return t.second->state != Thread::State::ended; });
+    auto lives = std::ranges::find_if(p.threads, [](auto& t) { return !t.second->call.has_ended(); });
     if (!p.away || p.homecoming || p.image_on_its_way || !session_.is_up() || session_.is_broken() || lives == p.threads.end()) return;
     auto question = session_.new_query_id();                       // of no thread
     kept_.ask(p.pid, question);
@@ -129,6 +130,16 @@ bool is_steady(int file) {
     struct stat st;
     return fstat(file, &st) == 0 && S_ISREG(st.st_mode) && st.st_uid == 0 && !(st.st_mode & (S_IWGRP | S_IWOTH)) &&
            (fcntl(file, F_GETFL) & O_ACCMODE) == O_RDONLY && !somebody_has_it_to_write(file);
+}
+
+void FileServer::join(MigrationRegistry& registry) {
+    registry.add(this, {.hand_over = [this](Process&, const HandOver& from) {
+        auto& former = from.former<FileServer>();
+        for (auto handle : from.files) files_.insert(former.files_.extract(handle));
+        std::ranges::copy_if(former.transfers_, std::back_inserter(transfers_),
+                             [&](auto& t) { return files_.contains(t.handle); });
+        next_file_ = former.next_file_;
+    }});
 }
 
 }  // namespace omx

@@ -13,6 +13,7 @@ namespace omx {
 
 struct JobStats;
 class KeptFiles;
+class MigrationRegistry;
 class NodeSession;
 class ProcessTable;
 
@@ -37,6 +38,7 @@ public:
     FileServer(Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session, Hooks hooks)
         : link_(link), stats_(stats), kept_(kept), table_(table), session_(session), hooks_(std::move(hooks)) {}
 
+    void join(MigrationRegistry&);
     Result<FileKey> register_file(const Process&, UniqueFd);
     // `file` is open on a file that some process can write.
     void note_writer(int file);
@@ -55,12 +57,6 @@ public:
     void drop_files_if(const std::function<bool(uint64_t handle)>& is_dropped) {
         std::erase_if(transfers_, [&](auto& t) { return is_dropped(t.handle); });
         std::erase_if(files_, [&](auto& f) { return is_dropped(f.first); });
-    }
-    void take_files_from(FileServer& former, const std::set<uint64_t>& handles) {
-        for (auto handle : handles) files_.insert(former.files_.extract(handle));
-        std::ranges::copy_if(former.transfers_, std::back_inserter(transfers_),
-                             [&](auto& t) { return files_.contains(t.handle); });
-        next_file_ = former.next_file_;
     }
 
 private:

@@ -18,6 +18,7 @@
 #include "supervisor/fs/file_server.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
 
@@ -167,20 +168,20 @@ bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& 
     ProcAsk ask{.pid = of.pid, .task = path->task, .file = static_cast<uint8_t>(path->file),
                 .of_thread = path->of_thread, .write = write};
     proc.id = session_.new_query_id() | static_cast<uint32_t>(t.tid.value);
-    t.active = std::move(active);
+    t.call.begin(std::move(active));
     if (!of.away) return read_proc(t, std::nullopt), true;
-    uint64_t offset = t.active->proc->offset.value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
+    uint64_t offset = t.call.active()->proc->offset.value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
     struct stat st{};
     fstat(file, &st);
     auto number = static_cast<int>(head.args[0]);
     if (is_text(path->file) && offset > 0 && proc_texts_.find(t.process->pid, number, st.st_ino))
         return read_proc(t, std::nullopt), true;
-    auto& made = t.active->call;
+    auto& made = t.call.active()->call;
     if (!is_text(path->file)) ask.offset = offset, ask.bytes = static_cast<uint32_t>(room_for(made));
     // As much of it as the guest could read.
     if (write) ask.data = View(reinterpret_cast<const std::byte*>(made.deputy[1]), made.in_bytes);
     if (write && made.in_bytes == 0 && made.guest[2] > 0) return finish_proc_call(t, -EFAULT), true;
-    link_.send(FrameType::proc_ask, t.active->proc->id, ask);
+    link_.send(FrameType::proc_ask, t.call.active()->proc->id, ask);
     return true;
 }
 
@@ -189,13 +190,13 @@ void HomeProcfs::on_proc_told(uint64_t id, const ProcTold& told) {
     HomeTid reader(static_cast<pid_t>(id & 0x7fffffff));
     if (id && !reader.value) return file_server_.on_what_is_mapped(id, text);
     auto t = table_.thread(reader);
-    if (!t || !t->active || !t->active->proc || t->active->proc->id != id) return;        // it has ended meanwhile
+    if (!t || !t->call.active() || !t->call.active()->proc || t->call.active()->proc->id != id) return;        // it has ended meanwhile
     if (t->process->ending || !t->process->held.empty()) return;
-    auto& proc = *t->active->proc;
+    auto& proc = *t->call.active()->proc;
     if (is_text(proc.path.file)) return read_proc(*t, told.error ? std::nullopt : std::optional(text));
     if (told.error) return finish_proc_call(*t, -told.error);
-    auto bytes = told.data.first(std::min(told.data.size(), room_for(t->active->call)));
-    put(t->active->call, bytes);
+    auto bytes = told.data.first(std::min(told.data.size(), room_for(t->call.active()->call)));
+    put(t->call.active()->call, bytes);
     finish_proc_call(*t, static_cast<int64_t>(proc.write ? told.written : bytes.size()));
 }
 
@@ -209,11 +210,11 @@ std::string HomeProcfs::proc_text(const Thread& of, ProcFile file, std::string_v
                            bool self) {
     auto& p = *of.process;
     HomeView view{.text = home, .path_of = {}, .supervisor = getpid(), .self = self,
-                  .in_call = of.state == Thread::State::calling || of.active_for_guest(), .stopped = p.stopped,
+                  .in_call = of.call.is_posted() || of.call.has_guest_call(), .stopped = p.stopped,
                   .call = {}};
     view.path_of = [&](uint64_t device, uint64_t inode) { return kept_.path_of(p.pid, device, inode); };
-    if (of.active_for_guest()) {
-        auto& call = of.active->call;
+    if (of.call.has_guest_call()) {
+        auto& call = of.call.active()->call;
         view.call = fmt::format("{}", call.nr);
         for (auto arg : call.guest) view.call += fmt::format(" {:#x}", arg);
     }
@@ -222,24 +223,24 @@ std::string HomeProcfs::proc_text(const Thread& of, ProcFile file, std::string_v
 
 // Afresh at the beginning of the file, else on in the text that was made then.
 void HomeProcfs::read_proc(Thread& t, std::optional<std::string_view> node) {
-    auto& proc = *t.active->proc;
+    auto& proc = *t.call.active()->proc;
     struct stat st{};
     fstat(proc.file.get(), &st);
     auto position = proc.offset ? static_cast<int64_t>(*proc.offset) : lseek(proc.file.get(), 0, SEEK_CUR);
     auto offset = static_cast<uint64_t>(std::max<int64_t>(position, 0));
-    auto number = static_cast<int>(t.active->call.guest[0]);
+    auto number = static_cast<int>(t.call.active()->call.guest[0]);
     auto kept = offset > 0 ? proc_texts_.find(t.process->pid, number, st.st_ino) : nullptr;
     auto& text = kept ? *kept : proc_texts_.keep(t.process->pid, number, st.st_ino, proc_text(t, proc, node));
     auto rest = std::as_bytes(std::span(text)).subspan(std::min<size_t>(offset, text.size()));
-    auto room = room_for(t.active->call);
-    if (room == 0 && !rest.empty() && t.active->call.guest[2] > 0) return finish_proc_call(t, -EFAULT);
+    auto room = room_for(t.call.active()->call);
+    if (room == 0 && !rest.empty() && t.call.active()->call.guest[2] > 0) return finish_proc_call(t, -EFAULT);
     rest = rest.first(std::min(rest.size(), room));
-    put(t.active->call, rest);
+    put(t.call.active()->call, rest);
     finish_proc_call(t, static_cast<int64_t>(rest.size()));
 }
 
 void HomeProcfs::finish_proc_call(Thread& t, int64_t result) {
-    auto& proc = *t.active->proc;
+    auto& proc = *t.call.active()->proc;
     if (result > 0 && !proc.offset) lseek(proc.file.get(), result, SEEK_CUR);
     stats_.run_by_supervisor++;
     hooks_.reply(t, {result, 0}, {}, "supervisor");
@@ -248,6 +249,19 @@ void HomeProcfs::finish_proc_call(Thread& t, int64_t result) {
 
 void HomeProcfs::take_texts_from(HomeProcfs& former, HomePid pid) {
     for (auto& text : former.proc_texts_.take(pid)) proc_texts_.keep(pid, text.number, text.inode, std::move(text.text));
+}
+
+void HomeProcfs::join(MigrationRegistry& registry) {
+    registry.add(this, {
+        .quiesce = [this](Process& p, const MigrationState& state) {
+            if (state.kind() == MigrationKind::outgoing) keep_texts(p);
+            return Status();
+        },
+        .resume = [this](Process& p, Resumption how) {
+            if (how == Resumption::came_home || how == Resumption::stayed_home) go_on_in_texts(p);
+        },
+        .hand_over = [this](Process& p, const HandOver& from) { take_texts_from(from.former<HomeProcfs>(), p.pid); },
+        .forget = [this](Process& p, ProgramEnd) { proc_texts_.forget(p.pid); }});
 }
 
 }  // namespace omx

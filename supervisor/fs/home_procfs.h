@@ -13,6 +13,7 @@ class FileServer;
 struct JobSetup;
 struct JobStats;
 class KeptFiles;
+class MigrationRegistry;
 class NodeSession;
 class ProcessTable;
 
@@ -36,17 +37,17 @@ public:
           file_server_(file_server),
           hooks_(std::move(hooks)) {}
 
+    void join(MigrationRegistry&);
     bool run_on_proc(Thread&, const CallHead&, const CallOrigin&, View body, int file);
     void on_proc_told(uint64_t id, const ProcTold&);
     std::string proc_text(const Thread& reader, const ProcCall&, std::optional<std::string_view> node);
     std::string proc_text(const Thread& of, ProcFile, std::string_view home, std::optional<std::string_view> node,
                           bool self);
-    void keep_texts(const Process&);
-    void go_on_in_texts(const Process&);
-    void forget_texts(HomePid pid) { proc_texts_.forget(pid); }
-    void take_texts_from(HomeProcfs& former, HomePid);
 
 private:
+    void keep_texts(const Process&);
+    void go_on_in_texts(const Process&);
+    void take_texts_from(HomeProcfs& former, HomePid);
     std::optional<ProcPath> proc_file_away(int file);
     void read_proc(Thread&, std::optional<std::string_view> node);
     void finish_proc_call(Thread&, int64_t result);

@@ -11,6 +11,7 @@
 
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
 
@@ -62,11 +63,11 @@ void MetadataServer::tell_along_path(std::string_view program) {
 // that path is watched, and it has to be there still.
 void MetadataServer::tell_of_names(Thread& t, int64_t result) {
     auto& p = *t.process;
-    auto& call = t.active->call;
+    auto& call = t.call.active()->call;
     auto question = NameQuestion::of(call.nr, call.deputy);
     if (changes_view_of_names(call.nr)) p.names_from.reset();
     bool opened = result >= 0 && (call.nr == SYS_openat || call.nr == SYS_open);
-    if (!question || t.active->from.lane || !direct_ || !may_tell_ahead(p)) return;
+    if (!question || t.call.active()->from.lane || !direct_ || !may_tell_ahead(p)) return;
     auto text = in_slot(t, question->path, 1);                     // it ends by a NUL: see decode_call
     if (!text) return;
     std::string path(reinterpret_cast<const char*>(text)), directory = p.names_from.value_or("");
@@ -115,6 +116,10 @@ void MetadataServer::on_looked_up(uint32_t nr, uint64_t number) {
     if (!find_row(nr)) return session_.link_lost({fmt::format("the node has answered system call {}", nr)});
     auto& count = stats_.calls[nr];
     count.count += number, count.served_on_node += number;
+}
+
+void MetadataServer::join(MigrationRegistry& registry) {
+    registry.add(this, {.forget = [](Process& p, ProgramEnd) { p.names_from.reset(), p.listed.clear(); }});
 }
 
 }  // namespace omx

@@ -13,6 +13,7 @@ class FileServer;
 struct JobSetup;
 struct JobStats;
 class KeptFiles;
+class MigrationRegistry;
 class NodeSession;
 class ProcessTable;
 
@@ -32,6 +33,7 @@ public:
           session_(session),
           file_server_(file_server) {}
 
+    void join(MigrationRegistry&);
     bool open_promised(Thread&, const CallHead&, View body);
     bool may_tell_ahead(const Process&) const;
     Bytes what_loader_asks_next(const Process&, const HomeCall&, int fd, int64_t result);

@@ -95,9 +95,9 @@ Bytes MetadataServer::what_loader_asks_next(const Process& p, const HomeCall& ca
 }
 
 Bytes MetadataServer::what_opener_asks_next(Thread& t, int64_t result) {
-    if (!t.active) return {};
+    if (!t.call.active()) return {};
     auto& p = *t.process;
-    auto& active = *t.active;
+    auto& active = *t.call.active();
     auto& call = active.call;
     bool opens = call.nr == SYS_openat || call.nr == SYS_open;
     if (!opens || result < 0 || active.from.lane || (call.guest[call.nr == SYS_openat ? 2 : 1] & O_PATH)) return {};
@@ -130,8 +130,8 @@ Bytes MetadataServer::what_opener_asks_next(Thread& t, int64_t result) {
 
 // The same over a lane, for the guest's own island to answer.
 void MetadataServer::tell_of_opened(Thread& t, int64_t result) {
-    if (!t.active) return;
-    auto& call = t.active->call;
+    if (!t.call.active()) return;
+    auto& call = t.call.active()->call;
     bool opens = call.nr == SYS_openat || call.nr == SYS_open;
     if (!opens || result < 0 || !may_tell_ahead(*t.process)) return;
     auto flags = call.guest[call.nr == SYS_openat ? 2 : 1];
@@ -150,7 +150,7 @@ void MetadataServer::tell_of_opened(Thread& t, int64_t result) {
     opened_.resize(sizeof file);
     std::memcpy(opened_.data(), &file, sizeof file);
     auto sent = [&](Bytes& bytes, uint64_t to) {
-        call.outs.push_back(
+        t.call.add_output(
             {.ours = bytes.data(), .capacity = static_cast<uint32_t>(bytes.size()), .argument = 0, .guest = to});
     };
     sent(opened_, OMX_ISLAND_FILE);

@@ -81,7 +81,7 @@ bool same(const struct stat& x, const struct stat& y) {
 
 // Behind an open, once it has been read what the node is told of it. Only of files whose content nobody else can change unseen.
 bool MetadataServer::promises(Thread& t, int file, const FileAhead& ahead, const std::string& path) {
-    auto& call = t.active->call;
+    auto& call = t.call.active()->call;
     auto question = NameQuestion::of(call.nr, call.deputy);
     bool only_reads = ahead.holds_for(call.guest[call.nr == SYS_openat ? 2 : 1]);
     bool is_known = only_reads && (ahead.lib || ahead.is_whole()) && known_names_.in_use() && promised_.is_opened_again(path);

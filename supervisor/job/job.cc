@@ -7,6 +7,7 @@
 #include <algorithm>
 
 #include "loader/os/scheduling.h"
+#include "protocol/recorder/flight_log.h"
 #include "supervisor/base/caller_stderr.h"
 #include "supervisor/session/greeting.h"
 
@@ -16,6 +17,9 @@ Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loo
       lanes_(loop, link, std::move(setup_.lane_door), setup_.token, [this](uint64_t lane) { hear_lane(lane); }),
       control_(loop, [this](uint64_t client, const AskFrame& ask) { control_server_.on_ask(client, ask); },
                std::bind_front(&ControlServer::on_library, &control_server_)) {
+    // The order of their handlers: a migration lets go of what it holds before the services forget that.
+    registry_.enlist(incoming_, outgoing_, deferred_, detacher_, lifecycle_, procfs_, mappings_, late_writes_, metadata_,
+                     file_server_, kept_, shared_, lanes_, old_copies_, session_, injector_, scheduling_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us
@@ -44,6 +48,7 @@ Status Job::run() {
     prctl(PR_SET_TIMERSLACK, 1);                 // ns; 50 µs otherwise, in which nobody else is served: see wait_inline
     if (!own_signals_) return fail("no descriptor for signals");
     if (setup_.messages) say_bugs_to(setup_.messages.get());
+    const auto& flight_log = start_flight_log("supervisor");
     CallerStderr caller_stderr(loop_, setup_.messages.get(), setup_.command);
     OMX_TRY(loop_.watch_children([this] { stops_.on_children(); }));
     loop_.watch_readable(own_signals_.get(), [this] { on_own_signals(); });
@@ -82,6 +87,7 @@ Status Job::run() {
     relay_.stay_on_node("its job is over");
     control_server_.tell_askers();
     report_.write_stats();  // unless the last one was held for that: it has been let go
+    if (flight_log.is_requested()) flight_log.save(-1);
     return {};
 }
 
@@ -93,6 +99,7 @@ void Job::dispatch(const Frame& f, Component& component, void (Component::*handl
 }
 
 void Job::on_frame(const Frame& f) {
+    record_frame(f.type);
     if (f.type == FrameType::delegation) return delegations_.on_frame(f.body);
     if (syscalls_.has_told_calls() && f.type != FrameType::call && f.type != FrameType::file_done) syscalls_.see_to_told();
     if (late_writes_.defers(f)) return;
@@ -267,14 +274,7 @@ void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
 void Job::take_from(Job& former, Process& p) {
     table_.take_process_from(former.table_, p);
     p.parent_at.reset();
-    kept_.take_from(former.kept_, p.pid);
-    keeper_.keep(p.pid, former.keeper_.take(p.pid));
-    former.keeper_.take_all();
-    procfs_.take_texts_from(former.procfs_, p.pid);
-    file_server_.take_files_from(former.file_server_, former.relay_.next_node().files);
-    session_.take_query_ids_from(former.session_);
-    lifecycle_.take_unseen_from(former.lifecycle_);
-    scheduling_.look_at_scheduling();
+    registry_.take_over(p, former.registry_, former.relay_.next_node().files);
 }
 
 }  // namespace omx

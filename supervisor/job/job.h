@@ -12,6 +12,7 @@
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/home_procfs.h"
+#include "supervisor/lifecycle/program_start.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/metadata_server.h"
 #include "supervisor/lifecycle/deputy_stops.h"
@@ -30,6 +31,7 @@
 #include "supervisor/mm/file_recalls.h"
 #include "supervisor/mm/large_mappings.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/requests/control_server.h"
 #include "supervisor/rules/job_policy.h"
@@ -92,6 +94,8 @@ private:
     std::unique_ptr<Bell> children_bell_;
     bool may_have_bell_ = loop_.kind() == std::string_view("io_uring");
 
+    MigrationRegistry registry_;
+
     // Components refer to later ones, so no constructor may call another component.
     ProcessTable table_{};
     DeputyInjector injector_{descriptors_, table_,
@@ -132,38 +136,38 @@ private:
         restorer_, delegations_, late_writes_,
         {.hear_children = std::bind_front(&Job::hear_children, this)}};
     SignalRouter signals_{loop_, link_, table_, injector_, report_, session_, old_copies_, mappings_, syscalls_,
-        lifecycle_, stops_, detacher_, deferred_, incoming_};
-    Lifecycle lifecycle_{setup_, link_, lanes_, stats_, shared_, kept_, keeper_, descriptors_, table_, policy_, injector_,
-        report_, session_, old_copies_, scheduling_, file_server_, metadata_, procfs_, syscalls_, signals_,
-        termination_, stops_, detacher_, placement_, outgoing_, incoming_, restorer_};
-    Termination termination_{setup_, link_, lanes_, control_, stats_, residents_, shared_, kept_, keeper_, descriptors_,
-        table_, injector_, report_, session_, old_copies_, requests_, procfs_, signals_, detacher_, outgoing_,
-        incoming_, restorer_, relay_,
+        lifecycle_, stops_, detacher_, incoming_};
+    Lifecycle lifecycle_{setup_, link_, table_, registry_, injector_, report_, old_copies_, syscalls_, signals_,
+        termination_, stops_, detacher_, outgoing_, incoming_, restorer_};
+    ProgramStart programs_{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
+        file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_};
+    Termination termination_{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,
+        report_, session_, old_copies_, requests_, signals_, detacher_, outgoing_, incoming_, restorer_, relay_,
         {.has_balancer = std::bind_front(&JobBalancing::has_balancer, &balancing_),
          .placed = std::bind_front(&ControlServer::placed, &control_server_),
          .policy = [this]() -> const Policy& { return policy_.rules().policy; },
          .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_)}};
     DeputyStops stops_{setup_, link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
-        signals_, lifecycle_, detacher_, placement_, deferred_, outgoing_, incoming_,
+        signals_, lifecycle_, programs_, detacher_, placement_, deferred_, outgoing_, incoming_,
         std::bind_front(&JobBalancing::on_program_ending, &balancing_)};
     Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
         lifecycle_, termination_, placement_, outgoing_, incoming_,
         {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_),
          .on_program_started = std::bind_front(&JobBalancing::on_program_started, &balancing_),
          .hold_for_shared_files = std::bind_front(&FileRecalls::hold, &recalls_)}};
-    ExecPlacement placement_{setup_, loop_, link_, residents_, table_, injector_, report_, session_, lifecycle_,
+    ExecPlacement placement_{setup_, loop_, link_, residents_, table_, injector_, report_, session_, programs_,
         termination_, detacher_, outgoing_};
     DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};
-    OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, descriptors_, table_, policy_, injector_, session_, old_copies_,
-        scheduling_, requests_, file_server_, procfs_, mappings_, syscalls_, signals_, lifecycle_, stops_, detacher_,
-        deferred_, incoming_, restorer_};
-    IncomingMigration incoming_{setup_, loop_, link_, lanes_, stats_, shared_, kept_, keeper_, descriptors_, table_,
-        injector_, report_, session_, old_copies_, file_server_, procfs_, mappings_, syscalls_, termination_, detacher_,
-        deferred_, outgoing_, restorer_, relay_, late_writes_};
-    ThreadRestorer restorer_{kept_, recalls_, table_, injector_, requests_, syscalls_, lifecycle_, stops_, detacher_, incoming_};
-    RelayMigration relay_{setup_, loop_, link_, lanes_, control_, stats_, residents_, shared_, kept_, table_, policy_, report_,
-        session_, scheduling_, requests_, file_server_, metadata_, syscalls_, lifecycle_, termination_, stops_,
-        outgoing_, incoming_,
+    OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, table_, registry_, policy_, injector_, session_,
+        old_copies_, requests_, file_server_, mappings_, syscalls_, signals_, lifecycle_, stops_, detacher_, incoming_,
+        restorer_};
+    IncomingMigration incoming_{setup_, loop_, link_, stats_, shared_, kept_, keeper_, table_, registry_, injector_,
+        report_, session_, old_copies_, file_server_, syscalls_, signals_, termination_, deferred_, restorer_, relay_};
+    ThreadRestorer restorer_{recalls_, table_, registry_, injector_, requests_, syscalls_, lifecycle_, stops_,
+        detacher_, incoming_};
+    RelayMigration relay_{setup_, loop_, link_, lanes_, control_, stats_, residents_, shared_, kept_, table_, registry_,
+        policy_, report_, session_, requests_, file_server_, metadata_, syscalls_, signals_, lifecycle_, termination_,
+        stops_, incoming_,
         {.hear_link = std::bind_front(&Job::hear_link, this),
          .repeat_listing_queries = std::bind_front(&ControlServer::repeat_listing_queries, &control_server_),
          .supervise_alone = std::bind_front(&Job::supervise_alone, this)}};

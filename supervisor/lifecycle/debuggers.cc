@@ -94,7 +94,7 @@ void Detacher::let_debuggers_go_on() {
     std::ranges::partition_copy(debuggers_, std::back_inserter(waiting), std::back_inserter(ready), waits);
     debuggers_ = std::move(waiting);
     for (auto& d : ready)
-        if (auto t = table_.thread(d.tid); t && t->state == Thread::State::home) let_go(*t);
+        if (auto t = table_.thread(d.tid); t && t->call.is_at_home()) let_go(*t);
 }
 
 }  // namespace omx

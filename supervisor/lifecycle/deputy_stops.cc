@@ -16,6 +16,7 @@
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/exec_placement.h"
 #include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/lifecycle/program_start.h"
 #include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
@@ -60,6 +61,7 @@ void DeputyStops::ask_to_stop_again(HomeTid tid, int status) {
 }
 
 void DeputyStops::on_stop(HomeTid tid, int status) {
+    record_stop(tid.value, status);
     int signal = WSTOPSIG(status);
     if (tracee::event_of(status) == PTRACE_EVENT_EXIT) syscalls_.forget_watched(tid);
     syscalls_.stop_watching(tid);
@@ -70,7 +72,7 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
         case PTRACE_EVENT_CLONE:
             return lifecycle_.on_clone_event(tid);
         case PTRACE_EVENT_EXEC:
-            return lifecycle_.on_exec(tid);
+            return programs_.on_exec(tid);
         case PTRACE_EVENT_EXIT:
             return on_exit_event(tid);
         case PTRACE_EVENT_STOP:
@@ -109,20 +111,20 @@ void DeputyStops::on_event_stop(HomeTid tid, int status) {
         wait_on_at_home(*t);
         return t->long_write ? go_on_at_home(*t->process, tid) : detacher_.let_go(*t);
     }
-    bool was_to_leave = std::exchange(t->asked_to_leave_call, false);
+    bool was_to_leave = t->call.take_leave_request();
     if (was_to_leave) leave_call(*t);
-    if (std::exchange(t->to_step_aside, false) && WSTOPSIG(status) == SIGTRAP && deferred_.steps_aside(*t)) return;
+    if (t->call.take_step_aside_request() && WSTOPSIG(status) == SIGTRAP && deferred_.steps_aside(*t)) return;
     auto& departure = t->process->departure;
     bool to_watch = departure && departure->precopy == Departure::Precopying::starts;
     if (to_watch && tid.value == t->process->pid.value) return outgoing_.watch_memory(*t, status);
     int signal = WSTOPSIG(status);
     bool group_stop = signal == SIGSTOP || signal == SIGTSTP || signal == SIGTTIN || signal == SIGTTOU;
     bool to_leave = t->process->departure && t->process->departure->state.phase() == MigrationPhase::freezing;
-    if (to_leave && t->state == Thread::State::home) {
+    if (to_leave && t->call.is_at_home()) {
         t->process->stopped = group_stop;
         return outgoing_.rest_to_leave(*t);
     }
-    if (group_stop && t->state == Thread::State::preparing) {  // its parent's fork doesn't wait for SIGCONT
+    if (group_stop && t->call.state() == Thread::State::preparing) {  // its parent's fork doesn't wait for SIGCONT
         t->stops_when_ready = true;
         tracee::resume(tid);
         return;
@@ -148,12 +150,12 @@ void DeputyStops::on_event_stop(HomeTid tid, int status) {
     }
     if (!std::exchange(t->stands, false)) {                        // SIGCONT ends such waits natively, too
         wait_on_at_home(*t);
-        bool has_left_call = was_to_leave && t->active && t->active->restart;
-        if (t->active && t->active->over_at && !has_left_call) signals_.wait_on(*t, 0);
+        bool has_left_call = was_to_leave && t->call.active() && t->call.active()->restart;
+        if (t->call.active() && t->call.active()->over_at && !has_left_call) signals_.wait_on(*t, 0);
         signals_.deputy_writes_on(*t);
     }
     go_on_at_home(*t->process, tid);
-    if (was_to_leave && t->active && t->active->written) incoming_.goes_on_after_all(p);
+    if (was_to_leave && t->call.active() && t->call.active()->written) incoming_.goes_on_after_all(p);
 }
 
 // What a deputy does for the way of its process, there or back, doesn't wait for SIGCONT, nor does a call that keeps it from
@@ -161,19 +163,19 @@ void DeputyStops::on_event_stop(HomeTid tid, int status) {
 static bool works_for_journey(const DeputyThread& t) {
     auto& p = *t.process;
     bool travels = p.homecoming || (p.departure && p.departure->state.phase() > MigrationPhase::freezing);
-    if (t.state == DeputyThread::State::idle) return travels;
-    return t.state == DeputyThread::State::calling && t.active && (travels || t.active->from.ours());
+    if (t.call.is_idle()) return travels;
+    return t.call.is_posted() && t.call.active() && (travels || t.call.active()->from.ours());
 }
 
 // A call that has a half on the node, too, keeps its guest from coming home, and with it all who share its memory: it must
 // not last until SIGCONT, which perhaps one of them is to send. It is finished first, and the stop comes again. But a child
 // that isn't made yet would escape it: that one is asked for anew when the guest goes on.
 bool DeputyStops::finishes_its_call(Thread& t) {
-    if (t.state != Thread::State::calling || !t.active_for_guest() || !t.process->away) return false;
-    auto& call = t.active->call;
-    bool leaves_futex = call.nr == SYS_futex && (t.active->restart || t.process->slots->slot(t.slot).cancel);
+    if (!t.call.runs_guest_call() || !t.process->away) return false;
+    auto& call = t.call.active()->call;
+    bool leaves_futex = call.nr == SYS_futex && (t.call.active()->restart || t.process->slots->slot(t.slot).cancel);
     if ((!has_two_halves(call.nr, call.guest) && !leaves_futex) || t.process->exec_in_progress) return false;
-    if (call.nr == SYS_clone && !t.active->child_slot && !t.active->has_made) return take_back_clone(t), false;
+    if (call.nr == SYS_clone && !t.call.active()->child_slot && !t.call.active()->has_made) return take_back_clone(t), false;
     t.stops_when_ready = true;
     tracee::resume(t.tid);
     return true;
@@ -188,14 +190,14 @@ void DeputyStops::take_back_clone(Thread& t) {
     regs.orig_rax = ~uint64_t{0};
     if (!tracee::set_registers(t.tid, regs)) return;
     t.process->slots->slot(t.slot).state = OMX_IDLE;
-    t.state = Thread::State::idle;
+    t.call.finish();
     syscalls_.reply(t, {-EINTR, abi::kErestartNoIntr});
 }
 
 // Who was in a call of its own, and is let go on by us, must not hear of it.
 void wait_on_at_home(DeputyThread& t) {
     user_regs_struct regs;
-    if (t.state != DeputyThread::State::home || !tracee::registers(t.tid, regs)) return;
+    if (!t.call.is_at_home() || !tracee::registers(t.tid, regs)) return;
     auto waited = [&] { return slept(t); };
     bool in_call = static_cast<int64_t>(regs.orig_rax) >= 0;       // else it may stand in front of that one still
     ProcessMemory memory;
@@ -226,9 +228,8 @@ void DeputyStops::run_forced(Thread& t) {
     }
     auto ops = std::exchange(t.forced, {});
     t.told = {};
-    t.active.reset();
-    t.active.emplace();
-    injector_.post(t, ops, true);
+    t.call.abandon();
+    injector_.post_ours(t, ops);
     regs.rip = blob_address(omx_blob_run);
     regs.r15 = SlotMemory::slot_address(t.slot).value;
     regs.orig_rax = ~uint64_t{0};  // no restart of the call it was in
@@ -259,7 +260,7 @@ void DeputyStops::on_exit_event(HomeTid tid) {
     }
     if (tid.value == p.pid.value) on_program_ending_(p);
     report_.write_stats_at_end_of(*t);
-    t->state = Thread::State::ended;
+    t->call.end();
     if (auto parent = lifecycle_.undoer_of(tid)) lifecycle_.hold_waiting_threads(*parent);
     tracee::resume(tid);
     if (p.homecoming) incoming_.make_room(p);               // which may have waited for that
@@ -268,15 +269,13 @@ void DeputyStops::on_exit_event(HomeTid tid) {
 
 // Whoever made it gets its number all the same: a child may be killed at any time.
 void DeputyStops::died_before_it_was_ready(Thread& t) {
-    t.state = Thread::State::ended;
+    t.call.end();
     if (auto maker = table_.thread(t.made_by)) lifecycle_.finish_clone_if_ready(*maker);
 }
 
 void DeputyStops::start_thread_exit(Thread& t, const CallHead& head, const CallOrigin& from) {
-    ActiveCall active{.from = from, .since = std::chrono::steady_clock::now()};
-    active.call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
     if (setup_.trace_file) report_.trace(t.tid, fmt::format("exit({})", head.args[0]), head.nr, 0, "deputy");
-    t.active = std::move(active);
+    t.call.begin(call_without_buffers(head, from));
     t.exit_expected = true;
     auto tid = t.tid;
     injector_.post(t, {op(SYS_exit, {head.args[0]})}, true);
@@ -287,7 +286,7 @@ void DeputyStops::start_thread_exit(Thread& t, const CallHead& head, const CallO
 // isn't before all others.
 void DeputyStops::see_it_end(HomeTid tid) {
     wait_for_deputy(tid, [](const Thread& t) {
-        return t.state == Thread::State::calling || (t.state == Thread::State::ended && t.tid.value != t.process->pid.value);
+        return t.call.is_posted() || (t.call.has_ended() && t.tid.value != t.process->pid.value);
     });
 }
 

@@ -20,6 +20,7 @@ class NodeSession;
 class OldCopies;
 class OutgoingMigration;
 class ProcessTable;
+class ProgramStart;
 class SignalRouter;
 class SyscallServer;
 
@@ -29,8 +30,8 @@ public:
 
     DeputyStops(const JobSetup& setup, Link& link, KnownDescriptors& descriptors, ProcessTable& table,
                 DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
-                SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, Detacher& detacher,
-                ExecPlacement& placement, DeferredWork& deferred, OutgoingMigration& outgoing,
+                SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, ProgramStart& programs,
+                Detacher& detacher, ExecPlacement& placement, DeferredWork& deferred, OutgoingMigration& outgoing,
                 IncomingMigration& incoming, std::function<void(const DeputyProcess&)> on_program_ending)
         : setup_(setup),
           link_(link),
@@ -43,6 +44,7 @@ public:
           syscalls_(syscalls),
           signals_(signals),
           lifecycle_(lifecycle),
+          programs_(programs),
           detacher_(detacher),
           placement_(placement),
           deferred_(deferred),
@@ -77,6 +79,7 @@ private:
     SyscallServer& syscalls_;
     SignalRouter& signals_;
     Lifecycle& lifecycle_;
+    ProgramStart& programs_;
     Detacher& detacher_;
     ExecPlacement& placement_;
     DeferredWork& deferred_;

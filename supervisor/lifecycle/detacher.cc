@@ -24,6 +24,7 @@
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
@@ -56,7 +57,7 @@ void Detacher::settle_at_home(Process& p) {
     tracee::die_with_supervisor(tid, false);
     switch (hold) {
         case Hold::keep:
-            table_.thread(tid)->state = Thread::State::home;
+            table_.thread(tid)->call.run_at_home();
             go_on_at_home(p, tid);
             return reason == kBeganHere ? hooks_.on_program_started(p) : void();
         case Hold::let_go:
@@ -115,7 +116,7 @@ void Detacher::look_for_taken_over() {
     bool more = !debuggers_.empty();               // each turn of the loop looks whether they may go on
     for (auto& [pid, p] : table_.processes()) {
         auto t = table_.thread(HomeTid(pid.value));
-        if (!t || t->state != Thread::State::ended || !p->to_be_let_go) continue;
+        if (!t || !t->call.has_ended() || !p->to_be_let_go) continue;
         bool ours = tracee::is_ours(t->tid);
         if (!ours) lost.push_back(t->tid);
         more |= ours;
@@ -156,7 +157,7 @@ void Detacher::on_first_call(Process& p) {
 void go_on_at_home(const DeputyProcess& p, HomeTid tid, int signal) {
     auto t = p.threads.find(tid);
     bool known = t != p.threads.end();
-    bool reads_time = known && t->second->state == DeputyThread::State::home && p.remote_cpu.must_be_added_at_home();
+    bool reads_time = known && t->second->call.is_at_home() && p.remote_cpu.must_be_added_at_home();
     if (p.fresh || p.borrowed || reads_time || (known && t->second->long_write))
         tracee::resume_to_syscall_stop(tid, signal);
     else
@@ -214,6 +215,12 @@ void Detacher::detach_at_home(Process& p) {
     for (auto t : running) t->asleep = asleep(t->tid);             // while none of them stands still
     for (auto t : running) interrupt(*t);
     taken_over_look_.ring_in(look_again_in_);      // the main thread may be nobody's any more
+}
+
+void Detacher::join(MigrationRegistry& registry) {
+    registry.add(this, {.resume = [this](Process& p, Resumption how) {
+        if (how == Resumption::stayed_on_node && asked_to_end_) report_.say(fmt::format("{} {}", p.program, p.why));
+    }});
 }
 
 }  // namespace omx

@@ -16,6 +16,7 @@ class JobReport;
 struct JobSetup;
 struct JobStats;
 class Lifecycle;
+class MigrationRegistry;
 class MigrationRequests;
 class NodeSession;
 class OldCopies;
@@ -55,6 +56,7 @@ public:
           incoming_(incoming),
           hooks_(std::move(hooks)) {}
 
+    void join(MigrationRegistry&);
     void stay_home(Process&, Judgement);
     void settle_at_home(Process&);
     void let_go(Process&);

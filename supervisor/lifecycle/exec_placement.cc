@@ -14,7 +14,7 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/control/handover_lock.h"
 #include "supervisor/lifecycle/detacher.h"
-#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/lifecycle/program_start.h"
 #include "supervisor/lifecycle/residents.h"
 #include "supervisor/lifecycle/termination.h"
 #include "supervisor/migration/outgoing_migration.h"
@@ -46,7 +46,7 @@ void ExecPlacement::meet_colleagues() {
                 detacher_.on_asked_to_end();
                 break;
             case News::are_you_done:
-                return std::ranges::all_of(table_.threads(), [](auto& t) { return t.second->state == Thread::State::ended; });
+                return std::ranges::all_of(table_.threads(), [](auto& t) { return t.second->call.has_ended(); });
             case News::write_stats:
             case News::write_stats_so_far:
                 report_.write_stats(news == News::write_stats);
@@ -66,8 +66,8 @@ bool ExecPlacement::goes_on() {
     for (auto& program : setup_.colleagues->left_behind()) take_over(program);
     auto works = [](auto& t) {
         auto& [tid, thread] = t;
-        bool begins = thread->process->handed || thread->state == Thread::State::preparing;
-        return begins || (thread->process->away && thread->state == Thread::State::idle);
+        bool begins = thread->process->handed || thread->call.state() == Thread::State::preparing;
+        return begins || (thread->process->away && thread->call.is_idle());
     };
     setup_.colleagues->tell(table_.processes().size() + !residents_.empty(), static_cast<size_t>(std::ranges::count_if(table_.threads(), works)));
     return !table_.processes().empty() || owes_kills || (session_.is_up() && setup_.colleagues->job_goes_on());
@@ -108,15 +108,16 @@ void ExecPlacement::hand_over(Process& p) {
     auto to = node_for_next();                                 // things may have changed
     NewProgram program{.pid = p.pid, .parent_at = p.parent_at.value_or(all.own()), .cpu_time = p.remote_cpu.past_exec(tid),
                        .steering = p.steering};
-    if (to == all.own() || !tracee::registers(tid, program.registers)) return lifecycle_.begin_away(p, tid, false);
+    if (to == all.own() || !tracee::registers(tid, program.registers)) return programs_.start_on_node(p, tid, false);
     auto lock = lock_handover(p.pid);
-    if (!lock && !setup_.spread) return lifecycle_.begin_away(p, tid, false);
+    if (!lock && !setup_.spread) return programs_.start_on_node(p, tid, false);
     auto parked = park(tid, HomePid(all.supervisor_of(to)));
-    if (!parked) return lifecycle_.begin_away(p, tid, false);
+    if (!parked) return programs_.start_on_node(p, tid, false);
     if (!*parked) return;                                      // killed meanwhile
     bool awaited = std::erase_if(setup_.held, [&](auto& first) { return first.pid == p.pid; });
     if (awaited && session_.is_up()) link_.send(FrameType::kill, 0, KillFrame{p.pid});   // our node has made a process for it
     if (!tracee::detach(tid)) return;                          // killed meanwhile, and still ours until it has exited
+    record_event(FlightEvent::handover, p.pid.value);
     bool taken = all.hand(to, program, std::move(lock).value_or(UniqueFd()));
     termination_.forget(tid);
     if (!taken) take_over(program);
@@ -155,11 +156,12 @@ void ExecPlacement::take_over(const NewProgram& program) {
     p.program = program_of(p.pid);
     p.is_now(false, "it is about to begin");
     p.handed = program;
+    record_event(FlightEvent::handover, p.pid.value);
     p.steering = program.steering;
     p.remote_cpu = RemoteCpuTime(p.pid, program.cpu_time);
     if (program.parent_at != setup_.colleagues->own()) p.parent_at = program.parent_at;
     auto& t = table_.add_thread(p, HomeTid(p.pid.value), 0);
-    t.state = Thread::State::home;
+    t.call.run_at_home();
     interrupt(t);
 }
 
@@ -173,12 +175,12 @@ void ExecPlacement::begin_arrived(Process& p, int status) {
     if (now.rsp != fresh.rsp) return detacher_.let_go(t);                // that one has ended, and another process has its number
     fresh.orig_rax = ~uint64_t{0};
     tracee::set_registers(t.tid, fresh);
-    t.state = Thread::State::preparing;
+    t.call.prepare();
     if (WSTOPSIG(status) != SIGTRAP) interrupt(t);             // by job control: asked, the kernel tells us again
     if (detacher_.is_asked_to_end()) return detacher_.stay_home(p, {Hold::let_go, std::string(kAsked)});
     // The node may remember another process of this number. A total, if there is one, goes with the image.
     if (session_.is_up() && !p.remote_cpu.total()) link_.send(FrameType::used, 0, UsedFrame{p.pid, {}});
-    lifecycle_.begin_away(p, t.tid, false);
+    programs_.start_on_node(p, t.tid, false);
 }
 
 }  // namespace omx

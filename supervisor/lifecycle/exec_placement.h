@@ -10,10 +10,10 @@ class DeputyInjector;
 class Detacher;
 class JobReport;
 struct JobSetup;
-class Lifecycle;
 class NodeSession;
 class OutgoingMigration;
 class ProcessTable;
+class ProgramStart;
 class Residents;
 class Termination;
 
@@ -23,7 +23,7 @@ public:
     using Process = DeputyProcess;
 
     ExecPlacement(JobSetup& setup, Loop& loop, Link& link, Residents& residents, ProcessTable& table,
-                  DeputyInjector& injector, JobReport& report, NodeSession& session, Lifecycle& lifecycle,
+                  DeputyInjector& injector, JobReport& report, NodeSession& session, ProgramStart& programs,
                   Termination& termination, Detacher& detacher, OutgoingMigration& outgoing)
         : setup_(setup),
           loop_(loop),
@@ -33,7 +33,7 @@ public:
           injector_(injector),
           report_(report),
           session_(session),
-          lifecycle_(lifecycle),
+          programs_(programs),
           termination_(termination),
           detacher_(detacher),
           outgoing_(outgoing) {}
@@ -60,7 +60,7 @@ private:
     DeputyInjector& injector_;
     JobReport& report_;
     NodeSession& session_;
-    Lifecycle& lifecycle_;
+    ProgramStart& programs_;
     Termination& termination_;
     Detacher& detacher_;
     OutgoingMigration& outgoing_;

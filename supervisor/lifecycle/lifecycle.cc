@@ -1,9 +1,8 @@
-// How deputies come to be: a process that has just exec'ed is captured and emptied; a deputy's clone makes another.
+// How deputies come to be: a process gets the parasite code, or a deputy's clone makes another one.
 #include "supervisor/lifecycle/lifecycle.h"
 
 #include <fcntl.h>
 #include <linux/sched.h>
-#include <sys/auxv.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -13,202 +12,37 @@
 #include <atomic>
 #include <csignal>
 
-#include "loader/dump/capture.h"
-#include "loader/image/hard_limits.h"
 #include "loader/os/task_status.h"
 #include "loader/procfs/proc_files.h"
-#include "loader/vdso/node_vdso.h"
 #include "protocol/syscalls/judges.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/spare_descriptors.h"
-#include "supervisor/base/stats.h"
-#include "supervisor/calls/descriptors.h"
-#include "supervisor/fs/file_server.h"
-#include "supervisor/fs/home_procfs.h"
-#include "supervisor/process/kept_files.h"
-#include "supervisor/fs/metadata_server.h"
 #include "supervisor/lifecycle/detacher.h"
-#include "supervisor/lifecycle/exec_placement.h"
 #include "supervisor/lifecycle/termination.h"
-#include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
-#include "supervisor/rules/confinement.h"
-#include "supervisor/rules/job_policy.h"
 #include "supervisor/session/job_report.h"
-#include "supervisor/session/lanes.h"
-#include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
-#include "supervisor/session/scheduling_sync.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
-namespace {
-
-// The vDSO with the pages that it reads, which stand in front of it.
-AddressRange with_data(const Region& vdso) {
-    auto& pieces = node_vdso().pieces;
-    if (pieces.empty()) return {vdso.start, vdso.end};
-    uint64_t first = vdso.start + static_cast<uint64_t>(pieces.front().at);
-    return {std::min(first, vdso.start), std::max(vdso.end, first + node_vdso().bytes)};
-}
-
-// Of a new program.
-std::vector<AddressRange> kept_of_program(const Image& image) {
-    std::vector<AddressRange> kept;
-    for (auto& r : image.regions) {
-        if (r.kind == RegionKind::stack) kept.push_back({r.start, r.end});
-        if (r.kind == RegionKind::vdso) kept.push_back(with_data(r));
-    }
-    return kept;
-}
-
-}  // namespace
-
 static bool make_room_for_memfd(DeputyThread&, user_regs_struct);
 
-// At PTRACE_EVENT_EXEC. All other threads are gone, and the process has the leader's id, whoever called execve.
-void Lifecycle::on_exec(HomeTid tid) {
-    HomePid pid(tid.value);
-    auto p = table_.process(pid);
-    OMX_CHECK(p, "an exec was reported");
-    unsigned long former = 0;
-    tracee::event_message(tid, former);
-    CallOrigin asked;
-    if (auto caller = table_.thread(HomeTid(static_cast<pid_t>(former)))) {
-        if (caller->active && !p->homecoming && !p->coming_ahead) asked = caller->active->from;
-        unblock_after_call(*caller, tid);
-    }
-    descriptors_.forget(pid);
-    lanes_.drop_of(pid);  // what comes over them now is of threads that are no more
-    if (std::exchange(p->borrowed, nullptr)) old_copies_.end_what_is_left(*p);
-    bool was_away = p->away;
-    if (!was_away) p->remote_cpu.commit();
-    auto cpu_time = p->remote_cpu.past_exec(HomeTid(static_cast<pid_t>(former)));
-    for (auto& [other, t] : p->threads) {
-        table_.unlist_thread(other);
-        end_unborn_of(other);
-        std::erase_if(announced_, [other](auto& child) { return child.second == other; });   // whose number is another's now
+// An exec has ended all threads of the process. The leader's record is made anew.
+void Lifecycle::drop_threads(Process& p) {
+    for (auto& [tid, t] : p.threads) {
+        table_.unlist_thread(tid);
+        end_unborn_of(tid);
+        std::erase_if(announced_, [tid](auto& child) { return child.second == tid; });   // whose number is another's now
     }
     end_nobodys_children();
-    p->threads.clear();
-    p->slots.reset();
-    p->homecoming.reset();
-    p->coming_ahead.reset();
-    outgoing_.breaks_away(*p);
-    kept_.forget(pid);
-    keeper_.take(pid), p->former_nodes.clear();
-    shared_.forget_user(pid);
-    p->steering.with_sharers_until = 0;
-    procfs_.forget_texts(pid);
-    if (auto other = table_.thread(HomeTid(static_cast<pid_t>(former)))) termination_.forget(other->tid);  // at home each has its record
-    p->actions.reset();
-    p->vdsos.reset();
-    p->names_from.reset();
-    p->listed.clear();
-    p->cpu_needs = {};
-    p->remote_cpu = RemoteCpuTime(pid, cpu_time);
-    p->exec_in_progress = p->shares_descriptors = p->closed_to_us = false;
-    auto& t = table_.add_thread(*p, tid, 0);
-    t.state = Thread::State::preparing;
-    p->fresh.reset();
-    stats_.execs++;
-    if (former == 0) return;  // killed meanwhile: its end is reported next
-
-    auto judged = judge_program(*p, was_away);
-    auto after = policy_.on_exec(*p, judged.hold == Hold::exec_again);
-    if (after == JobPolicy::AfterExec::gone) return;
-    bool stands = after == JobPolicy::AfterExec::at_call_end;
-    if (!judged.reason.empty() || judged.hold == Hold::hand_over) return stands || injector_.reach_call_stop(tid) ? detacher_.stay_home(*p, std::move(judged)) : void();
-    // Its guest there can make room for its image while we take that.
-    if (was_away && session_.is_up() && !asked.ours() && !asked.lane)
-        syscalls_.answer_without_deputy({.tid = HomeTid(static_cast<pid_t>(former)), .nr = SYS_execve, .args = {}}, asked, {});
-    p->raises_privileges = judged.raises_privileges;
-    begin_away(*p, HomeTid(static_cast<pid_t>(former)), was_away, stands);
-}
-
-// A reason: it stays at home, or goes on with another node's supervisor.
-Judgement Lifecycle::judge_program(Process& p, bool was_away) {
-    // The thread that had taken a deadly signal is no more, and its guest is being killed: the new program gets that signal.
-    if (auto signal = std::exchange(p.dies_of, std::nullopt)) {
-        p.held.clear();
-        kill(p.pid.value, *signal);
-        return {Hold::keep, "it is about to end"};
-    }
-    bool lets_go = detacher_.is_asked_to_end() || p.to_be_let_go;
-    if (lets_go || (p.wanted_home && !p.balanced)) return {lets_go ? Hold::let_go : Hold::keep, std::string(kAsked)};
-    auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
-    bool is_locked_away = was_away && p.steering.locked && !p.wanted_home;
-    if (p.balanced && !is_locked_away && judged.reason.empty()) judged.reason = kBeganHere;
-    if (judged.reason.empty() && setup_.node_name.empty() && setup_.daemon.empty())
-        judged.reason = why_without_node(setup_.where_defaulted);
-    bool stays = std::exchange(p.keeps_its_node, false) || !setup_.colleagues || p.steering.locked;
-    if (judged.reason.empty() && !stays && placement_.node_for_next() != setup_.colleagues->own()) judged.hold = Hold::hand_over;
-    return judged;
-}
-
-// Its program hasn't run yet. `is_exec`: its guest is on the node already, in the execve that thread `former` has called.
-// `stands`: at the end of its execve. It needn't until we have calls for it, and the node waits for its image.
-void Lifecycle::begin_away(Process& p, HomeTid former, bool is_exec, bool stands) {
-    auto& t = *table_.thread(HomeTid(p.pid.value));
-    auto forbidden = policy_.why_not_to(p);
-    auto image = !forbidden.empty() ? fail(forbidden) : session_.is_up() || is_exec ? capture(p, t.tid) : fail("the link is gone");
-    Judgement stays;
-    if (!image) stays = {Hold::keep, image.error().what};
-    else stays = judge_preloaded(p.pid, {image->mm.env_start, image->mm.env_end});
-    if (stays.reason.empty() && placement_.starts_at_home()) stays = {Hold::keep, std::string(kStartsAtHome)};
-    if (!stays.reason.empty()) return stands || injector_.reach_call_stop(t.tid) ? detacher_.stay_home(p, std::move(stays)) : void();
-    bool leaves = session_.is_up();
-    if (privileged_ && p.raises_privileges) p.identity_changed = !has_our_rights(p.pid);
-    if (is_exec && metadata_.caches_names() && metadata_.may_tell_ahead(p)) p.names_from.emplace();
-    // A node that still has its former guest would add that guest's time once more, and knows the total anyway.
-    if (auto& used = p.remote_cpu.total(); used && leaves && !is_exec && !old_copies_.has_old_copy(p.pid))
-        link_.send(FrameType::used, 0, UsedFrame{p.pid, *used});
-    if (leaves) send_image(*image, {.pid = p.pid, .tid = former, .is_exec = is_exec, .uses_names = p.names_from.has_value(), .image = {}});
-    p.is_now(true, "");
-    p.cpu_needs.start_on(setup_.node_cpu, setup_.hello.cpu);
-    p.image_on_its_way = leaves;
-    // The node has begun; meanwhile:
-    if (!stands && !injector_.reach_call_stop(t.tid)) return;               // killed meanwhile
-    if (!is_exec) p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
-    auto placed = place_blob(t, auxv_value(View(image->auxv), AT_SYSINFO_EHDR), image->threads.at(0).regs);
-    if (!placed) return detacher_.stay_home(p, {Hold::keep, placed.error().what});
-    if (!*placed) return;  // killed meanwhile
-    p.program = program_of(p.pid);
-    t.scheduling = image->threads.at(0).scheduling;
-    scheduling_.start_polling();
-    tracee::die_with_supervisor(t.tid, true);
-    p.emptying = emptying(kept_of_program(*image), *image);
-    p.trap_action.reset();
-    if (auto& action = image->actions[SIGTRAP - 1]; action.handler) p.trap_action = action;
-    if (!leaves) {
-        p.ending = false;
-        termination_.end_with_line(p, session_.last_words());  // the link ended while it was in execve
-    }
-    tracee::resume(t.tid);
-}
-
-// It may have come home only just: then the node must first have seen to what is left of it there.
-void Lifecycle::send_image(const Image& image, ImageFrame frame) {
-    Bytes body = encode_frame(image);
-    frame.image = View(body);
-    if (old_copies_.has_old_copy(frame.pid)) old_copies_.keep_late_image(frame);
-    else link_.send(FrameType::image, 0, frame);
-}
-
-Result<Image> Lifecycle::capture(Process& p, HomeTid) {
-    auto image = capture_exec(p.pid, [&](UniqueFd file, auto&) { return file_server_.register_file(p, std::move(file)); });
-    if (!image) return image;
-    OMX_TRY(leave_room_for_deputy(image->regions));
-    OMX_TRY(leaves_room(*image));
-    OMX_TRY(check_limits(image->limits, setup_.node_limits));
-    OMX_TRY(may_make_slots());
-    return image;
+    p.threads.clear();
 }
 
 // Maps the blob by one injected mmap and points the process at it. Signals are blocked until it waits in its slot. False:
@@ -301,19 +135,18 @@ static std::vector<SlotOp> clone_ops(DeputyThread& t, const CallHead& head, Acti
 }
 
 void Lifecycle::start_clone(Thread& t, const CallHead& head, const CallOrigin& from) {
-    ActiveCall active{.from = from, .since = std::chrono::steady_clock::now()};
-    active.call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
+    auto active = call_without_buffers(head, from);
     auto ops = clone_ops(t, head, active);
     if (ops.empty()) return syscalls_.answer_without_deputy(head, from, {.result = -EAGAIN});
     if (setup_.trace_file) active.text = fmt::format("clone({:#x})", head.args[0]);
     bool stops = !active.made_untraced;
     // A new process takes over what is left of `emptying`: none of that may be under way while the kernel copies its parent.
     auto lead = active.child_slot ? nullptr : table_.thread(HomeTid(t.process->pid.value));
-    bool is_at_it = lead && lead->state == Thread::State::calling && lead->active && lead->active->from.ours();
+    bool is_at_it = lead && lead->call.is_posted() && lead->call.has_errand();
     uint32_t unwatched = OMX_POSTED_ASYNC;
     bool is_done = is_at_it && std::atomic_ref(t.process->slots->slot(lead->slot).state).compare_exchange_strong(unwatched, OMX_POSTED_WATCHED) &&
                    injector_.wait_inline(*lead, 50'000);
-    t.active = std::move(active);
+    t.call.begin(std::move(active));
     injector_.post(t, ops, stops);
     if (!stops && injector_.wait_inline(t, 300)) syscalls_.collect(t);
     if (is_done) syscalls_.collect(*lead);
@@ -322,15 +155,15 @@ void Lifecycle::start_clone(Thread& t, const CallHead& head, const CallOrigin& f
 // A deputy has made it untraced, with all signals blocked. False: it is made once more, as it couldn't be traced.
 bool Lifecycle::take_on_thread(Thread& parent, HomeTid tid) {
     auto& p = *parent.process;
-    auto index = *parent.active->child_slot;
+    auto index = *parent.call.active()->child_slot;
     if (tracee::seize_deputy(tid)) {
         unseen_.erase(tid.value);                // another process has the number now
         auto& t = table_.add_thread(p, tid, index);
-        t.state = Thread::State::idle;
+        t.call.become_ready();
         t.scheduling = parent.scheduling;
         ThreadClone data;
         std::memcpy(&data, in_slot(parent, own_place(parent), sizeof data), sizeof data);
-        if (!parent.active->in_vain) t.new_mask = data.mask;
+        if (!parent.call.is_given_back()) t.new_mask = data.mask;
         return true;
     }
     if (errno == ESRCH) return true;             // killed already, with its process
@@ -340,9 +173,9 @@ bool Lifecycle::take_on_thread(Thread& parent, HomeTid tid) {
     slot.ops[0] = op(SYS_exit, {0});
     slot.op_count = 1;
     hand_over(slot, OMX_POSTED_WATCHED);
-    auto again = *std::exchange(parent.active, std::nullopt);
+    auto again = parent.call.withdraw();
     start_clone(parent, {.tid = parent.tid, .nr = SYS_clone, .args = again.call.guest}, again.from);
-    if (parent.active) parent.active->in_vain = again.in_vain;
+    if (again.in_vain) parent.call.give_back(again.from.id);
     return false;
 }
 
@@ -364,7 +197,7 @@ void Lifecycle::adopt_at_home(HomeTid child) {
     HomePid owner(static_cast<pid_t>(TaskStatus(child).number("Tgid").value_or(0)));
     if (auto whole = table_.process(owner); whole && owner.value != child.value) {
         auto& t = table_.add_thread(*whole, child, 0);
-        t.state = Thread::State::home;
+        t.call.run_at_home();
         if (whole->departure && whole->departure->state.phase() == MigrationPhase::freezing) return outgoing_.rest_to_leave(t);
         if (may_be_let_go(*whole)) return detacher_.let_go(t);
         return go_on_at_home(*whole, child);
@@ -379,7 +212,7 @@ void Lifecycle::adopt_at_home(HomeTid child) {
     incoming_.stay_like_parent(*p);
     auto& added = *p;
     table_.put_process(std::move(p));
-    table_.add_thread(added, child, 0).state = Thread::State::home;
+    table_.add_thread(added, child, 0).call.run_at_home();
     tracee::resume(child);
 }
 
@@ -398,7 +231,7 @@ void Lifecycle::end_nobodys_children() {
 
 bool Lifecycle::somebody_clones() const {
     return std::ranges::any_of(
-        table_.threads(), [](auto& t) { return t.second->active && t.second->active->call.nr == SYS_clone; });
+        table_.threads(), [](auto& t) { return t.second->call.active() && t.second->call.active()->call.nr == SYS_clone; });
 }
 
 // A task that a deputy's clone made has come to its first stop, and we know whose child it is.
@@ -407,11 +240,11 @@ void Lifecycle::on_new_tracee(HomeTid child) {
     auto parent = table_.thread(announced_.at(child));
     announced_.erase(child);
     stopped_early_.erase(child);
-    if (!parent || !parent->active || parent->active->call.nr != SYS_clone) return end_nobodys_child(child);
+    if (!parent || !parent->call.active() || parent->call.active()->call.nr != SYS_clone) return end_nobodys_child(child);
     unblock_after_call(*parent, child);
-    if (parent->active->child_slot) {
-        auto& t = table_.add_thread(*parent->process, child, *parent->active->child_slot);
-        t.state = Thread::State::idle;
+    if (parent->call.active()->child_slot) {
+        auto& t = table_.add_thread(*parent->process, child, *parent->call.active()->child_slot);
+        t.call.become_ready();
         t.trap_blocked = parent->trap_blocked;
         t.scheduling = parent->scheduling;
         tracee::resume(child);
@@ -423,25 +256,21 @@ void Lifecycle::on_new_tracee(HomeTid child) {
         p->balanced = parent->process->balanced;
         p->steering = parent->process->steering.for_child();
         p->cpu_needs = parent->process->cpu_needs;
-        uint64_t flags = parent->active->call.guest[0];
+        uint64_t flags = parent->call.active()->call.guest[0];
         if (flags & CLONE_FS) parent->process->identity_changed = true;     // each may give the other another root
         p->identity_changed = parent->process->identity_changed || (flags & kNamespacesOfHome);
         p->shares_descriptors = flags & CLONE_FILES;
-        if (p->shares_descriptors) {
-            parent->process->shares_descriptors = true;
-            descriptors_.forget(parent->process->pid);
-        }
+        parent->process->shares_descriptors |= p->shares_descriptors;
         p->is_now(true, "");
         p->unborn_of = parent->tid;
         auto& added = *p;
         table_.put_process(std::move(p));
-        kept_.inherit(parent->process->pid, added.pid);
-        shared_.inherit(parent->process->pid, added.pid);
+        registry_.inherit(*parent->process, added);
         added.emptying = parent->process->emptying;
         added.trap_action = parent->process->trap_action;
         added.used_up = parent->process->used_up;
         auto& t = table_.add_thread(added, child, 0);
-        t.state = Thread::State::preparing;
+        t.call.prepare();
         t.made_by = parent->tid;
         t.trap_blocked = parent->trap_blocked;
         t.scheduling = parent->scheduling;
@@ -462,41 +291,41 @@ void Lifecycle::exec_failed(Process& p) {
 
 // The reply needs both: the clone call has returned in the parent, and the child stands ready for calls.
 void Lifecycle::finish_clone_if_ready(Thread& parent) {
-    if (parent.state != Thread::State::idle || !parent.active || parent.active->call.nr != SYS_clone) return;
+    if (!parent.call.is_idle() || !parent.call.active() || parent.call.active()->call.nr != SYS_clone) return;
     auto& slot = parent.process->slots->slot(parent.slot);
-    int64_t result = slot.ops[parent.active->guest_op].result;
+    int64_t result = slot.ops[parent.call.active()->guest_op].result;
     if (result > 0) {
         HomeTid number(static_cast<pid_t>(result));
-        if (parent.active->made_untraced && parent.process->exec_in_progress) return;      // see exec_failed
-        if (parent.active->made_untraced && !take_on_thread(parent, number)) return;
+        if (parent.call.active()->made_untraced && parent.process->exec_in_progress) return;      // see exec_failed
+        if (parent.call.active()->made_untraced && !take_on_thread(parent, number)) return;
         auto child = table_.thread(number);
-        if (announced_.contains(number) || (child && child->state == Thread::State::preparing)) return;
+        if (announced_.contains(number) || (child && child->call.state() == Thread::State::preparing)) return;
         if (child) child->process->unborn_of = HomeTid();
-        else if (!parent.active->child_slot) old_copies_.end_guest_of(HomePid(number.value));      // it has been killed already
-    } else if (parent.active->child_slot) {
-        parent.process->slots->give_back(*parent.active->child_slot);
+        else if (!parent.call.active()->child_slot) old_copies_.end_guest_of(HomePid(number.value));      // it has been killed already
+    } else if (parent.call.active()->child_slot) {
+        parent.process->slots->give_back(*parent.call.active()->child_slot);
     }
-    bool in_vain = parent.active->in_vain;
-    if (result > 0 && parent.active->child_slot) {
+    bool in_vain = parent.call.is_given_back();
+    if (result > 0 && parent.call.active()->child_slot) {
         std::shift_right(parent.last_made.begin(), parent.last_made.end(), 1);
-        parent.last_made.front() = {parent.active->from.id, HomeTid(static_cast<pid_t>(result))};
+        parent.last_made.front() = {parent.call.active()->from.id, HomeTid(static_cast<pid_t>(result))};
     }
     Bytes attachment;
     parent.pidfd_of_child = -1;
-    if (result > 0 && parent.active->call.guest[0] & CLONE_PIDFD) {
+    if (result > 0 && parent.call.active()->call.guest[0] & CLONE_PIDFD) {
         auto from = in_slot(parent, own_place(parent) + offsetof(ProcessClone, pidfd), sizeof(int32_t));
         std::memcpy(&parent.pidfd_of_child, from, sizeof(int32_t));
         Writer(attachment).put(parent.pidfd_of_child);
     }
     std::optional<Link::Together> together;
-    if (parent.waiting && parent.active->child_slot) together.emplace(link_);       // both have been asked for ahead
+    if (parent.call.queued() && parent.call.active()->child_slot) together.emplace(link_);       // both have been asked for ahead
     syscalls_.reply(parent, {result, 0}, View(attachment));
     if (auto made = table_.thread(HomeTid(static_cast<pid_t>(result))); made && made->new_mask) syscalls_.run_waiting(*made);
     end_nobodys_children();                       // which may have been its
     if (in_vain) end_unwanted(HomeTid(static_cast<pid_t>(result)));
     // The migration may be using the parent by now. A call that is waiting begins anew after the move.
     if (in_vain && parent.process->homecoming) return incoming_.goes_on_after_all(*parent.process);
-    if (parent.waiting && !parent.process->undo) syscalls_.run_waiting(parent);
+    if (parent.call.queued() && !parent.process->undo) syscalls_.run_waiting(parent);
     auto child = table_.process(HomePid(static_cast<pid_t>(result)));
     if (!parent.process->wanted_home || !child) return;
     child->to_be_let_go = parent.process->to_be_let_go;
@@ -580,12 +409,12 @@ static bool make_room_for_memfd(DeputyThread& t, user_regs_struct regs) {
 
 void Lifecycle::thread_ready(Thread& t) {
     auto& p = *t.process;
-    t.state = Thread::State::idle;
+    t.call.become_ready();
     if (p.departure) return outgoing_.run_errands(p);
     if (p.last_status) return termination_.end_like_guest(p, *std::exchange(p.last_status, std::nullopt));
     if (p.last_words) return termination_.end_with_line(p, *std::exchange(p.last_words, std::nullopt));
     if (!t.forced.empty() || std::exchange(t.stops_when_ready, false)) interrupt(t);
-    if (t.state == Thread::State::idle) syscalls_.run_waiting(t);
+    if (t.call.is_idle()) syscalls_.run_waiting(t);
     if (auto maker = table_.thread(t.made_by)) finish_clone_if_ready(*maker);
 }
 
@@ -595,15 +424,16 @@ void Lifecycle::on_clone_event(HomeTid parent) {
     HomeTid made(static_cast<pid_t>(child));
     auto t = table_.thread(parent);
     // What is made at home runs without this news, and may have ended long before it: its number would stay announced for ever.
-    bool is_awaited = !t || t->state != Thread::State::home;
+    bool is_awaited = !t || !t->call.is_at_home();
     if (!table_.thread(made) && !ended_early_.erase(made) && is_awaited) announced_[made] = parent;
-    if (t && t->active) t->active->has_made = true;
+    if (t) t->call.note_child();
     if (t) go_on_at_home(*t->process, parent);
     else tracee::resume(parent);
     if (stopped_early_.contains(made)) on_new_tracee(made);
 }
 
 void Lifecycle::on_thread_ended(HomeTid tid, int) {
+    record_event(FlightEvent::stop_gone, tid.value);
     auto t = table_.thread(tid);
     auto announced = announced_.extract(tid);
     auto maker = t ? t->made_by : announced ? announced.mapped() : HomeTid();
@@ -630,7 +460,8 @@ DeputyProcess& Lifecycle::take_on(const HeldProcess& held) {
     p.pid = held.pid;
     p.untraced_before = held.runs;
     if (held.runs) p.program = program_of(p.pid), p.is_now(false, "it was running here");
-    for (auto tid : held.threads) table_.add_thread(p, tid, 0).state = held.runs ? Thread::State::home : Thread::State::unborn;
+    for (auto tid : held.threads)
+        if (auto& t = table_.add_thread(p, tid, 0); held.runs) t.call.run_at_home();
     for (auto& sleep : held.asleep)
         if (p.threads.contains(sleep.tid)) table_.thread(sleep.tid)->sleeps_here = if_still_in(sleep);
     p.remote_cpu = held.remote_cpu;
@@ -641,6 +472,10 @@ DeputyProcess& Lifecycle::take_on(const HeldProcess& held) {
         for (auto& [tid, t] : p.threads) interrupt(*t);
     }
     return p;
+}
+
+void Lifecycle::join(MigrationRegistry& registry) {
+    registry.add(this, {.hand_over = [this](Process&, const HandOver& from) { unseen_ = from.former<Lifecycle>().unseen_; }});
 }
 
 }  // namespace omx

@@ -11,9 +11,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
-#include "supervisor/calls/descriptors.h"
 #include "supervisor/control/migration_requests.h"
-#include "supervisor/fs/home_procfs.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/losses.h"
 #include "supervisor/lifecycle/residents.h"
@@ -22,11 +20,10 @@
 #include "supervisor/migration/relay_migration.h"
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/process/deputy_injector.h"
-#include "supervisor/process/kept_files.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/process/remote_window.h"
 #include "supervisor/session/job_report.h"
-#include "supervisor/session/lanes.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
 #include "supervisor/signals/signal_router.h"
@@ -35,7 +32,7 @@ namespace omx {
 
 namespace {
 bool is_no_deputy_yet(const DeputyProcess& p) {
-    return !p.slots && p.away && p.threads.begin()->second->state == DeputyThread::State::preparing;
+    return !p.slots && p.away && p.threads.begin()->second->call.state() == DeputyThread::State::preparing;
 }
 }  // namespace
 
@@ -251,7 +248,7 @@ void Termination::forget(HomeTid tid) {
     auto t = table_.thread(tid);
     if (!t) return;
     auto p = t->process;
-    if (p->slots && t->state != Thread::State::unborn) p->slots->give_back(t->slot);
+    if (p->slots && t->call.state() != Thread::State::unborn) p->slots->give_back(t->slot);
     table_.remove_thread(*p, tid);
     if (!p->to_be_let_go) p->remote_cpu.forget_thread(tid);  // else its next supervisor needs it
     if (!p->threads.empty()) return;
@@ -271,19 +268,12 @@ void Termination::forget(HomeTid tid) {
     bool leaving = p->departure && p->departure->state.phase() >= MigrationPhase::mapping;
     bool left_behind = (p->away && !p->guest_gone && session_.is_up()) || p->borrowed || leaving;
     if (left_behind) old_copies_.end_what_is_left(*p);
-    outgoing_.breaks_away(*p);
+    registry_.forget(*p, ProgramEnd::exit);
     // Not of one that is only let go of: the node doesn't say when that stub is gone, and might take it for that of its
     // next journey.
     if (p->has_stub && session_.is_up() && TaskStatus(p->pid).has_ended())
         link_.send(FrameType::kill, 0, KillFrame{p->pid});
     if (!setup_.stats_file) stats_.processes.clear();  // a job may make millions
-    old_copies_.take_late_image(p->pid);
-    descriptors_.forget(p->pid);
-    lanes_.drop_of(p->pid);
-    kept_.forget(p->pid);
-    keeper_.take(p->pid);
-    shared_.forget_user(p->pid);
-    procfs_.forget_texts(p->pid);
     table_.remove_process(p->pid);
 }
 

@@ -10,14 +10,11 @@ namespace omx {
 class Control;
 class DeputyInjector;
 class Detacher;
-class HomeProcfs;
 class IncomingMigration;
 class JobReport;
 struct JobSetup;
 struct JobStats;
-class KeptFiles;
-class KnownDescriptors;
-class Lanes;
+class MigrationRegistry;
 class MigrationRequests;
 class NodeSession;
 class OldCopies;
@@ -40,29 +37,24 @@ public:
         std::function<void(HomePid)> revoke_delegations;
     };
 
-    Termination(const JobSetup& setup, Link& link, Lanes& lanes, Control& control, JobStats& stats,
-                Residents& residents, SharedFiles& shared, KeptFiles& kept, PageKeeper& keeper,
-                KnownDescriptors& descriptors, ProcessTable& table, DeputyInjector& injector, JobReport& report,
-                NodeSession& session, OldCopies& old_copies, MigrationRequests& requests, HomeProcfs& procfs,
+    Termination(const JobSetup& setup, Link& link, Control& control, JobStats& stats, Residents& residents,
+                SharedFiles& shared, ProcessTable& table, const MigrationRegistry& registry, DeputyInjector& injector,
+                JobReport& report, NodeSession& session, OldCopies& old_copies, MigrationRequests& requests,
                 SignalRouter& signals, Detacher& detacher, OutgoingMigration& outgoing, IncomingMigration& incoming,
                 ThreadRestorer& restorer, RelayMigration& relay, Hooks hooks)
         : setup_(setup),
           link_(link),
-          lanes_(lanes),
           control_(control),
           stats_(stats),
           residents_(residents),
           shared_(shared),
-          kept_(kept),
-          keeper_(keeper),
-          descriptors_(descriptors),
           table_(table),
+          registry_(registry),
           injector_(injector),
           report_(report),
           session_(session),
           old_copies_(old_copies),
           requests_(requests),
-          procfs_(procfs),
           signals_(signals),
           detacher_(detacher),
           outgoing_(outgoing),
@@ -87,21 +79,17 @@ private:
 
     const JobSetup& setup_;
     Link& link_;
-    Lanes& lanes_;
     Control& control_;
     JobStats& stats_;
     Residents& residents_;
     SharedFiles& shared_;
-    KeptFiles& kept_;
-    PageKeeper& keeper_;
-    KnownDescriptors& descriptors_;
     ProcessTable& table_;
+    const MigrationRegistry& registry_;
     DeputyInjector& injector_;
     JobReport& report_;
     NodeSession& session_;
     OldCopies& old_copies_;
     MigrationRequests& requests_;
-    HomeProcfs& procfs_;
     SignalRouter& signals_;
     Detacher& detacher_;
     OutgoingMigration& outgoing_;

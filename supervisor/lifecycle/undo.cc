@@ -32,7 +32,7 @@ void Lifecycle::on_undo(const UndoFrame& frame) {
     auto caller = table_.thread(frame.caller);
     if (caller && caller->process == child) return take_back_thread(*caller, frame.call);
     if (!child || !child->away || child->ending || child->guest_gone) return;
-    bool can = caller && caller->state == Thread::State::idle && !caller->process->undo && !caller->process->ending &&
+    bool can = caller && caller->call.is_idle() && !caller->process->undo && !caller->process->ending &&
                caller->process->held.empty() && caller->process != child && child->held.empty();
     if (!can) {                                // the caller is dying, or somebody has killed the child
         child->guest_gone = true;
@@ -47,8 +47,7 @@ void Lifecycle::on_undo(const UndoFrame& frame) {
 // The node has asked for a thread ahead of its guest, which made another call. Its maker hasn't come to it yet, or it is
 // being made, or it is there.
 void Lifecycle::take_back_thread(Thread& maker, uint64_t call) {
-    if (maker.waiting && maker.waiting->first.id == call) return maker.waiting.reset();
-    if (maker.active && maker.active->from.id == call) return void(maker.active->in_vain = true);
+    if (maker.call.give_back(call)) return;
     auto made = std::ranges::find(maker.last_made, call, &DeputyThread::Made::call);
     if (made != maker.last_made.end()) end_unwanted(std::exchange(*made, {}).tid);
 }
@@ -84,8 +83,8 @@ void Lifecycle::hold_waiting_threads(Process& p) {
     if (!p.held.empty()) return;               // it has been killed: who is held at his own exit never stops again
     std::vector<std::pair<HomeTid, int>> ended;
     for (auto& [tid, t] : p.threads) {
-        if (t->state != Thread::State::calling || !t->active_for_guest()) continue;
-        auto nr = t->active->call.nr;
+        if (!t->call.runs_guest_call()) continue;
+        auto nr = t->call.active()->call.nr;
         int status = 0;
         unpark(*t);
         if ((nr != SYS_wait4 && nr != SYS_waitid) || !tracee::interrupt(tid)) continue;
@@ -100,7 +99,7 @@ void Lifecycle::hold_waiting_threads(Process& p) {
 void Lifecycle::reap_unseen(Process& p) {
     p.undo->reaping = true;
     auto caller = table_.thread(p.undo->caller);
-    if (!caller || caller->state != Thread::State::idle) return undo_done(p);
+    if (!caller || !caller->call.is_idle()) return undo_done(p);
     auto child = static_cast<uint64_t>(p.undo->child.value);
     struct {
         uint64_t sigchld = uint64_t{1} << (SIGCHLD - 1);
@@ -121,7 +120,7 @@ void Lifecycle::undo_done(Process& p) {
     std::vector<HomeTid> all;
     for (auto& [tid, t] : p.threads) all.push_back(tid);
     for (auto tid : all)
-        if (auto t = table_.thread(tid); t && t->state == Thread::State::idle) syscalls_.run_waiting(*t);
+        if (auto t = table_.thread(tid); t && t->call.is_idle()) syscalls_.run_waiting(*t);
 }
 
 bool Lifecycle::is_of_unseen_child(HomeTid tid, int signal) {

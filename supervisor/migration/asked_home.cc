@@ -44,10 +44,10 @@ bool begins_again_unseen(uint32_t nr, const CallArgs& args) {
 // good: one that stays on its node, or goes to another, needs its deputy for the rest.
 bool finishes_at_home(const DeputyThread& t) {
     auto& h = t.process->homecoming;
-    if (!h || h->state.phase() != MigrationPhase::resuming || h->opened || t.process->borrowed || t.active->proc) return false;
+    if (!h || h->state.phase() != MigrationPhase::resuming || h->opened || t.process->borrowed || t.call.active()->proc) return false;
     auto& s = *h->state_of(t.tid);
-    auto& call = t.active->call;
-    bool is_in_it = s.call != 0 || (t.active->made_again && s.regs.orig_rax == call.nr && call_arguments(s.regs) == call.guest);
+    auto& call = t.call.active()->call;
+    bool is_in_it = s.call != 0 || (t.call.active()->made_again && s.regs.orig_rax == call.nr && call_arguments(s.regs) == call.guest);
     return is_in_it && can_finish_in_frame(t, s.regs);
 }
 }  // namespace
@@ -82,36 +82,36 @@ void IncomingMigration::stay_like_parent(Process& child) {
 void leave_calls(DeputyProcess& p, Leaving which) {
     bool dies = p.homecoming && p.homecoming->dies.value;                         // no call of it is ever made again
     for (auto& [tid, t] : p.threads) {
-        if (t->state != DeputyThread::State::calling || !t->active_for_guest()) continue;
-        if (which == Leaving::of_lanes && !t->active->from.lane) continue;
-        if (t->asked_to_leave_call) continue;
+        if (!t->call.runs_guest_call()) continue;
+        if (which == Leaving::of_lanes && !t->call.active()->from.lane) continue;
+        if (t->call.is_asked_to_leave()) continue;
         if (!dies && !may_be_left(*t)) continue;
-        t->asked_to_leave_call = true;
+        t->call.ask_to_leave();
         interrupt(*t);
     }
 }
 
 // Of a thread that is in a call of its guest's.
 bool may_be_left(const DeputyThread& t) {
-    return (!t.active->written && begins_again_unseen(t.active->call.nr, t.active->call.guest)) || finishes_at_home(t);
+    return (!t.call.active()->written && begins_again_unseen(t.call.active()->call.nr, t.call.active()->call.guest)) || finishes_at_home(t);
 }
 
 // At the stop. What the kernel has left undone begins anew; what remains of its time: keep_result.
 void leave_call(DeputyThread& t) {
-    if (t.state != DeputyThread::State::calling || !t.active_for_guest()) return;
+    if (!t.call.runs_guest_call()) return;
     bool rest_at_home = finishes_at_home(t);
-    if (t.active->written && !rest_at_home) return;            // some of it is done: it finishes here
+    if (t.call.active()->written && !rest_at_home) return;            // some of it is done: it finishes here
     interrupt_call(t);
     user_regs_struct regs;
-    if (t.active->restart || !tracee::registers(t.tid, regs) || regs.rip != blob_address(omx_blob_called)) return;
+    if (t.call.active()->restart || !tracee::registers(t.tid, regs) || regs.rip != blob_address(omx_blob_called)) return;
     if (rest_at_home && is_at_guests_own(t, regs) && static_cast<int64_t>(regs.rax) > 0) {
-        t.active->written += std::exchange(regs.rax, 0);       // so the deputy doesn't write on: see collect_at_home
+        t.call.note_written(std::exchange(regs.rax, 0));       // so the deputy doesn't write on: see collect_at_home
         tracee::set_registers(t.tid, regs);
     }
     bool says_so = static_cast<int64_t>(regs.rax) == -EINTR;
     // These end with EINTR where others would be restarted. Nobody has sent them a signal; one that comes now still ends
     // them.
-    if (says_so && !handled_signal_waits(t)) t.active->restart = abi::kErestartNoHand;
+    if (says_so && !handled_signal_waits(t)) t.call.interrupt(abi::kErestartNoHand);
 }
 
 // The migration may have waited for a call: one that is half done and cannot be left, or a clone that was given back.
@@ -123,15 +123,15 @@ void IncomingMigration::goes_on_after_all(Process& p) {
 }
 
 // Its new time-out, if it has one in a register: which one, and what remains.
-std::optional<DeputyThread::TimeLeft> time_left_of(const ActiveCall& active) {
+std::optional<TimeLeft> time_left_of(const ActiveCall& active, uint16_t restart) {
     auto nr = active.call.nr;
     bool waits = nr == SYS_poll || nr == SYS_epoll_wait || nr == SYS_epoll_pwait;
     unsigned at = nr == SYS_poll ? 2 : 3;
     auto timeout = std::chrono::milliseconds(static_cast<int32_t>(active.call.guest[at]));
-    if (!waits || !active.restart || timeout.count() <= 0) return std::nullopt;
+    if (!waits || !restart || timeout.count() <= 0) return std::nullopt;
     auto spent = std::chrono::steady_clock::now() - active.since;
     auto left = std::chrono::ceil<std::chrono::milliseconds>(timeout - spent);
-    return DeputyThread::TimeLeft{at, static_cast<uint64_t>(std::max<int64_t>(0, left.count()))};
+    return TimeLeft{at, static_cast<uint64_t>(std::max<int64_t>(0, left.count()))};
 }
 
 }  // namespace omx

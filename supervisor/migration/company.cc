@@ -75,7 +75,7 @@ std::string OutgoingMigration::send_away(Process& p) {
 
 void OutgoingMigration::announce(Process& p, const std::shared_ptr<Company>& company) {
     p.wanted_home = p.to_be_let_go = false;
-    p.departure = std::make_unique<Departure>();
+    p.departure = std::make_unique<Departure>(p.pid);
     p.departure->company = company;
     for (auto other : all_processes())
         if (have_one(KCMP_VM, p.pid, other) || have_one(KCMP_FILES, p.pid, other))
@@ -122,7 +122,7 @@ void OutgoingMigration::stop_to_leave(Process& p) {
     std::erase_if(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
     for (auto each : all) {
         auto main = table_.thread(HomeTid(each->pid.value));
-        bool ends = !main || main->state == Thread::State::ended;              // and may not have got there yet
+        bool ends = !main || main->call.has_ended();              // and may not have got there yet
         if (ends || TaskStatus(each->pid).has_ended()) return stay(*each, kLeaderless);
     }
     for (auto each : all) come_to_rest(*each);
@@ -133,7 +133,7 @@ static void come_to_rest(DeputyProcess& p) {
     p.vdsos = vdsos_of(HomeTid(p.pid.value));                      // while it runs: of many mappings that takes long
     for (auto& [tid, t] : p.threads) {
         t->asleep = asleep(tid);
-        t->state = DeputyThread::State::home;
+        t->call.run_at_home();
     }
     p.departure->since = steady_clock::now();
     for (auto& [tid, t] : p.threads) interrupt(*t);
@@ -141,13 +141,13 @@ static void come_to_rest(DeputyProcess& p) {
 
 // At a stop of our making. Signals that wait then come when it is in the deputy's code: see is_ended_by_signals.
 void OutgoingMigration::rest_to_leave(Thread& t) {
-    t.state = Thread::State::resting;
+    t.call.rest();
     leave_if_all_rest(*t.process);
 }
 
 void OutgoingMigration::leave_if_all_rest(Process& p) {
     if (!p.departure || p.departure->state.phase() != MigrationPhase::freezing) return;
-    auto rests = [](auto& t) { return t.second->state == Thread::State::resting; };
+    auto rests = [](auto& t) { return t.second->call.state() == Thread::State::resting; };
     auto count = [](const Process& each) { return TaskStatus(each.pid).number("Threads").value_or(0); };
     bool more = std::ranges::all_of(p.threads, rests) && count(p) > p.threads.size();
     if (more && has_kernels_threads(p.pid)) return stay(p, kHasRing);

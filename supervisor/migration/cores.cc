@@ -50,7 +50,7 @@ Status IncomingMigration::plan_death(Process& p) {
 
 // Some of its threads are still in their deputy's code, which is no program's. Who is in a call that can't be left stays there.
 bool dies_when_all_are_home(DeputyProcess& p, HomeTid tid, int signal) {
-    auto stays_in_call = [](auto& t) { return t.second->state == DeputyThread::State::calling && t.second->active_for_guest() && !may_be_left(*t.second); };
+    auto stays_in_call = [](auto& t) { return t.second->call.runs_guest_call() && !may_be_left(*t.second); };
     if (!p.homecoming || p.homecoming->deadly || !leaves_core(signal) || std::ranges::any_of(p.threads, stays_in_call)) return false;
     p.homecoming->deadly = {tid, signal};
     leave_calls(p, Leaving::all);

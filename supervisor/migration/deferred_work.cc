@@ -9,8 +9,8 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
 #include "supervisor/migration/incoming_migration.h"
-#include "supervisor/migration/thread_restorer.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/signals/signal_router.h"
@@ -46,18 +46,18 @@ void DeferredWork::look_at_errands() {
         bool room_awaited = p->coming_ahead && !p->coming_ahead->told;
         if (p->emptying.empty() && !room_awaited) continue;
         again = true;
-        bool busy = lead && lead->active_for_guest(), there = lead && lead->state != Thread::State::ended;
+        bool busy = lead && lead->call.has_guest_call(), there = lead && !lead->call.has_ended();
         if (there && !busy) continue;
-        auto lasts = there ? steady_clock::now() - lead->active->since : nanoseconds::max();
-        if (there && lasts >= kLong && may_step_aside(*lead)) lead->to_step_aside = true, interrupt(*lead);
+        auto lasts = there ? steady_clock::now() - lead->call.active()->since : nanoseconds::max();
+        if (there && lasts >= kLong && may_step_aside(*lead)) lead->call.ask_to_step_aside(), interrupt(*lead);
         else if (room_awaited && lasts >= kTooLong) incoming_.tell_rooms(*p, false);                 // it comes as it is
     }
     if (again) errands_look_.ring_in(kLong);
 }
 
 static bool may_step_aside(const DeputyThread& t) {
-    if (t.state != DeputyThread::State::calling || !t.active_for_guest() || t.process->exec_in_progress) return false;
-    auto& active = *t.active;
+    if (!t.call.runs_guest_call() || t.process->exec_in_progress) return false;
+    auto& active = *t.call.active();
     bool plain = active.arena && active.arena->after.empty() && !active.proc && may_block(active.call.nr, active.call.guest);
     return plain && may_be_left(t) && !has_time_out_in_memory({.tid = t.tid, .nr = active.call.nr, .args = active.call.guest});
 }
@@ -70,56 +70,41 @@ bool DeferredWork::steps_aside(Thread& t) {
     bool waited = regs.rip == blob_address(omx_blob_called) && static_cast<int64_t>(regs.orig_rax) >= 0;
     if (!waited || !(code == EINTR || begins_again(code)) || handled_signal_waits(t)) return false;
     auto& slot = t.process->slots->slot(t.slot);
-    auto& aside = t.aside.emplace(std::move(*t.active), SlotOp{});
-    t.active.reset();
-    aside.op = ops_of(slot)[aside.call.guest_op];
-    aside.call.restart = static_cast<uint16_t>(code == abi::kErestartSys ? code : abi::kErestartNoHand);
-    if (auto left = time_left_of(aside.call)) aside.op.args[left->argument] = left->value;
+    auto op = ops_of(slot)[t.call.active()->guest_op];
+    auto restart = static_cast<uint16_t>(code == abi::kErestartSys ? code : abi::kErestartNoHand);
+    if (auto left = time_left_of(*t.call.active(), restart)) op.args[left->argument] = left->value;
     regs.rip = blob_address(omx_blob_wait);
     regs.r15 = SlotMemory::slot_address(t.slot).value;
     regs.orig_rax = ~uint64_t{0};
     tracee::set_registers(t.tid, regs);
     slot.state = OMX_IDLE;
-    t.state = Thread::State::idle;
+    t.call.step_aside(op, restart);
     tracee::resume(t.tid);
     go_on_emptying(t);
     return true;
 }
 
 void DeferredWork::takes_up_call(Thread& t) {
-    t.active = std::move(t.aside->call);
-    auto op = t.aside->op;
-    t.aside.reset();
-    t.active->guest_op = 0, t.active->restart = 0;
+    auto op = t.call.take_up();
     signals_.shorten_restarted_call(t);
     injector_.post(t, {op}, true);
-}
-
-// A signal has come for its guest, which natively would have ended it.
-void DeferredWork::answer_aside(Thread& t) {
-    auto ours = std::exchange(t.active, std::move(t.aside->call));
-    t.aside.reset();
-    auto restart = t.active->restart;
-    syscalls_.reply(t, {-EINTR, restart});
-    t.active = std::move(ours);
 }
 
 // The wait may be over, under way, put aside, or yet to begin.
 void DeferredWork::end_remote_wait(HomeTid tid) {
     auto t = table_.thread(tid);
     if (!t) return;
-    if (t->aside) return answer_aside(*t);
-    if (t->state == Thread::State::calling && t->active_for_guest() && t->active->call.nr == SYS_futex) t->asked_to_leave_call = true, interrupt(*t);
-    auto head = t->waiting ? peek_call(View(t->waiting->second)) : fail("");
+    if (auto aside = t->call.aside()) return syscalls_.reply(*t, {-EINTR, aside->restart});
+    if (t->call.runs_guest_call() && t->call.active()->call.nr == SYS_futex) t->call.ask_to_leave(), interrupt(*t);
+    auto head = t->call.queued() ? peek_call(View(t->call.queued()->body)) : fail("");
     if (head && head->nr == SYS_futex)
-        syscalls_.answer_without_deputy(*head, std::exchange(t->waiting, std::nullopt)->first, {-EINTR, abi::kErestartNoIntr});
+        syscalls_.answer_without_deputy(*head, t->call.take_queued().from, {-EINTR, abi::kErestartNoIntr});
 }
 
-// Its process comes home, and makes it again there.
-void keep_aside(DeputyThread& t) {
-    auto call = std::move(t.aside->call);
-    t.aside.reset();
-    keep_result(t, call, {-EINTR, call.restart});
+void DeferredWork::join(MigrationRegistry& registry) {
+    registry.add(this, {.resume = [this](DeputyProcess& p, Resumption how) {
+        if (how == Resumption::left_home || how == Resumption::stayed_on_node) has_errands(p.pid);
+    }});
 }
 
 }  // namespace omx

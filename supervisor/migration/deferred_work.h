@@ -9,6 +9,7 @@ namespace omx {
 
 class DeputyInjector;
 class IncomingMigration;
+class MigrationRegistry;
 class NodeSession;
 class ProcessTable;
 class SignalRouter;
@@ -28,12 +29,12 @@ public:
           signals_(signals),
           incoming_(incoming) {}
 
+    void join(MigrationRegistry&);
     void go_on_emptying(Thread&);
     void go_on_emptying();
     void has_errands(HomePid);
     bool steps_aside(Thread&);
     void end_remote_wait(HomeTid);
-    void answer_aside(Thread&);
 
 private:
     void look_at_errands();
@@ -52,6 +53,5 @@ private:
 };
 
 std::vector<SlotOp> emptying(std::vector<AddressRange> kept, const Image&);
-void keep_aside(DeputyThread&);
 
 }  // namespace omx

@@ -62,7 +62,7 @@ void DeferredWork::go_on_emptying() {
         auto t = table_.thread(HomeTid(pid.value));
         if (!p || !t || !p->away || p->homecoming) return true;
         if (p->emptying.empty() && (!p->coming_ahead || p->coming_ahead->told)) return true;
-        if (t->state == Thread::State::idle && !t->active && !t->waiting) go_on_emptying(*t);
+        if (t->call.is_idle() && !t->call.active() && !t->call.queued()) go_on_emptying(*t);
         return false;
     });
 }
@@ -71,12 +71,12 @@ void DeferredWork::go_on_emptying() {
 void DeferredWork::go_on_emptying(Thread& t) {
     auto& ops = t.process->emptying;
     if (t.tid.value != t.process->pid.value || !t.process->away) return;
-    auto forks = [](auto& each) { return each.second->active && each.second->active->call.nr == SYS_clone && !each.second->active->child_slot; };
+    auto forks = [](auto& each) { return each.second->call.active() && each.second->call.active()->call.nr == SYS_clone && !each.second->call.active()->child_slot; };
     if (!ops.empty() && std::ranges::any_of(t.process->threads, forks)) return;      // see start_clone
     if (ops.empty()) {
         t.process->still_watched.reset();
         incoming_.make_rooms(t);
-        if (t.aside && t.state == Thread::State::idle) takes_up_call(t);
+        if (t.call.aside() && t.call.is_idle()) takes_up_call(t);
         return;
     }
     constexpr size_t kAtOnce = 12;                       // of a new program that is all, and takes no time

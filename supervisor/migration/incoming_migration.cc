@@ -28,22 +28,17 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/silent_read.h"
 #include "supervisor/base/stats.h"
-#include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/key_ops.h"
-#include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/file_server.h"
-#include "supervisor/fs/home_procfs.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/locked_files.h"
-#include "supervisor/migration/deferred_work.h"
-#include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/migration/relay_migration.h"
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/process/remote_window.h"
 #include "supervisor/session/job_report.h"
-#include "supervisor/session/lanes.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
 #include "supervisor/syscalls/syscall_server.h"
@@ -111,7 +106,7 @@ void IncomingMigration::on_leave(const LeaveFrame& leave) {
     auto p = table_.process(leave.pid);
     if (!p || !p->away || p->homecoming || p->image_on_its_way) return;
     auto kind = asks_for_relay(leave.reason) ? MigrationKind::relay : MigrationKind::incoming;
-    p->homecoming = std::make_unique<Homecoming>(MigrationState(kind));
+    p->homecoming = std::make_unique<Homecoming>(MigrationState(kind, p->pid));
     p->homecoming->reason = leave.reason;
     p->homecoming->call = leave.call;
     p->homecoming->dies = leave.dies;
@@ -121,8 +116,8 @@ void IncomingMigration::on_leave(const LeaveFrame& leave) {
     if (leave.reason.contains(remote_memory::kStaysWithSharers)) p->steering.keep_with_sharers();
     if (p->coming_ahead) p->homecoming->bytes = p->coming_ahead->bytes;
     for (auto& [tid, t] : p->threads) {
-        if (t->state == Thread::State::idle && t->active_for_guest() && !t->active->in_vain) keep_result(*t);
-        if (t->aside) keep_aside(*t);
+        if (t->call.is_idle() && t->call.has_guest_call() && !t->call.is_given_back()) keep_result(*t);
+        if (auto aside = t->call.aside()) keep_result(*t, *aside, {-EINTR, aside->restart});
         // Its guest hasn't made the call again in which it would have heard of them.
         for (auto& info : std::exchange(t->met_on_its_way, {})) p->homecoming->signals.push_back({tid, info});
     }
@@ -178,23 +173,24 @@ void IncomingMigration::make_room(Process& p) {
     auto& h = *p.homecoming;
     if (h.state.phase() != MigrationPhase::dumping || !h.image) return;
     // A thread that the node has given back is not in the image, and its clone may still be running.
-    if (std::ranges::any_of(p.threads, [](auto& t) { return t.second->active && t.second->active->in_vain; })) return;
+    if (std::ranges::any_of(p.threads, [](auto& t) { return t.second->call.is_given_back(); })) return;
     Thread* lead = nullptr;
     size_t threads = 0;
     for (auto& [tid, t] : p.threads) {
-        if (t->state == Thread::State::ended) continue;
+        if (t->call.has_ended()) continue;
         if (t->exit_expected) return;                            // see on_exit_event
-        if (t->waiting && ends_its_thread(t->waiting->second))       // as soon as it is done with what it is at
-            return t->state == Thread::State::idle ? syscalls_.run_waiting(*t) : void();
+        if (auto queued = t->call.queued(); queued && ends_its_thread(queued->body))   // as soon as it is done with what it is at
+            return t->call.is_idle() ? syscalls_.run_waiting(*t) : void();
         threads++;
         if (!h.state_of(tid)) return cannot_come_home(p, fmt::format("thread {} is not in its image", tid.value));
-        if (t->active && t->active->from.ours()) return;         // may be taking old memory away: see go_on_emptying
-        if (t->state != Thread::State::idle || t->active) continue;
+        auto readiness = t->call.readiness_to_move();
+        if (readiness == DeputyCall::Readiness::busy) return;    // may be taking old memory away: see go_on_emptying
+        if (readiness == DeputyCall::Readiness::in_call) continue;
         if (!t->told.waiting.empty()) return syscalls_.run_waiting(*t);    // by its guest, when its deputy was at something else
         lead = t.get();
     }
     if (threads != h.image->threads.size()) return cannot_come_home(p, "its threads are not those of its image");
-    if (auto why = late_writes_.why_must_stay(p.pid); !why.empty() && !h.dies.value) return cannot_come_home(p, why);
+    if (auto quiet = registry_.quiesce(p, h.state); !quiet) return cannot_come_home(p, quiet.error().what);
     if (relay_.moves_on(p.pid)) return relay_.ask_for_next_image(p, lead);
     if (!lead) return leave_calls(p, Leaving::all);              // it came with others, and may wait for long
     auto fits = room_waits_.admits(p);
@@ -532,21 +528,28 @@ void IncomingMigration::memory_is_whole(Process& p) {
         if (!h.fill(vdso->start, View(vdso_with(clock, kernel_version()))))
             return cannot_come_home(p, "its vDSO can't be written");
     }
-    outgoing_.keep_who_shares_files_with(p);
+    record_event(FlightEvent::migration_commit, p.pid.value);
     h.state.advance(MigrationPhase::releasing);
     p.is_now(false, h.reason);
     p.moves++;
     p.borrowed = std::move(h.borrowed);
     if (!p.borrowed) old_copies_.end_what_is_left(p);
-    lanes_.drop_of(p.pid);
-    descriptors_.forget(p.pid);
-    procfs_.go_on_in_texts(p);
+    registry_.resume(p, Resumption::came_home);
     if (!h.opened) h.memory.reset();  // else what calls still bring goes this way: it closes itself again
     h.files_to.reset();
     stats_.came_home[!h.call.empty() ? h.call : p.wanted_home ? "asked" : "shared memory"]++;
     stats_.processes.push_back({p.pid.value, p.program, "came home", h.reason, 0, 0, 0, 0});
     bool shares = std::ranges::find(h.image->regions, RegionKind::shared_file, &Region::kind) != h.image->regions.end();
     if (!shares || p.borrowed || !session_.is_up()) restorer_.go_back(p);
+}
+
+void IncomingMigration::join(MigrationRegistry& registry) {
+    registry.add(this, {
+        .resume = [this](Process&, Resumption how) {
+            auto comes = [](auto& other) { return other.second->homecoming != nullptr; };
+            if (how == Resumption::runs_at_home && std::ranges::none_of(table_.processes(), comes)) shared_memory_.clear();
+        },
+        .forget = [](Process& p, ProgramEnd) { p.homecoming.reset(), p.coming_ahead.reset(), p.former_nodes.clear(); }});
 }
 
 }  // namespace omx

@@ -12,22 +12,17 @@ namespace omx {
 
 class DeferredWork;
 class DeputyInjector;
-class DeputyMappings;
-class Detacher;
 class FileServer;
-class HomeProcfs;
 class JobReport;
 struct JobSetup;
 struct JobStats;
 class KeptFiles;
-class KnownDescriptors;
-class Lanes;
-class LateWrites;
+class MigrationRegistry;
 class NodeSession;
 class OldCopies;
-class OutgoingMigration;
 class ProcessTable;
 class RelayMigration;
+class SignalRouter;
 class SyscallServer;
 class Termination;
 class ThreadRestorer;
@@ -39,38 +34,33 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    IncomingMigration(const JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, JobStats& stats, SharedFiles& shared,
-                      KeptFiles& kept, PageKeeper& keeper, KnownDescriptors& descriptors, ProcessTable& table,
+    IncomingMigration(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
+                      KeptFiles& kept, PageKeeper& keeper, ProcessTable& table, const MigrationRegistry& registry,
                       DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
-                      FileServer& file_server, HomeProcfs& procfs, DeputyMappings& mappings, SyscallServer& syscalls,
-                      Termination& termination, Detacher& detacher, DeferredWork& deferred, OutgoingMigration& outgoing,
-                      ThreadRestorer& restorer, RelayMigration& relay, const LateWrites& late_writes)
+                      FileServer& file_server, SyscallServer& syscalls, SignalRouter& signals, Termination& termination,
+                      DeferredWork& deferred, ThreadRestorer& restorer, RelayMigration& relay)
         : setup_(setup),
           loop_(loop),
           link_(link),
-          lanes_(lanes),
           stats_(stats),
           shared_(shared),
           kept_(kept),
           keeper_(keeper),
-          descriptors_(descriptors),
           table_(table),
+          registry_(registry),
           injector_(injector),
           report_(report),
           session_(session),
           old_copies_(old_copies),
           file_server_(file_server),
-          procfs_(procfs),
-          mappings_(mappings),
           syscalls_(syscalls),
+          signals_(signals),
           termination_(termination),
-          detacher_(detacher),
           deferred_(deferred),
-          outgoing_(outgoing),
           restorer_(restorer),
-          relay_(relay),
-          late_writes_(late_writes) {}
+          relay_(relay) {}
 
+    void join(MigrationRegistry&);
     void ask_home(Process&, std::string_view reason);
     void stay_like_parent(Process&);
     void goes_on_after_all(Process&);
@@ -96,14 +86,12 @@ public:
     bool fill_rooms();
     void on_pages_ahead(const PagesFrame&);
     bool receives_memory() const { return !filling_.empty(); }
-    void forget_coming_memory() { shared_memory_.clear(); }
 
 private:
     RoomWaits room_waits();
     void plan_intake(Process&);
     bool closes_own_descriptor(Process&);
     bool reads_pages(Process&, uint64_t address, size_t bytes);
-    void answer_who_stays(Thread&, const std::vector<PendingSignal>& met);
     Status plan_death(Process&);
     void die_without_core(Process&);
     Status plan_mapping(Process&);
@@ -121,28 +109,23 @@ private:
     const JobSetup& setup_;
     Loop& loop_;
     Link& link_;
-    Lanes& lanes_;
     JobStats& stats_;
     SharedFiles& shared_;
     KeptFiles& kept_;
     PageKeeper& keeper_;
-    KnownDescriptors& descriptors_;
     ProcessTable& table_;
+    const MigrationRegistry& registry_;
     DeputyInjector& injector_;
     JobReport& report_;
     NodeSession& session_;
     OldCopies& old_copies_;
     FileServer& file_server_;
-    HomeProcfs& procfs_;
-    DeputyMappings& mappings_;
     SyscallServer& syscalls_;
+    SignalRouter& signals_;
     Termination& termination_;
-    Detacher& detacher_;
     DeferredWork& deferred_;
-    OutgoingMigration& outgoing_;
     ThreadRestorer& restorer_;
     RelayMigration& relay_;
-    const LateWrites& late_writes_;
 
     Alarm due_{loop_, [this] { go_on_who_is_due(); }};  // Fires when a process in early_ may resume.
     std::vector<HomePid> early_;                        // These have arrived, but their clocks are ahead of home's.
@@ -156,7 +139,7 @@ std::vector<SlotOp> moving_vdso(uint64_t from, uint64_t to);
 void leave_calls(DeputyProcess&, Leaving);
 void leave_call(DeputyThread&);
 bool may_be_left(const DeputyThread&);
-std::optional<DeputyThread::TimeLeft> time_left_of(const ActiveCall&);
+std::optional<TimeLeft> time_left_of(const ActiveCall&, uint16_t restart);
 bool brings_shared_memory(const DeputyProcess&);
 bool goes_on_alone(const DeputyThread&);
 bool dies_when_all_are_home(DeputyProcess&, HomeTid, int signal);

@@ -33,12 +33,10 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/barriers.h"
-#include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/interrupted_calls.h"
 #include "supervisor/calls/key_ops.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/fs/file_server.h"
-#include "supervisor/fs/home_procfs.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/detacher.h"
@@ -49,12 +47,12 @@
 #include "supervisor/mm/copy_guard.h"
 #include "supervisor/mm/deputy_mappings.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/confinement.h"
 #include "supervisor/process/remote_window.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
-#include "supervisor/session/scheduling_sync.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
 
@@ -135,8 +133,7 @@ Status OutgoingMigration::take_image(Process& p) {
         image.files[memory.index].inode = name->second;
     }
     leave_out_sent(d.capture.own, image.regions, image.files, d.company->sent);
-    procfs_.keep_texts(p);
-    OMX_TRY(mappings_.share_files(p));
+    OMX_TRY(registry_.quiesce(p, d.state));
     ProcessMemory memory;
     memory.through(tids.front());
     for (auto tid : tids) {
@@ -228,7 +225,6 @@ Status OutgoingMigration::set_out(Process& p) {
     OMX_TRY(take_image(p));
     if (!mappings_.remap_closed_files(p)) return {};               // killed meanwhile
     p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
-    descriptors_.forget(p.pid);
     auto& lead = *table_.thread(HomeTid(p.pid.value));
     p.trap_action.reset();
     TaskStatus status(p.pid);
@@ -244,7 +240,7 @@ Status OutgoingMigration::set_out(Process& p) {
     if (!*placed) return {};                                       // killed meanwhile
     d.capture.image.locks_future = locks_future(p.pid);
     d.state.advance(MigrationPhase::dumping);
-    lead.state = Thread::State::preparing;
+    lead.call.prepare();
     d.errands.push_back([&lead] { return questions(lead); });
     d.errands.push_back([&d] { return remote_window::map_in(d.capture.image); });
     d.errands.push_back([this, &lead] { return ask_for_actions(lead); });
@@ -340,7 +336,7 @@ Result<std::vector<SlotOp>> OutgoingMigration::enter_slots(Process& p) {
     Status fine;
     int64_t patience_us = 1000;
     for (auto& [tid, t] : p.threads) {
-        if (t->state != Thread::State::resting) continue;
+        if (t->call.state() != Thread::State::resting) continue;
         user_regs_struct regs{};
         tracee::registers(tid, regs);
         regs.rip = blob_address(omx_blob_wait), regs.r15 = SlotMemory::slot_address(t->slot).value;
@@ -348,16 +344,15 @@ Result<std::vector<SlotOp>> OutgoingMigration::enter_slots(Process& p) {
         tracee::set_registers(tid, regs);
         tracee::die_with_supervisor(tid, true);
         t->trap_blocked = p.departure->state_of(tid)->blocked >> (SIGTRAP - 1) & 1;
-        t->state = Thread::State::idle;
-        t->active.emplace();
-        injector_.post(*t, questions(*t), false);
+        t->call.become_ready();
+        injector_.post_ours(*t, questions(*t), false);
         tracee::resume(tid);
         if (!injector_.wait_inline(*t, patience_us)) {                        // a signal, say: it will stop (collect_leaving)
             patience_us /= 2;
             continue;
         }
-        t->state = Thread::State::idle;
-        t->active.reset();
+        t->call.finish();
+        t->call.end_errand();
         take_answers(*t);
         if (auto done = errand_done(*t); !done) fine = std::move(done);
     }
@@ -368,17 +363,18 @@ Result<std::vector<SlotOp>> OutgoingMigration::enter_slots(Process& p) {
 // A thread has done what it was posted.
 void OutgoingMigration::collect_leaving(Thread& t) {
     auto& p = *t.process;
-    t.active.reset();
+    t.call.end_errand();
     if (auto fine = errand_done(t); !fine) return stay(p, fine.error().what);
+    // Not before the first errand: the main thread needs its answers to go back.
+    if (auto& why = p.departure->given_up; !why.empty()) return stay(p, std::string(why));
     run_errands(p);
 }
 
 void OutgoingMigration::run_errands(Process& p) {
     auto& d = *p.departure;
-    if (!d.given_up.empty()) return stay(p, std::string(d.given_up));
     auto posted = injector_.next_errand(*table_.thread(HomeTid(p.pid.value)), d.errands);
     if (!posted) return stay(p, posted.error().what);
-    auto idle = [](auto& t) { return t.second->state == Thread::State::idle; };
+    auto idle = [](auto& t) { return t.second->call.is_idle(); };
     if (*posted || d.state.phase() != MigrationPhase::dumping || !std::ranges::all_of(p.threads, idle)) return;
     if (auto sound = check_image(d.capture.image); !sound) return stay(p, sound.error().what);
     Bytes body = encode_frame(d.capture.image);
@@ -425,6 +421,7 @@ bool OutgoingMigration::send_pages() {
 // ---- the end of it ----
 
 void OutgoingMigration::has_left(Process& p) {
+    record_event(FlightEvent::migration_commit, p.pid.value);
     auto d = std::move(p.departure);
     p.is_now(true, "");
     p.moves++;
@@ -434,13 +431,12 @@ void OutgoingMigration::has_left(Process& p) {
     stats_.processes.push_back({p.pid.value, p.program, "left", "", 0, 0, 0, 0});
     for (auto& s : d->capture.image.threads)
         if (auto t = table_.thread(s.tid)) t->scheduling = s.scheduling, t->long_write.reset();
-    scheduling_.start_polling();
     auto& lead = *table_.thread(HomeTid(p.pid.value));
     p.emptying = emptying(d->capture.kept, d->capture.image);
     if (d->watch) keeper_.keep(p.pid, d->watch->take_kept());
     p.still_watched = std::move(d->watch);
-    deferred_.has_errands(p.pid);
-    tell_of_signals(p, d->signals);                                // ahead of the guest's next instruction
+    registry_.resume(p, Resumption::left_home);
+    signals_.tell_of_signals(p, d->signals);                       // ahead of the guest's next instruction
     if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
     link_.send(FrameType::go_on, 0, KillFrame{p.pid});
     syscalls_.run_waiting(lead);
@@ -449,38 +445,10 @@ void OutgoingMigration::has_left(Process& p) {
     if (p.wanted_home) incoming_.ask_home(p, kAsked);
 }
 
-// That came while its threads stood still. Whoever sent them may have said so through memory. Who had to leave a call in which
-// they would have met it hears of them when it makes that again.
-void OutgoingMigration::tell_of_signals(Process& p, const std::vector<PendingSignal>& signals) {
-    auto waits = [](auto& t) { return t.second->interrupted != 0; };
-    for (auto& signal : signals) {
-        auto taker = table_.thread(signal.tid);
-        auto lead = table_.thread(HomeTid(p.pid.value));
-        if (!taker && lead && lead->interrupted) taker = lead;
-        if (auto other = std::ranges::find_if(p.threads, waits); !taker && other != p.threads.end()) taker = other->second.get();
-        if (taker && taker->interrupted) taker->met_on_its_way.push_back(signal.info);
-        else if (taker || lead) signals_.deliver_to_guest(taker ? *taker : *lead, signal.info);
-    }
-}
-
-// The first call of a thread that has left home in the middle of one. True: signals end it at once, as they would have.
-bool OutgoingMigration::is_ended_by_signals(Thread& t, const CallHead& head, const CallOrigin& from) {
-    auto interrupted = std::exchange(t.interrupted, 0);
-    auto signals = std::exchange(t.met_on_its_way, {});
-    if (signals.empty()) return false;
-    Link::Together together(link_);
-    for (auto& info : signals) signals_.deliver_to_guest(t, info);
-    uint16_t restart = interrupted == EINTR ? uint16_t{abi::kErestartNoHand} : interrupted;
-    if (std::ranges::any_of(signals, [&](auto& info) { return waits_for_child(head.nr, head.args, info); }))
-        restart = abi::kErestartNoIntr;
-    syscalls_.answer_without_deputy(head, from, {.result = -EINTR, .restart = restart});
-    return true;
-}
-
 // Whatever has been done for its journey is undone. Threads that are in the deputy's code come out of it as those of a
 // process that has come home do.
 void OutgoingMigration::stay_here(Process& p, std::string_view why) {
-    bool half_way = std::ranges::any_of(p.threads, [](auto& t) { return t.second->state == Thread::State::preparing; });
+    bool half_way = std::ranges::any_of(p.threads, [](auto& t) { return t.second->call.state() == Thread::State::preparing; });
     if (half_way) {
         p.departure->given_up = why;
         return;
@@ -501,13 +469,14 @@ void OutgoingMigration::stay_here(Process& p, std::string_view why) {
     h.vdso_at = d->capture.vdso;
     for (auto& s : h.image->threads) {
         if (auto t = table_.thread(s.tid); s.sleep_ns && t) t->sleeps_until = steady_clock::now() + nanoseconds(s.sleep_ns);
-        put_behind_sleep(s);
+        put_back_in_interrupted_call(s);
     }
+    registry_.resume(p, Resumption::stayed_home);
     std::vector<Thread*> in_blob;
     for (auto& [tid, t] : p.threads) {
-        if (t->state == Thread::State::idle) in_blob.push_back(t.get());
-        if (t->state != Thread::State::resting && t->state != Thread::State::home) continue;
-        if (std::exchange(t->state, Thread::State::home) != Thread::State::resting) continue;
+        if (t->call.is_idle()) in_blob.push_back(t.get());
+        if (t->call.state() != Thread::State::resting) continue;
+        t->call.run_at_home();
         wait_on_at_home(*t);
         if (p.stopped) interrupt(*t);
         go_on_at_home(p, tid);
@@ -535,8 +504,24 @@ void OutgoingMigration::take_back_lead(Thread& t, std::string_view why) {
     tracee::set_signal_mask(t.tid, s.blocked);
     tracee::die_with_supervisor(t.tid, false);
     p.mask_after_exec.reset();
-    t.state = Thread::State::resting;
+    t.call.rest();
     stay(p, why);
+}
+
+void OutgoingMigration::join(MigrationRegistry& registry) {
+    registry.add(this, {
+        .resume = [this](Process& p, Resumption how) {
+            if (how == Resumption::came_home) keep_who_shares_files_with(p);
+        },
+        .hand_over = [this](Process& p, const HandOver& from) {
+            auto& former = from.former<OutgoingMigration>().keeper_;
+            keeper_.keep(p.pid, former.take(p.pid));
+            former.take_all();
+        },
+        .forget = [this](Process& p, ProgramEnd) {
+            breaks_away(p);
+            keeper_.take(p.pid);
+        }});
 }
 
 }  // namespace omx

@@ -7,25 +7,22 @@
 
 namespace omx {
 
-class DeferredWork;
 class DeputyInjector;
 class DeputyMappings;
 class DeputyStops;
 class Detacher;
 class FileServer;
-class HomeProcfs;
 class IncomingMigration;
 struct JobSetup;
 struct JobStats;
 class KeptFiles;
-class KnownDescriptors;
 class Lifecycle;
+class MigrationRegistry;
 class MigrationRequests;
 class NodeSession;
 class OldCopies;
 class JobPolicy;
 class ProcessTable;
-class SchedulingSync;
 class SignalRouter;
 class SyscallServer;
 class ThreadRestorer;
@@ -36,37 +33,34 @@ public:
     using Process = DeputyProcess;
 
     OutgoingMigration(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, PageKeeper& keeper,
-                      KnownDescriptors& descriptors, ProcessTable& table, JobPolicy& policy, DeputyInjector& injector,
-                      NodeSession& session, OldCopies& old_copies, SchedulingSync& scheduling,
-                      MigrationRequests& requests, FileServer& file_server, HomeProcfs& procfs,
-                      DeputyMappings& mappings, SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle,
-                      DeputyStops& stops, Detacher& detacher, DeferredWork& deferred, IncomingMigration& incoming,
-                      ThreadRestorer& restorer)
+                      ProcessTable& table, const MigrationRegistry& registry, JobPolicy& policy,
+                      DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
+                      MigrationRequests& requests, FileServer& file_server, DeputyMappings& mappings,
+                      SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, DeputyStops& stops,
+                      Detacher& detacher, IncomingMigration& incoming, ThreadRestorer& restorer)
         : setup_(setup),
           link_(link),
           stats_(stats),
           kept_(kept),
           keeper_(keeper),
-          descriptors_(descriptors),
           table_(table),
+          registry_(registry),
           policy_(policy),
           injector_(injector),
           session_(session),
           old_copies_(old_copies),
-          scheduling_(scheduling),
           requests_(requests),
           file_server_(file_server),
-          procfs_(procfs),
           mappings_(mappings),
           syscalls_(syscalls),
           signals_(signals),
           lifecycle_(lifecycle),
           stops_(stops),
           detacher_(detacher),
-          deferred_(deferred),
           incoming_(incoming),
           restorer_(restorer) {}
 
+    void join(MigrationRegistry&);
     std::vector<HomePid> who_leaves_with(HomePid) const;
     std::string send_away(Process&);
     void have_expected(Process&);
@@ -81,14 +75,12 @@ public:
     void on_held(const HeldFrame&);
     void watch_memory(Thread& lead, int status);
     void is_there(Process&);
-    void tell_of_signals(Process&, const std::vector<PendingSignal>&);
-    bool is_ended_by_signals(Thread&, const CallHead&, const CallOrigin&);
     void stay(Process&, std::string_view why);
     void take_back_lead(Thread&, std::string_view why);
-    void keep_who_shares_files_with(const Process&);
     bool sends_memory() const { return !sending_.empty(); }
 
 private:
+    void keep_who_shares_files_with(const Process&);
     std::string_view why_not_now(const Process&) const;
     void announce(Process&, const std::shared_ptr<Company>&);
     std::vector<Process*> company_of(const Process&);
@@ -112,23 +104,20 @@ private:
     JobStats& stats_;
     KeptFiles& kept_;
     PageKeeper& keeper_;
-    KnownDescriptors& descriptors_;
     ProcessTable& table_;
+    const MigrationRegistry& registry_;
     JobPolicy& policy_;
     DeputyInjector& injector_;
     NodeSession& session_;
     OldCopies& old_copies_;
-    SchedulingSync& scheduling_;
     MigrationRequests& requests_;
     FileServer& file_server_;
-    HomeProcfs& procfs_;
     DeputyMappings& mappings_;
     SyscallServer& syscalls_;
     SignalRouter& signals_;
     Lifecycle& lifecycle_;
     DeputyStops& stops_;
     Detacher& detacher_;
-    DeferredWork& deferred_;
     IncomingMigration& incoming_;
     ThreadRestorer& restorer_;
 

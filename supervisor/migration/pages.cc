@@ -73,14 +73,13 @@ void IncomingMigration::plan_intake(Process& p) {
 bool IncomingMigration::reads_pages(Process& p, uint64_t address, size_t bytes) {
     auto& h = *p.homecoming;
     auto lead = table_.thread(h.lead);
-    if (h.state.phase() != MigrationPhase::transferring || !lead || lead->state != Thread::State::idle) return false;
+    if (h.state.phase() != MigrationPhase::transferring || !lead || !lead->call.is_idle()) return false;
     auto [start, length] = PageIntake::pages_of(address, bytes);
-    lead->active.emplace();
-    injector_.post(*lead, {op(SYS_madvise, {start, length, PageIntake::kPopulate}),
+    injector_.post_ours(*lead, {op(SYS_madvise, {start, length, PageIntake::kPopulate}),
                  op(SYS_read, {static_cast<uint64_t>(h.own_descriptor), address, bytes})}, false);
     if (!injector_.wait_inline(*lead, std::chrono::microseconds(PageIntake::kPatience).count())) return false;
-    lead->state = Thread::State::idle;
-    lead->active.reset();
+    lead->call.finish();
+    lead->call.end_errand();
     return true;
 }
 
@@ -135,8 +134,8 @@ bool IncomingMigration::others_bring_shared_memory(HomePid pid) const {
 bool IncomingMigration::closes_own_descriptor(Process& p) {
     auto& h = *p.homecoming;
     auto lead = table_.thread(h.lead);
-    if (!lead || lead->state == Thread::State::ended || h.own_descriptor < 0) return false;
-    if (lead->state == Thread::State::idle)
+    if (!lead || lead->call.has_ended() || h.own_descriptor < 0) return false;
+    if (lead->call.is_idle())
         injector_.post_ours(*lead, {op(SYS_close, {static_cast<uint64_t>(std::exchange(h.own_descriptor, -1))})});
     return true;
 }

@@ -36,7 +36,7 @@ Status may_part(const DeputyProcess& p) {
         return fail("it may share memory with another process");
     if (p.shares_descriptors) return fail("it shares its descriptors with another process");
     if (p.undo || p.undone_by.value || p.unborn_of.value) return fail("it is in the middle of a fork");
-    auto is_in_call = [](auto& t) { return t.second->active_for_guest() || t.second->state == DeputyThread::State::ended; };
+    auto is_in_call = [](auto& t) { return t.second->call.has_guest_call() || t.second->call.has_ended(); };
     if (std::ranges::any_of(p.threads, is_in_call)) return fail("a thread of it is in a call that can't be interrupted");
     if (tracee::is_closed(HomeTid(p.pid.value))) return fail("no other supervisor could trace it");
     return {};
@@ -72,6 +72,7 @@ void RelayMigration::part_with(HomePid pid) {
         return go_on_from(threads), stay_on_node("it can't be handed to a supervisor of its own");
     UniqueFd word(ends[0]), its_word(ends[1]);
     block_signals(threads);
+    record_event(FlightEvent::handover, pid.value);
     next_->link.prepare_for_fork();
     pid_t copy = fork();
     if (copy == 0) hooks_.supervise_alone(threads, std::move(its_word));

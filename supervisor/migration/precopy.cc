@@ -37,7 +37,7 @@ void OutgoingMigration::start_precopy(Process& p, bool stop_and_copy) {
     p.departure->has_rooms = true;
     if (stop_and_copy) return send_ahead(p, Precopy::stop_and_copy(p.pid, p.departure->other));
     auto lead = table_.thread(HomeTid(p.pid.value));
-    if (!lead || p.stopped || lead->long_write || lead->state != Thread::State::home || TaskStatus(p.pid).has_ended()) return;
+    if (!lead || p.stopped || lead->long_write || !lead->call.is_at_home() || TaskStatus(p.pid).has_ended()) return;
     p.departure->precopy = Departure::Precopying::starts;
     lead->asleep = asleep(lead->tid);
     interrupt(*lead);

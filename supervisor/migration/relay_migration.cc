@@ -24,6 +24,7 @@
 #include "loader/image/image_check.h"
 #include "loader/image/remote_regions.h"
 #include "loader/os/scheduling.h"
+#include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/home_clocks.h"
@@ -39,6 +40,7 @@
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/greeting.h"
@@ -46,7 +48,7 @@
 #include "supervisor/session/lanes.h"
 #include "supervisor/session/node_channel.h"
 #include "supervisor/session/node_session.h"
-#include "supervisor/session/scheduling_sync.h"
+#include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
@@ -54,7 +56,7 @@ namespace omx {
 namespace {
 constexpr int kReachMs = 1000;                   // who has just been reached by the command that asks for this
 constexpr off_t kFetchedAhead = 128 << 20;       // of bigger files the node fetches what is touched
-constexpr size_t kQueueBytes = 1 << 20;          // of pages that pass here: calls wait behind them,
+constexpr size_t kRelayQueueBytes = 1 << 20;          // of pages that pass here: calls wait behind them,
 constexpr int kQueueMs = 30'000;                 // for so long at most
 
 // What the answer to a call writes, kept for a memory that is elsewhere.
@@ -227,7 +229,7 @@ bool RelayMigration::pass_on(const Frame& f) {
         return false;
     }
     next.link.send(f.type, 0, f.body, pages ? Link::Priority::bulk : Link::Priority::urgent);
-    if (next.link.queued_bytes() < kQueueBytes) return true;
+    if (next.link.queued_bytes() < kRelayQueueBytes) return true;
     if (auto gone = next.link.flush(kQueueMs); !gone) stay_on_node(gone.error().what);
     return true;
 }
@@ -237,7 +239,7 @@ void RelayMigration::tend_next_node() {
     if (!next_) return;
     auto p = table_.process(next_->pid);
     if (!p || !p->away || p->ending || p->guest_gone) return stay_on_node("it has ended");
-    auto is_idle = [](auto& t) { return t.second->state == Thread::State::idle; };
+    auto is_idle = [](auto& t) { return t.second->call.is_idle(); };
     if (next_->has_it && std::ranges::all_of(p->threads, is_idle)) return part_with(p->pid);
     if (!next_->arrival.empty() && next_->link.queued_bytes() == 0)
         next_->link.send(FrameType::arrival, 0, View(std::exchange(next_->arrival, {})));
@@ -280,9 +282,14 @@ void RelayMigration::on_next_homecoming(Process& p, const HomecomingFrame& frame
 // When its threads are those of its image. Whose call can be left has to have left it: its answer is in the image.
 void RelayMigration::ask_for_next_image(Process& p, Thread* lead) {
     auto leaves = [](auto& t) {
-        return t.second->state == Thread::State::calling && t.second->active_for_guest() && may_be_left(*t.second);
+        return t.second->call.runs_guest_call() && may_be_left(*t.second);
     };
     if (std::ranges::any_of(p.threads, leaves)) return;            // until then: collect_at_home
+    auto ends_soon = [](auto& t) {
+        auto active = t.second->call.active();
+        return t.second->call.runs_guest_call() && !may_block(active->call.nr, active->call.guest);
+    };
+    if (!lead && std::ranges::any_of(p.threads, ends_soon)) return;
     if (!lead) return stay_on_node("its threads are in calls that can't be interrupted");
     auto& h = *p.homecoming;
     h.state.advance(MigrationPhase::mapping);
@@ -362,13 +369,13 @@ Status RelayMigration::put_in_front(const Thread& t, ThreadState& s) {
     if (!scheduling) return std::unexpected(scheduling.error());
     s.scheduling = std::move(*scheduling);
     auto& stands = next_->threads.emplace_back(
-        NextNode::Stands{.tid = t.tid, .blocked = s.blocked, .calls = t.active_for_guest(), .scheduling = s.scheduling});
+        NextNode::Stands{.tid = t.tid, .blocked = s.blocked, .calls = t.call.has_guest_call(), .scheduling = s.scheduling});
     auto& r = s.regs;
     auto number = std::exchange(r.orig_rax, ~uint64_t{0});
     auto was_left = std::exchange(s.call, 0) != 0;
     auto meant = -static_cast<int64_t>(r.rax);
     if (static_cast<int64_t>(number) < 0 || !begins_again(meant)) return {};
-    if (auto& late = t.late_reply; late && (was_left || (late->made_again && late->nr == number))) {
+    if (auto late = t.call.kept(); late && (was_left || (late->made_again && late->nr == number))) {
         Elsewhere memory(next_->brought);                          // Even an interrupted select or ppoll has written its time left.
         auto applied = apply_reply(View(late->body), late->nr, {}, memory);
         OMX_CHECK(applied, "applying a reply of our own");
@@ -428,6 +435,7 @@ void RelayMigration::has_moved_on(Process& p) {
 
 // The link is that node's. `standing`: its threads, if they have just been taken hold of.
 void RelayMigration::go_on_there(Process& p, NextNode& next, Homecoming& h, std::span<const StandingThread> standing) {
+    record_event(FlightEvent::migration_commit, p.pid.value);
     p.is_now(true, "");
     p.moves++;
     p.remote_cpu.commit();
@@ -439,24 +447,24 @@ void RelayMigration::go_on_there(Process& p, NextNode& next, Homecoming& h, std:
         if (!t) continue;
         t->interrupted = stands.interrupted;
         t->scheduling = std::move(stands.scheduling);
-        scheduling_.tell_scheduling(*t);
         unpark(*t);
         if (!stands.more_signals) t->new_mask = stands.blocked;
         t->blocked_for_call = 0;
-        t->waiting.reset();                                        // it hadn't begun: see put_in_front
-        if (!stands.calls) t->late_reply.reset();
-        else if (t->active_for_guest()) t->active->made_again = true;
+        t->call.drop_queued();                                    // it hadn't begun: see put_in_front
+        if (!stands.calls) t->call.take_kept();
+        else if (t->call.has_guest_call()) t->call.outlive_migration();
     }
+    registry_.resume(p, Resumption::moved_on);
     auto signals = std::move(h.image->pending);
     std::ranges::move(h.signals, std::back_inserter(signals));
-    outgoing_.tell_of_signals(p, signals);
+    signals_.tell_of_signals(p, signals);
     if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
     link_.send(FrameType::go_on, 0, KillFrame{p.pid});
     auto pid = p.pid;
     go_on_from(standing);
     if (!table_.process(pid)) return;
     for (auto& [tid, t] : p.threads)
-        if (t->state == Thread::State::idle) syscalls_.run_waiting(*t);
+        if (t->call.is_idle()) syscalls_.run_waiting(*t);
     if (p.stopped)                                                 // its deputy has worked for the journey all the same
         for (auto& [tid, t] : p.threads) interrupt(*t);
     if (p.wanted_home) incoming_.ask_home(p, kAsked);

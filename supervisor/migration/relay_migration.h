@@ -20,13 +20,13 @@ class KeptFiles;
 class Lanes;
 class Lifecycle;
 class MetadataServer;
+class MigrationRegistry;
 class MigrationRequests;
 class NodeSession;
-class OutgoingMigration;
 class JobPolicy;
 class ProcessTable;
 class Residents;
-class SchedulingSync;
+class SignalRouter;
 class SyscallServer;
 class Termination;
 
@@ -41,11 +41,11 @@ public:
     };
 
     RelayMigration(JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Control& control, JobStats& stats,
-                   Residents& residents, SharedFiles& shared, KeptFiles& kept, ProcessTable& table, JobPolicy& policy,
-                   JobReport& report, NodeSession& session, SchedulingSync& scheduling, MigrationRequests& requests,
-                   FileServer& file_server, MetadataServer& metadata, SyscallServer& syscalls, Lifecycle& lifecycle,
-                   Termination& termination, DeputyStops& stops, OutgoingMigration& outgoing,
-                   IncomingMigration& incoming, Hooks hooks)
+                   Residents& residents, SharedFiles& shared, KeptFiles& kept, ProcessTable& table,
+                   const MigrationRegistry& registry, JobPolicy& policy, JobReport& report, NodeSession& session,
+                   MigrationRequests& requests, FileServer& file_server, MetadataServer& metadata,
+                   SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, Termination& termination,
+                   DeputyStops& stops, IncomingMigration& incoming, Hooks hooks)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -56,18 +56,18 @@ public:
           shared_(shared),
           kept_(kept),
           table_(table),
+          registry_(registry),
           policy_(policy),
           report_(report),
           session_(session),
-          scheduling_(scheduling),
           requests_(requests),
           file_server_(file_server),
           metadata_(metadata),
           syscalls_(syscalls),
+          signals_(signals),
           lifecycle_(lifecycle),
           termination_(termination),
           stops_(stops),
-          outgoing_(outgoing),
           incoming_(incoming),
           hooks_(std::move(hooks)) {}
 
@@ -116,18 +116,18 @@ private:
     SharedFiles& shared_;
     KeptFiles& kept_;
     ProcessTable& table_;
+    const MigrationRegistry& registry_;
     JobPolicy& policy_;
     JobReport& report_;
     NodeSession& session_;
-    SchedulingSync& scheduling_;
     MigrationRequests& requests_;
     FileServer& file_server_;
     MetadataServer& metadata_;
     SyscallServer& syscalls_;
+    SignalRouter& signals_;
     Lifecycle& lifecycle_;
     Termination& termination_;
     DeputyStops& stops_;
-    OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
     Hooks hooks_;
 

@@ -9,28 +9,24 @@
 #include "loader/image/image_check.h"
 #include "loader/os/task_status.h"
 #include "loader/vdso/node_vdso.h"
-#include "protocol/base/kernel_abi.h"
-#include "protocol/syscalls/judges.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/base/reasons.h"
-#include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/termination.h"
 #include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
-#include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/migration/relay_migration.h"
-#include "supervisor/mm/deputy_mappings.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
-#include "supervisor/session/job_report.h"
+#include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
 // A call that may last for long, and needs nothing of its guest meanwhile. Others are over in a moment.
 bool goes_on_alone(const DeputyThread& t) {
-    if (!t.active_for_guest() || t.active->proc || t.active->from.lane || may_be_left(t)) return false;
-    return t.process->slots->slot(t.slot).ops[t.active->guest_op].flags & OMX_OP_GUEST_CALL;
+    if (!t.call.has_guest_call() || t.call.active()->proc || t.call.active()->from.lane || may_be_left(t)) return false;
+    return t.process->slots->slot(t.slot).ops[t.call.active()->guest_op].flags & OMX_OP_GUEST_CALL;
 }
 
 // It may have been on its way for a call that only home can make: then it ends.
@@ -76,51 +72,36 @@ static std::vector<SlotOp> empty_again(const DeputyProcess& p, const Homecoming&
 // (is_made_already). What the others have brought goes to the node. What has been mapped is undone, as when a process has left
 // home.
 void IncomingMigration::stay_there(Process& p) {
-    auto is_busy = [](auto& t) { return t.second->state == Thread::State::calling && !goes_on_alone(*t.second); };
+    auto is_busy = [](auto& t) { return t.second->call.is_posted() && !goes_on_alone(*t.second); };
     if (std::ranges::any_of(p.threads, is_busy) || closes_own_descriptor(p)) return;
     for (auto& [tid, t] : p.threads)
-        if (t->state == Thread::State::calling) t->active->made_again = true;
+        if (t->call.is_posted()) t->call.outlive_migration();
     auto h = std::move(p.homecoming);
     if (h->image) p.emptying = empty_again(p, *h);
     if (h->opened) p.emptying.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 0}));
     if (h->files_before) prlimit(p.pid.value, RLIMIT_NOFILE, &*h->files_before, nullptr);
     if (auto lead = table_.thread(h->lead)) stop_cpu_timers_again(*lead, *h);
-    deferred_.has_errands(p.pid);
     p.coming_ahead.reset();
     p.remote_cpu.roll_back();
     bool moved_on = h->is_relay();
     if (!moved_on) p.wanted_home = p.to_be_let_go = false;
     p.why = h->stays == kCalledOff ? h->stays : fmt::format("it can't {}: {}", moved_on ? "go to another node" : "come home", h->stays);
-    if (detacher_.is_asked_to_end()) report_.say(fmt::format("{} {}", p.program, p.why));
+    registry_.resume(p, Resumption::stayed_on_node);
     for (auto& [tid, t] : p.threads) {
         t->sleeps_until.reset();
-        t->waiting.reset();                                        // it hadn't begun
-        t->asked_to_leave_call = false;                            // it was over before that
+        t->call.drop_queued();                                     // it hadn't begun
+        t->call.take_leave_request();                              // it was over before that
         if (auto more = std::exchange(t->blocked_for_call, 0)) t->new_mask = TaskStatus(tid).mask("SigBlk") & ~more;
     }
-    outgoing_.tell_of_signals(p, h->signals);                                // before the answers that they have interrupted
-    for (auto& [tid, t] : p.threads) answer_who_stays(*t, h->signals);
+    signals_.tell_of_signals(p, h->signals);                                 // before the answers that they have interrupted
+    for (auto& [tid, t] : p.threads) syscalls_.send_kept_reply(*t, h->signals);
     if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
     link_.send(FrameType::stays, 0, KillFrame{p.pid});
     for (auto& [tid, t] : p.threads)
-        if (t->state == Thread::State::idle) syscalls_.run_waiting(*t);
+        if (t->call.is_idle()) syscalls_.run_waiting(*t);
     if (p.stopped)                                                 // its deputy has worked for the journey all the same
         for (auto& [tid, t] : p.threads) interrupt(*t);
     if (p.wanted_home) ask_home(p, kAsked);
-}
-
-// The node still waits for it, unless the call has left the thread already: then nobody there knows its number any more.
-void IncomingMigration::answer_who_stays(Thread& t, const std::vector<PendingSignal>& met) {
-    if (!t.late_reply || t.late_reply->made_again) return;         // that one is yet to be made again
-    auto late = *std::exchange(t.late_reply, std::nullopt);
-    auto finds_child = [&](auto& s) { return waits_for_child(late.nr, late.args, s.info); };
-    if (late.restart && std::ranges::any_of(met, finds_child)) {
-        late.body.clear();
-        Writer w(late.body);
-        encode_reply({}, {.result = -EINTR, .restart = abi::kErestartNoIntr}, w);
-    }
-    mappings_.tell_shared();                                                 // as ahead of every answer: see begin_reply
-    link_.send(FrameType::reply, late.id, View(late.body));
 }
 
 }  // namespace omx

@@ -14,9 +14,9 @@
 #include "loader/image/thread_state.h"
 #include "protocol/base/masks.h"
 #include "remote/process/guest_process_memory.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/rest_frame.h"
 #include "supervisor/control/migration_requests.h"
-#include "supervisor/process/kept_files.h"
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/lifecycle.h"
@@ -68,10 +68,10 @@ static void finish_call_at_home(DeputyThread&, ThreadState&);
 void ThreadRestorer::collect_at_home(Thread& t) {
     auto& p = *t.process;
     auto& h = *p.homecoming;
-    if (t.active->in_vain) return lifecycle_.finish_clone_if_ready(t);
-    bool ours = !t.active_for_guest();
-    bool half_done = t.active->written && h.state.phase() == MigrationPhase::resuming;
-    if (ours) t.active.reset();
+    if (t.call.is_given_back()) return lifecycle_.finish_clone_if_ready(t);
+    bool ours = !t.call.has_guest_call();
+    bool half_done = t.call.active()->written && h.state.phase() == MigrationPhase::resuming;
+    if (ours) t.call.end_errand();
     else keep_result(t);
     if (half_done) {                           // It stands behind the call like a thread that was woken in it: see leave_blob.
         auto& s = *h.state_of(t.tid);
@@ -90,9 +90,7 @@ void ThreadRestorer::collect_at_home(Thread& t) {
 // What a call has brought, as the node would have got it: its thread is free for other work, and the memory for it may
 // not be here yet.
 void keep_result(DeputyThread& t) {
-    auto active = std::move(*t.active);
-    t.active.reset();
-    t.held_reply.reset();
+    auto& active = *t.call.active();
     // What was asked of the node about another process's memory is read anew, at home.
     // So is CPU time, of which this answer lacks the node's part.
     bool again = active.proc || reads_cpu_time(active.call.nr, active.call.guest);
@@ -100,21 +98,16 @@ void keep_result(DeputyThread& t) {
 }
 
 void keep_result(DeputyThread& t, const ActiveCall& active, const ReplyHead& head) {
-    auto& kept = t.late_reply.emplace();
-    kept.id = active.from.id;
-    kept.nr = active.call.nr;
-    kept.args = active.call.guest;
-    kept.time_left = time_left_of(active);
-    kept.made_again = active.made_again;
+    KeptReply kept{.restart = head.restart, .time_left = time_left_of(active, active.restart)};
     if (head.restart && !t.signals_met) t.interrupted_wait.note(active.call.nr, active.call.guest, active.since);
     Writer w(kept.body);
-    kept.restart = head.restart;
     encode_reply(active.call, head, w);
+    t.call.keep(std::move(kept));
 }
 
 // What the call of a thread has brought goes where it belongs, and its registers say so.
 static void finish_call_at_home(DeputyThread& t, ThreadState& s) {
-    auto late = *std::exchange(t.late_reply, std::nullopt);
+    auto late = *t.call.take_kept();
     bool in_front = late.made_again && s.regs.orig_rax == late.nr && call_arguments(s.regs) == late.args &&
                     begins_again(-static_cast<int64_t>(s.regs.rax));
     if (s.call == 0 && !in_front) return;      // its answer has reached the node
@@ -192,9 +185,9 @@ bool ThreadRestorer::takes_up_sleep(Thread& t, ThreadState& s) {
 void ThreadRestorer::go_back(Thread& t) {
     auto& p = *t.process;
     auto& h = *p.homecoming;
-    t.waiting.reset();  // a call that hadn't begun begins anew by itself
+    t.call.drop_queued();  // a call that hadn't begun begins anew by itself
     auto& s = *h.state_of(t.tid);
-    if (t.late_reply) finish_call_at_home(t, s);
+    if (t.call.kept()) finish_call_at_home(t, s);
     t.new_mask.reset();
     if (t.tid == h.lead) start_cpu_timers_again(t, *h.image);
     if (!t.told.waiting.empty()) return syscalls_.run_waiting(t);            // and then here again
@@ -288,10 +281,9 @@ void ThreadRestorer::leave_blob(Thread& t) {
     auto& p = *t.process;
     auto& h = *p.homecoming;
     auto& s = *h.state_of(t.tid);
-    t.active.reset();
-    t.state = Thread::State::home;
+    t.call.run_at_home();
     bool last = std::ranges::all_of(p.threads, [](auto& other) {
-        return other.second->state == Thread::State::home || other.second->state == Thread::State::ended;
+        return other.second->call.is_at_home() || other.second->call.has_ended();
     });
     auto tid = t.tid;
     if (!h.runs_since) h.runs_since = steady_clock::now();
@@ -319,9 +311,7 @@ void ThreadRestorer::leave_blob(Thread& t) {
         requests_.tell_how_far(p.pid, h.bytes, h.stood_still());
         p.homecoming.reset();
         p.slots.reset();
-        kept_.forget(p.pid);
-        if (std::ranges::none_of(table_.processes(), [](auto& other) { return other.second->homecoming != nullptr; }))
-            incoming_.forget_coming_memory();
+        registry_.resume(p, Resumption::runs_at_home);
     }
     if (dies.value) return last ? go_on_at_home(p, dies) : void();
     if (deadly && last) p.dumps_for = deadly->signal;
@@ -362,7 +352,7 @@ void ThreadRestorer::go_back(Process& p) {
     std::vector<HomeTid> tids;
     for (auto& [tid, t] : p.threads) tids.push_back(tid);
     for (auto tid : tids)
-        if (auto t = table_.thread(tid); t && p.homecoming && t->state == Thread::State::idle) go_back(*t);
+        if (auto t = table_.thread(tid); t && p.homecoming && t->call.is_idle()) go_back(*t);
 }
 
 }  // namespace omx

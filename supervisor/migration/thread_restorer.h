@@ -10,8 +10,8 @@ class DeputyStops;
 class Detacher;
 class FileRecalls;
 class IncomingMigration;
-class KeptFiles;
 class Lifecycle;
+class MigrationRegistry;
 class MigrationRequests;
 class ProcessTable;
 class SyscallServer;
@@ -21,12 +21,12 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    ThreadRestorer(KeptFiles& kept, FileRecalls& recalls, ProcessTable& table, DeputyInjector& injector,
-                   MigrationRequests& requests, SyscallServer& syscalls, Lifecycle& lifecycle, DeputyStops& stops,
-                   Detacher& detacher, IncomingMigration& incoming)
-        : kept_(kept),
-          recalls_(recalls),
+    ThreadRestorer(FileRecalls& recalls, ProcessTable& table, const MigrationRegistry& registry,
+                   DeputyInjector& injector, MigrationRequests& requests, SyscallServer& syscalls, Lifecycle& lifecycle,
+                   DeputyStops& stops, Detacher& detacher, IncomingMigration& incoming)
+        : recalls_(recalls),
           table_(table),
+          registry_(registry),
           injector_(injector),
           requests_(requests),
           syscalls_(syscalls),
@@ -47,9 +47,9 @@ private:
     bool put_traps_back(Thread&);
     bool take_blob_away(Thread&);
 
-    KeptFiles& kept_;
     FileRecalls& recalls_;
     ProcessTable& table_;
+    const MigrationRegistry& registry_;
     DeputyInjector& injector_;
     MigrationRequests& requests_;
     SyscallServer& syscalls_;

@@ -22,7 +22,7 @@ using Kind = CpuTimerState::Kind;
 using Setting = itimerspec;
 static_assert(sizeof(Setting) == sizeof(itimerval));
 constexpr size_t kMostTimers = OMX_PAGE / 2 / sizeof(Setting) - 1;
-constexpr uint64_t kSecond = 1'000'000'000;
+constexpr uint64_t kNsPerSecond = 1'000'000'000;
 
 uint64_t unit_of(const CpuTimerState& timer) { return timer.kind == Kind::interval ? 1000 : 1; }
 
@@ -42,7 +42,7 @@ ToldCall set_call(const CpuTimerState& timer, const Setting& setting) {
 Setting setting_of(const CpuTimerState& timer) {
     auto time = [unit = unit_of(timer)](uint64_t ns) {
         ns += unit - 1;                                            // what is left is never nothing
-        return timespec{static_cast<time_t>(ns / kSecond), static_cast<long>(ns % kSecond / unit)};
+        return timespec{static_cast<time_t>(ns / kNsPerSecond), static_cast<long>(ns % kNsPerSecond / unit)};
     };
     return {time(timer.interval_ns), time(timer.left_ns)};
 }
@@ -85,7 +85,7 @@ void note_stopped_timers(DeputyThread& lead, Image& image) {
         Setting was;
         std::memcpy(&was, in_slot(lead, at += sizeof was, sizeof was), sizeof was);
         auto ns = [unit = unit_of(timer)](const timespec& t) {
-            return std::min(static_cast<uint64_t>(t.tv_sec), CpuTimerState::kMostNs / kSecond - 1) * kSecond +
+            return std::min(static_cast<uint64_t>(t.tv_sec), CpuTimerState::kMostNs / kNsPerSecond - 1) * kNsPerSecond +
                    static_cast<uint64_t>(t.tv_nsec) * unit;
         };
         timer.left_ns = ns(was.it_value), timer.interval_ns = ns(was.it_interval);
@@ -94,7 +94,7 @@ void note_stopped_timers(DeputyThread& lead, Image& image) {
     rlimit limit{};
     timespec used{};
     if (prlimit(pid.value, RLIMIT_CPU, nullptr, &limit) == 0 && clock_gettime(id_of({pid, HomeTid()}), &used) == 0)
-        add_limit_timers(image.cpu_timers, limit, static_cast<uint64_t>(used.tv_sec) * kSecond + static_cast<uint64_t>(used.tv_nsec));
+        add_limit_timers(image.cpu_timers, limit, static_cast<uint64_t>(used.tv_sec) * kNsPerSecond + static_cast<uint64_t>(used.tv_nsec));
 }
 
 // It stays at home after all. Its main thread sets them on its way out of the deputy's code.

@@ -29,9 +29,9 @@ void DeputyMappings::say_what_it_may_lock(Thread& t, const CallHead& head, const
     auto dir = ProcDir::open(HomePid(t.tid.value));
     auto bytes = dir ? lockable_bytes(*dir) : std::unexpected(dir.error());
     if (!bytes) return answer_without_deputy(head, from, {.result = -EAGAIN});
-    t.active = ActiveCall{.from = from, .since = std::chrono::steady_clock::now()};
-    t.active->call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
-    if (setup_.trace_file) t.active->text = fmt::format("{}(…)", call_name(head.nr));
+    auto active = call_without_buffers(head, from);
+    if (setup_.trace_file) active.text = fmt::format("{}(…)", call_name(head.nr));
+    t.call.begin(std::move(active));
     reply(t, {0, 0}, std::as_bytes(std::span(&*bytes, 1)), "supervisor");
 }
 
@@ -40,19 +40,22 @@ void DeputyMappings::start_remote_access(Thread& t, const CallHead& head, const 
     constexpr uint32_t kBalancedExcessMs = 150, kPinnedExcessMs = 10'000;
     auto access = remote_memory::Access::of(head.args).value_or(remote_memory::Access());
     if (!access.is_supported()) return session_.link_lost({"the node sent an access to memory that makes no sense"});
-    t.active = ActiveCall{.from = from, .since = std::chrono::steady_clock::now()};
-    t.active->call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
-    if (setup_.trace_file) t.active->text = fmt::format("futex(remote memory at {:#x}, …)", access.offset);
-    if (access.excess_ms > (t.process->balanced ? kBalancedExcessMs : kPinnedExcessMs)) return reply(t, {0, kComeHome});
+    auto active = call_without_buffers(head, from);
+    if (setup_.trace_file) active.text = fmt::format("futex(remote memory at {:#x}, …)", access.offset);
+    if (access.excess_ms > (t.process->balanced ? kBalancedExcessMs : kPinnedExcessMs)) {
+        t.call.begin(std::move(active));
+        return reply(t, {0, kComeHome});
+    }
     auto ops = remote_window::carry_out(t, access);
-    if (access.kind == remote_memory::AccessKind::futex) t.active->guest_op = static_cast<unsigned>(ops.size() - 1);
-    if (access.may_wait()) t.active->arena = std::make_unique<SlotArena>(*t.process->slots, t.slot);
+    if (access.kind == remote_memory::AccessKind::futex) active.guest_op = static_cast<unsigned>(ops.size() - 1);
+    if (access.may_wait()) active.arena = std::make_unique<SlotArena>(*t.process->slots, t.slot);
+    t.call.begin(std::move(active));
     injector_.post(t, ops, false);
     if (injector_.wait_inline(t, access.may_wait() ? 30 : 300)) hooks_.collect(t);
 }
 
 void DeputyMappings::finish_remote_access(Thread& t, const ReplyHead& head) {
-    auto access = remote_memory::Access::of(t.active->call.guest);
+    auto access = remote_memory::Access::of(t.call.active()->call.guest);
     if (!access || access->kind == remote_memory::AccessKind::futex || head.result != 0) return reply(t, head);
     auto content = remote_window::old_content(t, *access);
     reply(t, head, std::as_bytes(std::span(content)));
@@ -74,30 +77,30 @@ void DeputyMappings::start_mmap(Thread& t, const CallHead& head, const CallOrigi
                      {0, head.args[1], head.args[2], head.args[3] & ~place_flags, head.args[4], head.args[5]},
                      OMX_OP_STOP_ON_ERROR));
     ops.push_back(op(SYS_munmap, {0, head.args[1]}, OMX_OP_RESULT_AS_ARG0));
-    t.active = std::move(active);
+    t.call.begin(std::move(active));
     injector_.post(t, ops, false);
     if (injector_.wait_inline(t, 300)) hooks_.collect(t);
 }
 
 void DeputyMappings::finish_mmap(Thread& t, const ReplyHead& head) {
-    bool opened = t.active->opened;
+    bool opened = t.call.active()->opened;
     answer_mmap(t, head);
-    if (!opened || t.state != Thread::State::idle || t.active) return;
+    if (!opened || !t.call.is_idle() || t.call.active()) return;
     bool needed = std::ranges::any_of(t.process->threads,
-                                      [](auto& other) { return other.second->active && other.second->active->opened; });
+                                      [](auto& other) { return other.second->call.active() && other.second->call.active()->opened; });
     if (!needed) injector_.post_ours(t, {op(SYS_prctl, {PR_SET_DUMPABLE, 0})});
 }
 
 void DeputyMappings::answer_mmap(Thread& t, const ReplyHead& head) {
     if (head.result < 0 && head.result > -4096) return reply(t, head);
-    auto args = t.active->call.guest;
+    auto args = t.call.active()->call.guest;
     constexpr std::string_view kHuge = "huge pages are reserved at home, the node may have none";
     if (args[3] & MAP_ANONYMOUS) return reply(t, {0, kComeHome}, std::as_bytes(std::span(kHuge)));
     auto number = static_cast<int>(args[4]);
     auto file = borrow_descriptor(t, number);
     if (!file && file.error().code == EPERM) {
-        if (t.active->opened) return reply(t, {-EAGAIN, 0});  // it closes itself again and again
-        return start_mmap(t, {.tid = t.tid, .nr = SYS_mmap, .args = args}, CallOrigin(t.active->from), true);
+        if (t.call.active()->opened) return reply(t, {-EAGAIN, 0});  // it closes itself again and again
+        return start_mmap(t, {.tid = t.tid, .nr = SYS_mmap, .args = args}, t.call.withdraw().from, true);
     }
     if (!file) return reply(t, {-EBADF, 0});  // closed meanwhile by another thread
     struct stat st {};

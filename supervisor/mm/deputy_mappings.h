@@ -11,6 +11,7 @@ class DeputyInjector;
 class FileServer;
 struct JobSetup;
 class KeptFiles;
+class MigrationRegistry;
 class NodeSession;
 class ProcessTable;
 
@@ -40,6 +41,7 @@ public:
           file_server_(file_server),
           hooks_(std::move(hooks)) {}
 
+    void join(MigrationRegistry&);
     void say_what_it_may_lock(Thread&, const CallHead&, const CallOrigin&);
     void start_mmap(Thread&, const CallHead&, const CallOrigin&, bool opened = false);
     void finish_mmap(Thread&, const ReplyHead&);
@@ -51,7 +53,6 @@ public:
     void on_shared(const SharedFrame&);
     void on_shared_done(const SharedDone&);
     void sync_shared(Thread&, const CallHead&, const CallOrigin&);
-    Status share_files(Process&);
     // False if the process has ended meanwhile. Its record may be gone then.
     bool remap_closed_files(Process&);
     std::string why_not_exclusive(const Process&, int file) const;
@@ -62,6 +63,7 @@ public:
     void follow_open(Thread&);
 
 private:
+    Status share_files(Process&);
     void reply(Thread& t, const ReplyHead& head, View attachment = {}, std::string_view where = "deputy") const {
         hooks_.reply(t, head, attachment, where);
     }

@@ -32,7 +32,7 @@ void DeputyMappings::start_memory_check(Thread& t, const CallHead& head, const C
                      ? op(head.nr, {head.args[0], result_at, result_at + sizeof(uint64_t)})
                      : op(SYS_process_vm_readv, {head.args[0], at + offsetof(OneByte, to), 1,
                                                  at + offsetof(OneByte, from), 1, 0});
-    t.active = std::move(active);
+    t.call.begin(std::move(active));
     injector_.post(t, {asked}, false);
     if (injector_.wait_inline(t, 300)) hooks_.collect(t);
 }

@@ -12,6 +12,7 @@
 #include "supervisor/mm/remap.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/kept_files.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/outsiders.h"
 #include "supervisor/session/node_session.h"
 
@@ -21,7 +22,7 @@ namespace omx {
 void DeputyMappings::answer_with_zeroes(Thread& t, bool writable) {
     Bytes attachment;
     Writer w(attachment);
-    if (t.active->call.guest[3] & MAP_SHARED) FileKey{}.encode(w), SharedGrant{.writable = writable}.encode(w);
+    if (t.call.active()->call.guest[3] & MAP_SHARED) FileKey{}.encode(w), SharedGrant{.writable = writable}.encode(w);
     reply(t, {0, 0}, View(attachment));
 }
 
@@ -116,13 +117,13 @@ std::string_view DeputyMappings::why_only_at_home(const Thread& t, const HomeCal
 }
 
 void DeputyMappings::follow_open(Thread& t) {
-    auto& call = t.active->call;
+    auto& call = t.call.active()->call;
     if (call.nr != SYS_open && call.nr != SYS_openat && call.nr != SYS_openat2 && call.nr != SYS_creat) return;
-    auto& result = t.process->slots->slot(t.slot).ops[t.active->guest_op].result;
+    auto& result = t.process->slots->slot(t.slot).ops[t.call.active()->guest_op].result;
     if (result == -EWOULDBLOCK) {
         shared_.recall_wanted(link_);
         for (auto& copy : kept_.copies()) copy.is_stale();
-        if (FileLease::last_break() >= t.active->since) result = -EINTR, t.active->restart = abi::kErestartNoIntr;
+        if (FileLease::last_break() >= t.call.active()->since) result = -EINTR, t.call.interrupt(abi::kErestartNoIntr);
     }
     auto flags = call.nr == SYS_open ? call.guest[1] : call.nr == SYS_openat ? call.guest[2] : uint64_t{O_RDWR};
     bool is_new = (flags & (O_CREAT | O_EXCL)) == (O_CREAT | O_EXCL);
@@ -151,6 +152,14 @@ void DeputyMappings::on_shared_done(const SharedDone& done) { shared_.on_done(do
 // Of the calling guest's mappings the node knows: it says which file, or 0 for several.
 void DeputyMappings::sync_shared(Thread&, const CallHead& head, const CallOrigin& from) {
     answer_without_deputy(head, from, {.result = shared_.sync(head.args[3], static_cast<int>(head.args[2]))});
+}
+
+void DeputyMappings::join(MigrationRegistry& registry) {
+    registry.add(this, {
+        .quiesce = [this](Process& p, const MigrationState& state) {
+            return state.kind() == MigrationKind::outgoing ? share_files(p) : Status();
+        },
+        .forget = [](Process& p, ProgramEnd) { p.steering.with_sharers_until = 0; }});
 }
 
 }  // namespace omx

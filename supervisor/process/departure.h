@@ -37,7 +37,9 @@ inline bool have_one(int what, HomePid one, HomePid other) {
 Status may_leave(HomePid);
 
 struct Departure {
-    MigrationState state{MigrationKind::outgoing};
+    explicit Departure(HomePid pid) : state(MigrationKind::outgoing, pid) {}
+
+    MigrationState state;
     std::shared_ptr<Company> company;    // itself included
     HomeCapture capture;
     bool expected_there = false;         // the node has what it maps

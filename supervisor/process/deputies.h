@@ -8,6 +8,7 @@
 #include "supervisor/base/colleagues.h"
 #include "supervisor/process/departure.h"
 #include "supervisor/process/homecoming.h"
+#include "supervisor/calls/deputy_call.h"
 #include "supervisor/calls/interrupted_calls.h"
 #include "supervisor/calls/long_writes.h"
 #include "supervisor/process/new_program.h"
@@ -30,13 +31,6 @@ namespace omx {
 
 struct DeputyProcess;
 
-// Where a call came from and its answer goes.
-struct CallOrigin {
-    uint64_t id = 0;         // of the frame
-    uint64_t lane = 0;       // over which it came; 0: the link
-    bool ours() const { return id == 0 && lane == 0; }  // nobody waits for a reply
-};
-
 // A directory that is walked through: see entries.cc.
 struct ListedDirectory {
     uint64_t device = 0, inode = 0;
@@ -47,56 +41,12 @@ struct ListedDirectory {
     bool is(const struct stat& s) const { return s.st_dev == device && s.st_ino == inode; }
 };
 
-// It reads or writes a file of /proc about a process that is away; the node has been asked (home_procfs.cc).
-struct ProcCall {
-    uint64_t id = 0;                         // of that question
-    ProcPath path;
-    std::optional<uint64_t> offset;          // said by the call; else the file's own is used, and moved
-    bool write = false;
-    UniqueFd file;                           // a copy of the deputy's
-    std::unique_ptr<Arena> arena;            // where the call's buffers are meanwhile
-};
-
-// A call in flight: from its frame to its reply.
-struct ActiveCall {
-    CallOrigin from;
-    HomeCall call;
-    std::unique_ptr<SlotArena> arena;
-    PagePipe* pages = nullptr;               // hold what was read, in the place of its buffer
-    std::optional<ProcCall> proc;            // no deputy is at it, but the node
-    unsigned guest_op = 0;                   // index of the guest's call among the slot's operations
-    uint16_t restart = 0;                    // see ReplyHead
-    uint16_t woken = 0;                      // by what ends nothing: how its kernel means to make it again
-    bool opened = false;                     // mmap: the process was closed (PR_SET_DUMPABLE, 0), and will be again
-    // clone of a thread: the slot it will use. The reply waits until the new task stands ready.
-    std::optional<unsigned> child_slot;
-    bool made_untraced = false;              // that task: see take_on_thread
-    uint64_t written = 0;                    // by a write that was woken in the middle: see long_writes.h
-    bool made_again = false;                 // its guest will, which has moved or stayed, and have this one's answer
-    bool in_vain = false;                    // the node doesn't want that thread any more
-    bool has_made = false;                   // clone of a process: the child is there
-    std::chrono::steady_clock::time_point since;
-    std::optional<std::chrono::nanoseconds> given;     // to wait, if that is in memory and has been shortened
-    std::optional<std::chrono::steady_clock::time_point> over_at;     // it waits on at a socket: see waits_on_at_socket
-    std::string text;                        // for --trace
-};
-
 struct DeputyThread {
-    enum class State {
-        unborn,       // announced by its parent's clone, not stopped yet
-        preparing,    // between exec or fork and its first wait in the blob
-        idle,         // waits in the blob
-        calling,      // its slot is posted
-        home,         // runs its own code again, or still: see incoming_migration.cc
-        resting,      // stands still there, to leave: see outgoing_migration.cc
-        ended,
-    };
+    using State = DeputyCall::State;
     HomeTid tid;
     DeputyProcess* process = nullptr;
-    State state = State::unborn;
     unsigned slot = 0;
-    std::optional<ActiveCall> active;
-    std::optional<std::pair<CallOrigin, Bytes>> waiting;  // a call that came before the thread was ready
+    DeputyCall call{tid};
     HomeTid made_by;                                       // whose clone waits until it is ready
     struct Made { uint64_t call = 0; HomeTid tid; };
     std::array<Made, kMostThreadsAhead> last_made{};       // threads, by its own clones, the newest first
@@ -105,7 +55,6 @@ struct DeputyThread {
     // It has been interrupted by us in the middle of a call, and makes it again at home: as it stood at that call's end.
     struct { uint64_t rip = 0, rax = 0, orig_rax = 0; } interrupted_at;
     bool sets_actions = false;                             // likewise: what its process does at signals
-    std::optional<ReplyHead> held_reply;                   // of a call that sent a signal: see answer_senders
     std::optional<uint64_t> new_mask;                      // of its guest, to be set before the next call
     ToldCalls told;                                        // by its guest, likewise: libraries closed
     bool trap_blocked = false;                             // SIGTRAP, by its guest: see mend_trap
@@ -121,22 +70,6 @@ struct DeputyThread {
     std::vector<SlotOp> forced;                            // to be run at its next stop, whatever it does now
     bool to_stop = false;                                  // it has been interrupted, and has not stopped for it yet
 
-    // Of a call that has ended while its process comes home: the body that its reply would have had.
-    struct TimeLeft { unsigned argument; uint64_t value; };    // with which it begins anew
-    struct LateReply {
-        uint64_t id = 0;                                       // of the call
-        uint32_t nr = 0;
-        CallArgs args{};
-        uint16_t restart = 0;                                  // it has brought nothing, and begins anew: see ReplyHead
-        bool made_again = false;                               // see ActiveCall
-        Bytes body;
-        std::optional<TimeLeft> time_left;
-    };
-    std::optional<LateReply> late_reply;
-    struct Aside { ActiveCall call; SlotOp op; };
-    std::optional<Aside> aside;                            // a call that it has stepped out of, for other work
-    bool to_step_aside = false;                            // at its next stop
-    bool asked_to_leave_call = false;                      // at its next stop
     std::map<int, ptrdiff_t> put_back;                     // how many of each real-time signal: see put_signals_in_order
     bool going_home = false;                               // behind the operations at hand
     std::optional<std::chrono::steady_clock::time_point> sleeps_until;     // of a sleep that began elsewhere
@@ -151,8 +84,6 @@ struct DeputyThread {
     std::vector<siginfo_t> met_on_its_way;
     bool stops_timers = false;                             // and is told what was left of them
     bool asked = false;                                    // what only it can ask the kernel: see questions
-
-    bool active_for_guest() const { return active && !active->from.ours(); }
 };
 
 struct DeputyProcess {

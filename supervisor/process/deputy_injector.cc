@@ -16,6 +16,7 @@
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/process/dispositions.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 
 namespace omx {
@@ -69,19 +70,19 @@ void DeputyInjector::post(Thread& t, const std::vector<SlotOp>& ops, bool async)
             t.process->used_up &= ~bit(static_cast<int>(o.args[0]));
     auto& slot = t.process->slots->slot(t.slot);
     std::copy(ops.begin(), ops.end(), ops_of(slot));
-    if (t.active) slot.ops[t.active->guest_op].result = -ENOMEM;  // stays if what must come before it fails
+    if (t.call.active()) slot.ops[t.call.active()->guest_op].result = -ENOMEM;  // stays if what must come before it fails
     slot.op_count = static_cast<uint32_t>(ops.size());
     slot.cancel = 0;
     slot.watcher = 0;
-    t.state = Thread::State::calling;
+    t.call.post(ops.empty() ? 0 : ops.back().nr);
     t.signals_met = 0;
     hand_over(slot, async ? OMX_POSTED_ASYNC : OMX_POSTED_WATCHED);
     unpark(t);  // the node may have no word for it before this call is over
 }
 
-void DeputyInjector::post_ours(Thread& t, const std::vector<SlotOp>& ops) {
-    t.active.emplace();
-    post(t, ops, true);
+void DeputyInjector::post_ours(Thread& t, const std::vector<SlotOp>& ops, bool async) {
+    t.call.begin_errand();
+    post(t, ops, async);
 }
 
 // Most calls are over in microseconds: wait for them right here. True: done. False: it takes longer; from now on the
@@ -115,8 +116,8 @@ bool leave_to_report(DeputyThread& t) {
 DeputyThread& ending_thread(DeputyProcess& p) {
     DeputyThread* best = p.threads.begin()->second.get();
     for (auto& [tid, t] : p.threads) {
-        if (t->state == DeputyThread::State::idle) return *t;
-        if (t->state != DeputyThread::State::ended) best = t.get();
+        if (t->call.is_idle()) return *t;
+        if (!t->call.has_ended()) best = t.get();
     }
     return *best;
 }
@@ -126,12 +127,12 @@ DeputyThread& ending_thread(DeputyProcess& p) {
 void DeputyInjector::run_now(Process& p, std::vector<SlotOp> ops) {
     auto& t = ending_thread(p);
     t.exit_expected = true;
-    if (t.state == Thread::State::idle) {
-        t.active.emplace();
-        return post(t, ops, true);
+    if (t.call.is_idle()) {
+        t.call.abandon();
+        return post_ours(t, ops);
     }
     t.forced = std::move(ops);
-    if (t.state == Thread::State::preparing) return;          // it has no slots yet: thread_ready does it
+    if (t.call.state() == Thread::State::preparing) return;          // it has no slots yet: thread_ready does it
     interrupt(t);
     unpark(t);
 }
@@ -235,6 +236,18 @@ uint64_t own_data(DeputyThread& t, const void* data, size_t bytes, size_t offset
 
 uint64_t own_place(const DeputyThread& t) {
     return (SlotMemory::slot_address(t.slot) + (OMX_SLOT_BYTES - OMX_PAGE)).value;
+}
+
+void DeputyInjector::join(MigrationRegistry& registry) {
+    // What is known of descriptors holds only while every call of the process passes through post.
+    registry.add(this, {
+        .resume = [this](Process& p, Resumption how) {
+            if (how == Resumption::left_home || how == Resumption::came_home) descriptors_.forget(p.pid);
+        },
+        .inherit = [this](Process& parent, Process& child) {
+            if (child.shares_descriptors) descriptors_.forget(parent.pid);
+        },
+        .forget = [this](Process& p, ProgramEnd) { descriptors_.forget(p.pid); }});
 }
 
 }  // namespace omx

@@ -13,6 +13,7 @@
 namespace omx {
 
 class KnownDescriptors;
+class MigrationRegistry;
 class ProcessTable;
 
 class DeputyInjector {
@@ -27,8 +28,9 @@ public:
     DeputyInjector(KnownDescriptors& descriptors, ProcessTable& table, Hooks hooks)
         : descriptors_(descriptors), table_(table), hooks_(std::move(hooks)) {}
 
+    void join(MigrationRegistry&);
     void post(Thread&, const std::vector<SlotOp>&, bool async);
-    void post_ours(Thread&, const std::vector<SlotOp>&);
+    void post_ours(Thread&, const std::vector<SlotOp>&, bool async = true);
     bool wait_inline(Thread&, int64_t patience_us);
     std::optional<int64_t> call_in_place(HomeTid, uint64_t instruction, uint64_t nr, std::array<uint64_t, 2>,
                                          int& status);

@@ -11,7 +11,7 @@ namespace {
 // As long as no deputy of it sets one, a process's actions stay as they were read last: to read them takes longer than
 // all else that a signal needs here. SIGTRAP's is changed by other ways, too (see mend_trap).
 DeputyProcess::Actions actions_of(DeputyProcess& p, int signal) {
-    auto sets_them = [](auto& t) { return t.second->state == DeputyThread::State::calling && t.second->sets_actions; };
+    auto sets_them = [](auto& t) { return t.second->call.is_posted() && t.second->sets_actions; };
     bool known = p.away && signal != SIGTRAP && std::ranges::none_of(p.threads, sets_them);
     if (known && p.actions) return *p.actions;
     TaskStatus status(p.pid);

@@ -12,6 +12,7 @@
 
 #include "loader/dump/original_files.h"
 #include "loader/os/access_time.h"
+#include "supervisor/process/migration_registry.h"
 
 namespace omx {
 
@@ -215,6 +216,16 @@ std::string link_of_descriptor(int fd) {
     auto n = readlink(fmt::format("/proc/self/fd/{}", fd).c_str(), path.data(), path.size());
     path.resize(n > 0 ? static_cast<size_t>(n) : 0);
     return path;
+}
+
+void KeptFiles::join(MigrationRegistry& registry) {
+    registry.add(this, {
+        .resume = [this](DeputyProcess& p, Resumption how) {
+            if (how == Resumption::runs_at_home) forget(p.pid);
+        },
+        .hand_over = [this](DeputyProcess& p, const HandOver& from) { take_from(from.former<KeptFiles>(), p.pid); },
+        .inherit = [this](DeputyProcess& parent, DeputyProcess& child) { inherit(parent.pid, child.pid); },
+        .forget = [this](DeputyProcess& p, ProgramEnd) { forget(p.pid); }});
 }
 
 }  // namespace omx

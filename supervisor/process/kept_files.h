@@ -18,11 +18,14 @@
 
 namespace omx {
 
+class MigrationRegistry;
+
 // What a descriptor of ours is open on, as the kernel calls it.
 std::string link_of_descriptor(int fd);
 
 class KeptFiles {
 public:
+    void join(MigrationRegistry&);
     // `fd` is open on the file of that key. Without effect if it can't be opened once more for reading: an open file
     // of the process's own must not live longer than natively (its locks, its right to write).
     // Returns our own open file, which can be read without changing the file's access time.

@@ -15,10 +15,7 @@ DeputyProcess* ProcessTable::process(HomePid pid) {
 }
 
 DeputyThread& ProcessTable::add_thread(Process& p, HomeTid tid, unsigned slot) {
-    auto t = std::make_unique<Thread>();
-    t->tid = tid;
-    t->process = &p;
-    t->slot = slot;
+    auto t = std::make_unique<Thread>(Thread{.tid = tid, .process = &p, .slot = slot});
     auto& added = *t;
     p.threads[tid] = std::move(t);
     threads_[tid] = &added;

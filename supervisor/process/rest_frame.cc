@@ -18,7 +18,7 @@ namespace omx {
 
 namespace {
 constexpr uint64_t kRedZoneBytes = 128;
-constexpr uint64_t kMostBytes = 0x7ffff000;  // The kernel's MAX_RW_COUNT.
+constexpr uint64_t kLongestTransfer = 0x7ffff000;  // The kernel's MAX_RW_COUNT.
 
 // A copy of all iovecs might not fit on the stack. So the piece that is begun is one call, and the pieces behind it,
 // the tail, are another.
@@ -143,7 +143,7 @@ std::optional<LongWrite> woken_from_transfer(HomePid pid, const user_regs_struct
     if (!needs_rest_frame(w)) return woken_from_write(pid, regs, memory);
     if (static_cast<int64_t>(regs.rax) <= 0) return std::nullopt;
     if (regs.orig_rax == SYS_sendfile) {
-        w.total = std::min<uint64_t>(regs.r10, kMostBytes);
+        w.total = std::min<uint64_t>(regs.r10, kLongestTransfer);
     } else {
         bool wants_all = !(regs.rdx & MSG_DONTWAIT) && (regs.orig_rax == SYS_sendmsg || regs.rdx & MSG_WAITALL);
         auto message = wants_all ? message_of(regs, memory) : std::nullopt;

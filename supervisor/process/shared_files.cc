@@ -12,6 +12,7 @@
 #include "loader/dump/original_files.h"
 #include "supervisor/base/bus_guard.h"
 #include "supervisor/process/kept_files.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/outsiders.h"
 #include "supervisor/base/silent_read.h"
 
@@ -381,6 +382,12 @@ int64_t SharedFiles::sync(uint64_t handle, int flags) const {
         if (f->memory && (handle == 0 || number == handle) && msync(f->memory, f->mapped_bytes(), flags) < 0 && !result)
             result = -errno;
     return result;
+}
+
+void SharedFiles::join(MigrationRegistry& registry) {
+    registry.add(this, {
+        .inherit = [this](DeputyProcess& parent, DeputyProcess& child) { inherit(parent.pid, child.pid); },
+        .forget = [this](DeputyProcess& p, ProgramEnd) { forget_user(p.pid); }});
 }
 
 }  // namespace omx

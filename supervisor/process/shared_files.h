@@ -20,6 +20,8 @@
 
 namespace omx {
 
+class MigrationRegistry;
+
 class SharedFiles {
 public:
     struct File {
@@ -65,6 +67,7 @@ public:
     static Status replace_descriptor(File&, UniqueFd file);
     // A descriptor that is sent over a socket cannot be found until it is received, so its file is never shared.
     void note_passed(const struct stat&);
+    void join(MigrationRegistry&);
     void inherit(HomePid parent, HomePid child);
     void forget_user(HomePid);
     // It ends without its node. Files that only it has used are released now, and their later stores are dropped.

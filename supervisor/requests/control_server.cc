@@ -123,7 +123,7 @@ void ControlServer::bring_home(Process& p, Wish wish, bool by_balancer, std::str
 // told. Once another thread has been detached, the handover can only go on.
 bool ControlServer::gives_up_handover(Asker& a, Process& p) {
     if (!a.takes_over || p.balanced) return false;
-    auto is_awaited = [](auto& t) { return t.second->to_stop && t.second->state == Thread::State::home; };
+    auto is_awaited = [](auto& t) { return t.second->to_stop && t.second->call.is_at_home(); };
     if (a.waits && std::ranges::any_of(p.threads, is_awaited)) return false;
     if (!p.away && has_long_write(p) && TaskStatus(p.pid).number("Threads") == p.threads.size()) {
         p.to_be_let_go = false;
@@ -217,10 +217,9 @@ static bool may_leave_later(DeputyProcess& p) {
 
 // As a whole, but for threads in calls that may last for long, and that their deputies finish.
 static bool runs_at_home(const DeputyProcess& p) {
-    using State = DeputyThread::State;
     return !p.away && std::ranges::all_of(p.threads, [](auto& entry) {
         auto& t = *entry.second;
-        return t.state == State::home || t.state == State::ended || (t.state == State::calling && goes_on_alone(t));
+        return t.call.is_at_home() || t.call.has_ended() || (t.call.is_posted() && goes_on_alone(t));
     });
 }
 
@@ -311,11 +310,11 @@ MovedFrame ControlServer::how_far(const Asker& a) {
     if (p && p->away && !p->wanted_home) return is(Step::failed, p->why.empty() ? "it has been asked to leave again" : p->why);
     if (p && p->away) return is(Step::under_way, p->coming_ahead ? "its memory comes, while it runs" : "it comes to rest");
     // A main thread that has ended before the others stays ours until they have.
-    auto ended = [](auto& t) { return t.second->state == Thread::State::ended; };
+    auto ended = [](auto& t) { return t.second->call.has_ended(); };
     if (p && a.wish == Wish::detach && !(p->to_be_let_go && std::ranges::all_of(p->threads, ended)))
         return is(Step::under_way, has_long_write(*p) ? kWritesTooMuch : "");
     if (incoming_.others_bring_shared_memory(a.pid)) return is(Step::under_way, "who shares memory with it comes, too");
-    auto is_held_up = [](auto& t) { return t.second->long_write || t.second->state == Thread::State::ended; };
+    auto is_held_up = [](auto& t) { return t.second->long_write || t.second->call.has_ended(); };
     bool settles = p && p->is_in_its_own_code() && !p->borrowed && (p->settles || detacher_.is_to_settle(a.pid));
     if (settles && !std::ranges::all_of(p->threads, is_held_up)) return is(Step::under_way, "");
     bool gone = !p && (a.wish == Wish::detach ? !is_leader(a.pid) : !residents_.has(a.pid));

@@ -48,9 +48,8 @@ void JobReport::trace(HomeTid tid, const std::string& call, uint32_t nr, int64_t
 // All others of the job have come to their end, reaped or not. Then is the time to tell what it cost: nobody waits for
 // us.
 bool JobReport::is_last(const Thread& t) const {
-    bool here = std::ranges::all_of(table_.threads(), [&](auto& other) {
-        return other.second == &t || other.second->state == Thread::State::ended;
-    });
+    bool here = std::ranges::all_of(table_.threads(),
+                                    [&](auto& other) { return other.second == &t || other.second->call.has_ended(); });
     auto all = setup_.colleagues;
     if (!here || !all || !setup_.stats_file) return here;
     return all->ask_all(Colleagues::News::are_you_done) && all->ask_all(Colleagues::News::write_stats);
@@ -60,7 +59,7 @@ bool JobReport::is_last(const Thread& t) const {
 void JobReport::write_stats_at_end_of(const Thread& t) {
     if (!setup_.stats_file) return;
     if (is_last(t)) return write_stats();
-    auto is_over = [&](auto& other) { return other.second.get() == &t || other.second->state == Thread::State::ended; };
+    auto is_over = [&](auto& other) { return other.second.get() == &t || other.second->call.has_ended(); };
     if (t.process->pid != setup_.command || !std::ranges::all_of(t.process->threads, is_over)) return;
     if (setup_.colleagues) setup_.colleagues->ask_all(Colleagues::News::write_stats_so_far);
     write_stats(false);

@@ -10,6 +10,7 @@
 #include "protocol/transport/pass_socket.h"
 #include "supervisor/base/node_trust.h"
 #include "supervisor/base/spare_descriptors.h"
+#include "supervisor/process/migration_registry.h"
 
 namespace omx {
 
@@ -119,6 +120,14 @@ LinkCounters Lanes::counters() const {
     auto sum = former_;
     for (auto& [number, lane] : lanes_) sum += lane->link.counters();
     return sum;
+}
+
+void Lanes::join(MigrationRegistry& registry) {
+    registry.add(this, {
+        .resume = [this](DeputyProcess& p, Resumption how) {
+            if (how == Resumption::came_home) drop_of(p.pid);
+        },
+        .forget = [this](DeputyProcess& p, ProgramEnd) { drop_of(p.pid); }});
 }
 
 }  // namespace omx

@@ -12,6 +12,8 @@
 
 namespace omx {
 
+class MigrationRegistry;
+
 struct Lane {
     Lane(const LaneAsk& ask, UniqueFd socket, Loop& loop)
         : process(ask.pid), nodes_number(ask.lane), link(plain_channel(std::move(socket)), loop) {}
@@ -32,6 +34,7 @@ public:
     Lanes(Loop&, const Link& link, UniqueFd door, const SessionToken& token, Handler on_readable);
     ~Lanes() { drop_all(); }
 
+    void join(MigrationRegistry&);
     // Nothing happens if it can't be done.
     void open(const LaneAsk&);
     // Held by whoever works with it: it may be dropped meanwhile. Null: there is none of this number. It may have ended.

@@ -8,6 +8,7 @@
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/base/home_clocks.h"
 #include "supervisor/base/job_setup.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/lanes.h"
@@ -189,6 +190,12 @@ void NodeSession::answer_first_questions(int fd, const std::function<bool()>& he
     pollfd link{fd, POLLIN, 0};
     for (int i = 0; i < questions && Spinner::Clock::now() - since < kLongest; i++)
         if (!spinner_.wait(hear) && (poll(&link, 1, kPatienceMs) != 1 || !hear())) return;
+}
+
+void NodeSession::join(MigrationRegistry& registry) {
+    registry.add(this, {.hand_over = [this](DeputyProcess&, const HandOver& from) {
+        last_query_ = from.former<NodeSession>().last_query_;
+    }});
 }
 
 }  // namespace omx

@@ -16,6 +16,7 @@ namespace omx {
 class JobReport;
 struct JobSetup;
 class Lanes;
+class MigrationRegistry;
 class ProcessTable;
 
 class NodeSession {
@@ -38,6 +39,7 @@ public:
           report_(report),
           hooks_(std::move(hooks)) {}
 
+    void join(MigrationRegistry&);
     void answer_first_questions(int link, const std::function<bool()>& hear, int questions);
     void on_lane_ask(const LaneAsk&);
     void on_clock_ask(const ClockAsk&);
@@ -60,7 +62,6 @@ public:
     const std::string& last_words() const { return line_of_each_; }
     // For a query about /proc. The lower half is free for the id of the thread that asks.
     uint64_t new_query_id() { return ++last_query_ << 32; }
-    void take_query_ids_from(const NodeSession& former) { last_query_ = former.last_query_; }
     void tell_clocks_every(Spinner::Clock::duration period) {
         if (Spinner::Clock::now() - clocks_told_ > period) tell_clocks();
     }

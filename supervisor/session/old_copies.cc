@@ -1,6 +1,7 @@
 #include "supervisor/session/old_copies.h"
 
 #include "protocol/wire/kill_kind.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/session/node_session.h"
 
 namespace omx {
@@ -23,6 +24,12 @@ void OldCopies::end_what_is_left(Process& p, Link::Priority priority) {
 // It has ended before the node could make its half, which is to end at once, and unseen.
 void OldCopies::end_guest_of(HomePid pid) {
     if (came_home_.insert(pid).second && session_.is_up()) link_.send(FrameType::kill, 0, KillFrame{pid});
+}
+
+void OldCopies::join(MigrationRegistry& registry) {
+    registry.add(this, {.forget = [this](Process& p, ProgramEnd end) {
+                     if (end == ProgramEnd::exit) late_images_.erase(p.pid);
+                 }});
 }
 
 }  // namespace omx

@@ -9,6 +9,7 @@
 
 namespace omx {
 
+class MigrationRegistry;
 class NodeSession;
 
 class OldCopies {
@@ -17,6 +18,7 @@ public:
 
     OldCopies(Link& link, NodeSession& session) : link_(link), session_(session) {}
 
+    void join(MigrationRegistry&);
     void send_kill(Process&, Link::Priority = Link::Priority::urgent);
     void end_what_is_left(Process&, Link::Priority = Link::Priority::urgent);
     void end_guest_of(HomePid);

@@ -8,6 +8,7 @@
 
 #include "loader/os/scheduling.h"
 #include "supervisor/process/kept_files.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
@@ -34,7 +35,7 @@ void SchedulingSync::follow_scheduling(Thread& caller, const HomeCall& call) {
 
 void SchedulingSync::tell_scheduling(Thread& t) {
     auto& p = *t.process;
-    bool told = t.state != Thread::State::home && t.state != Thread::State::ended;
+    bool told = !t.call.is_at_home() && !t.call.has_ended();
     if (!told || !p.away || p.ending || p.homecoming || old_copies_.has_late_image(p.pid) || !session_.is_up()) return;
     auto now = scheduling_of(t.tid);
     if (!now || *now == t.scheduling) return;
@@ -52,6 +53,17 @@ void SchedulingSync::look_at_scheduling() {
     if (table_.count_away() == 0) return;
     auto pause = std::max<nanoseconds>(seconds(1), kShareOfTime * (steady_clock::now() - began));
     scheduling_look_.ring_in(pause);
+}
+
+void SchedulingSync::join(MigrationRegistry& registry) {
+    registry.add(this, {
+        .resume = [this](Process& p, Resumption how) {
+            bool arrives = how == Resumption::started_on_node || how == Resumption::left_home;
+            if (arrives && !scheduling_look_.is_set()) look_at_scheduling();
+            if (how != Resumption::moved_on) return;
+            for (auto& [tid, t] : p.threads) tell_scheduling(*t);
+        },
+        .hand_over = [this](Process&, const HandOver&) { look_at_scheduling(); }});
 }
 
 }  // namespace omx

@@ -7,6 +7,7 @@
 namespace omx {
 
 class KeptFiles;
+class MigrationRegistry;
 class NodeSession;
 class OldCopies;
 class ProcessTable;
@@ -29,14 +30,12 @@ public:
           old_copies_(old_copies),
           hooks_(std::move(hooks)) {}
 
+    void join(MigrationRegistry&);
     void follow_scheduling(Thread& caller, const HomeCall&);
-    void tell_scheduling(Thread&);
-    void look_at_scheduling();
-    void start_polling() {
-        if (!scheduling_look_.is_set()) look_at_scheduling();
-    }
 
 private:
+    void tell_scheduling(Thread&);
+    void look_at_scheduling();
     Loop& loop_;
     Link& link_;
     KeptFiles& kept_;

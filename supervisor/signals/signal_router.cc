@@ -16,7 +16,6 @@
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/lifecycle.h"
-#include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/mm/deputy_mappings.h"
 #include "supervisor/process/deputy_injector.h"
@@ -39,8 +38,8 @@ constexpr uint16_t kRestartNoHand = 514;  // ERESTARTNOHAND: EINTR if a handler 
 // mask then; nullopt: there are none. Timers and storms of one kind don't count: their guest would do nothing but ask for the next.
 std::optional<uint64_t> block_those_behind(const DeputyThread& t, const siginfo_t& first) {
     constexpr size_t kLookedAt = 64;
-    if (t.state != DeputyThread::State::calling || !t.active_for_guest() || t.active->from.lane || t.active->made_again) return std::nullopt;
-    if (t.active->call.nr != SYS_rt_sigprocmask && !has_own_mask(t.active->call.nr)) return std::nullopt;
+    if (!t.call.runs_guest_call() || t.call.active()->from.lane || t.call.active()->made_again) return std::nullopt;
+    if (t.call.active()->call.nr != SYS_rt_sigprocmask && !has_own_mask(t.call.active()->call.nr)) return std::nullopt;
     uint64_t behind = 0, mask = 0;
     for (auto queue : {SignalQueue::of_thread, SignalQueue::of_process})
         for (auto& s : queued_signals(t.tid, queue, kLookedAt)) {
@@ -76,8 +75,8 @@ void end_what_begins_again(DeputyThread& t, const siginfo_t& met) {
 
 // Whoever has woken it before: it makes its wait again, and finds that child.
 bool returns_with_child(const DeputyThread& t, const siginfo_t& info) {
-    return t.state == DeputyThread::State::calling && t.active_for_guest() &&
-           waits_for_child(t.active->call.nr, t.active->call.guest, info);
+    return t.call.runs_guest_call() &&
+           waits_for_child(t.call.active()->call.nr, t.call.active()->call.guest, info);
 }
 
 // A timer's next signal may be due before the last one has left: then a deputy would go from one stop to the next and
@@ -88,7 +87,7 @@ bool returns_with_child(const DeputyThread& t, const siginfo_t& info) {
 void resume_behind(DeputyThread& t, const siginfo_t& info, bool node_is_silent) {
     constexpr unsigned kMany = 16;
     bool merges = info.si_signo < kFirstRealTime || info.si_code == SI_TIMER;
-    bool calls = t.state == DeputyThread::State::calling;
+    bool calls = t.call.is_posted();
     t.parked = merges && !calls && t.process->signals_on_their_way > kMany && !(node_is_silent && is_to_end_or_stop(t));
     if (t.parked) return;
     uint64_t bit = uint64_t{1} << (info.si_signo - 1), mask = 0;
@@ -124,14 +123,14 @@ int SignalRouter::signal_that_ends(Process& p) {
 
 // Not at what is done ahead of its guest's call, or behind it.
 bool is_at_guests_own(const DeputyThread& t, const user_regs_struct& regs) {
-    return regs.r14 == SlotMemory::slot_address(t.slot).value + OMX_OPS + t.active->guest_op * sizeof(SlotOp);
+    return regs.r14 == SlotMemory::slot_address(t.slot).value + OMX_OPS + t.call.active()->guest_op * sizeof(SlotOp);
 }
 
 // The handler may return on another machine.
 bool SignalRouter::reads_clock_first(Thread& t, int signal) {
     auto& p = *t.process;
     user_regs_struct regs;
-    if (t.state != Thread::State::home || p.fresh || p.borrowed || !tracee::registers(t.tid, regs)) return false;
+    if (!t.call.is_at_home() || p.fresh || p.borrowed || !tracee::registers(t.tid, regs)) return false;
     if (!p.vdsos) p.vdsos = vdsos_of(t.tid);
     auto before = step_out_before_handler(t.tid, signal, regs, *p.vdsos);
     if (!before || *before == kEnds) return before.has_value();
@@ -147,7 +146,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     auto& t = *table_.thread(tid);
     auto& p = *t.process;
     p.signalled_at = steady_clock::now();
-    bool on_the_way = (p.homecoming || p.departure) && t.state != Thread::State::home;
+    bool on_the_way = (p.homecoming || p.departure) && !t.call.is_at_home();
     if (!p.away && !on_the_way) {
         auto meaning = disposition(p, signal);
         if (meaning == Disposition::handled && reads_clock_first(t, signal)) return;
@@ -205,7 +204,8 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         Link::Together together(link_);
         if (auto mask = block_those_behind(t, info); mask && session_.is_up()) link_.send(FrameType::mask, 0, MaskFrame{tid, *mask});
         deliver_to_guest(t, info);
-        if (t.aside && !waits_for_child(t.aside->call.call.nr, t.aside->call.call.guest, info)) deferred_.answer_aside(t);
+        if (auto aside = t.call.aside(); aside && !waits_for_child(aside->call.nr, aside->call.guest, info))
+            syscalls_.reply(t, {-EINTR, aside->restart});
         if (!returns_with_child(t, info)) {
             interrupt_call(t);
             answer_interrupted(t);
@@ -218,8 +218,8 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
 // How a call ends is known as soon as the kernel has interrupted it. Its guest needn't wait for the deputy to come out
 // of the operations behind it: what it calls next does (on_call).
 void SignalRouter::answer_interrupted(Thread& t) {
-    if (t.state != Thread::State::calling || !t.active_for_guest()) return;
-    auto& active = *t.active;
+    if (!t.call.runs_guest_call()) return;
+    auto& active = *t.call.active();
     auto& op = t.process->slots->slot(t.slot).ops[active.guest_op];
     if (active.made_again) return;
     bool plain = active.arena && active.arena->after.empty() && may_block(active.call.nr, active.call.guest);
@@ -227,14 +227,13 @@ void SignalRouter::answer_interrupted(Thread& t) {
     if (!active.restart || active.proc || active.written || !plain || executes) return;
     std::atomic_ref(op.result).store(-EINTR);
     syscalls_.reply(t, {-EINTR, active.restart});
-    t.active.emplace();
 }
 
 // At the stop that ends its call, or at the first one of what the call has made. A mask that the call has set is right.
 void unblock_after_call(const DeputyThread& caller, HomeTid tid) {
     uint64_t mask = 0;
     if (!caller.blocked_for_call || !tracee::signal_mask(tid, mask)) return;
-    auto& made = caller.process->slots->slot(caller.slot).ops[caller.active ? caller.active->guest_op : 0];
+    auto& made = caller.process->slots->slot(caller.slot).ops[caller.call.active() ? caller.call.active()->guest_op : 0];
     if (made.nr == SYS_rt_sigprocmask && made.args[0] == SIG_SETMASK) return;
     tracee::set_signal_mask(tid, mask & ~caller.blocked_for_call);
 }
@@ -272,7 +271,7 @@ namespace {
 bool will_be_delivered(const DeputyThread& t) {
     auto& p = *t.process;
     if (!p.away || p.ending || p.guest_gone || p.stopped || !p.held.empty()) return false;
-    if (t.state == DeputyThread::State::ended) return false;
+    if (t.call.has_ended()) return false;
     TaskStatus status(t.tid);
     return status.pending() & ~status.mask("SigBlk") && status.state() != 'D';
 }
@@ -313,16 +312,16 @@ void SignalRouter::answer_senders() {
     std::vector<HomeTid> done;
     for (auto tid : senders_) {
         auto t = table_.thread(tid);
-        if (!t || !t->held_reply || !signal_on_its_way(t->active->call)) done.push_back(tid);
+        if (!t || !t->call.holds_reply() || !signal_on_its_way(t->call.active()->call)) done.push_back(tid);
     }
     stops_.on_children();                                // what was on its way no longer may be in a stop that we haven't seen
     for (auto tid : done) {
         std::erase(senders_, tid);
         auto t = table_.thread(tid);
-        if (!t || !t->held_reply) continue;
-        auto head = *std::exchange(t->held_reply, std::nullopt);
+        if (!t || !t->call.holds_reply()) continue;
+        auto head = *t->call.release_reply();
         // Of a process on its way home the reply is no frame: see finish_call_at_home.
-        if (t->state != Thread::State::idle || t->process->ending || t->process->homecoming) continue;
+        if (!t->call.is_idle() || t->process->ending || t->process->homecoming) continue;
         syscalls_.reply(*t, head);
         syscalls_.run_waiting(*t);
     }
@@ -351,12 +350,12 @@ void SignalRouter::on_raise(const SignalFrame& f) {
 
 // The deputy's call must end now, with EINTR to the blob: whether it restarts is decided where the handler runs.
 void interrupt_call(DeputyThread& t) {
-    if (t.state != DeputyThread::State::calling || !t.active_for_guest()) return;
+    if (!t.call.runs_guest_call()) return;
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return;
     auto& slot = t.process->slots->slot(t.slot);
     bool guests_own =
-        slot.ops[t.active->guest_op].flags & OMX_OP_GUEST_CALL;  // not clone, mmap: they go on by themselves
+        slot.ops[t.call.active()->guest_op].flags & OMX_OP_GUEST_CALL;  // not clone, mmap: they go on by themselves
     if (!guests_own) return;
     bool current = is_at_guests_own(t, regs);
     if (current && regs.rip == blob_address(omx_blob_called)) {
@@ -365,15 +364,15 @@ void interrupt_call(DeputyThread& t) {
         // epoll_pwait says so for good. But its mask, which may be all that lets the signal through, is not the guest's
         // own: the node must know that the handler comes first.
         bool masked = regs.orig_rax == SYS_epoll_pwait || regs.orig_rax == SYS_epoll_pwait2;
-        if (masked && code == EINTR) t.active->restart = kRestartNoHand;
+        if (masked && code == EINTR) t.call.interrupt(kRestartNoHand);
         if (!inside) return;  // it was over already
-        t.active->restart = static_cast<uint16_t>(code);
+        t.call.interrupt(static_cast<uint16_t>(code));
         regs.rax = static_cast<uint64_t>(-EINTR);
         regs.orig_rax = ~uint64_t{0};
         tracee::set_registers(t.tid, regs);
     } else if (current && regs.rip >= blob_address(omx_blob_committed) && regs.rip < blob_address(omx_blob_called)) {
-        auto woken = t.active->woken;                  // what comes now finds it in front of a call that it is in
-        t.active->restart = woken ? woken : restart_of_not_begun(t, t.active->call);
+        auto woken = t.call.active()->woken;                  // what comes now finds it in front of a call that it is in
+        t.call.interrupt(woken ? woken : restart_of_not_begun(t, t.call.active()->call));
         regs.rip = blob_address(omx_blob_skip);
         tracee::set_registers(t.tid, regs);
     } else {
@@ -386,7 +385,7 @@ void SignalRouter::kill_guest_first(Process& p, HomeTid tid, int signal) {
     if (signal) p.dies_of = signal;
     if (!session_.is_up()) return release_held(p);
     if (!brings_shared_memory(p)) old_copies_.send_kill(p);
-    if (auto t = table_.thread(tid); t && t->state == Thread::State::preparing) stops_.died_before_it_was_ready(*t);
+    if (auto t = table_.thread(tid); t && t->call.state() == Thread::State::preparing) stops_.died_before_it_was_ready(*t);
 }
 
 void SignalRouter::release_held(Process& p) {
@@ -396,7 +395,7 @@ void SignalRouter::release_held(Process& p) {
         auto t = table_.thread(h.tid);
         if (t && h.signal == 0) {
             report_.write_stats_at_end_of(*t);
-            t->state = Thread::State::ended;
+            t->call.end();
         }
         tracee::resume(h.tid, h.signal);
     }
@@ -412,8 +411,8 @@ std::byte* in_slot(DeputyThread& t, uint64_t address, size_t bytes) {
 
 // What the guest has made of SIGTRAP, by a call that has succeeded.
 void note_trap(DeputyThread& t) {
-    if (!t.active_for_guest() || t.process->slots->slot(t.slot).ops[t.active->guest_op].result != 0) return;
-    auto& call = t.active->call;
+    if (!t.call.has_guest_call() || t.process->slots->slot(t.slot).ops[t.call.active()->guest_op].result != 0) return;
+    auto& call = t.call.active()->call;
     auto copy = [&](auto& to) {
         auto from = in_slot(t, call.deputy[1], sizeof to);
         if (from) std::memcpy(&to, from, sizeof to);
@@ -463,7 +462,7 @@ bool waits_for_its_guest(DeputyThread& t, const siginfo_t& info) {
     constexpr int kFaults[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGSYS};
     bool fault = info.si_code > SI_USER && std::ranges::find(kFaults, info.si_signo) != std::end(kFaults);
     uint64_t blocked = 0;
-    if (!fault || t.state == DeputyThread::State::home || !tracee::signal_mask(t.tid, blocked)) return false;
+    if (!fault || t.call.is_at_home() || !tracee::signal_mask(t.tid, blocked)) return false;
     if (!(blocked >> (info.si_signo - 1) & 1)) return false;
     t.faults.push_back(info);
     tracee::resume(t.tid);
@@ -494,7 +493,37 @@ void SignalRouter::on_mask(const MaskFrame& m) {
     auto t = table_.thread(m.tid);
     if (!t || !t->process->slots) return;
     t->new_mask = m.mask;
-    if (t->state == Thread::State::idle) syscalls_.run_waiting(*t);
+    if (t->call.is_idle()) syscalls_.run_waiting(*t);
+}
+
+// ---- signals that meet a migration ----
+
+// That came while its threads stood still. Whoever sent them may have said so through memory. Who had to leave a call in which
+// they would have met it hears of them when it makes that again.
+void SignalRouter::tell_of_signals(Process& p, const std::vector<PendingSignal>& signals) {
+    auto waits = [](auto& t) { return t.second->interrupted != 0; };
+    for (auto& signal : signals) {
+        auto taker = table_.thread(signal.tid);
+        auto lead = table_.thread(HomeTid(p.pid.value));
+        if (!taker && lead && lead->interrupted) taker = lead;
+        if (auto other = std::ranges::find_if(p.threads, waits); !taker && other != p.threads.end()) taker = other->second.get();
+        if (taker && taker->interrupted) taker->met_on_its_way.push_back(signal.info);
+        else if (taker || lead) deliver_to_guest(taker ? *taker : *lead, signal.info);
+    }
+}
+
+// The first call of a thread that has left home in the middle of one. True: signals end it at once, as they would have.
+bool SignalRouter::is_ended_by_signals(Thread& t, const CallHead& head, const CallOrigin& from) {
+    auto interrupted = std::exchange(t.interrupted, 0);
+    auto signals = std::exchange(t.met_on_its_way, {});
+    if (signals.empty()) return false;
+    Link::Together together(link_);
+    for (auto& info : signals) deliver_to_guest(t, info);
+    uint16_t restart = interrupted == EINTR ? uint16_t{abi::kErestartNoHand} : interrupted;
+    if (std::ranges::any_of(signals, [&](auto& info) { return waits_for_child(head.nr, head.args, info); }))
+        restart = abi::kErestartNoIntr;
+    syscalls_.answer_without_deputy(head, from, {.result = -EINTR, .restart = restart});
+    return true;
 }
 
 }  // namespace omx

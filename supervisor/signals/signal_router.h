@@ -7,7 +7,6 @@
 
 namespace omx {
 
-class DeferredWork;
 class DeputyInjector;
 class DeputyMappings;
 class DeputyStops;
@@ -27,8 +26,7 @@ public:
 
     SignalRouter(Loop& loop, Link& link, ProcessTable& table, DeputyInjector& injector, JobReport& report,
                  NodeSession& session, OldCopies& old_copies, DeputyMappings& mappings, SyscallServer& syscalls,
-                 Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher, DeferredWork& deferred,
-                 IncomingMigration& incoming)
+                 Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher, IncomingMigration& incoming)
         : loop_(loop),
           link_(link),
           table_(table),
@@ -41,7 +39,6 @@ public:
           lifecycle_(lifecycle),
           stops_(stops),
           detacher_(detacher),
-          deferred_(deferred),
           incoming_(incoming) {}
 
     void on_mask(const MaskFrame&);
@@ -54,7 +51,8 @@ public:
     bool mend_trap(Thread&, const user_regs_struct&, bool all_blocked = false);
     bool put_faults_back(Thread&, const user_regs_struct&);
     void answer_senders();
-    void deliver_to_guest(Thread&, const siginfo_t&);
+    void tell_of_signals(Process&, const std::vector<PendingSignal>&);
+    bool is_ended_by_signals(Thread&, const CallHead&, const CallOrigin&);
     void on_signal_arrived(View body);
     void on_raise(const SignalFrame&);
     void kill_guest_first(Process&, HomeTid, int signal);
@@ -64,6 +62,7 @@ public:
     void hold_reply_of(HomeTid sender) { senders_.push_back(sender); }
 
 private:
+    void deliver_to_guest(Thread&, const siginfo_t&);
     bool reads_clock_first(Thread&, int signal);
     bool waits_on_at_socket(Thread&, std::chrono::nanoseconds longest);
     void end_socket_waits();
@@ -83,7 +82,6 @@ private:
     Lifecycle& lifecycle_;
     DeputyStops& stops_;
     Detacher& detacher_;
-    DeferredWork& deferred_;
     IncomingMigration& incoming_;
 
     Alarm socket_waits_look_{loop_, [this] { end_socket_waits(); }};

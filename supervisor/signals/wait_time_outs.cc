@@ -65,13 +65,13 @@ bool shorten_woken_wait(DeputyThread& t, user_regs_struct& regs, GuestMemory& me
 
 // The deputy is about to make a call that began at `since`, before an interruption.
 void SignalRouter::shorten_restarted_call(Thread& t) {
-    if (!t.active) return;
-    auto& active = *t.active;
+    if (!t.call.active()) return;
+    auto& active = *t.call.active();
     auto& call = active.call;
     if (auto argument = timespec_argument(call.nr)) return shorten(t, call.deputy[*argument]);
     auto time_out = socket_time_out(t.tid, call.nr, call.guest);
     if (!time_out) return;
-    active.over_at = active.since + time_out->length;
+    t.call.note_deadline(active.since + time_out->length);
     socket_waits_look_.ring_in(milliseconds(1));
 }
 

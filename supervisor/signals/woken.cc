@@ -28,7 +28,7 @@ bool says_eintr(uint64_t nr) {
     }
 }
 
-SlotOp& guests_op(DeputyThread& t) { return t.process->slots->slot(t.slot).ops[t.active->guest_op]; }
+SlotOp& guests_op(DeputyThread& t) { return t.process->slots->slot(t.slot).ops[t.call.active()->guest_op]; }
 
 // Of a deputy that stands right behind that operation.
 user_regs_struct behind(const SlotOp& op) {
@@ -76,11 +76,11 @@ static std::chrono::nanoseconds time_left(const DeputyThread&, std::chrono::nano
 // At the stop for an ignored signal. (After SIGCONT those waits say EINTR natively, too.)
 void SignalRouter::wait_on(Thread& t, int signal) {
     user_regs_struct regs;
-    if (t.state != Thread::State::calling || !t.active_for_guest()) return;
+    if (!t.call.runs_guest_call()) return;
     if (!tracee::registers(t.tid, regs) || regs.rip != blob_address(omx_blob_called)) return;
     auto code = -static_cast<int64_t>(regs.rax);
     bool again = static_cast<int64_t>(regs.orig_rax) >= 0 && begins_again(code) && is_at_guests_own(t, regs);
-    if (again) t.active->woken = static_cast<uint16_t>(code);
+    if (again) t.call.note_wake_up(static_cast<uint16_t>(code));
     if (signal == SIGCONT || t.signals_met) return;                // met: it is over
     if (code != EINTR) deputy_writes_on(t);
     else if (!handled_signal_waits(t) && rest_of_call(t, regs)) tracee::set_registers(t.tid, regs);
@@ -88,7 +88,7 @@ void SignalRouter::wait_on(Thread& t, int signal) {
 
 void SignalRouter::deputy_writes_on(Thread& t) {
     user_regs_struct regs;
-    if (t.state != Thread::State::calling || !t.active_for_guest() || !tracee::registers(t.tid, regs)) return;
+    if (!t.call.runs_guest_call() || !tracee::registers(t.tid, regs)) return;
     if (regs.rip != blob_address(omx_blob_called) || !may_be_cut_short(regs) || t.signals_met) return;
     if (!handled_signal_waits(t) && rest_of_call(t, regs)) tracee::set_registers(t.tid, regs);
 }
@@ -97,18 +97,18 @@ void SignalRouter::deputy_writes_on(Thread& t) {
 // just then. The first has no stop, and only what its call says tells of it. True: it is at that call again.
 bool SignalRouter::was_woken_in_vain(Thread& t) {
     auto& p = *t.process;
-    auto& active = *t.active;
-    if (p.threads.size() == 1 || !t.active_for_guest() || t.signals_met || !active.arena || !active.arena->after.empty()) return false;
+    auto& active = *t.call.active();
+    if (p.threads.size() == 1 || !t.call.has_guest_call() || t.signals_met || !active.arena || !active.arena->after.empty()) return false;
     auto& op = guests_op(t);
     auto regs = behind(op);
     bool ended = op.result == -EINTR && !active.restart && !p.slots->slot(t.slot).cancel;
     bool has_pieces = op.nr == SYS_writev && op.result > 0;        // nearly all are whole: no thread is looked at for them
     if (has_pieces && op.result == bytes_of_pieces(in_slot(t, regs.rsi, regs.rdx * sizeof(iovec)), regs.rdx)) return false;
     if ((!ended && !may_be_cut_short(regs)) || !has_taken_signal(p, active.since)) return false;
-    if (ended && p.homecoming && !active.written) return active.restart = abi::kErestartNoHand, false;     // see leave_call
+    if (ended && p.homecoming && !active.written) return t.call.interrupt(abi::kErestartNoHand), false;     // see leave_call
     if (!rest_of_call(t, regs)) return false;
     if (regs.rax != op.nr) return op.result = static_cast<int64_t>(regs.rax), false;                       // its time is over
-    active.guest_op = 0;
+    t.call.repost();
     injector_.post(t, {op}, true);
     incoming_.goes_on_after_all(p);
     return true;
@@ -129,16 +129,16 @@ bool SignalRouter::rest_of_call(Thread& t, user_regs_struct& regs) {
         return waited;
     }
     if (write) {
-        t.active->written += write->done;                          // which the answer counts
+        t.call.note_written(write->done);                          // which the answer counts
         regs = rest_of_write(*write, memory);
     } else {
         if (regs.orig_rax == SYS_epoll_wait || regs.orig_rax == SYS_epoll_pwait) {
-            auto timeout = static_cast<int32_t>(t.active->call.guest[3]);
+            auto timeout = static_cast<int32_t>(t.call.active()->call.guest[3]);
             if (timeout > 0) regs.r10 = static_cast<uint64_t>(ceil<milliseconds>(time_left(t, milliseconds(timeout))).count());
         } else if (!at_socket && regs.orig_rax != SYS_semop) {
             shorten(t, regs.orig_rax == SYS_rt_sigtimedwait ? regs.rdx : regs.r10);
         }
-        t.active->woken = abi::kErestartNoHand;
+        t.call.note_wake_up(abi::kErestartNoHand);
         regs.rax = std::exchange(regs.orig_rax, ~uint64_t{0});
         regs.rip -= 2;
     }
@@ -150,7 +150,7 @@ bool SignalRouter::rest_of_call(Thread& t, user_regs_struct& regs) {
 bool SignalRouter::waits_on_at_socket(Thread& t, nanoseconds longest) {
     auto left = time_left(t, longest);
     if (left.count() == 0) return false;
-    t.active->over_at = t.active->since + longest;
+    t.call.note_deadline(t.call.active()->since + longest);
     socket_waits_look_.ring_in(std::min<nanoseconds>(left, milliseconds(1)));      // which finds the earliest of all
     return true;
 }
@@ -159,19 +159,19 @@ void SignalRouter::end_socket_waits() {
     auto now = steady_clock::now();
     auto next = steady_clock::time_point::max();
     for (auto& [tid, t] : table_.threads()) {
-        if (t->state != Thread::State::calling || !t->active || !t->active->over_at) continue;
+        if (!t->call.is_posted() || !t->call.active() || !t->call.active()->over_at) continue;
         // An interrupt that comes before the deputy has entered the call ends nothing, so it is repeated.
-        bool over = *t->active->over_at <= now;
+        bool over = *t->call.active()->over_at <= now;
         if (over && t->process->stopped) continue;
         if (over) interrupt(*t);                               // see on_event_stop
-        next = std::min(next, over ? now + milliseconds(10) : *t->active->over_at);
+        next = std::min(next, over ? now + milliseconds(10) : *t->call.active()->over_at);
     }
     if (next != steady_clock::time_point::max()) socket_waits_look_.ring_in(next - now);
 }
 
 // Of the time that its call was given when it began.
 static nanoseconds time_left(const DeputyThread& t, nanoseconds given) {
-    return std::max(nanoseconds(0), t.active->since + given - steady_clock::now());
+    return std::max(nanoseconds(0), t.call.active()->since + given - steady_clock::now());
 }
 
 void shorten(DeputyThread& t, uint64_t address) {
@@ -181,8 +181,8 @@ void shorten(DeputyThread& t, uint64_t address) {
     std::memcpy(&timeout, at, sizeof timeout);
     constexpr int64_t longest = 1'000'000'000;                 // seconds; beyond it nobody will see a difference
     if (timeout.tv_sec > longest) return;
-    if (!t.active->given) t.active->given = seconds(timeout.tv_sec) + nanoseconds(timeout.tv_nsec);
-    auto left = time_left(t, *t.active->given);
+    if (!t.call.active()->given) t.call.note_time_out(seconds(timeout.tv_sec) + nanoseconds(timeout.tv_nsec));
+    auto left = time_left(t, *t.call.active()->given);
     timeout = {.tv_sec = left / seconds(1), .tv_nsec = (left % seconds(1)).count()};
     std::memcpy(at, &timeout, sizeof timeout);
 }

@@ -110,10 +110,10 @@ void SyscallServer::answer_not_begun(const Thread& t, const CallHead& head, cons
 
 // The same of a call that is here and waits for its deputy, which has just been seen to get the signal.
 void SyscallServer::interrupt_waiting(Thread& t) {
-    if (!t.waiting) return;
-    auto head = peek_call(View(t.waiting->second));
+    if (!t.call.queued()) return;
+    auto head = peek_call(View(t.call.queued()->body));
     if (!head || !misses_signals(*head)) return;
-    auto [from, body] = *std::exchange(t.waiting, std::nullopt);
+    auto [from, body] = t.call.take_queued();
     answer_not_begun(t, *head, from, View(body));
 }
 

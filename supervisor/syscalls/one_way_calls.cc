@@ -23,7 +23,7 @@ constexpr int64_t kNotMade = INT64_MIN;
 
 // Those that went along with a call of its guest's, which may last: nothing tells when they are over.
 bool is_at_told_calls(const DeputyThread* t) {
-    if (!t || t->state != DeputyThread::State::calling || t->told.posted.empty()) return false;
+    if (!t || !t->call.is_posted() || t->told.posted.empty()) return false;
     auto& p = *t->process;
     auto& last = p.slots->slot(t->slot).ops[t->told.posted.size() - 1];
     return !p.stopped && p.held.empty() && !p.undo && std::atomic_ref(last.result).load() == kNotMade;
@@ -116,7 +116,7 @@ void SyscallServer::check_told(Thread& t) {
 }
 
 void SyscallServer::see_to_told(Thread& t) {
-    if (!t.told.waiting.empty() && t.state == Thread::State::idle) run_waiting(t);
+    if (!t.told.waiting.empty() && t.call.is_idle()) run_waiting(t);
 }
 
 // Of who was the last to tell. His own next call waits for his deputy anyway; but another thread, or process, may have heard from him
@@ -125,7 +125,7 @@ void SyscallServer::see_to_told() {
     auto tid = std::exchange(told_by_, {});
     if (auto t = table_.thread(tid)) see_to_told(*t);
     stops_.wait_for_deputy(tid, [](const Thread& t) {
-        return !t.told.all_made() && t.state == Thread::State::calling && !t.active_for_guest();
+        return !t.told.all_made() && t.call.is_posted() && !t.call.has_guest_call();
     });
     constexpr unsigned kLooks = 16, kRestUs = 50;
     for (unsigned looks = 0; is_at_told_calls(table_.thread(tid)); looks++) {

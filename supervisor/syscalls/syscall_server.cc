@@ -88,13 +88,13 @@ constexpr std::chrono::seconds kClocksToldEvery{1};
 
 // True while a deputy of it is at any call.
 bool calling(const DeputyProcess& p) {
-    return std::ranges::any_of(p.threads, [](auto& t) { return t.second->state == DeputyThread::State::calling; });
+    return std::ranges::any_of(p.threads, [](auto& t) { return t.second->call.is_posted(); });
 }
 
 // True while one is at a call that may make a number stand for another file.
 bool changes_descriptors(const DeputyProcess& p) {
     return std::ranges::any_of(p.threads, [](auto& t) {
-        return t.second->state == DeputyThread::State::calling && t.second->changes_descriptors;
+        return t.second->call.is_posted() && t.second->changes_descriptors;
     });
 }
 
@@ -113,12 +113,11 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
     auto t = table_.thread(head->tid);
     if (auto lane = lanes_.find(from.lane); t && lane && lane->process != t->process->pid)
         return session_.link_lost({fmt::format("thread {} called over another process's lane", head->tid.value)});
-    if (!t || t->state == Thread::State::ended || t->process->ending) return;  // crossed its end on the way
+    if (!t || t->call.has_ended() || t->process->ending) return;  // crossed its end on the way
     if (t->process->image_on_its_way) return;
     if (from.ours() && head->nr != SYS_exit) return on_told(*t, *head, body);
     if (!from.lane) lanes_.drop_ended_of(t->process->pid);
-    if (t->interrupted && outgoing_.is_ended_by_signals(*t, *head, from)) return;
-    t->aside.reset();                                              // it has been left, and is made again
+    if (t->interrupted && signals_.is_ended_by_signals(*t, *head, from)) return;
     if (is_made_already(*t, *head, from, body)) return;
     // The call and a signal have crossed: nothing would interrupt it any more. It begins anew, behind the handler; but a wait
     // is over then, or an alarm that rings as it begins would be lost.
@@ -129,26 +128,24 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
     if (two_halves && head->nr == SYS_clone)                   // see finishes_its_call
         return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
     if (!takes_told_along(*t, head->nr)) see_to_told(*t);
-    bool free = t->state == Thread::State::idle && !t->active_for_guest();
-    if (free && !t->process->undo && !late_writes_.holds_up(*t, body)) {
-        start_call(*t, from, body);
-        if (two_halves && t->state == Thread::State::calling) interrupt(*t);
-        return;
+    switch (t->call.admission(head->nr, t->process->undo || late_writes_.holds_up(*t, body))) {
+        case DeputyCall::Admission::start:
+            start_call(*t, from, body);
+            if (two_halves && t->call.is_posted()) interrupt(*t);
+            return;
+        case DeputyCall::Admission::retry:
+            return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
+        case DeputyCall::Admission::conflict:
+            return session_.link_lost({fmt::format("thread {} made two calls at once", head->tid.value)});
+        case DeputyCall::Admission::queue:
+            if (may_keep(body.size())) t->call.queue(from, body);
     }
-    bool asked_ahead = t->active && t->active->call.nr == SYS_clone;     // its guest doesn't wait for that one
-    // Of two threads that the node asks for ahead one can wait, while we need its maker's deputy. For the other it asks once more.
-    if (t->waiting && head->nr == SYS_clone)
-        return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
-    if (t->waiting || (t->active_for_guest() && !asked_ahead))
-        return session_.link_lost({fmt::format("thread {} made two calls at once", head->tid.value)});
-    if (may_keep(body.size()))
-        t->waiting.emplace(from, Bytes(body.begin(), body.end()));  // its deputy isn't ready yet
     if (head->nr == SYS_exit) stops_.see_it_end(head->tid);               // only something of ours is in its way
 }
 
 bool SyscallServer::may_keep(size_t bytes) {
     for (auto& [tid, t] : table_.threads())
-        if (t->waiting) bytes += t->waiting->second.size();
+        if (auto queued = t->call.queued()) bytes += queued->body.size();
     if (bytes <= setup_.limits.queue_bytes) return true;
     session_.too_much("queue-bytes", setup_.limits.queue_bytes, "bytes of calls that can't be begun yet");
     return false;
@@ -269,6 +266,7 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     if (!result) return false;
     Bytes ahead;
     if (*kind == DescriptorKind::regular && !from.lane) ahead = metadata_.what_loader_asks_next(p, *call, fd, *result);
+    record_event(FlightEvent::call_direct, t.tid.value, head.nr);
     answering_ = true;                            // news may begin another thread's call
     hooks_.hear_children();                              // a signal that came before the data must leave before it (F4)
     answering_ = false;
@@ -279,7 +277,7 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     if (setup_.trace_file) active.text = format_call(head, body);
     stats_.run_by_supervisor++;
     t.interrupted_wait.forget();
-    t.active = std::move(active);
+    t.call.begin(std::move(active));
     reply(t, {*result, 0}, View(ahead), "supervisor");
     return true;
 }
@@ -307,8 +305,10 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
     bool stops = stops_its_caller(head.nr);
     bool may_last = head.nr == SYS_rt_sigprocmask || (may_block(head.nr, head.args) && spinner_.worth_it());
     bool waits = !may_last && waited_last_time(t, head);
-    t.active = std::move(active);
-    if (auto began = t.interrupted_wait.take(head.nr, head.args)) t.active->since = *began, signals_.shorten_restarted_call(t);
+    auto began = t.interrupted_wait.take(head.nr, head.args);
+    if (began) active.since = *began;
+    t.call.begin(std::move(active));
+    if (began) signals_.shorten_restarted_call(t);
     injector_.post(t, ops, stops || waits);
     if (stops || may_last) {
         if (!stops) watched_.push_back(t.tid);         // a mask may let a signal through, for which it stops
@@ -330,19 +330,20 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
 // ---- slots ----
 
 void SyscallServer::collect(Thread& t) {
-    t.state = Thread::State::idle;
+    t.call.finish();
     if (std::exchange(t.stops_when_ready, false)) interrupt(t);
-    if (!t.active) return;
+    if (!t.call.active()) return;
+    t.process->slots->note_growth(t.slot);
     if (!t.told.posted.empty()) check_told(t);
     if (signals_.was_woken_in_vain(t)) return;
     take_answers(t);
-    if (t.active_for_guest()) mappings_.follow_open(t);
+    if (t.call.has_guest_call()) mappings_.follow_open(t);
     if (t.process->homecoming) return restorer_.collect_at_home(t);
     if (t.process->departure) return outgoing_.collect_leaving(t);
-    auto& active = *t.active;
+    auto& active = *t.call.active();
     if (active.made_again) return keep_result(t), run_waiting(t);
     if (active.from.ours()) {
-        t.active.reset();
+        t.call.end_errand();
         if (auto& p = *t.process; p.undo && p.undo->reaping && p.undo->caller == t.tid) return lifecycle_.undo_done(p);
         return run_waiting(t);
     }
@@ -373,7 +374,7 @@ void SyscallServer::collect(Thread& t) {
     auto changes = changed_by(active.call.nr);
     if (changes == Changes::scheduling) scheduling_.follow_scheduling(t, active.call);
     if (changes == Changes::signals && head.result == 0) {
-        t.held_reply = head;
+        t.call.hold_reply(head);
         return signals_.hold_reply_of(t.tid);
     }
     auto ahead = metadata_.what_opener_asks_next(t, head.result);
@@ -392,11 +393,10 @@ ReplyHead head_of(DeputyThread& t, const ActiveCall& active) {
 }
 
 void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::string_view where) {
-    bool waited = t.active->call.nr == SYS_wait4 || t.active->call.nr == SYS_waitid;
+    auto active = t.call.answer();
+    bool waited = active.call.nr == SYS_wait4 || active.call.nr == SYS_waitid;
     if (waited && setup_.colleagues) setup_.colleagues->hear();            // what that child has used
-    late_writes_.correct_result(t, head);
-    auto active = std::move(*t.active);
-    t.active.reset();
+    late_writes_.correct_result(t.tid, active.call.nr, head);
     std::optional<Link::Together> together;
     if (delegations_.is_wanted_by(t.tid) && !active.pages) together.emplace(link_);
     if (active.call.nr != SYS_read || attachment.empty()) delegations_.before_reply(t, active, head);       // not of a library
@@ -455,9 +455,9 @@ static bool leads_to_own_numbers(const DeputyThread& t, const CallHead& head) {
 
 // Home knows better than the table that only a process that is here can make this call.
 void SyscallServer::send_caller_home(Thread& t, const CallHead& head, const CallOrigin& from, std::string_view why) {
-    t.active = ActiveCall{.from = from, .since = steady_clock::now()};
-    t.active->call = {.tid = t.tid, .nr = head.nr, .guest = head.args};
-    if (setup_.trace_file) t.active->text = fmt::format("{}(…)", call_name(head.nr));
+    auto active = call_without_buffers(head, from);
+    if (setup_.trace_file) active.text = fmt::format("{}(…)", call_name(head.nr));
+    t.call.begin(std::move(active));
     reply(t, {0, kComeHome}, std::as_bytes(std::span(why)), "supervisor");
 }
 
@@ -468,22 +468,19 @@ void SyscallServer::refuse_call(Thread& t, const CallHead& head, std::string_vie
 }
 
 void SyscallServer::run_waiting(Thread& t) {
-    if (t.active_for_guest()) return;  // its call isn't over yet
+    if (t.call.has_guest_call()) return;  // its call isn't over yet
     if (auto mask = std::exchange(t.new_mask, std::nullopt)) {
         t.trap_blocked = *mask >> (SIGTRAP - 1) & 1;
-        t.active.emplace();
-        injector_.post(t, {op(SYS_rt_sigprocmask, {SIG_SETMASK, own_data(t, &*mask, sizeof *mask), 0, 8})}, false);
+        injector_.post_ours(t, {op(SYS_rt_sigprocmask, {SIG_SETMASK, own_data(t, &*mask, sizeof *mask), 0, 8})}, false);
         return injector_.wait_inline(t, 300) ? collect(t) : void();
     }
     if (!t.told.waiting.empty()) {
-        t.active.emplace();
-        injector_.post(t, take_told(t), false);
+        injector_.post_ours(t, take_told(t), false);
         return injector_.wait_inline(t, 300) ? collect(t) : void();
     }
-    if (!t.waiting) return deferred_.go_on_emptying(t);
-    if (late_writes_.holds_up(t, t.waiting->second)) return;
-    auto [from, body] = std::move(*t.waiting);
-    t.waiting.reset();
+    if (!t.call.queued()) return deferred_.go_on_emptying(t);
+    if (late_writes_.holds_up(t, t.call.queued()->body)) return;
+    auto [from, body] = t.call.take_queued();
     start_call(t, from, body);
 }
 
@@ -499,7 +496,7 @@ bool SyscallServer::collect_watched() {
     auto long_ago = Spinner::Clock::now() - spinner_.budget();
     auto is_due = [&](HomeTid tid) {
         auto t = table_.thread(tid);
-        if (!t || !t->active || t->active->since < long_ago) return true;
+        if (!t || !t->call.active() || t->call.active()->since < long_ago) return true;
         return std::atomic_ref(t->process->slots->slot(t->slot).state).load() != OMX_POSTED_WATCHED;
     };
     auto due = std::ranges::find_if(watched_, is_due);
@@ -511,7 +508,7 @@ bool SyscallServer::stop_watching(HomeTid tid) {
     bool done = false;
     while (std::erase(watched_, tid)) {                  // what has waited behind that call begins, too
         auto t = table_.thread(tid);
-        if (!t || t->state != Thread::State::calling || leave_to_report(*t)) break;
+        if (!t || !t->call.is_posted() || leave_to_report(*t)) break;
         stats_.run_inline++, stats_.run_async--;
         collect(*t);
         done = true;
@@ -522,24 +519,31 @@ bool SyscallServer::stop_watching(HomeTid tid) {
 // A call that its guest has left behind when it moved, or would have, and makes again: it is being made, or is over. True: that was
 // it.
 bool SyscallServer::is_made_already(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
-    auto same = [&](uint32_t nr, const CallArgs& args) { return nr == head.nr && args == head.args; };
-    if (t.late_reply && !t.process->homecoming && same(t.late_reply->nr, t.late_reply->args)) {
-        auto late = *std::exchange(t.late_reply, std::nullopt);
-        if (late.restart) return false;                            // it has brought nothing
-        begin_reply(from).raw(late.body.data(), late.body.size());
+    auto repetition = t.call.recognise(head, from, t.process->homecoming != nullptr);
+    if (repetition == DeputyCall::Repetition::finished) {
+        auto kept = *t.call.take_kept();
+        begin_reply(from).raw(kept.body.data(), kept.body.size());
         send_reply(from);
-        return true;
-    }
-    if (!t.active_for_guest() || !t.active->made_again) return false;
-    if (same(t.active->call.nr, t.active->call.guest)) {
-        t.active->from = from;
-        t.active->made_again = false;
-    } else if (may_keep(body.size())) {                            // a handler's: natively its signal would have ended that one
-        t.waiting.emplace(from, Bytes(body.begin(), body.end()));
-        t.asked_to_leave_call = true;
+    } else if (repetition == DeputyCall::Repetition::handler && may_keep(body.size())) {
+        t.call.queue(from, body);
+        t.call.ask_to_leave();
         interrupt(t);
     }
-    return true;
+    return repetition != DeputyCall::Repetition::none;
+}
+
+// The node still waits for it, unless the call has left the thread already: then nobody there knows its number any more.
+void SyscallServer::send_kept_reply(Thread& t, const std::vector<PendingSignal>& met) {
+    if (!t.call.kept() || t.call.kept()->made_again) return;       // that one is yet to be made again
+    auto late = *t.call.take_kept();
+    auto finds_child = [&](auto& s) { return waits_for_child(late.nr, late.args, s.info); };
+    if (late.restart && std::ranges::any_of(met, finds_child)) {
+        late.body.clear();
+        Writer w(late.body);
+        encode_reply({}, {.result = -EINTR, .restart = abi::kErestartNoIntr}, w);
+    }
+    mappings_.tell_shared();                                                 // as ahead of every answer: see begin_reply
+    link_.send(FrameType::reply, late.id, View(late.body));
 }
 
 }  // namespace omx

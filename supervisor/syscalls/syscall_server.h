@@ -80,6 +80,7 @@ public:
     void collect(Thread&);
     void reply(Thread&, ReplyHead, View attachment = {}, std::string_view where = "deputy");
     void answer_without_deputy(const CallHead&, const CallOrigin&, const ReplyHead&, View attachment = {});
+    void send_kept_reply(Thread&, const std::vector<PendingSignal>& met);
     void interrupt_waiting(Thread&);
     void on_handed_back(const SignalFrame&);
     void see_to_told();

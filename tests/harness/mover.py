@@ -7,6 +7,7 @@ import time
 from .frames import ASK, MOVED, PLACED, PROTOCOL_VERSION, frame, text
 
 LIST, HOME, AWAY, NEXT_NODE, WHOSE = 1, 2, 4, 5, 6
+WISHES = {HOME: "home", AWAY: "away", NEXT_NODE: "next node"}
 UNDER_WAY, DONE = 0, 1
 
 

@@ -44,6 +44,10 @@ def tracer_of(pid):
     return int(_field(pid, "TracerPid"))
 
 
+def process_of(tid):
+    return int(_field(tid, "Tgid"))
+
+
 def ignores(pid, number):
     """A signal whose default action is none. Pending it would be seen."""
     masks = dict(line.split(":\t") for line in _read(pid, "status").splitlines() if line.startswith(("SigBlk", "SigCgt")))

@@ -1,4 +1,5 @@
 """A directory in which one command runs natively and in other ways, one after the other, under the same path."""
+import collections
 import contextlib
 import os
 import random
@@ -10,7 +11,8 @@ import tempfile
 import threading
 import time
 
-from . import mover, processes
+from . import flight_records, mover, processes
+from .holds import HoldServer
 from .network import BreakingNetwork, DistantNetwork
 from .node import Node
 from .outcome import Outcome, files_below
@@ -36,6 +38,7 @@ NODE_OPTIONS = {"epoll": ("--link=epoll",), "lazy": ("--lazy-above=0",),
 # Who is brought home is let go of, unless --stats wants to see it to its end. `settling` is `moved` without that.
 MOVED_AND_TRACED = ("recalled", "no-room", "moved", "moved-and-broken", "moved-and-disturbed", "moved-and-far", "moved-and-unlike", "hurried",
                     "without-precopy", "without-rooms", "without-write-tracking", "without-quiet-clones")
+MOVED_AT_RANDOM = (*MOVED_AND_TRACED, "settling", "onward", "onward-and-broken", "travelling", "spread-and-travelling")
 NETWORKS = {"broken": BreakingNetwork, "far": DistantNetwork}
 # `skewed`: a node that was started a day later than home (it sees so; all guests' clocks are home's all the same).
 # `hour-ahead`: a node that takes home's CLOCK_REALTIME to be an hour ahead of its own. It isn't, on one machine: whoever
@@ -60,24 +63,43 @@ class TimedOut(Exception):
 class Stage:
     def __init__(self, omxsup, user, timeout_s, seed=0, tls=False):
         self.user, self.timeout_s = user, timeout_s
-        self.seed, self.moves = seed, {"home": 0, "away": 0}
+        self.seed, self.moves, self.haste = seed, collections.Counter(), 1
         self.directory = tempfile.mkdtemp(prefix="omxsup-test-")
         os.chmod(self.directory, 0o755)
         user.give(self.directory)
         self.work = os.path.join(self.directory, "work")
+        self.events = os.path.join(self.directory, "events")
+        os.mkdir(self.events)
+        os.chmod(self.events, 0o1777)
         self.omxsup = self.reachable(omxsup)
+        self.build = os.path.dirname(os.path.dirname(omxsup))
+        self.holds, self.is_held = None, False
         self.nodes = {}
-        self.network, self.breaks = None, 0
+        self.network, self.network_leads_to, self.breaks = None, None, 0
         self.keys = {"XDG_CONFIG_HOME": os.path.join(self.directory, "config")} if tls else {}
         if tls:
             self.fresh_work()
             if self.start([self.omxsup, "cluster", "init", "--no-start"], stdout=subprocess.DEVNULL).wait() != 0:
                 raise RuntimeError("cluster init has failed")
 
-    def reachable(self, path):
+    @contextlib.contextmanager
+    def with_hold_points(self):
+        """Meanwhile jobs and nodes run the test binary, steered by `self.holds.plan`, and nothing moves at random."""
+        if not self.holds:
+            self.holds = HoldServer(self.events)
+            self.test_binary = self.reachable(os.path.join(self.build, "tests", "holds", "omxsup"), "with-holds")
+        product, self.omxsup, self.is_held = self.omxsup, self.test_binary, True
+        try:
+            yield
+        finally:
+            self.omxsup, self.is_held, self.holds.plan = product, False, None
+
+    def reachable(self, path, folder=""):
         if self.user.can_reach(path):
             return os.path.abspath(path)
-        copy = os.path.join(self.directory, os.path.basename(path))
+        os.makedirs(os.path.join(self.directory, folder), exist_ok=True)
+        os.chmod(os.path.join(self.directory, folder), 0o755)
+        copy = os.path.join(self.directory, folder, os.path.basename(path))
         shutil.copy(path, copy + ".new")        # the former copy may be running
         os.chmod(copy + ".new", 0o755)
         os.rename(copy + ".new", copy)
@@ -88,11 +110,12 @@ class Stage:
         return {"PATH": "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "HOME": self.work, "LANG": "C.UTF-8",
                 "TZ": "UTC", "TMPDIR": self.work, "USER": self.user.name,
                 "OMXSUP_GUEST_NICE": "0",          # else the tests that run beside would starve the guests
+                "OMXSUP_EVENT_DIR": self.events,
                 "OMXSUP_DAEMON": os.path.join(self.directory, "daemon")} | self.keys
 
     def node(self, options=(), under=(), name="testnode"):
         """With these options, and started by the command `under`."""
-        key = (name, *under, *options)
+        key = (name, *under, *options, *["held"] * self.is_held)
         if key not in self.nodes:
             directory = tempfile.mkdtemp(prefix="node", dir=self.directory)
             os.chmod(directory, 0o755)
@@ -122,13 +145,14 @@ class Stage:
         if "--on" in options:
             node = self.node(NODE_OPTIONS.get(mode, ()))
             network = NETWORKS.get(mode.rpartition("-")[2])
-            if network and not self.network:
-                self.network = network(node, self)
+            if network and self.network_leads_to is not node:
+                self.breaks += self.network.stop() if self.network else 0
+                self.network, self.network_leads_to = network(node, self), node
             addresses = [(self.network if network else node).address]
             if "--spread" in options:
                 addresses.append(self.node(under=("env",)).address)
             options[options.index("--on")] = "--on=" + ",".join(addresses)
-        if mode in MOVED_AND_TRACED:
+        if mode in MOVED_AND_TRACED or self.is_held:
             options.append("--stats=/dev/null")
         return [self.omxsup, "run", *options, *more_options, "--", *command]
 
@@ -160,7 +184,9 @@ class Stage:
                 if mode == "moved-and-disturbed":
                     other = threading.Thread(target=self._disturb, args=(process,))
                     other.start()
-                if mode in (*MOVED_AND_TRACED, "settling"):
+                if self.is_held:
+                    pass
+                elif mode in (*MOVED_AND_TRACED, "settling"):
                     self._move(process, and_back=mode not in ("recalled", "no-room"), hurried=mode == "hurried")
                 elif mode.startswith("onward"):
                     nodes = {"testnode": self.network or self.node(), "other": self.node(name="other")}
@@ -192,7 +218,7 @@ class Stage:
         supervisor = 0
         while process.poll() is None and time.monotonic() < end:
             with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(chance.uniform(0, 0.001 if hurried else 0.03))
+                process.wait(chance.uniform(0, 0.001 if hurried else 0.03) / self.haste)
             whose = chance.choice([process.pid, *sorted(processes.descendants(process.pid))]) if nodes else process.pid
             supervisor = processes.tracer_of(whose) or supervisor
             try:
@@ -208,8 +234,9 @@ class Stage:
             if nodes:
                 wish, place = mover.NEXT_NODE, next(node.address for name, node in nodes.items() if name != places[pid])
             try:
-                if mover.move(supervisor, pid, wish, self.timeout_s, place) == "":
-                    self.moves["away" if away else "home"] += 1
+                refusal = mover.move(supervisor, pid, wish, self.timeout_s, place)
+                if refusal == "" or "a test wants it so" in (refusal or ""):
+                    self.moves["refused" if refusal else "away" if away else "home"] += 1
             except TimeoutError as e:
                 raise TimedOut(f"{e}\n{self._autopsy(process, b'', b'')}") from None
 
@@ -233,7 +260,7 @@ class Stage:
         end = time.monotonic() + self.timeout_s
         while process.poll() is None and time.monotonic() < end:
             with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(chance.uniform(0, 0.1))
+                process.wait(chance.uniform(0, 0.1) / self.haste)
             ours = sorted(pid for pid in (process.pid, *processes.descendants(process.pid)) if processes.tracer_of(pid))
             begun = begun or bool(ours)
             ours = sorted({process.pid, *ours})                    # which may have been let go of at home
@@ -255,6 +282,7 @@ class Stage:
         for pid in there:
             report += [processes.describe(pid), *processes.describe_threads(pid)]
         report += ["stdout so far: " + repr(out[-800:]), "stderr so far: " + repr(err[-800:])]
+        flight_records.abort_supervisors()
         processes.kill_all(pid for pid in there if pid not in self.node_pids())
         process.wait()
         processes.leftovers(self.node_pids())
@@ -276,10 +304,12 @@ class Stage:
         """Ends the nodes; what they still hold or say is returned as complaints."""
         complaints = []
         if self.network:
-            self.breaks, self.network = self.network.stop(), None
+            self.breaks, self.network = self.breaks + self.network.stop(), None
         for node in self.nodes.values():
             complaints += [f"the node keeps {fd}" for fd in node.fd_growth()] if node.process.poll() is None else []
             complaints += node.stop()
+        if self.holds:
+            self.holds.close()
         return complaints + self.leftover_processes()
 
     def remove(self):

@@ -5,7 +5,7 @@ import select
 import subprocess
 import time
 
-from harness import processes
+from harness import flight_records, processes
 from harness.processes import tracer_of
 
 FAR_MODES = ("remote", "local")
@@ -48,6 +48,7 @@ class Context:
         except subprocess.TimeoutExpired:
             there = processes.descendants()
             self.complaints += [f"did not end: {process.args}"] + [processes.describe(pid) for pid in there]
+            flight_records.abort_supervisors()
             processes.kill_all(pid for pid in there if pid not in self.stage.node_pids())
             out, err = process.communicate()
         self.complaints += self.stage.leftover_processes()

@@ -51,6 +51,19 @@ class Class:
         return sum(bool(re.match(r"[^=]*\(", member)) and not member.lstrip().startswith("static_assert")
                    for is_public, member in self._members() if is_public or not only_public)
 
+    def public_fields(self):
+        return [member for is_public, member in self._members()
+                if is_public and re.fullmatch(r"\s*(?!enum|struct|using)\w[\w:<>&* ]* \w+\s*(=.*)?", member, re.S)]
+
+    def writable_results(self):
+        """Its public methods that return a pointer or reference through which it could be changed."""
+        return [member for is_public, member in self._members()
+                if is_public and re.match(r"[^(=]*[&*] \w+\(", member) and not re.match(r"[^(]*\bconst ", member)]
+
+    def callbacks(self):
+        """The number of its std::function members, those of nested structs included."""
+        return len(re.findall(r"^\s*std::function<.*> \w+(?: = .*)?;", without_nested(self.body, "(", ")"), re.M))
+
     def referenced_classes(self):
         found = (re.fullmatch(r"\s*(?:const )?(\w+)[&*] \w+_\s*(?:=.*)?", member) for _, member in self._members())
         return {match[1] for match in found if match}

@@ -161,6 +161,10 @@ class Structure(InDirectory):
         self.write("remote/fs/hub.h", "class Hub {\n    Restorer& restorer_;\n};\n")
         self.append("supervisor/migration/stays.cc", "void go(DeputyProcess& p) { p.away = true; }\n")
         self.append("remote/migration/stays.cc", "void reset(Homing& h) { h.state = MigrationState(kind); }\n")
+        self.replace("supervisor/mm/large_mappings.h", "private:", "private:\n    std::function<void()> callback_;")
+        self.replace("supervisor/calls/deputy_call.h", "public:", "public:\n    bool is_open = false;")
+        self.replace("remote/calls/forwarded_call.h", "public:", "public:\n    GuestCall& edit();")
+        self.append("remote/calls/forwarded_call.cc", "#include <unistd.h>\n")
         for number in range(36):
             self.write(f"remote/time/file{number}.cc", "")
         self.append("docs/design.md", "See supervisor/gone.cc.\n")
@@ -170,7 +174,8 @@ class Structure(InDirectory):
                     "Big has 61 methods", "ps.cc: defines a method of FileServer", "JobSetup is also defined",
                     "FileServer has public =", "FileServer has a friend", "OldCopies has references =",
                     "Hub refers to components", "assigns a process's location", "replaces the state of a migration",
-                    "remote/time: has", "design.md: names supervisor/gone.cc"]
+                    "remote/time: has", "design.md: names supervisor/gone.cc", "LargeMappings has callbacks =",
+                    "DeputyCall lets others write", "ForwardedCall lets others write", "must do no I/O"]
         for finding in expected:
             self.assertIn(finding, said)
         self.assertIn(f" {len(expected)} violations", said)

@@ -17,7 +17,7 @@ using enum MigrationPhase;
 namespace {
 
 MigrationState after(MigrationKind kind, std::initializer_list<MigrationPhase> phases) {
-    MigrationState state(kind);
+    MigrationState state(kind, HomePid(1));
     for (auto phase : phases) {
         REQUIRE(state.may_advance(phase));
         state.advance(phase);
@@ -62,7 +62,7 @@ TEST_CASE("a transition that is not in the table ends the program and is named")
         prctl(PR_SET_DUMPABLE, 0);
         say_bugs_to(ends[1]);
         signal(SIGABRT, SIG_DFL);
-        MigrationState(relay).advance(resuming);
+        MigrationState(relay, HomePid(1)).advance(resuming);
         _exit(0);
     }
     close(ends[1]);

@@ -140,7 +140,7 @@ TEST_CASE("the kernel is told, one thing after the other") {
         setrlimit(RLIMIT_RTPRIO, &none);
         if (geteuid() == 0 && setresuid(65534, 65534, 65534) < 0) return false;
         auto wish = *own;
-        wish.policy = SCHED_FIFO, wish.priority = 3, wish.nice = 7;
+        wish.policy = SCHED_FIFO, wish.priority = 3, wish.nice = std::max(7, own->nice);      // it may not lower its own
         here->apply(HomeTid(), wish, false);
         wish.policy = SCHED_OTHER, wish.priority = 0;
         return scheduling_of(HomeTid()) == wish;

@@ -80,7 +80,7 @@ TEST_CASE("the process table counts a migrating process as away") {
     ProcessTable table;
     auto& p = add(table, kPid);
     CHECK(table.count_away() == 0);
-    p.departure = std::make_unique<Departure>();
+    p.departure = std::make_unique<Departure>(HomePid(1));
     add(table, kOtherPid).is_now(true, "");
     CHECK(table.count_away() == 2);
 }

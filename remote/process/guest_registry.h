@@ -1,0 +1,16 @@
+// What the worker's components do when a guest migrates, executes or exits. Worker has them join.
+#pragma once
+#include "protocol/migration/migration_handlers.h"
+#include "remote/process/guest.h"
+
+namespace omx {
+
+class GuestRegistry : public MigrationHandlers<GuestProcess> {
+public:
+    template <class... Components>
+    void enlist(Components&... components) {
+        (components.join(*this), ...);
+    }
+};
+
+}  // namespace omx

@@ -1,0 +1,191 @@
+#include "supervisor/lifecycle/program_start.h"
+
+#include <sys/auxv.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+#include <csignal>
+
+#include "loader/dump/capture.h"
+#include "loader/image/hard_limits.h"
+#include "loader/procfs/proc_files.h"
+#include "loader/vdso/node_vdso.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/reasons.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/fs/metadata_server.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/exec_placement.h"
+#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/lifecycle/termination.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/rules/confinement.h"
+#include "supervisor/rules/job_policy.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/session/old_copies.h"
+#include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/syscall_server.h"
+
+namespace omx {
+
+namespace {
+
+// The vDSO together with its data pages, which precede it.
+AddressRange with_data(const Region& vdso) {
+    const auto& pieces = node_vdso().pieces;
+    if (pieces.empty()) return {vdso.start, vdso.end};
+    const uint64_t first = vdso.start + static_cast<uint64_t>(pieces.front().at);
+    return {std::min(first, vdso.start), std::max(vdso.end, first + node_vdso().bytes)};
+}
+
+std::vector<AddressRange> kept_by_deputy(const Image& image) {
+    std::vector<AddressRange> kept;
+    for (const auto& region : image.regions) {
+        if (region.kind == RegionKind::stack) kept.push_back({region.start, region.end});
+        if (region.kind == RegionKind::vdso) kept.push_back(with_data(region));
+    }
+    return kept;
+}
+
+}  // namespace
+
+void ProgramStart::on_exec(HomeTid tid) {
+    auto* p = table_.process(HomePid(tid.value));
+    OMX_CHECK(p, "an exec was reported");
+    unsigned long message = 0;
+    tracee::event_message(tid, message);
+    const HomeTid caller(static_cast<pid_t>(message));
+    CallOrigin asked;
+    if (const auto* t = table_.thread(caller)) {
+        if (t->call.active() && !p->homecoming && !p->coming_ahead) asked = t->call.active()->from;
+        unblock_after_call(*t, tid);
+    }
+    const bool was_away = p->away;
+    replace_program(*p, caller);
+    if (caller == HomeTid()) return;  // It has been killed, and its end is reported next.
+
+    auto judged = judge(*p, was_away);
+    const auto after = policy_.on_exec(*p, judged.hold == Hold::exec_again);
+    if (after == JobPolicy::AfterExec::gone) return;
+    const bool is_at_call_end = after == JobPolicy::AfterExec::at_call_end;
+    if (!judged.reason.empty() || judged.hold == Hold::hand_over)
+        return stay_home(*p, std::move(judged), is_at_call_end);
+    // With this early reply the guest makes room for the image while home still dumps it.
+    if (was_away && session_.is_up() && !asked.ours() && !asked.lane)
+        syscalls_.answer_without_deputy({.tid = caller, .nr = SYS_execve, .args = {}}, asked, {});
+    p->raises_privileges = judged.raises_privileges;
+    start_on_node(*p, caller, was_away, is_at_call_end);
+}
+
+void ProgramStart::replace_program(Process& p, HomeTid caller) {
+    if (std::exchange(p.borrowed, nullptr)) old_copies_.end_what_is_left(p);
+    if (!p.away) p.remote_cpu.commit();
+    const auto cpu_time = p.remote_cpu.past_exec(caller);
+    lifecycle_.drop_threads(p);
+    p.slots.reset();
+    registry_.forget(p, ProgramEnd::exec);
+    termination_.forget(caller);
+    p.actions.reset();
+    p.vdsos.reset();
+    p.fresh.reset();
+    p.cpu_needs = {};
+    p.remote_cpu = RemoteCpuTime(p.pid, cpu_time);
+    p.exec_in_progress = p.shares_descriptors = p.closed_to_us = false;
+    table_.add_thread(p, HomeTid(p.pid.value), 0).call.prepare();
+    stats_.execs++;
+}
+
+// The judgement has a reason if the program stays at home.
+Judgement ProgramStart::judge(Process& p, bool was_away) {
+    // The exec has ended the thread that took a fatal signal, and the guest is being killed.
+    if (auto signal = std::exchange(p.dies_of, std::nullopt)) {
+        p.held.clear();
+        kill(p.pid.value, *signal);
+        return {Hold::keep, "it is about to end"};
+    }
+    const bool detaches = detacher_.is_asked_to_end() || p.to_be_let_go;
+    if (detaches || (p.wanted_home && !p.balanced)) return {detaches ? Hold::let_go : Hold::keep, std::string(kAsked)};
+    auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
+    const bool is_locked_away = was_away && p.steering.locked && !p.wanted_home;
+    if (p.balanced && !is_locked_away && judged.reason.empty()) judged.reason = kBeganHere;
+    if (judged.reason.empty() && setup_.node_name.empty() && setup_.daemon.empty())
+        judged.reason = why_without_node(setup_.where_defaulted);
+    const bool stays = std::exchange(p.keeps_its_node, false) || !setup_.colleagues || p.steering.locked;
+    if (judged.reason.empty() && !stays && placement_.node_for_next() != setup_.colleagues->own())
+        judged.hold = Hold::hand_over;
+    return judged;
+}
+
+void ProgramStart::stay_home(Process& p, Judgement why, bool is_at_call_end) {
+    if (is_at_call_end || injector_.reach_call_stop(HomeTid(p.pid.value))) detacher_.stay_home(p, std::move(why));
+}
+
+void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool is_at_call_end) {
+    auto& t = *table_.thread(HomeTid(p.pid.value));
+    const auto image = dump(p, is_exec);
+    if (!image) return stay_home(p, {Hold::keep, image.error().what}, is_at_call_end);
+    auto stays = judge_preloaded(p.pid, {image->mm.env_start, image->mm.env_end});
+    if (stays.reason.empty() && placement_.starts_at_home()) stays = {Hold::keep, std::string(kStartsAtHome)};
+    if (!stays.reason.empty()) return stay_home(p, std::move(stays), is_at_call_end);
+
+    const bool leaves = session_.is_up();
+    if (privileged_ && p.raises_privileges) p.identity_changed = !has_our_rights(p.pid);
+    if (is_exec && metadata_.caches_names() && metadata_.may_tell_ahead(p)) p.names_from.emplace();
+    // A node that still has its former guest would add that guest's time once more, and knows the total anyway.
+    if (const auto& used = p.remote_cpu.total(); used && leaves && !is_exec && !old_copies_.has_old_copy(p.pid))
+        link_.send(FrameType::used, 0, UsedFrame{p.pid, *used});
+    if (leaves) send_image(*image, {.pid = p.pid, .tid = caller, .is_exec = is_exec, .uses_names = !!p.names_from});
+    p.is_now(true, "");
+    p.cpu_needs.start_on(setup_.node_cpu, setup_.hello.cpu);
+    p.image_on_its_way = leaves;
+
+    // The node restores the image while the rest happens here. The process may be killed at any step.
+    if (!is_at_call_end && !injector_.reach_call_stop(t.tid)) return;
+    if (!is_exec) p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
+    const auto& leader = image->threads.at(0);
+    const auto placed = lifecycle_.place_blob(t, auxv_value(View(image->auxv), AT_SYSINFO_EHDR), leader.regs);
+    if (!placed) return detacher_.stay_home(p, {Hold::keep, placed.error().what});
+    if (!*placed) return;
+    p.program = program_of(p.pid);
+    t.scheduling = leader.scheduling;
+    registry_.resume(p, Resumption::started_on_node);
+    tracee::die_with_supervisor(t.tid, true);
+    p.emptying = emptying(kept_by_deputy(*image), *image);
+    p.trap_action.reset();
+    if (const auto& action = image->actions[SIGTRAP - 1]; action.handler) p.trap_action = action;
+    if (!leaves) {  // The link has ended during the execve.
+        p.ending = false;
+        termination_.end_with_line(p, session_.last_words());
+    }
+    tracee::resume(t.tid);
+}
+
+// An error is the reason why the program stays at home.
+Result<Image> ProgramStart::dump(Process& p, bool is_exec) {
+    if (auto forbidden = policy_.why_not_to(p); !forbidden.empty()) return fail(forbidden);
+    if (!session_.is_up() && !is_exec) return fail("the link is gone");
+    auto image =
+        capture_exec(p.pid, [&](UniqueFd file, auto&) { return file_server_.register_file(p, std::move(file)); });
+    if (!image) return image;
+    OMX_TRY(leave_room_for_deputy(image->regions));
+    OMX_TRY(leaves_room(*image));
+    OMX_TRY(check_limits(image->limits, setup_.node_limits));
+    OMX_TRY(may_make_slots());
+    return image;
+}
+
+// If the process has only just come home, its id is not free on the node until the old copy is gone.
+void ProgramStart::send_image(const Image& image, ImageFrame frame) {
+    const Bytes body = encode_frame(image);
+    frame.image = View(body);
+    if (old_copies_.has_old_copy(frame.pid))
+        old_copies_.keep_late_image(frame);
+    else
+        link_.send(FrameType::image, 0, frame);
+}
+
+}  // namespace omx

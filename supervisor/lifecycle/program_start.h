@@ -1,0 +1,84 @@
+// Decides where a new program runs, and turns its process into a deputy if that is the job's node. It owns what is
+// known of programs that look for leaks. It may call the services and the other core components.
+#pragma once
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class DeputyInjector;
+class Detacher;
+class ExecPlacement;
+class FileServer;
+class JobPolicy;
+struct JobSetup;
+struct JobStats;
+class Lifecycle;
+class MetadataServer;
+class MigrationRegistry;
+class NodeSession;
+class OldCopies;
+class ProcessTable;
+class SyscallServer;
+class Termination;
+
+class ProgramStart {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+
+    ProgramStart(const JobSetup& setup, Link& link, JobStats& stats, ProcessTable& table,
+                 const MigrationRegistry& registry, JobPolicy& policy, DeputyInjector& injector, NodeSession& session,
+                 OldCopies& old_copies, FileServer& file_server, MetadataServer& metadata, SyscallServer& syscalls,
+                 Lifecycle& lifecycle, Termination& termination, Detacher& detacher, ExecPlacement& placement)
+        : setup_(setup),
+          link_(link),
+          stats_(stats),
+          table_(table),
+          registry_(registry),
+          policy_(policy),
+          injector_(injector),
+          session_(session),
+          old_copies_(old_copies),
+          file_server_(file_server),
+          metadata_(metadata),
+          syscalls_(syscalls),
+          lifecycle_(lifecycle),
+          termination_(termination),
+          detacher_(detacher),
+          placement_(placement) {}
+
+    // At PTRACE_EVENT_EXEC. All other threads are gone, and the caller of execve has the leader's id.
+    void on_exec(HomeTid);
+    // The program has not run yet. If `is_exec`, its guest waits on the node in the execve of thread `caller`.
+    // `is_at_call_end` says whether the process has already stopped at the end of its execve.
+    void start_on_node(Process&, HomeTid caller, bool is_exec, bool is_at_call_end = true);
+
+private:
+    void replace_program(Process&, HomeTid caller);
+    Judgement judge(Process&, bool was_away);
+    Result<Image> dump(Process&, bool is_exec);
+    void send_image(const Image&, ImageFrame);
+    void stay_home(Process&, Judgement, bool is_at_call_end);
+
+    const JobSetup& setup_;
+    Link& link_;
+    JobStats& stats_;
+    ProcessTable& table_;
+    const MigrationRegistry& registry_;
+    JobPolicy& policy_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    FileServer& file_server_;
+    MetadataServer& metadata_;
+    SyscallServer& syscalls_;
+    Lifecycle& lifecycle_;
+    Termination& termination_;
+    Detacher& detacher_;
+    ExecPlacement& placement_;
+
+    LeakCheckers leak_checkers_;
+    bool privileged_ = may_trace_anybody();
+};
+
+}  // namespace omx

@@ -1,0 +1,16 @@
+// What the supervisor's components do when a process migrates, forks, executes or exits. Job has them join.
+#pragma once
+#include "protocol/migration/migration_handlers.h"
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class MigrationRegistry : public MigrationHandlers<DeputyProcess> {
+public:
+    template <class... Components>
+    void enlist(Components&... components) {
+        (components.join(*this), ...);
+    }
+};
+
+}  // namespace omx

@@ -1,0 +1,178 @@
+"""Races that once were faults, each produced on demand by a hold point."""
+import ctypes
+import os
+
+from context import read_line, wait_until
+from harness import mover, processes
+from harness.comparison import Comparison
+from harness.held_moves import HeldMoves, SingleMove
+from harness.holds import LONG_PATIENCE_MS, Plan, Point
+
+
+def compare(ctx, guest, plan):
+    """Runs the guest under a plan, and returns that plan."""
+    comparison = Comparison(ctx.stage, guest, [ctx.guest(guest)])
+    comparison.run_held(guest, "remote", plan)
+    ctx.complaints += comparison.complaints
+    return plan
+
+
+class MoveAtAClone(SingleMove):
+    """Notes whether the node gives the held clone back."""
+    is_given_back = False
+
+    def move(self, tracer, tid, point):
+        tracer.set(Point("call.give_back|call.answer:clone"), self._note)
+        return super().move(tracer, tid, point)
+
+    def _note(self, *_):
+        self.is_given_back = self.log[-1].endswith("call.give_back:clone")
+
+
+def case_a_move_waits_for_a_thread_that_was_given_back(ctx):
+    """The guest creates three threads, so the fourth clone is one that the node has asked for in advance."""
+    point = Point("call.post:clone", 4, until="incoming:resuming", patience_ms=300)
+    for _ in range(50):  # On a busy machine the threads can be too far apart to count as a burst.
+        plan = compare(ctx, "waits_after_a_burst", MoveAtAClone(point, "back"))
+        if plan.is_given_back or ctx.complaints:
+            break
+    ctx.expect(plan.is_given_back, "the hold point was never reached with a clone that was given back")
+    ctx.expect(plan.commits > 0, "it did not move")
+
+
+class CallBehindRooms(HeldMoves):
+    """Holds the deputy that maps the rooms of a pre-copy until a blocking call is queued behind that work."""
+    stdin = None
+    has_queued = has_frozen = has_precopy = False
+
+    def begin(self, tracer):
+        super().begin(tracer)
+        if tracer.is_worker:
+            tracer.set(Point("frame:expected"), self._note_precopy)
+            tracer.set(Point("source:freezing"), lambda *_: setattr(self, "has_frozen", True))
+        else:
+            tracer.set(Point("frame:expect"), lambda *_: tracer.set(Point("errand.post:madvise"), self._hold))
+
+    def _hold(self, tracer, _):
+        os.write(self.stdin, b"1")
+        tracer.hold(Point("", until="call.queue:poll", patience_ms=LONG_PATIENCE_MS))
+        tracer.set(Point("call.queue:poll"), lambda *_: setattr(self, "has_queued", True))
+
+    def _note_precopy(self, *_):
+        self.has_precopy = not self.has_frozen
+
+
+def case_precopy_starts_when_a_blocking_call_follows_its_rooms(ctx):
+    with ctx.stage.with_hold_points():
+        plan = ctx.stage.holds.plan = CallBehindRooms("refused")
+        process = ctx.start(ctx.stage.words("remote", [ctx.guest("waits_behind_precopy"), "by input"]))
+        plan.stdin = process.stdin.fileno()
+        ctx.expect(read_line(process.stdout.fileno(), ctx.stage.timeout_s) == b"ready\n", "it has not started")
+        refusal = mover.move(processes.tracer_of(process.pid), process.pid, mover.HOME, ctx.stage.timeout_s)
+        ctx.expect(refusal == "", f"it did not move: {refusal}")
+        status, out, err = ctx.end(process, b"2")
+    ctx.expect((status, out.split()[-2:], err) == (0, [b"1", b"32768"], b""), f"{status} {out!r} {err!r}")
+    ctx.expect(plan.has_queued, "the hold point was never reached")
+    ctx.expect(plan.has_precopy, "home never told the node that the rooms were there, and it came without a pre-copy")
+    return plan.finish()
+
+
+class SlowFirstWriter(Plan):
+    """Holds the first thread other than the main one that writes, until the next one has had its turn."""
+    is_reached = False
+
+    def begin(self, tracer):
+        if not tracer.is_worker:
+            tracer.on_each("call.post:write|call.post:writev", self._hold)
+
+    def _hold(self, tracer, tid):
+        if tid != processes.process_of(tid) and not self.is_reached:
+            self.is_reached = True
+            tracer.hold(Point("", until="thread.end", patience_ms=100))
+
+
+def case_two_threads_need_room_for_big_buffers_at_once(ctx):
+    plan = compare(ctx, "waits_while_others_take_signals", SlowFirstWriter())
+    ctx.expect(plan.is_reached, "the hold point was never reached")
+
+
+class AbortedDeparture(HeldMoves):
+    """Brings the process home at `point`, sends it away again, and calls that off at the event `abort_at`."""
+    has_aborted = False
+
+    def __init__(self, point, abort_at, meanwhile=lambda pid: None):
+        super().__init__("back")
+        self.point, self.abort_at, self.meanwhile = point, abort_at, meanwhile
+
+    def begin(self, tracer):
+        super().begin(tracer)
+        if tracer.is_worker == self.point.on_node:
+            tracer.set(self.point, lambda _, tid: self.move(tracer, tid, self.point))
+        if not tracer.is_worker:
+            tracer.set(Point("outgoing:freezing"), lambda *_: tracer.set(Point(self.abort_at), self._abort))
+
+    def way_back(self):
+        return Point("", until="outgoing:freezing", patience_ms=LONG_PATIENCE_MS)
+
+    def _abort(self, tracer, tid):
+        self.meanwhile(tid)
+        self.has_aborted = self.request(tracer, tid, mover.HOME)
+        tracer.hold(Point("", until="outgoing:resuming", patience_ms=50))
+
+
+def case_an_aborted_departure_keeps_the_exit_word_of_the_main_thread(ctx):
+    """Without it, the thread that joins the main one waits for ever."""
+    point = Point("call.post:pipe|call.post:pipe2", until="incoming:dumping", patience_ms=LONG_PATIENCE_MS)
+    plan = compare(ctx, "goes_on_without_its_main_thread", AbortedDeparture(point, "thread.prepare"))
+    ctx.expect(plan.has_aborted, "the hold point was never reached")
+
+
+def case_a_signal_during_an_aborted_departure_ends_the_call(ctx):
+    script = "import os, signal\nsignal.signal(10, lambda *_: os._exit(7))\nprint(flush=True)\nsignal.pause()"
+    point = Point("call.post:pause", until="incoming:dumping", patience_ms=LONG_PATIENCE_MS)
+    with ctx.stage.with_hold_points():
+        plan = ctx.stage.holds.plan = AbortedDeparture(point, "thread.ready", lambda pid: os.kill(pid, 10))
+        status, _, err = ctx.run(ctx.stage.words("remote", ["/usr/bin/python3", "-SIc", script]))
+    ctx.expect((status, err) == (7, b""), f"{status} {err!r}")
+    ctx.expect(plan.has_aborted, "the hold point was never reached")
+    return plan.finish()
+
+
+def case_a_hold_point_that_is_never_reached_fails_its_test(ctx):
+    comparison = Comparison(ctx.stage, "hello", [ctx.guest("hello")])
+    comparison.check("held", "call.post:reboot#1@incoming:dumping")
+    ctx.expect(any("never reached" in line for line in comparison.complaints), f"{comparison.complaints}")
+
+
+def crash(pid):
+    """Makes it jump to an address without code. A worker is pid 1, so a signal from outside would not do."""
+    seize, interrupt, poke_register, detach, rip, all_children = 0x4206, 0x4207, 6, 17, 16 * 8, 0x40000000
+    ptrace = ctypes.CDLL(None).ptrace
+    ptrace.argtypes = [ctypes.c_long] * 4
+    ptrace(seize, pid, 0, 0)
+    ptrace(interrupt, pid, 0, 0)
+    os.waitpid(pid, all_children)
+    ptrace(poke_register, pid, rip, 16)
+    ptrace(detach, pid, 0, 0)
+
+
+def case_a_crash_names_the_file_with_the_last_events(ctx):
+    """The product does so, also without $OMXSUP_EVENT_DIR. Nothing of the user's is in that file."""
+    environment = {key: value for key, value in ctx.stage.environment().items() if key != "OMXSUP_EVENT_DIR"}
+    script = "echo private >private; echo ready; read x"
+    for role in "supervisor", "worker":
+        process = ctx.start(ctx.stage.words("remote", ["sh", "-c", script], ["--grace=0"]), env=environment)
+        ctx.expect(read_line(process.stdout.fileno(), ctx.stage.timeout_s) == b"ready\n", "it has not started")
+        supervisor = processes.tracer_of(process.pid)
+        worker, = (pid for pid in processes.descendants() if processes.name_of(pid) == "omxsup-worker")
+        crash(supervisor if role == "supervisor" else worker)
+        if role == "worker":
+            wait_until(ctx, lambda: "last events" in ctx.stage.node().log(), "the node says nothing")
+        err = ctx.end(process)[2].decode() + ctx.stage.node().log()
+        path = err.partition(f"the {role}'s last events are in ")[2].partition(";")[0]
+        if not os.path.isfile(path):
+            return [f"{role}: no file is named: {err!r}"]
+        with open(path) as file:
+            text = file.read()
+        ctx.expect(text.startswith("omxsup flight record, version 1:") and "openat" in text, f"{role}: {text}")
+        ctx.expect("private" not in text and os.stat(path).st_mode & 0o077 == 0, f"{role}: it is not private")
