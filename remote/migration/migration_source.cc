@@ -550,7 +550,8 @@ void MigrationSource::on_ready(const ReadyFrame& ready) {
         h.own.push_back({g.start, g.end, true});
     }
     // One of them may run, and write to what they share at home, before the others' turn comes. Who goes elsewhere goes alone.
-    if (!asks_for_relay(h.reason)) leave_out_sent(h.own, h.regions, h.files, shared_sent_);
+    // So does the child of a vfork: home may have dropped its copy long before the parent comes.
+    if (!asks_for_relay(h.reason) && !p->lender.value) leave_out_sent(h.own, h.regions, h.files, shared_sent_);
     if (h.home) h.home->compare_held(h.own);
     auto pages = PageSource::open(HomeTid(*p->threads.begin()), std::move(h.own));
     if (!pages) return cannot_go_home(*p, pages.error().what);

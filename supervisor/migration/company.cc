@@ -12,6 +12,7 @@
 #include "supervisor/fs/file_server.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/dispositions.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/node_session.h"
@@ -45,11 +46,12 @@ std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
     return travellers;
 }
 
-std::string_view OutgoingMigration::why_not_now(const Process& p) const {
+std::string_view OutgoingMigration::why_not_now(Process& p) const {
     if (p.departure) return "it is leaving already";
     if (p.homecoming || p.borrowed || p.image_on_its_way) return "it is on its way home";
     bool killed_on_its_way = !p.away && p.slots;                   // its threads are still in the deputy's code
-    if (p.ending || killed_on_its_way || p.fresh || p.staying || !session_.is_up()) return "it is about to end, or to execute another program";
+    bool dumps = p.dumps_for && disposition(p, p.dumps_for) == Disposition::fatal;       // its threads stop no more
+    if (p.ending || dumps || killed_on_its_way || p.fresh || p.staying || !session_.is_up()) return "it is about to end, or to execute another program";
     if (p.to_be_let_go) return "it is being let go";                // some of its threads may be nobody's already
     return {};
 }

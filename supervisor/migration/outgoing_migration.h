@@ -81,7 +81,7 @@ public:
 
 private:
     void keep_who_shares_files_with(const Process&);
-    std::string_view why_not_now(const Process&) const;
+    std::string_view why_not_now(Process&) const;
     void announce(Process&, const std::shared_ptr<Company>&);
     std::vector<Process*> company_of(const Process&);
     void stop_to_leave(Process&);

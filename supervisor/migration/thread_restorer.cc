@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <bit>
 #include <csignal>
 
 #include "loader/image/thread_state.h"
@@ -299,6 +300,7 @@ void ThreadRestorer::leave_blob(Thread& t) {
     t.interrupted_at = {s.regs.rip, s.regs.rax, s.regs.orig_rax};
     auto dies = h.dies;
     auto deadly = h.deadly;
+    if (dies.value && last) p.dumps_for = std::countr_one(h.state_of(dies)->blocked) + 1;      // the one that plan_death has unblocked
     bool debugs = h.call == "ptrace", now = debugs || h.call == "seccomp";
     auto regs = s.regs;
     if (now && p.borrowed) incoming_.give_back(p, tid);

@@ -10,14 +10,20 @@ from . import processes
 FILES_OF_A_KIND, LINES = 2, 40
 
 
-def abort_supervisors():
-    """A supervisor that hangs writes its events when it is aborted. A worker's are saved whenever it ends."""
+def save_after_a_hang():
+    """Ends the supervisors and workers in the ways that make them leave their events."""
     ours = processes.descendants()
     for pid in set(map(processes.tracer_of, ours)) & set(ours):
         if processes.name_of(pid) == "omxsup":
-            with contextlib.suppress(ProcessLookupError), open(os.pidfd_open(pid), "rb", 0) as pidfd:
-                os.kill(pid, signal.SIGABRT)
-                select.select([pidfd], [], [], 2)
+            _end(pid, signal.SIGABRT, awaited=pid)
+        elif processes.name_of(pid) == "omxsup-worker":
+            _end(pid, signal.SIGKILL, awaited=processes.parent_of(pid))
+
+
+def _end(pid, number, awaited):
+    with contextlib.suppress(OSError), open(os.pidfd_open(awaited), "rb", 0) as pidfd:
+        os.kill(pid, number)
+        select.select([pidfd], [], [], 2)
 
 
 def last_events(directory):

@@ -48,6 +48,10 @@ def process_of(tid):
     return int(_field(tid, "Tgid"))
 
 
+def parent_of(pid):
+    return int(_field(pid, "PPid"))
+
+
 def ignores(pid, number):
     """A signal whose default action is none. Pending it would be seen."""
     masks = dict(line.split(":\t") for line in _read(pid, "status").splitlines() if line.startswith(("SigBlk", "SigCgt")))

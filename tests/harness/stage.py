@@ -282,7 +282,7 @@ class Stage:
         for pid in there:
             report += [processes.describe(pid), *processes.describe_threads(pid)]
         report += ["stdout so far: " + repr(out[-800:]), "stderr so far: " + repr(err[-800:])]
-        flight_records.abort_supervisors()
+        flight_records.save_after_a_hang()
         processes.kill_all(pid for pid in there if pid not in self.node_pids())
         process.wait()
         processes.leftovers(self.node_pids())

@@ -3,6 +3,7 @@
 #include <sched.h>
 #include <sys/syscall.h>
 
+#include <cerrno>
 #include <cstdarg>
 
 #include "protocol/event/loop.h"
@@ -73,6 +74,14 @@ WaitResult wait_for(pid_t tid, int options) {
     return result;
 }
 
+// The kernel refuses requests for a thread that has taken over its leader's id, until the tracer has heard of that.
+bool hides_exec(pid_t tid) {
+    const auto stop = hold_points().thread().stop_of(tid);
+    unsigned long former = 0;
+    return stop && stop->status >> 16 == PTRACE_EVENT_EXEC &&
+           __real_ptrace(PTRACE_GETEVENTMSG, tid, nullptr, &former) == 0 && static_cast<pid_t>(former) != tid;
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Loop>> make_real_loop(LoopKind) asm("__real__ZN3omx4Loop4makeENS_8LoopKindE");
@@ -117,10 +126,13 @@ long __wrap_ptrace(__ptrace_request request, ...) {
     va_end(arguments);
     auto& thread = hold_points().thread();
     if (thread.withhold_resumption(request, tid, data)) return 0;
+    if (request != PTRACE_INTERRUPT && hides_exec(tid)) return errno = ESRCH, -1;
     // An interrupt that precedes the resumption stops the thread before it has run any code.
     if (request != PTRACE_INTERRUPT) thread.let_run(tid);
     const long result = __real_ptrace(request, tid, address, data);
     if (request == PTRACE_INTERRUPT) thread.let_run(tid);
+    if (result == 0 && (request == PTRACE_CONT || request == PTRACE_SYSCALL || request == PTRACE_DETACH))
+        thread.drop_stop(tid);
     return result;
 }
 

@@ -48,7 +48,7 @@ class Context:
         except subprocess.TimeoutExpired:
             there = processes.descendants()
             self.complaints += [f"did not end: {process.args}"] + [processes.describe(pid) for pid in there]
-            flight_records.abort_supervisors()
+            flight_records.save_after_a_hang()
             processes.kill_all(pid for pid in there if pid not in self.stage.node_pids())
             out, err = process.communicate()
         self.complaints += self.stage.leftover_processes()

@@ -138,6 +138,19 @@ def case_a_signal_during_an_aborted_departure_ends_the_call(ctx):
     return plan.finish()
 
 
+def case_a_process_that_came_home_to_dump_core_does_not_leave_again(ctx):
+    point = Point("call.interrupt:read", until="incoming:transferring")
+    plan = compare(ctx, "core_of_threads", SingleMove(point, "back"))
+    ctx.expect(plan.is_reached, "the hold point was never reached")
+
+
+def case_a_parent_brings_shared_memory_that_its_vfork_child_has_had_at_home(ctx):
+    """The parent is asked to come home while it waits for its third child."""
+    point = Point("call.post:clone", 3, until="incoming:dumping")
+    plan = compare(ctx, "comes_home_in_a_vfork", SingleMove(point, "back"))
+    ctx.expect(plan.is_reached, "the hold point was never reached")
+
+
 def case_a_hold_point_that_is_never_reached_fails_its_test(ctx):
     comparison = Comparison(ctx.stage, "hello", [ctx.guest("hello")])
     comparison.check("held", "call.post:reboot#1@incoming:dumping")

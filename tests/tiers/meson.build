@@ -19,8 +19,8 @@ busy_guests = '''
 # One run sleeps for about a second or more.
 waiting_guests = '''
   alarms_end_reads alarms_while_it_waits changes_little_of_its_memory comes_home_asleep comes_home_with_signals
-  does_much_without_waiting is_killed_at_any_moment lists_again opens_again reads_on_in_known_files time_outs
-  time_outs_of_sockets timers waits_end_with_their_child waits_until
+  does_much_without_waiting is_killed_at_any_moment lists_again locks_ended_by_signals opens_again
+  reads_on_in_known_files sleeps_until time_outs time_outs_of_sockets timers waits_end_with_their_child waits_until
 '''.split()
 
 # Cases that take more than five seconds and do the same for root and for an ordinary user, or choose their own users.
@@ -29,33 +29,34 @@ busy_cases = '''
   a_system_service_limits_each_user doctor_recognises_a_user_namespace_without_rights
   users_share_a_system_service_and_nothing_else two_users_with_different_policies_share_three_hosts
   the_packages_work_outside_the_checkout shells_complete_commands_and_options
-  programs_work_in_the_mount_while_they_are_moved a_node_that_dies_keeps_what_was_synced_and_comes_back
-  a_guest_uses_files_on_their_node_and_takes_descriptors_along
-  four_processes_on_three_hosts_count_exactly databases_with_writers_on_three_machines_lose_nothing
-  a_second_mapper_waits_for_the_first
-  a_thousand_children_at_once all_travels_where_who_kept_it_is_gone_or_does_not_answer
-  attached_over_a_network_that_breaks attached_while_its_threads_execute interrupted_while_it_executes_programs
-  interrupted_while_it_starts killed_while_its_family_leaves let_go_in_the_midst_of_leaving
-  let_go_while_it_makes_a_thread names_changed_by_others next_node_that_dies_at_any_moment
+  a_guest_uses_files_on_their_node_and_takes_descriptors_along four_processes_on_three_hosts_count_exactly
+  databases_with_writers_on_three_machines_lose_nothing a_second_mapper_waits_for_the_first a_thousand_children_at_once
+  attached_while_its_threads_execute interrupted_while_it_executes_programs interrupted_while_it_starts
+  killed_while_its_family_leaves let_go_in_the_midst_of_leaving let_go_while_it_makes_a_thread names_changed_by_others
   node_that_dies_while_somebody_leaves only_what_has_changed_travels_back_to_a_former_node
   only_what_has_changed_travels_between_home_and_a_node programs_that_look_for_leaks
-  shared_memory_is_ahead_of_messages_without_inotify ten_thousand_forks_in_a_row
+  shared_memory_is_ahead_of_messages_without_inotify
 '''.split()
 
 # Cases that spend nearly all of their time waiting for a time-out.
 waiting_cases = '''
   a_guest_that_must_come_home_waits_for_room a_guest_with_no_place_is_ended_with_the_reason
   a_node_that_is_slow_to_answer_is_reconnected open_files_and_locks_outlast_an_outage_of_the_mount
-  a_guest_stops_writing_to_an_export_before_it_is_reported_lost
-  commands_name_a_silent_node commands_name_a_stopped_supervisor
-  many_daemons_join_by_one_address_and_heal_a_partition node_that_asks_for_too_much person_is_told_of_a_broken_link process_that_is_stopped_in_a_sleep_travels
+  a_guest_stops_writing_to_an_export_before_it_is_reported_lost commands_name_a_silent_node
+  commands_name_a_stopped_supervisor many_daemons_join_by_one_address_and_heal_a_partition node_that_asks_for_too_much
+  person_is_told_of_a_broken_link process_that_is_stopped_in_a_sleep_travels
   a_guest_that_is_killed_over_a_broken_link_writes_no_more signals_act_while_a_node_is_cut_off
-  terminal_is_told_of_a_silent_node_and_its_keys_work
+  terminal_is_told_of_a_silent_node_and_its_keys_work half_done_transfer_outlives_its_supervisor
+  process_with_a_waiting_thread_outlives_its_supervisor a_node_that_dies_keeps_what_was_synced_and_comes_back
+  half_done_write_that_is_cut_short_at_home_counts_all_parts link_that_is_cut
+  all_travels_where_who_kept_it_is_gone_or_does_not_answer files_that_are_mapped_no_more_are_let_go_of_at_home
+  network_that_comes_back
 '''.split()
 
-# Cases that act at random moments for many seconds. Only the soak runs them.
+# Cases that take many seconds, most of them because they act at random moments. Only the soak runs them.
 soak_cases = '''
-  moved_hundreds_of_times
+  moved_hundreds_of_times attached_over_a_network_that_breaks next_node_that_dies_at_any_moment
+  programs_work_in_the_mount_while_they_are_moved ten_thousand_forks_in_a_row
 '''.split()
 
 # Cases that measure the load of the machine. They run after all others, one at a time, and as nobody.

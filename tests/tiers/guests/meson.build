@@ -34,6 +34,8 @@ foreach name, guest : guests
   is_slow = name in busy_guests + waiting_guests
   if name in notice_moves
     modes = is_slow or name in only_away ? 'held-at-start' : 'home/local,remote,lanes,held-at-start'
+    # Even a move before main changes where its map shows the vDSO.
+    modes = name == 'proc_maps' ? 'home/local,remote,lanes' : modes
     moves = ''
   else
     modes = is_slow ? 'held/held-onward/held-no-room' : 'home/local,remote,lanes,held,held-onward/held-no-room'
@@ -165,11 +167,12 @@ foreach title, group : groups
   foreach name : group[0]
     needed += guests[name]
   endforeach
+  waits = title.contains('broken') or title in ['guests far', 'clocks skewed'] ? ['waiting'] : []
   arguments = [runner, 'guest'] + group[0] + ['--timeout=120'] + (title.endswith('tls') ? ['--tls'] : []) + run_arguments
   if group[1] != ''
     test(title.replace('-', ' '), python, args: arguments + ['--modes=' + group[1], '--users=nobody'], depends: needed,
-      suite: 'groups', timeout: 600)
+      suite: ['groups'] + waits, timeout: 600)
   endif
   test(title.replace('-', ' ') + ' in full', python, args: arguments + ['--modes=' + group[2]] + group[3], depends: needed,
-    suite: ['soak', 'groups'], timeout: 900)
+    suite: ['soak', 'groups'] + waits, timeout: 900)
 endforeach
