@@ -26,8 +26,6 @@ std::unexpected<Error> fail_errno(std::string_view what, int code = errno);
 
 // Where it says so, and from then on of a crash: descriptor 2 at first, which a supervisor doesn't have.
 void say_bugs_to(int fd);
-// Runs in the signal handler after that message, with the same descriptor.
-void after_bug(void (*report)(int fd));
 [[noreturn]] void check_failed(const char* file, int line, const char* expression, const std::string& doing);
 
 }  // namespace omx
