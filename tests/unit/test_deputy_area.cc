@@ -12,7 +12,8 @@ using namespace omx;
 
 namespace {
 
-constexpr uint64_t kBase = 0x300000000, kSpan = 1 << 30;
+// Free under the address sanitizer too.
+constexpr uint64_t kBase = 0x200000000000, kSpan = 1 << 30;
 
 // This process plays the deputy.
 class Mapping {
