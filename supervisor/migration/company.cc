@@ -51,7 +51,8 @@ std::string_view OutgoingMigration::why_not_now(Process& p) const {
     if (p.homecoming || p.borrowed || p.image_on_its_way) return "it is on its way home";
     bool killed_on_its_way = !p.away && p.slots;                   // its threads are still in the deputy's code
     bool dumps = p.dumps_for && disposition(p, p.dumps_for) == Disposition::fatal;       // its threads stop no more
-    if (p.ending || dumps || killed_on_its_way || p.fresh || p.staying || !session_.is_up()) return "it is about to end, or to execute another program";
+    if (p.ending || dumps || killed_on_its_way || p.fresh || p.staying || p.handed || !session_.is_up())
+        return "it is about to end, or to execute another program";
     if (p.to_be_let_go) return "it is being let go";                // some of its threads may be nobody's already
     return {};
 }

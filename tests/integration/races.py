@@ -151,6 +151,26 @@ def case_a_parent_brings_shared_memory_that_its_vfork_child_has_had_at_home(ctx)
     ctx.expect(plan.is_reached, "the hold point was never reached")
 
 
+class AwayAtHandOver(Plan):
+    """Asks a new program to leave home when its next supervisor has seized it, but has not seen it stop."""
+    is_reached = False
+
+    def begin(self, tracer):
+        if not tracer.is_worker:
+            tracer.on_each("thread.resume", self._ask)
+
+    def _ask(self, tracer, tid):
+        self.is_reached |= self.request(tracer, tid, mover.AWAY)
+        tracer.hold(Point("", until="outgoing:freezing", patience_ms=50))
+
+
+def case_a_program_that_is_being_handed_over_is_not_sent_away_twice(ctx):
+    comparison = Comparison(ctx.stage, "sh", ["sh", "-c", "/bin/echo one; /bin/echo two; /bin/echo three"])
+    plan = comparison.run_held("sh", "spread", AwayAtHandOver())
+    ctx.expect(plan.is_reached, "the hold point was never reached")
+    return comparison.complaints
+
+
 def case_a_hold_point_that_is_never_reached_fails_its_test(ctx):
     comparison = Comparison(ctx.stage, "hello", [ctx.guest("hello")])
     comparison.check("held", "call.post:reboot#1@incoming:dumping")
