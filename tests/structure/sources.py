@@ -62,7 +62,7 @@ class Class:
 
     def callbacks(self):
         """The number of its std::function members, those of nested structs included."""
-        return len(re.findall(r"^\s*std::function<.*> \w+(?: = .*)?;", without_nested(self.body, "(", ")"), re.M))
+        return len(re.findall(r"^\s*std::function<[^;]*>\s+\w+(?: = .*)?;", without_nested(self.body, "(", ")"), re.M))
 
     def referenced_classes(self):
         found = (re.fullmatch(r"\s*(?:const )?(\w+)[&*] \w+_\s*(?:=.*)?", member) for _, member in self._members())
