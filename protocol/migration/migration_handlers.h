@@ -84,4 +84,10 @@ private:
     std::vector<Entry> entries_;
 };
 
+// Has each component register its handlers, in this order.
+template <class Registry, class... Components>
+void enlist(Registry& registry, Components&... components) {
+    (components.join(registry), ...);
+}
+
 }  // namespace omx

@@ -453,11 +453,14 @@ void FastPath::join(GuestRegistry& registry) {
             forget_files(p);
             tell_read_file(p);
             one_way_.tell_the_rest();
+            one_way_.tell_signals_are_here(p);
             close_island(p);
             return Status();
         },
-        .forget = [](Process& p, ProgramEnd end) {
-            if (end == ProgramEnd::exec) p.lane = {};
+        .forget = [this](Process& p, ProgramEnd end) {
+            if (end != ProgramEnd::exec) return;
+            one_way_.tell_signals_are_here(p);
+            p.lane = {};
         }});
 }
 

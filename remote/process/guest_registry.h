@@ -5,12 +5,6 @@
 
 namespace omx {
 
-class GuestRegistry : public MigrationHandlers<GuestProcess> {
-public:
-    template <class... Components>
-    void enlist(Components&... components) {
-        (components.join(*this), ...);
-    }
-};
+class GuestRegistry : public MigrationHandlers<GuestProcess> {};
 
 }  // namespace omx

@@ -19,8 +19,8 @@ Worker::Worker(WorkerSetup setup, Loop& loop, Link& link)
       contents_(link, std::move(setup_.cache), std::move(setup_.big_pages)),
       lazy_files_(link, setup_.lazy_bytes), shared_copies_(link) {
     // The order of their handlers: one-way calls are flushed after the components that queue them.
-    registry_.enlist(clones_, read_ahead_, delegations_, fast_path_, remote_accesses_, destination_, one_way_, restorer_,
-                     mappings_, timekeeper_, masks_, metadata_, forwarder_);
+    enlist(registry_, clones_, read_ahead_, delegations_, fast_path_, remote_accesses_, destination_, one_way_,
+           restorer_, mappings_, timekeeper_, masks_, metadata_, forwarder_);
 }
 
 Worker::~Worker() { end_everything(); }

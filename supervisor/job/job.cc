@@ -18,8 +18,8 @@ Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loo
       control_(loop, [this](uint64_t client, const AskFrame& ask) { control_server_.on_ask(client, ask); },
                std::bind_front(&ControlServer::on_library, &control_server_)) {
     // The order of their handlers: a migration lets go of what it holds before the services forget that.
-    registry_.enlist(incoming_, outgoing_, deferred_, detacher_, lifecycle_, procfs_, mappings_, late_writes_, metadata_,
-                     file_server_, kept_, shared_, lanes_, old_copies_, session_, injector_, scheduling_);
+    enlist(registry_, incoming_, outgoing_, deferred_, detacher_, lifecycle_, procfs_, mappings_, late_writes_,
+           metadata_, file_server_, kept_, shared_, lanes_, old_copies_, session_, injector_, scheduling_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us

@@ -532,6 +532,7 @@ void IncomingMigration::memory_is_whole(Process& p) {
     h.state.advance(MigrationPhase::releasing);
     p.is_now(false, h.reason);
     p.moves++;
+    p.signals_on_their_way = 0;  // Nodes of 0.2 do not confirm a signal that meets a guest on its way home.
     p.borrowed = std::move(h.borrowed);
     if (!p.borrowed) old_copies_.end_what_is_left(p);
     registry_.resume(p, Resumption::came_home);

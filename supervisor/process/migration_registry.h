@@ -5,12 +5,6 @@
 
 namespace omx {
 
-class MigrationRegistry : public MigrationHandlers<DeputyProcess> {
-public:
-    template <class... Components>
-    void enlist(Components&... components) {
-        (components.join(*this), ...);
-    }
-};
+class MigrationRegistry : public MigrationHandlers<DeputyProcess> {};
 
 }  // namespace omx

@@ -1,6 +1,7 @@
 """Races that once were faults, each produced on demand by a hold point."""
 import ctypes
 import os
+import signal
 
 from context import read_line, wait_until
 from harness import mover, processes
@@ -9,10 +10,10 @@ from harness.held_moves import HeldMoves, SingleMove
 from harness.holds import LONG_PATIENCE_MS, Plan, Point
 
 
-def compare(ctx, guest, plan):
+def compare(ctx, guest, plan, mode="remote"):
     """Runs the guest under a plan, and returns that plan."""
     comparison = Comparison(ctx.stage, guest, [ctx.guest(guest)])
-    comparison.run_held(guest, "remote", plan)
+    comparison.run_held(guest, mode, plan)
     ctx.complaints += comparison.complaints
     return plan
 
@@ -149,6 +150,13 @@ def case_a_parent_brings_shared_memory_that_its_vfork_child_has_had_at_home(ctx)
     point = Point("call.post:clone", 3, until="incoming:dumping")
     plan = compare(ctx, "comes_home_in_a_vfork", SingleMove(point, "back"))
     ctx.expect(plan.is_reached, "the hold point was never reached")
+
+
+def case_a_signal_that_meets_a_guest_on_its_way_home_is_not_awaited_for_ever(ctx):
+    """Back on the node, the guest would have to repeat its calls until that signal was confirmed."""
+    point = Point(f"stop.signal:{signal.SIGUSR2:d}", until="incoming:dumping")
+    plan = compare(ctx, "masks_of_handlers", SingleMove(point, "back"), "lanes")
+    ctx.expect(plan.has_made_a_trip(), "it did not move home and back")
 
 
 class AwayAtHandOver(Plan):
