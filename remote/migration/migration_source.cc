@@ -288,6 +288,8 @@ void MigrationSource::stays_behind(Process& p, bool comes_later) {
     if (!homing) return;
     for (pid_t tid : p.threads)
         if (auto t = guests_.thread(HomeTid(tid))) t->call.resume();
+    // A thread that executes a program takes over the number of a main thread that forget_ended_leader has dropped.
+    if (!p.threads.contains(p.pid.value)) guests_.add_thread(p, HomeTid(p.pid.value)).exiting = true;
     for (auto& [pid, other] : guests_.processes()) {
         bool together = other->homing && std::ranges::find(other->homing->with, p.pid) != other->homing->with.end();
         if (together && !comes_later) ask_to_leave(*other);

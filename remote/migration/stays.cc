@@ -40,13 +40,12 @@ void MigrationSource::on_stays(const KillFrame& frame) {
         tracee::set_signal_mask(tid, blocked);
     }
     auto then = std::move(p->homing->then);
+    const std::vector resting(p->threads.begin(), p->threads.end());
     stays_behind(*p, then.has_value());
     bool frozen = std::exchange(p->frozen, p->frozen || then);     // not an instruction of it may run before it is home
     // A handler may still return into the island as it was: no lane makes use of it again.
     if (p->lane.has_island) p->lane.state = GuestLane::State::asked;
-    // Who may yet execute another program, and then has its number: see forget_ended_leader.
-    bool leaderless = !p->threads.contains(p->pid.value);
-    for (pid_t tid : std::vector(p->threads.begin(), p->threads.end())) {
+    for (pid_t tid : resting) {
         auto& t = *guests_.thread(HomeTid(tid));
         forwarder_.call_over(t);
         t.temporary_mask.reset(), t.lazy_mapping.reset();        // of calls that it makes again
@@ -57,7 +56,6 @@ void MigrationSource::on_stays(const KillFrame& frame) {
         signals_.wait_again(t);
         injector_.resume(t);
     }
-    if (leaderless) guests_.add_thread(*p, HomeTid(p->pid.value)).exiting = true;
     p->frozen = frozen;
     registry_.resume(*p, Resumption::stayed_on_node);
     if (then) bring_home(*p, then->first, then->second);

@@ -159,6 +159,13 @@ def case_a_signal_that_meets_a_guest_on_its_way_home_is_not_awaited_for_ever(ctx
     ctx.expect(plan.has_made_a_trip(), "it did not move home and back")
 
 
+def case_a_process_without_its_main_thread_executes_while_it_is_asked_to_move_on(ctx):
+    """The first exec is that of a child. The node must still know the main thread's id when the second one takes it."""
+    comparison = Comparison(ctx.stage, "leaderless", [ctx.guest("goes_on_without_its_main_thread")])
+    comparison.check("held-onward", "call.post:execve#2@migration.commit")
+    return comparison.complaints
+
+
 class AwayAtHandOver(Plan):
     """Asks a new program to leave home when its next supervisor has seized it, but has not seen it stop."""
     is_reached = False
