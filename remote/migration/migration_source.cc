@@ -475,7 +475,10 @@ void MigrationSource::collect_pending(Process& p, Image& image) {
     if (p.homing->dies_of) return image.pending.push_back(*p.homing->dies_of);
     auto add = [&](HomeTid of, siginfo_t info) {
         if (is_for_node_only(p, info)) return;
-        if (real_siginfo(p, of, info) == SignalSource::home) p.homing->signals.push_back({of, info});
+        const bool is_from_home = real_siginfo(p, of, info) == SignalSource::home;
+        // The calls of ask_the_kernel consume a pending SIGTRAP, so an aborted migration has to send it again.
+        if (info.si_signo == SIGTRAP) guests_.thread(of.value ? of : HomeTid(*p.threads.begin()))->undelivered.push_back({of, info});
+        else if (is_from_home) p.homing->signals.push_back({of, info});
         image.pending.push_back({of, info});
     };
     for (pid_t tid : p.threads) {                      // in the order in which they would be handled

@@ -166,6 +166,13 @@ def case_a_process_without_its_main_thread_executes_while_it_is_asked_to_move_on
     return comparison.complaints
 
 
+def case_an_aborted_migration_keeps_a_pending_trap_signal(ctx):
+    """The move is requested in the call that unblocks SIGTRAP."""
+    comparison = Comparison(ctx.stage, "trap_signal", [ctx.guest("trap_signal")])
+    comparison.check("held-no-room", "call.post:rt_sigprocmask#2@incoming:dumping")
+    return comparison.complaints
+
+
 class AwayAtHandOver(Plan):
     """Asks a new program to leave home when its next supervisor has seized it, but has not seen it stop."""
     is_reached = False
