@@ -99,6 +99,16 @@ void resume_behind(DeputyThread& t, const siginfo_t& info, bool node_is_silent) 
     tracee::resume(t.tid);
 }
 
+// The C library's thread for SIGEV_THREAD timers blocks their signal from its start, but its deputy learns that only
+// with its first call. The kernel queues a signal again if the tracer has blocked it at its delivery stop.
+bool defers_timer_thread_signal(const DeputyThread& t, const siginfo_t& info) {
+    uint64_t mask = 0;
+    if (info.si_signo != kFirstRealTime || info.si_code != SI_TIMER || t.process->threads.size() == 1) return false;
+    if (!tracee::signal_mask(t.tid, mask) || !tracee::set_signal_mask(t.tid, mask | bit(info.si_signo))) return false;
+    tracee::resume(t.tid, info.si_signo);
+    return true;
+}
+
 // The first pending signal that the thread does not block and that has this effect, or 0.
 int pending_signal(const DeputyThread& t, Disposition effect) {
     TaskStatus status(t.tid);
@@ -172,6 +182,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         tracee::resume(tid, meaning == Disposition::fatal ? signal : 0);
         return;
     }
+    if (meaning == Disposition::fatal && defers_timer_thread_signal(t, info)) return;
     switch (meaning) {
         case Disposition::ignored:
             wait_on(t, signal);

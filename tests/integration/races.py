@@ -78,22 +78,26 @@ def case_precopy_starts_when_a_blocking_call_follows_its_rooms(ctx):
     return plan.finish()
 
 
-class SlowFirstWriter(Plan):
-    """Holds the first thread other than the main one that writes, until the next one has had its turn."""
+class SlowThread(Plan):
+    """Holds the first thread other than the main one that has one of `events`, so that the others get ahead of it."""
     is_reached = False
+
+    def __init__(self, events, until):
+        super().__init__()
+        self.events, self.until = events, until
 
     def begin(self, tracer):
         if not tracer.is_worker:
-            tracer.on_each("call.post:write|call.post:writev", self._hold)
+            tracer.on_each(self.events, self._hold)
 
     def _hold(self, tracer, tid):
         if tid != processes.process_of(tid) and not self.is_reached:
             self.is_reached = True
-            tracer.hold(Point("", until="thread.end", patience_ms=100))
+            tracer.hold(Point("", until=self.until, patience_ms=100))
 
 
 def case_two_threads_need_room_for_big_buffers_at_once(ctx):
-    plan = compare(ctx, "waits_while_others_take_signals", SlowFirstWriter())
+    plan = compare(ctx, "waits_while_others_take_signals", SlowThread("call.post:write|call.post:writev", "thread.end"))
     ctx.expect(plan.is_reached, "the hold point was never reached")
 
 
@@ -171,6 +175,12 @@ def case_an_aborted_migration_keeps_a_pending_trap_signal(ctx):
     comparison = Comparison(ctx.stage, "trap_signal", [ctx.guest("trap_signal")])
     comparison.check("held-no-room", "call.post:rt_sigprocmask#2@incoming:dumping")
     return comparison.complaints
+
+
+def case_a_timer_expires_before_its_thread_has_made_a_call(ctx):
+    """The thread's deputy does not yet block the timer's signal, whose default action ends the process."""
+    plan = compare(ctx, "timers_in_threads", SlowThread("errand.post:rt_sigprocmask", "stop.signal"))
+    ctx.expect(plan.is_reached, "the hold point was never reached")
 
 
 class AwayAtHandOver(Plan):
