@@ -126,6 +126,8 @@ class Cluster:
         for daemon in self.daemons:
             daemon.stop()
         for host in self.hosts:
+            # The kernel removes a namespace's devices some time after its end, and the next cluster needs their names.
+            subprocess.run(["ip", "link", "delete", host.cable], check=False, capture_output=True)
             host.init.communicate()
         ip("link", "delete", "bridge")
 
