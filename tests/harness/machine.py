@@ -23,7 +23,7 @@ exec env --ignore-signal=CHLD cat
 class Machine:
     def __init__(self, cluster, name, cpu=None):
         self.stage, self.cpu, number = cluster.stage, cpu, len(cluster.hosts) + 2
-        self.address = f"10.98.0.{number}"
+        self.address, self.cable = f"10.98.0.{number}", f"cable{number}"
         files = os.path.join(self.stage.directory, name)
         os.mkdir(files)
         self.init = Child(["unshare", "--net", "--mount-proc", "--uts", "--pid", "--fork", "sh", "-c", BOOT, "sh", name,
@@ -33,8 +33,8 @@ class Machine:
         cluster.hosts.append(self)
         self.pid = descendants(self.init.pid)[0]
         network = ["nsenter", f"--net=/proc/{self.pid}/ns/net"]
-        ip("link", "add", f"cable{number}", "type", "veth", "peer", "name", "eth0", "netns", self.pid)
-        ip("link", "set", f"cable{number}", "master", "bridge", "up")
+        ip("link", "add", self.cable, "type", "veth", "peer", "name", "eth0", "netns", self.pid)
+        ip("link", "set", self.cable, "master", "bridge", "up")
         ip("address", "add", self.address + "/24", "dev", "eth0", inside=network)
         for interface in "eth0", "lo":
             ip("link", "set", interface, "up", inside=network)
