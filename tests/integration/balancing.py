@@ -271,9 +271,13 @@ def case_programs_are_placed_when_they_start(ctx):
     burn = "perl -e '$x++ until $x % 9999 == 0 && (times)[0] > 0.2; print qq(@ARGV\\n)'"
     script = f"for i in $(seq 6); do {burn} $i & {burn} $i & /bin/true; wait; done"
     with two_hosts(ctx) as hosts:
-        out, err = hosts.run(script).communicate(timeout=ctx.stage.timeout_s)
-        ctx.expect((out.split(), err) == ([b"%d" % (i // 2) for i in range(2, 14)], b""), f"{out} {err}")
-        placed = re.findall(r"moved process \d+ \((\w+)\).*it has just started", hosts.home.log())
+        # The daemon must first learn the program and sample the load, so the work goes on until it has placed three.
+        for _ in range(3):
+            out, err = hosts.run(script).communicate(timeout=ctx.stage.timeout_s)
+            ctx.expect((out.split(), err) == ([b"%d" % (i // 2) for i in range(2, 14)], b""), f"{out} {err}")
+            placed = re.findall(r"moved process \d+ \((\w+)\).*it has just started", hosts.home.log())
+            if len(placed) >= 3:
+                break
         ctx.expect(len(placed) >= 3 and set(placed) == {"perl"}, f"these were placed: {placed}\n{hosts.home.log()}")
         hosts.home.stop()
         hosts.start_home_daemon("--without=exec-placement")
