@@ -69,7 +69,8 @@ void Balancer::decide(double now) {
     if (now >= next_watch_) watch_hosts(now);
     auto home = ledger_.current();
     bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = ledger_.lasting_load()}) ||
-                   history_.has_traffic(now);
+                   history_.has_traffic(now) ||
+                   (history_.demand_at_home() > 0 && has_idle_faster_node(view_.sites(now, true)));
     memory_.follow_guests(ledger_.memory(), self_, now);
     memory_.update(history_, now);
     if (history_.all().empty() || (!is_busy && !has_away_ && !memory_.may_become_short()) || home.leaving) return;

@@ -42,6 +42,11 @@ float slowdown(const Workload& work, std::span<const Site> sites, size_t at, flo
 
 bool has_room(const Site& site, float load, float demand) { return load + demand < site.cpus + kHalfThread; }
 
+bool is_much_faster(const Site& site, const Site& other) {
+    constexpr float kMuch = 1.25F;
+    return site.speed >= kMuch * other.speed;
+}
+
 bool must_yield(const Workload& work, const Site& site) {
     return work.site != kHomeSite && work.demand >= kMinDemand && has_own_users(site.outside) && is_overloaded(site);
 }
@@ -103,8 +108,10 @@ MoveReason judge(const Workload& work, std::span<const Site> sites, size_t targe
     if (goes_home && returns_to_free_home(work, sites, here, numbers.cost_s)) {
         wanted = MoveReason::home_is_free;
     } else {
-        if (!is_overloaded(from) && !goes_home) return MoveReason::not_overloaded;
-        if (slowdown(work, sites, target, to.load + work.demand + kHalfThread) >= here) return MoveReason::no_gain;
+        bool has_faster_cpu = is_much_faster(to, from) && has_room(to, to.load, work.demand);
+        if (!is_overloaded(from) && !goes_home && !has_faster_cpu) return MoveReason::not_overloaded;
+        float load_there = to.load + work.demand + (has_faster_cpu ? 0 : kHalfThread);
+        if (slowdown(work, sites, target, load_there) >= here) return MoveReason::no_gain;
         // The processes that stay behind gain too, which is the margin for a wrong guess of the remaining time.
         if (numbers.gain_s <= numbers.cost_s) return MoveReason::too_costly;
     }
@@ -239,6 +246,12 @@ bool prefers(const Workload& work, const Site& site) {
 
 bool is_overloaded(const Site& site) { return site.load > site.cpus + kHalfThread; }
 
+bool has_idle_faster_node(std::span<const Site> sites) {
+    return std::ranges::any_of(sites, [&](const Site& site) {
+        return site.usable && is_much_faster(site, sites[kHomeSite]) && has_room(site, site.load, 1);
+    });
+}
+
 float share_of(const Site& site) { return site.load > site.cpus ? site.cpus / site.load : 1; }
 
 bool has_own_users(float outside) { return outside >= kHalfThread; }
@@ -263,13 +276,14 @@ std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::sp
     });
     auto targets = shortlist(sites);
     float mean = mean_pressure(sites);
+    bool has_faster_node = has_idle_faster_node(sites);
     std::vector<bool> relieved(sites.size());
     std::vector<PlannedMove> moves;
     for (auto index : order) {
         if (moves.size() == max_moves) break;
         const auto& work = workloads[index];
         auto& from = sites[work.site];
-        if (work.site == kHomeSite && !is_overloaded(from) && work.data.empty()) continue;
+        if (work.site == kHomeSite && !is_overloaded(from) && work.data.empty() && !has_faster_node) continue;
         auto move = work.rules.names_nodes() || !work.data.empty() ? best_move_by_rules(work, sites)
                                                                    : best_move(work, sites, targets);
         if (!move) continue;

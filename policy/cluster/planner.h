@@ -131,6 +131,8 @@ const MemoryOutlook& memory_at(const Workload&, std::span<const Site>, size_t si
 bool prefers(const Workload&, const Site&);
 
 bool is_overloaded(const Site&);
+// Then a process may gain by a move even if it has a CPU of its own at home.
+bool has_idle_faster_node(std::span<const Site>);
 // The CPU share that one runnable thread gets there now.
 float share_of(const Site&);
 // Whether a node's own users are at work, so that guests get only the CPUs that those leave idle.

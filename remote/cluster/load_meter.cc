@@ -24,20 +24,28 @@ double own_cpu_seconds() {
     return static_cast<double>(used.tv_sec) + static_cast<double>(used.tv_nsec) / 1e9;
 }
 
-// Rounds of integer arithmetic in a nanosecond. The best of several runs leaves out interrupts.
+// Rounds of dependent arithmetic in a nanosecond. The best of several runs leaves out interrupts. Independent chains
+// would run a third slower while the core's other hardware thread is busy, which a virtual machine cannot see.
 float measure_speed() {
     constexpr int kRuns = 8, kRounds = 100'000;
     double best = 1;
     for (int run = 0; run < kRuns; run++) {
         double start = own_cpu_seconds();
-        std::array<uint64_t, 4> lanes{1, 2, 3, 4};
+        uint64_t value = 1;
         for (int round = 0; round < kRounds; round++) {
-            for (auto& lane : lanes) lane = (lane ^ lane >> 29) * 0x9e3779b97f4a7c15;
-            asm volatile("" : "+r"(lanes[0]), "+r"(lanes[1]), "+r"(lanes[2]), "+r"(lanes[3]));
+            value = (value ^ value >> 29) * 0x9e3779b97f4a7c15;
+            asm volatile("" : "+r"(value));
         }
         best = std::min(best, own_cpu_seconds() - start);
     }
     return static_cast<float>(std::clamp(kRounds / std::max(best * 1e9, 1.0), 0.01, 100.0));
+}
+
+// With the children that it has waited for, so that a guest which lives between two samples counts too.
+uint64_t ticks_of(HomePid pid) {
+    constexpr int kChildrensUser = 16, kChildrensSystem = 17;
+    TaskStat stat(pid);
+    return stat[TaskStat::user] + stat[TaskStat::system] + stat[kChildrensUser] + stat[kChildrensSystem];
 }
 
 uint64_t number_after(const std::string& text, std::string_view label) {
@@ -49,13 +57,19 @@ std::string stat_of(HomePid pid, HomeTid tid) {
     return read_proc_file(fmt::format("/proc/{}/task/{}/stat", pid.value, tid.value));
 }
 
+bool is_users_runnable_thread(const std::string& text, const CpuSet& cpus) {
+    constexpr int kFlags = 9;
+    constexpr uint64_t kKernelThread = 0x200000;
+    TaskStat stat(text);
+    return is_runnable(text) && !(stat[kFlags] & kKernelThread) && cpus.contains(stat[TaskStat::last_cpu]);
+}
+
 float scan_runnable(const CpuSet& cpus, const std::set<HomePid>& left_out) {
     float count = 0;
     for (auto pid : all_processes()) {
         if (pid.value == getpid() || left_out.contains(pid)) continue;
         for (auto tid : tasks_of(pid))
-            if (auto stat = stat_of(pid, tid); is_runnable(stat) && cpus.contains(TaskStat(stat)[TaskStat::last_cpu]))
-                count++;
+            if (is_users_runnable_thread(stat_of(pid, tid), cpus)) count++;
     }
     return count;
 }
@@ -85,15 +99,18 @@ NodeState LoadMeter::measure(const std::vector<HomePid>& sessions, double now) {
     auto guests = measure_guests(tree, now);
     float busy = node.load, capacity = node.cpus;
     float ours = guests.runnable;
+    std::ranges::copy(children_of(HomePid(getpid())), std::inserter(helpers, helpers.end()));
     for (auto pid : helpers) ours += is_runnable(stat_of(pid, HomeTid(pid.value))) ? 1 : 0;
     tree.merge(helpers);
-    node.outside = std::max(0.0F, busy - ours);
+    float others_cpu = node.outside = std::min(busy, measure_others_cpu(tree, now));
     if (busy < kSaturated * capacity) return node;
-    node.outside = std::max(node.outside, count_others(stat, cpus, ours, tree, now));
+    // Threads that are seen runnable but get no CPU time have only just woken.
+    if (others_cpu * (guests.runnable + 1) > kCountingError * capacity || others_cpu > kCountingError)
+        node.outside = std::max(others_cpu, count_others(stat, cpus, ours, tree, now));
     // In a container the guests' rivals may be invisible. The share that a few guests get still shows them.
-    if (node.outside == 0 && guests.cpu_each > 0 && guests.runnable <= kFewPerCpu * capacity) {
-        float unseen = std::min(busy / guests.cpu_each - guests.runnable, kFewPerCpu * capacity);
-        if (unseen > kCountingError * guests.runnable) node.outside = unseen;
+    if (node.outside == others_cpu && guests.cpu_each > 0 && guests.runnable <= kFewPerCpu * capacity) {
+        float unseen = std::min(others_cpu / guests.cpu_each, kFewPerCpu * capacity);
+        if (unseen > kCountingError * guests.runnable) node.outside = std::max(others_cpu, unseen);
     }
     node.load = std::max(busy, guests.runnable + node.outside);
     return node;
@@ -112,6 +129,7 @@ float LoadMeter::measure_busy_cpus(const std::string& stat, const CpuSet& cpus) 
         if (!cpus.contains(number)) continue;
         uint64_t busy = user + nice + system + irq + softirq;
         ticks.busy += busy;
+        ticks.of_tasks += user + nice + system;
         ticks.all += busy + idle + iowait;
     }
     auto before = std::exchange(ticks_, ticks);
@@ -120,6 +138,18 @@ float LoadMeter::measure_busy_cpus(const std::string& stat, const CpuSet& cpus) 
         busy_cpus_ = std::min(share, 1.0F) * static_cast<float>(cpus.size());
     }
     return busy_cpus_;
+}
+
+// The CPUs that other processes than the daemon's have kept busy. Interrupts and stolen time belong to no process.
+float LoadMeter::measure_others_cpu(const std::set<HomePid>& tree, double now) {
+    constexpr double kMinIntervalS = 0.1;
+    if (now - others_measured_ < kMinIntervalS) return others_cpu_;
+    auto others = static_cast<double>(ticks_.of_tasks) - static_cast<double>(ticks_of(HomePid(getpid())));
+    for (auto pid : tree) others -= static_cast<double>(ticks_of(pid));
+    double used_s = (others - std::exchange(others_ticks_, others)) / static_cast<double>(sysconf(_SC_CLK_TCK));
+    double since = std::exchange(others_measured_, now);
+    others_cpu_ = since > 0 ? static_cast<float>(std::max(0.0, used_s / (now - since))) : 0;
+    return others_cpu_;
 }
 
 float LoadMeter::count_others(const std::string& stat, const CpuSet& cpus, float guests, const std::set<HomePid>& tree,
@@ -164,10 +194,11 @@ LoadMeter::Guests LoadMeter::measure_guests(const std::set<HomePid>& tree, doubl
 
 // A CPU that was idle runs slowly at first, so the best figure so far is the true one.
 void LoadMeter::refresh_speed(double now) {
-    constexpr double kSpeedS = 60;
+    constexpr double kLongestPauseS = 60;
     if (now < next_speed_) return;
     speed_ = std::max(speed_, measure_speed());
-    next_speed_ = now + kSpeedS;
+    next_speed_ = now + speed_pause_s_;
+    speed_pause_s_ = std::min(2 * speed_pause_s_, kLongestPauseS);
 }
 
 }  // namespace omx

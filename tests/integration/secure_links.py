@@ -362,7 +362,8 @@ def case_three_commands_balance_a_job(ctx):
         job = cluster.start(ctx.stage.omxsup, "run", "--", "bash", "-c",
                             f"for i in 1 2 3 4; do /usr/bin/python3 {compute} $i & done; wait")
         pids = [int(read_line(job.stdout.fileno(), ctx.stage.timeout_s).split()[0]) for _ in range(4)]
-        await_value(lambda: cluster.places(pids), lambda places: places.count("there") == 2, "two processes there")
+        await_value(lambda: (cluster.places(pids), cluster.json("nodes")), lambda seen: seen[0].count("there") == 2,
+                    "two processes there")
         ctx.expect(cluster.omxsup("cluster", "add", host.place).startswith(added[:37]), "it has got another key")
         leave = cluster.start("ssh", "-T", "-oRemoteCommand=none", "there", next(host.cache.iterdir()), "cluster leave")
         ctx.expect(b"has left" in leave.communicate(timeout=ctx.stage.timeout_s)[0], "the host has not left")

@@ -176,6 +176,16 @@ TEST_CASE("a faster or bigger node gets more jobs") {
     });
 }
 
+TEST_CASE("a single job goes to a faster idle node and stays there, but not to a busy one") {
+    Scenario idle({{.cpus = 2}, {.speed = 1.4}}, base_seed());
+    idle.start(0, 1);
+    CHECK(idle.time_until({0, 1}, 10) < 5);
+    CHECK(idle.moves_within(60) == 0);
+    Scenario busy({{.cpus = 2}, {.speed = 1.4, .outside = 1}}, base_seed());
+    busy.start(0, 1);
+    CHECK(busy.moves_within(60) == 0);
+}
+
 TEST_CASE("failed moves back off, and resume when the fault is gone") {
     for (bool blames_nodes : {false, true}) {
         CAPTURE(blames_nodes);
