@@ -31,9 +31,16 @@ vdso = custom_target('vdso.so', input: ['vdso/vdso.c', 'vdso/note.S', 'vdso/wait
     '-Wl,-z,max-page-size=4096', '-Wl,-z,noseparate-code', '-Wl,-T,' + meson.current_source_dir() / 'vdso/vdso.ld',
     '-o', '@OUTPUT@', '@INPUT@'])
 
+# It is preloaded into programs with any version of glibc.
+wide = custom_target('wide.so', input: 'wide/wide.c', output: 'wide.so', depend_files: files('wide/wide.h'),
+  command: meson.get_compiler('c').cmd_array() + ['-std=c11', '-D_GNU_SOURCE', '-Wall', '-Wextra', '-Werror', '-O2',
+    '-fPIC', '-shared', '-s', '-fvisibility=hidden', '-fno-stack-protector', '-Wl,-z,noseparate-code',
+    '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])
+
 embed = executable('embed', 'embed.cc', native: true, build_by_default: false)
 blobs = []
-foreach name, object : {'stub_elf': stub, 'runner_code': runner, 'our_vdso': vdso, 'island_code': island}
+foreach name, object : {'stub_elf': stub, 'runner_code': runner, 'our_vdso': vdso, 'island_code': island,
+                       'wide_library': wide}
   blobs += custom_target(name, input: object, output: name + '.cc', command: [embed, '@INPUT@', '@OUTPUT@', name])
 endforeach
 

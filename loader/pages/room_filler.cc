@@ -7,9 +7,13 @@ namespace omx {
 
 bool RoomFiller::step(HomeTid tid) {
     constexpr int kPiecesAtOnce = 16;
-    if (kept_.empty() && to_make_.empty()) return put_back({}), false;
+    if (kept_.empty() && !siblings_ && to_make_.empty()) return put_back({}), false;
     Link::Together together(link_);
     for (int i = 0; i < kPiecesAtOnce && !kept_.empty(); i++) put(tid, kept_.take());
+    for (int i = 0; i < kPiecesAtOnce && siblings_; i++) {
+        auto run = siblings_->read(cursor_);
+        run ? put(tid, *run) : siblings_.reset();
+    }
     make_some(tid);
     say_so();
     return true;

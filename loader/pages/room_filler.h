@@ -15,7 +15,9 @@ public:
     // `link` leads to that side, which hears of each step by a `held` frame.
     RoomFiller(const ExpectFrame& expect, Link& link)
         : pid_(expect.pid), rooms_(expect.rooms), seed_(expect.seed), digests_(expect.seed), link_(link) {}
-    void put_back(KeptPages kept) { kept_ = std::move(kept); }
+    void put_back(KeptPages kept) { kept_ = std::move(kept), siblings_.reset(); }
+    // What a process like it has had.
+    void put_in(std::shared_ptr<const KeptPages> siblings) { siblings_ = std::move(siblings); }
     // Pages that have never had contents.
     void make(Ranges pages) { to_make_.assign(pages.begin(), pages.end()); }
     // About a millisecond's work in the memory of this thread. False: there is none left.
@@ -34,6 +36,8 @@ private:
     PageDigests digests_;
     Link& link_;
     KeptPages kept_;
+    std::shared_ptr<const KeptPages> siblings_;
+    KeptPages::Cursor cursor_;
     std::deque<AddressRange> to_make_;
     MemoryBudget budget_;
 };

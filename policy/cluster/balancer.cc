@@ -7,7 +7,7 @@
 namespace omx {
 namespace {
 
-// Each move opens a link, and a node lets only so many connections wait.
+// Each move may open a link, and a node lets only so many connections wait.
 constexpr size_t kMaxMovesAtOnce = 48;
 constexpr double kWatchS = 1, kSettleS = 1.5;
 constexpr double kAfterFailureS = 5, kAfterReturnS = 10, kAfterBadMoveS = 60;
@@ -109,43 +109,50 @@ void Balancer::balance(Snapshot& snapshot, double now) {
         begin(move, snapshot, now);
 }
 
-void Balancer::on_started(ClientId client, const ProgramStarted& started, double now) {
-    auto pid = started.process.pid;
-    auto expected = programs_.on_started(pid, started.key, self_, now);
-    if (!expected || moves_.all().size() >= kMaxMovesAtOnce || ledger_.current().leaving) return;
-    auto* record = history_.add(client, started.process, now);
-    if (!record) return;
-    auto snapshot = take_snapshot(view_, moves_, memory_, history_, now);
-    auto group = std::ranges::find(snapshot.groups, record, [](auto& each) { return each.members.front(); });
-    if (group == snapshot.groups.end() || !group->held.empty() || record->is_away()) return;
-    auto& work = group->workload;
-    work.demand = 1;
-    work.remaining_s = expected->cpu_s;
-    work.calls_per_cpu_s = expected->calls / expected->cpu_s;
-    work.bytes_per_cpu_s = expected->bytes / expected->cpu_s;
-    work.memory_bytes = std::max(work.memory_bytes, expected->memory_bytes);
-    auto sites = snapshot.sites;
-    programs_.correct_loads(sites, pid, now);
-    auto plan = plan_placement(work, sites);
-    if (!plan) return;
-    plan->workload = static_cast<size_t>(group - snapshot.groups.begin());
-    // The node still counts runs that have ended. It declines only if other homes have filled it meanwhile.
-    plan->target_load = std::max(snapshot.sites[plan->target].load, sites[plan->target].load);
-    plan->target_slack = sites[plan->target].cpus + 1;
-    record->forecast_until = now + std::min(1 + 4.0 * expected->cpu_s, 15.0);
-    begin(*plan, snapshot, now);
+SlotGrant Balancer::grant_slots(ClientId client, const SlotRequest& request, double now) {
+    auto sites = view_.sites(now, false);
+    sites[kHomeSite].keeps_processes |= ledger_.current().leaving;
+    std::vector<std::string> addresses(1);
+    for (const auto& peer : membership_.peers()) addresses.push_back(peer.address.text());
+    auto grant = slots_.grant(client, request, sites, addresses, now);
+    // Both lists are in the order of the sites.
+    auto address = addresses.begin();
+    for (const auto& node : grant.nodes) {
+        address = std::find(address, addresses.end(), node.address);
+        probe_if_stale(sites[static_cast<size_t>(address - addresses.begin())].id, now);
+    }
+    return grant;
 }
 
-void Balancer::on_ended(const ProgramEnded& ended, double now) {
-    programs_.on_ended(ended, now);
-    if (auto* record = history_.find(ended.pid)) record->client = 0;
+void Balancer::on_placed(const TaskPlaced& placed, double now) {
+    auto node = view_.node_at(placed.process.node);
+    auto* record = history_.add(placed.process, now);
+    if (!record) return;
+    auto name = view_.name_of(node);
+    std::string why(describe(MoveReason::placed));
+    record->arrive(node, placed.process.node, MoveReason::placed, 0, now);
+    record->forecast_until = now + std::min(1 + 4.0 * placed.expected_s, 15.0);
+    record->last_decision = {name, why, placed.gain_s, placed.cost_s};
+    record->decided = now;
+    has_away_ = true;
+    hooks_.log(fmt::format("moved process {} ({}) of {} from home to {}: {} (gain {:.1f} s, cost {:.2f} s)",
+                           placed.process.pid, base_name(placed.process.program), owner_, name, why, placed.gain_s,
+                           placed.cost_s));
+    hooks_.event({placed.process.pid, placed.process.program, "home", name, why});
+}
+
+void Balancer::probe_if_stale(NodeId id, double now) {
+    const auto* peer = membership_.find(id);
+    if (!peer || now < probed_[id] + kWatchS * 0.8) return;
+    probed_[id] = now;
+    membership_.probe(peer->address, now);
 }
 
 // Gossip alone would tell too late that a node with our guests has become busy.
 void Balancer::watch_hosts(double now) {
     next_watch_ = now + kWatchS * 0.9;
     history_.forget_ended(now);
-    programs_.forget_unless([&](int32_t pid) { return history_.find(pid) && history_.find(pid)->client; }, now);
+    std::erase_if(probed_, [now](auto& each) { return each.second < now - kWatchS; });
     std::set<NodeId> hosts;
     for (const auto& [pid, record] : history_.all())
         if (record.client && record.is_away()) hosts.insert(record.node);
@@ -186,7 +193,6 @@ void Balancer::begin(const PlannedMove& plan, Snapshot& snapshot, double now) {
               .reason = reason};
     for (auto* record : group.members) {
         move.pids.push_back(record->report.pid);
-        programs_.on_moved(record->report.pid, to.id, now);
         record->moving = true;
         record->last_decision = {name(to.id), std::string(why), gain_s, cost_s};
         record->last_error.clear();
@@ -199,7 +205,7 @@ void Balancer::begin(const PlannedMove& plan, Snapshot& snapshot, double now) {
     auto number = moves_.begin(std::move(move), now);
     const auto& work = group.workload;
     float sign = work.site == kHomeSite ? -1 : 1;
-    if (reason != MoveReason::placed && (work.site == kHomeSite || plan.target == kHomeSite))
+    if (work.site == kHomeSite || plan.target == kHomeSite)
         memory_.begin_move(number, work.domain, sign * work.memory_bytes, sign * work.growth);
 }
 
@@ -232,7 +238,7 @@ void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
     if (outcome.node_fault) view_.bar(node, outcome.error, now);
     has_away_ |= moved && !went_home;
     float transfer_s = std::min(outcome.seconds, outcome.bytes / Site().bytes_per_s * 10);
-    for (auto* record : release(*move, outcome.error, now)) {
+    for (auto* record : release(*move, outcome.error)) {
         hooks_.event({record->report.pid, record->report.program, view_.name_of(move->source.node),
                       view_.name_of(move->target.node), record->last_decision.reason, outcome.error});
         if (moved) {
@@ -252,7 +258,6 @@ void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
 void Balancer::on_report(ClientId client, const Report& report, double now) {
     for (auto [record, node] : history_.update(client, report, now)) {
         const auto* peer = membership_.find(node);
-        programs_.on_moved(record->report.pid, self_, now);
         auto reason = "it came home: " + record->report.reason;
         hooks_.log(fmt::format("process {} ({}) of {} came home from {}: {}", record->report.pid,
                                base_name(record->report.program), owner_, view_.name_of(node), record->report.reason));
@@ -277,16 +282,16 @@ void Balancer::expire_moves(double now) {
 
 void Balancer::cancel(uint64_t number, const std::string& why, double now) {
     memory_.end_move(number, false, now);
-    if (auto move = moves_.finish(number, false, now)) release(*move, why, now);
+    if (auto move = moves_.finish(number, false, now)) release(*move, why);
 }
 
-std::vector<ProcessRecord*> Balancer::release(const Move& move, const std::string& error, double now) {
+std::vector<ProcessRecord*> Balancer::release(const Move& move, const std::string& error) {
     std::vector<ProcessRecord*> records;
     for (auto pid : move.pids) {
         auto* record = history_.find(pid);
         if (!record || !std::exchange(record->moving, false)) continue;
         record->last_error = error;
-        if (!error.empty()) record->trial = {}, programs_.on_moved(pid, move.source.node, now);
+        if (!error.empty()) record->trial = {};
         records.push_back(record);
     }
     return records;

@@ -1,6 +1,6 @@
 // A home's side of load balancing: it plans moves for its own processes, and learns from how they turn out.
 #pragma once
-#include "policy/cluster/program_history.h"
+#include "policy/cluster/slot_broker.h"
 #include "policy/cluster/snapshot.h"
 
 namespace omx {
@@ -19,11 +19,11 @@ public:
 
     void decide(double now);
     void on_report(ClientId, const Report&, double now);
-    void on_started(ClientId, const ProgramStarted&, double now);
-    void on_ended(const ProgramEnded&, double now);
+    SlotGrant grant_slots(ClientId, const SlotRequest&, double now);
+    void on_placed(const TaskPlaced&, double now);
     void on_traffic(const DataTraffic& traffic, double now) { history_.note_traffic(traffic, now); }
     DataTraffic traffic_of(int32_t pid, double now);
-    void on_disconnect(ClientId client) { history_.disconnect(client); }
+    void on_disconnect(ClientId client) { history_.disconnect(client), slots_.forget(client); }
     void on_verdict(NodeId from, const ClaimVerdict&, double now);
     void on_outcome(const MoveOutcome&, double now);
 
@@ -37,11 +37,12 @@ public:
 private:
     void expire_moves(double now);
     void watch_hosts(double now);
+    void probe_if_stale(NodeId, double now);
     void usher(Snapshot&, double now);
     void balance(Snapshot&, double now);
     void begin(const PlannedMove&, Snapshot&, double now);
     void cancel(uint64_t move, const std::string& why, double now);
-    std::vector<ProcessRecord*> release(const Move&, const std::string& error, double now);
+    std::vector<ProcessRecord*> release(const Move&, const std::string& error);
 
     NodeId self_;
     std::string owner_;
@@ -50,9 +51,10 @@ private:
     Hooks hooks_;
     ClusterView view_;
     ProcessHistory history_;
-    ProgramHistory programs_;
+    SlotBroker slots_;
     MoveTracker moves_;
     HomeMemory memory_;
+    std::map<NodeId, double> probed_;
     double next_watch_ = 0, last_moving_ = Peer::kNever;
     bool has_away_ = false;
 };

@@ -40,8 +40,6 @@ float slowdown(const Workload& work, std::span<const Site> sites, size_t at, flo
            data_overhead(work, sites, at);
 }
 
-bool has_room(const Site& site, float load, float demand) { return load + demand < site.cpus + kHalfThread; }
-
 bool is_much_faster(const Site& site, const Site& other) {
     constexpr float kMuch = 1.25F;
     return site.speed >= kMuch * other.speed;
@@ -128,8 +126,7 @@ std::vector<size_t> shortlist(std::span<const Site> sites) {
         if (!site.usable || site.memory.spare_in(0) < 0 ||
             (has_own_users(site.outside) && !has_room(site, site.load, 1)))
             continue;
-        float time = std::max(1.0F, (site.load + 1) / site.cpus) / site.speed;
-        ranked.emplace_back(time + site.age_s * kPenaltyPerSecond, i);
+        ranked.emplace_back(time_per_task(site) + site.age_s * kPenaltyPerSecond, i);
     }
     auto end = ranked.begin() + static_cast<ptrdiff_t>(std::min(ranked.size(), kShortlist));
     std::nth_element(ranked.begin(), end, ranked.end());
@@ -209,19 +206,26 @@ std::optional<MoveReason> obstacle_at(const Workload& work, std::span<const Site
     return std::nullopt;
 }
 
-std::optional<PlannedMove> plan_placement(const Workload& work, std::span<const Site> sites) {
-    constexpr float kCostS = 0.05F;
-    const auto& home = sites[kHomeSite];
-    if (has_room(home, home.load, 1)) return std::nullopt;
-    std::optional<PlannedMove> best;
-    auto rank = [&](size_t target, float gain_s) { return std::pair(prefers(work, sites[target]), gain_s); };
-    for (size_t target = 1; target < sites.size(); target++) {
+PlannedMove plan_placement(const Workload& work, std::span<const Site> sites, float cost_s) {
+    const auto& here = sites[work.site];
+    bool has_cpu = here.usable && has_room(here, here.load, 1);
+    float time_here = here.usable ? slowdown(work, sites, work.site, here.load + 1) : INFINITY;
+    PlannedMove best{.target = work.site, .assessment = {has_cpu ? MoveReason::not_overloaded : MoveReason::no_slot}};
+    auto rank = [&](size_t target) {
         const auto& node = sites[target];
-        float gain_s = work.remaining_s *
-                       (slowdown(work, sites, kHomeSite, home.load + 1) - slowdown(work, sites, target, node.load + 1));
-        if (gain_s <= kCostS || (best && rank(target, gain_s) <= rank(best->target, best->assessment.gain_s))) continue;
-        if (obstacle_at(work, sites, target, Urgency::cpu_time) || load_obstacle(work, node)) continue;
-        best = PlannedMove{.target = target, .assessment = {MoveReason::placed, gain_s, kCostS}};
+        return std::tuple(!prefers(work, node), slowdown(work, sites, target, node.load + 1), node.load / node.cpus);
+    };
+    for (size_t target = 0; target < sites.size(); target++) {
+        const auto& node = sites[target];
+        if (target == work.site || !node.usable || (has_cpu && !is_much_faster(node, here))) continue;
+        float gain_s = work.remaining_s * (time_here - slowdown(work, sites, target, node.load + 1));
+        auto obstacle = obstacle_at(work, sites, target, Urgency::cpu_time);
+        if (!obstacle) obstacle = load_obstacle(work, node);
+        if (!obstacle && gain_s <= cost_s) obstacle = gain_s > 0 ? MoveReason::too_costly : MoveReason::no_gain;
+        if (!obstacle && (best.target == work.site || rank(target) < rank(best.target)))
+            best = {.target = target, .assessment = {MoveReason::placed, gain_s, cost_s}};
+        else if (obstacle && best.target == work.site && !has_cpu)
+            best.assessment.reason = *obstacle;
     }
     return best;
 }
@@ -243,6 +247,10 @@ bool prefers(const Workload& work, const Site& site) {
     return site.fit && !work.rules.preferred.empty() &&
            matches_node(work.rules.preferred, {site.fit->name, site.fit->address});
 }
+
+bool has_room(const Site& site, float load, float demand) { return load + demand < site.cpus + kHalfThread; }
+
+float time_per_task(const Site& site) { return std::max(1.0F, (site.load + 1) / site.cpus) / site.speed; }
 
 bool is_overloaded(const Site& site) { return site.load > site.cpus + kHalfThread; }
 
@@ -303,7 +311,7 @@ std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::sp
 std::string_view describe(MoveReason reason) {
     switch (reason) {
         case MoveReason::placed:
-            return "it has just started, its program usually computes for long, and home is busy";
+            return "it has just started, its program usually computes for long, and it runs faster there";
         case MoveReason::to_data:
             return "the files that it reads and writes are there";
         case MoveReason::near_data:
@@ -332,6 +340,8 @@ std::string_view describe(MoveReason reason) {
             return "it needs more memory than the node allows one job";
         case MoveReason::unusable:
             return "the node is unusable";
+        case MoveReason::no_slot:
+            return "no node had a CPU for it";
         case MoveReason::avoided:
             return "its last move to this node failed";
         case MoveReason::no_memory:

@@ -79,6 +79,7 @@ enum class MoveReason : uint8_t {
     richer_cpu,
     lacks_instruction,
     over_job_limit,
+    no_slot,
     avoided,
     no_memory,
     in_use,
@@ -116,8 +117,8 @@ struct PlannedMove {
 // Greedy, and linear in the number of sites. It leaves the sites with the loads that follow from its moves.
 std::vector<PlannedMove> plan_moves(std::span<const Workload>, std::span<Site>, size_t max_moves);
 
-// For a program that has just started at home, and is not a part of any load yet. Nothing: home is best.
-std::optional<PlannedMove> plan_placement(const Workload&, std::span<const Site>);
+// For a task that has just begun, and is not a part of any load yet. The target is its own site if it stays.
+PlannedMove plan_placement(const Workload&, std::span<const Site>, float cost_s);
 
 // Updates the loads and outlooks of both ends.
 void apply_move(const Workload&, std::span<Site>, size_t target);
@@ -130,6 +131,9 @@ const MemoryOutlook& memory_at(const Workload&, std::span<const Site>, size_t si
 
 bool prefers(const Workload&, const Site&);
 
+bool has_room(const Site&, float load, float demand);
+// The wall time in which one more thread there does the work of a CPU second at home.
+float time_per_task(const Site&);
 bool is_overloaded(const Site&);
 // Then a process may gain by a move even if it has a CPU of its own at home.
 bool has_idle_faster_node(std::span<const Site>);

@@ -10,7 +10,7 @@ constexpr double kResidenceAfterShortageS = 60;
 constexpr unsigned kMaxResidenceDoublings = 4;
 // A report that was under way during a move still names the old place.
 constexpr double kReportLagS = 1;
-constexpr double kForgetS = 15;
+constexpr double kForgetS = 15, kStartUpS = 2;
 constexpr float kMaxSmoothedDemandOfIdle = 0.25F;
 
 ProcessUsage smooth(const ProcessUsage& old, const ProcessUsage& now) {
@@ -32,7 +32,7 @@ void follow_growth(ProcessRecord& record, const ProcessReport& report, double no
     record.growth += static_cast<float>((rate - record.growth) * (1 - std::exp(-interval_s / kLagS)));
 }
 
-// Each move from home makes a new supervisor, which knows nothing of what the process has met before.
+// A supervisor of release 0.2 does not tell the next one what the process has met.
 void keep_suspects(const ProcessReport& old, ProcessReport& report) {
     constexpr size_t kMaxSuspects = 16;
     for (const auto& features : old.suspects)
@@ -44,6 +44,8 @@ void take(ProcessRecord& record, ProcessReport report, double now) {
     const auto& old = record.report;
     bool same_program = report.program == old.program, same_place = report.node == old.node;
     follow_growth(record, report, now);
+    // A guest's child or next program begins on its node, with calls that say nothing about the rest of its run.
+    if (!same_program && !report.node.empty()) record.forecast_until = std::max(record.forecast_until, now + kStartUpS);
     if (same_program) keep_suspects(old, report);
     if (!report.measured) {
         report.usage = old.usage;
@@ -108,11 +110,10 @@ std::vector<std::pair<ProcessRecord*, NodeId>> ProcessHistory::update(ClientId c
     return came_home;
 }
 
-ProcessRecord* ProcessHistory::add(ClientId client, const ProcessReport& process, double now) {
+ProcessRecord* ProcessHistory::add(const ProcessReport& process, double now) {
     auto& record = records_[process.pid];
     if (record.moving) return nullptr;
-    record = {.report = process, .client = client, .reported = now};
-    reported_by_[client].push_back(process.pid);
+    record = {.report = process, .reported = now};
     return &record;
 }
 

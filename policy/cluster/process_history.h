@@ -62,7 +62,7 @@ public:
     // Returns the processes that have come home without the balancer's asking, and the nodes that they were on.
     std::vector<std::pair<ProcessRecord*, NodeId>> update(ClientId, const Report&, double now);
     // One process, ahead of its supervisor's next report. Null if it is moving.
-    ProcessRecord* add(ClientId, const ProcessReport&, double now);
+    ProcessRecord* add(const ProcessReport&, double now);
     void note_traffic(const DataTraffic&, double now);
     [[nodiscard]] bool has_traffic(double now) const { return now < traffic_until_; }
     void disconnect(ClientId);

@@ -1,76 +1,97 @@
 #include "policy/cluster/program_history.h"
 
 #include <algorithm>
+#include <charconv>
 
 namespace omx {
 namespace {
 
-// For so long a process that has left may still count in a machine's load.
-constexpr double kLagS = 2;
+constexpr std::string_view kForecastHeader = "omxsup programs 1";
+
+std::string_view take_line(std::string_view& text) {
+    auto line = text.substr(0, text.find('\n'));
+    text.remove_prefix(std::min(text.size(), line.size() + 1));
+    if (line.ends_with('\r')) line.remove_suffix(1);
+    return line;
+}
+
+bool take_measure(std::string_view& line, float& value) {
+    auto [end, error] = std::from_chars(line.begin(), line.end(), value);
+    if (error != std::errc() || end == line.end() || *end != ' ') return false;
+    line = {end + 1, line.end()};
+    return value >= 0 && value <= codec::kMaxMeasure;
+}
 
 }  // namespace
 
-// The median run, so that a program which is mostly short stays at home. Memory is that of the largest.
+ProgramHistory::Program& ProgramHistory::touch(const std::string& key) {
+    if (programs_.size() >= kMaxPrograms && !programs_.contains(key))
+        programs_.erase(std::ranges::min_element(programs_, {}, [](auto& each) { return each.second.used; }));
+    auto& program = programs_[key];
+    program.used = ++uses_;
+    return program;
+}
+
+void ProgramHistory::record(const std::string& key, const ProgramRun& run) {
+    auto& program = touch(key);
+    if (std::exchange(program.is_guess, false) || program.runs.size() == kRunsKept)
+        program.runs.erase(program.runs.begin());
+    program.runs.push_back(run);
+}
+
+void ProgramHistory::guess(const std::string& key, const ProgramRun& run) {
+    if (programs_.contains(key)) return;
+    auto& program = touch(key);
+    program.runs = {run};
+    program.is_guess = true;
+}
+
+// The mean without the longest run, so that one long run of a short program moves nothing. Memory is the largest.
 std::optional<ProgramRun> ProgramHistory::forecast(const std::string& key) const {
     auto program = programs_.find(key);
     if (program == programs_.end()) return std::nullopt;
     auto runs = program->second.runs;
-    std::ranges::sort(runs, {}, &ProgramRun::cpu_s);
-    auto usual = runs[(runs.size() - 1) / 2];
-    usual.memory_bytes = std::ranges::max(runs, {}, &ProgramRun::memory_bytes).memory_bytes;
-    return usual.cpu_s >= kMinCpuS ? std::optional(usual) : std::nullopt;
+    ProgramRun mean{.memory_bytes = std::ranges::max(runs, {}, &ProgramRun::memory_bytes).memory_bytes};
+    if (runs.size() > 1) runs.erase(std::ranges::max_element(runs, {}, &ProgramRun::cpu_s));
+    for (const auto& run : runs)
+        for (auto field : {&ProgramRun::cpu_s, &ProgramRun::calls, &ProgramRun::bytes})
+            mean.*field += run.*field / static_cast<float>(runs.size());
+    return mean;
 }
 
-std::optional<ProgramRun> ProgramHistory::on_started(int32_t pid, const std::string& key, NodeId home, double now) {
-    auto expected = forecast(key);
-    running_[pid] = {key, home, expected.has_value(), now};
-    return expected;
+bool ProgramHistory::is_mostly_long(const std::string& key) const {
+    auto program = programs_.find(key);
+    if (program == programs_.end()) return false;
+    const auto& runs = program->second.runs;
+    return 2 * std::ranges::count_if(runs, [](auto& run) { return run.cpu_s >= kMinCpuS; }) > std::ssize(runs);
 }
 
-void ProgramHistory::on_moved(int32_t pid, NodeId node, double now) {
-    auto found = running_.find(pid);
-    if (found == running_.end()) return;
-    note_departure(std::exchange(found->second.node, node), now);
-    found->second.is_long = true;
+std::map<std::string, ProgramRun> ProgramHistory::forecasts() const {
+    std::map<std::string, ProgramRun> all;
+    for (const auto& [key, program] : programs_)
+        if (!program.is_guess) all[key] = forecast(key).value_or(ProgramRun());
+    return all;
 }
 
-void ProgramHistory::on_ended(const ProgramEnded& ended, double now) {
-    auto entry = running_.extract(ended.pid);
-    if (!entry) return;
-    if (ended.run.cpu_s >= kMinCpuS) note_departure(entry.mapped().node, now);
-    auto& program = programs_[entry.mapped().key];
-    if (program.runs.size() == kRunsKept) program.runs.erase(program.runs.begin());
-    program.runs.push_back(ended.run);
-    program.used = now;
-    // The first compilers of a build start before anything is known of them.
-    if (program.runs.size() == 1 && ended.run.cpu_s >= kMinCpuS)
-        for (auto& [pid, other] : running_) other.is_long |= other.key == entry.mapped().key;
-    if (programs_.size() > kMaxPrograms)
-        programs_.erase(std::ranges::min_element(programs_, {}, [](auto& each) { return each.second.used; }));
+std::string format_forecasts(const std::map<std::string, ProgramRun>& forecasts) {
+    auto text = fmt::format("{}\n", kForecastHeader);
+    for (const auto& [key, run] : forecasts)
+        text += fmt::format("{:.3f} {:.0f} {:.0f} {:.0f} {}\n", run.cpu_s, run.calls, run.bytes, run.memory_bytes,
+                            printable(key));
+    return text;
 }
 
-void ProgramHistory::note_departure(NodeId node, double now) {
-    while (!departures_.empty() && departures_.front().first < now - kLagS) departures_.pop_front();
-    departures_.emplace_back(now, node);
-}
-
-void ProgramHistory::forget_unless(const std::function<bool(int32_t)>& is_known, double now) {
-    for (auto& [pid, run] : running_)
-        if (is_known(pid)) run.known = now;
-    std::erase_if(running_, [&](auto& each) { return each.second.known < now - kLagS; });
-}
-
-void ProgramHistory::correct_loads(std::span<Site> sites, int32_t pid, double now) const {
-    std::map<NodeId, std::pair<float, float>> counts;
-    for (const auto& [each, run] : running_)
-        if (run.is_long && each != pid) counts[run.node].first++;
-    for (auto [when, node] : departures_)
-        if (when >= now - kLagS) counts[node].second++;
-    for (auto& site : sites)
-        if (auto found = counts.find(site.id); found != counts.end()) {
-            auto [present, departed] = found->second;
-            site.load = present + std::max(site.outside, site.load - present - departed);
-        }
+std::map<std::string, ProgramRun> parse_forecasts(std::string_view text) {
+    std::map<std::string, ProgramRun> all;
+    if (text.size() > kMaxForecastFileBytes || take_line(text) != kForecastHeader) return all;
+    while (!text.empty() && all.size() < ProgramHistory::kMaxPrograms) {
+        auto line = take_line(text);
+        ProgramRun run;
+        bool is_sound = std::ranges::all_of(std::array{&run.cpu_s, &run.calls, &run.bytes, &run.memory_bytes},
+                                            [&](float* value) { return take_measure(line, *value); });
+        if (is_sound && !line.empty()) all[printable(line)] = run;
+    }
+    return all;
 }
 
 }  // namespace omx

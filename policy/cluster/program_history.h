@@ -1,11 +1,7 @@
-// How programs have fared, and where the runs are that are expected to be long. This is what placement at exec needs,
-// since measured loads lag behind jobs that last a second.
+// How programs have fared, which predicts their next runs. A task is often over before its usage could be measured.
 #pragma once
-#include <deque>
-#include <functional>
 #include <map>
 
-#include "policy/cluster/planner.h"
 #include "protocol/cluster/daemon_messages.h"
 
 namespace omx {
@@ -13,34 +9,34 @@ namespace omx {
 class ProgramHistory {
 public:
     static constexpr size_t kMaxPrograms = 1024, kRunsKept = 9;
-    static constexpr float kMinCpuS = 0.15F;
+    // A shorter task gains less on a node than its start there costs.
+    static constexpr float kMinCpuS = 0.05F;
 
-    // Returns what to expect, if that is long enough for a move.
-    std::optional<ProgramRun> on_started(int32_t pid, const std::string& key, NodeId home, double now);
-    void on_moved(int32_t pid, NodeId, double now);
-    void on_ended(const ProgramEnded&, double now);
-    // For processes whose end was not reported.
-    void forget_unless(const std::function<bool(int32_t pid)>& is_known, double now);
-    // Replaces the share that long runs may have in the measured loads by their present number, apart from `pid`.
-    void correct_loads(std::span<Site>, int32_t pid, double now) const;
+    void record(const std::string& key, const ProgramRun&);
+    // For a task that still runs. It counts only until one has ended.
+    void guess(const std::string& key, const ProgramRun&);
+    // Empty if nothing is known.
+    [[nodiscard]] std::optional<ProgramRun> forecast(const std::string& key) const;
+    // Whether more than half of its runs were long.
+    [[nodiscard]] bool is_mostly_long(const std::string& key) const;
+    // Of the programs that have ended at least once.
+    [[nodiscard]] std::map<std::string, ProgramRun> forecasts() const;
 
 private:
     struct Program {
         std::vector<ProgramRun> runs;
-        double used = 0;
+        bool is_guess = false;
+        uint64_t used = 0;
     };
-    struct Running {
-        std::string key;
-        NodeId node = 0;
-        bool is_long = false;
-        double known = 0;
-    };
-    [[nodiscard]] std::optional<ProgramRun> forecast(const std::string& key) const;
-    void note_departure(NodeId, double now);
+    Program& touch(const std::string& key);
 
     std::map<std::string, Program> programs_;
-    std::map<int32_t, Running> running_;
-    std::deque<std::pair<double, NodeId>> departures_;
+    uint64_t uses_ = 0;
 };
+
+// The file in which forecasts outlast a job (docs/cluster.md). Text of another version gives none.
+constexpr size_t kMaxForecastFileBytes = 2 << 20;
+std::string format_forecasts(const std::map<std::string, ProgramRun>&);
+std::map<std::string, ProgramRun> parse_forecasts(std::string_view);
 
 }  // namespace omx

@@ -57,6 +57,7 @@ void apply(const PolicySetting& setting, uint32_t uid, ProgramRules& rules) {
     if (key == "prefer-nodes") placement.preferred = setting.words;
     if (key == "bound") placement.bound = setting.words.at(0) == "cpu" ? Bound::cpu : Bound::io;
     if (key == "lost") rules.dies_when_lost = setting.words.at(0) == "kill";
+    if (key == "wide") rules.is_wide = setting.number && rules.is_wide != false;
     if (key == "max-processes-away") placement.budgets.push_back({.id = budget_id(), .processes = setting.number});
     if (key == "max-memory-away") placement.budgets.push_back({.id = budget_id(), .bytes = setting.number});
     if (key == "deny-paths") std::ranges::copy(setting.words, std::back_inserter(rules.confinement.paths));

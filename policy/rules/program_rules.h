@@ -23,6 +23,7 @@ struct ProgramRules {
     PlacementRules placement;
     Confinement confinement;
     bool dies_when_lost = false;
+    std::optional<bool> is_wide;                // Empty: as its parent is.
     std::vector<const PolicySetting*> applied;  // They point into the policy.
 };
 

@@ -3,6 +3,7 @@
 #include "protocol/base/result.h"
 #include "protocol/cluster/node_control.h"
 #include "protocol/cluster/placement_rules.h"
+#include "protocol/cluster/slot_messages.h"
 #include "protocol/wire/frames.h"
 
 namespace omx {
@@ -45,10 +46,10 @@ struct Report {
     OMX_FIELDS(processes)
 };
 
-// Supervisor to daemon: a balanced process has executed a program at home.
+// Only jobs of release 0.2 send this and ProgramEnded. The daemon ignores both.
 struct ProgramStarted {
     ProcessReport process;
-    std::string key;  // Runs with the same key are expected to be alike.
+    std::string key;
     OMX_FIELDS(process, key)
 };
 
@@ -57,11 +58,17 @@ struct ProgramRun {
     OMX_FIELDS(cpu_s, calls, bytes, memory_bytes)
 };
 
-// Supervisor to daemon, before the process's parent can learn of its end.
 struct ProgramEnded {
     int32_t pid = 0;
     ProgramRun run;
     OMX_FIELDS(pid, run)
+};
+
+// Supervisor to daemon: it has put a new task into one of its slots.
+struct TaskPlaced {
+    ProcessReport process;
+    float expected_s = 0, gain_s = 0, cost_s = 0;
+    OMX_FIELDS(process, expected_s, gain_s, cost_s)
 };
 
 // Daemon to supervisor.
@@ -163,7 +170,8 @@ struct TrafficQuery {
 struct DaemonMessage {
     static constexpr uint16_t kVersion = 2;
     std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation, NodeCommand, NodeStatus,
-                 MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded, DataTraffic, TrafficQuery>
+                 MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded, DataTraffic, TrafficQuery,
+                 SlotRequest, SlotGrant, TaskPlaced>
         body;
 
     void encode(Writer&) const;

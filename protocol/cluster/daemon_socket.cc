@@ -149,8 +149,8 @@ Result<NodeStatus> command_node(const std::string& verb) {
     return fail("no node of yours runs on this machine: start `omxsup node`, or set $OMXSUP_DAEMON to its socket");
 }
 
-Result<std::vector<NodeRow>> nodes_of_cluster() {
-    auto answer = ask_daemon({NodesQuery{}});
+Result<std::vector<NodeRow>> nodes_of_cluster(const std::string& name) {
+    auto answer = exchange({NodesQuery{}}, name, true);
     if (!answer) return std::unexpected(answer.error());
     if (auto* list = std::get_if<NodeList>(&answer->body)) return std::move(list->nodes);
     return fail("the daemon's answer is no list of nodes");

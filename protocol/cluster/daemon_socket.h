@@ -46,7 +46,7 @@ private:
 // For commands: each uses a connection of its own, and waits five seconds at most.
 Status tell_daemon(const DaemonMessage&, const std::string& name);
 Result<DaemonMessage> ask_daemon(const DaemonMessage&);
-Result<std::vector<NodeRow>> nodes_of_cluster();
+Result<std::vector<NodeRow>> nodes_of_cluster(const std::string& name = daemon_socket_name());
 // Also reaches a node that is in no cluster.
 Result<NodeStatus> command_node(const std::string& verb);
 

@@ -24,12 +24,9 @@ DaemonMessage ClientRights::restricted(uid_t user, DaemonMessage message) const 
     if (auto* report = std::get_if<Report>(&message.body)) {
         std::erase_if(report->processes, [&](auto& process) { return is_foreign(process.pid); });
         std::ranges::for_each(report->processes, confine);
-    } else if (auto* started = std::get_if<ProgramStarted>(&message.body)) {
-        if (is_foreign(started->process.pid)) return {Proposal{}};
-        confine(started->process);
-        started->key = fmt::format("{} {}", user, started->key);
-    } else if (const auto* ended = std::get_if<ProgramEnded>(&message.body)) {
-        if (is_foreign(ended->pid)) return {Proposal{}};
+    } else if (auto* placed = std::get_if<TaskPlaced>(&message.body)) {
+        if (is_foreign(placed->process.pid)) return {Proposal{}};
+        confine(placed->process);
     } else if (auto* traffic = std::get_if<DataTraffic>(&message.body)) {
         std::erase_if(traffic->flows, [&](auto& flow) { return is_foreign(flow.pid); });
     } else if (auto* asked = std::get_if<TrafficQuery>(&message.body)) {

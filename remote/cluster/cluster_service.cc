@@ -174,11 +174,13 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
         events_.follow(client, is_owner ? std::nullopt : std::optional(user));
     } else if (const auto* report = std::get_if<Report>(&message.body)) {
         balancer.on_report(client, *report, monotonic_seconds());
-    } else if (const auto* started = std::get_if<ProgramStarted>(&message.body)) {
-        if (!std::ranges::count(options_.without, "exec-placement"))
-            balancer.on_started(client, *started, monotonic_seconds());
-    } else if (const auto* ended = std::get_if<ProgramEnded>(&message.body)) {
-        balancer.on_ended(*ended, monotonic_seconds());
+    } else if (const auto* request = std::get_if<SlotRequest>(&message.body)) {
+        auto grant = balancer.grant_slots(client, *request, monotonic_seconds());
+        if (std::ranges::count(options_.without, "exec-placement")) grant.nodes.clear();
+        grant.own_user_only = !options_.insecure && !keys_;
+        clients_.send(client, {std::move(grant)});
+    } else if (const auto* placed = std::get_if<TaskPlaced>(&message.body)) {
+        balancer.on_placed(*placed, monotonic_seconds());
     } else if (const auto* traffic = std::get_if<DataTraffic>(&message.body)) {
         balancer.on_traffic(*traffic, monotonic_seconds());
     } else if (const auto* asked = std::get_if<TrafficQuery>(&message.body)) {

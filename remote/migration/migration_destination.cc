@@ -50,8 +50,13 @@ void be_first_to_die(HomePid pid, bool is_first) {
 
 static Status set_up_thread(GuestThread&, const ThreadState&);
 
+void MigrationDestination::on_expect(uint64_t family, const ExpectFrame& frame) {
+    families_.expect(family, frame);
+    prepare_for(frame);
+}
+
 // What can't be fetched is asked for once more by its image, which says so then.
-void MigrationDestination::on_expect(const ExpectFrame& frame) {
+void MigrationDestination::prepare_for(const ExpectFrame& frame) {
     if (!clocks_.may_settle()) return expected_early_.push_back(frame);
     auto missing = std::make_shared<size_t>(frame.files.size() + 2);
     auto one_more = [this, missing, pid = frame.pid] {
@@ -72,7 +77,7 @@ void MigrationDestination::on_expect(const ExpectFrame& frame) {
 }
 
 void MigrationDestination::take_early_expects() {
-    for (auto& early : std::exchange(expected_early_, {})) on_expect(early);
+    for (auto& early : std::exchange(expected_early_, {})) prepare_for(early);
 }
 
 void MigrationDestination::forget_early_expect(HomePid pid) {
@@ -207,6 +212,8 @@ static Status set_up_thread(GuestThread& t, const ThreadState& s) {
     if (s.altstack_size) data.calls[count++] = {SYS_sigaltstack, {p.scratch, 0}};
     if (s.robust_list) data.calls[count++] = {SYS_set_robust_list, {s.robust_list, s.robust_list_size}};
     if (s.rseq && !p.folds_cpus) data.calls[count++] = {SYS_rseq, {s.rseq, s.rseq_size, 0, s.rseq_signature | kOurOwnRseq}};
+    // sigaltstack fails for a thread that is on its signal stack, as its handler or the thread that has made it may be.
+    if (user_regs_struct regs{}; s.altstack_size && tracee::registers(t.tid, regs)) regs.rsp = 0, tracee::set_registers(t.tid, regs);
     bool fine = count == 0 || (write_scratch(p, std::as_bytes(std::span(&data, 1))) &&
                                make_calls(t, p.scratch + offsetof(decltype(data), calls), count) >= 0);
     if (!fine || !write_thread(t.tid, s)) return fail(fmt::format("thread {} can't be set up here", t.tid.value));
@@ -219,6 +226,7 @@ void MigrationDestination::on_go_on(const KillFrame& frame) {
     auto arrival = std::move(p->arrival);
     OMX_DEBUG("{}: goes on", p->pid.value);
     if (!setup_.owner.empty()) node_log(fmt::format("process {} of {} arrives", p->pid.value, setup_.owner));
+    families_.keep(p->pid);
     mappings_.look_at_shared();
     timekeeper_.take_up_cpu_timers(*p, arrival->cpu_timers);
     std::vector<Thread*> awake;
@@ -346,6 +354,7 @@ void MigrationDestination::way_in_ended(Process& p) {
 void MigrationDestination::join(GuestRegistry& registry) {
     registry.add(this, {.forget = [this](Process& p, ProgramEnd end) {
         if (end == ProgramEnd::exit && p.rooms) rooms_decided(p, false);
+        if (end == ProgramEnd::exit) families_.forget(p.pid);
     }});
 }
 

@@ -5,6 +5,7 @@
 
 #include "loader/restore/restore.h"
 #include "remote/cache/shared_copies.h"
+#include "remote/peers/family_pages.h"
 #include "remote/process/guest.h"
 
 namespace omx {
@@ -46,7 +47,7 @@ public:
 
     void join(GuestRegistry&);
     void take_way_in(UniqueFd, HomePid);
-    void on_expect(const ExpectFrame&);
+    void on_expect(uint64_t family, const ExpectFrame&);
     void give_rooms(Process&, uint64_t notification);
     void rooms_decided(Process&, bool there);
     void on_to_come(const ToComeFrame&);
@@ -66,6 +67,7 @@ public:
     bool receives_memory() const { return !filling_.empty(); }
 
 private:
+    void prepare_for(const ExpectFrame&);
     void on_way_in(HomePid);
     void way_in_ended(Process&);
     bool has_rooms_for(HomePid, std::span<const AddressRange>);
@@ -94,6 +96,7 @@ private:
     std::vector<ExpectFrame> expected_early_;  // These came before home's clocks were known.
     // Processes whose memory is being pre-copied to this node.
     std::vector<HomePid> filling_;
+    FamilyPages families_{loop_};
 };
 
 bool fill(GuestProcess&, uint64_t address, View);

@@ -27,6 +27,7 @@ void MigrationDestination::rooms_decided(Process& p, bool there) {
     auto& rooms = *p.rooms;
     if (!there) return rooms.tell(false);
     rooms.filler->put_back(keeper_.pages.take(p.pid));
+    rooms.filler->put_in(families_.of(p.pid));
     bool was_here = rooms.former_token != SessionToken() && setup_.has_daemon;
     if (was_here && ask_for_neighbour(setup_.side_door.get(), {p.pid, rooms.former_token, ""}))
         rooms.former = std::make_unique<FormerSession>(p.pid, *rooms.filler, loop_);

@@ -25,6 +25,8 @@ std::optional<GuestAddr> stack_pointer(HomeTid tid) {
     return std::nullopt;
 }
 
+}  // namespace
+
 // Hardly any program calls both: so who names them has them.
 bool holds_libuv(int file) {
     return std::ranges::all_of(std::array{"uv_print_all_handles", "uv_replace_allocator"}, [&](const char* name) {
@@ -32,13 +34,14 @@ bool holds_libuv(int file) {
     });
 }
 
-}  // namespace
+bool is_like_libuvs_wish(uint64_t nr, uint64_t entries) {
+    constexpr uint32_t kForEpoll = 256, kForFiles = 64;
+    return nr == SYS_io_uring_setup && (static_cast<uint32_t>(entries) == kForEpoll || static_cast<uint32_t>(entries) == kForFiles);
+}
 
 // It calls by syscall(3), which has nothing on the stack but where it returns to.
 bool is_libuvs_wish_for_a_ring(HomeTid tid, uint32_t nr, const CallArgs& args, ProcessMemory& memory, Contents& contents) {
-    constexpr uint32_t kForEpoll = 256, kForFiles = 64;            // entries
-    auto entries = static_cast<uint32_t>(args[0]);
-    auto stack = nr == SYS_io_uring_setup && (entries == kForEpoll || entries == kForFiles) ? stack_pointer(tid) : std::nullopt;
+    auto stack = is_like_libuvs_wish(nr, args[0]) ? stack_pointer(tid) : std::nullopt;
     uint64_t caller = 0;
     memory.through(tid);
     if (!stack || !read_object(memory, stack->value, caller)) return false;

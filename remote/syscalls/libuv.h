@@ -8,6 +8,11 @@
 
 namespace omx {
 
+// Whether this program or library has libuv's code.
+bool holds_libuv(int file);
+// By the call alone.
+bool is_like_libuvs_wish(uint64_t nr, uint64_t entries);
+
 // Of a thread that waits for the answer to this call.
 bool is_libuvs_wish_for_a_ring(HomeTid, uint32_t nr, const CallArgs&, ProcessMemory&, Contents&);
 

@@ -104,7 +104,10 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::let_come: return dispatch(f, source_, &MigrationSource::on_let_come);
         case FrameType::stays: return dispatch(f, source_, &MigrationSource::on_stays);
         case FrameType::ready: return dispatch(f, source_, &MigrationSource::on_ready);
-        case FrameType::expect: return dispatch(f, destination_, &MigrationDestination::on_expect);
+        case FrameType::expect: {
+            auto m = ExpectFrame::decode(f.body);
+            return m ? destination_.on_expect(f.id, *m) : session_.link_ended(m.error());
+        }
         case FrameType::arrival: return dispatch(f, destination_, &MigrationDestination::on_arrival);
         case FrameType::pages: return dispatch(f, destination_, &MigrationDestination::on_pages);
         case FrameType::pages_ahead: return dispatch(f, destination_, &MigrationDestination::on_pages_ahead);

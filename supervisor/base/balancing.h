@@ -9,9 +9,7 @@
 namespace omx {
 
 struct BalancingOptions {
-    std::string daemon;        // The name of its socket. Empty: the job is not balanced.
-    bool by_balancer = false;  // The balancer asks for this supervisor, not a user.
-    uint32_t moves = 0;        // That its first processes have made so far.
+    std::string daemon;  // The name of its socket. Empty: the job is not balanced.
     // Descriptors to copy, or -1. `omxsup attach` holds the other end of `tie`: it sees the end of the last supervisor
     // there, and asks all of them to end by writing a byte.
     int messages = -1, stats = -1, trace = -1, tie = -1;

@@ -7,9 +7,10 @@
 
 #include "protocol/wire/frames.h"
 #include "protocol/base/unique_fd.h"
-#include "supervisor/base/colleagues.h"
+#include "supervisor/base/group_setup.h"
 #include "supervisor/base/job_options.h"
 #include "supervisor/base/remote_cpu_time.h"
+#include "supervisor/base/steering.h"
 
 namespace omx {
 
@@ -39,15 +40,18 @@ struct JobSetup : JobOptions {
     std::chrono::seconds grace{0};   // for so long a broken link may be joined anew
     Hello hello;                     // what we have said to it
     SessionToken token{};            // by this the node knows us then
-    Colleagues* colleagues = nullptr;    // of a job on several nodes
+    std::vector<std::string> more_nodes;     // the leader starts a supervisor for each
     unsigned node_cpus = 0;              // that its guests may use
     CpuFeatures node_cpu{};
     Features node_features{};
     HardLimits node_limits{};
     std::string daemon;              // of a job that the balancer places: see BalancingOptions
     UniqueFd tie;
-    uint32_t moves = 0;
+    bool is_bound_to_node = false;   // it began with a node and without a balancer
     HomePid command;                 // the process that the job's caller waits for
+    bool logs_stays = false;         // For --summary or --timeline. Only the leader has the next two.
+    bool prints_summary = false;
+    UniqueFd timeline_file;
 };
 
 }  // namespace omx

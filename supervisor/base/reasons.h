@@ -11,6 +11,9 @@ constexpr std::string_view kStartsAtHome = "its program starts here, so that it 
 constexpr std::string_view kReadsClock = "a signal's handler has interrupted it while it read a clock";
 
 constexpr std::string_view kBeganHere = "its program began here";
+constexpr std::string_view kAboutToBegin = "it is about to begin";
+
+constexpr const char* kWithoutThatNode = ": the job goes on without that node";
 
 constexpr std::string_view why_without_node(bool where_defaulted) {
     return where_defaulted ? "neither --on nor $OMXSUP_ON names a node" : "--home";

@@ -20,7 +20,10 @@ struct RunOptions : JobOptions {
     std::vector<std::string> more_nodes;  // for programs that find that one crowded
     std::optional<std::string> stats;     // a file, or "": to stderr at the end
     std::optional<std::string> trace;     // a file, or "": to stderr as it happens
-    std::vector<std::string> command;     // never empty
+    std::optional<std::string> timeline;  // A file.
+    bool prints_summary = false;
+    bool logs_stays = false;           // For one of those two, which may be the leader's.
+    std::vector<std::string> command;  // never empty
     BalancingOptions balancing;
     HomePid subject;  // a running process that is to go to the node
 };

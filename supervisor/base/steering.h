@@ -17,6 +17,8 @@ struct Steering {
     // Remote memory does not suit it until then. Supervisors of version 30 lack this field, so it has its own question.
     double with_sharers_until = 0;
     static constexpr std::string_view kAskAboutSharers = "sharers?";
+    // Its programs see the cluster's CPUs. It is not encoded either, and passes only within a job.
+    bool is_wide = false;
 
     // Programs have phases, so it is tried again after a while.
     void keep_with_sharers() { with_sharers_until = monotonic_seconds() + 300; }

@@ -28,13 +28,13 @@ namespace omx {
 namespace {
 
 // Out of the job that it is in, if any.
-Result<HeldProcess> take_over(HomePid pid, bool by_balancer) {
+Result<HeldProcess> take_over(HomePid pid) {
     auto lock = lock_handover(pid);
     if (!lock) return fail(fmt::format("process {}: {}", pid.value, lock.error().what));
     auto job = job_of(pid);
     HeldProcess held{.pid = pid, .runs = true, .steering = steering_of(pid), .handover_lock = std::move(*lock),
                      .was_in_job = job.has_value()};
-    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), by_balancer, &held.remote_cpu)
+    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), false, &held.remote_cpu)
                                          : MovedFrame{};
     if (!let_go) return std::unexpected(let_go.error());
     held.asleep = std::move(let_go->asleep);
@@ -61,7 +61,7 @@ SharedMappings inherited_memory(HomePid one) {
     return mappings;
 }
 
-// A process runs untraced between two supervisors. What it starts in that moment belongs to the job, too.
+// A process runs untraced between two jobs. What it starts in that moment belongs to the job, too.
 void hold_new_descendants(std::vector<HeldProcess>& all, const std::vector<HomePid>& older) {
     for (size_t i = 0; i < all.size(); i++)
         for (auto child : children_of(all[i].pid)) {
@@ -74,22 +74,22 @@ void hold_new_descendants(std::vector<HeldProcess>& all, const std::vector<HomeP
 }
 
 // Itself, who shares such memory with it, and with `family` its descendants. With `may_part`, small mappings can become remote.
-Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool by_balancer, bool may_part = false) {
+Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool may_part = false) {
     // Only while we hold no lock, or two supervisors could wait for each other.
     await_handover(root, std::chrono::steady_clock::now() + kHandoverPatience);
     auto older = children_of(root);
-    auto first = take_over(root, by_balancer);                     // which brings it home, with whom it shares memory
+    auto first = take_over(root);                                  // which brings it home, with whom it shares memory
     if (!first) return std::unexpected(first.error());
     std::vector<HeldProcess> all;
     all.push_back(std::move(*first));
-    if (by_balancer || all.front().was_in_job) hold_new_descendants(all, older);
+    if (all.front().was_in_job) hold_new_descendants(all, older);
     auto mappings = inherited_memory(root);
     if (may_part) drop_separable(mappings, [&](HomePid pid) { return pid == root && all.front().steering.stays_with_sharers(); });
     auto wanted = who_travels_with(root, mappings);
     for (size_t i = 0; i < wanted.size(); i++) {
         if (i > 0) {
             if (std::ranges::find(all, wanted[i], &HeldProcess::pid) != all.end()) continue;
-            auto held = take_over(wanted[i], by_balancer);
+            auto held = take_over(wanted[i]);
             if (!held) continue;                                   // it has ended, or is somebody else's
             all.push_back(std::move(*held));
         }
@@ -103,7 +103,7 @@ Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool by_bal
 
 // They all go to one node, so their memory goes along.
 Result<std::vector<HeldProcess>> hold_together(HomePid root, bool family) {
-    auto all = hold_all(root, family, false);
+    auto all = hold_all(root, family);
     if (all && all->size() > 1)
         for (auto& held : *all) held.steering.keep_with_sharers();
     return all;
@@ -191,7 +191,7 @@ int attach_to_balancer(AttachOptions o) {
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0) return failed(fail_errno("socketpair").error().what);
     UniqueFd ours(ends[0]), theirs(ends[1]);
     balancing.tie = theirs.get();
-    auto supervisor = start_supervisor(o.job, [&](Features) { return hold_all(pid, o.family, false); }, SupervisorMemory::copy);
+    auto supervisor = start_supervisor(o.job, [&](Features) { return hold_all(pid, o.family); }, SupervisorMemory::copy);
     if (!supervisor) return failed(supervisor.error().what);
     theirs.reset();
     tie_end = ours.get();
@@ -205,7 +205,7 @@ Result<HomePid> hand_over(HomePid pid, RunOptions job, const std::vector<CpuFeat
     job.subject = pid;
     OMX_TRY(may_be_attached(pid));
     auto hold = [&](Features node) {
-        auto all = hold_all(pid, false, job.balancing.by_balancer, node.has(Feature::remote_memory));
+        auto all = hold_all(pid, false, node.has(Feature::remote_memory));
         if (all) all->front().cpu_suspects = cpu_suspects;
         return all;
     };
@@ -225,16 +225,15 @@ void put_back(HomePid pid, const JobStanding& was, RunOptions job) {
 }  // namespace
 
 Result<MovedFrame> take_on(HomePid pid, RunOptions job) {
-    bool by_balancer = job.balancing.by_balancer;
-    auto former = by_balancer ? std::nullopt : inheritance_of(pid, job);       // a mover has the job's options already
+    auto former = inheritance_of(pid, job);
     if (!former) return std::unexpected(former.error());
     if (*former) (*former)->pass_to(job);
     auto supervisor = hand_over(pid, job, *former ? (*former)->standing.cpu_suspects : std::vector<CpuFeatures>());
     if (!supervisor) return std::unexpected(supervisor.error());
     if (job.where == RunOptions::Where::home) return MovedFrame{.step = MovedFrame::Step::done};
     UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));
-    auto moved = ask_to_move(pid, Wish::away, {}, by_balancer);
-    if (moved || by_balancer) return moved;
+    auto moved = ask_to_move(pid, Wish::away);
+    if (moved) return moved;
     if (*former) put_back(pid, (*former)->standing, job);
     else syscall(SYS_pidfd_send_signal, end.get(), kLetGo, nullptr, 0);
     return moved;

@@ -103,9 +103,13 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
     };
     report("--stats", p.stats, "At the end tell what the job cost, to FILE or stderr");
     report("--trace", p.trace, "Tell every forwarded call, to FILE or stderr");
+    run->add_flag("--summary", p.run.prints_summary, "At the end tell which machines were used, and what kept work at home");
+    run->add_option("--timeline", p.run.timeline, "At the end draw where each process ran, as SVG")
+        ->check([](const std::string& file) { return file.empty() ? "give the name of a file" : ""; })->type_name("FILE");
     run->add_option("--limit", p.limits, "The most that a node may take up here: deputies=N, files=N, queue-bytes=SIZE")
         ->take_all()->allow_extra_args(false)->type_name("NAME=N");
     auto& steering = p.run.rules.steering;
+    run->add_flag("--wide", steering.is_wide, "Show the cluster's CPUs to programs that size a pool of processes");
     run->add_flag("--lock", steering.locked, "Let nothing move by itself until `omxsup unlock`");
     run->add_option("--nodes", p.run.rules.nodes, "Let the balancer use only these nodes besides home; wildcards work")
         ->allow_extra_args(false)->type_name("NAME[,NAME...]")->excludes(on, local, home);
@@ -416,6 +420,7 @@ std::string finish_run(const CLI::App& run, Parsed& p) {
             return fmt::format("run: --limit {}: give deputies=N, files=N or queue-bytes=SIZE, as in queue-bytes=1G", word);
     if (run.count("--stats") != 0) p.run.stats = p.stats;
     if (run.count("--trace") != 0) p.run.trace = p.trace;
+    p.run.logs_stays = p.run.prints_summary || p.run.timeline;
     return p.run.command.empty() ? "run: a COMMAND is missing" : "";
 }
 

@@ -6,6 +6,7 @@
 #include "supervisor/cluster/mover.h"
 #include "supervisor/base/node_trust.h"
 #include "supervisor/base/output.h"
+#include "supervisor/job/supervise.h"
 #include "supervisor/tools/library_requests.h"
 #include <cstdio>
 #include <fmt/core.h>
@@ -46,6 +47,7 @@ struct Dispatch {
 
 int main(int argc, char** argv) {
     if (argc == 2 && argv[1] == kMoverArgument) return mover_main(serve_library);
+    if (argc == 2 && argv[1] == kMemberArgument) return member_main();
     if (argc == 4 && argv[1] == kSshNodeArgument) return argv[2] == kSshAdmit ? ssh_admit_main(argv[3]) : ssh_node_main(argv[2], argv[3]);
     if (argc >= 2 && argv[1] == kCompleteArgument)
         return with_checked_stdout([&] { return complete_main(words_that_may_follow({argv + 2, argv + argc})); });

@@ -6,9 +6,15 @@
 #include "policy/files/policy_files.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
+#include "protocol/security/hex.h"
 #include "protocol/transport/tunnel_address.h"
+#include "supervisor/base/group_setup.h"
+#include "supervisor/base/node_trust.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/cli/attach.h"
+#include "supervisor/control/control.h"
+#include "supervisor/control/control_socket.h"
+#include "supervisor/control/handover_lock.h"
 #include "supervisor/process/new_program.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/node_channel.h"
@@ -20,17 +26,25 @@ namespace {
 
 // A supervisor must not wait for a name, nor for who doesn't answer: it is told the address as numbers. Our own connection stays
 // until it has one: a node looks who has connected.
-Result<MovedFrame> take_along(HomePid pid, const Address& node, int connection, bool by_balancer) {
+Result<MovedFrame> take_along(HomePid pid, const Address& node, int connection) {
     auto there = node.is_unix ? node.text() : peer_address(connection);
-    return there ? ask_to_move(pid, Wish::next_node, *there, by_balancer) : std::unexpected(there.error());
+    return there ? ask_to_move(pid, Wish::next_node, *there) : std::unexpected(there.error());
 }
 
-// By way of home, to a job of his own: who is at home, in a job or in none yet, or can't go straight.
+// By way of home. A job of this user opens the link itself. Any other process is attached, and becomes a job of its own.
 Result<MovedFrame> move_to_other_node(HomePid pid, const std::string& to, RunOptions job) {
     job.where = RunOptions::Where::on;
     auto node = open_tunnel(to, job.patience_s);
     if (!node) return std::unexpected(node.error());
     job.node = *node;
+    auto supervisor = job_of(pid);
+    if (auto users = supervisor ? users_of(HomePid(*supervisor)) : std::nullopt; users && users->effective == geteuid()) {
+        NodeSpec spec{*node, true, false, job.allows_richer_cpus, trusts_other_users()};
+        auto moved = ask_to_move(pid, Wish::away, std::string(kNodeRequest) + to_hex(spec));
+        // After a refusal it goes back to its former supervisor, which has begun by the time of this answer.
+        if (!moved && ask_to_move(pid, Wish::whose)) await_handover(pid, std::chrono::steady_clock::now() + kHandoverPatience);
+        if (!moved || moved->step != MovedFrame::Step::other_node) return moved;
+    }
     return take_on(pid, job);
 }
 
@@ -85,13 +99,12 @@ Result<MovedFrame> move_on_request(const MoveOptions& o, const RunOptions& job) 
 }
 
 Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOptions& job) {
-    bool by_balancer = job.balancing.by_balancer;
-    if (to == "home") return ask_to_move(pid, Wish::home, {}, by_balancer);
-    if (!by_balancer && !job_of(pid)) {
+    if (to == "home") return ask_to_move(pid, Wish::home);
+    if (!job_of(pid)) {
         auto node = address_of(to);
         return node ? move_to_other_node(pid, *node, job) : std::unexpected(node.error());
     }
-    auto moved = ask_to_move(pid, Wish::away, to, by_balancer);
+    auto moved = ask_to_move(pid, Wish::away, to);
     if (!moved || moved->step != MovedFrame::Step::other_node) return moved;
     auto found = Address::parse(moved->text) ? moved->text : address_of(to);
     if (!found) return std::unexpected(found.error());
@@ -104,7 +117,7 @@ Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOpt
                       : address                                    ? connect_to_node(node)
                                                                    : std::unexpected(address.error());
     if (!connection) return std::unexpected(connection.error());
-    auto on = take_along(pid, *address, connection->get(), by_balancer);
+    auto on = take_along(pid, *address, connection->get());
     // A supervisor that died may have left an untraced deputy for its forked copy, whose attach ours would make fail.
     if (on || was_interrupted() || on.error().code == EOWNERDEAD) return on;
     if (on.error().what.contains(kAboveHardLimit)) return on;       // a detour through home would not help

@@ -37,14 +37,27 @@ void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
             add(name.resident, name.supervisor);
 }
 
+// Nothing if there is only one supervisor, from which no process can pass to another that is known.
+std::vector<HomePid> supervised_by(const std::vector<pid_t>& supervisors) {
+    if (supervisors.size() < 2) return {};
+    auto found = processes_in_handover();
+    for (auto pid : all_processes())
+        if (std::ranges::count(supervisors, TaskStatus(pid).number("TracerPid").value_or(0))) found.push_back(pid);
+    std::ranges::copy(processes_in_handover(), std::back_inserter(found));
+    return found;
+}
+
 // A process that changes its supervisor during a listing may be in neither's answer. These supervisors may have one.
-std::vector<pid_t> successors(const PsRows& rows, const std::vector<JobListing>& jobs,
+std::vector<pid_t> successors(const PsRows& rows, const std::vector<JobListing>& jobs, std::vector<HomePid> expected,
                               std::chrono::steady_clock::time_point deadline) {
     std::set<pid_t> found;
-    for (auto pid : processes_in_handover()) {
+    std::ranges::copy(processes_in_handover(), std::back_inserter(expected));
+    for (auto pid : expected) {
         if (rows.contains(pid)) continue;
         await_handover(pid, deadline);
-        if (auto tracer = supervisor_of(pid)) found.insert(*tracer);
+        auto tracer = supervisor_of(pid);
+        auto is_silent = [&](const JobListing& job) { return job.supervisor == tracer && job.silent; };
+        if (tracer && std::ranges::none_of(jobs, is_silent)) found.insert(*tracer);
     }
     for (auto supervisor : find_supervisors())
         if (!std::ranges::count(jobs, supervisor, &JobListing::supervisor)) found.insert(supervisor);
@@ -73,12 +86,13 @@ PsRows collect_rows(Loop& loop) {
     std::vector<JobListing> jobs;
     PsRows rows;
     auto to_ask = find_supervisors();
+    auto expected = supervised_by(to_ask);
     for (int round = 0; round < kRounds && std::chrono::steady_clock::now() < deadline; round++) {
         for (auto& job : list_jobs(to_ask, loop, deadline)) {
             for (const auto& placed : job.processes) rows.try_emplace(placed.pid, PsRow{.placed = placed});
             jobs.push_back(std::move(job));
         }
-        to_ask = successors(rows, jobs, deadline);
+        to_ask = successors(rows, jobs, expected, deadline);
         if (to_ask.empty()) break;
     }
     add_unanswered(jobs, rows);

@@ -69,7 +69,10 @@ int refuse_unconfined(std::string_view why) {
 }
 
 int run_without_node(const RunOptions& o) {
-    if (!confines_programs(o.rules.policy)) return run_at_home(o);
+    if (!confines_programs(o.rules.policy)) {
+        if (o.logs_stays && is_traced()) complain("there will be no summary or timeline: the command is traced already", 0);
+        return o.logs_stays && !is_traced() ? run_supervised(o) : run_at_home(o);
+    }
     return is_traced() ? refuse_unconfined("it is traced already; start it without the tracer") : run_supervised(o);
 }
 
@@ -91,27 +94,17 @@ int run_without_place(RunOptions o) {
     return run_without_node(o);
 }
 
-// One for each node. We begin with one of them, so that many jobs on the same nodes don't all begin on the first.
+// The first starts one for each other node. Its own is chosen by chance, so that jobs do not all begin on the same.
 Result<HomePid> start_supervisors(RunOptions o, const TakeHold& hold) {
     o.more_nodes.push_back(o.node);
     std::ranges::shuffle(o.more_nodes, std::random_device());
-    o.node = o.more_nodes.back();
-    o.more_nodes.pop_back();
-    auto colleagues = Colleagues::make(1 + o.more_nodes.size());
-    if (!colleagues) return std::unexpected(colleagues.error());
-    auto held = start_supervisor(o, hold, SupervisorMemory::copy, {}, &*colleagues);
-    size_t next = 0;
-    for (; !held && next < o.more_nodes.size(); next++) {
+    for (;;) {
+        o.node = o.more_nodes.back();
+        o.more_nodes.pop_back();
+        auto held = start_supervisor(o, hold, SupervisorMemory::copy);
+        if (held || o.more_nodes.empty()) return held;
         complain(held.error().what + kWithoutThatNode, 0);
-        o.node = o.more_nodes[next];
-        held = start_supervisor(o, hold, SupervisorMemory::copy, {}, &*colleagues);
     }
-    for (; held && next < o.more_nodes.size(); next++) {
-        o.node = o.more_nodes[next];
-        colleagues->become(next + 1);
-        OMX_TRY(start_colleague(o, *colleagues));
-    }
-    return held;
 }
 
 bool names_ssh_place(const RunOptions& o) {
@@ -149,6 +142,7 @@ int run_supervised(const RunOptions& o) {
     };
     auto held = o.more_nodes.empty() ? start_supervisor(o, hold, SupervisorMemory::ours) : start_supervisors(o, hold);
     if (!held && at_home && confines_programs(o.rules.policy)) return refuse_unconfined(held.error().what);
+    if (!held && !open_output(o.timeline)) return complain(held.error().what, kExitOurFailure);
     if (!held && at_home) return complain(held.error().what + ": the command runs here, unbalanced", 0), run_at_home(o);
     if (!held) return complain(held.error().what, kExitOurFailure);
     command.become();

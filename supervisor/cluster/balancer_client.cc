@@ -8,15 +8,11 @@ namespace omx {
 namespace {
 
 constexpr std::chrono::milliseconds kFirstTick{100}, kTick{400};
-constexpr double kFirstAskS = 15;
 
 }  // namespace
 
-BalancerClient::BalancerClient(Loop& loop, MoverSetup mover, Hooks hooks)
-    : loop_(loop),
-      mover_(std::move(mover)),
-      hooks_(std::move(hooks)),
-      keep_link_until_(monotonic_seconds() + kFirstAskS) {
+BalancerClient::BalancerClient(Loop& loop, std::string daemon, Hooks hooks)
+    : loop_(loop), daemon_(std::move(daemon)), hooks_(std::move(hooks)) {
     next_tick_.ring_in(kFirstTick);
     connect();
 }
@@ -24,7 +20,6 @@ BalancerClient::BalancerClient(Loop& loop, MoverSetup mover, Hooks hooks)
 void BalancerClient::tick() {
     next_tick_.ring_in(kTick);
     double now = monotonic_seconds();
-    if (now >= keep_link_until_) hooks_.drop_idle_link();
     if (!channel_) connect();
     if (!channel_) return;  // The job goes on where it is until a daemon is back.
     sampler_.update(hooks_.processes(), hooks_.call_bytes(), now);
@@ -37,11 +32,17 @@ void BalancerClient::tick() {
         ask_node(ProcFile::stat);
         if (!questions_.empty()) return;
     }
-    channel_->send({sampler_.report()});
+    send_report();
+}
+
+void BalancerClient::send_report() {
+    auto report = sampler_.report();
+    tell({report});
+    hooks_.on_sampled(report);
 }
 
 void BalancerClient::connect() {
-    if (auto socket = connect_to_daemon(daemon()))
+    if (auto socket = connect_to_daemon(daemon_))
         channel_.emplace(std::move(*socket), loop_, std::bind_front(&BalancerClient::on_message, this),
                          [this] { channel_.reset(); });
 }
@@ -59,22 +60,14 @@ bool BalancerClient::on_answer(uint64_t question, std::string_view text) {
         sampler_.on_remote_maps(pid, text);
     else
         sampler_.on_remote_stat(pid, text, monotonic_seconds());
-    if (questions_.empty() && channel_) channel_->send({sampler_.report()});
+    if (questions_.empty()) send_report();
     return true;
 }
 
 void BalancerClient::on_message(const DaemonMessage& message) {
     const auto* proposal = std::get_if<Proposal>(&message.body);
     if (!proposal || !channel_) return;
-    auto all = hooks_.processes();  // One that has just started has not been sampled yet.
-    auto found = std::ranges::find(all, HomePid(proposal->pid), &BalancedProcess::pid);
-    const auto* process = found == all.end() ? nullptr : &*found;
-    mover_.order.proposal = *proposal;
-    mover_.order.options.rules = hooks_.rules();
-    mover_.order.moves = process ? process->moves : 0;
-    mover_.order.program = process ? process->program : "";
-    auto started = process ? start_mover(mover_) : fail("it has ended");
-    if (!started) channel_->send({MoveOutcome{.move = proposal->move, .error = started.error().what}});
+    hooks_.on_proposal(*proposal);
     questions_.clear();  // A node that a process leaves may never answer.
 }
 

@@ -4,32 +4,29 @@
 
 #include <algorithm>
 
-#include "loader/os/task_stat.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/cluster/balancer_client.h"
+#include "supervisor/cluster/dispatcher.h"
 #include "supervisor/cluster/evictions.h"
-#include "supervisor/control/migration_requests.h"
-#include "supervisor/fs/file_server.h"
-#include "supervisor/fs/metadata_server.h"
+#include "supervisor/cluster/group_role.h"
+#include "supervisor/cluster/move_orders.h"
+#include "supervisor/cluster/tasks.h"
+#include "supervisor/control/control.h"
 #include "supervisor/lifecycle/detacher.h"
-#include "supervisor/lifecycle/residents.h"
-#include "supervisor/lifecycle/termination.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/migration/relay_migration.h"
 #include "supervisor/mm/room_waits.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/job_policy.h"
-#include "supervisor/session/greeting.h"
 #include "supervisor/session/node_session.h"
-#include "supervisor/session/old_copies.h"
 
 namespace omx {
 
 void JobBalancing::start_balancing(const std::string& daemon) {
-    auto mover = mover_for(setup_);
-    mover.order.daemon = daemon;
+    if (balancer_) return;
+    setup_.daemon = daemon;
     auto ask_node = [this](HomePid pid, ProcFile file) -> uint64_t {
         if (!session_.is_up() || session_.is_broken()) return 0;
         auto question = session_.new_query_id();
@@ -38,9 +35,10 @@ void JobBalancing::start_balancing(const std::string& daemon) {
         return question;
     };
     balancer_ = std::make_unique<BalancerClient>(
-        loop_, std::move(mover),
+        loop_, daemon,
         BalancerClient::Hooks{[this] { return balanced_processes(); }, [this] { return call_bytes(); }, ask_node,
-                              [this] { drop_idle_link(); }, [this] { return policy_.rules(); }});
+                              std::bind_front(&JobBalancing::on_sampled, this),
+                              std::bind_front(&JobBalancing::on_proposal, this)});
     if (!setup_.tie) return;
     loop_.watch_readable(setup_.tie.get(), [this] {
         loop_.unwatch_readable(setup_.tie.get());
@@ -54,7 +52,7 @@ std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
     for (const auto& [pid, p] : table_.processes()) {
         if (!p->balanced || p->ending || p->to_be_let_go || detacher_.is_asked_to_end()) continue;
         bool in_transit = p->departure || p->homecoming || p->coming_ahead || p->image_on_its_way ||
-                          relay_.moves_on(pid) || (p->away && p->wanted_home);
+                          relay_.moves_on(pid) || (p->away && p->wanted_home) || p->staying || orders_.target_of(pid);
         all.push_back({pid, p->program, p->away ? node_as_numbers() : "", p->why, in_transit, p->moves, p->calls,
                        evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu, p->cpu_needs.suspects(),
                        policy_.for_balancer(*p), p->steering.stays_with_sharers()});
@@ -68,56 +66,37 @@ uint64_t JobBalancing::call_bytes() const {
     return bytes;
 }
 
-// The program runs on at home meanwhile. So a short one waits for nothing, and a move that fails loses nothing.
-void JobBalancing::on_program_started(DeputyProcess& p) {
-    if (!balancer_ || !p.balanced) return;
-    ProcessReport report{.pid = p.pid.value,
-                         .started = TaskStat(p.pid)[TaskStat::began],
-                         .group = p.pid.value,
-                         .program = p.program,
-                         .rules = policy_.for_balancer(p)};
-    balancer_->tell({ProgramStarted{std::move(report), program_key(p.pid, p.program)}});
+void JobBalancing::on_sampled(const Report& report) {
+    double now = monotonic_seconds();
+    for (const auto& process : report.processes)
+        if (process.measured) tasks_.on_measured(HomePid(process.pid), process.usage.demand, now);
+    dispatcher_.tick();
 }
 
+void JobBalancing::on_proposal(const Proposal& proposal) {
+    orders_.start({.pid = HomePid(proposal.pid),
+                   .node = {.address = proposal.node, .own_user_only = proposal.own_user_only},
+                   .proposal = proposal.move});
+}
+
+// The job counts the bytes of all calls, so each call gets the average.
 void JobBalancing::on_program_ending(const DeputyProcess& p) {
-    if (!balancer_ || !p.balanced) return;
-    auto run = run_at_home(p.pid);
-    run.cpu_s += static_cast<float>(p.used.user_us + p.used.system_us) / 1e6F;
-    if (p.away) {
-        run.calls = static_cast<float>(p.calls);
-        run.bytes = static_cast<float>(call_bytes()) * run.calls / static_cast<float>(stats_.round_trips + 1);
-        run.memory_bytes = std::max(run.memory_bytes, static_cast<float>(balancer_->memory_of(p.pid)));
-    }
-    balancer_->tell({ProgramEnded{p.pid.value, run}});
+    if (!balancer_) return;
+    auto calls = static_cast<float>(p.calls);
+    float bytes = p.calls ? static_cast<float>(call_bytes()) * calls / static_cast<float>(stats_.round_trips + 1) : 0;
+    dispatcher_.on_exit(p,
+                        {.calls = calls, .bytes = bytes, .memory_bytes = static_cast<float>(p.usage.peak_kib() << 10)});
 }
 
 std::string JobBalancing::node_as_numbers() const { return peer_address(link_.fd()).value_or(setup_.node_name); }
-
-// Such a job needs its node only while a process is there, and outlives it.
-bool JobBalancing::is_balanced_job() const {
-    auto is_balanced = [](const auto& each) { return each.second->balanced; };
-    if (!balancer_ || setup_.colleagues) return false;
-    return !setup_.daemon.empty() || (residents_.empty() && std::ranges::all_of(table_.processes(), is_balanced));
-}
-
-void JobBalancing::drop_idle_link() {
-    if (!session_.is_up() || relay_.is_relaying() || old_copies_.has_old_copies() || !requests_.requests().empty() ||
-        table_.count_away() > 0 || !is_balanced_job())
-        return;
-    say_job_is_over(link_);
-    termination_.end_job("", "");
-    metadata_.forget_names();
-    file_server_.drop_files_if([](uint64_t) { return true; });
-    session_.close_link();
-}
 
 bool JobBalancing::is_locked(const DeputyProcess& p) const { return p.steering.locked && !evictions_.has(p); }
 
 void JobBalancing::on_node_ending(bool only_expels) {
     if (detacher_.is_asked_to_end()) return;  // Each process of the node that gets a stop signal reports it.
     auto why = fmt::format("node {} {}", setup_.node_name, only_expels ? "sends its guests away" : "is ending");
-    if (!balancer_ || !is_balanced_job()) return detacher_.end_at_home(why, "");
-    balancer_->link_has_been_used();
+    if (!balancer_ || !role_.serves_balancer()) return detacher_.end_at_home(why, "");
+    role_.wind_down();
     for (auto& [pid, p] : table_.processes()) {
         p->called_off = false;
         if (p->away)
@@ -137,7 +116,7 @@ void JobBalancing::unpin(uint64_t client, const AskFrame& ask) {
         table_.process(pid)->balanced = true;
         detacher_.cancel_settling(pid);
     }
-    if (!balancer_) start_balancing(ask.place);
+    start_balancing(ask.place);
     control_.send(client, FrameType::moved,
                   MovedFrame{.step = MovedFrame::Step::done, .text = asked->away ? node_as_numbers() : ""});
 }

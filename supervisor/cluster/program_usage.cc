@@ -8,19 +8,10 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "supervisor/host/program_traits.h"
+#include "supervisor/process/deputies.h"
 
 namespace omx {
-namespace {
-
-bool is_interpreter(std::string_view path) {
-    constexpr std::array kNames{"sh", "dash",  "bash", "zsh", "busybox", "python", "pypy", "perl", "ruby",      "node",
-                                "R",  "julia", "java", "lua", "php",     "awk",    "mawk", "gawk", "octave-cli"};
-    auto name = path.substr(path.rfind('/') + 1);
-    return std::ranges::count(kNames, name.substr(0, name.find_first_of("0123456789"))) > 0;
-}
-
-}  // namespace
-
 std::string program_key(HomePid pid, const std::string& path) {
     constexpr size_t kMaxWordBytes = 256;
     if (!is_interpreter(path)) return path;
@@ -63,21 +54,29 @@ double calls_in(double system_s, double cpu_s, double faults) {
     return (system_s - faults * kFaultS - cpu_s * kUsualShare) / kCallS;
 }
 
-ProgramRun run_at_home(HomePid pid) {
-    constexpr float kWorthALookS = 0.05F;
+float cpu_seconds_at_home(HomePid pid) {
     clockid_t clock{};
     timespec used{};
     if (clock_getcpuclockid(pid.value, &clock) == 0) clock_gettime(clock, &used);
-    ProgramRun run{.cpu_s = static_cast<float>(used.tv_sec) + static_cast<float>(used.tv_nsec) / 1e9F};
-    if (run.cpu_s < kWorthALookS) return run;
+    return static_cast<float>(used.tv_sec) + static_cast<float>(used.tv_nsec) / 1e9F;
+}
+
+float cpu_seconds_of(const DeputyProcess& p) {
+    return cpu_seconds_at_home(p.pid) + static_cast<float>(p.used.user_us + p.used.system_us) / 1e6F;
+}
+
+ProgramRun run_at_home(HomePid pid, float cpu_s) {
+    constexpr int kChildrensFaults = 11, kChildrensSystem = 17;
     TaskStat stat(pid);
     auto io = IoCounters::of(pid);
-    double system_s = static_cast<double>(stat[TaskStat::system]) / static_cast<double>(sysconf(_SC_CLK_TCK));
-    double others = calls_in(system_s, run.cpu_s, static_cast<double>(stat[TaskStat::minor_faults]));
-    run.calls = static_cast<float>(std::max(round_trips_for(pid, io.reads, io.writes), others));
-    run.bytes = static_cast<float>(io.bytes);
-    run.memory_bytes = static_cast<float>(TaskStatus(pid).number("VmHWM").value_or(0) << 10);
-    return run;
+    double system_s = static_cast<double>(stat[TaskStat::system] + stat[kChildrensSystem]) /
+                      static_cast<double>(sysconf(_SC_CLK_TCK));
+    auto faults = static_cast<double>(stat[TaskStat::minor_faults] + stat[kChildrensFaults]);
+    return {.cpu_s = cpu_s,
+            .calls = static_cast<float>(
+                std::max(round_trips_for(pid, io.reads, io.writes), calls_in(system_s, cpu_s, faults))),
+            .bytes = static_cast<float>(io.bytes),
+            .memory_bytes = static_cast<float>(TaskStatus(pid).number("VmHWM").value_or(0) << 10)};
 }
 
 }  // namespace omx

@@ -4,6 +4,8 @@
 
 namespace omx {
 
+struct DeputyProcess;
+
 // The path of the program and, for an interpreter, what it interprets.
 std::string program_key(HomePid, const std::string& path);
 
@@ -18,7 +20,11 @@ double round_trips_for(HomePid, double reads, double writes);
 // The kernel counts only reads and writes. Much system time that page faults do not explain shows other calls.
 double calls_in(double system_s, double cpu_s, double faults);
 
-// Of a process that is about to exit.
-ProgramRun run_at_home(HomePid);
+float cpu_seconds_at_home(HomePid);
+// At home and on nodes, without its children.
+float cpu_seconds_of(const DeputyProcess&);
+
+// With the children that it has waited for, which together with it have used `cpu_s`.
+ProgramRun run_at_home(HomePid, float cpu_s);
 
 }  // namespace omx

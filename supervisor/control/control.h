@@ -18,6 +18,9 @@ constexpr const char* kIsBalanced = "balanced";
 constexpr const char* kNotInThisJob = "it is no process of this job";
 // The place of a `home` request that pins nothing, like the balancer's, but also moves a locked process.
 constexpr const char* kByOwnerOfHome = "bring";
+// The place of an `away` request may be this and a NodeSpec in hex. The job then opens a link to that node itself. A
+// supervisor of release 0.2 answers `other_node`.
+constexpr std::string_view kNodeRequest = "node ";
 
 // Somebody who waits for a journey.
 struct Asker {
@@ -46,14 +49,24 @@ public:
 
     // To a client that is gone nothing is sent.
     template <class Message> void send(uint64_t client, FrameType type, const Message& message, uint64_t id = 0) {
-        if (auto c = clients_.find(client); c != clients_.end()) c->second.link->send(type, id, message);
+        if (auto c = clients_.find(client); c != clients_.end()) return c->second.link->send(type, id, message);
+        if constexpr (std::is_same_v<Message, MovedFrame>)
+            if (auto own = message.step == MovedFrame::Step::under_way ? own_clients_.end() : own_clients_.find(client); own != own_clients_.end())
+                own_clients_.extract(own).mapped()(message);
     }
     void refuse(uint64_t client, std::string why) {
         send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::failed, .text = std::move(why)});
     }
-    bool has(uint64_t client) const { return clients_.contains(client); }
+    // For one request of the supervisor itself. `on_outcome` runs in the middle of other work.
+    uint64_t add_own_client(std::function<void(const MovedFrame&)> on_outcome) {
+        own_clients_[++last_] = std::move(on_outcome);
+        return last_;
+    }
+    bool has(uint64_t client) const { return clients_.contains(client) || own_clients_.contains(client); }
     // Who does all that its user can do.
-    bool is_owner(uint64_t client) const { return has(client) && clients_.at(client).standing == Standing::owner; }
+    bool is_owner(uint64_t client) const {
+        return own_clients_.contains(client) || (has(client) && clients_.at(client).standing == Standing::owner);
+    }
 
 private:
     void on_connection();
@@ -71,6 +84,7 @@ private:
         Result<Standing> standing;
     };
     std::map<uint64_t, Client> clients_;
+    std::map<uint64_t, std::function<void(const MovedFrame&)>> own_clients_;
 };
 
 }  // namespace omx

@@ -141,7 +141,9 @@ std::optional<ProcPath> HomeProcfs::proc_file_away(int file) {
     auto path = parse_proc_path(link_of_descriptor(file));
     if (!path) return std::nullopt;
     auto of = table_.thread(path->task);
-    if (!of || of->process->guest_gone) return std::nullopt;
+    bool has_figures = path->file == ProcFile::status || path->file == ProcFile::stat || path->file == ProcFile::statm;
+    if (!of) return has_figures && hooks_.is_elsewhere(path->task) ? path : std::nullopt;
+    if (of->process->guest_gone) return std::nullopt;
     // Of what is at home only its tracer would show.
     if (!of->process->away && path->file != ProcFile::status && path->file != ProcFile::stat) return std::nullopt;
     return path;
@@ -164,18 +166,25 @@ bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& 
     if (!proc.file || (proc.offset && static_cast<int64_t>(*proc.offset) < 0 && is_text(path->file))) return false;
     active.call = std::move(*call);
     if (setup_.trace_file) active.text = format_call(head, body);
-    auto& of = *table_.thread(path->task)->process;
-    ProcAsk ask{.pid = of.pid, .task = path->task, .file = static_cast<uint8_t>(path->file),
+    auto* of = table_.thread(path->task);
+    ProcAsk ask{.pid = of ? of->process->pid : HomePid(), .task = path->task, .file = static_cast<uint8_t>(path->file),
                 .of_thread = path->of_thread, .write = write};
     proc.id = session_.new_query_id() | static_cast<uint32_t>(t.tid.value);
     t.call.begin(std::move(active));
-    if (!of.away) return read_proc(t, std::nullopt), true;
+    if (of && !of->process->away) return read_proc(t, std::nullopt), true;
     uint64_t offset = t.call.active()->proc->offset.value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
     struct stat st{};
     fstat(file, &st);
     auto number = static_cast<int>(head.args[0]);
     if (is_text(path->file) && offset > 0 && proc_texts_.find(t.process->pid, number, st.st_ino))
         return read_proc(t, std::nullopt), true;
+    if (!of) {
+        auto on_text = [this, id = t.call.active()->proc->id](const std::optional<std::string>& text) {
+            on_proc_told(id, {.error = text ? 0 : ESRCH, .data = text ? std::as_bytes(std::span(*text)) : View()});
+        };
+        if (!hooks_.ask_elsewhere(*path, on_text)) read_proc(t, std::nullopt);
+        return true;
+    }
     auto& made = t.call.active()->call;
     if (!is_text(path->file)) ask.offset = offset, ask.bytes = static_cast<uint32_t>(room_for(made));
     // As much of it as the guest could read.
@@ -203,13 +212,14 @@ void HomeProcfs::on_proc_told(uint64_t id, const ProcTold& told) {
 std::string HomeProcfs::proc_text(const Thread& reader, const ProcCall& proc, std::optional<std::string_view> node) {
     auto home = read_whole(proc.file.get());
     auto of = table_.thread(proc.path.task);
-    return of ? proc_text(*of, proc.path.file, home, node, &reader == of) : home;
+    return of ? proc_text(*of, proc.path, home, node, &reader == of) : node ? std::string(*node) : home;
 }
 
-std::string HomeProcfs::proc_text(const Thread& of, ProcFile file, std::string_view home, std::optional<std::string_view> node,
+std::string HomeProcfs::proc_text(const Thread& of, const ProcPath& path, std::string_view home, std::optional<std::string_view> node,
                            bool self) {
     auto& p = *of.process;
-    HomeView view{.text = home, .path_of = {}, .supervisor = getpid(), .self = self,
+    // At home libomxsup finds its supervisor as its tracer.
+    HomeView view{.text = home, .path_of = {}, .supervisor = p.away ? getpid() : 0, .self = self,
                   .in_call = of.call.is_posted() || of.call.has_guest_call(), .stopped = p.stopped,
                   .call = {}};
     view.path_of = [&](uint64_t device, uint64_t inode) { return kept_.path_of(p.pid, device, inode); };
@@ -218,7 +228,12 @@ std::string HomeProcfs::proc_text(const Thread& of, ProcFile file, std::string_v
         view.call = fmt::format("{}", call.nr);
         for (auto arg : call.guest) view.call += fmt::format(" {:#x}", arg);
     }
-    return as_at_home(file, node, view);
+    auto text = as_at_home(path.file, node, view);
+    if (path.of_thread) return text;
+    // A node's text has the process's time on all nodes.
+    auto used = node ? CpuTimeUsed() : p.away ? p.used : p.remote_cpu.total().value_or(CpuTimeUsed());
+    return with_remote_usage(path.file, std::move(text), {used.user_us, used.system_us, p.usage.peak_kib()},
+                             p.usage.children(is_reaped));
 }
 
 // Afresh at the beginning of the file, else on in the text that was made then.

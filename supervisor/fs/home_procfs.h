@@ -24,6 +24,9 @@ public:
     struct Hooks {
         std::function<void(Thread&, const ReplyHead&, View attachment, std::string_view where)> reply;
         std::function<void(Thread&)> run_waiting;
+        // As ProcQueries::ask, for a process that another supervisor has.
+        std::function<bool(const ProcPath&, std::function<void(std::optional<std::string>)>)> ask_elsewhere;
+        std::function<bool(HomeTid)> is_elsewhere;
     };
 
     HomeProcfs(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table,
@@ -41,8 +44,8 @@ public:
     bool run_on_proc(Thread&, const CallHead&, const CallOrigin&, View body, int file);
     void on_proc_told(uint64_t id, const ProcTold&);
     std::string proc_text(const Thread& reader, const ProcCall&, std::optional<std::string_view> node);
-    std::string proc_text(const Thread& of, ProcFile, std::string_view home, std::optional<std::string_view> node,
-                          bool self);
+    std::string proc_text(const Thread& of, const ProcPath&, std::string_view home,
+                          std::optional<std::string_view> node, bool self);
 
 private:
     void keep_texts(const Process&);

@@ -15,7 +15,7 @@
 #include <fstream>
 #include <memory>
 
-#include "supervisor/process/file_lease.h"
+#include "supervisor/host/file_lease.h"
 #include "supervisor/process/file_writers.h"
 
 namespace omx {
@@ -83,7 +83,8 @@ size_t most_files() {
 
 bool KnownNames::begin() {
     if (changes_) return true;
-    if (gave_up_ || ++questions_ <= few_questions_) return false;
+    constexpr unsigned kFewQuestions = 16;                 // they cost the user no inotify instance
+    if (gave_up_ || ++questions_ <= kFewQuestions) return false;
     changes_.reset(inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
     mounts_.reset(open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC));
     if (changes_ && mounts_) return true;

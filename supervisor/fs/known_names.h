@@ -26,8 +26,6 @@ class KnownNames {
 public:
     // `has_no_writer` is asked of a watched file that has just been opened.
     explicit KnownNames(std::function<bool(const std::string&)> has_no_writer = {}) : has_no_writer_(std::move(has_no_writer)) {}
-    // Takes one of the user's inotify instances only after many questions.
-    void begin_late() { few_questions_ = 128; }
     // A process that sees what we see has asked this, in that working directory.
     void asked(std::string_view path, const std::string& directory, const NameQuestion&, bool users_files = false);
     bool is_watched(const std::string& directory) const { return directories_.contains(directory) && directories_.at(directory).watch >= 0; }
@@ -82,7 +80,7 @@ private:
     std::unordered_map<uint64_t, Directory> ordinary_;   // by mount, of file systems that only this kernel changes
     std::chrono::system_clock::time_point facts_hold_until_ = std::chrono::system_clock::time_point::max();
     bool mounts_known_ = false, gave_up_ = false;
-    unsigned questions_ = 0, few_questions_ = 16;        // whoever asks for less costs nobody a watch
+    unsigned questions_ = 0;
     NameTree tree_;                           // as the node has it
     std::map<std::string, Directory> directories_;
     std::unordered_map<int, std::vector<std::string>> paths_;       // by watch: one directory may lie at several places

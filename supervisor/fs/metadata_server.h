@@ -45,7 +45,6 @@ public:
     Bytes news_of_names();
     void on_looked_up(uint32_t nr, uint64_t number);
     bool caches_names() const { return known_names_.in_use(); }
-    void cache_names_late() { known_names_.begin_late(); }
     // Of an open directory whose names the node has. Else it is empty.
     std::string watched_path_of(int fd) const;
     // The node begins or ends writing to the file without a reply.

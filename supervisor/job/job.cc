@@ -1,5 +1,6 @@
 #include "supervisor/job/job.h"
 
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
@@ -7,19 +8,24 @@
 #include <algorithm>
 
 #include "loader/os/scheduling.h"
+#include "loader/procfs/smaps.h"
 #include "protocol/recorder/flight_log.h"
 #include "supervisor/base/caller_stderr.h"
+#include "supervisor/base/reasons.h"
+#include "supervisor/lifecycle/libuv_rings.h"
 #include "supervisor/session/greeting.h"
 
 namespace omx {
 
-Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
+Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
       lanes_(loop, link, std::move(setup_.lane_door), setup_.token, [this](uint64_t lane) { hear_lane(lane); }),
       control_(loop, [this](uint64_t client, const AskFrame& ask) { control_server_.on_ask(client, ask); },
-               std::bind_front(&ControlServer::on_library, &control_server_)) {
+               std::bind_front(&ControlServer::on_library, &control_server_)),
+      group_(std::move(group), loop, {std::bind_front(&Job::on_urgent_message, this), std::bind_front(&Job::on_message, this)}) {
     // The order of their handlers: a migration lets go of what it holds before the services forget that.
     enlist(registry_, incoming_, outgoing_, deferred_, detacher_, lifecycle_, procfs_, mappings_, late_writes_,
-           metadata_, file_server_, kept_, shared_, lanes_, old_copies_, session_, injector_, scheduling_);
+           metadata_, file_server_, kept_, shared_, lanes_, old_copies_, session_, injector_, scheduling_, programs_,
+           usage_, dispatcher_, stays_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us
@@ -33,12 +39,10 @@ Job::Job(JobSetup setup, Loop& loop, Link& link) : setup_(std::move(setup)), loo
     for (auto& held : setup_.held) {
         auto& p = lifecycle_.take_on(held);
         p.balanced = !setup_.daemon.empty();
-        p.moves = setup_.moves;
         held.handover_lock.reset();
     }
-    if (setup_.daemon.empty()) return;
-    metadata_.cache_names_late();                 // a user has 128 inotify instances, and a balanced job may have more supervisors
-    balancing_.start_balancing(setup_.daemon);
+    setup_.is_bound_to_node = setup_.daemon.empty();
+    if (!setup_.daemon.empty()) balancing_.start_balancing(setup_.daemon);
 }
 
 Job::~Job() = default;
@@ -61,18 +65,21 @@ Status Job::run() {
         for (auto& held : setup_.held)
             if (!held.runs) link_.send(FrameType::expect, 0, ExpectFrame{held.pid, {}, {}});
     }
-    if (setup_.colleagues) placement_.meet_colleagues();
+    for (const auto& error : supervisors_.start_listed()) report_.say(error + kWithoutThatNode);
+    role_.publish();
+    if (!group_.is_leader()) group_.send(kLeader, Started{});
+    if (group_.is_listed()) placement_.watch_load();
     stops_.on_children();  // stops from before SIGCHLD was blocked
     Spinner::Clock::time_point burst_at{};
-    for (bool in_burst = false; (placement_.goes_on() && !detacher_.may_end()) || late_writes_.output().held_bytes();) {
+    for (bool in_burst = false; role_.goes_on() || late_writes_.output().held_bytes();) {
         heard_at_.reset();
         syscalls_.stop_watching_all();
         signals_.answer_senders();
-        tend_journeys();
+        bool more = tend_journeys();
         detacher_.let_debuggers_go_on();
         auto idle_since = Spinner::Clock::now();
         deferred_.go_on_emptying();
-        bool more = file_server_.send_files();
+        more |= file_server_.send_files();
         more |= outgoing_.send_pages();
         more |= incoming_.fill_rooms();
         auto ran = loop_.run_once(more || in_burst ? 0 : -1);
@@ -86,6 +93,7 @@ Status Job::run() {
     }
     relay_.stay_on_node("its job is over");
     control_server_.tell_askers();
+    stays_.write();
     report_.write_stats();  // unless the last one was held for that: it has been let go
     if (flight_log.is_requested()) flight_log.save(-1);
     return {};
@@ -108,7 +116,7 @@ void Job::on_frame(const Frame& f) {
         case FrameType::call:
             return syscalls_.on_call({f.id}, f.body);
         case FrameType::image_done:
-            return dispatch(f, termination_, &Termination::on_image_done);
+            return dispatch(f, *this, &Job::on_image_done);
         case FrameType::gone:
             return dispatch(f, termination_, &Termination::on_gone);
         case FrameType::used: {
@@ -198,8 +206,44 @@ void Job::on_frame(const Frame& f) {
     }
 }
 
+void Job::on_image_done(const ImageDone& done) {
+    if (programs_.on_image_done(done)) role_.pause();
+    termination_.on_image_done(done);
+}
+
+bool Job::on_fork_at_home(HomePid parent, Process& child) {
+    if (const auto* maker = table_.process(parent)) usage_.on_settling(child, maker);
+    stays_.begin(child);
+    return dispatcher_.on_fork_at_home(parent, child);
+}
+
+void Job::on_exec(Process& p) {
+    dispatcher_.on_exec(p);
+    stays_.begin(p);
+}
+
+void Job::on_program_at_home(Process& p) {
+    usage_.on_settling(p);
+    watch_for_libuvs_ring(p);
+    stays_.begin(p);
+}
+
+void Job::on_program_ending(Process& p) {
+    balancing_.on_program_ending(p);
+    stays_.on_main_thread_ending(p);
+}
+
+void Job::close_link() {
+    say_job_is_over(link_);
+    termination_.end_job("", "");
+    metadata_.forget_names();
+    file_server_.drop_files_if([](uint64_t) { return true; });
+    session_.close_link();
+}
+
 void Job::route_proc_told(uint64_t id, const ProcTold& told) {
     auto text = std::string_view(reinterpret_cast<const char*>(told.data.data()), told.data.size());
+    if (proc_queries_.on_told(id, told)) return;
     if (!control_server_.completes_listing(id, text) && !balancing_.answers_balancer(id, text)) procfs_.on_proc_told(id, told);
 }
 
@@ -226,18 +270,33 @@ void Job::on_own_signals() {
             detacher_.let_go_who_is_home();
             continue;
         }
-        if (setup_.colleagues) setup_.colleagues->tell_all(Colleagues::News::end);
+        group_.send_to_all(Notice::end);
         detacher_.on_asked_to_end();
     }
 }
 
+// A forked supervisor must not keep alive what the other one closes or unmaps: connections, rings, the files of other
+// processes. All descriptors go but `kept` and the standard three, and all shared mappings but those of the file `slots`.
+static void let_go_of_inherited(const std::set<int>& kept, int slots) {
+    struct stat its{};
+    fstat(slots, &its);
+    for (auto& e : maps_of(HomePid(getpid())))
+        if (e.shared && e.id() != FileId{its.st_dev, its.st_ino}) munmap(reinterpret_cast<void*>(e.start), e.end - e.start);
+    int from = STDERR_FILENO + 1;
+    for (int fd : kept) {
+        if (fd > from) close_range(static_cast<unsigned>(from), static_cast<unsigned>(fd - 1), 0);
+        from = std::max(from, fd + 1);
+    }
+    close_range(static_cast<unsigned>(from), ~0u, 0);
+}
+
 // Runs in the fork that a relay makes (supervisor/migration/parts.cc).
 // This job is never used again, nor destroyed: its loop is the other supervisor's.
-void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
+void Job::supervise_alone(std::span<ParkedThread> threads, GroupSetup group, UniqueFd word) {
     auto& next = relay_.next_node();
     auto& p = *table_.process(next.pid);
     std::set<int> kept{word.get(), next.link.fd(), setup_.messages.get(), p.slots->fd(), p.pidfd.get(), setup_.tie.get(),
-                       setup_.stats_file.get(), setup_.trace_file.get()};
+                       setup_.stats_file.get(), setup_.trace_file.get(), group.table.get(), group.door.get(), group.channel.get()};
     for (int file : kept_.of(p.pid)) kept.insert(file);
     for (auto handle : next.files)
         if (auto file = file_server_.named_files().find(handle); file != file_server_.named_files().end()) kept.insert(file->second.fd.get());
@@ -253,11 +312,13 @@ void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
                    .trace_file = std::move(setup_.trace_file), .messages = std::move(setup_.messages), .grace = setup_.grace,
                    .hello = setup_.hello, .token = next.hello.token, .node_cpus = next.hello.cpus, .node_cpu = next.hello.cpu,
                    .node_features = next.hello.features, .node_limits = next.hello.hard_limits,
-                   .daemon = p.balanced ? balancing_.daemon_socket() : "", .tie = std::move(setup_.tie), .command = setup_.command};
+                   .daemon = setup_.daemon, .tie = std::move(setup_.tie), .command = setup_.command,
+                   .logs_stays = setup_.logs_stays};
     setup.options() = setup_;
     setup.rules = policy_.rules();
-    Job own(std::move(setup), **loop, next.link);
+    Job own(std::move(setup), std::move(group), **loop, next.link);
     own.take_from(*this, p);
+    own.role_.publish();
     char none;
     while (read(word.get(), &none, 1) < 0 && errno == EINTR) {}    // until it has been let go of
     if (!take_hold(threads)) _exit(1);
@@ -273,7 +334,6 @@ void Job::supervise_alone(std::span<StandingThread> threads, UniqueFd word) {
 // All that a job knows of one of its processes, and has named to the node that it goes to.
 void Job::take_from(Job& former, Process& p) {
     table_.take_process_from(former.table_, p);
-    p.parent_at.reset();
     registry_.take_over(p, former.registry_, former.relay_.next_node().files);
 }
 

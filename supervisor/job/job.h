@@ -5,14 +5,23 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
+#include "supervisor/cluster/dispatcher.h"
 #include "supervisor/cluster/evictions.h"
+#include "supervisor/cluster/group_role.h"
 #include "supervisor/cluster/job_balancing.h"
+#include "supervisor/cluster/move_orders.h"
+#include "supervisor/cluster/node_supervisors.h"
+#include "supervisor/cluster/tasks.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/delegation/delegation_server.h"
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/home_procfs.h"
+#include "supervisor/fs/proc_queries.h"
+#include "supervisor/group/supervisor_group.h"
+#include "supervisor/lifecycle/handovers.h"
 #include "supervisor/lifecycle/program_start.h"
+#include "supervisor/lifecycle/usage_watch.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/metadata_server.h"
 #include "supervisor/lifecycle/deputy_stops.h"
@@ -41,14 +50,16 @@
 #include "supervisor/session/old_copies.h"
 #include "supervisor/session/scheduling_sync.h"
 #include "supervisor/signals/signal_router.h"
+#include "supervisor/summary/stay_log.h"
 #include "supervisor/syscalls/syscall_server.h"
+#include "supervisor/wide/wide_programs.h"
 
 namespace omx {
 
 class Job {
 public:
     // The link of a job that has no node has no descriptor.
-    Job(JobSetup, Loop&, Link&);
+    Job(JobSetup, GroupSetup, Loop&, Link&);
     ~Job();
     // Until the last process of the job has ended.
     Status run();
@@ -65,9 +76,21 @@ private:
     void check_limits(const Link&);
     void on_own_signals();
     bool hear_children();                     // the same, mostly without a system call if there is none
-    [[noreturn]] void supervise_alone(std::span<StandingThread>, UniqueFd word);
+    [[noreturn]] void supervise_alone(std::span<ParkedThread>, GroupSetup, UniqueFd word);
     void take_from(Job& former, Process&);
-    void tend_journeys();
+    // True: the next turn of the loop must not wait.
+    bool tend_journeys();
+    std::optional<bool> on_urgent_message(const GroupMessage&);
+    void on_message(const GroupMessage&);
+    void complete_handover(Handover&);
+    void adopt_handover(const Handover&);
+    void on_handover(const Handover&, const GroupMessage&);
+    void on_image_done(const ImageDone&);
+    bool on_fork_at_home(HomePid parent, Process& child);
+    void on_exec(Process&);
+    void on_program_at_home(Process&);
+    void on_program_ending(Process&);
+    void close_link();
     void route_proc_told(uint64_t id, const ProcTold&);
     template <class Component, class Message>
     void dispatch(const Frame&, Component&, void (Component::*handler)(const Message&));
@@ -77,7 +100,9 @@ private:
     Link& link_;
     Lanes lanes_;
     Control control_;
+    SupervisorGroup group_;
     Residents residents_{loop_};
+    Tasks tasks_;
     JobStats stats_;
     SharedFiles shared_{[this](HomePid pid) {
         auto p = table_.process(pid);
@@ -101,12 +126,13 @@ private:
     DeputyInjector injector_{descriptors_, table_,
         {.on_stop = std::bind_front(&DeputyStops::on_stop, &stops_),
          .on_thread_ended = std::bind_front(&Lifecycle::on_thread_ended, &lifecycle_)}};
-    JobReport report_{setup_, link_, lanes_, stats_, table_};
+    JobReport report_{setup_, link_, lanes_, stats_, group_, table_};
     JobPolicy policy_{setup_, loop_, table_, injector_, report_, std::bind_front(&IncomingMigration::ask_home, &incoming_)};
     NodeSession session_{setup_, loop_, link_, lanes_, spinner_, table_, report_,
         {.end_job = [this](auto& line, auto& line_of_each) { delegations_.clear(), termination_.end_job(line, line_of_each); },
          .hear_link = std::bind_front(&Job::hear_link, this),
-         .on_silence = std::bind_front(&Termination::on_silence, &termination_)}};
+         .on_silence = std::bind_front(&Termination::on_silence, &termination_),
+         .on_load = std::bind_front(&GroupRole::on_node_load, &role_)}};
     OldCopies old_copies_{link_, session_};
     SchedulingSync scheduling_{loop_, link_, kept_, table_, session_, old_copies_,
         {.ask_what_is_mapped = std::bind_front(&FileServer::ask_what_is_mapped, &file_server_)}};
@@ -117,7 +143,11 @@ private:
     MetadataServer metadata_{setup_, loop_, link_, stats_, kept_, table_, session_, file_server_};
     HomeProcfs procfs_{setup_, link_, stats_, kept_, table_, session_, file_server_,
         {.reply = std::bind_front(&SyscallServer::reply, &syscalls_),
-         .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_)}};
+         .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
+         .ask_elsewhere = [this](const ProcPath& path, auto on_text) { return proc_queries_.ask(path, false, std::move(on_text)); },
+         .is_elsewhere = [this](HomeTid tid) { return group_.supervisor_of(tid).has_value(); }}};
+    ProcQueries proc_queries_{loop_, link_, group_, table_, session_, procfs_};
+    UsageWatch usage_{link_, group_, table_, session_, proc_queries_};
     LateWrites late_writes_{loop_, table_, report_,
         {.run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
          .on_frame = std::bind_front(&Job::on_frame, this)}};
@@ -131,32 +161,39 @@ private:
          .collect = std::bind_front(&SyscallServer::collect, &syscalls_),
          .reply = std::bind_front(&SyscallServer::reply, &syscalls_),
          .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_)}};
+    WidePrograms wide_{setup_, group_, report_, policy_};
     SyscallServer syscalls_{setup_, link_, lanes_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
         scheduling_, metadata_, procfs_, mappings_, signals_, lifecycle_, termination_, stops_, deferred_, outgoing_,
         restorer_, delegations_, late_writes_,
-        {.hear_children = std::bind_front(&Job::hear_children, this)}};
+        {.hear_children = std::bind_front(&Job::hear_children, this), .hear_group = [this] { group_.hear(); }}};
     SignalRouter signals_{loop_, link_, table_, injector_, report_, session_, old_copies_, mappings_, syscalls_,
         lifecycle_, stops_, detacher_, incoming_};
     Lifecycle lifecycle_{setup_, link_, table_, registry_, injector_, report_, old_copies_, syscalls_, signals_,
-        termination_, stops_, detacher_, outgoing_, incoming_, restorer_};
+        termination_, stops_, detacher_, outgoing_, incoming_, restorer_,
+        std::bind_front(&Job::on_fork_at_home, this)};
     ProgramStart programs_{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
-        file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_};
+        file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_,
+        std::bind_front(&Job::on_exec, this)};
     Termination termination_{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,
         report_, session_, old_copies_, requests_, signals_, detacher_, outgoing_, incoming_, restorer_, relay_,
         {.has_balancer = std::bind_front(&JobBalancing::has_balancer, &balancing_),
          .placed = std::bind_front(&ControlServer::placed, &control_server_),
          .policy = [this]() -> const Policy& { return policy_.rules().policy; },
-         .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_)}};
+         .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_),
+         .on_guest_ended = std::bind_front(&UsageWatch::on_exit, &usage_)}};
     DeputyStops stops_{setup_, link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
-        signals_, lifecycle_, programs_, detacher_, placement_, deferred_, outgoing_, incoming_,
-        std::bind_front(&JobBalancing::on_program_ending, &balancing_)};
+        signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_,
+        std::bind_front(&Job::on_program_ending, this)};
     Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
         lifecycle_, termination_, placement_, outgoing_, incoming_,
         {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_),
-         .on_program_started = std::bind_front(&JobBalancing::on_program_started, &balancing_),
+         .on_program_at_home = std::bind_front(&Job::on_program_at_home, this),
          .hold_for_shared_files = std::bind_front(&FileRecalls::hold, &recalls_)}};
-    ExecPlacement placement_{setup_, loop_, link_, residents_, table_, injector_, report_, session_, programs_,
-        termination_, detacher_, outgoing_};
+    Handovers handovers_{loop_, group_, table_, injector_, report_, termination_, stops_,
+        {.complete = std::bind_front(&Job::complete_handover, this), .adopt = std::bind_front(&Job::adopt_handover, this)}};
+    ExecPlacement placement_{setup_, loop_, link_, group_, table_, session_, programs_, handovers_, detacher_, outgoing_,
+        {.keeps_guest = std::bind_front(&Dispatcher::keeps_guest, &dispatcher_),
+         .choose = std::bind_front(&Dispatcher::choose, &dispatcher_)}};
     DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};
     OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, table_, registry_, policy_, injector_, session_,
         old_copies_, requests_, file_server_, mappings_, syscalls_, signals_, lifecycle_, stops_, detacher_, incoming_,
@@ -165,17 +202,28 @@ private:
         report_, session_, old_copies_, file_server_, syscalls_, signals_, termination_, deferred_, restorer_, relay_};
     ThreadRestorer restorer_{recalls_, table_, registry_, injector_, requests_, syscalls_, lifecycle_, stops_,
         detacher_, incoming_};
-    RelayMigration relay_{setup_, loop_, link_, lanes_, control_, stats_, residents_, shared_, kept_, table_, registry_,
-        policy_, report_, session_, requests_, file_server_, metadata_, syscalls_, signals_, lifecycle_, termination_,
-        stops_, incoming_,
+    RelayMigration relay_{setup_, loop_, link_, lanes_, control_, group_, stats_, residents_, shared_, kept_, table_,
+        registry_, policy_, report_, session_, requests_, file_server_, metadata_, syscalls_, signals_, lifecycle_,
+        termination_, stops_, incoming_,
         {.hear_link = std::bind_front(&Job::hear_link, this),
          .repeat_listing_queries = std::bind_front(&ControlServer::repeat_listing_queries, &control_server_),
          .supervise_alone = std::bind_front(&Job::supervise_alone, this)}};
-    ControlServer control_server_{setup_, link_, control_, residents_, table_, policy_, session_, requests_, procfs_, detacher_,
-        outgoing_, incoming_, relay_, balancing_};
+    ControlServer control_server_{setup_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
+        procfs_, detacher_, handovers_, outgoing_, incoming_, relay_, balancing_, orders_};
     Evictions evictions_{loop_, table_, report_, incoming_, relay_};
-    JobBalancing balancing_{setup_, loop_, link_, control_, stats_, residents_, table_, policy_, session_, old_copies_,
-        requests_, file_server_, metadata_, termination_, detacher_, outgoing_, incoming_, relay_, evictions_};
+    NodeSupervisors supervisors_{setup_, group_, policy_};
+    GroupRole role_{setup_, loop_, link_, group_, tasks_, residents_, table_, session_, detacher_,
+        {.is_link_busy = [this] { return relay_.is_relaying() || old_copies_.has_old_copies() || !requests_.requests().empty(); },
+         .close_link = std::bind_front(&Job::close_link, this)}};
+    MoveOrders orders_{setup_, loop_, control_, group_, table_, session_, requests_, handovers_, detacher_, outgoing_,
+        incoming_, relay_, role_,
+        {.ask = std::bind_front(&ControlServer::on_ask, &control_server_),
+         .tell_balancer = std::bind_front(&JobBalancing::tell_balancer, &balancing_)}};
+    StayLog stays_{setup_, loop_, group_, table_, report_, policy_};
+    Dispatcher dispatcher_{setup_, loop_, group_, tasks_, table_, policy_, handovers_, incoming_, supervisors_, role_, orders_,
+        detacher_, stays_};
+    JobBalancing balancing_{setup_, loop_, link_, control_, stats_, tasks_, table_, policy_, session_, detacher_, outgoing_,
+        incoming_, relay_, evictions_, role_, orders_, dispatcher_};
 };
 
 }  // namespace omx

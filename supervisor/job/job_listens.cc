@@ -8,7 +8,15 @@
 
 namespace omx {
 
-void Job::tend_journeys() { relay_.tend_next_node(), control_server_.tell_askers(), detacher_.settle_who_is_home(); }
+bool Job::tend_journeys() {
+    bool has_news = group_.deliver();
+    relay_.tend_next_node();
+    handovers_.tend();
+    control_server_.tell_askers();
+    has_news |= orders_.tend();
+    detacher_.settle_who_is_home();
+    return has_news || group_.has_messages();
+}
 
 // An answer has left: in a burst the next call is only microseconds away, and mostly comes where the last one came. The loop knows
 // of all others. To ask it has whoever calls next wake a poll: so that is done only now and then, unless they take turns.
@@ -74,7 +82,7 @@ bool Job::hear_link() {
     if (!heard_at_) heard_at_ = Spinner::Clock::now();
     bool any = false;
     auto needs_node = [this] {
-        return !table_.processes().empty() || setup_.colleagues || !residents_.empty() || session_.silence().awaits_receipt();
+        return !table_.processes().empty() || !group_.rows().empty() || !residents_.empty() || session_.silence().awaits_receipt();
     };
     while (session_.is_up() && !session_.is_broken() && needs_node()) {
         auto bytes = link_.counters().bytes_in;

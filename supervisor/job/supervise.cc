@@ -13,9 +13,14 @@
 
 #include "loader/image/hard_limits.h"
 #include "loader/tracing/bare_call.h"
+#include "policy/rules/node_rules.h"
 #include "protocol/base/descriptor_limit.h"
+#include "protocol/security/hex.h"
 #include "protocol/transport/tunnel_address.h"
 #include "remote/daemon/node.h"
+#include "supervisor/base/node_trust.h"
+#include "supervisor/base/reasons.h"
+#include "supervisor/host/self_spawn.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/node_channel.h"
@@ -31,11 +36,11 @@ constexpr char kBlamesNode = '!';
 struct Descriptors {
     UniqueFd go_read, go_write;      // to the supervisor: you may seize me
     UniqueFd word_read, word_write;  // from it: its pid, then "+" (go on) or a sentence
-    UniqueFd stats, trace, messages, tie;
+    UniqueFd stats, trace, messages, tie, timeline;
 
-    std::array<int, 8> numbers() const {
+    std::array<int, 9> numbers() const {
         return {go_read.get(), go_write.get(), word_read.get(), word_write.get(), stats.get(), trace.get(), messages.get(),
-                tie.get()};
+                tie.get(), timeline.get()};
     }
 };
 
@@ -80,10 +85,11 @@ Result<NodeConnection> start_local_node(const RunOptions& o) {
     return NodeConnection{plain_channel(std::move(ours), o.patience_s), std::move(our_door)};
 }
 
-Result<NodeConnection> connect_node(const RunOptions& o) {
+Result<NodeConnection> connect_node(const RunOptions& o, const NodeSpec& node) {
     if (o.where == RunOptions::Where::home) return NodeConnection{plain_channel(UniqueFd()), {}};
     if (o.where == RunOptions::Where::local_node) return start_local_node(o);
-    auto plain = o.balancing.by_balancer ? PlainLinks::never : PlainLinks::if_unknown;
+    if (node.own_user_only) OMX_TRY(reach_node(o.node, true));
+    auto plain = node.is_named_by_user ? PlainLinks::if_unknown : PlainLinks::never;
     auto link = open_node_channel(o.node, {plain, kConnectMs, o.patience_s});
     if (!link) return std::unexpected(link.error());
     return NodeConnection{std::move(*link), {}};
@@ -126,23 +132,21 @@ private:
     Link& link_;
 };
 
-void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues, Descriptors d, const sigset_t& blocked,
-               HomePid starter) {
-    d.go_write.reset();
-    d.word_read.reset();
-    std::vector<UniqueFd*> kept{&d.go_read, &d.word_write, &d.stats, &d.trace, &d.messages, &d.tie};
-    if (colleagues) std::ranges::copy(colleagues->descriptors(), std::back_inserter(kept));
+void become_supervisor(const std::vector<UniqueFd*>& kept) {
     let_go_of_everything(kept);
-    sigprocmask(SIG_SETMASK, &blocked, nullptr);  // all were, for who was in between: see make_supervisor
     prctl(PR_SET_NAME, "omxsup");
     std::signal(SIGXFSZ, SIG_IGN);                // a memfd beyond the limit of file sizes is an error like others
     std::signal(SIGPIPE, SIG_IGN);                // who waits for our word may have been killed: the node must still hear ours
     raise_limit_of_files();
+}
+
+// The first supervisor of a job has a `hold`, and a command waits for its word. Any other has a leader.
+void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, GroupSetup group, Descriptors d, HomePid starter) {
     bool is_waited_for = hold != nullptr;
-    auto tell = [&](const std::string& sentence) {
-        auto line = fmt::format("omxsup: {}{}\n", sentence, kWithoutThatNode);
-        auto& text = is_waited_for ? sentence : line;
-        (void)!write((is_waited_for ? d.word_write : d.messages).get(), text.data(), text.size());
+    auto tell = [&](const std::string& sentence, bool is_nodes_fault = false) {
+        auto text = is_waited_for ? (is_nodes_fault ? kBlamesNode + sentence : sentence) : fmt::format("omxsup: {}{}\n", sentence, kWithoutThatNode);
+        if (is_waited_for || group.is_listed) (void)!write((is_waited_for ? d.word_write : d.messages).get(), text.data(), text.size());
+        if (!is_waited_for) tell_leader(group, {sentence, is_nodes_fault && !sentence.contains(kNotAdmitted)});
     };
 
     LoopKind kind = o.link == "epoll"      ? LoopKind::epoll
@@ -151,9 +155,8 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
     if (is_waited_for && !wait_for_leave(d)) return;
     auto loop = Loop::make(kind);
     if (!loop) return tell(loop.error().what);
-    auto connection = connect_node(o);
-    auto blame_node = [&](const Error& why) { tell(is_waited_for ? kBlamesNode + why.what : why.what); };
-    if (!connection) return blame_node(connection.error());
+    auto connection = connect_node(o, spec);
+    if (!connection) return tell(connection.error().what, true);
     Link link(std::move(connection->link), **loop);
     auto hello = hello_of_home(fmt::format("{}", fmt::join(o.command, " ")));
     hello.allows_richer_cpu = o.allows_richer_cpus;
@@ -161,8 +164,8 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
     if (o.where != RunOptions::Where::local_node) hello.grace_s = o.grace_s;      // an embedded node has no door
     if (has_node && hello.grace_s) link.keep_unseen();
     auto node = has_node ? greet(link, o.node, hello) : Hello();
-    if (!node) return blame_node(node.error());
-    if (is_exposed(link) && !o.balancing.by_balancer && isatty(d.messages.get())) {
+    if (!node) return tell(node.error().what, true);
+    if (is_exposed(link) && spec.is_named_by_user && isatty(d.messages.get())) {
         auto line = fmt::format("omxsup: warning: the link to {} is neither encrypted nor authenticated; use USER@HOST, or "
                                 "`omxsup cluster init`\n", o.node);
         (void)!write(d.messages.get(), line.data(), line.size());
@@ -175,10 +178,10 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
         if (!why.empty()) return tell(fmt::format("process {}: {}", o.subject.value, why));
     }
     // We have the limits that the command starts with.
-    if (auto fits = check_limits(o.subject.value ? o.subject : HomePid(getpid()), node->hard_limits); !fits) {
+    if (auto fits = check_limits(o.subject.value ? o.subject : HomePid(getpid()), node->hard_limits); !fits && (is_waited_for || group.is_listed)) {
         if (o.subject.value) return tell(fmt::format("process {}: {}", o.subject.value, fits.error().what));
         auto why = fmt::format("the command can't run on node {}: {}", printable(node->host), fits.error().what);
-        if (colleagues) return tell(why);
+        if (group.is_listed) return tell(why);
         auto line = fmt::format("omxsup: {}; it runs at home\n", why);
         (void)!write(d.messages.get(), line.data(), line.size());
     }
@@ -197,17 +200,19 @@ void supervise(const RunOptions& o, const TakeHold& hold, Colleagues* colleagues
                    .grace = std::chrono::seconds(hello.grace_s),
                    .hello = std::move(hello),
                    .token = node->token,
-                   .colleagues = colleagues,
+                   .more_nodes = o.more_nodes,
                    .node_cpus = node->cpus,
                    .node_cpu = node->cpu,
                    .node_features = node->features,
                    .node_limits = node->hard_limits,
                    .daemon = o.balancing.daemon,
                    .tie = std::move(d.tie),
-                   .moves = o.balancing.moves,
-                   .command = command};
+                   .command = command,
+                   .logs_stays = o.logs_stays,
+                   .prints_summary = o.prints_summary,
+                   .timeline_file = std::move(d.timeline)};
     setup.options() = o;
-    Job job(std::move(setup), **loop, link);
+    Job job(std::move(setup), std::move(group), **loop, link);
     if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more
     d.go_read.reset();
     d.word_write.reset();
@@ -240,8 +245,7 @@ private:
 struct Start {
     const RunOptions& options;
     const TakeHold& hold;
-    Colleagues* colleagues;
-    std::array<int, 8> descriptors;      // as in Descriptors; the supervisor has its own under the same numbers
+    std::array<int, 9> descriptors;      // as in Descriptors; the supervisor has its own under the same numbers
     void* stack;
     sigset_t signals{};                  // that are blocked, but for the moment in which it is made
     HomePid starter{getpid()};
@@ -249,8 +253,12 @@ struct Start {
     static int supervisor(void* start) {
         auto& s = *static_cast<Start*>(start);
         auto own = [&](size_t i) { return UniqueFd(s.descriptors[i]); };
-        supervise(s.options, s.hold, s.colleagues, {own(0), own(1), own(2), own(3), own(4), own(5), own(6), own(7)}, s.signals,
-                  s.starter);
+        Descriptors d{own(0), own(1), own(2), own(3), own(4), own(5), own(6), own(7), own(8)};
+        d.go_write.reset();
+        d.word_read.reset();
+        become_supervisor({&d.go_read, &d.word_write, &d.stats, &d.trace, &d.messages, &d.tie, &d.timeline});
+        sigprocmask(SIG_SETMASK, &s.signals, nullptr);      // all were, for who was in between: see make_supervisor
+        supervise(s.options, {.is_named_by_user = true}, s.hold, {.is_listed = !s.options.more_nodes.empty()}, std::move(d), s.starter);
         _exit(0);
     }
 
@@ -293,6 +301,9 @@ Status open_outputs(const RunOptions& o, Descriptors& d) {
     auto stats = open_output(o.stats), trace = open_output(o.trace);
     if (!stats) return std::unexpected(stats.error());
     if (!trace) return std::unexpected(trace.error());
+    auto timeline = open_output(o.timeline);
+    if (!timeline) return std::unexpected(timeline.error());
+    d.timeline = std::move(*timeline);
     d.stats = std::move(*stats);
     d.trace = std::move(*trace);
     auto& given = o.balancing;
@@ -331,18 +342,24 @@ Result<UniqueFd> open_output(const std::optional<std::string>& where) {
     return fd;
 }
 
-Status start_colleague(const RunOptions& o, Colleagues& colleagues) {
-    Descriptors d;
-    OMX_TRY(open_outputs(o, d));
-    d.messages = UniqueFd(fcntl(2, F_DUPFD_CLOEXEC, 3));
-    Stack stack;
-    if (!stack.valid()) return fail_errno("no memory for a stack");
-    Start start{o, {}, &colleagues, d.numbers(), stack.top()};
-    return make_supervisor(start, SupervisorMemory::copy);
+int member_main() {
+    auto order = from_bytes<MemberOrder>(take_spawn_order());
+    if (!order) return kExitOurFailure;
+    auto take = take_spawn_descriptor;
+    Descriptors d{.stats = take(MemberOrder::stats), .trace = take(MemberOrder::trace), .messages = take(MemberOrder::messages),
+                  .tie = take(MemberOrder::tie)};
+    GroupSetup group{take(MemberOrder::table), take(MemberOrder::door), take(MemberOrder::channel), order->id, order->leader, order->is_listed};
+    become_supervisor({&d.stats, &d.trace, &d.messages, &d.tie, &group.table, &group.door, &group.channel});
+    trust_other_users(order->node.trusts_other_users);
+    RunOptions o{.where = RunOptions::Where::on, .node = order->node.address, .logs_stays = order->logs_stays,
+                 .command = {order->command_line}, .balancing = {.daemon = order->daemon}};
+    o.options() = order->options;
+    o.rules.steering.is_wide = order->is_wide;
+    supervise(o, order->node, {}, std::move(group), std::move(d), order->command);
+    return 0;
 }
 
-Result<HomePid> start_supervisor(const RunOptions& o, const TakeHold& hold, SupervisorMemory memory, UniqueFd messages,
-                                 Colleagues* colleagues) {
+Result<HomePid> start_supervisor(const RunOptions& o, const TakeHold& hold, SupervisorMemory memory, UniqueFd messages) {
     Descriptors d;
     OMX_TRY(make_pipe(d.go_read, d.go_write));
     OMX_TRY(make_pipe(d.word_read, d.word_write));
@@ -350,7 +367,7 @@ Result<HomePid> start_supervisor(const RunOptions& o, const TakeHold& hold, Supe
     OMX_TRY(open_outputs(o, d));
     Stack stack;
     if (!stack.valid()) return fail_errno("no memory for a stack");
-    Start start{o, hold, colleagues, d.numbers(), stack.top()};
+    Start start{o, hold, d.numbers(), stack.top()};
     // Else our exec would clear the C library's note of our number, which is the supervisor's too (set_tid_address(2)). Its locks take
     // a 0 there for their own, and are broken for a copy of it that has another (parts.cc).
     if (memory == SupervisorMemory::ours) bare_call(SYS_set_tid_address, 0);

@@ -15,16 +15,12 @@ using TakeHold = std::function<Result<std::vector<HeldProcess>>(Features of_node
 // do nothing but Command::become, which leaves the memory to it.
 enum class SupervisorMemory { copy, ours };
 
-constexpr const char* kWithoutThatNode = ": the job goes on without that node";
-
-// One more supervisor of a job that has several nodes, for o.node. It begins with no process, and isn't waited for: if its node
-// doesn't take the job, it says so and ends.
-Status start_colleague(const RunOptions&, Colleagues&);
-
 // Waits until they are held. What the supervisor has to say from then on goes to `messages`, or, without them, to a copy of
 // our standard error.
-Result<HomePid> start_supervisor(const RunOptions&, const TakeHold&, SupervisorMemory, UniqueFd messages = {},
-                                 Colleagues* = nullptr);
+Result<HomePid> start_supervisor(const RunOptions&, const TakeHold&, SupervisorMemory, UniqueFd messages = {});
+
+// A supervisor that its job's leader has started. It begins with no process.
+int member_main();
 
 // As --stats and --trace name it: a file, or standard error for an empty name. Invalid: not asked for.
 Result<UniqueFd> open_output(const std::optional<std::string>& where);

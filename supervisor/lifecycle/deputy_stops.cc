@@ -14,9 +14,11 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/lifecycle/detacher.h"
-#include "supervisor/lifecycle/exec_placement.h"
+#include "supervisor/lifecycle/handovers.h"
+#include "supervisor/lifecycle/libuv_rings.h"
 #include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/lifecycle/program_start.h"
+#include "supervisor/lifecycle/usage_watch.h"
 #include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
@@ -93,7 +95,8 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
     if (in_blob && is_int3(info) && lifecycle_.on_blob_trap(*t)) return;
     if (in_blob && waits_for_its_guest(*t, info)) return;
     if (signal == tracee::kSyscallStop) {
-        if (t->process->remote_cpu.must_be_added_at_home()) on_watched_call(*t);
+        if (t->process->watch.calls_for_ring) refuse_libuvs_ring(*t);
+        if (t->process->is_watched() && usage_.on_call_stop(*t)) return;
         if (t->process->fresh) return detacher_.on_first_call(*t->process);
         if (t->process->borrowed) return incoming_.on_borrowers_call(*t);
         if (t->long_write) return signals_.on_part_written(*t);
@@ -105,7 +108,8 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
 void DeputyStops::on_event_stop(HomeTid tid, int status) {
     auto t = table_.thread(tid);
     if (!t) return lifecycle_.on_first_stop(tid);
-    if (t->process->handed) return placement_.begin_arrived(*t->process, status);
+    usage_.on_event_stop(*t);
+    if (handovers_.on_event_stop(*t, status)) return;
     if (!t->forced.empty()) return run_forced(*t);
     if (may_be_let_go(*t->process)) {
         wait_on_at_home(*t);
@@ -259,6 +263,7 @@ void DeputyStops::on_exit_event(HomeTid tid) {
         return;
     }
     if (tid.value == p.pid.value) on_program_ending_(p);
+    if (tid.value == p.pid.value && !p.away && !p.exec_in_progress) usage_.on_exit(p);
     report_.write_stats_at_end_of(*t);
     t->call.end();
     if (auto parent = lifecycle_.undoer_of(tid)) lifecycle_.hold_waiting_threads(*parent);

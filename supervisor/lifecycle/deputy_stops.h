@@ -10,7 +10,7 @@ namespace omx {
 class DeferredWork;
 class DeputyInjector;
 class Detacher;
-class ExecPlacement;
+class Handovers;
 class IncomingMigration;
 class JobReport;
 struct JobSetup;
@@ -23,6 +23,7 @@ class ProcessTable;
 class ProgramStart;
 class SignalRouter;
 class SyscallServer;
+class UsageWatch;
 
 class DeputyStops {
 public:
@@ -31,8 +32,9 @@ public:
     DeputyStops(const JobSetup& setup, Link& link, KnownDescriptors& descriptors, ProcessTable& table,
                 DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
                 SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, ProgramStart& programs,
-                Detacher& detacher, ExecPlacement& placement, DeferredWork& deferred, OutgoingMigration& outgoing,
-                IncomingMigration& incoming, std::function<void(const DeputyProcess&)> on_program_ending)
+                Detacher& detacher, Handovers& handovers, UsageWatch& usage, DeferredWork& deferred,
+                OutgoingMigration& outgoing, IncomingMigration& incoming,
+                std::function<void(DeputyProcess&)> on_program_ending)
         : setup_(setup),
           link_(link),
           descriptors_(descriptors),
@@ -46,7 +48,8 @@ public:
           lifecycle_(lifecycle),
           programs_(programs),
           detacher_(detacher),
-          placement_(placement),
+          handovers_(handovers),
+          usage_(usage),
           deferred_(deferred),
           outgoing_(outgoing),
           incoming_(incoming),
@@ -81,11 +84,12 @@ private:
     Lifecycle& lifecycle_;
     ProgramStart& programs_;
     Detacher& detacher_;
-    ExecPlacement& placement_;
+    Handovers& handovers_;
+    UsageWatch& usage_;
     DeferredWork& deferred_;
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
-    std::function<void(const DeputyProcess&)> on_program_ending_;
+    std::function<void(DeputyProcess&)> on_program_ending_;
 };
 
 void wait_on_at_home(DeputyThread&);

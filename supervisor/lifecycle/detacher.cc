@@ -57,9 +57,10 @@ void Detacher::settle_at_home(Process& p) {
     tracee::die_with_supervisor(tid, false);
     switch (hold) {
         case Hold::keep:
+        case Hold::await_node:
             table_.thread(tid)->call.run_at_home();
-            go_on_at_home(p, tid);
-            return reason == kBeganHere ? hooks_.on_program_started(p) : void();
+            hooks_.on_program_at_home(p);
+            return go_on_at_home(p, tid);
         case Hold::let_go:
             return let_go(p);
         case Hold::exec_again:
@@ -157,7 +158,7 @@ void Detacher::on_first_call(Process& p) {
 void go_on_at_home(const DeputyProcess& p, HomeTid tid, int signal) {
     auto t = p.threads.find(tid);
     bool known = t != p.threads.end();
-    bool reads_time = known && t->second->call.is_at_home() && p.remote_cpu.must_be_added_at_home();
+    bool reads_time = known && t->second->call.is_at_home() && p.is_watched();
     if (p.fresh || p.borrowed || reads_time || (known && t->second->long_write))
         tracee::resume_to_syscall_stop(tid, signal);
     else

@@ -31,7 +31,8 @@ public:
     using Process = DeputyProcess;
     struct Hooks {
         std::function<void()> tell_askers;
-        std::function<void(DeputyProcess&)> on_program_started;
+        // It is still stopped behind its exec.
+        std::function<void(DeputyProcess&)> on_program_at_home;
         std::function<bool(HomePid, HomeTid, std::function<void()> retry)> hold_for_shared_files;
     };
 

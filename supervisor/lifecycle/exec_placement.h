@@ -1,71 +1,82 @@
-// Chooses the node for a new program in a job with several nodes, and hands the process to that node's supervisor. It
-// owns the timers for the node's load and for programs that start at home. It may call the services and the other core
-// components.
+// Chooses the supervisor for a new program, and so its node. It owns the timers for the node's load and for programs
+// that start at home. It may call the services and the other core components.
 #pragma once
+#include "protocol/event/alarm.h"
+#include "supervisor/group/group_messages.h"
 #include "supervisor/process/deputies.h"
 
 namespace omx {
 
-class DeputyInjector;
 class Detacher;
-class JobReport;
+class Handovers;
 struct JobSetup;
 class NodeSession;
 class OutgoingMigration;
 class ProcessTable;
 class ProgramStart;
-class Residents;
-class Termination;
+class SupervisorGroup;
+
+// Where a balanced task is to run.
+struct Destination {
+    enum class Kind : uint8_t { home, node, undecided };
+    Kind kind = Kind::home;
+    SupervisorId supervisor = kLeader;
+};
 
 class ExecPlacement {
 public:
-    using Thread = DeputyThread;
     using Process = DeputyProcess;
+    struct Hooks {
+        // Whether a balanced guest's new program stays on this node.
+        std::function<bool(Process&)> keeps_guest;
+        // Only in the leader. An undecided process stays stopped until Detacher::settle_at_home is called again.
+        std::function<Destination(Process&)> choose;
+    };
 
-    ExecPlacement(JobSetup& setup, Loop& loop, Link& link, Residents& residents, ProcessTable& table,
-                  DeputyInjector& injector, JobReport& report, NodeSession& session, ProgramStart& programs,
-                  Termination& termination, Detacher& detacher, OutgoingMigration& outgoing)
+    ExecPlacement(JobSetup& setup, Loop& loop, Link& link, SupervisorGroup& group, ProcessTable& table,
+                  NodeSession& session, ProgramStart& programs, Handovers& handovers, Detacher& detacher,
+                  OutgoingMigration& outgoing, Hooks hooks)
         : setup_(setup),
           loop_(loop),
           link_(link),
-          residents_(residents),
+          group_(group),
           table_(table),
-          injector_(injector),
-          report_(report),
           session_(session),
           programs_(programs),
-          termination_(termination),
+          handovers_(handovers),
           detacher_(detacher),
-          outgoing_(outgoing) {}
+          outgoing_(outgoing),
+          hooks_(std::move(hooks)) {}
 
-    void meet_colleagues();
-    bool goes_on();
-    size_t node_for_next();
+    // For a node that --on lists. The balancer knows the load of others.
+    void watch_load();
+    // At the exec. If not, `hand_over` follows when the process has no guest any more.
+    bool starts_here(Process&, bool was_away);
     void hand_over(Process&);
-    void begin_arrived(Process&, int status);
+    void begin_arrived(Process&, Purpose::Kind);
     // For a new program. True if the node's CPU shows features that home's lacks; the process is sent there later.
     bool starts_at_home();
 
 private:
+    void place_balanced(Process&);
+    void start_here(Process&);
+    void begin_at_home(Process&);
+    SupervisorId choose_listed();
     void send_started();
-    void ask_for_load();
-    Result<bool> park(HomeTid, HomePid for_whom);
-    void take_over(const NewProgram&);
 
     JobSetup& setup_;
     Loop& loop_;
     Link& link_;
-    Residents& residents_;
+    SupervisorGroup& group_;
     ProcessTable& table_;
-    DeputyInjector& injector_;
-    JobReport& report_;
     NodeSession& session_;
     ProgramStart& programs_;
-    Termination& termination_;
+    Handovers& handovers_;
     Detacher& detacher_;
     OutgoingMigration& outgoing_;
+    Hooks hooks_;
 
-    Alarm load_look_{loop_, [this] { ask_for_load(); }};
+    Alarm load_look_{loop_, [this] { watch_load(); }};
     Alarm started_look_{loop_, [this] { send_started(); }};
 };
 

@@ -209,11 +209,11 @@ void Lifecycle::adopt_at_home(HomeTid child) {
     auto p = std::make_unique<Process>();
     p->pid = HomePid(child.value);
     p->program = program_of(p->pid);
-    incoming_.stay_like_parent(*p);
+    auto parent = incoming_.stay_like_parent(*p);
     auto& added = *p;
     table_.put_process(std::move(p));
     table_.add_thread(added, child, 0).call.run_at_home();
-    tracee::resume(child);
+    if (!on_fork_at_home_(parent, added)) go_on_at_home(added, child);
 }
 
 // A deputy's child without a parent, which has been killed in the middle of its clone, or executes another program.

@@ -28,11 +28,14 @@ class Lifecycle {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
+    // The child is at its first stop. Returns true if it has been handed to another supervisor.
+    using OnFork = std::function<bool(HomePid parent, Process& child)>;
 
     Lifecycle(const JobSetup& setup, Link& link, ProcessTable& table, const MigrationRegistry& registry,
               DeputyInjector& injector, JobReport& report, OldCopies& old_copies, SyscallServer& syscalls,
               SignalRouter& signals, Termination& termination, DeputyStops& stops, Detacher& detacher,
-              OutgoingMigration& outgoing, IncomingMigration& incoming, ThreadRestorer& restorer)
+              OutgoingMigration& outgoing, IncomingMigration& incoming, ThreadRestorer& restorer,
+              OnFork on_fork_at_home)
         : setup_(setup),
           link_(link),
           table_(table),
@@ -47,7 +50,8 @@ public:
           detacher_(detacher),
           outgoing_(outgoing),
           incoming_(incoming),
-          restorer_(restorer) {}
+          restorer_(restorer),
+          on_fork_at_home_(std::move(on_fork_at_home)) {}
 
     void join(MigrationRegistry&);
     void on_undo(const UndoFrame&);
@@ -94,6 +98,7 @@ private:
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
     ThreadRestorer& restorer_;
+    OnFork on_fork_at_home_;
 
     std::unordered_map<HomeTid, HomeTid> announced_;           // For a new task, the thread whose clone made it.
     std::unordered_set<HomeTid> stopped_early_, ended_early_;  // New tasks that stopped or exited before that event.

@@ -29,6 +29,7 @@
 #include "supervisor/session/old_copies.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
+#include "supervisor/wide/wide_programs.h"
 
 namespace omx {
 
@@ -68,16 +69,18 @@ void ProgramStart::on_exec(HomeTid tid) {
     replace_program(*p, caller);
     if (caller == HomeTid()) return;  // It has been killed, and its end is reported next.
 
+    on_exec_(*p);
     auto judged = judge(*p, was_away);
     const auto after = policy_.on_exec(*p, judged.hold == Hold::exec_again);
     if (after == JobPolicy::AfterExec::gone) return;
     const bool is_at_call_end = after == JobPolicy::AfterExec::at_call_end;
+    p->raises_privileges = judged.raises_privileges;
+    if (judged.reason.empty()) wide_.on_exec(*p);
     if (!judged.reason.empty() || judged.hold == Hold::hand_over)
         return stay_home(*p, std::move(judged), is_at_call_end);
     // With this early reply the guest makes room for the image while home still dumps it.
     if (was_away && session_.is_up() && !asked.ours() && !asked.lane)
         syscalls_.answer_without_deputy({.tid = caller, .nr = SYS_execve, .args = {}}, asked, {});
-    p->raises_privileges = judged.raises_privileges;
     start_on_node(*p, caller, was_away, is_at_call_end);
 }
 
@@ -87,6 +90,7 @@ void ProgramStart::replace_program(Process& p, HomeTid caller) {
     const auto cpu_time = p.remote_cpu.past_exec(caller);
     lifecycle_.drop_threads(p);
     p.slots.reset();
+    p.staying.reset();
     registry_.forget(p, ProgramEnd::exec);
     termination_.forget(caller);
     p.actions.reset();
@@ -110,13 +114,9 @@ Judgement ProgramStart::judge(Process& p, bool was_away) {
     const bool detaches = detacher_.is_asked_to_end() || p.to_be_let_go;
     if (detaches || (p.wanted_home && !p.balanced)) return {detaches ? Hold::let_go : Hold::keep, std::string(kAsked)};
     auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
-    const bool is_locked_away = was_away && p.steering.locked && !p.wanted_home;
-    if (p.balanced && !is_locked_away && judged.reason.empty()) judged.reason = kBeganHere;
     if (judged.reason.empty() && setup_.node_name.empty() && setup_.daemon.empty())
         judged.reason = why_without_node(setup_.where_defaulted);
-    const bool stays = std::exchange(p.keeps_its_node, false) || !setup_.colleagues || p.steering.locked;
-    if (judged.reason.empty() && !stays && placement_.node_for_next() != setup_.colleagues->own())
-        judged.hold = Hold::hand_over;
+    if (judged.reason.empty() && !placement_.starts_here(p, was_away)) judged.hold = Hold::hand_over;
     return judged;
 }
 
@@ -126,7 +126,7 @@ void ProgramStart::stay_home(Process& p, Judgement why, bool is_at_call_end) {
 
 void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool is_at_call_end) {
     auto& t = *table_.thread(HomeTid(p.pid.value));
-    const auto image = dump(p, is_exec);
+    auto image = dump(p, is_exec);
     if (!image) return stay_home(p, {Hold::keep, image.error().what}, is_at_call_end);
     auto stays = judge_preloaded(p.pid, {image->mm.env_start, image->mm.env_end});
     if (stays.reason.empty() && placement_.starts_at_home()) stays = {Hold::keep, std::string(kStartsAtHome)};
@@ -140,24 +140,52 @@ void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool 
         link_.send(FrameType::used, 0, UsedFrame{p.pid, *used});
     if (leaves) send_image(*image, {.pid = p.pid, .tid = caller, .is_exec = is_exec, .uses_names = !!p.names_from});
     p.is_now(true, "");
-    p.cpu_needs.start_on(setup_.node_cpu, setup_.hello.cpu);
     p.image_on_its_way = leaves;
 
     // The node restores the image while the rest happens here. The process may be killed at any step.
     if (!is_at_call_end && !injector_.reach_call_stop(t.tid)) return;
     if (!is_exec) p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
-    const auto& leader = image->threads.at(0);
-    const auto placed = lifecycle_.place_blob(t, auxv_value(View(image->auxv), AT_SYSINFO_EHDR), leader.regs);
+    if (!p.balanced) return become_deputy(p, *image);
+    // Nobody has asked for this node, so the program must lose nothing if the node refuses it.
+    p.program = program_of(p.pid);
+    if (!leaves) return detacher_.stay_home(p, {Hold::keep, "the link is gone"});
+    p.staying = Judgement{Hold::await_node, "its node has not taken it"};
+    offered_[p.pid] = std::move(*image);
+    session_.silence().expect_answer();
+}
+
+bool ProgramStart::on_image_done(const ImageDone& done) {
+    auto* p = table_.process(done.pid);
+    if (!p || !p->staying || p->staying->hold != Hold::await_node || old_copies_.has_old_copy(done.pid)) return false;
+    auto offered = offered_.extract(done.pid);
+    if (!done.error.empty()) p->staying->reason = fmt::format("node {} can't run it: {}", setup_.node_name, done.error);
+    if (offered && done.error.empty() && p->held.empty() && !p->kill_sent) {
+        p->staying.reset();
+        become_deputy(*p, offered.mapped());
+    }
+    return !done.error.empty();
+}
+
+void ProgramStart::join(MigrationRegistry& registry) {
+    registry.add(this, {.forget = [this](Process& p, ProgramEnd) { offered_.erase(p.pid); }});
+}
+
+// The process is stopped at the end of its execve.
+void ProgramStart::become_deputy(Process& p, const Image& image) {
+    auto& t = *table_.thread(HomeTid(p.pid.value));
+    const auto& leader = image.threads.at(0);
+    const auto placed = lifecycle_.place_blob(t, auxv_value(View(image.auxv), AT_SYSINFO_EHDR), leader.regs);
     if (!placed) return detacher_.stay_home(p, {Hold::keep, placed.error().what});
     if (!*placed) return;
     p.program = program_of(p.pid);
+    p.cpu_needs.start_on(setup_.node_cpu, setup_.hello.cpu);
     t.scheduling = leader.scheduling;
     registry_.resume(p, Resumption::started_on_node);
     tracee::die_with_supervisor(t.tid, true);
-    p.emptying = emptying(kept_by_deputy(*image), *image);
+    p.emptying = emptying(kept_by_deputy(image), image);
     p.trap_action.reset();
-    if (const auto& action = image->actions[SIGTRAP - 1]; action.handler) p.trap_action = action;
-    if (!leaves) {  // The link has ended during the execve.
+    if (const auto& action = image.actions[SIGTRAP - 1]; action.handler) p.trap_action = action;
+    if (!session_.is_up()) {  // The link has ended during the execve.
         p.ending = false;
         termination_.end_with_line(p, session_.last_words());
     }

@@ -1,5 +1,6 @@
 // Decides where a new program runs, and turns its process into a deputy if that is the job's node. It owns what is
-// known of programs that look for leaks. It may call the services and the other core components.
+// known of programs that look for leaks, and the images that await the node. It may call the services and the other
+// core components.
 #pragma once
 #include "supervisor/process/deputies.h"
 
@@ -20,6 +21,7 @@ class OldCopies;
 class ProcessTable;
 class SyscallServer;
 class Termination;
+class WidePrograms;
 
 class ProgramStart {
 public:
@@ -29,7 +31,8 @@ public:
     ProgramStart(const JobSetup& setup, Link& link, JobStats& stats, ProcessTable& table,
                  const MigrationRegistry& registry, JobPolicy& policy, DeputyInjector& injector, NodeSession& session,
                  OldCopies& old_copies, FileServer& file_server, MetadataServer& metadata, SyscallServer& syscalls,
-                 Lifecycle& lifecycle, Termination& termination, Detacher& detacher, ExecPlacement& placement)
+                 Lifecycle& lifecycle, Termination& termination, Detacher& detacher, ExecPlacement& placement,
+                 WidePrograms& wide, std::function<void(Process&)> on_exec)
         : setup_(setup),
           link_(link),
           stats_(stats),
@@ -45,15 +48,21 @@ public:
           lifecycle_(lifecycle),
           termination_(termination),
           detacher_(detacher),
-          placement_(placement) {}
+          placement_(placement),
+          wide_(wide),
+          on_exec_(std::move(on_exec)) {}
 
+    void join(MigrationRegistry&);
     // At PTRACE_EVENT_EXEC. All other threads are gone, and the caller of execve has the leader's id.
     void on_exec(HomeTid);
     // The program has not run yet. If `is_exec`, its guest waits on the node in the execve of thread `caller`.
     // `is_at_call_end` says whether the process has already stopped at the end of its execve.
     void start_on_node(Process&, HomeTid caller, bool is_exec, bool is_at_call_end = true);
+    // Ahead of Termination::on_image_done. Returns true if the node has refused a program that can begin at home.
+    bool on_image_done(const ImageDone&);
 
 private:
+    void become_deputy(Process&, const Image&);
     void replace_program(Process&, HomeTid caller);
     Judgement judge(Process&, bool was_away);
     Result<Image> dump(Process&, bool is_exec);
@@ -76,7 +85,10 @@ private:
     Termination& termination_;
     Detacher& detacher_;
     ExecPlacement& placement_;
+    WidePrograms& wide_;
+    std::function<void(Process&)> on_exec_;
 
+    std::unordered_map<HomePid, Image> offered_;  // Balanced programs that their node has not accepted yet.
     LeakCheckers leak_checkers_;
     bool privileged_ = may_trace_anybody();
 };

@@ -8,6 +8,7 @@
 
 #include <csignal>
 
+#include "loader/os/task_status.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
@@ -74,7 +75,10 @@ void Termination::on_silence() {
         auto* p = table_.process(pid);
         // Other processes would go on with the part of their shared memory that has arrived with this one.
         if (!p || brings_shared_memory(*p)) continue;
-        if (!p->held.empty()) {
+        if (p->held.empty() && p->staying && p->staying->hold == Hold::await_node) {
+            abandon_guest(*p);
+            detacher_.settle_at_home(*p);
+        } else if (!p->held.empty()) {
             abandon_guest(*p);
             signals_.release_held(*p);
         } else if (int signal = signals_.signal_that_ends(*p)) {
@@ -100,6 +104,7 @@ void Termination::abandon_guest(Process& p) {
     shared_.abandon_user(p.pid);
     p.guest_gone = true;
     p.homecoming.reset();
+    if (p.staying && p.staying->hold == Hold::await_node) return;  // It has not begun there.
     stats_.processes.push_back({p.pid.value, p.program, "away", "it ended while its node did not answer", 0, 0, 0, 0});
     report_.say(fmt::format("process {} ({}) ends while node {} does not answer; its output files may be incomplete",
                             p.pid.value, command_line_of(p), setup_.node_name));
@@ -138,7 +143,7 @@ void Termination::on_image_done(const ImageDone& done) {
 void Termination::on_gone(const GoneFrame& gone) {
     auto p = table_.process(gone.pid);
     if (p && std::exchange(p->borrowed, nullptr)) return;  // its parent has ended there, or the node has no room
-    if (p) p->used = gone.in_all;
+    if (p) p->used = gone.in_all, p->usage.note_peak(gone.max_rss_kib);
     if (old_copies_.forget_old_copy(gone.pid)) {
         auto late = old_copies_.take_late_image(gone.pid);
         bool to_end = late && p && p->kill_sent;  // before the node has seen its next program
@@ -154,7 +159,7 @@ void Termination::on_gone(const GoneFrame& gone) {
     p->guest_gone = true;
     if (p->staying) p->remote_cpu.commit_at_exec(p->pid, gone.in_all);
     if (p->staying && p->held.empty()) return detacher_.settle_at_home(*p);
-    if (p->parent_at) setup_.colleagues->tell_used({.pid = p->pid, .parent_at = *p->parent_at, .used = p->used});
+    hooks_.on_guest_ended(*p);
     if (!p->held.empty()) return signals_.release_held(*p);
     if (auto line = std::exchange(p->end_line, std::nullopt)) return end_with_line(*p, *line);
     if (p->dies_of) return end_like_guest(*p, *p->dies_of);
@@ -261,7 +266,7 @@ void Termination::forget(HomeTid tid) {
     }
     if (p->settles && (session_.is_up() || hooks_.has_balancer()))
         residents_.add(hooks_.placed(*p), std::move(p->left_asleep));
-    else if (table_.threads().empty() && !setup_.colleagues && !p->to_be_let_go)
+    else if (table_.threads().empty() && p->pid == setup_.command && TaskStatus(p->pid).has_ended())
         let_others_go_first();
     // SIGKILL takes a thread out of any stop, and on to the one at its exit. If that happens just before we let it go
     // on from the first, it is the second that it goes on from, unseen: no request names the stop that it is meant for.

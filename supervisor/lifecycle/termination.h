@@ -35,6 +35,8 @@ public:
         std::function<PlacedFrame(Process&)> placed;
         std::function<const Policy&()> policy;
         std::function<void(HomePid)> revoke_delegations;
+        // Its deputy has not exited yet.
+        std::function<void(Process&)> on_guest_ended;
     };
 
     Termination(const JobSetup& setup, Link& link, Control& control, JobStats& stats, Residents& residents,

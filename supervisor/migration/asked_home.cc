@@ -62,19 +62,18 @@ void IncomingMigration::ask_home(Process& p, std::string_view reason) {
     leave_calls(p, Leaving::of_lanes);
 }
 
-// Of a task that has begun at home: whoever made it may be wanted here, with all that it starts.
-void IncomingMigration::stay_like_parent(Process& child) {
+// Of a task that has begun at home: whoever made it may be wanted here, with all that it starts. Returns that one.
+HomePid IncomingMigration::stay_like_parent(Process& child) {
     TaskStatus status(child.pid);
     auto number = [&](std::string_view field) { return static_cast<pid_t>(status.number(field).value_or(0)); };
     bool is_thread = number("Tgid") != child.pid.value;
     auto maker = table_.process(HomePid(number(is_thread ? "Tgid" : "PPid")));
     // An orphan's maker is not known any more.
-    child.balanced = maker ? maker->balanced : !setup_.daemon.empty();
+    child.balanced = maker ? maker->balanced : !setup_.daemon.empty() && !setup_.is_bound_to_node;
     child.steering = maker ? maker->steering.for_child() : setup_.rules.steering;
     if (maker) child.cpu_needs = maker->cpu_needs;
-    if (!maker || maker->away) return;
-    child.why = maker->why;
-    child.wanted_home = maker->wanted_home;
+    if (maker && !maker->away) child.why = maker->why, child.wanted_home = maker->wanted_home;
+    return maker ? maker->pid : HomePid();
 }
 
 // Its memory is on the way: what its threads wait for here they wait for in their own name, and the blob can go. Of a call

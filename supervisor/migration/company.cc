@@ -9,6 +9,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/calls/interrupted_calls.h"
+#include "supervisor/control/handover_lock.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/process/deputy_injector.h"
@@ -51,16 +52,19 @@ std::string_view OutgoingMigration::why_not_now(Process& p) const {
     if (p.homecoming || p.borrowed || p.image_on_its_way) return "it is on its way home";
     bool killed_on_its_way = !p.away && p.slots;                   // its threads are still in the deputy's code
     bool dumps = p.dumps_for && disposition(p, p.dumps_for) == Disposition::fatal;       // its threads stop no more
-    if (p.ending || dumps || killed_on_its_way || p.fresh || p.staying || p.handed || !session_.is_up())
+    if (p.ending || dumps || killed_on_its_way || p.fresh || p.staying || !session_.is_up())
         return "it is about to end, or to execute another program";
+    auto is_stopped = [](auto& t) { return t.second->call.state() == Thread::State::resting; };
+    if (std::ranges::any_of(p.threads, is_stopped)) return kChangesSupervisor;
     if (p.to_be_let_go) return "it is being let go";                // some of its threads may be nobody's already
     return {};
 }
 
 // Why it can't, if it is clear at once; else it will go, with all who share memory with it, or stay with the reason.
-std::string OutgoingMigration::send_away(Process& p) {
+std::string OutgoingMigration::send_away(Process& p, uint64_t family) {
     if (p.away || p.departure) return {};
     auto company = std::make_shared<Company>();
+    company->family = family;
     company->all = who_leaves_with(p.pid);
     if (company->all.size() > 1 && !setup_.node_features.has(Feature::remote_memory)) p.steering.keep_with_sharers();
     for (auto pid : company->all)
@@ -93,7 +97,7 @@ void OutgoingMigration::have_expected(Process& p) {
     auto& other = p.departure->other;
     if (!others_stand) other = OtherSide{rooms_for(p.pid)};
     p.has_stub = true;
-    link_.send(FrameType::expect, 0, ExpectFrame{p.pid, files_mapped_by(p.pid, registrar), other.rooms, other.seed});
+    link_.send(FrameType::expect, p.departure->company->family, ExpectFrame{p.pid, files_mapped_by(p.pid, registrar), other.rooms, other.seed});
 }
 
 // Who leaves with it, itself included, and hasn't ended meanwhile.

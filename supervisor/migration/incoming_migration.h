@@ -62,7 +62,7 @@ public:
 
     void join(MigrationRegistry&);
     void ask_home(Process&, std::string_view reason);
-    void stay_like_parent(Process&);
+    HomePid stay_like_parent(Process&);
     void goes_on_after_all(Process&);
     void on_leave(const LeaveFrame&);
     void on_homecoming(const HomecomingFrame&);

@@ -110,7 +110,10 @@ Status OutgoingMigration::take_image(Process& p) {
         if (tid != tids.front()) tids.push_back(tid);
     if (!table_.thread(tids.front())) return fail(std::string(kLeaderless));
     auto vdsos = p.vdsos ? *p.vdsos : vdsos_of(tids.front());
+    UnfinishedWrites::rewind(p);
     OMX_TRY(step_out_of_vdsos(tids, vdsos));
+    // A node of protocol 30 has no features, and its vDSO has no code for such frames.
+    OMX_TRY(d.writes.write_frames(p, setup_.node_features.bits != 0));
     bool may_be_remote = setup_.node_features.has(Feature::remote_memory) && !(p.balanced && p.steering.stays_with_sharers());
     SharingRules rules{.may_be_copied = [this](int file) { return may_map_copy(file, setup_.node_features); },
                        .why_not_exclusive = [&](int file) { return mappings_.why_not_exclusive(p, file); },
@@ -140,10 +143,7 @@ Status OutgoingMigration::take_image(Process& p) {
         auto s = read_thread(tid);
         OMX_TRY(remote_window::robust_word_of(tid, image));
         if (s.regs.cs != k64BitCode) return fail("it runs 32-bit code");
-        auto woken = table_.thread(tid)->long_write ? table_.thread(tid)->long_write : woken_from_write(p.pid, s.regs, memory);
-        if (woken && !can_begin_anew(*woken))
-            return fail("it writes more than there is room for, and nobody has read it yet");
-        if (woken) s.regs = begun_anew(*woken);
+        if (auto woken = woken_from_write(p.pid, s.regs, memory); woken && can_begin_anew(*woken)) s.regs = begun_anew(*woken);
         note_wait_before_leaving(*table_.thread(tid), s.regs, memory, [&] { return slept(*table_.thread(tid)); });
         auto left = left_of_sleep(table_.thread(tid)->sleeps_here, s.regs, moment);
         auto interrupted = put_in_front_of_call(s, memory, [&] { return slept(*table_.thread(tid)); });
@@ -377,7 +377,7 @@ void OutgoingMigration::run_errands(Process& p) {
     auto idle = [](auto& t) { return t.second->call.is_idle(); };
     if (*posted || d.state.phase() != MigrationPhase::dumping || !std::ranges::all_of(p.threads, idle)) return;
     if (auto sound = check_image(d.capture.image); !sound) return stay(p, sound.error().what);
-    Bytes body = encode_frame(d.capture.image);
+    Bytes body = d.writes.encode(d.capture.image);
     if (body.size() > kMaxFrameBytes / 2) return stay(p, "its memory has too many pieces");
     if (auto why = shares_no_more(d); !why.empty()) return stay(p, why);
     if (auto sent = mappings_.send_arrival(p, View(body)); !sent) stay(p, sent.error().what);
@@ -430,7 +430,7 @@ void OutgoingMigration::has_left(Process& p) {
     requests_.tell_how_far(p.pid, d->bytes, steady_clock::now() - d->since);
     stats_.processes.push_back({p.pid.value, p.program, "left", "", 0, 0, 0, 0});
     for (auto& s : d->capture.image.threads)
-        if (auto t = table_.thread(s.tid)) t->scheduling = s.scheduling, t->long_write.reset();
+        if (auto t = table_.thread(s.tid)) t->scheduling = s.scheduling;
     auto& lead = *table_.thread(HomeTid(p.pid.value));
     p.emptying = emptying(d->capture.kept, d->capture.image);
     if (d->watch) keeper_.keep(p.pid, d->watch->take_kept());

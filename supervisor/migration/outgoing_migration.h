@@ -62,7 +62,7 @@ public:
 
     void join(MigrationRegistry&);
     std::vector<HomePid> who_leaves_with(HomePid) const;
-    std::string send_away(Process&);
+    std::string send_away(Process&, uint64_t family = 0);
     void have_expected(Process&);
     void rest_to_leave(Thread&);
     void leave_if_all_rest(Process&);

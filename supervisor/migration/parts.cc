@@ -1,5 +1,5 @@
 // A process goes on to another node (relay_migration.cc), and others of its job stay behind. A supervisor has one node: so when the next
-// one has all of the process, this one forks, and the copy takes that link and that deputy with it, for a job of their own.
+// one has all of the process, this one forks, and the copy takes that link and that deputy with it, as a new member of the group.
 //
 //   here    its threads stand still; fork; they are let go of                  its former guest ends
 //   there                                            takes hold, says "+"      its guest goes on
@@ -14,11 +14,11 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/control/handover_lock.h"
 #include "supervisor/control/migration_requests.h"
+#include "supervisor/group/supervisor_group.h"
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/lifecycle/residents.h"
 #include "supervisor/lifecycle/termination.h"
-#include "supervisor/migration/handover.h"
 #include "supervisor/migration/relay_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
@@ -27,7 +27,7 @@
 
 namespace omx {
 
-bool RelayMigration::leaves_others_behind() const { return table_.processes().size() > 1 || !residents_.empty() || setup_.colleagues; }
+bool RelayMigration::leaves_others_behind() const { return table_.processes().size() > 1 || !residents_.empty() || group_.is_listed(); }
 
 // What it has in common with them the next node wouldn't know of.
 Status may_part(const DeputyProcess& p) {
@@ -43,10 +43,10 @@ Status may_part(const DeputyProcess& p) {
 }
 
 // Signals that are ahead of our stop are seen to as on every journey. False: it stays, or ends; then all go on.
-bool RelayMigration::stand_still(HomePid pid, std::vector<StandingThread>& threads) {
+bool RelayMigration::stand_still(HomePid pid, std::vector<ParkedThread>& threads) {
     for (auto& [tid, t] : table_.process(pid)->threads) threads.push_back({tid});
     auto parts = [&] { return moves_on(pid) && table_.process(pid) && table_.process(pid)->held.empty(); };
-    for (auto& [tid, status, blocked] : threads) {
+    for (auto& [tid, site, blocked, registers, status] : threads) {
         if (auto t = table_.thread(tid); t && parts()) interrupt(*t), unpark(*t);
         while (parts() && !status) {
             if (!tracee::wait_stop(tid, status)) stay_on_node("it has ended"), lifecycle_.on_thread_ended(tid, std::exchange(status, 0));
@@ -57,7 +57,7 @@ bool RelayMigration::stand_still(HomePid pid, std::vector<StandingThread>& threa
     return parts();
 }
 
-void RelayMigration::go_on_from(std::span<const StandingThread> threads) {
+void RelayMigration::go_on_from(std::span<const ParkedThread> threads) {
     for (auto& t : threads)
         if (t.status && table_.thread(t.tid)) stops_.on_stop(t.tid, t.status);
 }
@@ -66,18 +66,21 @@ void RelayMigration::go_on_from(std::span<const StandingThread> threads) {
 void RelayMigration::part_with(HomePid pid) {
     auto lock = lock_handover(pid);
     if (!lock) return stay_on_node(lock.error().what);
-    std::vector<StandingThread> threads;
+    auto member = group_.add_member();
+    if (!member) return stay_on_node(member.error().what);
+    std::vector<ParkedThread> threads;
     int ends[2];
     if (!stand_still(pid, threads) || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0)
         return go_on_from(threads), stay_on_node("it can't be handed to a supervisor of its own");
     UniqueFd word(ends[0]), its_word(ends[1]);
-    block_signals(threads);
+    park(threads);
     record_event(FlightEvent::handover, pid.value);
     next_->link.prepare_for_fork();
     pid_t copy = fork();
-    if (copy == 0) hooks_.supervise_alone(threads, std::move(its_word));
+    if (copy == 0) hooks_.supervise_alone(threads, std::move(*member), std::move(its_word));
     if (copy > 0) next_->link.leave_to_child();
     its_word.reset();
+    *member = {};
     for (auto& t : threads) tracee::detach(t.tid);
     shutdown(word.get(), SHUT_WR);
     char taken = 0;

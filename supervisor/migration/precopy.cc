@@ -35,7 +35,8 @@ void OutgoingMigration::on_held(const HeldFrame& held) {
 // The node has room for it. Only a thread of its own can make what watches its memory: at the next stop of the main one.
 void OutgoingMigration::start_precopy(Process& p, bool stop_and_copy) {
     p.departure->has_rooms = true;
-    if (stop_and_copy) return send_ahead(p, Precopy::stop_and_copy(p.pid, p.departure->other));
+    // A new fork has done nothing yet that it could go on with, and its family may be too short-lived for rounds.
+    if (stop_and_copy || p.departure->company->family) return send_ahead(p, Precopy::stop_and_copy(p.pid, p.departure->other));
     auto lead = table_.thread(HomeTid(p.pid.value));
     if (!lead || p.stopped || lead->long_write || !lead->call.is_at_home() || TaskStatus(p.pid).has_ended()) return;
     p.departure->precopy = Departure::Precopying::starts;

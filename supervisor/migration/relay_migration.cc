@@ -1,4 +1,4 @@
-// A process goes from the node that it is on to another one, and its job with it, or, if others are in that, to a job of its own
+// A process goes from the node that it is on to another one, and its job with it, or, if others stay behind, to a new supervisor
 // (parts.cc). To the first node that looks like a way home (remote/migration/migration_source.cc), to the next one like the way from there
 // (remote/migration/migration_destination.cc). But its memory doesn't come here, its deputy stays what it is, and a call that can't be left goes on.
 //
@@ -35,6 +35,7 @@
 #include "supervisor/calls/interrupted_calls.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/group/supervisor_group.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/metadata_server.h"
 #include "supervisor/migration/incoming_migration.h"
@@ -295,9 +296,9 @@ void RelayMigration::ask_for_next_image(Process& p, Thread* lead) {
     h.state.advance(MigrationPhase::mapping);
     h.lead = lead->tid;
     incoming_.plan_actions(p);
-    // Yama: ours is no ancestor, but a supervisor that we make may trace whom we may.
+    // Yama: ours is no ancestor, but a supervisor that we make may trace whom we may. Others may be handed to us meanwhile.
     auto ours = static_cast<uint64_t>(getpid());
-    if (leaves_others_behind()) plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, ours}, OMX_OP_MAY_FAIL)});
+    if (leaves_others_behind() || !group_.rows().empty()) plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, ours}, OMX_OP_MAY_FAIL)});
     plan_ops(h, asking_for_barriers());
     h.work.push_back([this, &h, lead] {
         h.image->barriers = barriers_told(lead->process->slots->slot(lead->slot).ops);
@@ -434,7 +435,7 @@ void RelayMigration::has_moved_on(Process& p) {
 }
 
 // The link is that node's. `standing`: its threads, if they have just been taken hold of.
-void RelayMigration::go_on_there(Process& p, NextNode& next, Homecoming& h, std::span<const StandingThread> standing) {
+void RelayMigration::go_on_there(Process& p, NextNode& next, Homecoming& h, std::span<const ParkedThread> standing) {
     record_event(FlightEvent::migration_commit, p.pid.value);
     p.is_now(true, "");
     p.moves++;

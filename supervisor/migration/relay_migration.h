@@ -4,8 +4,9 @@
 #include <functional>
 #include <vector>
 
+#include "supervisor/base/group_setup.h"
 #include "supervisor/fs/file_server.h"
-#include "supervisor/migration/handover.h"
+#include "supervisor/process/parking.h"
 
 namespace omx {
 
@@ -27,6 +28,7 @@ class JobPolicy;
 class ProcessTable;
 class Residents;
 class SignalRouter;
+class SupervisorGroup;
 class SyscallServer;
 class Termination;
 
@@ -37,11 +39,11 @@ public:
     struct Hooks {
         std::function<bool()> hear_link;
         std::function<void()> repeat_listing_queries;
-        std::function<void(std::span<StandingThread>, UniqueFd word)> supervise_alone;
+        std::function<void(std::span<ParkedThread>, GroupSetup, UniqueFd word)> supervise_alone;
     };
 
-    RelayMigration(JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Control& control, JobStats& stats,
-                   Residents& residents, SharedFiles& shared, KeptFiles& kept, ProcessTable& table,
+    RelayMigration(JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Control& control, SupervisorGroup& group,
+                   JobStats& stats, Residents& residents, SharedFiles& shared, KeptFiles& kept, ProcessTable& table,
                    const MigrationRegistry& registry, JobPolicy& policy, JobReport& report, NodeSession& session,
                    MigrationRequests& requests, FileServer& file_server, MetadataServer& metadata,
                    SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, Termination& termination,
@@ -51,6 +53,7 @@ public:
           link_(link),
           lanes_(lanes),
           control_(control),
+          group_(group),
           stats_(stats),
           residents_(residents),
           shared_(shared),
@@ -86,7 +89,7 @@ public:
     // Only while a process is being relayed.
     NextNode& next_node() const { return *next_; }
     const std::string& why_not_next() const { return why_not_next_; }
-    void go_on_there(Process&, NextNode&, Homecoming&, std::span<const StandingThread> = {});
+    void go_on_there(Process&, NextNode&, Homecoming&, std::span<const ParkedThread> = {});
 
 private:
     bool hear_next_node();
@@ -101,8 +104,8 @@ private:
     void take_up_link(NextNode&);
     std::unique_ptr<NextNode> drop_next_node();
     bool leaves_others_behind() const;
-    bool stand_still(HomePid, std::vector<StandingThread>&);
-    void go_on_from(std::span<const StandingThread>);
+    bool stand_still(HomePid, std::vector<ParkedThread>&);
+    void go_on_from(std::span<const ParkedThread>);
     void part_with(HomePid);
     void has_parted(Process&);
 
@@ -111,6 +114,7 @@ private:
     Link& link_;
     Lanes& lanes_;
     Control& control_;
+    SupervisorGroup& group_;
     JobStats& stats_;
     Residents& residents_;
     SharedFiles& shared_;

@@ -31,17 +31,16 @@ private:
 };
 }  // namespace
 
-void add_earlier_stays(DeputyThread& t, const HomeCall& call) {
+void add_earlier_stays(DeputyThread& t, const HomeCall& call, int64_t result) {
     auto& p = *t.process;
+    MailboxMemory memory(t);
+    if (reads_usage(call.nr)) p.usage.add_to_answer(call.nr, call.deputy, result, memory, is_reaped);
     if (!reads_cpu_time(call.nr, call.guest)) return;
     p.remote_cpu.note_read();
-    MailboxMemory memory(t);
     p.remote_cpu.add_to_answer(p.pid, t.tid, call.nr, call.deputy, memory, RemoteCpuTime::Clocks::of_threads);
 }
 
-void on_watched_call(DeputyThread& t) {
-    user_regs_struct regs;
-    if (!tracee::registers(t.tid, regs)) return;
+void on_watched_call(DeputyThread& t, const user_regs_struct& regs) {
     auto& p = *t.process;
     auto result = static_cast<int64_t>(regs.rax);
     // These stops count as sleeps, by whose number one wait is told from the next.
@@ -51,10 +50,12 @@ void on_watched_call(DeputyThread& t) {
     auto args = call_arguments(regs);
     // A 32-bit program gives the same numbers to other calls.
     constexpr uint64_t kCodeSegment64 = 0x33;
-    if (result < 0 || regs.cs != kCodeSegment64 || !reads_cpu_time(regs.orig_rax, args)) return;
+    if (result < 0 || regs.cs != kCodeSegment64) return;
     ProcessMemory memory;
     memory.through(t.tid);
-    p.remote_cpu.add_to_answer(p.pid, t.tid, regs.orig_rax, args, memory, RemoteCpuTime::Clocks::all);
+    if (reads_usage(regs.orig_rax)) p.usage.add_to_answer(regs.orig_rax, args, result, memory, is_reaped);
+    if (reads_cpu_time(regs.orig_rax, args))
+        p.remote_cpu.add_to_answer(p.pid, t.tid, regs.orig_rax, args, memory, RemoteCpuTime::Clocks::all);
 }
 
 }  // namespace omx

@@ -14,12 +14,15 @@
 #include "supervisor/process/shared_files.h"
 #include "protocol/migration/migration_state.h"
 #include "supervisor/calls/slots.h"
+#include "supervisor/process/unfinished_writes.h"
 
 namespace omx {
 
 // Who leave home together, because they share memory: all of them, or nobody.
 struct Company {
     std::vector<HomePid> all;
+    // The same for forks of one parent, whose memories are much alike: the node keeps one for the next. 0: none.
+    uint64_t family = 0;
     std::vector<HomePid> at_home;        // who was there when they were asked, and shares nothing with them
     std::map<FileId, uint64_t> memory;   // what they share that has no file: how they name it on their way
     SentMemory sent;                     // … and what of it is in the pages of one of them
@@ -42,6 +45,7 @@ struct Departure {
     MigrationState state;
     std::shared_ptr<Company> company;    // itself included
     HomeCapture capture;
+    UnfinishedWrites writes;
     bool expected_there = false;         // the node has what it maps
     OtherSide other;                     // … and room for what goes while it runs: see precopy.cc
     bool has_rooms = false;

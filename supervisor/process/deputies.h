@@ -5,7 +5,9 @@
 #include "loader/vdso/leave_vdsos.h"
 #include "loader/dump/proc_view.h"
 #include "protocol/syscalls/marshal.h"
-#include "supervisor/base/colleagues.h"
+#include "protocol/event/loop.h"
+#include "supervisor/base/call_watch.h"
+#include "supervisor/base/steering.h"
 #include "supervisor/process/departure.h"
 #include "supervisor/process/homecoming.h"
 #include "supervisor/calls/deputy_call.h"
@@ -14,6 +16,7 @@
 #include "supervisor/process/new_program.h"
 #include "supervisor/process/next_node.h"
 #include "supervisor/base/remote_cpu_time.h"
+#include "supervisor/base/remote_usage.h"
 #include "supervisor/calls/slots.h"
 #include "supervisor/calls/time_outs.h"
 #include "supervisor/calls/told_calls.h"
@@ -94,10 +97,12 @@ struct DeputyProcess {
     // It waits behind its execve until its guest is gone, to go on at home: see detacher.cc.
     std::optional<Judgement> staying;
     std::optional<user_regs_struct> fresh;    // at its exec; it is watched for its first call
-    std::optional<NewProgram> handed;         // at its exec, by a colleague: it hasn't stopped here yet
-    std::optional<size_t> parent_at;          // its parent is a colleague's
     CpuTimeUsed used;                         // on nodes, as of its last program's end there
     RemoteCpuTime remote_cpu;
+    RemoteUsage usage;
+    // At home it stops at each system call.
+    CallWatch watch;
+    bool is_watched() const { return remote_cpu.must_be_added_at_home() || watch.is_on(); }
     CpuNeeds cpu_needs;
     Steering steering;
     bool keeps_its_node = false;              // its next program: see kKeepsItsNode
@@ -200,9 +205,9 @@ bool shorten_woken_wait(DeputyThread&, user_regs_struct&, GuestMemory&, const Wa
 
 // cpu_clocks.cc
 // Behind a successful call of a deputy.
-void add_earlier_stays(DeputyThread&, const HomeCall&);
+void add_earlier_stays(DeputyThread&, const HomeCall&, int64_t result);
 // At a system call stop of a thread at home.
-void on_watched_call(DeputyThread&);
+void on_watched_call(DeputyThread&, const user_regs_struct&);
 
 // timers.cc
 Result<std::vector<CpuTimerState>> cpu_timers_of(const DeputyProcess&);

@@ -39,6 +39,7 @@ enum class Hold {
     keep,          // nothing is taken
     let_go,        // it only has to be let go of
     hand_over,     // nothing, but it begins on another node
+    await_node,    // nothing, and it begins at home only if its node refuses it
     exec_again,    // it has lost something by this exec already: it executes once more, with nobody tracing
 };
 

@@ -40,11 +40,16 @@ static_assert(sizeof(RestFrame) + kRedZoneBytes == OMX_REST_DEPTH);
 
 bool has_message(uint64_t nr) { return nr == SYS_sendmsg || nr == SYS_recvmsg; }
 
+uint64_t rest_offset() {
+    static const uint64_t kOffset = vdso_symbol(our_vdso(), "__omx_rest").value_or(0);
+    return kOffset;
+}
+
 std::optional<uint64_t> rest_code(const DeputyThread& t, ProcessMemory& memory) {
     auto& vdsos = t.process->vdsos;
     if (!vdsos) vdsos = vdsos_of(t.tid);
     uint64_t vdso = vdsos->ours.start;
-    static const uint64_t offset = vdso_symbol(our_vdso(), "__omx_rest").value_or(0);
+    uint64_t offset = rest_offset();
     std::array<std::byte, 48> code{};
     bool is_there = vdso && memory.read(GuestAddr(vdso + offset), code) == code.size() &&
                     std::ranges::equal(code, our_vdso().subspan(offset, code.size()));
@@ -169,12 +174,15 @@ bool can_finish_in_frame(const DeputyThread& t, const user_regs_struct& regs) {
 
 std::optional<user_regs_struct> enter_rest_frame(const DeputyThread& t, const LongWrite& w, ProcessMemory& memory) {
     auto code = rest_code(t, memory);
-    if (!code) return std::nullopt;
+    return code ? write_rest_frame(w, *code - rest_offset(), memory) : std::nullopt;
+}
+
+std::optional<user_regs_struct> write_rest_frame(const LongWrite& w, uint64_t vdso, ProcessMemory& memory) {
     auto regs = begun_anew(w);
     RestFrame frame{
         .nr = regs.rax, .args = {regs.rdi, regs.rsi, regs.rdx, regs.r10}, .return_to = w.regs.rip, .done = w.done};
     regs.rsp -= OMX_REST_DEPTH;
-    regs.rip = *code;
+    regs.rip = vdso + rest_offset();
     if (frame.nr == SYS_sendfile)
         regs.r10 = w.total - w.done;  // The kernel has advanced the offset.
     else if (w.pieces.empty())

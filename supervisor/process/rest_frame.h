@@ -24,4 +24,7 @@ bool can_finish_in_frame(const DeputyThread&, const user_regs_struct&);
 // or if the process has never been away and so lacks our vDSO.
 std::optional<user_regs_struct> enter_rest_frame(const DeputyThread&, const LongWrite&, ProcessMemory&);
 
+// The same for a process that has our vDSO at `vdso`, or will have it there on its node.
+std::optional<user_regs_struct> write_rest_frame(const LongWrite&, uint64_t vdso, ProcessMemory&);
+
 }  // namespace omx

@@ -16,7 +16,7 @@
 
 #include "protocol/transport/link.h"
 #include "protocol/base/unique_fd.h"
-#include "supervisor/process/file_lease.h"
+#include "supervisor/host/file_lease.h"
 
 namespace omx {
 

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "protocol/wire/frames.h"
-#include "supervisor/process/file_lease.h"
+#include "supervisor/host/file_lease.h"
 
 namespace omx {
 

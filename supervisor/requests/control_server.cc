@@ -9,16 +9,20 @@
 #include "loader/procfs/proc_files.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/tunnel_address.h"
+#include "supervisor/base/caller_stderr.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/node_trust.h"
 #include "supervisor/base/reasons.h"
-#include "supervisor/cluster/balancer_client.h"
+#include "supervisor/cluster/move_orders.h"
+#include "supervisor/cluster/mover.h"
 #include "supervisor/cluster/job_balancing.h"
 #include "supervisor/control/handover_lock.h"
 #include "supervisor/control/job_inheritance.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/fs/home_procfs.h"
+#include "supervisor/group/supervisor_group.h"
 #include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/handovers.h"
 #include "supervisor/lifecycle/residents.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
@@ -63,11 +67,12 @@ static bool may_leave_later(DeputyProcess&);
 
 void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::list) return tell_all(client);
-    if (ask.wish == Wish::call_off) return call_off(client);
+    if (ask.wish == Wish::call_off) return call_off(client, ask.pid);
     auto p = table_.process(ask.pid);
     if (!p && !residents_.find(ask.pid)) return control_.refuse(client, kNotInThisJob);
     // Its next supervisor would not hear of a change.
-    if (p && !p->away && ask.wish != Wish::whose && requests_.next_tracer_of(ask.pid)) return control_.refuse(client, kChangesSupervisor);
+    if (p && !p->away && ask.wish != Wish::whose && (requests_.next_tracer_of(ask.pid) || handovers_.is_leaving(ask.pid)))
+        return control_.refuse(client, kChangesSupervisor);
     if (ask.wish == Wish::detach && !control_.is_owner(client))
         return control_.refuse(client, "only its owner can let go of it");
     if (ask.wish == Wish::steer) return on_steer(client, ask);
@@ -76,21 +81,12 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.by_balancer && ask.place != kByOwnerOfHome && balancing_.is_locked(*p)) return control_.refuse(client, "it is locked");
     if (ask.wish == Wish::away || ask.wish == Wish::next_node) policy_.reread();
     if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
-    if ((p && p->ending) || !(session_.is_up() || balancing_.has_balancer())) return control_.refuse(client, "it is about to end");
+    if ((p && p->ending) || !(session_.is_up() || balancing_.has_balancer() || !group_.rows().empty())) return control_.refuse(client, "it is about to end");
     Asker asker{.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place,
                 .takes_over = ask.wish == Wish::detach && !ask.place.empty(), .has_pinned = p && p->balanced && !ask.by_balancer};
     if (ask.wish == Wish::away) {
-        balancing_.note_link_used();
-        if (!session_.is_up() && ask.place.empty()) return control_.refuse(client, "the link to its node is gone");
-        bool ours = session_.is_up() && (ask.place.empty() || ask.place == setup_.node_name || ask.place == place_of_address(setup_.node_address));
-        if (!ours && !control_.is_owner(client))
-            return control_.refuse(client, fmt::format("the node of its job is {}; only its owner can take it to another",
-                                                       setup_.node_name));
-        if (!ours) {
-            auto address = setup_.colleagues ? setup_.colleagues->address_of(ask.place) : "";
-            return control_.send(client, FrameType::moved, MovedFrame{
-                .step = MovedFrame::Step::other_node, .text = address.empty() ? setup_.node_name : address});
-        }
+        if (!leads_to_own_node(client, ask)) return;
+        orders_.on_requested(ask.pid);
         if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
         if (p = table_.process(ask.pid); !p) return control_.refuse(client, "it has ended");
         if (auto fits = check_limits(ask.pid, setup_.node_limits); !fits && !p->away) return control_.refuse(client, fits.error().what);
@@ -107,6 +103,27 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (comes_home) bring_home(*p, ask.wish, ask.by_balancer, ask.place);
     requests_.requests().push_back(std::move(asker));
     if (comes_home && ask.wish == Wish::detach) detacher_.detach_at_home(*p);
+}
+
+// Of a request to go away. False: it has been answered, or has become an order.
+bool ControlServer::leads_to_own_node(uint64_t client, const AskFrame& ask) {
+    if (!session_.is_up() && ask.place.empty()) return control_.refuse(client, "the link to its node is gone"), false;
+    auto node = ask.place.starts_with(kNodeRequest) ? from_hex<NodeSpec>(std::string_view(ask.place).substr(kNodeRequest.size())) : std::nullopt;
+    bool is_own = node ? session_.leads_to(node->address) && (setup_.allows_richer_cpus || !node->allows_richer_cpus)
+                       : ask.place.empty() || ask.place == setup_.node_name || ask.place == place_of_address(setup_.node_address);
+    if (is_own && session_.is_up()) return true;
+    if (!control_.is_owner(client)) {
+        control_.refuse(client, fmt::format("the node of its job is {}; only its owner can take it to another", setup_.node_name));
+    } else if (node && group_.leader()) {
+        auto held = detacher_.take_back_residents(ask.pid);
+        held ? orders_.start({.pid = ask.pid, .node = *node, .command = client}) : control_.refuse(client, held.error().what);
+    } else {
+        auto is_named = [&](const SupervisorRow& row) { return row.state == SupervisorRow::State::open && row.name.get() == ask.place; };
+        auto named = std::ranges::find_if(group_.rows(), is_named);
+        auto address = named == group_.rows().end() ? "" : named->address.get();
+        control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::other_node, .text = address.empty() ? setup_.node_name : address});
+    }
+    return false;
 }
 
 void ControlServer::bring_home(Process& p, Wish wish, bool by_balancer, std::string_view place) {
@@ -158,29 +175,28 @@ void ControlServer::on_library(int socket, std::string_view request) {
     bool has_fewer_rights = TaskStatus(pid).number("NoNewPrivs") != TaskStatus(HomePid(getpid())).number("NoNewPrivs");
     if (auto subject = asks_for_inheritance(request)) return send_job_of(*subject, socket, !has_fewer_rights);
     if (!p && !residents_.find(pid)) return;
-    auto mover = mover_for(setup_);
-    mover.order.request = {peer.pid, has_fewer_rights || (p && p->steering.confinement), std::string(request)};
     policy_.reread();
-    mover.order.options.rules = policy_.rules();
-    mover.caller = socket;
-    if (auto started = start_mover(mover); !started) answer_library(socket, std::unexpected(started.error()));
+    JobOptions options = setup_;
+    options.rules = policy_.rules();
+    LibraryRequest asked{peer.pid, has_fewer_rights || (p && p->steering.confinement), std::string(request)};
+    if (auto started = start_mover(asked, options, socket); !started) answer_library(socket, std::unexpected(started.error()));
 }
 
 void ControlServer::send_job_of(HomePid pid, int socket, bool with_descriptors) {
     auto p = table_.process(pid);
     if (!p && !residents_.find(pid)) return send_no_inheritance(socket);
-    auto mover = mover_for(setup_);
-    JobStanding standing{.options = std::move(mover.order.options), .trusts_other_users = trusts_other_users(), .is_away = p && p->away};
+    JobStanding standing{.options = setup_, .trusts_other_users = trusts_other_users(), .is_away = p && p->away};
     standing.options.rules = policy_.rules();
     if (p) standing.cpu_suspects = p->cpu_needs.suspects();
     if (p && p->balanced) {
-        standing.daemon = balancing_.daemon_socket();
+        standing.daemon = setup_.daemon;
     } else if (p && !p->wanted_home && session_.is_up()) {
         standing.node = place_of_address(setup_.node_address);
         standing.has_embedded_node = setup_.node_address.empty();
     }
     // Only a supervisor with a balancer listens to the tie.
-    std::array descriptors{mover.messages, mover.stats, mover.trace, standing.daemon.empty() ? -1 : mover.tie};
+    std::array descriptors{reader_awaits_end(setup_.messages.get()) ? -1 : setup_.messages.get(), setup_.stats_file.get(),
+                           setup_.trace_file.get(), standing.daemon.empty() ? -1 : setup_.tie.get()};
     if (!with_descriptors) descriptors.fill(-1);
     send_inheritance(socket, standing, descriptors);
 }
@@ -195,7 +211,8 @@ void ControlServer::answer_at_once(uint64_t client, const AskFrame& ask) {
 }
 
 // The process goes on where it was, and who has asked hears so; or it is too late for that, and he hears that it is there.
-void ControlServer::call_off(uint64_t client) {
+void ControlServer::call_off(uint64_t client, HomePid pid) {
+    if (orders_.call_off(pid, client)) return;
     auto asker = std::ranges::find(requests_.requests(), client, &Asker::client);
     auto p = asker == requests_.requests().end() ? nullptr : table_.process(asker->pid);
     if (!p) return;
@@ -271,7 +288,7 @@ void ControlServer::tell_one(uint64_t client, PlacedFrame said, std::optional<st
     auto dir = ProcDir::open(said.pid);
     auto home = dir ? dir->read_text("stat") : std::unexpected(dir.error());
     if (auto t = table_.thread(HomeTid(said.pid.value)); home) {
-        TaskStat stat(t ? procfs_.proc_text(*t, ProcFile::stat, *home, use_there, false) : *home);
+        TaskStat stat(t ? procfs_.proc_text(*t, {t->tid, false, ProcFile::stat}, *home, use_there, false) : *home);
         said.cpu_ms = (stat[TaskStat::user] + stat[TaskStat::system]) * 1000 / static_cast<uint64_t>(sysconf(_SC_CLK_TCK));
         said.resident_bytes = stat[TaskStat::resident] * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
     }

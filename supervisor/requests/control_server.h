@@ -10,17 +10,20 @@ namespace omx {
 
 class Control;
 class Detacher;
+class Handovers;
 class HomeProcfs;
 class IncomingMigration;
 class JobBalancing;
 struct JobSetup;
 class MigrationRequests;
+class MoveOrders;
 class NodeSession;
 class OutgoingMigration;
 class JobPolicy;
 class ProcessTable;
 class RelayMigration;
 class Residents;
+class SupervisorGroup;
 
 struct Listed {
     uint64_t client;
@@ -32,13 +35,14 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    ControlServer(const JobSetup& setup, Link& link, Control& control, Residents& residents, ProcessTable& table,
-                  JobPolicy& policy, NodeSession& session, MigrationRequests& requests, HomeProcfs& procfs,
-                  Detacher& detacher, OutgoingMigration& outgoing, IncomingMigration& incoming, RelayMigration& relay,
-                  JobBalancing& balancing)
+    ControlServer(const JobSetup& setup, Link& link, Control& control, SupervisorGroup& group, Residents& residents,
+                  ProcessTable& table, JobPolicy& policy, NodeSession& session, MigrationRequests& requests,
+                  HomeProcfs& procfs, Detacher& detacher, Handovers& handovers, OutgoingMigration& outgoing,
+                  IncomingMigration& incoming, RelayMigration& relay, JobBalancing& balancing, MoveOrders& orders)
         : setup_(setup),
           link_(link),
           control_(control),
+          group_(group),
           residents_(residents),
           table_(table),
           policy_(policy),
@@ -46,10 +50,12 @@ public:
           requests_(requests),
           procfs_(procfs),
           detacher_(detacher),
+          handovers_(handovers),
           outgoing_(outgoing),
           incoming_(incoming),
           relay_(relay),
-          balancing_(balancing) {}
+          balancing_(balancing),
+          orders_(orders) {}
 
     void on_ask(uint64_t client, const AskFrame&);
     void on_library(int socket, std::string_view request);
@@ -65,7 +71,8 @@ private:
     void send_job_of(HomePid, int socket, bool with_descriptors);
     void bring_home(Process&, Wish, bool by_balancer, std::string_view place);
     bool gives_up_handover(Asker&, Process&);
-    void call_off(uint64_t client);
+    void call_off(uint64_t client, HomePid);
+    bool leads_to_own_node(uint64_t client, const AskFrame&);
     void tell_all(uint64_t client);
     void tell_one(uint64_t client, PlacedFrame, std::optional<std::string_view> use_there);
     void answer_at_once(uint64_t client, const AskFrame&);
@@ -74,6 +81,7 @@ private:
     const JobSetup& setup_;
     Link& link_;
     Control& control_;
+    SupervisorGroup& group_;
     Residents& residents_;
     ProcessTable& table_;
     JobPolicy& policy_;
@@ -81,10 +89,12 @@ private:
     MigrationRequests& requests_;
     HomeProcfs& procfs_;
     Detacher& detacher_;
+    Handovers& handovers_;
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
     RelayMigration& relay_;
     JobBalancing& balancing_;
+    MoveOrders& orders_;
 
     std::map<uint64_t, Listed> listed_;  // By the id of the query for its usage on the node.
 };

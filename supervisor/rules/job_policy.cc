@@ -94,7 +94,9 @@ JobPolicy::AfterExec JobPolicy::on_exec(DeputyProcess& p, bool is_closed) {
     steering.expected_bytes = 0;
     if (is_closed || !has_rules()) return AfterExec::at_event;
     p.program = program_of(p.pid);
-    auto wanted = rules_of(p).confinement;
+    auto rules = rules_of(p);
+    steering.is_wide = rules.is_wide.value_or(steering.is_wide);
+    const auto& wanted = rules.confinement;
     auto fingerprint = wanted.fingerprint();
     if (!fingerprint || fingerprint == steering.confinement) return AfterExec::at_event;
     auto done = injector_.reach_call_stop(HomeTid(p.pid.value)) ? confine(injector_, p.pid, wanted) : false;

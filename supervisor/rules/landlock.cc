@@ -80,4 +80,9 @@ Status grant_all_but(int ruleset, const Confinement& wanted, HandledAccess handl
     return {};
 }
 
+bool denies_path(const std::string& value, const std::string& file) {
+    auto denied = resolved(value), path = resolved(file);
+    return !denied || !path || std::ranges::mismatch(*denied, *path).in1 == denied->end();
+}
+
 }  // namespace omx

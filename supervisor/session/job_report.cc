@@ -10,6 +10,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/output.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/group/supervisor_group.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/lanes.h"
 
@@ -45,24 +46,16 @@ void JobReport::trace(HomeTid tid, const std::string& call, uint32_t nr, int64_t
     }
 }
 
-// All others of the job have come to their end, reaped or not. Then is the time to tell what it cost: nobody waits for
-// us.
-bool JobReport::is_last(const Thread& t) const {
-    bool here = std::ranges::all_of(table_.threads(),
-                                    [&](auto& other) { return other.second == &t || other.second->call.has_ended(); });
-    auto all = setup_.colleagues;
-    if (!here || !all || !setup_.stats_file) return here;
-    return all->ask_all(Colleagues::News::are_you_done) && all->ask_all(Colleagues::News::write_stats);
-}
-
 // The caller may read the file as soon as the command has exited, even if other processes go on.
 void JobReport::write_stats_at_end_of(const Thread& t) {
     if (!setup_.stats_file) return;
-    if (is_last(t)) return write_stats();
-    auto is_over = [&](auto& other) { return other.second.get() == &t || other.second->call.has_ended(); };
+    auto is_over = [&](auto& other) { return std::to_address(other.second) == &t || other.second->call.has_ended(); };
+    bool is_last_here = std::ranges::all_of(table_.threads(), is_over);
+    if (is_last_here && group_.rows().empty()) return write_stats();
     if (t.process->pid != setup_.command || !std::ranges::all_of(t.process->threads, is_over)) return;
-    if (setup_.colleagues) setup_.colleagues->ask_all(Colleagues::News::write_stats_so_far);
-    write_stats(false);
+    bool is_last = is_last_here && group_.ask_all(Notice::are_you_done);
+    group_.ask_all(is_last ? Notice::write_stats : Notice::write_stats_so_far);
+    write_stats(is_last);
 }
 
 void JobReport::write_stats(bool complete) {

@@ -9,13 +9,15 @@ namespace omx {
 struct JobStats;
 class Lanes;
 class ProcessTable;
+class SupervisorGroup;
 
 class JobReport {
 public:
     using Thread = DeputyThread;
 
-    JobReport(const JobSetup& setup, Link& link, Lanes& lanes, JobStats& stats, ProcessTable& table)
-        : setup_(setup), link_(link), lanes_(lanes), stats_(stats), table_(table) {}
+    JobReport(const JobSetup& setup, Link& link, Lanes& lanes, JobStats& stats, SupervisorGroup& group,
+              ProcessTable& table)
+        : setup_(setup), link_(link), lanes_(lanes), stats_(stats), group_(group), table_(table) {}
 
     void tell_person(const std::string& line);
     void trace(HomeTid, const std::string& call, uint32_t nr, int64_t result, std::string_view where);
@@ -25,12 +27,11 @@ public:
     void add_former_link(const Link& link) { former_links_ += link.counters(); }
 
 private:
-    bool is_last(const Thread&) const;
-
     const JobSetup& setup_;
     Link& link_;
     Lanes& lanes_;
     JobStats& stats_;
+    SupervisorGroup& group_;
     ProcessTable& table_;
 
     StatsFile stats_file_{setup_.stats_file.get(), setup_.messages.get()};

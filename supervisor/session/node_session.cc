@@ -26,7 +26,8 @@ void NodeSession::prepare_to_rejoin() {
 }
 
 void NodeSession::link_broke(const Error& why) {
-    if (!reconnection_ || why.code != ECONNRESET) return link_lost(why);
+    bool is_idle = !setup_.daemon.empty() && !setup_.is_bound_to_node && table_.processes().empty();
+    if (!reconnection_ || why.code != ECONNRESET || is_idle) return link_lost(why);
     broken_ = why;
     loop_.unwatch_readable(link_.fd());
     lanes_.end_all();
@@ -80,7 +81,7 @@ SilenceWatch::Interest NodeSession::interest_in_node() const {
     if (!link_up_) return none;
     auto is_signalled = [](const auto& each) {
         const auto& p = *each.second;
-        return p.away && !p.guest_gone && (p.kill_sent || p.told_to_die || !p.held.empty() || p.signals_on_their_way);
+        return p.away && !p.guest_gone && (p.staying || p.kill_sent || p.told_to_die || !p.held.empty() || p.signals_on_their_way);
     };
     if (broken_ || std::ranges::any_of(table_.processes(), is_signalled)) return urgent;
     if (!isatty(setup_.messages.get())) return none;
@@ -101,6 +102,10 @@ void NodeSession::tell_what_waits() {
     report_.tell_person(fmt::format("node {} does not answer; waiting for process{} {}. Signals that a program handles "
                                     "wait too, but ^Z and kill -9 work",
                                     setup_.node_name, waiting.size() > 1 ? "es" : "", fmt::join(names, ", ")));
+}
+
+bool NodeSession::leads_to(const std::string& address) const {
+    return link_up_ && (address == setup_.node_address || address == peer_address(link_.fd()).value_or(""));
 }
 
 void NodeSession::close_link() {
@@ -144,7 +149,7 @@ void NodeSession::on_lane_ask(const LaneAsk& ask) {
 
 void NodeSession::on_clock_ask(const ClockAsk& ask) {
     link_.send(FrameType::clock, 0, home_clocks(ask.asked));
-    if (setup_.colleagues) setup_.colleagues->node_says(ask.at_work);
+    hooks_.on_load(ask.at_work);
 }
 
 // A guest's clock must follow when somebody sets ours, also a guest that waits for nothing else.

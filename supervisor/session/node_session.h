@@ -26,6 +26,8 @@ public:
         std::function<bool()> hear_link;
         // Called several times a second while the node does not answer.
         std::function<void()> on_silence = [] {};
+        // The node has said how many threads it has that are runnable.
+        std::function<void(unsigned)> on_load = [](unsigned) {};
     };
 
     NodeSession(const JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Spinner& spinner, ProcessTable& table,
@@ -57,6 +59,8 @@ public:
     // Only after go_down.
     void close_link();
     bool is_up() const { return link_up_; }
+    // The address is as it was given, or in numbers.
+    bool leads_to(const std::string& address) const;
     bool is_broken() const { return broken_.has_value(); }
     SilenceWatch& silence() { return silence_; }
     const std::string& last_words() const { return line_of_each_; }

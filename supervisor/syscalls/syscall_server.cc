@@ -330,6 +330,7 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
 // ---- slots ----
 
 void SyscallServer::collect(Thread& t) {
+    if (t.call.has_guest_call() && reads_usage(t.call.active()->call.nr)) hooks_.hear_group();      // what its children have used
     t.call.finish();
     if (std::exchange(t.stops_when_ready, false)) interrupt(t);
     if (!t.call.active()) return;
@@ -351,7 +352,7 @@ void SyscallServer::collect(Thread& t) {
     constexpr auto kNoTime = microseconds(120);               // twice as long as it is watched: the news takes some, too
     if (active.call.nr == t.waited.nr && steady_clock::now() - active.since < kNoTime) t.waited = {};
     auto head = head_of(t, active);
-    if (head.result >= 0) add_earlier_stays(t, active.call);
+    if (head.result >= 0) add_earlier_stays(t, active.call, head.result);
     switch (active.call.nr) {
         case SYS_clone:
             return lifecycle_.finish_clone_if_ready(t);
@@ -394,8 +395,6 @@ ReplyHead head_of(DeputyThread& t, const ActiveCall& active) {
 
 void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::string_view where) {
     auto active = t.call.answer();
-    bool waited = active.call.nr == SYS_wait4 || active.call.nr == SYS_waitid;
-    if (waited && setup_.colleagues) setup_.colleagues->hear();            // what that child has used
     late_writes_.correct_result(t.tid, active.call.nr, head);
     std::optional<Link::Together> together;
     if (delegations_.is_wanted_by(t.tid) && !active.pages) together.emplace(link_);

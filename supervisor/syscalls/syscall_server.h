@@ -40,6 +40,7 @@ public:
     using Thread = DeputyThread;
     struct Hooks {
         std::function<bool()> hear_children;
+        std::function<void()> hear_group;
     };
 
     SyscallServer(const JobSetup& setup, Link& link, Lanes& lanes, JobStats& stats, KnownDescriptors& descriptors,

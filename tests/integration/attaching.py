@@ -341,9 +341,9 @@ if __name__ == "__main__":
     expect_all("testnode")
     ask(ctx, "migrate", process.pid, other.address)
     ctx.expect(all(guest_of(pid) in processes.descendants(other.pid) for pid in family), "not all are on the other node")
-    end_of_attach(ctx, attached)
     got = ctx.end(process, b"\n")
     ctx.expect(got == (0, b"True 1500\n", b""), f"it ended with {got}")
+    end_of_attach(ctx, attached)
 
 
 def case_shared_file_is_mapped_wherever_its_process_is(ctx):

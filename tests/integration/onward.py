@@ -70,7 +70,7 @@ def case_a_process_goes_straight_to_another_node(ctx):
 
 
 def case_a_process_goes_straight_and_leaves_others_behind(ctx):
-    """Its new supervisor keeps nothing of the old one's, which may end before it."""
+    """Its new supervisor keeps nothing of the old one's link, which may end before it."""
     first, other = ctx.stage.node(), others_node(ctx)
     process, memory = start_with_memory(ctx, first, under=("sh", "-c", '"$@"; exit', "sh"))
     child, = processes.descendants(process.pid)
@@ -81,7 +81,7 @@ def case_a_process_goes_straight_and_leaves_others_behind(ctx):
     ctx.expect(tracer_of(child) not in (0, supervisor), "it has no supervisor of its own")
     ask(ctx, "detach", process.pid)
     works_there = lambda: "omxsup-worker" in map(processes.name_of, processes.descendants(first.pid))
-    wait_until(ctx, lambda: processes.has_ended(supervisor) and not works_there(), "its former job goes on")
+    wait_until(ctx, lambda: not works_there(), "its former node still has the job")
     through_home = went_by_home(ctx, process, memory)
     ctx.expect(through_home < MEBIBYTES / 2, f"{through_home} MiB went by home")
 

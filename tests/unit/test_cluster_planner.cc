@@ -44,7 +44,7 @@ TEST_CASE_FIXTURE(TwoSites, "the planner says why a process stays at home") {
     SUBCASE("idle") { work.demand = 0.1F, expected = MoveReason::idle; }
     SUBCASE("many calls") { work.calls_per_cpu_s = 5000, expected = MoveReason::io_bound; }
     SUBCASE("many bytes") { work.bytes_per_cpu_s = node.bytes_per_s, expected = MoveReason::io_bound; }
-    SUBCASE("enough CPUs") { home.cpus = 2, node.speed = 4, expected = MoveReason::not_overloaded; }
+    SUBCASE("enough CPUs") { home.cpus = 2, node.speed = 1.1F, expected = MoveReason::not_overloaded; }
     SUBCASE("the loads would swap") { node.load = 1, expected = MoveReason::no_gain; }
     SUBCASE("a slow node") { node.speed = 0.4F, expected = MoveReason::no_gain; }
     SUBCASE("resident") { work.resident = true, expected = MoveReason::resident; }

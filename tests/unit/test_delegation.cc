@@ -2,7 +2,6 @@
 
 #include <random>
 
-#include "policy/cluster/program_history.h"
 #include "remote/cache/large_twin.h"
 #include "remote/delegation/read_buffer.h"
 #include "remote/delegation/written_files.h"
@@ -73,28 +72,6 @@ TEST_CASE("a large twin reports exactly the bytes that have changed") {
     });
     CHECK((home == wanted));
     twin->take(node.data(), -1, [](auto) { FAIL("a change is reported twice"); });
-}
-
-TEST_CASE("programs are placed by their usual run and by the runs that are under way") {
-    ProgramHistory history;
-    auto run = [&](const std::string& key, float cpu_s) {
-        bool was_expected = history.on_started(1, key, 1, 0).has_value();
-        history.on_ended({1, {cpu_s}}, 0);
-        return was_expected;
-    };
-    CHECK_FALSE(run("sh", 0.005F));
-    CHECK_FALSE(run("sh", 60));
-    CHECK_FALSE(run("sh", 0.005F));
-    CHECK_FALSE(run("cc1", 1));
-    std::vector<size_t> places;
-    for (int32_t pid = 2; pid < 6; pid++) {
-        REQUIRE(history.on_started(pid, "cc1", 1, 1));
-        std::vector<Site> sites{{.id = 1, .load = 1}, {.id = 2, .memory = {1e9F}}};  // Home's load is the ended run's.
-        history.correct_loads(sites, pid, 1);
-        places.push_back(plan_placement({.remaining_s = 1}, sites).value_or(PlannedMove()).target);
-        if (places.back()) history.on_moved(pid, 2, 1);
-    }
-    CHECK(places == std::vector<size_t>{0, 1, 0, 1});
 }
 
 TEST_CASE("only large transfers to a close home bypass delegations") {

@@ -1,29 +1,169 @@
 #include <doctest/doctest.h>
 
-#include <vector>
+#include <filesystem>
+#include <fstream>
 
-#include "policy/placement.h"
+#include "policy/cluster/granted_slots.h"
+#include "policy/cluster/slot_broker.h"
+#include "supervisor/cluster/forecasts.h"
+#include "supervisor/cluster/tasks.h"
 
 using namespace omx;
-using Nodes = std::vector<NodeLoad>;
 
-TEST_CASE("a program stays where there is a CPU for it") {
-    CHECK(best_node(Nodes{{4, 4}, {64, 0}}, 0) == 0);
-    CHECK(best_node(Nodes{{1, 1}, {1, 0}}, 0) == 0);
+namespace {
+
+// Each pair is a node's CPUs and its load. Home takes nothing, as in a job with --on.
+size_t listed_node_for(const std::vector<std::pair<float, float>>& nodes, size_t here) {
+    std::vector<Site> sites{{.usable = false}};
+    for (auto [cpus, load] : nodes) sites.push_back({.id = 1, .cpus = cpus, .load = load, .usable = cpus > 0});
+    return plan_placement({.site = here + 1, .remaining_s = 1}, sites, 0).target - 1;
 }
 
-TEST_CASE("from a crowded node a program goes to where it gets the greatest share of a CPU") {
-    CHECK(best_node(Nodes{{4, 5}, {4, 4}, {4, 2}, {4, 3}}, 0) == 2);
-    CHECK(best_node(Nodes{{2, 3}, {8, 8}, {2, 1}}, 0) == 2);
-    CHECK(best_node(Nodes{{8, 8}, {2, 4}}, 1) == 0);
+struct SmallCluster {
+    std::deque<NodeFit> fits;
+    std::vector<Site> sites{{.id = 1}};
+    std::vector<std::string> addresses{""};
+    SlotBroker broker;
+
+    void add(const std::string& name, Site site) {
+        site.id = sites.size() + 1;
+        site.fit = &fits.emplace_back(NodeFit{.name = name});
+        sites.push_back(site);
+        addresses.push_back(name);
+    }
+    std::map<std::string, uint32_t> slots(ClientId job, const SlotRequest& request, double now = 10) {
+        std::map<std::string, uint32_t> all;
+        for (const auto& node : broker.grant(job, request, sites, addresses, now).nodes) all[node.name] = node.slots;
+        return all;
+    }
+};
+using Slots = std::map<std::string, uint32_t>;
+
+}  // namespace
+
+TEST_CASE("a program stays where it has a CPU, and otherwise goes where it gets the greatest share of one") {
+    CHECK(listed_node_for({{4, 3}, {64, 0}}, 0) == 0);
+    CHECK(listed_node_for({{4, 4}, {4, 4}, {4, 2}, {4, 3}}, 0) == 2);
+    CHECK(listed_node_for({{8, 8}, {2, 3}}, 1) == 0);
+    CHECK(listed_node_for({{2, 2}, {2, 2}}, 0) == 0);
+    CHECK(listed_node_for({{2, 8}, {0, 0}}, 0) == 0);
+    CHECK(listed_node_for({{0, 0}, {1, 7}}, 0) == 1);
 }
 
-TEST_CASE("a program doesn't go to where it would be no better off") {
-    CHECK(best_node(Nodes{{2, 3}, {2, 2}}, 0) == 0);
-    CHECK(best_node(Nodes{{4, 8}, {2, 3}}, 0) == 0);
+TEST_CASE("a task leaves a free home only for a much faster node, and never for much I/O") {
+    std::vector<Site> sites{{.id = 1}, {.id = 2, .speed = 1.2F, .round_trip_s = 1e-4F}};
+    CHECK(plan_placement({.remaining_s = 1}, sites, 0.01F).assessment.reason == MoveReason::not_overloaded);
+    sites[1].speed = 2;
+    CHECK(plan_placement({.remaining_s = 1}, sites, 0.01F).target == 1);
+    sites[0].load = 8;
+    CHECK(plan_placement({.calls_per_cpu_s = 1e4F, .remaining_s = 1}, sites, 0).assessment.reason ==
+          MoveReason::io_bound);
+    CHECK(plan_placement({.remaining_s = 0.001F}, sites, 0.01F).assessment.reason == MoveReason::too_costly);
 }
 
-TEST_CASE("a node that can't be used gets no program, and keeps none if there is another one") {
-    CHECK(best_node(Nodes{{2, 9}, {0, 0}}, 0) == 0);
-    CHECK(best_node(Nodes{{0, 1}, {1, 7}}, 0) == 1);
+TEST_CASE("a job gets slots on few nodes, and none beyond the free CPUs of a node that its users need") {
+    SmallCluster cluster;
+    cluster.add("small", {.cpus = 2});
+    cluster.add("big", {.cpus = 16});
+    cluster.add("used", {.cpus = 4, .load = 3, .outside = 3});
+    CHECK(cluster.slots(1, {.tasks = 8}) == Slots{{"big", 10}});
+    CHECK(cluster.slots(1, {.tasks = 200}).at("used") == 1);
+    CHECK(cluster.slots(1, {.tasks = 2, .rules = {.allowed = {{"s*"}}}}) == Slots{{"small", 2}});
+    CHECK(cluster.slots(1, {.tasks = 2, .nodes = {{"big", 0, true}}, .rules = {.denied = {"used"}}}) ==
+          Slots{{"small", 2}});
+    CHECK(cluster.slots(1, {}).empty());
+    cluster.sites[kHomeSite].keeps_processes = true;
+    CHECK(cluster.slots(1, {.tasks = 8}).empty());
+}
+
+TEST_CASE("two jobs are promised different nodes, and a job's own load does not drive it away") {
+    SmallCluster cluster;
+    cluster.add("first", {.cpus = 8});
+    cluster.add("second", {.cpus = 8});
+    CHECK(cluster.slots(1, {.tasks = 7}) == Slots{{"first", 8}});
+    CHECK(cluster.slots(2, {.tasks = 6}).at("second") >= 6);
+    cluster.broker.forget(2);
+    cluster.sites[1].load = 6;
+    CHECK(cluster.slots(1, {.tasks = 7, .nodes = {{"first", 6}}}) == Slots{{"first", 8}});
+}
+
+TEST_CASE("tasks alternate between home and a node until its slots or its memory are used up") {
+    GrantedSlots slots;
+    float home = 0, node = 0;
+    auto place = [&](float bytes) {
+        auto choice = slots.choose(workload_of({1, 0, 0, bytes}, {}), 0, home, [&](auto&) { return node; }, 1);
+        (choice.node ? node : home)++;
+        return choice.node ? 'n' : choice.wants_more ? 'H' : 'h';
+    };
+    CHECK(place(0) == 'H');
+    slots.replace({.nodes = {{.address = "a", .slots = 2, .bytes_per_s = 1e8F, .free_bytes = 1e9F}}});
+    home = 0;
+    CHECK(std::string{place(0), place(0), place(0), place(0), place(0), place(0)} == "hnHnHH");
+    node = 0;
+    CHECK(std::string{place(6e8F), place(6e8F)} == "nH");
+}
+
+TEST_CASE("one long run of a short program predicts nothing, and a guess yields to the first real run") {
+    ProgramHistory history;
+    CHECK_FALSE(history.forecast("sh"));
+    for (float cpu_s : {0.005F, 60.0F, 0.005F}) history.record("sh", {cpu_s});
+    CHECK(history.forecast("sh").value_or(ProgramRun{1}).cpu_s < ProgramHistory::kMinCpuS);
+    history.guess("cc1", {0.1F});
+    CHECK_FALSE(history.forecasts().contains("cc1"));
+    history.record("cc1", {3});
+    CHECK(history.forecast("cc1").value_or(ProgramRun()).cpu_s == 3);
+    for (size_t i = 0; i < 2 * ProgramHistory::kMaxPrograms; i++) history.record(std::to_string(i), {1});
+    CHECK(history.forecasts().size() == ProgramHistory::kMaxPrograms);
+}
+
+TEST_CASE("a driver's run includes its children, unless it has run many at once") {
+    for (int children : {1, 3}) {
+        Tasks tasks;
+        HomePid driver(1);
+        tasks.on_exec(driver, "driver", 0.5F, 0);
+        CHECK(tasks.load_of(driver) == 1);
+        for (int i = 0; i < children; i++) tasks.on_fork(driver, HomePid(10 + i), 0);
+        CHECK(tasks.load_of(driver) == 0);
+        for (int i = 0; i < children; i++) {
+            CHECK(tasks.on_exec(HomePid(10 + i), "cc1", 0, 0).value_or(TaskEnded()).key == "a fork of driver");
+            tasks.on_child_ended(tasks.on_exit(HomePid(10 + i), {1, 0, 0, 7}).value_or(TaskEnded()));
+        }
+        auto run = tasks.on_exit(driver, {0.5F}).value_or(TaskEnded()).run;
+        CHECK(run.cpu_s == (children == 1 ? 1 : 0));
+        CHECK(run.memory_bytes == 7);
+    }
+}
+
+TEST_CASE("siblings predict a task better than other runs of its program, and forecasts outlast the job") {
+    auto directory = std::filesystem::temp_directory_path() / fmt::format("omxsup-forecasts-{}", getpid());
+    auto path = (directory / "omxsup" / "programs").native();
+    auto cpu_s = [](Forecasts& forecasts, const std::string& key, int parent) {
+        return forecasts.of({.key = key, .parent = HomePid(parent), .is_fork = false}).value_or(ProgramRun{-1}).cpu_s;
+    };
+    Forecasts first(path), beside(path);
+    CHECK(cpu_s(beside, "gzip", 1) == -1);
+    for (int i = 0; i < 4; i++) first.record({"gzip", HomePid(1), {2}});
+    first.record({"gzip", HomePid(2), {0.001F}});
+    first.record({"true", HomePid(2), {0.001F}});
+    CHECK(cpu_s(first, "gzip", 2) == 0.001F);
+    CHECK(cpu_s(first, "gzip", 3) > 1);
+    first.save();
+    beside.record({"xz a\nb", HomePid(1), {5}});
+    beside.save();
+    Forecasts later(path);
+    CHECK(cpu_s(later, "gzip", 9) == doctest::Approx(1.5));
+    CHECK(cpu_s(later, printable("xz a\nb"), 9) == 5);
+    CHECK(cpu_s(later, "true", 9) == -1);
+    std::filesystem::remove_all(directory);
+}
+
+TEST_CASE("version 1 of the file of programs is read, and damaged lines and other versions are ignored") {
+    std::ifstream file(std::filesystem::path(__FILE__).parent_path() / "../samples/programs-v1");
+    std::string text(std::istreambuf_iterator<char>(file), {});
+    auto programs = parse_forecasts(text);
+    REQUIRE(programs.size() == 3);
+    CHECK(programs.at("/usr/bin/python3.11 my task.py").cpu_s == 0.25F);
+    CHECK(format_forecasts(programs) == text);
+    CHECK(parse_forecasts(text + "1 2 3\nnan 0 0 0 x\n-1 0 0 0 y\n1 0 0 0 \n").size() == 3);
+    CHECK(parse_forecasts("omxsup programs 2\n1 0 0 0 x\n").empty());
 }

@@ -11,8 +11,9 @@ TEST_CASE("snapshot: the calls of a process that was placed at exec count only a
     ClusterView view(kSelf, membership, ledger);
     MoveTracker moves(kSelf, ledger, {});
     ProcessHistory history;
-    auto* record = history.add(1, {.pid = 7, .group = 7}, 0);
+    auto* record = history.add({.pid = 7, .group = 7}, 0);
     REQUIRE(record);
+    record->client = 1;
     record->report.node = "there:1";
     record->report.usage.cpu = 0.5F;
     record->report.usage.calls = 4000;

@@ -7,6 +7,7 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/group/supervisor_group.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
@@ -35,7 +36,8 @@ struct Services : LinkPair {
     Spinner spinner;
     KeptFiles kept;
     ProcessTable table;
-    JobReport report{setup, link, lanes, stats, table};
+    SupervisorGroup group{{}, *loop, {}};
+    JobReport report{setup, link, lanes, stats, group, table};
     NodeSession session{setup,
                         *loop,
                         link,

@@ -1,4 +1,4 @@
-#include "supervisor/process/file_lease.h"
+#include "supervisor/host/file_lease.h"
 
 #include <fmt/core.h>
 

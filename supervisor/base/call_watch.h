@@ -1,0 +1,14 @@
+// Why a process stops at each system call that it makes at home.
+#pragma once
+#include <cstdint>
+
+namespace omx {
+
+struct CallWatch {
+    bool for_usage = false;       // See supervisor/lifecycle/usage_watch.h.
+    uint16_t calls_for_ring = 0;  // That are still to be watched. See supervisor/lifecycle/libuv_rings.h.
+
+    [[nodiscard]] bool is_on() const { return for_usage || calls_for_ring > 0; }
+};
+
+}  // namespace omx

@@ -1,0 +1,19 @@
+// The time that one program of a process has spent on one machine, for --summary and --timeline.
+#pragma once
+#include "protocol/base/types.h"
+#include "protocol/cluster/codec.h"
+
+namespace omx {
+
+struct Stay {
+    HomePid pid;
+    std::string program;
+    std::string node;  // Empty: home.
+    double began = 0, ended = 0;
+    float cpu_s = 0;
+    bool follows_move = false;  // It began with a migration.
+    std::string reason;         // Why it was at home.
+    OMX_FIELDS(pid, program, node, began, ended, cpu_s, follows_move, reason)
+};
+
+}  // namespace omx

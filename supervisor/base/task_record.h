@@ -1,0 +1,32 @@
+// What is known of a balanced process for the placement of tasks (supervisor/cluster/tasks.h).
+#pragma once
+#include "protocol/cluster/daemon_messages.h"
+
+namespace omx {
+
+// A task is the life of a process from its fork or its last exec.
+struct TaskRecord {
+    std::string key;  // Tasks with the same key are expected to be alike.
+    HomePid parent;
+    bool is_fork = true;       // It has executed no program.
+    bool has_forked = false;   // It probably waits for its children.
+    bool is_parallel = false;  // It has had several children at once.
+    bool has_ended_children = false;
+    uint32_t children = 0;
+    double began = 0;
+    std::optional<float> demand;  // Its runnable threads, once they have been measured.
+    float cpu_before_s = 0;       // Of its earlier programs and their descendants.
+    ProgramRun descendants;       // Those that have ended.
+    OMX_FIELDS(key, parent, is_fork, has_forked, is_parallel, has_ended_children, children, began, demand, cpu_before_s,
+               descendants)
+};
+
+struct TaskEnded {
+    std::string key;
+    HomePid parent;
+    ProgramRun run;                     // With its descendants.
+    std::optional<ProgramRun> process;  // What its parent inherits. Empty: the process goes on with another program.
+    OMX_FIELDS(key, parent, run, process)
+};
+
+}  // namespace omx

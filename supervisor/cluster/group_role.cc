@@ -1,0 +1,139 @@
+#include "supervisor/cluster/group_role.h"
+
+#include <algorithm>
+
+#include "supervisor/base/job_setup.h"
+#include "supervisor/cluster/tasks.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/residents.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+
+namespace omx {
+namespace {
+
+constexpr double kIdleLinkS = 60, kFirstProcessS = 15, kRefusalPauseS = 5;
+
+// Without a balancer nothing is measured, so a thread counts while it is in no call.
+float threads_at_work(const DeputyProcess& p) {
+    return static_cast<float>(std::ranges::count_if(p.threads, [&](const auto& each) {
+        const auto& call = each.second->call;
+        return call.state() == DeputyCall::State::preparing || (p.away && call.is_idle());
+    }));
+}
+
+}  // namespace
+
+bool GroupRole::has_work() const {
+    if (group_.has_unconfirmed()) return true;
+    if (detacher_.may_end()) return false;
+    return !table_.processes().empty() || !residents_.empty() || !lent_.empty() || session_.silence().awaits_receipt();
+}
+
+bool GroupRole::goes_on() {
+    if (!lent_.empty()) std::erase_if(lent_, [now = monotonic_seconds()](auto& each) { return each.second < now; });
+    has_had_process_ |= !table_.processes().empty();
+    close_idle_link();
+    publish();
+    if (has_work()) return true;
+    if (!group_.is_leader()) return group_.leader() && session_.is_up() && !detacher_.is_asked_to_end();
+    auto has_processes = [](const SupervisorRow& row) { return row.processes > 0; };
+    if (std::ranges::none_of(group_.rows(), has_processes)) return false;
+    // It cannot let go of its processes by exiting, since the others still need it.
+    if (detacher_.may_end() && !std::exchange(has_let_go_, true)) detacher_.let_go_who_is_home();
+    return true;
+}
+
+bool GroupRole::serves_balancer() const {
+    if (group_.is_listed() || setup_.daemon.empty()) return false;
+    auto is_balanced = [](const auto& each) { return each.second->balanced; };
+    return !setup_.is_bound_to_node || (residents_.empty() && std::ranges::all_of(table_.processes(), is_balanced));
+}
+
+void GroupRole::close_idle_link() {
+    if (!session_.is_up() || (group_.rows().empty() && setup_.daemon.empty())) return;
+    double now = monotonic_seconds();
+    if (table_.count_away() > 0 || hooks_.is_link_busy() || !lent_.empty() || group_.has_unconfirmed()) {
+        used_at_ = now;
+        return;
+    }
+    double keep_s = 0;
+    if (serves_balancer() && !detacher_.may_end())
+        keep_s = is_winding_down_ || session_.is_broken() ? 0 : kIdleLinkS;
+    else if (has_work() || (group_.is_listed() && !detacher_.may_end()))
+        return;
+    else if (!has_had_process_)
+        keep_s = kFirstProcessS;
+    if (now >= used_at_ + keep_s) {
+        // The last supervisor says farewell when it exits, and waits for a busy node then.
+        bool ends_job = group_.is_leader() && !has_work() &&
+                        std::ranges::none_of(group_.rows().subspan(group_.rows().empty() ? 0 : 1),
+                                             [](auto& row) { return row.processes > 0; });
+        if (!ends_job) hooks_.close_link();
+    } else if (!next_look_.is_set()) {
+        next_look_.ring_in(std::chrono::milliseconds(static_cast<int64_t>((used_at_ + keep_s - now) * 1000) + 1));
+    }
+}
+
+bool GroupRole::is_open() const {
+    return session_.is_up() && !session_.is_broken() && !is_winding_down_ && !detacher_.is_asked_to_end() &&
+           !session_.silence().is_silent();
+}
+
+float GroupRole::load() const {
+    float load = 0;
+    for (const auto& [pid, p] : table_.processes()) {
+        if (!p->balanced)
+            load += threads_at_work(*p);
+        else if ((p->away || p->departure) && !p->ending)
+            load += tasks_.load_of(pid);
+    }
+    return load;
+}
+
+void GroupRole::describe_node(SupervisorRow& row) {
+    row.pid = getpid();
+    row.name.set(setup_.node_name);
+    row.address.set(setup_.node_address);
+    row.numeric_address.set(session_.is_up() ? peer_address(link_.fd()).value_or("") : "");
+    row.cpus = setup_.node_cpus;
+    row.is_listed = group_.is_listed();
+    row.has_remote_memory = setup_.node_features.has(Feature::remote_memory);
+    row.allows_richer_cpus = setup_.hello.allows_richer_cpu;
+}
+
+void GroupRole::publish() {
+    if (group_.rows().empty()) return;
+    auto& row = group_.rows()[group_.id()];
+    // A relay gives the supervisor another node.
+    if (std::exchange(described_, setup_.token) != setup_.token) describe_node(row);
+    row.load = load();
+    if (session_.is_up() && (session_.is_broken() || session_.silence().is_silent())) pause();
+    row.state = is_open() ? SupervisorRow::State::open : SupervisorRow::State::closed;
+    uint32_t processes = has_work() ? 1 : 0;
+    if (row.processes.exchange(processes) > processes && !group_.is_leader()) group_.send(kLeader, Notice::idle);
+}
+
+void GroupRole::on_node_load(unsigned runnable) {
+    if (group_.rows().empty()) return;
+    auto& row = group_.rows()[group_.id()];
+    float others = (row.others + std::max(0.0F, static_cast<float>(runnable) - row.load)) / 2;
+    row.others = others > row.others ? std::ceil(others) : std::floor(others);
+}
+
+void GroupRole::note_use() {
+    used_at_ = monotonic_seconds();
+    has_had_process_ = true;
+}
+
+void GroupRole::pause() {
+    if (!group_.rows().empty()) group_.rows()[group_.id()].paused_until = monotonic_seconds() + kRefusalPauseS;
+}
+
+void GroupRole::await_return(HomePid pid) {
+    constexpr std::chrono::seconds kLongestMove{60};
+    lent_[pid] = monotonic_seconds() + static_cast<double>(kLongestMove.count());
+    next_look_.ring_in(kLongestMove + std::chrono::seconds(1));
+}
+
+}  // namespace omx

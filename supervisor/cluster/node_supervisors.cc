@@ -1,0 +1,96 @@
+#include "supervisor/cluster/node_supervisors.h"
+
+#include "protocol/security/hex.h"
+#include "supervisor/base/node_trust.h"
+#include "supervisor/host/self_spawn.h"
+#include "supervisor/rules/job_policy.h"
+
+namespace omx {
+
+Result<SupervisorId> NodeSupervisors::start(const NodeSpec& node, bool is_listed) {
+    auto member = group_.add_member();
+    if (!member) return std::unexpected(member.error());
+    MemberOrder order{.options = setup_,
+                      .node = node,
+                      .command_line = setup_.hello.command,
+                      .daemon = setup_.daemon,
+                      .command = setup_.command,
+                      .id = member->id,
+                      .leader = member->leader,
+                      .is_listed = is_listed,
+                      .logs_stays = setup_.logs_stays,
+                      .is_wide = setup_.rules.steering.is_wide};
+    order.options.rules = policy_.rules();
+    order.options.allows_richer_cpus |= node.allows_richer_cpus;
+    order.node.trusts_other_users |= trusts_other_users();
+    OMX_TRY(spawn_self(kMemberArgument, to_bytes(order),
+                       std::array{setup_.messages.get(), setup_.stats_file.get(), setup_.trace_file.get(),
+                                  setup_.tie.get(), member->table.get(), member->door.get(), member->channel.get()}));
+    return member->id;
+}
+
+std::vector<std::string> NodeSupervisors::start_listed() {
+    std::vector<std::string> errors;
+    for (const auto& address : setup_.more_nodes)
+        if (auto started = start({.address = address, .is_named_by_user = true}, true); !started)
+            errors.push_back(fmt::format("node {}: {}", address, started.error().what));
+    return errors;
+}
+
+std::optional<SupervisorId> NodeSupervisors::ready_for(const std::string& address, bool needs_richer_cpus) const {
+    auto rows = group_.rows();
+    for (SupervisorId id = 0; id < rows.size(); id++) {
+        const auto& row = rows[id];
+        if (row.state != SupervisorRow::State::open || !row.leads_to(address)) continue;
+        bool is_full = row.expected_load() >= kLoadPerLink && static_cast<float>(row.cpus) > kLoadPerLink;
+        if (!is_full && (row.allows_richer_cpus || !needs_richer_cpus)) return id;
+    }
+    return std::nullopt;
+}
+
+void NodeSupervisors::on_find(SupervisorId from, const FindNode& find) {
+    const auto& node = find.node;
+    if (auto ready = ready_for(node.address, node.allows_richer_cpus))
+        return group_.send(from, NodeFound{find.request, *ready});
+    auto is_on_its_way = [&](const auto& each) {
+        const auto& other = each.second.node;
+        return other.address == node.address && (other.allows_richer_cpus || !node.allows_richer_cpus);
+    };
+    auto waiting = std::ranges::find_if(starting_, is_on_its_way);
+    auto id = waiting == starting_.end() ? start(node, false) : waiting->first;
+    if (!id) return group_.send(from, NodeFound{.request = find.request, .error = id.error().what});
+    starting_.try_emplace(*id, node).first->second.requests.emplace_back(from, find.request);
+}
+
+void NodeSupervisors::on_started(SupervisorId id, const Started& started) {
+    constexpr double kFirstBarS = 5;
+    constexpr int kMaxDoublings = 7;
+    auto entry = starting_.extract(id);
+    if (!entry) return;
+    auto& [node, requests] = entry.mapped();
+    if (started.error.empty()) {
+        failures_.erase(node.address);
+    } else if (!node.is_named_by_user) {
+        auto& failure = failures_[node.address];
+        failure.barred_until =
+            monotonic_seconds() + std::ldexp(kFirstBarS, std::min(failure.in_a_row++, kMaxDoublings));
+    }
+    for (auto [from, request] : requests)
+        group_.send(from, NodeFound{request, id, started.error, started.is_nodes_fault});
+}
+
+std::map<std::string, SlotUse> NodeSupervisors::uses(double now) const {
+    std::map<std::string, SlotUse> all;
+    for (const auto& row : group_.rows()) {
+        auto address = row.is_running() ? row.numeric_address.get() : "";
+        if (address.empty()) continue;
+        auto& use = all.try_emplace(address, address).first->second;
+        use.load += row.expected_load();
+        use.is_barred |= row.paused_until > now;
+    }
+    for (const auto& [address, failure] : failures_)
+        if (failure.barred_until > now) all.try_emplace(address, address).first->second.is_barred = true;
+    return all;
+}
+
+}  // namespace omx

@@ -1,0 +1,246 @@
+#include "supervisor/group/supervisor_group.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+
+#include "loader/os/task_status.h"
+#include "protocol/security/hex.h"
+#include "protocol/transport/descriptor_message.h"
+
+namespace omx {
+namespace {
+
+constexpr int kGroupPatienceMs = 1000;
+constexpr const char* kLeaderHasEnded = "the first supervisor of its job has ended";
+
+Result<std::pair<UniqueFd, UniqueFd>> socket_pair(int type) {
+    std::array<int, 2> ends{};
+    if (socketpair(AF_UNIX, type | SOCK_CLOEXEC, 0, ends.data()) < 0) return fail_errno("socketpair");
+    return std::pair(UniqueFd(ends[0]), UniqueFd(ends[1]));
+}
+
+UniqueFd duplicate(int fd) { return UniqueFd(fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1)); }
+
+}  // namespace
+
+SupervisorGroup::SupervisorGroup(GroupSetup setup, Loop& loop, Hooks hooks)
+    : loop_(loop),
+      hooks_(std::move(hooks)),
+      id_(setup.id),
+      leader_(is_leader() ? getpid() : setup.leader),
+      is_listed_(setup.is_listed),
+      door_(std::move(setup.door)) {
+    if (is_leader()) return;
+    // Without the table it goes on like one whose leader has ended.
+    auto table = SupervisorTable::open(std::move(setup.table));
+    if (!table) return;
+    table_ = std::move(*table);
+    open_channel(kLeader, std::move(setup.channel));
+}
+
+SupervisorGroup::~SupervisorGroup() {
+    if (behind_door_) loop_.unwatch_readable(behind_door_.get());
+    for (auto& [id, channel] : channels_) {
+        std::ignore = channel->flush(kGroupPatienceMs);
+        loop_.unwatch_readable(channel->fd());
+    }
+}
+
+Status SupervisorGroup::found() {
+    auto table = SupervisorTable::create();
+    auto door = table ? socket_pair(SOCK_SEQPACKET) : std::unexpected(table.error());
+    if (!door) return std::unexpected(door.error());
+    table_ = std::move(*table);
+    std::tie(door_, behind_door_) = std::move(*door);
+    loop_.watch_readable(behind_door_.get(), [this] { on_door(); });
+    // Yama lets the leader's descendants trace a process that has named the leader, so orphans must stay descendants.
+    prctl(PR_SET_CHILD_SUBREAPER, 1);
+    return {};
+}
+
+Result<GroupSetup> SupervisorGroup::add_member() {
+    if (!leader()) return fail(kLeaderHasEnded);
+    if (!table_) OMX_TRY(found());
+    if (!table_) return fail(kLeaderHasEnded);
+    auto ends = socket_pair(SOCK_STREAM | SOCK_NONBLOCK);
+    if (!ends) return std::unexpected(ends.error());
+    GroupSetup setup{.table = duplicate(table_->fd()),
+                     .door = duplicate(door_.get()),
+                     .channel = std::move(ends->second),
+                     .leader = leader_};
+    if (!setup.table || !setup.door) return fail_errno("there is no descriptor for another supervisor");
+    auto id = table_->reserve();
+    if (!id) return std::unexpected(id.error());
+    setup.id = *id;
+    if (is_leader()) {
+        open_channel(*id, std::move(ends->first));
+    } else if (auto sent = send_message(door_.get(), to_bytes(*id), std::array{ends->first.get()}); !sent) {
+        table_->release(*id);
+        return std::unexpected(sent.error());
+    }
+    return setup;
+}
+
+void SupervisorGroup::open_channel(SupervisorId id, UniqueFd socket) {
+    auto& channel = channels_[id] = std::make_unique<Link>(plain_channel(std::move(socket)), loop_);
+    loop_.watch_readable(channel->fd(), [this, id] { read_channel(id); });
+}
+
+void SupervisorGroup::on_door() {
+    for (pollfd door{behind_door_.get(), POLLIN, 0}; poll(&door, 1, 0) > 0;) {
+        auto message = receive_message(door.fd);
+        auto id = message ? from_bytes<SupervisorId>(message->data) : std::nullopt;
+        if (!id || !table_) return;
+        if (message->descriptors.empty())
+            table_->release(*id);
+        else
+            open_channel(*id, std::move(message->descriptors[0]));
+    }
+}
+
+void SupervisorGroup::read_channel(SupervisorId id) {
+    for (bool more = channels_.contains(id); more;) {
+        auto& channel = *channels_.at(id);
+        auto received = channel.receive();
+        if (!received) return on_channel_end(id);
+        auto frame = *received;
+        if (!frame) return;
+        auto message = from_bytes<GroupMessage>(frame->body);
+        if (!message) return on_channel_end(id);
+        route(std::move(*message));
+        more = channel.has_buffered_frame();
+    }
+}
+
+void SupervisorGroup::on_channel_end(SupervisorId id) {
+    loop_.unwatch_readable(channels_.at(id)->fd());
+    channels_.erase(id);
+    if (is_leader() && table_) {
+        // Processes that it has forked off keep the job alive.
+        on_door();
+        if (!rows()[id].is_running()) accept({.from = id, .body = Started{.error = "its supervisor has ended"}});
+        table_->release(id);
+    }
+    std::erase_if(unconfirmed_, [&](const auto& each) {
+        bool is_lost = !is_leader() || each.second.to == id;
+        if (is_lost) inbox_.push_back(each.second);
+        return is_lost;
+    });
+}
+
+void SupervisorGroup::route(GroupMessage message) {
+    if (const auto* done = std::get_if<HandoverDone>(&message.body)) unconfirmed_.erase({message.to, done->number});
+    if (message.to == id_) return accept(std::move(message));
+    if (is_leader() && behind_door_ && !channels_.contains(message.to)) on_door();
+    auto channel = channels_.find(is_leader() ? message.to : kLeader);
+    if (channel == channels_.end()) return bounce(std::move(message));
+    channel->second->send(FrameType::daemon, 0, message);
+    if (const auto* handover = std::get_if<Handover>(&message.body)) {
+        std::pair key(message.from, handover->number);
+        unconfirmed_[key] = std::move(message);
+    }
+}
+
+void SupervisorGroup::accept(GroupMessage message) {
+    if (const auto* answer = std::get_if<Answer>(&message.body)) {
+        if (answer->question != question_ || answers_due_ == 0) return;
+        answers_due_--;
+        is_all_yes_ &= answer->is_yes;
+        return;
+    }
+    auto answer = hooks_.on_urgent(message);
+    if (message.question) send(message.from, Answer{message.question, answer.value_or(true)});
+    if (!answer) inbox_.push_back(std::move(message));
+}
+
+// Its addressee has ended.
+void SupervisorGroup::bounce(GroupMessage message) {
+    if (message.question) return send(message.from, Answer{message.question, true});
+    if (const auto* find = std::get_if<FindNode>(&message.body))
+        return send(message.from, NodeFound{.request = find->request, .error = kLeaderHasEnded});
+    if (std::holds_alternative<Handover>(message.body)) inbox_.push_back(std::move(message));
+}
+
+void SupervisorGroup::send(SupervisorId to, GroupMessage::Body body) {
+    route({.from = id_, .to = to, .body = std::move(body)});
+}
+
+std::vector<SupervisorId> SupervisorGroup::others() const {
+    std::vector<SupervisorId> all;
+    for (SupervisorId id = 0; id < rows().size(); id++)
+        if (id != id_ && rows()[id].is_running()) all.push_back(id);
+    return all;
+}
+
+std::optional<SupervisorId> SupervisorGroup::supervisor_of(HomeTid tid) const {
+    if (rows().empty()) return std::nullopt;
+    for (const auto& [key, message] : unconfirmed_)
+        if (std::ranges::count(std::get<Handover>(message.body).processes, HomePid(tid.value), &HandedProcess::pid))
+            return message.to;
+    auto tracer = TaskStatus(tid).number("TracerPid").value_or(0);
+    for (SupervisorId id = 0; tracer != 0 && id < rows().size(); id++)
+        if (std::cmp_equal(rows()[id].pid.load(), tracer)) return id;
+    return std::nullopt;
+}
+
+void SupervisorGroup::send_to_all(const GroupMessage::Body& body) {
+    for (auto id : others()) send(id, body);
+}
+
+bool SupervisorGroup::ask(std::span<const SupervisorId> asked, const GroupMessage::Body& body) {
+    question_++;
+    answers_due_ = asked.size();
+    is_all_yes_ = true;
+    for (auto id : asked) route({id_, id, question_, body});
+    auto deadline = std::chrono::steady_clock::now() + std::chrono::milliseconds(kGroupPatienceMs);
+    while (answers_due_ > 0 && leader()) {
+        auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - std::chrono::steady_clock::now()).count();
+        if (left <= 0 || !hear(static_cast<int>(left))) break;
+    }
+    return is_all_yes_;
+}
+
+bool SupervisorGroup::ask_all(const GroupMessage::Body& body) { return ask(others(), body); }
+
+bool SupervisorGroup::hear(int timeout_ms) {
+    std::vector<pollfd> sockets;
+    std::vector<SupervisorId> ids;
+    for (auto& [id, channel] : channels_) {
+        if (channel->queued_bytes() > 0) std::ignore = channel->flush(0);
+        sockets.push_back({channel->fd(), POLLIN, 0});
+        ids.push_back(id);
+    }
+    if (sockets.empty() || TEMP_FAILURE_RETRY(poll(sockets.data(), sockets.size(), timeout_ms)) <= 0) return false;
+    for (size_t i = 0; i < sockets.size(); i++)
+        if (sockets[i].revents) read_channel(ids[i]);
+    return true;
+}
+
+void SupervisorGroup::await_members() {
+    using namespace std::chrono;
+    if (!is_leader() || std::exchange(has_awaited_members_, true)) return;
+    auto is_starting = [](const SupervisorRow& row) { return row.state == SupervisorRow::State::starting; };
+    for (auto until = steady_clock::now() + 50ms; std::ranges::any_of(rows(), is_starting);) {
+        auto left = ceil<milliseconds>(until - steady_clock::now()).count();
+        if (left <= 0 || !hear(static_cast<int>(left))) return;
+    }
+}
+
+bool SupervisorGroup::deliver() {
+    bool has_any = !inbox_.empty();
+    while (!inbox_.empty()) {
+        auto message = std::move(inbox_.front());
+        inbox_.pop_front();
+        hooks_.on_message(message);
+    }
+    return has_any;
+}
+
+void tell_leader(const GroupSetup& setup, const Started& started) {
+    auto frame = whole_frame(FrameType::daemon, GroupMessage{.from = setup.id, .body = started});
+    std::ignore = ::send(setup.channel.get(), frame.data(), frame.size(), MSG_NOSIGNAL);
+}
+
+}  // namespace omx

@@ -1,0 +1,85 @@
+// The supervisors of one job. The first is the leader, and each other one has a channel to it, over which the leader
+// passes on their messages. A job that needs one supervisor has no table and no channel.
+//
+// It owns the channels, and a copy of each handover until that is confirmed. So a process is never left parked: if its
+// next supervisor ends, the handover is delivered here instead.
+#pragma once
+#include <deque>
+#include <map>
+
+#include "protocol/transport/link.h"
+#include "supervisor/group/group_messages.h"
+#include "supervisor/group/supervisor_table.h"
+
+namespace omx {
+
+class SupervisorGroup {
+public:
+    struct Hooks {
+        // It may run in the middle of other work, so it only keeps books. It returns the answer to a question, or
+        // nothing if the message has to wait for `on_message`.
+        std::function<std::optional<bool>(const GroupMessage&)> on_urgent;
+        std::function<void(const GroupMessage&)> on_message;
+    };
+    SupervisorGroup(GroupSetup, Loop&, Hooks);
+    ~SupervisorGroup();
+    SupervisorGroup(const SupervisorGroup&) = delete;
+    SupervisorGroup& operator=(const SupervisorGroup&) = delete;
+
+    // For a supervisor that is about to be started or forked. Its row is free again when it closes the channel.
+    Result<GroupSetup> add_member();
+
+    [[nodiscard]] SupervisorId id() const { return id_; }
+    [[nodiscard]] bool is_leader() const { return id_ == kLeader; }
+    [[nodiscard]] bool is_listed() const { return is_listed_; }
+    // 0 if the leader has ended.
+    [[nodiscard]] pid_t leader() const { return is_leader() || !channels_.empty() ? leader_ : 0; }
+    // Empty while the job has had only one supervisor.
+    [[nodiscard]] std::span<SupervisorRow> rows() const { return table_ ? table_->rows() : std::span<SupervisorRow>(); }
+    // The supervisor that traces a thread, or that it is on its way to. Empty if that is none of this group.
+    [[nodiscard]] std::optional<SupervisorId> supervisor_of(HomeTid) const;
+    [[nodiscard]] bool has_unconfirmed() const { return !unconfirmed_.empty() || !inbox_.empty(); }
+    [[nodiscard]] bool has_messages() const { return !inbox_.empty(); }
+
+    void send(SupervisorId to, GroupMessage::Body);
+    void send_to_all(const GroupMessage::Body&);
+    // These wait for the answers, for a second at most. They return false if one is no.
+    bool ask(std::span<const SupervisorId>, const GroupMessage::Body&);
+    bool ask_all(const GroupMessage::Body&);
+    // Takes what has arrived, or arrives within that time. Returns false if nothing has.
+    bool hear(int timeout_ms = 0);
+    // Once, and briefly, the leader waits for members that are still starting.
+    void await_members();
+    // Runs `on_message` for what has been heard. Returns false if there was nothing.
+    bool deliver();
+
+private:
+    Status found();
+    void open_channel(SupervisorId, UniqueFd);
+    void on_door();
+    void read_channel(SupervisorId);
+    void on_channel_end(SupervisorId);
+    void route(GroupMessage);
+    void accept(GroupMessage);
+    void bounce(GroupMessage);
+    [[nodiscard]] std::vector<SupervisorId> others() const;
+
+    Loop& loop_;
+    Hooks hooks_;
+    SupervisorId id_;
+    pid_t leader_;
+    bool is_listed_;
+    std::optional<SupervisorTable> table_;
+    UniqueFd door_, behind_door_;  // A member sends the leader the channel of a supervisor that it forks.
+    std::map<SupervisorId, std::unique_ptr<Link>> channels_;
+    std::map<std::pair<SupervisorId, uint64_t>, GroupMessage> unconfirmed_;
+    std::deque<GroupMessage> inbox_;
+    uint64_t question_ = 0;
+    size_t answers_due_ = 0;
+    bool is_all_yes_ = true, has_awaited_members_ = false;
+};
+
+// For a new supervisor that ends before it has a group.
+void tell_leader(const GroupSetup&, const Started&);
+
+}  // namespace omx

@@ -1,0 +1,19 @@
+// The user's directory for files whose loss harms nothing.
+#pragma once
+#include <string>
+
+#include "protocol/base/result.h"
+
+namespace omx {
+
+// $XDG_CACHE_HOME/omxsup, or ~/.cache/omxsup. It is empty if neither is set, or if that place is another user's, as
+// under sudo.
+std::string cache_directory();
+
+// Also makes its parent, if that is missing.
+void make_cache_directory(const std::string& path);
+
+// Creates the file's directory if it is missing. A reader sees the old content or the new one.
+Status replace_cached_file(const std::string& path, std::string_view content);
+
+}  // namespace omx

@@ -1,0 +1,30 @@
+// Tells from a program's files whether it can ask for figures that home's kernel lacks. Only such a program is stopped
+// at its system calls, which costs about ten microseconds each. It owns what it has read of each file.
+#pragma once
+#include <map>
+#include <string>
+
+#include "protocol/base/types.h"
+
+namespace omx {
+
+// What it does depends on a script.
+bool is_interpreter(std::string_view path);
+
+class ProgramTraits {
+public:
+    // Whether it may ask what it or its children have used.
+    bool may_read_usage(HomePid, const std::string& program);
+    // Whether it may read the files of /proc about other processes.
+    bool may_read_processes(HomePid, const std::string& program);
+
+private:
+    struct Traits {
+        bool reads_usage = false, reads_processes = false;
+    };
+    Traits traits_of(const std::string& path, bool is_library);
+
+    std::map<std::tuple<uint64_t, uint64_t, int64_t, int64_t>, Traits> known_;  // By device, inode and ctime.
+};
+
+}  // namespace omx

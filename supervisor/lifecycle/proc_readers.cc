@@ -1,0 +1,89 @@
+#include "supervisor/lifecycle/proc_readers.h"
+
+#include <sys/syscall.h>
+
+#include "loader/tracing/tracee.h"
+#include "remote/cache/lazy_space.h"
+#include "supervisor/fs/proc_queries.h"
+#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/process/process_table.h"
+
+namespace omx {
+namespace {
+
+std::optional<ProcPath> proc_file_behind(HomeTid tid, int number) {
+    std::array<char, 64> path{};
+    auto size = readlink(fmt::format("/proc/{}/fd/{}", tid.value, number).c_str(), path.data(), path.size());
+    std::string_view text(path.data(), static_cast<size_t>(std::max<ssize_t>(size, 0)));
+    return text.starts_with("/proc/") ? parse_proc_path(text) : std::nullopt;
+}
+
+std::vector<iovec> buffers_of(const user_regs_struct& regs, ProcessMemory& memory) {
+    if (regs.orig_rax != SYS_readv) return {{std::bit_cast<void*>(regs.rsi), regs.rdx}};
+    std::vector<iovec> buffers(regs.rdx <= UIO_MAXIOV ? regs.rdx : 0);
+    auto bytes = std::as_writable_bytes(std::span(buffers));
+    return memory.read(GuestAddr(regs.rsi), bytes) == bytes.size() ? buffers : std::vector<iovec>();
+}
+
+// Has the call return this text instead of being made. The kernel makes a call with a bad buffer, and says so.
+void answer_read(HomeTid tid, user_regs_struct regs, int file, std::string_view text, uint64_t offset) {
+    ProcessMemory memory;
+    memory.through(tid);
+    auto rest = std::as_bytes(std::span(text)).subspan(std::min<size_t>(offset, text.size()));
+    auto buffers = buffers_of(regs, memory);
+    if (buffers.empty()) return;
+    regs.rax = 0;
+    for (const auto& buffer : buffers) {
+        auto part = rest.first(std::min(rest.size(), buffer.iov_len));
+        if (memory.write(GuestAddr(std::bit_cast<uint64_t>(buffer.iov_base)), part) != part.size()) return;
+        rest = rest.subspan(part.size());
+        regs.rax += part.size();
+    }
+    if (std::exchange(regs.orig_rax, ~uint64_t{0}) != SYS_pread64) lseek(file, static_cast<off_t>(regs.rax), SEEK_CUR);
+    tracee::set_registers(tid, regs);
+}
+
+}  // namespace
+
+bool ProcReaders::on_call_entry(DeputyThread& t, const user_regs_struct& regs) {
+    if (regs.orig_rax != SYS_read && regs.orig_rax != SYS_pread64 && regs.orig_rax != SYS_readv) return false;
+    auto number = static_cast<int>(regs.rdi);
+    auto path = proc_file_behind(t.tid, number);
+    auto file = path ? take_descriptor(t.tid, number).value_or(UniqueFd()) : UniqueFd();
+    struct stat about{};
+    if (!path || fstat(file.get(), &about) < 0) return false;
+    auto offset = regs.orig_rax == SYS_pread64 ? static_cast<off_t>(regs.r10) : lseek(file.get(), 0, SEEK_CUR);
+    auto pid = t.process->pid;
+    // As in the kernel, only a read from the beginning makes a new text.
+    if (offset != 0) {
+        const auto* text = offset > 0 ? texts_.find(pid, number, about.st_ino) : nullptr;
+        if (text && !text->empty()) answer_read(t.tid, regs, file.get(), *text, static_cast<uint64_t>(offset));
+        return false;
+    }
+    if (texts_.find(pid, number, about.st_ino)) texts_.keep(pid, number, about.st_ino, "");
+    auto serial = ++last_;
+    reads_[serial] = {pid, regs, std::move(file), about.st_ino};
+    if (queries_.ask(*path, path->task == t.tid, std::bind_front(&ProcReaders::on_text, this, t.tid, serial)))
+        return true;
+    reads_.erase(serial);
+    return false;
+}
+
+void ProcReaders::on_text(HomeTid tid, uint64_t serial, std::optional<std::string> text) {
+    auto entry = reads_.extract(serial);
+    const auto* t = table_.thread(tid);
+    if (!entry || !t || !t->call.is_at_home()) return;
+    const auto& read = entry.mapped();
+    if (text) {
+        const auto& kept = texts_.keep(read.pid, static_cast<int>(read.regs.rdi), read.inode, std::move(*text));
+        answer_read(tid, read.regs, read.file.get(), kept, 0);
+    }
+    go_on_at_home(*t->process, tid);
+}
+
+void ProcReaders::forget(HomePid pid) {
+    texts_.forget(pid);
+    std::erase_if(reads_, [pid](const auto& each) { return each.second.pid == pid; });
+}
+
+}  // namespace omx

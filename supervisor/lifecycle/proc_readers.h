@@ -1,0 +1,37 @@
+// Answers a process at home that reads the stat, statm or status file of a process of its job. It owns the texts that
+// are being read, and the threads that wait for one. It may call the services.
+#pragma once
+#include "supervisor/fs/proc_texts.h"
+#include "supervisor/process/deputies.h"
+
+namespace omx {
+
+class ProcessTable;
+class ProcQueries;
+
+class ProcReaders {
+public:
+    ProcReaders(ProcessTable& table, ProcQueries& queries) : table_(table), queries_(queries) {}
+
+    // The thread is stopped at the entry of a call. Returns true if it is resumed from here.
+    bool on_call_entry(DeputyThread&, const user_regs_struct&);
+    void forget(HomePid);
+
+private:
+    struct Read {
+        HomePid pid;
+        user_regs_struct regs{};
+        UniqueFd file;  // It shares its offset with the reader's descriptor.
+        ino_t inode = 0;
+    };
+    void on_text(HomeTid, uint64_t serial, std::optional<std::string>);
+
+    ProcessTable& table_;
+    ProcQueries& queries_;
+
+    ProcTexts texts_;
+    std::map<uint64_t, Read> reads_;
+    uint64_t last_ = 0;
+};
+
+}  // namespace omx

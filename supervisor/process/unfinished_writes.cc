@@ -1,0 +1,56 @@
+#include "supervisor/process/unfinished_writes.h"
+
+#include <algorithm>
+
+#include "loader/tracing/tracee.h"
+#include "protocol/base/kernel_abi.h"
+#include "supervisor/process/deputies.h"
+#include "supervisor/process/rest_frame.h"
+
+namespace omx {
+
+void UnfinishedWrites::rewind(DeputyProcess& p) {
+    for (auto& [tid, t] : p.threads) {
+        auto write = std::exchange(t->long_write, std::nullopt);
+        if (!write) continue;
+        ProcessMemory memory;
+        memory.through(tid);
+        auto regs = end_of_write(*write, memory);
+        regs.orig_rax = write->regs.orig_rax;
+        tracee::set_registers(tid, regs);
+        tracee::die_with_supervisor(tid, false);
+    }
+}
+
+Status UnfinishedWrites::write_frames(const DeputyProcess& p, bool node_has_frames) {
+    for (const auto& [tid, t] : p.threads) {
+        ProcessMemory memory;
+        memory.through(tid);
+        user_regs_struct regs{};
+        auto write = tracee::registers(tid, regs) ? woken_from_transfer(p.pid, regs, memory) : std::nullopt;
+        if (!write || can_begin_anew(*write)) continue;
+        auto in_frame = node_has_frames ? write_rest_frame(*write, 0, memory) : std::nullopt;
+        if (!in_frame) return fail("it writes more than there is room for, and nobody has read it yet");
+        in_frames_[tid] = *in_frame;
+    }
+    return {};
+}
+
+Bytes UnfinishedWrites::encode(Image& image) const {
+    auto vdso = std::ranges::find(image.regions, RegionKind::vdso, &Region::kind);
+    if (in_frames_.empty() || vdso == image.regions.end()) return encode_frame(image);
+    auto at_home = image.threads;
+    for (auto& thread : image.threads) {
+        auto found = in_frames_.find(thread.tid);
+        if (found == in_frames_.end()) continue;
+        thread.regs = found->second;
+        thread.regs.rip += vdso->start;
+        // A handler ends the write with the count so far, as it does at home.
+        thread.interrupted = abi::kErestartNoHand;
+    }
+    auto body = encode_frame(image);
+    image.threads = std::move(at_home);
+    return body;
+}
+
+}  // namespace omx

@@ -1,0 +1,140 @@
+#include "supervisor/summary/stay_log.h"
+
+#include <sys/syscall.h>
+
+#include "loader/tracing/tracee.h"
+#include "policy/cluster/program_history.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/base/output.h"
+#include "supervisor/base/reasons.h"
+#include "supervisor/cluster/program_usage.h"
+#include "supervisor/group/supervisor_group.h"
+#include "supervisor/process/migration_registry.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/rules/job_policy.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/summary/timeline.h"
+
+namespace omx {
+namespace {
+
+constexpr std::chrono::milliseconds kQuestionPause{700};
+
+}  // namespace
+
+StayLog::StayLog(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table, JobReport& report,
+                 JobPolicy& policy)
+    : setup_(setup),
+      loop_(loop),
+      group_(group),
+      table_(table),
+      report_(report),
+      policy_(policy),
+      summary_(monotonic_seconds(), setup.timeline_file.valid()) {}
+
+void StayLog::join(MigrationRegistry& registry) {
+    auto resume = [this](Process& p, Resumption how) {
+        bool is_move = how == Resumption::left_home || how == Resumption::came_home || how == Resumption::moved_on;
+        if (is_move || how == Resumption::started_on_node) begin_stay(p, is_move);
+    };
+    auto forget = [this](Process& p, ProgramEnd how) {
+        if (how == ProgramEnd::exit) end(p);
+    };
+    registry.add(this,
+                 {.resume = resume, .inherit = [this](Process&, Process& child) { begin(child); }, .forget = forget});
+}
+
+void StayLog::begin_stay(Process& p, bool follows_move) {
+    if (!setup_.logs_stays) return;
+    auto program = program_of(p.pid);
+    program.erase(0, program.rfind('/') + 1);
+    auto node = p.away ? setup_.node_name : "";
+    if (auto open = open_.find(p.pid);
+        open != open_.end() && open->second.program == program && open->second.node == node)
+        return;
+    end(p);
+    open_[p.pid] = {.pid = p.pid,
+                    .program = program,
+                    .node = node,
+                    .began = monotonic_seconds(),
+                    .cpu_s = cpu_seconds_of(p),
+                    .follows_move = follows_move};
+    if (!p.away && p.balanced && !next_question_.is_set()) next_question_.ring_in(kQuestionPause);
+}
+
+void StayLog::end(Process& p) {
+    auto entry = open_.extract(p.pid);
+    if (!entry) return;
+    auto& stay = entry.mapped();
+    stay.ended = monotonic_seconds();
+    stay.cpu_s = std::max(0.0F, cpu_seconds_of(p) - stay.cpu_s);
+    if (stay.node.empty()) stay.reason = reason_for(p, stay);
+    group_.is_leader() ? summary_.add(stay) : group_.send(kLeader, std::move(stay));
+}
+
+std::string StayLog::reason_for(Process& p, const Stay& stay) {
+    if (!p.away && !p.why.empty() && p.why != kBeganHere && p.why != kAboutToBegin) return p.why;
+    if (p.steering.locked) return "it was locked";
+    if (stay.cpu_s < ProgramHistory::kMinCpuS) return "its processes were too short to gain by a move";
+    if (auto rules = policy_.for_balancer(p); !rules.stays.empty()) return rules.stays;
+    return stay.reason.empty() ? "nothing was known yet of how long its programs run" : stay.reason;
+}
+
+void StayLog::note_reason(HomePid pid, std::string_view reason) {
+    if (auto stay = open_.find(pid); stay != open_.end()) stay->second.reason = reason;
+}
+
+// Only the balancer knows why a running process does not move.
+void StayLog::ask_balancer() {
+    constexpr size_t kMaxQuestions = 16;
+    constexpr float kLeastCpuS = 0.3F;
+    if (auto socket = daemon_ ? UniqueFd() : connect_to_daemon(setup_.daemon).value_or(UniqueFd())) {
+        auto on_answer = [this](const DaemonMessage& answer) {
+            const auto* explanation = std::get_if<Explanation>(&answer.body);
+            if (!explanation || asked_.empty()) return;
+            if (explanation->known && !explanation->reason.empty()) note_reason(asked_.front(), explanation->reason);
+            asked_.pop_front();
+        };
+        daemon_.emplace(std::move(socket), loop_, on_answer, [this] { asked_.clear(), daemon_.reset(); });
+    }
+    for (const auto& [pid, stay] : open_) {
+        const auto* p = table_.process(pid);
+        if (!p || p->away || !p->balanced) continue;
+        if (!next_question_.is_set()) next_question_.ring_in(kQuestionPause);
+        if (!daemon_ || asked_.size() == kMaxQuestions) return;
+        if (cpu_seconds_of(*p) - stay.cpu_s < kLeastCpuS) continue;
+        asked_.push_back(pid);
+        daemon_->send({WhyQuery{pid.value}});
+    }
+}
+
+void StayLog::flush() {
+    for (const auto& [pid, p] : table_.processes())
+        if (open_.contains(pid)) end(*p);
+}
+
+void StayLog::on_main_thread_ending(Process& p) {
+    user_regs_struct regs{};
+    if (!setup_.logs_stays || p.exec_in_progress) return;
+    if (p.threads.size() > 1 && tracee::registers(HomeTid(p.pid.value), regs) && regs.orig_rax == SYS_exit) return;
+    end(p);
+    if (p.pid != setup_.command) return;
+    flush();
+    group_.ask_all(Notice::flush_stays);
+    group_.is_leader() ? write() : void(group_.ask(std::array{kLeader}, Notice::write_summary));
+}
+
+void StayLog::write() {
+    if (!setup_.logs_stays || !group_.is_leader() || std::exchange(is_written_, true)) return;
+    flush();
+    double now = monotonic_seconds();
+    if (setup_.timeline_file) {
+        auto written = write_text(setup_.timeline_file.get(), timeline_svg(summary_, setup_.hello.command, now),
+                                  "can't write the picture of --timeline");
+        if (!written) report_.say(written.error().what);
+    }
+    if (setup_.prints_summary)
+        for (const auto& line : summary_.lines(now)) report_.say(line);
+}
+
+}  // namespace omx

@@ -1,0 +1,63 @@
+// Notes where this supervisor's processes are, for --summary and --timeline, and does nothing without those. It owns
+// the stays that have not ended. The leader also owns the job's summary, and writes both. It may call the services.
+#pragma once
+#include <deque>
+#include <unordered_map>
+
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/event/alarm.h"
+#include "supervisor/process/deputies.h"
+#include "supervisor/summary/job_summary.h"
+
+namespace omx {
+
+class JobPolicy;
+class JobReport;
+struct JobSetup;
+class MigrationRegistry;
+class ProcessTable;
+class SupervisorGroup;
+
+class StayLog {
+public:
+    using Process = DeputyProcess;
+
+    StayLog(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table, JobReport& report,
+            JobPolicy& policy);
+
+    void join(MigrationRegistry&);
+    // The process is new here, or has a new program.
+    void begin(Process& p) { begin_stay(p, false); }
+    // It exits, or goes to another supervisor.
+    void end(Process&);
+    // What the placement or the balancer has said about a process at home.
+    void note_reason(HomePid, std::string_view);
+    // Counts the stays that go on, as far as they have come.
+    void flush();
+    void on_stay(const Stay& stay) { summary_.add(stay); }
+    // If that ends the command, its caller may read the results right afterwards.
+    void on_main_thread_ending(Process&);
+    // Only in the leader. It does nothing the second time.
+    void write();
+
+private:
+    void begin_stay(Process&, bool follows_move);
+    std::string reason_for(Process&, const Stay&);
+    void ask_balancer();
+
+    const JobSetup& setup_;
+    Loop& loop_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    JobReport& report_;
+    JobPolicy& policy_;
+
+    std::unordered_map<HomePid, Stay> open_;  // Until a stay ends, `cpu_s` is what its process had used before.
+    JobSummary summary_;
+    bool is_written_ = false;
+    std::optional<DaemonChannel> daemon_;
+    std::deque<HomePid> asked_;  // The daemon answers in this order.
+    Alarm next_question_{loop_, [this] { ask_balancer(); }};
+};
+
+}  // namespace omx

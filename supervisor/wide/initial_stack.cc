@@ -1,0 +1,78 @@
+#include "supervisor/wide/initial_stack.h"
+
+#include <algorithm>
+#include <cstring>
+
+namespace omx {
+
+std::optional<InitialStack> InitialStack::read(GuestMemory& memory, uint64_t stack_pointer) {
+    constexpr size_t kPieceBytes = 16 << 10, kMaxBytes = 8 << 20;
+    std::string bytes;
+    for (size_t got = kPieceBytes; got == kPieceBytes && bytes.size() < kMaxBytes;) {
+        auto size = bytes.size();
+        bytes.resize(size + kPieceBytes);
+        got = memory.read(GuestAddr(stack_pointer + size), std::as_writable_bytes(std::span(bytes)).subspan(size));
+        bytes.resize(size + got);
+    }
+    Reader words(std::as_bytes(std::span(bytes)));
+    InitialStack stack;
+    stack.stack_pointer_ = stack_pointer;
+    auto count = words.get<uint64_t>();
+    for (auto* list : {&stack.arguments_, &stack.environment_}) {
+        while (auto address = words.get<uint64_t>()) {
+            if (address - stack_pointer >= bytes.size()) return std::nullopt;
+            list->push_back({address, &bytes[address - stack_pointer]});
+        }
+    }
+    for (uint64_t type = 1; type != 0;) {
+        type = words.get<uint64_t>();
+        stack.auxiliary_.insert(stack.auxiliary_.end(), {type, words.get<uint64_t>()});
+    }
+    return words.ok() && count == stack.arguments_.size() ? std::optional(std::move(stack)) : std::nullopt;
+}
+
+std::vector<std::string> InitialStack::arguments() const {
+    std::vector<std::string> all(arguments_.size());
+    std::ranges::transform(arguments_, all.begin(), &Text::text);
+    return all;
+}
+
+std::optional<std::string> InitialStack::variable(std::string_view name) const {
+    auto start = std::string(name) + '=';
+    for (const auto& entry : environment_)
+        if (entry.text.starts_with(start)) return entry.text.substr(start.size());
+    return std::nullopt;
+}
+
+uint64_t InitialStack::auxiliary(uint64_t type) const {
+    for (size_t i = 0; i < auxiliary_.size(); i += 2)
+        if (auxiliary_[i] == type) return auxiliary_[i + 1];
+    return 0;
+}
+
+void InitialStack::set_variable(std::string_view name, std::string_view value) {
+    auto start = std::string(name) + '=';
+    auto found = std::ranges::find_if(environment_, [&](const Text& entry) { return entry.text.starts_with(start); });
+    (found == environment_.end() ? environment_.emplace_back() : *found) = {0, start.append(value)};
+}
+
+std::optional<uint64_t> InitialStack::write(GuestMemory& memory) const {
+    constexpr uint64_t kAlignment = 16;
+    uint64_t end = stack_pointer_;
+    auto push = [&](View data, uint64_t alignment) {
+        end = (end - data.size()) / alignment * alignment;
+        return memory.write(GuestAddr(end), data) == data.size();
+    };
+    std::vector<uint64_t> words{arguments_.size()};
+    for (const auto* list : {&arguments_, &environment_}) {
+        for (const auto& [address, text] : *list) {
+            if (!address && !push(std::as_bytes(std::span(text.c_str(), text.size() + 1)), 1)) return std::nullopt;
+            words.push_back(address ? address : end);
+        }
+        words.push_back(0);
+    }
+    std::ranges::copy(auxiliary_, std::back_inserter(words));
+    return push(std::as_bytes(std::span(words)), kAlignment) ? std::optional(end) : std::nullopt;
+}
+
+}  // namespace omx
