@@ -17,12 +17,25 @@ constexpr size_t kIntroductionsPerRound = 8, kAnnouncements = 32, kMaxSeeds = 25
 uint64_t microseconds(double seconds) { return static_cast<uint64_t>(seconds * 1e6); }
 
 // A loaded machine answers late, which says nothing about the link. So low samples count at once, high ones slowly.
-void note_round_trip(Peer& peer, uint64_t sent_us, double now) {
-    constexpr float kRise = 1.05F, kLeastS = 1e-6F, kMostS = 5;
+void note_round_trip(Peer& peer, uint64_t sent_us, float signing_s, double now) {
+    constexpr float kRise = 1.05F, kLeastS = 1e-6F, kMostS = 5, kLeastShare = 0.15F;
     if (sent_us > microseconds(now)) return;
     float sample = std::max(kLeastS, static_cast<float>(microseconds(now) - sent_us) / 1e6F);
+    sample = std::max(sample - signing_s, sample * kLeastShare);
     if (sample < kMostS)
         peer.round_trip_s = peer.round_trip_s > 0 ? std::min(sample, peer.round_trip_s * kRise) : sample;
+}
+
+// A lone probe finds both daemons asleep and their caches cold, and takes several times as long as a guest's call. So
+// the first estimate, and each that has risen much, is checked by a few probes in a row.
+bool wants_next_probe(Peer& peer) {
+    constexpr float kMuch = 1.5F;
+    constexpr uint8_t kProbesInARow = 4;
+    if (peer.probes_due == 0 && peer.round_trip_s > kMuch * peer.checked_round_trip_s)
+        peer.probes_due = kProbesInARow + 1;
+    if (peer.probes_due == 0) return false;
+    peer.checked_round_trip_s = peer.round_trip_s;
+    return --peer.probes_due > 0;
 }
 
 void note_fit(Peer& peer, NodeFit fit) {
@@ -133,7 +146,8 @@ void Membership::receive(const Datagram& datagram, const UdpAddress& from, doubl
     if (peer && (!peer->fit || peer->fit->job_bytes != static_cast<float>(datagram.description.job_mib) * kMib))
         note_fit(*peer, judge_(datagram.description));
     if (const auto* reply = std::get_if<GossipReply>(&datagram.body)) {
-        if (peer) note_round_trip(*peer, reply->sent_us, now);
+        if (peer) note_round_trip(*peer, reply->sent_us, signing_s_, now);
+        if (peer && wants_next_probe(*peer)) probe(from, now);
         if (is_new && peers_.size() < kMaxGossipEntries) gossip(from, now);
         merge(reply->entries, from, now);
     } else if (const auto* told = std::get_if<Gossip>(&datagram.body)) {

@@ -19,7 +19,9 @@ struct Peer {
     NodeId id = 0;
     UdpAddress address;
     NodeState load;
-    float round_trip_s = 0;     // 0: not measured yet.
+    float round_trip_s = 0;  // 0: not measured yet.
+    float checked_round_trip_s = 0;
+    uint8_t probes_due = 0;
     double measured = kNever;   // When the node took these figures.
     double contacted = kNever;  // When a datagram last came from the node itself.
     // Copied from `fit`, because following that pointer for every peer would be most of the cost of a decision.
@@ -41,6 +43,8 @@ public:
     // Learns from any datagram, and answers gossip and probes.
     void receive(const Datagram&, const UdpAddress& from, double now);
     void probe(const UdpAddress&, double now);
+    // So much of a probe's round trip goes to signatures, which a guest's calls do not need.
+    void set_signing_time(float seconds) { signing_s_ = seconds; }
     // Sends this node's state at once to some peers, which pass it on.
     void announce(double now);
 
@@ -71,6 +75,7 @@ private:
     size_t next_seed_ = 0;
     double next_round_ = Peer::kNever;
     uint64_t rounds_ = 0;
+    float signing_s_ = 0;
 };
 
 }  // namespace omx

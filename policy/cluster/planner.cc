@@ -24,6 +24,13 @@ float io_overhead(const Workload& work, const Site& site) {
     return work.calls_per_cpu_s * (site.round_trip_s + kCallHandlingS) + work.bytes_per_cpu_s / site.bytes_per_s;
 }
 
+// Home's CPU seconds for each of a guest's, with encryption and the network stack.
+float work_for_home(const Workload& work) {
+    constexpr float kCallS = 100e-6F, kBytesPerS = 400e6F;
+    if (work.rules.bound != Bound::unknown) return work.rules.bound == Bound::cpu ? 0 : 2 * kMaxIoToStayAway;
+    return work.calls_per_cpu_s * kCallS + work.bytes_per_cpu_s / kBytesPerS;
+}
+
 // From a third machine the data passes through home, and so crosses two links.
 float data_overhead(const Workload& work, std::span<const Site> sites, size_t at) {
     float overhead = 0;
@@ -36,8 +43,19 @@ float data_overhead(const Workload& work, std::span<const Site> sites, size_t at
 // Wall time for the work of one CPU second at home.
 float slowdown(const Workload& work, std::span<const Site> sites, size_t at, float load) {
     const auto& site = sites[at];
-    return std::max(1.0F, load / site.cpus) / site.speed + (at == kHomeSite ? 0 : io_overhead(work, site)) +
+    // On a crowded node, others compute during most of its waits for home.
+    constexpr float kUnusedWait = 0.25F;
+    float io = at == kHomeSite ? 0 : io_overhead(work, site);
+    return std::max(1 / site.speed + io, load / site.cpus / site.speed + kUnusedWait * io) +
            data_overhead(work, sites, at);
+}
+
+// How many times faster it runs on that node than at home. `is_new`: it is a part of no load yet.
+float speedup_on(const Workload& work, std::span<const Site> sites, size_t node, bool is_new = false) {
+    auto time_at = [&](size_t at) {
+        return slowdown(work, sites, at, sites[at].load + (at == work.site && !is_new ? 0 : work.demand));
+    };
+    return time_at(kHomeSite) / time_at(node);
 }
 
 bool is_much_faster(const Site& site, const Site& other) {
@@ -49,8 +67,9 @@ bool must_yield(const Workload& work, const Site& site) {
     return work.site != kHomeSite && work.demand >= kMinDemand && has_own_users(site.outside) && is_overloaded(site);
 }
 
-bool waits_for_home(const Workload& work, const Site& site) {
-    return work.site != kHomeSite && io_overhead(work, site) > kMaxIoToStayAway;
+bool waits_for_home(const Workload& work, std::span<const Site> sites) {
+    return work.site != kHomeSite && io_overhead(work, sites[work.site]) > kMaxIoToStayAway &&
+           (work_for_home(work) > kMaxIoToStayAway || speedup_on(work, sites, work.site) < 1);
 }
 
 bool has_memory(const Workload& work, const MemoryOutlook& memory, Urgency urgency, bool has_fled) {
@@ -64,8 +83,13 @@ bool has_any(const CpuFeatures& cpu, const CpuFeatures& features) {
     return !std::ranges::equal(cpu, features, [](uint32_t a, uint32_t b) { return (a & b) == 0; });
 }
 
-std::optional<MoveReason> load_obstacle(const Workload& work, const Site& node) {
-    if (work.recalled || io_overhead(work, node) > kMaxIoToLeave) return MoveReason::io_bound;
+// A stage of a pipeline waits much on a node, and may still get more done there than on a crowded home.
+std::optional<MoveReason> load_obstacle(const Workload& work, std::span<const Site> sites, size_t target, bool is_new) {
+    constexpr float kClearGain = 1.25F;
+    const auto& node = sites[target];
+    bool does_much_io = io_overhead(work, node) > kMaxIoToLeave &&
+                        (work_for_home(work) > kMaxIoToLeave || speedup_on(work, sites, target, is_new) < kClearGain);
+    if (work.recalled || does_much_io) return MoveReason::io_bound;
     if (has_own_users(node.outside) && !has_room(node, node.load, work.demand)) return MoveReason::in_use;
     return std::nullopt;
 }
@@ -97,9 +121,9 @@ MoveReason judge(const Workload& work, std::span<const Site> sites, size_t targe
     if (auto why = obstacle_at(work, sites, target, Urgency::cpu_time)) return *why;
     if (goes_home && work.recalled) return MoveReason::recalled;
     if (auto why = work.recalled ? std::nullopt : judge_by_data(work, sites, target, numbers)) return *why;
-    if (goes_home && waits_for_home(work, from)) return MoveReason::does_io;
+    if (goes_home && waits_for_home(work, sites)) return MoveReason::does_io;
     if (work.demand < kMinDemand) return MoveReason::idle;
-    if (auto why = goes_home ? std::nullopt : load_obstacle(work, to)) return *why;
+    if (auto why = goes_home ? std::nullopt : load_obstacle(work, sites, target, false)) return *why;
     if (must_yield(work, from)) return MoveReason::yields;
     float here = slowdown(work, sites, work.site, from.load);
     auto wanted = MoveReason::faster;
@@ -220,7 +244,7 @@ PlannedMove plan_placement(const Workload& work, std::span<const Site> sites, fl
         if (target == work.site || !node.usable || (has_cpu && !is_much_faster(node, here))) continue;
         float gain_s = work.remaining_s * (time_here - slowdown(work, sites, target, node.load + 1));
         auto obstacle = obstacle_at(work, sites, target, Urgency::cpu_time);
-        if (!obstacle) obstacle = load_obstacle(work, node);
+        if (!obstacle) obstacle = load_obstacle(work, sites, target, true);
         if (!obstacle && gain_s <= cost_s) obstacle = gain_s > 0 ? MoveReason::too_costly : MoveReason::no_gain;
         if (!obstacle && (best.target == work.site || rank(target) < rank(best.target)))
             best = {.target = target, .assessment = {MoveReason::placed, gain_s, cost_s}};

@@ -159,6 +159,7 @@ void ClusterService::note_loss(MoveEvent event, uid_t reporter) {
 
 void ClusterService::on_datagram(const Datagram& datagram, const UdpAddress& from) {
     if (!meter_) activate();
+    member_.membership().set_signing_time(socket_.signing_time());
     member_.receive(datagram, from, monotonic_seconds());
 }
 

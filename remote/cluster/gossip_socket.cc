@@ -45,12 +45,20 @@ std::optional<Datagram> GossipSocket::open(View bytes, const UdpAddress& from) {
         return datagram && (!own_user_only_ || is_udp_socket_of(geteuid(), from.ip, from.port)) ? datagram
                                                                                                 : std::nullopt;
     }
-    auto opened =
-        is_multicast_ ? seal_->open_beacon(bytes, monotonic_seconds()) : seal_->open(bytes, from, monotonic_seconds());
+    constexpr double kRise = 1.05;
+    double began = monotonic_seconds();
+    auto opened = is_multicast_ ? seal_->open_beacon(bytes, began) : seal_->open(bytes, from, began);
     if (!opened) return std::nullopt;
+    double took_s = monotonic_seconds() - began;
+    verifying_s_ = verifying_s_ > 0 ? std::min(took_s, verifying_s_ * kRise) : took_s;
     auto datagram = Datagram::decode(opened->payload, Datagram::Padding::none);
     if (datagram) datagram->description.submits_only = opened->role != MemberRole::node;
     return datagram;
+}
+
+float GossipSocket::signing_time() const {
+    constexpr double kSigningPerVerifying = 0.5;
+    return static_cast<float>(2 * verifying_s_ * (1 + kSigningPerVerifying));
 }
 
 void GossipSocket::on_readable() {

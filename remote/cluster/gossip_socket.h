@@ -24,6 +24,8 @@ public:
     void send_bytes(const UdpAddress&, View) const;
     // Never waits. A datagram that cannot be sent is lost like any other.
     void send(const UdpAddress&, const Datagram&) const;
+    // What it takes to sign and verify a datagram and its answer, on two machines like this one.
+    [[nodiscard]] float signing_time() const;
     [[nodiscard]] int fd() const { return socket_.get(); }
 
 private:
@@ -37,6 +39,7 @@ private:
     int family_ = AF_INET;
     bool is_multicast_ = false;
     GossipSeal* seal_ = nullptr;
+    double verifying_s_ = 0;  // Of the fastest datagrams lately.
 };
 
 }  // namespace omx

@@ -18,8 +18,13 @@ std::string program_key(HomePid pid, const std::string& path) {
     std::istringstream words(read_proc_file(fmt::format("/proc/{}/cmdline", pid.value)));
     std::string word;
     std::getline(words, word, '\0');
-    while (std::getline(words, word, '\0'))
-        if (!word.starts_with('-') || word.starts_with("--file=")) return path + " " + word.substr(0, kMaxWordBytes);
+    while (std::getline(words, word, '\0')) {
+        if (word.starts_with('-') && !word.starts_with("--file=")) continue;
+        word.resize(std::min(word.size(), kMaxWordBytes));
+        // Keys are saved, and a script on the command line may hold a password.
+        bool is_script = word.find_first_of(" \t\n(;") != std::string::npos;
+        return fmt::format("{} {}", path, is_script ? fmt::format("#{:016x}", std::hash<std::string>()(word)) : word);
+    }
     return path;
 }
 

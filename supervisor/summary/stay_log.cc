@@ -2,6 +2,7 @@
 
 #include <sys/syscall.h>
 
+#include "loader/os/task_status.h"
 #include "loader/tracing/tracee.h"
 #include "policy/cluster/program_history.h"
 #include "supervisor/base/job_setup.h"
@@ -46,8 +47,7 @@ void StayLog::join(MigrationRegistry& registry) {
 
 void StayLog::begin_stay(Process& p, bool follows_move) {
     if (!setup_.logs_stays) return;
-    auto program = program_of(p.pid);
-    program.erase(0, program.rfind('/') + 1);
+    std::string program(TaskStatus(p.pid).name());
     auto node = p.away ? setup_.node_name : "";
     if (auto open = open_.find(p.pid);
         open != open_.end() && open->second.program == program && open->second.node == node)
