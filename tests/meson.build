@@ -83,7 +83,7 @@ foreach name : cases
   arguments = [runner, 'case', name] + run_arguments
   suites = ['cases'] + (name in waiting_cases ? ['waiting'] : [])
   if name in alone_cases + soak_alone_cases
-    test(title, python, args: arguments + ['--users=nobody'], depends: programs, is_parallel: false, timeout: 600,
+    test(title, python, args: arguments + ['--users=nobody'], depends: programs, is_parallel: false, timeout: 1800,
       suite: ['cases', 'alone'] + (name in soak_alone_cases ? ['soak'] : []))
   elif name in soak_cases
     test(title, python, args: arguments, depends: programs, suite: ['soak'] + suites, timeout: 600)

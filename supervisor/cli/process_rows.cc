@@ -1,6 +1,5 @@
 #include "supervisor/cli/process_rows.h"
 
-#include <set>
 #include <thread>
 
 #include "loader/os/task_status.h"
@@ -41,27 +40,31 @@ void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
 std::vector<HomePid> supervised_by(const std::vector<pid_t>& supervisors) {
     if (supervisors.size() < 2) return {};
     auto found = processes_in_handover();
+    auto add_residents = [&] {
+        for (const auto& name : control_names())
+            if (name.resident.value) found.push_back(name.resident);
+    };
+    add_residents();
     for (auto pid : all_processes())
         if (std::ranges::count(supervisors, TaskStatus(pid).number("TracerPid").value_or(0))) found.push_back(pid);
     std::ranges::copy(processes_in_handover(), std::back_inserter(found));
+    add_residents();
     return found;
 }
 
 // A process that changes its supervisor during a listing may be in neither's answer. These supervisors may have one.
 std::vector<pid_t> successors(const PsRows& rows, const std::vector<JobListing>& jobs, std::vector<HomePid> expected,
                               std::chrono::steady_clock::time_point deadline) {
-    std::set<pid_t> found;
     std::ranges::copy(processes_in_handover(), std::back_inserter(expected));
-    for (auto pid : expected) {
-        if (rows.contains(pid)) continue;
-        await_handover(pid, deadline);
-        auto tracer = supervisor_of(pid);
-        auto is_silent = [&](const JobListing& job) { return job.supervisor == tracer && job.silent; };
-        if (tracer && std::ranges::none_of(jobs, is_silent)) found.insert(*tracer);
-    }
-    for (auto supervisor : find_supervisors())
-        if (!std::ranges::count(jobs, supervisor, &JobListing::supervisor)) found.insert(supervisor);
-    return {found.begin(), found.end()};
+    std::erase_if(expected, [&](HomePid pid) { return rows.contains(pid) || TaskStatus(pid).has_ended(); });
+    for (auto pid : expected) await_handover(pid, deadline);
+    auto found = find_supervisors();
+    std::erase_if(found, [&](pid_t supervisor) {
+        return std::ranges::any_of(jobs, [&](const JobListing& job) {
+            return job.supervisor == supervisor && (job.silent || expected.empty());
+        });
+    });
+    return found;
 }
 
 }  // namespace

@@ -153,6 +153,7 @@ Status OutgoingMigration::take_image(Process& p) {
         table_.thread(tid)->interrupted = home_makes_it ? *interrupted : 0;
         if (*interrupted && !s.sleep_ns) s.interrupted = as_if_begun_anew(*interrupted);
         abort_restartable_sequence(s, memory);
+        d.writes.mark(s);
         auto scheduling = scheduling_of(tid);
         if (!scheduling) return std::unexpected(scheduling.error());
         s.scheduling = std::move(*scheduling);

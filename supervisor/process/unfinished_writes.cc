@@ -36,6 +36,10 @@ Status UnfinishedWrites::write_frames(const DeputyProcess& p, bool node_has_fram
     return {};
 }
 
+void UnfinishedWrites::mark(ThreadState& thread) const {
+    if (auto found = in_frames_.find(thread.tid); found != in_frames_.end()) thread.regs.orig_rax = found->second.rax;
+}
+
 Bytes UnfinishedWrites::encode(Image& image) const {
     auto vdso = std::ranges::find(image.regions, RegionKind::vdso, &Region::kind);
     if (in_frames_.empty() || vdso == image.regions.end()) return encode_frame(image);

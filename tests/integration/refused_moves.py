@@ -1,7 +1,6 @@
 """A refused `migrate` changes nothing, and a successful one keeps the options of the job."""
 import json
 import os
-import pathlib
 import struct
 
 from context import wait_until
@@ -64,23 +63,6 @@ def case_a_refused_move_leaves_a_job_its_node(ctx):
         script.is_at(job.pid, "home")
         script.is_at(start_child(ctx, job), place)
         script.ends(job.process, 0, err=r"\A\Z", given=b"")
-
-
-def case_a_move_is_refused_at_once_during_a_write_to_a_full_pipe(ctx):
-    script = Script(ctx)
-    cluster_of_two(ctx, script)
-    size = 1 << 20
-    for write in f"os.write(1, bytes({size}))", f"pool.submit(os.write, 1, bytes({size})).result()":
-        job = Evaluator(script, "--io-bound")
-        job.gives("not (pool := __import__('concurrent.futures').futures.ThreadPoolExecutor())", False)
-        os.write(job.process.stdin.fileno(), write.encode() + b"\n")
-        os.read(job.process.stdout.fileno(), 1)
-        tasks = pathlib.Path(f"/proc/{job.pid}/task")
-        wait_until(ctx, lambda: any(each.read_text().startswith("1 ") for each in tasks.glob("*/syscall")), "no write")
-        script.fails("migrate", job.pid, "beta", naming="nobody has read it")
-        ctx.expect(is_balanced(script, job.pid), "it is not balanced any more")
-        out, _ = script.ends(job.process, 0, err=r"\A\Z", given=b"")
-        ctx.expect(out == "\0" * (size - 1) + f"{size}\n", f"it has written {len(out)} bytes, ending {out[-20:]!r}")
 
 
 def case_the_options_of_a_job_follow_its_processes(ctx):

@@ -17,9 +17,9 @@ World::World(const std::vector<Machine>& machines, uint64_t seed) : random(seed)
     for (const auto& machine : machines) nodes_.push_back({.machine = machine});
 }
 
-Job& World::start(size_t home, const Program& program) {
+Job& World::start_on(size_t home, size_t node, const Program& program) {
     auto& job = jobs_.emplace_back(Job{.id = jobs_.size(), .program = program, .home = home, .started = clock.now()});
-    add(job, home);
+    add(job, node);
     for (const auto& observer : on_start) observer(job);
     return job;
 }

@@ -55,7 +55,8 @@ public:
     World(const World&) = delete;
     World& operator=(const World&) = delete;
 
-    Job& start(size_t home, const Program& = {});
+    Job& start(size_t home, const Program& program = {}) { return start_on(home, home, program); }
+    Job& start_on(size_t home, size_t node, const Program&);
     void end(Job&);
     // The job keeps running at the source until the move is over.
     void move(Job&, size_t target, OnMoveEnd);

@@ -65,7 +65,8 @@ alone_cases = '''
   jobs_outlive_their_daemon_and_a_dead_node a_node_refuses_a_process_that_does_not_fit
   a_guest_that_outgrows_its_node_goes_to_another guests_yield_cpu_and_memory_to_the_owner
   the_balancer_knows_which_cpus_suit_a_process a_hog_and_a_fork_bomb_without_cgroups
-  the_balancer_follows_the_librarys_hints
+  the_balancer_follows_the_librarys_hints a_make_of_a_hundred_files_opens_one_link short_commands_stay_at_home
+  forks_are_placed_and_share_their_siblings_pages
 '''.split()
 
 # Likewise, but only the soak runs them.
@@ -82,5 +83,6 @@ soak_alone_cases = '''
   limits_that_a_reload_lowers_send_guests_away_unharmed a_process_that_came_home_for_a_call_leaves_again
   a_python_sweep_uses_both_hosts ffmpeg_encodes_use_both_hosts joblib_spreads_over_both_hosts mclapply_uses_both_hosts
   four_processes_on_three_hosts_count_to_forty_thousand databases_lose_nothing_in_fifty_runs an_r_sweep_uses_both_hosts
-  xz_under_xargs_uses_both_hosts numpy_uses_more_memory_than_its_home_has
+  xz_under_xargs_uses_both_hosts numpy_uses_more_memory_than_its_home_has configure_stays_at_home
+  a_pipeline_uses_both_hosts a_burst_of_starts_does_not_exhaust_home ten_thousand_tasks_run_over_sixteen_daemons
 '''.split()

@@ -1,0 +1,47 @@
+#include <doctest/doctest.h>
+
+#include "supervisor/cluster/start_gate.h"
+#include "supervisor/summary/timeline.h"
+#include "supervisor/wide/wide_files.h"
+
+using namespace omx;
+
+TEST_CASE("a summary names the machines by their shares, and the reason that kept most work at home") {
+    JobSummary summary(100, false);
+    summary.add({.node = "lab1", .cpu_s = 240});
+    summary.add({.cpu_s = 45, .reason = "it was locked"});
+    summary.add({.cpu_s = 15, .reason = "it mostly waits"});
+    CHECK(summary.lines(200) ==
+          std::vector<std::string>{"5 min 00 s of CPU time in 100.0 s, which is 3.0 CPUs on average",
+                                   "2 machines: lab1 80 %, home 20 %",
+                                   "main reason for work at home (15 % of the job): it was locked"});
+    CHECK(summary.stays().empty());
+}
+
+TEST_CASE("the timeline of a job with very many tasks has a bounded size, and the summary counts them all") {
+    constexpr int kTasks = 100'000;
+    JobSummary summary(0, true);
+    for (int i = 0; i < kTasks; i++)
+        summary.add(
+            {HomePid(i), "cc1", i % 2 ? "lab1" : "", i * 0.01, i * 0.01 + 0.2, 0.25F, false, std::to_string(i)});
+    CHECK(summary.stays().size() <= JobSummary::kMaxStays);
+    CHECK(summary.stays().size() >= JobSummary::kMaxStays / 4);
+    CHECK(summary.lines(1000).front().starts_with("6 h 56 min of CPU time"));
+    CHECK(timeline_svg(summary, "make", 1001).size() < 8 << 20);
+}
+
+TEST_CASE("a wide job starts another task at home only while all could grow to their size") {
+    constexpr float kGib = 1 << 30;
+    MemoryStatus memory{10ULL << 30, 9ULL << 30};
+    CHECK(has_memory_for_task(memory, 4, 6, {kGib, true}));
+    CHECK(!has_memory_for_task(memory, 4, 8, {kGib, true}));
+    CHECK(has_memory_for_task(memory, 4, 3, {4 * kGib, true}));
+    CHECK(has_memory_for_task(memory, 4, 7, {}));
+    CHECK(!has_memory_for_task(memory, 4, 8, {}));
+    CHECK(!has_memory_for_task({10ULL << 30, 1ULL << 29}, 4, 0, {}));
+}
+
+TEST_CASE("a widened cpuinfo repeats the first processor") {
+    CHECK(widened_cpuinfo("processor\t: 0\nmodel\t: 1\n\nprocessor\t: 1\nmodel\t: 2\n\n", 3) ==
+          "processor\t: 0\nmodel\t: 1\n\nprocessor\t: 1\nmodel\t: 1\n\nprocessor\t: 2\nmodel\t: 1\n\n");
+}
