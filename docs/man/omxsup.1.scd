@@ -27,6 +27,7 @@ omxsup run --on you@there -- ./simulate
 omxsup cluster init
 omxsup cluster add you@there you@far
 omxsup run -- ./sweep.sh
+omxsup run --wide --summary -- sh -c 'make -j$(nproc)'
 omxsup top
 ```
 
@@ -52,6 +53,10 @@ and *policy check* exit with 1 if they find a fault.
 
 _~/.config/omxsup/_, _/etc/omxsup/_
 	Keys and policy files.
+
+_~/.cache/omxsup/_
+	What jobs have learnt about programs, and the files of *--wide*. It may be
+	deleted.
 
 # SEE ALSO
 

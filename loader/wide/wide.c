@@ -1,4 +1,4 @@
-// Shows the cluster's CPUs to one program of a job with --wide (docs/cluster.md). Its supervisor has it preloaded.
+// Shows the cluster's CPUs to one program of a job with --wide (docs/tasks.md). Its supervisor has it preloaded.
 //
 // Only the program's own code gets that answer. The libraries that it loads size pools of threads, and get the real
 // one.

@@ -1,4 +1,4 @@
-// How a job gets slots from its daemon: the right to keep so many tasks on a node (docs/cluster.md).
+// How a job gets slots from its daemon: the right to keep so many tasks on a node (docs/tasks.md).
 //
 // A daemon of release 0.2 closes a connection that carries these, so a job sends them over one of their own.
 #pragma once

@@ -1,4 +1,4 @@
-// Shows the cluster's CPUs to the programs of a job with --wide that size a pool of processes (docs/cluster.md). It
+// Shows the cluster's CPUs to the programs of a job with --wide that size a pool of processes (docs/tasks.md). It
 // owns the last list of nodes, and may call the services.
 #pragma once
 #include "protocol/cluster/daemon_messages.h"

@@ -4,6 +4,7 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 import subprocess
 
 from balancing import two_hosts
@@ -92,6 +93,55 @@ def case_a_pipeline_uses_both_hosts(ctx):
     with two_hosts(ctx) as hosts:
         output_of(ctx, hosts.run(pipeline))
         ctx.expect(" arrives" in hosts.node.log(), f"nothing has moved:\n{hosts.home.log()}")
+
+
+def case_no_task_is_lost_when_its_job_is_disturbed(ctx):
+    task = BURN.format(0.08) + "print qq(@ARGV\\n)"
+    numbers = "n=0; until [ -e stop ]; do for i in 1 2 3 4 5 6 7 8; do echo $((++n)); done; read -u 3; done"
+    with two_hosts(ctx) as hosts:
+        job = hosts.cluster.start(ctx.stage.omxsup, "run", "--wide", "--summary", "bash", "-c",
+                                  f"exec 3<&0; ({numbers}) | xargs -P6 -n1 perl -e '{task}'")
+        printed = []
+
+        def run_round(disturb=lambda: None):
+            """The job runs eight tasks, and is disturbed after the first."""
+            for index in range(8):
+                printed.append(int(read_line(job.stdout.fileno(), ctx.stage.timeout_s)))
+                if index == 0:
+                    disturb()
+            os.write(job.stdin.fileno(), b"\n")
+
+        def stop_and_continue():
+            for number in [signal.SIGSTOP, signal.SIGCONT] * 10:
+                os.killpg(os.getpgid(job.pid), number)
+                hosts.cluster.omxsup("ps")
+
+        def cut_link():
+            hosts.there.cut(True)
+            hosts.cluster.omxsup("ps")
+            hosts.there.cut(False)
+
+        def restart_node():
+            hosts.node.stop()
+            hosts.node = hosts.there.daemon()
+
+        def restart_home():
+            hosts.home.stop(signal.SIGKILL)
+            hosts.start_home_daemon()
+
+        def end_leader():
+            os.kill(processes.tracer_of(job.pid), signal.SIGTERM)
+
+        for disturb in stop_and_continue, cut_link, restart_node, restart_home, stop_and_continue, end_leader:
+            before = len(re.findall(PLACED, hosts.home.log()))
+            await_value(lambda: run_round() or len(re.findall(PLACED, hosts.home.log())), (before + 3).__le__,
+                        f"tasks to be placed before {disturb.__name__}", 60)
+            run_round(disturb)
+        pathlib.Path(ctx.stage.work, "stop").touch()
+        out, err = job.communicate(b"", timeout=ctx.stage.timeout_s)
+        printed += map(int, out.split())
+        is_whole = sorted(printed) == list(range(1, len(printed) + 1)) and len(printed) % 8 == 0
+        ctx.expect(job.returncode == 0 and is_whole, f"status {job.returncode}, {sorted(printed)}, {err!r}")
 
 
 def case_a_burst_of_starts_does_not_exhaust_home(ctx):

@@ -85,4 +85,5 @@ soak_alone_cases = '''
   four_processes_on_three_hosts_count_to_forty_thousand databases_lose_nothing_in_fifty_runs an_r_sweep_uses_both_hosts
   xz_under_xargs_uses_both_hosts numpy_uses_more_memory_than_its_home_has configure_stays_at_home
   a_pipeline_uses_both_hosts a_burst_of_starts_does_not_exhaust_home ten_thousand_tasks_run_over_sixteen_daemons
+  no_task_is_lost_when_its_job_is_disturbed
 '''.split()
