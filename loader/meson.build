@@ -33,7 +33,7 @@ vdso = custom_target('vdso.so', input: ['vdso/vdso.c', 'vdso/note.S', 'vdso/wait
 
 # It is preloaded into programs with any version of glibc.
 wide = custom_target('wide.so', input: 'wide/wide.c', output: 'wide.so', depend_files: files('wide/wide.h'),
-  command: meson.get_compiler('c').cmd_array() + ['-std=c11', '-D_GNU_SOURCE', '-Wall', '-Wextra', '-Werror', '-O2',
+  command: meson.get_compiler('c').cmd_array() + ['-std=c11', '-Wall', '-Wextra', '-Werror', '-O2',
     '-fPIC', '-shared', '-s', '-fvisibility=hidden', '-fno-stack-protector', '-Wl,-z,noseparate-code',
     '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])
 

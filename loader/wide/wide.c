@@ -2,6 +2,7 @@
 //
 // Only the program's own code gets that answer. The libraries that it loads size pools of threads, and get the real
 // one.
+#define _GNU_SOURCE
 #include <errno.h>
 #include <link.h>
 #include <sched.h>

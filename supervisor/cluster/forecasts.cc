@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 
+#include "protocol/base/unique_fd.h"
 #include "supervisor/host/cache_directory.h"
 
 namespace omx {

@@ -4,6 +4,7 @@
 // It owns the queue of held processes, and calls higher layers only through its hook.
 #pragma once
 #include <deque>
+#include <optional>
 
 #include "loader/os/memory_left.h"
 #include "protocol/event/alarm.h"

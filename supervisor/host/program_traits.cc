@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <span>
 
 #include <algorithm>
 #include <filesystem>

@@ -4,6 +4,7 @@
 #include <linux/landlock.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <algorithm>
 
 #include <filesystem>
 #include <set>

@@ -1,6 +1,8 @@
 #include "supervisor/summary/job_summary.h"
 
 #include <fmt/format.h>
+#include <span>
+#include <utility>
 
 #include <algorithm>
 

@@ -2,6 +2,7 @@
 
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #include "loader/blobs.h"
 #include "loader/os/cpu_usage.h"

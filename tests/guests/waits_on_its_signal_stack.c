@@ -9,7 +9,7 @@ static pthread_barrier_t both;
 static void handler(int signal) {
     stack_t stack;
     char byte;
-    if (pthread_barrier_wait(&both) == PTHREAD_BARRIER_SERIAL_THREAD) SAY("ready\n");
+    if (pthread_barrier_wait(&both) != 0) SAY("ready\n");
     while (read(0, &byte, 1) > 0) {
     }
     pthread_barrier_wait(&both);

@@ -31,7 +31,7 @@ TEST_CASE("the timeline of a job with very many tasks has a bounded size, and th
 }
 
 TEST_CASE("a wide job starts another task at home only while all could grow to their size") {
-    constexpr float kGib = 1 << 30;
+    constexpr float kGib = 1024.0F * 1024 * 1024;
     MemoryStatus memory{10ULL << 30, 9ULL << 30};
     CHECK(has_memory_for_task(memory, 4, 6, {kGib, true}));
     CHECK(!has_memory_for_task(memory, 4, 8, {kGib, true}));
