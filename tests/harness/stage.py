@@ -111,6 +111,7 @@ class Stage:
                 "TZ": "UTC", "TMPDIR": self.work, "USER": self.user.name,
                 "OMXSUP_GUEST_NICE": "0",          # else the tests that run beside would starve the guests
                 "OMXSUP_EVENT_DIR": self.events,
+                "XDG_CACHE_HOME": os.path.join(self.directory, "cache"),      # The files in HOME are compared.
                 "OMXSUP_DAEMON": os.path.join(self.directory, "daemon")} | self.keys
 
     def node(self, options=(), under=(), name="testnode"):

@@ -164,8 +164,7 @@ def write_database(ctx, here, nodes, kind, chance):
     """Returns the number of moves that were tried, and of those that have succeeded by place."""
     program = ["/usr/bin/python3", ctx.stage.reachable(SOURCE / "tests/programs/database_writer.py"), kind]
     for old in pathlib.Path(ctx.stage.work).iterdir():
-        if old.is_file():
-            old.unlink()
+        old.unlink()
     starts = [here.words("run", "--on", node.node.address, "--") for node in nodes]
     chance.shuffle(others := [[], starts[1], here.words("run", "--"), here.words("run", "--")])
     writers, movable = [], []

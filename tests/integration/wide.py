@@ -51,6 +51,5 @@ def case_the_policy_makes_programs_wide(ctx):
     rule(ctx, "match = 'bash'", "wide = true", "[[program]]", "match = 'getconf'", "wide = false")
     seen = answer(script, f"nproc; bash -c 'nproc; {POOLS['getconf']}'").split()
     ctx.expect(seen == [str(OWN), str(2 * OWN), str(os.cpu_count())], f"they see {seen}")
-    rule(ctx, "wide = true", "deny-paths = ['~/.cache']")
-    os.makedirs(os.path.join(ctx.stage.work, ".cache"), exist_ok=True)
+    rule(ctx, "wide = true", f"deny-paths = ['{ctx.stage.environment()['XDG_CACHE_HOME']}']")
     ctx.expect(answer(script, "nproc") == str(OWN), "a program was given a library that it may not read")
