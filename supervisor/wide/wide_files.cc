@@ -44,13 +44,13 @@ Result<std::string> WideFiles::provide(const std::string& name, std::string_view
     return fail("it finds no directory that it can write to and run code from; set $XDG_CACHE_HOME to one");
 }
 
-Result<std::string> WideFiles::library() {
+Result<std::string> WideFiles::preload_path() {
     std::string_view content(reinterpret_cast<const char*>(wide_library().data()), wide_library().size());
     static const auto kName = fmt::format("wide-{:016x}.so", std::hash<std::string_view>()(content));
     return provide(kName, content);
 }
 
-Result<std::string> WideFiles::cpuinfo(unsigned cpus) {
+Result<std::string> WideFiles::cpuinfo_path(unsigned cpus) {
     return provide(fmt::format("cpuinfo-{}", cpus), widened_cpuinfo(read_proc_file("/proc/cpuinfo"), cpus));
 }
 

@@ -13,8 +13,8 @@ std::string widened_cpuinfo(std::string_view real, unsigned cpus);
 class WideFiles {
 public:
     // Each makes its file if that is missing, and returns the path.
-    Result<std::string> library();
-    Result<std::string> cpuinfo(unsigned cpus);
+    Result<std::string> preload_path();
+    Result<std::string> cpuinfo_path(unsigned cpus);
 
 private:
     Result<std::string> provide(const std::string& name, std::string_view content);

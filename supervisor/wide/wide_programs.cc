@@ -93,11 +93,11 @@ bool WidePrograms::widen(DeputyProcess& p, std::string_view name, InitialStack& 
         return true;
     }
     if (name == "grep") {
-        auto path = reachable(p, files_.cpuinfo(cpus));
+        auto path = reachable(p, files_.cpuinfo_path(cpus));
         if (path) stack.set_argument(words.size() - 1, *path);
         return path.has_value();
     }
-    auto path = has_glibc(p.pid) ? reachable(p, files_.library()) : std::nullopt;
+    auto path = has_glibc(p.pid) ? reachable(p, files_.preload_path()) : std::nullopt;
     if (!path) return false;
     auto others = stack.variable("LD_PRELOAD");
     stack.set_variable("LD_PRELOAD", others ? fmt::format("{}:{}", *others, *path) : *path);
