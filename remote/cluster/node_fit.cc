@@ -1,9 +1,8 @@
 #include "remote/cluster/node_fit.h"
 
-#include <sys/utsname.h>
-
 #include "loader/image/cpu_needs.h"
 #include "policy/memory/memory_limiter.h"
+#include "remote/base/kernel_release.h"
 #include "remote/daemon/sandbox.h"
 #include "remote/daemon/session.h"
 
@@ -11,15 +10,6 @@ namespace omx {
 namespace {
 
 constexpr uint32_t kGreatestPidMax = 1 << 22;
-
-// Since Linux 6.14 each pid namespace has a pid_max of its own.
-bool namespaces_have_own_pid_max() {
-    utsname system{};
-    uname(&system);
-    char* rest = nullptr;
-    auto major = std::strtoul(system.release, &rest, 10);
-    return std::pair(major, std::strtoul(rest + 1, nullptr, 10)) >= std::pair(6UL, 14UL);
-}
 
 std::string obstacle_at(const NodeDescription& node, const NodeDescription& home) {
     if (node.submits_only) return "it is admitted only to submit jobs";
@@ -41,7 +31,8 @@ NodeDescription describe_this_node(const NodeOptions& options) {
     NodeDescription node{.name = printable(node_name(options).substr(0, kMaxNodeNameBytes)), .cpu = cpu_features()};
     if (auto changed = change_features(node.cpu, options.test_cpu); !changed) node.cpu = cpu_features();
     node.pid_max = pid_max_at_least(0).value_or(0);
-    node.guest_pid_max = namespaces_have_own_pid_max() ? kGreatestPidMax : node.pid_max;
+    // Since Linux 6.14 each pid namespace has a pid_max of its own.
+    node.guest_pid_max = kernel_is_at_least(6, 14) ? kGreatestPidMax : node.pid_max;
     node.total_mib = static_cast<uint32_t>(std::min(memory_status(HomePid(getpid())).total, options.max_memory) >> 20);
     if (options.job_memory != kUnlimited)
         node.job_mib = static_cast<uint32_t>(std::clamp<uint64_t>(soft_limit(options.job_memory) >> 20, 1, UINT32_MAX));

@@ -10,6 +10,7 @@
 #include "remote/base/debug.h"
 #include "remote/base/node_log.h"
 #include "protocol/transport/pass_socket.h"
+#include "remote/calls/notification_probe.h"
 #include "remote/daemon/own_limits.h"
 #include "remote/daemon/sandbox.h"
 #include "remote/base/scheduling.h"
@@ -121,7 +122,7 @@ Status adapt_to_home(WorkerSetup& worker, const Hello& home, const Hello& ours, 
     CpuNumbers homes{foregoes(options, "cpu-numbers") ? 1 : home.cpus, home.memory_nodes};
     worker.scheduling->keep_within(homes);
     if (!worker.scheduling->needs_folding()) return {};
-    auto filter = build_filter(true);
+    auto filter = build_filter(true, worker.uses_stops);
     if (!filter) return std::unexpected(filter.error());
     worker.filter = std::move(*filter);
     worker.numbering = std::make_unique<CpuNumbering>(homes);
@@ -236,14 +237,12 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     auto clocks = GuestClocks::make(std::move(*offsets), options.test_skew[0]);
     if (!clocks) return std::unexpected(clocks.error());
     w.clocks = std::move(*clocks);
-    auto filter = build_filter();
+    w.uses_stops = foregoes(options, "killable-recv") || !notifications_are_reliable();
+    auto filter = build_filter(false, w.uses_stops);
     if (!filter) return std::unexpected(filter.error());
     w.filter = std::move(*filter);
     OMX_TRY(drop_privileges());
     OMX_TRY(choose_next_id(w.ns_last_pid.get(), 300));          // proves that we may, before anybody relies on it
-    auto flags = listener_flags(!foregoes(options, "killable-recv"));
-    if (!flags) return std::unexpected(flags.error());
-    w.listener_flags = *flags;
     std::vector<int> keep{w.ns_last_pid.get(), report, w.clocks.offsets(), w.clocks.pages()};
     if (w.big_pages) std::ranges::copy(w.big_pages->descriptors(), std::back_inserter(keep));
     std::ranges::copy(setup.descriptors(), std::back_inserter(keep));
@@ -324,6 +323,7 @@ int wait_for(pid_t worker, const FlightLog* log = nullptr) {
 
 // Makes the namespaces and the worker in them, and waits until it has locked itself in.
 Result<pid_t> start_worker(SessionSetup& setup, const NodeOptions& options) {
+    (void)notifications_are_reliable();        // it cannot be found out in the sandbox
     allow_own_priority();
     raise_own_limits();
     OMX_TRY(unshare_namespaces());

@@ -358,7 +358,7 @@ bool FastPath::let_out(Thread& t) {
     if (exit.link_frames > link_.counters().frames_in) return false;
     exit.answered = true;
     hold_nothing_back(t);
-    tracee::interrupt(t.tid);
+    interrupt(t);
     t.process->listener->answer(exit.notification, 0);
     return true;
 }
@@ -430,7 +430,7 @@ void FastPath::on_ping(const Frame& f) {
     if (!p || p->killed || (!has_lane && !stops)) return link_.send(FrameType::pong, f.id, f.body);
     p->lane.pongs.emplace_back(f.body.begin(), f.body.end());
     if (!stops)
-        for (pid_t tid : p->threads) tracee::interrupt(HomeTid(tid));
+        for (pid_t tid : p->threads) interrupt(*guests_.thread(HomeTid(tid)));
     else if (!has_lane || guests_.thread(HomeTid(*p->threads.begin()))->call.is_pending())
         one_way_.tell_soon(*p);
     // Else its stop at the signal says where it stands: see on_delivery.

@@ -79,7 +79,7 @@ bool MetadataCache::looked_up_here(Thread& t, uint64_t notification, uint32_t nr
     one_way_.count_lookups(nr);
     t.process->lane.cool();
     let_look(t);
-    if (t.site_to_rewrite) tracee::interrupt(t.tid);      // at the stop its site is rewritten
+    if (t.site_to_rewrite) interrupt(t);      // at the stop its site is rewritten
     t.process->listener->answer(notification, *result);
     return true;
 }

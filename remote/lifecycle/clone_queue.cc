@@ -211,7 +211,7 @@ bool CloneQueue::has_to_clone(const Thread& t) const {
 // Tests only: as if something else wanted it again and again before it comes to that.
 void CloneQueue::disturb_clone(const Thread& t) {
     constexpr int kOften = 20;
-    if (!setup_.quiet_clones && has_to_clone(t) && clone_->disturbed++ < kOften) tracee::interrupt(t.tid);
+    if (!setup_.quiet_clones && has_to_clone(t) && clone_->disturbed++ < kOften) interrupt(t);
 }
 
 // Two stops that come at once: to hear of them by SIGCHLD, and look at all children, would take longer than they do. (A

@@ -39,6 +39,7 @@ void GuestStops::on_wait(HomeTid tid, int status, const rusage& usage) {
         return;
     }
     OMX_DEBUG("{}: ended, status {:#x}", tid.value, status);
+    if (t && t->process->listener && t->process->listener->stops()) t->process->listener->stops()->forget(tid);
     // A leader's end is reported when all other threads have been reaped.
     if (auto p = guests_.process(HomePid(tid.value))) return on_process_end(*p, status, usage);
     if (t) on_thread_end(*t);
@@ -48,6 +49,9 @@ void GuestStops::on_wait(HomeTid tid, int status, const rusage& usage) {
 void GuestStops::on_stop(Thread& t, int status) {
     int event = status >> 16, signal = WSTOPSIG(status);
     OMX_DEBUG("{}: stopped, event {}, signal {}", t.tid.value, event, signal);
+    if (auto listener = t.process->listener; listener && listener->stops())
+        if (auto call = listener->stops()->on_stop(t.tid, status, t.injected || t.lent_moment ? PTRACE_SYSCALL : PTRACE_CONT))
+            return forwarder_.on_call(*listener, *call);
     if (t.injected) return injector_.on_injected_stop(t, status);
     if (t.mask_behind_handing_back && masks_.hands_back(t, status)) return;
     if (t.process->landing && source_.is_landing(t, status)) return;

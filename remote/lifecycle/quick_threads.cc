@@ -59,7 +59,7 @@ void CloneQueue::make_without_stop(Thread& caller) {
             return stopped_around_clone(caller, status, usage);
         if (steady_clock::now() > until) {                        // it may have been refused, which nobody tells us
             if (TaskStatus(caller.tid).has_ended()) return;       // clone_lost_caller hears of it
-            tracee::interrupt(caller.tid);
+            interrupt(caller);
             until += kPatience;
         }
     }

@@ -234,7 +234,7 @@ Status Restorer::start_stub(HomePid pid) {
     OMX_TRY(clocks_.settle());
     if (!setup_.tasks.allows(guests_.thread_count())) surplus_ = pid;
     else if (surplus_ == pid) surplus_ = HomePid();
-    auto birth = fork_stub(pid, setup_.ns_last_pid.get(), setup_.filter, setup_.listener_flags, setup_.lends_memory, setup_.guest_nice != 0);
+    auto birth = fork_stub(pid, setup_.ns_last_pid.get(), setup_.filter, setup_.uses_stops, setup_.lends_memory, setup_.guest_nice != 0);
     if (!birth) return std::unexpected(birth.error());
     auto& p = guests_.add_process(pid);
     p.birth = std::move(*birth);
@@ -263,10 +263,10 @@ void Restorer::on_stub_exec_stop(Thread& t) {
     auto& p = *t.process;
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return;
-    auto listener = take_listener(p.pid, regs, setup_.sync_wake_up);
+    auto listener = take_listener(p.pid, regs, setup_.sync_wake_up, setup_.uses_stops);
     if (!listener) return image_failed(p.pid, listener.error().what);
     p.listener = std::move(*listener);
-    loop_.watch_readable(p.listener->fd(), [this, l = p.listener] { forwarder_.on_listener(*l); });
+    if (!setup_.uses_stops) loop_.watch_readable(p.listener->fd(), [this, l = p.listener] { forwarder_.on_listener(*l); });
     injector_.resume(t);
 }
 
@@ -383,7 +383,7 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     if (auto fits = check_limits(r.image.limits, own_hard_limits()); !fits) source_.on_come({p.pid, fits.error().what});
     restores_.erase(it);
     OMX_DEBUG("{}: {}", p.pid.value, p.arrival ? "has room" : "runs");
-    if (p.arrival) tracee::interrupt(t.tid);
+    if (p.arrival) interrupt(t);
     else link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
     p.listener->answer(notification, 0);
     if (!p.arrival) send_home_if_unwelcome(p, is_exec);

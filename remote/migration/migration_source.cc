@@ -171,7 +171,7 @@ void MigrationSource::on_come(const ComeFrame& frame) {
     if (!p || p->stage != Process::Stage::running) return;
     if (!p->landing) return begin_way_home(*p, frame.reason);
     p->landing->come = frame.reason;
-    tracee::interrupt(HomeTid(p->pid.value));
+    if (auto leader = guests_.thread(HomeTid(p->pid.value))) interrupt(*leader);
 }
 
 // Whoever has just been built up runs code of ours for a moment, which isn't a part of it. That is over at its first
@@ -210,7 +210,7 @@ void MigrationSource::stop_for_home(Thread& t) {
     note_futex_wait(t);
     auto held = std::exchange(t.held, std::nullopt);                               // its process is frozen
     if (held && !t.lent_moment) return rest(t, *held);
-    tracee::interrupt(t.tid);
+    interrupt(t);
     // At the beginning of a wait, with arguments of ours. They are put back at its end, which comes at once (timekeeper.cc).
     if (held) tracee::request(held->request, t.tid);
     leave_call_at_home(t);
@@ -278,7 +278,7 @@ void MigrationSource::rest(Thread& t, Resume how) {
 // Within a call, at its clone event say, its registers don't have the result yet, and what is put there is overwritten. So
 // nobody is to stand still there.
 void rest_behind_call(GuestThread& t) {
-    tracee::interrupt(t.tid);
+    interrupt(t);
     tracee::request(PTRACE_CONT, t.tid);
 }
 

@@ -85,7 +85,7 @@ void MigrationSource::look_who_goes_ahead() {
         for (pid_t tid : p->threads)
             if (!guests_.thread(HomeTid(tid))->call.is_pending()) free.emplace_back(tid);
         if (!p->going_ahead->to_be_watched || free.empty()) continue;
-        tracee::interrupt(free[static_cast<size_t>(waited / kAgain) % free.size()]);
+        interrupt(*guests_.thread(free[static_cast<size_t>(waited / kAgain) % free.size()]));
     }
     if (again && !ahead_look_.is_set()) ahead_look_.ring_in(kAgain);
     for (auto pid : late)

@@ -59,7 +59,7 @@ void GuestMappings::map_lazily(Thread& t, const GuestCall& call, const FileKey& 
     if (!file) return forwarder_.lose(p, call.nr, call.args, file.error().what);
     fast_path_.turn_lane_off(p);                                                    // as for every installed file
     t.lazy_mapping = {.args = call.args, .file = std::move(*file)};
-    tracee::interrupt(t.tid);
+    interrupt(t);
     p.listener->answer(call.notification, -abi::kErestartNoIntr);
 }
 
@@ -234,7 +234,7 @@ void GuestMappings::wait_for_content(Thread& t, uint64_t notification, const Pro
 void GuestMappings::begin_again(Thread& t, uint64_t notification) {
     if (!notification) return injector_.rerun_held_call(t);
     t.goes_on_waiting = true;
-    tracee::interrupt(t.tid);
+    interrupt(t);
     t.process->listener->answer(notification, -abi::kErestartNoIntr);
 }
 

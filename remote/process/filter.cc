@@ -2,6 +2,7 @@
 #include "loader/island/island.h"
 #include "loader/stub/plan.h"
 #include "protocol/syscalls/table.h"
+#include "remote/calls/call_stops.h"
 #include <memory>
 #include <seccomp.h>
 #include <sys/mman.h>
@@ -91,7 +92,7 @@ void add_marked_calls(FilterProgram& program, std::initializer_list<uint32_t> nu
 // else in the guest does so natively. libseccomp can't say that; and looked at before the number it would cost every call the
 // kernel's memory of those that are always allowed. So it is asked last: wherever the program would notify, it jumps to
 // this instead.
-void let_ours_through(FilterProgram& program) {
+void let_ours_through(FilterProgram& program, bool uses_stops) {
     constexpr uint32_t kNotify = SECCOMP_RET_USER_NOTIF;
     for (size_t i = 0, end = program.size(); i < end; i++)
         if (program[i].code == (BPF_RET | BPF_K) && program[i].k == kNotify)
@@ -105,13 +106,18 @@ void let_ours_through(FilterProgram& program) {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, ~0u, 0, 1),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS),
-        BPF_STMT(BPF_RET | BPF_K, kNotify),
     });
+    if (uses_stops)
+        program.insert(program.end(), {
+            BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, CallStops::kInstallCall, 1, 0),
+            BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRACE | CallStops::kMark),
+        });
+    program.push_back(BPF_STMT(BPF_RET | BPF_K, kNotify));
 }
 
 }  // namespace
 
-Result<FilterProgram> build_filter(bool folds_cpus) {
+Result<FilterProgram> build_filter(bool folds_cpus, bool uses_stops) {
     Context ctx(seccomp_init(SCMP_ACT_NOTIFY));
     if (!ctx) return fail("libseccomp can't make a filter (2.5 or newer is needed)");
     // A guest that calls by the i386 or x32 entry can't be served by this table.
@@ -124,7 +130,7 @@ Result<FilterProgram> build_filter(bool folds_cpus) {
             OMX_TRY(add_when(ctx.get(), row, SCMP_ACT_ALLOW, {.argument = 3, .mask = ~0ull << 32, .value = kOurOwnRseq}));
     }
     auto program = exported(ctx.get());
-    if (program) let_ours_through(*program);
+    if (program) let_ours_through(*program, uses_stops);
     return program;
 }
 

@@ -19,6 +19,7 @@ constexpr uint64_t kOurOwnCall = 0x9e3779b9'6f6d7873;
 // Makes the program by libseccomp, as a binary tree: its cost grows with the logarithm of the number of rows.
 // With `folds_cpus`, getcpu and rseq are notifications too (cpu_numbering.h), but for an rseq whose signature has this mark.
 constexpr uint64_t kOurOwnRseq = kOurOwnCall >> 32 << 32;
-Result<FilterProgram> build_filter(bool folds_cpus = false);
+// With `uses_stops`, marked ptrace stops take the place of notifications (call_stops.h).
+Result<FilterProgram> build_filter(bool folds_cpus = false, bool uses_stops = false);
 
 }  // namespace omx

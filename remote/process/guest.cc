@@ -1,4 +1,5 @@
 #include "remote/process/guest.h"
+#include "loader/tracing/tracee.h"
 #include "protocol/base/result.h"
 
 namespace omx {
@@ -54,6 +55,11 @@ size_t Guests::living(const GuestProcess& p) const {
     size_t n = 0;
     for (pid_t tid : p.threads) n += !threads_.at(HomeTid(tid))->exiting;
     return n;
+}
+
+void interrupt(const GuestThread& t) {
+    if (auto& listener = t.process->listener; listener && listener->stops()) listener->stops()->note_interrupt(t.tid);
+    tracee::interrupt(t.tid);
 }
 
 }  // namespace omx

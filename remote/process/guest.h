@@ -198,6 +198,9 @@ struct GuestProcess {
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
 };
 
+// Makes the thread stop before it runs any more of its own code.
+void interrupt(const GuestThread&);
+
 class Guests {
 public:
     GuestThread* thread(HomeTid);

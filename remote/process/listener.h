@@ -2,7 +2,9 @@
 #pragma once
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
+#include "remote/calls/call_stops.h"
 #include <linux/seccomp.h>
+#include <memory>
 #include <optional>
 
 namespace omx {
@@ -10,9 +12,11 @@ namespace omx {
 class Listener {
 public:
     // sync_wake_up: guests wake on the CPU of the answering worker, where the kernel has that (6.6).
-    Listener(UniqueFd, bool sync_wake_up);
+    Listener(UniqueFd, bool sync_wake_up, bool uses_stops);
 
     int fd() const { return fd_.get(); }
+    // Not null if calls arrive as ptrace stops instead. Then the descriptor is not to be watched.
+    CallStops* stops() const { return stops_.get(); }
     // Takes a notification; call when the descriptor is readable. nullopt: its thread died before we came.
     std::optional<seccomp_notif> receive();
     // True if a notification waits (one poll).
@@ -28,6 +32,7 @@ public:
 private:
     bool send(seccomp_notif_resp) const;
     UniqueFd fd_;
+    std::unique_ptr<CallStops> stops_;
 };
 
 }  // namespace omx

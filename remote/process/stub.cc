@@ -57,16 +57,6 @@ void discard(pid_t child) {
 
 }  // namespace
 
-// A thread that waits for home's answer must not be woken by a signal: the kernel would make it call again, while home
-// is at the first call. There is no doing without.
-Result<unsigned> listener_flags(bool killable_recv) {
-    unsigned flags = SECCOMP_FILTER_FLAG_NEW_LISTENER | abi::kSeccompWaitKillableRecv;
-    // Without a program the kernel gets as far as looking at the flags: EFAULT means that it knows them.
-    bool known = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, flags, nullptr) < 0 && errno == EFAULT;
-    if (known && killable_recv) return flags;
-    return fail("this node's kernel lacks SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV: it must be 5.19 or newer");
-}
-
 Status choose_next_id(int ns_last_pid, pid_t number) {
     auto text = std::to_string(number - 1);
     if (pwrite(ns_last_pid, text.data(), text.size(), 0) != static_cast<ssize_t>(text.size()))
@@ -75,13 +65,14 @@ Status choose_next_id(int ns_last_pid, pid_t number) {
 }
 
 // To copy the worker's page tables, and then every page that either of the two writes, would take longer than all the rest.
-Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const FilterProgram& program, unsigned flags,
+Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const FilterProgram& program, bool uses_stops,
                                              bool in_our_memory, bool has_own_session) {
     int go[2];
     if (pipe2(go, O_CLOEXEC) < 0) return fail_errno("pipe");
     UniqueFd reader(go[0]), writer(go[1]);
     auto birth = std::make_unique<StubBirth>();
-    birth->go = reader.get(), birth->flags = flags, birth->has_own_session = has_own_session;
+    birth->go = reader.get(), birth->has_own_session = has_own_session;
+    birth->flags = SECCOMP_FILTER_FLAG_NEW_LISTENER | (uses_stops ? 0 : abi::kSeccompWaitKillableRecv);
     birth->filter = {static_cast<unsigned short>(program.size()), const_cast<sock_filter*>(program.data())};
     OMX_TRY(choose_next_id(ns_last_pid, pid.value));
     auto make = [&](int sharing) {
@@ -99,13 +90,13 @@ Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const
     return birth;
 }
 
-Result<std::shared_ptr<Listener>> take_listener(HomePid pid, const user_regs_struct& regs, bool sync_wake_up) {
+Result<std::shared_ptr<Listener>> take_listener(HomePid pid, const user_regs_struct& regs, bool sync_wake_up, bool uses_stops) {
     UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
     if (!pidfd) return fail_errno("pidfd_open of the stub");
     UniqueFd fd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), regs.r10, 0)));
     if (!fd) return fail_errno("can't take the stub's listener");
     fcntl(fd.get(), F_SETFD, FD_CLOEXEC);
-    return std::make_shared<Listener>(std::move(fd), sync_wake_up);
+    return std::make_shared<Listener>(std::move(fd), sync_wake_up, uses_stops);
 }
 
 }  // namespace omx

@@ -10,9 +10,6 @@
 
 namespace omx {
 
-// The seccomp flags with which guests' filters are installed, if this kernel knows them.
-Result<unsigned> listener_flags(bool killable_recv = true);
-
 // What a stub lives on until it has exec'ed: it begins in the worker's memory.
 struct StubBirth {
     bool has_own_session = false;      // and so its own autogroup: see GuestPriority
@@ -26,12 +23,12 @@ struct StubBirth {
 // `ns_last_pid` is the open /proc/sys/kernel/ns_last_pid. Nothing else may be making processes in this pid namespace.
 // The result and the filter must stay until it has exec'ed or is gone. `in_our_memory`: see docs/kernels.md.
 Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const FilterProgram&,
-                                             unsigned listener_flags, bool in_our_memory, bool has_own_session);
+                                             bool uses_stops, bool in_our_memory, bool has_own_session);
 
 // Makes `number` the next id that the kernel gives out in our pid namespace, unless it is taken.
 Status choose_next_id(int ns_last_pid, pid_t number);
 
 // At that stop: the listener, taken out of the stub by the number that it left in r10.
-Result<std::shared_ptr<Listener>> take_listener(HomePid pid, const user_regs_struct&, bool sync_wake_up);
+Result<std::shared_ptr<Listener>> take_listener(HomePid pid, const user_regs_struct&, bool sync_wake_up, bool uses_stops);
 
 }  // namespace omx

@@ -23,7 +23,7 @@ struct WorkerSetup {
     GuestClocks clocks;
     FilterProgram filter;
     std::optional<SchedulingHere> scheduling;
-    unsigned listener_flags = 0;
+    bool uses_stops = false;             // Trapped calls are ptrace stops (call_stops.h).
     bool has_daemon = false;             // The daemon can be reached over side_door.
     UniqueFd side_door;                  // Home's further connections arrive here: lanes, and a reconnected link.
     std::chrono::milliseconds grace{0};  // How long guests wait for home to reconnect.

@@ -88,7 +88,7 @@ bool hands_back_first(GuestThread& t, const GuestCall& call) {
     auto wanted = signals_missed_by(t, call.nr, call.args);
     if (!wanted || !t.may_run_ahead()) return false;
     t.to_hand_back = wanted;
-    tracee::interrupt(t.tid);
+    interrupt(t);
     t.process->listener->answer(call.notification, -abi::kErestartNoIntr);
     return true;
 }

@@ -91,7 +91,7 @@ HomeTid SignalDelivery::who_takes(const Process& p, HomeTid at_home, int signal)
 void SignalDelivery::let_others_take(const Process& p, int signal) {
     for (pid_t tid : p.threads)
         if (auto t = guests_.thread(HomeTid(tid)); t && !t->call.is_pending() && !t->exiting && !(t->mask & bit(signal)))
-            return void(tracee::interrupt(t->tid));
+            return void(interrupt(*t));
 }
 
 // What has reached a thread too late goes with it. But natively a signal of its process would have waited for another one.
@@ -211,7 +211,7 @@ void SignalDelivery::update_freeze(Process& p) {
     for (pid_t tid : p.threads) {
         auto t = guests_.thread(HomeTid(tid));
         if (p.frozen && p.arrival) continue;                       // it stands still, and goes no further than that
-        if (p.frozen) tracee::interrupt(t->tid);
+        if (p.frozen) interrupt(*t);
         else if (auto how = std::exchange(t->held, std::nullopt)) injector_.resume(*t, *how);
     }
 }
@@ -254,7 +254,7 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (signal == SIGBUS && remote_accesses_.on_bus_error(t, regs)) return;
     if (auto before = step_out_before_handler(t.tid, signal, regs, p.vdsos))
         return *before == kEnds ? void() : *before ? on_delivery(t, *before) : injector_.resume(t);
-    if (!p.lane.pongs.empty()) in_island(regs) ? void(tracee::interrupt(t.tid)) : one_way_.tell_soon(p);
+    if (!p.lane.pongs.empty()) in_island(regs) ? void(interrupt(t)) : one_way_.tell_soon(p);
     if (tracee::signal_info(t.tid, info))
         source = real_siginfo(p, info.si_code == SI_TKILL ? t.tid : HomeTid(), info);
     // It came when the kernel had begun to deliver the one before it, which has told how often the timer ran out.
@@ -483,7 +483,7 @@ void interrupt_call(GuestThread& t, const GuestCall& call, int restart_class) {
         t.process->listener->proceed(call.notification);
         return;
     }
-    tracee::interrupt(t.tid);
+    interrupt(t);
     t.process->listener->answer(call.notification, -restart_class);
 }
 

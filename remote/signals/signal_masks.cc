@@ -112,7 +112,7 @@ void SignalMasks::note_mask_call(Thread& t) {
     gates.seen.insert(t.call_site);
     if (gates.threads < (setup_.lanes == "always" ? 1 : kThreadsToGates) || guests_.living(p) != 1) return;
     t.builds_gates = true;
-    tracee::interrupt(t.tid);
+    interrupt(t);
 }
 
 // Its thread stands behind such a call, in a stop; nothing else runs there.

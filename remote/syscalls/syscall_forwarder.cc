@@ -66,7 +66,7 @@ bool is_replaced(int number, uint32_t nr, const CallArgs& args) {
 uint64_t SyscallForwarder::new_call_id(HomeTid tid) { return ++last_call_ << 32 | static_cast<uint32_t>(tid.value); }
 
 void SyscallForwarder::on_listener(Listener& l) {
-    if (take_notification(l)) return;
+    if (auto call = l.receive()) return on_call(l, *call);
     // The last task under it is on its way out and will be reaped soon. Until then a listener never stops being
     // readable, and looking at it again and again would keep just that task from its CPU.
     if (l.over()) loop_.unwatch_readable(l.fd());
@@ -92,46 +92,42 @@ void SyscallForwarder::note_long_calls() {
         }
 }
 
-// False: nothing was to be taken.
-bool SyscallForwarder::take_notification(Listener& l) {
-    auto n = l.receive();
-    if (!n) return false;
-    HomeTid tid(static_cast<pid_t>(n->pid));
+void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
+    HomeTid tid(static_cast<pid_t>(n.pid));
     CallArgs args;
-    std::copy_n(n->data.args, args.size(), args.begin());
-    auto nr = static_cast<uint32_t>(n->data.nr);
+    std::copy_n(n.data.args, args.size(), args.begin());
+    auto nr = static_cast<uint32_t>(n.data.nr);
     auto t = guests_.thread(tid);
     if (!t) {                          // can't be: a new thread is held until it is known
         OMX_DEBUG("thread {}: nobody knows it, yet it calls {}", tid.value, nr);
         kill(tid.value, SIGKILL);
-        return true;
+        return;
     }
-    if (t->process->killed) return true;                 // it dies without an answer
+    if (t->process->killed) return;                 // it dies without an answer
     if (t->injected) {
-        injector_.on_injected_call(*t, n->id, nr);
-        return true;
+        injector_.on_injected_call(*t, n.id, nr);
+        return;
     }
     if (t->process->landing) source_.has_landed(*t->process);
-    if (nr == OMX_LANE_LEAVE && t->process->lane.has_island && is_on_island(n->data.instruction_pointer)) {
-        fast_path_.on_lane_exit(*t, n->id);
-        return true;
+    if (nr == OMX_LANE_LEAVE && t->process->lane.has_island && is_on_island(n.data.instruction_pointer)) {
+        fast_path_.on_lane_exit(*t, n.id);
+        return;
     }
-    if (t->process->homing) tracee::interrupt(tid);                                    // it may have been let go on: see rest
+    if (t->process->homing) interrupt(*t);                                    // it may have been let go on: see rest
     if (t->process->homing && !goes_ahead_home(*t, nr, args)) {                        // it begins anew at home
-        l.answer(n->id, -abi::kErestartNoIntr);
-        return true;
+        l.answer(n.id, -abi::kErestartNoIntr);
+        return;
     }
     forget_files(*t->process);
-    t->call_site = n->data.instruction_pointer;
+    t->call_site = n.data.instruction_pointer;
     t->maps_shared = 0;
     t->transfer.reset();
     t->restart_is_ours = false;
     if (t->made_again.nr != nr || t->made_again.rip + 2 != t->call_site) t->made_again = {};
     put_in_time_left(*t, nr, args);
-    if (t->process->stage != Process::Stage::running) restorer_.on_stub_call(*t, n->id, nr, args);
-    else if (t->process->homing) source_.begin_on_the_way(*t, n->id, nr, args);
-    else begin_call(*t, n->id, nr, args);
-    return true;
+    if (t->process->stage != Process::Stage::running) restorer_.on_stub_call(*t, n.id, nr, args);
+    else if (t->process->homing) source_.begin_on_the_way(*t, n.id, nr, args);
+    else begin_call(*t, n.id, nr, args);
 }
 
 namespace {
@@ -344,7 +340,7 @@ void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply
     if (!failed) after_call(t, call, reply.head.result);
     if (call.both && !failed) listener.proceed(call.notification);
     else {
-        if (t.site_to_rewrite) tracee::interrupt(t.tid);      // at the stop its site is rewritten
+        if (t.site_to_rewrite) interrupt(t);      // at the stop its site is rewritten
         listener.answer(call.notification, reply.head.result);
     }
 }

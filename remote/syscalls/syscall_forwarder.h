@@ -56,6 +56,7 @@ public:
 
     void join(GuestRegistry&);
     void on_listener(Listener&);
+    void on_call(Listener&, const seccomp_notif&);
     void call_over(Thread&);
     bool forward(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, bool both = false);
     bool begins_long_transfer(Thread&, const GuestCall&);
@@ -73,7 +74,6 @@ public:
 
 private:
     void note_long_calls();
-    bool take_notification(Listener&);
     void begin_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     void begin_cpu_number_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     void begin_ethtool_call(Thread&, GuestCall);

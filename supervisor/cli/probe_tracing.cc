@@ -2,6 +2,7 @@
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/base/kernel_abi.h"
+#include "remote/calls/notification_probe.h"
 #include "supervisor/cli/probe.h"
 #include <array>
 #include <cstddef>
@@ -80,17 +81,19 @@ Status answer_with_descriptor(int listener) {
     UniqueFd ours(static_cast<int>(syscall(SYS_memfd_create, "probe", 0)));
     seccomp_notif_addfd add{};
     add.id = notification.id;
-    add.flags = SECCOMP_ADDFD_FLAG_SETFD | SECCOMP_ADDFD_FLAG_SEND;
+    add.flags = SECCOMP_ADDFD_FLAG_SETFD;
     add.srcfd = static_cast<uint32_t>(ours.get());
     add.newfd = kGuestFd;
     if (ioctl(listener, SECCOMP_IOCTL_NOTIF_ADDFD, &add) < 0) return fail_errno("installing a descriptor");
+    seccomp_notif_resp response{.id = notification.id, .val = kGuestFd, .error = 0, .flags = 0};
+    if (ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &response) != 0) return fail_errno("answering a notification");
     return {};
 }
 
 bool got_descriptor(long result) { return result == kGuestFd && fcntl(kGuestFd, F_GETFD) != -1; }
 
 Finding notification() {
-    const char* remedy = "a kernel with seccomp user notification and ADDFD_SEND (5.14; Debian 12 has 6.1); "
+    const char* remedy = "a kernel with seccomp user notification and ADDFD (5.9; Debian 12 has 6.1); "
                          "in a container: a seccomp profile that allows seccomp(2) and pidfd_getfd(2)";
     auto guest = start_guest(SECCOMP_RET_USER_NOTIF, SECCOMP_FILTER_FLAG_NEW_LISTENER, got_descriptor);
     guest.start();
@@ -105,11 +108,8 @@ Finding notification() {
 }
 
 Finding killable_wait() {
-    auto guest = start_guest(SECCOMP_RET_ALLOW, SECCOMP_FILTER_FLAG_NEW_LISTENER | abi::kSeccompWaitKillableRecv,
-                             [](long) { return true; });
-    guest.start();
-    if (guest.heard() >= 0) return found();
-    return missing("a signal would make the kernel repeat a call that home has begun", "kernel 5.19 or newer");
+    if (notifications_are_reliable()) return found();
+    return degraded("guests' calls are held in ptrace stops: some µs more for each", "kernel 6.18, or an update of this one");
 }
 
 Finding sync_wake_up() {

@@ -37,7 +37,8 @@ NODE_OPTIONS = {"epoll": ("--link=epoll",), "lazy": ("--lazy-above=0",),
                                 ("--lanes=always",))}
 # Who is brought home is let go of, unless --stats wants to see it to its end. `settling` is `moved` without that.
 MOVED_AND_TRACED = ("recalled", "no-room", "moved", "moved-and-broken", "moved-and-disturbed", "moved-and-far", "moved-and-unlike", "hurried",
-                    "without-precopy", "without-rooms", "without-write-tracking", "without-quiet-clones")
+                    "without-precopy", "without-rooms", "without-write-tracking", "without-quiet-clones",
+                    "moved-and-without-killable-recv")
 MOVED_AT_RANDOM = (*MOVED_AND_TRACED, "settling", "onward", "onward-and-broken", "travelling", "spread-and-travelling")
 NETWORKS = {"broken": BreakingNetwork, "far": DistantNetwork}
 # `skewed`: a node that was started a day later than home (it sees so; all guests' clocks are home's all the same).
@@ -47,9 +48,12 @@ for mode, skew in {"skewed": "0,86400", "hour-ahead": "3600"}.items():
     MODES[mode] = ["--on"]
     NODE_OPTIONS[mode] = ("--test-skew=" + skew,)
 for what in ("procmap-query", "sync-wake-up", "waitid", "cache", "userfaultfd", "big-pages", "lent-memory", "precopy", "rooms",
-             "write-tracking", "quiet-clones"):
+             "write-tracking", "quiet-clones", "killable-recv"):
     MODES["without-" + what] = ["--on"]
     NODE_OPTIONS["without-" + what] = ("--without=" + what,)
+for mode in "moved", "lanes":
+    MODES[mode + "-and-without-killable-recv"] = ["--on"]
+    NODE_OPTIONS[mode + "-and-without-killable-recv"] = (*NODE_OPTIONS.get(mode, ()), "--without=killable-recv")
 # `unlike`: a node with another XSAVE layout, on which CPU numbers are folded as for a home with one CPU.
 for mode in "unlike", "moved-and-unlike":
     MODES[mode] = ["--on"]
