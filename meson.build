@@ -1,5 +1,5 @@
 project('omxsup', 'cpp', 'c',
-  version: '0.2.0', license: 'GPL-2.0-or-later', meson_version: '>=1.0',
+  version: '0.3.0', license: 'GPL-2.0-or-later', meson_version: '>=1.0',
   default_options: ['c_std=gnu11', 'warning_level=3', 'werror=true', 'optimization=2', 'debug=false', 'b_ndebug=false',
     'strip=true'])
 

@@ -1,6 +1,6 @@
 # The command line is a library of its own, so that unit tests can ask it; CLI11 is compiled nowhere else.
-cli_lib = static_library('cli', 'cli/cli.cc',
-  cpp_args: '-DOMX_VERSION="@0@"'.format(meson.project_version()),
+version = configure_file(input: 'packaging/version.cc.in', output: 'version.cc', configuration: {'version': meson.project_version()})
+cli_lib = static_library('cli', 'cli/cli.cc', 'cli/member_address.cc', version,
   dependencies: [protocol_dep, cli11_dep])
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: [protocol_dep])
 
@@ -21,7 +21,7 @@ supervisor_sources = [
   'group/supervisor_group.cc', 'group/supervisor_table.cc',
   'session/greeting.cc', 'session/job_report.cc', 'session/lanes.cc', 'session/node_channel.cc',
   'session/node_session.cc', 'session/old_copies.cc', 'session/reconnection.cc', 'session/revocation_watch.cc',
-  'session/scheduling_sync.cc', 'session/silence_watch.cc',
+  'session/node_finder.cc', 'session/scheduling_sync.cc', 'session/silence_watch.cc',
   'control/asking.cc', 'control/control.cc', 'control/control_client.cc', 'control/control_socket.cc',
   'control/handover_lock.cc', 'control/migration_requests.cc', 'control/movers.cc', 'control/progress.cc',
   'rules/confinement.cc', 'rules/job_policy.cc', 'rules/landlock.cc',
@@ -52,14 +52,15 @@ supervisor_sources = [
   'control/job_inheritance.cc',
   'job/job.cc', 'job/job_group.cc', 'job/job_listens.cc', 'job/supervise.cc',
   'ssh/ssh_command.cc', 'ssh/ssh_session.cc', 'ssh/tunnel.cc',
-  'admin/enrolment.cc', 'admin/node_service.cc', 'admin/spawn.cc', 'admin/system_setup.cc',
+  'admin/cluster_admin.cc', 'admin/enrolment.cc', 'admin/installed_program.cc', 'admin/node_service.cc',
+  'admin/node_trial.cc', 'admin/spawn.cc', 'admin/ssh_enrolment.cc', 'admin/system_setup.cc', 'admin/systemd_unit.cc',
   'mount/file_node.cc', 'mount/file_operations.cc', 'mount/inode_table.cc', 'mount/mount_command.cc',
   'mount/mounted_nodes.cc', 'mount/name_operations.cc', 'mount/mount_lease.cc', 'mount/retried_calls.cc',
   'cli/attach.cc', 'cli/cluster_command.cc', 'cli/command.cc', 'cli/migrate.cc', 'cli/nodes_command.cc', 'cli/ps.cc',
   'cli/process_rows.cc', 'cli/run.cc', 'cli/why_command.cc',
   'tools/background_command.cc', 'tools/completion.cc', 'tools/ctl_command.cc', 'tools/events_command.cc',
   'tools/library_requests.cc', 'tools/lock_command.cc', 'tools/policy_command.cc', 'tools/screen.cc',
-  'tools/top_command.cc', 'tools/top_view.cc']
+  'tools/add_command.cc', 'tools/order_commands.cc', 'tools/top_command.cc', 'tools/top_view.cc']
 # Each folder is compiled as one unit (docs/architecture.md).
 folders = {}
 foreach source : supervisor_sources
@@ -70,13 +71,13 @@ units = []
 foreach folder, includes : folders
   units += configure_file(input: unity_template, output: 'all_' + folder + '.cc', configuration: {'includes': includes})
 endforeach
-supervisor_lib = static_library('supervisor', units, node_unit, 'calls/blob.S', cpp_args: unity_arguments,
+supervisor_lib = static_library('supervisor', units, node_unit, version, 'calls/blob.S', cpp_args: unity_arguments,
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 supervisor_dep = declare_dependency(link_with: supervisor_lib, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 
 omxsup_dependencies = [cli_dep, supervisor_dep, curses_dep, fuse_dep, remote_dep, loader_dep, policy_dep, protocol_dep]
 omxsup = executable('omxsup',
-  'cli/main.cc', 'cli/doctor.cc', 'cli/probe.cc', 'cli/probe_comforts.cc', 'cli/probe_namespaces.cc', 'cli/probe_tracing.cc',
+  'cli/main.cc', 'cli/node_command.cc', 'cli/doctor.cc', 'cli/probe.cc', 'cli/probe_comforts.cc', 'cli/probe_namespaces.cc', 'cli/probe_tracing.cc',
   dependencies: omxsup_dependencies, install: true)
 
 subdir('library')

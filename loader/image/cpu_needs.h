@@ -11,7 +11,8 @@ namespace omx {
 
 // The features of `set` that `node` lacks, and whose absence would not always end in SIGILL. Empty if there are none.
 std::string essentials_missing(const CpuFeatures& set, const CpuFeatures& node);
-// The features beyond home's that a guest would see on that node. Empty if there are none, or the node hides them.
+// The features beyond home's that a guest would see on that node and might use. Empty if there are none, or the node
+// hides them.
 std::string features_exposed(const CpuFeatures& node, const CpuFeatures& home);
 // Fails if the node's CPU would corrupt home's programs, whatever their user allows.
 Status check_register_saving(const CpuFeatures& node, const CpuFeatures& home);

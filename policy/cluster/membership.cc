@@ -10,7 +10,7 @@ constexpr double kRoundS = 1;
 constexpr double kFreshS = 10, kFreshPerPeerS = 5 * kRoundS / kMaxGossipEntries;
 constexpr double kForgetS = 24 * 3600;
 // A node with several addresses keeps the one that it was last heard from for this long.
-constexpr double kKeepAddressS = 60;
+constexpr double kKeepAddressS = 15;
 constexpr uint64_t kRoundsPerRetry = 3;
 constexpr size_t kIntroductionsPerRound = 8, kAnnouncements = 32, kMaxSeeds = 256;
 

@@ -106,7 +106,10 @@ void refuse_files_of_unknown_users(const Accounts& users, LoadedPolicy& loaded) 
 
 }  // namespace
 
-std::string user_policy_path() { return user_key_directory() / "policy.toml"; }
+std::string user_policy_path() {
+    auto own = own_machine_directory() / "policy.toml";
+    return access(own.c_str(), F_OK) == 0 ? own : user_config_directory() / "policy.toml";
+}
 
 LoadedPolicy load_policy() {
     LoadedPolicy loaded;

@@ -10,12 +10,15 @@ namespace {
 using enum PolicyTable;
 using enum ValueKind;
 
-constexpr uint64_t kLeastMemory = 16 << 20, kMostJobs = 1'000'000, kMostTasks = 4'000'000;
+constexpr uint64_t kLeastMemory = 16 << 20, kMostJobs = 1'000'000, kMostTasks = 4'000'000,
+                   kMostOrphanSeconds = 30UL * 86400;
 
 constexpr PolicyKey kKeys[] = {
     {top, "version", count, "1", "The version of this format.", 1, 1},
     {top, "movers", groups, R"(["render", "4000"])",
      "Members of these groups may also see, lock and move your processes."},
+    {top, "allow-richer-cpus", flag, "true",
+     "All jobs may use nodes whose CPU has more features, as with --allow-richer-cpus."},
 
     {program, "match", list, R"(["python3*", "/opt/sim/*"])",
      "The programs that the rule is for, by name or path. The default is all."},
@@ -50,6 +53,8 @@ constexpr PolicyKey kKeys[] = {
     {node, "max-jobs", count, "64", "The most jobs at once (256).", 1, kMostJobs},
     {node, "max-jobs-per-user", count, "16", "The most jobs of each user with a key.", 1, kMostJobs},
     {node, "guest-nice", count, "10", "The least nice value of guests (19).", 0, 19},
+    {node, "orphan-seconds", count, "3600", "Keeps the guests of a silent home for so long (86400).", 0,
+     kMostOrphanSeconds},
     {node, "all-cpus", flag, "true", "Shows guests real CPU numbers."},
     {node, "lazy-above", size, R"("128M")", "Fetches mapped files above this size as they are touched."},
     {node, "lazy-bytes", size, R"("1G")", "Keeps so much of those files for each job."},
@@ -61,6 +66,7 @@ constexpr PolicyKey kKeys[] = {
     {node, "join", list, R"(["lab1"])", "Joins the cluster that these nodes are in."},
     {node, "export", list, R"(["genomes=/data/genomes:ro"])", "Offers these directories to `omxsup mount`."},
     {node, "token", text, R"("TOKEN")", "Is admitted by this token, unless it is a member already."},
+    {node, "log", flag, "true", "Writes the log that `omxsup cluster logs` shows."},
     {node, "discover", flag, "true", "Finds the cluster by multicast."},
     {node, "insecure", flag, "false", "Serves whoever connects, without encryption."},
     {node, "system", flag, "true", "Runs as the system service if root starts it."},

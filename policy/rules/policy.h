@@ -44,6 +44,10 @@ struct Policy {
     [[nodiscard]] bool has_program_rules() const {
         return !admin.programs.empty() || !user.programs.empty() || !mistake.empty();
     }
+    [[nodiscard]] bool allows_richer_cpus() const {
+        constexpr std::string_view kKey = "allow-richer-cpus";
+        return admin.top.number(kKey, 1) && user.top.number(kKey, admin.top.number(kKey));
+    }
     [[nodiscard]] bool has_node_rules() const { return !admin.node.settings.empty() || !user.node.settings.empty(); }
 };
 

@@ -120,6 +120,24 @@ struct NodeList {
     OMX_FIELDS(nodes)
 };
 
+// Answered by a MemberList, which is empty in a cluster without keys.
+struct MembersQuery {
+    OMX_FIELDS()
+};
+
+// Where a member's key has last been heard from. The name is that of its admission.
+struct MemberRow {
+    std::array<uint8_t, 32> key{};
+    std::string name, address;
+    bool is_home = false;
+    OMX_FIELDS(key, name, address, is_home)
+};
+
+struct MemberList {
+    std::vector<MemberRow> members;
+    OMX_FIELDS(members)
+};
+
 // Answered by an Explanation.
 struct WhyQuery {
     int32_t pid = 0;
@@ -171,7 +189,7 @@ struct DaemonMessage {
     static constexpr uint16_t kVersion = 2;
     std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation, NodeCommand, NodeStatus,
                  MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded, DataTraffic, TrafficQuery,
-                 SlotRequest, SlotGrant, TaskPlaced>
+                 SlotRequest, SlotGrant, TaskPlaced, MembersQuery, MemberList>
         body;
 
     void encode(Writer&) const;

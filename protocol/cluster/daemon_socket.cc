@@ -156,4 +156,26 @@ Result<std::vector<NodeRow>> nodes_of_cluster(const std::string& name) {
     return fail("the daemon's answer is no list of nodes");
 }
 
+std::vector<MemberRow> members_of_cluster() {
+    auto answer = ask_daemon({MembersQuery{}});
+    auto* list = answer ? std::get_if<MemberList>(&answer->body) : nullptr;
+    return list ? std::move(list->members) : std::vector<MemberRow>();
+}
+
+Result<pid_t> daemon_pid(const std::string& name) {
+    auto socket = connect_to_daemon(name);
+    if (!socket) return std::unexpected(socket.error());
+    ucred daemon{};
+    socklen_t size = sizeof daemon;
+    if (getsockopt(socket->get(), SOL_SOCKET, SO_PEERCRED, &daemon, &size) != 0)
+        return fail_errno("can't find the node");
+    return daemon.pid;
+}
+
+std::string reachable_from_here(const std::string& own_address) {
+    auto address = Address::parse(own_address);
+    if (!address || (address->host != "::" && address->host != "0.0.0.0")) return own_address;
+    return Address{.host = "127.0.0.1", .port = address->port}.text();
+}
+
 }  // namespace omx

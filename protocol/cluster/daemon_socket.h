@@ -47,6 +47,12 @@ private:
 Status tell_daemon(const DaemonMessage&, const std::string& name);
 Result<DaemonMessage> ask_daemon(const DaemonMessage&);
 Result<std::vector<NodeRow>> nodes_of_cluster(const std::string& name = daemon_socket_name());
+// Empty if there is no daemon, or one of release 0.2.0.
+std::vector<MemberRow> members_of_cluster();
+// A daemon gives its own address as it is bound. This replaces "any address" by loopback.
+std::string reachable_from_here(const std::string& address);
+// The process of the daemon that listens there.
+Result<pid_t> daemon_pid(const std::string& name);
 // Also reaches a node that is in no cluster.
 Result<NodeStatus> command_node(const std::string& verb);
 

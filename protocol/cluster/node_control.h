@@ -5,16 +5,17 @@
 namespace omx {
 
 // Why a node takes no guests.
-enum class Closure : uint8_t { open, blocked, send_only, hours, in_use, battery, quiet };
+enum class Closure : uint8_t { open, blocked, send_only, hours, in_use, battery, quiet, no_sandbox };
 
 constexpr std::string_view describe(Closure closure) {
-    constexpr std::array<std::string_view, 7> kTexts{"",
+    constexpr std::array<std::string_view, 8> kTexts{"",
                                                      "its owner has blocked guests",
                                                      "it only sends jobs",
                                                      "it takes no guests at this hour",
                                                      "its owner is using it",
                                                      "it runs on battery",
-                                                     "it does not tell its load"};
+                                                     "it does not tell its load",
+                                                     "it cannot make a sandbox for guests; run `omxsup doctor` there"};
     auto index = static_cast<size_t>(closure);
     return index < kTexts.size() ? kTexts[index] : "it takes no guests";
 }

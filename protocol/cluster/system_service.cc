@@ -17,12 +17,6 @@ bool has_member_key(const std::filesystem::path& directory) {
 
 }  // namespace
 
-std::filesystem::path user_key_directory() {
-    const char *config = std::getenv("XDG_CONFIG_HOME"), *home = std::getenv("HOME");
-    if (config && config[0] == '/') return std::filesystem::path(config) / "omxsup";
-    return std::filesystem::path(home && home[0] == '/' ? home : "/nonexistent") / ".config/omxsup";
-}
-
 std::optional<uid_t> system_account() {
     struct stat about{};
     if (stat(kSystemKeyDirectory, &about) != 0 || about.st_uid == 0 || about.st_uid == kUnmappedUser)

@@ -5,13 +5,12 @@
 #include <filesystem>
 #include <optional>
 
+#include "protocol/cluster/machine_directory.h"
+
 namespace omx {
 
 // Only root can make this directory, so its owner is the account that the administrator has chosen for the service.
 constexpr const char* kSystemKeyDirectory = "/etc/omxsup/keys";
-
-// $XDG_CONFIG_HOME/omxsup or ~/.config/omxsup.
-std::filesystem::path user_key_directory();
 
 std::optional<uid_t> system_account();
 bool is_system_service();

@@ -114,7 +114,7 @@ std::optional<GossipSeal::Opened> GossipSeal::open(View bytes, const UdpAddress&
     sender.counter = envelope->counter;
     if (routes_.size() >= kMaxPeers) routes_.clear();
     routes_[from].run = envelope->from_run;
-    if (is_new) hooks_.met(credential.admission, from);
+    if (std::exchange(sender.address, from) != from || is_new) hooks_.met(credential.admission, from);
     if (envelope->kind == Kind::introduction) on_introduction(*envelope);
     if (envelope->kind == Kind::revocations) on_revocations(*envelope);
     if (envelope->revocations_digest != revocations_digest_ && now - sender.revocations_sent >= kRevocationsEveryS)

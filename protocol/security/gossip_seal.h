@@ -51,6 +51,7 @@ private:
     struct Envelope;
     struct Sender {
         Bytes credential;
+        UdpAddress address;
         uint64_t counter = 0;
         double revocations_sent = -1e9;
     };

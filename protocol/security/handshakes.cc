@@ -14,11 +14,6 @@ using Deadline = TlsChannel::Deadline;
 
 constexpr std::chrono::seconds kJoinPatience{10};
 
-struct Gate {
-    std::unique_ptr<TlsChannel> channel;
-    Admission admission;
-};
-
 TlsChannel::Made shake_hands(UniqueFd socket, const Result<TlsContext>& context, std::string_view purpose,
                              Deadline deadline) {
     auto channel = context ? TlsChannel::with_key(std::move(socket), *context, TlsSide::client, purpose)
@@ -28,15 +23,6 @@ TlsChannel::Made shake_hands(UniqueFd socket, const Result<TlsContext>& context,
     if (shaken) return channel;
     if (shaken.error().code == ETIMEDOUT) return fail("did not answer in time");
     return std::unexpected(Error{fmt::format("has shown no key ({})", shaken.error().what), kSpeaksNoTls});
-}
-
-Result<Gate> reach_gate(UniqueFd socket, const Result<TlsContext>& context, std::string_view purpose,
-                        const PublicKey& cluster, std::span<const Revocation> revocations, Deadline deadline) {
-    auto channel = shake_hands(std::move(socket), context, purpose, deadline);
-    auto peer = channel ? (*channel)->peer() : std::unexpected(channel.error());
-    auto admission = peer ? peer->admitted_by(cluster, revocations) : std::unexpected(peer.error());
-    if (!admission) return std::unexpected(admission.error());
-    return Gate{std::move(*channel), std::move(*admission)};
 }
 
 // What follows kGateAccepts.
@@ -69,6 +55,15 @@ Result<std::unique_ptr<Channel>> reach_worker(TlsChannel& gate, const Admission&
 }
 
 }  // namespace
+
+Result<ReachedGate> reach_gate(UniqueFd socket, const Result<TlsContext>& context, std::string_view purpose,
+                               const PublicKey& cluster, std::span<const Revocation> revocations, Deadline deadline) {
+    auto channel = shake_hands(std::move(socket), context, purpose, deadline);
+    auto peer = channel ? (*channel)->peer() : std::unexpected(channel.error());
+    auto admission = peer ? peer->admitted_by(cluster, revocations) : std::unexpected(peer.error());
+    if (!admission) return std::unexpected(admission.error());
+    return ReachedGate{std::move(*channel), std::move(*admission)};
+}
 
 Status send_line(TlsChannel& channel, std::string_view text) {
     auto line = std::string(text.substr(0, kMaxGateLineBytes - 1)) + '\n';

@@ -23,7 +23,14 @@ Status send_line(TlsChannel&, std::string_view);
 // Appends to `line` without waiting. True when it is whole.
 Result<bool> receive_line(TlsChannel&, std::string& line);
 
+struct ReachedGate {
+    std::unique_ptr<TlsChannel> channel;
+    Admission admission;
+};
+
 // The errors continue a sentence about the node.
+Result<ReachedGate> reach_gate(UniqueFd, const Result<TlsContext>&, std::string_view purpose, const PublicKey& cluster,
+                               std::span<const Revocation>, TlsChannel::Deadline);
 Result<std::unique_ptr<Channel>> open_secure_link(UniqueFd, const MemberIdentity&, std::span<const Revocation>,
                                                   int timeout_ms, unsigned patience_s);
 Result<std::unique_ptr<Channel>> open_vouched_link(UniqueFd, uid_t service, int timeout_ms, unsigned patience_s);

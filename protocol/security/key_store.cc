@@ -42,6 +42,16 @@ struct StoredNamedToken : StoredToken {
     [[nodiscard]] Invitation invitation() const { return {role, name}; }
 };
 
+struct StoredLogin {
+    PublicKey member{};
+    std::string place;
+    OMX_FIELDS(member, place)
+};
+
+Status store_lines(const PrivateFile& file, Lines wanted) {
+    return file.update([&](Lines& lines) { return lines = std::move(wanted), Status(); });
+}
+
 template <class Record>
 Result<std::vector<Record>> records_of(const PrivateFile& file) {
     auto lines = file.read();
@@ -141,8 +151,9 @@ Result<MemberIdentity> KeyStore::identity() const {
 
 Status KeyStore::save_identity(const MemberIdentity& identity) const {
     auto line = to_hex(StoredIdentity{identity.key.secret(), identity.cluster, identity.admission});
+    OMX_TRY(claim());
     OMX_TRY(add_member(identity.admission));
-    return file("member.key").update([&](Lines& lines) { return lines = {line}, Status(); });
+    return store_lines(file("member.key"), {line});
 }
 
 Result<SigningKey> KeyStore::cluster_key() const {
@@ -257,11 +268,46 @@ Result<Invitation> KeyStore::redeem_token(const Secret& secret, int64_t now_s) c
     return fail("the token is used, expired or another machine's; get a new one with `omxsup cluster token`");
 }
 
+Status KeyStore::forget_member(const PublicKey& member) const {
+    return file("members").update([&](Lines& lines) {
+        std::erase_if(lines,
+                      [&](auto& line) { return from_hex<Admission>(line).value_or(Admission{}).member == member; });
+        return Status();
+    });
+}
+
+std::string KeyStore::login_of(const PublicKey& member) const {
+    auto logins = records_of<StoredLogin>(file("logins")).value_or(std::vector<StoredLogin>());
+    auto found = std::ranges::find(logins, member, &StoredLogin::member);
+    return found == logins.end() ? "" : found->place;
+}
+
+Status KeyStore::save_login(const PublicKey& member, const std::string& place) const {
+    return file("logins").update([&](Lines& lines) {
+        std::erase_if(lines, [&](auto& line) { return line.starts_with(to_hex(member)); });
+        return lines.push_back(to_hex(StoredLogin{member, place})), Status();
+    });
+}
+
+Status KeyStore::save_node_options(const Lines& words) const { return store_lines(file("options"), words); }
+
+std::optional<uint16_t> KeyStore::port() const {
+    auto lines = file("port").read().value_or(Lines());
+    auto number = lines.empty() ? 0 : std::strtoul(lines.front().c_str(), nullptr, 10);
+    return number > 0 && number <= UINT16_MAX ? std::optional(static_cast<uint16_t>(number)) : std::nullopt;
+}
+
+Status KeyStore::save_port(uint16_t port) const { return store_lines(file("port"), {std::to_string(port)}); }
+
+Status KeyStore::claim() const { return store_lines(file(kMachineFile), {machine_name()}); }
+
 Status KeyStore::remove_all() const {
-    for (const char* name :
-         {"member.key", "cluster.key", "members", "revoked", "addresses", "tokens", "named-tokens", "lock"})
+    for (const char* name : {"member.key", "cluster.key", "members", "revoked", "addresses", "tokens", "named-tokens",
+                             "logins", "options", "port", kMachineFile, "lock"})
         if (unlink(file(name).path().c_str()) != 0 && errno != ENOENT)
             return fail_errno("can't remove " + printable(file(name).path().string()));
+    if (directory_ == own_machine_directory() && rmdir(directory_.c_str()) == 0)
+        rmdir(directory_.parent_path().c_str());
     return {};
 }
 

@@ -63,6 +63,21 @@ public:
     // Succeeds once for each token.
     [[nodiscard]] Result<Invitation> redeem_token(const Secret&, int64_t now_s) const;
 
+    // Takes back an admission that its machine has deleted again.
+    Status forget_member(const PublicKey&) const;
+    // How `cluster add` has reached a member by ssh. Empty if it has not.
+    [[nodiscard]] std::string login_of(const PublicKey&) const;
+    Status save_login(const PublicKey&, const std::string& place) const;
+
+    // The words of the command line with which this machine's node was admitted.
+    [[nodiscard]] Result<std::vector<std::string>> node_options() const { return file("options").read(); }
+    Status save_node_options(const std::vector<std::string>&) const;
+    // The port that the node has chosen.
+    [[nodiscard]] std::optional<uint16_t> port() const;
+    Status save_port(uint16_t) const;
+
+    // Marks the directory as this machine's, and makes it if it is missing.
+    Status claim() const;
     // Leaves other files in the directory, such as policy.toml.
     Status remove_all() const;
 

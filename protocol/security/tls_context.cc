@@ -35,7 +35,7 @@ int choose_purpose(SSL*, const unsigned char** chosen, unsigned char* size, cons
                    void*) {
     for (unsigned at = 0; at < length && list[at] < length - at; at += 1U + list[at]) {
         std::string_view offered(reinterpret_cast<const char*>(list + at + 1), list[at]);
-        if (offered == kForJob || offered == kForUser || offered == kForJoin)
+        if (offered == kForJob || offered == kForUser || offered == kForJoin || offered == kForAdmin)
             return *chosen = list + at + 1, *size = list[at], SSL_TLSEXT_ERR_OK;
     }
     return SSL_TLSEXT_ERR_ALERT_FATAL;

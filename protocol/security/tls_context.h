@@ -8,7 +8,8 @@ struct x509_st;
 namespace omx {
 
 // What a connection between members is for, as ALPN names it.
-constexpr std::string_view kForJob = "omxsup-job/1", kForUser = "omxsup-user/1", kForJoin = "omxsup-join/1";
+constexpr std::string_view kForJob = "omxsup-job/1", kForUser = "omxsup-user/1", kForJoin = "omxsup-join/1",
+                           kForAdmin = "omxsup-admin/1";
 
 class TlsContext {
 public:

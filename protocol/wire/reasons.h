@@ -11,6 +11,9 @@ inline bool asks_for_relay(std::string_view reason) { return reason == kMovesOn;
 // A guest that leaves with this in its reason stays at home, with all that it starts.
 constexpr std::string_view kTooManyProcesses = "the node's limit of processes is reached";
 
+// A guest that leaves with this in its reason is sent out again when the new code has had time to look at home's CPU.
+constexpr std::string_view kLoadsCodeAtHome = "a library chooses its code for the CPU on which it is loaded";
+
 // The `call` of a guest that has met an instruction which the node's CPU lacks.
 constexpr std::string_view kUnknownInstruction = "SIGILL";
 

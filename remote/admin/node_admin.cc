@@ -31,6 +31,15 @@ void NodeAdmin::follow_rules() {
     for (auto session : sessions) hooks_.expel(session);
 }
 
+void NodeAdmin::check_sandbox() {
+    auto tried = hooks_.try_sandbox();
+    if (!tried) next_check_.ring_in(std::chrono::seconds(10));
+    if (std::exchange(has_sandbox_, tried.has_value()) == tried.has_value()) return;
+    node_log(tried ? "it can run guests now" : "it can run no guest: " + tried.error().what);
+    if (tried) hooks_.reconfigure();
+    hooks_.publish(modes_, closure());
+}
+
 Status NodeAdmin::reload() {
     if (auto loaded = config_.load(); !loaded) {
         node_log("keeps its last good policy: " + loaded.error().what);
@@ -50,7 +59,8 @@ bool NodeAdmin::has_settings() const {
 }
 
 Status NodeAdmin::admit(const Visitor& visitor) const {
-    if (closure() != Closure::open) return fail(std::string(describe(closure())));
+    // A session that can make no sandbox refuses with the cause.
+    if (by_owner() != Closure::open) return fail(std::string(describe(by_owner())));
     return allows(visitor);
 }
 

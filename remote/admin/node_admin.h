@@ -15,11 +15,17 @@ public:
         std::function<void(HomePid session)> expel;
         std::function<void(NodeModes, Closure)> publish;
         std::function<void()> reconfigure;
+        std::function<Status()> try_sandbox;
     };
     NodeAdmin(Loop& loop, NodeConfig& config, Hooks hooks)
-        : config_(config), hooks_(std::move(hooks)), next_look_(loop, [this] { follow_rules(); }) {}
+        : config_(config),
+          hooks_(std::move(hooks)),
+          next_look_(loop, [this] { follow_rules(); }),
+          next_check_(loop, [this] { check_sandbox(); }) {}
 
     void follow_rules();
+    // It tries again from time to time while it fails.
+    void check_sandbox();
     Status reload();
     // Whether a policy file has settings for the node now, or had some at any time.
     [[nodiscard]] bool has_settings() const;
@@ -31,15 +37,16 @@ public:
 
 private:
     Status carry_out(std::string_view verb);
-    [[nodiscard]] Closure closure() const { return modes_.block ? Closure::blocked : by_rules_; }
+    [[nodiscard]] Closure by_owner() const { return modes_.block ? Closure::blocked : by_rules_; }
+    [[nodiscard]] Closure closure() const { return has_sandbox_ ? by_owner() : Closure::no_sandbox; }
 
     NodeConfig& config_;
     Hooks hooks_;
     NodeModes modes_;
     Closure by_rules_ = Closure::open;
-    bool had_settings_ = false;
+    bool had_settings_ = false, has_sandbox_ = true;
     OwnerWatch owner_;
-    Alarm next_look_;
+    Alarm next_look_, next_check_;
 };
 
 // `uid` is empty for a member's own job.

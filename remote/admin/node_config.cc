@@ -23,6 +23,7 @@ void each_limit(NodeOptions& o, auto visit) {
 void each_option(NodeOptions& o, auto visit) {
     each_limit(o, visit);
     visit("guest-nice", o.guest_nice);
+    visit("orphan-seconds", o.orphan_seconds);
     visit("all-cpus", o.all_cpus);
     visit("lazy-above", o.lazy_above);
     visit("cpus", o.cpus);
@@ -33,6 +34,7 @@ void each_option(NodeOptions& o, auto visit) {
     visit("join", o.join);
     visit("export", o.exports);
     visit("token", o.token);
+    visit("log", o.writes_log);
     visit("discover", o.discover);
     visit("insecure", o.insecure);
     visit("low-latency", o.low_latency);

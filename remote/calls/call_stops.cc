@@ -58,7 +58,10 @@ std::optional<seccomp_notif> CallStops::on_stop(HomeTid tid, int status, int req
     auto& thread = threads_[tid];
     auto before = std::exchange(thread, {});
     if (tracee::event_of(status) != PTRACE_EVENT_SECCOMP) {
-        if (before.needs_number) tracee::request(PTRACE_POKEUSER, tid, kCallNumber, before.nr);
+        user_regs_struct regs{};
+        if (before.skipped_to && tracee::registers(tid, regs) && regs.rip == before.skipped_to &&
+            regs.orig_rax == ~uint64_t{0})
+            tracee::request(PTRACE_POKEUSER, tid, kCallNumber, before.nr);
         return std::nullopt;
     }
     __ptrace_syscall_info info{};
@@ -67,6 +70,7 @@ std::optional<seccomp_notif> CallStops::on_stop(HomeTid tid, int status, int req
     thread = {.id = ++last_id_ << 32 | static_cast<uint32_t>(tid.value),
               .nr = static_cast<int>(info.seccomp.nr),
               .request = request,
+              .site = info.instruction_pointer,
               .is_interrupted = before.is_interrupted};
     seccomp_notif call{.id = thread.id, .pid = static_cast<uint32_t>(tid.value), .flags = 0, .data = {}};
     call.data.nr = thread.nr;
@@ -80,8 +84,8 @@ bool CallStops::is_held(uint64_t id) const {
     return found != threads_.end() && found->second.id == id;
 }
 
-// The kernel skips a call whose number is -1, but restarts only one that has a number. Whoever answers with a restart
-// code has made a stop pending, and the number is put back there.
+// The kernel skips a call whose number is -1, but restarts only one that has a number. So that is put back if the
+// thread stops right behind the call, which a restart code makes sure of.
 bool CallStops::answer(uint64_t id, int64_t result) {
     auto tid = thread_of(id);
     if (!is_held(id) || !tracee::request(PTRACE_POKEUSER, tid, kCallNumber, -1) ||
@@ -89,7 +93,7 @@ bool CallStops::answer(uint64_t id, int64_t result) {
         return false;
     auto& thread = threads_.at(tid);
     bool restarts = result <= -abi::kErestartSys && result >= -abi::kErestartBlock;
-    thread.needs_number = restarts || thread.request == PTRACE_SYSCALL;
+    thread.skipped_to = thread.site;
     thread.is_interrupted |= restarts;
     return proceed(id);
 }

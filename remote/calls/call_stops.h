@@ -37,8 +37,9 @@ private:
     struct ThreadState {
         uint64_t id = 0;  // 0 unless it is held.
         int nr = 0, request = 0;
+        uint64_t site = 0,
+                 skipped_to = 0;  // Behind the call's instruction. The second is 0 unless the call was skipped.
         bool is_interrupted = false;
-        bool needs_number = false;  // Its call was skipped, and its next stop must show the call's number again.
     };
     [[nodiscard]] Status serve_install(HomeTid, int ours, int number) const;
 

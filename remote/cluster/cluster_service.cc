@@ -18,12 +18,13 @@ NodeId new_node_id() {
 }  // namespace
 
 ClusterService::ClusterService(const NodeOptions& options, Loop& loop, Sessions sessions, MemoryForGuests memory,
-                               OnCommand on_command)
+                               OnCommand on_command, OnLoad on_load)
     : options_(options),
       loop_(loop),
       sessions_(std::move(sessions)),
       memory_(std::move(memory)),
       on_command_(std::move(on_command)),
+      on_load_(std::move(on_load)),
       socket_(loop, !options.insecure, std::bind_front(&ClusterService::on_datagram, this)),
       clients_(loop, std::bind_front(&ClusterService::on_message, this),
                [this](ClientId client) {
@@ -116,6 +117,7 @@ void ClusterService::activate() {
 void ClusterService::tick() {
     if (!meter_) return;
     auto load = meter_->measure(sessions_(), monotonic_seconds());
+    on_load_(load);
     next_tick_.ring_in(std::chrono::duration_cast<std::chrono::nanoseconds>(
         Seconds(member_.tick(load, memory_(), monotonic_seconds()))));
     if (auto fresh = keys_ ? keys_->refresh() : Status(); !fresh) node_log(fresh.error().what);
@@ -190,6 +192,10 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
         balancer.on_outcome(*outcome, monotonic_seconds());
     } else if (const auto* query = std::get_if<WhyQuery>(&message.body)) {
         clients_.send(client, {balancer.why(query->pid, monotonic_seconds())});
+    } else if (std::holds_alternative<MembersQuery>(message.body)) {
+        auto list = keys_ ? keys_->members() : MemberList();
+        if (keys_) list.members.front().address = address_.text();
+        clients_.send(client, {std::move(list)});
     } else if (std::holds_alternative<NodesQuery>(message.body)) {
         auto list = member_.nodes(monotonic_seconds());
         list.nodes.front().address = address_.text();

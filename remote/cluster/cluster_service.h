@@ -18,7 +18,8 @@ public:
     using Sessions = std::function<std::vector<HomePid>()>;
     using MemoryForGuests = std::function<MemoryStatus()>;
     using OnCommand = std::function<NodeStatus(std::string_view verb, bool is_owner)>;
-    ClusterService(const NodeOptions&, Loop&, Sessions, MemoryForGuests, OnCommand);
+    using OnLoad = std::function<void(const NodeState&)>;
+    ClusterService(const NodeOptions&, Loop&, Sessions, MemoryForGuests, OnCommand, OnLoad);
 
     // Before start(), on a member of a cluster with keys. `revoked` hears of each removed member.
     Status use_keys(GossipKeys, std::function<void(const PublicKey&)> revoked);
@@ -45,6 +46,7 @@ private:
     Sessions sessions_;
     MemoryForGuests memory_;
     OnCommand on_command_;
+    OnLoad on_load_;
     GossipSocket socket_;
     UdpAddress address_;
     LocalClients clients_;

@@ -16,7 +16,9 @@ namespace {
 constexpr float kSaturated = 0.8F;
 // A difference between two counts is noise up to this share of the guests.
 constexpr float kCountingError = 0.15F;
-constexpr float kFewPerCpu = 8;
+constexpr float kFewPerCpu = 8, kLeastSpeed = 0.01F;
+// Looking at every thread takes long on a big machine, so it gets a fiftieth of one CPU at most.
+constexpr double kRestPerScan = 50;
 
 double own_cpu_seconds() {
     timespec used{};
@@ -38,7 +40,7 @@ float measure_speed() {
         }
         best = std::min(best, own_cpu_seconds() - start);
     }
-    return static_cast<float>(std::clamp(kRounds / std::max(best * 1e9, 1.0), 0.01, 100.0));
+    return static_cast<float>(std::clamp(kRounds / std::max(best * 1e9, 1.0), double{kLeastSpeed}, 100.0));
 }
 
 // With the children that it has waited for, so that a guest which lives between two samples counts too.
@@ -64,9 +66,9 @@ bool is_users_runnable_thread(const std::string& text, const CpuSet& cpus) {
     return is_runnable(text) && !(stat[kFlags] & kKernelThread) && cpus.contains(stat[TaskStat::last_cpu]);
 }
 
-float scan_runnable(const CpuSet& cpus, const std::set<HomePid>& left_out) {
+float scan_runnable(const std::vector<HomePid>& pids, const CpuSet& cpus, const std::set<HomePid>& left_out) {
     float count = 0;
-    for (auto pid : all_processes()) {
+    for (auto pid : pids) {
         if (pid.value == getpid() || left_out.contains(pid)) continue;
         for (auto tid : tasks_of(pid))
             if (is_users_runnable_thread(stat_of(pid, tid), cpus)) count++;
@@ -103,7 +105,7 @@ NodeState LoadMeter::measure(const std::vector<HomePid>& sessions, double now) {
     for (auto pid : helpers) ours += is_runnable(stat_of(pid, HomeTid(pid.value))) ? 1 : 0;
     tree.merge(helpers);
     float others_cpu = node.outside = std::min(busy, measure_others_cpu(tree, now));
-    if (busy < kSaturated * capacity) return node;
+    if (busy < kSaturated * capacity) return within_quota(node, guests.runnable, cpus, tree, now);
     // Threads that are seen runnable but get no CPU time have only just woken.
     if (others_cpu * (guests.runnable + 1) > kCountingError * capacity || others_cpu > kCountingError)
         node.outside = std::max(others_cpu, count_others(stat, cpus, ours, tree, now));
@@ -113,6 +115,24 @@ NodeState LoadMeter::measure(const std::vector<HomePid>& sessions, double now) {
         if (unseen > kCountingError * guests.runnable) node.outside = std::max(others_cpu, unseen);
     }
     node.load = std::max(busy, guests.runnable + node.outside);
+    return within_quota(node, guests.runnable, cpus, tree, now);
+}
+
+// Under a quota, threads wait while CPUs are idle. Those outside its cgroup count only when the other CPUs are full.
+NodeState LoadMeter::within_quota(NodeState node, float guests, const CpuSet& cpus, const std::set<HomePid>& tree,
+                                  double now) {
+    constexpr double kQuotaLifeS = 5;
+    if (now >= next_quota_) quota_ = CpuQuota::find(own_cgroups()), next_quota_ = now + kQuotaLifeS;
+    float spare = quota_ ? static_cast<float>(node.cpus) - quota_->cpus : 0;
+    if (!quota_ || spare <= 0) return node;
+    if (double start = own_cpu_seconds(); now >= next_quota_scan_) {
+        rivals_for_quota_ = scan_runnable(quota_->processes(), cpus, tree);
+        next_quota_scan_ = now + kRestPerScan * (own_cpu_seconds() - start);
+    }
+    node.cpus = static_cast<uint16_t>(std::ceil(quota_->cpus));
+    node.speed = std::max(node.speed * quota_->cpus / static_cast<float>(node.cpus), kLeastSpeed);
+    node.outside = std::max(rivals_for_quota_, node.outside - spare);
+    node.load = guests + node.outside;
     return node;
 }
 
@@ -159,11 +179,9 @@ float LoadMeter::count_others(const std::string& stat, const CpuSet& cpus, float
         float others = static_cast<float>(number_after(stat, "procs_running")) - 1 - guests;
         if (others <= 0 || others > kCountingError * guests) return std::max(others, 0.0F);
     }
-    // Looking at every thread takes long on a big machine, so it gets a fiftieth of one CPU at most.
-    constexpr double kRestPerScan = 50;
     if (now < next_scan_) return scanned_;
     double start = own_cpu_seconds();
-    scanned_ = scan_runnable(cpus, tree);
+    scanned_ = scan_runnable(all_processes(), cpus, tree);
     next_scan_ = now + kRestPerScan * (own_cpu_seconds() - start);
     return scanned_;
 }

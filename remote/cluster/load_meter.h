@@ -4,6 +4,7 @@
 #include <set>
 
 #include "protocol/cluster/datagram.h"
+#include "remote/limits/cpu_quota.h"
 
 namespace omx {
 
@@ -26,7 +27,11 @@ private:
     float count_others(const std::string& stat, const CpuSet&, float guests, const std::set<HomePid>& tree, double now);
     Guests measure_guests(const std::set<HomePid>& tree, double now);
     void refresh_speed(double now);
+    NodeState within_quota(NodeState, float guests, const CpuSet&, const std::set<HomePid>& tree, double now);
 
+    std::optional<CpuQuota> quota_;
+    double next_quota_ = 0, next_quota_scan_ = 0;
+    float rivals_for_quota_ = 0;
     CpuTicks ticks_;
     size_t online_cpus_ = 0;
     float busy_cpus_ = 0, others_cpu_ = 0, scanned_ = 0, speed_ = 0;

@@ -34,6 +34,7 @@ void log_failure(const Status& done) {
 MemberKeys::MemberKeys(KeyStore store, GossipKeys keys, Hooks hooks)
     : store_(std::move(store)),
       hooks_(std::move(hooks)),
+      own_{keys.credential.admission.member, keys.credential.admission.name, "", true},
       seal_(std::move(keys.key), std::move(keys.credential), keys.cluster,
             {hooks_.send, std::bind_front(&MemberKeys::on_met, this), [this](auto news) {
                  on_revocations(news);
@@ -58,7 +59,15 @@ Status MemberKeys::refresh() {
     return {};
 }
 
+MemberList MemberKeys::members() const {
+    MemberList list{{own_}};
+    for (const auto& [key, row] : met_)
+        if (!revoked_.contains(key)) list.members.push_back(row);
+    return list;
+}
+
 void MemberKeys::on_met(const Admission& member, const UdpAddress& at) {
+    if (member.member != own_.key) met_[member.member] = {member.member, member.name, at.text()};
     addresses_.insert(at.text());
     log_failure(store_.add_member(member));
     log_failure(store_.add_address(at.text()));

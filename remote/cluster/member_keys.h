@@ -1,8 +1,10 @@
 // Keeps a member's daemon and its key files in step. It owns the GossipSeal, stores what gossip brings, and notices
 // what commands have stored.
 #pragma once
+#include <map>
 #include <set>
 
+#include "protocol/cluster/daemon_messages.h"
 #include "protocol/security/gossip_seal.h"
 #include "protocol/security/key_store.h"
 
@@ -26,6 +28,8 @@ public:
     GossipSeal& seal() { return seal_; }
     // Reads the files again if one has changed.
     Status refresh();
+    // This machine comes first, without an address.
+    [[nodiscard]] MemberList members() const;
 
 private:
     void on_met(const Admission&, const UdpAddress&);
@@ -33,6 +37,8 @@ private:
 
     KeyStore store_;
     Hooks hooks_;
+    MemberRow own_;
+    std::map<PublicKey, MemberRow> met_;
     GossipSeal seal_;
     std::optional<std::filesystem::file_time_type> stamp_;
     std::set<PublicKey> revoked_;

@@ -7,6 +7,7 @@
 #include <sys/socket.h>
 
 #include "protocol/base/descriptor_limit.h"
+#include "protocol/cluster/system_service.h"
 #include "protocol/security/key_store.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/wire/frames.h"
@@ -27,7 +28,8 @@ Status make_pair(UniqueFd& one, UniqueFd& other) {
 }
 
 Result<ExportTree> open_tree(const std::vector<std::string>& exports) {
-    return ExportTree::open(exports, KeyStore::of_user().directory());
+    // With the keys of the other machines that share the home directory.
+    return ExportTree::open(exports, is_system_service() ? kSystemKeyDirectory : user_config_directory());
 }
 
 }  // namespace

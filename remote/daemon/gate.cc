@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 
+#include <algorithm>
 #include <list>
 
 #include "protocol/cluster/system_service.h"
@@ -10,6 +11,7 @@
 #include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "remote/base/node_log.h"
+#include "remote/daemon/admin_desk.h"
 #include "remote/daemon/crowding.h"
 #include "remote/daemon/voucher_desk.h"
 
@@ -69,14 +71,36 @@ private:
             auto done = channel.shake_hands();
             if (!done) return void(drop(caller));
             caller->has_shaken_hands = *done;
-            if (*done && channel.purpose() != kForJoin && channel.purpose() != kForUser) admit_job(*drop(caller), {});
+            bool sends_request = std::ranges::count(std::array{kForJoin, kForUser, kForAdmin}, channel.purpose());
+            if (*done && !sends_request) admit_job(*drop(caller), {});
             return;
         }
         auto whole = receive_line(channel, caller->request);
         if (whole && !*whole) return;
         auto request = std::move(caller->request);
         auto gone = drop(caller);
-        if (whole) gone->purpose() == kForUser ? admit_job(*gone, request) : admit_member(*gone, request);
+        if (!whole) return;
+        if (gone->purpose() != kForAdmin)
+            return gone->purpose() == kForUser ? admit_job(*gone, request) : admit_member(*gone, request);
+        if (auto taken = take_order(*gone, request); !taken) refuse(*gone, "an order", taken.error().what);
+    }
+
+    Status take_order(TlsChannel& channel, std::string_view line) const {
+        auto request = from_hex<AdminRequest>(line);
+        auto peer = channel.peer();
+        auto binding = channel.export_secret(TlsChannel::Export::voucher_binding);
+        auto revocations = store_.revocations();
+        if (!request || !peer || !binding) return fail("the request makes no sense");
+        if (!revocations) return fail("it can't read its list of removed members");
+        if (is_revoked(*revocations, peer->key)) return fail(std::string(kCallerIsRemoved));
+        auto admission = peer->admitted_by(own_.cluster, *revocations);
+        if (!admission) return fail("the caller " + admission.error().what);
+        if (request->order.verb == AdminOrder::kCheckMembership) return send_line(channel, {&kGateAccepts, 1});
+        if (!request->is_from(own_.cluster, *binding))
+            return fail("only the holder of the cluster key may give orders");
+        if (request->order.verb != "status")
+            node_log(fmt::format("{} orders {}", admission->name, request->order.verb));
+        return start_admin_order(channel, request->order);
     }
 
     // A valid voucher proves the machine's key as a handshake with that key would.

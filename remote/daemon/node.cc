@@ -6,6 +6,7 @@
 #include "remote/admin/metrics_server.h"
 #include "remote/admin/node_admin.h"
 #include "remote/admin/service_notifier.h"
+#include "remote/base/node_log.h"
 #include "remote/cache/file_cache.h"
 #include "loader/os/scheduling.h"
 #include "protocol/transport/hang_up.h"
@@ -19,6 +20,7 @@
 #include "remote/base/debug.h"
 #include "remote/daemon/export_process.h"
 #include "remote/daemon/gate_process.h"
+#include "remote/daemon/listening.h"
 #include "remote/limits/guest_accounts.h"
 #include "remote/peers/neighbours.h"
 #include "remote/daemon/newcomers.h"
@@ -28,12 +30,10 @@
 #include "remote/daemon/session.h"
 #include "remote/process/stop_signals.h"
 #include <algorithm>
-#include <arpa/inet.h>
 #include <csignal>
 #include <cstdio>
 #include <fcntl.h>
 #include <map>
-#include <netinet/in.h>
 #include <sched.h>
 #include <sys/random.h>
 #include <sys/signalfd.h>
@@ -76,7 +76,8 @@ public:
           newcomers_(loop, std::bind_front(&Node::on_first_frame, this)), refusals_(loop),
           accounts_(loop, std::bind_front(&Node::tell_verdict, this)),
           cluster_(options_, loop, [this] { return session_pids(); }, [this] { return accounts_.memory_for_guests(); },
-                   std::bind_front(&NodeAdmin::on_command, &admin_)),
+                   std::bind_front(&NodeAdmin::on_command, &admin_),
+                   [this](auto& load) { accounts_.yield_to_owner(load.cpus, asked_to_end_ ? 0 : load.outside); }),
           admin_(loop, config, admin_hooks()), notifier_(loop) {}
     Status start();
     Status serve();            // until it is asked to end and its jobs have gone home, or it is asked again
@@ -146,37 +147,6 @@ Result<UniqueFd> hold_latency() {
     return fd;
 }
 
-// In numbers, since a name may mean something else on this machine than on others.
-Address bound_address(int socket, Address wanted) {
-    sockaddr_storage at{};
-    socklen_t size = sizeof at;
-    if (wanted.is_unix || getsockname(socket, reinterpret_cast<sockaddr*>(&at), &size) != 0) return wanted;
-    auto& v4 = reinterpret_cast<sockaddr_in&>(at);
-    auto& v6 = reinterpret_cast<sockaddr_in6&>(at);
-    bool is_v4 = at.ss_family == AF_INET;
-    std::array<char, INET6_ADDRSTRLEN> host{};
-    inet_ntop(at.ss_family, is_v4 ? static_cast<void*>(&v4.sin_addr) : &v6.sin6_addr, host.data(), host.size());
-    auto scope = wanted.host.substr(std::min(wanted.host.find('%'), wanted.host.size()));
-    return {.host = host.data() + scope, .port = ntohs(is_v4 ? v4.sin_port : v6.sin6_port)};
-}
-
-// The kernel closes a killed node's io_uring, and with it the listener, shortly after the process is gone. No event tells when.
-Result<UniqueFd> listen_when_free(const Address& address) {
-    constexpr int kAttempts = 10, kPauseUs = 100'000;
-    for (int attempt = 1;; attempt++) {
-        auto listener = listen_on(address);
-        if (listener || listener.error().code != EADDRINUSE || attempt == kAttempts) return listener;
-        usleep(kPauseUs);
-    }
-}
-
-// Without --listen: all interfaces if the node may serve the network, else loopback.
-Result<Address> address_to_listen_on(const NodeOptions& options, bool serves_network) {
-    if (!options.listen.empty()) return Address::parse(options.listen);
-    bool is_dual_stack = read_proc_file("/proc/sys/net/ipv6/bindv6only").starts_with('0');
-    return Address{.host = !serves_network ? "127.0.0.1" : is_dual_stack ? "::" : "0.0.0.0", .port = kDefaultPort};
-}
-
 // Sessions and guests inherit the daemon's CPUs.
 Status lend_only(const std::string& list) {
     if (list.empty()) return {};
@@ -214,7 +184,7 @@ NodeAdmin::Hooks Node::admin_hooks() {
         spare_ = 0;                            // it was made with the former options, and ends with its door
         spare_door_.reset();
     };
-    return {jobs, expel, publish, reconfigure};
+    return {jobs, expel, publish, reconfigure, [this] { return try_sandbox(options_); }};
 }
 
 Status Node::serve_metrics() {
@@ -228,7 +198,7 @@ Status Node::serve_metrics() {
 
 Status Node::start() {
     bool has_key = !options_.insecure && KeyStore::of_user().is_member();
-    auto address = address_to_listen_on(options_, has_key || options_.insecure);
+    auto address = address_to_listen_on(options_.listen, has_key || options_.insecure);
     if (!address) return std::unexpected(address.error());
     if (!address->loopback() && !options_.insecure && !has_key)
         return fail(fmt::format("{} can be reached from other machines, and this one has no key to tell them apart: run "
@@ -250,9 +220,10 @@ Status Node::start() {
     OMX_TRY(exports_.configure(options_.exports, options_.patience_s));
     if (has_key && !address->is_unix) OMX_TRY(open_gate());
     make_spare();                              // before anybody can see that we listen
-    auto listener = listen_when_free(*address);
+    auto listener = has_key && options_.listen.empty() ? listen_on_free_port(*address, KeyStore::of_user()) : listen_when_free(*address);
     if (!listener) return std::unexpected(listener.error());
     listener_ = std::move(*listener);
+    if (options_.starter < 0) admin_.check_sandbox();
     admin_.follow_rules();
     OMX_TRY(cluster_.start(listener_.get()));
     if (!options_.metrics.empty()) OMX_TRY(serve_metrics());
@@ -270,6 +241,7 @@ Status Node::start() {
         print_to_stderr("omxsup node: --insecure: whoever reaches {} can run any program here as user {}. "
                         "Anyone on the network can join this node's cluster and act as its users\n",
                         bound.text(), geteuid());
+    if (options_.writes_log) node_log(fmt::format("{} has started on {}", node_name(options_), bound.text()));
     notifier_.ready();
     fmt::print("omxsup node {} listening on {}\n", printable(node_name(options_)), bound.text());
     std::fflush(stdout);

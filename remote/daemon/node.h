@@ -41,6 +41,8 @@ struct NodeOptions {
     bool all_cpus = false;                     // guests see real CPU numbers, even those that their home doesn't have
     std::string lanes = "auto";                // off; none: islands without lanes; always: also for guests that make few calls (tests)
     unsigned patience_s = kPatienceSeconds;
+    unsigned orphan_seconds = 86400;           // for so long it keeps the guests of a home that has gone silent
+    bool writes_log = false;                   // to node_log_path()
     std::vector<std::string> without;          // tests only, see kForegone: do as if this kernel lacked it
     int64_t test_skew[2] = {0, 0};             // tests only: seconds by which CLOCK_REALTIME, CLOCK_MONOTONIC are off
     bool ignore_cpu = false;                   // tests only: take guests whose home lacks features of this CPU
@@ -48,6 +50,7 @@ struct NodeOptions {
     std::vector<std::string> exports;          // as ExportRule::parse takes them
     std::string metrics;                       // HOST:PORT for Prometheus
     std::set<std::string> given;               // the flags on the command line, which take precedence over policy files
+    std::vector<std::string> words;            // the command line, each word as --option=value
     int starter = -1;                          // a pipe; once that is closed, the node ends as soon as it has no job
 };
 

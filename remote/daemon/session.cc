@@ -119,6 +119,7 @@ Status acceptable(const Hello& home, const NodeOptions& options, Hello& ours) {
 Status adapt_to_home(WorkerSetup& worker, const Hello& home, const Hello& ours, const NodeOptions& options) {
     worker.features = ours.features;
     worker.cpu = CpuDifference(ours.cpu, home.cpu);
+    worker.loads_code_at_home = home.allows_richer_cpu && !features_exposed(ours.cpu, home.cpu).empty();
     CpuNumbers homes{foregoes(options, "cpu-numbers") ? 1 : home.cpus, home.memory_nodes};
     worker.scheduling->keep_within(homes);
     if (!worker.scheduling->needs_folding()) return {};
@@ -187,6 +188,7 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estat
     worker_setup.side_door = std::move(setup.side_door);
     worker_setup.patience_s = options.patience_s;
     worker_setup.grace = guests_grace(*home);
+    worker_setup.orphan_time = std::chrono::seconds(options.orphan_seconds);
     // A guest holds no key, and a lane would carry the data of exported files home.
     worker_setup.lanes = (link.key() || ours.features.has(Feature::exports)) && options.lanes != "off" ? "none" : options.lanes;
     worker_setup.tasks = setup.tasks;
@@ -342,7 +344,7 @@ Result<pid_t> start_worker(SessionSetup& setup, const NodeOptions& options) {
     char piece[512];
     for (ssize_t n; (n = read(reader.get(), piece, sizeof piece)) > 0;) why.append(piece, static_cast<size_t>(n));
     if (why.empty()) return worker;
-    wait_for(worker);
+    waitpid(worker, nullptr, 0);
     return fail(why);
 }
 
@@ -374,6 +376,27 @@ std::string node_name(const NodeOptions& options) {
     char host[256] = "";
     gethostname(host, sizeof host - 1);
     return is_reserved_place(host) ? fmt::format("{}-node", host) : host;
+}
+
+Status try_sandbox(const NodeOptions& options) {
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) < 0) return fail_errno("pipe");
+    UniqueFd reader(ends[0]), writer(ends[1]);
+    pid_t trial = fork();
+    if (trial < 0) return fail_errno("can't make another process");
+    if (trial == 0) {
+        prctl(PR_SET_NAME, "omxsup-session");
+        SessionSetup nobody;                     // without a door its worker ends as soon as it is ready
+        auto closed = keep_descriptors_only(std::array{writer.get()});
+        auto worker = closed ? start_worker(nobody, options) : std::unexpected(closed.error());
+        if (worker) _exit(waitpid(*worker, nullptr, 0) < 0);
+        _exit(write(writer.get(), worker.error().what.data(), worker.error().what.size()) < 0);
+    }
+    writer.reset();
+    std::array<char, 1024> why{};
+    auto got = read(reader.get(), why.data(), why.size());
+    waitpid(trial, nullptr, 0);
+    return got > 0 ? fail(std::string(why.data(), static_cast<size_t>(got))) : Status();
 }
 
 int run_session(SessionSetup setup, const NodeOptions& options) {

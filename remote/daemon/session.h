@@ -34,6 +34,9 @@ struct SessionSetup {
 // In a forked process of its own; returns the status to exit with. See stop_signals.h for its signals.
 int run_session(SessionSetup, const NodeOptions&);
 
+// Makes a sandbox as for a job, and ends it again. The error says what is in the way.
+Status try_sandbox(const NodeOptions&);
+
 // Is the peer a process of our own user on this machine? To be asked outside the sandbox, which sees neither.
 Status check_peer(int socket);
 

@@ -13,6 +13,7 @@
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/guest_stops.h"
 #include "remote/migration/migration_source.h"
+#include "remote/process/worker_setup.h"
 #include "remote/signals/signal_delivery.h"
 
 namespace omx {
@@ -37,6 +38,7 @@ bool is_near_limit_of_processes(HomePid pid) {
 bool CloneQueue::needs_no_stop(const Thread& caller, const Clone& c) const {
     auto& p = *caller.process;
     constexpr uint64_t seen = CLONE_PIDFD | CLONE_PTRACE | CLONE_UNTRACED;
+    if (setup_.uses_stops) return false;                  // each of its trapped calls needs a tracer then
     auto& gates = p.lane.gates;
     if (!gates.built.empty() && !gates.makers.contains(caller.at_stop.rip)) return false;          // might begin by a gate
     return (c.flags & kOfLibraries) == kOfLibraries && !(c.flags & seen) && c.blocks_all && !c.rewritten && !p.homing &&

@@ -43,6 +43,8 @@ Status GuestAccounts::start(const Settings& settings) {
     // Root may write to every cgroup, so that shows no delegation.
     if (!settings.uses_cgroups || (geteuid() == 0 && !has_limits)) own.clear();
     cgroups_ = std::make_unique<GuestCgroups>(own, GuestCgroups::Settings{limits_, tasks, settings.lowers_weight});
+    lowers_weight_ = settings.lowers_weight;
+    if (auto cgroup = cgroups_->under_user_manager()) throttle_.emplace(loop_, *cgroup);
     if (auto controllers = cgroups_->controllers(); !controllers.empty())
         node_log(fmt::format("guests run in cgroups ({})", controllers));
     else if (has_limits)
@@ -53,6 +55,7 @@ Status GuestAccounts::start(const Settings& settings) {
 void GuestAccounts::reconfigure(const Settings& settings) {
     auto tasks = task_limits(settings, tasks_left_);
     board_.set_limits(tasks);
+    lowers_weight_ = settings.lowers_weight;
     limiter_.set_limits(limits_ = settings.memory);
     cgroups_->reconfigure({limits_, tasks, settings.lowers_weight});
     for (auto& [session, account] : accounts_) {
@@ -60,6 +63,12 @@ void GuestAccounts::reconfigure(const Settings& settings) {
         account.is_shrinking = true;
     }
     next_sample_.ring_in({});
+}
+
+void GuestAccounts::yield_to_owner(float cpus, float owners_load) {
+    bool has_jobs = std::ranges::any_of(accounts_, [](auto& each) { return !each.second.job.empty(); });
+    if (throttle_)
+        throttle_->limit(lowers_weight_ && has_jobs ? guests_allowance(cpus, owners_load) : std::nullopt, cpus);
 }
 
 TaskQuota GuestAccounts::enter_session(size_t slot) const {

@@ -5,6 +5,7 @@
 
 #include "protocol/event/alarm.h"
 #include "remote/limits/guest_cgroups.h"
+#include "remote/limits/guest_throttle.h"
 #include "remote/limits/job_meter.h"
 
 namespace omx {
@@ -19,12 +20,14 @@ public:
     // Returns false if the verdict could not be sent.
     using Tell = std::function<bool(pid_t session, MemoryVerdict)>;
 
-    GuestAccounts(Loop& loop, Tell tell) : tell_(std::move(tell)), next_sample_(loop, [this] { sample(); }) {}
-    // Before the daemon has children.
+    GuestAccounts(Loop& loop, Tell tell)
+        : loop_(loop), tell_(std::move(tell)), next_sample_(loop, [this] { sample(); }) {}
+    // Before the daemon has sessions.
     Status start(const Settings&);
     // The new limits hold for running jobs too.
     void reconfigure(const Settings&);
     void set_closed(bool is_closed) { board_.set_closed(is_closed); }
+    void yield_to_owner(float cpus, float owners_load);
 
     // In this order: before a session is forked, in the session, and in the daemon. `session` is -1 if the fork failed.
     size_t prepare_session() { return board_.take_slot(); }
@@ -49,10 +52,13 @@ private:
     void sample();
     void enforce(pid_t session, const MemoryLimiter::Job&, double now);
 
+    Loop& loop_;
     Tell tell_;
     MemoryLimits limits_;
     std::optional<uint64_t> tasks_left_;  // By the cgroups around the node, at its start.
     std::unique_ptr<GuestCgroups> cgroups_;
+    std::optional<GuestThrottle> throttle_;
+    bool lowers_weight_ = true;
     TaskBoard board_;
     MemoryLimiter limiter_{{}};
     std::map<pid_t, Account> accounts_;

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <csignal>
 #include <sstream>
 
@@ -23,9 +24,7 @@ constexpr std::string_view kPrefix = "omxsup-guests-";
 
 template <class Value>
 bool set(const fs::path& file, const Value& value) {
-    auto text = fmt::format("{}", value);
-    UniqueFd fd(open(file.c_str(), O_WRONLY | O_TRUNC | O_CLOEXEC));
-    return fd && write(fd.get(), text.data(), text.size()) == std::ssize(text);
+    return write_cgroup_file(file, fmt::format("{}", value));
 }
 
 std::optional<uint64_t> number_in(const fs::path& file) {
@@ -77,15 +76,24 @@ void enable_below(const fs::path& directory, std::set<std::string>& controllers)
 
 // A v2 cgroup that has controllers for its children may have no processes, so the daemon moves into a child.
 bool make_room_below(OwnCgroup& own) {
-    if (read_proc_file(own.directory / "cgroup.procs") != fmt::format("{}\n", getpid())) return false;
+    std::istringstream list(read_proc_file(own.directory / "cgroup.procs"));
+    auto writers = children_of(HomePid(getpid()));  // Of its log.
+    for (pid_t pid = 0; list >> pid;)
+        if (pid != getpid() && !std::ranges::count(writers, HomePid(pid))) return false;
     auto daemon = own.directory / "omxsup-daemon";
     mkdir(daemon.c_str(), 0755);
     if (!set(daemon / "cgroup.procs", 0)) return false;
+    for (auto writer : writers) set(daemon / "cgroup.procs", writer.value);
     enable_below(own.directory, own.controllers);
     return !own.controllers.empty();
 }
 
 }  // namespace
+
+bool write_cgroup_file(const fs::path& file, std::string_view text) {
+    UniqueFd fd(open(file.c_str(), O_WRONLY | O_TRUNC | O_CLOEXEC));
+    return fd && write(fd.get(), text.data(), text.size()) == std::ssize(text);
+}
 
 std::vector<OwnCgroup> own_cgroups(const fs::path& root) {
     std::vector<OwnCgroup> groups;
@@ -133,6 +141,12 @@ std::string GuestCgroups::controllers() const {
     std::set<std::string> all;
     for (const auto& group : groups_) all.insert(group.controllers.begin(), group.controllers.end());
     return fmt::format("{}", fmt::join(all, ", "));
+}
+
+std::optional<fs::path> GuestCgroups::under_user_manager() const {
+    for (const auto& group : groups_)
+        if (group.is_unified && group.directory.native().contains(".slice/user@")) return group.directory;
+    return std::nullopt;
 }
 
 void GuestCgroups::reconfigure(Settings settings) {

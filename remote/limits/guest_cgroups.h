@@ -21,6 +21,8 @@ std::vector<OwnCgroup> own_cgroups(const std::filesystem::path& root = "/");
 // How many more tasks those and their ancestors allow. None: there is no limit.
 std::optional<uint64_t> tasks_left(const std::vector<OwnCgroup>&);
 
+bool write_cgroup_file(const std::filesystem::path&, std::string_view text);
+
 class GuestCgroups {
 public:
     struct Settings {
@@ -28,7 +30,7 @@ public:
         TaskLimits tasks;
         bool lowers_weight = true;
     };
-    // Uses those that it may write to. It must be called before the daemon has children.
+    // Uses those that it may write to. It must be called before the daemon has other children than its log's writer.
     GuestCgroups(const std::vector<OwnCgroup>&, Settings);
     ~GuestCgroups();
     GuestCgroups(const GuestCgroups&) = delete;
@@ -36,6 +38,9 @@ public:
 
     // As in "memory, pids". Empty: it has none.
     [[nodiscard]] std::string controllers() const;
+
+    // That of all guests, if it lies within a user's systemd instance. Its weight counts only there.
+    [[nodiscard]] std::optional<std::filesystem::path> under_user_manager() const;
 
     // A hard limit below the present use would kill guests. So it is lifted, until `tighten` finds that they have left.
     void reconfigure(Settings);

@@ -27,7 +27,8 @@ uint64_t anonymous_bytes(const GuestProcess& p) {
 void GuestLimits::on_verdict(MemoryVerdict verdict) {
     bool is_over = verdict.excess_bytes > 0;
     if (is_over && refuse_arrivals(verdict.reason())) return;
-    suspend_guests(is_over);
+    is_over_ = is_over;
+    suspend_guests();
     if (is_over) return evict(verdict);
     waits_since_.reset();
     next_request_ = {};
@@ -48,7 +49,8 @@ bool GuestLimits::refuse_arrivals(std::string_view reason) {
 }
 
 // The child of a vfork and an exec must go on, because no process can leave in the middle of either.
-void GuestLimits::suspend_guests(bool suspends) {
+void GuestLimits::suspend_guests() {
+    bool suspends = is_over_ || waits_for_home_;
     std::vector<HomePid> pids;
     for (const auto& [pid, p] : guests_.processes()) pids.push_back(pid);
     for (auto pid : pids) {

@@ -17,12 +17,13 @@ public:
 
     // The daemon repeats a verdict several times a second while there is an excess.
     void on_verdict(MemoryVerdict);
+    void suspend_for_home(bool suspends) { waits_for_home_ = suspends, suspend_guests(); }
 
 private:
     using Clock = std::chrono::steady_clock;
 
     bool refuse_arrivals(std::string_view reason);
-    void suspend_guests(bool);
+    void suspend_guests();
     void evict(const MemoryVerdict&);
 
     const WorkerSetup& setup_;
@@ -31,6 +32,7 @@ private:
     SignalDelivery& signals_;
     Restorer& restorer_;
 
+    bool is_over_ = false, waits_for_home_ = false;
     std::optional<Clock::time_point> waits_since_;  // For a guest to leave.
     Clock::time_point next_request_;
     std::set<HomePid> asked_;

@@ -23,10 +23,11 @@ struct WorkerSetup {
     GuestClocks clocks;
     FilterProgram filter;
     std::optional<SchedulingHere> scheduling;
-    bool uses_stops = false;             // Trapped calls are ptrace stops (call_stops.h).
-    bool has_daemon = false;             // The daemon can be reached over side_door.
-    UniqueFd side_door;                  // Home's further connections arrive here: lanes, and a reconnected link.
-    std::chrono::milliseconds grace{0};  // How long guests wait for home to reconnect.
+    bool uses_stops = false;                   // Trapped calls are ptrace stops (call_stops.h).
+    bool has_daemon = false;                   // The daemon can be reached over side_door.
+    UniqueFd side_door;                        // Home's further connections arrive here: lanes, and a reconnected link.
+    std::chrono::milliseconds grace{0};        // How long guests wait for home to reconnect.
+    std::chrono::milliseconds orphan_time{0};  // The same if home has gone silent, as a sleeping laptop does.
     unsigned patience_s = kPatienceSeconds;
     std::string lanes = "auto";  // auto, off, always
     bool sync_wake_up = true, waitid = true, procmap_query = true, userfaultfd = true, lends_memory = true,
@@ -37,6 +38,7 @@ struct WorkerSetup {
     Features features;
     UniqueFd exports;  // Leads to the node's file server.
     CpuDifference cpu;
+    bool loads_code_at_home = false;          // Guests see CPU features that home lacks.
     std::unique_ptr<CpuNumbering> numbering;  // Null unless CPU numbers are folded.
     TaskQuota tasks;
     int guest_nice = 0;

@@ -17,6 +17,8 @@ public:
     struct Hooks {
         std::function<void()> end_lanes;
         std::function<void()> on_link;
+        std::function<void()> on_silence = [] {};
+        std::function<void()> on_return = [] {};
     };
 
     HomeSession(const WorkerSetup& setup, Loop& loop, Link& link, Hooks hooks)
@@ -26,7 +28,7 @@ public:
     void link_broke(const Error&);
     void go_on_over(UniqueFd, uint64_t frames_there);
     // Tells home that all guests must leave. `id` is that of the frame.
-    void say_ending(uint64_t id) { is_ending_ = true, link_.send(FrameType::ending, id, View()); }
+    void say_ending(uint64_t id);
     bool is_ending() const { return is_ending_; }
     bool is_over() const { return ended_.has_value(); }
     bool is_broken() const { return broken_.has_value(); }
@@ -44,7 +46,7 @@ private:
     Hooks hooks_;
 
     SecureRejoins rejoins_{loop_, std::bind_front(&HomeSession::resume, this)};
-    bool is_ending_ = false;
+    bool is_ending_ = false, node_stops_ = false;
     std::optional<Error> ended_;
     std::optional<Error> broken_;  // Set until home reconnects.
     Alarm grace_over_{loop_, [this] {

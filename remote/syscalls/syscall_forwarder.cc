@@ -2,6 +2,7 @@
 #include "remote/syscalls/syscall_forwarder.h"
 
 #include <asm/ioctls.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
 
 #include <csignal>
@@ -9,6 +10,7 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal_sizes.h"
 #include "protocol/syscalls/remote_memory.h"
+#include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
@@ -174,6 +176,8 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
         t.process->listener->answer(notification, *id);
         return;
     }
+    if (nr == SYS_mmap && setup_.loads_code_at_home && args[2] & PROT_EXEC && !(args[3] & MAP_ANONYMOUS))
+        return go_home_for(t, notification, nr, args, kLoadsCodeAtHome);
     if ((placement.place == Place::forward || (nr == SYS_mmap && placement.place == Place::life)) && delegations_.serves(t, call)) return;
     if (placement.place != Place::local && read_ahead_.answered_ahead(t, notification, nr, args)) return;
     if (read_ahead_.tells_descriptor_call(t, notification, nr, args)) return mappings_.tell_stores(*t.process, SYS_write, {});

@@ -147,6 +147,8 @@ void Worker::on_frame(const Frame& f) {
 // whose CLOCK_MONOTONIC stays as it is set then, some more questions go the way.
 void Worker::on_clock(const ClockFrame& frame) {
     constexpr int kQuestionsAtFirst = 16;
+    if (frame.asked && clocks_.settled())      // by the guests' clock when we asked, so that a late answer shows no lead
+        absent_home_.on_clock(frame.asked, std::chrono::nanoseconds(frame.asked + clocks_.monotonic() - clocks_.now() - frame.monotonic));
     clocks_.heard(frame);
     clock_asked_ = false;
     bool more = !clocks_.settled() && (clocks_.gap().samples() < kQuestionsAtFirst || !clocks_.may_settle());

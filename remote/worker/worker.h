@@ -20,6 +20,7 @@
 #include "remote/process/guest_injector.h"
 #include "remote/process/guest_registry.h"
 #include "remote/process/worker_setup.h"
+#include "remote/session/absent_home.h"
 #include "remote/session/home_session.h"
 #include "remote/session/one_way_calls.h"
 #include "remote/signals/signal_delivery.h"
@@ -70,7 +71,13 @@ private:
          .rest = std::bind_front(&MigrationSource::rest, &source_)}};
     HomeSession session_{setup_, loop_, link_,
         {.end_lanes = std::bind_front(&FastPath::end_lanes, &fast_path_),
-         .on_link = std::bind_front(&Worker::on_link, this)}};
+         .on_link = std::bind_front(&Worker::on_link, this),
+         .on_silence = std::bind_front(&AbsentHome::on_silence, &absent_home_),
+         .on_return = [this] { absent_home_.on_return(clocks_.now()); }}};
+    AbsentHome absent_home_{loop_, std::chrono::seconds(setup_.patience_s),
+        {.suspend = std::bind_front(&GuestLimits::suspend_for_home, &limits_),
+         .ask_clock = [this] { link_.send(FrameType::clock_ask, 0, ClockAsk{clocks_.now(), 0}); },
+         .expel = [this] { session_.say_ending(kNodeExpels); }}};
     OneWayCalls one_way_{loop_, link_, guests_, contents_,
         {.tell_shared = std::bind_front(&GuestMappings::tell_shared, &mappings_)}};
     Timekeeper timekeeper_{loop_, link_, guests_, clocks_, injector_,

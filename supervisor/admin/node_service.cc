@@ -1,16 +1,20 @@
 #include "supervisor/admin/node_service.h"
 
 #include <poll.h>
-#include <sys/socket.h>
 #include <sys/syscall.h>
 
+#include <algorithm>
 #include <csignal>
 #include <fstream>
+#include <sstream>
+#include <thread>
 
+#include "loader/os/cpu_usage.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
-#include "supervisor/admin/spawn.h"
-#include "supervisor/admin/system_setup.h"
+#include "remote/admin/log_file.h"
+#include "supervisor/admin/installed_program.h"
+#include "supervisor/admin/systemd_unit.h"
 
 namespace omx {
 
@@ -20,27 +24,6 @@ namespace fs = std::filesystem;
 
 constexpr std::chrono::seconds kStartPatience{20};
 constexpr int kLookMs = 10;
-
-std::string unit_name(ServiceKind kind) {
-    return kind == ServiceKind::system ? "omxsup.service" : "omxsup-cluster.service";
-}
-
-fs::path unit_path(ServiceKind kind) {
-    return (kind == ServiceKind::system ? "/etc/systemd/system" : user_key_directory().parent_path() / "systemd/user") /
-           unit_name(kind);
-}
-
-bool systemctl(ServiceKind kind, Words words) {
-    words.insert(words.begin(), {"systemctl", kind == ServiceKind::system ? "--system" : "--user"});
-    return succeeds(std::move(words));
-}
-
-fs::path log_path(ServiceKind kind) {
-    if (kind == ServiceKind::system) return "/var/log/omxsup.log";
-    const char *state = std::getenv("XDG_STATE_HOME"), *home = std::getenv("HOME");
-    return (state && state[0] == '/' ? fs::path(state) : fs::path(home ? home : "") / ".local/state") /
-           "omxsup/node.log";
-}
 
 UniqueFd watch_process(pid_t pid) { return UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, pid, 0))); }
 
@@ -53,99 +36,140 @@ bool await_node(int process) {
     return true;
 }
 
-Result<std::string> start_under_systemd(ServiceKind kind, const Words& command) {
+// `before` is what the log held before this attempt.
+std::unexpected<Error> start_failure(const fs::path& log, const std::string& before, std::string_view otherwise) {
+    constexpr std::string_view kMark = "omxsup: ";
+    auto text = LogFile(log).read();
+    auto at = text.rfind(kMark);
+    if (at == std::string::npos || (text.starts_with(before) && at < before.size()))
+        return fail(fmt::format("the node did not start; see {}", otherwise));
+    return fail("the node did not start: " + text.substr(at + kMark.size(), text.find('\n', at) - at - kMark.size()));
+}
+
+void remove_unit(ServiceKind kind) {
     auto path = unit_path(kind);
-    auto unit = unit_name(kind);
+    if (std::error_code ignored; !fs::exists(path, ignored)) return;
+    systemctl(kind, {"disable", "--now", path.filename()});
+    unlink(path.c_str());
+    systemctl(kind, {"reset-failed", path.filename()});
+}
+
+Result<std::string> start_under_systemd(ServiceKind kind, const Words& command, const fs::path& log) {
+    auto path = unit_path(kind);
+    auto unit = path.filename().string(), before = LogFile(log).read();
     bool is_system = kind == ServiceKind::system;
     std::error_code ignored;
     fs::create_directories(path.parent_path(), ignored);
     if (!(std::ofstream(path) << systemd_unit(kind, command) << std::flush))
         return fail_errno("can't write " + printable(path.string()));
-    if (!systemctl(kind, {"daemon-reload"}) || !systemctl(kind, {"enable", "--now", unit}) || !await_node(-1))
-        return fail(fmt::format("the node did not start; see `journalctl {}-u {}`", is_system ? "" : "--user ", unit));
+    if (!systemctl(kind, {"daemon-reload"}) || !systemctl(kind, {"enable", "--now", unit}) || !await_node(-1)) {
+        remove_unit(kind);
+        return start_failure(log, before, fmt::format("`journalctl {}-u {}`", is_system ? "" : "--user ", unit));
+    }
     if (is_system) return "as the systemd service " + unit;
     bool lingers = succeeds({"loginctl", "--no-ask-password", "enable-linger"});
     return fmt::format("as the systemd user service {}{}", unit,
                        lingers ? "" : ", until you log out (see `loginctl enable-linger`)");
 }
 
-Result<std::string> start_detached(ServiceKind kind, const Words& command) {
-    auto log = log_path(kind);
-    std::error_code ignored;
-    fs::create_directories(log.parent_path(), ignored);
+Result<std::string> start_detached(ServiceKind kind, const Words& command, const fs::path& log) {
+    auto before = LogFile(log).read();
     // Root's environment is not for the service's account to read.
     std::array<char*, 1> empty{};
-    auto pid = spawn(command, log.c_str(), kind == ServiceKind::system ? empty.data() : environ);
+    auto pid = spawn(command, "/dev/null", kind == ServiceKind::system ? empty.data() : environ);
     if (!pid) return std::unexpected(pid.error());
-    if (await_node(watch_process(*pid).get()))
+    auto process = watch_process(*pid);
+    if (await_node(process.get()))
         return fmt::format("detached, until the machine restarts; its log is {}", printable(log.string()));
-    std::string line, last;
-    for (std::ifstream file(log); std::getline(file, line);) last = line;
-    return fail("the node did not start: " + printable(last.starts_with("omxsup: ") ? last.substr(8) : last));
+    syscall(SYS_pidfd_send_signal, process.get(), SIGKILL, nullptr, 0);
+    return start_failure(log, before, "what `omxsup node` says");
 }
 
-// systemd expands %, and in a command line also $.
-std::string quoted(std::string_view word, bool is_command) {
-    std::string text = "\"";
-    for (unsigned char c : word) {
-        if (c < ' ' || c == '"' || c == '\\')
-            text += fmt::format("\\x{:02x}", c);
-        else
-            text.append(c == '%' || (c == '$' && is_command) ? 2 : 1, static_cast<char>(c));
+// A stop alone would give up the guests of a home that sleeps. Guests are children of workers, so no event tells.
+Status drain_node(const OnProgress& on_progress) {
+    constexpr unsigned kLooksPerReport = 60;
+    auto status = command_node("expel");
+    for (unsigned looks = 0; status && status->guests > 0; looks++) {
+        if (looks % kLooksPerReport == 0) on_progress(fmt::format("waiting for guests to leave: {}", status->guests));
+        std::this_thread::sleep_for(std::chrono::milliseconds(50));
+        status = command_node("status");
     }
-    return text + '"';
+    return status ? Status() : std::unexpected(status.error());
 }
 
 }  // namespace
 
-std::string systemd_unit(ServiceKind kind, const Words& command) {
-    bool is_system = kind == ServiceKind::system;
-    std::string line, environment = is_system ? fmt::format("User={}\n", system_account().value_or(0)) : "";
-    for (const auto& word : command) line += (line.empty() ? "" : " ") + quoted(word, !line.empty());
-    for (const char* name : {"XDG_CONFIG_HOME", "OMXSUP_DAEMON"})
-        if (const char* value = std::getenv(name); value && !is_system)
-            environment += fmt::format("Environment={}\n", quoted(fmt::format("{}={}", name, value), false));
-    // From the last to the first, so that no value is searched.
-    std::string unit(node_unit_template());
-    using Field = std::pair<std::string_view, std::string>;
-    for (const auto& [name, value] : {Field("@target@", is_system ? "multi-user" : "default"),
-                                      Field("@settings@", environment), Field("@command@", line)})
-        unit.replace(unit.find(name), name.size(), value);
-    return unit;
-}
-
 bool node_is_running() { return connect_to_daemon(own_daemon_socket_name()).has_value(); }
 
 Result<std::string> start_node_service(ServiceKind kind, const Words& options) {
-    std::error_code unknown;
-    Words command{fs::read_symlink("/proc/self/exe", unknown), "node"};
-    if (unknown) return fail_errno("can't find omxsup's own program file", unknown.value());
-    if (kind == ServiceKind::system) {
-        auto installed = install_program();
-        if (!installed) return installed;
-        command = {*installed, "node", "--system"};
-    }
+    bool is_system = kind == ServiceKind::system;
+    auto program = is_system ? install_for_system() : install_for_user();
+    if (!program) return program;
+    Words command{*program, "node", "--log"};
+    if (is_system) command.emplace_back("--system");
     command.insert(command.end(), options.begin(), options.end());
-    return systemctl(kind, {"show-environment"}) ? start_under_systemd(kind, command) : start_detached(kind, command);
+    auto log = node_log_path(is_system);
+    if (std::error_code ignored; is_system && fs::create_directories(log.parent_path(), ignored))
+        std::ignore = chown(log.parent_path().c_str(), system_account().value_or(0), -1);
+    return systemctl(kind, {"show-environment"}) ? start_under_systemd(kind, command, log)
+                                                 : start_detached(kind, command, log);
 }
 
-Status stop_node_service(ServiceKind kind) {
-    if (std::error_code ignored; fs::exists(unit_path(kind), ignored)) {
-        systemctl(kind, {"disable", "--now", unit_name(kind)});
-        fs::remove(unit_path(kind), ignored);
-    }
-    auto socket = connect_to_daemon(own_daemon_socket_name());
-    if (!socket) return {};
-    ucred daemon{};
-    socklen_t size = sizeof daemon;
-    if (getsockopt(socket->get(), SOL_SOCKET, SO_PEERCRED, &daemon, &size) != 0)
-        return fail_errno("can't find the node");
-    auto process = watch_process(daemon.pid);
+Status stop_node() {
+    if (!node_is_running()) return {};
+    auto pid = daemon_pid(own_daemon_socket_name());
+    if (!pid) return std::unexpected(pid.error());
+    auto process = watch_process(*pid);
     if (syscall(SYS_pidfd_send_signal, process.get(), SIGTERM, nullptr, 0) != 0)
         return fail_errno("can't stop the node");
     pollfd exited{process.get(), POLLIN, 0};
     poll(&exited, 1, -1);
     return {};
+}
+
+Status stop_node_service(ServiceKind kind) {
+    remove_unit(kind);
+    return stop_node();
+}
+
+Words present_node_options(ServiceKind kind) {
+    Words words, options;
+    if (auto pid = daemon_pid(own_daemon_socket_name())) {
+        std::istringstream line(read_proc_file(fmt::format("/proc/{}/cmdline", *pid)));
+        for (std::string word; std::getline(line, word, '\0');) words.push_back(word);
+    } else {
+        words = command_of_unit(read_proc_file(unit_path(kind)));
+    }
+    for (size_t at = 2; at < words.size(); at++) {
+        if (words[at] == "--token")
+            at++;
+        else if (words[at] != "--log" && words[at] != "--system" && !words[at].starts_with("--token="))
+            options.push_back(words[at]);
+    }
+    return options;
+}
+
+Result<std::string> restart_node_service(ServiceKind kind, const OnProgress& on_progress) {
+    auto options = present_node_options(kind);
+    NodeModes modes;
+    if (node_is_running()) {
+        modes = command_node("status").value_or(NodeStatus()).modes;
+        OMX_TRY(drain_node(on_progress));
+    }
+    OMX_TRY(stop_node_service(kind));
+    auto runs = start_node_service(kind, options);
+    for (auto [verb, is_set] :
+         {std::pair("block", modes.block), {"stay", modes.stay}, {"lstay", modes.lstay}, {"quiet", modes.quiet}})
+        if (runs && is_set) std::ignore = command_node(verb);
+    return runs;
+}
+
+void bind_unit_to_this_machine() {
+    constexpr std::string_view kSection = "[Unit]\n";
+    auto path = unit_path(ServiceKind::personal);
+    auto text = read_proc_file(path);
+    if (text.starts_with(kSection) && !text.contains("\nConditionHost="))
+        std::ofstream(path) << text.insert(kSection.size(), host_conditions());
 }
 
 }  // namespace omx

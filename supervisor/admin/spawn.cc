@@ -2,12 +2,15 @@
 
 #include <fcntl.h>
 #include <spawn.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <csignal>
 
+#include "loader/os/cpu_usage.h"
 #include "protocol/base/text.h"
+#include "protocol/base/unique_fd.h"
 
 namespace omx {
 
@@ -17,7 +20,7 @@ Result<pid_t> spawn(Words words, const char* output, char* const* environment) {
     posix_spawn_file_actions_t actions;
     posix_spawn_file_actions_init(&actions);
     posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-    posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, output, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND, 0600);
+    posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, output, O_WRONLY | O_APPEND, 0);
     posix_spawn_file_actions_adddup2(&actions, STDOUT_FILENO, STDERR_FILENO);
     posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
     posix_spawn_file_actions_addchdir_np(&actions, "/");
@@ -35,10 +38,13 @@ Result<pid_t> spawn(Words words, const char* output, char* const* environment) {
     return pid;
 }
 
-bool succeeds(Words words) {
-    auto pid = spawn(std::move(words), "/dev/null", environ);
+CommandOutcome outcome_of(Words words) {
+    UniqueFd output(memfd_create("output", MFD_CLOEXEC));
+    auto path = fmt::format("/proc/self/fd/{}", output.get());
+    auto pid = spawn(std::move(words), path.c_str(), environ);
+    if (!pid) return {false, pid.error().what};
     int status = 1;
-    return pid && waitpid(*pid, &status, 0) == *pid && status == 0;
+    return {waitpid(*pid, &status, 0) == *pid && status == 0, read_proc_file(path)};
 }
 
 }  // namespace omx

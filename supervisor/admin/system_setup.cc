@@ -15,7 +15,6 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr const char* kAccount = "omxsup";
-constexpr const char* kInstalled = "/usr/local/bin/omxsup";
 
 // Every user has to reach it, whatever root's umask is.
 Status make_public_directory(const fs::path& path) {
@@ -55,19 +54,6 @@ Status become_system_service() {
         setgid(keys.st_gid) != 0 || setuid(keys.st_uid) != 0 || prctl(PR_SET_DUMPABLE, 1) != 0)
         return fail_errno("can't change to the service's account");
     return {};
-}
-
-Result<std::string> install_program() {
-    std::error_code error;
-    auto own = fs::read_symlink("/proc/self/exe", error).string();
-    if (own.starts_with("/usr/")) return own;
-    auto draft = fmt::format("{}.{}", kInstalled, getpid());
-    if (fs::copy_file("/proc/self/exe", draft, fs::copy_options::overwrite_existing, error))
-        fs::permissions(draft, static_cast<fs::perms>(0755), error);
-    if (!error) fs::rename(draft, kInstalled, error);
-    if (!error) return kInstalled;
-    unlink(draft.c_str());
-    return fail_errno(fmt::format("can't write {}", kInstalled), error.value());
 }
 
 }  // namespace omx

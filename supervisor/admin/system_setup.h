@@ -1,5 +1,4 @@
-// Prepares a machine for its system service: the account, the directory of its keys, and a program that all users
-// reach.
+// Prepares a machine for its system service: the account, and the directory of its keys.
 #pragma once
 #include "protocol/security/key_store.h"
 
@@ -11,7 +10,5 @@ enum class IfAbsent { fail, create };
 Result<KeyStore> open_system_keys(IfAbsent);
 // Root gives up its rights for those of the service's account.
 Status become_system_service();
-// The path of this program below /usr, to which it is copied if it is elsewhere.
-Result<std::string> install_program();
 
 }  // namespace omx

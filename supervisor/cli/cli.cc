@@ -2,6 +2,8 @@
 #include "protocol/base/stderr.h"
 #include "protocol/base/text.h"
 #include "protocol/base/words.h"
+#include "supervisor/cli/member_address.h"
+#include "supervisor/host/version.h"
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <charconv>
@@ -11,7 +13,6 @@
 namespace omx {
 namespace {
 
-constexpr const char* kVersion = "omxsup " OMX_VERSION;
 struct Parsed {
     RunOptions run;
     NodeOptions node;
@@ -191,6 +192,9 @@ CLI::App* add_node(CLI::App& app, Parsed& p) {
     node->add_option("--max-jobs-per-user", p.node.max_jobs_per_user, "The same for each user with a key (--system: half of that)")
         ->check(CLI::Range(1, 1'000'000).description(""))->type_name("N");
     node->add_option("--metrics", p.node.metrics, "Serve Prometheus metrics at HOST:PORT")->type_name("ADDR");
+    node->add_flag("--log", p.node.writes_log, "Write the log that `omxsup cluster logs` shows");
+    node->add_option("--orphan-seconds", p.node.orphan_seconds, "Keep the guests of a silent home for so long (86400)")
+        ->check(CLI::Range(0, 30 * 86400).description(""))->type_name("SECONDS");
     add_guest_limits(*node, p.node);
     add_size_option(*node, "--cache-bytes", p.node.cache_bytes, "File contents kept for later guests");
     add_size_option(*node, "--lazy-above", p.node.lazy_above, "Mapped files bigger than that are fetched as they are touched");
@@ -252,13 +256,20 @@ CLI::App* add_cluster(CLI::App& app, Parsed& p) {
     auto add = action("add", Action::add, "Over ssh: copy omxsup to machines, admit them and start their nodes");
     add->add_option("MACHINE", o.machines, "[USER@]HOST, as for ssh")->required();
     add->add_flag("--restart", o.restart, "Upgrade: replace running nodes with this omxsup, one at a time");
+    add->add_flag("--force", o.force, "Admit a machine even if no guest of this one can run there");
+    action("upgrade", Action::upgrade, "Over ssh: drain the nodes one by one, and restart them with this omxsup")
+        ->add_option("MEMBER", o.machines, "Names or keys (default: all members)");
+    action("logs", Action::logs, "Show the log of a member's node")
+        ->add_option("MEMBER", o.machines, "Its name or key (default: this machine)")->expected(0, 1);
     auto token = action("token", Action::token, "Print a line that admits one machine within an hour");
     token->add_option("--name", o.name, "Its name in policies (default: it chooses a free one)")->check(is_node_name)
         ->check([](const std::string& name) { return name.empty() ? "the name is empty" : ""; });
     for (auto admits : {add, token}) admits->add_flag("--submit-only", o.submit_only, "It may start jobs, but is never sent one");
     action("list", Action::list, "Show the members that this machine knows of")->add_flag("--json", o.json, "Print JSON");
-    action("remove", Action::remove, "Revoke a member's key; processes that are on it end")
-        ->add_option("MEMBER", o.machines, "Its name or key")->required()->expected(1);
+    auto remove = action("remove", Action::remove, "Revoke a member's key; processes that are on it end");
+    remove->add_option("MEMBER", o.machines, "Its name or key")->required()->expected(1);
+    remove->add_flag("--drain", o.drain, "First send its guests away and bring its own processes home, so that none ends");
+    remove->add_flag("--force", o.force, "Do not ask before guests are ended");
     action("leave", Action::leave, "Stop this machine's node and delete its keys")
         ->add_flag("--force", o.force, "Even if the cluster key is here");
     return cluster;
@@ -302,7 +313,9 @@ CLI::App* add_unlock(CLI::App& app, Parsed& p) {
 CLI::App* add_top(CLI::App& app, Parsed& p) {
     auto top = app.add_subcommand("top", "Watch and steer the cluster and your processes; ? shows the keys");
     top->add_flag("--once", p.top.once, "Print one view as text");
-    top->add_flag("--json", p.top.json, "Print one view as JSON");
+    auto json = top->add_flag("--json", p.top.json, "Print one view as JSON");
+    top->add_option("--sort", p.top.sort, "Sort the processes")->check(CLI::IsMember({"pid", "cpu", "memory", "time", "place"}))->excludes(json);
+    top->add_option("--filter", p.top.filter, "Show only processes with this in their command line, user or place")->type_name("TEXT")->excludes(json);
     return top;
 }
 
@@ -329,8 +342,11 @@ CLI::App* add_ctl(CLI::App& app, Parsed& p) {
         {"lstay", "The same for this machine's own processes only"}, {"nolstay", "Undo lstay and bring"},
         {"quiet", "Tell other nodes no load, so that their balancers send nothing"}, {"noquiet", "Undo quiet"},
         {"reload", "Read the policy files again"}};
-    auto ctl = app.add_subcommand("ctl", "Steer this machine's node")->require_subcommand(0, 1);
+    auto ctl = app.add_subcommand("ctl", "Steer this machine's node, or other members'")->require_subcommand(0, 1);
     ctl->add_flag("--json", p.ctl.json, "Print the status as JSON");
+    auto node = ctl->add_option("--node", p.ctl.node, "Steer this member's node (needs the cluster key)")->type_name("NAME")
+                    ->check([](const std::string& name) { return name.empty() ? "the name is empty" : ""; });
+    ctl->add_flag("--all", p.ctl.all, "Steer the nodes of all members (needs the cluster key)")->excludes(node);
     for (auto [verb, what] : kVerbs) ctl->add_subcommand(verb, what)->fallthrough();
     return ctl;
 }
@@ -392,7 +408,7 @@ std::string set_nodes(std::vector<std::string> nodes, std::string_view source, R
     for (auto& node : nodes)
         if (auto mistake = mistake_in_node(node); !mistake.empty()) return fmt::format("run: {} {}", source, mistake);
     if (nodes.size() > kMostNodes) return fmt::format("run: a job has {} nodes at most", kMostNodes);
-    for (auto& node : nodes) node = with_default_port(node);
+    for (auto& node : nodes) node = address_of_place(node);
     run.node = nodes.front();
     run.more_nodes.assign(nodes.begin() + 1, nodes.end());
     return "";
@@ -432,7 +448,7 @@ std::string finish_attach(Parsed& p) {
     auto nodes = split_list(is_default ? on : job.node);
     if (nodes.size() > 1 && !is_default && !job.node.starts_with("unix:")) return "attach: --to takes one node";
     if (nodes.size() == 1 || (is_default && !nodes.empty())) job.node = nodes.front();
-    job.node = with_default_port(job.node);
+    job.node = address_of_place(job.node);
     job.where = p.local_node ? Where::local_node : job.node.empty() ? Where::home : Where::on;
     job.command = {"attach", std::to_string(p.attach.pid)};
     return "";
@@ -471,8 +487,11 @@ std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
         p.node.listen = with_default_port(p.node.listen);
         p.node.join = items_of(p.node.join);
         for (auto& seed : p.node.join) seed = with_default_port(seed);
-        for (auto option : chosen.get_options())
+        for (auto option : chosen.get_options()) {
             if (option->count()) p.node.given.insert(option->get_single_name());
+            for (auto& value : option->results())
+                p.node.words.push_back(fmt::format("--{}={}", option->get_single_name(), value));
+        }
         return std::move(p.node);
     }
     if (name == "nodes") return p.cluster;
@@ -485,11 +504,11 @@ std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
     if (name == "policy") return std::move(p.policy);
     if (name == "why") return p.why;
     if (name == "cluster") {
-        if (chosen.get_subcommands().empty()) return wrong("cluster: say init, add, token, list, remove or leave", name);
+        if (chosen.get_subcommands().empty()) return wrong("cluster: say init, add, token, list, remove, leave, logs or upgrade", name);
         if (p.members.action == ClusterOptions::Action::add) p.members.machines = items_of(p.members.machines);
         return std::move(p.members);
     }
-    p.doctor.node = with_default_port(p.doctor.node);
+    p.doctor.node = address_of_place(p.doctor.node);
     if (name == "doctor") return std::move(p.doctor);
     if (name == "ps") return p.ps;
     if (name == "migrate" && chosen.count("PLACE") + chosen.count("--to") == 0)
@@ -558,7 +577,7 @@ std::vector<std::string> words_that_may_follow(std::span<char*> typed) {
     }
     bool runs = at->get_name() == "run" || at->get_name() == "explain";
     if (runs && operands) return {":file"};
-    if (wants_value) return {wants_value->check_lname("on") || wants_value->check_lname("nodes") ? ":place" : ":file"};
+    if (wants_value) return {wants_value->check_lname("on") || wants_value->check_lname("node") || wants_value->check_lname("nodes") ? ":place" : ":file"};
     std::vector<std::string> words;
     for (auto command : at->get_subcommands({})) words.push_back(command->get_name());
     for (auto option : at->get_options())
@@ -578,7 +597,7 @@ std::expected<CommandLine, Finished> parse_command_line(int argc, char** argv) {
     bool one = is_command(first);
     if (!one && first != "--help" && first != "--version" && first != "-V") return wrong(unknown_command(first));
     CLI::App app("omxsup: run a program on another Linux machine as if it ran here", "omxsup");
-    app.set_version_flag("-V,--version", kVersion);
+    app.set_version_flag("-V,--version", version_line());
     app.require_subcommand(1);
     Parsed p;
     // To describe every command is a good part of what a short one takes.

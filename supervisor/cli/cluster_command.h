@@ -6,11 +6,12 @@
 namespace omx {
 
 struct ClusterOptions {
-    enum class Action { init, add, token, list, remove, leave };
+    enum class Action { init, add, token, list, remove, leave, logs, upgrade };
     Action action = Action::list;
-    std::vector<std::string> machines;  // Places to add, or the member to remove.
+    std::vector<std::string> machines;  // Places to add, or the names of members.
     std::string name, listen;           // Of the first node, or the name that a token fixes.
-    bool no_start = false, submit_only = false, json = false, force = false, system = false, restart = false;
+    bool no_start = false, submit_only = false, json = false, force = false, system = false, restart = false,
+         drain = false;
 };
 
 // Returns 0, or 125 after a line that says why.

@@ -2,11 +2,14 @@
 #include "loader/image/cpu_needs.h"
 #include "loader/image/hard_limits.h"
 #include "loader/os/cpu.h"
+#include "loader/os/cpu_usage.h"
 #include "protocol/base/text.h"
+#include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
 #include "protocol/security/key_store.h"
 #include "protocol/security/voucher.h"
 #include "protocol/transport/tunnel_address.h"
+#include "supervisor/admin/systemd_unit.h"
 #include "supervisor/base/node_trust.h"
 #include "supervisor/session/greeting.h"
 #include "protocol/transport/listener_owner.h"
@@ -54,13 +57,16 @@ Result<int64_t> round_trip_us(Link& link) {
 Finding compare_cpus(const Hello& home, const Hello& node) {
     if (auto saving = check_register_saving(node.cpu, home.cpu); !saving)
         return missing(saving.error().what, "swap the roles: run from the newer machine on the older one");
-    if (auto exposed = features_exposed(node.cpu, home.cpu); !exposed.empty())
+    auto exposed = features_exposed(node.cpu, home.cpu);
+    if (!exposed.empty() && !home.allows_richer_cpu)
         return missing(fmt::format("the node has features that this machine lacks ({}), and can't hide them", exposed),
-                       "add --allow-richer-cpus, or run from the newer machine on the older one");
+                       "add --allow-richer-cpus, or `allow-richer-cpus = true` to your policy; or run from the newer machine on the older one");
     if (auto lacking = essentials_missing(home.cpu, node.cpu); !lacking.empty())
         return degraded(fmt::format("processes that have run here can't move to the node, which lacks {}", lacking),
                         "start programs there with `omxsup run --on`");
+    if (!exposed.empty()) return found(fmt::format("your policy allows its further features ({})", exposed));
     bool is_richer = !features_beyond(node.cpu, home.cpu).empty();
+    if (is_richer && !has_feature(node.cpu, "cpuid_fault")) return found("no common library uses the node's further features");
     return found(is_richer ? "the node hides the features that this machine lacks" : "the node's features are within this machine's");
 }
 
@@ -110,6 +116,23 @@ Finding examine_keys() {
                              fingerprint(own->cluster)));
 }
 
+// At a shutdown, the time-out of the user's whole systemd instance cuts short that of the node's unit.
+std::optional<Finding> examine_stop_time() {
+    constexpr uint64_t kMibPerSecond = 100;
+    auto daemon = daemon_pid(own_daemon_socket_name());
+    if (!daemon || !read_proc_file(fmt::format("/proc/{}/cgroup", *daemon)).contains("/user@")) return std::nullopt;
+    auto unit = fmt::format("user@{}.service", geteuid());
+    auto time = parse_time_span(outcome_of({"systemctl", "show", "--value", "--property=TimeoutStopUSec", unit}).output);
+    auto nodes = nodes_of_cluster();
+    if (!time || !nodes || nodes->empty()) return found("guests have as long as they need");
+    auto enough = static_cast<uint64_t>(time->count()) * kMibPerSecond, most = uint64_t{nodes->front().total_mib};
+    auto text = fmt::format("{} gives guests {} s, which is enough for {} MiB at 1 Gbit/s", unit, time->count(), enough);
+    if (most <= enough) return found(text);
+    return degraded(fmt::format("{}; they may have {} MiB, and those that have not left are lost", text, most),
+                    fmt::format("run `omxsup ctl expel` before a shutdown; or, as root, `systemctl edit {}` and set TimeoutStopSec={}",
+                                unit, 2 * most / kMibPerSecond + 60));
+}
+
 Finding examine_policy() {
     auto loaded = load_policy();
     auto problems = problems_of(loaded);
@@ -128,6 +151,7 @@ Result<std::vector<Line>> try_node(const std::string& text) {
     if (!loop) return std::unexpected(loop.error());
     Link link(std::move(*channel), **loop);
     auto ours = hello_of_home("omxsup doctor");
+    ours.allows_richer_cpu = load_policy().policy.allows_richer_cpus();
     auto node = greet(link, text, ours);
     if (!node) return std::unexpected(node.error());
     auto hello_us = microseconds_since(start);
@@ -156,6 +180,7 @@ std::vector<Line> examine(const DoctorOptions& options) {
         for (auto& probe : list) lines.push_back({std::string(probe.what), run_isolated(probe)});
     lines.push_back({"cluster keys", examine_keys()});
     lines.push_back({"policy", examine_policy()});
+    if (auto stop = examine_stop_time()) lines.push_back({"time to leave at a shutdown", *stop});
     auto obstacle = fuse_obstacle();
     lines.push_back({"FUSE", obstacle ? degraded(obstacle->what + ", which `omxsup mount` needs", obstacle->remedy) : found("`omxsup mount` can use it")});
     if (options.node.empty()) return lines;

@@ -10,6 +10,7 @@
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/group_setup.h"
 #include "supervisor/base/node_trust.h"
+#include "supervisor/cli/member_address.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/cli/attach.h"
 #include "supervisor/control/control.h"
@@ -66,7 +67,7 @@ Result<std::string> address_of(const std::string& place) {
     auto named = std::ranges::find_if(nodes, [&](auto& node) { return node.name == place && (node.unusable.empty() || node.needs_consent); });
     auto unusable = named == nodes.end() ? std::ranges::find(nodes, place, &NodeRow::name) : nodes.end();
     if (unusable != nodes.end() && !unusable->is_home) return fail(fmt::format("node {} takes no guests now: {}", place, unusable->unusable));
-    if (named == nodes.end() || named->is_home) return with_default_port(place);
+    if (named == nodes.end() || named->is_home) return address_of_place(place);
     // A daemon on loopback has only its user's nodes, but another user can forge a datagram's sender there.
     auto own = Address::parse(nodes.front().address);
     if (own && own->loopback() && !has_cluster_identity()) OMX_TRY(reach_node(named->address, true));

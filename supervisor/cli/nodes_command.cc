@@ -3,6 +3,7 @@
 #include "loader/os/scheduling.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "supervisor/admin/node_trial.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/cli/commands.h"
 #include "supervisor/cli/run.h"
@@ -63,6 +64,7 @@ int nodes_main(const NodesOptions& options) {
         print_to_stderr("omxsup: {}\n", nodes.error().what);
         return kExitOurFailure;
     }
+    mark_unreachable(*nodes);
     sort_nodes(*nodes);
     options.json ? fmt::print("{}\n", json_of(*nodes)) : print_table(*nodes);
     return 0;

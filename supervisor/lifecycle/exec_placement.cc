@@ -1,6 +1,7 @@
 #include "supervisor/lifecycle/exec_placement.h"
 
 #include "policy/cluster/planner.h"
+#include "protocol/wire/reasons.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/group/supervisor_group.h"
@@ -114,9 +115,10 @@ void ExecPlacement::send_started() {
     constexpr std::chrono::seconds kStart{1};
     std::vector<HomePid> waiting;
     for (const auto& [pid, p] : table_.processes())
-        if (p->why == kStartsAtHome && !p->wanted_home && !p->balanced && p->is_in_its_own_code())
+        if ((p->why == kStartsAtHome || p->why.contains(kLoadsCodeAtHome)) && !p->wanted_home && !p->balanced &&
+            p->is_in_its_own_code())
             waiting.push_back(pid);
-    if (waiting.empty() || !session_.is_up() || detacher_.is_asked_to_end()) return;
+    if ((waiting.empty() && table_.count_away() == 0) || !session_.is_up() || detacher_.is_asked_to_end()) return;
     for (auto pid : waiting)
         if (auto* p = table_.process(pid); p && std::chrono::steady_clock::now() - p->since >= kStart)
             outgoing_.send_away(*p);

@@ -20,6 +20,7 @@
 
 #include "loader/image/image_check.h"
 #include "loader/image/thread_state.h"
+#include "loader/os/cpu_usage.h"
 #include "loader/os/scheduling.h"
 #include "loader/os/task_status.h"
 #include "loader/pages/send_pages.h"
@@ -162,10 +163,13 @@ Status OutgoingMigration::take_image(Process& p) {
     return {};
 }
 
-// Who runs in its memory would lose it. Whoever it has made since it was asked is in this job.
+// Who runs in its memory would lose it. Whoever it has made since it was asked is in this job, or, if its first stop is yet
+// to come, a child of it or of its parent.
 Status OutgoingMigration::is_alone(Process& p) {
     auto others = p.departure->neighbours;
     for (auto& [pid, other] : table_.processes()) others.push_back(pid);
+    for (auto parent : {p.pid, HomePid(static_cast<pid_t>(TaskStatus(p.pid).number("PPid").value_or(0)))})
+        std::ranges::copy(children_of(parent), std::back_inserter(others));
     for (auto other : others) {
         if (have_one(KCMP_VM, p.pid, other))
             return fail(fmt::format("process {} runs in its memory, too", other.value));

@@ -9,11 +9,12 @@ install_data('completion.fish', rename: 'omxsup.fish', install_dir: share / 'fis
 # as the two installed ones, and take precedence.
 node = '"@0@" node'.format(paths['omxsup'])
 configure_file(input: 'node.service.in', output: 'omxsup.service', install_dir: 'lib/systemd/system',
-  configuration: {'command': node + ' --system', 'settings': 'User=omxsup\n', 'target': 'multi-user'})
+  configuration: {'command': node + ' --log --system', 'conditions': '', 'settings': 'User=omxsup\nLogsDirectory=omxsup\n',
+    'target': 'multi-user'})
 configure_file(input: 'node.service.in', output: 'omxsup-cluster.service', install_dir: 'lib/systemd/user',
-  configuration: {'command': node, 'settings': '', 'target': 'default'})
+  configuration: {'command': node + ' --log', 'conditions': '', 'settings': '', 'target': 'default'})
 configure_file(input: 'node.service.in', output: 'omxsup-node.service', install_dir: share / 'doc/omxsup/examples',
-  configuration: {'command': 'omxsup node --listen 127.0.0.1:7117', 'settings': '', 'target': 'default'})
+  configuration: {'command': 'omxsup node --listen 127.0.0.1:7117', 'conditions': '', 'settings': '', 'target': 'default'})
 # Not in /etc/apparmor.d, because AppArmor 3 cannot parse it.
 configure_file(input: 'apparmor.in', output: 'omxsup', configuration: paths, install_dir: share / 'omxsup/apparmor')
 

@@ -113,14 +113,28 @@ SanitizerKind LeakCheckers::in(int executable) {
     return known_[key] = sanitizer_of(executable);
 }
 
-// Such a library may also come from outside the file.
-Judgement judge_preloaded(HomePid pid, AddressRange environment) {
+// With a zero byte before each.
+static std::string strings_in(HomePid pid, AddressRange range) {
     constexpr uint64_t most = 8 << 20;                      // the kernel takes no more
-    constexpr std::string_view variable("\0LD_PRELOAD=", 12);
-    std::string text(1 + std::min(environment.end - std::min(environment.start, environment.end), most), '\0');
+    std::string text(1 + std::min(range.end - std::min(range.start, range.end), most), '\0');
     ProcessMemory memory;
     memory.through(HomeTid(pid.value));
-    memory.read(GuestAddr(environment.start), std::as_writable_bytes(std::span(text)).subspan(1));
+    memory.read(GuestAddr(range.start), std::as_writable_bytes(std::span(text)).subspan(1));
+    return text;
+}
+
+Judgement judge_arguments(HomePid pid, AddressRange arguments) {
+    auto text = strings_in(pid, arguments);
+    for (std::string_view word : {"-march=native", "-mcpu=native", "target-cpu=native", "-xHost", "-xhost"})
+        if (text.contains(std::string(word) + '\0'))
+            return {Hold::keep, fmt::format("it builds for the CPU that it runs on ({})", word)};
+    return {};
+}
+
+// Such a library may also come from outside the file.
+Judgement judge_preloaded(HomePid pid, AddressRange environment) {
+    constexpr std::string_view variable("\0LD_PRELOAD=", 12);
+    auto text = strings_in(pid, environment);
     auto at = text.find(variable);
     return at == text.npos ? Judgement{} : judge_sanitizer(sanitizer_named(text.c_str() + at + variable.size()));
 }

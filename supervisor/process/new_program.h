@@ -54,6 +54,8 @@ struct Judgement {
 Judgement judge_new_program(HomePid, bool privileged, LeakCheckers&, bool was_away);
 // The same for a sanitizer in the LD_PRELOAD of its environment, which lies there.
 Judgement judge_preloaded(HomePid, AddressRange environment);
+// A compiler that is to build for the CPU that it runs on, as with -march=native.
+Judgement judge_arguments(HomePid, AddressRange arguments);
 
 // Whether this process has CAP_SYS_PTRACE.
 bool may_trace_anybody();

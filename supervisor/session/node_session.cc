@@ -23,6 +23,7 @@ void NodeSession::prepare_to_rejoin() {
         loop_, link_, setup_.token, setup_.patience_s, std::bind_front(&NodeSession::go_on_over, this),
         [this] { link_lost(*broken_); });
     addresses_.emplace(loop_, [this] { look_at_address(); });
+    finder_.start();
 }
 
 void NodeSession::link_broke(const Error& why) {
@@ -44,6 +45,7 @@ void NodeSession::go_on_over(std::unique_ptr<Channel> channel, uint64_t frames_t
     broken_.reset();
     has_told_of_silence_ = false;
     silence_.on_reconnection();
+    finder_.start();
     loop_.watch_readable(link_.fd(), [this] { hooks_.hear_link(); });
     report_.tell_person(fmt::format("the link to node {} is back", setup_.node_name));
 }
@@ -120,6 +122,12 @@ void NodeSession::close_link() {
 void NodeSession::look_at_address() {
     if (link_up_ && !broken_ && !has_its_address(link_.fd()))
         link_broke({"the address of this end is gone", ECONNRESET});
+}
+
+void NodeSession::on_node_found(const Endpoint& at) {
+    if (!link_up_ || !reconnection_) return;
+    reconnection_->also_try(at);
+    if (!broken_) link_broke({"the node has another address now", ECONNRESET});
 }
 
 // The node wants to know what became of a lane's last call: it gets the answer, now or when there is one; or the call

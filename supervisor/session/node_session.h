@@ -7,6 +7,7 @@
 
 #include "protocol/event/spin.h"
 #include "protocol/transport/link.h"
+#include "supervisor/session/node_finder.h"
 #include "supervisor/session/reconnection.h"
 #include "supervisor/session/revocation_watch.h"
 #include "supervisor/session/silence_watch.h"
@@ -73,6 +74,7 @@ public:
 private:
     void go_on_over(std::unique_ptr<Channel>, uint64_t frames_there);
     void look_at_address();
+    void on_node_found(const Endpoint&);
     SilenceWatch::Hooks silence_hooks();
     SilenceWatch::Interest interest_in_node() const;
     void tell_what_waits();
@@ -91,6 +93,7 @@ private:
     std::optional<Reconnection> reconnection_;
     std::optional<AddressWatch> addresses_;
     RevocationWatch revocation_{loop_, link_, [this] { link_lost({"it has been removed from the cluster"}); }};
+    NodeFinder finder_{loop_, link_, {[this] { return is_broken(); }, [this](auto& at) { on_node_found(at); }}};
     SilenceWatch silence_{loop_, link_, silence_hooks()};
     bool has_told_of_silence_ = false;
     std::string line_of_each_;

@@ -32,27 +32,42 @@ bool is_loopback(const sockaddr_storage& peer) {
 Reconnection::Reconnection(Loop& loop, const Link& link, const SessionToken& token, unsigned patience_s, Joined joined, GivenUp given_up)
     : loop_(loop), token_(token), patience_s_(patience_s), joined_(std::move(joined)), given_up_(std::move(given_up)) {
     if (link.key()) key_ = *link.key();
-    peer_bytes_ = sizeof peer_;
-    if (getpeername(link.fd(), reinterpret_cast<sockaddr*>(&peer_), &peer_bytes_) != 0) peer_bytes_ = 0;
+    peer_.bytes = sizeof peer_.name;
+    if (getpeername(link.fd(), reinterpret_cast<sockaddr*>(&peer_.name), &peer_.bytes) != 0) peer_.bytes = 0;
 }
 
 void Reconnection::begin(uint64_t frames_here, std::chrono::seconds patience) {
     trying_ = true;
     frames_here_ = frames_here;
     pause_ = kShortestPause;
-    until_ = Clock::now() + patience;
-    next_.ring_in(0s);
+    due_ = Clock::now();
+    until_ = due_ + patience;
+    try_again_in(0s);
+}
+
+// The clock goes on while a virtual machine is paused or a job is frozen. That time has not been used for trying.
+void Reconnection::discount_sleep() {
+    auto now = Clock::now();
+    if (now - due_ > kAttempt) until_ += now - std::exchange(due_, now);
+}
+
+void Reconnection::try_again_in(std::chrono::nanoseconds time) {
+    discount_sleep();
+    due_ = Clock::now() + time;
+    next_.ring_in(time);
 }
 
 void Reconnection::try_to_connect() {
     if (!trying_) return;
     drop_attempt();
+    discount_sleep();
+    if (other_) std::swap(peer_, *other_);
     if (Clock::now() >= until_) return give_up();
-    next_.ring_in(std::min<std::chrono::nanoseconds>(kAttempt, until_ - Clock::now()));
-    socket_.reset(socket(peer_.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+    try_again_in(std::min<std::chrono::nanoseconds>(kAttempt, until_ - Clock::now()));
+    socket_.reset(socket(peer_.family(), SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
     if (!socket_) return failed(errno);
     send_unpaced(socket_.get());
-    if (connect(socket_.get(), reinterpret_cast<sockaddr*>(&peer_), peer_bytes_) == 0) return on_connected();
+    if (connect(socket_.get(), peer_.get(), peer_.bytes) == 0) return on_connected();
     if (errno != EINPROGRESS) return failed(errno);
     loop_.watch_writable(socket_.get(), [this] { on_connected(); });
 }
@@ -64,7 +79,7 @@ void Reconnection::on_connected() {
     if (getsockopt(socket_.get(), SOL_SOCKET, SO_ERROR, &code, &size) != 0) code = errno;
     if (code != 0) return failed(code);
     // The node is there, and may be slow to answer. A new attempt would only make it begin again.
-    if (auto third = (until_ - Clock::now()) / 3; third > kAttempt) next_.ring_in(third);
+    if (auto third = (until_ - Clock::now()) / 3; third > kAttempt) try_again_in(third);
     // Another user may have taken the address. The rightful tunnel can still come back.
     if (!key_ && !check_node_owner(socket_.get())) return failed(EACCES);
     auto greeting = whole_frame(FrameType::rejoin, JoinHello{.token = token_, .number = frames_here_});
@@ -85,7 +100,7 @@ void Reconnection::on_connected() {
 // The daemon's refusal is plain, and so anybody on the way could forge it. But such a one could also keep the link down.
 void Reconnection::on_handshake(TlsChannel& tls) {
     auto done = tls.shake_hands();
-    if (!done) return done.error().code == kRefusedInPlain ? give_up() : failed(ECONNRESET);
+    if (!done) return done.error().code == kRefusedInPlain && !other_ ? give_up() : failed(ECONNRESET);
     if (*done) loop_.watch_readable(tls.fd(), [this] { on_answer(); });
 }
 
@@ -103,6 +118,7 @@ void Reconnection::on_answer() {
         return give_up();
     loop_.unwatch_readable(channel_->fd());
     trying_ = false;
+    other_.reset();
     joined_(std::move(channel_), there->frames);
 }
 
@@ -110,8 +126,8 @@ void Reconnection::failed(int code) {
     drop_attempt();
     // A node that nobody listens for has ended, and its guests with it. But on this machine it may be a tunnel's end, which
     // comes back with the network.
-    if ((code == ECONNREFUSED || code == ENOENT) && !is_loopback(peer_)) return give_up();
-    next_.ring_in(pause_);
+    if ((code == ECONNREFUSED || code == ENOENT) && !is_loopback(peer_.name) && !other_) return give_up();
+    try_again_in(pause_);
     pause_ = std::min(pause_ * 2, kLongestPause);
 }
 

@@ -4,6 +4,7 @@
 #include <functional>
 
 #include "protocol/event/alarm.h"
+#include "protocol/transport/hosts.h"
 #include "protocol/transport/link.h"
 #include "protocol/base/unique_fd.h"
 #include <sys/socket.h>
@@ -24,10 +25,14 @@ public:
 
     // Tries at once, and then again and again for so long. We have received so many frames.
     void begin(uint64_t frames_here, std::chrono::seconds patience);
+    // The node may be there now. Attempts alternate between this and the address that has worked last.
+    void also_try(const Endpoint& other) { other_ = other; }
 
 private:
     using Clock = std::chrono::steady_clock;
     void try_to_connect();
+    void try_again_in(std::chrono::nanoseconds);
+    void discount_sleep();
     void on_connected();
     void on_handshake(TlsChannel&);
     void on_answer();
@@ -42,12 +47,12 @@ private:
     unsigned patience_s_;
     Joined joined_;
     GivenUp given_up_;
-    sockaddr_storage peer_{};
-    socklen_t peer_bytes_ = 0;
+    Endpoint peer_{};
+    std::optional<Endpoint> other_;
     uint64_t frames_here_ = 0;
     bool trying_ = false;
     std::chrono::milliseconds pause_{};
-    Clock::time_point until_{};
+    Clock::time_point until_{}, due_{};
     UniqueFd socket_;                                       // of the attempt under way, until it is connected
     std::unique_ptr<Channel> channel_;                      // from then on
     Bytes answer_;

@@ -6,16 +6,23 @@
 #include "protocol/base/text.h"
 #include "protocol/transport/tunnel_address.h"
 #include "remote/daemon/ssh_node.h"
+#include "supervisor/host/version.h"
 
 namespace omx {
 
 namespace {
 
 // The login shell may be csh or fish, so this is one line without single quotes, backslashes or exclamation marks.
-// The copy gets its name only when it is whole, so that two jobs may send it at once.
+// The copy gets its name only when it is whole, so that two jobs may send it at once, and never replaces one that
+// another machine runs over NFS. Where AppArmor lets only the installed program make namespaces, a job tries any
+// version of that.
 constexpr std::string_view kScript =
     R"sh(say() {{ echo; echo "{mark}$*"; }}; stop() {{ say "{failed}$*"; exit 1; }}; )sh"
-    R"sh(read -r hash size mode id || exit 1; dir=${{XDG_CACHE_HOME:-$HOME/.cache}}/omxsup; )sh"
+    R"sh(read -r hash size mode id || exit 1; installed=$(command -v omxsup); )sh"
+    R"sh(if [ "$("$installed" --version 2>&1 </dev/null)" = "{version}" ] || {{ [ -n "$installed" ] && )sh"
+    R"sh(case $mode in {start}|{rejoin}) grep -qs 1 /proc/sys/kernel/apparmor_restrict_unprivileged_userns;; )sh"
+    R"sh(*) false;; esac; }}; then exec "$installed" {argument} "$mode" "$id"; fi; )sh"
+    R"sh(dir=${{XDG_CACHE_HOME:-$HOME/.cache}}/omxsup; )sh"
     R"sh(program=$dir/omxsup-$hash; elsewhere="set XDG_CACHE_HOME there to another directory"; )sh"
     R"sh(if [ -x "$program" ]; then :; else )sh"
     R"sh([ "$(uname -sm)" = "Linux x86_64" ] || stop "it is $(uname -sm), and omxsup needs Linux x86_64"; )sh"
@@ -24,7 +31,8 @@ constexpr std::string_view kScript =
     R"sh(tidy() {{ rm -f "$part"; }}; trap tidy EXIT; trap exit HUP PIPE TERM; say {send}; )sh"
     R"sh(head -c "$size" >"$part" && [ "$(sha256sum <"$part")" = "$hash  -" ] )sh"
     R"sh(|| stop "the copy in $dir is incomplete; free some space, or $elsewhere"; )sh"
-    R"sh(chmod 700 "$part" && mv -f "$part" "$program" && [ -x "$program" ] )sh"
+    R"sh(chmod 700 "$part" && {{ ln "$part" "$program" 2>/dev/null || [ -x "$program" ] || mv -f "$part" "$program"; }} )sh"
+    R"sh(&& tidy && [ -x "$program" ] )sh"
     R"sh(|| stop "programs may not run in $dir; $elsewhere"; fi; )sh"
     R"sh([ -O "$dir" ] && [ -O "$program" ] || stop "$dir belongs to another user; $elsewhere"; )sh"
     R"sh(exec "$program" {argument} "$mode" "$id")sh";
@@ -68,8 +76,10 @@ Result<std::vector<std::string>> ssh_command(std::string_view place, const SshOp
     words.push_back(fmt::format("-oServerAliveInterval={}", std::max(1U, options.patience_s / kProbes)));
     words.push_back(fmt::format("-oServerAliveCountMax={}", kProbes - 1));
     if (!options.may_prompt) words.emplace_back("-oBatchMode=yes");
-    auto script = fmt::format(kScript, fmt::arg("mark", kSshMark), fmt::arg("failed", kSshFailed),
-                              fmt::arg("send", kSshSend), fmt::arg("argument", kSshNodeArgument));
+    auto script =
+        fmt::format(kScript, fmt::arg("mark", kSshMark), fmt::arg("failed", kSshFailed),
+                    fmt::arg("version", version_line()), fmt::arg("start", kSshStart), fmt::arg("rejoin", kSshRejoin),
+                    fmt::arg("send", kSshSend), fmt::arg("argument", kSshNodeArgument));
     words.insert(words.end(), {"--", destination_of(place), fmt::format("exec sh -c '{}'", script)});
     return words;
 }

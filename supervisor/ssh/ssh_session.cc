@@ -12,10 +12,11 @@
 
 #include <array>
 #include <csignal>
+#include <random>
 
 #include "protocol/base/text.h"
+#include "protocol/transport/hang_up.h"
 #include "remote/daemon/ssh_node.h"
-#include "supervisor/ssh/ssh_command.h"
 
 namespace omx {
 
@@ -58,6 +59,20 @@ std::string last_line_of(std::string_view text) {
 }  // namespace
 
 bool has_terminal() { return UniqueFd(open("/dev/tty", O_RDWR | O_CLOEXEC)).valid(); }
+
+// sshd drops new connections at random while many are logging in (MaxStartups). That happens before any prompt.
+Status SshSession::connect(std::string_view place, const SshOptions& options, const SshLogin& login) {
+    constexpr std::chrono::milliseconds kFirstWait{100}, kLongestWait{3200};
+    auto command = ssh_command(place, options);
+    if (!command) return std::unexpected(command.error());
+    for (auto wait = kFirstWait;; wait *= 2) {
+        OMX_TRY(start(*command));
+        auto in = log_in(login);
+        if (in || wait > kLongestWait || !said_.contains("exchange_identification")) return in;
+        end(std::chrono::milliseconds(0));
+        if (has_hung_up(login.cancel, wait + wait * (std::random_device()() % 100) / 100)) return in;
+    }
+}
 
 Status SshSession::start(const std::vector<std::string>& command) {
     int stream[2], messages[2];

@@ -7,6 +7,7 @@
 
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
+#include "supervisor/ssh/ssh_command.h"
 
 namespace omx {
 
@@ -30,9 +31,8 @@ public:
     SshSession& operator=(const SshSession&) = delete;
     ~SshSession() { end(std::chrono::milliseconds(0)); }
 
-    Status start(const std::vector<std::string>& command);
-    // Copies this program to the far end if it is missing there.
-    Status log_in(const SshLogin&);
+    // Copies this program to the far end if it is missing there. It tries again if a busy sshd drops the connection.
+    Status connect(std::string_view place, const SshOptions&, const SshLogin&);
     // For a far end that goes on talking in lines. One that begins with kSshFailed is an error.
     Result<std::string> next_answer(const SshLogin&);
     Status send_line(const std::string&, const SshLogin&);
@@ -41,6 +41,8 @@ public:
     void end(std::chrono::milliseconds patience);
 
 private:
+    Status start(const std::vector<std::string>& command);
+    Status log_in(const SshLogin&);
     Status await(short events, const SshLogin&);
     void take_messages(const SshLogin&);
     Result<std::string> next_marked_line(const SshLogin&);

@@ -74,16 +74,11 @@ private:
         // ssh can prompt only from the terminal's foreground process group.
         bool prompts = has_terminal();
         if (!prompts) setsid();
-        OMX_TRY(start_ssh(true));
+        OMX_TRY(ssh_.connect(place_, {patience_s_, true},
+                             {kSshStart, id_, opener_.get(), isatty(STDERR_FILENO) ? STDERR_FILENO : -1, prompts}));
         if (prompts) setsid();
-        OMX_TRY(ssh_.log_in({kSshStart, id_, opener_.get(), isatty(STDERR_FILENO) ? STDERR_FILENO : -1, prompts}));
         dup2(STDIN_FILENO, STDERR_FILENO);
         return {};
-    }
-
-    Status start_ssh(bool may_prompt) {
-        auto command = ssh_command(place_, {patience_s_, may_prompt});
-        return command ? ssh_.start(*command) : std::unexpected(command.error());
     }
 
     // None if the job is over, or has never come.
@@ -121,8 +116,7 @@ private:
     }
 
     Status log_in_again() {
-        auto rejoined = start_ssh(false);
-        if (rejoined) rejoined = ssh_.log_in({kSshRejoin, id_, link_.get()});
+        auto rejoined = ssh_.connect(place_, {patience_s_, false}, {kSshRejoin, id_, link_.get()});
         if (rejoined) return pause_ = kFirstPause, Status();
         ssh_.end(0ms);
         if (rejoined.error().code != kSshNodeGone) has_hung_up(link_.get(), pause_);

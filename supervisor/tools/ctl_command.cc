@@ -4,10 +4,12 @@
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/output.h"
+#include "supervisor/base/run_options.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/cli/process_rows.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/control/control.h"
+#include "supervisor/tools/member_commands.h"
 #include "supervisor/tools/tools.h"
 
 namespace omx {
@@ -83,6 +85,10 @@ std::string summary_of(const NodeStatus& status) {
 }
 
 int ctl_main(const CtlOptions& options) {
+    if (options.all || !options.node.empty()) {
+        auto done = steer_members(options);
+        return done ? 0 : done.error().what.empty() ? kExitOurFailure : exit_status_after(done.error());
+    }
     auto status = carry_out(options);
     if (!status) return exit_status_after(status.error());
     if (options.json) return fmt::print("{}\n", json_of(*status)), 0;

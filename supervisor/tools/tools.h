@@ -16,12 +16,15 @@ int policy_main(const PolicyOptions&);
 
 struct TopOptions {
     bool once = false, json = false;
+    std::string sort = "pid", filter;
 };
 int top_main(const TopOptions&);
 
 struct CtlOptions {
     std::string verb = "status";
     bool json = false;
+    std::string node;  // A member, instead of this machine.
+    bool all = false;
 };
 int ctl_main(const CtlOptions&);
 struct NodeStatus;

@@ -1,9 +1,15 @@
+#include <sys/syscall.h>
+
 #include <algorithm>
 #include <climits>
+#include <csignal>
+#include <cstring>
 #include <thread>
 
+#include "loader/os/cpu_usage.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/monotonic.h"
+#include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/output.h"
 #include "supervisor/cli/commands.h"
@@ -16,7 +22,7 @@ namespace {
 
 using Lines = std::vector<std::string>;
 
-constexpr const char* kKeys = "m migrate  h home  b balance  l lock  w why  g guests  e expel  ? help  q quit";
+constexpr const char* kKeys = "m migrate  h home  b balance  w why  s sort  / filter  x signal  ? help  q quit";
 constexpr std::array kHelp{
     "arrows, PgUp, PgDn, Home, End  select a process",
     "Tab  select a node instead; * marks this machine",
@@ -25,14 +31,41 @@ constexpr std::array kHelp{
     "b    hand it to the balancer",
     "l    lock or unlock it",
     "w    explain why it is where it is",
+    "x    send it a signal",
+    "s    sort by pid, CPU, memory, CPU time or place",
+    "/    show only the processes with a text in their command line, user or place",
     "g    list the guests on this machine",
     "e    expel them, and block new ones",
     "o    open this machine to guests again",
     "q    quit",
 };
 
+// A deputy keeps the arguments of its guest.
+std::string command_line_at_home(HomePid pid) {
+    constexpr size_t kMostBytes = 400;
+    auto line = read_proc_file(fmt::format("/proc/{}/cmdline", pid.value)).substr(0, kMostBytes);
+    line.erase(line.find_last_not_of('\0') + 1);
+    line.erase(0, line.starts_with('/') ? line.rfind('/', line.find('\0')) + 1 : 0);
+    std::ranges::replace(line, '\0', ' ');
+    return printable(line);
+}
+
+// By number or name, with or without SIG, in any case. 0 if there is none.
+int signal_named(std::string text) {
+    text = lower_case(text);
+    if (text.starts_with("sig")) text.erase(0, 3);
+    for (int signal = 1; signal < NSIG; signal++)
+        if (const char* name = sigabbrev_np(signal);
+            text == std::to_string(signal) || (name && text == lower_case(name)))
+            return signal;
+    return 0;
+}
+
 TopSample take_sample(Loop& loop) {
-    TopSample sample{nodes_of_cluster().value_or(std::vector<NodeRow>()), collect_rows(loop), {}, monotonic_seconds()};
+    TopSample sample{
+        nodes_of_cluster().value_or(std::vector<NodeRow>()), collect_rows(loop), {}, {}, monotonic_seconds()};
+    mark_stopped(sample.processes);
+    for (const auto& [pid, row] : sample.processes) sample.commands[pid] = command_line_at_home(pid);
     sort_nodes(sample.nodes);
     if (auto status = command_node("status")) sample.status = std::move(*status);
     return sample;
@@ -54,7 +87,7 @@ std::vector<TopLine> wrapped(const Lines& text, size_t width) {
 // The keys and dialogues of the full-screen view.
 class TopSession {
 public:
-    TopSession(Loop& loop, const Screen& screen) : loop_(loop), screen_(screen) {}
+    TopSession(Loop& loop, const Screen& screen, TopView view) : loop_(loop), screen_(screen), view_(std::move(view)) {}
 
     void run() {
         constexpr double kWhileRunningS = 0.05;
@@ -94,6 +127,8 @@ private:
         view_.move_selection(rows_for(key));
         if (key == '\t') view_.switch_list();
         if (key == '?') page({kHelp.begin(), kHelp.end()});
+        if (key == 's') view_.sort_by_next();
+        if (key == '/') view_.filter(ask("Show only", ""));
         if (key == 'g') start({"ps", "--guests"});
         if (key == 'o') start({"ctl", "noblock"});
         if (key == 'e' && ask("Expel all guests from this machine? (y/n)", "n").starts_with('y'))
@@ -106,12 +141,25 @@ private:
         if (key == 'h' || key == 'b') start({"migrate", pid, key == 'h' ? "home" : "balance"});
         if (key == 'l') start({process.locked ? "unlock" : "lock", pid});
         if (key == 'w') start({"why", pid});
+        if (key == 'x') send_signal(process.pid);
         if (key != 'm') return;
         const auto* node = view_.node();
         auto place = ask(fmt::format("Migrate {} to", pid), node && !node->is_home ? node->name : "home");
         // A node chooses its own name, which might read as another address.
         if (node && !node->is_home && place == node->name) place = node->address;
         if (!place.empty()) start({"migrate", pid, "--to=" + place});
+    }
+
+    // The pid could be another process's by the time that the question is answered.
+    void send_signal(HomePid pid) {
+        UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
+        auto answer = ask(fmt::format("Send {} the signal", pid.value), "TERM");
+        if (answer.empty()) return;
+        if (int signal = signal_named(answer); signal == 0)
+            message_ = fmt::format("'{}' is no signal; give a name such as TERM, or a number", printable(answer));
+        else if (syscall(SYS_pidfd_send_signal, process.get(), signal, nullptr, 0) != 0)
+            message_ = fmt::format("can't signal {}: {}", pid.value, process ? std::strerror(errno) : "it has ended");
+        next_sample_ = 0;
     }
 
     // Escape gives an empty answer.
@@ -160,14 +208,12 @@ private:
     double next_sample_ = 0;
 };
 
-void print_json(TopSample sample) {
-    mark_stopped(sample.processes);
+void print_json(const TopSample& sample) {
     fmt::print("{{\"node\": {},\n\"nodes\": {},\n\"processes\": {}}}\n",
                sample.status ? json_of(*sample.status) : "null", json_of(sample.nodes), json_of(sample.processes));
 }
 
-void print_once(Loop& loop) {
-    TopView view;
+void print_once(Loop& loop, TopView view) {
     view.update(take_sample(loop));
     if (view.process()) {
         std::this_thread::sleep_for(std::chrono::milliseconds(500));  // A rate needs two samples.
@@ -182,12 +228,15 @@ int top_main(const TopOptions& options) {
     auto loop = Loop::make(LoopKind::epoll);
     if (!loop) return exit_status_after(loop.error());
     raise_limit_of_files();
+    TopView view;
+    view.sort_by(options.sort);
+    view.filter(options.filter);
     if (options.json)
         print_json(take_sample(**loop));
     else if (auto screen = options.once ? nullptr : Screen::open())
-        TopSession(**loop, *screen).run();
+        TopSession(**loop, *screen, view).run();
     else
-        print_once(**loop);
+        print_once(**loop, view);
     return 0;
 }
 

@@ -8,6 +8,7 @@ namespace omx {
 struct TopSample {
     std::vector<NodeRow> nodes;
     PsRows processes;
+    std::map<HomePid, std::string> commands;
     std::optional<NodeStatus> status;  // Of this machine's node.
     double time = 0;
 };
@@ -20,23 +21,36 @@ struct TopLine {
 
 class TopView {
 public:
+    static constexpr std::array<std::string_view, 5> kOrders{"pid", "cpu", "memory", "time", "place"};
+
     void update(TopSample);
     // With a height of 0 it has all rows.
     [[nodiscard]] std::vector<TopLine> lines(size_t width, size_t height) const;
 
     void move_selection(int rows);
     void switch_list() { is_on_nodes_ = !is_on_nodes_; }
+    // One of kOrders.
+    void sort_by(std::string_view order);
+    void sort_by_next();
+    // Shows only the processes that have this text in their command line, user or place, in any case.
+    void filter(std::string_view text);
     // Both are null if their list is empty.
     [[nodiscard]] const PlacedFrame* process() const;
     [[nodiscard]] const NodeRow* node() const;
 
 private:
     [[nodiscard]] std::string summary() const;
-    [[nodiscard]] std::string process_line(const PsRow&) const;
+    [[nodiscard]] std::string process_line(const PsRow&, size_t name_width, bool is_narrow) const;
+    [[nodiscard]] std::string command_of(const PsRow&) const;
+    [[nodiscard]] size_t name_width(size_t width) const;
+    void arrange(HomePid selected);
+    [[nodiscard]] HomePid selected() const { return shown_.empty() ? HomePid() : shown_[process_]; }
 
     TopSample sample_;
     std::map<HomePid, double> cpu_percent_;
-    size_t process_ = 0, node_ = 0;
+    std::vector<HomePid> shown_;
+    std::string filter_;
+    size_t order_ = 0, process_ = 0, node_ = 0;
     bool is_on_nodes_ = false;
 };
 

@@ -4,6 +4,7 @@
 #include <cstdio>
 #include <random>
 
+#include "protocol/security/admin_request.h"
 #include "protocol/security/gossip_seal.h"
 #include "protocol/security/handshakes.h"
 #include "protocol/security/hex.h"
@@ -51,6 +52,7 @@ void fuzz(double seconds, uint64_t seed) {
     sender.send({}, to_bytes(identity.admission));
     const auto datagram = sent.at(0);
     const auto file = "omxsup members 1\n" + to_hex(identity.admission) + "\n";
+    const auto order = AdminRequest::make({"expel"}, cluster, {5});
     const auto voucher = Voucher::make(identity, 1000, {5});
     auto end = std::chrono::steady_clock::now() + std::chrono::duration<double>(seconds);
     for (uint64_t turn = 0; std::chrono::steady_clock::now() < end; turn++) {
@@ -67,6 +69,9 @@ void fuzz(double seconds, uint64_t seed) {
         if (auto changed = from_hex<Voucher>(damaged(to_hex(voucher), random)))
             require(changed->uid == voucher.uid || !changed->is_for({5}), "a voucher for another user is accepted");
         from_bytes<VoucherRequest>(damaged(to_bytes(VoucherRequest{.address = "node:7117"}), random));
+        if (auto changed = from_hex<AdminRequest>(damaged(to_hex(order), random)))
+            require(to_bytes(*changed) == to_bytes(order) || !changed->is_from(cluster.public_key(), {5}),
+                    "a changed order is accepted");
         from_hex<JoinRequest>(damaged(to_hex(JoinRequest{{}, "name"}), random));
     }
 }

@@ -43,12 +43,6 @@ def case_node_of_another_user_refuses(ctx):
     ctx.expect(b"user 0" in err or b"ermission" in err, f"the reason isn't named: {err!r}")
 
 
-def case_node_whose_kernel_is_too_old(ctx):
-    node = ctx.stage.node(("--without=killable-recv",))
-    err = ctx.expect_failure([ctx.stage.omxsup, "run", "--on=" + node.address, "--", "true"], 125)
-    ctx.expect(b"5.19" in err, f"it doesn't say which is needed: {err!r}")
-
-
 def case_command_that_is_not_there(ctx):
     with open(os.path.join(ctx.stage.work, "plain"), "w") as f:
         f.write("not a program\n")

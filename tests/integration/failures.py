@@ -233,7 +233,7 @@ def case_node_that_speaks_otherwise(ctx):
 
 def case_link_that_is_cut(ctx):
     """Nobody hears a word any more, no goodbye either: both ends notice, and the node is well when it is back."""
-    with node_on_another_host(ctx, "--patience=2") as (hosts, far):
+    with node_on_another_host(ctx, "--patience=2", node_options=["--orphan-seconds=0"]) as (hosts, far):
         before = processes.descendants()
         short = [*far[:-1], "--grace=3", "--"]
         jobs = [ctx.start([*short, ctx.guest("outsider"), *how], preexec_fn=None) for how in ([], ["compute"])]

@@ -50,7 +50,7 @@ class Hosts:
 
 
 @contextlib.contextmanager
-def node_on_another_host(ctx, *options):
+def node_on_another_host(ctx, *options, node_options=()):
     """(hosts, words that run a command there)."""
     if os.getuid() != 0:
         ctx.skip("only root can make network namespaces without a user namespace")
@@ -58,7 +58,7 @@ def node_on_another_host(ctx, *options):
         hosts = Hosts()
     except (subprocess.CalledProcessError, OSError) as e:
         ctx.skip(f"no virtual network here: {e}")
-    listen = [ctx.stage.omxsup, "node", "--listen", "10.99.0.2:7117", "--insecure", *options]
+    listen = [ctx.stage.omxsup, "node", "--listen", "10.99.0.2:7117", "--insecure", *options, *node_options]
     node = ctx.start([*hosts.node, *as_user(ctx.user), *listen], stdin=subprocess.DEVNULL, preexec_fn=None)
     try:
         hosts.wait_for("10.99.0.2", 7117)

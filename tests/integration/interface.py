@@ -24,7 +24,8 @@ FLAGS = {
            "--lock --nodes --cpu-bound --io-bound --wide --summary --timeline",
     "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes "
             "--join --discover --export --cpus --max-jobs --max-jobs-per-user --token --system "
-            "--max-memory --job-memory --max-processes --job-processes --guest-nice --metrics",
+            "--max-memory --job-memory --max-processes --job-processes --guest-nice --metrics --log "
+            "--orphan-seconds",
     "cluster": "",
     "nodes": "--json --cpus --allow-richer-cpus",
     "why": "--json",
@@ -34,8 +35,8 @@ FLAGS = {
     "ps": "--json -l --long --guests",
     "migrate": "--to --on --insecure --allow-richer-cpus",
     "detach": "",
-    "top": "--once --json",
-    "ctl": "--json",
+    "top": "--once --json --sort --filter",
+    "ctl": "--json --node --all",
     "lock": "",
     "unlock": "",
     "mount": "-f --foreground -u --unmount",
@@ -222,7 +223,7 @@ def case_interface_of_node(ctx):
     for node in nodes:
         script.call("run", "--on", node.address.replace("0.0.0.0", "127.0.0.1"), "echo", "served", out="^served$")
     ctx.expect(debugged.log().count("\n") > 3, f"OMXSUP_DEBUG logs only {debugged.log()!r}")
-    script.fails("run", "--on", script.node("old", "--without=killable-recv").address, "true")
+    script.call("run", "--on", script.node("old", "--without=killable-recv").address, "echo", "served", out="^served$")
 
 
 def case_interface_of_a_node_that_ends(ctx):

@@ -143,17 +143,18 @@ def case_a_node_that_is_slow_to_answer_is_reconnected(ctx):
 
 def case_all_systemd_units_say_the_same(ctx):
     here = Member(ctx.stage, "here")
-    # With this systemctl the unit is written, and the node does not start.
-    (here.directory / "systemctl").write_text('#!/bin/sh\n[ "$2" = show-environment ]\n')
+    # This systemctl starts no node, and keeps a copy of the unit.
+    written = here.directory / "omxsup-cluster.service"
+    (here.directory / "systemctl").write_text(
+        f'#!/bin/sh\ncp {here.directory}/systemd/user/{written.name} {written}\n[ "$2" = show-environment ]\n')
     (here.directory / "systemctl").chmod(0o755)
     here.environment["PATH"] = f"{here.directory}:{here.environment['PATH']}"
     here.call("cluster", "init", "--listen", "127.0.0.1:0")
-    written = here.directory / "systemd/user/omxsup-cluster.service"
     built = list(pathlib.Path(ctx.options.build, "supervisor/packaging").glob("*.service"))
     ctx.expect(len(built) == 3, built)
 
     def common(unit):
-        return re.sub(r"(?m)^(ExecStart|User|Environment|WantedBy)=.*\n", "", unit.read_text())
+        return re.sub(r"(?m)^(ExecStart|User|Environment|WantedBy|ConditionHost|LogsDirectory)=.*\n", "", unit.read_text())
     for unit in built:
         ctx.expect(common(unit) == common(written), f"{unit} differs from {written.read_text()}")
     for line in "After=network.target", "TimeoutStopSec=infinity":

@@ -28,3 +28,12 @@ def case_node_with_fewer_cpu_features_serves(ctx):
         ctx.expect(stats.get("came_home", {}).get("SIGILL", 0) == came_home, f"{arguments}: {stats}")
         told = [p["reason"] for p in stats["processes"] if "avx2" in p["reason"] and "sse4_2" in p["reason"]]
         ctx.expect(len(told) == came_home, f"{arguments}: {stats['processes']}")
+
+
+def case_only_features_that_libraries_select_bar_a_node(ctx):
+    harmless = ctx.stage.node(("--test-cpu=+sse4a,+mmxext,+3dnow,+clzero,+prefetchwt1,-cpuid_fault",))
+    for word, stays in ("-O2", False), ("-march=native", True):
+        got = ctx.run([ctx.stage.omxsup, "run", "--stats=stats", "--on=" + harmless.address, "--", "true", word])
+        with open(os.path.join(ctx.stage.work, "stats")) as f:
+            reason = json.load(f)["processes"][0]["reason"]
+        ctx.expect(got == (0, b"", b"") and ("builds for the CPU" in reason) == stays, f"with {word}: {got} {reason}")

@@ -158,6 +158,9 @@ def case_policy_commands_show_and_explain(ctx):
     script.call("policy", "check", "missing.toml", status=1, err="No such file")
     for example in (SOURCE / "examples/policy").iterdir() if LANDLOCK_VERSION >= 2 else ():
         script.call("policy", "check", ctx.stage.reachable(example), out=": ok$")
+    write_policy(ctx, (SOURCE / "examples/policy/laptop.toml").read_bytes())
+    os.mkdir(os.path.join(ctx.stage.work, ".ssh"))
+    script.call("run", "python3", "-c", "import pathlib; (pathlib.Path.home() / 'result').touch()")
     write_policy(ctx, b"movers = ['gmaes']\n[[program]]\nmatch = 'python3*'\nleave = false\n[node]\nmax_memory = '1G'")
     script.call("policy", "check", status=1, err=r"line 1, column 10: .*did you mean games\?")
     shown = tomllib.loads(script.call("policy", "show")[0])

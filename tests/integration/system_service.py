@@ -52,7 +52,7 @@ def two_machines(ctx, cpus=(None, None)):
         try:
             yield here, there
         except Exception:
-            print(*(pathlib.Path(machine.path("/var/log/omxsup.log")).read_text() for machine in (here, there)))
+            print(*(pathlib.Path(machine.path("/var/log/omxsup/node.log")).read_text() for machine in (here, there)))
             raise
         processes.kill_all(processes.descendants(server.pid))
         server.communicate()

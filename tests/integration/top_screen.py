@@ -94,9 +94,35 @@ def case_top_scrolls_a_thousand_nodes_and_resizes(ctx):
         with top(ctx) as tmux:
             lines = tmux.shows(r"\ANodes: 1000.*\n.*\nn000é\?\[2J[\s\S]*q quit").splitlines()
             ctx.expect(len(lines) == 24 and lines[-1].endswith("q quit"), lines)
-            tmux.shows(r"^n998.* 8 +\[\|{10}\] 8\.0 .*\nn999", after=["Tab", "End"])
+            tmux.shows(r"^n998.* 8 +\[\|{11}\] 8\.0 .*\nn999", after=["Tab", "End"])
             for width, height, pattern in (10, 3, r"\ANodes: 100$"), (139, 50, r"^n998.*\[\|{30}\]"):
                 tmux.run("resize-window", "-x", width, "-y", height)
                 tmux.shows(pattern)
             tmux.shows("status 0", after="q")
         Script(ctx).call("top", out="^n999")
+
+
+def case_top_sorts_filters_and_signals(ctx):
+    if not isolation.is_private():
+        ctx.skip("top would select another test's process")
+    script = Script(ctx)
+    nodes = [script.node(f"workstation-0{number}") for number in (1, 2)]
+    words = [ctx.stage.omxsup, "run", "--on"]
+    idle = ctx.start([*words, nodes[0].address, "sh", "-c", "echo; read line", "idler"])
+    busy = ctx.start([*words, nodes[1].address, "sh", "-c", "echo; while :; do :; done", "spinner"])
+    for job in idle, busy:
+        job.stdout.readline()
+    said = script.call("top", "--once", "--sort=place", "--filter=workstation")[0]
+    places = re.findall(r"^ *\d+ +\S+ +(\S+) .* sh -c .* (?:idler|spinner)$", said, re.M)
+    ctx.expect(places == ["workstation-01", "workstation-02"], f"the nodes cannot be told apart: {said}")
+    with top(ctx) as tmux:
+        tmux.shows(rf"^ *{idle.pid} .*\n *{busy.pid} ")
+        tmux.shows(rf"by cpu\n *{busy.pid} .* R +\d+:\d\d.* sh -c .*\n *{idle.pid} .* S +0:00", after="s")
+        tmux.shows(rf"/spin\n *{busy.pid} .*\n\n", after=["/", "SPIN", "Enter"])
+        tmux.shows("is no signal", after=["x", "nonsense", "Enter"])
+        tmux.shows(rf"^ *{busy.pid} .* T ", after=["x", "sigstop", "Enter"])
+        tmux.shows(r"/spin\n\n", after=["x", "9", "Enter"])
+        busy.communicate(timeout=ctx.stage.timeout_s)
+        ctx.expect(busy.returncode == -9, "the signal has not arrived")
+        tmux.shows("status 0", after="q")
+    ctx.expect(ctx.end(idle, b"\n")[0] == 0, "the other process has not ended well")

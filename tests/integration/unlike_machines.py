@@ -4,6 +4,7 @@ import os
 import subprocess
 
 from context import guest_of, read_line, wait_until
+from harness.member import Member
 from harness import isolation
 from harness.cluster import Cluster, await_value
 from hosts import as_user
@@ -39,6 +40,21 @@ def case_a_richer_node_serves_with_consent(ctx):
     ctx.expect(status == 125 and "--allow-richer-cpus" in err, f"without consent: {status} {err}")
     ctx.expect(migrate(ctx, process, node.address, "--allow-richer-cpus")[0] == 0, "with consent it has not moved")
     ctx.end(process, b"x")
+
+
+def case_a_policy_allows_richer_nodes_and_libraries_are_loaded_at_home(ctx):
+    node, member = ctx.stage.node((RICHER,)), Member(ctx.stage, "user")
+    member.keys.mkdir()
+    (member.keys / "policy.toml").write_text("allow-richer-cpus = true\n")
+    script = "print(flush=True); input(); import _sqlite3; input()"
+    process = ctx.start(member.words("run", "--on=" + node.address, "python3", "-c", script))
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    wait_until(ctx, lambda: "arrives" in node.log(), "it has not left")
+    process.stdin.write(b"\n")
+    process.stdin.flush()
+    wait_until(ctx, lambda: "arrives" in node.log().partition("a library chooses its code")[2],
+               "it has not loaded the library at home and left again")
+    ctx.expect(ctx.end(process, b"\n") == (0, b"", b""), "it has not ended well")
 
 
 def case_a_richer_node_answers_cpuid(ctx):

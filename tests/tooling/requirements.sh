@@ -4,7 +4,7 @@
 # An entry is DEBIAN_PACKAGE:KIND:NAME. KIND says how to look for NAME without a package manager: as a program (with
 # alternatives separated by "|"), a header or a static library.
 
-# shellcheck disable=SC2034  # The three lists are used by ./dev.
+# shellcheck disable=SC2034  # The lists are used by ./dev.
 build_requirements=(
     g++:program:c++ meson:program:meson ninja-build:program:ninja pkg-config:program:pkg-config python3:program:python3
     libstdc++-12-dev:library:libstdc++.a libc6-dev:library:libc.a libseccomp-dev:library:libseccomp.a
@@ -23,6 +23,11 @@ test_requirements=(
     tmux:program:tmux util-linux:program:setpriv vim-tiny:program:vi xz-utils:program:xz
     openssh-client:program:ssh openssh-server:program:sshd libnss-wrapper:library:libnss_wrapper.so
     zsh:program:zsh fish:program:fish fuse3:program:fusermount3 liblmdb0:library:liblmdb.so.0
+)
+vm_requirements=(
+    qemu-system-x86:program:qemu-system-x86_64 qemu-utils:program:qemu-img mmdebstrap:program:mmdebstrap
+    e2fsprogs:program:mke2fs systemd:program:systemctl dpkg:program:dpkg-deb git:program:git iproute2:program:ip
+    openssh-client:program:ssh
 )
 lint_requirements=(
     'clang-format-19:program:clang-format-19|clang-format' 'clang-tidy-19:program:clang-tidy-19|clang-tidy'

@@ -4,10 +4,6 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
-#include <filesystem>
-#include <fstream>
-#include <map>
-
 #include "loader/image/image.h"
 #include "protocol/delegation/mapping_messages.h"
 #include "protocol/delegation/messages.h"
@@ -16,6 +12,7 @@
 #include "protocol/security/hex.h"
 #include "protocol/syscalls/marshal.h"
 #include "protocol/syscalls/remote_memory.h"
+#include "tests/unit/recording.h"
 
 using namespace omx;
 
@@ -25,38 +22,6 @@ const HomePid kPid(101);
 const HomeTid kTid(102);
 const View kData = std::as_bytes(std::span("data", 4));
 const FileKey kFile{1, 2, 3, 4, 5, 6, true};
-
-std::string hex(View bytes) {
-    std::string text;
-    for (auto byte : bytes) text += to_hex(std::to_integer<uint8_t>(byte));
-    return text;
-}
-
-class Recording {
-public:
-    explicit Recording(const char* name) {
-        std::ifstream file(std::filesystem::path(__FILE__).parent_path() / "../samples" / name);
-        for (std::string frame, body; file >> frame >> body;) bodies_[frame] = body;
-    }
-
-    void check_bytes(const std::string& name, View body) {
-        auto recorded = bodies_.extract(name);
-        CHECK_MESSAGE((recorded && recorded.mapped() == hex(body)), "it is now: ", name, " ", hex(body));
-    }
-
-    template <class Body>
-    void check(const std::string& name, const Body& sample) {
-        auto body = encode_frame(sample);
-        check_bytes(name, body);
-        auto decoded = Body::decode(View(body));
-        CHECK_MESSAGE((decoded && encode_frame(*decoded) == body), name);
-    }
-
-    [[nodiscard]] bool is_used_up() const { return bodies_.empty(); }
-
-private:
-    std::map<std::string, std::string> bodies_;
-};
 
 struct Letters : GuestMemory {
     size_t read(GuestAddr, std::span<std::byte> out) override {

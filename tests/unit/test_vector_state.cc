@@ -186,7 +186,8 @@ TEST_CASE("a richer node serves if it can fault CPUID, and otherwise needs conse
     auto fit = [](const CpuFeatures& node, const CpuFeatures& home) { return judge_fit({.cpu = node}, {.cpu = home}); };
     CHECK(fit(cpu_with("+cpuid_fault", intel()), skylake()).obstacle.empty());
     CHECK(fit(cpu_with("+cpuid_fault", intel()), amd()).obstacle.empty());
-    CHECK(fit(amd(), intel()).needs_consent);
+    CHECK(fit(amd(), intel()).obstacle.empty());
+    CHECK(fit(cpu_with("+sha_ni", amd()), intel()).needs_consent);
     auto unsafe = fit(cpu_with("+cpuid_fault", intel()), haswell());
     CHECK(unsafe.obstacle.contains("xsavec"));
     CHECK_FALSE(unsafe.needs_consent);

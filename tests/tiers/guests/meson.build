@@ -82,6 +82,14 @@ foreach way, names : moving_guests
   groups += {'guests ' + way: [names, 'held-and-' + way, way, []]}
 endforeach
 
+# With trapped calls in ptrace stops, as on a kernel before 5.19.
+with_signals = ['comes_home_with_signals', 'executes_by_its_threads', 'goes_on_without_its_main_thread', 'hot_calls',
+  'mapped_files', 'masks_of_handlers', 'signal_handlers', 'signals_come_before_news', 'signals_interrupt', 'threads',
+  'threads_and_masks', 'unblocked_signals_come_at_once', 'waits_for_its_own_threads']
+old_kernel = 'without-killable-recv'
+groups += {'guests ' + old_kernel: [with_signals, 'lanes-and-@0@,held-and-@0@'.format(old_kernel),
+  '@0@,moved-and-@0@'.format(old_kernel), []]}
+
 # On a node whose CPU differs from home's.
 unlike = ['comes_home_with_signals', 'comes_home_with_threads', 'exec_keeps', 'forks', 'keeps_its_vectors', 'many_threads',
   'masks_of_handlers', 'signal_handlers', 'signals_interrupt', 'threads_and_fork', 'vforks']

@@ -1,0 +1,76 @@
+#include "supervisor/admin/cluster_admin.h"
+
+#include <strings.h>
+
+#include <algorithm>
+#include <atomic>
+#include <thread>
+
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/security/hex.h"
+#include "supervisor/session/greeting.h"
+
+namespace omx {
+
+Result<ClusterAdmin> ClusterAdmin::open(const KeyStore& store) {
+    auto cluster = store.cluster_key();
+    auto own = cluster ? store.identity() : std::unexpected(cluster.error());
+    auto members = own ? store.members() : std::unexpected(own.error());
+    auto revocations = members ? store.revocations() : std::unexpected(members.error());
+    if (!revocations) return std::unexpected(revocations.error());
+    ClusterAdmin admin(*cluster, *own);
+    std::ranges::copy_if(*members, std::back_inserter(admin.members_),
+                         [&](auto& member) { return !is_revoked(*revocations, member.member); });
+    admin.heard_ = members_of_cluster();
+    // A daemon of release 0.2.0 knows only what the nodes call themselves.
+    if (admin.heard_.empty())
+        for (const auto& node : nodes_of_cluster().value_or(std::vector<NodeRow>()))
+            if (auto member = admin.find(node.name)) admin.heard_.push_back({member->member, node.name, node.address});
+    return admin;
+}
+
+Result<Admission> ClusterAdmin::find(const std::string& which) const {
+    constexpr size_t kFewestDigits = 8;
+    auto meant = members_;
+    std::erase_if(meant, [&](const Admission& member) {
+        return strcasecmp(member.name.c_str(), which.c_str()) != 0 &&
+               (which.size() < kFewestDigits ||
+                strncasecmp(to_hex(member.member).c_str(), which.c_str(), which.size()) != 0);
+    });
+    if (meant.size() == 1) return meant.front();
+    return fail(fmt::format("{} called '{}'; give a key from `omxsup cluster list`",
+                            meant.empty() ? "no member is" : "several members are", printable(which)));
+}
+
+std::string ClusterAdmin::address_of(const Admission& member) const {
+    auto row = std::ranges::find(heard_, member.member, &MemberRow::key);
+    return row == heard_.end() ? "" : reachable_from_here(row->address);
+}
+
+Status ClusterAdmin::order(const Admission& member, const AdminOrder& order, const OnAdminLine& on_line) const {
+    auto address = Address::parse(address_of(member));
+    if (!address)
+        return fail(fmt::format("{} can't be found, because this machine's node {}", member.name,
+                                heard_.empty() ? "does not run" : "has not heard from it"));
+    auto socket = connect_to(*address, kConnectMs);
+    if (!socket) return fail(fmt::format("{}: {}", member.name, socket.error().what));
+    auto status = send_admin_order(std::move(*socket), own_, cluster_, member.member, order, on_line);
+    if (!status) return fail(fmt::format("{} {}", member.name, status.error().what));
+    return *status == 0 ? Status() : fail("");
+}
+
+void for_each_at_once(size_t count, const std::function<void(size_t)>& work) {
+    constexpr size_t kMostThreads = 32;
+    std::atomic<size_t> next = 0;
+    auto take_all = [&] {
+        for (size_t index = 0; (index = next++) < count;) work(index);
+    };
+    std::vector<std::jthread> helpers;
+    try {
+        while (helpers.size() + 1 < std::min(count, kMostThreads)) helpers.emplace_back(take_all);
+    } catch (const std::system_error&) {  // NOLINT(bugprone-empty-catch): fewer threads do the same work.
+    }
+    take_all();
+}
+
+}  // namespace omx

@@ -1,0 +1,11 @@
+// Lets a member's name stand wherever a command takes a node's address.
+#pragma once
+#include <string>
+
+namespace omx {
+
+// A place without a port gets the address of the node in this machine's cluster that has that name or is on that host.
+// Any other gets the default port.
+std::string address_of_place(const std::string& place);
+
+}  // namespace omx

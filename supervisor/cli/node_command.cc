@@ -1,0 +1,77 @@
+// `omxsup node`: what comes before the daemon, which is its account, its log, its admission and its stored options.
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "policy/files/policy_files.h"
+#include "protocol/base/stderr.h"
+#include "protocol/cluster/system_service.h"
+#include "remote/admin/log_file.h"
+#include "remote/admin/node_config.h"
+#include "supervisor/admin/enrolment.h"
+#include "supervisor/admin/system_setup.h"
+#include "supervisor/base/output.h"
+#include "supervisor/cli/cli.h"
+
+namespace omx {
+namespace {
+
+std::string option_in(const std::string& word) {
+    return word.substr(0, word.find('=')).substr(std::min<size_t>(2, word.size()));
+}
+
+Status enter_system_service(const NodeOptions& o) {
+    auto keys = open_system_keys(o.token ? IfAbsent::create : IfAbsent::fail);
+    if (!keys) return std::unexpected(keys.error());
+    if (o.writes_log && mkdir(kSystemLogDirectory, 0755) == 0)
+        std::ignore = chown(kSystemLogDirectory, system_account().value_or(0), -1);
+    OMX_TRY(become_system_service());
+    if (o.token || keys->is_member()) return {};
+    return fail("the system service is in no cluster; run `omxsup cluster init --system`");
+}
+
+// They count for less than the command line and the policy.
+Result<NodeOptions> with_stored_options(const NodeOptions& given, const KeyStore& store) {
+    auto words = store.is_member() && !given.insecure ? store.node_options() : std::vector<std::string>();
+    if (!words) return std::unexpected(words.error());
+    std::erase_if(*words, [&](auto& word) { return given.given.contains(option_in(word)); });
+    if (words->empty()) return given;
+    words->insert(words->begin(), {"omxsup", "node"});
+    words->insert(words->end(), given.words.begin(), given.words.end());
+    std::vector<char*> arguments(words->size());
+    std::ranges::transform(*words, arguments.begin(), [](auto& word) { return word.data(); });
+    auto line = parse_command_line(static_cast<int>(arguments.size()), arguments.data());
+    if (!line) return fail(fmt::format("correct or delete {}", printable((store.directory() / "options").native())));
+    auto options = std::get<NodeOptions>(line->invocation);
+    options.given = given.given;
+    return options;
+}
+
+std::vector<std::string> worth_storing(std::vector<std::string> words) {
+    constexpr std::array<std::string_view, 11> kPassing{"token",    "join",      "system",    "log",
+                                                        "without",  "link",      "lanes",     "patience",
+                                                        "test-cpu", "test-skew", "ignore-cpu"};
+    std::erase_if(words,
+                  [&](auto& word) { return std::ranges::count(kPassing, option_in(word)) || word.contains('\n'); });
+    return words;
+}
+
+}  // namespace
+
+int join_and_run_node(const NodeOptions& given) {
+    auto o = with_policy(given, load_policy().policy);
+    if (auto entered = (o ? o->system : given.system) ? enter_system_service(o.value_or(given)) : Status(); !entered)
+        return exit_status_after(entered.error());
+    LogWriter log;
+    if (o.value_or(given).writes_log) {
+        if (auto started = log.start(node_log_path(is_system_service())); !started)
+            print_to_stderr("omxsup node: {}\n", started.error().what);
+    }
+    if (!o) return exit_status_after(o.error());
+    auto store = KeyStore::of_user();
+    auto joined = o->token ? join_with_token(store, o->join, *o->token, o->name, worth_storing(given.words)) : Status();
+    auto options = joined ? with_stored_options(given, store) : std::unexpected(joined.error());
+    return options ? node_main(*options) : exit_status_after(options.error());
+}
+
+}  // namespace omx

@@ -1,0 +1,130 @@
+// `omxsup cluster add` and `upgrade`, which reach machines by ssh.
+#include <csignal>
+
+#include "protocol/base/stderr.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/transport/default_port.h"
+#include "protocol/transport/tunnel_address.h"
+#include "supervisor/admin/cluster_admin.h"
+#include "supervisor/admin/installed_program.h"
+#include "supervisor/admin/node_trial.h"
+#include "supervisor/admin/ssh_enrolment.h"
+#include "supervisor/ssh/ssh_session.h"
+#include "supervisor/tools/member_commands.h"
+
+namespace omx {
+namespace {
+
+void say_now(const std::string& line) {
+    fmt::print("{}\n", line);
+    std::fflush(stdout);
+}
+
+AddOptions options_for(const KeyStore& store, const ClusterOptions& o) {
+    std::signal(SIGPIPE, SIG_IGN);
+    if (!o.system) bind_unit_to_this_machine();
+    auto nodes = nodes_of_cluster();
+    auto own = nodes && !nodes->empty() ? Address::parse(nodes->front().address) : fail("");
+    return {.service = o.system ? ServiceKind::system : ServiceKind::personal,
+            .port = own ? own->port : store.port().value_or(kDefaultPort)};
+}
+
+OnProgress progress_of(const std::string& machine) {
+    return [name = printable(machine)](auto& line) { print_to_stderr("omxsup: {}: {}\n", name, line); };
+}
+
+Status add_one(const KeyStore& store, const std::string& machine, AddOptions options, bool forces) {
+    std::string remark;
+    options.on_progress = progress_of(machine);
+    options.check = [&](const AddedMachine& added) -> Status {
+        if (added.admission.role != MemberRole::node || added.address.empty()) return {};
+        OMX_TRY(store.add_address(added.address));  // So this machine's node calls it, too.
+        auto tried = try_out_node(added.address);
+        if (!tried && !forces) return fail(tried.error().what + (added.is_new ? " (--force admits it anyway)" : ""));
+        remark = tried ? *tried : tried.error().what;
+        return {};
+    };
+    auto added = add_over_ssh(store, is_ssh_place(machine) ? machine : "ssh://" + machine, options);
+    if (!added) return std::unexpected(added.error());
+    say_now(fmt::format("Added {} with key {}. Its node runs {}.{}", added->admission.name,
+                        fingerprint(added->admission.member), added->runs,
+                        remark.empty() ? "" : fmt::format("\nBut {}.", remark)));
+    return {};
+}
+
+Result<std::string> upgrade_one(const KeyStore& store, const ClusterAdmin& admin, const Admission& member,
+                                AddOptions options) {
+    if (admin.is_this_machine(member)) {
+        auto pid = daemon_pid(own_daemon_socket_name());
+        if (pid && runs_this_program(*pid)) return "already";
+        return restart_node_service(options.service, progress_of(member.name));
+    }
+    options.member = member.member;
+    options.restart = AddOptions::Restart::if_different;
+    options.on_progress = progress_of(member.name);
+    std::vector<std::string> places{store.login_of(member.member)};
+    // For a member that a token or release 0.2.0 has admitted.
+    if (places.front().empty()) {
+        std::string scheme = options.service == ServiceKind::system ? "ssh://root@" : "ssh://";
+        places = {scheme + member.name};
+        if (auto address = Address::parse(admin.address_of(member)))
+            places.push_back(scheme + (address->host.contains(':') ? "[" + address->host + "]" : address->host));
+    }
+    auto added = add_over_ssh(store, places.front(), options);
+    if (!added && added.error().code == kLoginFailed && places.size() > 1)
+        added = add_over_ssh(store, places.back(), options);
+    if (added) return added->runs;
+    return fail(added.error().what + "; to log in another way, run `omxsup cluster add --restart USER@HOST`");
+}
+
+}  // namespace
+
+// Prompts would get each other's answers. So machines that need one are tried again afterwards, one at a time.
+Status add_members(const KeyStore& store, const ClusterOptions& o) {
+    OMX_TRY(store.cluster_key());
+    auto options = options_for(store, o);
+    options.role = o.submit_only ? MemberRole::submit : MemberRole::node;
+    options.restart = o.restart ? AddOptions::Restart::always : AddOptions::Restart::never;
+    std::vector<std::optional<Status>> results(o.machines.size());
+    auto add = [&](size_t index) {
+        auto added = add_one(store, o.machines[index], options, o.force);
+        if (!added && added.error().code == kLoginFailed && !options.may_prompt) return;
+        if (!added) print_to_stderr("omxsup: can't add {}: {}\n", printable(o.machines[index]), added.error().what);
+        results[index] = added;
+    };
+    if (o.machines.size() > 1 && !o.restart) {
+        options.may_prompt = !has_terminal();
+        if (isatty(STDERR_FILENO)) print_to_stderr("omxsup: adding {} machines\n", o.machines.size());
+        for_each_at_once(o.machines.size(), add);
+        options.may_prompt = true;
+    }
+    for (size_t index = 0; index < results.size(); index++)
+        if (!results[index]) add(index);
+    return std::ranges::all_of(results, [](auto& result) { return result && *result; }) ? Status() : fail("");
+}
+
+Status upgrade_members(const KeyStore& store, const ClusterOptions& o) {
+    auto admin = ClusterAdmin::open(store);
+    if (!admin) return std::unexpected(admin.error());
+    auto members = o.machines.empty() ? admin->members() : std::vector<Admission>();
+    for (const auto& name : o.machines) {
+        auto member = admin->find(name);
+        if (!member) return std::unexpected(member.error());
+        members.push_back(*member);
+    }
+    std::ranges::stable_partition(members, [&](auto& member) { return admin->is_this_machine(member); });
+    auto options = options_for(store, o);
+    size_t done = 0, failures = 0;
+    for (const auto& member : members) {
+        auto step = fmt::format("[{}/{}] {}", ++done, members.size(), member.name);
+        auto runs = upgrade_one(store, *admin, member, options);
+        if (!runs)
+            failures++, print_to_stderr("omxsup: {} is not upgraded: {}\n", step, runs.error().what);
+        else
+            say_now(*runs == "already" ? step + " is up to date."
+                                       : fmt::format("{} is upgraded. Its node runs {}.", step, *runs));
+    }
+    return failures == 0 ? Status() : fail("");
+}
+
+}  // namespace omx

@@ -1,0 +1,125 @@
+// The commands that give members' nodes orders: `omxsup ctl --node`, `cluster logs` and `cluster remove`.
+#include <csignal>
+#include <iostream>
+
+#include "protocol/base/stderr.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/cluster/system_service.h"
+#include "remote/admin/log_file.h"
+#include "supervisor/admin/cluster_admin.h"
+#include "supervisor/admin/node_service.h"
+#include "supervisor/admin/system_setup.h"
+#include "supervisor/base/output.h"
+#include "supervisor/base/stats.h"
+#include "supervisor/tools/member_commands.h"
+
+namespace omx {
+namespace {
+
+// Messages are shown as they come, since they tell of progress.
+Result<std::string> output_of_order(const ClusterAdmin& admin, const Admission& member, const AdminOrder& order) {
+    constexpr std::string_view kMark = "omxsup: ";
+    constexpr size_t kMostBytes = 4 * LogFile::kMaxBytes;
+    std::string output;
+    OMX_TRY(admin.order(member, order, [&](char kind, std::string_view line) {
+        if (kind != kAdminOutput)
+            print_to_stderr("omxsup: {}: {}\n", member.name, line.substr(line.starts_with(kMark) ? kMark.size() : 0));
+        else if (output.size() < kMostBytes)
+            output.append(line).append("\n");
+    }));
+    return output;
+}
+
+// Gossip is a second behind, but also tells of a node that takes no orders.
+unsigned guests_on(const ClusterAdmin& admin, const Admission& member) {
+    constexpr std::string_view kField = R"("guests": )";
+    auto status = output_of_order(admin, member, {"status", true}).value_or("");
+    if (auto at = status.rfind(kField); at != std::string::npos)
+        return static_cast<unsigned>(std::strtoul(status.c_str() + at + kField.size(), nullptr, 10));
+    auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
+    auto row = std::ranges::find(nodes, admin.address_of(member), &NodeRow::address);
+    return row == nodes.end() || row->unusable == kNodeHasStopped ? 0 : row->guests;
+}
+
+// Its own jobs lose their links too, so their processes come home to it.
+Status drain_member(const ClusterAdmin& admin, const Admission& member) {
+    for (const char* verb : {"expel", "bring"})
+        if (auto done = output_of_order(admin, member, {verb}); !done)
+            return fail(fmt::format("{} is not drained, and stays a member{}{}", member.name,
+                                    done.error().what.empty() ? "" : ": ", done.error().what));
+    return {};
+}
+
+bool is_confirmed(const std::string& question) {
+    print_to_stderr("omxsup: {} [y/N] ", question);
+    std::string answer;
+    return std::getline(std::cin, answer) && (answer.starts_with('y') || answer.starts_with('Y'));
+}
+
+}  // namespace
+
+Status remove_member(const KeyStore& store, const ClusterOptions& o) {
+    std::signal(SIGPIPE, SIG_IGN);
+    auto admin = ClusterAdmin::open(store);
+    auto member = admin ? admin->find(o.machines.at(0)) : std::unexpected(admin.error());
+    if (!member) return std::unexpected(member.error());
+    if (admin->is_this_machine(*member))
+        return fail("that is this machine, which has the cluster key; see `omxsup cluster leave`");
+    if (o.drain) OMX_TRY(drain_member(*admin, *member));
+    auto guests = guests_on(*admin, *member);
+    auto counted = fmt::format("{} guest{}", guests, guests == 1 ? "" : "s");
+    if (guests > 0 && !o.force && isatty(STDIN_FILENO) && isatty(STDERR_FILENO) &&
+        !is_confirmed(
+            fmt::format("this ends {} on {}, which --drain would save. Remove it now?", counted, member->name)))
+        return fail(member->name + " stays a member");
+    OMX_TRY(store.add_revocations(std::array{admin->revoke(*member)}));
+    fmt::print("Removed {} with key {}{}. {}\n", member->name, fingerprint(member->member),
+               guests > 0 ? ", which ends " + counted + " there" : "",
+               node_is_running() ? "The other members learn it by gossip."
+                                 : "Start this machine's node, so that the other members learn it.");
+    return {};
+}
+
+Status show_log(const KeyStore& store, const ClusterOptions& o) {
+    if (o.machines.empty()) {
+        auto path = node_log_path(o.system || is_system_service());
+        auto text = LogFile(path).read();
+        if (text.empty())
+            return fail(fmt::format("there is no log in {}; a node that is started by hand writes one only with --log",
+                                    printable(path.native())));
+        return fmt::print("{}", text), Status();
+    }
+    auto admin = ClusterAdmin::open(store);
+    auto member = admin ? admin->find(o.machines.front()) : std::unexpected(admin.error());
+    if (member && admin->is_this_machine(*member)) return show_log(store, {.system = o.system});
+    auto text =
+        member ? output_of_order(*admin, *member, {std::string(AdminOrder::kLogs)}) : std::unexpected(member.error());
+    if (!text) return std::unexpected(text.error());
+    return fmt::print("{}", *text), Status();
+}
+
+Status steer_members(const CtlOptions& options) {
+    bool is_system = geteuid() == 0 && system_account() && !KeyStore::of_user().has_cluster_key();
+    auto store = is_system ? open_system_keys(IfAbsent::fail) : KeyStore::of_user();
+    auto admin = store ? ClusterAdmin::open(*store) : std::unexpected(store.error());
+    auto one = !admin ? std::unexpected(admin.error()) : options.all ? Admission() : admin->find(options.node);
+    if (!one) return std::unexpected(one.error());
+    auto members = options.all ? admin->members() : std::vector{*one};
+    std::vector<Result<std::string>> outputs(members.size());
+    for_each_at_once(members.size(),
+                     [&](size_t i) { outputs[i] = output_of_order(*admin, members[i], {options.verb, options.json}); });
+    std::vector<std::string> items;
+    for (size_t i = 0; i < members.size(); i++) {
+        const auto& output = outputs[i];
+        if (!output && !output.error().what.empty()) print_to_stderr("omxsup: {}\n", output.error().what);
+        if (output && !(options.all && options.json)) fmt::print("{}", *output);
+        items.push_back(
+            output ? output->substr(0, output->find('\n'))
+                   : fmt::format(R"({{"name": {}, "error": {}}})", json_string(members[i].name),
+                                 json_string(output.error().what.empty() ? "it has failed" : output.error().what)));
+    }
+    if (options.all && options.json) fmt::print("{}\n", json_array(items, std::identity()));
+    return std::ranges::all_of(outputs, [](auto& output) { return output.has_value(); }) ? Status() : fail("");
+}
+
+}  // namespace omx

@@ -1,0 +1,39 @@
+// Gives each field of a message a value of its own, so that a recording shows a field that is added, moved or resized.
+#pragma once
+#include <string>
+
+#include "protocol/cluster/codec.h"
+
+template <class T>
+void fill_message(T& value, uint8_t& next) {
+    if constexpr (requires { value.fields(); }) {
+        std::apply([&](auto&... field) { (fill_message(field, next), ...); }, value.fields());
+    } else if constexpr (omx::codec::is_vector<T>) {
+        fill_message(value.emplace_back(), next);
+    } else if constexpr (std::is_same_v<T, std::string>) {
+        value = "text" + std::to_string(++next);
+    } else if constexpr (requires { value.fill({}); }) {
+        value.fill(++next);
+    } else if constexpr (std::is_enum_v<T> || std::is_same_v<T, bool>) {
+        value = static_cast<T>(1);
+    } else if constexpr (std::is_arithmetic_v<T>) {
+        value = static_cast<T>(++next);
+    }
+}
+
+template <class T>
+T filled_message() {
+    T value{};
+    uint8_t next = 0;
+    fill_message(value, next);
+    return value;
+}
+
+// Calls `take` with the index and a filled value of each alternative.
+template <class Variant, size_t Index = 0>
+void for_each_filled(auto take) {
+    if constexpr (Index < std::variant_size_v<Variant>) {
+        take(Index, Variant(filled_message<std::variant_alternative_t<Index, Variant>>()));
+        for_each_filled<Variant, Index + 1>(take);
+    }
+}

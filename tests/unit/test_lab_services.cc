@@ -1,0 +1,111 @@
+// The parts that keep a node in order on a shared machine: its log, its unit, its CPU time, and a silent home.
+#include <doctest/doctest.h>
+#include <unistd.h>
+
+#include <fstream>
+
+#include "protocol/security/key_store.h"
+#include "remote/admin/log_file.h"
+#include "remote/limits/cpu_quota.h"
+#include "remote/limits/guest_throttle.h"
+#include "remote/session/absent_home.h"
+#include "supervisor/admin/systemd_unit.h"
+#include "tests/unit/recording.h"
+
+using namespace omx;
+using namespace std::chrono_literals;
+
+namespace {
+
+struct ScratchDirectory {
+    std::filesystem::path path = std::filesystem::temp_directory_path() / fmt::format("omxsup-lab-{}", getpid());
+    ScratchDirectory() { std::filesystem::create_directories(path); }
+    ScratchDirectory(const ScratchDirectory&) = delete;
+    ScratchDirectory& operator=(const ScratchDirectory&) = delete;
+    ~ScratchDirectory() { std::filesystem::remove_all(path); }
+};
+
+}  // namespace
+
+TEST_CASE("a log has time stamps, keeps the newest lines, and stays within two files") {
+    ScratchDirectory scratch;
+    auto path = scratch.path / "state/node.log";
+    for (int run = 0; run < 2; run++) {
+        LogFile log(path);
+        REQUIRE(log.open());
+        log.append("half ", 0);
+        log.append(fmt::format("of run {}\n", run), 40L * 86400);
+    }
+    auto text = LogFile(path).read();
+    CHECK((text.starts_with("1970-02-") && text.contains(" half of run 0\n1970-02-") &&
+           text.ends_with(" half of run 1\n")));
+    LogFile log(path);
+    for (int line = 0; line < 5000; line++) log.append(fmt::format("{:1000}\n", line), 0);
+    text = log.read();
+    CHECK((text.size() > LogFile::kMaxBytes && text.size() <= 2 * LogFile::kMaxBytes && text.ends_with(" 4999\n")));
+}
+
+TEST_CASE("the stored login of a member is read as recorded, and replaced") {
+    ScratchDirectory scratch;
+    std::filesystem::copy_file(sample_path("machine-v1/logins"), scratch.path / "logins");
+    std::filesystem::permissions(scratch.path / "logins", std::filesystem::perms::owner_read);
+    KeyStore store(scratch.path);
+    CHECK(store.login_of({7}) == "ssh://ann@lab2");
+    CHECK(store.login_of({8}).empty());
+    REQUIRE(store.save_login({7}, "ann@lab2:2222"));
+    CHECK(store.login_of({7}) == "ann@lab2:2222");
+}
+
+TEST_CASE("a unit gives back the command from which it was made") {
+    Words command{"/opt/100% sure/omxsup", "node", "--name=a \"b\" \\ $HOME\t%h"};
+    CHECK(command_of_unit(systemd_unit(ServiceKind::personal, command)) == command);
+    CHECK(command_of_unit("").empty());
+    CHECK(parse_time_span("1min 30s\n") == 90s);
+    CHECK_FALSE(parse_time_span("infinity\n"));
+}
+
+TEST_CASE("guests give way to an owner that shares a CPU with them, and keep the other CPUs") {
+    CHECK_FALSE(guests_allowance(1, 0.05F));
+    float owner = 0.5;
+    for (int sample = 0; sample < 3; sample++) owner = 1 - guests_allowance(1, owner).value_or(1);
+    CHECK(owner > 0.9F);
+    CHECK(guests_allowance(32, 1) > 30.0F);
+    CHECK(guests_allowance(4, 100) > 0.0F);
+}
+
+TEST_CASE("the tightest CPU quota above a cgroup counts") {
+    ScratchDirectory scratch;
+    auto own = scratch.path / "slice/unit/daemon";
+    std::filesystem::create_directories(own);
+    std::ofstream(own / "cpu.max") << "max 100000\n";
+    CHECK_FALSE(CpuQuota::find({{own, true, {}}}));
+    std::ofstream(own.parent_path() / "cpu.max") << "400000 100000\n";
+    std::ofstream(scratch.path / "slice/cpu.max") << "75000 50000\n";
+    std::ofstream(own / "cgroup.procs") << "11\n12\n";
+    auto quota = CpuQuota::find({{own, true, {}}}).value_or(CpuQuota());
+    CHECK(quota.cpus == 1.5F);
+    CHECK(quota.processes() == std::vector{HomePid(11), HomePid(12)});
+    std::ofstream(own / "cpu.cfs_quota_us") << "50000\n";
+    std::ofstream(own / "cpu.cfs_period_us") << "100000\n";
+    CHECK(CpuQuota::find({{own, false, {"cpu"}}}).value_or(CpuQuota()).cpus == 0.5F);
+}
+
+TEST_CASE("guests go on after an outage, and leave without running after their home has slept") {
+    auto loop = Loop::make(LoopKind::epoll).value();
+    std::string events;
+    AbsentHome home(*loop, 1ms,
+                    {[&](bool suspends) { events += suspends ? "suspend " : "resume "; }, [&] { events += "ask "; },
+                     [&] { events += "expel "; }});
+    home.on_silence();
+    home.on_return(100);
+    home.on_clock(99, 0ms);  // It was asked before the silence.
+    CHECK(events == "suspend ask ");
+    home.on_clock(100, 0ms);
+    CHECK(std::exchange(events, "") == "suspend ask resume ");
+    home.on_silence();
+    home.on_return(200);
+    home.on_clock(200, 8h);
+    home.on_clock(201, 8h);
+    CHECK(events == "suspend ask expel ");
+    while (!events.ends_with("resume ")) REQUIRE(loop->run_once());
+}

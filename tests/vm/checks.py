@@ -1,0 +1,247 @@
+"""What only real machines can show. vm1 has the package, and vm2 has no omxsup unless a check installs it."""
+import json
+import pathlib
+import re
+
+from lab import Job
+from machines import await_value, expect
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+OLD = "/opt/old/omxsup"
+BOTH = ["vm1", "vm2"]
+# The share of a CPU that an ordinary login gets, once the node has had time to notice it.
+OWNERS_SHARE = """python3 -c '
+import time
+def share(seconds):
+    cpu, end = time.process_time(), time.monotonic() + seconds
+    while time.monotonic() < end:
+        pass
+    return (time.process_time() - cpu) / seconds
+share(3)
+print(share(8))'"""
+
+
+def check_the_machines_are_what_labs_have(lab):
+    facts = [machine.run("root", "uname -r; stat -fc %T /sys/fs/cgroup; sysctl -n kernel.yama.ptrace_scope; "
+                                 "cat /proc/1/comm").split() for machine in lab.machines]
+    expect(facts[0][0] != facts[1][0] and all(each[1:] == ["cgroup2fs", "1", "systemd"] for each in facts), facts)
+    lab.figures.append(f"kernels: {facts[0][0]} and {facts[1][0]}")
+
+
+def check_the_tutorial(lab):
+    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/tutorial.md").read_text(), re.S)
+    script = re.sub(r"\bthere\b", "vm2", "".join(blocks))
+    script = script.replace("pid=$(", "until omxsup ps | grep -q ' vm2 '; do sleep 1; done\npid=$(", 1)
+    said = lab.here.run(lab.account(), script + 'wait $!; echo "the job gave $?"')
+    for line in "^vm1$", "^Added vm2 .* systemd user service", r"^\d+ is home", "^Removed vm2 with key \\w+\\. ", "gave 0$":
+        expect(re.search(line, said, re.M), f"no line matches {line}:\n{said}")
+
+
+def check_signals_on_both_kernels(lab):
+    user = lab.account()
+    lab.cluster(user)
+    for name in "signal_handlers", "signals_interrupt", "masks_of_handlers", "threads_and_masks":
+        lab.here.put(lab.guests / name, f"/opt/{name}")
+        native = lab.here.run(user, f"/opt/{name}")
+        for place in "--local-node", "--on vm2":
+            expect(lab.here.run(user, f"omxsup run {place} /opt/{name}") == native, f"{name} differs with {place}")
+    for machine in lab.machines:
+        lab.figures.append(f"{machine.name}: {machine.run(user, 'omxsup doctor | grep killed').strip()}")
+
+
+def mount_shared_homes(lab):
+    lab.here.run("root", "mkdir -p /srv/homes; echo '/srv/homes *(rw,no_root_squash,no_subtree_check,async)' "
+                         ">/etc/exports; printf '[nfsd]\\ngrace-time=10\\nlease-time=10\\n' >/etc/nfs.conf; "
+                         "systemctl restart nfs-server")
+    for machine in lab.machines:
+        machine.run("root", "mkdir -p /homes; mount -t nfs vm1:/srv/homes /homes")
+        lab.undo(machine, "umount -l /homes")
+
+
+def names_and_keys(lab, user):
+    return {row["name"]: row["key"] for row in json.loads(lab.here.run(user, "omxsup cluster list --json"))}
+
+
+def check_a_home_on_nfs(lab):
+    mount_shared_homes(lab)
+    user = lab.account("/homes")
+    lab.here.run(user, "omxsup cluster init")
+    uid = user.removeprefix("user")
+    lab.there.run(user, "true")
+    expect(lab.there.call("root", f"pgrep -u {uid} omxsup").returncode == 1, "a login has started another machine's unit")
+    expect("Added vm2" in lab.here.run(user, "omxsup cluster add vm2"), "vm2 is not added under its name")
+    expect(sorted(names_and_keys(lab, user)) == BOTH, "the machines do not have a key each")
+    await_value(lambda: lab.there.run("root", f"loginctl show-user --value -p State {user}"), "lingering\n".__eq__, "the logout")
+    Job(lab.here, user, "--on vm2").await_place("vm2").finish()
+    logs = [lab.here.run(user, f"omxsup cluster logs {name}") for name in BOTH]
+    expect("begins" not in logs[0] and "begins" in logs[1], f"the machines do not have a log each: {logs}")
+    expect("has left" in lab.there.run(user, "omxsup cluster leave"), "vm2 cannot leave")
+    expect("Removed vm2" in lab.here.run(user, "omxsup cluster remove vm2"), "vm1 has lost its keys")
+    lab.await_nodes(user, ["vm1"])
+
+
+def check_keys_of_the_last_release_on_nfs(lab):
+    mount_shared_homes(lab)
+    user = lab.account("/homes")
+    lab.here.put(lab.release, OLD)
+    lab.cluster(user, OLD)
+    before = names_and_keys(lab, user)
+    expect(list(before) == ["vm1"], f"the old release has made {before}")
+    lab.here.run(user, "omxsup cluster upgrade; omxsup cluster add vm2")
+    after = names_and_keys(lab, user)
+    expect(sorted(after) == BOTH and after["vm1"] == before["vm1"], f"{before} has become {after}")
+    lab.await_nodes(user, BOTH)
+    Job(lab.here, user, "--on vm2").await_place("vm2").finish()
+    lab.there.run(user, "omxsup cluster leave")
+    expect(names_and_keys(lab, user) == after, "leaving has touched the other machine's keys")
+
+
+def check_an_upgrade_loses_no_process(lab):
+    user = lab.account()
+    lab.here.put(lab.release, OLD)
+    lab.here.run(user, f"{OLD} cluster init --name head; {OLD} cluster add vm2")
+    jobs = [Job(lab.here, user, f"--allow-richer-cpus {options}", OLD) for options in ("--on vm2", "", "", "")]
+    jobs[0].await_place("vm2")
+    await_value(lambda: [job.place() for job in jobs[1:]], lambda places: "vm2" in places, "a balanced guest")
+    said = lab.here.run(user, "omxsup cluster upgrade")
+    expect(re.search(r"\[1/2\] head is upgraded.*\n\[2/2\] vm2 is upgraded", said), said)
+    lab.await_nodes(user, ["head", "vm2"])
+    expect("vm2 has" in lab.here.run(user, "omxsup ctl --all status"), "the new node takes no orders")
+    expect(lab.here.run(user, "omxsup cluster upgrade").count("up to date") == 2, "a second upgrade restarts nodes")
+    versions = {machine.run(user, "omxsup --version") for machine in lab.machines}
+    expect(len(versions) == 1, f"the machines' commands differ: {versions}")
+    for job in jobs:
+        job.finish()
+
+
+def pinned_guests(lab, user):
+    return [Job(lab.here, user, "--on vm2").await_place("vm2") for _ in range(2)]
+
+
+def measure_owners_share(lab, owner, what):
+    share = float(lab.there.run(owner, OWNERS_SHARE))
+    lab.figures.append(f"the owner's share of a CPU beside two guests, {what}: {share:.0%}")
+    # Without protection it is a half. The bound is loose, because the figure is one of an emulated CPU.
+    expect(share > 0.7, f"the owner gets only {share:.0%} {what}")
+
+
+def survive_a_reboot(lab, user, jobs):
+    lab.there.reboot()
+    for job in jobs:
+        job.finish()
+    lab.await_nodes(user, BOTH)
+
+
+def check_a_user_service_yields_and_reboots(lab):
+    user = lab.account()
+    lab.cluster(user)
+    jobs = pinned_guests(lab, user)
+    measure_owners_share(lab, user, "under a user service")
+    lab.there.run("root", "mkdir -p /etc/systemd/system/user@.service.d; printf '[Service]\\nDelegate=\\nDelegate=pids "
+                          "memory\\nCPUWeight=100\\nTimeoutStopSec=15\\n' >/etc/systemd/system/user@.service.d/lab.conf")
+    lab.undo(lab.there, "rm /etc/systemd/system/user@.service.d/lab.conf; systemctl daemon-reload")
+    survive_a_reboot(lab, user, jobs)
+    expect("(memory, pids)" in lab.here.run(user, "omxsup cluster logs vm2"), "the CPU controller is still delegated")
+    jobs = pinned_guests(lab, user)
+    measure_owners_share(lab, user, "under a user service without the CPU controller")
+    for job in jobs:
+        job.finish()
+    said = lab.there.run(user, "omxsup doctor")
+    expect(re.search(r"^degraded +time to leave at a shutdown.* 15 s", said, re.M), said)
+    log = lab.here.run(user, "omxsup cluster logs vm2")
+    expect(re.search(r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d .*asked to end", log, re.M), f"the log has not survived:\n{log}")
+
+
+def check_a_system_service_yields_and_reboots(lab):
+    user = lab.account()
+    lab.cluster("root")
+    jobs = pinned_guests(lab, user)
+    measure_owners_share(lab, user, "under the system service")
+    survive_a_reboot(lab, user, jobs)
+    expect("asked to end" in lab.here.run("root", "omxsup cluster logs --system vm2"), "the log has not survived")
+    lab.here.refused(user, "omxsup ctl --node vm2 block")
+    lab.here.run("root", "omxsup ctl --node vm2 status")
+
+    said = lab.cluster(user)
+    expect("instead of this machine's system service" in said and "Added vm2" in said, said)
+    Job(lab.here, user, "--on vm2").await_place("vm2").finish()
+    ports = {row["address"].rpartition(":")[2] for row in json.loads(lab.here.run(user, "omxsup nodes --json"))}
+    expect(ports == {"7118"}, f"the second cluster has the ports {ports}")
+    lab.undoing.insert(0, (lab.there, "rm /usr/local/bin/omxsup"))
+
+
+def check_a_cpu_quota_is_seen(lab):
+    user = lab.account()
+    lab.cluster(user)
+
+    def speed():
+        return next(row["speed"] for row in json.loads(lab.here.run(user, "omxsup nodes --json")) if not row["home"])
+    before = speed()
+    lab.there.run(user, "systemctl --user set-property omxsup-cluster CPUQuota=25%")
+    await_value(speed, lambda now: now < before / 2, "the node to show a quarter of its speed")
+
+
+def check_add_says_what_is_in_the_way(lab):
+    user = lab.account()
+    lab.here.run(user, "omxsup cluster init")
+    lab.undo(lab.there, "nft flush ruleset; sysctl user.max_user_namespaces=10000")
+    wall = "nft 'add table inet lab; add chain inet lab in { type filter hook input priority 0; }; add rule inet lab in "
+    obstacles = {wall + "tcp dport 7117 drop'": "TCP port 7117", wall + "udp dport 7117 drop'": "UDP port 7117",
+                 "sysctl user.max_user_namespaces=0": "namespace"}
+    for obstacle, words in obstacles.items():
+        lab.there.run("root", "nft flush ruleset; " + obstacle)
+        said = lab.here.refused(user, "omxsup cluster add vm2")
+        expect(words in said, f"behind `{obstacle}` it says: {said}")
+        left = lab.there.run(user, "find .config -type f 2>/dev/null; pgrep -u $UID omxsup || true")
+        expect(not left and list(names_and_keys(lab, user)) == ["vm1"], f"a failed command has left behind: {left}")
+    lab.there.run("root", "sysctl user.max_user_namespaces=10000")
+    lab.here.run(user, "omxsup cluster add vm2")
+    lab.there.run("root", wall + "tcp dport 7117 drop'")
+    expect("TCP port 7117" in lab.here.run(user, "omxsup nodes"), "`nodes` does not show the firewall")
+    lab.there.run("root", "nft flush ruleset; sysctl user.max_user_namespaces=0")
+    lab.there.run(user, "systemctl --user restart omxsup-cluster")
+    await_value(lambda: lab.here.run(user, "omxsup nodes"), lambda said: "sandbox" in said, "`nodes` to show the obstacle")
+    lab.there.run("root", "sysctl user.max_user_namespaces=10000")
+    lab.await_nodes(user, BOTH)
+
+
+def check_the_installed_program_is_used(lab):
+    lab.install(lab.there)
+    lab.undo(lab.there, "dpkg --remove omxsup")
+    user = lab.account()
+    lab.cluster(user)
+    lab.here.run(user, "omxsup run --on ssh://vm2 true")
+    unit = lab.there.run(user, "systemctl --user cat omxsup-cluster; ls -d .cache/omxsup .local/lib 2>/dev/null || true")
+    expect('ExecStart="/usr/bin/omxsup"' in unit and not re.search(r"^\.(cache|local)", unit, re.M), unit)
+
+
+def check_a_home_that_sleeps(lab):
+    user = lab.account()
+    lab.cluster(user)
+    # The node takes home for silent after 20 s instead of three minutes.
+    lab.there.run(user, "printf 'omxsup options 1\\n--patience=20\\n' | install -m 600 /dev/stdin .config/omxsup/options; "
+                        "systemctl --user restart omxsup-cluster")
+    lab.await_nodes(user, BOTH)
+    job = Job(lab.here, user, "--on vm2 --grace 10").await_place("vm2")
+    lab.here.sleep(60)
+    expect("is silent" in lab.there.run(user, "omxsup cluster logs"), "the node has not noticed the silence")
+    # The guest's clock would be a minute ahead of home's now.
+    job.await_place("home").finish()
+
+
+def check_an_older_cpu_at_home(lab):
+    lab.here.run("root", "sync")
+    lab.here.power_off()
+    lab.here.power_on("Haswell")
+    lab.here.await_boot()
+    user = lab.account()
+    said = lab.cluster(user)
+    expect("Added vm2" in said and "allow-richer-cpus = true" in said and "sse4a" not in said, said)
+    lab.here.refused(user, "omxsup run --on vm2 true")
+    lab.here.run(user, "echo 'allow-richer-cpus = true' >.config/omxsup/policy.toml")
+    lab.await_nodes(user, BOTH)
+    jobs = [Job(lab.here, user, "") for _ in range(3)]
+    await_value(lambda: [job.place() for job in jobs], lambda places: "vm2" in places, "a balanced guest")
+    lab.here.run(user, "omxsup ctl --node vm2 expel")
+    for job in jobs:
+        job.finish()
