@@ -2,17 +2,31 @@
 #pragma once
 #include <sys/utsname.h>
 
+#include <array>
 #include <cstdlib>
-#include <utility>
+#include <string>
 
 namespace omx {
+
+// Major and minor number, and patch level.
+using KernelRelease = std::array<unsigned long, 3>;
+
+inline KernelRelease kernel_release_in(const std::string& text) {
+    KernelRelease release{};
+    const char* at = text.c_str();
+    for (auto& number : release) {
+        char* rest = nullptr;
+        number = std::strtoul(at, &rest, 10);
+        if (*rest != '.') break;
+        at = rest + 1;
+    }
+    return release;
+}
 
 inline bool kernel_is_at_least(unsigned long major, unsigned long minor) {
     utsname system{};
     uname(&system);
-    char* rest = nullptr;
-    auto first = std::strtoul(system.release, &rest, 10);
-    return std::pair(first, std::strtoul(rest + 1, nullptr, 10)) >= std::pair(major, minor);
+    return kernel_release_in(system.release) >= KernelRelease{major, minor, 0};
 }
 
 }  // namespace omx

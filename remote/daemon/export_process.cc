@@ -7,7 +7,6 @@
 #include <sys/socket.h>
 
 #include "protocol/base/descriptor_limit.h"
-#include "protocol/cluster/system_service.h"
 #include "protocol/security/key_store.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/wire/frames.h"
@@ -28,8 +27,7 @@ Status make_pair(UniqueFd& one, UniqueFd& other) {
 }
 
 Result<ExportTree> open_tree(const std::vector<std::string>& exports) {
-    // With the keys of the other machines that share the home directory.
-    return ExportTree::open(exports, is_system_service() ? kSystemKeyDirectory : user_config_directory());
+    return ExportTree::open(exports, KeyStore::of_user().directory());
 }
 
 }  // namespace

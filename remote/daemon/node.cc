@@ -15,7 +15,6 @@
 #include "protocol/event/loop.h"
 #include "protocol/base/stderr.h"
 #include "protocol/base/text.h"
-#include "remote/calls/notification_probe.h"
 #include "remote/cluster/cluster_service.h"
 #include "remote/base/debug.h"
 #include "remote/daemon/export_process.h"
@@ -215,7 +214,6 @@ Status Node::start() {
     std::signal(SIGXFSZ, SIG_IGN);                 // a content beyond the limit of file sizes is an error like others
     signals_.reset(signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC));
     if (!signals_) return fail_errno("signalfd");
-    (void)notifications_are_reliable();            // once, for all sessions
     OMX_TRY(accounts_.start(limits_of(options_)));
     OMX_TRY(exports_.configure(options_.exports, options_.patience_s));
     if (has_key && !address->is_unix) OMX_TRY(open_gate());

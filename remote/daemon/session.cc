@@ -10,7 +10,7 @@
 #include "remote/base/debug.h"
 #include "remote/base/node_log.h"
 #include "protocol/transport/pass_socket.h"
-#include "remote/calls/notification_probe.h"
+#include "remote/calls/reliable_notifications.h"
 #include "remote/daemon/own_limits.h"
 #include "remote/daemon/sandbox.h"
 #include "remote/base/scheduling.h"
@@ -325,7 +325,6 @@ int wait_for(pid_t worker, const FlightLog* log = nullptr) {
 
 // Makes the namespaces and the worker in them, and waits until it has locked itself in.
 Result<pid_t> start_worker(SessionSetup& setup, const NodeOptions& options) {
-    (void)notifications_are_reliable();        // it cannot be found out in the sandbox
     allow_own_priority();
     raise_own_limits();
     OMX_TRY(unshare_namespaces());

@@ -14,7 +14,7 @@ constexpr int64_t kThrottlePeriodUs = 100'000;
 
 // An owner that shares a CPU with guests shows less load than it wants. The headroom lets it grow, sample by sample.
 std::optional<float> guests_allowance(float cpus, float owners_load) {
-    constexpr float kNoise = 0.2F, kLeastShare = 0.04F, kGrowth = 0.4F, kMostHeadroom = 0.25F;
+    constexpr float kNoise = 0.2F, kLeastShare = 0.03F, kGrowth = 0.4F, kMostHeadroom = 0.25F;
     if (owners_load < kNoise) return std::nullopt;
     return std::max(kLeastShare * cpus, cpus - owners_load - std::min(kMostHeadroom, kGrowth * owners_load));
 }

@@ -81,7 +81,8 @@ public:
         auto settled = welcome ? settle(*key, *welcome) : std::unexpected(welcome.error());
         std::string verdict;
         bool stays = settled && say_to_tunnel(to_hex(*settled)) && std::getline(std::cin, verdict) && verdict == kStay;
-        if (!stays && is_new_) std::ignore = stop_node_service(service_), std::ignore = store_.remove_all();
+        if (!stays && is_new_ && !store_.has_cluster_key())
+            std::ignore = stop_node_service(service_), std::ignore = store_.remove_all();
         return settled ? Status() : std::unexpected(settled.error());
     }
 

@@ -243,6 +243,7 @@ int attach_main(AttachOptions o) {
     HomePid pid(o.pid);
     o.job.subject = pid;
     o.job.rules.policy = load_policy().policy;
+    o.job.allows_richer_cpus |= o.job.rules.policy.allows_richer_cpus();
     if (auto may = may_be_attached(pid); !may) return failed(may.error().what);
     if (o.job.where == RunOptions::Where::home) return attach_to_balancer(o);
     auto job = o.job;

@@ -1,4 +1,3 @@
-#include "policy/files/policy_files.h"
 #include "remote/daemon/own_limits.h"
 #include "supervisor/admin/ssh_enrolment.h"
 #include "remote/daemon/ssh_node.h"
@@ -25,17 +24,15 @@ int syscalls_main(const SyscallsOptions& options) {
     return written ? 0 : kExitOurFailure;
 }
 
-void follow_policy(bool& allows_richer_cpus) { allows_richer_cpus = allows_richer_cpus || load_policy().policy.allows_richer_cpus(); }
-
 struct Dispatch {
-    int operator()(RunOptions o) const { return follow_policy(o.allows_richer_cpus), run_main(o); }
+    int operator()(const RunOptions& o) const { return run_main(o); }
     int operator()(const NodeOptions& o) const { return raise_own_limits(), join_and_run_node(o); }
     int operator()(const DoctorOptions& o) const { return doctor_main(o); }
     int operator()(const SyscallsOptions& o) const { return syscalls_main(o); }
     int operator()(const PsOptions& o) const { return ps_main(o); }
-    int operator()(MoveOptions o) const { return follow_policy(o.allows_richer_cpus), move_main(o); }
-    int operator()(AttachOptions o) const { return follow_policy(o.job.allows_richer_cpus), attach_main(o); }
-    int operator()(NodesOptions o) const { return follow_policy(o.allows_richer_cpus), nodes_main(o); }
+    int operator()(const MoveOptions& o) const { return move_main(o); }
+    int operator()(const AttachOptions& o) const { return attach_main(o); }
+    int operator()(const NodesOptions& o) const { return nodes_main(o); }
     int operator()(const ClusterOptions& o) const { return cluster_main(o); }
     int operator()(const WhyOptions& o) const { return why_main(o); }
     int operator()(const PolicyOptions& o) const { return policy_main(o); }

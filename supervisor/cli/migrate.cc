@@ -129,8 +129,8 @@ Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOpt
 int move_main(const MoveOptions& o) {
     let_interrupt_call_off();
     RunOptions job{.command = {o.detach ? "detach" : "migrate", std::to_string(o.pid)}};
-    job.allows_richer_cpus = o.allows_richer_cpus;
     job.rules.policy = load_policy().policy;
+    job.allows_richer_cpus = o.allows_richer_cpus || job.rules.policy.allows_richer_cpus();
     auto moved = move_on_request(o, job);
     if (!moved) {
         print_to_stderr("omxsup: {}\n", moved.error().what);

@@ -1,6 +1,7 @@
 #include <algorithm>
 
 #include "loader/os/scheduling.h"
+#include "policy/files/policy_files.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/admin/node_trial.h"
@@ -56,7 +57,7 @@ void sort_nodes(std::vector<NodeRow>& nodes) {
 
 int nodes_main(const NodesOptions& options) {
     auto nodes = nodes_of_cluster();
-    if (nodes && options.allows_richer_cpus)
+    if (nodes && (options.allows_richer_cpus || load_policy().policy.allows_richer_cpus()))
         for (auto& node : *nodes)
             if (node.needs_consent) node.unusable.clear();
     if (options.cpus) return print_cpus(nodes.value_or(std::vector<NodeRow>())), 0;

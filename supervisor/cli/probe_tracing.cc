@@ -2,7 +2,7 @@
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/base/kernel_abi.h"
-#include "remote/calls/notification_probe.h"
+#include "remote/calls/reliable_notifications.h"
 #include "supervisor/cli/probe.h"
 #include <array>
 #include <cstddef>
@@ -109,7 +109,7 @@ Finding notification() {
 
 Finding killable_wait() {
     if (notifications_are_reliable()) return found();
-    return degraded("guests' calls are held in ptrace stops: some µs more for each", "kernel 6.18, or an update of this one");
+    return degraded("guests' calls are held in ptrace stops: some µs more for each", "kernel 6.18, 6.12.53 or 6.1.156");
 }
 
 Finding sync_wake_up() {

@@ -158,6 +158,7 @@ int run_main(const RunOptions& given) {
     if (may_leave && !loaded.policy.mistake.empty()) complain("the job stays at home until its policy is corrected", 0);
     auto o = given;
     o.rules.policy = std::move(loaded.policy);
+    o.allows_richer_cpus |= o.rules.policy.allows_richer_cpus();
     return start_job(o);
 }
 

@@ -25,7 +25,7 @@ using namespace std::chrono;
 
 static void come_to_rest(DeputyProcess&);
 
-// Known before it is stopped for nothing: that ends some waits, or has them begin anew (docs/limits.md).
+// Known before it is stopped for nothing: that ends some waits, or has them begin anew (docs/limits-reference.md).
 std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
     auto its = shared_mappings_of({pid});
     if (its.empty()) return {pid};

@@ -18,10 +18,10 @@ namespace {
 // version of that.
 constexpr std::string_view kScript =
     R"sh(say() {{ echo; echo "{mark}$*"; }}; stop() {{ say "{failed}$*"; exit 1; }}; )sh"
-    R"sh(read -r hash size mode id || exit 1; installed=$(command -v omxsup); )sh"
-    R"sh(if [ "$("$installed" --version 2>&1 </dev/null)" = "{version}" ] || {{ [ -n "$installed" ] && )sh"
+    R"sh(read -r hash size mode id || exit 1; for installed in /usr/bin/omxsup /usr/local/bin/omxsup; do )sh"
+    R"sh(if [ "$("$installed" --version 2>&1 </dev/null)" = "{version}" ] || {{ [ -x "$installed" ] && )sh"
     R"sh(case $mode in {start}|{rejoin}) grep -qs 1 /proc/sys/kernel/apparmor_restrict_unprivileged_userns;; )sh"
-    R"sh(*) false;; esac; }}; then exec "$installed" {argument} "$mode" "$id"; fi; )sh"
+    R"sh(*) false;; esac; }}; then exec "$installed" {argument} "$mode" "$id"; fi; done; )sh"
     R"sh(dir=${{XDG_CACHE_HOME:-$HOME/.cache}}/omxsup; )sh"
     R"sh(program=$dir/omxsup-$hash; elsewhere="set XDG_CACHE_HOME there to another directory"; )sh"
     R"sh(if [ -x "$program" ]; then :; else )sh"

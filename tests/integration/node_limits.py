@@ -154,7 +154,8 @@ def case_all_systemd_units_say_the_same(ctx):
     ctx.expect(len(built) == 3, built)
 
     def common(unit):
-        return re.sub(r"(?m)^(ExecStart|User|Environment|WantedBy|ConditionHost|LogsDirectory)=.*\n", "", unit.read_text())
+        return re.sub(r"(?m)^(ExecStart|User|Environment|WantedBy|ConditionHost|LogsDirectory)=.*\n", "",
+                      unit.read_text())
     for unit in built:
         ctx.expect(common(unit) == common(written), f"{unit} differs from {written.read_text()}")
     for line in "After=network.target", "TimeoutStopSec=infinity":

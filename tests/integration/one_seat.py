@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import pathlib
 import re
 import shutil
 import socket
@@ -14,6 +15,7 @@ from harness.member import Member
 from harness.ssh import SshHost
 from secure_links import SAMPLES, expect_job, hosts, ssh_machine
 from ssh_nodes import ECHO, expect_echo, start_echo
+from system_service import add_ssh
 from terminal import Terminal
 
 
@@ -38,7 +40,8 @@ def case_the_holder_of_the_cluster_key_steers_other_nodes(ctx):
     head, far = two_members(ctx)
     job = echo_on(ctx, head, "FAR")
     ctx.expect("far has 1 guest, and is open" in head.omxsup("ctl", "--node", "far"), "the status is not far's")
-    ctx.expect(head.json("ctl", "--node", "far", "expel")["guests"] == 0 and far.json("ctl")["block"], "nothing is expelled")
+    ctx.expect(head.json("ctl", "--node", "far", "expel")["guests"] == 0 and far.json("ctl")["block"],
+               "nothing is expelled")
     has_survived(ctx, job)
     rows = head.json("ctl", "--all", "noblock")
     ctx.expect([(row["name"], row["block"]) for row in rows] == [("head", False), ("far", False)], rows)
@@ -54,7 +57,8 @@ def case_the_holder_of_the_cluster_key_steers_other_nodes(ctx):
     ctx.expect(status == 125 and "only the holder" in err and not head.json("ctl")["block"], f"a forged order: {err!r}")
     far.stop_node()
     status, out, err = head.call("ctl", "--all", "--json")
-    ctx.expect(status == 125 and "far" in err and ["error" in row for row in json.loads(out)] == [False, True], out + err)
+    ctx.expect(status == 125 and "far" in err and ["error" in row for row in json.loads(out)] == [False, True],
+               out + err)
 
 
 def case_removing_a_member_tells_of_its_guests_or_drains_it(ctx):
@@ -178,7 +182,8 @@ def case_machines_that_share_a_home_get_a_key_each(ctx):
         ctx.skip("the tests' sshd admits no root")
     with ssh_cluster(ctx, shares_home=True) as (cluster, host, there):
         ctx.expect("Added there" in cluster.omxsup("cluster", "add", host.place), "it is not added under its name")
-        ctx.expect("there  " in cluster.omxsup("cluster", "list") and cluster.usable_nodes() == ["head", "there"], "one key")
+        ctx.expect("there  " in cluster.omxsup("cluster", "list") and cluster.usable_nodes() == ["head", "there"],
+                   "one key")
         ctx.expect(re.search(r"^there .*this machine", there("cluster list"), re.M), "it takes itself for another")
 
 
@@ -217,24 +222,31 @@ def case_a_machine_that_can_run_no_guest_is_not_added(ctx):
         ctx.expect((add.returncode, out) == (125, b"") and b"TCP port 7117" in err, f"{add.returncode} {out!r} {err!r}")
         left = os.listdir(policy.parent), [row["name"] for row in cluster.json("cluster", "list")]
         ctx.expect(left == (["policy.toml"], ["head"]), f"{left} is left")
-        ctx.expect("But its TCP port" in cluster.omxsup("cluster", "add", "--force", host.place), "--force says nothing")
+        ctx.expect("But its TCP port" in cluster.omxsup("cluster", "add", "--force", host.place),
+                   "--force says nothing")
 
 
 def case_a_login_that_sshd_drops_is_tried_again(ctx):
     host = SshHost(ctx.stage)
     server = (host.directory / "sshd").read_text()
-    host.write("sshd", server.replace("\nexec ", f"\n[ $(wc -l <{host.directory}/logins) -gt 2 ] || exit\nexec "), 0o755)
+    host.write("sshd", server.replace("\nexec ", f"\n[ $(wc -l <{host.directory}/logins) -gt 2 ] || exit\nexec "),
+               0o755)
     got = ctx.run(["env", f"PATH={host.path}", ctx.stage.omxsup, "run", "--on", host.place, "echo", "in"])
     ctx.expect(got == (0, b"in\n", b"") and host.logins() == 3, f"{got} after {host.logins()} logins")
 
 
 def case_an_installed_program_of_the_same_version_is_not_copied(ctx):
-    host = SshHost(ctx.stage)
-    host.write("shell", f'#!/bin/sh\nPATH={host.bin}:$PATH exec /bin/sh "$@"\n', 0o755)
-    for script, is_copied in (f'exec {ctx.stage.omxsup} "$@"', False), ("echo omxsup 0.1.0", True):
-        host.write("bin/omxsup", f"#!/bin/sh\n{script}\n", 0o755)
-        got = ctx.run(["env", f"PATH={host.path}", ctx.stage.omxsup, "run", "--on", host.place, "echo", "in"])
-        ctx.expect(got == (0, b"in\n", b"") and host.cache.exists() == is_copied, f"with `{script}`: {got}")
+    with hosts(ctx) as cluster:
+        here, there = Machine(cluster, "here"), Machine(cluster, "there")
+        server = add_ssh(here, there)
+        installed = pathlib.Path(there.path("/usr/local/bin/omxsup"))
+        for script, is_copied in (f'exec {ctx.stage.omxsup} "$@"', False), ("echo omxsup 0.1.0", True):
+            installed.write_text(f"#!/bin/sh\n{script}\n")
+            installed.chmod(0o755)
+            ctx.expect(here.omxsup(0, "run", "--on", "root@there", "echo", "in") == "in\n", "the job has not run")
+            ctx.expect(os.path.exists(there.path("/run/root/.cache/omxsup")) == is_copied, f"with `{script}` installed")
+        processes.kill_all(processes.descendants(server.pid))
+        server.communicate()
 
 
 @contextlib.contextmanager
@@ -257,7 +269,8 @@ def job_on_a_member(ctx, *node_options):
 def case_a_node_with_a_new_address_keeps_its_guests(ctx):
     with job_on_a_member(ctx) as (there, node, job):
         for address in "10.98.0.77", "10.98.0.78":
-            there.call(0, "sh", "-c", f"PATH=/usr/sbin:$PATH; ip address flush dev eth0; ip address add {address}/24 dev eth0")
+            there.call(0, "sh", "-c",
+                       f"PATH=/usr/sbin:$PATH; ip address flush dev eth0; ip address add {address}/24 dev eth0")
             expect_echo(ctx, job, address.encode())
         ctx.expect(there.json(0, "ctl")["guests"] == 1, "the guest has not stayed")
         has_survived(ctx, job)
@@ -266,7 +279,8 @@ def case_a_node_with_a_new_address_keeps_its_guests(ctx):
 def case_a_node_keeps_the_guests_of_a_silent_home(ctx):
     with job_on_a_member(ctx, "--patience=1") as (there, node, job):
         ip("link", "set", there.cable, "down")
-        await_value(lambda: read_line(node.stderr.fileno(), ctx.stage.timeout_s), lambda line: b"is silent" in line, "silence")
+        await_value(lambda: read_line(node.stderr.fileno(), ctx.stage.timeout_s), lambda line: b"is silent" in line,
+                    "silence")
         try:
             await_value(lambda: there.json(0, "ctl")["guests"], (0).__eq__, "the end of the job's grace period", 2)
             ctx.expect(False, "the guest has ended with the grace period")

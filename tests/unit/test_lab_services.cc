@@ -6,6 +6,7 @@
 
 #include "protocol/security/key_store.h"
 #include "remote/admin/log_file.h"
+#include "remote/calls/reliable_notifications.h"
 #include "remote/limits/cpu_quota.h"
 #include "remote/limits/guest_throttle.h"
 #include "remote/session/absent_home.h"
@@ -62,6 +63,18 @@ TEST_CASE("a unit gives back the command from which it was made") {
     CHECK(command_of_unit("").empty());
     CHECK(parse_time_span("1min 30s\n") == 90s);
     CHECK_FALSE(parse_time_span("infinity\n"));
+}
+
+TEST_CASE("only kernels that are known to have the fix keep seccomp notifications") {
+    CHECK(has_reliable_notifications("6.18.0", "#1 SMP"));
+    CHECK(has_reliable_notifications("7.0.1-arch1", "#1 SMP"));
+    CHECK(has_reliable_notifications("6.12.53", "#1 SMP"));
+    CHECK(has_reliable_notifications("6.1.0-59-amd64", "#1 SMP PREEMPT_DYNAMIC Debian 6.1.195-1 (2026-12-16)"));
+    CHECK_FALSE(has_reliable_notifications("6.1.0-39-amd64", "#1 SMP PREEMPT_DYNAMIC Debian 6.1.148-1 (2025-08-26)"));
+    CHECK_FALSE(has_reliable_notifications("6.8.0-200-generic", "#200-Ubuntu SMP"));
+    CHECK_FALSE(has_reliable_notifications("5.14.0-503.el9.x86_64", "#1 SMP"));
+    CHECK_FALSE(has_reliable_notifications("6.13.60", "#1 SMP"));
+    CHECK_FALSE(has_reliable_notifications("", ""));
 }
 
 TEST_CASE("guests give way to an owner that shares a CPU with them, and keep the other CPUs") {

@@ -33,7 +33,7 @@ def check_the_tutorial(lab):
     script = re.sub(r"\bthere\b", "vm2", "".join(blocks))
     script = script.replace("pid=$(", "until omxsup ps | grep -q ' vm2 '; do sleep 1; done\npid=$(", 1)
     said = lab.here.run(lab.account(), script + 'wait $!; echo "the job gave $?"')
-    for line in "^vm1$", "^Added vm2 .* systemd user service", r"^\d+ is home", "^Removed vm2 with key \\w+\\. ", "gave 0$":
+    for line in "^vm1$", "^Added vm2 .* user service", r"^\d+ is home", r"^Removed vm2 with key \w+\. ", "gave 0$":
         expect(re.search(line, said, re.M), f"no line matches {line}:\n{said}")
 
 
@@ -68,10 +68,13 @@ def check_a_home_on_nfs(lab):
     lab.here.run(user, "omxsup cluster init")
     uid = user.removeprefix("user")
     lab.there.run(user, "true")
-    expect(lab.there.call("root", f"pgrep -u {uid} omxsup").returncode == 1, "a login has started another machine's unit")
+    expect(lab.there.call("root", f"pgrep -u {uid} omxsup").returncode == 1,
+           "a login has started another machine's unit")
     expect("Added vm2" in lab.here.run(user, "omxsup cluster add vm2"), "vm2 is not added under its name")
     expect(sorted(names_and_keys(lab, user)) == BOTH, "the machines do not have a key each")
-    await_value(lambda: lab.there.run("root", f"loginctl show-user --value -p State {user}"), "lingering\n".__eq__, "the logout")
+    lab.there.log_out(user)
+    await_value(lambda: lab.there.run("root", f"loginctl show-user --value -p State {user}"), "lingering\n".__eq__,
+                "the logout")
     Job(lab.here, user, "--on vm2").await_place("vm2").finish()
     logs = [lab.here.run(user, f"omxsup cluster logs {name}") for name in BOTH]
     expect("begins" not in logs[0] and "begins" in logs[1], f"the machines do not have a log each: {logs}")
@@ -137,13 +140,16 @@ def check_a_user_service_yields_and_reboots(lab):
     lab.cluster(user)
     jobs = pinned_guests(lab, user)
     measure_owners_share(lab, user, "under a user service")
-    lab.there.run("root", "mkdir -p /etc/systemd/system/user@.service.d; printf '[Service]\\nDelegate=\\nDelegate=pids "
-                          "memory\\nCPUWeight=100\\nTimeoutStopSec=15\\n' >/etc/systemd/system/user@.service.d/lab.conf")
-    lab.undo(lab.there, "rm /etc/systemd/system/user@.service.d/lab.conf; systemctl daemon-reload")
+    # Users share the CPU evenly, and systemd delegates as before version 252.
+    for unit, lines in (("user-.slice", "[Slice] CPUWeight=100"),
+                        ("user@.service", "[Service] Delegate= Delegate=pids Delegate=memory TimeoutStopSec=15")):
+        directory = f"/etc/systemd/system/{unit}.d"
+        lab.there.run("root", f"set -f; mkdir -p {directory}; printf '%s\\n' {lines} >{directory}/lab.conf")
+        lab.undo(lab.there, f"rm {directory}/lab.conf; systemctl daemon-reload")
     survive_a_reboot(lab, user, jobs)
     expect("(memory, pids)" in lab.here.run(user, "omxsup cluster logs vm2"), "the CPU controller is still delegated")
     jobs = pinned_guests(lab, user)
-    measure_owners_share(lab, user, "under a user service without the CPU controller")
+    measure_owners_share(lab, "root", "under a user service without the CPU controller")
     for job in jobs:
         job.finish()
     said = lab.there.run(user, "omxsup doctor")
@@ -185,7 +191,7 @@ def check_add_says_what_is_in_the_way(lab):
     user = lab.account()
     lab.here.run(user, "omxsup cluster init")
     lab.undo(lab.there, "nft flush ruleset; sysctl user.max_user_namespaces=10000")
-    wall = "nft 'add table inet lab; add chain inet lab in { type filter hook input priority 0; }; add rule inet lab in "
+    wall = "nft 'add table ip lab; add chain ip lab in { type filter hook input priority 0; }; add rule ip lab in "
     obstacles = {wall + "tcp dport 7117 drop'": "TCP port 7117", wall + "udp dport 7117 drop'": "UDP port 7117",
                  "sysctl user.max_user_namespaces=0": "namespace"}
     for obstacle, words in obstacles.items():
@@ -200,7 +206,8 @@ def check_add_says_what_is_in_the_way(lab):
     expect("TCP port 7117" in lab.here.run(user, "omxsup nodes"), "`nodes` does not show the firewall")
     lab.there.run("root", "nft flush ruleset; sysctl user.max_user_namespaces=0")
     lab.there.run(user, "systemctl --user restart omxsup-cluster")
-    await_value(lambda: lab.here.run(user, "omxsup nodes"), lambda said: "sandbox" in said, "`nodes` to show the obstacle")
+    await_value(lambda: lab.here.run(user, "omxsup nodes"), lambda said: "sandbox" in said,
+                "`nodes` to show the obstacle")
     lab.there.run("root", "sysctl user.max_user_namespaces=10000")
     lab.await_nodes(user, BOTH)
 
@@ -211,7 +218,8 @@ def check_the_installed_program_is_used(lab):
     user = lab.account()
     lab.cluster(user)
     lab.here.run(user, "omxsup run --on ssh://vm2 true")
-    unit = lab.there.run(user, "systemctl --user cat omxsup-cluster; ls -d .cache/omxsup .local/lib 2>/dev/null || true")
+    unit = lab.there.run(user,
+                         "systemctl --user cat omxsup-cluster; ls -d .cache/omxsup .local/lib 2>/dev/null || true")
     expect('ExecStart="/usr/bin/omxsup"' in unit and not re.search(r"^\.(cache|local)", unit, re.M), unit)
 
 
@@ -219,8 +227,9 @@ def check_a_home_that_sleeps(lab):
     user = lab.account()
     lab.cluster(user)
     # The node takes home for silent after 20 s instead of three minutes.
-    lab.there.run(user, "printf 'omxsup options 1\\n--patience=20\\n' | install -m 600 /dev/stdin .config/omxsup/options; "
-                        "systemctl --user restart omxsup-cluster")
+    lab.there.run(user,
+                  "printf 'omxsup options 1\\n--patience=20\\n' | install -m 600 /dev/stdin .config/omxsup/options; "
+                  "systemctl --user restart omxsup-cluster")
     lab.await_nodes(user, BOTH)
     job = Job(lab.here, user, "--on vm2 --grace 10").await_place("vm2")
     lab.here.sleep(60)

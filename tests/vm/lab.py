@@ -71,6 +71,9 @@ class Lab:
         while self.undoing:
             machine, script = self.undoing.pop()
             machine.call("root", "set +e; " + script)
+        for machine in self.machines:
+            for user in machine.users - {"root"}:
+                machine.log_out(user)
 
     def await_nodes(self, user, names, omxsup="omxsup"):
         def usable():

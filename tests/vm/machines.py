@@ -46,15 +46,17 @@ class Network:
 
 class Machine:
     def __init__(self, number, image, network, directory):
-        self.number, self.image, self.network, self.emulator = number, image, network, None
+        self.number, self.image, self.network, self.emulator, self.users = number, image, network, None, set()
         self.name, self.address = f"vm{number}", address_of(number)
         self.disk, self.monitor, self.console = (directory / f"{self.name}.{end}" for end in ("qcow2", "socket", "log"))
         self.kernel = image.kernels()[0 if number == 1 else -1]
-        subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", image.disk, self.disk], check=True)
+        subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", image.disk, self.disk],
+                       check=True)
 
     def power_on(self, cpu):
         self.emulator = subprocess.Popen(
-            [*self.network.inside, "setpriv", "--pdeathsig=KILL", "qemu-system-x86_64", "-nodefaults", "-display", "none",
+            [*self.network.inside, "setpriv", "--pdeathsig=KILL", "qemu-system-x86_64", "-nodefaults", "-display",
+             "none",
              "-accel", "tcg", "-cpu", f"{cpu},check=off", "-m", "2048", "-kernel", self.kernel,
              "-initrd", str(self.kernel).replace("vmlinuz-", "initrd.img-"),
              "-append", f"{KERNEL_OPTIONS} systemd.hostname={self.name}",
@@ -65,6 +67,7 @@ class Machine:
             stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def power_off(self):
+        self.log_out()
         if self.emulator:
             self.emulator.kill()
             self.emulator.wait()
@@ -72,7 +75,8 @@ class Machine:
     def boot_id(self):
         """Empty until users can log in."""
         expect(self.emulator.poll() is None, f"the emulator of {self.name} has ended; see {self.console}")
-        return self.call("root", "test ! -e /run/nologin && cat /proc/sys/kernel/random/boot_id", connect_s=10).stdout
+        return self.call("root", "test ! -e /run/nologin && cat /proc/sys/kernel/random/boot_id", ConnectTimeout=10,
+                         ControlPath="none").stdout
 
     def await_boot(self, former=""):
         await_value(self.boot_id, lambda now: now not in ("", former), f"{self.name} to boot", 600)
@@ -80,6 +84,7 @@ class Machine:
     def reboot(self):
         former = self.boot_id()
         self.call("root", "systemctl reboot")
+        self.log_out()
         self.await_boot(former)
 
     def sleep(self, seconds):
@@ -91,24 +96,36 @@ class Machine:
             monitor.sendall(b"cont\n")
             await_value(self.boot_id, bool, f"{self.name} to wake")
 
-    def call(self, user, script, stdin=subprocess.DEVNULL, connect_s=PATIENCE_S):
+    def _ssh(self, user, **options):
         options = {"IdentitiesOnly": "yes", "UserKnownHostsFile": self.image.known_hosts, "UpdateHostKeys": "no",
-                   "BatchMode": "yes", "ConnectTimeout": connect_s, "ServerAliveInterval": 30}
-        return subprocess.run([*self.network.inside, "ssh", "-F", "none", "-i", self.image.key,
-                               *(f"-o{name}={value}" for name, value in options.items()), f"{user}@{self.address}",
-                               "bash -lec " + shlex.quote(script)],
+                   "BatchMode": "yes", "ConnectTimeout": PATIENCE_S, "ControlMaster": "auto", "ControlPersist": 300,
+                   "ControlPath": f"{self.monitor}.%r", **options}
+        return [*self.network.inside, "ssh", "-F", "none", "-i", self.image.key,
+                *(f"-o{name}={value}" for name, value in options.items()), f"{user}@{self.address}"]
+
+    def call(self, user, script, stdin=subprocess.DEVNULL, **options):
+        """A user stays logged in until `log_out`, because a login takes seconds."""
+        self.users.add(user)
+        return subprocess.run([*self._ssh(user, **options), "bash -lec " + shlex.quote(script)],
                               stdin=stdin, capture_output=True, text=True, errors="replace", timeout=3 * PATIENCE_S)
+
+    def log_out(self, *users):
+        for user in users or tuple(self.users):
+            subprocess.run([*self._ssh(user), "-Oexit"], capture_output=True, check=False)
+            self.users.discard(user)
 
     def run(self, user, script, **how):
         """Returns what the script prints. It has to succeed."""
         done = self.call(user, script, **how)
-        expect(done.returncode == 0, f"{user}@{self.name}: `{script}` gave {done.returncode}:\n{done.stdout}{done.stderr}")
+        expect(done.returncode == 0,
+               f"{user}@{self.name}: `{script}` gave {done.returncode}:\n{done.stdout}{done.stderr}")
         return done.stdout
 
     def refused(self, user, script):
         """Returns the message of a command that has to exit with status 125."""
         done = self.call(user, script)
-        expect(done.returncode == 125, f"{user}@{self.name}: `{script}` gave {done.returncode}:\n{done.stdout}{done.stderr}")
+        expect(done.returncode == 125,
+               f"{user}@{self.name}: `{script}` gave {done.returncode}:\n{done.stdout}{done.stderr}")
         return done.stderr
 
     def put(self, path, destination):
