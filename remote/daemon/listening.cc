@@ -17,7 +17,7 @@ bool udp_port_is_free(int listener) {
     Endpoint own{.name = {}, .bytes = sizeof own.name};
     if (getsockname(listener, reinterpret_cast<sockaddr*>(&own.name), &own.bytes) != 0) return true;
     UniqueFd probe(socket(own.family(), SOCK_DGRAM | SOCK_CLOEXEC, 0));
-    return bind(probe.get(), own.get(), own.bytes) == 0 || errno != EADDRINUSE;
+    return probe.get() < 0 || bind(probe.get(), own.get(), own.bytes) == 0 || errno != EADDRINUSE;
 }
 
 }  // namespace

@@ -1,5 +1,6 @@
 #include "supervisor/admin/systemd_unit.h"
 
+#include <cmath>
 #include <fstream>
 #include <map>
 #include <sstream>

@@ -69,7 +69,8 @@ int join_and_run_node(const NodeOptions& given) {
     }
     if (!o) return exit_status_after(o.error());
     auto store = KeyStore::of_user();
-    auto joined = o->token ? join_with_token(store, o->join, *o->token, o->name, worth_storing(given.words)) : Status();
+    const auto& token = o->token;
+    auto joined = token ? join_with_token(store, o->join, *token, o->name, worth_storing(given.words)) : Status();
     auto options = joined ? with_stored_options(given, store) : std::unexpected(joined.error());
     return options ? node_main(*options) : exit_status_after(options.error());
 }
