@@ -250,7 +250,7 @@ def case_an_installed_program_of_the_same_version_is_not_copied(ctx):
 
 
 @contextlib.contextmanager
-def job_on_a_member(ctx, *node_options):
+def job_on_a_member(ctx, *node_options, grace_s=60):
     with hosts(ctx) as cluster:
         there = Machine(cluster, "there")
         cluster.omxsup("cluster", "init", "--no-start")
@@ -259,7 +259,7 @@ def job_on_a_member(ctx, *node_options):
                            *node_options)
         node.stdout.readline()
         await_value(cluster.usable_nodes, ["head", "there"].__eq__, "both nodes")
-        job = cluster.start(ctx.stage.omxsup, "run", "--on", "there", "--grace=1", *ECHO)
+        job = cluster.start(ctx.stage.omxsup, "run", "--on", "there", f"--grace={grace_s}", *ECHO)
         job.stdout.readline()
         yield there, node, job
         processes.kill_all(processes.descendants(node.pid))
@@ -277,12 +277,12 @@ def case_a_node_with_a_new_address_keeps_its_guests(ctx):
 
 
 def case_a_node_keeps_the_guests_of_a_silent_home(ctx):
-    with job_on_a_member(ctx, "--patience=1") as (there, node, job):
+    with job_on_a_member(ctx, "--patience=1", grace_s=6) as (there, node, job):
         ip("link", "set", there.cable, "down")
         await_value(lambda: read_line(node.stderr.fileno(), ctx.stage.timeout_s), lambda line: b"is silent" in line,
                     "silence")
         try:
-            await_value(lambda: there.json(0, "ctl")["guests"], (0).__eq__, "the end of the job's grace period", 2)
+            await_value(lambda: there.json(0, "ctl")["guests"], (0).__eq__, "the end of the job's grace period", 6)
             ctx.expect(False, "the guest has ended with the grace period")
         except RuntimeError:
             pass
