@@ -268,7 +268,7 @@ CLI::App* add_cluster(CLI::App& app, Parsed& p) {
     action("list", Action::list, "Show the members that this machine knows of")->add_flag("--json", o.json, "Print JSON");
     auto remove = action("remove", Action::remove, "Revoke a member's key; processes that are on it end");
     remove->add_option("MEMBER", o.machines, "Its name or key")->required()->expected(1);
-    remove->add_flag("--drain", o.drain, "First send its guests away and bring its own processes home, so that none ends");
+    remove->add_flag("--drain", o.drain, "First send its guests away and, without --system, bring its own processes home");
     remove->add_flag("--force", o.force, "Do not ask before guests are ended");
     action("leave", Action::leave, "Stop this machine's node and delete its keys")
         ->add_flag("--force", o.force, "Even if the cluster key is here");

@@ -65,10 +65,19 @@ Status remove_member(const KeyStore& store, const ClusterOptions& o) {
     if (!member) return std::unexpected(member.error());
     if (admin->is_this_machine(*member))
         return fail("that is this machine, which has the cluster key; see `omxsup cluster leave`");
+    bool asks = !o.force && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
+    // The service's account may steer no user's processes.
+    if (o.drain && o.system) {
+        print_to_stderr(
+            "omxsup: processes that users of {} have on other nodes end, unless root runs `omxsup ctl bring` there "
+            "first\n",
+            member->name);
+        if (asks && !is_confirmed("Drain and remove it now?")) return fail(member->name + " stays a member");
+    }
     if (o.drain) OMX_TRY(drain_member(*admin, *member));
     auto guests = guests_on(*admin, *member);
     auto counted = fmt::format("{} guest{}", guests, guests == 1 ? "" : "s");
-    if (guests > 0 && !o.force && isatty(STDIN_FILENO) && isatty(STDERR_FILENO) &&
+    if (guests > 0 && asks &&
         !is_confirmed(
             fmt::format("this ends {} on {}, which --drain would save. Remove it now?", counted, member->name)))
         return fail(member->name + " stays a member");

@@ -15,7 +15,7 @@ from harness.member import Member
 from harness.ssh import SshHost
 from secure_links import SAMPLES, expect_job, hosts, ssh_machine
 from ssh_nodes import ECHO, expect_echo, start_echo
-from system_service import add_ssh
+from system_service import add_ssh, two_machines
 from terminal import Terminal
 
 
@@ -79,6 +79,17 @@ def case_removing_a_member_tells_of_its_guests_or_drains_it(ctx):
     ctx.expect("which ends 1 guest there" in head.omxsup("cluster", "remove", "other"), "the guest is not mentioned")
     ctx.expect(job.wait(ctx.stage.timeout_s) == 125, "the guest of a removed node goes on")
     job.communicate()
+
+
+def case_draining_a_system_service_warns_of_its_users_processes(ctx):
+    with two_machines(ctx) as (here, there):
+        job = here.start(61001, "omxsup", "run", "--on", "there", *ECHO)
+        job.stdout.readline()
+        status, _, err = here.call(0, "omxsup", "cluster", "remove", "--system", "--drain", "there")
+        ctx.expect(status == 0 and "users of there have on other nodes end" in err, f"{status} {err!r}")
+        has_survived(ctx, job)
+        there.omxsup(0, "cluster", "leave", "--system")
+        here.omxsup(0, "cluster", "leave", "--system", "--force")
 
 
 def case_a_removed_machine_joins_again_with_a_new_token(ctx):
