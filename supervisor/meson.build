@@ -32,6 +32,11 @@ supervisor_sources = [
   'mm/copy_guard.cc', 'mm/deputy_mappings.cc', 'mm/file_recalls.cc', 'mm/large_mappings.cc', 'mm/memory_checks.cc',
   'mm/remap.cc', 'mm/room_waits.cc', 'mm/shared_mappings.cc',
   'wide/initial_stack.cc', 'wide/wide_files.cc', 'wide/wide_programs.cc',
+  'protection/call_classes.cc', 'protection/call_guard.cc', 'protection/carried_calls.cc', 'protection/checkpoint.cc',
+  'protection/file_changes.cc', 'protection/held_output.cc', 'protection/machine_ledger.cc', 'protection/page_store.cc',
+  'protection/private_files.cc', 'protection/protections.cc', 'protection/undo_log.cc',
+  'recovery/checkpoint_planner.cc', 'recovery/checkpointer.cc', 'recovery/descriptor_rollback.cc',
+  'recovery/first_checkpoints.cc', 'recovery/protection_reporter.cc', 'recovery/recovery.cc',
   'syscalls/not_begun.cc', 'syscalls/one_way_calls.cc', 'syscalls/syscall_server.cc',
   'signals/signal_router.cc', 'signals/wait_time_outs.cc', 'signals/woken.cc',
   'lifecycle/debuggers.cc', 'lifecycle/deputy_stops.cc', 'lifecycle/detacher.cc', 'lifecycle/exec_again.cc',
@@ -39,7 +44,7 @@ supervisor_sources = [
   'lifecycle/handed_process.cc', 'lifecycle/handovers.cc', 'lifecycle/proc_readers.cc', 'lifecycle/usage_watch.cc',
   'lifecycle/libuv_rings.cc', 'lifecycle/losses.cc', 'lifecycle/program_start.cc', 'lifecycle/termination.cc', 'lifecycle/undo.cc',
   'migration/asked_home.cc', 'migration/borrowed.cc', 'migration/company.cc', 'migration/cores.cc',
-  'migration/deferred_work.cc', 'migration/emptying.cc', 'migration/incoming_migration.cc',
+  'migration/deferred_work.cc', 'migration/descriptor_inbox.cc', 'migration/emptying.cc', 'migration/incoming_migration.cc',
   'migration/incoming_precopy.cc', 'migration/outgoing_migration.cc', 'migration/pages.cc', 'migration/parts.cc',
   'migration/precopy.cc', 'migration/relay_migration.cc', 'migration/state_home.cc', 'migration/stays.cc',
   'migration/thread_restorer.cc', 'migration/timers.cc',
@@ -57,10 +62,10 @@ supervisor_sources = [
   'mount/file_node.cc', 'mount/file_operations.cc', 'mount/inode_table.cc', 'mount/mount_command.cc',
   'mount/mounted_nodes.cc', 'mount/name_operations.cc', 'mount/mount_lease.cc', 'mount/retried_calls.cc',
   'cli/attach.cc', 'cli/cluster_command.cc', 'cli/command.cc', 'cli/migrate.cc', 'cli/nodes_command.cc', 'cli/ps.cc',
-  'cli/process_rows.cc', 'cli/run.cc', 'cli/why_command.cc',
+  'cli/process_rows.cc', 'cli/protection_text.cc', 'cli/run.cc', 'cli/why_command.cc',
   'tools/background_command.cc', 'tools/completion.cc', 'tools/ctl_command.cc', 'tools/events_command.cc',
   'tools/library_requests.cc', 'tools/lock_command.cc', 'tools/policy_command.cc', 'tools/screen.cc',
-  'tools/add_command.cc', 'tools/order_commands.cc', 'tools/top_command.cc', 'tools/top_view.cc']
+  'tools/add_command.cc', 'tools/checkpoint_command.cc', 'tools/order_commands.cc', 'tools/top_command.cc', 'tools/top_view.cc']
 # Each folder is compiled as one unit (docs/architecture.md).
 folders = {}
 foreach source : supervisor_sources

@@ -57,6 +57,7 @@ void apply(const PolicySetting& setting, uint32_t uid, ProgramRules& rules) {
     if (key == "prefer-nodes") placement.preferred = setting.words;
     if (key == "bound") placement.bound = setting.words.at(0) == "cpu" ? Bound::cpu : Bound::io;
     if (key == "lost") rules.dies_when_lost = setting.words.at(0) == "kill";
+    if (key == "recover") rules.recover = recover_mode_named(setting.words.at(0));
     if (key == "wide") rules.is_wide = setting.number && rules.is_wide != false;
     if (key == "max-processes-away") placement.budgets.push_back({.id = budget_id(), .processes = setting.number});
     if (key == "max-memory-away") placement.budgets.push_back({.id = budget_id(), .bytes = setting.number});
@@ -85,8 +86,11 @@ uint64_t Confinement::fingerprint() const {
 
 ProgramRules rules_for(const Policy& policy, const ProgramName& program, uint32_t uid) {
     ProgramRules rules;
-    for (const auto* layer : policy.layers())
+    for (const auto* layer : policy.layers()) {
+        if (const auto* setting = layer->top.find("recover")) apply(*setting, uid, rules);
         for (const auto* setting : settings_for(*layer, program)) apply(*setting, uid, rules);
+        if (layer == &policy.admin) rules.forbids_checkpoints = rules.recover == RecoverMode::off;
+    }
     if (!policy.mistake.empty()) rules.placement.stays = "its policy has a mistake: " + policy.mistake;
     return rules;
 }

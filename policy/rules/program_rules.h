@@ -2,6 +2,7 @@
 #pragma once
 #include "policy/rules/policy.h"
 #include "protocol/cluster/placement_rules.h"
+#include "protocol/recovery/recover_mode.h"
 
 namespace omx {
 
@@ -23,6 +24,8 @@ struct ProgramRules {
     PlacementRules placement;
     Confinement confinement;
     bool dies_when_lost = false;
+    RecoverMode recover = RecoverMode::unset;
+    bool forbids_checkpoints = false;           // The administrator's "off" cannot be overridden.
     std::optional<bool> is_wide;                // Empty: as its parent is.
     std::vector<const PolicySetting*> applied;  // They point into the policy.
 };

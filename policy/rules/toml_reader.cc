@@ -86,8 +86,9 @@ Status read_value(const toml::node& value, const PolicyKey& key, PolicySetting& 
 
 Status read_setting(const toml::key& typed, const toml::node& value, PolicyTable table, PolicySection& section) {
     auto name = name_of(typed);
-    const auto* key = find_policy_key(name);
-    if (!key || key->table != table) return unknown_key(typed, table);
+    auto keys = policy_keys();
+    auto key = std::ranges::find_if(keys, [&](const auto& each) { return each.name == name && each.table == table; });
+    if (key == keys.end()) return unknown_key(typed, table);
     if (const auto* other = section.find(name))
         return wrong(typed.source(), fmt::format("{} is also set in line {}", name, other->line));
     auto [line, column] = value.source().begin;

@@ -189,7 +189,7 @@ struct DaemonMessage {
     static constexpr uint16_t kVersion = 2;
     std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation, NodeCommand, NodeStatus,
                  MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded, DataTraffic, TrafficQuery,
-                 SlotRequest, SlotGrant, TaskPlaced, MembersQuery, MemberList>
+                 SlotRequest, SlotGrant, TaskPlaced, MembersQuery, MemberList, ProtectionReport>
         body;
 
     void encode(Writer&) const;

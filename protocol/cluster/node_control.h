@@ -54,6 +54,8 @@ struct NodeStatus {
 struct MoveEvent {
     // In `to`. Then `reason` is the command line, and `error` the cause. Older releases show that as a failed move.
     static constexpr const char* kLost = "(lost)";
+    // In `to`. The process has been restored at home from a checkpoint.
+    static constexpr const char* kRecovered = "(recovered)";
     int32_t pid = 0;
     std::string program, from, to, reason;
     std::string error;  // Empty: the process has moved.
@@ -62,6 +64,17 @@ struct MoveEvent {
     OMX_FIELDS(pid, program, from, to, reason, error, unix_ms, uid)
 
     [[nodiscard]] bool is_loss() const { return to == kLost; }
+    [[nodiscard]] bool is_recovery() const { return to == kRecovered; }
+};
+
+// Supervisor to daemon, for the metrics: its guests whose recovery is not off. It holds until the next one, or until
+// the connection ends.
+struct ProtectionReport {
+    uint32_t protected_count = 0;
+    float oldest_s = 0;  // The age of the oldest checkpoint that protects one.
+    uint64_t stored_bytes = 0;
+    std::vector<std::string> exposing_calls;  // One for each exposed guest. Empty if no call has exposed it.
+    OMX_FIELDS(protected_count, oldest_s, stored_bytes, exposing_calls)
 };
 
 // Answered by an EventList, and by another for each event while the connection lasts.

@@ -54,6 +54,12 @@ constexpr Transition kTransitions[] = {
     {relay, transferring, aborting},
     {relay, aborting, aborting},
 
+    // A checkpoint ends like an aborted migration, whether or not it was stored.
+    {checkpoint, dumping, transferring},
+    {checkpoint, dumping, aborting},
+    {checkpoint, transferring, aborting},
+    {checkpoint, aborting, aborting},
+
     {source, freezing, dumping},
     {source, dumping, mapping},
     {source, mapping, transferring},
@@ -68,7 +74,7 @@ MigrationPhase first_phase(MigrationKind kind) {
 }  // namespace
 
 std::string_view name(MigrationKind kind) {
-    constexpr std::array kNames{"outgoing", "incoming", "relay", "source"};
+    constexpr std::array kNames{"outgoing", "incoming", "relay", "checkpoint", "source"};
     return kNames.at(std::to_underlying(kind));
 }
 

@@ -9,10 +9,11 @@
 namespace omx {
 
 enum class MigrationKind : uint8_t {
-    outgoing,  // From home to a node, as home sees it.
-    incoming,  // From a node to home, as home sees it.
-    relay,     // From one node to another, as home sees it.
-    source,    // Away from a node, as that node sees it.
+    outgoing,    // From home to a node, as home sees it.
+    incoming,    // From a node to home, as home sees it.
+    relay,       // From one node to another, as home sees it.
+    checkpoint,  // A guest is dumped and stays on its node, as home sees it.
+    source,      // Away from a node, as that node sees it.
 };
 
 // In the order in which they occur, so that they can be compared. Each kind skips some.

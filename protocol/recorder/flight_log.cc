@@ -32,7 +32,7 @@ constexpr std::array kNames{
     "stop.clone",      "stop.exec",     "stop.exit",      "stop.seccomp",     "stop.interrupt",
     "stop.syscall",    "stop.trap",     "stop.gone",      "migration.commit", "handover",
     "stop.signal",     "frame",         "outgoing",       "incoming",         "relay",
-    "source"};
+    "checkpoint",      "source"};
 static_assert(kNames.size() == std::to_underlying(FlightEvent::source) + 1);
 
 // Empty if the detail has no name. A crashed worker may have left any bytes, so nothing is trusted.

@@ -60,6 +60,7 @@ enum class FlightEvent : uint8_t {
     outgoing,
     incoming,
     relay,
+    checkpoint,
     source,
 };
 

@@ -202,6 +202,7 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::delegation: return "delegation";
         case FrameType::mapping: return "mapping";
         case FrameType::files: return "files";
+        case FrameType::checkpoint: return "checkpoint";
         case FrameType::stays: return "stays";
         case FrameType::held: return "held";
         case FrameType::to_come: return "to_come";

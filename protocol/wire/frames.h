@@ -81,6 +81,7 @@ enum class FrameType : uint16_t {
     delegation = 71,  // both ways: messages about descriptors that the node serves (protocol/delegation/messages.h)
     mapping = 72,     // both ways: messages about shared mappings (protocol/delegation/mapping_messages.h)
     files = 73,       // between a mount and a node's file server (protocol/files/requests.h)
+    checkpoint = 74,  // both ways, and to a command: messages about checkpoints (protocol/recovery/messages.h)
     // Between a supervisor and the commands that ask it for something (supervisor/control/control.h), on one machine:
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is

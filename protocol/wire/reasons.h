@@ -8,6 +8,12 @@ namespace omx {
 constexpr std::string_view kMovesOn = "it goes to another node";
 inline bool asks_for_relay(std::string_view reason) { return reason == kMovesOn; }
 
+// The guest is frozen and dumped, and then goes on where it is.
+constexpr std::string_view kTakesCheckpoint = "a checkpoint is taken";
+inline bool asks_for_checkpoint(std::string_view reason) { return reason == kTakesCheckpoint; }
+// It takes no other process along, and its memory does not replace its deputy's.
+inline bool leaves_alone(std::string_view reason) { return asks_for_relay(reason) || asks_for_checkpoint(reason); }
+
 // A guest that leaves with this in its reason stays at home, with all that it starts.
 constexpr std::string_view kTooManyProcesses = "the node's limit of processes is reached";
 

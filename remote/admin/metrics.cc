@@ -1,6 +1,9 @@
 #include "remote/admin/metrics.h"
 
+#include "protocol/syscalls/table.h"
+
 #include <algorithm>
+#include <map>
 
 namespace omx {
 namespace {
@@ -10,6 +13,9 @@ std::string label_value(std::string_view text) {
     for (char c : printable(text)) escaped.append(c == '"' || c == '\\' ? "\\" : "").push_back(c);
     return escaped;
 }
+
+// Any local user can send a report, and must not be able to invent labels.
+bool is_call_name(std::string_view text) { return !text.empty() && std::ranges::count(rows(), text, &Row::name) > 0; }
 
 }  // namespace
 
@@ -27,6 +33,28 @@ std::string metrics_text(const NodeStatus& status, const NodeFigures& figures) {
     add("moves_total", figures.moved, "Moves of processes whose home this is.");
     add("failed_moves_total", figures.failed, "Such moves that have failed.");
     add("moves_in_progress", status.moves, "Moves that the balancer has under way.");
+    add("recoveries_total", figures.recovered, "Processes of this home that were restored from a checkpoint.");
+    add("lost_processes_total", figures.lost, "Processes of this home that were lost with their node.");
+    uint64_t protected_count = 0, exposed_count = 0, stored_bytes = 0;
+    float oldest_s = 0;
+    std::map<std::string, uint64_t> by_call;
+    for (const auto& report : figures.protection) {
+        protected_count += report.protected_count;
+        exposed_count += report.exposing_calls.size();
+        stored_bytes += report.stored_bytes;
+        oldest_s = std::max(oldest_s, report.oldest_s);
+        for (const auto& call : report.exposing_calls) by_call[is_call_name(call) ? call : "other"]++;
+    }
+    add("protected_processes", protected_count, "Processes of this home that would survive the death of their node.");
+    add("exposed_processes", exposed_count, "Those that would not, although their recovery is on.");
+    add("checkpoint_oldest_age_seconds", oldest_s, "The age of the oldest checkpoint that protects one.");
+    add("checkpoint_bytes", stored_bytes, "Disk space that checkpoints take here.");
+    if (!by_call.empty())
+        text +=
+            "# HELP omxsup_exposing_calls Exposed processes, by the call that has exposed them.\n# TYPE "
+            "omxsup_exposing_calls gauge\n";
+    for (const auto& [call, count] : by_call)
+        text += fmt::format("omxsup_exposing_calls{{call=\"{}\"}} {}\n", call, count);
     if (figures.nodes.empty()) return text;
     const auto& own = figures.nodes.front();
     add("cpus", own.cpus, "CPUs that this node lends.");

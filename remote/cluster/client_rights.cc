@@ -34,8 +34,9 @@ DaemonMessage ClientRights::restricted(uid_t user, DaemonMessage message) const 
     } else if (auto* query = std::get_if<WhyQuery>(&message.body)) {
         if (is_foreign(query->pid)) query->pid = 0;
     } else if (const auto* event = std::get_if<MoveEvent>(&message.body)) {
-        // A lost process may have been reaped by now.
-        if (event->is_loss() ? is_foreign(event->pid) : owner_of_(event->pid) != user) return {Proposal{}};
+        // A lost process may have been reaped by now, and so may a recovered one.
+        if (event->is_loss() || event->is_recovery() ? is_foreign(event->pid) : owner_of_(event->pid) != user)
+            return {Proposal{}};
     } else if (const auto* outcome = std::get_if<MoveOutcome>(&message.body)) {
         if (auto move = moves_.find(outcome->move); move == moves_.end() || move->second != user) return {Proposal{}};
     }

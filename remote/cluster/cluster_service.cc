@@ -30,6 +30,7 @@ ClusterService::ClusterService(const NodeOptions& options, Loop& loop, Sessions 
                [this](ClientId client) {
                    member_.balancer().on_disconnect(client);
                    events_.forget(client);
+                   protection_.erase(client);
                }),
       member_({new_node_id(), describe_this_node(options), fmt::format("user {}", geteuid())},
               hooks(describe_this_node(options))) {}
@@ -137,8 +138,10 @@ void ClusterService::reconfigure() { member_.set_description(describe_this_node(
 
 std::string ClusterService::metrics() {
     auto list = meter_ ? member_.nodes(monotonic_seconds()) : NodeList();
-    return metrics_text(command("status", true),
-                        {std::move(list.nodes), memory_().available, events_.moved(), events_.failed()});
+    NodeFigures figures{std::move(list.nodes), memory_().available, events_.moved(),
+                        events_.failed(),      events_.recovered(), events_.lost()};
+    for (const auto& [client, report] : protection_) figures.protection.push_back(report);
+    return metrics_text(command("status", true), figures);
 }
 
 NodeStatus ClusterService::command(std::string_view verb, bool is_owner) {
@@ -152,10 +155,14 @@ void ClusterService::note_event(MoveEvent event) {
     events_.add(std::move(event));
 }
 
-void ClusterService::note_loss(MoveEvent event, uid_t reporter) {
+void ClusterService::note_outcome(MoveEvent event, uid_t reporter) {
     event.uid = owner_of_process(event.pid).value_or(reporter);
-    node_log(fmt::format("process {} ({}) of user {} was lost on {}, and its output files may be incomplete: {}",
-                         event.pid, event.reason, event.uid, event.from, event.error));
+    if (event.is_recovery())
+        node_log(fmt::format("process {} ({}) of user {} was recovered: {}", event.pid, event.program, event.uid,
+                             event.reason));
+    else
+        node_log(fmt::format("process {} ({}) of user {} was lost on {}, and its output files may be incomplete: {}",
+                             event.pid, event.reason, event.uid, event.from, event.error));
     events_.add(std::move(event));
 }
 
@@ -172,7 +179,9 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
     if (const auto* order = std::get_if<NodeCommand>(&message.body)) {
         clients_.send(client, {command(order->verb, is_owner)});
     } else if (const auto* event = std::get_if<MoveEvent>(&message.body)) {
-        event->is_loss() ? note_loss(*event, user) : note_event(*event);
+        event->is_loss() || event->is_recovery() ? note_outcome(*event, user) : note_event(*event);
+    } else if (const auto* protection = std::get_if<ProtectionReport>(&message.body)) {
+        protection_[client] = *protection;
     } else if (std::holds_alternative<EventsQuery>(message.body)) {
         events_.follow(client, is_owner ? std::nullopt : std::optional(user));
     } else if (const auto* report = std::get_if<Report>(&message.body)) {

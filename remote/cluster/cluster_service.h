@@ -31,7 +31,8 @@ public:
     std::string metrics();
 
 private:
-    void note_loss(MoveEvent, uid_t reporter);
+    // Of a process whose node has died.
+    void note_outcome(MoveEvent, uid_t reporter);
     Status open_sockets(int listener);
     void activate();
     void tick();
@@ -57,6 +58,7 @@ private:
     std::optional<SeedResolver> seeds_;
     std::optional<Discovery> discovery_;
     Alarm next_tick_{loop_, [this] { tick(); }};
+    std::map<ClientId, ProtectionReport> protection_;
 };
 
 }  // namespace omx

@@ -6,7 +6,7 @@ namespace omx {
 
 void EventLog::add(MoveEvent event) {
     event.unix_ms = std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1);
-    if (!event.is_loss()) (event.error.empty() ? moved_ : failed_)++;
+    (event.is_loss() ? lost_ : event.is_recovery() ? recovered_ : event.error.empty() ? moved_ : failed_)++;
     for (const auto& [client, only] : followers_)
         if (only.value_or(event.uid) == event.uid) send_(client, {EventList{{event}}});
     if (events_.size() == kMaxEvents) events_.pop_front();

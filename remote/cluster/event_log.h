@@ -20,12 +20,14 @@ public:
 
     [[nodiscard]] uint64_t moved() const { return moved_; }
     [[nodiscard]] uint64_t failed() const { return failed_; }
+    [[nodiscard]] uint64_t recovered() const { return recovered_; }
+    [[nodiscard]] uint64_t lost() const { return lost_; }
 
 private:
     Send send_;
     std::deque<MoveEvent> events_;
     std::map<ClientId, std::optional<uid_t>> followers_;
-    uint64_t moved_ = 0, failed_ = 0;
+    uint64_t moved_ = 0, failed_ = 0, recovered_ = 0, lost_ = 0;
 };
 
 }  // namespace omx

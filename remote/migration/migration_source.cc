@@ -33,6 +33,7 @@
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
 #include "remote/base/node_log.h"
+#include "remote/checkpoints/checkpoint_source.h"
 #include "remote/fastpath/call_sites.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/lifecycle/clone_queue.h"
@@ -82,7 +83,7 @@ static void put_sites_back(GuestProcess&);
 static ThreadState state_of(GuestThread&);
 
 void MigrationSource::bring_home(Process& p, const std::string& reason, const std::string& call) {
-    if (p.homing && asks_for_relay(p.homing->reason) && !call.empty()) return turn_home(*p.homing, reason, call);
+    if (p.homing && leaves_alone(p.homing->reason) && !call.empty()) return turn_home(*p.homing, reason, call);
     if (p.homing || p.killed || has_next_program(p.pid)) return;
     std::vector<HomePid> all{p.pid};
     // A parent in vfork can't come to rest before its child is gone; the child brings nobody along, nor is brought.
@@ -99,7 +100,7 @@ void MigrationSource::bring_home(Process& p, const std::string& reason, const st
         }
     auto runs_elsewhere_too = [&](HomePid pid) { return shares_all_memory(*guests_.process(pid)); };
     bool others = std::ranges::any_of(all, runs_elsewhere_too);
-    if (asks_for_relay(reason) && (others || all.size() > 1)) {
+    if (leaves_alone(reason) && (others || all.size() > 1)) {
         p.going_ahead.reset();
         return link_.send(FrameType::stays, 0, ImageDone{p.pid, "it shares memory with another process"});
     }
@@ -109,10 +110,10 @@ void MigrationSource::bring_home(Process& p, const std::string& reason, const st
         auto why = pid == p.pid ? reason : fmt::format("it shares memory with {}: {}", p.pid.value, reason);
         if (each.homing && each.homing->state.phase() != MigrationPhase::freezing) {              // it has left already
             // Or was to go to another node. It won't, as it has company, and comes home then: the others wait for it.
-            if (asks_for_relay(each.homing->reason) && !each.homing->then) each.homing->then.emplace(why, "");
+            if (leaves_alone(each.homing->reason) && !each.homing->then) each.homing->then.emplace(why, "");
             continue;
         }
-        if (each.homing && !asks_for_relay(each.homing->reason)) {
+        if (each.homing && !leaves_alone(each.homing->reason)) {
             each.homing->with = all;
             continue;
         }
@@ -243,7 +244,7 @@ void MigrationSource::begin_on_the_way(Thread& t, uint64_t notification, uint32_
 // A process that a guest on its way home has just made: it shares what its parent shares.
 void MigrationSource::join_homing(Process& parent, Process& child) {
     if (!parent.homing || parent.homing->dies_of || child.lender.value || shared_memory_of(child.pid).empty()) return;
-    if (asks_for_relay(parent.homing->reason)) return;                 // home knows of the child, and has its parent stay
+    if (leaves_alone(parent.homing->reason)) return;                 // home knows of the child, and has its parent stay
     auto all = parent.homing->with;
     all.push_back(child.pid);
     child.homing = std::make_unique<Homing>(Homing{.state{MigrationKind::source, child.pid}});
@@ -315,7 +316,7 @@ void MigrationSource::ask_to_leave(Process& p) {
         auto& h = *each->homing;
         h.state.advance(MigrationPhase::dumping);
         link_.send(FrameType::leave, 0, LeaveFrame{pid, h.reason, h.call, h.dies_of ? h.dies_of->tid : HomeTid(), anonymous_bytes(*each)});
-        if (!setup_.owner.empty()) node_log(fmt::format("process {} of {} leaves: {}", pid.value, setup_.owner, h.reason));
+        if (!setup_.owner.empty() && !asks_for_checkpoint(h.reason)) node_log(fmt::format("process {} of {} leaves: {}", pid.value, setup_.owner, h.reason));
     }
 }
 
@@ -556,7 +557,7 @@ void MigrationSource::on_ready(const ReadyFrame& ready) {
     }
     // One of them may run, and write to what they share at home, before the others' turn comes. Who goes elsewhere goes alone.
     // So does the child of a vfork: home may have dropped its copy long before the parent comes.
-    if (!asks_for_relay(h.reason) && !p->lender.value) leave_out_sent(h.own, h.regions, h.files, shared_sent_);
+    if (!leaves_alone(h.reason) && !p->lender.value) leave_out_sent(h.own, h.regions, h.files, shared_sent_);
     if (h.home) h.home->compare_held(h.own);
     auto pages = PageSource::open(HomeTid(*p->threads.begin()), std::move(h.own));
     if (!pages) return cannot_go_home(*p, pages.error().what);
@@ -581,9 +582,13 @@ void MigrationSource::send_pages() {
         if (p && p->homing && !p->killed && p->homing->state.phase() == MigrationPhase::transferring) {
             auto& way = way_of_pages(*p);
             if (way.queued_bytes() >= kQueueBytes) return;
-            auto sent = send_some(*p->homing->pages, pid, way, FrameType::pages, [&] { tell_what_passed(*p); });
-            if (!sent) cannot_go_home(*p, sent.error().what);
-            else if (!sent->last) return;
+            auto& pages = *p->homing->pages;
+            auto was_last = asks_for_checkpoint(p->homing->reason) ? checkpoints_.send_some(*p, pages) : [&]() -> Result<bool> {
+                auto sent = send_some(pages, pid, way, FrameType::pages, [&] { tell_what_passed(*p); });
+                return sent ? Result<bool>(sent->last) : std::unexpected(sent.error());
+            }();
+            if (!was_last) cannot_go_home(*p, was_last.error().what);
+            else if (!*was_last) return;
             else has_sent_all(*p);
         }
         std::erase(sending_, pid);

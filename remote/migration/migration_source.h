@@ -7,6 +7,7 @@
 
 namespace omx {
 
+class CheckpointSource;
 class CloneQueue;
 class GuestInjector;
 class GuestMappings;
@@ -25,8 +26,8 @@ public:
 
     MigrationSource(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry,
                     GuestClocks& clocks, Keeper& keeper, GuestInjector& injector, Timekeeper& timekeeper,
-                    GuestMappings& mappings, SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals,
-                    CloneQueue& clones, Restorer& restorer)
+                    CheckpointSource& checkpoints, GuestMappings& mappings, SyscallForwarder& forwarder,
+                    SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones, Restorer& restorer)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -36,6 +37,7 @@ public:
           keeper_(keeper),
           injector_(injector),
           timekeeper_(timekeeper),
+          checkpoints_(checkpoints),
           mappings_(mappings),
           forwarder_(forwarder),
           masks_(masks),
@@ -102,6 +104,7 @@ private:
     Keeper& keeper_;
     GuestInjector& injector_;
     Timekeeper& timekeeper_;
+    CheckpointSource& checkpoints_;
     GuestMappings& mappings_;
     SyscallForwarder& forwarder_;
     SignalMasks& masks_;

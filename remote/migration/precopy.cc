@@ -26,7 +26,7 @@ using namespace std::chrono;
 void MigrationSource::begin_way_home(Process& p, const std::string& reason) {
     if (p.going_ahead) return;
     auto lends = [&](auto& other) { return other.second->lender == p.pid; };
-    bool may = setup_.rooms && !p.homing && !p.frozen && !p.lender.value && !shares_all_memory(p) &&
+    bool may = setup_.rooms && !asks_for_checkpoint(reason) && !p.homing && !p.frozen && !p.lender.value && !shares_all_memory(p) &&
                std::ranges::none_of(guests_.processes(), lends);
     auto rooms = may ? rooms_for(p.pid) : std::vector<Room>();
     if (rooms.empty()) return bring_home(p, reason, "");

@@ -20,7 +20,7 @@ Worker::Worker(WorkerSetup setup, Loop& loop, Link& link)
       lazy_files_(link, setup_.lazy_bytes), shared_copies_(link) {
     // The order of their handlers: one-way calls are flushed after the components that queue them.
     enlist(registry_, clones_, read_ahead_, delegations_, fast_path_, remote_accesses_, destination_, one_way_,
-           restorer_, mappings_, timekeeper_, masks_, metadata_, forwarder_);
+           restorer_, mappings_, timekeeper_, masks_, metadata_, forwarder_, checkpoints_);
 }
 
 Worker::~Worker() { end_everything(); }
@@ -101,6 +101,9 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::freeze: return dispatch(f, signals_, &SignalDelivery::on_freeze);
         case FrameType::come: return dispatch(f, source_, &MigrationSource::on_come);
         case FrameType::scheduling: return dispatch(f, signals_, &SignalDelivery::on_scheduling);
+        case FrameType::checkpoint:
+            if (!checkpoints_.on_frame(f.body)) session_.link_ended({"home sent a checkpoint frame that makes no sense", EPROTO});
+            return;
         case FrameType::let_come: return dispatch(f, source_, &MigrationSource::on_let_come);
         case FrameType::stays: return dispatch(f, source_, &MigrationSource::on_stays);
         case FrameType::ready: return dispatch(f, source_, &MigrationSource::on_ready);

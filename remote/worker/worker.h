@@ -4,6 +4,7 @@
 #include <sys/syscall.h>
 
 #include "protocol/event/spin.h"
+#include "remote/checkpoints/checkpoint_source.h"
 #include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/fs/metadata_cache.h"
@@ -89,6 +90,7 @@ private:
          .is_alone = std::bind_front(&FastPath::is_alone, &fast_path_),
          .avoid_lane = avoid_lane,
          .restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); }}};
+    CheckpointSource checkpoints_{link_, guests_, std::bind_front(&MigrationSource::on_come, &source_)};
     NodeProcfs procfs_{link_, guests_, session_,
         {.file_of = std::bind_front(&GuestMappings::file_of, &mappings_)}};
     MetadataCache metadata_{guests_, contents_, one_way_, delegations_,
@@ -118,7 +120,7 @@ private:
     GuestStops stops_{loop_, link_, guests_, registry_, injector_, timekeeper_, read_ahead_, remote_accesses_,
         forwarder_, masks_, signals_, clones_, restorer_, source_};
     MigrationSource source_{setup_, loop_, link_, guests_, registry_, clocks_, keeper_, injector_, timekeeper_,
-        mappings_, forwarder_, masks_, signals_, clones_, restorer_};
+        checkpoints_, mappings_, forwarder_, masks_, signals_, clones_, restorer_};
     MigrationDestination destination_{setup_, loop_, link_, guests_, clocks_, contents_, shared_copies_, keeper_,
         injector_, session_, timekeeper_, mappings_, masks_, signals_, restorer_};
     GuestLimits limits_{setup_, link_, guests_, signals_, restorer_};

@@ -3,6 +3,7 @@
 #pragma once
 #include "protocol/base/monotonic.h"
 #include "protocol/cluster/placement_rules.h"
+#include "protocol/recovery/recover_mode.h"
 
 namespace omx {
 
@@ -19,6 +20,10 @@ struct Steering {
     static constexpr std::string_view kAskAboutSharers = "sharers?";
     // Its programs see the cluster's CPUs. It is not encoded either, and passes only within a job.
     bool is_wide = false;
+    // As given by --recover, and how often it has been recovered. Like the above, they have a question of their own.
+    RecoverMode recover = RecoverMode::unset;
+    uint32_t recoveries = 0;
+    static constexpr std::string_view kAskAboutRecovery = "recover?";
 
     // Programs have phases, so it is tried again after a while.
     void keep_with_sharers() { with_sharers_until = monotonic_seconds() + 300; }
@@ -28,6 +33,7 @@ struct Steering {
     [[nodiscard]] Steering for_child() const {
         auto child = *this;
         child.expected_bytes = 0;
+        child.recoveries = 0;
         return child;
     }
 };

@@ -236,4 +236,13 @@ void DeputyCall::keep(KeptReply reply) {
 
 std::optional<KeptReply> DeputyCall::take_kept() { return std::exchange(kept_, std::nullopt); }
 
+void DeputyCall::roll_back(std::optional<KeptReply> reply) {
+    expect(!has_errand());
+    drop_queued();
+    aside_.reset();
+    held_reply_.reset();
+    if (!is_posted()) abandon();
+    kept_ = std::move(reply);
+}
+
 }  // namespace omx

@@ -95,6 +95,8 @@ public:
     ActiveCall answer();
     void keep(KeptReply);
     std::optional<KeptReply> take_kept();
+    // The guest goes back to a checkpoint. Only a call that is still running stays, and `reply` replaces all else.
+    void roll_back(std::optional<KeptReply> reply);
 
     // Requests that take effect at the thread's next stop.
     void ask_to_leave() { asked_to_leave_ = true; }

@@ -28,6 +28,7 @@ struct Parsed {
     TopOptions top;
     CtlOptions ctl;
     EventsOptions events;
+    CheckpointOptions checkpoint;
     MountOptions mount;
     std::vector<std::string> nodes;      // each may be a list
     bool insecure = false, local_node = false, home = false, json = false, markdown = false;
@@ -83,6 +84,12 @@ void add_patience_option(CLI::App& app, unsigned& seconds) {
     app.add_option("--patience", seconds)->check(CLI::Range(1, 86400))->group("");                     // likewise
 }
 
+void add_recover_option(CLI::App& app, RecoverMode& mode) {
+    app.add_option_function<std::string>("--recover", [&mode](const std::string& word) { mode = recover_mode_named(word); },
+                                         "Survive a node's death by checkpoints: auto (if balanced), always or off (otherwise)")
+        ->transform(CLI::IsMember({"auto", "always", "off"}, CLI::ignore_case).description(""))->type_name("MODE");
+}
+
 void add_grace_option(CLI::App& app, unsigned& seconds) {
     app.add_option("--grace", seconds, "Join a broken link anew for so long (60); 0: don't")
         ->check(CLI::Range(0, 86400))->type_name("SECONDS");
@@ -116,6 +123,7 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
         ->allow_extra_args(false)->type_name("NAME[,NAME...]")->excludes(on, local, home);
     auto cpu = run->add_flag_callback("--cpu-bound", [&] { steering.bound = Bound::cpu; }, "Tell the balancer that it will mostly compute");
     run->add_flag_callback("--io-bound", [&] { steering.bound = Bound::io; }, "Tell the balancer that it will mostly do I/O")->excludes(cpu);
+    add_recover_option(*run, steering.recover);
     add_grace_option(*run, p.run.grace_s);
     add_insecure_flag(*run, p);
     add_richer_cpus_flag(*run, p.run.allows_richer_cpus);
@@ -138,6 +146,7 @@ CLI::App* add_attach(CLI::App& app, Parsed& p) {
     attach->add_flag("--local-node", p.local_node, "Run on a node started on this machine for this job only")
         ->excludes(to);
     attach->add_flag("--family", p.attach.family, "And all its descendants");
+    add_recover_option(*attach, p.attach.job.rules.steering.recover);
     add_grace_option(*attach, p.attach.job.grace_s);
     add_insecure_flag(*attach, p);
     add_richer_cpus_flag(*attach, p.attach.job.allows_richer_cpus);
@@ -226,7 +235,7 @@ CLI::App* add_syscalls(CLI::App& app, Parsed& p) {
 CLI::App* add_ps(CLI::App& app, Parsed& p) {
     auto ps = app.add_subcommand("ps", "Show the processes of running jobs, and where each is");
     ps->add_flag("--json", p.ps.json, "Print JSON");
-    ps->add_flag("-l,--long", p.ps.wide, "Add the user and the state of each process");
+    ps->add_flag("-l,--long", p.ps.wide, "Add the user, the state and the protection of each process");
     ps->add_flag("--guests", p.ps.guests, "Show who runs what on this machine's node instead");
     return ps;
 }
@@ -296,6 +305,13 @@ CLI::App* add_detach(CLI::App& app, Parsed& p) {
     auto detach = app.add_subcommand("detach", "Bring a process of a job home and let go of it");
     detach->add_option("PID", p.move.pid, "Its number, here")->required()->check(is_pid);
     return detach;
+}
+
+CLI::App* add_checkpoint(CLI::App& app, Parsed& p) {
+    auto checkpoint = app.add_subcommand("checkpoint", "Take a checkpoint of a process now, from which it can survive its node");
+    checkpoint->add_option("PID", p.checkpoint.pid, "Its number, here")->required()->check(is_pid);
+    checkpoint->add_flag("--json", p.checkpoint.json, "For programs");
+    return checkpoint;
 }
 
 CLI::App* add_lock(CLI::App& app, Parsed& p) {
@@ -462,7 +478,8 @@ struct {
                            {"detach", add_detach},     {"attach", add_attach},   {"nodes", add_nodes},
                            {"why", add_why},           {"cluster", add_cluster}, {"top", add_top},
                            {"ctl", add_ctl},           {"lock", add_lock},       {"unlock", add_unlock},
-                           {"events", add_events},     {"policy", add_policy},     {"mount", add_mount}};
+                           {"events", add_events},     {"policy", add_policy},     {"mount", add_mount},
+                           {"checkpoint", add_checkpoint}};
 
 std::unexpected<Finished> wrong(std::string what, std::string_view command = {}) {
     for (char& c : what) c = c == '\n' ? ' ' : c;      // one line, whatever CLI11 has to say
@@ -498,6 +515,7 @@ std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
     if (name == "top") return p.top;
     if (name == "mount") return p.mount;
     if (name == "events") return p.events;
+    if (name == "checkpoint") return p.checkpoint;
     if (name == "lock" || name == "unlock") return LockOptions{p.move.pid, name};
     for (auto verb : chosen.get_subcommands()) p.ctl.verb = p.policy.verb = verb->get_name();
     if (name == "ctl") return std::move(p.ctl);

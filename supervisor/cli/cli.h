@@ -23,7 +23,7 @@ struct SyscallsOptions {
 using Invocation =
     std::variant<RunOptions, NodeOptions, DoctorOptions, SyscallsOptions, PsOptions, MoveOptions, AttachOptions,
                  NodesOptions, WhyOptions, ClusterOptions, PolicyOptions, TopOptions, CtlOptions, LockOptions, EventsOptions,
-                 MountOptions>;
+                 MountOptions, CheckpointOptions>;
 
 struct CommandLine {
     Invocation invocation;

@@ -38,6 +38,7 @@ struct Dispatch {
     int operator()(const PolicyOptions& o) const { return policy_main(o); }
     int operator()(const TopOptions& o) const { return top_main(o); }
     int operator()(const CtlOptions& o) const { return ctl_main(o); }
+    int operator()(const CheckpointOptions& o) const { return checkpoint_main(o); }
     int operator()(const LockOptions& o) const { return lock_main(o); }
     int operator()(const EventsOptions& o) const { return events_main(o); }
     int operator()(const MountOptions& o) const { return mount_main(o); }

@@ -6,6 +6,7 @@
 #include "policy/files/accounts.h"
 #include "protocol/base/text.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/cli/protection_text.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/control/control_client.h"
 #include "supervisor/control/control_socket.h"
@@ -92,7 +93,8 @@ PsRows collect_rows(Loop& loop) {
     auto expected = supervised_by(to_ask);
     for (int round = 0; round < kRounds && std::chrono::steady_clock::now() < deadline; round++) {
         for (auto& job : list_jobs(to_ask, loop, deadline)) {
-            for (const auto& placed : job.processes) rows.try_emplace(placed.pid, PsRow{.placed = placed});
+            for (const auto& placed : job.processes)
+                rows.try_emplace(placed.pid, PsRow{.placed = placed, .protection = job.protection_of(placed.pid)});
             jobs.push_back(std::move(job));
         }
         to_ask = successors(rows, jobs, expected, deadline);
@@ -126,10 +128,10 @@ std::string json_of(const PsRows& rows) {
         text += fmt::format(
             R"({}{{"pid": {}, "place": {}, "since_ms": {}, "moves": {}, "cpu_ms": {}, "resident_bytes": {}, )"
             R"("calls": {}, "calls_s": {}, "why": {}, "program": {}, "user": {}, "uid": {}, "state": {}, )"
-            R"("locked": {}}})",
+            R"("locked": {}, {}}})",
             text.size() > 1 ? ",\n  " : "\n  ", pid.value, json_string(p.place), p.since_ms, p.moves, p.cpu_ms,
             p.resident_bytes, p.calls, p.calls_s, json_string(p.why), json_string(p.program), json_string(row.user),
-            row.uid, json_string(row.state), p.locked);
+            row.uid, json_string(row.state), p.locked, protection_as_json(p, row.protection));
     }
     return text + "\n]";
 }

@@ -2,6 +2,7 @@
 #pragma once
 #include <map>
 
+#include "protocol/recovery/messages.h"
 #include "protocol/transport/link.h"
 
 namespace omx {
@@ -13,6 +14,7 @@ struct PsRow {
     std::string_view state = kRunning;
     uid_t uid = 0;
     std::string user;
+    std::optional<checkpoint::ProtectionStatus> protection;
 };
 using PsRows = std::map<HomePid, PsRow>;
 

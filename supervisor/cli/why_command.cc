@@ -5,6 +5,7 @@
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/cli/commands.h"
+#include "supervisor/cli/protection_text.h"
 #include "supervisor/cli/run.h"
 #include "supervisor/control/asking.h"
 
@@ -17,6 +18,7 @@ struct Answer {
     bool balanced = false;
     Explanation why;
     DataTraffic traffic;
+    StandingInJob standing;
 };
 
 // The daemon knows only balanced processes. Of the others their supervisor knows enough.
@@ -25,7 +27,7 @@ Result<Answer> find_out(HomePid pid) {
     auto standing = standing_in_job(pid);
     if (!standing) return std::unexpected(standing.error());
     const auto& placed = standing->placed;
-    Answer answer{.pid = pid.value, .program = placed.program, .balanced = standing->balanced};
+    Answer answer{.pid = pid.value, .program = placed.program, .balanced = standing->balanced, .standing = *standing};
     auto said = answer.balanced ? ask_daemon({WhyQuery{pid.value}}) : DaemonMessage{};
     if (auto* why = said ? std::get_if<Explanation>(&said->body) : nullptr; why && why->known) {
         answer.why = std::move(*why);
@@ -64,10 +66,11 @@ void print_json(const Answer& answer) {
         "{{\n  \"pid\": {}, \"program\": {}, \"place\": {}, \"balanced\": {},\n  \"why\": {},\n"
         "  \"moves_with\": [{}],\n"
         "  \"runnable\": {:.2f}, \"cpu\": {:.2f}, \"calls_s\": {:.0f}, \"memory_bytes\": {:.0f},\n"
-        "  \"files_on\": [{}],\n  \"last_decision\": {},\n  \"passed_over\": [{}]\n}}\n",
+        "  \"files_on\": [{}],\n  \"last_decision\": {},\n  \"passed_over\": [{}],\n  {}\n}}\n",
         answer.pid, json_string(answer.program), json_string(why.place), answer.balanced, json_string(why.reason),
         fmt::join(why.group, ", "), why.usage.demand, why.usage.cpu, why.usage.calls, why.memory_bytes,
-        fmt::join(flows, ", "), last, fmt::join(rows, ","));
+        fmt::join(flows, ", "), last, fmt::join(rows, ","),
+        protection_as_json(answer.standing.placed, answer.standing.protection));
 }
 
 std::string numbers_of(const MoveRow& row) {
@@ -78,6 +81,7 @@ void print_text(const Answer& answer) {
     const auto& why = answer.why;
     fmt::print("{} ({}) is {} {}: {}.\n", answer.pid, answer.program, why.place == "home" ? "at" : "on", why.place,
                why.reason);
+    fmt::print("{}", protection_in_full(answer.standing.placed, answer.standing.protection));
     if (!why.known) return;
     if (!why.group.empty())
         fmt::print("It shares memory with {}. They move as one, and the figures are their sum.\n",

@@ -52,7 +52,7 @@ void Evictions::look() {
 }
 
 void Evictions::try_home(DeputyProcess& p, Request& request) {
-    if (p.homecoming || p.coming_ahead || p.wanted_home || relay_.moves_on(p.pid)) return;
+    if (p.is_leaving_its_node() || p.coming_ahead || p.wanted_home || relay_.moves_on(p.pid)) return;
     bool has_room = home_has_room(p.pid, request.bytes);
     if (!has_room) p.why = fmt::format("it can't come home: {}", kNoMemoryLeft);
     if (Clock::now() - request.since > kAnnounceAfter && !p.why.empty() && !std::exchange(request.is_announced, true))

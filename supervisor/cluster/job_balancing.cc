@@ -51,7 +51,7 @@ std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
     std::vector<BalancedProcess> all;
     for (const auto& [pid, p] : table_.processes()) {
         if (!p->balanced || p->ending || p->to_be_let_go || detacher_.is_asked_to_end()) continue;
-        bool in_transit = p->departure || p->homecoming || p->coming_ahead || p->image_on_its_way ||
+        bool in_transit = p->departure || p->is_leaving_its_node() || p->coming_ahead || p->image_on_its_way ||
                           relay_.moves_on(pid) || (p->away && p->wanted_home) || p->staying || orders_.target_of(pid);
         all.push_back({pid, p->program, p->away ? node_as_numbers() : "", p->why, in_transit, p->moves, p->calls,
                        evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu, p->cpu_needs.suspects(),

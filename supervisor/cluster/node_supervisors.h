@@ -23,7 +23,8 @@ struct MemberOrder {
     SupervisorId id = kLeader;
     pid_t leader = 0;
     bool is_listed = false, logs_stays = false, is_wide = false;
-    OMX_FIELDS(options, node, command_line, daemon, command, id, leader, is_listed, logs_stays, is_wide)
+    RecoverMode recover{};
+    OMX_FIELDS(options, node, command_line, daemon, command, id, leader, is_listed, logs_stays, is_wide, recover)
 };
 
 class NodeSupervisors {

@@ -143,7 +143,7 @@ static Result<StandingInJob> look_up_once(HomePid pid) {
     auto its = row_of(pid, job);
     if (!its) return job.silent ? fail(fmt::format("process {}: {}", pid.value, why_silent(*supervisor))) : in_none;
     auto whose = ask_to_move(pid, Wish::whose);
-    return StandingInJob{std::move(*its), whose && whose->text == kIsBalanced};
+    return StandingInJob{std::move(*its), whose && whose->text == kIsBalanced, job.protection_of(pid)};
 }
 
 Result<StandingInJob> standing_in_job(HomePid pid) {
@@ -171,6 +171,10 @@ Steering steering_of(HomePid pid) {
     auto steering = from_hex<Steering>(said->text).value_or(Steering());
     auto sharers = ask_to_move(pid, Wish::steer, std::string(Steering::kAskAboutSharers));
     if (sharers && sharers->text == "yes") steering.keep_with_sharers();
+    if (auto recovery = ask_to_move(pid, Wish::steer, std::string(Steering::kAskAboutRecovery))) {
+        steering.recover = recover_mode_named(recovery->text);
+        steering.recoveries = static_cast<uint32_t>(recovery->bytes);
+    }
     return steering;
 }
 

@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "protocol/recovery/messages.h"
 #include "protocol/wire/frames.h"
 #include "supervisor/base/remote_cpu_time.h"
 #include "supervisor/base/steering.h"
@@ -20,6 +21,7 @@ std::optional<pid_t> job_of(HomePid);
 struct StandingInJob {
     PlacedFrame placed;
     bool balanced = false;
+    std::optional<checkpoint::ProtectionStatus> protection;
 };
 // An error if it is in no job that we may ask, or its job does not answer.
 Result<StandingInJob> standing_in_job(HomePid);

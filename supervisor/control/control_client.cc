@@ -16,7 +16,7 @@ public:
     ListRequest(SupervisorPeer peer, JobListing& listing, Loop& loop)
         : peer_(std::move(peer)), listing_(listing), loop_(loop) {
         listing_.silent = true;
-        peer_.link->send(FrameType::ask, 0, AskFrame{});
+        peer_.link->send(FrameType::ask, 0, AskFrame{.place = std::string(checkpoint::kAsksForStatus)});
         loop_.watch_readable(peer_.link->fd(), [this] { on_readable(); });
     }
     ~ListRequest() { loop_.unwatch_readable(peer_.link->fd()); }
@@ -32,6 +32,11 @@ private:
             auto received = peer_.link->receive();
             auto frame = received.value_or(std::nullopt);
             if (received && !frame) return;
+            if (frame && frame->type == FrameType::checkpoint) {
+                auto status = checkpoint::StatusFrame::decode(frame->body);
+                if (status && may_speak_for(peer_.user, status->pid)) listing_.protection[status->pid] = *status;
+                continue;
+            }
             if (!frame || frame->type != FrameType::placed) {
                 listing_.silent = false;
                 return loop_.unwatch_readable(peer_.link->fd());

@@ -1,5 +1,7 @@
 // A command's side of a supervisor's control socket: reaching it, and listing the processes of jobs.
 #pragma once
+#include <map>
+#include "protocol/recovery/messages.h"
 #include "protocol/transport/link.h"
 
 namespace omx {
@@ -14,8 +16,14 @@ Result<SupervisorPeer> reach_supervisor(pid_t supervisor, Loop& loop);
 
 struct JobListing {
     pid_t supervisor = 0;
-    std::vector<PlacedFrame> processes;  // Only those that this supervisor may speak for.
-    bool silent = false;                 // It has not finished its answer in time.
+    std::vector<PlacedFrame> processes;                          // Only those that this supervisor may speak for.
+    std::map<HomePid, checkpoint::ProtectionStatus> protection;  // None of untraced ones, or from release 0.2.0.
+    bool silent = false;                                         // It has not finished its answer in time.
+
+    [[nodiscard]] std::optional<checkpoint::ProtectionStatus> protection_of(HomePid pid) const {
+        auto found = protection.find(pid);
+        return found == protection.end() ? std::nullopt : std::optional(found->second);
+    }
 };
 // Asks all at once and waits until the deadline. There is one listing for each, which is empty if that supervisor
 // has exited or refuses.

@@ -30,12 +30,24 @@ bool has_size_limit(HomePid pid) {
     return prlimit(pid.value, RLIMIT_FSIZE, nullptr, &limit) < 0 || limit.rlim_cur != RLIM_INFINITY;
 }
 
+// The call that does the same as a message.
+CallHead as_call(int fd, const Write& write) {
+    return {.nr = write.offset == kAtFileOffset ? uint32_t{SYS_write} : uint32_t{SYS_pwrite64},
+            .args = {static_cast<uint64_t>(fd), 0, write.data.size(), static_cast<uint64_t>(write.offset)}};
+}
+CallHead as_call(int fd, const Seek& seek) {
+    return {.nr = SYS_lseek, .args = {static_cast<uint64_t>(fd), static_cast<uint64_t>(seek.distance), SEEK_CUR}};
+}
+CallHead as_call(int fd, const SetAttributes& change) {
+    return {.nr = change.nr == SYS_utimensat || change.nr == SYS_fchown ? change.nr : uint32_t{SYS_fchmod},
+            .args = {static_cast<uint64_t>(fd)}};
+}
+
 }  // namespace
 
 DelegationServer::DelegationServer(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
                                    KeptFiles& kept, StreamOutput& output, ProcessTable& table, NodeSession& session,
-                                   MetadataServer& metadata, LateWrites& late,
-                                   std::function<void()> finish_one_way_calls)
+                                   MetadataServer& metadata, LateWrites& late, Hooks hooks)
     : setup_(setup),
       link_(link),
       stats_(stats),
@@ -46,9 +58,10 @@ DelegationServer::DelegationServer(const JobSetup& setup, Loop& loop, Link& link
       session_(session),
       metadata_(metadata),
       late_(late),
-      finish_one_way_calls_(std::move(finish_one_way_calls)),
+      hooks_(std::move(hooks)),
       pipes_(loop, scan_, output,
-             {std::bind_front(&DelegationServer::borrow, this), std::bind_front(&DelegationServer::send, this)}) {
+             {[this](FileHolder end) { return hooks_.allows_writes(end.pid, -1) ? borrow(end) : UniqueFd(); },
+              std::bind_front(&DelegationServer::send, this)}) {
     link.lead_each_by(FrameType::delegation, [this] { return due_recalls(); });
 }
 
@@ -62,6 +75,21 @@ UniqueFd DelegationServer::borrow(FileHolder holder) {
     const auto* p = table_.process(holder.pid);
     if (!p || !may_delegate_to(*p) || !can_spare_descriptor(WantedFor::lane)) return {};
     return get_descriptor(p->pidfd.get(), holder.fd);
+}
+
+UniqueFd DelegationServer::borrow_for_late_writes(HomePid pid, int number) {
+    auto copy = borrow({pid, number});
+    struct stat file{};
+    if (!copy || fstat(copy.get(), &file) < 0) return {};
+    FileId id{file.st_dev, file.st_ino};
+    bool is_possible = !S_ISREG(file.st_mode) ? !output_.holds(id) && !pipes_.has(id)
+                                              : is_ordinary_file(copy.get()) && !has_size_limit(pid) &&
+                                                    !shared_.find(id.device, id.inode) &&
+                                                    kept_.path_of(pid, id.device, id.inode).empty() &&
+                                                    std::ranges::none_of(entries_, [&](auto& each) {
+                                                        return each.second.pid == pid && each.second.id == id;
+                                                    });
+    return is_possible ? std::move(copy) : UniqueFd();
 }
 
 DelegationServer::Entry* DelegationServer::find(Id id) {
@@ -95,7 +123,7 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
     auto copy = borrow(holder);
     struct stat file{};
     if (!copy || fstat(copy.get(), &file) < 0) return;
-    Entry entry{.pid = holder.pid, .id = {file.st_dev, file.st_ino}};
+    Entry entry{.pid = holder.pid, .number = holder.fd, .id = {file.st_dev, file.st_ino}};
     Grant grant{.id = ++last_id_, .tid = want.tid, .call = want.call, .fd = holder.fd};
     std::string path;
     uint64_t handle = setup_.node_features.has(Feature::exports) ? export_handle_of(copy.get(), file) : 0;
@@ -116,13 +144,16 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
             entries_, [](auto& each) { return each.second.file && each.second.file->terms().is_guarded; });
         DelegatedFile::Wishes wishes{
             .reads = want.reads,
-            .writes = want.writes && !has_size_limit(holder.pid) && !kept_.has_copy(file.st_dev, file.st_ino),
+            .writes = want.writes && !has_size_limit(holder.pid) && !kept_.has_copy(file.st_dev, file.st_ino) &&
+                      SharedFiles::may_write(copy.get()) && hooks_.allows_writes(holder.pid, holder.fd),
             .offset = want.reads && want.is_exclusive,
             .guard = !opens(call.nr) && std::cmp_less(guarded, kMaxGuarded)};
         entry.file = std::make_unique<DelegatedFile>(std::move(copy), file, wishes);
         if (!grant_file(grant, entry, want, call, result)) return;
     } else {
-        if (!want.writes || !want.streams || output_.holds(entry.id) || pipes_.has(entry.id)) return;
+        if (!want.writes || !want.streams || output_.holds(entry.id) || pipes_.has(entry.id) ||
+            !hooks_.allows_writes(holder.pid, holder.fd))
+            return;
         entry.stream = OutputStream::open(std::move(copy), file, holder.pid);
         if (!entry.stream) return;
         output_.shrink(*entry.stream);
@@ -157,7 +188,8 @@ Terms DelegationServer::terms_of_exported(const Want& want, FileHolder holder, i
             .device = file.st_dev,
             .inode = file.st_ino,
             .reads = access == O_RDONLY || access == O_RDWR,
-            .writes = (access == O_WRONLY || access == O_RDWR) && !has_size_limit(holder.pid),
+            .writes = (access == O_WRONLY || access == O_RDWR) && !has_size_limit(holder.pid) &&
+                      hooks_.allows_writes(holder.pid, -1),
             .appends = (flags & O_APPEND) != 0,
             .uid = file.st_uid,
             .gid = file.st_gid,
@@ -228,7 +260,7 @@ void DelegationServer::on_frame(View body) {
     auto most = setup_.limits.queue_bytes;
     bool is_sound = codec::for_each<FromNode>(body, [&]<class Message>(const Message& message) {
         if (!std::is_same_v<Message, Want> && !std::is_same_v<Message, Return> && !std::is_same_v<Message, Seek>)
-            finish_one_way_calls_();
+            hooks_.finish_one_way_calls();
         if (link_.kept_bytes() + output_.held_bytes() > most)
             session_.too_much("queue-bytes", most, "bytes that are not taken");
         return session_.is_up() && apply(message);
@@ -270,7 +302,12 @@ bool DelegationServer::change_file(const auto& message, uint64_t window_bytes) {
     auto* entry = find(message.id);
     if (!entry || !entry->file || (window_bytes && !entry->file->terms().writes)) return false;
     unconfirmed_ += window_bytes;
-    int error = entry->has_failed ? 0 : entry->file->apply(message);
+    int error = 0;
+    if (!entry->has_failed)
+        hooks_.around_call(entry->pid, as_call(entry->number, message), [&] {
+            error = entry->file->apply(message);
+            return error ? -error : static_cast<int64_t>(window_bytes);
+        });
     if (!error) return true;
     entry->has_failed = true;
     if (entry->file->terms().writes)
@@ -290,7 +327,8 @@ bool DelegationServer::apply(const Write& write) {
 bool DelegationServer::apply(const Seek& seek) {
     const auto* entry = find(seek.id);
     if (!entry || !entry->exported) return change_file(seek, 0);
-    lseek(entry->exported.get(), seek.distance, SEEK_CUR);
+    hooks_.around_call(entry->pid, as_call(entry->number, seek),
+                       [&] { return lseek(entry->exported.get(), seek.distance, SEEK_CUR); });
     return true;
 }
 

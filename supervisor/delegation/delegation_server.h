@@ -21,14 +21,22 @@ public:
     using Thread = DeputyThread;
     static constexpr size_t kMaxDelegations = 512, kMaxGuarded = 64;
 
-    // `finish_one_way_calls` waits for the calls that precede a message.
+    struct Hooks {
+        // Waits for the calls that precede a message.
+        std::function<void()> finish_one_way_calls;
+        // As in CallGuard.
+        std::function<void(HomePid, const CallHead&, const std::function<int64_t()>&)> around_call;
+        std::function<bool(HomePid, int number)> allows_writes;
+    };
     DelegationServer(const JobSetup&, Loop&, Link&, JobStats&, SharedFiles&, KeptFiles&, StreamOutput&, ProcessTable&,
-                     NodeSession&, MetadataServer&, LateWrites&, std::function<void()> finish_one_way_calls);
+                     NodeSession&, MetadataServer&, LateWrites&, Hooks);
 
     void on_frame(View body);
     [[nodiscard]] bool is_wanted_by(HomeTid tid) const { return wants_.contains(tid); }
     // Sends the grant that the node has asked for with this call.
     void before_reply(Thread&, const ActiveCall&, const ReplyHead&);
+    // A copy of the descriptor, if a write to it may return before it is made, and the node has no content of its file.
+    UniqueFd borrow_for_late_writes(HomePid, int number);
     // Closes the copies for a process that ends without its node. What its guest still sends is dropped.
     void revoke(HomePid);
     // The node is gone. This waits until its guests can no longer write to its exports, which takes a second at most.
@@ -37,6 +45,7 @@ public:
 private:
     struct Entry {
         HomePid pid;
+        int number = -1;
         FileId id{};
         std::unique_ptr<DelegatedFile> file;
         std::shared_ptr<OutputStream> stream;
@@ -87,7 +96,7 @@ private:
     NodeSession& session_;
     MetadataServer& metadata_;
     LateWrites& late_;
-    std::function<void()> finish_one_way_calls_;
+    Hooks hooks_;
 
     HolderScan scan_;
     DelegatedPipes pipes_;

@@ -70,6 +70,10 @@ bool LateWrites::holds_up(const Thread& t, View body) const {
 
 bool LateWrites::defers(const Frame& frame) {
     if (frame.type != FrameType::gone && frame.type != FrameType::leave && frame.type != FrameType::lost) return false;
+    // Its guest goes on, and what it has written is before that checkpoint.
+    if (frame.type == FrameType::leave &&
+        asks_for_checkpoint(LeaveFrame::decode(frame.body).value_or(LeaveFrame()).reason))
+        return false;
     auto pid = Reader(frame.body).get<HomePid>();
     auto* p = table_.process(pid);
     deferred_.erase(pid);

@@ -56,6 +56,8 @@ struct HandedProcess {
         double with_sharers_until = 0;
         bool is_balanced = false, is_wanted_home = false, was_untraced = false, raises_privileges = false;
         bool has_read_cpu_time = false, is_wide = false;
+        RecoverMode recover{};
+        uint32_t recoveries = 0;
         CallWatch watch;
     };
     HomePid pid;
@@ -142,9 +144,15 @@ struct Answer {
     OMX_FIELDS(question, is_yes)
 };
 
+// For the job's stderr, which only the leader keeps open if it is a pipe.
+struct Line {
+    std::string text;
+    OMX_FIELDS(text)
+};
+
 struct GroupMessage {
     using Body = std::variant<Notice, Answer, FindNode, NodeFound, Started, Handover, HandoverDone, MoveSettled,
-                              ChildEnded, TaskEnded, ProcQuery, ProcAnswer, Stay>;
+                              ChildEnded, TaskEnded, ProcQuery, ProcAnswer, Stay, Line>;
     SupervisorId from = kLeader, to = kLeader;
     uint64_t question = 0;  // Not 0: the sender waits for an Answer.
     Body body;

@@ -25,7 +25,7 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
     // The order of their handlers: a migration lets go of what it holds before the services forget that.
     enlist(registry_, incoming_, outgoing_, deferred_, detacher_, lifecycle_, procfs_, mappings_, late_writes_,
            metadata_, file_server_, kept_, shared_, lanes_, old_copies_, session_, injector_, scheduling_, programs_,
-           usage_, dispatcher_, stays_);
+           usage_, dispatcher_, stays_, recovery_, checkpointer_, planner_, first_checkpoints_, protections_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us
@@ -82,6 +82,9 @@ Status Job::run() {
         more |= file_server_.send_files();
         more |= outgoing_.send_pages();
         more |= incoming_.fill_rooms();
+        more |= first_checkpoints_.store_some();
+        more |= recovery_.tend();
+        restorer_.retry_behind_output();
         auto ran = loop_.run_once(more || in_burst ? 0 : -1);
         if (!ran) return std::unexpected(ran.error());
         if (heard_at_) spinner_.slept(*heard_at_ - idle_since), burst_at = *heard_at_;
@@ -110,7 +113,9 @@ void Job::on_frame(const Frame& f) {
     record_frame(f.type);
     if (f.type == FrameType::delegation) return delegations_.on_frame(f.body);
     if (syscalls_.has_told_calls() && f.type != FrameType::call && f.type != FrameType::file_done) syscalls_.see_to_told();
-    if (late_writes_.defers(f)) return;
+    if (recovery_.intercepts(f) || late_writes_.defers(f)) return;
+    if (f.type == FrameType::leave || f.type == FrameType::expect)
+        if (auto p = table_.process(Reader(f.body).get<HomePid>())) first_checkpoints_.finish(*p);
     if (relay_.is_relaying() && relay_.pass_on(f)) return;
     switch (f.type) {
         case FrameType::call:
@@ -140,7 +145,10 @@ void Job::on_frame(const Frame& f) {
             return dispatch(f, signals_, &SignalRouter::on_raise);
         case FrameType::file_done:
             return dispatch(f, file_server_, &FileServer::on_file_done);
-        case FrameType::lane_ask:
+        case FrameType::checkpoint:
+            return checkpointer_.on_frame(f.body);
+        case FrameType::lane_ask:                                  // A checkpoint would end the lane anyway.
+            if (protections_.find(Reader(f.body).get<HomePid>())) return;
             return dispatch(f, session_, &NodeSession::on_lane_ask);
         case FrameType::lane_over: {
             auto m = LaneAsk::decode(f.body);
@@ -298,6 +306,7 @@ void Job::supervise_alone(std::span<ParkedThread> threads, GroupSetup group, Uni
     std::set<int> kept{word.get(), next.link.fd(), setup_.messages.get(), p.slots->fd(), p.pidfd.get(), setup_.tie.get(),
                        setup_.stats_file.get(), setup_.trace_file.get(), group.table.get(), group.door.get(), group.channel.get()};
     for (int file : kept_.of(p.pid)) kept.insert(file);
+    for (int file : protections_.prepare_for_split(p.pid)) kept.insert(file);
     for (auto handle : next.files)
         if (auto file = file_server_.named_files().find(handle); file != file_server_.named_files().end()) kept.insert(file->second.fd.get());
     if (!next.rooms.empty()) relay_.note_former_node(p, next, {});

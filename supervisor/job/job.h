@@ -42,6 +42,12 @@
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/protection/call_guard.h"
+#include "supervisor/recovery/checkpoint_planner.h"
+#include "supervisor/recovery/checkpointer.h"
+#include "supervisor/recovery/first_checkpoints.h"
+#include "supervisor/recovery/protection_reporter.h"
+#include "supervisor/recovery/recovery.h"
 #include "supervisor/requests/control_server.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/job_report.h"
@@ -106,7 +112,7 @@ private:
     JobStats stats_;
     SharedFiles shared_{[this](HomePid pid) {
         auto p = table_.process(pid);
-        return p && p->away && !p->homecoming && !p->staying;
+        return p && p->away && !p->is_leaving_its_node() && !p->staying;
     }};
     KeptFiles kept_;
     PageKeeper keeper_{loop_};
@@ -132,7 +138,8 @@ private:
         {.end_job = [this](auto& line, auto& line_of_each) { delegations_.clear(), termination_.end_job(line, line_of_each); },
          .hear_link = std::bind_front(&Job::hear_link, this),
          .on_silence = std::bind_front(&Termination::on_silence, &termination_),
-         .on_load = std::bind_front(&GroupRole::on_node_load, &role_)}};
+         .on_load = std::bind_front(&GroupRole::on_node_load, &role_),
+         .can_recover = std::bind_front(&Protections::covers_all, &protections_)}};
     OldCopies old_copies_{link_, session_};
     SchedulingSync scheduling_{loop_, link_, kept_, table_, session_, old_copies_,
         {.ask_what_is_mapped = std::bind_front(&FileServer::ask_what_is_mapped, &file_server_)}};
@@ -152,7 +159,10 @@ private:
         {.run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
          .on_frame = std::bind_front(&Job::on_frame, this)}};
     DelegationServer delegations_{setup_, loop_, link_, stats_, shared_, kept_, late_writes_.output(), table_, session_, metadata_,
-        late_writes_, [this] { syscalls_.see_to_told(); }};
+        late_writes_,
+        {.finish_one_way_calls = [this] { syscalls_.see_to_told(); },
+         .around_call = std::bind_front(&CallGuard::around_delegated, &guard_),
+         .allows_writes = std::bind_front(&CallGuard::allows_delegated_writes, &guard_)}};
     LargeMappings large_mappings_{link_, shared_};
     CopyGuard copy_guard_{setup_, loop_, link_, kept_, table_};
     FileRecalls recalls_{loop_, link_, shared_};
@@ -162,20 +172,28 @@ private:
          .reply = std::bind_front(&SyscallServer::reply, &syscalls_),
          .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_)}};
     WidePrograms wide_{setup_, group_, report_, policy_};
+    Protections protections_{setup_, loop_, table_, policy_, late_writes_,
+        {.on_schedule_change = [this] { planner_.on_schedule_change(), reporter_.wake(); },
+         .run_one_way_call = [this](View call) { syscalls_.on_call({}, call); }}};
+    CallGuard guard_{table_, protections_,
+        {.checkpoint_first = std::bind_front(&CheckpointPlanner::checkpoint_first, &planner_),
+         .on_schedule_change = std::bind_front(&CheckpointPlanner::on_schedule_change, &planner_),
+         .borrow_for_late_writes = std::bind_front(&DelegationServer::borrow_for_late_writes, &delegations_)}};
     SyscallServer syscalls_{setup_, link_, lanes_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
         scheduling_, metadata_, procfs_, mappings_, signals_, lifecycle_, termination_, stops_, deferred_, outgoing_,
-        restorer_, delegations_, late_writes_,
+        restorer_, delegations_, late_writes_, guard_,
         {.hear_children = std::bind_front(&Job::hear_children, this), .hear_group = [this] { group_.hear(); }}};
-    SignalRouter signals_{loop_, link_, table_, injector_, report_, session_, old_copies_, mappings_, syscalls_,
-        lifecycle_, stops_, detacher_, incoming_};
+    SignalRouter signals_{loop_, link_, table_, injector_, report_, session_, old_copies_, mappings_, protections_,
+        syscalls_, lifecycle_, stops_, detacher_, incoming_};
     Lifecycle lifecycle_{setup_, link_, table_, registry_, injector_, report_, old_copies_, syscalls_, signals_,
         termination_, stops_, detacher_, outgoing_, incoming_, restorer_,
         std::bind_front(&Job::on_fork_at_home, this)};
     ProgramStart programs_{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
-        file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_,
+        file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_, first_checkpoints_,
         std::bind_front(&Job::on_exec, this)};
     Termination termination_{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,
-        report_, session_, old_copies_, requests_, signals_, detacher_, outgoing_, incoming_, restorer_, relay_,
+        report_, session_, old_copies_, requests_, protections_, signals_, detacher_, outgoing_, incoming_, restorer_,
+        relay_, recovery_,
         {.has_balancer = std::bind_front(&JobBalancing::has_balancer, &balancing_),
          .placed = std::bind_front(&ControlServer::placed, &control_server_),
          .policy = [this]() -> const Policy& { return policy_.rules().policy; },
@@ -197,19 +215,27 @@ private:
     DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};
     OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, table_, registry_, policy_, injector_, session_,
         old_copies_, requests_, file_server_, mappings_, syscalls_, signals_, lifecycle_, stops_, detacher_, incoming_,
-        restorer_};
+        restorer_, first_checkpoints_};
     IncomingMigration incoming_{setup_, loop_, link_, stats_, shared_, kept_, keeper_, table_, registry_, injector_,
-        report_, session_, old_copies_, file_server_, syscalls_, signals_, termination_, deferred_, restorer_, relay_};
-    ThreadRestorer restorer_{recalls_, table_, registry_, injector_, requests_, syscalls_, lifecycle_, stops_,
-        detacher_, incoming_};
+        report_, session_, old_copies_, file_server_, protections_, syscalls_, signals_, termination_, deferred_,
+        restorer_, relay_, checkpointer_, recovery_};
+    ThreadRestorer restorer_{recalls_, late_writes_.output(), table_, registry_, injector_, requests_, syscalls_,
+        lifecycle_, stops_, detacher_, incoming_};
     RelayMigration relay_{setup_, loop_, link_, lanes_, control_, group_, stats_, residents_, shared_, kept_, table_,
-        registry_, policy_, report_, session_, requests_, file_server_, metadata_, syscalls_, signals_, lifecycle_,
-        termination_, stops_, incoming_,
+        registry_, policy_, report_, session_, requests_, file_server_, metadata_, protections_, syscalls_, signals_,
+        lifecycle_, termination_, stops_, incoming_,
         {.hear_link = std::bind_front(&Job::hear_link, this),
          .repeat_listing_queries = std::bind_front(&ControlServer::repeat_listing_queries, &control_server_),
          .supervise_alone = std::bind_front(&Job::supervise_alone, this)}};
+    FirstCheckpoints first_checkpoints_{setup_, link_, kept_, table_, protections_, deferred_};
+    Checkpointer checkpointer_{link_, control_, kept_, table_, session_, protections_, syscalls_, incoming_};
+    CheckpointPlanner planner_{setup_, loop_, link_, table_, report_, session_, protections_, first_checkpoints_,
+        checkpointer_, relay_};
+    Recovery recovery_{setup_, table_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
+        termination_, incoming_, std::bind_front(&JobReport::say_for_job, &report_)};
+    ProtectionReporter reporter_{setup_, loop_, protections_};
     ControlServer control_server_{setup_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
-        procfs_, detacher_, handovers_, outgoing_, incoming_, relay_, balancing_, orders_};
+        procfs_, protections_, detacher_, handovers_, outgoing_, incoming_, relay_, planner_, balancing_, orders_};
     Evictions evictions_{loop_, table_, report_, incoming_, relay_};
     NodeSupervisors supervisors_{setup_, group_, policy_};
     GroupRole role_{setup_, loop_, link_, group_, tasks_, residents_, table_, session_, detacher_,

@@ -7,6 +7,7 @@ namespace omx {
 
 std::optional<bool> Job::on_urgent_message(const GroupMessage& message) {
     if (const auto* ended = std::get_if<TaskEnded>(&message.body)) return dispatcher_.on_task_ended(*ended), true;
+    if (const auto* line = std::get_if<Line>(&message.body)) return report_.say(line->text), true;
     if (const auto* stay = std::get_if<Stay>(&message.body)) return stays_.on_stay(*stay), true;
     if (const auto* done = std::get_if<HandoverDone>(&message.body)) return handovers_.on_done(*done), true;
     if (const auto* ended = std::get_if<ChildEnded>(&message.body))

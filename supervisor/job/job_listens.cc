@@ -42,7 +42,7 @@ Result<bool> Job::spin() {
         return true;
     };
     auto until = Spinner::Clock::now() + kLongest;
-    while (fine && session_.is_up() && !table_.processes().empty() && link_.queued_bytes() == 0 && !outgoing_.sends_memory() && !incoming_.receives_memory() &&
+    while (fine && session_.is_up() && !table_.processes().empty() && link_.queued_bytes() == 0 && !outgoing_.sends_memory() && !incoming_.receives_memory() && !recovery_.is_busy() &&
            spinner_.wait(news)) {
         tend_journeys();
         deferred_.go_on_emptying();

@@ -355,6 +355,7 @@ int member_main() {
                  .command = {order->command_line}, .balancing = {.daemon = order->daemon}};
     o.options() = order->options;
     o.rules.steering.is_wide = order->is_wide;
+    o.rules.steering.recover = order->recover;
     supervise(o, order->node, {}, std::move(group), std::move(d), order->command);
     return 0;
 }

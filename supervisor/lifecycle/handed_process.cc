@@ -55,6 +55,8 @@ HandedProcess pack_and_park(DeputyProcess& p, uint64_t site, bool is_new_program
                                    .raises_privileges = p.raises_privileges,
                                    .has_read_cpu_time = p.remote_cpu.was_read(),
                                    .is_wide = p.steering.is_wide,
+                                   .recover = p.steering.recover,
+                                   .recoveries = p.steering.recoveries,
                                    .watch = p.watch},
                          .steering = p.steering,
                          .cpu_needs = p.cpu_needs,
@@ -85,6 +87,8 @@ void unpack(const HandedProcess& handed, ProcessTable& table) {
     p.steering = handed.steering;
     p.steering.with_sharers_until = facts.with_sharers_until;
     p.steering.is_wide = facts.is_wide;
+    p.steering.recover = facts.recover;
+    p.steering.recoveries = facts.recoveries;
     p.watch = facts.watch;
     p.cpu_needs = handed.cpu_needs;
     for (const auto& report : handed.cpu_time) p.remote_cpu.report(p.pid, HomeTid(report.pid.value), report.in_all);

@@ -467,6 +467,7 @@ DeputyProcess& Lifecycle::take_on(const HeldProcess& held) {
     p.remote_cpu = held.remote_cpu;
     p.cpu_needs = CpuNeeds(held.cpu_suspects);
     p.steering = held.runs ? held.steering : setup_.rules.steering;
+    if (auto given = setup_.rules.steering.recover; given != RecoverMode::unset) p.steering.recover = given;
     if (p.remote_cpu.must_be_added_at_home()) {  // its calls can be watched only from a stop on
         for (auto& [tid, t] : p.threads) t->asleep = asleep(tid);
         for (auto& [tid, t] : p.threads) interrupt(*t);

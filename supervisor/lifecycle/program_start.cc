@@ -23,6 +23,7 @@
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/recovery/first_checkpoints.h"
 #include "supervisor/rules/confinement.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/node_session.h"
@@ -65,8 +66,8 @@ void ProgramStart::on_exec(HomeTid tid) {
         if (t->call.active() && !p->homecoming && !p->coming_ahead) asked = t->call.active()->from;
         unblock_after_call(*t, tid);
     }
-    const bool was_away = p->away;
     replace_program(*p, caller);
+    const bool was_away = p->away;    // Not if its guest has died meanwhile.
     if (caller == HomeTid()) return;  // It has been killed, and its end is reported next.
 
     on_exec_(*p);
@@ -147,8 +148,8 @@ void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool 
     // The node restores the image while the rest happens here. The process may be killed at any step.
     if (!is_at_call_end && !injector_.reach_call_stop(t.tid)) return;
     if (!is_exec) p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
-    if (!p.balanced) return become_deputy(p, *image);
-    // Nobody has asked for this node, so the program must lose nothing if the node refuses it.
+    if (!p.balanced && !first_checkpoints_.is_wanted_for(p)) return become_deputy(p, *image);
+    // Nobody has asked for this node, or the program is to survive it. So it must lose nothing if the node refuses it.
     p.program = program_of(p.pid);
     if (!leaves) return detacher_.stay_home(p, {Hold::keep, "the link is gone"});
     p.staying = Judgement{Hold::await_node, "its node has not taken it"};
@@ -185,6 +186,7 @@ void ProgramStart::become_deputy(Process& p, const Image& image) {
     registry_.resume(p, Resumption::started_on_node);
     tracee::die_with_supervisor(t.tid, true);
     p.emptying = emptying(kept_by_deputy(image), image);
+    first_checkpoints_.on_new_program(p, image);
     p.trap_action.reset();
     if (const auto& action = image.actions[SIGTRAP - 1]; action.handler) p.trap_action = action;
     if (!session_.is_up()) {  // The link has ended during the execve.
@@ -205,6 +207,7 @@ Result<Image> ProgramStart::dump(Process& p, bool is_exec) {
     OMX_TRY(leaves_room(*image));
     OMX_TRY(check_limits(image->limits, setup_.node_limits));
     OMX_TRY(may_make_slots());
+    OMX_TRY(first_checkpoints_.may_leave(p, *image));
     return image;
 }
 

@@ -10,6 +10,7 @@ class DeputyInjector;
 class Detacher;
 class ExecPlacement;
 class FileServer;
+class FirstCheckpoints;
 class JobPolicy;
 struct JobSetup;
 struct JobStats;
@@ -32,7 +33,7 @@ public:
                  const MigrationRegistry& registry, JobPolicy& policy, DeputyInjector& injector, NodeSession& session,
                  OldCopies& old_copies, FileServer& file_server, MetadataServer& metadata, SyscallServer& syscalls,
                  Lifecycle& lifecycle, Termination& termination, Detacher& detacher, ExecPlacement& placement,
-                 WidePrograms& wide, std::function<void(Process&)> on_exec)
+                 WidePrograms& wide, FirstCheckpoints& first_checkpoints, std::function<void(Process&)> on_exec)
         : setup_(setup),
           link_(link),
           stats_(stats),
@@ -50,6 +51,7 @@ public:
           detacher_(detacher),
           placement_(placement),
           wide_(wide),
+          first_checkpoints_(first_checkpoints),
           on_exec_(std::move(on_exec)) {}
 
     void join(MigrationRegistry&);
@@ -86,6 +88,7 @@ private:
     Detacher& detacher_;
     ExecPlacement& placement_;
     WidePrograms& wide_;
+    FirstCheckpoints& first_checkpoints_;
     std::function<void(Process&)> on_exec_;
 
     std::unordered_map<HomePid, Image> offered_;  // Balanced programs that their node has not accepted yet.

@@ -24,6 +24,7 @@
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/process/remote_window.h"
+#include "supervisor/recovery/recovery.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
@@ -36,8 +37,6 @@ bool is_no_deputy_yet(const DeputyProcess& p) {
     return !p.slots && p.away && p.threads.begin()->second->call.state() == DeputyThread::State::preparing;
 }
 }  // namespace
-
-static bool used_up_its_time(HomePid, const GoneFrame&);
 
 void Termination::end_job(const std::string& line, const std::string& line_of_each) {
     if (!session_.is_up()) return;
@@ -55,6 +54,8 @@ void Termination::end_job(const std::string& line, const std::string& line_of_ea
         else
             restorer_.go_back(*p);  // if all of it is here
     for (auto p : away) {
+        if (recovery_.begin(*p, fmt::format("node {} is gone", setup_.node_name), line_of_each)) continue;
+        protections_.on_guest_end(*p);
         p->guest_gone = true;  // as far as home can ever know
         p->homecoming.reset();
         if (!p->held.empty())
@@ -101,6 +102,7 @@ void Termination::abandon_guest(Process& p) {
     old_copies_.take_late_image(p.pid);
     session_.silence().ask_for_receipt();
     hooks_.revoke_delegations(p.pid);
+    protections_.on_guest_end(p);
     shared_.abandon_user(p.pid);
     p.guest_gone = true;
     p.homecoming.reset();
@@ -164,8 +166,7 @@ void Termination::on_gone(const GoneFrame& gone) {
     if (auto line = std::exchange(p->end_line, std::nullopt)) return end_with_line(*p, *line);
     if (p->dies_of) return end_like_guest(*p, *p->dies_of);
     if (p->ending) return;
-    bool killed = WIFSIGNALED(gone.wait_status) && WTERMSIG(gone.wait_status) == SIGKILL;
-    if (killed && !used_up_its_time(p->pid, gone))
+    if (was_killed(gone))
         return end_with_line(
             *p, fmt::format("{} was killed on node {} (out of memory there?)", p->program, setup_.node_name));
     end_like_guest(*p, gone.wait_status);
@@ -178,6 +179,10 @@ static bool used_up_its_time(HomePid pid, const GoneFrame& gone) {
     rlimit limit{};
     if (prlimit(pid.value, RLIMIT_CPU, nullptr, &limit) < 0 || limit.rlim_max == RLIM_INFINITY) return false;
     return gone.user_us + gone.system_us >= limit.rlim_max * half_a_second;
+}
+
+bool was_killed(const GoneFrame& gone) {
+    return WIFSIGNALED(gone.wait_status) && WTERMSIG(gone.wait_status) == SIGKILL && !used_up_its_time(gone.pid, gone);
 }
 
 void Termination::on_lost(const LostFrame& lost) {
@@ -218,7 +223,13 @@ void Termination::end_like_guest(Process& p, int status) {
 void Termination::end_with_line(Process& p, const std::string& line) {
     if (is_no_deputy_yet(p)) return void(p.last_words = line);
     p.ending = true;
-    auto text = line.empty() ? "" : report_loss(setup_, p, line);
+    auto exposure = protections_.status_of(p).exposed_by;
+    auto text =
+        line.empty()
+            ? ""
+            : report_loss(
+                  setup_, p,
+                  exposure.empty() ? line : fmt::format("{}; no rollback is possible, because {}", line, exposure));
     auto& t = ending_thread(p);
     if (!p.slots) {  // it never became a deputy
         (void)!write(setup_.messages.get(), text.data(), text.size());

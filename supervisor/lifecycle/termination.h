@@ -20,6 +20,8 @@ class NodeSession;
 class OldCopies;
 class OutgoingMigration;
 class ProcessTable;
+class Protections;
+class Recovery;
 class RelayMigration;
 struct Policy;
 class Residents;
@@ -42,8 +44,9 @@ public:
     Termination(const JobSetup& setup, Link& link, Control& control, JobStats& stats, Residents& residents,
                 SharedFiles& shared, ProcessTable& table, const MigrationRegistry& registry, DeputyInjector& injector,
                 JobReport& report, NodeSession& session, OldCopies& old_copies, MigrationRequests& requests,
-                SignalRouter& signals, Detacher& detacher, OutgoingMigration& outgoing, IncomingMigration& incoming,
-                ThreadRestorer& restorer, RelayMigration& relay, Hooks hooks)
+                Protections& protections, SignalRouter& signals, Detacher& detacher, OutgoingMigration& outgoing,
+                IncomingMigration& incoming, ThreadRestorer& restorer, RelayMigration& relay, Recovery& recovery,
+                Hooks hooks)
         : setup_(setup),
           link_(link),
           control_(control),
@@ -57,12 +60,14 @@ public:
           session_(session),
           old_copies_(old_copies),
           requests_(requests),
+          protections_(protections),
           signals_(signals),
           detacher_(detacher),
           outgoing_(outgoing),
           incoming_(incoming),
           restorer_(restorer),
           relay_(relay),
+          recovery_(recovery),
           hooks_(std::move(hooks)) {}
 
     void end_job(const std::string& line, const std::string& line_of_each);
@@ -92,13 +97,18 @@ private:
     NodeSession& session_;
     OldCopies& old_copies_;
     MigrationRequests& requests_;
+    Protections& protections_;
     SignalRouter& signals_;
     Detacher& detacher_;
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
     ThreadRestorer& restorer_;
     RelayMigration& relay_;
+    Recovery& recovery_;
     Hooks hooks_;
 };
+
+// By something on its node, and not for its limit of CPU time.
+bool was_killed(const GoneFrame&);
 
 }  // namespace omx

@@ -225,7 +225,7 @@ std::string_view OutgoingMigration::shares_no_more(const Departure& d) const {
         return "another process is about to use a file that it has mapped shared";
     auto takes_one_home = [&](auto& other) {
         auto& p = *other.second;
-        return p.away && p.homecoming && (!p.homecoming->image || has_in_common(d, *p.homecoming->image));
+        return p.away && p.is_leaving_its_node() && (!p.homecoming->image || has_in_common(d, *p.homecoming->image));
     };
     if (d.shared.empty() || std::ranges::none_of(table_.processes(), takes_one_home)) return {};
     return "a process that has mapped a file shared with it is on its way home";

@@ -30,6 +30,7 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/key_ops.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/migration/descriptor_inbox.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/locked_files.h"
 #include "supervisor/migration/relay_migration.h"
@@ -38,6 +39,8 @@
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/process/remote_window.h"
+#include "supervisor/recovery/checkpointer.h"
+#include "supervisor/recovery/recovery.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
@@ -46,7 +49,7 @@
 namespace omx {
 
 namespace {
-constexpr size_t kOpsPerPost = 900, kFilesPerPost = 32;
+constexpr size_t kOpsPerPost = 900, kFilesPerPost = kInboxDescriptors;
 static_assert(kOpsPerPost <= OMX_MAX_OWN_OPS);
 using Ops = std::vector<SlotOp>;
 
@@ -83,19 +86,6 @@ Status plan_stack(const MapsEntry& here, const Region& g, Ops& ops) {
     if (g.prot != here.prot) ops.push_back(op(SYS_mprotect, {g.start, g.end - g.start, g.prot}));
     return {};
 }
-
-// Ancillary data for one message of descriptors.
-struct FileMessage {
-    alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int) * kFilesPerPost)];
-};
-
-// How the deputy receives one, in its own memory.
-struct Inbox {
-    msghdr header;
-    iovec io;
-    uint64_t byte;
-    FileMessage message;
-};
 }  // namespace
 
 // ---- frames ----
@@ -105,7 +95,9 @@ static Status plan_vdso(DeputyProcess&, const std::vector<MapsEntry>&);
 void IncomingMigration::on_leave(const LeaveFrame& leave) {
     auto p = table_.process(leave.pid);
     if (!p || !p->away || p->homecoming || p->image_on_its_way) return;
-    auto kind = asks_for_relay(leave.reason) ? MigrationKind::relay : MigrationKind::incoming;
+    auto kind = asks_for_relay(leave.reason)        ? MigrationKind::relay
+                : asks_for_checkpoint(leave.reason) ? MigrationKind::checkpoint
+                                                    : MigrationKind::incoming;
     p->homecoming = std::make_unique<Homecoming>(MigrationState(kind, p->pid));
     p->homecoming->reason = leave.reason;
     p->homecoming->call = leave.call;
@@ -128,6 +120,7 @@ void IncomingMigration::on_homecoming(const HomecomingFrame& frame) {
     auto p = table_.process(frame.pid);
     if (!p || !p->homecoming || p->homecoming->image || p->kill_sent) return;
     auto& h = *p->homecoming;
+    if (h.is_checkpoint()) return checkpointer_.on_image(*p, frame);
     h.body.assign(frame.image.begin(), frame.image.end());
     h.monotonic = frame.monotonic;
     h.in_place = frame.in_place;
@@ -151,6 +144,11 @@ void IncomingMigration::on_homecoming(const HomecomingFrame& frame) {
     make_room(*p);
 }
 
+void IncomingMigration::begin_recovery(Process& p) {
+    restorer_.note_sleeps(p);
+    make_room(p);
+}
+
 // ---- memory ----
 
 namespace {
@@ -171,7 +169,9 @@ RoomWaits IncomingMigration::room_waits() {
 // that had ended on the node before its process came to rest end here first.
 void IncomingMigration::make_room(Process& p) {
     auto& h = *p.homecoming;
-    if (h.state.phase() != MigrationPhase::dumping || !h.image) return;
+    if (h.is_checkpoint()) return checkpointer_.go_on(p);
+    if (h.state.phase() != MigrationPhase::dumping || !h.image || (h.is_recovery && recovery_.is_restoring())) return;
+    const auto* protection = protections_.find(p.pid);
     // A thread that the node has given back is not in the image, and its clone may still be running.
     if (std::ranges::any_of(p.threads, [](auto& t) { return t.second->call.is_given_back(); })) return;
     Thread* lead = nullptr;
@@ -181,6 +181,7 @@ void IncomingMigration::make_room(Process& p) {
         if (t->exit_expected) return;                            // see on_exit_event
         if (auto queued = t->call.queued(); queued && ends_its_thread(queued->body))   // as soon as it is done with what it is at
             return t->call.is_idle() ? syscalls_.run_waiting(*t) : void();
+        if (protection && protection->defers_exit_of(tid)) continue;
         threads++;
         if (!h.state_of(tid)) return cannot_come_home(p, fmt::format("thread {} is not in its image", tid.value));
         auto readiness = t->call.readiness_to_move();
@@ -337,7 +338,6 @@ bool make_room_for_descriptors(const DeputyProcess& p, rlimit& before) {
 }
 }  // namespace
 
-// Descriptors reach the deputy over a socket pair of its own: that needs no right but ptrace's and no path.
 Status IncomingMigration::plan_files(Process& p) {
     auto& h = *p.homecoming;
     FilesToHand files;
@@ -360,7 +360,7 @@ Status IncomingMigration::plan_files(Process& p) {
         uint64_t bytes = 0;
         for (auto& g : h.image->regions)
             if (g.file == static_cast<int32_t>(i)) bytes = std::max(bytes, g.file_offset + (g.end - g.start));
-        auto fd = file_for(p, h.image->files[i], bytes);
+        auto fd = h.is_recovery ? recovery_.file_of(p.pid, i) : file_for(p, h.image->files[i], bytes);
         if (!fd) return std::unexpected(fd.error());
         if (!room && !mapped_shared(*h.image, i)) *fd = -1;
         if (is_path_only(*fd)) *fd = h.readers.emplace_back(originals.readable(*fd, file_server_.named_files())).get();
@@ -385,17 +385,14 @@ Status IncomingMigration::plan_files(Process& p) {
         return Ops{};
     };
     if (files.empty()) return as_before(), Status{};
-    auto& lead = *table_.thread(h.lead);
-    h.work.push_back([this, &lead] {
-        int none[2] = {-1, -1};
-        return Ops{op(SYS_socketpair, {AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, own_data(lead, none, sizeof none)})};
-    });
-    h.work.push_back([this, &p] { return take_file_socket(p); });
+    plan_inbox(p);
     for (size_t at = 0; at < files.size(); at += kFilesPerPost) {
         FilesToHand some(
             files.begin() + static_cast<ptrdiff_t>(at),
             files.begin() + static_cast<ptrdiff_t>(std::min(files.size(), at + kFilesPerPost)));
-        h.work.push_back([this, &p, some] { return hand_files(p, some); });
+        std::vector<int> ours;
+        std::ranges::transform(some, std::back_inserter(ours), &FileToHand::fd);
+        h.work.push_back([&p, ours] { return send_to_inbox(p, ours); });
         h.work.push_back([this, &p, some] { return map_files(p, some); });
     }
     h.work.push_back([&h] { return Ops{op(SYS_close, {arg(std::exchange(h.own_descriptor, -1))})}; });
@@ -403,57 +400,14 @@ Status IncomingMigration::plan_files(Process& p) {
     return {};
 }
 
-Result<std::vector<SlotOp>> IncomingMigration::take_file_socket(Process& p) {
-    auto& h = *p.homecoming;
-    int ends[2];
-    auto& lead = *table_.thread(h.lead);
-    std::memcpy(ends, in_slot(lead, own_place(lead), sizeof ends), sizeof ends);
-    h.own_descriptor = ends[0];
-    auto end = borrow_descriptor(lead, ends[1]);
-    if (!end) return fail(fmt::format("its files can't be handed over: {}", end.error().what));
-    h.files_to = std::move(*end);
-    return Ops{op(SYS_close, {arg(ends[1])})};
-}
-
-Result<std::vector<SlotOp>> IncomingMigration::hand_files(Process& p, const FilesToHand& files) {
-    auto& h = *p.homecoming;
-    FileMessage message{};
-    char byte = 0;
-    iovec io{&byte, 1};
-    msghdr header{};
-    header.msg_iov = &io, header.msg_iovlen = 1;
-    header.msg_control = message.control, header.msg_controllen = CMSG_SPACE(sizeof(int) * files.size());
-    auto c = CMSG_FIRSTHDR(&header);
-    c->cmsg_level = SOL_SOCKET, c->cmsg_type = SCM_RIGHTS, c->cmsg_len = CMSG_LEN(sizeof(int) * files.size());
-    for (size_t i = 0; i < files.size(); i++)
-        std::memcpy(CMSG_DATA(c) + i * sizeof(int), &files[i].fd, sizeof(int));
-    if (sendmsg(h.files_to.get(), &header, MSG_NOSIGNAL | MSG_DONTWAIT) != 1)
-        return fail_errno("its files can't be handed over");
-    Inbox inbox{};
-    uint64_t at = own_place(*table_.thread(h.lead));
-    inbox.header.msg_iov = reinterpret_cast<iovec*>(at + offsetof(Inbox, io));
-    inbox.header.msg_iovlen = 1;
-    inbox.header.msg_control = reinterpret_cast<void*>(at + offsetof(Inbox, message));
-    inbox.header.msg_controllen = sizeof inbox.message.control;
-    inbox.io = {reinterpret_cast<void*>(at + offsetof(Inbox, byte)), 1};
-    own_data(*table_.thread(h.lead), &inbox, sizeof inbox);
-    return Ops{op(SYS_recvmsg, {arg(h.own_descriptor), at, MSG_CMSG_CLOEXEC})};
-}
-
 Result<std::vector<SlotOp>> IncomingMigration::map_files(Process& p, const FilesToHand& files) {
     auto& h = *p.homecoming;
-    Inbox inbox;
-    auto& lead = *table_.thread(h.lead);
-    std::memcpy(&inbox, in_slot(lead, own_place(lead), sizeof inbox), sizeof inbox);
-    cmsghdr c;
-    std::memcpy(&c, inbox.message.control, sizeof c);
-    if ((inbox.header.msg_flags & MSG_CTRUNC) || c.cmsg_len != CMSG_LEN(sizeof(int) * files.size()))
-        return fail("it has no room for more descriptors (ulimit -n)");
+    auto numbers = read_inbox(p, files.size());
+    if (!numbers) return std::unexpected(numbers.error());
     Ops maps, closes;
     for (size_t i = 0; i < files.size(); i++) {
-        int number;
-        std::memcpy(&number, inbox.message.control + CMSG_LEN(0) + i * sizeof(int), sizeof number);
-        bool is_kept = kept_.find(p.pid, h.image->files[files[i].index]) >= 0;
+        int number = (*numbers)[i];
+        bool is_kept = h.is_recovery || kept_.find(p.pid, h.image->files[files[i].index]) >= 0;
         auto flags = is_kept ? flags_if_mapping_is_an_access(files[i].fd) : std::nullopt;
         if (flags) maps.push_back(op(SYS_fcntl, {arg(number), F_SETFL, arg(*flags | O_NOATIME)}, OMX_OP_MAY_FAIL));
         for (auto& g : h.image->regions)
@@ -502,6 +456,7 @@ void IncomingMigration::lead_on(Process& p) {
     if (!posted) return cannot_come_home(p, posted.error().what);
     if (*posted) return;
     if (relay_.moves_on(p.pid)) return relay_.send_next_image(p);
+    if (h.is_recovery) return h.state.advance(MigrationPhase::transferring);
     if (setup_.no_room && h.may_stay()) return cannot_come_home(p, "a test wants it so");
     if (std::exchange(p.called_off, false) && h.reason == kAsked && h.may_stay()) return cannot_come_home(p, kCalledOff);
     h.state.advance(MigrationPhase::transferring);
@@ -534,14 +489,17 @@ void IncomingMigration::memory_is_whole(Process& p) {
     p.moves++;
     p.signals_on_their_way = 0;  // Nodes of 0.2 do not confirm a signal that meets a guest on its way home.
     p.borrowed = std::move(h.borrowed);
-    if (!p.borrowed) old_copies_.end_what_is_left(p);
+    if (!p.borrowed && !h.is_recovery) old_copies_.end_what_is_left(p);
+    auto pid = p.pid;
     registry_.resume(p, Resumption::came_home);
+    protections_.on_return(p);
+    if (!table_.process(pid) || !p.homecoming) return;
     if (!h.opened) h.memory.reset();  // else what calls still bring goes this way: it closes itself again
     h.files_to.reset();
-    stats_.came_home[!h.call.empty() ? h.call : p.wanted_home ? "asked" : "shared memory"]++;
+    stats_.came_home[h.is_recovery ? "recovered" : !h.call.empty() ? h.call : p.wanted_home ? "asked" : "shared memory"]++;
     stats_.processes.push_back({p.pid.value, p.program, "came home", h.reason, 0, 0, 0, 0});
     bool shares = std::ranges::find(h.image->regions, RegionKind::shared_file, &Region::kind) != h.image->regions.end();
-    if (!shares || p.borrowed || !session_.is_up()) restorer_.go_back(p);
+    if (!shares || p.borrowed || h.is_recovery || !session_.is_up()) restorer_.go_back(p);
 }
 
 void IncomingMigration::join(MigrationRegistry& registry) {

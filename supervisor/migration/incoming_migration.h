@@ -10,6 +10,7 @@
 
 namespace omx {
 
+class Checkpointer;
 class DeferredWork;
 class DeputyInjector;
 class FileServer;
@@ -21,6 +22,8 @@ class MigrationRegistry;
 class NodeSession;
 class OldCopies;
 class ProcessTable;
+class Protections;
+class Recovery;
 class RelayMigration;
 class SignalRouter;
 class SyscallServer;
@@ -37,8 +40,9 @@ public:
     IncomingMigration(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
                       KeptFiles& kept, PageKeeper& keeper, ProcessTable& table, const MigrationRegistry& registry,
                       DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
-                      FileServer& file_server, SyscallServer& syscalls, SignalRouter& signals, Termination& termination,
-                      DeferredWork& deferred, ThreadRestorer& restorer, RelayMigration& relay)
+                      FileServer& file_server, Protections& protections, SyscallServer& syscalls, SignalRouter& signals,
+                      Termination& termination, DeferredWork& deferred, ThreadRestorer& restorer, RelayMigration& relay,
+                      Checkpointer& checkpointer, Recovery& recovery)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -53,12 +57,15 @@ public:
           session_(session),
           old_copies_(old_copies),
           file_server_(file_server),
+          protections_(protections),
           syscalls_(syscalls),
           signals_(signals),
           termination_(termination),
           deferred_(deferred),
           restorer_(restorer),
-          relay_(relay) {}
+          relay_(relay),
+          checkpointer_(checkpointer),
+          recovery_(recovery) {}
 
     void join(MigrationRegistry&);
     void ask_home(Process&, std::string_view reason);
@@ -69,6 +76,10 @@ public:
     void on_pages(const PagesFrame&);
     bool others_bring_shared_memory(HomePid) const;
     void cannot_come_home(Process&, std::string_view why);
+    // Its guest is gone, so what has been done for the migration is undone even if it had to come.
+    void abort(Process&, std::string_view why);
+    // Its Homecoming has the image of a checkpoint.
+    void begin_recovery(Process&);
     void on_stays(const ImageDone&);
     void stay_there(Process&);
     bool may_leave_core(Process&, int signal) const;
@@ -99,8 +110,6 @@ private:
     Status plan_layout(Process&, const ProcDir&);
     void plan_cpu_timers(Process&);
     Result<int> file_for(Process&, const FileKey&, uint64_t bytes);
-    Result<std::vector<SlotOp>> take_file_socket(Process&);
-    Result<std::vector<SlotOp>> hand_files(Process&, const FilesToHand&);
     Result<std::vector<SlotOp>> map_files(Process&, const FilesToHand&);
     void memory_is_whole(Process&);
     void go_on_who_is_due();
@@ -120,12 +129,15 @@ private:
     NodeSession& session_;
     OldCopies& old_copies_;
     FileServer& file_server_;
+    Protections& protections_;
     SyscallServer& syscalls_;
     SignalRouter& signals_;
     Termination& termination_;
     DeferredWork& deferred_;
     ThreadRestorer& restorer_;
     RelayMigration& relay_;
+    Checkpointer& checkpointer_;
+    Recovery& recovery_;
 
     Alarm due_{loop_, [this] { go_on_who_is_due(); }};  // Fires when a process in early_ may resume.
     std::vector<HomePid> early_;                        // These have arrived, but their clocks are ahead of home's.
@@ -145,6 +157,8 @@ bool goes_on_alone(const DeputyThread&);
 bool dies_when_all_are_home(DeputyProcess&, HomeTid, int signal);
 void leave_no_core(const DeputyProcess&);
 void plan_ops(Homecoming&, std::vector<SlotOp>);
+// Whether each page of the range is in a region that can hold contents.
+bool lies_in_memory(const std::vector<Region>&, uint64_t start, uint64_t end);
 void plan_traits(DeputyProcess&);
 void note_borrowed(Homecoming&);
 void note_pages(Borrowed&, const PagesFrame&);

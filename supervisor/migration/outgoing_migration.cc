@@ -50,6 +50,7 @@
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/recovery/first_checkpoints.h"
 #include "supervisor/rules/confinement.h"
 #include "supervisor/process/remote_window.h"
 #include "supervisor/session/node_session.h"
@@ -123,6 +124,7 @@ Status OutgoingMigration::take_image(Process& p) {
     if (!capture) return std::unexpected(capture.error());
     OMX_TRY(leave_room_for_deputy(capture->image.regions));
     d.capture = std::move(*capture);
+    d.all_own = d.capture.own;
     if (d.watch) {
         auto in_place = d.watch->settle(d.capture.own, d.capture.watched, d.capture.image.regions);
         if (in_place) d.in_place = std::move(*in_place);           // else all goes once more
@@ -441,6 +443,7 @@ void OutgoingMigration::has_left(Process& p) {
     if (d->watch) keeper_.keep(p.pid, d->watch->take_kept());
     p.still_watched = std::move(d->watch);
     registry_.resume(p, Resumption::left_home);
+    first_checkpoints_.on_departure(p, *d);
     signals_.tell_of_signals(p, d->signals);                       // ahead of the guest's next instruction
     if (p.stopped) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
     link_.send(FrameType::go_on, 0, KillFrame{p.pid});

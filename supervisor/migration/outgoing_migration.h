@@ -12,6 +12,7 @@ class DeputyMappings;
 class DeputyStops;
 class Detacher;
 class FileServer;
+class FirstCheckpoints;
 class IncomingMigration;
 struct JobSetup;
 struct JobStats;
@@ -37,7 +38,8 @@ public:
                       DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
                       MigrationRequests& requests, FileServer& file_server, DeputyMappings& mappings,
                       SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, DeputyStops& stops,
-                      Detacher& detacher, IncomingMigration& incoming, ThreadRestorer& restorer)
+                      Detacher& detacher, IncomingMigration& incoming, ThreadRestorer& restorer,
+                      FirstCheckpoints& first_checkpoints)
         : setup_(setup),
           link_(link),
           stats_(stats),
@@ -58,7 +60,8 @@ public:
           stops_(stops),
           detacher_(detacher),
           incoming_(incoming),
-          restorer_(restorer) {}
+          restorer_(restorer),
+          first_checkpoints_(first_checkpoints) {}
 
     void join(MigrationRegistry&);
     std::vector<HomePid> who_leaves_with(HomePid) const;
@@ -120,6 +123,7 @@ private:
     Detacher& detacher_;
     IncomingMigration& incoming_;
     ThreadRestorer& restorer_;
+    FirstCheckpoints& first_checkpoints_;
 
     // Processes whose memory is being sent.
     std::vector<HomePid> sending_;

@@ -21,21 +21,21 @@ namespace omx {
 namespace {
 constexpr int64_t kSecond = 1'000'000'000, kLongestHold = 60 * kSecond;
 using Ops = std::vector<SlotOp>;
+}  // namespace
 
 // Which ascend: a run of pages may go over several that lie side by side.
-bool lie_in(const std::vector<Region>& regions, uint64_t at, uint64_t end) {
+bool lies_in_memory(const std::vector<Region>& regions, uint64_t at, uint64_t end) {
     if (end < at) return false;
     auto g = std::ranges::upper_bound(regions, at, {}, &Region::end);
     for (; at < end; at = g++->end)
         if (g == regions.end() || g->start > at || g->kind == RegionKind::vdso) return false;
     return true;
 }
-}  // namespace
 
 // The last of its leading thread's errands. Of a vfork's child we have to see what comes (note_pages).
 void IncomingMigration::plan_intake(Process& p) {
     auto& h = *p.homecoming;
-    if (h.borrowed || !may_have_many_pages(*h.image)) return;
+    if (h.borrowed || h.is_recovery || !may_have_many_pages(*h.image)) return;
     auto& lead = *table_.thread(h.lead);
     h.work.push_back([&lead] {
         int none[2] = {-1, -1};
@@ -61,7 +61,7 @@ void IncomingMigration::plan_intake(Process& p) {
         auto& its = *whose->homecoming;
         auto at = pages->address;
         if (its.state.phase() != MigrationPhase::transferring || its.filler || !its.intake || !its.intake->is_open()) return {};
-        if (!lie_in(its.image->regions, at, at + bytes) || touches(its.shared, at, bytes)) return {};
+        if (!lies_in_memory(its.image->regions, at, at + bytes) || touches(its.shared, at, bytes)) return {};
         if (!its.budget.allows(whose->pid, bytes)) return {};
         its.bytes += bytes;
         its.intake->go_to(at);
@@ -85,11 +85,11 @@ bool IncomingMigration::reads_pages(Process& p, uint64_t address, size_t bytes) 
 
 void IncomingMigration::on_pages(const PagesFrame& pages) {
     auto p = table_.process(pages.pid);
-    if (!p || !p->homecoming || p->homecoming->state.phase() != MigrationPhase::transferring || p->kill_sent) return;
+    if (!p || !p->homecoming || !p->homecoming->image || p->homecoming->state.phase() != MigrationPhase::transferring || p->kill_sent || p->guest_gone) return;
     auto& h = *p->homecoming;
     if (h.filler) return session_.link_lost({"the node sent memory home before it was asked for"});
     if (!pages.data.empty()) {
-        if (!lie_in(h.image->regions, pages.address, pages.address + pages.data.size()))
+        if (!lies_in_memory(h.image->regions, pages.address, pages.address + pages.data.size()))
             return session_.link_lost({"the node sent memory home that the process doesn't have"});
         h.bytes += pages.data.size();
         if (!h.budget.allows(p->pid, pages.data.size()) && h.may_stay()) return cannot_come_home(*p, kNoMemoryLeft);
@@ -107,7 +107,7 @@ void IncomingMigration::on_pages(const PagesFrame& pages) {
 // its memory, until all of it is there.
 bool brings_shared_memory(const DeputyProcess& p) {
     if (!p.homecoming || p.homecoming->state.phase() != MigrationPhase::transferring || p.homecoming->all_here) return false;
-    if (p.homecoming->is_relay()) return false;            // nothing comes here, and it shares with nobody
+    if (p.homecoming->is_relay() || p.homecoming->is_checkpoint()) return false;            // nothing comes here, and it shares with nobody
     return std::ranges::any_of(p.homecoming->image->regions, [](auto& g) {
         return g.kind == RegionKind::shared_anonymous;
     });
@@ -117,7 +117,7 @@ bool brings_shared_memory(const DeputyProcess& p) {
 bool IncomingMigration::others_bring_shared_memory(HomePid pid) const {
     std::vector<const Homecoming*> coming;
     for (auto& [other, p] : table_.processes())
-        if (other != pid && p->homecoming) coming.push_back(p->homecoming.get());
+        if (other != pid && p->is_leaving_its_node()) coming.push_back(p->homecoming.get());
     if (coming.empty()) return false;
     auto mappings = shared_mappings_of({pid});
     auto has = [&](const FileKey& key) {

@@ -43,6 +43,7 @@
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/protection/protections.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/job_report.h"
@@ -86,7 +87,9 @@ bool RelayMigration::moves_on(HomePid pid) const { return next_ && next_->pid ==
 // Why it can't, if that is clear at once.
 std::string RelayMigration::send_on(const Process& p, const std::string& place) {
     if (!p.away) return "it is at home";
-    if (next_ || p.homecoming || p.coming_ahead || p.wanted_home || session_.is_broken()) return "it is on its way already";
+    if (next_ || p.is_leaving_its_node() || p.coming_ahead || p.wanted_home || session_.is_broken()) return "it is on its way already";
+    // It gets a new checkpoint when it leaves home again, and is protected all the way.
+    if (const auto* guest = protections_.find(p.pid); guest && guest->mode == RecoverMode::always) return "it must always be recoverable";
     // Only the command knows the name that the user gave, so only it may decide on a plain link.
     auto channel = open_node_channel(place, {PlainLinks::never, kReachMs, setup_.patience_s});
     if (!channel) return channel.error().what;
@@ -220,7 +223,7 @@ bool RelayMigration::pass_on(const Frame& f) {
         return true;
     } else if (f.type == FrameType::leave) {
         auto leave = LeaveFrame::decode(f.body);
-        if (leave && leave->pid == next.pid && !asks_for_relay(leave->reason)) stay_on_node(leave->reason);
+        if (leave && leave->pid == next.pid && !leaves_alone(leave->reason)) stay_on_node(leave->reason);
         return false;
     } else if (pages) {
         auto part = PagesFrame::decode(f.body);

@@ -26,6 +26,7 @@ class MigrationRequests;
 class NodeSession;
 class JobPolicy;
 class ProcessTable;
+class Protections;
 class Residents;
 class SignalRouter;
 class SupervisorGroup;
@@ -46,8 +47,8 @@ public:
                    JobStats& stats, Residents& residents, SharedFiles& shared, KeptFiles& kept, ProcessTable& table,
                    const MigrationRegistry& registry, JobPolicy& policy, JobReport& report, NodeSession& session,
                    MigrationRequests& requests, FileServer& file_server, MetadataServer& metadata,
-                   SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, Termination& termination,
-                   DeputyStops& stops, IncomingMigration& incoming, Hooks hooks)
+                   Protections& protections, SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle,
+                   Termination& termination, DeputyStops& stops, IncomingMigration& incoming, Hooks hooks)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -66,6 +67,7 @@ public:
           requests_(requests),
           file_server_(file_server),
           metadata_(metadata),
+          protections_(protections),
           syscalls_(syscalls),
           signals_(signals),
           lifecycle_(lifecycle),
@@ -127,6 +129,7 @@ private:
     MigrationRequests& requests_;
     FileServer& file_server_;
     MetadataServer& metadata_;
+    Protections& protections_;
     SyscallServer& syscalls_;
     SignalRouter& signals_;
     Lifecycle& lifecycle_;

@@ -18,6 +18,8 @@
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/recovery/checkpointer.h"
+#include "supervisor/recovery/recovery.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
 
@@ -31,23 +33,33 @@ bool goes_on_alone(const DeputyThread& t) {
 
 // It may have been on its way for a call that only home can make: then it ends.
 void IncomingMigration::cannot_come_home(Process& p, std::string_view why) {
-    if (relay_.moves_on(p.pid)) return relay_.stay_on_node(std::string(why));
     auto& h = *p.homecoming;
+    if (relay_.moves_on(p.pid) && !h.is_checkpoint()) return relay_.stay_on_node(std::string(why));
+    if (h.is_recovery) return recovery_.on_failure(p, why);
     if (h.dies.value) return die_without_core(p);
-    if (h.may_stay()) {
-        h.state.advance(MigrationPhase::aborting);
-        h.stays = why;
-        leave_calls(p, Leaving::all);
-        return stay_there(p);
-    }
+    if (h.may_stay()) return abort(p, why);
     auto line = fmt::format("{} can't come home ({}): {}", p.program, h.reason, why);
     p.homecoming.reset();
     termination_.end_guest_with_line(p, line);
 }
 
+void IncomingMigration::abort(Process& p, std::string_view why) {
+    auto& h = *p.homecoming;
+    h.state.advance(MigrationPhase::aborting);
+    h.stays = why;
+    h.dies = {};
+    leave_calls(p, Leaving::all);
+    stay_there(p);
+}
+
 // The node can't send it.
 void IncomingMigration::on_stays(const ImageDone& why) {
     auto p = table_.process(why.pid);
+    if (p && checkpointer_.is_busy_with(why.pid) && !p->is_leaving_its_node()) {
+        checkpointer_.on_refusal(*p, why.error);
+        if (relay_.moves_on(why.pid) && !p->homecoming) relay_.call_for_next_node(*p);
+        return;
+    }
     if (relay_.moves_on(why.pid)) relay_.stay_on_node(why.error);
     if (p && p->homecoming && p->homecoming->state.phase() < MigrationPhase::aborting && !p->kill_sent) cannot_come_home(*p, why.error);
 }
@@ -83,9 +95,9 @@ void IncomingMigration::stay_there(Process& p) {
     if (auto lead = table_.thread(h->lead)) stop_cpu_timers_again(*lead, *h);
     p.coming_ahead.reset();
     p.remote_cpu.roll_back();
-    bool moved_on = h->is_relay();
-    if (!moved_on) p.wanted_home = p.to_be_let_go = false;
-    p.why = h->stays == kCalledOff ? h->stays : fmt::format("it can't {}: {}", moved_on ? "go to another node" : "come home", h->stays);
+    bool moved_on = h->is_relay(), was_migration = !h->is_checkpoint() && !p.guest_gone;
+    if (was_migration && !moved_on) p.wanted_home = p.to_be_let_go = false;
+    if (was_migration) p.why = h->stays == kCalledOff ? h->stays : fmt::format("it can't {}: {}", moved_on ? "go to another node" : "come home", h->stays);
     registry_.resume(p, Resumption::stayed_on_node);
     for (auto& [tid, t] : p.threads) {
         t->sleeps_until.reset();
@@ -102,6 +114,7 @@ void IncomingMigration::stay_there(Process& p) {
     if (p.stopped)                                                 // its deputy has worked for the journey all the same
         for (auto& [tid, t] : p.threads) interrupt(*t);
     if (p.wanted_home) ask_home(p, kAsked);
+    else if (h->is_checkpoint() && relay_.moves_on(p.pid)) relay_.call_for_next_node(p);
 }
 
 }  // namespace omx

@@ -15,6 +15,7 @@
 #include "loader/image/thread_state.h"
 #include "protocol/base/masks.h"
 #include "remote/process/guest_process_memory.h"
+#include "supervisor/delegation/stream_output.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/rest_frame.h"
 #include "supervisor/control/migration_requests.h"
@@ -341,12 +342,19 @@ bool ThreadRestorer::take_blob_away(Thread& t) {
     return true;
 }
 
+void ThreadRestorer::retry_behind_output() {
+    for (auto pid : std::exchange(behind_output_, {}))
+        if (auto p = table_.process(pid)) go_back(*p);
+}
+
 // Once its guest is gone, where that matters.
 void ThreadRestorer::go_back(Process& p) {
     if (!p.homecoming || p.homecoming->state.phase() != MigrationPhase::releasing) return;
     auto retry = [this, pid = p.pid] {
         if (auto held = table_.process(pid)) go_back(*held);
     };
+    // Its own next write must not overtake what was held back for it.
+    if (output_.holds([&](auto author) { return author.pid == p.pid; })) return void(behind_output_.insert(p.pid));
     // One that dies runs no more. The child of a vfork is held at its exec, because its parent cannot move before.
     if (!p.homecoming->dies.value && !p.borrowed && recalls_.hold(p.pid, p.homecoming->lead, retry)) return;
     p.homecoming->state.advance(MigrationPhase::resuming);

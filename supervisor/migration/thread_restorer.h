@@ -1,6 +1,8 @@
 // Returns threads from the deputy's code to the program's, after an incoming migration or an aborted outgoing one. It
 // owns no state. It may call the services and the other core components.
 #pragma once
+#include <set>
+
 #include "supervisor/process/deputies.h"
 
 namespace omx {
@@ -14,6 +16,7 @@ class Lifecycle;
 class MigrationRegistry;
 class MigrationRequests;
 class ProcessTable;
+class StreamOutput;
 class SyscallServer;
 
 class ThreadRestorer {
@@ -21,10 +24,11 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    ThreadRestorer(FileRecalls& recalls, ProcessTable& table, const MigrationRegistry& registry,
+    ThreadRestorer(FileRecalls& recalls, StreamOutput& output, ProcessTable& table, const MigrationRegistry& registry,
                    DeputyInjector& injector, MigrationRequests& requests, SyscallServer& syscalls, Lifecycle& lifecycle,
                    DeputyStops& stops, Detacher& detacher, IncomingMigration& incoming)
         : recalls_(recalls),
+          output_(output),
           table_(table),
           registry_(registry),
           injector_(injector),
@@ -39,6 +43,8 @@ public:
     void note_sleeps(Process&);
     void go_back(Thread&);
     void go_back(Process&);
+    // In every turn of the loop.
+    void retry_behind_output();
     void leave_blob(Thread&);
 
 private:
@@ -48,6 +54,7 @@ private:
     bool take_blob_away(Thread&);
 
     FileRecalls& recalls_;
+    StreamOutput& output_;
     ProcessTable& table_;
     const MigrationRegistry& registry_;
     DeputyInjector& injector_;
@@ -57,6 +64,8 @@ private:
     DeputyStops& stops_;
     Detacher& detacher_;
     IncomingMigration& incoming_;
+
+    std::set<HomePid> behind_output_;
 };
 
 void keep_result(DeputyThread&);

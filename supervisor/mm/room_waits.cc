@@ -28,11 +28,12 @@ Result<bool> RoomWaits::admits(const DeputyProcess& p) {
     auto bytes = bytes_to_come(h);
     if (home_has_room(p.pid, bytes)) return true;
     if (h.may_stay() || h.dies.value) return fail(std::string(kNoMemoryLeft));
+    // A checkpoint is all that is left of its process, so a recovery waits for as long as it takes.
     auto home = memory_status(p.pid);
-    if (bytes + kReserveBytes > home.total + home.free_swap)
+    if (!h.is_recovery && bytes + kReserveBytes > home.total + home.free_swap)
         return fail(fmt::format("it needs {} MiB, and home has {} MiB in all", bytes >> 20, home.total >> 20));
     auto waited = Clock::now() - h.since;
-    if (waited > patience_)
+    if (!h.is_recovery && waited > patience_)
         return fail(fmt::format("{}: it has waited {} s for {} MiB", kNoMemoryLeft, patience_.count(), bytes >> 20));
     auto& wait = waiting_.try_emplace(p.pid, retried_[p.pid]).first->second;
     if (wait.since != h.since) wait = {h.since};

@@ -45,6 +45,7 @@ struct Departure {
     MigrationState state;
     std::shared_ptr<Company> company;    // itself included
     HomeCapture capture;
+    std::vector<PageRange> all_own;      // As capture.own, before what need not be sent was left out.
     UnfinishedWrites writes;
     bool expected_there = false;         // the node has what it maps
     OtherSide other;                     // … and room for what goes while it runs: see precopy.cc

@@ -178,6 +178,8 @@ struct DeputyProcess {
     std::unique_ptr<ComingAhead> coming_ahead;
     std::unique_ptr<Departure> departure;
     std::vector<FormerNode> former_nodes;     // the last few
+    // A checkpoint only passes through the states of a migration.
+    bool is_leaving_its_node() const { return homecoming && !homecoming->is_checkpoint(); }
     bool is_in_its_own_code() const { return !away && !homecoming && !departure; }
     std::unique_ptr<Borrowed> borrowed;       // it is home, and its parent waits in a vfork on the node
     std::vector<SlotOp> emptying;             // what is left to take away of its memory

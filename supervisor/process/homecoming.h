@@ -64,6 +64,7 @@ struct Homecoming {
     MigrationState state;                // an aborted outgoing migration uses this record, too, to resume its threads
     std::string reason, call;
     std::string stays;                   // why
+    bool is_recovery = false;            // The image is a checkpoint's, and no guest exists any more.
     HomeTid dies;                        // this thread, as soon as all are home; 0: they go on
     // One that is home already has met a signal that ends the process, and it is in its core where all of them are.
     struct Deadly { HomeTid tid; int signal; };
@@ -98,11 +99,13 @@ struct Homecoming {
     // Who had to come, for a call that only home can make, can't go on there; nor can one whose relatives are here with their
     // memory.
     bool may_stay() const {
-        if (is_relay()) return true;
+        if (is_recovery) return false;
+        if (is_relay() || is_checkpoint()) return true;
         auto with_others = [](auto& g) { return g.kind == RegionKind::shared_anonymous; };
         return !dies.value && call.empty() && !borrowed && (!image || std::ranges::none_of(image->regions, with_others));
     }
     bool is_relay() const { return state.kind() == MigrationKind::relay; }
+    bool is_checkpoint() const { return state.kind() == MigrationKind::checkpoint; }
     bool fill(uint64_t address, View) const;       // False: its memory can't be written there
     std::chrono::nanoseconds stood_still() const { return runs_since.value_or(std::chrono::steady_clock::now()) - since; }
     ThreadState* state_of(HomeTid tid) {

@@ -160,6 +160,12 @@ int KeptFiles::find(HomePid pid, const FileKey& key) const {
     return file == files.end() ? -1 : file->second.fd->get();
 }
 
+std::shared_ptr<UniqueFd> KeptFiles::share(HomePid pid, const FileKey& key) const {
+    auto& files = files_of(pid);
+    auto file = files.find(identity(key));
+    return file == files.end() ? nullptr : file->second.fd;
+}
+
 std::string KeptFiles::path_of(HomePid pid, uint64_t device, uint64_t inode) const {
     auto& files = files_of(pid);
     FileId id{device, inode};

@@ -49,6 +49,8 @@ public:
     std::vector<int> of(HomePid) const;        // all of its
     // -1: not kept.
     int find(HomePid, const FileKey&) const;
+    // The same, which stays open for as long as the result lives. Null: not kept.
+    std::shared_ptr<UniqueFd> share(HomePid, const FileKey&) const;
     // What the kernel calls it now, as in /proc/PID/maps. Empty: not kept.
     std::string path_of(HomePid, uint64_t device, uint64_t inode) const;
 

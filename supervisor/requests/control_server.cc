@@ -29,6 +29,7 @@
 #include "supervisor/migration/relay_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/recovery/checkpoint_planner.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/node_session.h"
 
@@ -66,7 +67,7 @@ bool has_long_write(const DeputyProcess& p) {
 static bool may_leave_later(DeputyProcess&);
 
 void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
-    if (ask.wish == Wish::list) return tell_all(client);
+    if (ask.wish == Wish::list) return tell_all(client, ask.place == checkpoint::kAsksForStatus);
     if (ask.wish == Wish::call_off) return call_off(client, ask.pid);
     auto p = table_.process(ask.pid);
     if (!p && !residents_.find(ask.pid)) return control_.refuse(client, kNotInThisJob);
@@ -159,10 +160,20 @@ void ControlServer::on_steer(uint64_t client, const AskFrame& ask) {
     Steering of_untraced;
     auto p = table_.process(ask.pid);
     auto& steering = p ? p->steering : of_untraced;
+    if (ask.place == checkpoint::kOrder) return order_checkpoint(client, p);
+    if (ask.place == Steering::kAskAboutRecovery)
+        return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .bytes = steering.recoveries, .text = std::string(name(steering.recover))});
     if (ask.place == Steering::kAskAboutSharers)
         return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = steering.stays_with_sharers() ? "yes" : ""});
     if (auto done = steer(steering, ask.place); !done) return control_.refuse(client, done.error().what);
     control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = to_hex(steering)});
+}
+
+void ControlServer::order_checkpoint(uint64_t client, Process* p) {
+    if (!control_.is_owner(client)) return control_.refuse(client, "only its owner can take a checkpoint of it");
+    if (!p || !p->away) return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = "home"});
+    if (p->staying || p->ending) return control_.refuse(client, "it is about to end, or to execute another program");
+    if (auto ordered = planner_.order(*p, client); !ordered) control_.refuse(client, ordered.error().what);
 }
 
 // A mover answers, with the rights of this supervisor. So a caller in a sandbox is marked as such.
@@ -241,7 +252,9 @@ static bool runs_at_home(const DeputyProcess& p) {
 }
 
 // What those use that are away, the node has to be asked.
-void ControlServer::tell_all(uint64_t client) {
+void ControlServer::tell_all(uint64_t client, bool with_protection) {
+    for (auto& [pid, p] : table_.processes())
+        if (with_protection) control_.send(client, FrameType::checkpoint, checkpoint::StatusFrame{protections_.status_of(*p)});
     for (auto& said : residents_.all()) tell_one(client, std::move(said), std::nullopt);
     for (auto& [pid, p] : table_.processes()) {
         if (!is_leader(pid)) continue;
@@ -278,7 +291,7 @@ PlacedFrame ControlServer::placed(Process& p) {
     auto looked = std::exchange(p.looked_at, {steady_clock::now(), p.calls});
     auto ms = std::max<uint64_t>(passed(looked.at, milliseconds()), 1);
     return {.pid = p.pid, .program = p.program, .place = away ? setup_.node_name : "home",
-            .why = !p.homecoming || !away ? p.why : relay_.moves_on(p.pid) ? std::string(kMovesOn) : "comes home: " + p.homecoming->reason,
+            .why = !p.is_leaving_its_node() || !away ? p.why : relay_.moves_on(p.pid) ? std::string(kMovesOn) : "comes home: " + p.homecoming->reason,
             .calls = p.calls, .since_ms = passed(p.since, milliseconds()),
             .calls_s = (p.calls - looked.calls) * 1000 / ms, .moves = p.moves, .locked = p.steering.locked};
 }
@@ -311,13 +324,13 @@ MovedFrame ControlServer::how_far(const Asker& a) {
                                                                        : "its memory goes");
     }
     if (a.wish == Wish::next_node) {
-        bool goes = relay_.moves_on(a.pid), stands = p && p->homecoming;
+        bool goes = relay_.moves_on(a.pid), stands = p && p->is_leaving_its_node();
         if (goes || stands) return is(Step::under_way, stands ? "its memory goes" : "its memory goes, while it runs");
         if (p && setup_.node_address == a.place) return is(Step::done, "");
         return is(Step::failed, p ? relay_.why_not_next() : "it has ended");
     }
     bool runs_here = a.wish == Wish::home && p && runs_at_home(*p);
-    if (p && p->homecoming && !runs_here)
+    if (p && p->is_leaving_its_node() && !runs_here)
         return is(Step::under_way, p->away ? "its memory comes" : "a call of it is not over yet");
     if (a.wish == Wish::away) {
         if (p && p->away) return is(Step::done, "");
@@ -348,7 +361,7 @@ void ControlServer::tell_askers() {
         if (p && gives_up_handover(a, *p)) return refuse(fmt::format("it can't leave: {}", kWritesTooMuch));
         constexpr nanoseconds runs{};
         if (p && p->coming_ahead) requests_.tell_how_far(a.pid, p->coming_ahead->bytes, runs);
-        if (p && p->homecoming) requests_.tell_how_far(a.pid, p->homecoming->bytes, p->homecoming->stood_still());
+        if (p && p->is_leaving_its_node()) requests_.tell_how_far(a.pid, p->homecoming->bytes, p->homecoming->stood_still());
         if (p && relay_.moves_on(a.pid)) requests_.tell_how_far(a.pid, relay_.next_node().bytes, p->homecoming ? p->homecoming->stood_still() : runs);
         if (p && p->departure) {
             auto& d = *p->departure;

@@ -8,6 +8,7 @@
 
 namespace omx {
 
+class CheckpointPlanner;
 class Control;
 class Detacher;
 class Handovers;
@@ -21,6 +22,7 @@ class NodeSession;
 class OutgoingMigration;
 class JobPolicy;
 class ProcessTable;
+class Protections;
 class RelayMigration;
 class Residents;
 class SupervisorGroup;
@@ -37,8 +39,9 @@ public:
 
     ControlServer(const JobSetup& setup, Link& link, Control& control, SupervisorGroup& group, Residents& residents,
                   ProcessTable& table, JobPolicy& policy, NodeSession& session, MigrationRequests& requests,
-                  HomeProcfs& procfs, Detacher& detacher, Handovers& handovers, OutgoingMigration& outgoing,
-                  IncomingMigration& incoming, RelayMigration& relay, JobBalancing& balancing, MoveOrders& orders)
+                  HomeProcfs& procfs, Protections& protections, Detacher& detacher, Handovers& handovers,
+                  OutgoingMigration& outgoing, IncomingMigration& incoming, RelayMigration& relay,
+                  CheckpointPlanner& planner, JobBalancing& balancing, MoveOrders& orders)
         : setup_(setup),
           link_(link),
           control_(control),
@@ -49,11 +52,13 @@ public:
           session_(session),
           requests_(requests),
           procfs_(procfs),
+          protections_(protections),
           detacher_(detacher),
           handovers_(handovers),
           outgoing_(outgoing),
           incoming_(incoming),
           relay_(relay),
+          planner_(planner),
           balancing_(balancing),
           orders_(orders) {}
 
@@ -73,7 +78,8 @@ private:
     bool gives_up_handover(Asker&, Process&);
     void call_off(uint64_t client, HomePid);
     bool leads_to_own_node(uint64_t client, const AskFrame&);
-    void tell_all(uint64_t client);
+    void order_checkpoint(uint64_t client, Process*);
+    void tell_all(uint64_t client, bool with_protection);
     void tell_one(uint64_t client, PlacedFrame, std::optional<std::string_view> use_there);
     void answer_at_once(uint64_t client, const AskFrame&);
     MovedFrame how_far(const Asker&);
@@ -88,11 +94,13 @@ private:
     NodeSession& session_;
     MigrationRequests& requests_;
     HomeProcfs& procfs_;
+    Protections& protections_;
     Detacher& detacher_;
     Handovers& handovers_;
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
     RelayMigration& relay_;
+    CheckpointPlanner& planner_;
     JobBalancing& balancing_;
     MoveOrders& orders_;
 

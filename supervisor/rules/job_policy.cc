@@ -129,6 +129,11 @@ bool JobPolicy::fits_budgets(DeputyProcess& p, const PlacementRules& rules) {
     return take(budgets, rules, static_cast<double>(TaskStatus(p.pid).number("RssAnon").value_or(0) << 10));
 }
 
+RecoverMode JobPolicy::recover_mode_of(DeputyProcess& p) {
+    auto rules = has_rules() ? rules_of(p) : rules_for(rules_.policy, {}, geteuid());
+    return p.steering.recover == RecoverMode::unset || rules.forbids_checkpoints ? rules.recover : p.steering.recover;
+}
+
 PlacementRules JobPolicy::for_balancer(DeputyProcess& p) {
     auto rules = has_rules() ? rules_of(p).placement : PlacementRules();
     if (!rules_.nodes.empty()) rules.allowed.push_back(rules_.nodes);

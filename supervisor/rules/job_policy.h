@@ -35,6 +35,8 @@ public:
 
     // Empty if it may go to that node, or by default to the job's.
     std::string why_not_to(DeputyProcess&, const std::optional<NodeName>& = {});
+    // By --recover, or else by the policy.
+    RecoverMode recover_mode_of(DeputyProcess&);
     PlacementRules for_balancer(DeputyProcess&);
 
 private:

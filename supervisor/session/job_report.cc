@@ -33,6 +33,11 @@ void JobReport::say(std::string_view line) {
     (void)!write(setup_.messages.get(), text.data(), text.size());
 }
 
+void JobReport::say_for_job(const std::string& line) {
+    if (group_.is_leader() || !group_.leader()) return say(line);
+    group_.send(kLeader, Line{line});
+}
+
 // Of a program's output nobody must find a word of ours, unless he sits there and reads.
 void JobReport::tell_person(const std::string& line) {
     if (isatty(setup_.messages.get())) say(line);

@@ -24,6 +24,8 @@ public:
     void write_stats(bool complete = true);
     void write_stats_at_end_of(const Thread&);
     void say(std::string_view line);
+    // Through the leader, so that it also reaches a pipe.
+    void say_for_job(const std::string& line);
     void add_former_link(const Link& link) { former_links_ += link.counters(); }
 
 private:

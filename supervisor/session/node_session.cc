@@ -1,5 +1,6 @@
 #include "supervisor/session/node_session.h"
 
+#include <sys/socket.h>
 #include <fmt/format.h>
 #include <poll.h>
 #include <sys/timerfd.h>
@@ -66,8 +67,10 @@ void NodeSession::go_down(const std::string& last_words) {
 
 SilenceWatch::Hooks NodeSession::silence_hooks() {
     auto on_silence = [this](std::chrono::milliseconds length) {
-        constexpr std::chrono::seconds kWorthTelling{3};
+        constexpr std::chrono::seconds kWorthTelling{3}, kLongestWithCheckpoints{10};
         hooks_.on_silence();
+        bool is_refused = broken_ && reconnection_ && reconnection_->was_refused();
+        if ((length >= kLongestWithCheckpoints || is_refused) && link_up_ && hooks_.can_recover()) return give_up(length);
         if (length >= kWorthTelling && !has_told_of_silence_) tell_what_waits();
     };
     auto on_end = [this] {
@@ -86,8 +89,17 @@ SilenceWatch::Interest NodeSession::interest_in_node() const {
         return p.away && !p.guest_gone && (p.staying || p.kill_sent || p.told_to_die || !p.held.empty() || p.signals_on_their_way);
     };
     if (broken_ || std::ranges::any_of(table_.processes(), is_signalled)) return urgent;
+    if (hooks_.can_recover()) return occasional;
     if (!isatty(setup_.messages.get())) return none;
     return table_.count_away() > 0 ? occasional : latent;
+}
+
+// A node that was only cut off finds the end of the job behind what it has missed, and ends its guests.
+void NodeSession::give_up(std::chrono::milliseconds silence) {
+    if (!broken_) link_.send(FrameType::over, 0, View());
+    shutdown(link_.fd(), SHUT_WR);
+    reconnection_.reset();
+    link_lost(broken_.value_or(Error{fmt::format("it has not answered for {} s", silence.count() / 1000)}));
 }
 
 void NodeSession::tell_what_waits() {

@@ -29,6 +29,8 @@ public:
         std::function<void()> on_silence = [] {};
         // The node has said how many threads it has that are runnable.
         std::function<void(unsigned)> on_load = [](unsigned) {};
+        // Whether giving the node up would cost only work, and no process.
+        std::function<bool()> can_recover = [] { return false; };
     };
 
     NodeSession(const JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Spinner& spinner, ProcessTable& table,
@@ -78,6 +80,7 @@ private:
     SilenceWatch::Hooks silence_hooks();
     SilenceWatch::Interest interest_in_node() const;
     void tell_what_waits();
+    void give_up(std::chrono::milliseconds silence);
 
     const JobSetup& setup_;
     Loop& loop_;

@@ -37,6 +37,7 @@ Reconnection::Reconnection(Loop& loop, const Link& link, const SessionToken& tok
 }
 
 void Reconnection::begin(uint64_t frames_here, std::chrono::seconds patience) {
+    was_refused_ = false;
     trying_ = true;
     frames_here_ = frames_here;
     pause_ = kShortestPause;
@@ -123,6 +124,7 @@ void Reconnection::on_answer() {
 }
 
 void Reconnection::failed(int code) {
+    was_refused_ = code == ECONNREFUSED;
     drop_attempt();
     // A node that nobody listens for has ended, and its guests with it. But on this machine it may be a tunnel's end, which
     // comes back with the network.

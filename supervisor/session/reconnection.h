@@ -27,6 +27,8 @@ public:
     void begin(uint64_t frames_here, std::chrono::seconds patience);
     // The node may be there now. Attempts alternate between this and the address that has worked last.
     void also_try(const Endpoint& other) { other_ = other; }
+    // Nothing listened at the last attempt.
+    bool was_refused() const { return was_refused_; }
 
 private:
     using Clock = std::chrono::steady_clock;
@@ -50,7 +52,7 @@ private:
     Endpoint peer_{};
     std::optional<Endpoint> other_;
     uint64_t frames_here_ = 0;
-    bool trying_ = false;
+    bool trying_ = false, was_refused_ = false;
     std::chrono::milliseconds pause_{};
     Clock::time_point until_{}, due_{};
     UniqueFd socket_;                                       // of the attempt under way, until it is connected

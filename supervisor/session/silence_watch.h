@@ -32,6 +32,10 @@ public:
     void on_reconnection();
     // Something has been sent that the node should answer soon.
     void expect_answer();
+    // The interest may have risen.
+    void stay_alert() {
+        if (step_ == std::chrono::milliseconds() && hooks_.interest() != Interest::none) step_in(kIdleStep);
+    }
     [[nodiscard]] bool is_silent() const { return is_silent_ && !has_heard(); }
     // The answer to a probe shows that the node has all that was sent before it.
     void ask_for_receipt();

@@ -21,6 +21,7 @@
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/dispositions.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/protection/protections.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
@@ -177,7 +178,8 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         return;
     }
     auto meaning = disposition(p, signal);
-    if (p.ending || p.guest_gone) {
+    const auto* protection = protections_.find(p.pid);
+    if (p.ending || (p.guest_gone && !(protection && protection->is_recovering))) {
         // The handler's address means nothing in a deputy: only what kills by default may pass.
         tracee::resume(tid, meaning == Disposition::fatal ? signal : 0);
         return;
@@ -198,7 +200,8 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
                 session_.silence().expect_answer();
                 break;
             }
-            if (p.away) return kill_guest_first(p, tid, signal);
+            if (p.away && !p.guest_gone) return kill_guest_first(p, tid, signal);
+            if (p.guest_gone) p.ending = true, leave_no_core(p);
             tracee::resume(tid, signal);  // its memory is home, nothing of its guest runs any more
             return;
         case Disposition::handled:
@@ -265,7 +268,8 @@ bool handled_signal_waits(const DeputyThread& t) {
 // Ahead of the reply of the call it interrupts, because the link is ordered.
 void SignalRouter::deliver_to_guest(Thread& t, const siginfo_t& info) {
     t.interrupted_wait.forget();                   // the handler ends that wait
-    if (!session_.is_up()) return;
+    protections_.retain(*t.process, t.tid, info);
+    if (!session_.is_up() || t.process->guest_gone) return;
     mappings_.tell_shared();
     link_.send(FrameType::signal, 0, SignalFrame{t.process->pid, t.tid, info});
     // Its answer tells that the node has the signal; what the guest calls until then doesn't know of it (see on_call).
@@ -354,6 +358,7 @@ void SignalRouter::on_raise(const SignalFrame& f) {
     auto p = table_.process(f.pid);
     if (f.info.si_code != SI_TIMER) return session_.link_lost({"the node wants to raise a signal that is no timer's"});
     if (!p || !p->away || p->ending) return;
+    if (auto* guest = protections_.find(f.pid); guest && guest->epoch) guest->epoch->signals.note_cpu_timer(f.info);
     int signal = f.info.si_signo;
     if (f.tid.value) syscall(SYS_rt_tgsigqueueinfo, f.pid.value, f.tid.value, signal, &f.info);
     else syscall(SYS_rt_sigqueueinfo, f.pid.value, signal, &f.info);

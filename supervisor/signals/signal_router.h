@@ -17,6 +17,7 @@ class Lifecycle;
 class NodeSession;
 class OldCopies;
 class ProcessTable;
+class Protections;
 class SyscallServer;
 
 class SignalRouter {
@@ -25,8 +26,9 @@ public:
     using Process = DeputyProcess;
 
     SignalRouter(Loop& loop, Link& link, ProcessTable& table, DeputyInjector& injector, JobReport& report,
-                 NodeSession& session, OldCopies& old_copies, DeputyMappings& mappings, SyscallServer& syscalls,
-                 Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher, IncomingMigration& incoming)
+                 NodeSession& session, OldCopies& old_copies, DeputyMappings& mappings, Protections& protections,
+                 SyscallServer& syscalls, Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher,
+                 IncomingMigration& incoming)
         : loop_(loop),
           link_(link),
           table_(table),
@@ -35,6 +37,7 @@ public:
           session_(session),
           old_copies_(old_copies),
           mappings_(mappings),
+          protections_(protections),
           syscalls_(syscalls),
           lifecycle_(lifecycle),
           stops_(stops),
@@ -78,6 +81,7 @@ private:
     NodeSession& session_;
     OldCopies& old_copies_;
     DeputyMappings& mappings_;
+    Protections& protections_;
     SyscallServer& syscalls_;
     Lifecycle& lifecycle_;
     DeputyStops& stops_;

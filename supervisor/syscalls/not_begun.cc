@@ -16,6 +16,7 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/syscalls/syscall_server.h"
 
@@ -95,7 +96,7 @@ Sink sink_of_long_write(const DeputyThread& t, const CallHead& head, View body) 
     return type == SOCK_STREAM || S_ISFIFO(facts.st_mode) || isatty(file->get()) ? Sink::stream : Sink::other;
 }
 
-void SyscallServer::answer_not_begun(const Thread& t, const CallHead& head, const CallOrigin& from, View body) {
+void SyscallServer::answer_not_begun(const Thread& t, const CallHead& head, const CallOrigin& from, View body, bool is_overtaken) {
     not_begun_arena_.reset();
     auto call = decode_call(body, not_begun_arena_);
     if (!call) return session_.link_lost(call.error());
@@ -103,9 +104,16 @@ void SyscallServer::answer_not_begun(const Thread& t, const CallHead& head, cons
         return at == not_begun_arena_.bad_address().value ? nullptr : reinterpret_cast<const std::byte*>(at);
     };
     static constexpr std::byte kMayBeShorter{1};
-    bool to_stream = !from.lane && sink_of_long_write(t, head, body) == Sink::stream;
+    bool to_stream = is_overtaken && !from.lane && sink_of_long_write(t, head, body) == Sink::stream;
     answer_without_deputy(head, from, {.result = -EINTR, .restart = restart_of_not_begun(t, *call, ours)},
                           View(&kMayBeShorter, to_stream ? 1 : 0));
+}
+
+// The guest makes it again after a checkpoint. A signal that comes in between finds it begun, as in a migration.
+void SyscallServer::postpone(const CallHead& head, const CallOrigin& from, View body) {
+    auto t = table_.thread(head.tid);
+    if (t && head.nr != SYS_futex && misses_signals(head)) return answer_not_begun(*t, head, from, body, false);
+    answer_without_deputy(head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
 }
 
 // The same of a call that is here and waits for its deputy, which has just been seen to get the signal.

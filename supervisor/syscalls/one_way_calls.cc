@@ -13,6 +13,7 @@
 #include "supervisor/mm/deputy_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/protection/call_guard.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/syscalls/syscall_server.h"
 
@@ -76,6 +77,7 @@ void SyscallServer::on_handed_back(const SignalFrame& f) {
     auto t = table_.thread(f.tid);
     if (!t || t->process->pid != f.pid || !t->process->away) return;
     if (t->told.waiting.size() >= kMostTold) return session_.link_lost({"too many signals handed back"});
+    guard_.on_handed_back(f.pid, f.info);
     auto number = [](int n) { return static_cast<uint64_t>(n); };
     ToldCall call{.op = op(SYS_rt_tgsigqueueinfo, {number(f.pid.value), number(f.tid.value), number(f.info.si_signo)}), .pointer = 3};
     std::memcpy(call.memory.emplace().data(), &f.info, sizeof(ToldCall::Memory));

@@ -37,6 +37,7 @@
 #include "supervisor/mm/deputy_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/protection/call_guard.h"
 #include "supervisor/rules/confinement.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/lanes.h"
@@ -115,6 +116,7 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
         return session_.link_lost({fmt::format("thread {} called over another process's lane", head->tid.value)});
     if (!t || t->call.has_ended() || t->process->ending) return;  // crossed its end on the way
     if (t->process->image_on_its_way) return;
+    if (from.ours() && guard_.defers_one_way_call(*t, *head, body)) return;
     if (from.ours() && head->nr != SYS_exit) return on_told(*t, *head, body);
     if (!from.lane) lanes_.drop_ended_of(t->process->pid);
     if (t->interrupted && signals_.is_ended_by_signals(*t, *head, from)) return;
@@ -175,6 +177,9 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
     }
     if (is_denied(t.process->steering, head->nr, head->args)) return answer_without_deputy(*head, from, {.result = -EACCES});
     if (int error = late_writes_.error_before(t, *head)) return answer_without_deputy(*head, from, {.result = -error});
+    auto verdict = guard_.admit(t, *head, body);
+    if (verdict.kind == CallGuard::Verdict::Kind::not_yet) return postpone(*head, from, body);
+    if (verdict.kind == CallGuard::Verdict::Kind::done) return answer_without_deputy(*head, from, {.result = verdict.result});
     if (locks_memory(head->nr, head->args)) return mappings_.say_what_it_may_lock(t, *head, from);
     switch (head->nr) {
         case SYS_clone:
@@ -222,15 +227,16 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
         t.process->identity_unsure = !std::exchange(t.process->identity_changed, true) && can_be_seen;
     }
     if (changes_view_of_names(head->nr)) t.process->names_from.reset();
-    if (!run_by_supervisor(t, *head, from, body)) start_plain_call(t, *head, from, body);
+    bool may_run_here = verdict.kind != CallGuard::Verdict::Kind::run_in_deputy;
+    if (!run_by_supervisor(t, *head, from, body, may_run_here)) start_plain_call(t, *head, from, body);
 }
 
 // Runs the call right here if that is provably the same. False: nothing has happened, the deputy must run it.
-bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
+bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const CallOrigin& from, View body, bool is_allowed) {
     auto& p = *t.process;
     if (answering_ || !may_run_directly(head.nr, head.args)) return false;
     bool remembered = !p.shares_descriptors;
-    bool allowed = direct_ && remembered && !p.identity_changed && !p.stopped;
+    bool allowed = is_allowed && direct_ && remembered && !p.identity_changed && !p.stopped;
     auto number = static_cast<int>(head.args[0]);
     auto kind = remembered ? descriptors_.kind(p.pid, number) : std::nullopt;
     if (kind && *kind != DescriptorKind::proc && (!allowed || *kind == DescriptorKind::other)) return false;
@@ -264,6 +270,7 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     }
     auto result = run_directly(*call, fd, *kind, pages_);
     if (!result) return false;
+    guard_.on_done(t, *call, {*result, 0});
     Bytes ahead;
     if (*kind == DescriptorKind::regular && !from.lane) ahead = metadata_.what_loader_asks_next(p, *call, fd, *result);
     record_event(FlightEvent::call_direct, t.tid.value, head.nr);
@@ -338,6 +345,7 @@ void SyscallServer::collect(Thread& t) {
     if (!t.told.posted.empty()) check_told(t);
     if (signals_.was_woken_in_vain(t)) return;
     take_answers(t);
+    if (t.call.has_guest_call()) guard_.on_done(t, t.call.active()->call, head_of(t, *t.call.active()));
     if (t.call.has_guest_call()) mappings_.follow_open(t);
     if (t.process->homecoming) return restorer_.collect_at_home(t);
     if (t.process->departure) return outgoing_.collect_leaving(t);

@@ -10,6 +10,7 @@
 
 namespace omx {
 
+class CallGuard;
 class DeferredWork;
 class DelegationServer;
 class DeputyInjector;
@@ -48,7 +49,7 @@ public:
                   NodeSession& session, SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs,
                   DeputyMappings& mappings, SignalRouter& signals, Lifecycle& lifecycle, Termination& termination,
                   DeputyStops& stops, DeferredWork& deferred, OutgoingMigration& outgoing, ThreadRestorer& restorer,
-                  DelegationServer& delegations, LateWrites& late_writes, Hooks hooks)
+                  DelegationServer& delegations, LateWrites& late_writes, CallGuard& guard, Hooks hooks)
         : setup_(setup),
           link_(link),
           lanes_(lanes),
@@ -72,6 +73,7 @@ public:
           restorer_(restorer),
           delegations_(delegations),
           late_writes_(late_writes),
+          guard_(guard),
           hooks_(std::move(hooks)) {}
 
     void on_call(const CallOrigin&, View body);
@@ -96,12 +98,13 @@ private:
     bool may_keep(size_t bytes);
     void start_call(Thread&, const CallOrigin&, View body);
     void start_plain_call(Thread&, const CallHead&, const CallOrigin&, View body);
-    bool run_by_supervisor(Thread&, const CallHead&, const CallOrigin&, View body);
+    bool run_by_supervisor(Thread&, const CallHead&, const CallOrigin&, View body, bool is_allowed);
     Writer begin_reply(const CallOrigin&);
     void send_reply(const CallOrigin&, View tail = {}, PagePipe* pages = nullptr);
     void refuse_call(Thread&, const CallHead&, std::string_view why);
     void send_caller_home(Thread&, const CallHead&, const CallOrigin&, std::string_view why);
-    void answer_not_begun(const Thread&, const CallHead&, const CallOrigin&, View body);
+    void answer_not_begun(const Thread&, const CallHead&, const CallOrigin&, View body, bool is_overtaken = true);
+    void postpone(const CallHead&, const CallOrigin&, View body);
     bool is_made_already(Thread&, const CallHead&, const CallOrigin&, View body);
     void on_told(Thread&, const CallHead&, View body);
     bool note_action(Thread&, const CallHead&, View body);
@@ -130,6 +133,7 @@ private:
     ThreadRestorer& restorer_;
     DelegationServer& delegations_;
     LateWrites& late_writes_;
+    CallGuard& guard_;
     Hooks hooks_;
 
     HomeTid told_by_;               // This thread's one-way calls wait to run with its next call.

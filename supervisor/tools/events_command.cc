@@ -9,10 +9,13 @@ namespace {
 std::string json_line(const MoveEvent& event) {
     bool is_loss = event.is_loss();
     return fmt::format(R"({{"time_ms": {}, "pid": {}, "uid": {}, "program": {}, "from": {}, "to": {}, "why": {}, )"
-                       R"("error": {}, "lost": {}, "command": {}}})",
+                       R"("error": {}, "lost": {}, "command": {}, "recovered": {}}})",
                        event.unix_ms, event.pid, event.uid, json_string(event.program), json_string(event.from),
-                       json_string(is_loss ? "" : event.to), json_string(is_loss ? event.error : event.reason),
-                       json_string(event.error), is_loss, json_string(is_loss ? event.reason : ""));
+                       json_string(is_loss               ? ""
+                                   : event.is_recovery() ? "home"
+                                                         : event.to),
+                       json_string(is_loss ? event.error : event.reason), json_string(event.error), is_loss,
+                       json_string(is_loss ? event.reason : ""), event.is_recovery());
 }
 
 std::string text_line(const MoveEvent& event) {
@@ -24,6 +27,9 @@ std::string text_line(const MoveEvent& event) {
     if (event.is_loss())
         return fmt::format("{}  {} ({}) was lost on {}, and its output files may be incomplete: {}", time.data(),
                            event.pid, event.reason, event.from, event.error);
+    if (event.is_recovery())
+        return fmt::format("{}  {} ({}) was recovered: {}", time.data(), event.pid,
+                           event.program.substr(event.program.rfind('/') + 1), event.reason);
     return fmt::format("{}  {} ({}) {} from {} to {}: {}", time.data(), event.pid,
                        event.program.substr(event.program.rfind('/') + 1),
                        event.error.empty() ? "moved" : "could not move", event.from, event.to,

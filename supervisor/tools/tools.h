@@ -37,6 +37,12 @@ struct LockOptions {
 };
 int lock_main(const LockOptions&);
 
+struct CheckpointOptions {
+    pid_t pid = 0;
+    bool json = false;
+};
+int checkpoint_main(const CheckpointOptions&);
+
 struct EventsOptions {
     bool follow = false, json = false;
 };

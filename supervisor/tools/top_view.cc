@@ -4,6 +4,7 @@
 #include <set>
 
 #include "protocol/base/words.h"
+#include "supervisor/cli/protection_text.h"
 #include "supervisor/tools/tools.h"
 
 namespace omx {
@@ -142,11 +143,11 @@ std::string TopView::process_line(const PsRow& row, size_t name_width, bool is_n
                  : row.state == kNotAnswering || !is_measured ? '?'
                  : cpu->second > 0                            ? 'R'
                                                               : 'S';
-    return fmt::format("{:>7} {:<8.8} {} {:>4} {:>5} {}{:<4} {} {:>7} {}", p.pid.value, row.user,
+    return fmt::format("{:>7} {:<8.8} {} {:>4} {:>5} {}{:<4} {} {:>4} {:>7} {}", p.pid.value, row.user,
                        shortened(p.place, name_width), is_measured ? fmt::format("{:.0f}", cpu->second) : "-",
                        as_size(static_cast<double>(p.resident_bytes) / (1 << 20)),
                        is_narrow ? "" : fmt::format("{:>5} {:>7} ", p.moves, p.calls_s), p.locked ? "yes" : "", state,
-                       as_clock(p.cpu_ms), command_of(row));
+                       protection_as_column(p, row.protection), as_clock(p.cpu_ms), command_of(row));
 }
 
 std::vector<TopLine> TopView::lines(size_t width, size_t height) const {
@@ -164,7 +165,7 @@ std::vector<TopLine> TopView::lines(size_t width, size_t height) const {
         all.push_back({node_line(sample_.nodes[i], names, bars), is_on_nodes_ && i == node_ ? Style::selected : style});
     }
     all.push_back(
-        {fmt::format("    PID USER     {:<{}} CPU%   MEM {}LOCK S    TIME COMMAND{}{}", "PLACE", names,
+        {fmt::format("    PID USER     {:<{}} CPU%   MEM {}LOCK S CKPT    TIME COMMAND{}{}", "PLACE", names,
                      is_narrow ? "" : "MOVES CALLS/S ", order_ ? fmt::format("  by {}", kOrders.at(order_)) : "",
                      filter_.empty() ? "" : "  /" + printable(filter_)),
          Style::heading});

@@ -11,7 +11,7 @@ import tempfile
 import threading
 import time
 
-from . import flight_records, mover, processes
+from . import flight_records, killer, mover, processes
 from .holds import HoldServer
 from .network import BreakingNetwork, DistantNetwork
 from .node import Node
@@ -40,6 +40,12 @@ MOVED_AND_TRACED = ("recalled", "no-room", "moved", "moved-and-broken", "moved-a
                     "without-precopy", "without-rooms", "without-write-tracking", "without-quiet-clones",
                     "moved-and-without-killable-recv")
 MOVED_AT_RANDOM = (*MOVED_AND_TRACED, "settling", "onward", "onward-and-broken", "travelling", "spread-and-travelling")
+# `checkpointed`: every effect waits for a checkpoint. `killed`: likewise, while its guests are killed at random moments.
+# `worker-killed`: the worker is, with all of them.
+KILLING = ("killed", "worker-killed")
+for mode in "checkpointed", *KILLING:
+    MODES[mode] = ["--on", "--recover=always", "--stats=/dev/null"]
+MOVED_AT_RANDOM += KILLING
 NETWORKS = {"broken": BreakingNetwork, "far": DistantNetwork}
 # `skewed`: a node that was started a day later than home (it sees so; all guests' clocks are home's all the same).
 # `hour-ahead`: a node that takes home's CLOCK_REALTIME to be an hour ahead of its own. It isn't, on one machine: whoever
@@ -198,6 +204,8 @@ class Stage:
                     self._move(process, and_back=False, nodes=nodes)
                 elif mode.endswith("travelling"):
                     self._travel(process)
+                elif mode in KILLING:
+                    self._kill(process, mode == "worker-killed")
                 elif mode == "disturbed":
                     self._disturb(process)
                 status = process.wait(self.timeout_s)
@@ -206,7 +214,9 @@ class Stage:
                 raise TimedOut(self._autopsy(process, out.read(), err.read())) from None
             left = self.leftover_processes()
             out.seek(0), err.seek(0)
-            outcome = Outcome(out.read(), err.read(), status, files_below(self.work))
+            errors, recoveries = killer.RECOVERY_LINE.subn(b"", err.read()) if mode in KILLING else (err.read(), 0)
+            self.moves += collections.Counter(recovered=recoveries)
+            outcome = Outcome(out.read(), errors, status, files_below(self.work))
         return outcome, left
 
     def _balancer(self, mode):
@@ -244,6 +254,12 @@ class Stage:
                     self.moves["refused" if refusal else "away" if away else "home"] += 1
             except TimeoutError as e:
                 raise TimedOut(f"{e}\n{self._autopsy(process, b'', b'')}") from None
+
+    def _kill(self, process, kills_worker):
+        try:
+            killer.kill_until_it_ends(self, process, self.node(), kills_worker)
+        except TimeoutError as e:
+            raise TimedOut(f"{e}\n{self._autopsy(process, b'', b'')}") from None
 
     def _disturb(self, process):
         """Until it ends: natively nobody is woken by a signal that he ignores, or sees any other trace of it."""

@@ -1,0 +1,105 @@
+// The messages in a `checkpoint` frame (docs/recovery.md). A body is any number of them.
+#pragma once
+#include "protocol/cluster/codec.h"
+#include "protocol/recovery/recover_mode.h"
+#include "protocol/wire/frames.h"
+
+namespace omx::checkpoint {
+
+// Home numbers the checkpoints of a link, from 1.
+using Number = uint64_t;
+constexpr uint64_t kNoLimit = ~uint64_t{0};
+
+// ---- from home ----
+
+// The guest then leaves as for a migration that home aborts, or the node sends Declined.
+struct Request {
+    HomePid pid;
+    Number number = 0;
+    Number base = 0;                 // The checkpoint whose pages home has. The node sends what differs from it.
+    uint64_t longest_us = kNoLimit;  // The node declines if it expects a longer pause.
+    uint64_t bytes_per_s = 0;        // Of the link.
+    bool skips_idle_guest = false;   // The node declines if the guest has hardly run since `base`.
+    OMX_FIELDS(pid, number, base, longest_us, bytes_per_s, skips_idle_guest)
+};
+
+// Of consecutive pages in a checkpoint that home has taken itself, when the process left.
+struct Digests {
+    HomePid pid;
+    Number number = 0;
+    DigestSeed seed{};
+    uint64_t address = 0;
+    std::vector<PageDigest> digests;
+    OMX_FIELDS(pid, number, seed, address, digests)
+};
+
+using FromHome = std::variant<Request, Digests>;
+
+// ---- from the node ----
+
+struct Declined {
+    HomePid pid;
+    Number number = 0;
+    uint64_t expected_us = 0;  // 0 if the pause was not the reason.
+    OMX_FIELDS(pid, number, expected_us)
+};
+
+// These three are bulk, and so keep their order.
+struct Pages {
+    HomePid pid;
+    Number number = 0;
+    uint64_t address = 0;
+    View data;
+    OMX_FIELDS(pid, number, address, data)
+};
+
+// These pages of the base hold zeroes, their file's content or nothing now.
+struct Dropped {
+    HomePid pid;
+    Number number = 0;
+    uint64_t start = 0, end = 0;
+    OMX_FIELDS(pid, number, start, end)
+};
+
+struct End {
+    HomePid pid;
+    Number number = 0;
+    Number base = 0;  // 0 if the node did not know the base, and has sent every page.
+    OMX_FIELDS(pid, number, base)
+};
+
+using FromNode = std::variant<Declined, Pages, Dropped, End>;
+
+// ---- from a supervisor to a command ----
+
+// One for each process precedes all `placed`, if the request for the list had this as its place.
+constexpr std::string_view kAsksForStatus = "protection";
+// As the place of a `steer` request, it asks for a checkpoint.
+constexpr std::string_view kOrder = "checkpoint";
+
+struct ProtectionStatus {
+    enum class State : uint8_t { at_home, off, is_protected, exposed, recovering };
+    HomePid pid;
+    RecoverMode mode = RecoverMode::unset;
+    State state = State::at_home;
+    bool has_checkpoint = false;
+    uint64_t age_ms = 0, stored_bytes = 0;
+    uint32_t recoveries = 0;
+    std::string exposed_by;
+    OMX_FIELDS(pid, mode, state, has_checkpoint, age_ms, stored_bytes, recoveries, exposed_by)
+};
+
+struct StatusFrame {
+    ProtectionStatus status;
+    void encode(Writer& out) const { codec::put(out, status); }
+    static std::optional<ProtectionStatus> decode(View body) {
+        ProtectionStatus status;
+        Reader in(body);
+        codec::get(in, status);
+        bool is_sound =
+            in.ok() && status.mode <= RecoverMode::always && status.state <= ProtectionStatus::State::recovering;
+        return is_sound ? std::optional(status) : std::nullopt;
+    }
+};
+
+}  // namespace omx::checkpoint

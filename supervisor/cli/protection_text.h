@@ -1,0 +1,20 @@
+// How commands show whether a process would survive the death of its node. A status is missing for a process that is
+// not traced, and for one of a job of release 0.2.0.
+#pragma once
+#include "protocol/recovery/messages.h"
+
+namespace omx {
+
+using KnownProtection = std::optional<checkpoint::ProtectionStatus>;
+
+// Four columns at most.
+std::string protection_as_column(const PlacedFrame&, const KnownProtection&);
+std::string protection_in_short(const PlacedFrame&, const KnownProtection&);
+// What follows a row of `ps --long`.
+std::string protection_remarks(const KnownProtection&);
+// Whole lines.
+std::string protection_in_full(const PlacedFrame&, const KnownProtection&);
+// The fields of an object, without its braces.
+std::string protection_as_json(const PlacedFrame&, const KnownProtection&);
+
+}  // namespace omx

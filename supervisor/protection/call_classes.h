@@ -1,0 +1,31 @@
+// What a forwarded call means for a rollback, as far as its registers tell (docs/recovery.md).
+#pragma once
+#include "protocol/syscalls/table.h"
+
+namespace omx {
+
+enum class CallClass : uint8_t {
+    barrier,     // Somebody may receive its effect. This is the class of every call that is not listed.
+    unrelated,   // It changes nothing, and cannot tell whether the process's output has been written.
+    repeatable,  // It changes nothing, but may wait for that output or see it.
+    opens,       // The following ones depend on their descriptor or file.
+    closes,
+    duplicates,
+    sets_flags,  // Of a descriptor or its open file.
+    reads_at,    // It reads or maps a file, and leaves the offset alone.
+    reads,
+    seeks,  // It moves the offset by an amount that its result does not tell.
+    writes,
+    makes_thread,
+};
+
+CallClass class_of(uint32_t nr, const CallArgs&);
+
+// Whether a checkpoint can stand in this call, and be restored with the call's result. That needs a call which is
+// complete when home has made it.
+bool can_be_carried(uint32_t nr, const CallArgs&);
+
+// Whether it concerns only the file of its first argument, or no file at all, and creates no descriptor.
+bool stays_with_its_descriptor(uint32_t nr);
+
+}  // namespace omx

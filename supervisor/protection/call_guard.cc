@@ -1,0 +1,201 @@
+#include "supervisor/protection/call_guard.h"
+
+#include <fcntl.h>
+#include <sys/syscall.h>
+
+#include "protocol/base/masks.h"
+#include "protocol/base/monotonic.h"
+#include "supervisor/delegation/late_writes.h"
+#include "supervisor/process/process_table.h"
+
+namespace omx {
+namespace {
+
+using Verdict = CallGuard::Verdict;
+
+bool is_in_image(const Epoch& epoch, HomeTid tid) {
+    return std::ranges::count(epoch.checkpoint.image.threads, tid, &ThreadState::tid) > 0;
+}
+
+std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs& args) {
+    if (nr == SYS_creat) return O_WRONLY | O_CREAT | O_TRUNC;
+    return nr == SYS_open || nr == SYS_openat ? std::optional(args[nr == SYS_openat ? 2 : 1]) : std::nullopt;
+}
+
+// The supervisor would find its own descriptors there.
+bool names_descriptor(std::string_view path) { return path.starts_with("/dev/std") || path.contains("/fd/"); }
+
+}  // namespace
+
+// Opening a FIFO or a device is an effect, and so is creating a file. Under "auto" the result shows the former in time.
+bool CallGuard::opens_plain_file(const Process& p, const Protection& guest, const CallHead& head, View body) {
+    bool may_create = open_flags_of(head.nr, head.args).value_or(0) & O_CREAT;
+    if (!may_create && guest.mode != RecoverMode::always) return true;
+    arena_.reset();
+    auto call = decode_call(body, arena_);
+    if (!call || arena_.unusual || p.identity_changed) return false;
+    auto address = call->deputy[head.nr == SYS_openat ? 1 : 0];
+    if (!address || address == arena_.bad_address().value) return false;
+    std::string_view path(std::bit_cast<const char*>(address));
+    if (path == "/dev/null" || path == "/dev/urandom") return true;
+    auto directory = head.nr == SYS_openat ? static_cast<int>(head.args[0]) : AT_FDCWD;
+    auto seen = path.starts_with('/')   ? std::string(path)
+                : directory == AT_FDCWD ? fmt::format("/proc/{}/cwd/{}", head.tid.value, path)
+                                        : fmt::format("/proc/{}/fd/{}/{}", head.tid.value, directory, path);
+    struct stat facts{};
+    if (names_descriptor(path)) return false;
+    return stat(seen.c_str(), &facts) < 0 ? !may_create : S_ISREG(facts.st_mode) || S_ISDIR(facts.st_mode);
+}
+
+bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHead& head, CallClass kind) {
+    auto& epoch = *guest.epoch;
+    if (epoch.output.is_empty() || kind == CallClass::unrelated || kind == CallClass::makes_thread) return true;
+    if (kind != CallClass::reads && kind != CallClass::seeks && (kind != CallClass::reads_at || head.nr == SYS_mmap))
+        return false;
+    auto file = epoch.undo.file_behind(protections_.context_of(p, guest), static_cast<int>(head.args[0]));
+    return file && !epoch.output.has(*file);
+}
+
+bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head, CallClass kind, View body) {
+    if (!may_overtake_output(p, guest, head, kind)) return false;
+    if (kind == CallClass::unrelated || kind == CallClass::repeatable || kind == CallClass::makes_thread) return true;
+    auto& epoch = *guest.epoch;
+    if (kind == CallClass::barrier || p.shares_descriptors || epoch.checkpoint.calls.has_far_reaching_call())
+        return false;
+    if (kind == CallClass::opens && !opens_plain_file(p, guest, head, body)) return false;
+    return epoch.undo.admit(protections_.context_of(p, guest), head, kind);
+}
+
+std::optional<int64_t> CallGuard::hold(Process& p, Protection& guest, View body) {
+    arena_.reset();
+    auto call = decode_call(body, arena_);
+    if (!call || arena_.unusual || guest.epoch->checkpoint.calls.has_far_reaching_call()) return std::nullopt;
+    auto result = guest.epoch->output.hold(p.pid, *call, std::bind_front(hooks_.borrow_for_late_writes, p.pid));
+    if (!result) return std::nullopt;
+    guest.schedule.on_held_output(monotonic_seconds());
+    hooks_.on_schedule_change();
+    return result;
+}
+
+// The call's effect stays at a rollback, so it must not build on anything that is taken back then.
+bool CallGuard::may_carry(Process& p, Protection& guest, const CallHead& head) {
+    auto& [checkpoint, signals, undo, output] = *guest.epoch;
+    if (!output.is_empty() || !can_be_carried(head.nr, head.args)) return false;
+    if (undo.is_empty()) return true;
+    return stays_with_its_descriptor(head.nr) &&
+           !undo.concerns(protections_.context_of(p, guest), static_cast<int>(head.args[0]));
+}
+
+void CallGuard::expose_by(Process& p, uint32_t nr) {
+    auto call = nr == SYS_futex ? "an access to shared memory" : fmt::format("{}()", call_name(nr));
+    protections_.expose(p, fmt::format("it has made {} since its checkpoint", call), call_name(nr));
+}
+
+Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
+    auto& p = *t.process;
+    auto* guest = protections_.find(p.pid);
+    if (!guest || head.nr == SYS_exit) return {};
+    auto kind = class_of(head.nr, head.args);
+    if (head.nr == SYS_sendmsg || head.nr == SYS_sendmmsg) guest->unshared.clear();
+    if (!guest->epoch) {
+        if (kind == CallClass::barrier) guest->schedule.on_effect(monotonic_seconds());
+        return {};
+    }
+    auto& checkpoint = guest->epoch->checkpoint;
+    bool is_repeated = checkpoint.calls.is_repeated(head);
+    bool is_behind_others = !guest->deferred.empty();
+    if (!is_behind_others) {
+        if (is_harmless(p, *guest, head, kind, body)) return {};
+        if (is_repeated && may_carry(p, *guest, head)) {
+            checkpoint.calls.start(t.tid);
+            guest->misses = 0;
+            return {Verdict::Kind::run_in_deputy};
+        }
+        if (kind == CallClass::writes && guest->mode == RecoverMode::always)
+            if (auto result = hold(p, *guest, body)) return {Verdict::Kind::done, *result};
+    }
+    bool only_waits = is_behind_others || !guest->epoch->output.is_empty();
+    if (only_waits) guest->misses = 0;
+    auto pid = p.pid;
+    if (hooks_.checkpoint_first(p, only_waits || can_be_carried(head.nr, head.args))) return {Verdict::Kind::not_yet};
+    if (auto* still = table_.process(pid)) expose_by(*still, head.nr);
+    return {is_behind_others ? Verdict::Kind::not_yet : Verdict::Kind::run};
+}
+
+void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) {
+    auto& p = *t.process;
+    auto* guest = protections_.find(p.pid);
+    if (!guest) return;
+    // This saves the search for sharers when the guest appends to the file.
+    if (auto flags = open_flags_of(call.nr, call.guest); flags && (*flags & O_ACCMODE) != O_RDONLY && head.result >= 0)
+        if (auto file = file_behind(t, head.result)) guest->unshared.try_emplace(*file, true);
+    if (!guest->epoch) return;
+    auto& [checkpoint, signals, undo, output] = *guest->epoch;
+    if (!checkpoint.calls.is_running(t.tid)) {
+        if (!undo.complete(protections_.context_of(p, *guest), t.tid, head.result)) expose_by(p, call.nr);
+        return;
+    }
+    KeptReply reply{.nr = call.nr, .args = call.guest, .restart = head.restart};
+    Writer writer(reply.body);
+    encode_reply(call, head, writer);
+    checkpoint.calls.finish(t.tid, std::move(reply));
+    if (!stays_with_its_descriptor(call.nr)) undo.forget_descriptors();
+    // A handler that the image does not know would count as used up.
+    if (call.nr == SYS_rt_sigaction && head.result == 0)
+        checkpoint.image.handled |= bit(static_cast<int>(call.guest[0]));
+}
+
+bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) {
+    auto& p = *t.process;
+    auto* guest = protections_.find(p.pid);
+    if (!guest || !guest->epoch || guest->is_recovering || head.nr == SYS_readlink) return false;
+    auto& epoch = *guest->epoch;
+    epoch.checkpoint.calls.on_one_way_call(t.tid);
+    if (guest->deferred.empty()) {
+        if (head.nr == SYS_exit && !is_in_image(epoch, t.tid)) return false;
+        if (head.nr == SYS_openat && !epoch.checkpoint.calls.has_far_reaching_call())
+            return epoch.undo.note_delegated_open(static_cast<int>(head.args[5])), false;
+        auto kind = class_of(head.nr, head.args);
+        auto context = protections_.context_of(p, *guest);
+        // Only a file that has just been opened is moved this way, and the offset may change later than now.
+        CallHead judged{HomeTid(), head.nr, head.args};
+        if (head.nr != SYS_openat &&
+            is_harmless(p, *guest, judged, head.nr == SYS_lseek ? CallClass::sets_flags : kind, body))
+            return epoch.undo.complete(context, judged.tid, head.nr == SYS_dup2 ? static_cast<int>(head.args[1]) : 0),
+                   false;
+    }
+    constexpr size_t kMostDeferred = 1 << 16;
+    if (guest->mode != RecoverMode::always || guest->deferred.size() == kMostDeferred)
+        return expose_by(p, head.nr), false;
+    guest->deferred.emplace_back(body.begin(), body.end());
+    guest->schedule.on_deferred_call(monotonic_seconds());
+    hooks_.on_schedule_change();
+    return true;
+}
+
+void CallGuard::around_delegated(HomePid pid, const CallHead& head, const std::function<int64_t()>& make) {
+    auto* guest = protections_.find(pid);
+    auto* p = guest && guest->epoch ? table_.process(pid) : nullptr;
+    if (p && !is_harmless(*p, *guest, head, class_of(head.nr, head.args), {}))
+        expose_by(*std::exchange(p, nullptr), head.nr);
+    auto result = make();
+    if (p && result < 0) return expose_by(*p, head.nr);
+    if (p) guest->epoch->undo.complete(protections_.context_of(*p, *guest), head.tid, result);
+}
+
+bool CallGuard::allows_delegated_writes(HomePid pid, int number) {
+    auto* guest = protections_.find(pid);
+    if (!guest || !guest->epoch) return true;
+    auto* p = table_.process(pid);
+    CallHead trial{HomeTid(), SYS_write, {static_cast<uint64_t>(number)}};
+    if (!p || number < 0 || guest->mode == RecoverMode::always ||
+        !is_harmless(*p, *guest, trial, CallClass::writes, {}))
+        return false;
+    return guest->epoch->undo.complete(protections_.context_of(*p, *guest), trial.tid, -1);
+}
+
+void CallGuard::on_handed_back(HomePid pid, const siginfo_t& info) {
+    if (auto* guest = protections_.find(pid); guest && guest->epoch) guest->epoch->signals.remove(info);
+}
+
+}  // namespace omx

@@ -1,0 +1,54 @@
+// Decides for each call of a protected guest what keeps it protected: an entry in the undo log, held output, a reply
+// that is kept with the checkpoint, or a new checkpoint first. If nothing does, it marks the guest exposed before the
+// call runs. It owns only a buffer, and calls higher layers only through its hooks.
+#pragma once
+#include "supervisor/calls/direct.h"
+#include "supervisor/protection/protections.h"
+
+namespace omx {
+
+class CallGuard {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+    struct Hooks {
+        // True if the call is to be made again later. `is_carriable` is as from can_be_carried.
+        std::function<bool(Process&, bool is_carriable)> checkpoint_first;
+        std::function<void()> on_schedule_change;
+        // A copy of the descriptor, if the supervisor may write to it after the call has returned.
+        std::function<UniqueFd(HomePid, int number)> borrow_for_late_writes;
+    };
+    struct Verdict {
+        enum class Kind : uint8_t { run, run_in_deputy, not_yet, done };
+        Kind kind = Kind::run;
+        int64_t result = 0;
+    };
+    CallGuard(ProcessTable& table, Protections& protections, Hooks hooks)
+        : table_(table), protections_(protections), hooks_(std::move(hooks)) {}
+
+    // The thread may be gone afterwards.
+    Verdict admit(Thread&, const CallHead&, View body);
+    void on_done(Thread&, const HomeCall&, const ReplyHead&);
+    // True if the call is kept, and will come again.
+    bool defers_one_way_call(Thread&, const CallHead&, View body);
+    void on_handed_back(HomePid, const siginfo_t&);
+    // Runs `make`, which does what the node has done with a delegated descriptor, and gives the result of that call.
+    void around_delegated(HomePid, const CallHead&, const std::function<int64_t()>& make);
+    // Whether the node may answer writes to this descriptor by itself. With -1 it is about pipes between guests.
+    bool allows_delegated_writes(HomePid, int number);
+
+private:
+    bool is_harmless(Process&, Protection&, const CallHead&, CallClass, View body);
+    bool may_overtake_output(Process&, Protection&, const CallHead&, CallClass);
+    bool opens_plain_file(const Process&, const Protection&, const CallHead&, View body);
+    std::optional<int64_t> hold(Process&, Protection&, View body);
+    bool may_carry(Process&, Protection&, const CallHead&);
+    void expose_by(Process&, uint32_t nr);
+
+    ProcessTable& table_;
+    Protections& protections_;
+    Hooks hooks_;
+    OwnArena arena_;
+};
+
+}  // namespace omx

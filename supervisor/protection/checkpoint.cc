@@ -1,0 +1,40 @@
+#include "supervisor/protection/checkpoint.h"
+
+#include "loader/image/remote_regions.h"
+#include "loader/tracing/tracee.h"
+#include "protocol/base/monotonic.h"
+#include "supervisor/process/kept_files.h"
+
+namespace omx {
+
+Status may_be_checkpointed(const Image& image, const KeptFiles& kept) {
+    if (image.borrows) return fail("it runs in its parent's memory");
+    // Programs lock memory or forbid dumps to keep secrets off the disk.
+    if (tracee::is_closed(image.threads.empty() ? HomeTid(image.pid.value) : image.threads.front().tid))
+        return fail("it is not dumpable");
+    if (image.locks_future) return fail("it has locked memory");
+    for (const auto& region : image.regions) {
+        if (region.traits & trait::locked) return fail("it has locked memory");
+        if (region.kind == RegionKind::shared_anonymous) return fail("it has shared memory");
+        if (region.kind != RegionKind::shared_file) continue;
+        const auto& file = image.files.at(static_cast<size_t>(region.file));
+        if (!is_remote(file) && kept.find(image.pid, file) < 0) return fail("it has a shared mapping that can change");
+    }
+    return {};
+}
+
+Result<Checkpoint> Checkpoint::of(Image image, Bytes body, const KeptFiles& kept) {
+    OMX_TRY(may_be_checkpointed(image, kept));
+    Checkpoint made{.body = std::move(body), .image = std::move(image), .taken_at = monotonic_seconds()};
+    for (const auto& file : made.image.files) made.files.push_back(kept.share(made.image.pid, file));
+    return made;
+}
+
+std::vector<uint32_t> Checkpoint::unmappable_files() const {
+    std::vector<uint32_t> indices;
+    for (uint32_t i = 0; i < files.size(); i++)
+        if (!files[i] && !is_remote(image.files[i])) indices.push_back(i);
+    return indices;
+}
+
+}  // namespace omx

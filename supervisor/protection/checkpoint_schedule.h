@@ -1,0 +1,83 @@
+// When one guest's next checkpoint is due, and how long it may take. Times are seconds. It does no I/O.
+#pragma once
+#include <optional>
+
+#include "supervisor/protection/pause_budget.h"
+
+namespace omx {
+
+class CheckpointSchedule {
+public:
+    static constexpr double kPeriod = 15;
+    static constexpr double kQuiet = 0.02, kLongestQuiet = 5;  // For which an exposed guest's burst must be over.
+    static constexpr double kShortestHold = 0.1;
+
+    explicit CheckpointSchedule(double now) : budget_(now), taken_(now), due_(now + kPeriod) {}
+
+    // A checkpoint that has protected the guest only for a moment was wasted, so the next one waits longer.
+    void on_exposed(double now) {
+        bool was_wasted = has_paused_ && now - taken_ < std::max(10 * expected_, 0.1);
+        quiet_ = was_wasted ? std::min(2 * quiet_, kLongestQuiet) : kQuiet;
+        purpose_ = CheckpointPurpose::exposed;
+        latest_ = now + std::max(1.0, quiet_);
+        due_ = now + quiet_;
+    }
+    void on_effect(double now) { due_ = std::min(latest_, std::max(due_, now + kQuiet)); }
+    // Signals merge while they are retained, so it is better to have one handled for good.
+    void on_signal(double now) { advance(CheckpointPurpose::before_call, now + kQuiet); }
+    void on_held_output(double now) {
+        advance(CheckpointPurpose::forced, now + std::max(10 * expected_, kShortestHold));
+    }
+    void on_deferred_call(double now) { advance(CheckpointPurpose::forced, now); }
+
+    // 0 stands for a guest that is idle or busy with something else.
+    void on_declined(double now, double expected) {
+        if (expected > 0) expected_ = expected;
+        if (expected <= 0) due_ = now + (purpose_ == CheckpointPurpose::periodic ? kPeriod : 5 * kQuiet);
+    }
+    void on_failed(double now, double pause, CheckpointPurpose purpose, PausePool& pool) {
+        budget_.charge(purpose, pause, now, pool);
+        backoff_ = std::clamp(2 * backoff_, 0.25, 60.0);
+        retry_ = now + backoff_;
+    }
+    void on_taken(double now, double pause, CheckpointPurpose purpose, PausePool& pool) {
+        budget_.charge(purpose, pause, now, pool);
+        // The node knows better what the next one will take, and asking it costs little.
+        expected_ = pause;
+        asks_node_ = has_paused_ = true;
+        purpose_ = CheckpointPurpose::periodic;
+        taken_ = now;
+        due_ = now + kPeriod;
+        retry_ = backoff_ = 0;
+    }
+
+    [[nodiscard]] double due_at() const {
+        return purpose_ == CheckpointPurpose::forced ? due_ : std::max(due_, retry_);
+    }
+    [[nodiscard]] CheckpointPurpose purpose() const { return purpose_; }
+    [[nodiscard]] double expected_pause() const { return expected_; }
+    [[nodiscard]] bool has_failed(double now) const { return now < retry_; }
+    [[nodiscard]] const PauseBudget& budget() const { return budget_; }
+
+    // The longest pause to ask the node for. Nothing if no checkpoint is affordable now.
+    std::optional<double> take_turn(CheckpointPurpose purpose, double now, const PausePool& pool) {
+        double allowance = budget_.allowance(purpose, now, pool);
+        if (has_failed(now) || allowance < (asks_node_ ? std::min(expected_, 0.01) : expected_)) return std::nullopt;
+        asks_node_ = false;
+        return allowance;
+    }
+
+private:
+    void advance(CheckpointPurpose purpose, double due) {
+        if (purpose_ == CheckpointPurpose::periodic || purpose == CheckpointPurpose::forced) purpose_ = purpose;
+        due_ = std::min(due_, due);
+    }
+
+    PauseBudget budget_;
+    CheckpointPurpose purpose_ = CheckpointPurpose::periodic;
+    double taken_, due_, latest_ = 0, quiet_ = kQuiet;
+    double expected_ = 0.003, retry_ = 0, backoff_ = 0;
+    bool has_paused_ = false, asks_node_ = false;
+};
+
+}  // namespace omx

@@ -1,0 +1,141 @@
+#include "supervisor/protection/page_store.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "loader/image/image_check.h"
+
+namespace omx {
+namespace {
+
+off_t offset_of_slot(uint32_t slot) { return static_cast<off_t>((slot - uint64_t{1}) * kPage); }
+
+// NFS and some other file systems lack O_TMPFILE.
+UniqueFd create_without_name(const std::string& directory) {
+    UniqueFd file(open(directory.c_str(), O_TMPFILE | O_EXCL | O_RDWR | O_CLOEXEC, 0600));
+    if (file || (errno != EOPNOTSUPP && errno != EISDIR)) return file;
+    auto path = directory + "/omxsup-XXXXXX";
+    file.reset(mkostemp(path.data(), O_CLOEXEC));
+    if (file) unlink(path.c_str());
+    return file;
+}
+
+}  // namespace
+
+Result<PageStore> PageStore::create(const std::string& directory) {
+    auto file = create_without_name(directory);
+    if (!file) return fail_errno(fmt::format("no checkpoint can be stored in {}", directory));
+    return PageStore(std::move(file));
+}
+
+uint64_t PageStore::committed_bytes() const { return committed_pages_ * kPage; }
+uint64_t PageStore::file_bytes() const { return uint64_t{slots_} * kPage; }
+
+Status PageStore::reserve(uint64_t bytes, const MayGrow& may_grow) {
+    constexpr uint64_t kLeastGrowthPages = 64, kMostGrowthPages = 4096;
+    uint64_t pages = (bytes + kPage - 1) / kPage;
+    if (pages <= free_.size()) return {};
+    uint64_t more =
+        std::max(pages - free_.size(), std::clamp<uint64_t>(slots_ / 8, kLeastGrowthPages, kMostGrowthPages));
+    rlimit limit{};
+    // Beyond this limit the supervisor would get SIGXFSZ.
+    if (slots_ + more > UINT32_MAX || getrlimit(RLIMIT_FSIZE, &limit) < 0 || (slots_ + more) * kPage > limit.rlim_cur)
+        return fail("its checkpoint would exceed the limit of file size (ulimit -f)");
+    OMX_TRY(may_grow(fd(), more * kPage));
+    if (fallocate(fd(), 0, static_cast<off_t>(file_bytes()), static_cast<off_t>(more * kPage)) < 0 &&
+        errno != EOPNOTSUPP) {
+        int error = errno;
+        std::ignore = ftruncate(fd(), static_cast<off_t>(file_bytes()));
+        return fail_errno("its checkpoint cannot be stored", error);
+    }
+    std::vector<Slot> fresh(more);
+    for (auto slot = fresh.rbegin(); slot != fresh.rend(); ++slot) *slot = ++slots_;
+    free_.insert(free_.begin(), fresh.begin(), fresh.end());
+    return {};
+}
+
+Status PageStore::write(uint64_t address, View pages, const MayGrow& may_grow) {
+    OMX_TRY(reserve(pages.size(), may_grow));
+    while (pages.size() >= kPage) {
+        Slot first = free_.back();
+        size_t count = 1;
+        while (count < pages.size() / kPage && free_[free_.size() - 1 - count] == first + count) count++;
+        auto bytes = pwrite(fd(), pages.data(), count * kPage, offset_of_slot(first));
+        if (std::cmp_not_equal(bytes, count * kPage))
+            return fail_errno("its checkpoint cannot be stored", bytes < 0 ? errno : ENOSPC);
+        free_.resize(free_.size() - count);
+        for (Slot slot = first; slot < first + count; slot++, address += kPage) {
+            auto& place = written_[address / kPage / kChunkPages].at(address / kPage % kChunkPages);
+            release(place);
+            place = slot;
+        }
+        pages = pages.subspan(count * kPage);
+    }
+    return {};
+}
+
+bool PageStore::drop(AddressRange range) {
+    dropped_.push_back(range);
+    return dropped_.size() <= committed_pages_;
+}
+
+void PageStore::release(Slot& slot) {
+    if (slot) free_.push_back(std::exchange(slot, 0));
+}
+
+void PageStore::release_all(Index& index) {
+    for (auto& [number, chunk] : index)
+        for (auto& slot : chunk) release(slot);
+    index.clear();
+}
+
+void PageStore::commit(bool keeps_others) {
+    if (!keeps_others) release_all(committed_);
+    for (auto [start, end] : dropped_) {
+        auto chunk = committed_.lower_bound(start / kPage / kChunkPages);
+        for (; chunk != committed_.end() && chunk->first * kChunkPages * kPage < end; ++chunk)
+            for (uint64_t i = 0; i < kChunkPages; i++)
+                if (auto at = (chunk->first * kChunkPages + i) * kPage; start <= at && at < end)
+                    release(chunk->second.at(i));
+    }
+    for (const auto& [number, chunk] : std::exchange(written_, {})) {
+        auto& places = committed_[number];
+        for (uint64_t i = 0; i < kChunkPages; i++) {
+            if (!chunk.at(i)) continue;
+            release(places.at(i));
+            places.at(i) = chunk.at(i);
+        }
+    }
+    if (!dropped_.empty())
+        std::erase_if(committed_, [](const auto& each) { return each.second == Index::mapped_type{}; });
+    abort();
+    committed_pages_ = slots_ - free_.size();
+}
+
+void PageStore::abort() {
+    release_all(written_);
+    dropped_.clear();
+    if (!std::ranges::is_sorted(free_, std::greater())) std::ranges::sort(free_, std::greater());
+}
+
+Result<std::optional<PageStore::Run>> PageStore::read(uint64_t from) {
+    for (auto chunk = committed_.lower_bound(from / kPage / kChunkPages); chunk != committed_.end(); ++chunk) {
+        const auto& slots = chunk->second;
+        uint64_t base = chunk->first * kChunkPages * kPage, first = from > base ? (from - base) / kPage : 0;
+        while (first < kChunkPages && !slots.at(first)) first++;
+        if (first == kChunkPages) continue;
+        uint64_t count = 1;
+        while (first + count < kChunkPages && slots.at(first + count) == slots.at(first) + count) count++;
+        buffer_.resize(count * kPage);
+        auto bytes = pread(fd(), buffer_.data(), buffer_.size(), offset_of_slot(slots.at(first)));
+        if (bytes != std::ssize(buffer_)) return fail_errno("its checkpoint cannot be read", bytes < 0 ? errno : EIO);
+        return Run{base + first * kPage, buffer_};
+    }
+    return std::nullopt;
+}
+
+}  // namespace omx

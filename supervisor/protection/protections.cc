@@ -1,0 +1,207 @@
+#include "supervisor/protection/protections.h"
+
+#include <sys/syscall.h>
+
+#include "protocol/base/monotonic.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/delegation/late_writes.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/migration_registry.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/rules/job_policy.h"
+
+namespace omx {
+
+bool Protection::defers_exit_of(HomeTid tid) const {
+    return std::ranges::any_of(deferred, [&](const Bytes& body) {
+        auto call = peek_call(body);
+        return call && call->nr == SYS_exit && call->tid == tid;
+    });
+}
+
+RecoverMode Protections::mode_of(Process& p) {
+    auto mode = policy_.recover_mode_of(p);
+    if (mode != RecoverMode::unset) return mode;
+    return p.balanced || !setup_.daemon.empty() ? RecoverMode::automatic : RecoverMode::off;
+}
+
+Protection& Protections::begin_stay(Process& p, RecoverMode mode) {
+    end_stay(p.pid);
+    auto& guest = *(guests_[p.pid] = std::make_unique<Protection>(mode, monotonic_seconds()));
+    guest.exposed_by = "it has no checkpoint yet";
+    hooks_.on_schedule_change();
+    return guest;
+}
+
+void Protections::end_stay(HomePid pid) {
+    auto node = guests_.extract(pid);
+    if (!node) return;
+    pool_.give(node.mapped()->schedule.budget().credit(monotonic_seconds()));
+    if (node.mapped()->pages) count_stored_bytes();
+}
+
+Protection* Protections::find(HomePid pid) {
+    auto found = guests_.find(pid);
+    return found == guests_.end() ? nullptr : found->second.get();
+}
+
+UndoLog::Context Protections::context_of(const Process& p, Protection& guest) {
+    return {p.pid, p.pidfd.get(), private_files_, guest.unshared, guest.mode == RecoverMode::always};
+}
+
+void Protections::expose(Process& p, const std::string& why, std::string_view call) {
+    auto* guest = find(p.pid);
+    if (!guest) return;
+    guest->exposed_by = why;
+    guest->exposing_call = call;
+    guest->schedule.on_exposed(monotonic_seconds());
+    hooks_.on_schedule_change();
+    end_epoch(p);
+}
+
+void Protections::expose_intruded() {
+    std::vector<std::pair<HomePid, std::string>> intruded;
+    for (const auto& [pid, guest] : guests_) {
+        const auto* p = guest->epoch && guest->epoch->undo.has_appended() ? table_.process(pid) : nullptr;
+        if (auto what = p ? guest->epoch->undo.find_intrusion(context_of(*p, *guest)) : ""; !what.empty())
+            intruded.emplace_back(pid, what);
+    }
+    for (const auto& [pid, what] : intruded)
+        if (auto* p = table_.process(pid)) expose(*p, what);
+}
+
+void Protections::end_epoch(Process& p) {
+    auto* guest = find(p.pid);
+    if (!guest || !guest->epoch) return;
+    guest->epoch->output.release(p.pid, late_writes_.output(), [&](FileId id, int file, int error) {
+        late_writes_.note_failure(p.pid, id, link_of_descriptor(file), error);
+    });
+    guest->epoch.reset();
+    for (const auto& call : std::exchange(guest->deferred, {})) hooks_.run_one_way_call(call);
+}
+
+void Protections::on_guest_end(Process& p) {
+    if (auto* guest = find(p.pid)) guest->deferred.clear();
+    end_epoch(p);
+}
+
+void Protections::on_return(Process& p) {
+    auto pid = p.pid;
+    end_epoch(p);
+    end_stay(pid);
+}
+
+void Protections::retain(Process& p, HomeTid tid, const siginfo_t& info) {
+    auto* guest = find(p.pid);
+    if (!guest || !guest->epoch) return;
+    guest->epoch->checkpoint.calls.on_signal();
+    if (!guest->epoch->signals.add({info.si_code == SI_TKILL ? tid : HomeTid(), info}))
+        return expose(p, "it has got too many signals");
+    if (info.si_code == SI_TIMER || info.si_code == SI_KERNEL) return;
+    guest->schedule.on_signal(monotonic_seconds());
+    hooks_.on_schedule_change();
+}
+
+bool Protections::covers_all() {
+    bool has_any = false;
+    for (const auto& [pid, p] : table_.processes()) {
+        if (p->ending || p->guest_gone || (!p->away && !p->departure)) continue;
+        const auto* guest = find(pid);
+        if (p->away && !p->staying ? !guest || !guest->epoch : mode_of(*p) == RecoverMode::off) return false;
+        has_any = true;
+    }
+    return has_any;
+}
+
+checkpoint::ProtectionStatus Protections::status_of(Process& p) {
+    using enum checkpoint::ProtectionStatus::State;
+    const auto* guest = find(p.pid);
+    checkpoint::ProtectionStatus status{.pid = p.pid,
+                                        .mode = guest ? guest->mode : mode_of(p),
+                                        .state = p.away && !p.staying ? off : at_home,
+                                        .recoveries = p.steering.recoveries};
+    if (!guest || !p.away) return status;
+    status.state = guest->is_recovering ? recovering : guest->epoch ? is_protected : exposed;
+    status.stored_bytes = guest->pages ? guest->pages->file_bytes() : 0;
+    if (guest->epoch) {
+        status.has_checkpoint = true;
+        status.age_ms = static_cast<uint64_t>((monotonic_seconds() - guest->epoch->checkpoint.taken_at) * 1000);
+    } else if (!guest->is_recovering) {
+        status.exposed_by = guest->exposed_by + (guest->obstacle.empty() ? "" : ", and " + guest->obstacle);
+    }
+    return status;
+}
+
+Result<PageStore*> Protections::store_of(Protection& guest) {
+    if (guest.pages) return &*guest.pages;
+    std::vector<std::string> directories{"/var/tmp", "/tmp"};
+    for (const auto* layer : policy_.rules().policy.layers())
+        if (auto words = layer->top.words("checkpoint-directory"); !words.empty()) directories = words;
+    auto store = PageStore::create(directories.front());
+    if (!store && directories.size() > 1) store = PageStore::create(directories.back());
+    if (!store) return std::unexpected(store.error());
+    return &guest.pages.emplace(std::move(*store));
+}
+
+void Protections::count_stored_bytes() {
+    uint64_t bytes = 0;
+    for (const auto& [pid, guest] : guests_) bytes += guest->pages ? guest->pages->file_bytes() : 0;
+    ledger_.set_stored_bytes(bytes);
+}
+
+PageStore::MayGrow Protections::disk_budget_of(const Protection& guest) {
+    return [this, keeps_to_share = guest.mode != RecoverMode::always](int file, uint64_t bytes) {
+        count_stored_bytes();
+        return ledger_.may_store(file, bytes, keeps_to_share);
+    };
+}
+
+// The watch on an appended file belongs to the former supervisor.
+std::vector<int> Protections::prepare_for_split(HomePid pid) {
+    auto* guest = find(pid);
+    if (!guest) return {};
+    if (guest->epoch && guest->epoch->undo.has_appended()) {
+        guest->epoch.reset();
+        guest->exposed_by = "it has moved to another node";
+        guest->schedule.on_exposed(monotonic_seconds());
+    }
+    auto kept = guest->epoch ? guest->epoch->undo.descriptors() : std::vector<int>();
+    if (guest->pages) kept.push_back(guest->pages->fd());
+    if (!guest->epoch) return kept;
+    for (const auto& file : guest->epoch->checkpoint.files)
+        if (file) kept.push_back(file->get());
+    return kept;
+}
+
+void Protections::join(MigrationRegistry& registry) {
+    auto quiesce = [this](Process& p, const MigrationState& state) {
+        if (auto* guest = find(p.pid); guest && guest->epoch && state.kind() == MigrationKind::relay)
+            guest->epoch->signals.expect_again(p.homecoming->image->pending);
+        return Status();
+    };
+    auto resume = [this](Process& p, Resumption how) {
+        auto* guest = find(p.pid);
+        if (!guest) return;
+        if (how == Resumption::moved_on) guest->base = 0;
+        if (how == Resumption::stayed_on_node && guest->epoch) guest->epoch->signals.expect_again({});
+        if (how == Resumption::stayed_home) end_stay(p.pid);
+    };
+    auto hand_over = [this](Process& p, const HandOver& from) {
+        guests_.insert(from.former<Protections>().guests_.extract(p.pid));
+        count_stored_bytes();
+        hooks_.on_schedule_change();
+    };
+    auto inherit = [this](Process& parent, Process& child) {
+        auto* guest = find(parent.pid);
+        if (!guest) return;
+        guest->unshared.clear();
+        begin_stay(child, guest->mode).schedule.on_exposed(monotonic_seconds());
+    };
+    registry.add(this, {.quiesce = quiesce,
+                        .resume = resume,
+                        .hand_over = hand_over,
+                        .inherit = inherit,
+                        .forget = [this](Process& p, ProgramEnd) { end_stay(p.pid); }});
+}
+
+}  // namespace omx

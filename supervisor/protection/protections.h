@@ -1,0 +1,110 @@
+// Knows of each guest whether it is protected: whether it could be rolled back to a checkpoint without anybody noticing
+// (docs/recovery.md). It owns a Protection for each guest whose recovery is not off. It calls higher layers only
+// through its hooks.
+#pragma once
+#include <deque>
+
+#include "protocol/recovery/messages.h"
+#include "supervisor/process/deputies.h"
+#include "supervisor/protection/checkpoint.h"
+#include "supervisor/protection/checkpoint_schedule.h"
+#include "supervisor/protection/machine_ledger.h"
+#include "supervisor/protection/page_store.h"
+
+namespace omx {
+
+class JobPolicy;
+struct JobSetup;
+class LateWrites;
+class MigrationRegistry;
+class ProcessTable;
+
+struct Protection {
+    Protection(RecoverMode its_mode, double now) : mode(its_mode), schedule(now) {}
+
+    RecoverMode mode;
+    std::optional<Epoch> epoch;  // Empty while the guest is exposed.
+    std::string exposed_by, exposing_call;
+    std::string obstacle;  // Why the last checkpoint has failed.
+    std::optional<PageStore> pages;
+    checkpoint::Number base = 0;  // Not 0: the node has the digests of `pages` under this number.
+    CheckpointSchedule schedule;
+    UnsharedFiles unshared;
+    // One-way calls that wait for the next checkpoint, under "always".
+    std::deque<Bytes> deferred;
+    unsigned misses = 0;  // Checkpoints that were taken for a call, and in which that call did not run.
+    bool is_recovering = false;
+
+    [[nodiscard]] bool defers_exit_of(HomeTid) const;
+    void begin_epoch(Checkpoint checkpoint) {
+        epoch.emplace(std::move(checkpoint));
+        exposed_by = exposing_call = obstacle = {};
+    }
+};
+
+class Protections {
+public:
+    using Process = DeputyProcess;
+    struct Hooks {
+        std::function<void()> on_schedule_change;
+        std::function<void(View call)> run_one_way_call;
+    };
+    Protections(const JobSetup& setup, Loop& loop, ProcessTable& table, JobPolicy& policy, LateWrites& late_writes,
+                Hooks hooks)
+        : setup_(setup),
+          table_(table),
+          policy_(policy),
+          late_writes_(late_writes),
+          hooks_(std::move(hooks)),
+          private_files_(loop, [this] { expose_intruded(); }) {}
+
+    void join(MigrationRegistry&);
+    // For a stay that begins now.
+    RecoverMode mode_of(Process&);
+    // The guest is exposed until it is given an epoch.
+    Protection& begin_stay(Process&, RecoverMode);
+    Protection* find(HomePid);
+    [[nodiscard]] const auto& all() const { return guests_; }
+    UndoLog::Context context_of(const Process&, Protection&);
+
+    void expose(Process&, const std::string& why, std::string_view call = {});
+    void expose_intruded();
+    // Makes all that was held back, because there will be no rollback to the present checkpoint. The process may be
+    // gone afterwards.
+    void end_epoch(Process&);
+    // Its guest has ended for good. Writes that have returned to it are made.
+    void on_guest_end(Process&);
+    // Its memory is at home. As with end_epoch, the process may be gone afterwards.
+    void on_return(Process&);
+    void retain(Process&, HomeTid, const siginfo_t&);
+
+    // Whether no process would be lost with the node, and none of them has recovery off.
+    [[nodiscard]] bool covers_all();
+    checkpoint::ProtectionStatus status_of(Process&);
+
+    // Creates the guest's file at the first use.
+    Result<PageStore*> store_of(Protection&);
+    PageStore::MayGrow disk_budget_of(const Protection&);
+    MachineLedger& ledger() { return ledger_; }
+    PausePool& pool() { return pool_; }
+
+    // In the fork that will supervise this process alone. Returns the descriptors that it must keep.
+    std::vector<int> prepare_for_split(HomePid);
+
+private:
+    void end_stay(HomePid);
+    void count_stored_bytes();
+
+    const JobSetup& setup_;
+    ProcessTable& table_;
+    JobPolicy& policy_;
+    LateWrites& late_writes_;
+    Hooks hooks_;
+
+    PrivateFiles private_files_;
+    MachineLedger ledger_;
+    PausePool pool_;
+    std::unordered_map<HomePid, std::unique_ptr<Protection>> guests_;
+};
+
+}  // namespace omx

@@ -1,0 +1,146 @@
+#include "supervisor/recovery/checkpoint_planner.h"
+
+#include "protocol/base/monotonic.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/migration/relay_migration.h"
+#include "supervisor/process/migration_registry.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/recovery/checkpointer.h"
+#include "supervisor/recovery/first_checkpoints.h"
+#include "supervisor/session/job_report.h"
+#include "supervisor/session/node_session.h"
+
+namespace omx {
+namespace {
+
+constexpr double kLongestRest = 1, kRetry = 0.1;
+// A checkpoint this short sends too little to matter for the link.
+constexpr double kSmallPause = 0.025;
+constexpr unsigned kMostMisses = 5, kMostRefusals = 3;
+
+}  // namespace
+
+void CheckpointPlanner::on_schedule_change() {
+    double now = monotonic_seconds(), next = now + kLongestRest;
+    for (const auto& [pid, guest] : protections_.all()) next = std::min(next, guest->schedule.due_at());
+    if (timer_.is_set() && rings_at_ <= std::max(next, now)) return;
+    rings_at_ = std::max(next, now);
+    timer_.ring_in(std::chrono::microseconds(static_cast<int64_t>((rings_at_ - now) * 1e6) + 1));
+}
+
+void CheckpointPlanner::tick() {
+    if (protections_.all().empty() || !session_.is_up()) return;
+    protections_.expose_intruded();
+    session_.silence().stay_alert();
+    double now = monotonic_seconds(), next = now + kLongestRest;
+    std::vector<HomePid> pids;
+    for (const auto& [pid, guest] : protections_.all()) pids.push_back(pid);
+    for (auto pid : pids)
+        if (auto* guest = protections_.find(pid)) next = std::min(next, tend(*table_.process(pid), *guest, now));
+    rings_at_ = next;
+    timer_.ring_in(std::chrono::microseconds(static_cast<int64_t>((next - now) * 1e6) + 1));
+}
+
+double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
+    const auto& schedule = guest.schedule;
+    if (checkpointer_.has_client(p.pid)) {
+        if (can_be_asked(p)) first_.finish(p), checkpointer_.start(p, CheckpointPurpose::forced, std::nullopt);
+        return now + kRetry;
+    }
+    bool holds_back = guest.epoch && (!guest.deferred.empty() || !guest.epoch->output.is_empty());
+    if (schedule.due_at() > now && !(holds_back && schedule.has_failed(now))) return schedule.due_at();
+    auto purpose = schedule.purpose();
+    if (guest.mode == RecoverMode::always && (holds_back || !guest.epoch)) {
+        if (!keep_protected(p, guest, true) && guest.epoch)
+            protections_.expose(p, "it can neither be checkpointed nor come home");
+    } else if (!p.stopped) {
+        start_within_budget(p, guest, purpose);
+    }
+    return now + (purpose == CheckpointPurpose::periodic ? kLongestRest : kRetry);
+}
+
+bool CheckpointPlanner::can_be_asked(const Process& p) const {
+    bool is_moving = p.homecoming || p.coming_ahead || p.wanted_home || p.image_on_its_way || p.exec_in_progress ||
+                     relay_.moves_on(p.pid);
+    bool is_ending = p.ending || p.guest_gone || p.kill_sent || p.told_to_die || !p.held.empty();
+    auto recall = recalls_.find(p.pid);
+    return p.away && !is_moving && !is_ending && !p.staying && !p.unborn_of.value && !p.undo && session_.is_up() &&
+           !session_.is_broken() && !checkpointer_.is_busy_with(p.pid) &&
+           (recall == recalls_.end() || !recall->second.is_pending);
+}
+
+bool CheckpointPlanner::start_within_budget(Process& p, Protection& guest, CheckpointPurpose purpose) {
+    if (!setup_.node_features.has(Feature::checkpoints)) return guest.obstacle = kNodeTakesNoCheckpoints, false;
+    if (!can_be_asked(p) || first_.is_storing(p.pid)) return false;
+    double now = monotonic_seconds(), expected = guest.schedule.expected_pause();
+    double at_risk = now - (guest.epoch ? guest.epoch->checkpoint.taken_at : guest.schedule.budget().since());
+    if (expected > kSmallPause && !protections_.ledger().is_link_free(now, at_risk)) return false;
+    auto allowance = guest.schedule.take_turn(purpose, now, protections_.pool());
+    if (!allowance) return false;
+    // A much longer pause than expected is declined and asked for again, so that the link is booked for it first.
+    checkpointer_.start(p, purpose, std::min(*allowance, std::max(3 * expected, 4 * kSmallPause)));
+    return true;
+}
+
+bool CheckpointPlanner::keep_protected(Process& p, Protection& guest, bool is_carriable) {
+    if (!can_be_asked(p)) return true;
+    double now = monotonic_seconds();
+    if (!is_carriable || guest.misses >= kMostMisses) return send_home(p, "no checkpoint can cover its next call");
+    if (guest.schedule.has_failed(now) || !setup_.node_features.has(Feature::checkpoints))
+        return send_home(p, guest.obstacle);
+    if (p.balanced && guest.schedule.budget().is_mostly_paused(now))
+        return send_home(p, "checkpoints take most of its time");
+    first_.finish(p);
+    guest.misses++;
+    checkpointer_.start(p, CheckpointPurpose::forced, std::nullopt);
+    return true;
+}
+
+// Unlike ask_home, this does not keep the programs that it starts at home.
+bool CheckpointPlanner::send_home(Process& p, const std::string& why) {
+    auto& recall = recalls_[p.pid];
+    if (recall.refusals >= kMostRefusals) {
+        if (recall.refusals++ == kMostRefusals)
+            report_.say(fmt::format("process {} goes on without protection on node {}: {}, and {}", p.pid.value,
+                                    setup_.node_name, why, p.why));
+        return false;
+    }
+    recall.is_pending = true;
+    link_.send(FrameType::come, 0, ComeFrame{p.pid, fmt::format("it must always be recoverable, and {}", why)});
+    return true;
+}
+
+bool CheckpointPlanner::checkpoint_first(Process& p, bool is_carriable) {
+    auto& guest = *protections_.find(p.pid);
+    if (guest.mode == RecoverMode::always) return keep_protected(p, guest, is_carriable);
+    if (!is_carriable || guest.misses >= 2) return false;
+    if (checkpointer_.is_busy_with(p.pid)) return true;
+    if (!start_within_budget(p, guest, CheckpointPurpose::before_call)) return false;
+    guest.misses++;
+    return true;
+}
+
+Status CheckpointPlanner::order(Process& p, uint64_t client) {
+    if (!setup_.node_features.has(Feature::checkpoints)) return fail(std::string(kNodeTakesNoCheckpoints));
+    if (!protections_.find(p.pid)) {
+        p.steering.recover = RecoverMode::automatic;
+        if (protections_.mode_of(p) == RecoverMode::off)
+            return fail("the administrator's policy has recover = \"off\"");
+        protections_.begin_stay(p, RecoverMode::automatic);
+    }
+    checkpointer_.add_client(p.pid, client);
+    tick();
+    return {};
+}
+
+void CheckpointPlanner::join(MigrationRegistry& registry) {
+    auto resume = [this](Process& p, Resumption how) {
+        auto recall = recalls_.find(p.pid);
+        if (recall == recalls_.end()) return;
+        if (how != Resumption::stayed_on_node) return void(recalls_.erase(recall));
+        recall->second.refusals += std::exchange(recall->second.is_pending, false);
+    };
+    registry.add(this, {.resume = resume, .forget = [this](Process& p, ProgramEnd) { recalls_.erase(p.pid); }});
+}
+
+}  // namespace omx

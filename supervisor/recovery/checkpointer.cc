@@ -1,0 +1,248 @@
+#include "supervisor/recovery/checkpointer.h"
+
+#include <sys/syscall.h>
+
+#include "loader/image/image_check.h"
+#include "protocol/base/monotonic.h"
+#include "supervisor/control/control.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/migration_registry.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/session/node_session.h"
+#include "supervisor/syscalls/syscall_server.h"
+
+namespace omx {
+
+using namespace checkpoint;
+
+namespace {
+constexpr double kLeastBookedPause = 0.025;
+}
+
+void Checkpointer::start(Process& p, CheckpointPurpose purpose, std::optional<double> longest_s) {
+    const auto& guest = *protections_.find(p.pid);
+    auto& attempt = attempts_[p.pid] = {.number = ++last_number_, .purpose = purpose, .began = monotonic_seconds()};
+    if (longest_s && guest.schedule.expected_pause() > kLeastBookedPause) {
+        attempt.booked_s = guest.schedule.expected_pause();
+        protections_.ledger().book_link(attempt.began, attempt.booked_s);
+    }
+    Bytes body;
+    codec::append<FromHome>(body, Request{.pid = p.pid,
+                                          .number = attempt.number,
+                                          .base = guest.base,
+                                          .longest_us = longest_s ? static_cast<uint64_t>(*longest_s * 1e6) : kNoLimit,
+                                          .bytes_per_s = static_cast<uint64_t>(bytes_per_s_),
+                                          .skips_idle_guest = purpose == CheckpointPurpose::periodic});
+    link_.send(FrameType::checkpoint, 0, View(body));
+    leave_calls(p, Leaving::of_lanes);
+}
+
+Checkpointer::Attempt Checkpointer::close(HomePid pid) {
+    auto attempt = std::move(attempts_.extract(pid).mapped());
+    double used_s = static_cast<double>(attempt.bytes) / bytes_per_s_;
+    if (attempt.purpose != CheckpointPurpose::forced && std::max(attempt.booked_s, used_s) > kLeastBookedPause)
+        protections_.ledger().book_link(monotonic_seconds(), used_s - attempt.booked_s);
+    return attempt;
+}
+
+void Checkpointer::answer(HomePid pid, const MovedFrame& outcome) {
+    for (auto [each, end] = clients_.equal_range(pid); each != end; ++each)
+        control_.send(each->second, FrameType::moved, outcome);
+    clients_.erase(pid);
+}
+
+// The guest goes on, and its previous checkpoint still holds.
+void Checkpointer::give_up(Process& p, const std::string& why) {
+    if (attempts_.contains(p.pid)) {
+        auto attempt = close(p.pid);
+        auto& guest = *protections_.find(p.pid);
+        double now = monotonic_seconds();
+        guest.obstacle = why;
+        guest.schedule.on_failed(now, now - attempt.began, attempt.purpose, protections_.pool());
+        if (guest.pages) guest.pages->abort();
+        answer(p.pid, {.step = MovedFrame::Step::failed, .text = why});
+    }
+    if (p.homecoming && p.homecoming->is_checkpoint()) incoming_.abort(p, why);
+}
+
+// ---- the image ----
+
+void Checkpointer::on_image(Process& p, const HomecomingFrame& frame) {
+    auto attempt = attempts_.find(p.pid);
+    if (attempt == attempts_.end() || attempt->second.made) return give_up(p, "no checkpoint was asked for");
+    Bytes body(frame.image.begin(), frame.image.end());
+    auto image = Image::decode(View(body));
+    if (!image) return session_.link_lost(image.error());
+    if (image->pid != p.pid) return session_.link_lost({"the node sent another process's image as a checkpoint"});
+    kept_.restore_sharing(*image);
+    for (auto& [tid, t] : p.threads)
+        if (t->stands) interrupt(*t);
+    auto made = Checkpoint::of(std::move(*image), std::move(body), kept_);
+    if (!made) return give_up(p, made.error().what);
+    made->monotonic = frame.monotonic;
+    made->cpu_time = p.remote_cpu;
+    attempt->second.made = std::move(*made);
+    leave_calls(p, Leaving::all);
+    go_on(p);
+}
+
+// Whether the deputy is as the image needs it. Only calls that may last and cannot be interrupted go on.
+Result<bool> Checkpointer::is_settled(Process& p, const Image& image) {
+    const auto& guest = *protections_.find(p.pid);
+    for (auto& [tid, t] : p.threads) {
+        const auto& call = t->call;
+        if (call.has_ended()) continue;
+        if (t->exit_expected || call.is_given_back() || (call.is_posted() && !goes_on_alone(*t))) return false;
+        auto queued = call.queued() ? peek_call(View(call.queued()->body)) : fail("");
+        if (call.is_idle() && (!t->told.waiting.empty() || (queued && queued->nr == SYS_exit))) {
+            syscalls_.run_waiting(*t);
+            return false;
+        }
+        if (!std::ranges::count(image.threads, tid, &ThreadState::tid) && !guest.defers_exit_of(tid))
+            return fail(fmt::format("thread {} is not in its image", tid.value));
+    }
+    auto is_here = [&](const ThreadState& s) {
+        return p.threads.contains(s.tid) && !p.threads.at(s.tid)->call.has_ended();
+    };
+    if (!std::ranges::all_of(image.threads, is_here)) return fail("its threads are not those of its image");
+    return true;
+}
+
+void Checkpointer::go_on(Process& p) {
+    auto found = attempts_.find(p.pid);
+    if (found == attempts_.end() || !found->second.made || p.guest_gone ||
+        p.homecoming->state.phase() != MigrationPhase::dumping)
+        return;
+    auto pid = p.pid;
+    auto is_ready = is_settled(p, found->second.made->image);
+    if (!is_ready) return give_up(p, is_ready.error().what);
+    if (!*is_ready) return;
+    auto& guest = *protections_.find(pid);
+    auto store = protections_.store_of(guest);
+    if (!store) return give_up(p, store.error().what);
+    // A refusal now saves the transfer.
+    uint64_t growth =
+        p.homecoming->expected_bytes - std::min(p.homecoming->expected_bytes, (*store)->committed_bytes());
+    if (auto room = (*store)->reserve(growth, protections_.disk_budget_of(guest)); !room)
+        return give_up(p, room.error().what);
+    p.homecoming->state.advance(MigrationPhase::transferring);
+    found->second.transfer_began = monotonic_seconds();
+    link_.send(FrameType::ready, 0, ReadyFrame{pid, found->second.made->unmappable_files()});
+}
+
+// ---- the pages ----
+
+void Checkpointer::on_frame(View body) {
+    if (!codec::for_each<FromNode>(body, [this](const auto& message) { return take(message); }))
+        session_.link_lost({"the node sent a checkpoint frame that makes no sense"});
+}
+
+// Pages of an attempt that has been given up may still be under way.
+Checkpointer::Attempt* Checkpointer::receiving(HomePid pid, Number number) {
+    auto found = attempts_.find(pid);
+    const auto* p = table_.process(pid);
+    bool is_receiving = found != attempts_.end() && found->second.number == number && p && !p->guest_gone &&
+                        p->homecoming && p->homecoming->is_checkpoint() &&
+                        p->homecoming->state.phase() == MigrationPhase::transferring;
+    return is_receiving ? &found->second : nullptr;
+}
+
+bool Checkpointer::take(const Declined& declined) {
+    auto found = attempts_.find(declined.pid);
+    if (found == attempts_.end() || found->second.number != declined.number) return true;
+    if (found->second.made) return false;
+    close(declined.pid);
+    auto& guest = *protections_.find(declined.pid);
+    guest.schedule.on_declined(monotonic_seconds(), static_cast<double>(declined.expected_us) / 1e6);
+    if (declined.expected_us) guest.misses = 0;
+    return true;
+}
+
+bool Checkpointer::take(const Pages& pages) {
+    if (pages.address % kPage || pages.data.size() % kPage || pages.address > kUserEnd) return false;
+    auto* attempt = receiving(pages.pid, pages.number);
+    if (!attempt) return true;
+    if (!lies_in_memory(attempt->made->image.regions, pages.address, pages.address + pages.data.size())) return false;
+    auto& guest = *protections_.find(pages.pid);
+    attempt->bytes += pages.data.size();
+    if (auto written = guest.pages->write(pages.address, pages.data, protections_.disk_budget_of(guest)); !written)
+        give_up(*table_.process(pages.pid), written.error().what);
+    return true;
+}
+
+bool Checkpointer::take(const Dropped& dropped) {
+    return !receiving(dropped.pid, dropped.number) ||
+           protections_.find(dropped.pid)->pages->drop({dropped.start, dropped.end});
+}
+
+bool Checkpointer::take(const End& end) {
+    auto* attempt = receiving(end.pid, end.number);
+    if (!attempt) return true;
+    if (end.base && end.base != protections_.find(end.pid)->base) return false;
+    auto& p = *table_.process(end.pid);
+    if (auto noted = note_calls(p, *attempt->made); !noted)
+        give_up(p, noted.error().what);
+    else
+        commit(p, end.base != 0);
+    return true;
+}
+
+Status Checkpointer::note_calls(const Process& p, Checkpoint& made) {
+    for (const auto& state : made.image.threads) {
+        const auto* t = table_.thread(state.tid);
+        if (!t || t->process != &p) return fail("a thread of it has ended meanwhile");
+        if (!made.calls.add(state, t->call.kept(), t->call.has_guest_call() ? &t->call.active()->call : nullptr))
+            return fail(fmt::format("thread {} handles a signal while its call goes on", state.tid.value));
+        auto can_take = [&](const PendingSignal& signal) { return !(state.blocked >> (signal.info.si_signo - 1) & 1); };
+        if (std::ranges::any_of(made.image.pending, can_take)) made.calls.on_signal();
+    }
+    return {};
+}
+
+void Checkpointer::commit(Process& p, bool keeps_base) {
+    constexpr uint64_t kBytesToMeasure = 2 << 20;
+    auto pid = p.pid;
+    double now = monotonic_seconds();
+    // The time includes hashing what has not changed, so a small increment says nothing about the link.
+    if (const auto& under_way = attempts_.at(pid);
+        under_way.bytes >= std::max(kBytesToMeasure, p.homecoming->expected_bytes / 2))
+        bytes_per_s_ = static_cast<double>(under_way.bytes) / (now - under_way.transfer_began);
+    auto attempt = close(pid);
+    auto* guest = protections_.find(pid);
+    guest->pages->commit(keeps_base);
+    guest->base = attempt.number;
+    guest->schedule.on_taken(now, now - attempt.began, attempt.purpose, protections_.pool());
+    if (attempt.purpose != CheckpointPurpose::before_call && guest->mode != RecoverMode::always) guest->misses = 0;
+    if (guest->epoch && (!guest->deferred.empty() || !guest->epoch->output.is_empty())) guest->misses = 0;
+    record_event(FlightEvent::migration_commit, pid.value);
+    protections_.end_epoch(p);
+    syscalls_.see_to_told();
+    answer(pid, {.step = MovedFrame::Step::done,
+                 .bytes = attempt.bytes,
+                 .still_us = static_cast<uint64_t>((now - attempt.began) * 1e6)});
+    guest = protections_.find(pid);
+    if (!guest || !p.homecoming) return;
+    guest->begin_epoch(std::move(*attempt.made));
+    incoming_.abort(p, "");
+}
+
+void Checkpointer::join(MigrationRegistry& registry) {
+    // A migration has taken the checkpoint's place, or has ended it.
+    auto resume = [this](Process& p, Resumption how) {
+        if (attempts_.contains(p.pid)) {
+            close(p.pid);
+            if (auto* guest = protections_.find(p.pid); guest && guest->pages) guest->pages->abort();
+        }
+        if (how == Resumption::came_home) answer(p.pid, {.step = MovedFrame::Step::done, .text = "home"});
+    };
+    auto forget = [this](Process& p, ProgramEnd end) {
+        if (attempts_.contains(p.pid)) close(p.pid);
+        answer(p.pid, {.step = MovedFrame::Step::failed,
+                       .text = end == ProgramEnd::exec ? "it has executed another program" : "it has ended"});
+    };
+    registry.add(this, {.resume = resume, .forget = forget});
+}
+
+}  // namespace omx

@@ -1,0 +1,152 @@
+#include "supervisor/recovery/first_checkpoints.h"
+
+#include "loader/image/image_check.h"
+#include "loader/os/task_status.h"
+#include "protocol/base/masks.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/migration/deferred_work.h"
+#include "supervisor/process/migration_registry.h"
+#include "supervisor/process/process_table.h"
+
+namespace omx {
+namespace {
+
+// An image for a node differs from one for home in these.
+void turn_homewards(Image& image) {
+    image.handled = 0;
+    for (int signal = 1; signal <= std::ssize(image.actions); signal++)
+        if (image.actions.at(static_cast<size_t>(signal - 1)).handler > 1) image.handled |= bit(signal);
+    for (auto& thread : image.threads) put_back_in_interrupted_call(thread);
+}
+
+}  // namespace
+
+Status FirstCheckpoints::reserve(Process& p, Protection& guest) {
+    TaskStatus status(p.pid);
+    uint64_t bytes = (status.number("RssAnon").value_or(0) + status.number("VmSwap").value_or(0)) << 10;
+    auto store = protections_.store_of(guest);
+    return store ? (*store)->reserve(bytes, protections_.disk_budget_of(guest)) : std::unexpected(store.error());
+}
+
+Status FirstCheckpoints::may_leave(Process& p, const Image& image) {
+    if (protections_.mode_of(p) != RecoverMode::always) return {};
+    auto may = setup_.node_features.has(Feature::checkpoints) ? may_be_checkpointed(image, kept_)
+                                                              : fail(std::string(kNodeTakesNoCheckpoints));
+    if (may && p.departure) may = reserve(p, protections_.begin_stay(p, RecoverMode::always));
+    return may ? may : fail(fmt::format("it must always be recoverable, and {}", may.error().what));
+}
+
+// Null if the guest is exposed, or needs no protection.
+Protection* FirstCheckpoints::begin(Process& p, Result<Checkpoint> checkpoint) {
+    auto* reserved = protections_.find(p.pid);
+    auto pages = reserved ? std::exchange(reserved->pages, std::nullopt) : std::nullopt;
+    auto& guest = protections_.begin_stay(p, protections_.mode_of(p));
+    if (checkpoint && !checkpoint->unmappable_files().empty())
+        checkpoint = fail("a file that it maps cannot be kept open");
+    if (!checkpoint) {
+        guest.obstacle = checkpoint.error().what;
+        protections_.expose(p, "it has no checkpoint yet");
+        return nullptr;
+    }
+    guest.pages = std::move(pages);
+    turn_homewards(checkpoint->image);
+    checkpoint->cpu_time = p.remote_cpu;
+    for (const auto& thread : checkpoint->image.threads) checkpoint->calls.add(thread, nullptr, nullptr);
+    guest.begin_epoch(std::move(*checkpoint));
+    return &guest;
+}
+
+void FirstCheckpoints::on_new_program(Process& p, const Image& image) {
+    if (!is_wanted_for(p)) return;
+    auto body = encode_frame(image);
+    auto copy = Image::decode(View(body));
+    if (auto* guest =
+            begin(p, copy ? Checkpoint::of(std::move(*copy), std::move(body), kept_) : std::unexpected(copy.error())))
+        guest->epoch->checkpoint.has_pages = false;
+}
+
+void FirstCheckpoints::on_departure(Process& p, Departure& departure) {
+    if (!is_wanted_for(p)) return;
+    auto* guest = begin(p, Checkpoint::of(std::move(departure.capture.image), {}, kept_));
+    if (!guest) return;
+    auto room = reserve(p, *guest);
+    auto source =
+        room ? PageSource::open(HomeTid(p.pid.value), std::move(departure.all_own)) : std::unexpected(room.error());
+    if (source) {
+        storing_[p.pid] = std::make_unique<Storing>(std::move(*source), std::exchange(p.emptying, {}));
+        return;
+    }
+    guest->obstacle = source.error().what;
+    guest->pages.reset();
+    protections_.expose(p, "it has no checkpoint yet");
+}
+
+// True: that was all. The node gets the digests, so that its first checkpoint need not send what is stored here.
+Result<bool> FirstCheckpoints::store(Protection& guest, HomePid pid, Storing& storing) {
+    constexpr size_t kRunBytes = 256 << 10, kBytesPerTurn = 4 << 20;
+    body_.clear();
+    bool is_done = false;
+    for (size_t bytes = 0; bytes < kBytesPerTurn && !is_done;) {
+        auto next = storing.source.next(kRunBytes);
+        if (!next) return std::unexpected(next.error());
+        auto run = next->value_or(PageSource::Run());
+        is_done = !next->has_value();
+        bytes += std::max<size_t>(run.bytes.size(), kPage);
+        if (run.bytes.empty()) continue;
+        OMX_TRY(guest.pages->write(run.address, run.bytes, protections_.disk_budget_of(guest)));
+        checkpoint::Digests told{pid, kFirstCheckpoint, storing.seed, run.address, {}};
+        for (size_t at = 0; at < run.bytes.size(); at += kPage)
+            told.digests.push_back(storing.hash.digest_of(run.bytes.subspan(at, kPage)));
+        codec::append<checkpoint::FromHome>(body_, told);
+    }
+    if (!body_.empty() && setup_.node_features.has(Feature::checkpoints))
+        link_.send(FrameType::checkpoint, 0, View(body_));
+    return is_done;
+}
+
+bool FirstCheckpoints::step(Process& p) {
+    auto& guest = *protections_.find(p.pid);
+    auto is_done = store(guest, p.pid, *storing_.at(p.pid));
+    if (is_done && !*is_done) return true;
+    end_storing(p);
+    if (is_done) {
+        guest.pages->commit(false);
+        guest.base = kFirstCheckpoint;
+    } else {
+        guest.obstacle = is_done.error().what;
+        guest.pages.reset();
+        protections_.expose(p, "it has no checkpoint yet");
+    }
+    return false;
+}
+
+void FirstCheckpoints::end_storing(Process& p) {
+    p.emptying = std::move(storing_.extract(p.pid).mapped()->emptying);
+    deferred_.has_errands(p.pid);
+}
+
+bool FirstCheckpoints::store_some() {
+    if (!storing_.empty()) step(*table_.process(storing_.begin()->first));
+    return !storing_.empty();
+}
+
+void FirstCheckpoints::finish(Process& p) {
+    while (is_storing(p.pid)) step(p);
+}
+
+void FirstCheckpoints::join(MigrationRegistry& registry) {
+    // The child has to unmap the same memory, and its parent is exposed.
+    auto inherit = [this](Process& parent, Process&) {
+        if (!is_storing(parent.pid)) return;
+        end_storing(parent);
+        protections_.find(parent.pid)->pages->abort();
+    };
+    auto quiesce = [this](Process& p, const MigrationState& state) {
+        return state.kind() == MigrationKind::outgoing ? may_leave(p, p.departure->capture.image) : Status();
+    };
+    registry.add(this, {.quiesce = quiesce, .inherit = inherit, .forget = [this](Process& p, ProgramEnd) {
+                            storing_.erase(p.pid);
+                        }});
+}
+
+}  // namespace omx

@@ -1,0 +1,250 @@
+#include "supervisor/recovery/recovery.h"
+
+#include <sys/syscall.h>
+
+#include "protocol/base/monotonic.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/syscalls/marshal_sizes.h"
+#include "supervisor/base/job_setup.h"
+#include "supervisor/delegation/late_writes.h"
+#include "supervisor/lifecycle/termination.h"
+#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/migration_registry.h"
+#include "supervisor/process/process_table.h"
+#include "supervisor/recovery/descriptor_rollback.h"
+#include "supervisor/recovery/first_checkpoints.h"
+#include "supervisor/session/old_copies.h"
+#include "supervisor/syscalls/syscall_server.h"
+
+namespace omx {
+
+bool Recovery::begin(Process& p, std::string what, std::string loss) {
+    first_.finish(p);
+    auto* guest = protections_.find(p.pid);
+    if (guest && guest->is_recovering) return true;
+    if (!guest || !guest->epoch || p.ending || p.kill_sent || p.dies_of || p.end_line || p.staying || !p.held.empty())
+        return false;
+    guest->is_recovering = p.guest_gone = true;
+    guest->deferred.clear();
+    guest->epoch->output = {};
+    p.image_on_its_way = p.told_to_die = false;
+    p.signals_on_their_way = 0;
+    for (auto& [tid, t] : p.threads) unpark(*t);
+    rollbacks_[p.pid] = {.what = std::move(what), .loss = std::move(loss)};
+    return true;
+}
+
+bool Recovery::intercepts(const Frame& frame) {
+    if (frame.type != FrameType::gone && frame.type != FrameType::lost) return false;
+    auto* p = table_.process(Reader(frame.body).get<HomePid>());
+    if (!p || !p->away || !protections_.find(p->pid) || old_copies_.has_old_copy(p->pid)) return false;
+    std::string what;
+    if (auto lost = frame.type == FrameType::lost ? LostFrame::decode(frame.body) : fail(""))
+        what = fmt::format("node {} has ended a guest: {}", setup_.node_name, lost->reason);
+    if (auto gone = frame.type == FrameType::gone ? GoneFrame::decode(frame.body) : fail(""); gone && was_killed(*gone))
+        what = fmt::format("a guest was killed on node {} (out of memory there?)", setup_.node_name);
+    if (!what.empty() && begin(*p, what, what)) return true;
+    protections_.on_guest_end(*p);
+    return false;
+}
+
+bool Recovery::is_restoring() const {
+    return std::ranges::any_of(rollbacks_, [this](const auto& each) {
+        const auto& homecoming = table_.process(each.first)->homecoming;
+        return homecoming && homecoming->is_recovery && homecoming->state.phase() > MigrationPhase::dumping;
+    });
+}
+
+bool Recovery::tend() {
+    bool has_more = false;
+    std::vector<HomePid> pids;
+    pids.reserve(rollbacks_.size());
+    for (const auto& [pid, rollback] : rollbacks_) pids.push_back(pid);
+    for (auto pid : pids)
+        if (auto found = rollbacks_.find(pid); found != rollbacks_.end())
+            has_more |= step(*table_.process(pid), found->second);
+    return has_more;
+}
+
+// True: there is more to do at once. Anything else that it waits for wakes the loop.
+bool Recovery::step(Process& p, Rollback& rollback) {
+    if (p.ending) return false;
+    auto* homecoming = p.homecoming.get();
+    if (homecoming && !homecoming->is_recovery) {
+        if (homecoming->state.phase() == MigrationPhase::aborting) return false;
+        incoming_.abort(p, "its node is gone");
+        return true;
+    }
+    if (!homecoming) {
+        auto* guest = protections_.find(p.pid);
+        if (!guest->epoch) return on_failure(p, guest->exposed_by), false;
+        bool holds_output = late_writes_.output().holds([&](auto author) { return author.pid == p.pid; });
+        if (p.stopped || holds_output) return false;
+        if (auto calls = stop_calls(p, guest->epoch->checkpoint); calls != Calls::over) return calls == Calls::changed;
+        if (!end_newer_threads(p, guest->epoch->checkpoint)) roll_back(p, rollback);
+        return true;
+    }
+    if (homecoming->state.phase() == MigrationPhase::dumping) {
+        bool has_waited = std::exchange(rollback.has_waited_its_turn, is_restoring());
+        if (has_waited && !rollback.has_waited_its_turn) incoming_.make_room(p);
+        return false;
+    }
+    if (homecoming->state.phase() != MigrationPhase::transferring || homecoming->all_here) return false;
+    auto is_done = fill(p, rollback);
+    if (!is_done) return on_failure(p, is_done.error().what), true;
+    homecoming->all_here = *is_done;
+    if (*is_done) incoming_.go_on_when_due(p);
+    return true;
+}
+
+// A call that has ended tells what it has done. One that the checkpoint carries may go on if it cannot be interrupted.
+Recovery::Calls Recovery::stop_calls(Process& p, const Checkpoint& checkpoint) {
+    p.coming_ahead.reset();
+    bool is_still = true;
+    for (auto& [tid, t] : p.threads) {
+        auto& call = t->call;
+        if (call.has_ended()) {
+            is_still &= tid.value == p.pid.value;
+            continue;
+        }
+        if (t->exit_expected) return Calls::running;
+        call.drop_queued();
+        if (call.is_idle() && !call.has_guest_call() && !t->told.waiting.empty()) {
+            syscalls_.run_waiting(*t);
+            return Calls::changed;
+        }
+        if (call.runs_guest_call() && checkpoint.calls.is_running(tid) && !may_be_left(*t) && goes_on_alone(*t))
+            continue;
+        if (call.runs_guest_call() && !call.is_asked_to_leave() && !call.active()->restart &&
+            may_block(call.active()->call.nr, call.active()->call.guest))
+            call.ask_to_leave(), interrupt(*t);
+        is_still &= call.is_idle() && !(call.has_guest_call() && call.active()->call.nr == SYS_clone);
+    }
+    return is_still ? Calls::over : Calls::running;
+}
+
+// False if there is none.
+bool Recovery::end_newer_threads(Process& p, const Checkpoint& checkpoint) {
+    for (auto& [tid, t] : p.threads) {
+        if (t->call.has_ended() || std::ranges::count(checkpoint.image.threads, tid, &ThreadState::tid)) continue;
+        t->call.roll_back(std::nullopt);
+        t->interrupted = 0;
+        marshal::CallHeader exit{.tid = tid.value, .nr = SYS_exit, .args = {}};
+        syscalls_.on_call({}, std::as_bytes(std::span(&exit, 1)));
+        return true;
+    }
+    return false;
+}
+
+void Recovery::roll_back(Process& p, Rollback& rollback) {
+    auto& guest = *protections_.find(p.pid);
+    auto& epoch = *guest.epoch;
+    auto originals = epoch.undo.roll_back(protections_.context_of(p, guest));
+    if (!originals) return on_failure(p, originals.error().what);
+    auto& checkpoint = rollback.checkpoint.emplace(std::move(epoch.checkpoint));
+    p.homecoming = std::make_unique<Homecoming>(MigrationState(MigrationKind::incoming, p.pid));
+    auto& homecoming = *p.homecoming;
+    homecoming.is_recovery = true;
+    homecoming.reason = rollback.what;
+    homecoming.monotonic = checkpoint.monotonic;
+    homecoming.expected_bytes = checkpoint.has_pages ? guest.pages->committed_bytes() : 0;
+    homecoming.signals = epoch.signals.all();
+    auto& image = homecoming.image.emplace(checkpoint.image);
+    guest.epoch.reset();
+    p.remote_cpu = checkpoint.cpu_time;
+    p.exec_in_progress = false;
+    for (auto& state : image.threads) {
+        auto* t = table_.thread(state.tid);
+        if (!t || t->process != &p || t->call.has_ended()) return on_failure(p, "one of its threads has ended");
+        bool is_running = t->call.is_posted();
+        auto reply = is_running ? std::nullopt : checkpoint.calls.reply_of(state.tid);
+        state.call = is_running || reply ? 1 : 0;
+        t->call.roll_back(std::move(reply));
+        t->call.take_leave_request();
+        t->interrupted = 0;
+        t->interrupted_wait.forget();
+        for (const auto& info : std::exchange(t->met_on_its_way, {})) homecoming.signals.push_back({state.tid, info});
+    }
+    for (auto& signal : homecoming.signals)
+        if (!homecoming.state_of(signal.tid)) signal.tid = HomeTid();
+    plan_descriptor_rollback(p, std::move(*originals));
+    incoming_.begin_recovery(p);
+}
+
+int Recovery::file_of(HomePid pid, size_t index) const {
+    const auto& file = rollbacks_.at(pid).checkpoint->files.at(index);
+    return file ? file->get() : -1;
+}
+
+// True: that was all.
+Result<bool> Recovery::fill(Process& p, Rollback& rollback) {
+    constexpr uint64_t kBytesPerTurn = 8 << 20;
+    auto& homecoming = *p.homecoming;
+    const auto& checkpoint = *rollback.checkpoint;
+    auto write = [&](uint64_t address, View data) -> Status {
+        if (!lies_in_memory(checkpoint.image.regions, address, address + data.size()) ||
+            !homecoming.fill(address, data))
+            return fail("its memory cannot be written");
+        homecoming.bytes += data.size();
+        return {};
+    };
+    if (homecoming.whole != checkpoint.unmappable_files()) return fail("a file that it maps cannot be opened any more");
+    for (auto until = homecoming.bytes + kBytesPerTurn; checkpoint.has_pages;) {
+        auto run = protections_.find(p.pid)->pages->read(rollback.filled_to);
+        if (!run) return std::unexpected(run.error());
+        if (!*run) break;
+        OMX_TRY(write((*run)->address, (*run)->bytes));
+        rollback.filled_to = (*run)->address + (*run)->bytes.size();
+        if (homecoming.bytes >= until) return false;
+    }
+    for (const auto& content : checkpoint.image.contents) OMX_TRY(write(content.address, content.data));
+    return true;
+}
+
+void Recovery::on_failure(Process& p, std::string_view why) {
+    auto rollback = rollbacks_.extract(p.pid);
+    auto& guest = *protections_.find(p.pid);
+    guest.is_recovering = false;
+    guest.epoch.reset();
+    guest.exposed_by = why;
+    guest.obstacle.clear();
+    p.homecoming.reset();
+    termination_.end_with_line(p, rollback.mapped().loss);
+}
+
+void Recovery::announce(Process& p, const Rollback& rollback) {
+    std::string_view program(p.program);
+    program.remove_prefix(program.rfind('/') + 1);
+    double age = monotonic_seconds() - rollback.checkpoint->taken_at;
+    auto from = fmt::format("its checkpoint of {:.{}f} s ago", age, age < 9.95 ? 1 : 0);
+    p.steering.recoveries++;
+    p.why = fmt::format("{}; it was restored from {}", rollback.what, from);
+    say_(fmt::format("{}; {} ({}) continues at home from {}", rollback.what, program, p.pid.value, from));
+    MoveEvent event{.pid = p.pid.value,
+                    .program = p.program,
+                    .from = setup_.node_name,
+                    .to = MoveEvent::kRecovered,
+                    .reason = p.why};
+    std::ignore = tell_daemon({event}, setup_.daemon.empty() ? daemon_socket_name() : setup_.daemon);
+}
+
+void Recovery::join(MigrationRegistry& registry) {
+    auto resume = [this](Process& p, Resumption how) {
+        if (auto rollback =
+                how == Resumption::came_home ? rollbacks_.extract(p.pid) : decltype(rollbacks_)::node_type()) {
+            p.guest_gone = false;
+            announce(p, rollback.mapped());
+        }
+    };
+    // An exec that was under way has succeeded, so nothing of the old program is needed.
+    auto forget = [this](Process& p, ProgramEnd end) {
+        auto rollback = rollbacks_.extract(p.pid);
+        if (!rollback || end != ProgramEnd::exec) return;
+        p.guest_gone = false;
+        p.is_now(false, rollback.mapped().what);
+    };
+    registry.add(this, {.resume = resume, .forget = forget});
+}
+
+}  // namespace omx

@@ -1,0 +1,76 @@
+// Restores a process whose guest is gone from its checkpoint, by a migration home that has the checkpoint as its source
+// (docs/recovery.md). It owns the recoveries under way. It may call the services and the other core components.
+#pragma once
+#include "supervisor/protection/protections.h"
+
+namespace omx {
+
+class FirstCheckpoints;
+class IncomingMigration;
+class OldCopies;
+class SyscallServer;
+class Termination;
+
+class Recovery {
+public:
+    using Process = DeputyProcess;
+    Recovery(const JobSetup& setup, ProcessTable& table, OldCopies& old_copies, LateWrites& late_writes,
+             Protections& protections, FirstCheckpoints& first, SyscallServer& syscalls, Termination& termination,
+             IncomingMigration& incoming, std::function<void(const std::string&)> say)
+        : setup_(setup),
+          table_(table),
+          old_copies_(old_copies),
+          late_writes_(late_writes),
+          protections_(protections),
+          first_(first),
+          syscalls_(syscalls),
+          termination_(termination),
+          incoming_(incoming),
+          say_(std::move(say)) {}
+
+    void join(MigrationRegistry&);
+    // Nothing of the guest can reach home any more. False if it is not protected. `what` begins the line for the user,
+    // and `loss` the one with which the process ends if the recovery fails after all.
+    bool begin(Process&, std::string what, std::string loss);
+    // Ahead of all other handlers of `gone` and `lost`. True: the process is recovered, and the frame is done with.
+    bool intercepts(const Frame&);
+    // In every turn of the loop. True: there is more to do at once.
+    bool tend();
+    [[nodiscard]] bool is_busy() const { return !rollbacks_.empty(); }
+
+    // For IncomingMigration. One process is restored at a time, so that each finds the memory that is really left.
+    [[nodiscard]] bool is_restoring() const;
+    // -1: the pages of its mappings are stored.
+    [[nodiscard]] int file_of(HomePid, size_t index) const;
+    void on_failure(Process&, std::string_view why);
+
+private:
+    struct Rollback {
+        std::string what, loss;
+        std::optional<Checkpoint> checkpoint;  // From the moment at which files have been rolled back.
+        uint64_t filled_to = 0;
+        bool has_waited_its_turn = false;
+    };
+    enum class Calls : uint8_t { over, running, changed };
+    bool step(Process&, Rollback&);
+    Calls stop_calls(Process&, const Checkpoint&);
+    bool end_newer_threads(Process&, const Checkpoint&);
+    void roll_back(Process&, Rollback&);
+    Result<bool> fill(Process&, Rollback&);
+    void announce(Process&, const Rollback&);
+
+    const JobSetup& setup_;
+    ProcessTable& table_;
+    OldCopies& old_copies_;
+    LateWrites& late_writes_;
+    Protections& protections_;
+    FirstCheckpoints& first_;
+    SyscallServer& syscalls_;
+    Termination& termination_;
+    IncomingMigration& incoming_;
+    std::function<void(const std::string&)> say_;
+
+    std::map<HomePid, Rollback> rollbacks_;
+};
+
+}  // namespace omx
