@@ -10,6 +10,7 @@
 #include "remote/process/homing.h"
 #include "remote/signals/signal_delivery.h"
 #include "remote/syscalls/syscall_forwarder.h"
+#include "remote/time/timekeeper.h"
 
 namespace omx {
 
@@ -54,7 +55,7 @@ void MigrationSource::on_stays(const KillFrame& frame) {
         for (auto& signal : std::exchange(t.undelivered, {})) signals_.on_signal({p->pid, signal.tid, signal.info});
         std::ranges::rotate(p->signals, p->signals.begin() + later);
         signals_.wait_again(t);
-        injector_.resume(t);
+        if (!timekeeper_.resumes_sleep(t)) injector_.resume(t);
     }
     p->frozen = frozen;
     registry_.resume(*p, Resumption::stayed_on_node);

@@ -30,8 +30,11 @@ void note_sleep(GuestThread& t, uint32_t nr, const CallArgs& args) {
 // Futex waits are not trapped, so the scheduler is asked when this one began, just before its thread is stopped.
 void note_futex_wait(GuestThread& t) {
     if (t.lent_moment || t.call.is_at_rest()) return;
-    if (t.sleep && t.sleep->is_futex) t.sleep.reset();
     auto call = t.call.is_pending() ? BlockedCall{} : blocked_call(t.tid);
+    // A checkpoint has interrupted this wait before, and its end has been known since.
+    if (t.sleep && call.nr == SYS_restart_syscall && call.site == t.sleep->site && call.args == t.sleep->args)
+        return t.sleep->seen.reset();
+    if (t.sleep && t.sleep->is_futex) t.sleep.reset();
     if (!is_relative_futex_wait(static_cast<uint64_t>(call.nr), call.args)) return;
     auto seen = time_asleep(t.tid);
     note_sleep(t, SYS_nanosleep, {call.args[3]});

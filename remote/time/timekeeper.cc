@@ -7,6 +7,7 @@
 #include <sys/syscall.h>
 #include <sys/time.h>
 
+#include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
 #include "remote/process/guest_injector.h"
 #include "remote/process/guest_registry.h"
@@ -152,6 +153,15 @@ void Timekeeper::join(GuestRegistry& registry) {
             std::erase_if(p.cpu_timers, [](auto& timer) { return timer.first >= 0; });    // setitimer's outlast an exec
             p.overruns.clear(), p.timers_until.clear();
         }});
+}
+
+// The kernel has seen a sleep until a moment, and so has kept nothing from which it could go on.
+bool Timekeeper::resumes_sleep(Thread& t) {
+    user_regs_struct regs;
+    if (!t.sleep || !t.sleep->from_home || t.sleep->is_futex || !tracee::registers(t.tid, regs)) return false;
+    if (static_cast<int64_t>(regs.rax) != -abi::kErestartBlock || call_arguments(regs) != t.sleep->args) return false;
+    regs.rax = static_cast<uint64_t>(-int64_t{abi::kErestartNoHand});
+    return tracee::set_registers(t.tid, regs) && hooks_.sleep_broken_off(t, regs);
 }
 
 }  // namespace omx

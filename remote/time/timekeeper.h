@@ -34,6 +34,8 @@ public:
     const EndedUse& keep_use_of_ended(const Process&, const rusage&);
     void on_used(const UsedFrame&);
     void tell_use(Process&);
+    // Of a thread that was frozen in a sleep which had begun at home. True: it has been resumed.
+    bool resumes_sleep(Thread&);
     void note_timer_call(Thread&, uint32_t nr, const CallArgs&);
     std::optional<int64_t> cpu_timer_call(Thread&, uint32_t nr, const CallArgs&);
     void collect_cpu_timers(Process&, Image&);

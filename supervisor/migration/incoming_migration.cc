@@ -144,11 +144,6 @@ void IncomingMigration::on_homecoming(const HomecomingFrame& frame) {
     make_room(*p);
 }
 
-void IncomingMigration::begin_recovery(Process& p) {
-    restorer_.note_sleeps(p);
-    make_room(p);
-}
-
 // ---- memory ----
 
 namespace {

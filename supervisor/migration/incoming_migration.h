@@ -78,8 +78,6 @@ public:
     void cannot_come_home(Process&, std::string_view why);
     // Its guest is gone, so what has been done for the migration is undone even if it had to come.
     void abort(Process&, std::string_view why);
-    // Its Homecoming has the image of a checkpoint.
-    void begin_recovery(Process&);
     void on_stays(const ImageDone&);
     void stay_there(Process&);
     bool may_leave_core(Process&, int signal) const;

@@ -23,6 +23,7 @@ public:
     // A handler may run first, and change what a thread goes on to do.
     void on_signal();
 
+    [[nodiscard]] bool has_met_signal() const { return has_met_signal_; }
     [[nodiscard]] bool is_running(HomeTid) const;
     // Whether one is running that may create a descriptor, or meet a file that another thread is using.
     [[nodiscard]] bool has_far_reaching_call() const;

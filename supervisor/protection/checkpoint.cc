@@ -3,6 +3,7 @@
 #include "loader/image/remote_regions.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/monotonic.h"
+#include "supervisor/calls/slots.h"
 #include "supervisor/process/kept_files.h"
 
 namespace omx {
@@ -12,6 +13,7 @@ Status may_be_checkpointed(const Image& image, const KeptFiles& kept) {
     // Programs lock memory or forbid dumps to keep secrets off the disk.
     if (tracee::is_closed(image.threads.empty() ? HomeTid(image.pid.value) : image.threads.front().tid))
         return fail("it is not dumpable");
+    OMX_TRY(leave_room_for_deputy(image.regions));
     if (image.locks_future) return fail("it has locked memory");
     for (const auto& region : image.regions) {
         if (region.traits & trait::locked) return fail("it has locked memory");
@@ -35,6 +37,21 @@ std::vector<uint32_t> Checkpoint::unmappable_files() const {
     for (uint32_t i = 0; i < files.size(); i++)
         if (!files[i] && !is_remote(image.files[i])) indices.push_back(i);
     return indices;
+}
+
+Status Checkpoint::note_threads(const DeputyProcess& p) {
+    cpu_time = p.remote_cpu;
+    for (const auto& state : image.threads) {
+        auto found = p.threads.find(state.tid);
+        if (found == p.threads.end()) return fail("a thread of it has ended meanwhile");
+        const auto& call = found->second->call;
+        if (!calls.add(state, call.kept(), call.has_guest_call() ? &call.active()->call : nullptr))
+            return fail(fmt::format("thread {} handles a signal while its call goes on", state.tid.value));
+        auto can_take = [&](const PendingSignal& signal) { return !(state.blocked & bit(signal.info.si_signo)); };
+        if (std::ranges::any_of(image.pending, can_take)) calls.on_signal();
+        waits[state.tid] = found->second->interrupted_wait;
+    }
+    return {};
 }
 
 }  // namespace omx

@@ -1,7 +1,7 @@
 // A guest's last checkpoint, and all that has happened since. Its pages are in a PageStore.
 #pragma once
 #include "loader/image/image.h"
-#include "supervisor/base/remote_cpu_time.h"
+#include "supervisor/process/deputies.h"
 #include "supervisor/protection/carried_calls.h"
 #include "supervisor/protection/held_output.h"
 #include "supervisor/protection/retained_signals.h"
@@ -21,9 +21,12 @@ struct Checkpoint {
     double taken_at = 0;
     bool has_pages = true;  // A new program has all its memory in the image.
     CarriedCalls calls;
+    std::map<HomeTid, InterruptedWait> waits;
 
     // An error says why a process with this image gets no checkpoint.
     static Result<Checkpoint> of(Image, Bytes body, const KeptFiles&);
+    // For the threads of the image, whose deputies have left their calls. An error says why it could not be restored.
+    Status note_threads(const DeputyProcess&);
     // The files whose mappings are stored as pages.
     [[nodiscard]] std::vector<uint32_t> unmappable_files() const;
 };

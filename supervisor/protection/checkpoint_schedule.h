@@ -51,6 +51,11 @@ public:
         retry_ = backoff_ = 0;
     }
 
+    // For each checkpoint: whether it has followed the last one closely, with a signal in between.
+    void count_storm(bool is_stormy) { storms_ = is_stormy ? storms_ + 1 : 0; }
+
+    // A handler's calls may need checkpoints faster than they can be taken, and then nothing else runs any more.
+    [[nodiscard]] bool is_in_signal_storm() const { return storms_ >= 100; }
     [[nodiscard]] double due_at() const {
         return purpose_ == CheckpointPurpose::forced ? due_ : std::max(due_, retry_);
     }
@@ -77,6 +82,7 @@ private:
     CheckpointPurpose purpose_ = CheckpointPurpose::periodic;
     double taken_, due_, latest_ = 0, quiet_ = kQuiet;
     double expected_ = 0.003, retry_ = 0, backoff_ = 0;
+    unsigned storms_ = 0;
     bool has_paused_ = false, asks_node_ = false;
 };
 

@@ -1,5 +1,8 @@
 #include "supervisor/protection/machine_ledger.h"
 
+#include "loader/os/cpu_usage.h"
+#include "supervisor/host/cache_directory.h"
+
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/resource.h>
@@ -31,8 +34,14 @@ bool is_word_locked(int file, off_t start) {
 
 }  // namespace
 
-// The name has the version of the layout. No file outlives a boot, and with it the clock.
-std::string MachineLedger::default_path() { return fmt::format("/dev/shm/omxsup-checkpoints-1-{}", geteuid()); }
+// The name has the version of the layout, and the boot: machines may share the directory, and each has its own clock.
+std::string MachineLedger::default_path() {
+    auto directory = cache_directory();
+    if (directory.empty()) return {};
+    make_cache_directory(directory);
+    auto boot = read_proc_file("/proc/sys/kernel/random/boot_id");
+    return fmt::format("{}/checkpoints-1-{}", directory, boot.substr(0, boot.find('\n')));
+}
 
 MachineLedger::~MachineLedger() {
     if (file_ && lock_words(file_.get(), 0, 0)) unlink(path_.c_str());
@@ -43,6 +52,7 @@ void MachineLedger::open_file() {
     if (std::exchange(has_tried_, true) || getrlimit(RLIMIT_FSIZE, &limit) < 0 ||
         std::cmp_less(limit.rlim_cur, kLedgerWords * kWordBytes))
         return;
+    if (path_.empty()) path_ = default_path();
     UniqueFd file(open(path_.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600));
     struct stat facts{};
     if (!file || fstat(file.get(), &facts) < 0 || !S_ISREG(facts.st_mode) || facts.st_uid != geteuid() ||

@@ -12,7 +12,8 @@ class MachineLedger {
 public:
     static constexpr double kShare = 0.1;  // Of the link's time, and of the disk space that is free without them.
 
-    explicit MachineLedger(std::string path = default_path()) : path_(std::move(path)) {}
+    // By default the file is in the user's cache directory.
+    explicit MachineLedger(std::string path = {}) : path_(std::move(path)) {}
     ~MachineLedger();
     MachineLedger(const MachineLedger&) = delete;
     MachineLedger& operator=(const MachineLedger&) = delete;

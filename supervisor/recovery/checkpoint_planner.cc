@@ -90,6 +90,7 @@ bool CheckpointPlanner::keep_protected(Process& p, Protection& guest, bool is_ca
         return send_home(p, guest.obstacle);
     if (p.balanced && guest.schedule.budget().is_mostly_paused(now))
         return send_home(p, "checkpoints take most of its time");
+    if (guest.schedule.is_in_signal_storm()) return send_home(p, "it gets signals faster than checkpoints");
     first_.finish(p);
     guest.misses++;
     checkpointer_.start(p, CheckpointPurpose::forced, std::nullopt);

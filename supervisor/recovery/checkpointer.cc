@@ -82,7 +82,6 @@ void Checkpointer::on_image(Process& p, const HomecomingFrame& frame) {
     auto made = Checkpoint::of(std::move(*image), std::move(body), kept_);
     if (!made) return give_up(p, made.error().what);
     made->monotonic = frame.monotonic;
-    made->cpu_time = p.remote_cpu;
     attempt->second.made = std::move(*made);
     leave_calls(p, Leaving::all);
     go_on(p);
@@ -182,23 +181,11 @@ bool Checkpointer::take(const End& end) {
     if (!attempt) return true;
     if (end.base && end.base != protections_.find(end.pid)->base) return false;
     auto& p = *table_.process(end.pid);
-    if (auto noted = note_calls(p, *attempt->made); !noted)
+    if (auto noted = attempt->made->note_threads(p); !noted)
         give_up(p, noted.error().what);
     else
         commit(p, end.base != 0);
     return true;
-}
-
-Status Checkpointer::note_calls(const Process& p, Checkpoint& made) {
-    for (const auto& state : made.image.threads) {
-        const auto* t = table_.thread(state.tid);
-        if (!t || t->process != &p) return fail("a thread of it has ended meanwhile");
-        if (!made.calls.add(state, t->call.kept(), t->call.has_guest_call() ? &t->call.active()->call : nullptr))
-            return fail(fmt::format("thread {} handles a signal while its call goes on", state.tid.value));
-        auto can_take = [&](const PendingSignal& signal) { return !(state.blocked >> (signal.info.si_signo - 1) & 1); };
-        if (std::ranges::any_of(made.image.pending, can_take)) made.calls.on_signal();
-    }
-    return {};
 }
 
 void Checkpointer::commit(Process& p, bool keeps_base) {
@@ -216,6 +203,8 @@ void Checkpointer::commit(Process& p, bool keeps_base) {
     guest->schedule.on_taken(now, now - attempt.began, attempt.purpose, protections_.pool());
     if (attempt.purpose != CheckpointPurpose::before_call && guest->mode != RecoverMode::always) guest->misses = 0;
     if (guest->epoch && (!guest->deferred.empty() || !guest->epoch->output.is_empty())) guest->misses = 0;
+    guest->schedule.count_storm(guest->epoch && guest->epoch->checkpoint.calls.has_met_signal() &&
+                                attempt.began - guest->epoch->checkpoint.taken_at < CheckpointSchedule::kQuiet + now - attempt.began);
     record_event(FlightEvent::migration_commit, pid.value);
     protections_.end_epoch(p);
     syscalls_.see_to_told();

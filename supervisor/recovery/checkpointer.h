@@ -55,7 +55,6 @@ private:
     bool take(const checkpoint::Dropped&);
     bool take(const checkpoint::End&);
     Result<bool> is_settled(Process&, const Image&);
-    Status note_calls(const Process&, Checkpoint&);
     void commit(Process&, bool keeps_base);
     void give_up(Process&, const std::string& why);
     Attempt close(HomePid);

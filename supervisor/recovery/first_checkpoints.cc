@@ -43,15 +43,14 @@ Protection* FirstCheckpoints::begin(Process& p, Result<Checkpoint> checkpoint) {
     auto& guest = protections_.begin_stay(p, protections_.mode_of(p));
     if (checkpoint && !checkpoint->unmappable_files().empty())
         checkpoint = fail("a file that it maps cannot be kept open");
+    if (checkpoint) turn_homewards(checkpoint->image);
+    if (auto noted = checkpoint ? checkpoint->note_threads(p) : Status(); !noted) checkpoint = std::unexpected(noted.error());
     if (!checkpoint) {
         guest.obstacle = checkpoint.error().what;
         protections_.expose(p, "it has no checkpoint yet");
         return nullptr;
     }
     guest.pages = std::move(pages);
-    turn_homewards(checkpoint->image);
-    checkpoint->cpu_time = p.remote_cpu;
-    for (const auto& thread : checkpoint->image.threads) checkpoint->calls.add(thread, nullptr, nullptr);
     guest.begin_epoch(std::move(*checkpoint));
     return &guest;
 }
@@ -69,6 +68,7 @@ void FirstCheckpoints::on_departure(Process& p, Departure& departure) {
     if (!is_wanted_for(p)) return;
     auto* guest = begin(p, Checkpoint::of(std::move(departure.capture.image), {}, kept_));
     if (!guest) return;
+    guest->epoch->checkpoint.monotonic = departure.monotonic;
     auto room = reserve(p, *guest);
     auto source =
         room ? PageSource::open(HomeTid(p.pid.value), std::move(departure.all_own)) : std::unexpected(room.error());

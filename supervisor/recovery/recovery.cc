@@ -1,5 +1,6 @@
 #include "supervisor/recovery/recovery.h"
 
+#include <fcntl.h>
 #include <sys/syscall.h>
 
 #include "protocol/base/monotonic.h"
@@ -18,6 +19,27 @@
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
+
+namespace {
+
+// A deputy that has no descriptor left gets anonymous memory in place of its private mappings of files.
+Status copy_unmapped_files(const Homecoming& homecoming, const Checkpoint& checkpoint) {
+    Bytes piece(1 << 20);
+    for (const auto& region : checkpoint.image.regions) {
+        auto index = static_cast<uint32_t>(region.file);
+        if (!std::ranges::count(homecoming.whole, index) || !checkpoint.files.at(index)) continue;
+        UniqueFd file(open(fmt::format("/proc/self/fd/{}", checkpoint.files.at(index)->get()).c_str(), O_RDONLY | O_CLOEXEC));
+        for (auto at = region.start; at < region.end; at += piece.size()) {
+            auto bytes = pread(file.get(), piece.data(), std::min(piece.size(), region.end - at),
+                               static_cast<off_t>(region.file_offset + (at - region.start)));
+            if (bytes < 0 || !homecoming.fill(at, View(piece).first(static_cast<size_t>(bytes))))
+                return fail("a file that it maps cannot be read any more");
+        }
+    }
+    return {};
+}
+
+}  // namespace
 
 bool Recovery::begin(Process& p, std::string what, std::string loss) {
     first_.finish(p);
@@ -163,13 +185,18 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
         t->call.roll_back(std::move(reply));
         t->call.take_leave_request();
         t->interrupted = 0;
-        t->interrupted_wait.forget();
+        // Time has gone on, as for a process that was stopped.
+        t->interrupted_wait = checkpoint.waits[state.tid];
+        t->sleeps_until.reset();
+        if (state.sleep_ns)
+            t->sleeps_until = std::chrono::steady_clock::time_point(
+                std::chrono::nanoseconds(static_cast<uint64_t>(checkpoint.monotonic) + state.sleep_ns));
         for (const auto& info : std::exchange(t->met_on_its_way, {})) homecoming.signals.push_back({state.tid, info});
     }
     for (auto& signal : homecoming.signals)
         if (!homecoming.state_of(signal.tid)) signal.tid = HomeTid();
     plan_descriptor_rollback(p, std::move(*originals));
-    incoming_.begin_recovery(p);
+    incoming_.make_room(p);
 }
 
 int Recovery::file_of(HomePid pid, size_t index) const {
@@ -189,7 +216,7 @@ Result<bool> Recovery::fill(Process& p, Rollback& rollback) {
         homecoming.bytes += data.size();
         return {};
     };
-    if (homecoming.whole != checkpoint.unmappable_files()) return fail("a file that it maps cannot be opened any more");
+    if (!std::exchange(rollback.has_begun_to_fill, true)) OMX_TRY(copy_unmapped_files(homecoming, checkpoint));
     for (auto until = homecoming.bytes + kBytesPerTurn; checkpoint.has_pages;) {
         auto run = protections_.find(p.pid)->pages->read(rollback.filled_to);
         if (!run) return std::unexpected(run.error());

@@ -49,7 +49,7 @@ private:
         std::string what, loss;
         std::optional<Checkpoint> checkpoint;  // From the moment at which files have been rolled back.
         uint64_t filled_to = 0;
-        bool has_waited_its_turn = false;
+        bool has_waited_its_turn = false, has_begun_to_fill = false;
     };
     enum class Calls : uint8_t { over, running, changed };
     bool step(Process&, Rollback&);
