@@ -165,7 +165,7 @@ RoomWaits IncomingMigration::room_waits() {
 void IncomingMigration::make_room(Process& p) {
     auto& h = *p.homecoming;
     if (h.is_checkpoint()) return checkpointer_.go_on(p);
-    if (h.state.phase() != MigrationPhase::dumping || !h.image || (h.is_recovery && recovery_.is_restoring())) return;
+    if (h.state.phase() != MigrationPhase::dumping || !h.image || (h.is_recovery && recovery_.waits_its_turn(p.pid))) return;
     const auto* protection = protections_.find(p.pid);
     // A thread that the node has given back is not in the image, and its clone may still be running.
     if (std::ranges::any_of(p.threads, [](auto& t) { return t.second->call.is_given_back(); })) return;

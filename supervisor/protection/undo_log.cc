@@ -1,6 +1,7 @@
 #include "supervisor/protection/undo_log.h"
 
 #include <fcntl.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
 
@@ -27,12 +28,17 @@ bool has_close_on_exec(const std::string& info) {
     return at != std::string::npos && (std::strtoul(&info.at(at + kLabel.size()), nullptr, 8) & O_CLOEXEC);
 }
 
-// Closing any descriptor of a file releases these.
-bool holds_posix_locks(HomePid pid) {
+// Closing any descriptor of a file releases the process's POSIX locks on it. And giving a descriptor back takes a few
+// free numbers above the others.
+bool can_closes_be_undone(HomePid pid) {
+    constexpr rlim_t kFreeNumbers = 4;
+    rlimit limit{};
+    if (prlimit(pid.value, RLIMIT_NOFILE, nullptr, &limit) < 0) return false;
     std::error_code error;
     for (const auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fdinfo", pid.value), error))
-        if (read_proc_file(entry.path()).contains(" POSIX ")) return true;
-    return static_cast<bool>(error);
+        if (std::stoul(entry.path().filename()) + kFreeNumbers >= limit.rlim_cur || read_proc_file(entry.path()).contains(" POSIX "))
+            return false;
+    return !error;
 }
 
 // A main thread that has exited shows no descriptors, although the others have them.
@@ -116,8 +122,8 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
 
 bool UndoLog::admit_close(const Context& context, int number) {
     const auto& descriptor = known_.at(number);
-    if (!holds_locks_) holds_locks_ = holds_posix_locks(context.pid);
-    if (*holds_locks_) return false;
+    if (!can_undo_closes_) can_undo_closes_ = can_closes_be_undone(context.pid);
+    if (!*can_undo_closes_) return false;
     if (auto* appended = changes_.find(descriptor.id)) appended->is_reopened = true;
     if (originals_.contains(number)) return true;
     // A copy would keep a reader from seeing the end of a pipe, a written file from being executed, or a lock held.
@@ -207,7 +213,7 @@ void UndoLog::note_delegated_open(int number) {
 
 void UndoLog::forget_descriptors() {
     std::erase_if(known_, [this](const auto& each) { return !originals_.contains(each.first); });
-    holds_locks_.reset();
+    can_undo_closes_.reset();
 }
 
 std::optional<FileId> UndoLog::file_behind(const Context& context, int number) {

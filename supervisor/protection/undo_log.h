@@ -75,7 +75,7 @@ private:
     std::map<int, Original> originals_;
     std::map<HomeTid, Pending> pending_;
     FileChanges changes_;
-    std::optional<bool> holds_locks_;
+    std::optional<bool> can_undo_closes_;
     size_t kept_files_ = 0;
 };
 

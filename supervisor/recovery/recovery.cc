@@ -78,6 +78,8 @@ bool Recovery::is_restoring() const {
     });
 }
 
+bool Recovery::waits_its_turn(HomePid pid) { return rollbacks_.at(pid).waits_its_turn = is_restoring(); }
+
 bool Recovery::tend() {
     bool has_more = false;
     std::vector<HomePid> pids;
@@ -108,9 +110,10 @@ bool Recovery::step(Process& p, Rollback& rollback) {
         return true;
     }
     if (homecoming->state.phase() == MigrationPhase::dumping) {
-        bool has_waited = std::exchange(rollback.has_waited_its_turn, is_restoring());
-        if (has_waited && !rollback.has_waited_its_turn) incoming_.make_room(p);
-        return false;
+        if (!rollback.waits_its_turn || is_restoring()) return false;
+        rollback.waits_its_turn = false;
+        incoming_.make_room(p);
+        return true;
     }
     if (homecoming->state.phase() != MigrationPhase::transferring || homecoming->all_here) return false;
     auto is_done = fill(p, rollback);

@@ -39,7 +39,7 @@ public:
     [[nodiscard]] bool is_busy() const { return !rollbacks_.empty(); }
 
     // For IncomingMigration. One process is restored at a time, so that each finds the memory that is really left.
-    [[nodiscard]] bool is_restoring() const;
+    bool waits_its_turn(HomePid);
     // -1: the pages of its mappings are stored.
     [[nodiscard]] int file_of(HomePid, size_t index) const;
     void on_failure(Process&, std::string_view why);
@@ -49,9 +49,10 @@ private:
         std::string what, loss;
         std::optional<Checkpoint> checkpoint;  // From the moment at which files have been rolled back.
         uint64_t filled_to = 0;
-        bool has_waited_its_turn = false, has_begun_to_fill = false;
+        bool waits_its_turn = false, has_begun_to_fill = false;
     };
     enum class Calls : uint8_t { over, running, changed };
+    [[nodiscard]] bool is_restoring() const;
     bool step(Process&, Rollback&);
     Calls stop_calls(Process&, const Checkpoint&);
     bool end_newer_threads(Process&, const Checkpoint&);

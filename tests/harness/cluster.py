@@ -92,6 +92,12 @@ class Host:
         return self.cluster.keep(Daemon(self.cluster.stage, words, self.cluster.environment | variables,
                                         preexec_fn=self.pin))
 
+    def member_daemon(self, directory, *options):
+        """A daemon with keys, which it keeps in that directory of the host."""
+        environment = self.cluster.environment | {"HOME": directory, "XDG_CONFIG_HOME": directory}
+        words = self.inside("/omxsup", "node", *options)
+        return self.cluster.keep(Daemon(self.cluster.stage, words, environment, preexec_fn=self.pin))
+
     def spin(self):
         """Starts a process of one of the host's own users. It computes until `end_spinner`."""
         return Child(self.inside("/busybox", "sh", "-c", "while :; do :; done"), preexec_fn=self.pin)
@@ -151,9 +157,9 @@ class Cluster:
         words = [self.stage.omxsup, "node", *options]
         return self.keep(Daemon(self.stage, words, self.environment | variables, preexec_fn=self._enter_home))
 
-    def start(self, *words, **variables):
+    def start(self, *words, stdin=subprocess.PIPE, **variables):
         return self.stage.start(list(map(str, words)), env=self.environment | variables, preexec_fn=self._enter_home,
-                                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+                                stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 
     def omxsup(self, *words, **variables):
         """Returns what the command prints. It has to succeed."""

@@ -1,0 +1,94 @@
+"""A cluster with keys whose nodes can lose their power or their cable. Every daemon is the ordinary user's."""
+import contextlib
+import os
+import pathlib
+import re
+import signal
+import urllib.request
+
+from . import isolation, processes
+from .cluster import HOME_ADDRESS, Cluster, await_value
+
+
+class MortalNode:
+    def __init__(self, cluster, name, cpu, options):
+        self.cluster, self.host, self.options = cluster, cluster.host(name, cpu), options
+        directory = pathlib.Path(f"/proc/{self.host.pid}/root/user")
+        directory.mkdir()
+        cluster.stage.user.give(directory)
+        self.start("--token", cluster.omxsup("cluster", "token").strip())
+
+    def start(self, *more):
+        self.daemon = self.host.member_daemon("/user", "--join", HOME_ADDRESS, *self.options, *more)
+
+    def kill(self):
+        for pid in self.daemon.pid, *processes.descendants(self.daemon.pid):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        self.daemon.process.wait()
+
+    def fail(self, how):
+        self.kill() if how == "killed" else self.host.cut(True)
+
+    def guest_count(self):
+        names = (pathlib.Path(f"/proc/{pid}/comm") for pid in processes.descendants(self.daemon.pid))
+        count = 0
+        for name in names:
+            with contextlib.suppress(OSError):
+                count += not name.read_text().startswith("omxsup")
+        return count
+
+
+class MortalCluster:
+    def __init__(self, cluster, nodes, cpu):
+        self.cluster, self.stage = cluster, cluster.stage
+        cluster.environment["XDG_CONFIG_HOME"] = os.path.join(self.stage.directory, "config")
+        cluster.omxsup("cluster", "init", "--no-start")
+        self.home = cluster.daemon("--name=head", "--metrics=127.0.0.1:0")
+        self.nodes = {name: MortalNode(cluster, name, cpu, options) for name, options in nodes.items()}
+        self.await_nodes()
+
+    def await_nodes(self):
+        await_value(self.cluster.usable_nodes, sorted(["head", *self.nodes]).__eq__, "all nodes")
+
+    def write_policy(self, text):
+        path = pathlib.Path(self.cluster.environment["XDG_CONFIG_HOME"], "omxsup", "policy.toml")
+        path.write_text(text)
+        self.stage.user.give(path)
+
+    def run(self, *words):
+        return self.cluster.start(self.stage.omxsup, "run", *words)
+
+    def rows(self):
+        return {row["pid"]: row for row in self.cluster.json("ps")}
+
+    def await_row(self, pid, what, **wanted):
+        def fits(row):
+            return row is not None and all(row[field] == value for field, value in wanted.items())
+        return await_value(lambda: self.rows().get(pid), fits, what)
+
+    def send(self, pid, name):
+        """Once it runs its own program."""
+        await_value(lambda: self.rows().get(pid, {}).get("program", "omxsup"), lambda path: "omxsup" != os.path.basename(path),
+                    "the program to start")
+        self.cluster.omxsup("migrate", pid, name)
+
+    def metrics(self):
+        port = re.search(r":(\d+)/metrics", self.home.log())[1]
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f"http://127.0.0.1:{port}/metrics", timeout=processes.PATIENCE_S) as answer:
+            lines = answer.read().decode().splitlines()
+        return {line.split()[0]: float(line.split()[1]) for line in lines if not line.startswith("#")}
+
+
+@contextlib.contextmanager
+def mortal_cluster(ctx, one_cpu_each=False, home_cgroups=None, **nodes):
+    """The keywords name the nodes, and give their options."""
+    cpus = sorted(os.sched_getaffinity(0))
+    if not isolation.is_private() or (one_cpu_each and len(cpus) < 2):
+        ctx.skip("hosts need root and two CPUs")
+    with Cluster(ctx.stage, home_cpu=cpus[0] if one_cpu_each else None, home_cgroups=home_cgroups) as cluster:
+        site = MortalCluster(cluster, nodes, cpus[1] if one_cpu_each else None)
+        yield site
+        for node in site.nodes.values():
+            node.kill()
