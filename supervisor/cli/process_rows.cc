@@ -28,7 +28,10 @@ void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
         if (!silent.contains(supervisor) || !may_speak_for(silent[supervisor], pid)) return;
         PlacedFrame placed{.pid = pid, .program = printable(program_of(pid)), .place = "?"};
         placed.why = fmt::format("{}: {}", kNotAnswering, why_silent(supervisor));
-        rows.try_emplace(pid, PsRow{.placed = std::move(placed), .state = kNotAnswering});
+        PsRow row{.placed = std::move(placed), .state = kNotAnswering};
+        // The supervisor tells this before it asks the node.
+        row.protection = std::ranges::find(jobs, supervisor, &JobListing::supervisor)->protection_of(pid);
+        rows.try_emplace(pid, std::move(row));
     };
     for (auto pid : all_processes()) add(pid, supervisor_of(pid).value_or(0));
     // Anybody can bind a name that holds another's pid, so a claim counts only if that process is a supervisor.

@@ -9,6 +9,9 @@ namespace {
 
 using State = checkpoint::ProtectionStatus::State;
 
+// Its supervisor does not answer.
+bool is_unknown(const PlacedFrame& placed, const KnownProtection& known) { return !known && placed.place == "?"; }
+
 checkpoint::ProtectionStatus status_or_default(const PlacedFrame& placed, const KnownProtection& known) {
     return known.value_or(checkpoint::ProtectionStatus{.state = placed.place == "home" ? State::at_home : State::off});
 }
@@ -31,6 +34,7 @@ std::string times_recovered(uint32_t count) { return count == 1 ? "once" : fmt::
 
 std::string protection_as_column(const PlacedFrame& placed, const KnownProtection& known) {
     auto status = status_or_default(placed, known);
+    if (is_unknown(placed, known)) return "?";
     if (status.state == State::is_protected) return short_age(status.age_ms);
     constexpr std::array kMarks{"-", "off", "", "EXP", "REC"};
     return status.state == State::at_home && status.recoveries ? "rec" : kMarks.at(std::to_underlying(status.state));
@@ -38,6 +42,7 @@ std::string protection_as_column(const PlacedFrame& placed, const KnownProtectio
 
 std::string protection_in_short(const PlacedFrame& placed, const KnownProtection& known) {
     auto status = status_or_default(placed, known);
+    if (is_unknown(placed, known)) return "?";
     if (status.state == State::is_protected) return "protected " + short_age(status.age_ms);
     return std::string(status.state == State::at_home ? "-" : word_for(status.state));
 }
@@ -67,7 +72,7 @@ std::string protection_as_json(const PlacedFrame& placed, const KnownProtection&
     auto status = status_or_default(placed, known);
     return fmt::format(R"("recover": {}, "protection": {}, "checkpoint_age_ms": {}, "checkpoint_bytes": {}, )"
                        R"("exposed_by": {}, "recoveries": {})",
-                       json_string(name(status.mode)), json_string(word_for(status.state)),
+                       json_string(name(status.mode)), json_string(is_unknown(placed, known) ? "unknown" : word_for(status.state)),
                        status.has_checkpoint ? std::to_string(status.age_ms) : "null", status.stored_bytes,
                        json_string(status.exposed_by), status.recoveries);
 }

@@ -122,6 +122,7 @@ CallClass class_of(uint32_t nr, const CallArgs& args) {
         case SYS_preadv:
             return reads_at;
         case SYS_lseek:
+            return args[1] == 0 && args[2] == SEEK_CUR ? repeatable : seeks;
         case SYS_getdents:
         case SYS_getdents64:
             return seeks;

@@ -50,8 +50,9 @@ bool CallGuard::opens_plain_file(const Process& p, const Protection& guest, cons
 bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHead& head, CallClass kind) {
     auto& epoch = *guest.epoch;
     if (epoch.output.is_empty() || kind == CallClass::unrelated || kind == CallClass::makes_thread) return true;
-    if (kind != CallClass::reads && kind != CallClass::seeks && (kind != CallClass::reads_at || head.nr == SYS_mmap))
-        return false;
+    bool only_reads = kind == CallClass::reads || kind == CallClass::seeks || head.nr == SYS_lseek ||
+                      (kind == CallClass::reads_at && head.nr != SYS_mmap);
+    if (!only_reads) return false;
     auto file = epoch.undo.file_behind(protections_.context_of(p, guest), static_cast<int>(head.args[0]));
     return file && !epoch.output.has(*file);
 }
@@ -117,7 +118,7 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     bool only_waits = is_behind_others || !guest->epoch->output.is_empty();
     if (only_waits) guest->misses = 0;
     auto pid = p.pid;
-    if (hooks_.checkpoint_first(p, only_waits || can_be_carried(head.nr, head.args))) return {Verdict::Kind::not_yet};
+    if (hooks_.checkpoint_first(p, head.nr, only_waits || can_be_carried(head.nr, head.args))) return {Verdict::Kind::not_yet};
     if (auto* still = table_.process(pid)) expose_by(*still, head.nr);
     return {is_behind_others ? Verdict::Kind::not_yet : Verdict::Kind::run};
 }

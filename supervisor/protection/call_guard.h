@@ -13,7 +13,7 @@ public:
     using Process = DeputyProcess;
     struct Hooks {
         // True if the call is to be made again later. `is_carriable` is as from can_be_carried.
-        std::function<bool(Process&, bool is_carriable)> checkpoint_first;
+        std::function<bool(Process&, uint32_t nr, bool is_carriable)> checkpoint_first;
         std::function<void()> on_schedule_change;
         // A copy of the descriptor, if the supervisor may write to it after the call has returned.
         std::function<UniqueFd(HomePid, int number)> borrow_for_late_writes;

@@ -55,6 +55,9 @@ bool CarriedCalls::is_repeated(const CallHead& head) {
     auto found = calls_.find(head.tid);
     if (found == calls_.end()) return false;
     auto& call = found->second;
+    // The node asks for the offset before it writes to an exported file. It makes no such write by itself meanwhile.
+    bool is_probe = head.nr == SYS_lseek && class_of(head.nr, head.args) == CallClass::repeatable;
+    if (is_probe && class_of(call.nr, call.args) == CallClass::writes && head.args[0] == call.args[0]) return false;
     return std::exchange(call.state, State::over) == State::awaited && !has_met_signal_ && call.nr == head.nr &&
            without_time_out(head.nr, head.args) == without_time_out(call.nr, call.args) && !may_stay_on_node(head);
 }

@@ -105,8 +105,6 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
         case CallClass::reads:
         case CallClass::seeks:
             if (descriptor->kind == harmless_device) return true;
-            // A pipe, a socket or a terminal gives ESPIPE.
-            if (descriptor->kind == other) return call.nr == SYS_lseek && call.args[1] == 0 && call.args[2] == SEEK_CUR;
             is_admitted = admit_move(context, pending, *descriptor);
             break;
         case CallClass::writes:

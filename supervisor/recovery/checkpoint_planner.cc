@@ -51,7 +51,7 @@ double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
     if (schedule.due_at() > now && !(holds_back && schedule.has_failed(now))) return schedule.due_at();
     auto purpose = schedule.purpose();
     if (guest.mode == RecoverMode::always && (holds_back || !guest.epoch)) {
-        if (!keep_protected(p, guest, true) && guest.epoch)
+        if (!keep_protected(p, guest) && guest.epoch)
             protections_.expose(p, "it can neither be checkpointed nor come home");
     } else if (!p.stopped) {
         start_within_budget(p, guest, purpose);
@@ -82,10 +82,9 @@ bool CheckpointPlanner::start_within_budget(Process& p, Protection& guest, Check
     return true;
 }
 
-bool CheckpointPlanner::keep_protected(Process& p, Protection& guest, bool is_carriable) {
+bool CheckpointPlanner::keep_protected(Process& p, Protection& guest) {
     if (!can_be_asked(p)) return true;
     double now = monotonic_seconds();
-    if (!is_carriable || guest.misses >= kMostMisses) return send_home(p, "no checkpoint can cover its next call");
     if (guest.schedule.has_failed(now) || !setup_.node_features.has(Feature::checkpoints))
         return send_home(p, guest.obstacle);
     if (p.balanced && guest.schedule.budget().is_mostly_paused(now))
@@ -111,9 +110,12 @@ bool CheckpointPlanner::send_home(Process& p, const std::string& why) {
     return true;
 }
 
-bool CheckpointPlanner::checkpoint_first(Process& p, bool is_carriable) {
+bool CheckpointPlanner::checkpoint_first(Process& p, uint32_t nr, bool is_carriable) {
     auto& guest = *protections_.find(p.pid);
-    if (guest.mode == RecoverMode::always) return keep_protected(p, guest, is_carriable);
+    if (guest.mode == RecoverMode::always) {
+        if (!can_be_asked(p) || (is_carriable && guest.misses < kMostMisses)) return keep_protected(p, guest);
+        return send_home(p, fmt::format("no checkpoint can cover its call of {}()", call_name(nr)));
+    }
     if (!is_carriable || guest.misses >= 2) return false;
     if (checkpointer_.is_busy_with(p.pid)) return true;
     if (!start_within_budget(p, guest, CheckpointPurpose::before_call)) return false;

@@ -33,7 +33,7 @@ public:
     void join(MigrationRegistry&);
     void on_schedule_change();
     // As the hook of CallGuard.
-    bool checkpoint_first(Process&, bool is_carriable);
+    bool checkpoint_first(Process&, uint32_t nr, bool is_carriable);
     // For `omxsup checkpoint`. An error is the answer; otherwise the Checkpointer gives it.
     Status order(Process&, uint64_t client);
 
@@ -47,7 +47,7 @@ private:
     double tend(Process&, Protection&, double now);
     [[nodiscard]] bool can_be_asked(const Process&) const;
     bool start_within_budget(Process&, Protection&, CheckpointPurpose);
-    bool keep_protected(Process&, Protection&, bool is_carriable);
+    bool keep_protected(Process&, Protection&);
     bool send_home(Process&, const std::string& why);
 
     const JobSetup& setup_;

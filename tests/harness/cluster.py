@@ -65,7 +65,7 @@ class Host:
         self.cluster, self.name, self.cpu = cluster, name, cpu
         self.address, self.cable = f"10.98.0.{number}", f"cable{number}"
         root = os.path.join(cluster.stage.directory, name)
-        os.mkdir(root)
+        os.makedirs(root, exist_ok=True)
         self.init = Child(["unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "sh", "-c", BOOT, "sh",
                            name, root, cluster.stage.omxsup], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         if self.init.stdout.readline() != b"up\n":

@@ -4,6 +4,7 @@ import os
 import pathlib
 import re
 import signal
+import tempfile
 import urllib.request
 
 from . import isolation, processes
@@ -21,10 +22,17 @@ class MortalNode:
     def start(self, *more):
         self.daemon = self.host.member_daemon("/user", "--join", HOME_ADDRESS, *self.options, *more)
 
-    def kill(self):
+    def _signal_all(self, number):
         for pid in self.daemon.pid, *processes.descendants(self.daemon.pid):
             with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+                os.kill(pid, number)
+
+    def freeze(self):
+        self._signal_all(signal.SIGSTOP)
+
+    def kill(self):
+        self._signal_all(signal.SIGKILL)
+        self.daemon.process.send_signal(signal.SIGCONT)  # nsenter stops when the daemon does.
         self.daemon.process.wait()
 
     def fail(self, how):
@@ -42,7 +50,8 @@ class MortalNode:
 class MortalCluster:
     def __init__(self, cluster, nodes, cpu):
         self.cluster, self.stage = cluster, cluster.stage
-        cluster.environment["XDG_CONFIG_HOME"] = os.path.join(self.stage.directory, "config")
+        cluster.environment["XDG_CONFIG_HOME"] = tempfile.mkdtemp(dir=self.stage.directory)
+        self.stage.user.give(cluster.environment["XDG_CONFIG_HOME"])
         cluster.omxsup("cluster", "init", "--no-start")
         self.home = cluster.daemon("--name=head", "--metrics=127.0.0.1:0")
         self.nodes = {name: MortalNode(cluster, name, cpu, options) for name, options in nodes.items()}
@@ -56,8 +65,8 @@ class MortalCluster:
         path.write_text(text)
         self.stage.user.give(path)
 
-    def run(self, *words):
-        return self.cluster.start(self.stage.omxsup, "run", *words)
+    def run(self, *words, **variables):
+        return self.cluster.start(self.stage.omxsup, "run", *words, **variables)
 
     def rows(self):
         return {row["pid"]: row for row in self.cluster.json("ps")}
