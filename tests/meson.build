@@ -63,6 +63,7 @@ foreach script : scripts
     'balanced': [['--modes=balanced', '--users=nobody'], name != 'make'],
     'moved': [['--modes=moved', '--users=root'], true],
     'travelling': [['--modes=travelling', '--users=nobody'], true],
+    'recovered': [['--modes=killed,worker-killed', '--users=nobody'], true],
   }
   if is_central
     ways += {'spread and held': [['--modes=held-and-spread', '--users=nobody'], false],

@@ -72,7 +72,8 @@ std::string protection_as_json(const PlacedFrame& placed, const KnownProtection&
     auto status = status_or_default(placed, known);
     return fmt::format(R"("recover": {}, "protection": {}, "checkpoint_age_ms": {}, "checkpoint_bytes": {}, )"
                        R"("exposed_by": {}, "recoveries": {})",
-                       json_string(name(status.mode)), json_string(is_unknown(placed, known) ? "unknown" : word_for(status.state)),
+                       json_string(name(status.mode)),
+                       json_string(is_unknown(placed, known) ? "unknown" : word_for(status.state)),
                        status.has_checkpoint ? std::to_string(status.age_ms) : "null", status.stored_bytes,
                        json_string(status.exposed_by), status.recoveries);
 }

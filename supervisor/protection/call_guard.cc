@@ -118,7 +118,8 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     bool only_waits = is_behind_others || !guest->epoch->output.is_empty();
     if (only_waits) guest->misses = 0;
     auto pid = p.pid;
-    if (hooks_.checkpoint_first(p, head.nr, only_waits || can_be_carried(head.nr, head.args))) return {Verdict::Kind::not_yet};
+    if (hooks_.checkpoint_first(p, head.nr, only_waits || can_be_carried(head.nr, head.args)))
+        return {Verdict::Kind::not_yet};
     if (auto* still = table_.process(pid)) expose_by(*still, head.nr);
     return {is_behind_others ? Verdict::Kind::not_yet : Verdict::Kind::run};
 }

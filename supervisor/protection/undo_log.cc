@@ -36,7 +36,8 @@ bool can_closes_be_undone(HomePid pid) {
     if (prlimit(pid.value, RLIMIT_NOFILE, nullptr, &limit) < 0) return false;
     std::error_code error;
     for (const auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fdinfo", pid.value), error))
-        if (std::stoul(entry.path().filename()) + kFreeNumbers >= limit.rlim_cur || read_proc_file(entry.path()).contains(" POSIX "))
+        if (std::stoul(entry.path().filename()) + kFreeNumbers >= limit.rlim_cur ||
+            read_proc_file(entry.path()).contains(" POSIX "))
             return false;
     return !error;
 }

@@ -204,7 +204,8 @@ void Checkpointer::commit(Process& p, bool keeps_base) {
     if (attempt.purpose != CheckpointPurpose::before_call && guest->mode != RecoverMode::always) guest->misses = 0;
     if (guest->epoch && (!guest->deferred.empty() || !guest->epoch->output.is_empty())) guest->misses = 0;
     guest->schedule.count_storm(guest->epoch && guest->epoch->checkpoint.calls.has_met_signal() &&
-                                attempt.began - guest->epoch->checkpoint.taken_at < CheckpointSchedule::kQuiet + now - attempt.began);
+                                attempt.began - guest->epoch->checkpoint.taken_at <
+                                    CheckpointSchedule::kQuiet + now - attempt.began);
     record_event(FlightEvent::migration_commit, pid.value);
     protections_.end_epoch(p);
     syscalls_.see_to_told();

@@ -44,7 +44,8 @@ Protection* FirstCheckpoints::begin(Process& p, Result<Checkpoint> checkpoint) {
     if (checkpoint && !checkpoint->unmappable_files().empty())
         checkpoint = fail("a file that it maps cannot be kept open");
     if (checkpoint) turn_homewards(checkpoint->image);
-    if (auto noted = checkpoint ? checkpoint->note_threads(p) : Status(); !noted) checkpoint = std::unexpected(noted.error());
+    if (auto noted = checkpoint ? checkpoint->note_threads(p) : Status(); !noted)
+        checkpoint = std::unexpected(noted.error());
     if (!checkpoint) {
         guest.obstacle = checkpoint.error().what;
         protections_.expose(p, "it has no checkpoint yet");

@@ -28,7 +28,8 @@ Status copy_unmapped_files(const Homecoming& homecoming, const Checkpoint& check
     for (const auto& region : checkpoint.image.regions) {
         auto index = static_cast<uint32_t>(region.file);
         if (!std::ranges::count(homecoming.whole, index) || !checkpoint.files.at(index)) continue;
-        UniqueFd file(open(fmt::format("/proc/self/fd/{}", checkpoint.files.at(index)->get()).c_str(), O_RDONLY | O_CLOEXEC));
+        UniqueFd file(
+            open(fmt::format("/proc/self/fd/{}", checkpoint.files.at(index)->get()).c_str(), O_RDONLY | O_CLOEXEC));
         for (auto at = region.start; at < region.end; at += piece.size()) {
             auto bytes = pread(file.get(), piece.data(), std::min(piece.size(), region.end - at),
                                static_cast<off_t>(region.file_offset + (at - region.start)));

@@ -1,9 +1,10 @@
-// Damaged bodies of `delegation` and `mapping` frames are refused, or decode to messages that encode again.
+// Damaged bodies of `delegation`, `mapping` and `checkpoint` frames are refused, or decode to what encodes again.
 #include <chrono>
 #include <cstdio>
 
 #include "protocol/delegation/mapping_messages.h"
 #include "protocol/delegation/messages.h"
+#include "protocol/recovery/messages.h"
 #include "tests/fuzz/mutate.h"
 
 using namespace omx;
@@ -48,6 +49,9 @@ int main(int argc, char** argv) try {
         try_damaged<delegation::FromHome>(random);
         try_damaged<mapping::FromNode>(random);
         try_damaged<mapping::FromHome>(random);
+        try_damaged<checkpoint::FromNode>(random);
+        try_damaged<checkpoint::FromHome>(random);
+        try_damaged<std::variant<checkpoint::ProtectionStatus>>(random);
     }
 } catch (const std::exception& error) {
     std::fprintf(stderr, "fuzz_delegation: %s\n", error.what());

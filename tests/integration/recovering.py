@@ -185,7 +185,7 @@ def jobs_of_short_tasks(ctx):
             ("pool", f"/usr/bin/python3 {ctx.stage.reachable(SWEEP)} fork 4 300000", [])]
 
 
-def always_survives(ctx, runs, failures):
+def always_survives(ctx, runs, how):
     chance, recoveries = random.Random(ctx.stage.seed), {}
     with mortal_cluster(ctx, one_cpu_each=True, lab7=()) as site:
         node = site.nodes["lab7"]
@@ -194,7 +194,7 @@ def always_survives(ctx, runs, failures):
             began = time.monotonic()
             ctx.expect(finish(ctx, site.run("--recover=always", *options, "sh", "-c", script), 0) == native, title)
             length_s = time.monotonic() - began
-            for how in failures * runs:
+            for _ in range(runs):
                 job = site.run("--recover=always", *options, "sh", "-c", script)
                 await_value(lambda job=job: job.poll() is not None or node.guest_count(), bool, "a guest", LONG_S)
                 with contextlib.suppress(subprocess.TimeoutExpired):
@@ -213,11 +213,15 @@ def always_survives(ctx, runs, failures):
 
 
 def case_short_tasks_always_survive(ctx):
-    always_survives(ctx, 1, FAILURES[:1])
+    always_survives(ctx, 1, "killed")
 
 
-def case_short_tasks_survive_twenty_failures_of_each_kind(ctx):
-    always_survives(ctx, 20, FAILURES)
+def case_short_tasks_survive_twenty_kills(ctx):
+    always_survives(ctx, 20, "killed")
+
+
+def case_short_tasks_survive_twenty_cuts(ctx):
+    always_survives(ctx, 20, "cut off")
 
 
 def case_a_recovered_process_is_balanced_again(ctx):

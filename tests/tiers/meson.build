@@ -35,7 +35,8 @@ busy_cases = '''
   killed_while_its_family_leaves let_go_in_the_midst_of_leaving let_go_while_it_makes_a_thread names_changed_by_others
   node_that_dies_while_somebody_leaves only_what_has_changed_travels_back_to_a_former_node
   only_what_has_changed_travels_between_home_and_a_node programs_that_look_for_leaks
-  shared_memory_is_ahead_of_messages_without_inotify
+  shared_memory_is_ahead_of_messages_without_inotify a_chain_is_whole_or_lost_at_every_frame
+  a_chain_is_always_whole_at_every_frame a_recovery_waits_for_memory_at_home
 '''.split()
 
 # Cases that spend nearly all of their time waiting for a time-out.
@@ -51,13 +52,14 @@ waiting_cases = '''
   process_with_a_waiting_thread_outlives_its_supervisor a_node_that_dies_keeps_what_was_synced_and_comes_back
   half_done_write_that_is_cut_short_at_home_counts_all_parts link_that_is_cut
   all_travels_where_who_kept_it_is_gone_or_does_not_answer files_that_are_mapped_no_more_are_let_go_of_at_home
-  network_that_comes_back
+  network_that_comes_back a_node_that_comes_back_changes_nothing a_node_that_comes_back_changes_nothing_in_an_export
 '''.split()
 
 # Cases that take many seconds, most of them because they act at random moments. Only the soak runs them.
 soak_cases = '''
   moved_hundreds_of_times attached_over_a_network_that_breaks next_node_that_dies_at_any_moment
   programs_work_in_the_mount_while_they_are_moved ten_thousand_forks_in_a_row
+  a_chain_is_never_wrong_in_a_thousand_cuts_with_keys
 '''.split()
 
 # Cases that measure the load of the machine. They run after all others, one at a time, and as nobody.
@@ -67,7 +69,8 @@ alone_cases = '''
   a_guest_that_outgrows_its_node_goes_to_another guests_yield_cpu_and_memory_to_the_owner
   the_balancer_knows_which_cpus_suit_a_process a_hog_and_a_fork_bomb_without_cgroups
   the_balancer_follows_the_librarys_hints a_make_of_a_hundred_files_opens_one_link short_commands_stay_at_home
-  forks_are_placed_and_share_their_siblings_pages
+  forks_are_placed_and_share_their_siblings_pages everyday_jobs_survive_a_node_that_is_killed
+  short_tasks_always_survive a_recovered_process_is_balanced_again
 '''.split()
 
 # Likewise, but only the soak runs them.
@@ -86,5 +89,6 @@ soak_alone_cases = '''
   four_processes_on_three_hosts_count_to_forty_thousand databases_lose_nothing_in_fifty_runs an_r_sweep_uses_both_hosts
   xz_under_xargs_uses_both_hosts numpy_uses_more_memory_than_its_home_has configure_stays_at_home
   a_pipeline_uses_both_hosts a_burst_of_starts_does_not_exhaust_home ten_thousand_tasks_run_over_sixteen_daemons
-  no_task_is_lost_when_its_job_is_disturbed
+  no_task_is_lost_when_its_job_is_disturbed everyday_jobs_survive_a_node_that_is_cut_off an_r_sweep_survives_its_node
+  a_pool_survives_in_the_middle_of_its_tasks short_tasks_survive_twenty_kills short_tasks_survive_twenty_cuts
 '''.split()

@@ -33,6 +33,7 @@ TEST_CASE("each kind of migration passes through its phases") {
     CHECK(after(incoming, {mapping, transferring, releasing, resuming}).kind() == incoming);
     CHECK(after(relay, {mapping, transferring}).kind() == relay);
     CHECK(after(source, {dumping, mapping, transferring, transferred}).kind() == source);
+    CHECK(after(MigrationKind::checkpoint, {transferring, aborting}).kind() == MigrationKind::checkpoint);
 }
 
 TEST_CASE("a migration neither skips the transfer nor goes back") {

@@ -3,6 +3,7 @@
 #include "policy/rules/keys.h"
 #include "protocol/cluster/daemon_messages.h"
 #include "protocol/cluster/datagram.h"
+#include "protocol/recovery/messages.h"
 #include "protocol/security/admin_request.h"
 #include "protocol/security/gossip_seal.h"
 #include "protocol/security/voucher.h"
@@ -26,6 +27,19 @@ TEST_CASE("the daemon's messages are as they were recorded") {
     Recording recording("daemon-messages-v2.txt");
     for_each_filled<decltype(DaemonMessage::body)>(
         [&](size_t index, const auto& body) { recording.check(std::to_string(index), DaemonMessage{body}); });
+    CHECK(recording.is_used_up());
+}
+
+TEST_CASE("the messages about checkpoints are as they were recorded") {
+    Recording recording("checkpoint-messages-v1.txt");
+    auto check = [&]<class Variant>(const char* side, size_t index, const Variant& message) {
+        Bytes body;
+        codec::append(body, message);
+        recording.check_bytes(side + std::to_string(index), body);
+    };
+    for_each_filled<checkpoint::FromHome>([&](size_t index, const auto& message) { check("home", index, message); });
+    for_each_filled<checkpoint::FromNode>([&](size_t index, const auto& message) { check("node", index, message); });
+    recording.check_bytes("status", to_bytes(filled_message<checkpoint::ProtectionStatus>()));
     CHECK(recording.is_used_up());
 }
 

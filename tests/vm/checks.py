@@ -238,6 +238,35 @@ def check_a_home_that_sleeps(lab):
     job.await_place("home").finish()
 
 
+def protected_job(machine, user, node):
+    job = Job(machine, user, "").await_place("home")
+    await_value(lambda: machine.call(user, f"omxsup migrate {job.pid} {node}").returncode, (0).__eq__, "its move")
+    expect("has a new checkpoint" in machine.run(user, f"omxsup checkpoint {job.pid}"), "it has no checkpoint")
+    return job
+
+
+def expect_recovery(job, node):
+    said = await_value(lambda: job.read("messages"), bool, "the recovery")
+    expect(f"node {node} is gone; bash ({job.pid}) continues at home from its checkpoint" in said, said)
+    job.finish()
+
+
+def check_a_job_survives_the_death_of_its_node(lab):
+    user = lab.account()
+    lab.cluster(user)
+    job = protected_job(lab.here, user, "vm2")
+    lab.there.run("root", "sync")
+    lab.there.power_off()
+    expect_recovery(job, "vm2")
+    lab.there.power_on(lab.there.cpu)
+    lab.there.await_boot()
+    lab.await_nodes(user, BOTH)
+    # Now the node has the older kernel.
+    job = protected_job(lab.there, user, "vm1")
+    lab.here.run(user, "systemctl --user kill --signal=KILL omxsup-cluster")
+    expect_recovery(job, "vm1")
+
+
 def check_an_older_cpu_at_home(lab):
     lab.here.run("root", "sync")
     lab.here.power_off()

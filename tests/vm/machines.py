@@ -54,6 +54,7 @@ class Machine:
                        check=True)
 
     def power_on(self, cpu):
+        self.cpu = cpu
         self.emulator = subprocess.Popen(
             [*self.network.inside, "setpriv", "--pdeathsig=KILL", "qemu-system-x86_64", "-nodefaults", "-display",
              "none",

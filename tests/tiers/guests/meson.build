@@ -164,6 +164,22 @@ foreach way, names : broken
   groups += {'guests ' + way + ' over tls': [names, '', way, ['--users=nobody']]}
 endforeach
 
+# With checkpoints before every effect, and with guests or their worker killed at random moments.
+recovered = ['comes_home_with_signals', 'comes_home_with_threads', 'core_of_threads', 'keeps_busy', 'limits', 'long_streams',
+  'signals_interrupt', 'uses_files_at_random'] + some_guests
+recoverable = []
+foreach name : movable
+  # A deputy needs that memory, so this one has no checkpoint and cannot come home either.
+  recoverable += name == 'has_memory_where_its_deputy_is' ? [] : [name]
+endforeach
+groups += {
+  'guests recovered': [recovered, 'killed', 'checkpointed,killed,worker-killed', ['--users=root']],
+  'guests recovered over tls': [few_secure, 'killed/worker-killed', 'checkpointed,killed,worker-killed', ['--users=nobody']],
+}
+foreach way : ['checkpointed', 'killed', 'worker-killed']
+  groups += {'all guests ' + way: [recoverable, '', way, ['--users=nobody']]}
+endforeach
+
 # Jobs that begin at home, and that a stand-in for the daemon moves among home and two nodes.
 groups += {
   'guests balanced': [['keeps_busy'] + some_guests, '', 'balanced', ['--users=nobody']],
