@@ -58,6 +58,9 @@ _~/.cache/omxsup/_
 	What jobs have learnt about programs, and the files of *--wide*. It may be
 	deleted.
 
+_/var/tmp/_
+	Checkpoints take room here, as files without a name.
+
 # SEE ALSO
 
 *omxsup-policy*(5), *libomxsup*(3), and the manual in _share/doc/omxsup_.
