@@ -40,15 +40,12 @@ std::string protection_as_column(const PlacedFrame& placed, const KnownProtectio
     return status.state == State::at_home && status.recoveries ? "rec" : kMarks.at(std::to_underlying(status.state));
 }
 
-std::string protection_in_short(const PlacedFrame& placed, const KnownProtection& known) {
-    auto status = status_or_default(placed, known);
-    if (is_unknown(placed, known)) return "?";
-    if (status.state == State::is_protected) return "protected " + short_age(status.age_ms);
-    return std::string(status.state == State::at_home ? "-" : word_for(status.state));
-}
-
 std::string protection_remarks(const KnownProtection& known) {
     std::string text;
+    if (known && known->state == State::is_protected)
+        text += fmt::format("  (protected by a checkpoint of {} ago)", short_age(known->age_ms));
+    if (known && known->state == State::off) text += "  (recovery is off)";
+    if (known && known->state == State::recovering) text += "  (being recovered)";
     if (known && known->state == State::exposed) text += fmt::format("  (exposed: {})", known->exposed_by);
     if (known && known->recoveries) text += fmt::format("  (recovered {})", times_recovered(known->recoveries));
     return text;

@@ -9,8 +9,7 @@ using KnownProtection = std::optional<checkpoint::ProtectionStatus>;
 
 // Four columns at most.
 std::string protection_as_column(const PlacedFrame&, const KnownProtection&);
-std::string protection_in_short(const PlacedFrame&, const KnownProtection&);
-// What follows a row of `ps --long`.
+// What follows a row of `ps --long`, whose columns are released.
 std::string protection_remarks(const KnownProtection&);
 // Whole lines.
 std::string protection_in_full(const PlacedFrame&, const KnownProtection&);

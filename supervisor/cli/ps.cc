@@ -15,27 +15,24 @@ namespace omx {
 namespace {
 
 void print_table(const PsRows& rows, bool wide) {
-    size_t place = 5, user = 4, state = 5, protection = 10;
+    size_t place = 5, user = 4, state = 5;
     for (const auto& [pid, row] : rows) {
         place = std::max(place, row.placed.place.size());
         user = std::max(user, row.user.size());
         state = std::max(state, row.state.size());
-        protection = std::max(protection, protection_in_short(row.placed, row.protection).size());
     }
-    auto extra = [&](std::string_view its_user, std::string_view its_state, std::string_view its_protection) {
-        return wide ? fmt::format("{:<{}}  {:<{}}  {:<{}}  ", its_user, user, its_state, state, its_protection,
-                                  protection)
-                    : "";
+    auto extra = [&](std::string_view its_user, std::string_view its_state) {
+        return wide ? fmt::format("{:<{}}  {:<{}}  ", its_user, user, its_state, state) : "";
     };
-    fmt::print("{:>7}  {}{:<{}}     SINCE  MOVES       CPU      MIB  CALLS/S  PROGRAM\n", "PID",
-               extra("USER", "STATE", "PROTECTION"), "PLACE", place);
+    fmt::print("{:>7}  {}{:<{}}     SINCE  MOVES       CPU      MIB  CALLS/S  PROGRAM\n", "PID", extra("USER", "STATE"),
+               "PLACE", place);
     for (const auto& [pid, row] : rows) {
         const auto& p = row.placed;
         fmt::print("{:>7}  {}{:<{}}  {:>8}  {:>5}  {:>8}  {:>7.1f}  {:>7}  {}{}{}{}\n", pid.value,
-                   extra(row.user, row.state, protection_in_short(p, row.protection)), p.place, place,
-                   as_clock(p.since_ms), p.moves, as_clock(p.cpu_ms), static_cast<double>(p.resident_bytes) / (1 << 20),
-                   p.calls_s, p.program, p.locked ? "  (locked)" : "",
-                   p.why.empty() ? "" : fmt::format("  ({})", p.why), wide ? protection_remarks(row.protection) : "");
+                   extra(row.user, row.state), p.place, place, as_clock(p.since_ms), p.moves, as_clock(p.cpu_ms),
+                   static_cast<double>(p.resident_bytes) / (1 << 20), p.calls_s, p.program,
+                   p.locked ? "  (locked)" : "", p.why.empty() ? "" : fmt::format("  ({})", p.why),
+                   wide ? protection_remarks(row.protection) : "");
     }
 }
 

@@ -164,11 +164,11 @@ std::vector<TopLine> TopView::lines(size_t width, size_t height) const {
         auto style = sample_.nodes[i].unusable.empty() ? Style::plain : Style::dim;
         all.push_back({node_line(sample_.nodes[i], names, bars), is_on_nodes_ && i == node_ ? Style::selected : style});
     }
-    all.push_back(
-        {fmt::format("    PID USER     {:<{}} CPU%   MEM {}LOCK S CKPT    TIME COMMAND{}{}", "PLACE", names,
-                     is_narrow ? "" : "MOVES CALLS/S ", order_ ? fmt::format("  by {}", kOrders.at(order_)) : "",
-                     filter_.empty() ? "" : "  /" + printable(filter_)),
-         Style::heading});
+    all.push_back({fmt::format("    PID USER     {:<{}} CPU%   MEM {}LOCK S CKPT    TIME {}{}{}", "PLACE", names,
+                               is_narrow ? "" : "MOVES CALLS/S ", is_narrow && !filter_.empty() ? "" : "COMMAND",
+                               order_ ? fmt::format("  by {}", kOrders.at(order_)) : "",
+                               filter_.empty() ? "" : "  /" + printable(filter_)),
+                   Style::heading});
     for (auto [i, end] = window(processes, process_, room - for_nodes); i < end; i++)
         all.push_back({process_line(sample_.processes.at(shown_[i]), names, is_narrow),
                        i == process_ ? Style::selected : Style::plain});

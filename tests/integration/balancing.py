@@ -145,10 +145,12 @@ def case_jobs_outlive_their_daemon_and_a_dead_node(ctx):
         hosts.start_home_daemon()
         hosts.await_reason(away, "Passed over")
         hosts.node.stop(signal.SIGKILL)
-        ctx.expect(read_line(job.stdout.fileno(), ctx.stage.timeout_s) == b"status 125\n", "the guest has not ended")
-        os.kill(at_home, signal.SIGUSR1)
+        line = read_line(job.stderr.fileno(), ctx.stage.timeout_s)
+        ctx.expect(b"(%d) continues at home" % away in line, f"the guest is not recovered: {line}")
+        for pid in away, at_home:
+            os.kill(pid, signal.SIGUSR1)
         out, err = job.communicate(timeout=ctx.stage.timeout_s)
-        ctx.expect(job.returncode == 0 and out.endswith(b"status 0\n") and b"lost the link" in err, f"{out} {err}")
+        ctx.expect(job.returncode == 0 and out.count(b"status 0\n") == 2, f"{out} {err}")
 
 
 def case_attach_pin_and_balance(ctx):

@@ -71,7 +71,7 @@ def case_commands_show_a_checkpoint_and_a_recovery(ctx):
         ctx.expect(again["taken"] and again["bytes"] < 2 * MIB, f"the second checkpoint is no increment: {again}")
         row = guest.is_now("protected")
         ctx.expect(row["recover"] == "auto" and row["checkpoint_bytes"] > 40 * MIB and row["checkpoint_age_ms"] >= 0, row)
-        shows(ctx, site, ["ps", "--long"], rf"PROTECTION.*\n *{guest.pid} .* protected \d+s ")
+        shows(ctx, site, ["ps", "--long"], rf"{guest.pid} .*\(protected by a checkpoint of \d+s ago\)")
         shows(ctx, site, ["why", guest.pid], r"It is protected by a checkpoint of \d+ s ago")
         shows(ctx, site, ["top", "--once"], rf"CKPT.*\n *{guest.pid} .* \d+s ")
         await_metrics(site, protected_processes=1, exposed_processes=0, recoveries_total=0)

@@ -80,7 +80,7 @@ def case_a_node_that_comes_back_changes_nothing(ctx):
 
 def case_a_node_that_comes_back_changes_nothing_in_an_export(ctx):
     """One guest is on the exporting node, where it could write without home. The other one is elsewhere."""
-    links = 60
+    links = 120
     with three_hosts(ctx) as hosts:
         scratch, jobs = hosts.alpha.disk / "scratch", {}
         for name, place in ("near", hosts.alpha), ("far", hosts.beta):
@@ -91,14 +91,17 @@ def case_a_node_that_comes_back_changes_nothing_in_an_export(ctx):
                                              ctx.stage.omxsup, "run", "--recover=always", "--on", place.address,
                                              ctx.guest("writes_a_chain"), links)
         firsts = {name: read_line(job.stdout.fileno(), ctx.stage.timeout_s) for name, job in jobs.items()}
-        for place in hosts.alpha, hosts.beta:
-            place.host.cut(True)
-        await_value(lambda: [row["protection"] for row in hosts.cluster.json("ps")],
-                    lambda states: "protected" not in states, "home to give up the nodes")
-        for place in hosts.alpha, hosts.beta:
-            place.host.cut(False)
+        # The exporting node stays within reach, and only the worker there falls silent.
+        worker = processes.tracer_of(guest_of(jobs["near"].pid))
+        os.kill(worker, signal.SIGSTOP)
+        hosts.beta.host.cut(True)
+        for job in jobs.values():
+            ctx.expect(RECOVERY_LINE.fullmatch(line := read_line(job.stderr.fileno(), ctx.stage.timeout_s)), line)
+            if job is jobs["near"]:
+                os.kill(worker, signal.SIGCONT)
+        hosts.beta.host.cut(False)
         for name, job in jobs.items():
-            out = firsts[name] + finish(ctx, job)
+            out = firsts[name] + finish(ctx, job, 0)
             ctx.expect(valid_links(out) == links and (scratch / name / "chain").read_bytes() == out, f"{name}: {out!r}")
 
 

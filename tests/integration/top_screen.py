@@ -117,7 +117,7 @@ def case_top_sorts_filters_and_signals(ctx):
     ctx.expect(places == ["workstation-01", "workstation-02"], f"the nodes cannot be told apart: {said}")
     with top(ctx) as tmux:
         tmux.shows(rf"^ *{idle.pid} .*\n *{busy.pid} ")
-        tmux.shows(rf"by cpu\n *{busy.pid} .* R +\d+:\d\d.* sh -c .*\n *{idle.pid} .* S +0:00", after="s")
+        tmux.shows(rf"by cpu\n *{busy.pid} .* R +off +\d+:\d\d.* sh -c .*\n *{idle.pid} .* S +off +0:00", after="s")
         tmux.shows(rf"/spin\n *{busy.pid} .*\n\n", after=["/", "SPIN", "Enter"])
         tmux.shows("is no signal", after=["x", "nonsense", "Enter"])
         tmux.shows(rf"^ *{busy.pid} .* T ", after=["x", "sigstop", "Enter"])
