@@ -3,6 +3,7 @@
 #include "loader/image/image_check.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/present.h"
 #include "protocol/wire/reasons.h"
 #include "remote/process/guest_registry.h"
 
@@ -86,7 +87,8 @@ bool CheckpointSource::take(const Request& request) {
 void CheckpointSource::send_changed(Record& record, PageSource::Run run) {
     size_t begin = 0;
     for (size_t at = 0; at <= run.bytes.size(); at += kPage) {
-        if (at < run.bytes.size() && record.digests->visit(run.address + at, run.bytes.subspan(at, kPage))) continue;
+        if (at < run.bytes.size() && present(record.digests).visit(run.address + at, run.bytes.subspan(at, kPage)))
+            continue;
         if (at > begin)
             send(Pages{record.request.pid, record.request.number, run.address + begin,
                        run.bytes.subspan(begin, at - begin)},
@@ -105,9 +107,9 @@ Result<bool> CheckpointSource::send_some(const Process& p, PageSource& source) {
     for (size_t bytes = 0; bytes < kBytesPerTurn;) {
         auto run = source.next(kRunBytes);
         if (!run) return std::unexpected(run.error());
-        if (*run) {
-            bytes += std::max<size_t>((*run)->bytes.size(), kPage);
-            send_changed(record, **run);
+        if (const auto& pages = *run) {
+            bytes += std::max<size_t>(pages->bytes.size(), kPage);
+            send_changed(record, *pages);
             continue;
         }
         for (auto [start, end] : record.digests->finish_pass())

@@ -5,6 +5,7 @@
 
 #include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
+#include "protocol/base/present.h"
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/process/process_table.h"
 
@@ -48,7 +49,7 @@ bool CallGuard::opens_plain_file(const Process& p, const Protection& guest, cons
 }
 
 bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHead& head, CallClass kind) {
-    auto& epoch = *guest.epoch;
+    auto& epoch = present(guest.epoch);
     if (epoch.output.is_empty() || kind == CallClass::unrelated || kind == CallClass::makes_thread) return true;
     bool only_reads = kind == CallClass::reads || kind == CallClass::seeks || head.nr == SYS_lseek ||
                       (kind == CallClass::reads_at && head.nr != SYS_mmap);
@@ -70,8 +71,8 @@ bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head,
 std::optional<int64_t> CallGuard::hold(Process& p, Protection& guest, View body) {
     arena_.reset();
     auto call = decode_call(body, arena_);
-    if (!call || arena_.unusual || guest.epoch->checkpoint.calls.has_far_reaching_call()) return std::nullopt;
-    auto result = guest.epoch->output.hold(p.pid, *call, std::bind_front(hooks_.borrow_for_late_writes, p.pid));
+    if (!call || arena_.unusual || present(guest.epoch).checkpoint.calls.has_far_reaching_call()) return std::nullopt;
+    auto result = present(guest.epoch).output.hold(p.pid, *call, std::bind_front(hooks_.borrow_for_late_writes, p.pid));
     if (!result) return std::nullopt;
     guest.schedule.on_held_output(monotonic_seconds());
     hooks_.on_schedule_change();
@@ -80,7 +81,7 @@ std::optional<int64_t> CallGuard::hold(Process& p, Protection& guest, View body)
 
 // The call's effect stays at a rollback, so it must not build on anything that is taken back then.
 bool CallGuard::may_carry(Process& p, Protection& guest, const CallHead& head) {
-    auto& [checkpoint, signals, undo, output] = *guest.epoch;
+    auto& [checkpoint, signals, undo, output] = present(guest.epoch);
     if (!output.is_empty() || !can_be_carried(head.nr, head.args)) return false;
     if (undo.is_empty()) return true;
     return stays_with_its_descriptor(head.nr) &&
@@ -182,7 +183,7 @@ void CallGuard::around_delegated(HomePid pid, const CallHead& head, const std::f
         expose_by(*std::exchange(p, nullptr), head.nr);
     auto result = make();
     if (p && result < 0) return expose_by(*p, head.nr);
-    if (p) guest->epoch->undo.complete(protections_.context_of(*p, *guest), head.tid, result);
+    if (p) present(guest->epoch).undo.complete(protections_.context_of(*p, *guest), head.tid, result);
 }
 
 bool CallGuard::allows_delegated_writes(HomePid pid, int number) {

@@ -1,5 +1,7 @@
 #include "supervisor/protection/held_output.h"
 
+#include "protocol/base/present.h"
+
 #include <sys/syscall.h>
 #include <sys/uio.h>
 
@@ -56,15 +58,15 @@ std::optional<int64_t> HeldOutput::hold(HomePid pid, const HomeCall& call, const
     auto* target = data && !data->empty() ? target_of(pid, number, borrow) : nullptr;
     if (!target) return std::nullopt;
     auto& held = target->file ? file_bytes_ : stream_bytes_[target->id];
-    uint64_t bytes = data->size() + (is_positional ? 2 * delegation::kBlockBytes : 0);
+    uint64_t bytes = present(data).size() + (is_positional ? 2 * delegation::kBlockBytes : 0);
     if (target->file ? held + bytes > delegation::kWindowBytes
                      : is_positional || held + bytes > target->stream->room()) {
         if (writes_.empty()) targets_.clear();
         return std::nullopt;
     }
     held += bytes;
-    auto result = std::ssize(*data);
-    writes_.push_back({number, call.tid, offset, std::move(*data)});
+    auto result = std::ssize(present(data));
+    writes_.push_back({number, call.tid, offset, std::move(present(data))});
     return result;
 }
 

@@ -3,6 +3,7 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/monotonic.h"
+#include "protocol/base/present.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/process/kept_files.h"
@@ -62,8 +63,8 @@ void Protections::expose(Process& p, const std::string& why, std::string_view ca
 void Protections::expose_intruded() {
     std::vector<std::pair<HomePid, std::string>> intruded;
     for (const auto& [pid, guest] : guests_) {
-        const auto* p = guest->epoch && guest->epoch->undo.has_appended() ? table_.process(pid) : nullptr;
-        if (auto what = p ? guest->epoch->undo.find_intrusion(context_of(*p, *guest)) : ""; !what.empty())
+        const auto* p = guest->epoch && present(guest->epoch).undo.has_appended() ? table_.process(pid) : nullptr;
+        if (auto what = p ? present(guest->epoch).undo.find_intrusion(context_of(*p, *guest)) : ""; !what.empty())
             intruded.emplace_back(pid, what);
     }
     for (const auto& [pid, what] : intruded)
@@ -145,7 +146,7 @@ Result<PageStore*> Protections::store_of(Protection& guest) {
 
 void Protections::count_stored_bytes() {
     uint64_t bytes = 0;
-    for (const auto& [pid, guest] : guests_) bytes += guest->pages ? guest->pages->file_bytes() : 0;
+    for (const auto& [pid, guest] : guests_) bytes += guest->pages ? present(guest->pages).file_bytes() : 0;
     ledger_.set_stored_bytes(bytes);
 }
 

@@ -1,6 +1,7 @@
 #include "supervisor/protection/undo_log.h"
 
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>

@@ -4,6 +4,7 @@
 
 #include "loader/image/image_check.h"
 #include "protocol/base/monotonic.h"
+#include "protocol/base/present.h"
 #include "supervisor/control/control.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/process/deputy_injector.h"
@@ -115,7 +116,7 @@ void Checkpointer::go_on(Process& p) {
         p.homecoming->state.phase() != MigrationPhase::dumping)
         return;
     auto pid = p.pid;
-    auto is_ready = is_settled(p, found->second.made->image);
+    auto is_ready = is_settled(p, present(found->second.made).image);
     if (!is_ready) return give_up(p, is_ready.error().what);
     if (!*is_ready) return;
     auto& guest = *protections_.find(pid);
@@ -128,7 +129,7 @@ void Checkpointer::go_on(Process& p) {
         return give_up(p, room.error().what);
     p.homecoming->state.advance(MigrationPhase::transferring);
     found->second.transfer_began = monotonic_seconds();
-    link_.send(FrameType::ready, 0, ReadyFrame{pid, found->second.made->unmappable_files()});
+    link_.send(FrameType::ready, 0, ReadyFrame{pid, present(found->second.made).unmappable_files()});
 }
 
 // ---- the pages ----
@@ -163,17 +164,19 @@ bool Checkpointer::take(const Pages& pages) {
     if (pages.address % kPage || pages.data.size() % kPage || pages.address > kUserEnd) return false;
     auto* attempt = receiving(pages.pid, pages.number);
     if (!attempt) return true;
-    if (!lies_in_memory(attempt->made->image.regions, pages.address, pages.address + pages.data.size())) return false;
+    if (!lies_in_memory(present(attempt->made).image.regions, pages.address, pages.address + pages.data.size()))
+        return false;
     auto& guest = *protections_.find(pages.pid);
     attempt->bytes += pages.data.size();
-    if (auto written = guest.pages->write(pages.address, pages.data, protections_.disk_budget_of(guest)); !written)
+    if (auto written = present(guest.pages).write(pages.address, pages.data, protections_.disk_budget_of(guest));
+        !written)
         give_up(*table_.process(pages.pid), written.error().what);
     return true;
 }
 
 bool Checkpointer::take(const Dropped& dropped) {
     return !receiving(dropped.pid, dropped.number) ||
-           protections_.find(dropped.pid)->pages->drop({dropped.start, dropped.end});
+           present(protections_.find(dropped.pid)->pages).drop({dropped.start, dropped.end});
 }
 
 bool Checkpointer::take(const End& end) {
@@ -181,7 +184,7 @@ bool Checkpointer::take(const End& end) {
     if (!attempt) return true;
     if (end.base && end.base != protections_.find(end.pid)->base) return false;
     auto& p = *table_.process(end.pid);
-    if (auto noted = attempt->made->note_threads(p); !noted)
+    if (auto noted = present(attempt->made).note_threads(p); !noted)
         give_up(p, noted.error().what);
     else
         commit(p, end.base != 0);
@@ -198,7 +201,7 @@ void Checkpointer::commit(Process& p, bool keeps_base) {
         bytes_per_s_ = static_cast<double>(under_way.bytes) / (now - under_way.transfer_began);
     auto attempt = close(pid);
     auto* guest = protections_.find(pid);
-    guest->pages->commit(keeps_base);
+    present(guest->pages).commit(keeps_base);
     guest->base = attempt.number;
     guest->schedule.on_taken(now, now - attempt.began, attempt.purpose, protections_.pool());
     if (attempt.purpose != CheckpointPurpose::before_call && guest->mode != RecoverMode::always) guest->misses = 0;
@@ -214,7 +217,7 @@ void Checkpointer::commit(Process& p, bool keeps_base) {
                  .still_us = static_cast<uint64_t>((now - attempt.began) * 1e6)});
     guest = protections_.find(pid);
     if (!guest || !p.homecoming) return;
-    guest->begin_epoch(std::move(*attempt.made));
+    guest->begin_epoch(std::move(present(attempt.made)));
     incoming_.abort(p, "");
 }
 

@@ -3,6 +3,7 @@
 #include "loader/image/image_check.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
+#include "protocol/base/present.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/migration/deferred_work.h"
 #include "supervisor/process/migration_registry.h"
@@ -62,14 +63,14 @@ void FirstCheckpoints::on_new_program(Process& p, const Image& image) {
     auto copy = Image::decode(View(body));
     if (auto* guest =
             begin(p, copy ? Checkpoint::of(std::move(*copy), std::move(body), kept_) : std::unexpected(copy.error())))
-        guest->epoch->checkpoint.has_pages = false;
+        present(guest->epoch).checkpoint.has_pages = false;
 }
 
 void FirstCheckpoints::on_departure(Process& p, Departure& departure) {
     if (!is_wanted_for(p)) return;
     auto* guest = begin(p, Checkpoint::of(std::move(departure.capture.image), {}, kept_));
     if (!guest) return;
-    guest->epoch->checkpoint.monotonic = departure.monotonic;
+    present(guest->epoch).checkpoint.monotonic = departure.monotonic;
     auto room = reserve(p, *guest);
     auto source =
         room ? PageSource::open(HomeTid(p.pid.value), std::move(departure.all_own)) : std::unexpected(room.error());
@@ -94,7 +95,7 @@ Result<bool> FirstCheckpoints::store(Protection& guest, HomePid pid, Storing& st
         is_done = !next->has_value();
         bytes += std::max<size_t>(run.bytes.size(), kPage);
         if (run.bytes.empty()) continue;
-        OMX_TRY(guest.pages->write(run.address, run.bytes, protections_.disk_budget_of(guest)));
+        OMX_TRY(present(guest.pages).write(run.address, run.bytes, protections_.disk_budget_of(guest)));
         checkpoint::Digests told{pid, kFirstCheckpoint, storing.seed, run.address, {}};
         for (size_t at = 0; at < run.bytes.size(); at += kPage)
             told.digests.push_back(storing.hash.digest_of(run.bytes.subspan(at, kPage)));
@@ -111,7 +112,7 @@ bool FirstCheckpoints::step(Process& p) {
     if (is_done && !*is_done) return true;
     end_storing(p);
     if (is_done) {
-        guest.pages->commit(false);
+        present(guest.pages).commit(false);
         guest.base = kFirstCheckpoint;
     } else {
         guest.obstacle = is_done.error().what;

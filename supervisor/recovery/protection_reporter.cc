@@ -1,6 +1,7 @@
 #include "supervisor/recovery/protection_reporter.h"
 
 #include "protocol/base/monotonic.h"
+#include "protocol/base/present.h"
 #include "supervisor/base/job_setup.h"
 
 namespace omx {
@@ -22,10 +23,11 @@ void ProtectionReporter::report() {
     if (!channel_) return;
     ProtectionReport report;
     for (const auto& [pid, guest] : protections_.all()) {
-        report.stored_bytes += guest->pages ? guest->pages->file_bytes() : 0;
+        report.stored_bytes += guest->pages ? present(guest->pages).file_bytes() : 0;
         if (guest->epoch) {
             report.protected_count++;
-            report.oldest_s = std::max(report.oldest_s, static_cast<float>(now - guest->epoch->checkpoint.taken_at));
+            report.oldest_s =
+                std::max(report.oldest_s, static_cast<float>(now - present(guest->epoch).checkpoint.taken_at));
         } else if (!guest->is_recovering) {
             report.exposing_calls.push_back(guest->exposing_call);
         }

@@ -4,6 +4,7 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/monotonic.h"
+#include "protocol/base/present.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/syscalls/marshal_sizes.h"
 #include "supervisor/base/job_setup.h"
@@ -165,7 +166,7 @@ bool Recovery::end_newer_threads(Process& p, const Checkpoint& checkpoint) {
 
 void Recovery::roll_back(Process& p, Rollback& rollback) {
     auto& guest = *protections_.find(p.pid);
-    auto& epoch = *guest.epoch;
+    auto& epoch = present(guest.epoch);
     auto originals = epoch.undo.roll_back(protections_.context_of(p, guest));
     if (!originals) return on_failure(p, originals.error().what);
     auto& checkpoint = rollback.checkpoint.emplace(std::move(epoch.checkpoint));
@@ -174,7 +175,7 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
     homecoming.is_recovery = true;
     homecoming.reason = rollback.what;
     homecoming.monotonic = checkpoint.monotonic;
-    homecoming.expected_bytes = checkpoint.has_pages ? guest.pages->committed_bytes() : 0;
+    homecoming.expected_bytes = checkpoint.has_pages ? present(guest.pages).committed_bytes() : 0;
     homecoming.signals = epoch.signals.all();
     auto& image = homecoming.image.emplace(checkpoint.image);
     guest.epoch.reset();
@@ -204,7 +205,7 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
 }
 
 int Recovery::file_of(HomePid pid, size_t index) const {
-    const auto& file = rollbacks_.at(pid).checkpoint->files.at(index);
+    const auto& file = present(rollbacks_.at(pid).checkpoint).files.at(index);
     return file ? file->get() : -1;
 }
 
@@ -212,7 +213,7 @@ int Recovery::file_of(HomePid pid, size_t index) const {
 Result<bool> Recovery::fill(Process& p, Rollback& rollback) {
     constexpr uint64_t kBytesPerTurn = 8 << 20;
     auto& homecoming = *p.homecoming;
-    const auto& checkpoint = *rollback.checkpoint;
+    const auto& checkpoint = present(rollback.checkpoint);
     auto write = [&](uint64_t address, View data) -> Status {
         if (!lies_in_memory(checkpoint.image.regions, address, address + data.size()) ||
             !homecoming.fill(address, data))
@@ -222,11 +223,12 @@ Result<bool> Recovery::fill(Process& p, Rollback& rollback) {
     };
     if (!std::exchange(rollback.has_begun_to_fill, true)) OMX_TRY(copy_unmapped_files(homecoming, checkpoint));
     for (auto until = homecoming.bytes + kBytesPerTurn; checkpoint.has_pages;) {
-        auto run = protections_.find(p.pid)->pages->read(rollback.filled_to);
+        auto run = present(protections_.find(p.pid)->pages).read(rollback.filled_to);
         if (!run) return std::unexpected(run.error());
         if (!*run) break;
-        OMX_TRY(write((*run)->address, (*run)->bytes));
-        rollback.filled_to = (*run)->address + (*run)->bytes.size();
+        const auto& [address, bytes] = present(*run);
+        OMX_TRY(write(address, bytes));
+        rollback.filled_to = address + bytes.size();
         if (homecoming.bytes >= until) return false;
     }
     for (const auto& content : checkpoint.image.contents) OMX_TRY(write(content.address, content.data));
@@ -247,7 +249,7 @@ void Recovery::on_failure(Process& p, std::string_view why) {
 void Recovery::announce(Process& p, const Rollback& rollback) {
     std::string_view program(p.program);
     program.remove_prefix(program.rfind('/') + 1);
-    double age = monotonic_seconds() - rollback.checkpoint->taken_at;
+    double age = monotonic_seconds() - present(rollback.checkpoint).taken_at;
     auto from = fmt::format("its checkpoint of {:.{}f} s ago", age, age < 9.95 ? 1 : 0);
     p.steering.recoveries++;
     p.why = fmt::format("{}; it was restored from {}", rollback.what, from);

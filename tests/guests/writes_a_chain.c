@@ -32,7 +32,8 @@ int main(int count, char** words) {
         char first = 0;
         int same = spare;
         if (read(spare, &first, 1) != 1 || first != 1 || close(spare) != 0) return 7;
-        if ((spare = open("input", O_RDONLY)) != same) return 8;
+        spare = open("input", O_RDONLY);
+        if (spare != same) return 8;
         if (write(1, line, strlen(line)) < 0 || (link == 2 && raise(SIGUSR1) != 0)) return 9;
         guest_sleep_ms(45);
     }

@@ -78,7 +78,8 @@ class MortalCluster:
 
     def send(self, pid, name):
         """Once it runs its own program."""
-        await_value(lambda: self.rows().get(pid, {}).get("program", "omxsup"), lambda path: "omxsup" != os.path.basename(path),
+        await_value(lambda: self.rows().get(pid, {}).get("program", "omxsup"),
+                    lambda path: "omxsup" != os.path.basename(path),
                     "the program to start")
         self.cluster.omxsup("migrate", pid, name)
 

@@ -70,7 +70,8 @@ def case_commands_show_a_checkpoint_and_a_recovery(ctx):
         again = site.cluster.json("checkpoint", guest.pid)
         ctx.expect(again["taken"] and again["bytes"] < 2 * MIB, f"the second checkpoint is no increment: {again}")
         row = guest.is_now("protected")
-        ctx.expect(row["recover"] == "auto" and row["checkpoint_bytes"] > 40 * MIB and row["checkpoint_age_ms"] >= 0, row)
+        ctx.expect(row["recover"] == "auto" and row["checkpoint_bytes"] > 40 * MIB and row["checkpoint_age_ms"] >= 0,
+                   row)
         shows(ctx, site, ["ps", "--long"], rf"{guest.pid} .*\(protected by a checkpoint of \d+s ago\)")
         shows(ctx, site, ["why", guest.pid], r"It is protected by a checkpoint of \d+ s ago")
         shows(ctx, site, ["top", "--once"], rf"CKPT.*\n *{guest.pid} .* \d+s ")
@@ -79,7 +80,8 @@ def case_commands_show_a_checkpoint_and_a_recovery(ctx):
 
         site.nodes["lab7"].kill()
         line = read_line(guest.job.stderr.fileno(), ctx.stage.timeout_s).decode()
-        said = rf"omxsup: node lab7 is gone; python3\S* \({guest.pid}\) continues at home from its checkpoint of [\d.]+ s ago\n"
+        said = (rf"omxsup: node lab7 is gone; python3\S* \({guest.pid}\) continues at home "
+                r"from its checkpoint of [\d.]+ s ago\n")
         ctx.expect(re.fullmatch(said, line), line)
         site.await_row(guest.pid, "the recovery", place="home", recoveries=1)
         shows(ctx, site, ["ps", "--long"], "recovered once")
@@ -88,7 +90,8 @@ def case_commands_show_a_checkpoint_and_a_recovery(ctx):
         await_metrics(site, protected_processes=0, recoveries_total=1, lost_processes_total=0)
         shows(ctx, site, ["events"], rf"{guest.pid} \(python3\S*\) was recovered: node lab7 is gone")
         event = json.loads(site.cluster.omxsup("events", "--json").splitlines()[-1])
-        ctx.expect((event["recovered"], event["lost"], event["from"], event["to"]) == (True, False, "lab7", "home"), event)
+        ctx.expect((event["recovered"], event["lost"], event["from"], event["to"]) == (True, False, "lab7", "home"),
+                   event)
         guest.next()
         ctx.expect(finish(ctx, guest.job, 0) == b"%d\n" % zlib.crc32(b"x" * 40 * MIB), "its memory has changed")
 
@@ -133,7 +136,8 @@ def survives_a_full_disk(ctx, site, disk):
     guest.is_now("protected")
     site.cluster.omxsup("checkpoint", guest.pid)
     facts = [link.stat() for link in checkpoint_files(guest.pid, disk)]
-    ctx.expect([(stat.S_IMODE(each.st_mode), each.st_nlink, each.st_uid) for each in facts] == [(0o600, 0, ctx.user.uid)],
+    ctx.expect([(stat.S_IMODE(each.st_mode), each.st_nlink, each.st_uid) for each in facts] == [(0o600, 0,
+                                                                                                 ctx.user.uid)],
                f"the checkpoint is not one private file without a name: {facts}")
     guest.grow_to(30)
     ctx.expect("a tenth of the free disk" in refusal(ctx, site, "checkpoint", guest.pid), "the budget is not named")
@@ -144,7 +148,8 @@ def survives_a_full_disk(ctx, site, disk):
     guest.next()
     ctx.expect(finish(ctx, guest.job) == b"%d\n" % zlib.crc32(b"x" * 30 * MIB), "its memory has changed")
     (disk / "filler").unlink()
-    wait_until(ctx, lambda: os.statvfs(disk).f_bfree == os.statvfs(disk).f_blocks, "the checkpoint has outlived its process")
+    wait_until(ctx, lambda: os.statvfs(disk).f_bfree == os.statvfs(disk).f_blocks,
+               "the checkpoint has outlived its process")
 
 
 def case_the_policy_and_the_flag_choose_the_recovery(ctx):

@@ -39,10 +39,12 @@ class Chains:
         self.ctx.user.give(directory)
         (directory / "input").write_bytes(bytes(range(1, LINKS + 1)))
         cutter = FrameCutter(self.node_address, nth)
-        words = self.words("run", "--insecure", "--grace=0", f"--recover={mode}", "--on", cutter.address, self.program, LINKS)
+        words = self.words("run", "--insecure", "--grace=0", f"--recover={mode}", "--on", cutter.address, self.program,
+                           LINKS)
         # No preexec_fn, which is not safe beside threads.
         with open(directory / "input", "rb") as given:
-            job = self.ctx.stage.start(words, cwd=directory, stdin=given, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            job = self.ctx.stage.start(words, cwd=directory, stdin=given, stdout=subprocess.PIPE,
+                                       stderr=subprocess.PIPE,
                                        preexec_fn=None, **self.as_user())
         out, err = job.communicate(timeout=self.ctx.stage.timeout_s)
         cutter.close()

@@ -202,7 +202,8 @@ def always_survives(ctx, runs, how):
                 node.fail(how)
                 out, err = job.communicate(b"", timeout=LONG_S)
                 rest, count = RECOVERY_LINE.subn(b"", err)
-                ctx.expect((job.returncode, out, rest) == (0, native, b""), f"{title}, {how}: {job.returncode} {out} {err}")
+                ctx.expect((job.returncode, out, rest) == (0, native, b""),
+                           f"{title}, {how}: {job.returncode} {out} {err}")
                 recoveries[title] = recoveries.get(title, 0) + count
                 node.kill()
                 node.host.cut(False)

@@ -66,7 +66,8 @@ def case_a_node_that_comes_back_changes_nothing(ctx):
         node, (job, log) = site.nodes["lab7"], start_logger(ctx, site)
         node.host.cut(True)
         began = time.monotonic()
-        ctx.expect(site.rows()[job.pid]["protection"] == "protected", "ps hides the protection while the node is silent")
+        ctx.expect(site.rows()[job.pid]["protection"] == "protected",
+                   "ps hides the protection while the node is silent")
         line = read_line(job.stderr.fileno(), ctx.stage.timeout_s)
         print(f"given up after {time.monotonic() - began:.1f} s")
         ctx.expect(RECOVERY_LINE.fullmatch(line), line)
@@ -132,7 +133,8 @@ def case_a_process_stays_protected_from_node_to_node(ctx):
         in_work(ctx, "stop").touch()
         finish(ctx, job, 2)
         for i in 1, 2:
-            expect_native_simulation(ctx, 64, in_work(ctx, f"log{i}").read_bytes(), in_work(ctx, f"sum{i}").read_bytes())
+            expect_native_simulation(ctx, 64, in_work(ctx, f"log{i}").read_bytes(),
+                                     in_work(ctx, f"sum{i}").read_bytes())
 
 
 def case_a_process_survives_its_ssh_node(ctx):
