@@ -148,6 +148,14 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
         checkpoint.image.handled |= bit(static_cast<int>(call.guest[0]));
 }
 
+void CallGuard::on_reply(Thread& t, const HomeCall& call, const ReplyHead& head, bool reports_late_error) {
+    auto* guest = protections_.find(t.process->pid);
+    if (!guest || !guest->epoch) return;
+    // That error is reported only once, so a second run would not get it.
+    if (reports_late_error) return expose_by(*t.process, call.nr);
+    if (guest->epoch->checkpoint.calls.is_running(t.tid)) on_done(t, call, head);
+}
+
 bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) {
     auto& p = *t.process;
     auto* guest = protections_.find(p.pid);

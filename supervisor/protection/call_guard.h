@@ -29,6 +29,8 @@ public:
     // The thread may be gone afterwards.
     Verdict admit(Thread&, const CallHead&, View body);
     void on_done(Thread&, const HomeCall&, const ReplyHead&);
+    // For every reply, however its call was made. `reports_late_error`: it tells of an earlier write that has failed.
+    void on_reply(Thread&, const HomeCall&, const ReplyHead&, bool reports_late_error);
     // True if the call is kept, and will come again.
     bool defers_one_way_call(Thread&, const CallHead&, View body);
     void on_handed_back(HomePid, const siginfo_t&);

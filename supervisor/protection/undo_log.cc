@@ -128,6 +128,8 @@ bool UndoLog::admit_close(const Context& context, int number) {
     if (originals_.contains(number)) return true;
     // A copy would keep a reader from seeing the end of a pipe, a written file from being executed, or a lock held.
     if (descriptor.kind == Descriptor::Kind::other || can_write(descriptor.flags)) return false;
+    // The text that a reader of /proc is in the middle of belongs to the descriptor's number.
+    if (descriptor.kind == Descriptor::Kind::proc_file) return false;
     auto info = descriptor_info(context.pid, number);
     if (info.empty() || info.contains("lock:") || kept_files_ == FileChanges::kMostFiles ||
         !can_spare_descriptor(WantedFor::lane))

@@ -403,7 +403,9 @@ ReplyHead head_of(DeputyThread& t, const ActiveCall& active) {
 
 void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::string_view where) {
     auto active = t.call.answer();
+    auto own_result = head.result;
     late_writes_.correct_result(t.tid, active.call.nr, head);
+    guard_.on_reply(t, active.call, head, head.result != own_result);
     std::optional<Link::Together> together;
     if (delegations_.is_wanted_by(t.tid) && !active.pages) together.emplace(link_);
     if (active.call.nr != SYS_read || attachment.empty()) delegations_.before_reply(t, active, head);       // not of a library

@@ -1,5 +1,6 @@
 """What a rollback must get right: signals, readers of a log, a node that comes back, and a home without room."""
 import os
+import pathlib
 import signal
 import time
 
@@ -48,6 +49,20 @@ def case_signals_since_the_checkpoint_are_not_lost(ctx):
         guest.next()
         got = finish(ctx, guest.job)
         ctx.expect(got == b"1 10 40 41 41\n", f"it has got the signals {got!r}")
+
+
+def case_a_read_that_the_supervisor_has_answered_is_not_skipped(ctx):
+    with mortal_cluster(ctx, lab7=()) as site:
+        guest = Steps(ctx, site, "os.dup2(os.open('/proc/self/status', os.O_RDONLY), 9); os.mkdir('ready')",
+                      "kept.append(os.read(9, 4))", "print(kept[0] + os.read(9, 2))", options=["--recover=always"])
+        guest.next()
+        wait_until(ctx, in_work(ctx, "ready").exists, "it has not opened the file")
+        guest.next()
+        position = pathlib.Path(f"/proc/{guest.pid}/fdinfo/9")
+        wait_until(ctx, lambda: position.read_text().split()[1] == "4", "it does not read")
+        site.nodes["lab7"].kill()
+        guest.next()
+        ctx.expect((got := finish(ctx, guest.job)) == b"b'Name:\\t'\n", f"it has read {got!r}")
 
 
 def case_a_log_that_has_been_read_is_not_taken_back(ctx):

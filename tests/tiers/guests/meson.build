@@ -166,7 +166,7 @@ endforeach
 
 # With checkpoints before every effect, and with guests or their worker killed at random moments.
 recovered = ['comes_home_with_signals', 'comes_home_with_threads', 'core_of_threads', 'keeps_busy', 'limits', 'long_streams',
-  'signals_interrupt', 'uses_files_at_random'] + some_guests
+  'reads_its_own_maps', 'signals_interrupt', 'uses_files_at_random'] + some_guests
 recoverable = []
 foreach name : movable
   # A deputy needs that memory, so this one has no checkpoint and cannot come home either.
