@@ -3,6 +3,8 @@
 #include <fcntl.h>
 #include <sys/syscall.h>
 
+#include "loader/os/task_status.h"
+#include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
 #include "protocol/cluster/daemon_socket.h"
@@ -243,7 +245,9 @@ void Recovery::on_failure(Process& p, std::string_view why) {
     guest.exposed_by = why;
     guest.obstacle.clear();
     p.homecoming.reset();
-    termination_.end_with_line(p, rollback.mapped().loss);
+    // Its threads end under the rollback if somebody kills it meanwhile, and then nothing has been lost.
+    bool is_killed = TaskStatus(p.pid).pending() & bit(SIGKILL);
+    termination_.end_with_line(p, is_killed ? "" : rollback.mapped().loss);
 }
 
 void Recovery::announce(Process& p, const Rollback& rollback) {
