@@ -1,6 +1,5 @@
 """Home and two hosts that export directories, with `omxsup mount` at home."""
 import contextlib
-import ctypes
 import os
 import pathlib
 import stat
@@ -10,8 +9,6 @@ from . import isolation
 from .cluster import Cluster, await_value
 from .processes import PATIENCE_S
 
-CLONE_NEWNS = 0x20000
-
 
 def run(*words):
     subprocess.run(list(map(str, words)), check=True)
@@ -19,9 +16,8 @@ def run(*words):
 
 def give_fuse_device(mode=0o666):
     """Moves this process into a mount namespace with a /dev/fuse of its own. False if that is not allowed here."""
-    if not isolation.is_private() or not os.path.exists("/dev/fuse") or ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
+    if not isolation.is_private() or not os.path.exists("/dev/fuse") or not isolation.enter_private_mounts():
         return False
-    run("mount", "--make-rprivate", "/")
     run("mount", "-t", "tmpfs", "devices", "/mnt")
     os.mknod("/mnt/fuse", stat.S_IFCHR, os.stat("/dev/fuse").st_rdev)
     os.chmod("/mnt/fuse", mode)

@@ -4,7 +4,9 @@ import fcntl
 import os
 import socket
 import struct
+import subprocess
 
+CLONE_NEWNS = 0x20000
 CLONE_NEWNET = 0x40000000
 SIOCSIFFLAGS = 0x8914
 IFF_UP = 1
@@ -22,6 +24,14 @@ def enter_private_network():
         return
     with socket.socket() as any_socket:
         fcntl.ioctl(any_socket, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
+
+
+def enter_private_mounts():
+    """Moves this process into a mount namespace, so that no other test sees its mounts. False if that is not allowed."""
+    if os.getuid() != 0 or ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
+        return False
+    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+    return True
 
 
 def is_private():

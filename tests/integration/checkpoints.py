@@ -9,6 +9,7 @@ import subprocess
 import zlib
 
 from context import read_line, supervisor_of, wait_until
+from harness import isolation
 from harness.cluster import await_value
 from harness.mortal_nodes import mortal_cluster
 from recovering import finish, in_work
@@ -120,6 +121,8 @@ def checkpoint_files(pid, directory):
 
 
 def case_a_full_disk_leaves_the_previous_checkpoint_whole(ctx):
+    if not isolation.enter_private_mounts():
+        ctx.skip("only root can mount a small disk")
     with mortal_cluster(ctx, lab7=()) as site:
         disk = in_work(ctx, "disk")
         disk.mkdir()

@@ -1,16 +1,15 @@
 """A policy's denials hold without a node and for users from a name service, and cost a guest no result."""
 import contextlib
-import ctypes
 import os
 import pathlib
 import subprocess
 
 from control_guards import write_policy
 from delegations import let_age, users_file
+from harness import isolation
 from interface import Script
 from policy_rules import LANDLOCK_VERSION, Evaluator, rule
 
-CLONE_NEWNS = 0x20000
 # Landlock's calls, for a ruleset that only forbids making block devices.
 CONFINE_ITSELF = ("(c := ctypes.CDLL(None)).prctl(38, 1, 0, 0, 0) or "
                   "c.syscall(446, c.syscall(444, ctypes.byref(ctypes.c_uint64(1 << 11)), ctypes.c_size_t(8), 0), 0)")
@@ -71,9 +70,8 @@ def case_a_confined_guest_opens_a_file_again_and_again(ctx):
 @contextlib.contextmanager
 def name_service(ctx):
     """Takes the test's user out of /etc/passwd. Yields a file whose lines a stand-in for getent answers from."""
-    if os.getuid() != 0 or ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
+    if not isolation.enter_private_mounts():
         ctx.skip("only root can replace /etc/passwd")
-    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
     etc, accounts, getent = (pathlib.Path(ctx.stage.directory, name) for name in ("etc", "accounts", "getent"))
     for directory in "upper/omxsup/policy.d", "work":
         (etc / directory).mkdir(parents=True)
