@@ -27,7 +27,7 @@ def enter_private_network():
 
 
 def enter_private_mounts():
-    """Moves this process into a mount namespace, so that no other test sees its mounts. False if that is not allowed."""
+    """Moves this process into a mount namespace, so that no other test sees its mounts. False if that is refused."""
     if os.getuid() != 0 or ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
         return False
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)

@@ -1,5 +1,6 @@
 """A policy's denials hold without a node and for users from a name service, and cost a guest no result."""
 import contextlib
+import ctypes
 import os
 import pathlib
 import subprocess
