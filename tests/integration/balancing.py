@@ -6,7 +6,7 @@ import shutil
 import signal
 import time
 
-from clocks_and_waits import compute
+from clocks_and_waits import STAYS_TRACED, compute
 from context import read_line, tracer_of
 from harness import isolation, processes
 from harness.cluster import Cluster, await_value
@@ -181,14 +181,14 @@ def case_attach_pin_and_balance(ctx):
 def case_cpu_time_survives_the_execs_of_a_balanced_process(ctx):
     with two_hosts(ctx) as hosts:
         cluster = hosts.cluster
-        job = cluster.start(ctx.stage.omxsup, "run", "--", ctx.guest("cpu_time_never_decreases"), "in steps")
+        job = cluster.start(ctx.stage.omxsup, "run", *STAYS_TRACED, ctx.guest("cpu_time_never_decreases"), "in steps")
         ctx.expect(read_line(job.stdout.fileno(), ctx.stage.timeout_s) == b"computed\n", "it did not start")
         for _ in range(2):
-            cluster.omxsup("migrate", job.pid, "there")
-            compute(ctx, job)
-            cluster.omxsup("migrate", job.pid, "balance")
-            compute(ctx, job, "xx")
-            hosts.await_away([job.pid], 0)
+            for place in "there", "home":
+                cluster.omxsup("migrate", job.pid, place)
+                compute(ctx, job)
+                cluster.omxsup("migrate", job.pid, "balance")
+                compute(ctx, job, "xx")
         out, err = job.communicate(b"", timeout=ctx.stage.timeout_s)
         ctx.expect((job.returncode, out.count(b": yes\n"), out.count(b"\n")) == (0, 2, 2), f"{out!r} {err!r}")
 
