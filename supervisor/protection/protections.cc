@@ -29,7 +29,7 @@ RecoverMode Protections::mode_of(Process& p) {
 Protection& Protections::begin_stay(Process& p, RecoverMode mode) {
     end_stay(p.pid);
     auto& guest = *(guests_[p.pid] = std::make_unique<Protection>(mode, monotonic_seconds()));
-    guest.exposed_by = "it has no checkpoint yet";
+    guest.exposed_by = kNoCheckpointYet;
     hooks_.on_schedule_change();
     return guest;
 }

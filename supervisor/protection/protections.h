@@ -13,6 +13,8 @@
 
 namespace omx {
 
+constexpr std::string_view kNoCheckpointYet = "it has no checkpoint yet";
+
 class JobPolicy;
 struct JobSetup;
 class LateWrites;

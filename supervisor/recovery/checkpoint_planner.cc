@@ -24,8 +24,12 @@ void CheckpointPlanner::on_schedule_change() {
     double now = monotonic_seconds(), next = now + kLongestRest;
     for (const auto& [pid, guest] : protections_.all()) next = std::min(next, guest->schedule.due_at());
     if (timer_.is_set() && rings_at_ <= std::max(next, now)) return;
-    rings_at_ = std::max(next, now);
-    timer_.ring_in(std::chrono::microseconds(static_cast<int64_t>((rings_at_ - now) * 1e6) + 1));
+    ring_at(std::max(next, now), now);
+}
+
+void CheckpointPlanner::ring_at(double time, double now) {
+    rings_at_ = time;
+    timer_.ring_in(std::chrono::microseconds(static_cast<int64_t>((time - now) * 1e6) + 1));
 }
 
 void CheckpointPlanner::tick() {
@@ -37,8 +41,7 @@ void CheckpointPlanner::tick() {
     for (const auto& [pid, guest] : protections_.all()) pids.push_back(pid);
     for (auto pid : pids)
         if (auto* guest = protections_.find(pid)) next = std::min(next, tend(*table_.process(pid), *guest, now));
-    rings_at_ = next;
-    timer_.ring_in(std::chrono::microseconds(static_cast<int64_t>((next - now) * 1e6) + 1));
+    ring_at(next, now);
 }
 
 double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {

@@ -42,6 +42,7 @@ private:
         bool is_pending = false;
         unsigned refusals = 0;
     };
+    void ring_at(double time, double now);
     void tick();
     // Returns the time of the next look.
     double tend(Process&, Protection&, double now);

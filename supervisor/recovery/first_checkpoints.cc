@@ -48,8 +48,7 @@ Protection* FirstCheckpoints::begin(Process& p, Result<Checkpoint> checkpoint) {
     if (auto noted = checkpoint ? checkpoint->note_threads(p) : Status(); !noted)
         checkpoint = std::unexpected(noted.error());
     if (!checkpoint) {
-        guest.obstacle = checkpoint.error().what;
-        protections_.expose(p, "it has no checkpoint yet");
+        give_up(p, guest, checkpoint.error().what);
         return nullptr;
     }
     guest.pages = std::move(pages);
@@ -78,9 +77,13 @@ void FirstCheckpoints::on_departure(Process& p, Departure& departure) {
         storing_[p.pid] = std::make_unique<Storing>(std::move(*source), std::exchange(p.emptying, {}));
         return;
     }
-    guest->obstacle = source.error().what;
-    guest->pages.reset();
-    protections_.expose(p, "it has no checkpoint yet");
+    give_up(p, *guest, source.error().what);
+}
+
+void FirstCheckpoints::give_up(Process& p, Protection& guest, std::string_view obstacle) {
+    guest.obstacle = obstacle;
+    guest.pages.reset();
+    protections_.expose(p, std::string(kNoCheckpointYet));
 }
 
 // True: that was all. The node gets the digests, so that its first checkpoint need not send what is stored here.
@@ -115,9 +118,7 @@ bool FirstCheckpoints::step(Process& p) {
         present(guest.pages).commit(false);
         guest.base = kFirstCheckpoint;
     } else {
-        guest.obstacle = is_done.error().what;
-        guest.pages.reset();
-        protections_.expose(p, "it has no checkpoint yet");
+        give_up(p, guest, is_done.error().what);
     }
     return false;
 }

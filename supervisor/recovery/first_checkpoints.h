@@ -43,6 +43,7 @@ private:
     Result<bool> store(Protection&, HomePid, Storing&);
     // True: there is more to do.
     bool step(Process&);
+    void give_up(Process&, Protection&, std::string_view obstacle);
     void end_storing(Process&);
 
     const JobSetup& setup_;
