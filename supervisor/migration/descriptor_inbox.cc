@@ -80,4 +80,20 @@ Result<std::vector<int>> read_inbox(DeputyProcess& p, size_t count) {
     return std::vector(inbox.rights.numbers.begin(), inbox.rights.numbers.begin() + static_cast<ptrdiff_t>(count));
 }
 
+void follow_temporary_descriptors(DeputyProcess& p) {
+    auto& lead = lead_of(p);
+    auto& slot = p.slots->slot(lead.slot);
+    auto& open = p.homecoming->temporary_descriptors;
+    for (const auto& done : std::span(ops_of(slot), slot.op_count)) {
+        if (done.nr == SYS_close) open.erase(static_cast<int>(done.args[0]));
+        if (done.result < 0) continue;
+        if (done.nr == SYS_socketpair || done.nr == SYS_pipe2)
+            for (int end : answer_in_slot<std::array<int, 2>>(lead)) open.insert(end);
+        if (done.nr != SYS_recvmsg) continue;
+        auto inbox = answer_in_slot<Inbox>(lead);
+        size_t count = (std::max(inbox.rights.length, CMSG_LEN(0)) - CMSG_LEN(0)) / sizeof(int);
+        for (int number : std::span(inbox.rights.numbers).first(std::min(count, kInboxDescriptors))) open.insert(number);
+    }
+}
+
 }  // namespace omx

@@ -16,4 +16,7 @@ Result<std::vector<SlotOp>> send_to_inbox(DeputyProcess&, std::span<const int> f
 // Their numbers in the deputy, after that errand.
 Result<std::vector<int>> read_inbox(DeputyProcess&, size_t count);
 
+// Notes which descriptors the leading thread's last errand has opened and closed, for an abort before the next one.
+void follow_temporary_descriptors(DeputyProcess&);
+
 }  // namespace omx

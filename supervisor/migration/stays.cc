@@ -85,7 +85,12 @@ static std::vector<SlotOp> empty_again(const DeputyProcess& p, const Homecoming&
 // home.
 void IncomingMigration::stay_there(Process& p) {
     auto is_busy = [](auto& t) { return t.second->call.is_posted() && !goes_on_alone(*t.second); };
-    if (std::ranges::any_of(p.threads, is_busy) || closes_own_descriptor(p)) return;
+    if (std::ranges::any_of(p.threads, is_busy)) return;
+    if (auto lead = table_.thread(p.homecoming->lead); lead && !lead->call.has_ended() && !p.homecoming->temporary_descriptors.empty()) {
+        std::vector<SlotOp> closes;
+        for (int number : p.homecoming->temporary_descriptors) closes.push_back(op(SYS_close, {static_cast<uint64_t>(number)}));
+        return lead->call.is_idle() ? injector_.post_ours(*lead, closes) : void();
+    }
     for (auto& [tid, t] : p.threads)
         if (t->call.is_posted()) t->call.outlive_migration();
     auto h = std::move(p.homecoming);

@@ -16,6 +16,7 @@
 #include "protocol/base/masks.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/delegation/stream_output.h"
+#include "supervisor/migration/descriptor_inbox.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/rest_frame.h"
 #include "supervisor/control/migration_requests.h"
@@ -83,6 +84,7 @@ void ThreadRestorer::collect_at_home(Thread& t) {
     }
     if (h.state.phase() == MigrationPhase::resuming) return go_back(t);
     if (h.state.phase() == MigrationPhase::dumping) return incoming_.make_room(p);
+    if (ours && t.tid == h.lead) follow_temporary_descriptors(p);
     if (h.state.phase() == MigrationPhase::aborting) return incoming_.stay_there(p);
     if (!ours || t.tid != h.lead) return;
     if (h.state.phase() == MigrationPhase::mapping) return incoming_.lead_done(p);

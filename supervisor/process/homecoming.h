@@ -7,6 +7,7 @@
 #include <chrono>
 #include <memory>
 #include <optional>
+#include <set>
 #include <unordered_map>
 
 #include "loader/image/image.h"
@@ -85,6 +86,7 @@ struct Homecoming {
     UniqueFd files_to;                   // over which the deputy gets descriptors
     std::shared_ptr<PageIntake> intake;  // … and then pages
     int own_descriptor = -1;             // its end of either
+    std::set<int> temporary_descriptors;           // All that its errands have opened and not closed yet.
     std::optional<rlimit> files_before;  // how many it may have open, which is raised for that
     std::vector<UniqueFd> readers;       // of files that are mapped for reading only: such a mapping stays so
     int64_t monotonic = 0;               // what its clock showed last: it goes on when ours shows that

@@ -4,7 +4,7 @@ import os
 import signal
 
 from context import read_line, wait_until
-from harness import mover, processes
+from harness import killer, mover, processes
 from harness.comparison import Comparison
 from harness.held_moves import HeldMoves, SingleMove
 from harness.holds import LONG_PATIENCE_MS, Plan, Point
@@ -241,3 +241,38 @@ def case_a_crash_names_the_file_with_the_last_events(ctx):
             text = file.read()
         ctx.expect(text.startswith("omxsup flight record, version 1:") and "openat" in text, f"{role}: {text}")
         ctx.expect("private" not in text and os.stat(path).st_mode & 0o077 == 0, f"{role}: it is not private")
+
+
+class KillOnTheWayHome(Plan):
+    """Kills the guest while its deputy has descriptors that only the migration needs."""
+    is_aborted = False
+
+    def __init__(self, stage, errand):
+        super().__init__()
+        self.stage, self.errand = stage, errand
+
+    def begin(self, tracer):
+        if not tracer.is_worker:
+            tracer.set(Point("errand.post:" + self.errand), self._kill)
+
+    def _kill(self, tracer, tid):
+        for victim in killer.tasks_on(self.stage.node())[tid]:
+            os.kill(victim, signal.SIGKILL)
+        tracer.hold(Point("", until="incoming:aborting", patience_ms=LONG_PATIENCE_MS))
+        tracer.set(Point("incoming:aborting"), lambda *_: setattr(self, "is_aborted", True))
+
+
+def case_an_aborted_migration_leaves_no_descriptor_behind(ctx):
+    script = "import os, sys; print(flush=True); sys.stdin.read(); print(*os.listdir('/proc/self/fd'))"
+    complaints = []
+    for errand in "socketpair", "recvmsg":
+        with ctx.stage.with_hold_points():
+            plan = ctx.stage.holds.plan = KillOnTheWayHome(ctx.stage, errand)
+            process = ctx.start(ctx.stage.words("remote", ["python3", "-c", script], ["--recover=always"]))
+            read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+            mover.move(processes.tracer_of(process.pid), process.pid, mover.HOME, ctx.stage.timeout_s)
+            status, out, err = ctx.end(process, b"")
+        ctx.expect((status, out) == (0, b"0 1 2 3\n"), f"after a kill at {errand}: {status} {out!r} {err!r}")
+        ctx.expect(plan.is_aborted, f"the migration was not aborted at {errand}")
+        complaints += plan.finish()
+    return complaints
