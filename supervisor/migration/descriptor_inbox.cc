@@ -92,7 +92,8 @@ void follow_temporary_descriptors(DeputyProcess& p) {
         if (done.nr != SYS_recvmsg) continue;
         auto inbox = answer_in_slot<Inbox>(lead);
         size_t count = (std::max(inbox.rights.length, CMSG_LEN(0)) - CMSG_LEN(0)) / sizeof(int);
-        for (int number : std::span(inbox.rights.numbers).first(std::min(count, kInboxDescriptors))) open.insert(number);
+        for (int number : std::span(inbox.rights.numbers).first(std::min(count, kInboxDescriptors)))
+            open.insert(number);
     }
 }
 
