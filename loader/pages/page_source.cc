@@ -173,6 +173,7 @@ Result<std::optional<PageSource::Run>> PageSource::next(size_t most_bytes) {
     for (size_t compared = 0;;) {
         if (auto news = next_news(); !news.bytes.empty() || compared >= kComparedAtOnce) return news;
         if (next_found_ == found_.size()) {
+            if (range_ == ranges_.size() && final_check_) OMX_TRY(final_check_());
             if (range_ == ranges_.size()) return std::nullopt;
             OMX_TRY(look_ahead());
             continue;

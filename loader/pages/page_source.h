@@ -44,6 +44,8 @@ public:
     };
     // Is shown all that is read, in order, whether it is given or not.
     void show(std::function<void(Run)> to) { shown_to_ = std::move(to); }
+    // Its failure takes the place of the end.
+    void check_at_end(std::function<Status()> check) { final_check_ = std::move(check); }
     // The next run of at most `most_bytes`, without pages of zeroes at its ends, but for those of files. nullopt: that
     // was all. An empty one: it has compared pages for a while, and the other side has them all.
     Result<std::optional<Run>> next(size_t most_bytes);
@@ -74,6 +76,7 @@ private:
     bool can_scan_ = true;             // PAGEMAP_SCAN, Linux 6.7
     PageBuffer buffer_;
     std::function<void(Run)> shown_to_;
+    std::function<Status()> final_check_;
 };
 
 }  // namespace omx

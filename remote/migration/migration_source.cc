@@ -561,6 +561,12 @@ void MigrationSource::on_ready(const ReadyFrame& ready) {
     if (h.home) h.home->compare_held(h.own);
     auto pages = PageSource::open(HomeTid(*p->threads.begin()), std::move(h.own));
     if (!pages) return cannot_go_home(*p, pages.error().what);
+    // A dying thread clears its id in memory, and the page map of a dead process is empty. Neither is an error.
+    pages->check_at_end([threads = p->threads]() -> Status {
+        uint64_t mask = 0;
+        auto is_stopped = [&](pid_t tid) { return tracee::signal_mask(HomeTid(tid), mask); };
+        return std::ranges::all_of(threads, is_stopped) ? Status() : fail("it was killed while its memory was read");
+    });
     h.pages = std::move(*pages);
     h.state.advance(MigrationPhase::transferring);
     sending_.push_back(p->pid);

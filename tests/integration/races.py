@@ -3,7 +3,7 @@ import ctypes
 import os
 import signal
 
-from context import read_line, wait_until
+from context import read_line, state_of, wait_until
 from harness import killer, mover, processes
 from harness.comparison import Comparison
 from harness.held_moves import HeldMoves, SingleMove
@@ -276,3 +276,32 @@ def case_an_aborted_migration_leaves_no_descriptor_behind(ctx):
         ctx.expect(plan.is_aborted, f"the migration was not aborted at {errand}")
         complaints += plan.finish()
     return complaints
+
+
+class KillAmidThePages(Plan):
+    """Kills the guest when its worker is about to read its memory for the first time."""
+    is_reached = False
+
+    def __init__(self, ctx):
+        super().__init__()
+        self.ctx = ctx
+
+    def begin(self, tracer):
+        if tracer.is_worker:
+            tracer.set(Point("source:transferring"), self._kill)
+
+    def _kill(self, _, pid):
+        victim, = killer.tasks_on(self.ctx.stage.node())[pid]
+        os.kill(victim, signal.SIGKILL)
+        wait_until(self.ctx, lambda: state_of(victim) == "Z", "the guest has not died")
+        self.is_reached = True
+
+
+def case_the_memory_of_a_dying_guest_is_no_checkpoint(ctx):
+    with ctx.stage.with_hold_points():
+        plan = ctx.stage.holds.plan = KillAmidThePages(ctx)
+        words = ctx.stage.words("remote", ["python3", "-c", "print(6 * 7)"], ["--recover=always"])
+        status, out, err = ctx.end(ctx.start(words), b"")
+    ctx.expect((status, out) == (0, b"42\n") and killer.RECOVERY_LINE.fullmatch(err), f"{status} {out!r} {err!r}")
+    ctx.expect(plan.is_reached, "the hold point was never reached")
+    return plan.finish()
