@@ -29,8 +29,15 @@ template <class Call> size_t moved(Call call, HomeTid tid, void* ours, uint64_t 
 size_t ProcessMemory::read(GuestAddr from, std::span<std::byte> out) {
     auto n = moved(process_vm_readv, tid_, out.data(), from.value, out.size());
     if (n < out.size()) look_for_missing(from.value + n, out.size() - n);
+    fell_short_ |= n < out.size();
     met_remote_ |= n < out.size() && remote_offset(from.value + n);
     return n;
+}
+
+bool ProcessMemory::take_is_gone() {
+    std::byte byte{};
+    iovec local{&byte, 1}, remote{nullptr, 1};
+    return std::exchange(fell_short_, false) && process_vm_readv(tid_.value, &local, 1, &remote, 1, 0) < 0 && errno == ESRCH;
 }
 
 size_t ProcessMemory::write(GuestAddr to, View in) {
@@ -55,6 +62,7 @@ size_t ProcessMemory::writable(GuestAddr at, size_t bytes) {
     while (reached < end && mapping_at(reached, m) && m.writable && !is_remote(m)) reached = m.end;
     met_remote_ |= is_remote(m);
     reached = std::min(reached, end);
+    fell_short_ |= reached < end;
     look_for_missing(at.value, reached - at.value, true);
     return reached - at.value;
 }

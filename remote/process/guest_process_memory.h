@@ -34,6 +34,8 @@ public:
     std::optional<Missing> lazily_mapped(GuestAddr at, uint64_t bytes = 1);
     // What a read or a check for writability since the last time met; it is not for the guest to see.
     std::optional<Missing> take_missing() { return std::exchange(missing_, std::nullopt); }
+    // Whether a read or a check for writability since the last time has failed because the thread is dying.
+    bool take_is_gone();
 
     // The place of these bytes in the deputy's window, or 0 if they are no remote memory.
     uint64_t remote_offset(uint64_t at, uint64_t bytes = 1);
@@ -52,7 +54,7 @@ private:
     UniqueFd maps_;
     std::shared_ptr<LazySpace> space_;
     std::optional<Missing> missing_;
-    bool met_remote_ = false;
+    bool met_remote_ = false, fell_short_ = false;
     bool has_query_ = true;                          // PROCMAP_QUERY, Linux 6.11
 };
 

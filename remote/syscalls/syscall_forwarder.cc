@@ -270,6 +270,7 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
     scratch_.clear();
     Writer w(scratch_);
     auto encoded = encode_call(t.tid, nr, args, memory, w);
+    if (memory.take_is_gone()) return false;  // A checkpoint could keep home's EFAULT or short count as the call's result.
     if (auto missing = memory.take_missing()) {
         mappings_.wait_for_content(t, notification, *missing);
         return true;

@@ -49,3 +49,23 @@ TEST_CASE("usage on nodes is added to the texts of stat and status") {
     CHECK(with_remote_usage(ProcFile::status, "Name:\ta\nVmHWM:\t      12 kB\n", {.peak_kib = 3456}, {}) ==
           "Name:\ta\nVmHWM:\t    3456 kB\n");
 }
+
+TEST_CASE("memory that a dead process no longer has is told from a bad pointer") {
+    std::array<std::byte, 8> bytes{};
+    GuestAddr valid(reinterpret_cast<uint64_t>(bytes.data()));
+    ProcessMemory memory;
+    memory.through(HomeTid(getpid()));
+    CHECK(memory.read(GuestAddr(8), bytes) == 0);
+    CHECK_FALSE(memory.take_is_gone());
+
+    pid_t child = fork();
+    if (child == 0) _exit(0);
+    siginfo_t info{};
+    REQUIRE(waitid(P_PID, static_cast<id_t>(child), &info, WEXITED | WNOWAIT) == 0);
+    memory.through(HomeTid(child));
+    CHECK(memory.read(valid, bytes) == 0);
+    CHECK(memory.take_is_gone());
+    CHECK(memory.writable(valid, bytes.size()) == 0);
+    CHECK(memory.take_is_gone());
+    waitpid(child, nullptr, 0);
+}
