@@ -29,6 +29,7 @@
 #include "loader/tracing/next_stop.h"
 #include "loader/tracing/resumed_call.h"
 #include "loader/vdso/leave_vdsos.h"
+#include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
@@ -341,6 +342,7 @@ void MigrationSource::on_let_come(const KillFrame& frame) {
 // with the reason. Who was to die dies here.
 void MigrationSource::cannot_go_home(Process& p, std::string_view why) {
     OMX_DEBUG("{}: can't go home: {}", p.pid.value, why);
+    if (TaskStatus(p.pid).pending() & bit(SIGKILL)) return;  // That is the cause, and `gone` will report it.
     auto& h = *p.homing;
     if (!h.dies_of && h.call.empty() && h.with.size() == 1)
         return link_.send(FrameType::stays, 0, ImageDone{p.pid, std::string(why)});

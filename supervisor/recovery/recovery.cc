@@ -56,6 +56,7 @@ bool Recovery::begin(Process& p, std::string what, std::string loss) {
     guest->epoch->output = {};
     p.image_on_its_way = p.told_to_die = false;
     p.signals_on_their_way = 0;
+    if (p.homecoming) p.homecoming->all_here = false;  // It must not commit without what has just been dropped.
     for (auto& [tid, t] : p.threads) unpark(*t);
     rollbacks_[p.pid] = {.what = std::move(what), .loss = std::move(loss)};
     return true;
@@ -70,9 +71,6 @@ bool Recovery::intercepts(const Frame& frame) {
         what = fmt::format("node {} has ended a guest: {}", setup_.node_name, lost->reason);
     if (auto gone = frame.type == FrameType::gone ? GoneFrame::decode(frame.body) : fail(""); gone && was_killed(*gone))
         what = fmt::format("a guest was killed on node {} (out of memory there?)", setup_.node_name);
-    // The node reports the deadly signal then, also if the guest was killed on its way.
-    if (what.empty() && p->homecoming && p->homecoming->dies.value)
-        what = fmt::format("node {} could not send a guest home for its core file", setup_.node_name);
     if (!what.empty() && begin(*p, what, what)) return true;
     protections_.on_guest_end(*p);
     return false;
