@@ -563,7 +563,7 @@ void MigrationSource::on_ready(const ReadyFrame& ready) {
     if (h.home) h.home->compare_held(h.own);
     auto pages = PageSource::open(HomeTid(*p->threads.begin()), std::move(h.own));
     if (!pages) return cannot_go_home(*p, pages.error().what);
-    // A dying thread clears its id in memory, and the page map of a dead process is empty. Neither is an error.
+    // A dying thread clears its id in memory, which can still be read while other threads hold it.
     pages->check_at_end([threads = p->threads]() -> Status {
         uint64_t mask = 0;
         auto is_stopped = [&](pid_t tid) { return tracee::signal_mask(HomeTid(tid), mask); };

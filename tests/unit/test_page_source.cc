@@ -73,3 +73,16 @@ TEST_CASE("of a range that travels as a whole only the zeroes at its ends are le
     CHECK(pages.begin()->first == 3);
     CHECK(pages.rbegin()->first == 9);
 }
+
+TEST_CASE("a final check that fails takes the place of the end of the pages") {
+    Child child({3}, {});
+    auto source = PageSource::open(HomeTid(child.pid), {{child.at(0), child.at(64)}});
+    REQUIRE(source);
+    source->check_at_end([]() -> Status { return fail("it has died"); });
+    auto page = source->next(kPage);
+    REQUIRE(page);
+    CHECK(page->has_value());
+    auto end = source->next(kPage);
+    REQUIRE_FALSE(end);
+    CHECK(end.error().what == "it has died");
+}
