@@ -17,7 +17,7 @@ remote_sources = [
   'fs/read_ahead.cc',
   'mm/guest_limits.cc',
   'mm/guest_mappings.cc', 'mm/lazy_maps.cc', 'mm/limits.cc', 'mm/memory_instruction.cc', 'mm/remote_accesses.cc', 'mm/shared_maps.cc',
-  'fastpath/call_sites.cc', 'fastpath/fast_path.cc', 'fastpath/lane_rows.cc', 'fastpath/lost_lanes.cc',
+  'fastpath/call_sites.cc', 'fastpath/fast_path.cc',
   'syscalls/libuv.cc', 'syscalls/long_transfers.cc', 'syscalls/memory_calls.cc', 'syscalls/overtaken_write.cc',
   'syscalls/syscall_forwarder.cc',
   'signals/actions.cc', 'signals/pending.cc', 'signals/signal_delivery.cc', 'signals/signal_masks.cc',

@@ -1,4 +1,4 @@
-/* A flat blob for a fixed address: a table of places, then code. No data: that is struct omx_lane. */
+/* A flat blob for a fixed address: a table of places, then code. No data: that is struct omx_island_data. */
 OUTPUT_FORMAT(binary)
 SECTIONS {
     . = 0x20a000;

@@ -307,7 +307,6 @@ private:
     void add_island(std::vector<int>& files, NodeFiles node) {
         map_nodes(OMX_ISLAND_CODE, OMX_ISLAND_ALL_CODE_BYTES, PROT_READ | PROT_EXEC, MAP_PRIVATE, lend(files, node.island_code));
         map_nodes(OMX_ISLAND_DATA, OMX_ISLAND_DATA_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, ~0ull);
-        map_nodes(OMX_ISLAND_CONTENT, OMX_ISLAND_CONTENT_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, ~0ull);
         map_nodes(OMX_ISLAND_NEWS, sizeof(omx_news), PROT_READ, MAP_SHARED, lend(files, node.island_news));
     }
 

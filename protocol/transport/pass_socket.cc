@@ -7,7 +7,7 @@ namespace {
 struct Message {
     struct {
         uint64_t number = 0;
-        Joins as = Joins::lane;
+        Joins as = Joins::other;
     } words;
     iovec piece{&words, sizeof words};
     alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))] = {};

@@ -160,8 +160,6 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::ping: return "ping";
         case FrameType::pong: return "pong";
         case FrameType::lane_ask: return "lane_ask";
-        case FrameType::lane: return "lane";
-        case FrameType::lane_reply: return "lane_reply";
         case FrameType::undo: return "undo";
         case FrameType::raise: return "raise";
         case FrameType::leave: return "leave";
@@ -189,7 +187,6 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::rejoin: return "rejoin";
         case FrameType::rejoined: return "rejoined";
         case FrameType::seen: return "seen";
-        case FrameType::lane_over: return "lane_over";
         case FrameType::over: return "over";
         case FrameType::pages_ahead: return "pages_ahead";
         case FrameType::used: return "used";
@@ -273,9 +270,8 @@ void fields(auto& a, Of<FreezeFrame> auto& f) { a.pid(f.pid), a.flag("frozen", f
 void fields(auto& a, Of<MaskFrame> auto& f) { a.tid(f.tid), a(f.mask); }
 void fields(auto& a, Of<SchedulingFrame> auto& f) { a.tid(f.tid), a.scheduling(f.scheduling); }
 
-// ---- lanes ----
+// ---- further connections ----
 
-void fields(auto& a, Of<LaneAsk> auto& f) { a.pid(f.pid), a(f.lane); }
 void fields(auto& a, Of<JoinHello> auto& f) {
     if (a.version(f.version)) a(f.token), a(f.number);
 }
@@ -454,8 +450,7 @@ OMX_FRAME(LostFrame, lost)
 OMX_FRAME(FreezeFrame, freeze)
 OMX_FRAME(MaskFrame, mask)
 OMX_FRAME(SchedulingFrame, scheduling)
-OMX_FRAME(LaneAsk, lane_ask)
-OMX_FRAME(JoinHello, lane)
+OMX_FRAME(JoinHello, rejoin)
 OMX_FRAME(Rejoined, rejoined)
 OMX_FRAME(UndoFrame, undo)
 OMX_FRAME(FileGet, file_get)

@@ -36,10 +36,7 @@ enum class FrameType : uint16_t {
     mask = 22,        // node -> home: the thread's signal mask changed natively (it is in a handler)
     ping = 23,        // both ways, answered by pong with the same body; tests and latency measurements
     pong = 24,
-    lane_ask = 25,    // node -> home: open a lane (a connection of its own for calls) for this process
-    lane = 26,        // home -> node, first on a connection that is to be a lane, instead of hello
-    lane_reply = 27,  // home -> node, on a lane, or on the link for lane_over: u64 frames that home had put on the link,
-                      // then the body of a reply
+    lane_ask = 25,    // node -> home: a node of release 0.2.0 asks for a further connection, and gets no answer
     undo = 28,        // node -> home: a clone could not be made here: its half at home goes, unseen
     raise = 29,       // node -> home: a timer that the node keeps has run out: its signal (body as of signal)
     leave = 30,       // node -> home: this guest stands still and wants to come home
@@ -64,7 +61,6 @@ enum class FrameType : uint16_t {
     rejoin = 52,      // home -> node, first on a connection over which a broken link is to go on
     rejoined = 53,    // node -> home, there: it does
     seen = 54,        // both ways: nothing but what each header says, for want of another frame
-    lane_over = 55,   // node -> home: a lane has ended in the middle of this call: what became of it? (body as of lane_ask)
     over = 56,        // home -> node: the job is, and nobody will join its link anew
     pages_ahead = 57, // both ways, bulk: as pages, while it still runs where it comes from
     stays = 59,       // home -> node: who was to come home can't, and goes on there (body as of kill)
@@ -129,7 +125,7 @@ struct Hello {
     std::string boot_id;            // /proc/sys/kernel/random/boot_id of home: part of every file's identity
     int64_t asked = 0;              // node: as in ClockAsk, which home answers right behind the hellos
     uint32_t grace_s = 0;           // home: for so long it tries to join a broken link anew; 0: it doesn't
-    SessionToken token{};           // node: what home must say then, and on each lane
+    SessionToken token{};           // node: what home must say then
     bool allows_richer_cpu = false; // home: guests may see CPU features that home lacks
     Features features{};
     HardLimits hard_limits{};       // node: only with Feature::has_limits
@@ -242,20 +238,13 @@ struct SchedulingFrame {
     static Result<SchedulingFrame> decode(View);
 };
 
-// If home can't, it does nothing: the guest goes on over the link.
-struct LaneAsk {
-    HomePid pid;
-    uint64_t lane = 0;              // the worker's number for it
-    void encode(Writer&) const;
-    static Result<LaneAsk> decode(View);
-};
-// The first frame, `lane`, `rejoin` or `join_pages`, of a connection that belongs to a session. As with hello, of a
+// The first frame, `rejoin` or `join_pages`, of a connection that belongs to a session. As with hello, of a
 // version that we don't speak the number alone is decoded.
 struct JoinHello {
     static constexpr size_t kBytes = 28;
     uint32_t version = kProtocolVersion;
     SessionToken token{};
-    uint64_t number = 0;            // the lane's; how many frames of the link home has received; whose pages will come
+    uint64_t number = 0;            // how many frames of the link home has received; whose pages will come
     void encode(Writer&) const;
     static Result<JoinHello> decode(View);
 };

@@ -35,10 +35,10 @@ FirstFrame peek_first_frame(int socket) {
     auto type = static_cast<FrameType>(header.type);
     if (type == FrameType::hello) return state_of_hello(socket, header.length);
     if (type == FrameType::files && header.length == 0) return FirstFrame::files;
-    bool joins = type == FrameType::lane || type == FrameType::rejoin || type == FrameType::join_pages;
+    bool joins = type == FrameType::rejoin || type == FrameType::join_pages;
     if (!joins || header.length != JoinHello::kBytes) return FirstFrame::nonsense;
     if (static_cast<size_t>(n) < kJoinFrameBytes) return FirstFrame::part;
-    return type == FrameType::lane ? FirstFrame::lane : type == FrameType::rejoin ? FirstFrame::rejoin : FirstFrame::join_pages;
+    return type == FrameType::rejoin ? FirstFrame::rejoin : FirstFrame::join_pages;
 }
 
 Hello peek_hello(int socket) {
@@ -80,7 +80,6 @@ void Newcomers::look(int fd) {
         case FirstFrame::files:
         case FirstFrame::tls:
         case FirstFrame::long_hello:
-        case FirstFrame::lane:
         case FirstFrame::rejoin:
         case FirstFrame::join_pages: return ready_(leave(place), first);
         case FirstFrame::nonsense: leave(place);

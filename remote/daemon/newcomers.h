@@ -1,4 +1,4 @@
-// Connections to the node that have not said yet what they are: a job's link begins with a hello, a lane, and a link that
+// Connections to the node that have not said yet what they are: a job's link begins with a hello, and a link that
 // goes on, with a frame that names its session. Only looked at, never read, so that a link's hello stays for its worker.
 //
 // Whoever connects may say nothing, or garbage: there are few of them at a time, for a short time, and none is waited
@@ -17,9 +17,8 @@ constexpr size_t kMaxHelloBytes = 16 << 10;
 
 enum class FirstFrame {
     nothing,      // yet
-    part,         // of something that may become one of the next four
+    part,         // of something that may become one of the next three
     hello,        // all of it is there
-    lane,         // likewise
     rejoin,       // likewise
     join_pages,   // likewise
     files,        // the preface of a mount's connection
@@ -30,7 +29,7 @@ enum class FirstFrame {
 FirstFrame peek_first_frame(int socket);
 // Of a connection whose first frame is a hello. It is empty if that makes no sense, which the worker will say.
 Hello peek_hello(int socket);
-// Reads what peek_first_frame called a lane, to rejoin or to join, and not a byte more.
+// Reads what peek_first_frame called to rejoin or to join, and not a byte more.
 Result<JoinHello> read_join_hello(int socket);
 
 class Newcomers {

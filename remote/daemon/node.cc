@@ -343,7 +343,7 @@ void Node::on_connection() {
 // True: the connection has been dealt with.
 bool Node::refuses_plain(UniqueFd& socket) {
     if (options_.insecure) return false;
-    // The owner of a closed connection cannot be found, as with a lane whose process has ended meanwhile.
+    // The owner of a closed connection cannot be found.
     if (has_hung_up(socket.get())) return true;
     auto fine = gate_ && !is_local_connection(socket.get())
                     ? fail("it serves only the members of its cluster; run `omxsup cluster add` for this machine")
@@ -420,13 +420,13 @@ const Session* Node::session_with(const SessionToken& token) const {
     return its == sessions_.end() ? nullptr : &its->second;
 }
 
-// Whatever is wrong with it: the connection is closed, and home goes on without a lane, or tries once more to go on with
+// Whatever is wrong with it: the connection is closed, and home does without it, or tries once more to go on with
 // its link. Only when there is nothing to go on with it must know that.
 void Node::join_session(UniqueFd socket, FirstFrame first) {
     auto hello = read_join_hello(socket.get());
     if (!hello || !agreed_version(hello->version)) return;
     bool is_link = first == FirstFrame::rejoin;
-    auto as = is_link ? Joins::link : first == FirstFrame::lane ? Joins::lane : Joins::pages_in;
+    auto as = is_link ? Joins::link : Joins::pages_in;
     auto s = session_with(hello->token);
     // An encrypted link's token is no secret. Its worker checks a rejoin itself, and takes no plain connection.
     if (s && (s->member ? !is_link : gate_ && refuses_plain(socket))) return;
@@ -562,11 +562,10 @@ int node_main(const NodeOptions& given) {
     return kOurFailure;
 }
 
-int embedded_node(int socket, int side_door, const NodeOptions& options) {
+int embedded_node(int socket, const NodeOptions& options) {
     if (!die_with_parent(getppid())) return 1;
     // The peer is our parent: no need to ask who it is.
-    return run_session({.socket = UniqueFd(socket), .door = {}, .cache = {}, .side_door = UniqueFd(side_door),
-                        .token = {}, .news = {}}, options);
+    return run_session({.socket = UniqueFd(socket), .door = {}, .cache = {}, .side_door = {}, .token = {}, .news = {}}, options);
 }
 
 }  // namespace omx

@@ -40,7 +40,7 @@ struct NodeOptions {
     int guest_nice = 0;                        // the least nice value of a guest
     bool system = false;                       // it is the machine's system service
     bool all_cpus = false;                     // guests see real CPU numbers, even those that their home doesn't have
-    std::string lanes = "auto";                // off; none: islands without lanes; always: also for guests that make few calls (tests)
+    std::string lanes = "auto";                // off: no islands; always: call sites are rewritten at their first use (tests)
     unsigned patience_s = kPatienceSeconds;
     unsigned orphan_seconds = 86400;           // for so long it keeps the guests of a home that has gone silent
     bool writes_log = false;                   // to node_log_path()
@@ -59,8 +59,7 @@ struct NodeOptions {
 int node_main(const NodeOptions&);
 
 // One session on an already connected stream socket, for `omxsup run --local-node`: the same sandbox, the same worker.
-// There is no file cache beyond what every worker remembers for itself. Lanes come over `side_door`, as there is no
-// address to connect to. Called in a forked child that has nothing else to do; returns the status to exit with.
-int embedded_node(int socket, int side_door, const NodeOptions&);
+// There is no file cache beyond what every worker remembers for itself.
+int embedded_node(int socket, const NodeOptions&);
 
 }  // namespace omx

@@ -189,8 +189,7 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estat
     worker_setup.patience_s = options.patience_s;
     worker_setup.grace = guests_grace(*home);
     worker_setup.orphan_time = std::chrono::seconds(options.orphan_seconds);
-    // A guest holds no key, and a lane would carry the data of exported files home.
-    worker_setup.lanes = (link.key() || ours.features.has(Feature::exports)) && options.lanes != "off" ? "none" : options.lanes;
+    worker_setup.lanes = options.lanes;
     worker_setup.tasks = setup.tasks;
     auto owner = worker_setup.owner = setup.news ? fmt::format("user {}@{}", home->uid, home->host) : "";
     ours.cpus = static_cast<uint32_t>(worker_setup.scheduling->usable_cpus());

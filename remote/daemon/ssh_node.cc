@@ -29,7 +29,7 @@ constexpr int kSshNodeFailure = 125, kConnectMs = 5000;
     dup2(starter, kStarter);
     close_range(kStarter + 1, ~0U, 0);
     if (chdir("/") != 0) _exit(kSshNodeFailure);
-    _exit(node_main({.listen = address, .max_jobs = 1, .lanes = "none", .given = {"max-jobs"}, .starter = kStarter}));
+    _exit(node_main({.listen = address, .max_jobs = 1, .given = {"max-jobs"}, .starter = kStarter}));
 }
 
 // The node waits for its job as long as the returned descriptor is open.

@@ -29,11 +29,6 @@ bool opens_to_write(const GuestCall& call) {
            (call.nr == SYS_creat || (call.args[call.nr == SYS_openat ? 2 : 1] & O_ACCMODE) != O_RDONLY);
 }
 
-bool is_better_forwarded(const WorkerSetup& setup, const GuestProcess& p, uint64_t bytes) {
-    bool may_get_lane = setup.lanes != "none" && p.lane.has_island && p.lane.alone && p.threads.size() == 1;
-    return bytes > kMaxTransferBytes || (may_get_lane && p.lane.home.favours_forwarding(bytes));
-}
-
 GuestCall as_positional_write(GuestCall call, int64_t offset) {
     call.nr = call.nr == SYS_write ? SYS_pwrite64 : SYS_pwritev;
     call.args[3] = static_cast<uint64_t>(offset), call.args[4] = 0;
@@ -63,11 +58,10 @@ Delegations::Delegations(const WorkerSetup& setup, Loop& loop, Link& link, Guest
     link.lead_each_by(FrameType::delegation, [this] { return outbox_.take(); });
 }
 
-// Calls on a lane bypass the worker, and would overtake its messages.
 bool Delegations::may_delegate_to(const Process& p) const {
     if (auto table = tables_.find(p.pid); table != tables_.end() && table->second.watches_files) return false;
     return setup_.features.bits && p.stage == Process::Stage::running && !p.homing && !p.arrival && !p.frozen &&
-           !p.killed && p.lane.state != GuestLane::State::on && p.open.use_count() == 1;
+           !p.killed && p.open.use_count() == 1;
 }
 
 Delegation* Delegations::find(Id id) {
@@ -116,7 +110,7 @@ CallOutcome Delegations::attempt(Delegation& held, Thread& t, const GuestCall& c
     if (call.nr == SYS_lseek) return reader_.seek(held, static_cast<int64_t>(call.args[1]), call.args[2]);
     if (sets_attributes(call.nr)) return writer_.set_attributes(held, t, call);
     auto transfer = GuestTransfer::of(t, call);
-    if (!transfer || is_better_forwarded(setup_, *t.process, transfer->bytes)) return {};
+    if (!transfer) return {};
     return transfer->writes ? writer_.write(held, t, *transfer) : reader_.read(held, t, *transfer);
 }
 
@@ -129,7 +123,6 @@ void Delegations::answer(Thread& t, const GuestCall& call, int64_t result) {
     if (call.nr == SYS_pread64) history.next_offset = call.args[3] + call.args[2];
     hooks_.drop_ahead(p);  // Another thread may have opened a file while this one waited.
     one_way_.count_lookups(call.nr);
-    p.lane.cool();
     t.made_again = {};
     p.listener->answer(call.notification, result);
 }
@@ -337,10 +330,9 @@ void Delegations::ask(Thread& t) {
         outbox_.add(WantPipe{t.tid, fd, Clock::now().time_since_epoch().count()});
     if (call.nr == SYS_pread64)
         reads_on = std::exchange(history.next_offset, call.args[3] + call.args[2]) == call.args[3] && call.args[3];
-    if (!history.asks.is_due() || is_better_forwarded(setup_, p, call.args[2])) return;
+    if (!history.asks.is_due() || call.args[2] > kMaxTransferBytes) return;
     // Processes that share memory are frozen together, and one's held output could wait for another to read.
-    want.streams =
-        use.kind == Use::writes && history.forwarded >= DescriptorHistory::kCallsBeforeCredit && hooks_.is_alone(p);
+    want.streams = use.kind == Use::writes && history.forwarded >= DescriptorHistory::kCallsBeforeCredit && is_alone(p);
     if (reads_on) want.ahead_bytes = history.next_ahead_bytes();
     outbox_.add(want);
 }
@@ -348,7 +340,6 @@ void Delegations::ask(Thread& t) {
 bool Delegations::on_reply(Thread& t, const GuestCall& call, const ReplyHead& head) {
     if (auto detour = detours_.extract(call.id)) return end_detour(t, std::move(detour.mapped()), head), true;
     auto& p = *t.process;
-    p.lane.home.note_round_trip(Clock::now() - call.since);
     auto use = DescriptorUse::of(call.nr, call.args);
     if (use.transfers()) pipes_.on_reply(p.pid, descriptor_of(call));
     if (use.transfers() && head.result == -EBADF && !find(p.pid, use.fds[0]))
@@ -452,7 +443,6 @@ void Delegations::take(const PipeOffer& offer) {
     bool is_possible = true;
     for (const auto& end : offer.ends) {
         auto* p = guests_.process(end.pid);
-        if (p) hooks_.avoid_lane(*p);
         is_possible &= p && may_delegate_to(*p) && tables_[end.pid].changed.time_since_epoch().count() < offer.asked;
     }
     if (!is_possible || !pipes_.accept(offer)) {

@@ -22,8 +22,6 @@ public:
         std::function<void(Thread&, const GuestCall&)> forward;
         std::function<void(Process&)> drop_ahead;
         std::function<void(Process&)> tell_stores;  // Those to shared mappings, which must precede a write.
-        std::function<bool(Process&)> is_alone;
-        std::function<void(Process&)> avoid_lane;
         std::function<void(Thread&, const GuestCall&)> restart;
     };
     Delegations(const WorkerSetup&, Loop&, Link&, Guests&, OneWayCalls&, Hooks);

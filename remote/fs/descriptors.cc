@@ -39,7 +39,7 @@ void note_descriptors(Guests& guests, GuestThread& t, uint32_t nr, const CallArg
 void follow_numbers(Guests& guests, GuestThread& t, const GuestCall& call, int64_t result) {
     if (!opens_or_closes(call.nr)) return;
     auto& p = *t.process;
-    bool sees_all_in_order = p.free_numbers.answered() && p.lane.state != GuestLane::State::on && p.open.use_count() == 1 &&
+    bool sees_all_in_order = p.free_numbers.answered() && p.open.use_count() == 1 &&
                              !others_change_numbers(guests, t);
     if (!sees_all_in_order) p.free_numbers = {};
     else if (call.nr == SYS_close) p.free_numbers.closed(static_cast<int>(call.args[0]));
@@ -48,7 +48,7 @@ void follow_numbers(Guests& guests, GuestThread& t, const GuestCall& call, int64
 
 // Of a table that this process has alone: home has a deputy for each process, and they go by no common order.
 static bool may_tell_descriptors(const GuestProcess& p) {
-    return p.may_tell && !p.homing && !p.frozen && p.lane.state != GuestLane::State::on && p.open.use_count() == 1;
+    return p.may_tell && !p.homing && !p.frozen && p.open.use_count() == 1;
 }
 
 // False: home has to be asked.
@@ -75,7 +75,6 @@ void follow_descriptors(GuestThread& t, const GuestCall& call, int64_t result) {
     auto& p = *t.process;
     auto& open = *p.open;
     release_installed(t, call);
-    if (p.lane.state == GuestLane::State::on) return;      // we don't see what it closes
     auto number = static_cast<int>(call.args[0]), made = static_cast<int>(result);
     auto like = [&](int copy) { open.contains(number) ? void(open.insert(copy)) : void(open.erase(copy)); };
     switch (call.nr) {

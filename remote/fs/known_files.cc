@@ -64,15 +64,14 @@ void MetadataCache::forget_known_files(const ToldDirectory& told) {
 // False: home has to be asked.
 bool MetadataCache::opens_known_file(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
-    bool opens = nr == SYS_openat || nr == SYS_open, apart = p.lane.alone && !p.lane.may_share && !p.lender.value;
+    bool opens = nr == SYS_openat || nr == SYS_open, apart = p.alone && !p.may_share && !p.lender.value;
     auto known = opens ? known_files_.find(std::exchange(found_file_, {})) : known_files_.end();
     auto free = p.free_numbers.lowest();
-    if (known == known_files_.end() || !free || !apart || !t.may_run_ahead() || p.lane.state == GuestLane::State::on) return false;
+    if (known == known_files_.end() || !free || !apart || !t.may_run_ahead()) return false;
     uint64_t path = args[nr == SYS_openat], flags = args[nr == SYS_openat ? 2 : 1];
     auto told = FileAhead::decode(View(known->second));
     if (!told || !told->holds_for(flags) || (told->lib && !contents_.known(told->lib->file))) return false;
     if ((told->lib && p.threads.size() > 1) || others_change_numbers(guests_, t)) return false;
-    p.lane.cool();
     auto number = *free;
     // As home's deputy is to know it, by the path that it was promised at.
     OneWayCall call{t.tid, SYS_openat, {static_cast<uint64_t>(AT_FDCWD), path, flags, 0, 0, static_cast<uint64_t>(number)}};

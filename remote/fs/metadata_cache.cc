@@ -77,7 +77,6 @@ bool MetadataCache::looked_up_here(Thread& t, uint64_t notification, uint32_t nr
     if (!result) return false;
     OMX_DEBUG("{}: {} = {}, by names that are known", t.tid.value, call_name(nr), *result);
     one_way_.count_lookups(nr);
-    t.process->lane.cool();
     let_look(t);
     if (t.site_to_rewrite) interrupt(t);      // at the stop its site is rewritten
     t.process->listener->answer(notification, *result);
@@ -87,25 +86,25 @@ bool MetadataCache::looked_up_here(Thread& t, uint64_t notification, uint32_t nr
 // Who asks again and again finds it by itself from now on: that we are asked takes ten times as long as to look.
 void MetadataCache::let_look(Thread& t) {
     auto& p = *t.process;
-    if (!board_.is_shown() || !p.lane.has_island || !p.lane.alone || p.threads.size() != 1 || p.homing) return;
-    hooks_.heat_site(t, 1);
-    if (p.lane.looks_up || (!t.site_to_rewrite && !is_on_island(t.call_site))) return;
-    p.lane.looks_up = true;
-    if (!hooks_.tell_island(p)) p.lane.looks_up = false;
+    if (!board_.is_shown() || !p.island.is_mapped || !p.alone || p.threads.size() != 1 || p.homing) return;
+    hooks_.heat_site(t);
+    if (p.island.looks_up || (!t.site_to_rewrite && !is_on_island(t.call_site))) return;
+    p.island.looks_up = true;
+    if (!hooks_.tell_island(p)) p.island.looks_up = false;
 }
 
 // It may be elsewhere, or somebody else, from now on; or what lies around it is.
 void MetadataCache::names_change_for(Process& p) {
     p.names_from.reset();
-    if (std::exchange(p.lane.looks_up, false)) hooks_.tell_island(p);
+    if (std::exchange(p.island.looks_up, false)) hooks_.tell_island(p);
 }
 
 // What it has found by itself, for the statistics.
 void MetadataCache::count_looks(Process& p) {
     constexpr std::array<uint32_t, OMX_LOOKS> asked_by{SYS_readlink, SYS_access, SYS_newfstatat, SYS_openat};
-    constexpr uint64_t at = OMX_ISLAND_DATA + offsetof(omx_lane, looked_up);
+    constexpr uint64_t at = OMX_ISLAND_DATA + offsetof(omx_island_data, looked_up);
     std::array<uint32_t, OMX_LOOKS> looked{};
-    if (p.lane.sites.empty()) return;
+    if (p.island.sites.empty()) return;
     p.memory.through(HomeTid(p.pid.value));
     if (!read_object(p.memory, at, looked) || looked == decltype(looked){}) return;
     for (size_t i = 0; i < looked.size(); i++)

@@ -20,7 +20,7 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
     struct Hooks {
-        std::function<void(Thread&, unsigned calls)> heat_site;
+        std::function<void(Thread&)> heat_site;
         std::function<void(Thread&, const GuestCall&, const Reply&)> note_ahead;
         std::function<bool(Process&)> tell_island;
     };

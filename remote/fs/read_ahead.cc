@@ -26,7 +26,6 @@ namespace omx {
 namespace {
 
 constexpr std::chrono::milliseconds kHoldsFor{5};
-constexpr unsigned kOpensToLook = 8;
 
 // Of a mapping that can't tell the file from its content, and that home would allow whoever may read it.
 bool is_plain_mapping(const CallArgs& args, bool executable) {
@@ -66,13 +65,13 @@ void ReadAhead::note_ahead(Thread& t, const GuestCall& call, const Reply& reply)
     if (reply.attachment.empty()) return;
     auto told = FileAhead::decode(reply.attachment);
     if (!told) return session_.link_ended(told.error());
-    if (p.lane.may_share && ++p.lane.opened % kOpensToLook == 0) hooks_.is_alone(p);           // a shell forks more than it opens
+    if (p.may_share) is_alone(p);           // a shell forks more than it opens
     p.may_tell = true;
     auto open_flags = call.args[call.nr == SYS_openat ? 2 : 1];
     bool only_reads = !reads && told->plain && FileAhead::reads_only(open_flags);
-    if (only_reads && p.lane.state != GuestLane::State::on) p.open->insert(static_cast<int>(reply.head.result));
+    if (only_reads) p.open->insert(static_cast<int>(reply.head.result));
     if (!reads) metadata_.note_known_file(*told, reply.attachment);
-    bool knows_no_better = p.lane.alone && !p.lane.may_share && !p.lender.value;
+    bool knows_no_better = p.alone && !p.may_share && !p.lender.value;
     if (told->lib && (!knows_no_better || p.threads.size() > 1)) {            // another thread may use its number
         contents_.not_wanted(told->lib->file);
         told->lib.reset();
@@ -132,7 +131,6 @@ void ReadAhead::close_ahead(Process& p, uint64_t notification) {
     auto& a = *p.ahead;
     p.free_numbers.closed(a.number);
     p.open->erase(a.number);
-    if (!p.lane.home.is_near()) p.lane.cool();
     a.untold = 0, a.flags = a.flags_at_home, a.list_goes_on.reset();
     one_way_.tell_later({a.tid, SYS_close, {static_cast<uint64_t>(a.number)}});
     if (p.installed->contains(a.number)) p.closed_there.insert(a.number);
@@ -146,7 +144,7 @@ bool ReadAhead::answered_ahead(Thread& t, uint64_t notification, uint32_t nr, co
     if (!p.ahead) return false;
     auto& a = *p.ahead;
     if (t.tid != a.tid && is_no_news(nr) && static_cast<int>(args[0]) != a.number) return false;
-    bool holds = t.tid == a.tid && std::chrono::steady_clock::now() < a.until && p.lane.state != GuestLane::State::on && !p.frozen;
+    bool holds = t.tid == a.tid && std::chrono::steady_clock::now() < a.until && !p.frozen;
     auto its = nr == SYS_mmap ? 4 : nr == SYS_epoll_ctl ? 2 : 0;
     if (!holds || static_cast<int>(args[its]) != a.number) return drop_ahead(p), false;
     p.memory.through(t.tid);
@@ -188,7 +186,7 @@ static std::optional<int64_t> known_ahead(GuestProcess& p, uint32_t nr, const Ca
         case SYS_fcntl: return flags_ahead(a, args);
         case SYS_epoll_ctl: {                        // Go asks that of every file; the kernel looks at the event first
             std::array<std::byte, 12> event;
-            bool refused = args[1] == EPOLL_CTL_ADD && static_cast<int>(args[0]) == p.lane.epoll && a.plain;
+            bool refused = args[1] == EPOLL_CTL_ADD && static_cast<int>(args[0]) == p.epoll && a.plain;
             return refused && p.memory.read(GuestAddr(args[3]), event) == event.size() ? std::optional<int64_t>(-EPERM) : std::nullopt;
         }
         case SYS_getdents64: return listed_ahead(p, args);
@@ -255,7 +253,6 @@ bool ReadAhead::install_library(Process& p, uint64_t notification) {
     if (!l.content) contents_.want(l.file, [&](Result<SharedFd> content) { l.content = *content; });
     if (!p.listener->install(notification, l.content->get(), number)) return false;
     p.installed->insert(number), p.closed_there.erase(number);
-    hooks_.turn_lane_off(p);
     return l.installed = true;
 }
 

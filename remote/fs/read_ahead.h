@@ -16,13 +16,8 @@ class ReadAhead {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
-    struct Hooks {
-        std::function<bool(Process&)> is_alone;
-        std::function<void(Process&)> turn_lane_off;
-    };
-
-    ReadAhead(Contents& contents, HomeSession& session, OneWayCalls& one_way, MetadataCache& metadata, Hooks hooks)
-        : contents_(contents), session_(session), one_way_(one_way), metadata_(metadata), hooks_(std::move(hooks)) {}
+    ReadAhead(Contents& contents, HomeSession& session, OneWayCalls& one_way, MetadataCache& metadata)
+        : contents_(contents), session_(session), one_way_(one_way), metadata_(metadata) {}
 
     void join(GuestRegistry&);
     void note_ahead(Thread&, const GuestCall&, const Reply&);
@@ -43,7 +38,6 @@ private:
     HomeSession& session_;
     OneWayCalls& one_way_;
     MetadataCache& metadata_;
-    Hooks hooks_;
 };
 
 // Whether home is making a call for another thread that may open or close a descriptor.

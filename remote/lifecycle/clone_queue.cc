@@ -299,12 +299,12 @@ void CloneQueue::finish_clone_if_ready() {
         bool same_table = parent.threads.size() == 1;
         p.open = c.args.flags & CLONE_FILES ? parent.open : std::make_shared<std::set<int>>(same_table ? *parent.open : std::set<int>());
         bool apart = !(c.args.flags & (CLONE_VM | CLONE_FILES));
-        p.lane = parent.lane.of_child(apart);
-        parent.lane.may_share = true;
+        p.island = parent.island.of_child(), p.alone = apart;
+        parent.may_share = p.may_share = true;
         p.may_tell = parent.may_tell;
         if (c.flags & CLONE_FS) metadata_.names_change_for(parent);           // each may change what the other sees
         if (!(c.flags & kNamespacesOfHome)) p.names_from = parent.names_from, p.ids = parent.ids;
-        if (!apart && !(c.args.flags & CLONE_VFORK)) parent.lane.alone = false;
+        if (!apart && !(c.args.flags & CLONE_VFORK)) parent.alone = false;
         p.memory.remote_file = parent.memory.remote_file, p.memory.remote_device = parent.memory.remote_device;
     }
     // Both go on as if the call had been made as it was written: libc keeps values in the argument registers.

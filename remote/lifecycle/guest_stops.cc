@@ -76,7 +76,6 @@ void GuestStops::on_stop(Thread& t, int status) {
 void GuestStops::on_trace_stop(Thread& t) {
     if (!t.process->listener) return restorer_.on_stub_exec_stop(t);
     read_ahead_.drop_ahead(*t.process);
-    forget_files(*t.process);
     if (!tracee::registers(t.tid, t.at_stop)) return;
     auto nr = static_cast<uint32_t>(t.at_stop.orig_rax);
     OMX_DEBUG("{}: {} held", t.tid.value, call_name(nr));

@@ -39,7 +39,7 @@ bool CloneQueue::needs_no_stop(const Thread& caller, const Clone& c) const {
     auto& p = *caller.process;
     constexpr uint64_t seen = CLONE_PIDFD | CLONE_PTRACE | CLONE_UNTRACED;
     if (setup_.uses_stops) return false;                  // each of its trapped calls needs a tracer then
-    auto& gates = p.lane.gates;
+    auto& gates = p.island.gates;
     if (!gates.built.empty() && !gates.makers.contains(caller.at_stop.rip)) return false;          // might begin by a gate
     return (c.flags & kOfLibraries) == kOfLibraries && !(c.flags & seen) && c.blocks_all && !c.rewritten && !p.homing &&
            !p.frozen && !source_.has_next_program(p.pid) &&               // the kernel lets nobody trace who executes a program

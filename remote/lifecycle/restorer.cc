@@ -300,7 +300,7 @@ Status Restorer::hand_plan(Process& p, Restore& r, uint64_t notification) {
                   .traps_cpuid = setup_.cpu.traps_cpuid()};
     p.folds_cpus = setup_.numbering && !setup_.numbering->needs_real_numbers(r.image, files);
     if (r.arrives && !p.folds_cpus && !setup_.scheduling->can_confine()) return fail(std::string(kNeedsRealCpuNumbers));
-    if (fast_path_.is_on()) own.island_code = fast_path_.island_code();
+    own.island_code = fast_path_.island_code();
     // Who runs while its memory is half there (intake.cc) can't have an rseq area: the kernel would follow the pointer in it.
     auto& rseq = r.image.threads.front().rseq;
     auto its = std::exchange(rseq, reads_its_pages(r) || p.folds_cpus ? 0 : rseq);
@@ -365,9 +365,9 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     p.core = r.image.core;
     note_handlers(p, r.image);
     p.lender = HomePid(), p.by_default.reset();
-    p.lane.has_island = r.plan->has_island;
+    p.island.is_mapped = r.plan->has_island;
     // See map_shared.
-    p.lane.alone &= std::ranges::none_of(
+    p.alone &= std::ranges::none_of(
         r.image.files, [&](auto& f) { return f.device == 0 || is_remote(f) || shared_copies_.find(f.handle); });
     p.ours = std::move(r.plan->ours), p.system_call = r.plan->system_call, p.scratch = r.plan->scratch,
     p.clocks = r.plan->clocks, p.vdsos = r.plan->vdsos;

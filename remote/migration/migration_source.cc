@@ -254,13 +254,14 @@ void MigrationSource::join_homing(Process& parent, Process& child) {
         if (auto p = guests_.process(pid); p && p->homing) p->homing->with = all;
 }
 
-// Instead of going on from a stop. A signal that was to be delivered goes home with it. Whose call has left over a lane has
-// to hear its answer first: the island asks for the worker then. Of what home has made its half, ours is made first.
+// Instead of going on from a stop. A signal that was to be delivered goes home with it.
+// Of what home has made its half, ours is made first.
 void MigrationSource::rest(Thread& t, Resume how) {
-    if (clones_.has_to_clone(t) || has_pending_remote_fault(t) || (t.process->lane.has_island && leave_island(t) == IslandMove::wait)) {
+    if (clones_.has_to_clone(t) || has_pending_remote_fault(t)) {
         tracee::request(PTRACE_CONT, t.tid);
         return;
     }
+    leave_island(t);
     siginfo_t info{};
     user_regs_struct regs;
     bool comes = how.signal && tracee::signal_info(t.tid, info);
@@ -406,14 +407,14 @@ static std::vector<AddressRange> not_missed(const GuestProcess& p) {
     std::vector<AddressRange> ranges;
     for (auto& r : p.ours)
         if (leads_to(r, p.system_call) || leads_to(r, p.clocks) ||
-            (leads_to(r, OMX_ISLAND_BASE) && !p.lane.handlers_return_to_it))
+            (leads_to(r, OMX_ISLAND_BASE) && !p.island.handlers_return_to_it))
             ranges.push_back(r);
     return ranges;
 }
 
 // What was rewritten becomes what it was: a frame on the guest's stack may still lead into the island, new calls don't.
 static void put_sites_back(GuestProcess& p) {
-    auto& sites = p.lane.sites;
+    auto& sites = p.island.sites;
     p.memory.through(HomeTid(*p.threads.begin()));
     for (unsigned i = 0; i < sites.size(); i++) {
         std::array<std::byte, OMX_SITE_BYTES> original{std::byte{0x0f}, std::byte{0x05}};
@@ -486,7 +487,6 @@ void MigrationSource::collect_pending(Process& p, Image& image) {
     };
     for (pid_t tid : p.threads) {                      // in the order in which they would be handled
         auto& t = *guests_.thread(HomeTid(tid));
-        for (auto& s : t.held_back) image.pending.push_back(s);
         for (auto& s : t.undelivered) image.pending.push_back(s);
         for (auto& info : queued_signals(t.tid, SignalQueue::of_thread)) add(t.tid, info);
     }

@@ -101,7 +101,7 @@ bool can_make_userfault(const GuestThread& t) {
     auto& p = *t.process;
     user_regs_struct regs;
     if (!p.going_ahead || !p.going_ahead->to_be_watched || p.homing || p.frozen || p.landing) return false;
-    if (t.call.is_pending() || t.lent_moment || t.lane_exit || t.exiting || t.content_wanted || !p.system_call) return false;
+    if (t.call.is_pending() || t.lent_moment || t.exiting || t.content_wanted || !p.system_call) return false;
     return tracee::registers(t.tid, regs) && !in_island(regs);
 }
 

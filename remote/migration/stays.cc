@@ -44,8 +44,7 @@ void MigrationSource::on_stays(const KillFrame& frame) {
     const std::vector resting(p->threads.begin(), p->threads.end());
     stays_behind(*p, then.has_value());
     bool frozen = std::exchange(p->frozen, p->frozen || then);     // not an instruction of it may run before it is home
-    // A handler may still return into the island as it was: no lane makes use of it again.
-    if (p->lane.has_island) p->lane.state = GuestLane::State::asked;
+    p->island.is_retired = p->island.handlers_return_to_it;
     for (pid_t tid : resting) {
         auto& t = *guests_.thread(HomeTid(tid));
         forwarder_.call_over(t);

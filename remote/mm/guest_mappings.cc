@@ -63,7 +63,6 @@ void GuestMappings::install_and_proceed(HomeTid tid, const GuestCall& call, Resu
     }
     p.installed->insert(number);
     p.closed_there.erase(number);
-    fast_path_.turn_lane_off(p);                                                       // from now on we must see its closes
     p.listener->proceed(call.notification);
 }
 

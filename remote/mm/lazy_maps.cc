@@ -57,7 +57,6 @@ void GuestMappings::map_lazily(Thread& t, const GuestCall& call, const FileKey& 
     auto file = lazy_files_.open(key);
     forwarder_.call_over(t);
     if (!file) return forwarder_.lose(p, call.nr, call.args, file.error().what);
-    fast_path_.turn_lane_off(p);                                                    // as for every installed file
     t.lazy_mapping = {.args = call.args, .file = std::move(*file)};
     interrupt(t);
     p.listener->answer(call.notification, -abi::kErestartNoIntr);

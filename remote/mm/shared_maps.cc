@@ -54,7 +54,7 @@ void GuestMappings::map_shared(Thread& t, const GuestCall& call, const FileKey& 
     auto& p = *t.process;
     OMX_DEBUG("{}: maps shared file {}, {} bytes", t.tid.value, key.handle, key.bytes);
     // Its calls must come behind what it has written, which we tell.
-    p.lane.alone = false;
+    p.alone = false;
     t.maps_shared = key.handle;
     shared_copies_.when_filled(key.handle, [this, tid = t.tid, call, content = grant.writable ? (*file)->memfd : (*file)->reader] {
         auto thread = guests_.thread(tid);
@@ -75,7 +75,7 @@ void GuestMappings::tell_shared(uint32_t nr) {
 }
 
 void GuestMappings::tell_stores(Process& p, uint32_t nr, const CallArgs& args) {
-    if (shared_copies_.has_large() && !reveals_no_stores(nr, args) && !fast_path_.is_alone(p) && !tell_large()) {
+    if (shared_copies_.has_large() && !reveals_no_stores(nr, args) && !is_alone(p) && !tell_large()) {
         is_too_costly_ = true;
         tick_for_shared(kSoonestMs);
     }
@@ -119,7 +119,7 @@ void GuestMappings::look_for_done() {
 void GuestMappings::let_go_of_shared(Process& p) {
     if (shared_copies_.empty()) return;
     for (pid_t tid : p.threads) guests_.thread(HomeTid(tid))->maps_shared = 0;
-    if (!p.lane.alone || p.lane.may_share) shared_copies_.tell_large();
+    if (!p.alone || p.may_share) shared_copies_.tell_large();
     shared_copies_.tell();
     look_for_done();
 }

@@ -62,4 +62,10 @@ void interrupt(const GuestThread& t) {
     tracee::interrupt(t.tid);
 }
 
+bool is_alone(GuestProcess& p) {
+    if (std::exchange(p.may_share, false) && !shared_memory_of(p.pid).empty()) p.alone = false;
+    if (p.memory.remote_file) p.alone = false;
+    return p.alone;
+}
+
 }  // namespace omx

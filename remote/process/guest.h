@@ -13,7 +13,7 @@
 #include "remote/base/guest_clocks.h"
 #include "remote/process/guest_process_memory.h"
 #include "remote/process/ahead.h"
-#include "remote/process/lane.h"
+#include "remote/process/guest_island.h"
 #include "remote/process/long_transfers.h"
 #include "remote/peers/neighbours.h"
 #include "remote/process/overtaken_write.h"
@@ -98,8 +98,6 @@ struct GuestThread {
     uint64_t site_to_rewrite = 0;                // at its next stop: see fast_path.cc
     uint64_t made_by = 0;                        // behind the clone that made it, until its first call
     bool builds_gates = false;                   // at its next stop: see signal_masks.cc
-    std::optional<LaneExit> lane_exit;           // it has asked to be seen to on its way out of the island
-    std::deque<PendingSignal> held_back;         // signals that came while its call was on its lane
     std::optional<MaskedCall> masked_call;       // what it was before it was turned into rt_sigsuspend
     uint64_t mask = 0, mask_at_home = 0;         // blocked signals here, and as home was told
     bool more_signals = false;                   // home blocks others until the one that it has sent has its handler: see pending.cc
@@ -146,7 +144,11 @@ struct GuestProcess {
     std::vector<AddressRange> ours;              // mapped in it, and nothing to the guest
     Vdsos vdsos;
     uint64_t system_call = 0, scratch = 0;       // an instruction there, and room for arguments
-    GuestLane lane;
+    GuestIsland island;
+    bool alone = true;                           // its memory and descriptor table are no other process's too
+    bool may_share = false;                      // anonymous memory, with a process that it has forked or that has forked it
+    int epoll = -1;
+    std::vector<Bytes> pongs;                    // home waits for these: held back until it has stopped for its signal
     std::unique_ptr<Ahead> ahead;
     FreeNumbers free_numbers;                    // see known_files.cc
     bool may_tell = false;                       // home needn't be asked for what it only has to know
@@ -200,6 +202,9 @@ struct GuestProcess {
 
 // Makes the thread stop before it runs any more of its own code.
 void interrupt(const GuestThread&);
+
+// Whether no other process shares memory with it. After a fork this reads its mappings.
+bool is_alone(GuestProcess&);
 
 class Guests {
 public:

@@ -55,12 +55,12 @@ Bytes gate(unsigned index, const MaskSite& site) {
     Assembler a(gate_address(index).value);
     if (site.constant) a.bytes({0x48, 0xbe}).word(site.constant->value);                // movabs $constant, %rsi
     else a.bytes({0x66, 0x2e, 0x0f, 0x1f, 0x84, 0, 0, 0, 0, 0});                        // nop
-    a.bytes({0x83, 0x3c, 0x25}).address(OMX_ISLAND_DATA + offsetof(omx_lane, gates_open)).bytes({0});   // cmpl $0, gates_open
+    a.bytes({0x83, 0x3c, 0x25}).address(OMX_ISLAND_DATA + offsetof(omx_island_data, gates_open)).bytes({0});   // cmpl $0, gates_open
     a.bytes({0x74, to(20, kFall)});                                                     // je   fall
     a.bytes({0x48, 0x85, 0xf6, 0x74, to(25, kFall)});                                   // test %rsi, %rsi; je fall
     a.bytes({0x83, 0xff, SIG_UNBLOCK, 0x74, to(30, kFall)});                            // cmp  $SIG_UNBLOCK, %edi; je fall
     a.bytes({0x48, 0x8b, 0x0e});                                                        // mov  (%rsi), %rcx
-    a.bytes({0x48, 0x3b, 0x0c, 0x25}).address(OMX_ISLAND_DATA + offsetof(omx_lane, gate_mask));   // cmp gate_mask, %rcx
+    a.bytes({0x48, 0x3b, 0x0c, 0x25}).address(OMX_ISLAND_DATA + offsetof(omx_island_data, gate_mask));   // cmp gate_mask, %rcx
     a.bytes({0x74, to(43, 53)});                                                        // je   call
     a.bytes({0x48, 0x0f, 0xba, 0xe9, kChangesIds - 1});                                 // bts  $32, %rcx
     a.bytes({0x48, 0xff, 0xc1, 0x75, to(53, kFall)});                                   // inc  %rcx; jne fall

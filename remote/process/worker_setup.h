@@ -25,11 +25,11 @@ struct WorkerSetup {
     std::optional<SchedulingHere> scheduling;
     bool uses_stops = false;                   // Trapped calls are ptrace stops (call_stops.h).
     bool has_daemon = false;                   // The daemon can be reached over side_door.
-    UniqueFd side_door;                        // Home's further connections arrive here: lanes, and a reconnected link.
+    UniqueFd side_door;                        // Home's further connections arrive here: a reconnected link, and pages.
     std::chrono::milliseconds grace{0};        // How long guests wait for home to reconnect.
     std::chrono::milliseconds orphan_time{0};  // The same if home has gone silent, as a sleeping laptop does.
     unsigned patience_s = kPatienceSeconds;
-    std::string lanes = "auto";  // auto, off, always
+    std::string lanes = "auto";  // When call sites are rewritten: auto, off, always.
     bool sync_wake_up = true, waitid = true, procmap_query = true, userfaultfd = true, lends_memory = true,
          precopy = true, rooms = true, write_tracking = true, load = true,
          quiet_clones = true;  // Each is used only if the kernel has it.

@@ -32,7 +32,6 @@ void HomeSession::link_broke(const Error& why) {
     broken_ = why;
     loop_.unwatch_readable(link_.fd());
     shutdown(link_.fd(), SHUT_RDWR);               // what failed may have been a call of ours, of which home would never learn
-    hooks_.end_lanes();
     if (!keeps) return;
     node_log(fmt::format("the home of {} is silent; its guests are suspended, and kept for {} s", setup_.owner, setup_.orphan_time.count() / 1000));
     hooks_.on_silence();
@@ -57,7 +56,7 @@ void HomeSession::resume(std::unique_ptr<Channel> channel, uint64_t frames_there
     loop_.unwatch_readable(link_.fd());
     auto goes_on = link_.resume(std::move(channel), frames_there, greeting);
     if (!goes_on) OMX_DEBUG("home can't go on: {}", goes_on.error().what);
-    else if (!std::exchange(broken_, std::nullopt)) hooks_.end_lanes();
+    else broken_.reset();
     if (!broken_) loop_.watch_readable(link_.fd(), [this] { hooks_.on_link(); });
     if (goes_on) hooks_.on_return();
 }

@@ -15,7 +15,6 @@ struct WorkerSetup;
 class HomeSession {
 public:
     struct Hooks {
-        std::function<void()> end_lanes;
         std::function<void()> on_link;
         std::function<void()> on_silence = [] {};
         std::function<void()> on_return = [] {};

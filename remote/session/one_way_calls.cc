@@ -10,15 +10,10 @@
 namespace omx {
 
 // What no call takes along. To set a timer, and to take it back, is an exit of a virtual machine each: so there is one
-// for many waits, and none to say that signals are here, which home needs to know only of a call. But calls over a lane
-// don't come by us.
+// for many waits, and none to say that signals are here, which home needs to know only of a call.
 void OneWayCalls::tell_in_time() {
     constexpr std::chrono::milliseconds kTellLater{1};  // Much longer than a running thread takes to reach its handler.
-    auto has_lane = [&](HomePid pid) {
-        auto p = guests_.process(pid);
-        return p && p->lane.state == GuestLane::State::on;
-    };
-    bool is_due = !calls_to_tell_.empty() || contents_.has_to_tell() || std::ranges::any_of(about_to_stop_, has_lane);
+    bool is_due = !calls_to_tell_.empty() || contents_.has_to_tell();
     if (is_due && !time_to_tell_.is_set() && !time_to_tell_.ring_in(kTellLater)) tell_the_rest();
 }
 
@@ -60,7 +55,7 @@ void OneWayCalls::tell_soon(const Process& p) {
 }
 
 void OneWayCalls::tell_signals_are_here(Process& p) {
-    for (auto& body : std::exchange(p.lane.pongs, {})) link_.send(FrameType::pong, 0, View(body));
+    for (auto& body : std::exchange(p.pongs, {})) link_.send(FrameType::pong, 0, View(body));
 }
 
 // For the statistics.

@@ -32,12 +32,12 @@ bool action_stays(GuestThread& t, const CallArgs& args) {
 }
 
 // Home's half of an action can't fail where ours doesn't, and who could know of it hears that behind home: so nobody waits for that.
-// But a lane's next call would be another way there, and SIGTRAP is no signal as others to a deputy.
+// But SIGTRAP is no signal as others to a deputy.
 bool SignalMasks::tells_action(Thread& t, const CallArgs& args) {
     auto& p = *t.process;
     auto signal = static_cast<int>(args[0]);
     bool is_plain = signal >= 1 && signal <= 64 && signal != SIGKILL && signal != SIGSTOP && signal != SIGTRAP && args[3] == sizeof(uint64_t);
-    if (!p.may_tell || !t.may_run_ahead() || !is_plain || !args[1] || p.lane.state == GuestLane::State::on || p.frozen) return false;
+    if (!p.may_tell || !t.may_run_ahead() || !is_plain || !args[1] || p.frozen) return false;
     SignalAction action;
     p.memory.through(t.tid);
     if (!read_object(p.memory, args[1], action) || !tell_action(t, signal, GuestAddr(args[1]))) return false;
@@ -88,7 +88,6 @@ void SignalMasks::use_up_handler(Thread& t, int signal, uint64_t stack) {
     };
     if (signal == SIGTRAP || std::ranges::any_of(p.threads, may_set_one) || TaskStatus(t.tid).mask("SigCgt") & bit(signal)) return;
     p.handlers.erase(signal);
-    fast_path_.turn_lane_off(p);
     used.action.handler = 0;
     GuestAddr at(stack - sizeof used.action);
     p.memory.through(t.tid);

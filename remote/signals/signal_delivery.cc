@@ -254,7 +254,7 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (signal == SIGBUS && remote_accesses_.on_bus_error(t, regs)) return;
     if (auto before = step_out_before_handler(t.tid, signal, regs, p.vdsos))
         return *before == kEnds ? void() : *before ? on_delivery(t, *before) : injector_.resume(t);
-    if (!p.lane.pongs.empty()) in_island(regs) ? void(interrupt(t)) : one_way_.tell_soon(p);
+    if (!p.pongs.empty()) one_way_.tell_soon(p);
     if (tracee::signal_info(t.tid, info))
         source = real_siginfo(p, info.si_code == SI_TKILL ? t.tid : HomeTid(), info);
     // It came when the kernel had begun to deliver the one before it, which has told how often the timer ran out.
@@ -271,7 +271,6 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     }
     if (island_holds_back(t, signal, info, regs)) return injector_.resume(t);
     read_ahead_.drop_ahead(p);
-    forget_files(p);                                 // not before: it may be reading one there
     if (needs_homes_cpu(t, signal, info)) {
         if (p.homing) source_.rest(t, {PTRACE_CONT, signal});
         return;
@@ -286,11 +285,10 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (source_.dies_at_home(t, info, from_home)) return;
     if (waits_again_for(info, regs) || begin_again_what_never_began(t, regs, info) || ends_what_it_met(t, regs, info))
         tracee::set_registers(t.tid, regs);
-    if (p.lane.has_island && !p.lane.handlers_return_to_it) p.lane.handlers_return_to_it = in_island(regs) || in_gates(regs.rip);
+    if (p.island.is_mapped && !p.island.handlers_return_to_it) p.island.handlers_return_to_it = in_island(regs) || in_gates(regs.rip);
     if (mask) {
         t.mask = *mask;
         masks_.weigh_gates(p);
-        if (t.mask != t.mask_at_home) fast_path_.turn_lane_off(p);            // as behind a step
         return injector_.resume(t, {PTRACE_CONT, signal});
     }
     // A step into a handler ends before its first instruction. Without one it might end behind a call and other stops, and kill.
@@ -374,7 +372,6 @@ void SignalDelivery::on_handler_entered(Thread& t, int signal) {
         else known->second.seen = entered;
     }
     masks_.weigh_gates(*t.process);
-    if (t.mask != t.mask_at_home) fast_path_.turn_lane_off(*t.process);       // its first call comes by us: tell_mask
     if (!t.more_signals || !masks_.asks_for_next_signal(t)) injector_.resume(t);
 }
 
@@ -445,7 +442,7 @@ void SignalDelivery::resume_after_fault(Thread& t, int signal, const user_regs_s
 
 // Our own PTRACE_INTERRUPT: for a freeze, or to make the kernel restart an interrupted call.
 void SignalDelivery::on_interrupted(Thread& t) {
-    if (t.process->lane.has_island) fast_path_.on_lane_stop(t);
+    fast_path_.on_stop(t);
     auto to_hand_back = std::exchange(t.to_hand_back, 0);
     if (t.process->homing) return source_.rest(t, {});
     if (to_hand_back && !t.process->frozen) return begin_handing_back(t, to_hand_back);

@@ -25,9 +25,9 @@ static bool handler_may_return_to(GuestProcess&, const user_regs_struct&, std::s
 // is told (F2).
 bool hides_from_signals(const GuestThread& t) { return is_a_librarys(t.mask); }
 
-// True: the node's kernel does this rt_sigprocmask alone. A lane's calls would not tell the mask.
+// True: the node's kernel does this rt_sigprocmask alone.
 bool mask_stays_here(GuestThread& t, const CallArgs& args) {
-    if (args[3] != sizeof(uint64_t) || t.process->lane.state == GuestLane::State::on) return false;
+    if (args[3] != sizeof(uint64_t)) return false;
     auto mask = mask_to_be(t, args);
     if (!mask || (*mask != t.mask_at_home && !is_a_librarys(*mask)) || (t.mask_at_home & ~*mask)) return false;
     t.mask = *mask;
@@ -75,7 +75,7 @@ constexpr size_t kMostStack = 1 << 20;
 
 // After each change.
 void SignalMasks::weigh_gates(Process& p) {
-    auto& gates = p.lane.gates;
+    auto& gates = p.island.gates;
     auto living = [&](pid_t tid) { return !guests_.thread(HomeTid(tid))->exiting; };
     auto one = std::ranges::find_if(p.threads, living);
     if (gates.built.empty() || one == p.threads.end()) return;
@@ -87,16 +87,16 @@ void SignalMasks::weigh_gates(Process& p) {
     // A process with a copy of this memory, or this very memory, would go through them, too.
     auto forks = clones_.forking_thread();
     auto shares = [&](auto& other) { return other.second.get() != &p && other.second->space == p.space; };
-    bool open = p.lane.state != GuestLane::State::on && std::ranges::all_of(p.threads, has_it) &&
+    bool open = std::ranges::all_of(p.threads, has_it) &&
                 !(forks && forks->process == &p) && std::ranges::none_of(guests_.processes(), shares);
     if (open == gates.open && (!open || mask == gates.mask)) return;
     struct { uint64_t mask, open; } told{mask, open};
     p.memory.through(HomeTid(*one));
-    if (write_object(p.memory, OMX_ISLAND_DATA + offsetof(omx_lane, gate_mask), told)) gates.open = open, gates.mask = mask;
+    if (write_object(p.memory, OMX_ISLAND_DATA + offsetof(omx_island_data, gate_mask), told)) gates.open = open, gates.mask = mask;
 }
 
 void note_first_call(GuestThread& t) {
-    auto& gates = t.process->lane.gates;
+    auto& gates = t.process->island.gates;
     gates.makers.insert(std::exchange(t.made_by, 0));
     gates.first.insert(t.call_site);
     gates.threads++;
@@ -105,9 +105,9 @@ void note_first_call(GuestThread& t) {
 // It has been let make an rt_sigprocmask that stays here.
 void SignalMasks::note_mask_call(Thread& t) {
     auto& p = *t.process;
-    auto& gates = p.lane.gates;
+    auto& gates = p.island.gates;
     weigh_gates(p);
-    if (!p.lane.has_island || gates.never || is_on_island(t.call_site) || gates.first.contains(t.call_site)) return;
+    if (!p.island.is_mapped || gates.never || is_on_island(t.call_site) || gates.first.contains(t.call_site)) return;
     if (p.lender.value) return;                          // its parent's memory, and its parent wouldn't know of them
     gates.seen.insert(t.call_site);
     if (gates.threads < (setup_.lanes == "always" ? 1 : kThreadsToGates) || guests_.living(p) != 1) return;
@@ -118,7 +118,7 @@ void SignalMasks::note_mask_call(Thread& t) {
 // Its thread stands behind such a call, in a stop; nothing else runs there.
 void SignalMasks::build_gates(Thread& t) {
     auto& p = *t.process;
-    auto& gates = p.lane.gates;
+    auto& gates = p.island.gates;
     user_regs_struct regs;
     if (guests_.living(p) != 1 || !tracee::registers(t.tid, regs) || regs.rip != t.call_site) return;
     p.memory.through(t.tid);
@@ -157,7 +157,7 @@ static bool handler_may_return_to(GuestProcess& p, const user_regs_struct& regs,
 
 // Whoever stands in one does so in his own code then.
 void put_gates_back(GuestProcess& p) {
-    auto& gates = p.lane.gates;
+    auto& gates = p.island.gates;
     for (unsigned i = 0; i < gates.built.size(); i++) {
         auto& site = gates.built[i];
         p.memory.write_forced(site.start, View(site.original));

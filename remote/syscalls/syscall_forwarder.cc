@@ -111,16 +111,11 @@ void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
         return;
     }
     if (t->process->landing) source_.has_landed(*t->process);
-    if (nr == OMX_LANE_LEAVE && t->process->lane.has_island && is_on_island(n.data.instruction_pointer)) {
-        fast_path_.on_lane_exit(*t, n.id);
-        return;
-    }
     if (t->process->homing) interrupt(*t);                                    // it may have been let go on: see rest
     if (t->process->homing && !goes_ahead_home(*t, nr, args)) {                        // it begins anew at home
         l.answer(n.id, -abi::kErestartNoIntr);
         return;
     }
-    forget_files(*t->process);
     t->call_site = n.data.instruction_pointer;
     t->maps_shared = 0;
     t->transfer.reset();
@@ -155,7 +150,7 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
     }
     if (nr == SYS_rseq || nr == SYS_getcpu) return begin_cpu_number_call(t, notification, nr, args);
     if (t.made_by) note_first_call(t);
-    if (auto& epoll = t.process->lane.epoll; epoll >= 0 && is_replaced(epoll, nr, args)) epoll = -1;
+    if (auto& epoll = t.process->epoll; epoll >= 0 && is_replaced(epoll, nr, args)) epoll = -1;
     GuestCall call{.notification = notification, .nr = nr, .args = args};
     if (signal_comes_first(t, call)) return interrupt_call(t, call, restart_of_not_begun(t, nr, args));
     if (nr == SYS_rt_sigprocmask && mask_stays_here(t, args)) {
@@ -196,7 +191,6 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
         case Place::forward: case Place::tell:
             if (is_ethtool_call(nr, args)) return begin_ethtool_call(t, call);
             if (begins_shorter_write(t, call) || begins_long_transfer(t, call)) return;
-            if (fast_path_.is_on()) fast_path_.heat(t, notification, nr, args);
             forward(t, notification, nr, args);
             return;
         case Place::both:
@@ -257,7 +251,6 @@ bool SyscallForwarder::answered_here(Thread& t, uint64_t notification, uint32_t 
 bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args, bool both) {
     std::optional<Link::Together> together;
     if (!both || nr != SYS_lseek) delegations_.before_call(*t.process, nr, args);       // that one is their own
-    if (t.process->lane.read_to) fast_path_.tell_read_file(*t.process);
     if (changes_view_of_names(nr)) metadata_.names_change_for(*t.process);
     note_descriptors(guests_, t, nr, args);
     if (changed_by(nr) == Changes::rights || nr == SYS_unshare) t.process->ids.reset();
@@ -307,7 +300,7 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     auto reply = apply_reply(body, call.nr, call.args, call.both ? static_cast<GuestMemory&>(unwritten) : memory);
     if (!reply) return session_.link_ended(reply.error());
     OMX_DEBUG("{}: {} = {} (restart {})", t->tid.value, call_name(call.nr), reply->head.result, reply->head.restart);
-    if (call.nr == SYS_epoll_ctl && reply->head.result == -EPERM) t->process->lane.epoll = static_cast<int>(call.args[0]);
+    if (call.nr == SYS_epoll_ctl && reply->head.result == -EPERM) t->process->epoll = static_cast<int>(call.args[0]);
     read_ahead_.hear_of_others(*t, call.nr);
     if (!reply->head.restart) t->told = 0;
     if (reply->head.restart == kComeHome && call.nr != SYS_futex) return come_home(*t, call, reply->attachment);

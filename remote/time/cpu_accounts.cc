@@ -65,7 +65,7 @@ bool Timekeeper::knows_cpu_clock(Thread& t, const CallArgs& args, GuestAddr to) 
     auto& p = *t.process;
     auto clock = cpu_clock(static_cast<int32_t>(args[0]), p.pid, t.tid);
     bool known = clock && !clock->tid.value && clock->pid == p.pid && p.cpu.home_ns && p.cpu.home_at_call == p.cpu.calls
-                 && p.lane.state != GuestLane::State::on && clock->counts == CpuClock::Counts::precise;
+                 && clock->counts == CpuClock::Counts::precise;
     auto here = known ? used_here(*clock) : std::nullopt;
     if (!here) return false;
     auto time = to_timespec(p.cpu.home_ns + *here);

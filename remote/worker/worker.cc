@@ -35,7 +35,7 @@ Status Worker::run() {
     OMX_TRY(setup_.waitid ? loop_.watch_children(take) : loop_.Loop::watch_children(take));
     loop_.watch_readable(link_.fd(), [this] { on_link(); });
     if (setup_.side_door) loop_.watch_readable(setup_.side_door.get(), [this] { on_side_door(); });
-    OMX_TRY(fast_path_.prepare_for_lanes());
+    OMX_TRY(fast_path_.prepare());
     destination_.take_in_pages_of(link_);
     on_link();                                       // what came together with the hello makes nothing readable
     while (!session_.is_over()) {
@@ -74,7 +74,6 @@ void Worker::on_link() {
         if (!frame) return session_.link_broke(frame.error());
         if (!*frame) return;
         on_frame(**frame);
-        if (fast_path_.is_on()) fast_path_.let_out_who_waits();
     } while (!session_.is_over() && link_.has_buffered_frame());
 }
 
@@ -137,7 +136,6 @@ void Worker::on_frame(const Frame& f) {
             return;
         }
         case FrameType::ping: return fast_path_.on_ping(f);
-        case FrameType::lane_reply: return fast_path_.on_lane_reply(f.id, f.body);
         case FrameType::moved_on: moved_on_ = true; [[fallthrough]];
         case FrameType::over: return session_.link_ended({"home has said that the job is over", ECONNRESET});
         case FrameType::seen: return;                             // the link has seen to it
@@ -188,11 +186,10 @@ void Worker::on_side_door() {
         return p->rooms->former->connect(std::move(taken.socket));
     if (!taken.socket) return;
     switch (taken.as) {
-        case Joins::lane: return fast_path_.take_lane(std::move(taken.socket), taken.number);
         case Joins::link: return session_.go_on_over(std::move(taken.socket), taken.number);
         case Joins::pages_in: return destination_.take_way_in(std::move(taken.socket), pid);
         case Joins::kept_out: return keeper_.hand_over(pid, std::move(taken.socket));
-        case Joins::pages_out: case Joins::kept_in: case Joins::no_more: case Joins::memory_verdict: return;
+        case Joins::other: case Joins::pages_out: case Joins::kept_in: case Joins::no_more: case Joins::memory_verdict: return;
     }
 }
 

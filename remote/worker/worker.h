@@ -71,8 +71,7 @@ private:
          .lose = std::bind_front(&SyscallForwarder::lose, &forwarder_),
          .rest = std::bind_front(&MigrationSource::rest, &source_)}};
     HomeSession session_{setup_, loop_, link_,
-        {.end_lanes = std::bind_front(&FastPath::end_lanes, &fast_path_),
-         .on_link = std::bind_front(&Worker::on_link, this),
+        {.on_link = std::bind_front(&Worker::on_link, this),
          .on_silence = std::bind_front(&AbsentHome::on_silence, &absent_home_),
          .on_return = [this] { absent_home_.on_return(clocks_.now()); }}};
     AbsentHome absent_home_{loop_, std::chrono::seconds(setup_.patience_s),
@@ -87,8 +86,6 @@ private:
         {.forward = [this](auto& t, auto& call) { masks_.tell_mask(t), forwarder_.forward(t, call.notification, call.nr, call.args, call.both); },
          .drop_ahead = std::bind_front(&ReadAhead::drop_ahead, &read_ahead_),
          .tell_stores = [this](auto& p) { mappings_.tell_stores(p, SYS_write, {}); },
-         .is_alone = std::bind_front(&FastPath::is_alone, &fast_path_),
-         .avoid_lane = avoid_lane,
          .restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); }}};
     CheckpointSource checkpoints_{link_, guests_, std::bind_front(&MigrationSource::on_come, &source_)};
     NodeProcfs procfs_{link_, guests_, session_,
@@ -97,16 +94,14 @@ private:
         {.heat_site = std::bind_front(&FastPath::heat_site, &fast_path_),
          .note_ahead = std::bind_front(&ReadAhead::note_ahead, &read_ahead_),
          .tell_island = std::bind_front(&FastPath::tell_island, &fast_path_)}};
-    ReadAhead read_ahead_{contents_, session_, one_way_, metadata_,
-        {.is_alone = std::bind_front(&FastPath::is_alone, &fast_path_),
-         .turn_lane_off = std::bind_front(&FastPath::turn_lane_off, &fast_path_)}};
+    ReadAhead read_ahead_{contents_, session_, one_way_, metadata_};
     GuestMappings mappings_{setup_, loop_, link_, guests_, contents_, lazy_files_, shared_copies_, injector_, session_,
         delegations_, fast_path_, forwarder_, restorer_, source_};
     RemoteAccesses remote_accesses_{injector_,
         {.forward = [this](auto& t, auto& args) { read_ahead_.drop_ahead(*t.process), masks_.tell_mask(t), forwarder_.forward(t, 0, SYS_futex, args); },
          .bring_home = [this](auto& p, auto& reason) { source_.bring_home(p, reason, "futex"); },
          .resume_after_fault = [this](auto& t, auto& regs) { signals_.resume_after_fault(t, SIGBUS, regs); }}};
-    FastPath fast_path_{setup_, link_, guests_, spinner_, session_, one_way_, delegations_, metadata_, read_ahead_, masks_, clones_};
+    FastPath fast_path_{setup_, link_, guests_, one_way_, metadata_, masks_};
     SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, spinner_, injector_, session_, one_way_, delegations_,
         timekeeper_, metadata_, read_ahead_, mappings_, fast_path_, masks_, clones_, restorer_, stops_, source_};
     SignalMasks masks_{setup_, link_, guests_, injector_, one_way_, fast_path_, forwarder_, clones_};

@@ -12,7 +12,7 @@ namespace omx {
 
 struct JobOptions {
     std::string link = "auto";   // How the event loop waits: auto, io_uring or epoll.
-    std::string lanes = "auto";  // "off" for none in this job. Otherwise the node's option decides.
+    std::string lanes = "auto";  // For the embedded node.
     unsigned patience_s = kPatienceSeconds;
     unsigned grace_s = 60;  // How long a broken link is reconnected. 0: never.
     bool allows_richer_cpus = false;

@@ -35,7 +35,6 @@ struct JobSetup : JobOptions {
     std::string node_name, node_address;
     UniqueFd stats_file, trace_file; // invalid: not asked for
     bool where_defaulted = false;
-    UniqueFd lane_door;              // of an embedded node: see lanes.h
     UniqueFd messages;               // copy of the original process's descriptor 2
     std::chrono::seconds grace{0};   // for so long a broken link may be joined anew
     Hello hello;                     // what we have said to it

@@ -52,13 +52,13 @@ std::string JobStats::json(const LinkCounters& link) const {
     return fmt::format(
         "{{\n  \"node\": {}, \"where_defaulted\": {}, \"complete\": {},\n"
         "  \"round_trips\": {}, \"execs\": {}, \"run_by_supervisor\": {}, \"run_inline\": {}, \"run_async\": {}, "
-        "\"lanes\": {}, \"calls_over_lanes\": {},\n"
+        "\"lanes\": 0, \"calls_over_lanes\": 0,\n"
         "  \"files_fetched\": {}, \"file_reads\": {}, \"file_bytes_fetched\": {},\n"
         "  \"link\": {{\"bytes_to_node\": {}, \"bytes_to_home\": {}, \"frames_to_node\": {}, \"frames_to_home\": {}, "
         "\"sends\": {}, \"receives\": {}}},\n"
         "  \"calls\": {{{}}},\n  \"not_yet\": {{{}}},\n  \"came_home\": {{{}}},\n  \"processes\": [{}]\n}}\n",
-        json_string(node), where_defaulted, complete, round_trips, execs, run_by_supervisor, run_inline, run_async, lanes,
-        calls_over_lanes, files_fetched, file_reads, file_bytes_fetched, link.bytes_out, link.bytes_in,
+        json_string(node), where_defaulted, complete, round_trips, execs, run_by_supervisor, run_inline, run_async,
+        files_fetched, file_reads, file_bytes_fetched, link.bytes_out, link.bytes_in,
         link.frames_out, link.frames_in, link.sends, link.receives,
         joined(calls, [](auto& c) { return call_json(c.first, c.second); }),
         joined(not_yet, count_json), joined(came_home, count_json),

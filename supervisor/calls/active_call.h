@@ -13,12 +13,11 @@ namespace omx {
 
 class PagePipe;
 
-// Where a call came from, and where its reply goes.
+// Where a call came from.
 struct CallOrigin {
-    uint64_t id = 0;    // The frame's id.
-    uint64_t lane = 0;  // 0 stands for the link.
+    uint64_t id = 0;  // The frame's id.
     // True if no guest waits for a reply.
-    [[nodiscard]] bool ours() const { return id == 0 && lane == 0; }
+    [[nodiscard]] bool ours() const { return id == 0; }
 };
 
 // A read or write of a /proc file about a remote process, for which the node has been asked (home_procfs.cc).

@@ -73,7 +73,7 @@ bool DelegationServer::may_delegate_to(const DeputyProcess& p) const {
 
 UniqueFd DelegationServer::borrow(FileHolder holder) {
     const auto* p = table_.process(holder.pid);
-    if (!p || !may_delegate_to(*p) || !can_spare_descriptor(WantedFor::lane)) return {};
+    if (!p || !may_delegate_to(*p) || !can_spare_descriptor(WantedFor::copy)) return {};
     return get_descriptor(p->pidfd.get(), holder.fd);
 }
 

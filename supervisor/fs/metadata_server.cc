@@ -67,7 +67,7 @@ void MetadataServer::tell_of_names(Thread& t, int64_t result) {
     auto question = NameQuestion::of(call.nr, call.deputy);
     if (changes_view_of_names(call.nr)) p.names_from.reset();
     bool opened = result >= 0 && (call.nr == SYS_openat || call.nr == SYS_open);
-    if (!question || t.call.active()->from.lane || !direct_ || !may_tell_ahead(p)) return;
+    if (!question || !direct_ || !may_tell_ahead(p)) return;
     auto text = in_slot(t, question->path, 1);                     // it ends by a NUL: see decode_call
     if (!text) return;
     std::string path(reinterpret_cast<const char*>(text)), directory = p.names_from.value_or("");
@@ -119,7 +119,7 @@ void MetadataServer::on_looked_up(uint32_t nr, uint64_t number) {
 }
 
 void MetadataServer::join(MigrationRegistry& registry) {
-    registry.add(this, {.forget = [](Process& p, ProgramEnd) { p.names_from.reset(), p.listed.clear(); }});
+    registry.add(this, {.forget = [](Process& p, ProgramEnd) { p.names_from.reset(); }});
 }
 
 }  // namespace omx

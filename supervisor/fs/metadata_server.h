@@ -39,9 +39,6 @@ public:
     Bytes what_loader_asks_next(const Process&, const HomeCall&, int fd, int64_t result);
     Bytes what_opener_asks_next(Thread&, int64_t result);
     void tell_of_names(Thread&, int64_t result);
-    void note_listed(Thread&, int64_t result);
-    void tell_of_entries(Thread&, int64_t result);
-    void tell_of_opened(Thread&, int64_t result);
     Bytes news_of_names();
     void on_looked_up(uint32_t nr, uint64_t number);
     bool caches_names() const { return known_names_.in_use(); }
@@ -69,7 +66,6 @@ private:
     Alarm names_look_{loop_, [this] { watch_names(); }};
     KnownNames known_names_{[this](const std::string& path) { return promised_.has_no_writer(path); }};
     PromisedFiles promised_;
-    Bytes entries_, opened_, content_;
     OwnArena own_arena_;
     bool direct_ = may_run_calls_directly();
 };

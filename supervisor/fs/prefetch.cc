@@ -11,7 +11,6 @@
 #include <algorithm>
 #include <cstring>
 
-#include "loader/island/island.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/direct.h"
@@ -100,7 +99,7 @@ Bytes MetadataServer::what_opener_asks_next(Thread& t, int64_t result) {
     auto& active = *t.call.active();
     auto& call = active.call;
     bool opens = call.nr == SYS_openat || call.nr == SYS_open;
-    if (!opens || result < 0 || active.from.lane || (call.guest[call.nr == SYS_openat ? 2 : 1] & O_PATH)) return {};
+    if (!opens || result < 0 || (call.guest[call.nr == SYS_openat ? 2 : 1] & O_PATH)) return {};
     if (!may_tell_ahead(p)) return {};
     auto number = static_cast<int>(result);
     auto copy = get_descriptor(p.pidfd.get(), number);
@@ -126,35 +125,6 @@ Bytes MetadataServer::what_opener_asks_next(Thread& t, int64_t result) {
         ahead.beginning = View(beginning);
     if (promises(t, copy.get(), ahead, path)) ahead.path = path;
     return encode_frame(ahead);
-}
-
-// The same over a lane, for the guest's own island to answer.
-void MetadataServer::tell_of_opened(Thread& t, int64_t result) {
-    if (!t.call.active()) return;
-    auto& call = t.call.active()->call;
-    bool opens = call.nr == SYS_openat || call.nr == SYS_open;
-    if (!opens || result < 0 || !may_tell_ahead(*t.process)) return;
-    auto flags = call.guest[call.nr == SYS_openat ? 2 : 1];
-    if ((flags & O_PATH) || !FileAhead::reads_only(flags)) return;
-    auto copy = get_descriptor(t.process->pidfd.get(), static_cast<int>(result));
-    FileAhead ahead;
-    if (!copy || fstat(copy.get(), &ahead.facts) < 0) return;
-    bool is_file = S_ISREG(ahead.facts.st_mode);
-    if ((!is_file && !S_ISDIR(ahead.facts.st_mode)) || !is_ordinary_file(copy.get())) return;
-    bool is_small = is_file && ahead.facts.st_size > 0 && ahead.facts.st_size <= OMX_ISLAND_CONTENT_BYTES;
-    omx_file file{
-        .holds = 1, .fd = static_cast<int32_t>(result), .size = is_file ? ahead.facts.st_size : 0, .facts = {}};
-    file.whole = is_small && take_beginning(copy.get(), OMX_ISLAND_CONTENT_BYTES, ahead, content_);
-    static_assert(sizeof ahead.facts == sizeof file.facts);
-    std::memcpy(file.facts, &ahead.facts, sizeof file.facts);
-    opened_.resize(sizeof file);
-    std::memcpy(opened_.data(), &file, sizeof file);
-    auto sent = [&](Bytes& bytes, uint64_t to) {
-        t.call.add_output(
-            {.ours = bytes.data(), .capacity = static_cast<uint32_t>(bytes.size()), .argument = 0, .guest = to});
-    };
-    sent(opened_, OMX_ISLAND_FILE);
-    if (file.whole) sent(content_, OMX_ISLAND_CONTENT);
 }
 
 }  // namespace omx

@@ -18,13 +18,12 @@
 namespace omx {
 
 Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
-      lanes_(loop, link, std::move(setup_.lane_door), setup_.token, [this](uint64_t lane) { hear_lane(lane); }),
       control_(loop, [this](uint64_t client, const AskFrame& ask) { control_server_.on_ask(client, ask); },
                std::bind_front(&ControlServer::on_library, &control_server_)),
       group_(std::move(group), loop, {std::bind_front(&Job::on_urgent_message, this), std::bind_front(&Job::on_message, this)}) {
     // The order of their handlers: a migration lets go of what it holds before the services forget that.
     enlist(registry_, incoming_, outgoing_, deferred_, detacher_, lifecycle_, procfs_, mappings_, late_writes_,
-           metadata_, file_server_, kept_, shared_, lanes_, old_copies_, session_, injector_, scheduling_, programs_,
+           metadata_, file_server_, kept_, shared_, old_copies_, session_, injector_, scheduling_, programs_,
            usage_, dispatcher_, stays_, recovery_, checkpointer_, planner_, first_checkpoints_, protections_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
@@ -147,13 +146,7 @@ void Job::on_frame(const Frame& f) {
             return dispatch(f, file_server_, &FileServer::on_file_done);
         case FrameType::checkpoint:
             return checkpointer_.on_frame(f.body);
-        case FrameType::lane_ask:                                  // A checkpoint would end the lane anyway.
-            if (protections_.find(Reader(f.body).get<HomePid>())) return;
-            return dispatch(f, session_, &NodeSession::on_lane_ask);
-        case FrameType::lane_over: {
-            auto m = LaneAsk::decode(f.body);
-            return m ? session_.on_lane_over(f.id, *m) : session_.link_lost(m.error());
-        }
+        case FrameType::lane_ask:
         case FrameType::seen:                                      // the link has seen to it
         case FrameType::neighboured:                               // it stays after all: see pass_on
         case FrameType::passed:
@@ -255,7 +248,7 @@ void Job::route_proc_told(uint64_t id, const ProcTold& told) {
     if (!control_server_.completes_listing(id, text) && !balancing_.answers_balancer(id, text)) procfs_.on_proc_told(id, told);
 }
 
-// After a frame over this link, or lane.
+// After a frame over this link.
 void Job::check_limits(const Link& link) {
     auto& most = setup_.limits;
     if (link.kept_bytes() > most.queue_bytes)

@@ -51,7 +51,6 @@
 #include "supervisor/requests/control_server.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/job_report.h"
-#include "supervisor/session/lanes.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
 #include "supervisor/session/scheduling_sync.h"
@@ -74,10 +73,7 @@ private:
     using Process = DeputyProcess;
 
     Result<bool> spin();
-    bool hear();
-    void heard_over(uint64_t lane);
     bool hear_link();
-    bool hear_lane(uint64_t number);
     void on_frame(const Frame&);
     void check_limits(const Link&);
     void on_own_signals();
@@ -104,7 +100,6 @@ private:
     JobSetup setup_;
     Loop& loop_;
     Link& link_;
-    Lanes lanes_;
     Control control_;
     SupervisorGroup group_;
     Residents residents_{loop_};
@@ -119,9 +114,8 @@ private:
     KnownDescriptors descriptors_;
     Spinner spinner_;
     UniqueFd own_signals_;                                      // signalfd of SIGCHLD and of what asks to end
-    uint64_t last_heard_ = 0;                 // the lane that the last frame came over; 0: the link
     std::optional<Spinner::Clock::time_point> heard_at_;       // first in this turn
-    uint64_t looks_ = 0;                      // since that was another one
+    uint64_t looks_ = 0;                
     std::unique_ptr<Bell> children_bell_;
     bool may_have_bell_ = loop_.kind() == std::string_view("io_uring");
 
@@ -132,9 +126,9 @@ private:
     DeputyInjector injector_{descriptors_, table_,
         {.on_stop = std::bind_front(&DeputyStops::on_stop, &stops_),
          .on_thread_ended = std::bind_front(&Lifecycle::on_thread_ended, &lifecycle_)}};
-    JobReport report_{setup_, link_, lanes_, stats_, group_, table_};
+    JobReport report_{setup_, link_, stats_, group_, table_};
     JobPolicy policy_{setup_, loop_, table_, injector_, report_, std::bind_front(&IncomingMigration::ask_home, &incoming_)};
-    NodeSession session_{setup_, loop_, link_, lanes_, spinner_, table_, report_,
+    NodeSession session_{setup_, loop_, link_, spinner_, table_, report_,
         {.end_job = [this](auto& line, auto& line_of_each) { delegations_.clear(), termination_.end_job(line, line_of_each); },
          .hear_link = std::bind_front(&Job::hear_link, this),
          .on_silence = std::bind_front(&Termination::on_silence, &termination_),
@@ -179,7 +173,7 @@ private:
         {.checkpoint_first = std::bind_front(&CheckpointPlanner::checkpoint_first, &planner_),
          .on_schedule_change = std::bind_front(&CheckpointPlanner::on_schedule_change, &planner_),
          .borrow_for_late_writes = std::bind_front(&DelegationServer::borrow_for_late_writes, &delegations_)}};
-    SyscallServer syscalls_{setup_, link_, lanes_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
+    SyscallServer syscalls_{setup_, link_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
         scheduling_, metadata_, procfs_, mappings_, signals_, lifecycle_, termination_, stops_, deferred_, outgoing_,
         restorer_, delegations_, late_writes_, guard_,
         {.hear_children = std::bind_front(&Job::hear_children, this), .hear_group = [this] { group_.hear(); }}};
@@ -221,7 +215,7 @@ private:
         restorer_, relay_, checkpointer_, recovery_};
     ThreadRestorer restorer_{recalls_, late_writes_.output(), table_, registry_, injector_, requests_, syscalls_,
         lifecycle_, stops_, detacher_, incoming_};
-    RelayMigration relay_{setup_, loop_, link_, lanes_, control_, group_, stats_, residents_, shared_, kept_, table_,
+    RelayMigration relay_{setup_, loop_, link_, control_, group_, stats_, residents_, shared_, kept_, table_,
         registry_, policy_, report_, session_, requests_, file_server_, metadata_, protections_, syscalls_, signals_,
         lifecycle_, termination_, stops_, incoming_,
         {.hear_link = std::bind_front(&Job::hear_link, this),

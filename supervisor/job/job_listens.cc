@@ -18,12 +18,11 @@ bool Job::tend_journeys() {
     return has_news || group_.has_messages();
 }
 
-// An answer has left: in a burst the next call is only microseconds away, and mostly comes where the last one came. The loop knows
-// of all others. To ask it has whoever calls next wake a poll: so that is done only now and then, unless they take turns.
+// An answer has left: in a burst the next call is only microseconds away.
 // A burst may never end, while commands, timers and signals wait for the loop. True: it goes on behind a turn of that.
 Result<bool> Job::spin() {
     constexpr auto kLongest = std::chrono::milliseconds(5);
-    constexpr unsigned kLooksPerTurn = 16, kLately = 256;
+    constexpr unsigned kLooksPerTurn = 16;
     constexpr uint64_t kMuch = 64 << 10;         // the memory of a process that comes home is nothing but news, for a second or more
     Status fine;
     auto take_turn = [&] {
@@ -33,11 +32,10 @@ Result<bool> Job::spin() {
     };
     auto news = [&] {
         if (syscalls_.collect_watched()) return true;
-        bool others = ++looks_ < kLately || looks_ % kLooksPerTurn == 0;
-        if ((!lanes_.empty() || relay_.is_relaying()) && others && take_turn()) return true;
+        if (relay_.is_relaying() && ++looks_ % kLooksPerTurn == 0 && take_turn()) return true;
         signals_.answer_senders();
         auto bytes = link_.counters().bytes_in;
-        if (!hear()) return hear_children();
+        if (!hear_link()) return hear_children();
         if (link_.counters().bytes_in - bytes >= kMuch) take_turn();
         return true;
     };
@@ -55,11 +53,11 @@ Result<bool> Job::spin() {
 
 // ---- children ----
 
-// A bell takes some 50 µs to make: worth it for a process that calls much, which is who has a lane, and where the kernel has
+// A bell takes some 50 µs to make: worth it for a job that calls much, and where the kernel has
 // many to look through when it is asked.
 bool Job::hear_children() {
-    constexpr size_t kMany = 16;
-    if (!children_bell_ && (!lanes_.empty() || table_.threads().size() > kMany) && std::exchange(may_have_bell_, false))
+    constexpr size_t kMany = 16, kManyCalls = 256;
+    if (!children_bell_ && (stats_.round_trips > kManyCalls || table_.threads().size() > kMany) && std::exchange(may_have_bell_, false))
         children_bell_ = Bell::of_children();
     if (children_bell_ && !children_bell_->rang()) return false;
     bool news = stops_.on_children();
@@ -67,17 +65,7 @@ bool Job::hear_children() {
     return news;
 }
 
-// Handles what has come where the last frame came from; false: nothing has. A part of a frame is news, too: the rest is
-// on its way.
-bool Job::hear() {
-    if (auto lane = lanes_.find(last_heard_); !lane || lane->ended) last_heard_ = 0;
-    return last_heard_ ? hear_lane(last_heard_) : hear_link();
-}
-
-void Job::heard_over(uint64_t lane) {
-    if (std::exchange(last_heard_, lane) != lane) looks_ = 0;
-}
-
+// False: nothing has come. A part of a frame is news, too: the rest is on its way.
 bool Job::hear_link() {
     if (!heard_at_) heard_at_ = Spinner::Clock::now();
     bool any = false;
@@ -88,7 +76,7 @@ bool Job::hear_link() {
         auto bytes = link_.counters().bytes_in;
         auto frame = link_.receive();
         if (!frame) return session_.link_broke(frame.error()), true;
-        if (link_.counters().bytes_in != bytes || *frame) any = true, heard_over(0);
+        if (link_.counters().bytes_in != bytes || *frame) any = true;
         if (!*frame) break;
         on_frame(**frame);
         check_limits(link_);
@@ -96,27 +84,6 @@ bool Job::hear_link() {
         if (!link_.has_buffered_frame()) break;
     }
     if (syscalls_.has_told_calls()) syscalls_.see_to_told();
-    return any;
-}
-
-bool Job::hear_lane(uint64_t number) {
-    if (!heard_at_) heard_at_ = Spinner::Clock::now();
-    bool any = false;
-    for (auto lane = lanes_.find(number); lane && !lane->ended && lane == lanes_.find(number);) {
-        auto bytes = lane->link.counters().bytes_in;
-        auto frame = lane->link.receive();
-        if (!frame) return lanes_.end(*lane), true;
-        if (lane->link.counters().bytes_in != bytes || *frame) any = true, heard_over(number);
-        if (!*frame) break;
-        if ((*frame)->type != FrameType::call) {
-            session_.link_lost({fmt::format("the node sent a {} frame over a lane", name((*frame)->type))});
-            return true;
-        }
-        if ((*frame)->id) lane->last_call = (*frame)->id;
-        syscalls_.on_call((*frame)->id ? CallOrigin{(*frame)->id, number} : CallOrigin{}, (*frame)->body);      // it may only tell
-        check_limits(lane->link);
-        if (lane != lanes_.find(number) || !lane->link.has_buffered_frame()) break;
-    }
     return any;
 }
 

@@ -54,45 +54,34 @@ Status make_pipe(UniqueFd& read_end, UniqueFd& write_end) {
 
 // ---- the supervisor's side ----
 
-struct NodeConnection {
-    std::unique_ptr<Channel> link;
-    UniqueFd lane_door;  // of the embedded node, which has no address
-};
-
 // The embedded node is a child of the supervisor, not of the command.
-Result<NodeConnection> start_local_node(const RunOptions& o) {
-    int pair[2], doors[2];
+Result<std::unique_ptr<Channel>> start_local_node(const RunOptions& o) {
+    int pair[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) return fail_errno("socketpair");
     UniqueFd ours(pair[0]), theirs(pair[1]);
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, doors) != 0) return fail_errno("socketpair");
-    UniqueFd our_door(doors[0]), its_door(doors[1]);
     pid_t pid = fork();
     if (pid < 0) return fail_errno("fork");
     if (pid == 0) {
         // Nothing else may live on in the node: a copy of the supervisor's ring, say, would keep its link open after
         // its end.
-        constexpr int socket = 3, door = 4;
-        int kept_door = fcntl(its_door.get(), F_DUPFD_CLOEXEC, 5);  // may be number 3 itself
+        constexpr int socket = 3;
         if (theirs.get() != socket && dup3(theirs.get(), socket, O_CLOEXEC) < 0) _exit(1);
-        if (dup3(kept_door, door, O_CLOEXEC) < 0) _exit(1);
-        close_range(5, ~0u, 0);
+        close_range(socket + 1, ~0u, 0);
         NodeOptions node;
         node.name = "local";
         node.link = o.link;
         node.lanes = o.lanes;
-        _exit(embedded_node(socket, door, node));
+        _exit(embedded_node(socket, node));
     }
-    return NodeConnection{plain_channel(std::move(ours), o.patience_s), std::move(our_door)};
+    return plain_channel(std::move(ours), o.patience_s);
 }
 
-Result<NodeConnection> connect_node(const RunOptions& o, const NodeSpec& node) {
-    if (o.where == RunOptions::Where::home) return NodeConnection{plain_channel(UniqueFd()), {}};
+Result<std::unique_ptr<Channel>> connect_node(const RunOptions& o, const NodeSpec& node) {
+    if (o.where == RunOptions::Where::home) return plain_channel(UniqueFd());
     if (o.where == RunOptions::Where::local_node) return start_local_node(o);
     if (node.own_user_only) OMX_TRY(reach_node(o.node, true));
     auto plain = node.is_named_by_user ? PlainLinks::if_unknown : PlainLinks::never;
-    auto link = open_node_channel(o.node, {plain, kConnectMs, o.patience_s});
-    if (!link) return std::unexpected(link.error());
-    return NodeConnection{std::move(*link), {}};
+    return open_node_channel(o.node, {plain, kConnectMs, o.patience_s});
 }
 
 // All that was inherited goes: a supervisor that held the command's pipes open would change when readers see their end.
@@ -157,7 +146,7 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
     if (!loop) return tell(loop.error().what);
     auto connection = connect_node(o, spec);
     if (!connection) return tell(connection.error().what, true);
-    Link link(std::move(connection->link), **loop);
+    Link link(std::move(*connection), **loop);
     auto hello = hello_of_home(fmt::format("{}", fmt::join(o.command, " ")));
     hello.allows_richer_cpu = o.allows_richer_cpus;
     bool has_node = o.where != RunOptions::Where::home;
@@ -195,7 +184,6 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
                    .stats_file = std::move(d.stats),
                    .trace_file = std::move(d.trace),
                    .where_defaulted = o.where_defaulted,
-                   .lane_door = std::move(connection->lane_door),
                    .messages = std::move(d.messages),
                    .grace = std::chrono::seconds(hello.grace_s),
                    .hello = std::move(hello),

@@ -36,7 +36,7 @@ void Detacher::let_go_for_debugger(HomePid pid, const std::string& reason) {
     p->to_be_let_go = true;
     incoming_.ask_home(*p, reason);
     if (p->departure) outgoing_.stay(*p, reason);
-    if (p->homecoming && !p->away) leave_calls(*p, Leaving::all);
+    if (p->homecoming && !p->away) leave_calls(*p);
     detach_at_home(*p);
 }
 

@@ -80,7 +80,7 @@ void ProgramStart::on_exec(HomeTid tid) {
     if (!judged.reason.empty() || judged.hold == Hold::hand_over)
         return stay_home(*p, std::move(judged), is_at_call_end);
     // With this early reply the guest makes room for the image while home still dumps it.
-    if (was_away && session_.is_up() && !asked.ours() && !asked.lane)
+    if (was_away && session_.is_up() && !asked.ours())
         syscalls_.answer_without_deputy({.tid = caller, .nr = SYS_execve, .args = {}}, asked, {});
     start_on_node(*p, caller, was_away, is_at_call_end);
 }

@@ -56,10 +56,9 @@ bool finishes_at_home(const DeputyThread& t) {
 void IncomingMigration::ask_home(Process& p, std::string_view reason) {
     if (relay_.moves_on(p.pid)) relay_.stay_on_node("it is wanted at home");
     p.wanted_home = true;
-    if (p.homecoming && p.homecoming->image && !p.homecoming->dies.value) leave_calls(p, Leaving::all);       // else see on_homecoming
+    if (p.homecoming && p.homecoming->image && !p.homecoming->dies.value) leave_calls(p);       // else see on_homecoming
     if (!p.away || p.homecoming || p.ending || p.kill_sent || p.guest_gone || p.image_on_its_way || !session_.is_up()) return;
     link_.send(FrameType::come, 0, ComeFrame{p.pid, std::string(reason)});
-    leave_calls(p, Leaving::of_lanes);
 }
 
 // Of a task that has begun at home: whoever made it may be wanted here, with all that it starts. Returns that one.
@@ -76,13 +75,11 @@ HomePid IncomingMigration::stay_like_parent(Process& child) {
     return maker ? maker->pid : HomePid();
 }
 
-// Its memory is on the way: what its threads wait for here they wait for in their own name, and the blob can go. Of a call
-// that came over a lane the guest hears nothing but the answer, so that is left before.
-void leave_calls(DeputyProcess& p, Leaving which) {
+// Its memory is on the way: what its threads wait for here they wait for in their own name, and the blob can go.
+void leave_calls(DeputyProcess& p) {
     bool dies = p.homecoming && p.homecoming->dies.value;                         // no call of it is ever made again
     for (auto& [tid, t] : p.threads) {
         if (!t->call.runs_guest_call()) continue;
-        if (which == Leaving::of_lanes && !t->call.active()->from.lane) continue;
         if (t->call.is_asked_to_leave()) continue;
         if (!dies && !may_be_left(*t)) continue;
         t->call.ask_to_leave();

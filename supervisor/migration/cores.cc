@@ -53,7 +53,7 @@ bool dies_when_all_are_home(DeputyProcess& p, HomeTid tid, int signal) {
     auto stays_in_call = [](auto& t) { return t.second->call.runs_guest_call() && !may_be_left(*t.second); };
     if (!p.homecoming || p.homecoming->deadly || !leaves_core(signal) || std::ranges::any_of(p.threads, stays_in_call)) return false;
     p.homecoming->deadly = {tid, signal};
-    leave_calls(p, Leaving::all);
+    leave_calls(p);
     return true;
 }
 

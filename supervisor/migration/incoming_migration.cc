@@ -139,7 +139,7 @@ void IncomingMigration::on_homecoming(const HomecomingFrame& frame) {
     }
     for (auto& [tid, t] : p->threads)
         if (t->stands) interrupt(*t);                              // see works_for_journey
-    leave_calls(*p, Leaving::all);         // a thread left in the deputy could not be let go, and would die with the supervisor
+    leave_calls(*p);         // a thread left in the deputy could not be let go, and would die with the supervisor
     note_borrowed(h);
     make_room(*p);
 }
@@ -188,7 +188,7 @@ void IncomingMigration::make_room(Process& p) {
     if (threads != h.image->threads.size()) return cannot_come_home(p, "its threads are not those of its image");
     if (auto quiet = registry_.quiesce(p, h.state); !quiet) return cannot_come_home(p, quiet.error().what);
     if (relay_.moves_on(p.pid)) return relay_.ask_for_next_image(p, lead);
-    if (!lead) return leave_calls(p, Leaving::all);              // it came with others, and may wait for long
+    if (!lead) return leave_calls(p);              // it came with others, and may wait for long
     auto fits = room_waits_.admits(p);
     if (!fits) return cannot_come_home(p, fits.error().what);
     if (!*fits) return;

@@ -30,8 +30,6 @@ class SyscallServer;
 class Termination;
 class ThreadRestorer;
 
-enum class Leaving { all, of_lanes };
-
 class IncomingMigration {
 public:
     using Thread = DeputyThread;
@@ -146,7 +144,7 @@ private:
 };
 
 std::vector<SlotOp> moving_vdso(uint64_t from, uint64_t to);
-void leave_calls(DeputyProcess&, Leaving);
+void leave_calls(DeputyProcess&);
 void leave_call(DeputyThread&);
 bool may_be_left(const DeputyThread&);
 std::optional<TimeLeft> time_left_of(const ActiveCall&, uint16_t restart);

@@ -47,7 +47,6 @@
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/job_report.h"
-#include "supervisor/session/lanes.h"
 #include "supervisor/session/node_channel.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/signals/signal_router.h"
@@ -194,7 +193,6 @@ void RelayMigration::on_next_expects(const ExpectedFrame& expected) {
 void RelayMigration::call_for_next_node(Process& p) {
     if (!next_->called || p.image_on_its_way || p.homecoming) return;
     link_.send(FrameType::come, 0, ComeFrame{p.pid, std::string(kMovesOn)});
-    leave_calls(p, Leaving::of_lanes);
 }
 
 // ---- from node to node ----
@@ -279,7 +277,7 @@ void RelayMigration::on_next_homecoming(Process& p, const HomecomingFrame& frame
     if (h.image->pid != p.pid) return session_.link_lost({"the node sent another process's image"});
     for (auto& [tid, t] : p.threads)
         if (t->stands) interrupt(*t);                              // see works_for_journey
-    leave_calls(p, Leaving::all);
+    leave_calls(p);
     incoming_.make_room(p);
 }
 
@@ -484,7 +482,6 @@ void RelayMigration::take_up_link(NextNode& next) {
     setup_.node_features = next.hello.features;
     setup_.node_limits = next.hello.hard_limits;
     setup_.token = next.hello.token;
-    lanes_.begin_anew(setup_.token);
     session_.go_on_with_new_node();
     file_server_.drop_files_if([&](uint64_t handle) { return !next.files.contains(handle); });
     shared_.forget_all();                                          // of which it has nothing mapped any more: see next_image

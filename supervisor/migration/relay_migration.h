@@ -18,7 +18,6 @@ class JobReport;
 struct JobSetup;
 struct JobStats;
 class KeptFiles;
-class Lanes;
 class Lifecycle;
 class MetadataServer;
 class MigrationRegistry;
@@ -43,8 +42,8 @@ public:
         std::function<void(std::span<ParkedThread>, GroupSetup, UniqueFd word)> supervise_alone;
     };
 
-    RelayMigration(JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Control& control, SupervisorGroup& group,
-                   JobStats& stats, Residents& residents, SharedFiles& shared, KeptFiles& kept, ProcessTable& table,
+    RelayMigration(JobSetup& setup, Loop& loop, Link& link, Control& control, SupervisorGroup& group, JobStats& stats,
+                   Residents& residents, SharedFiles& shared, KeptFiles& kept, ProcessTable& table,
                    const MigrationRegistry& registry, JobPolicy& policy, JobReport& report, NodeSession& session,
                    MigrationRequests& requests, FileServer& file_server, MetadataServer& metadata,
                    Protections& protections, SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle,
@@ -52,7 +51,6 @@ public:
         : setup_(setup),
           loop_(loop),
           link_(link),
-          lanes_(lanes),
           control_(control),
           group_(group),
           stats_(stats),
@@ -114,7 +112,6 @@ private:
     JobSetup& setup_;
     Loop& loop_;
     Link& link_;
-    Lanes& lanes_;
     Control& control_;
     SupervisorGroup& group_;
     JobStats& stats_;

@@ -27,7 +27,7 @@ namespace omx {
 
 // A call that may last for long, and needs nothing of its guest meanwhile. Others are over in a moment.
 bool goes_on_alone(const DeputyThread& t) {
-    if (!t.call.has_guest_call() || t.call.active()->proc || t.call.active()->from.lane || may_be_left(t)) return false;
+    if (!t.call.has_guest_call() || t.call.active()->proc || may_be_left(t)) return false;
     return t.process->slots->slot(t.slot).ops[t.call.active()->guest_op].flags & OMX_OP_GUEST_CALL;
 }
 
@@ -48,7 +48,7 @@ void IncomingMigration::abort(Process& p, std::string_view why) {
     h.state.advance(MigrationPhase::aborting);
     h.stays = why;
     h.dies = {};
-    leave_calls(p, Leaving::all);
+    leave_calls(p);
     stay_there(p);
 }
 

@@ -34,16 +34,6 @@ namespace omx {
 
 struct DeputyProcess;
 
-// A directory that is walked through: see entries.cc.
-struct ListedDirectory {
-    uint64_t device = 0, inode = 0;
-    Bytes names;                             // as getdents64 gives them
-    size_t next = 0;                         // of which facts haven't been sent
-    size_t last = 0;                         // that home was asked for
-    unsigned at_once = 0;                    // so many the last time
-    bool is(const struct stat& s) const { return s.st_dev == device && s.st_ino == inode; }
-};
-
 struct DeputyThread {
     using State = DeputyCall::State;
     HomeTid tid;
@@ -129,7 +119,6 @@ struct DeputyProcess {
     uint64_t used_up = 0;
     std::optional<SignalAction> trap_action;  // its guest's for SIGTRAP, if not the default one
     bool closed_to_us = false;                // a thread of it couldn't be traced later on: see take_on_thread
-    std::vector<ListedDirectory> listed;      // that it read last, over its lane; the last one first
     std::optional<std::string> names_from;    // its working directory as the node has it: see MetadataServer::tell_of_names
     bool shares_descriptors = false;          // its table is another process's as well: nothing is remembered of it
     std::optional<rlimit> descriptor_limit;   // to be set again when its memfd has been made

@@ -132,7 +132,7 @@ bool UndoLog::admit_close(const Context& context, int number) {
     if (descriptor.kind == Descriptor::Kind::proc_file) return false;
     auto info = descriptor_info(context.pid, number);
     if (info.empty() || info.contains("lock:") || kept_files_ == FileChanges::kMostFiles ||
-        !can_spare_descriptor(WantedFor::lane))
+        !can_spare_descriptor(WantedFor::copy))
         return false;
     auto copy = get_descriptor(context.pidfd, number);
     if (!copy) return false;

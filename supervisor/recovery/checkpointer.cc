@@ -37,7 +37,6 @@ void Checkpointer::start(Process& p, CheckpointPurpose purpose, std::optional<do
                                           .bytes_per_s = static_cast<uint64_t>(bytes_per_s_),
                                           .skips_idle_guest = purpose == CheckpointPurpose::periodic});
     link_.send(FrameType::checkpoint, 0, View(body));
-    leave_calls(p, Leaving::of_lanes);
 }
 
 Checkpointer::Attempt Checkpointer::close(HomePid pid) {
@@ -84,7 +83,7 @@ void Checkpointer::on_image(Process& p, const HomecomingFrame& frame) {
     if (!made) return give_up(p, made.error().what);
     made->monotonic = frame.monotonic;
     attempt->second.made = std::move(*made);
-    leave_calls(p, Leaving::all);
+    leave_calls(p);
     go_on(p);
 }
 

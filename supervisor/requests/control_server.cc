@@ -239,7 +239,7 @@ void ControlServer::call_off(uint64_t client, HomePid pid) {
 // It is at home, but for threads that are in calls of their deputies' still.
 static bool may_leave_later(DeputyProcess& p) {
     bool nearly = !p.away && p.homecoming && !p.homecoming->dies.value && !p.to_be_let_go;
-    if (nearly) leave_calls(p, Leaving::all);
+    if (nearly) leave_calls(p);
     return nearly;
 }
 

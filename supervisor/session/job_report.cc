@@ -12,7 +12,6 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/group/supervisor_group.h"
 #include "supervisor/process/process_table.h"
-#include "supervisor/session/lanes.h"
 
 namespace omx {
 
@@ -66,9 +65,8 @@ void JobReport::write_stats_at_end_of(const Thread& t) {
 void JobReport::write_stats(bool complete) {
     if (!setup_.stats_file) return;
     stats_.complete = complete;
-    stats_.lanes = lanes_.opened();
-    auto bytes = lanes_.counters();
-    bytes += link_.counters(), bytes += former_links_;
+    auto bytes = link_.counters();
+    bytes += former_links_;
     auto text = stats_.json(bytes);
     auto written = complete ? stats_file_.write_final(text) : stats_file_.write_interim(text);
     if (!written) say(written.error().what);

@@ -7,7 +7,6 @@
 namespace omx {
 
 struct JobStats;
-class Lanes;
 class ProcessTable;
 class SupervisorGroup;
 
@@ -15,9 +14,8 @@ class JobReport {
 public:
     using Thread = DeputyThread;
 
-    JobReport(const JobSetup& setup, Link& link, Lanes& lanes, JobStats& stats, SupervisorGroup& group,
-              ProcessTable& table)
-        : setup_(setup), link_(link), lanes_(lanes), stats_(stats), group_(group), table_(table) {}
+    JobReport(const JobSetup& setup, Link& link, JobStats& stats, SupervisorGroup& group, ProcessTable& table)
+        : setup_(setup), link_(link), stats_(stats), group_(group), table_(table) {}
 
     void tell_person(const std::string& line);
     void trace(HomeTid, const std::string& call, uint32_t nr, int64_t result, std::string_view where);
@@ -31,7 +29,6 @@ public:
 private:
     const JobSetup& setup_;
     Link& link_;
-    Lanes& lanes_;
     JobStats& stats_;
     SupervisorGroup& group_;
     ProcessTable& table_;

@@ -12,7 +12,6 @@
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
-#include "supervisor/session/lanes.h"
 
 namespace omx {
 
@@ -32,7 +31,6 @@ void NodeSession::link_broke(const Error& why) {
     if (!reconnection_ || why.code != ECONNRESET || is_idle) return link_lost(why);
     broken_ = why;
     loop_.unwatch_readable(link_.fd());
-    lanes_.end_all();
     silence_.expect_answer();
     report_.tell_person(fmt::format("the link to node {} is broken ({}): trying for {} s to join it anew", setup_.node_name,
                             why.what, setup_.grace.count()));
@@ -61,7 +59,6 @@ void NodeSession::go_down(const std::string& last_words) {
     link_up_ = false;
     line_of_each_ = last_words;
     loop_.unwatch_readable(link_.fd());
-    lanes_.drop_all();
     silence_.reset();
 }
 
@@ -140,31 +137,6 @@ void NodeSession::on_node_found(const Endpoint& at) {
     if (!link_up_ || !reconnection_) return;
     reconnection_->also_try(at);
     if (!broken_) link_broke({"the node has another address now", ECONNRESET});
-}
-
-// The node wants to know what became of a lane's last call: it gets the answer, now or when there is one; or the call
-// has never come, and is made again.
-void NodeSession::on_lane_over(uint64_t call, const LaneAsk& about) {
-    auto lane = lanes_.find(about);
-    if (lane) lanes_.end(*lane);
-    if (!lane || lane->last_call != call) {
-        scratch_.clear();
-        Writer w(scratch_);
-        w.put(link_.counters().frames_out);
-        encode_reply({}, {.result = -EINTR, .restart = abi::kErestartNoIntr}, w);
-        return link_.send(FrameType::lane_reply, call, View(scratch_));
-    }
-    lane->answers_over_link = true;
-    auto unseen = lane->link.take_unseen();
-    if (unseen.empty()) return;
-    FrameHeader header;
-    std::memcpy(&header, unseen.back().data(), sizeof header);
-    if (header.id == call) link_.send(FrameType::lane_reply, call, View(unseen.back()).subspan(sizeof header));
-}
-
-void NodeSession::on_lane_ask(const LaneAsk& ask) {
-    auto p = table_.process(ask.pid);
-    if (setup_.lanes != "off" && p && p->away && !p->ending && !p->image_on_its_way) lanes_.open(ask);
 }
 
 void NodeSession::on_clock_ask(const ClockAsk& ask) {

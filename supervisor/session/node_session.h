@@ -16,7 +16,6 @@ namespace omx {
 
 class JobReport;
 struct JobSetup;
-class Lanes;
 class MigrationRegistry;
 class ProcessTable;
 
@@ -33,12 +32,11 @@ public:
         std::function<bool()> can_recover = [] { return false; };
     };
 
-    NodeSession(const JobSetup& setup, Loop& loop, Link& link, Lanes& lanes, Spinner& spinner, ProcessTable& table,
-                JobReport& report, Hooks hooks)
+    NodeSession(const JobSetup& setup, Loop& loop, Link& link, Spinner& spinner, ProcessTable& table, JobReport& report,
+                Hooks hooks)
         : setup_(setup),
           loop_(loop),
           link_(link),
-          lanes_(lanes),
           spinner_(spinner),
           table_(table),
           report_(report),
@@ -46,14 +44,12 @@ public:
 
     void join(MigrationRegistry&);
     void answer_first_questions(int link, const std::function<bool()>& hear, int questions);
-    void on_lane_ask(const LaneAsk&);
     void on_clock_ask(const ClockAsk&);
     void watch_clocks();
     void tell_clocks();
     void link_lost(const Error&);
     void link_broke(const Error&);
     void prepare_to_rejoin();
-    void on_lane_over(uint64_t call, const LaneAsk&);
     void too_much(std::string_view limit, uint64_t most, std::string_view what);
     // The link now leads to another node.
     void go_on_with_new_node();
@@ -85,7 +81,6 @@ private:
     const JobSetup& setup_;
     Loop& loop_;
     Link& link_;
-    Lanes& lanes_;
     Spinner& spinner_;
     ProcessTable& table_;
     JobReport& report_;

@@ -39,7 +39,7 @@ constexpr uint16_t kRestartNoHand = 514;  // ERESTARTNOHAND: EINTR if a handler 
 // mask then; nullopt: there are none. Timers and storms of one kind don't count: their guest would do nothing but ask for the next.
 std::optional<uint64_t> block_those_behind(const DeputyThread& t, const siginfo_t& first) {
     constexpr size_t kLookedAt = 64;
-    if (!t.call.runs_guest_call() || t.call.active()->from.lane || t.call.active()->made_again) return std::nullopt;
+    if (!t.call.runs_guest_call() || t.call.active()->made_again) return std::nullopt;
     if (t.call.active()->call.nr != SYS_rt_sigprocmask && !has_own_mask(t.call.active()->call.nr)) return std::nullopt;
     uint64_t behind = 0, mask = 0;
     for (auto queue : {SignalQueue::of_thread, SignalQueue::of_process})

@@ -105,7 +105,7 @@ void SyscallServer::answer_not_begun(const Thread& t, const CallHead& head, cons
         return at == not_begun_arena_.bad_address().value ? nullptr : reinterpret_cast<const std::byte*>(at);
     };
     static constexpr std::byte kMayBeShorter{1};
-    bool to_stream = is_overtaken && !from.lane && sink_of_long_write(t, head, body) == Sink::stream;
+    bool to_stream = is_overtaken && sink_of_long_write(t, head, body) == Sink::stream;
     answer_without_deputy(head, from, {.result = -EINTR, .restart = restart_of_not_begun(t, *call, ours)},
                           View(&kMayBeShorter, to_stream ? 1 : 0));
 }

@@ -40,7 +40,6 @@
 #include "supervisor/protection/call_guard.h"
 #include "supervisor/rules/confinement.h"
 #include "supervisor/session/job_report.h"
-#include "supervisor/session/lanes.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/scheduling_sync.h"
 #include "supervisor/signals/signal_router.h"
@@ -112,13 +111,10 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
     if (!head) return session_.link_lost(head.error());
     if (told_by_ != HomeTid() && head->tid != told_by_) see_to_told();
     auto t = table_.thread(head->tid);
-    if (auto lane = lanes_.find(from.lane); t && lane && lane->process != t->process->pid)
-        return session_.link_lost({fmt::format("thread {} called over another process's lane", head->tid.value)});
     if (!t || t->call.has_ended() || t->process->ending) return;  // crossed its end on the way
     if (t->process->image_on_its_way) return;
     if (from.ours() && guard_.defers_one_way_call(*t, *head, body)) return;
     if (from.ours() && head->nr != SYS_exit) return on_told(*t, *head, body);
-    if (!from.lane) lanes_.drop_ended_of(t->process->pid);
     if (t->interrupted && signals_.is_ended_by_signals(*t, *head, from)) return;
     if (is_made_already(*t, *head, from, body)) return;
     // The call and a signal have crossed: nothing would interrupt it any more. It begins anew, behind the handler; but a wait
@@ -157,7 +153,6 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
     auto head = peek_call(body);
     session_.tell_clocks_every(kClocksToldEvery);
     t.process->calls++;
-    if (from.lane) stats_.calls_over_lanes++;
     auto& count = stats_.calls[head->nr];
     bool told = from.ours();
     (told ? count.told : stats_.round_trips)++;
@@ -272,7 +267,7 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     if (!result) return false;
     guard_.on_done(t, *call, {*result, 0});
     Bytes ahead;
-    if (*kind == DescriptorKind::regular && !from.lane) ahead = metadata_.what_loader_asks_next(p, *call, fd, *result);
+    if (*kind == DescriptorKind::regular) ahead = metadata_.what_loader_asks_next(p, *call, fd, *result);
     record_event(FlightEvent::call_direct, t.tid.value, head.nr);
     answering_ = true;                            // news may begin another thread's call
     hooks_.hear_children();                              // a signal that came before the data must leave before it (F4)
@@ -331,7 +326,6 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
     }
     stats_.run_async++;
     t.waited = {head.nr, head.args[0]};
-    if (t.process->wanted_home) leave_calls(*t.process, Leaving::of_lanes);
 }
 
 // ---- slots ----
@@ -388,7 +382,6 @@ void SyscallServer::collect(Thread& t) {
     }
     auto ahead = metadata_.what_opener_asks_next(t, head.result);
     if (!head.restart) metadata_.tell_of_names(t, head.result);
-    if (active.from.lane && !head.restart) metadata_.note_listed(t, head.result), metadata_.tell_of_entries(t, head.result), metadata_.tell_of_opened(t, head.result);
     reply(t, head, View(ahead));
 }
 
@@ -410,7 +403,7 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     if (delegations_.is_wanted_by(t.tid) && !active.pages) together.emplace(link_);
     if (active.call.nr != SYS_read || attachment.empty()) delegations_.before_reply(t, active, head);       // not of a library
     if (changed_by(active.call.nr) == Changes::clocks) session_.tell_clocks();      // ahead of the answer
-    auto w = begin_reply(active.from);
+    auto w = begin_reply();
     View tail;
     if (attachment.empty())
         tail = encode_reply_but_tail(active.call, head, w);
@@ -423,31 +416,23 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     if (setup_.trace_file) report_.trace(t.tid, active.text, active.call.nr, head.result, where);
 }
 
-// In scratch_. What is on the link already must be seen there before what a lane says (a signal, the reply after it).
-Writer SyscallServer::begin_reply(const CallOrigin& to) {
-    if (!to.lane) mappings_.tell_shared();
+// In scratch_.
+Writer SyscallServer::begin_reply() {
+    mappings_.tell_shared();
     scratch_.clear();
-    Writer w(scratch_);
-    if (to.lane) link_.send_leader(), w.put(link_.counters().frames_out);
-    return w;
+    return Writer(scratch_);
 }
 
 void SyscallServer::send_reply(const CallOrigin& to, View tail, PagePipe* pages) {
-    auto send = [&](Link& link, FrameType type) {
-        if (pages) link.send(type, to.id, View(scratch_), *pages);
-        else link.send(type, to.id, View(scratch_), Link::Priority::urgent, tail);
-    };
-    if (to.lane) {
-        if (auto lane = lanes_.find(to.lane)) send(lane->answers_over_link ? link_ : lane->link, FrameType::lane_reply);
-    } else if (session_.is_up()) {
-        send(link_, FrameType::reply);
-    }
+    if (!session_.is_up()) return;
+    if (pages) link_.send(FrameType::reply, to.id, View(scratch_), *pages);
+    else link_.send(FrameType::reply, to.id, View(scratch_), Link::Priority::urgent, tail);
 }
 
 // An answer that no deputy had to be asked for.
 void SyscallServer::answer_without_deputy(const CallHead& head, const CallOrigin& from, const ReplyHead& reply, View attachment) {
     HomeCall call{.tid = head.tid, .nr = head.nr, .guest = head.args};
-    auto w = begin_reply(from);
+    auto w = begin_reply();
     encode_reply(call, reply, w, attachment);
     send_reply(from);
     if (setup_.trace_file)
@@ -531,7 +516,7 @@ bool SyscallServer::is_made_already(Thread& t, const CallHead& head, const CallO
     auto repetition = t.call.recognise(head, from, t.process->homecoming != nullptr);
     if (repetition == DeputyCall::Repetition::finished) {
         auto kept = *t.call.take_kept();
-        begin_reply(from).raw(kept.body.data(), kept.body.size());
+        begin_reply().raw(kept.body.data(), kept.body.size());
         send_reply(from);
     } else if (repetition == DeputyCall::Repetition::handler && may_keep(body.size())) {
         t.call.queue(from, body);

@@ -21,7 +21,6 @@ class JobReport;
 struct JobSetup;
 struct JobStats;
 class KnownDescriptors;
-class Lanes;
 class LateWrites;
 class Lifecycle;
 class MetadataServer;
@@ -44,15 +43,14 @@ public:
         std::function<void()> hear_group;
     };
 
-    SyscallServer(const JobSetup& setup, Link& link, Lanes& lanes, JobStats& stats, KnownDescriptors& descriptors,
-                  Spinner& spinner, ProcessTable& table, DeputyInjector& injector, JobReport& report,
-                  NodeSession& session, SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs,
-                  DeputyMappings& mappings, SignalRouter& signals, Lifecycle& lifecycle, Termination& termination,
-                  DeputyStops& stops, DeferredWork& deferred, OutgoingMigration& outgoing, ThreadRestorer& restorer,
+    SyscallServer(const JobSetup& setup, Link& link, JobStats& stats, KnownDescriptors& descriptors, Spinner& spinner,
+                  ProcessTable& table, DeputyInjector& injector, JobReport& report, NodeSession& session,
+                  SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs, DeputyMappings& mappings,
+                  SignalRouter& signals, Lifecycle& lifecycle, Termination& termination, DeputyStops& stops,
+                  DeferredWork& deferred, OutgoingMigration& outgoing, ThreadRestorer& restorer,
                   DelegationServer& delegations, LateWrites& late_writes, CallGuard& guard, Hooks hooks)
         : setup_(setup),
           link_(link),
-          lanes_(lanes),
           stats_(stats),
           descriptors_(descriptors),
           spinner_(spinner),
@@ -99,7 +97,7 @@ private:
     void start_call(Thread&, const CallOrigin&, View body);
     void start_plain_call(Thread&, const CallHead&, const CallOrigin&, View body);
     bool run_by_supervisor(Thread&, const CallHead&, const CallOrigin&, View body, bool is_allowed);
-    Writer begin_reply(const CallOrigin&);
+    Writer begin_reply();
     void send_reply(const CallOrigin&, View tail = {}, PagePipe* pages = nullptr);
     void refuse_call(Thread&, const CallHead&, std::string_view why);
     void send_caller_home(Thread&, const CallHead&, const CallOrigin&, std::string_view why);
@@ -112,7 +110,6 @@ private:
 
     const JobSetup& setup_;
     Link& link_;
-    Lanes& lanes_;
     JobStats& stats_;
     KnownDescriptors& descriptors_;
     Spinner& spinner_;

@@ -99,7 +99,7 @@ bool try_decoders(Random& random) {
         case 10: return try_body(FileDone{random()}, random);
         case 11: return try_body(FreezeFrame{pid(random), random() % 2 == 0}, random);
         case 12: return try_body(MaskFrame{tid(random), random()}, random);
-        case 13: return try_body(LaneAsk{pid(random), random()}, random);
+        case 13: return try_body(KillFrame{pid(random)}, random);
         case 14: return try_body(JoinHello{.number = random()}, random);
         case 15: return try_body(UndoFrame{pid(random), tid(random), random()}, random);
         case 16: return try_body(LeaveFrame{pid(random), some_text(random), some_text(random), tid(random)}, random);
@@ -202,7 +202,7 @@ struct Stream {
 Stream make_stream(Random& random) {
     Stream s;
     Writer w(s.bytes);
-    constexpr FrameType types[] = {FrameType::call, FrameType::reply, FrameType::file_data, FrameType::lane_reply};
+    constexpr FrameType types[] = {FrameType::call, FrameType::reply, FrameType::file_data, FrameType::delegation};
     for (size_t n = random() % 30; n > 0; --n) {
         auto body = noise(random, random() % 20 ? 200 : 600'000);
         w.put(FrameHeader{static_cast<uint32_t>(body.size()), static_cast<uint16_t>(types[random() % 4]), 0, random()});

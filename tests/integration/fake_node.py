@@ -5,8 +5,8 @@ import select
 import socket
 import struct
 
-from harness.frames import (ARRIVAL, CALL, CLOCK, EXPECT, EXPECTED, GO_ON, GONE, HELLO, IMAGE, IMAGE_DONE, LANE,
-                            LANE_ASK, PAGES, PING, PROC_ASK, PROC_TOLD, READY, REPLY, frame, text)
+from harness.frames import (ARRIVAL, CALL, CLOCK, EXPECT, EXPECTED, GO_ON, GONE, HELLO, IMAGE, IMAGE_DONE,
+                            PAGES, PING, PROC_ASK, PROC_TOLD, READY, REPLY, frame, text)
 
 READ, WRITE, LSEEK, CLONE, GETPPID = 0, 1, 8, 56, 110
 TOKEN = bytes(range(16))
@@ -125,13 +125,6 @@ class FakeNode:
         self.expect(PAGES)
         self.link.send(IMAGE_DONE, pid + text(b""))
         self.expect(GO_ON)
-
-    def open_lane(self, number):
-        self.link.send(LANE_ASK, struct.pack("<iQ", self.pid, number))
-        lane = self.accept()
-        kind, _, body = lane.receive()
-        assert (kind, body) == (LANE, struct.pack("<I", self.version) + TOKEN + struct.pack("<Q", number)), (kind, body)
-        return lane
 
     def end_process(self, status=0):
         self.link.send(GONE, struct.pack("<ii8Q", self.pid, status << 8, *[0] * 8))

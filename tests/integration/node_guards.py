@@ -12,7 +12,7 @@ import subprocess
 from context import guest_of, tracer_of, wait_until
 from fake_node import FakeNode, Peer
 from harness import processes
-from harness.frames import HELLO, LANE_ASK, REFUSE, REJOIN, text
+from harness.frames import HELLO, REFUSE, REJOIN, text
 from harness.node import Node
 from harness.random_balancer import RandomBalancer
 from interface import FAILURE, Script
@@ -216,7 +216,7 @@ def first_frame_heard_by(listener, uid):
         return Peer(connection).receive()[0]
 
 
-def case_lanes_and_rejoins_tell_nothing_to_a_user_who_takes_over_the_address(ctx):
+def case_rejoins_tell_nothing_to_a_user_who_takes_over_the_address(ctx):
     script = script_with_stranger(ctx)
     shared = os.path.join(ctx.stage.directory, "shared")
     os.mkdir(shared)
@@ -231,8 +231,6 @@ def case_lanes_and_rejoins_tell_nothing_to_a_user_who_takes_over_the_address(ctx
         job = script.start("run", "--on", node.address, "true")
         node.take_job()
         listener = take_over(node.listener, STRANGER)
-        node.link.send(LANE_ASK, struct.pack("<iQ", node.pid, 1))
-        ctx.expect(first_frame_heard_by(listener, STRANGER) == 0, f"{node.address}: a lane speaks to a stranger")
         node.link.socket.close()
         ctx.expect(first_frame_heard_by(listener, STRANGER) == 0, f"{node.address}: a rejoin speaks to a stranger")
         if over_tcp:  # A tunnel may come back, whereas a missing unix socket ends the job.

@@ -1,4 +1,4 @@
-"""Cases of who speaks what at either end of a link or a lane: by hand, and wrong."""
+"""Cases of who speaks what at either end of a link: by hand, and wrong."""
 import json
 import os
 import re
@@ -9,7 +9,7 @@ import time
 
 from context import read_line
 from fake_node import CLONE, GETPPID, LSEEK, READ, WRITE, FakeNode, call
-from harness.frames import (CALL, GONE, HELLO, IMAGE_DONE, KILL, LANE_ASK, LANE_REPLY, PING, PROTOCOL_VERSION, REPLY,
+from harness.frames import (CALL, GONE, HELLO, IMAGE_DONE, KILL, LANE_ASK, PING, PROTOCOL_VERSION, REPLY,
                             frame, text)
 
 
@@ -78,9 +78,9 @@ def is_closed(data):
 def frame(kind, body, seen=0):
     return struct.pack("<IHHQ", len(body), kind, seen, 0) + body
 version = int(sys.argv[2])
-lane = struct.pack("<I", version) + b"T" * 16 + struct.pack("<Q", 1)
-said = {"wrong token": frame(26, lane), "wrong version": frame(26, b"!" * 28), "short lane": frame(26, lane[:-1]),
-        "long lane": frame(26, lane + b"x"), "call": frame(10, b""), "a count": frame(1, b"", 1), "HTTP": b"GET / HTTP/1.1\\r\\n" * 2,
+join = struct.pack("<I", version) + b"T" * 16 + struct.pack("<Q", 1)
+said = {"wrong token": frame(62, join), "wrong version": frame(62, b"!" * 28), "short join": frame(62, join[:-1]),
+        "long join": frame(62, join + b"x"), "call": frame(10, b""), "a count": frame(1, b"", 1), "HTTP": b"GET / HTTP/1.1\\r\\n" * 2,
         "zeroes": bytes(1000)}
 for what, data in said.items():
     if not is_closed(data):
@@ -132,45 +132,6 @@ def fake_job(ctx, command, *options):
     return node, process
 
 
-def case_calls_over_a_lane(ctx):
-    node, process = fake_job(ctx, ["cat"], "--stats=stats")
-    lane = node.open_lane(41)
-    lane.send(CALL, call(node.pid, LSEEK, [0, 5, 0]), 0)                  # it tells, and nobody waits for an answer
-    lane.send(CALL, call(node.pid, WRITE, [1, 0x1000, 3], (3, b"one")), 7)
-    reply = lane.receive()
-    frames = node.link.frames_so_far()
-    ctx.expect(reply == (LANE_REPLY, 7, struct.pack("<QqHHI", frames, 3, 0, 0, 0)), f"write over a lane: {reply}")
-    node.link.send(CALL, call(node.pid, WRITE, [1, 0x1000, 3], (3, b"two")), 8)
-    ctx.expect(node.link.receive() == (REPLY, 8, struct.pack("<qHHI", 3, 0, 0, 0)), "write over the link")
-    # A call that blocks; a lane whose end comes meanwhile harms nobody, another one goes on.
-    lane.send(CALL, call(node.pid, READ, [0, 0x2000, 10], (10, b"")), 9)
-    time.sleep(0.05)
-    process.stdin.write(b"in")
-    process.stdin.flush()
-    reply = lane.receive()
-    body = struct.pack("<QqHHI", node.link.frames_so_far(), 2, 0, 0, 1) + struct.pack("<QI", 0x2000, 2) + b"in"
-    ctx.expect(reply == (LANE_REPLY, 9, body), f"read over a lane: {reply}")
-    lane.send(CALL, call(node.pid, READ, [0, 0x2000, 10], (10, b"")), 10)
-    time.sleep(0.05)
-    lane.socket.close()
-    process.stdin.write(b"lost")
-    process.stdin.flush()
-    time.sleep(0.05)
-    other = node.open_lane(41)
-    for number in range(1, 101):
-        other.send(CALL, call(node.pid, GETPPID, []), number)
-        kind, answered, body = other.receive()
-        ctx.expect((kind, answered) == (LANE_REPLY, number), f"getppid: {kind} {answered} {body}")
-    node.end_process(7)
-    ctx.expect(other.receive()[0] == 0, "a lane stays when its process has ended")
-    status, out, err = ctx.end(process, b"")
-    ctx.expect((status, out, err) == (7, b"onetwo", b""), f"{status} {out!r} {err!r}")
-    with open(os.path.join(ctx.stage.work, "stats")) as f:
-        stats = json.load(f)
-    ctx.expect((stats["lanes"], stats["calls_over_lanes"]) == (2, 103), f"stats: {stats}")
-    node.close()
-
-
 def case_killed_while_the_node_fails_to_take_it(ctx):
     node = FakeNode(os.path.join(ctx.stage.directory, "fake"))
     process = ctx.start([ctx.stage.omxsup, "run", "--on=" + node.address, "--", "cat"])
@@ -182,32 +143,12 @@ def case_killed_while_the_node_fails_to_take_it(ctx):
     node.close()
 
 
-def case_what_may_not_come_over_a_lane(ctx):
-    def wrong_frame(node, lane):
-        lane.send(GONE, struct.pack("<ii8Q", node.pid, 0, *[0] * 8))
-
-    def other_process(node, lane):
-        node.link.send(CALL, call(node.pid, CLONE, [signal.SIGCHLD]), 1)
-        child = struct.unpack_from("<q", node.link.receive()[2])[0]
-        lane.send(CALL, call(child, GETPPID, []), 2)
-
-    for wrong in wrong_frame, other_process:
-        node, process = fake_job(ctx, ["cat"])
-        lane = node.open_lane(1)
-        wrong(node, lane)
-        ctx.expect(lane.receive()[0] == 0, f"{wrong.__name__}: the lane goes on")
-        node.link.socket.close()
-        status, out, err = ctx.end(process, b"")
-        ctx.expect(status == 125 and b"lane" in err, f"{wrong.__name__}: {status} {out!r} {err!r}")
-        node.close()
-
-
-def case_lanes_that_cannot_be(ctx):
-    node, process = fake_job(ctx, ["cat"], "--lanes=off")
+def case_an_older_nodes_request_for_a_lane_is_ignored(ctx):
+    node, process = fake_job(ctx, ["cat"])
     node.link.send(LANE_ASK, struct.pack("<iQ", node.pid, 1))
     node.link.send(LANE_ASK, struct.pack("<iQ", 1, 1))      # whose process?
     node.link.send(CALL, call(node.pid, GETPPID, []), 1)
-    ctx.expect(node.link.receive()[:2] == (REPLY, 1), "a job without lanes ends at being asked for one")
+    ctx.expect(node.link.receive()[:2] == (REPLY, 1), "the job ends at the request")
     node.end_process()
     status, out, err = ctx.end(process, b"")
     ctx.expect((status, out, err) == (0, b"", b""), f"{status} {out!r} {err!r}")

@@ -5,7 +5,6 @@
 #include "remote/cache/large_twin.h"
 #include "remote/delegation/read_buffer.h"
 #include "remote/delegation/written_files.h"
-#include "remote/process/home_distance.h"
 
 using namespace omx;
 
@@ -72,18 +71,4 @@ TEST_CASE("a large twin reports exactly the bytes that have changed") {
     });
     CHECK((home == wanted));
     twin->take(node.data(), -1, [](auto) { FAIL("a change is reported twice"); });
-}
-
-TEST_CASE("only large transfers to a close home bypass delegations") {
-    using namespace std::chrono_literals;
-    HomeDistance home;
-    CHECK_FALSE(home.favours_forwarding(1 << 20));
-    home.note_round_trip(300us);
-    CHECK_FALSE(home.is_near());
-    CHECK_FALSE(home.favours_forwarding(1 << 20));
-    home.note_round_trip(20us);
-    home.note_round_trip(1s);  // A call that has blocked.
-    CHECK(home.is_near());
-    CHECK(home.favours_forwarding(1 << 20));
-    CHECK_FALSE(home.favours_forwarding(128 << 10));
 }

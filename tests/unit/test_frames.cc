@@ -318,15 +318,10 @@ TEST_CASE("a file key is the same after its way") {
     CHECK_FALSE(broken.ok());
 }
 
-TEST_CASE("lane frames keep token and number") {
+TEST_CASE("join frames keep token and number") {
     SessionToken token{1, 2, 3};
     token.back() = 0xff;
     Bytes body;
-    auto ask = round_trip(LaneAsk{HomePid(7), ~0ull}, body);
-    CHECK(ask.pid == HomePid(7));
-    CHECK(ask.lane == ~0ull);
-    CHECK(refusal(ask, 0, 0).find("pid is not positive") != std::string::npos);
-
     auto hello = round_trip(JoinHello{.token = token, .number = 5}, body);
     CHECK(body.size() == JoinHello::kBytes);
     CHECK(hello.version == kProtocolVersion);

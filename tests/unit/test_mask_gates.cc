@@ -55,7 +55,7 @@ public:
     int call(int how, const uint64_t* set, uint64_t* old) {
         return reinterpret_cast<int (*)(int, const uint64_t*, uint64_t*, size_t)>(code_)(how, set, old, sizeof *set);
     }
-    omx_lane& lane() { return *reinterpret_cast<omx_lane*>(OMX_ISLAND_DATA); }
+    omx_island_data& data() { return *reinterpret_cast<omx_island_data*>(OMX_ISLAND_DATA); }
 
 private:
     static void put(GuestAddr at, const Bytes& bytes) { std::memcpy(reinterpret_cast<void*>(at.value), bytes.data(), bytes.size()); }
@@ -75,7 +75,7 @@ TEST_CASE("a gate lets through what a library does around its threads, and nothi
     uint64_t old = 0;
     Gated f(kPlain);
     CHECK(f.call(SIG_BLOCK, &all, &old) == kFell);               // it is closed
-    f.lane().gate_mask = before, f.lane().gates_open = 1;
+    f.data().gate_mask = before, f.data().gates_open = 1;
     CHECK(f.call(SIG_BLOCK, &all, &old) == 0);
     CHECK(old == before);
     CHECK(mask_of_this_thread() == ~kNeverBlocked);
@@ -92,7 +92,7 @@ TEST_CASE("a gate knows the constant mask that its site names") {
     const uint64_t before = mask_of_this_thread();
     uint64_t old = 0;
     Gated f(kConstant, ~uint64_t{0});
-    f.lane().gate_mask = before, f.lane().gates_open = 1;
+    f.data().gate_mask = before, f.data().gates_open = 1;
     CHECK(f.call(SIG_SETMASK, nullptr, &old) == 0);
     CHECK(mask_of_this_thread() == ~kNeverBlocked);
     syscall(SYS_rt_sigprocmask, SIG_SETMASK, &before, nullptr, sizeof before);

@@ -26,7 +26,7 @@ Bytes frame(FrameType type, const Bytes& body, uint16_t seen = 0) {
     w.raw(body.data(), body.size());
     return out;
 }
-Bytes lane_frame() { return frame(FrameType::lane, encode_frame(JoinHello{.token = {7}, .number = 99})); }
+Bytes rejoin_frame() { return frame(FrameType::rejoin, encode_frame(JoinHello{.token = {7}, .number = 99})); }
 void write(const UniqueFd& fd, View bytes) {
     REQUIRE(::send(fd.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL) == static_cast<ssize_t>(bytes.size()));
 }
@@ -57,18 +57,18 @@ TEST_CASE("newcomers: the first frame is seen without being read") {
         CHECK(peek_first_frame(p.a.get()) == first);
         return first;
     };
-    auto lane = lane_frame(), hello = frame(FrameType::hello, encode_frame(Hello{}));
+    auto rejoin = rejoin_frame(), hello = frame(FrameType::hello, encode_frame(Hello{}));
     CHECK(seen({}) == FirstFrame::nothing);
     CHECK(seen(hello) == FirstFrame::hello);
-    CHECK(seen(lane) == FirstFrame::lane);
-    for (size_t n = 1; n < lane.size(); ++n) CHECK(seen({lane.begin(), lane.begin() + n}) == FirstFrame::part);
+    CHECK(seen(rejoin) == FirstFrame::rejoin);
+    for (size_t n = 1; n < rejoin.size(); ++n) CHECK(seen({rejoin.begin(), rejoin.begin() + n}) == FirstFrame::part);
     CHECK(seen({hello.begin(), hello.end() - 1}) == FirstFrame::part);
     CHECK(seen(frame(FrameType::hello, Bytes(kMaxHelloBytes))) == FirstFrame::hello);
     CHECK(seen(frame(FrameType::hello, Bytes(kMaxHelloBytes + 1))) == FirstFrame::long_hello);
     CHECK(seen({hello.begin(), hello.begin() + 15}) == FirstFrame::part);
     CHECK(seen(frame(FrameType::join_pages, encode_frame(JoinHello{}))) == FirstFrame::join_pages);
     CHECK(seen(frame(FrameType::call, {})) == FirstFrame::nonsense);
-    CHECK(seen(frame(FrameType::lane, Bytes(27))) == FirstFrame::nonsense);
+    CHECK(seen(frame(FrameType::rejoin, Bytes(27))) == FirstFrame::nonsense);
     CHECK(seen(frame(FrameType::hello, {}, 1)) == FirstFrame::nonsense);
     CHECK(seen(Bytes(100, std::byte{'G'})) == FirstFrame::nonsense);
     Pair p;
@@ -76,9 +76,9 @@ TEST_CASE("newcomers: the first frame is seen without being read") {
     CHECK(peek_first_frame(p.a.get()) == FirstFrame::nonsense);
 }
 
-TEST_CASE("newcomers: a lane's beginning is read exactly, hello stays unread") {
+TEST_CASE("newcomers: a rejoin's beginning is read exactly, hello stays unread") {
     Pair p;
-    auto bytes = lane_frame();
+    auto bytes = rejoin_frame();
     bytes.push_back(std::byte{'x'});
     write(p.b, bytes);
     auto hello = read_join_hello(p.a.get());
@@ -103,12 +103,12 @@ TEST_CASE("newcomers: who comes late or in pieces is let in, who talks nonsense 
     Pair late, pieces, nonsense;
     for (auto* p : {&late, &pieces, &nonsense}) door.newcomers.add(std::move(p->a));
     CHECK(door.let_in.empty());
-    write(late.b, lane_frame());
+    write(late.b, rejoin_frame());
     door.turn();
     REQUIRE(door.let_in.size() == 1);
-    CHECK(door.let_in[0].second == FirstFrame::lane);
+    CHECK(door.let_in[0].second == FirstFrame::rejoin);
 
-    auto bytes = lane_frame();
+    auto bytes = rejoin_frame();
     write(pieces.b, View(bytes).first(20));
     door.turn();
     CHECK(door.newcomers.look_at_clock() == 20'000);      // not watched: it would be readable all the time
@@ -145,8 +145,8 @@ TEST_CASE("newcomers: the silent ones have to go, after a time or for others") {
 TEST_CASE("newcomers: a connection that ends within its first frame is dropped at once") {
     Door door;
     Pair cut;
-    auto lane = lane_frame();
-    write(cut.b, View(lane).first(5));
+    auto rejoin = rejoin_frame();
+    write(cut.b, View(rejoin).first(5));
     door.newcomers.add(std::move(cut.a));
     CHECK(door.newcomers.look_at_clock() > 0);
     cut.b.reset();

@@ -74,7 +74,7 @@ TEST_CASE("page pipe: a link sends them behind a frame's first piece, and what t
     auto head = pattern(60);
     for (size_t bytes : {size_t{5000}, kMiB}) {         // a socket of this kind holds some 200 KiB
         REQUIRE(pages.fill(file.get(), 0, bytes));
-        ends.a->send(FrameType::lane_reply, 7, head, pages);
+        ends.a->send(FrameType::reply, 7, head, pages);
         CHECK(pages.bytes() == 0);
         ends.a->send(FrameType::ping, 8, View(head));
         auto frame = ends.arrived();

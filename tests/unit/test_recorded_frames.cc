@@ -51,7 +51,6 @@ void check_session(Recording& frames) {
     frames.check("refuse", Refuse{"reason"});
     frames.check("rejoin", JoinHello{30, {1}, 2});
     frames.check("rejoined", Rejoined{1});
-    frames.check("lane_ask", LaneAsk{kPid, 1});
     frames.check("clock_ask", ClockAsk{1, 2});
     frames.check("clock", ClockFrame{1, 2, 3, 4, 5, 6});
     frames.check("ask", AskFrame{30, Wish::away, kPid, "place", true});

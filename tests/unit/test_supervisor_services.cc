@@ -11,7 +11,6 @@
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
-#include "supervisor/session/lanes.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
 #include "tests/unit/link_pair.h"
@@ -32,16 +31,14 @@ DeputyProcess& add(ProcessTable& table, HomePid pid) {
 struct Services : LinkPair {
     JobSetup setup{.node_name = "there"};
     JobStats stats;
-    Lanes lanes{*loop, link, UniqueFd(), setup.token, [](uint64_t) {}};
     Spinner spinner;
     KeptFiles kept;
     ProcessTable table;
     SupervisorGroup group{{}, *loop, {}};
-    JobReport report{setup, link, lanes, stats, group, table};
+    JobReport report{setup, link, stats, group, table};
     NodeSession session{setup,
                         *loop,
                         link,
-                        lanes,
                         spinner,
                         table,
                         report,

@@ -16,8 +16,8 @@ struct WorkerServices : LinkPair {
     WorkerSetup setup;
     Guests guests;
     Contents contents{link, std::nullopt};
-    int lanes_ended = 0, shared_told = 0;
-    HomeSession session{setup, *loop, link, {.end_lanes = [this] { lanes_ended++; }, .on_link = [] {}}};
+    int shared_told = 0;
+    HomeSession session{setup, *loop, link, {.on_link = [] {}}};
     OneWayCalls one_way{*loop, link, guests, contents, {.tell_shared = [this](uint32_t) { shared_told++; }}};
 
     CallHead sent_call() {
@@ -43,12 +43,11 @@ TEST_CASE_FIXTURE(WorkerServices, "a protocol error ends the home session at onc
     CHECK(session.outcome().error().what == "nonsense");
 }
 
-TEST_CASE_FIXTURE(WorkerServices, "a broken link ends the lanes at once and the job after the grace period") {
+TEST_CASE_FIXTURE(WorkerServices, "a broken link ends the job after the grace period") {
     setup.grace = 1ms;
     session.link_broke({"reset", ECONNRESET});
     CHECK(session.is_broken());
     CHECK_FALSE(session.is_over());
-    CHECK(lanes_ended == 1);
     while (!session.is_over()) REQUIRE(loop->run_once(10'000).value());
 }
 
