@@ -9,6 +9,7 @@ namespace omx {
 struct DirEntry {
     std::string_view name;
     uint64_t next = 0;           // where the list goes on, for lseek(2)
+    uint8_t type = 0;            // DT_…
     size_t bytes = 0;            // 0: there is none
 };
 
@@ -24,6 +25,7 @@ inline DirEntry entry_at(View list, size_t at) {
     auto name = reinterpret_cast<const char*>(list.data() + at + name_at);
     e.name = {name, strnlen(name, bytes - name_at)};
     e.bytes = bytes;
+    e.type = static_cast<uint8_t>(list[at + name_at - 1]);
     return e;
 }
 

@@ -12,7 +12,6 @@ constexpr uint32_t kMaxTransferBytes = 1 << 20;  // A longer read or write is fo
 constexpr uint32_t kMaxPieceBytes = 256 << 10;   // Replies wait behind one such piece of a file at most.
 constexpr uint64_t kWindowBytes = 4 << 20;       // Of disk space for writes that home has not confirmed.
 constexpr uint64_t kBlockBytes = 4096;           // As the node counts them in that window.
-constexpr uint64_t kMaxKeptFileBytes = 8 << 20;  // Of a file that the node keeps after writing it.
 constexpr int64_t kMaxWriteOffset = int64_t{1} << 40;
 constexpr int64_t kAtFileOffset = -1;
 constexpr int kReservedPipeBytes = 1 << 20;
@@ -23,7 +22,8 @@ constexpr int kReservedPipeBytes = 1 << 20;
 struct Want {
     HomeTid tid;
     uint64_t call = 0;
-    bool writes = false, streams = false, reads = false, directory = false;
+    bool writes = false, streams = false, reads = false;
+    bool directory = false;     // Unused. Older nodes ask for the path of a directory.
     bool is_exclusive = false;  // No other descriptor refers to the open file.
     bool scans = false;         // Unused. Older nodes ask home to search for others.
     uint32_t ahead_bytes = 0;
@@ -141,9 +141,9 @@ struct Grant {
     uint64_t call = 0;
     int32_t fd = 0;
     Terms terms;
-    Digest digest{};  // Of the whole file, in place of `data`, if the node has written it.
+    Digest digest{};  // Unused. A home of release 0.2.0 may send it in place of `data`.
     int64_t data_offset = 0;
-    View data;  // Of a directory, its path. Of an exported file, its handle.
+    View data;  // Of an exported file, its handle.
     OMX_FIELDS(id, tid, call, fd, terms, digest, data_offset, data)
 };
 

@@ -36,10 +36,9 @@ struct NameTree::Walk {
         return path;
     }
     Found ask_for(std::string_view name) const { return {.unknown = path().append("/").append(name)}; }
-    Found arrived() const {
-        Found here{.kind = NameKind::directory, .path = path()};
-        if (!way.empty() && way.back().at->facts) here.facts = &*way.back().at->facts;
-        return here;
+    Found arrived() const { return way.empty() ? Found{.kind = NameKind::directory} : at(*way.back().at, path()); }
+    static Found at(const Name& n, std::string path) {
+        return {.kind = n.kind, .facts = n.facts ? &*n.facts : nullptr, .permits = n.permits, .pin = n.pin, .path = std::move(path)};
     }
 };
 
@@ -73,7 +72,7 @@ NameTree::Found NameTree::find(Walk& walk, std::string_view path, std::string_vi
             case NameKind::unknown: return walk.ask_for(name);
             case NameKind::nothing: return {.kind = NameKind::nothing};
             case NameKind::file:
-                if (is_last) return {.kind = NameKind::file, .facts = n.facts ? &*n.facts : nullptr, .path = walk.path().append("/").append(name)};
+                if (is_last) return Walk::at(n, walk.path().append("/").append(name));
                 return {.kind = NameKind::nothing, .through_file = true};
             case NameKind::directory: walk.way.push_back({found->first, &n}); break;
             case NameKind::link:
@@ -115,11 +114,11 @@ void NameTree::tell(const ToldDirectory& told) {
         auto& name = at->second;
         size_ += is_new;
         if (name.kind == NameKind::directory && n.kind == name.kind) {
-            name.facts = n.facts;
+            name.facts = n.facts, name.permits = n.permits, name.pin = n.pin;
             continue;
         }
         size_ -= name.size() - 1;
-        name = {.kind = n.kind, .target = n.target, .facts = n.facts};
+        name = {.kind = n.kind, .target = n.target, .facts = n.facts, .permits = n.permits, .pin = n.pin};
         if (n.kind == NameKind::unknown && !d->has_all) d->below.erase(at), size_--;
     }
 }

@@ -19,11 +19,14 @@ public:
         bool through_link = false;        // one lay on the way
         std::string_view target{};        // of a link; this and the next until it is told of anew
         const struct stat* facts = nullptr;
+        uint8_t permits = 0;
+        PinId pin = 0;
         std::string path{};               // of a file or directory
         std::string unknown{};            // the path of the first name on the way that home has to look at; empty: it can't help
     };
     // As the kernel walks it (path_resolution(7)). `from`: where a relative path begins; empty: not known.
     Found find(std::string_view path, std::string_view from, bool follows) const;
+    bool is_empty() const { return size_ == 0; }
     // Whether anything has been said of it, be it that it isn't there.
     bool knows(std::string_view directory, std::string_view name) const;
 
@@ -33,6 +36,8 @@ private:
         bool has_all = false;
         std::string target{};
         std::optional<struct stat> facts{};
+        uint8_t permits = 0;
+        PinId pin = 0;
         std::map<std::string, Name, std::less<>> below{};
         size_t size() const;
     };

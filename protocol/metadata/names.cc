@@ -21,15 +21,13 @@ bool may_have_facts(NameKind kind) { return kind == NameKind::directory || kind 
 bool makes_sense(const ToldName& n) {
     bool leads_somewhere = !n.target.empty() && n.target.size() <= kLongestPath;
     return is_name(n.name) && n.kind <= NameKind::directory && (n.kind == NameKind::link ? leads_somewhere : n.target.empty()) &&
-           (!n.facts || (n.kind == NameKind::directory ? S_ISDIR(n.facts->st_mode) : S_ISREG(n.facts->st_mode)));
+           (!n.facts || (n.kind == NameKind::directory ? S_ISDIR(n.facts->st_mode) : S_ISREG(n.facts->st_mode) && n.facts->st_size >= 0 && n.entries.empty()));
 }
 
 }  // namespace
 
 void NamesFrame::encode(Writer& w) const {
-    w.put(static_cast<uint8_t>(afresh | moved << 1));
-    w.put(pid.value);
-    w.text(directory);
+    codec::put(w, afresh), w.put(moves), codec::put(w, retiring), w.put(retired);
     for (auto& d : told) {
         w.text(d.path);
         w.put(static_cast<uint8_t>(d.is_all));
@@ -39,7 +37,7 @@ void NamesFrame::encode(Writer& w) const {
             w.text(n.name);
             if (n.kind == NameKind::link) w.text(n.target);
             if (may_have_facts(n.kind)) w.put(static_cast<uint8_t>(n.facts.has_value()));
-            if (n.facts) w.put(*n.facts);
+            if (n.facts) w.put(*n.facts), w.put(n.permits), w.put(n.pin), codec::put(w, n.traits), w.bytes(n.entries);
         }
     }
 }
@@ -47,11 +45,7 @@ void NamesFrame::encode(Writer& w) const {
 Result<NamesFrame> NamesFrame::decode(View body) {
     Reader in(body);
     NamesFrame m;
-    auto how = in.get<uint8_t>();
-    m.afresh = how & 1, m.moved = how & 2;
-    m.pid = HomePid(in.get<pid_t>());
-    m.directory = in.text();
-    if (how > 3 || m.pid.value < 0 || (!m.directory.empty() && !is_whole_path(m.directory))) in.refuse();
+    codec::get(in, m.afresh), codec::get(in, m.moves), codec::get(in, m.retiring), codec::get(in, m.retired);
     while (in.ok() && in.left() > 0) {
         auto& d = m.told.emplace_back();
         d.path = in.text();
@@ -63,7 +57,12 @@ Result<NamesFrame> NamesFrame::decode(View body) {
             name.kind = in.get<NameKind>();
             name.name = in.text();
             if (name.kind == NameKind::link) name.target = in.text();
-            if (may_have_facts(name.kind) && in.get<uint8_t>()) name.facts = in.get<struct stat>();
+            if (may_have_facts(name.kind) && in.get<uint8_t>()) {
+                name.facts = in.get<struct stat>();
+                codec::get(in, name.permits), codec::get(in, name.pin), codec::get(in, name.traits);
+                auto entries = in.bytes();
+                name.entries.assign(entries.begin(), entries.end());
+            }
             if (!makes_sense(name)) in.refuse();
         }
     }
@@ -76,7 +75,7 @@ std::optional<NameQuestion> NameQuestion::of(uint32_t nr, const CallArgs& a) {
     constexpr uint64_t of_stat = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_EMPTY_PATH, of_access = AT_SYMLINK_NOFOLLOW | AT_EACCESS;
     constexpr uint64_t of_statx = of_stat | AT_STATX_SYNC_TYPE, makes_files = O_CREAT | (O_TMPFILE & ~O_DIRECTORY);
     auto opens = [](uint64_t path, uint64_t flags) {
-        return flags & makes_files ? Question() : NameQuestion{.path = path, .follows = !(flags & O_NOFOLLOW)};
+        return flags & makes_files ? Question() : NameQuestion{.path = path, .follows = !(flags & O_NOFOLLOW), .opens = true};
     };
     auto reads = [](uint64_t path, uint64_t to, uint64_t room) {
         auto bytes = static_cast<int>(room);
@@ -87,8 +86,8 @@ std::optional<NameQuestion> NameQuestion::of(uint32_t nr, const CallArgs& a) {
     };
     auto accesses = [](uint64_t path, uint64_t mode, uint64_t flags) {
         bool makes_sense = !(mode & ~uint64_t{R_OK | W_OK | X_OK}) && !(flags & ~of_access);
-        auto wants = mode == F_OK ? Wants::existence : Wants::no_more;
-        return makes_sense ? NameQuestion{.path = path, .follows = !(flags & AT_SYMLINK_NOFOLLOW), .wants = wants} : Question();
+        auto wants = mode == F_OK ? Wants::existence : Wants::permission;
+        return makes_sense ? NameQuestion{.path = path, .follows = !(flags & AT_SYMLINK_NOFOLLOW), .wants = wants, .mode = static_cast<uint8_t>(mode)} : Question();
     };
     switch (nr) {
         case SYS_readlink: return reads(a[0], a[1], a[2]);
@@ -121,5 +120,7 @@ std::optional<NameQuestion> NameQuestion::of(uint32_t nr, const CallArgs& a) {
 bool changes_view_of_names(uint32_t nr) {
     return nr == SYS_chdir || nr == SYS_fchdir || nr == SYS_unshare || changed_by(nr) == Changes::rights;
 }
+
+bool opens_only_to_read(uint64_t open_flags) { return !(open_flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_DIRECT | O_PATH)); }
 
 }  // namespace omx

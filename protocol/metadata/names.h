@@ -5,6 +5,7 @@
 #pragma once
 #include "protocol/base/bytes.h"
 #include "protocol/base/result.h"
+#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/table.h"
 #include "protocol/base/types.h"
 #include <optional>
@@ -22,11 +23,26 @@ enum class NameKind : uint8_t {
     directory,
 };
 
+// Names a file that home keeps open for the node.
+using PinId = uint64_t;
+
+struct FileTraits {
+    bool is_lasting = false;      // its key will never stand for another content, so later jobs may find that by it
+    bool may_execute = false;     // its mount allows PROT_EXEC
+    bool is_stamped_by_reads = false;         // the next read changes its access time
+    OMX_FIELDS(is_lasting, may_execute, is_stamped_by_reads)
+};
+
 struct ToldName {
     std::string name;             // one part of a path
     NameKind kind = NameKind::unknown;
     std::string target{};         // of a link: never empty
     std::optional<struct stat> facts{};       // of a directory or a regular file, if somebody has asked for them
+    // The rest goes only with facts.
+    uint8_t permits = 0;          // those of R_OK and X_OK that access(2) is known to grant
+    PinId pin = 0;                // the node may open it
+    FileTraits traits{};
+    Bytes entries{};              // of a pinned directory, as getdents64 gives them
 };
 
 struct ToldDirectory {
@@ -38,9 +54,9 @@ struct ToldDirectory {
 // Home -> node, ahead of the first frame that could show that they have changed.
 struct NamesFrame {
     bool afresh = false;          // whatever was told before is void
-    bool moved = false;           // a directory lies elsewhere now: nobody's working directory is known any more
-    HomePid pid;                  // may use them, for it sees what home's supervisor sees; 0: nobody new
-    std::string directory;        // its working directory; empty: not known
+    uint64_t moves = 0;           // changes when a directory may lie elsewhere: the paths of open ones are void then
+    std::vector<PinId> retiring;  // these are void
+    uint64_t retired = 0;         // so many have been, in all
     std::vector<ToldDirectory> told;
     void encode(Writer&) const;
     static Result<NamesFrame> decode(View);
@@ -50,13 +66,17 @@ struct NamesFrame {
 struct NameQuestion {
     uint64_t path = 0;            // where the caller has it
     bool follows = true;          // if the last part is a link
-    enum class Wants : uint8_t { no_more, existence, facts, target } wants = Wants::no_more;       // than that there is nothing
+    enum class Wants : uint8_t { no_more, existence, facts, target, permission } wants = Wants::no_more;       // than that there is nothing
     uint64_t to = 0, room = 0;    // where the caller wants that, and for how many bytes it has room there
     int directory = -1;           // the descriptor at which a relative path begins; negative: the working directory
+    uint8_t mode = 0;             // of access(2)
+    bool opens = false;
     // nullopt: another call, one that does more than ask, or that is refused for another reason first.
     static std::optional<NameQuestion> of(uint32_t nr, const CallArgs&);
 };
 // After it a process may see other names than before, or be elsewhere.
 bool changes_view_of_names(uint32_t nr);
+// Not with O_DIRECT, under which a read may be refused for where its buffer lies.
+bool opens_only_to_read(uint64_t open_flags);
 
 }  // namespace omx

@@ -252,6 +252,43 @@ bool leaves_numbers(uint32_t nr) {
         case SYS_uname:
         case SYS_getcwd:
         case SYS_getrusage:
+        case SYS_getppid:
+        case SYS_getpgrp:
+        case SYS_getuid:
+        case SYS_geteuid:
+        case SYS_getgid:
+        case SYS_getegid:
+        case SYS_umask:
+        case SYS_chdir:
+        case SYS_fchdir:
+        case SYS_unlink:
+        case SYS_unlinkat:
+        case SYS_rename:
+        case SYS_renameat:
+        case SYS_renameat2:
+        case SYS_mkdir:
+        case SYS_mkdirat:
+        case SYS_rmdir:
+        case SYS_chmod:
+        case SYS_fchmod:
+        case SYS_fchmodat:
+        case SYS_fchown:
+        case SYS_fchownat:
+        case SYS_utimensat:
+        case SYS_ftruncate:
+        case SYS_fsync:
+        case SYS_fdatasync:
+        case SYS_fadvise64:
+        case SYS_flock:
+        case SYS_statfs:
+        case SYS_fstatfs:
+        case SYS_waitid:
+        case SYS_clock_gettime:
+        case SYS_sched_getaffinity:
+        case SYS_rt_sigtimedwait:
+        case SYS_rt_sigsuspend:
+        case SYS_pause:
+        case SYS_connect:
         case SYS_readlinkat:
         case SYS_faccessat2:
         case SYS_rt_sigaction:

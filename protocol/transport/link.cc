@@ -480,12 +480,6 @@ void Link::leave_to_child() { impl_->channel->abandon(); }
 
 size_t Link::kept_bytes() const { return queued_bytes() + (impl_->unseen ? impl_->unseen->bytes() : 0); }
 
-std::deque<Bytes> Link::take_unseen() {
-    if (!impl_->unseen) return {};
-    impl_->queue.again(impl_->unseen->take());
-    return impl_->queue.take();
-}
-
 size_t Link::queued_bytes() const { return impl_->queue.bytes(); }
 int Link::fd() const { return impl_->channel->fd(); }
 const LinkKey* Link::key() const { return impl_->channel->key(); }

@@ -179,8 +179,6 @@ public:
     void go_on_in(Loop&);
     // In the parent, after that fork. An encrypted link sends and receives nothing from then on.
     void leave_to_child();
-    // Of what was sent, the frames that the other end doesn't have yet, as far as we know. They are forgotten.
-    std::deque<Bytes> take_unseen();
 
 private:
     struct Impl;

@@ -68,12 +68,6 @@ public:
         }
     }
     // All, whole, in the order in which they would leave; then it is empty.
-    std::deque<Bytes> take() {
-        for (auto queue : {&urgent_, &bulk_}) std::ranges::move(*queue, std::back_inserter(first_));
-        auto all = std::move(first_);
-        clear();
-        return all;
-    }
     void clear() { *this = {}; }
 
 private:

@@ -143,6 +143,7 @@ constexpr const char* name_of(FrameType type) {
     switch (type) {
         case FrameType::hello: return "hello";
         case FrameType::refuse: return "refuse";
+        case FrameType::old_names: return "old_names";
         case FrameType::names: return "names";
         case FrameType::call: return "call";
         case FrameType::reply: return "reply";
@@ -200,6 +201,7 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::mapping: return "mapping";
         case FrameType::files: return "files";
         case FrameType::checkpoint: return "checkpoint";
+        case FrameType::cache: return "cache";
         case FrameType::stays: return "stays";
         case FrameType::held: return "held";
         case FrameType::to_come: return "to_come";

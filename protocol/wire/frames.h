@@ -20,7 +20,7 @@ constexpr uint32_t kMaxFrameBytes = 64u << 20;     // bounds what is allocated b
 enum class FrameType : uint16_t {
     hello = 1,        // both ways, first
     refuse = 2,       // node -> home, instead of hello: one sentence why; the link then closes
-    names = 3,        // home -> node: what lies where among home's files, or no longer (protocol/metadata/names.h)
+    old_names = 3,   // home -> node: a home of release 0.2.0 sends these, and the node ignores them
     call = 10,        // node -> home: a guest's system call (body: protocol/syscalls/marshal.h)
     reply = 11,       // home -> node: its answer
     image = 12,       // home -> node: take in this process (first launch, or after a successful exec)
@@ -78,6 +78,8 @@ enum class FrameType : uint16_t {
     mapping = 72,     // both ways: messages about shared mappings (protocol/delegation/mapping_messages.h)
     files = 73,       // between a mount and a node's file server (protocol/files/requests.h)
     checkpoint = 74,  // both ways, and to a command: messages about checkpoints (protocol/recovery/messages.h)
+    cache = 75,       // both ways: messages of the file cache (protocol/metadata/messages.h)
+    names = 76,       // home -> node: directory entries and attributes, and their invalidations (protocol/metadata/names.h)
     // Between a supervisor and the commands that ask it for something (supervisor/control/control.h), on one machine:
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is
@@ -144,7 +146,7 @@ struct ImageFrame {
     HomePid pid;
     HomeTid tid;
     bool is_exec = false;
-    bool uses_names = false;              // it may ask the node for names of home's files from the beginning
+    bool uses_names = false;              // unused; a home of release 0.2.0 may set it
     View image;
     void encode(Writer&) const;
     void encode_head(Writer&) const;      // all but the bytes of `image`, which follow: the link saves their copy

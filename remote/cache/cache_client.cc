@@ -43,4 +43,17 @@ Status CacheClient::store(const FileKey& key, const UniqueFd& content) {
     return send_packet(socket_.get(), CacheRequest{CacheOperation::store, key}.encode(), content.get(), 0);
 }
 
+Result<FileBatch> CacheClient::find_small(const FileBatch& wanted) {
+    UniqueFd request = wanted.to_file(), found;
+    if (!request) return FileBatch();
+    OMX_TRY(send_packet(socket_.get(), CacheRequest{CacheOperation::find_small, {}}.encode(), request.get(), 0));
+    OMX_TRY(receive(found, 0));
+    return FileBatch::from_file(found.get());
+}
+
+Status CacheClient::store_small(const FileBatch& batch) {
+    auto file = batch.to_file();
+    return file ? send_packet(socket_.get(), CacheRequest{CacheOperation::store_small, {}}.encode(), file.get(), 0) : Status();
+}
+
 }  // namespace omx

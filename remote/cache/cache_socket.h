@@ -6,7 +6,7 @@
 
 namespace omx {
 
-enum class CacheOperation : uint8_t { find = 1, store = 2 };
+enum class CacheOperation : uint8_t { find = 1, store = 2, find_small = 3, store_small = 4 };      // the last two come with a FileBatch
 
 struct CacheRequest {
     CacheOperation operation = CacheOperation::find;
@@ -15,7 +15,7 @@ struct CacheRequest {
     static Result<CacheRequest> decode(View);
 };
 
-// To a find; a store isn't answered. Or unasked: a content that will be looked for, most likely.
+// To a find, of either kind; a store isn't answered. Or unasked: a content that will be looked for, most likely.
 struct CacheAnswer {
     bool found = false;               // the content comes with it
     std::optional<FileKey> offered;   // this file's

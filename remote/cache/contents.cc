@@ -55,6 +55,22 @@ SharedFd Contents::known(const FileKey& key) {
     return shared;
 }
 
+SharedFd Contents::use(const FileKey& key) {
+    auto file = known(key);
+    if (file) note_file(key, file);
+    return file;
+}
+
+FileBatch Contents::find_small(const FileBatch& wanted) {
+    auto found = cache_ && wanted.bytes() ? cache_->find_small(wanted) : FileBatch();
+    if (!found) cache_.reset();
+    return found ? std::move(*found) : FileBatch();
+}
+
+void Contents::store_small(const FileBatch& batch) {
+    if (cache_ && !cache_->store_small(batch)) cache_.reset();
+}
+
 bool Contents::take_offered() {
     auto offered = cache_->take_offered();
     if (!offered) return false;                          // the next question will say why
@@ -81,9 +97,8 @@ void Contents::note_file(const FileKey& key, const SharedFd& file) {
 }
 
 void Contents::want(const FileKey& key, Done done) {
-    if (auto file = known(key)) {
+    if (auto file = use(key)) {
         not_wanted(key);
-        note_file(key, file);
         return done(std::move(file));
     }
     for (auto& [id, f] : fetches_) {

@@ -30,6 +30,10 @@ public:
     void tell();
     Status on_data(uint64_t request, const FileData&);
     SharedFd known(const FileKey&);                       // if it is on this node, as a whole
+    SharedFd use(const FileKey&);                         // the same, for a mapping
+    // In the daemon's cache, if there is one.
+    FileBatch find_small(const FileBatch& wanted);
+    void store_small(const FileBatch&);
     // Which file's content is in this one; nullptr: it came from nowhere here.
     const FileKey* file_of(FileId) const;
 

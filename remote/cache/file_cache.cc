@@ -62,6 +62,7 @@ struct FileCache::Impl {
     std::list<std::map<Identity, ContentHash>::iterator> oldest;   // identities in the order they came
     std::vector<Identity> last_used;                          // the last one at the end
     NewContents new_contents;
+    SmallFiles small_files{limit_bytes / 4};                  // their bytes count as held, too
     std::map<Identity, std::weak_ptr<const UniqueFd>> waiting;     // what that has been given
 
     Impl(uint64_t limit, std::optional<BigPageFiles> files) : limit_bytes(limit), new_contents(limit, std::move(files)) {}
@@ -135,7 +136,7 @@ void FileCache::Impl::store(NewContents::Taken taken) {
     remember(Identity::of(taken.owner, taken.key), content.hash);
     auto key = ContentKey::of(taken.owner, content.hash);
     if (auto known = by_hash.find(key); known != by_hash.end() && use(known->second)) return;
-    while (!contents.empty() && (held_bytes + content.held_bytes > limit_bytes || contents.size() >= max_contents))
+    while (!contents.empty() && (held_bytes + small_files.bytes_held() + content.held_bytes > limit_bytes || contents.size() >= max_contents))
         drop(next_to_drop());
     held_bytes += content.held_bytes;
     contents.push_front({std::move(content), key.user});
@@ -145,7 +146,7 @@ void FileCache::Impl::store(NewContents::Taken taken) {
 FileCache::FileCache(uint64_t limit_bytes, std::optional<BigPageFiles> big_pages)
     : impl_(std::make_unique<Impl>(limit_bytes, std::move(big_pages))) {}
 FileCache::~FileCache() = default;
-uint64_t FileCache::bytes_held() const { return impl_->held_bytes; }
+uint64_t FileCache::bytes_held() const { return impl_->held_bytes + impl_->small_files.bytes_held(); }
 size_t FileCache::contents_held() const { return impl_->contents.size(); }
 int FileCache::news() const { return impl_->new_contents.fd(); }
 
@@ -175,6 +176,16 @@ Status FileCache::serve(int socket, const std::string& owner) {
     if (request->operation == CacheOperation::store) {
         if (file && !files_lost && request->key.cacheable) impl_->add(owner, request->key, std::move(file));
         return {};
+    }
+    if (request->operation == CacheOperation::store_small) {
+        impl_->small_files.store(owner, FileBatch::from_file(file.get()));
+        while (bytes_held() > impl_->limit_bytes) impl_->drop(impl_->next_to_drop());
+        return {};
+    }
+    if (request->operation == CacheOperation::find_small) {
+        auto batch = impl_->small_files.find(owner, FileBatch::from_file(file.get()));
+        auto found = batch.bytes() ? batch.to_file() : UniqueFd();
+        return send_packet(socket, CacheAnswer{.found = found.valid(), .offered = {}}.encode(), found.get(), MSG_DONTWAIT);
     }
     auto identity = Identity::of(owner, request->key);
     auto found = request->key.cacheable ? impl_->find(identity) : UniqueFd();

@@ -5,6 +5,7 @@
 #include "remote/cache/new_contents.h"
 #include "protocol/wire/frames.h"
 #include "protocol/base/unique_fd.h"
+#include "remote/cache/small_files.h"
 #include <memory>
 #include <optional>
 
@@ -44,6 +45,9 @@ public:
     // Hands over a freshly filled file for others to find later: a memfd, which the daemon seals, or one of BigPageFiles,
     // which it copies. Nobody waits for that.
     Status store(const FileKey&, const UniqueFd& content);
+    // Those of the small files that the cache holds.
+    Result<FileBatch> find_small(const FileBatch&);
+    Status store_small(const FileBatch&);
 private:
     Result<std::optional<CacheAnswer>> receive(UniqueFd& file, int flags);
     UniqueFd socket_;

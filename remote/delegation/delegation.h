@@ -1,5 +1,6 @@
 // What the node knows of one delegated descriptor, and what the components that serve calls on it have in common.
 #pragma once
+#include "remote/base/snapshot.h"
 #include "remote/cache/contents.h"
 #include "remote/delegation/descriptor_use.h"
 #include "remote/delegation/outbox.h"
@@ -34,7 +35,6 @@ struct Delegation {
     uint64_t valid_at_news = 0;
     std::chrono::steady_clock::time_point granted;
     uint64_t sent = 0, written = 0, limit = 0;  // Of a stream.
-    std::string path;                           // Of a directory.
     std::shared_ptr<const DirectFile> direct;   // Of a file that this node exports.
     int64_t direct_bytes = 0;                   // Not yet reported.
     std::optional<int64_t> write_end;           // Of the last write to a file. Negative: at home's offset.

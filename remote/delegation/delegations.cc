@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <sys/syscall.h>
 
-#include "protocol/metadata/names.h"
 #include "remote/base/debug.h"
 #include "remote/process/guest_registry.h"
 #include "remote/process/worker_setup.h"
@@ -37,7 +36,7 @@ GuestCall as_positional_write(GuestCall call, int64_t offset) {
 
 bool is_sound(const Grant& grant) {
     const auto& terms = grant.terms;
-    if (grant.fd < 0 || grant.id == 0 || terms.kind > Kind::exported) return false;
+    if (grant.fd < 0 || grant.id == 0 || terms.kind > Kind::exported || terms.kind == Kind::directory) return false;
     if (terms.bytes < 0 || terms.bytes > INT64_MAX / 2 || terms.offset > INT64_MAX / 2) return false;
     return terms.kind != Kind::file ||
            (grant.data_offset >= 0 && grant.data_offset <= terms.bytes - std::ssize(grant.data));
@@ -61,7 +60,7 @@ Delegations::Delegations(const WorkerSetup& setup, Loop& loop, Link& link, Guest
 bool Delegations::may_delegate_to(const Process& p) const {
     if (auto table = tables_.find(p.pid); table != tables_.end() && table->second.watches_files) return false;
     return setup_.features.bits && p.stage == Process::Stage::running && !p.homing && !p.arrival && !p.frozen &&
-           !p.killed && p.open.use_count() == 1;
+           !p.killed && p.descriptors.use_count() == 1;
 }
 
 Delegation* Delegations::find(Id id) {
@@ -78,7 +77,7 @@ Delegation* Delegations::find(HomePid pid, int fd) {
 // ---- calls ----
 
 bool Delegations::serves(Thread& t, const GuestCall& call) {
-    if (serve_exported(t, call) || try_to_serve(t, call)) return true;
+    if (!t.mask_changes.is_unconfirmed() && (serve_exported(t, call) || try_to_serve(t, call))) return true;
     before_call(*t.process, call.nr, call.args);
     return false;
 }
@@ -89,7 +88,6 @@ bool Delegations::try_to_serve(Thread& t, const GuestCall& call) {
     if ((!use.transfers() && call.nr != SYS_lseek && !sets_attributes(call.nr)) || !may_delegate_to(p)) return false;
     auto* held = find(p.pid, descriptor_of(call));
     if (held ? held->direct != nullptr : !pipes_.has(p.pid, descriptor_of(call))) return false;
-    hooks_.drop_ahead(p);
     if (use.kind == Use::writes || sets_attributes(call.nr)) keep_order(p);
     if (!held) return pipes_.serve(t, call);
     auto outcome = attempt(*held, t, call);
@@ -121,7 +119,7 @@ void Delegations::answer(Thread& t, const GuestCall& call, int64_t result) {
     history.asks = Backoff(1);
     if (DescriptorUse::of(call.nr, call.args).kind == Use::reads) history.served_bytes += static_cast<uint64_t>(result);
     if (call.nr == SYS_pread64) history.next_offset = call.args[3] + call.args[2];
-    hooks_.drop_ahead(p);  // Another thread may have opened a file while this one waited.
+    p.knows = guests_.moments().advance();
     one_way_.count_lookups(call.nr);
     t.made_again = {};
     p.listener->answer(call.notification, result);
@@ -168,7 +166,6 @@ bool Delegations::serve_exported(Thread& t, const GuestCall& call) {
     if (use.kind == Use::writes) keep_order(p);
     if (held && held->direct->is_revoked()) return end_direct_access(p.pid, fd), false;
     Detour detour{call, held ? held->direct : nullptr, held ? DirectAccess::bytes_to_reserve(*held, t, call) : 0};
-    hooks_.drop_ahead(p);
     if (held && !detour.reserved) {
         auto outcome = direct_.serve(*held, t, call);
         if (outcome.kind == CallOutcome::Kind::done) answer(t, call, outcome.result);
@@ -241,7 +238,6 @@ void Delegations::give_back(Id id) {
 
 void Delegations::before_call(Process& p, uint32_t nr, const CallArgs& args) {
     if (nr == SYS_inotify_add_watch) tables_[p.pid].watches_files = true, release(p);
-    tables_[p.pid].sole.before_call(nr, args, p.threads.size() == 1);
     auto use = DescriptorUse::of(nr, args);
     if (use.kind == Use::none) return;
     if (use.kind == Use::replaces_all) return give_back_all(p);
@@ -261,7 +257,7 @@ void Delegations::before_call(Process& p, uint32_t nr, const CallArgs& args) {
 }
 
 void Delegations::release(Process& p) {
-    tables_[p.pid].sole.clear();
+    p.descriptors->let_all_escape();
     give_back_all(p);
 }
 
@@ -278,18 +274,6 @@ void Delegations::trim_buffers() {
     if (bytes <= kMaxBufferBytes) return;
     give_back(
         std::ranges::max_element(delegations_, {}, [](auto& each) { return each.second.buffer.held_bytes(); })->first);
-}
-
-// ---- directories ----
-
-std::string_view Delegations::path_of(const Process& p, int fd) {
-    const auto* held = find(p.pid, fd);
-    return held ? held->path : std::string_view();
-}
-
-void Delegations::forget_paths() {
-    for (auto& [id, held] : delegations_) held.path.clear();
-    paths_forgotten_ = Clock::now();
 }
 
 // ---- asking ----
@@ -313,19 +297,15 @@ void Delegations::ask(Thread& t) {
     if (is_detour && (call.args[1] || find(p.pid, fd))) return;
     if (is_detour || (opens(call.nr) && features.has(Feature::exports)))
         return outbox_.add(
-            Want{.tid = t.tid, .call = call.id, .is_exclusive = !is_detour || tables_[p.pid].sole.has(fd)});
-    if (auto question = NameQuestion::of(call.nr, call.args); question && question->directory >= 0) {
-        if (!features.has(Feature::user_files) || opens(call.nr) || !path_of(p, fd).empty()) return;
-        if (const auto* held = find(p.pid, fd); held && held->terms.kind == Kind::directory) give_back(held->id);
-        return outbox_.add(Want{.tid = t.tid, .call = call.id, .directory = true});
-    }
+            Want{.tid = t.tid, .call = call.id, .is_exclusive = !is_detour || p.descriptors->is_sole(fd)});
     auto use = DescriptorUse::of(call.nr, call.args);
     if ((!use.transfers() && call.nr != SYS_lseek) || find(p.pid, fd)) return;
+    if (const auto* file = p.descriptors->file(fd); file && file->is_pinned) return;
     auto& history = tables_[p.pid].descriptors[fd];
     history.forwarded++;
     bool reads_on = call.nr == SYS_read || call.nr == SYS_readv;
     auto weight = static_cast<unsigned>(std::clamp<uint64_t>(call.args[2] / kBytesOfOneCall, 1, kMaxWeight));
-    want.is_exclusive = tables_[p.pid].sole.has(fd);
+    want.is_exclusive = p.descriptors->is_sole(fd);
     if (reads_on && !want.is_exclusive && history.scans.is_due(weight) && features.has(Feature::local_pipes))
         outbox_.add(WantPipe{t.tid, fd, Clock::now().time_since_epoch().count()});
     if (call.nr == SYS_pread64)
@@ -347,13 +327,9 @@ bool Delegations::on_reply(Thread& t, const GuestCall& call, const ReplyHead& he
     if (use.kind == Use::replaces_all) tables_[p.pid].changed = Clock::now();
     if (!opens(call.nr) || head.result < 0 || !may_delegate_to(p)) return false;
     auto fd = static_cast<int>(head.result);
-    CallsInFlight calls;
-    calls.add(guests_, p, fd, &t);
-    auto& table = tables_[p.pid];
-    bool is_sole = !calls.others && table.changed < call.since;
-    if (is_sole) table.sole.on_opened(fd);
     const auto* held = find(p.pid, fd);
-    table.descriptors[fd].may_be_exported = held ? held->direct != nullptr : !is_sole;
+    tables_[p.pid].descriptors[fd].may_be_exported = held ? held->direct != nullptr : !p.descriptors->is_sole(fd);
+    if (auto* file = p.descriptors->file(fd); file && held && held->terms.writes) file->closes_safely = false;
     return false;
 }
 
@@ -397,20 +373,13 @@ bool Delegations::accept(const Grant& grant) {
     history.may_be_exported = held.direct != nullptr;
     history.delegation = held.id;
     // An older home grants an offset also if it has found no other user.
-    if (crossing.reads || crossing.writes || (!opens(t->call.current().nr) && !table.sole.has(grant.fd)))
+    if (crossing.reads || crossing.writes || (!opens(t->call.current().nr) && !p.descriptors->is_sole(grant.fd)))
         held.terms.offset = -1;
     if (held.terms.kind == Kind::stream) held.limit = static_cast<uint64_t>(held.terms.bytes);
-    if (held.terms.kind == Kind::directory && paths_forgotten_ < t->call.current().since)
-        held.path.assign(reinterpret_cast<const char*>(grant.data.data()), grant.data.size());
-    if (held.terms.kind == Kind::file) {
-        if (p.ahead && p.ahead->number == grant.fd) hooks_.drop_ahead(p);
-        auto kept = written_.find(held.file(), grant.digest);
-        held.buffer = kept.empty() ? ReadBuffer(held.terms.bytes, grant.data_offset, grant.data)
-                                   : ReadBuffer(std::ssize(kept), 0, kept);
-        if (held.terms.writes && held.terms.bytes == 0 && setup_.features.has(Feature::user_files))
-            written_.begin(held.file());
-        if (held.terms.is_read_only) p.open->insert(grant.fd);
-    }
+    if (held.terms.kind == Kind::file) held.buffer = ReadBuffer(held.terms.bytes, grant.data_offset, grant.data);
+    if (auto* file = p.descriptors->file(grant.fd);
+        file && held.terms.writes && file->type != S_IFIFO && file->type != S_IFCHR)
+        file->closes_safely = false;  // Its close reports the errors of late writes.
     // A write that is still on its way home must not be missing from a read here.
     for (auto& [id, other] : delegations_) {
         if (other.file() != held.file() || held.direct) continue;
@@ -460,7 +429,7 @@ void Delegations::join(GuestRegistry& registry) {
     };
     const auto forget = [this](Process& p, ProgramEnd end) {
         if (end != ProgramEnd::exit) return;
-        release(p);
+        give_back_all(p);
         tables_.erase(p.pid);
         for (pid_t tid : p.threads) detours_.erase(guests_.thread(HomeTid(tid))->call.current().id);
     };

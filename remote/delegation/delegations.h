@@ -5,7 +5,6 @@
 #include "remote/delegation/direct_access.h"
 #include "remote/delegation/file_reader.h"
 #include "remote/delegation/local_pipes.h"
-#include "remote/delegation/sole_descriptors.h"
 #include "remote/delegation/write_behind.h"
 
 namespace omx {
@@ -20,7 +19,6 @@ public:
     using Process = GuestProcess;
     struct Hooks {
         std::function<void(Thread&, const GuestCall&)> forward;
-        std::function<void(Process&)> drop_ahead;
         std::function<void(Process&)> tell_stores;  // Those to shared mappings, which must precede a write.
         std::function<void(Thread&, const GuestCall&)> restart;
     };
@@ -37,9 +35,6 @@ public:
     void release(Process&);
     void join(GuestRegistry&);
     std::vector<ParkedCall> take_interruptible_calls(HomePid pid) { return pipes_.take_parked(pid); }
-    // Of a delegated directory. Empty if it is not known.
-    std::string_view path_of(const Process&, int fd);
-    void forget_paths();
     // The file itself, if this node exports it.
     SharedFd file_to_map(const Process&, int fd, const FileKey&);
     [[nodiscard]] const FileKey* mapped_file(FileId id) const { return direct_.mapped_file(id); }
@@ -50,7 +45,6 @@ private:
     using Clock = std::chrono::steady_clock;
     struct Table {
         std::map<int, DescriptorHistory> descriptors;
-        SoleDescriptors sole;
         Clock::time_point changed;   // An answer to an older question may be about another file.
         bool watches_files = false;  // By inotify, which would show that its reads and writes are merged.
     };
@@ -98,15 +92,13 @@ private:
 
     DelegationOutbox outbox_;
     Freshness freshness_{outbox_};
-    WrittenFiles written_;
     FileReader reader_{outbox_, freshness_};
-    WriteBehind writer_{outbox_, freshness_, written_};
+    WriteBehind writer_{outbox_, freshness_};
     LocalPipes pipes_;
     DirectAccess direct_;
     std::unordered_map<uint64_t, Detour> detours_;  // By the id of the lseek.
     std::unordered_map<HomePid, Table> tables_;
     std::map<delegation::Id, Delegation> delegations_;
-    Clock::time_point paths_forgotten_;
 };
 
 }  // namespace omx

@@ -3,10 +3,9 @@
 namespace omx {
 
 bool FileReader::is_current(const Delegation& file) {
-    constexpr std::chrono::milliseconds kGuarded{50}, kUnguarded{10};
     if (!file.terms.reads) return false;
-    if (file.terms.is_guarded) return freshness_.is_within(kGuarded);
-    return file.valid_at_news == freshness_.news() && Freshness::Clock::now() - file.granted < kUnguarded;
+    if (file.terms.is_guarded) return freshness_.is_within(kCacheExpiry);
+    return file.valid_at_news == freshness_.news() && Freshness::Clock::now() - file.granted < kCacheExpiry;
 }
 
 void FileReader::move_offset(Delegation& file, int64_t distance) {

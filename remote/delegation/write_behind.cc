@@ -51,7 +51,6 @@ CallOutcome WriteBehind::write(Delegation& file, GuestThread& thread, const Gues
     outbox_.add_write({file.id, transfer.offset.value_or(kAtFileOffset), data_});
     take_from_window(space);
     file.write_end = offset < 0 ? offset : offset + std::ssize(data_);
-    written_.append(file.file(), data_);
     if (file.terms.appends) offset = file.terms.offset = -1;
     if (file.has_offset() && !transfer.offset) file.terms.offset += transfer.bytes;
     // Home cannot tell this write from another process's by the file's times, so its guard ends here.

@@ -3,14 +3,12 @@
 #include <deque>
 
 #include "remote/delegation/delegation.h"
-#include "remote/delegation/written_files.h"
 
 namespace omx {
 
 class WriteBehind {
 public:
-    WriteBehind(DelegationOutbox& outbox, Freshness& freshness, WrittenFiles& written)
-        : outbox_(outbox), freshness_(freshness), written_(written) {}
+    WriteBehind(DelegationOutbox& outbox, Freshness& freshness) : outbox_(outbox), freshness_(freshness) {}
 
     CallOutcome write(Delegation&, GuestThread&, const GuestTransfer&);
     // fchmod, fchown, or utimensat without a path.
@@ -29,7 +27,6 @@ private:
 
     DelegationOutbox& outbox_;
     Freshness& freshness_;
-    WrittenFiles& written_;
     std::deque<Batch> batches_;
     uint64_t unconfirmed_ = 0, unbatched_ = 0;  // The disk space that writes may take at home.
     Bytes data_;

@@ -164,7 +164,7 @@ void FastPath::join(GuestRegistry& registry) {
         .forget = [this](Process& p, ProgramEnd end) {
             if (end != ProgramEnd::exec) return;
             one_way_.tell_signals_are_here(p);
-            p.island = {}, p.alone = true, p.may_share = false, p.epoll = -1;
+            p.island = {}, p.alone = true, p.may_share = false;
         }});
 }
 

@@ -5,8 +5,7 @@
 
 #include <climits>
 
-#include "remote/base/debug.h"
-#include "remote/delegation/delegations.h"
+#include "remote/fs/cached_files.h"
 #include "remote/process/guest_registry.h"
 #include "remote/process/island_state.h"
 #include "remote/session/one_way_calls.h"
@@ -31,62 +30,79 @@ std::string path_at(GuestMemory& memory, uint64_t at) {
 }  // namespace
 
 void MetadataCache::on_names(const NamesFrame& frame) {
-    if (frame.afresh) names_.clear(), board_.clear(), known_files_.clear(), known_bytes_ = 0;
+    guests_.moments().note_names();
+    if (frame.afresh) names_.clear(), board_.clear();
     for (auto& told : frame.told) {
-        forget_known_files(told);
         board_.take_back(told);
         names_.tell(told);
     }
-    if (frame.moved) delegations_.forget_paths();
-    if (frame.moved)
-        for (auto& [pid, p] : guests_.processes()) names_change_for(*p);
-    if (auto p = guests_.process(frame.pid)) p->names_from = frame.directory;
+    files_.on_names(frame);
+    if (std::exchange(moves_, frame.moves) == frame.moves) return;
+    for (auto& [pid, p] : guests_.processes())
+        if (p->names_from) p->names_from->clear();
 }
 
-// What the call ends with, if that follows from names alone.
-std::optional<int64_t> MetadataCache::known_by_name(Thread& t, uint32_t nr, const CallArgs& args) {
+// Another thread's call may have changed what it is about since the thread asked.
+void MetadataCache::on_location(const cache::Location& location) {
+    auto t = guests_.thread(location.tid);
+    if (!t || !t->call.is_pending() || t->process->homing) return;
+    auto& p = *t->process;
+    auto changes_view = [&](pid_t tid) { return changes_view_of_names(guests_.thread(HomeTid(tid))->call.current().nr); };
+    if (std::ranges::any_of(p.threads, changes_view)) return;
+    auto path = location.moves == moves_ ? cache::as_text(location.path) : "";
+    if (location.fd < 0 && (!p.names_from || !path.empty())) p.names_from = path;
+    if (location.fd < 0) return;
+    if (!p.descriptors->find(location.fd) && p.threads.size() == 1 && p.descriptors.use_count() == 1)
+        p.descriptors->put(location.fd, {.since = {}});
+    auto descriptor = p.descriptors->find(location.fd);
+    if (!descriptor || descriptor->since > t->call.current().since) return;
+    if (!descriptor->file) descriptor->file = std::make_shared<OpenFile>();
+    descriptor->file->path = std::move(path), descriptor->file->moves = moves_;
+}
+
+// Empty: it is not known.
+std::string_view MetadataCache::start_of(Process& p, const NameQuestion& question) const {
+    if (question.directory < 0) return *p.names_from;
+    auto file = p.descriptors->file(question.directory);
+    return file && file->moves == moves_ ? file->path : std::string_view();
+}
+
+MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
-    found_file_.clear();
-    if (!p.names_from || p.frozen) return std::nullopt;
-    auto question = NameQuestion::of(nr, args);
-    if (!question) return std::nullopt;
+    if (!p.names_from || p.frozen) return {};
     p.memory.through(t.tid);
-    auto path = path_at(p.memory, question->path);
-    auto found = names_.find(path, question->directory < 0 ? *p.names_from : delegations_.path_of(p, question->directory), question->follows);
-    if (found.kind == NameKind::unknown) return std::nullopt;
-    uint16_t error = found.kind != NameKind::nothing ? 0 : found.through_file ? ENOTDIR : ENOENT;
-    if (!found.through_link && found.kind != NameKind::link) board_.put(path, error, found.facts);
-    if (error) return -int64_t{error};
-    auto given = [&](View bytes, int64_t result) {
-        return p.memory.write(GuestAddr(question->to), bytes) == bytes.size() ? std::optional(result) : std::nullopt;
+    auto given = [&](uint64_t to, View bytes, size_t result) {
+        return p.memory.write(GuestAddr(to), bytes) == bytes.size() ? Lookup{static_cast<int64_t>(result)} : Lookup();
     };
+    if (auto bytes = p.names_from->size() + 1; nr == SYS_getcwd && bytes > 1 && bytes <= args[1] && guests_.may_use_names(t))
+        return given(args[0], std::as_bytes(std::span(p.names_from->c_str(), bytes)), bytes);
+    auto question = NameQuestion::of(nr, args);
+    if (!question || !guests_.may_use_names(t)) return {};
+    auto path = path_at(p.memory, question->path);
+    auto found = names_.find(path, start_of(p, *question), question->follows);
+    if (found.kind == NameKind::unknown) return {};
+    uint16_t error = found.kind != NameKind::nothing ? 0 : found.through_file ? ENOTDIR : ENOENT;
+    auto pinned = files_.find(found.pin);
+    bool facts_may_change = found.pin && (!pinned || pinned->traits.is_stamped_by_reads);
+    if (!found.through_link && found.kind != NameKind::link) board_.put(path, error, facts_may_change ? nullptr : found.facts);
+    if (error) return {-int64_t{error}};
     switch (question->wants) {
-        case NameQuestion::Wants::no_more: return found_file_ = std::move(found.path), std::nullopt;
-        case NameQuestion::Wants::existence: return 0;
-        case NameQuestion::Wants::facts: return found.facts ? given(std::as_bytes(std::span(found.facts, 1)), 0) : std::nullopt;
+        case NameQuestion::Wants::no_more: return {.pin = found.pin};
+        case NameQuestion::Wants::existence: return {0};
+        case NameQuestion::Wants::permission: return question->mode & ~found.permits ? Lookup() : Lookup{0};
+        case NameQuestion::Wants::facts:
+            return found.facts && !(pinned && pinned->was_read) ? given(question->to, std::as_bytes(std::span(found.facts, 1)), 0) : Lookup();
         case NameQuestion::Wants::target: break;
     }
-    if (found.kind != NameKind::link) return -EINVAL;
+    if (found.kind != NameKind::link) return {-EINVAL};
     auto text = std::as_bytes(std::span(found.target)).first(std::min<uint64_t>(found.target.size(), question->room));
-    return given(text, static_cast<int64_t>(text.size()));
-}
-
-// False: home has to be asked.
-bool MetadataCache::looked_up_here(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
-    auto result = known_by_name(t, nr, args);
-    if (!result) return false;
-    OMX_DEBUG("{}: {} = {}, by names that are known", t.tid.value, call_name(nr), *result);
-    one_way_.count_lookups(nr);
-    let_look(t);
-    if (t.site_to_rewrite) interrupt(t);      // at the stop its site is rewritten
-    t.process->listener->answer(notification, *result);
-    return true;
+    return given(question->to, text, text.size());
 }
 
 // Who asks again and again finds it by itself from now on: that we are asked takes ten times as long as to look.
-void MetadataCache::let_look(Thread& t) {
+void MetadataCache::let_island_look(Thread& t) {
     auto& p = *t.process;
-    if (!board_.is_shown() || !p.island.is_mapped || !p.alone || p.threads.size() != 1 || p.homing) return;
+    if (!board_.is_shown() || !p.island.is_mapped || !p.alone || p.threads.size() != 1 || p.homing || t.mask_changes.has_unblocked()) return;
     hooks_.heat_site(t);
     if (p.island.looks_up || (!t.site_to_rewrite && !is_on_island(t.call_site))) return;
     p.island.looks_up = true;

@@ -21,6 +21,7 @@
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
 #include "remote/fastpath/fast_path.h"
+#include "remote/fs/descriptor_calls.h"
 #include "remote/fs/metadata_cache.h"
 #include "remote/lifecycle/guest_stops.h"
 #include "remote/lifecycle/restorer.h"
@@ -295,9 +296,9 @@ void CloneQueue::finish_clone_if_ready() {
         p.vdsos = parent.vdsos;
         p.installed =
             c.args.flags & CLONE_FILES ? parent.installed : std::make_shared<InstalledFiles>(*parent.installed);
-        // Another thread may have opened some since home made its half.
-        bool same_table = parent.threads.size() == 1;
-        p.open = c.args.flags & CLONE_FILES ? parent.open : std::make_shared<std::set<int>>(same_table ? *parent.open : std::set<int>());
+        descriptors_.on_fork(parent, p, c.args.flags);
+        p.knows = parent.knows;
+        if (caller->mask_changes.is_allowed()) child.mask_changes.on_report({p.knows});      // a new process has no signal pending
         bool apart = !(c.args.flags & (CLONE_VM | CLONE_FILES));
         p.island = parent.island.of_child(), p.alone = apart;
         parent.may_share = p.may_share = true;

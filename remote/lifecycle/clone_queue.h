@@ -10,6 +10,7 @@
 
 namespace omx {
 
+class DescriptorCalls;
 class FastPath;
 class GuestInjector;
 class GuestMappings;
@@ -62,6 +63,8 @@ public:
 
     CloneQueue(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, GuestInjector& injector,
                HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper, MetadataCache& metadata,
+               DescriptorCalls& descriptors,
+
                GuestMappings& mappings, FastPath& fast_path, SyscallForwarder& forwarder, SignalMasks& masks,
                SignalDelivery& signals, Restorer& restorer, GuestStops& stops, MigrationSource& source)
         : setup_(setup),
@@ -73,6 +76,7 @@ public:
           one_way_(one_way),
           timekeeper_(timekeeper),
           metadata_(metadata),
+          descriptors_(descriptors),
           mappings_(mappings),
           fast_path_(fast_path),
           forwarder_(forwarder),
@@ -130,6 +134,7 @@ private:
     OneWayCalls& one_way_;
     Timekeeper& timekeeper_;
     MetadataCache& metadata_;
+    DescriptorCalls& descriptors_;
     GuestMappings& mappings_;
     FastPath& fast_path_;
     SyscallForwarder& forwarder_;

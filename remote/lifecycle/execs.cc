@@ -52,8 +52,9 @@ void Restorer::request_exec(Thread& t) {
     auto nr = static_cast<uint32_t>(r.orig_rax);
     auto placement = place_of(nr, args);
     if (placement.place != Place::life) return forwarder_.go_home_for(t, 0, nr, args, placement.why);
-    if (auto result = metadata_.known_by_name(t, nr, args)) return one_way_.count_lookups(nr), injector_.skip_held_call(t, *result);
+    if (auto result = metadata_.look_up(t, nr, args).result) return one_way_.count_lookups(nr), injector_.skip_held_call(t, *result);
     masks_.tell_mask(t);
+    if (hands_back_before_exec(t)) return injector_.rerun_held_call(t);
     auto goes_on = [](auto& timer) { return timer.first < 0 && timer.second.expires_ns; };        // see on_exec_event
     args[5] = std::ranges::any_of(t.process->cpu_timers, goes_on) ? kKeepsItsNode : 0;
     forwarder_.forward(t, 0, nr, args);
@@ -99,8 +100,6 @@ void Restorer::on_exec_event(Thread& t) {
     tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kGuestOptions);          // they outlast an exec: see make_without_stop
     p.stage = Process::Stage::restoring;
     p.installed = std::make_shared<InstalledFiles>();
-    p.open = std::make_shared<std::set<int>>();
-    p.closed_there.clear();
     restoring_begins(p);
     p.space = std::make_shared<LazySpace>();
     p.memory.replaced(p.space);

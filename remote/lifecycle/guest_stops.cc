@@ -10,7 +10,6 @@
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
 #include "remote/fastpath/fast_path.h"
-#include "remote/fs/read_ahead.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_source.h"
@@ -75,7 +74,6 @@ void GuestStops::on_stop(Thread& t, int status) {
 // Held by the filter before a call whose registers may have to be rewritten.
 void GuestStops::on_trace_stop(Thread& t) {
     if (!t.process->listener) return restorer_.on_stub_exec_stop(t);
-    read_ahead_.drop_ahead(*t.process);
     if (!tracee::registers(t.tid, t.at_stop)) return;
     auto nr = static_cast<uint32_t>(t.at_stop.orig_rax);
     OMX_DEBUG("{}: {} held", t.tid.value, call_name(nr));

@@ -10,7 +10,6 @@ class RemoteAccesses;
 class CloneQueue;
 class GuestInjector;
 class MigrationSource;
-class ReadAhead;
 class Restorer;
 class SignalDelivery;
 class SignalMasks;
@@ -23,16 +22,14 @@ public:
     using Process = GuestProcess;
 
     GuestStops(Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry, GuestInjector& injector,
-               Timekeeper& timekeeper, ReadAhead& read_ahead, RemoteAccesses& remote_accesses,
-               SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones,
-               Restorer& restorer, MigrationSource& source)
+               Timekeeper& timekeeper, RemoteAccesses& remote_accesses, SyscallForwarder& forwarder, SignalMasks& masks,
+               SignalDelivery& signals, CloneQueue& clones, Restorer& restorer, MigrationSource& source)
         : loop_(loop),
           link_(link),
           guests_(guests),
           registry_(registry),
           injector_(injector),
           timekeeper_(timekeeper),
-          read_ahead_(read_ahead),
           remote_accesses_(remote_accesses),
           forwarder_(forwarder),
           masks_(masks),
@@ -57,7 +54,6 @@ private:
     const GuestRegistry& registry_;
     GuestInjector& injector_;
     Timekeeper& timekeeper_;
-    ReadAhead& read_ahead_;
     RemoteAccesses& remote_accesses_;
     SyscallForwarder& forwarder_;
     SignalMasks& masks_;

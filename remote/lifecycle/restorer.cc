@@ -15,6 +15,7 @@
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
 #include "remote/fastpath/fast_path.h"
+#include "remote/fs/program_states.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
@@ -373,10 +374,9 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     p.clocks = r.plan->clocks, p.vdsos = r.plan->vdsos;
     p.landing.emplace().way_in = r.plan->way_in;
     p.rooms.reset(), p.going_ahead.reset();
-    p.may_tell = false;
     p.ids.reset();
     if (!r.arrives) p.ids = ids_of(r.image.auxv);
-    if (r.uses_names) p.names_from.emplace();             // where it is, home says when it asks from there
+    programs_.on_start(p, r.image, is_exec, r.arrives);
     if (r.arrives) p.arrival = arrival_of(r);
     if (reads_its_pages(r)) p.arrival->lacks_rseq = true, destination_.give_intake(p, notification);
     // A home of release 0.2.0 sends a new program without having checked. It must stop before its first instruction.

@@ -23,6 +23,7 @@ class MetadataCache;
 class MigrationDestination;
 class MigrationSource;
 class OneWayCalls;
+class ProgramStates;
 class SignalMasks;
 class SyscallForwarder;
 class Timekeeper;
@@ -35,8 +36,9 @@ public:
     Restorer(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry,
              GuestClocks& clocks, Contents& contents, LazyFiles& lazy_files, SharedCopies& shared_copies,
              GuestInjector& injector, HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper,
-             MetadataCache& metadata, GuestMappings& mappings, FastPath& fast_path, SyscallForwarder& forwarder,
-             SignalMasks& masks, CloneQueue& clones, MigrationSource& source, MigrationDestination& destination)
+             MetadataCache& metadata, ProgramStates& programs, GuestMappings& mappings, FastPath& fast_path,
+             SyscallForwarder& forwarder, SignalMasks& masks, CloneQueue& clones, MigrationSource& source,
+             MigrationDestination& destination)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -51,6 +53,7 @@ public:
           one_way_(one_way),
           timekeeper_(timekeeper),
           metadata_(metadata),
+          programs_(programs),
           mappings_(mappings),
           fast_path_(fast_path),
           forwarder_(forwarder),
@@ -108,6 +111,7 @@ private:
     OneWayCalls& one_way_;
     Timekeeper& timekeeper_;
     MetadataCache& metadata_;
+    ProgramStates& programs_;
     GuestMappings& mappings_;
     FastPath& fast_path_;
     SyscallForwarder& forwarder_;

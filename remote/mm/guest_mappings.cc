@@ -7,7 +7,6 @@
 
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
-#include "remote/fastpath/fast_path.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/process/worker_setup.h"
 #include "remote/session/home_session.h"
@@ -62,7 +61,6 @@ void GuestMappings::install_and_proceed(HomeTid tid, const GuestCall& call, Resu
                            fmt::format("{} (the node's limit of open files is too low?)", installed.error().what));
     }
     p.installed->insert(number);
-    p.closed_there.erase(number);
     p.listener->proceed(call.notification);
 }
 

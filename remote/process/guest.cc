@@ -68,4 +68,17 @@ bool is_alone(GuestProcess& p) {
     return p.alone;
 }
 
+bool Guests::may_use(GuestProcess& p, const SnapshotTime& snapshot) {
+    if (std::chrono::steady_clock::now() - snapshot.taken > kCacheExpiry) return false;
+    if (moments_.now() == snapshot.moment) return true;
+    return std::max(p.knows, p.island.looks_up ? moments_.of_names() : 0) <= snapshot.moment && is_alone(p);
+}
+
+bool Guests::may_use_names(GuestThread& t) {
+    auto& knows = t.process->knows;
+    if (t.mask_changes.has_unblocked() && moments_.of_names() > knows) return false;
+    knows = std::max(knows, moments_.of_names());
+    return true;
+}
+
 }  // namespace omx

@@ -9,10 +9,11 @@
 #include "remote/calls/forwarded_call.h"
 #include "remote/process/arrivals.h"
 #include "remote/process/cpu_timers.h"
-#include "remote/base/free_numbers.h"
+#include "remote/base/descriptor_table.h"
+#include "remote/base/mask_changes.h"
 #include "remote/base/guest_clocks.h"
 #include "remote/process/guest_process_memory.h"
-#include "remote/process/ahead.h"
+#include "remote/cache/contents.h"
 #include "remote/process/guest_island.h"
 #include "remote/process/long_transfers.h"
 #include "remote/peers/neighbours.h"
@@ -100,6 +101,7 @@ struct GuestThread {
     bool builds_gates = false;                   // at its next stop: see signal_masks.cc
     std::optional<MaskedCall> masked_call;       // what it was before it was turned into rt_sigsuspend
     uint64_t mask = 0, mask_at_home = 0;         // blocked signals here, and as home was told
+    MaskChanges mask_changes;
     bool more_signals = false;                   // home blocks others until the one that it has sent has its handler: see pending.cc
     bool has_signal_to_take() const;             // one that has been sent to it here, and that its mask lets through
     uint64_t to_hand_back = 0;                   // signals, at its next stop
@@ -118,7 +120,7 @@ struct GuestThread {
     std::optional<rlimit> wanted_limit;          // of its setrlimit or prlimit, while home makes the call
     std::vector<PendingSignal> undelivered;      // that it had stopped for when it came to rest
 
-    // Else it waits for its deputy, which may have all of those still to make. Behind an open three more may be told (read_ahead.cc).
+    // Else it waits for its deputy, which may have all of those still to make.
     bool may_run_ahead() const { return told < kMostTold / 8; }
 };
 
@@ -135,9 +137,8 @@ struct GuestProcess {
     std::set<pid_t> threads;
     std::shared_ptr<Listener> listener;
     std::shared_ptr<InstalledFiles> installed = std::make_shared<InstalledFiles>();
-    // Of its descriptors some that are surely open, and can't fail to be closed: see descriptors.cc. Shared like their table.
-    std::shared_ptr<std::set<int>> open = std::make_shared<std::set<int>>();
-    InstalledFiles closed_there;                 // of these: its loader is done with them (read_ahead.cc)
+    std::shared_ptr<DescriptorTable> descriptors = std::make_shared<DescriptorTable>();
+    bool descriptors_are_unforeseeable = false;
     std::shared_ptr<LazySpace> space = std::make_shared<LazySpace>();
     ProcessMemory memory;
     uint64_t clocks = 0;                         // where the pages of GuestClocks are in it
@@ -147,10 +148,10 @@ struct GuestProcess {
     GuestIsland island;
     bool alone = true;                           // its memory and descriptor table are no other process's too
     bool may_share = false;                      // anonymous memory, with a process that it has forked or that has forked it
-    int epoll = -1;
     std::vector<Bytes> pongs;                    // home waits for these: held back until it has stopped for its signal
-    std::unique_ptr<Ahead> ahead;
-    FreeNumbers free_numbers;                    // see known_files.cc
+    Moment knows = 0;                            // the latest of which it may have heard
+    std::optional<std::pair<rlimit, SnapshotTime>> stack_limit;
+    bool has_timers = false;                     // it may know by the clock that a signal is pending
     bool may_tell = false;                       // home needn't be asked for what it only has to know
     // Who it is, as programs ask for it: user, effective user, group, effective group. Nobody else can change that.
     std::optional<std::array<uint32_t, 4>> ids;
@@ -218,6 +219,11 @@ public:
     GuestThread& only_leader_left(GuestProcess&);
     // How many threads of it may still run code of their own.
     size_t living(const GuestProcess&) const;
+    Moments& moments() { return moments_; }
+    // Whether the process cannot know of anything that is newer than the snapshot.
+    bool may_use(GuestProcess&, const SnapshotTime&);
+    // Whether the thread may be answered from what home watches. From then on it knows that.
+    bool may_use_names(GuestThread&);
     bool empty() const { return processes_.empty(); }
     bool several() const { return threads_.size() > 1; }
     size_t thread_count() const { return threads_.size(); }
@@ -226,6 +232,7 @@ public:
 private:
     std::unordered_map<HomePid, std::unique_ptr<GuestProcess>> processes_;
     std::unordered_map<HomeTid, std::unique_ptr<GuestThread>> threads_;
+    Moments moments_;
 };
 
 }  // namespace omx

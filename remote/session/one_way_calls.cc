@@ -9,6 +9,10 @@
 
 namespace omx {
 
+namespace {
+constexpr uint32_t kCacheMessages = ~0U;  // In place of a system call's number.
+}  // namespace
+
 // What no call takes along. To set a timer, and to take it back, is an exit of a virtual machine each: so there is one
 // for many waits, and none to say that signals are here, which home needs to know only of a call.
 void OneWayCalls::tell_in_time() {
@@ -22,29 +26,58 @@ void OneWayCalls::tell_in_time() {
 void OneWayCalls::tell_the_rest() {
     for (auto pid : std::exchange(about_to_stop_, {}))
         if (auto p = guests_.process(pid)) tell_signals_are_here(*p);
-    for (auto& call : std::exchange(calls_to_tell_, {})) {
-        if (call.body.empty())
-            tell(call);
-        else
-            hooks_.tell_shared(0), link_.send(FrameType::call, 0, View(call.body));
-    }
+    std::optional<Link::Together> together;
+    if (calls_to_tell_.size() > 1) together.emplace(link_);
+    for (auto& call : std::exchange(calls_to_tell_, {})) tell(call);
     if (contents_.has_to_tell()) contents_.tell();
 }
 
 void OneWayCalls::tell(const OneWayCall& call) {
     hooks_.tell_shared(0);
-    GuestProcess nobody;
+    if (!call.body.empty())
+        return link_.send(call.nr == kCacheMessages ? FrameType::cache : FrameType::call, 0, View(call.body));
     scratch_.clear();
-    Writer w(scratch_);
-    bool only_counts = call.nr == SYS_readlink;  // see metadata_cache.cc
-    if (only_counts)
-        w.put(marshal::CallHeader{.tid = call.tid.value, .nr = call.nr, .args = {call.args[0], call.args[1]}});
-    if (only_counts || encode_call(call.tid, call.nr, call.args, nobody.memory, w))
-        link_.send(FrameType::call, 0, View(scratch_));
+    marshal::CallHeader header{.tid = call.tid.value, .nr = call.nr, .args = {}};
+    std::ranges::copy(call.args, std::begin(header.args));
+    Writer(scratch_).put(header);
+    link_.send(FrameType::call, 0, View(scratch_));
 }
 
-void OneWayCalls::tell_position(HomeTid tid, int32_t fd, int64_t position) {
-    tell_later({tid, SYS_lseek, {static_cast<uint64_t>(fd), static_cast<uint64_t>(position), SEEK_SET}});
+void OneWayCalls::tell_latest(OneWayCall call) {
+    std::erase_if(calls_to_tell_, [&](auto& each) { return each.subject == call.subject && each.nr == call.nr; });
+    tell_later(std::move(call));
+}
+
+bool OneWayCalls::tell_mask(HomeTid tid, uint64_t mask) {
+    auto last =
+        std::find_if(calls_to_tell_.rbegin(), calls_to_tell_.rend(), [&](auto& each) { return each.tid == tid; });
+    bool replaces = last != calls_to_tell_.rend() && last->nr == SYS_rt_sigprocmask;
+    if (replaces) calls_to_tell_.erase(std::prev(last.base()));
+    tell_later({tid, SYS_rt_sigprocmask, {SIG_SETMASK, 0, 0, sizeof mask, 0, mask}});
+    return !replaces;
+}
+
+void OneWayCalls::tell_message(const cache::FromNode& message) {
+    if (calls_to_tell_.empty() || calls_to_tell_.back().nr != kCacheMessages)
+        tell_later({HomeTid(), kCacheMessages, {}});
+    codec::append(calls_to_tell_.back().body, message);
+}
+
+// A descriptor that the process has made since would get this one's number at home.
+bool OneWayCalls::cancel_open(uint64_t subject) {
+    auto open = std::ranges::find_if(calls_to_tell_,
+                                     [&](auto& each) { return each.subject == subject && each.nr == SYS_openat; });
+    const auto* opener = open == calls_to_tell_.end() ? nullptr : guests_.thread(open->tid);
+    if (!opener) return false;
+    auto needs_it = [&](const OneWayCall& later) {
+        if (later.subject == subject || later.nr == kCacheMessages) return false;
+        const auto* caller = guests_.thread(later.tid);
+        bool uses_numbers = later.nr == SYS_openat || later.nr == SYS_dup || later.nr == SYS_fcntl;
+        return uses_numbers && (!caller || caller->process == opener->process);
+    };
+    if (std::any_of(open + 1, calls_to_tell_.end(), needs_it)) return false;
+    std::erase_if(calls_to_tell_, [&](auto& each) { return each.subject == subject; });
+    return true;
 }
 
 // That its signals are here.

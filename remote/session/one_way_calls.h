@@ -5,6 +5,7 @@
 #include <map>
 #include <vector>
 
+#include "protocol/metadata/messages.h"
 #include "remote/process/guest.h"
 
 namespace omx {
@@ -15,7 +16,8 @@ struct OneWayCall {
     HomeTid tid;
     uint32_t nr;
     CallArgs args;
-    Bytes body{};  // The encoded frame, if the call has buffers.
+    Bytes body{};          // The encoded frame, if the call has buffers.
+    uint64_t subject = 0;  // The serial number of the open file that it makes or changes.
 };
 
 class OneWayCalls {
@@ -33,10 +35,16 @@ public:
     void tell_in_time();
     void tell(const OneWayCall&);
     void tell_what_was_looked_up(HomeTid by);
-    void tell_position(HomeTid, int32_t fd, int64_t position);
     void tell_signals_are_here(Process&);
     void tell_soon(const Process&);
     void tell_later(OneWayCall call) { calls_to_tell_.push_back(std::move(call)); }
+    // For a call that sets a file's offset or flags, which makes an earlier one of its kind needless.
+    void tell_latest(OneWayCall);
+    // False if the thread's previous mask was still waiting, and has been replaced.
+    bool tell_mask(HomeTid, uint64_t mask);
+    void tell_message(const cache::FromNode&);
+    // Takes back the open of a file that is being closed, with all calls on it. False if home has to see both.
+    bool cancel_open(uint64_t subject);
     // Calls that the node has answered by itself, for home's statistics.
     void count_lookups(uint32_t nr, uint64_t count = 1) { looked_up_[nr] += count; }
     bool has_more_to_tell() const {

@@ -5,7 +5,6 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
-#include "remote/fastpath/fast_path.h"
 #include "remote/session/one_way_calls.h"
 #include "remote/signals/signal_masks.h"
 

@@ -93,6 +93,14 @@ bool hands_back_first(GuestThread& t, const GuestCall& call) {
     return true;
 }
 
+// Its next program may stay at home. True: the exec begins anew behind that.
+bool hands_back_before_exec(GuestThread& t) {
+    auto wanted = blocked_here(t) & ~bit(SIGTRAP);
+    t.to_hand_back = wanted && t.may_run_ahead() ? wanted & TaskStatus(t.tid).pending() : 0;
+    if (t.to_hand_back) interrupt(t);
+    return t.to_hand_back != 0;
+}
+
 // A tracer gets at a signal only where it is delivered: so just those are let through, on the thread's way back into its call.
 void begin_handing_back(GuestThread& t, uint64_t wanted) {
     if (!tracee::signal_mask(t.tid, t.mask_behind_handing_back.emplace())) return;

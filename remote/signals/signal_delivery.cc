@@ -22,7 +22,6 @@
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
-#include "remote/fs/read_ahead.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_destination.h"
@@ -270,7 +269,7 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
         OMX_DEBUG("{}: gets signal {}", t.tid.value, signal);
     }
     if (island_holds_back(t, signal, info, regs)) return injector_.resume(t);
-    read_ahead_.drop_ahead(p);
+    p.knows = guests_.moments().now();
     if (needs_homes_cpu(t, signal, info)) {
         if (p.homing) source_.rest(t, {PTRACE_CONT, signal});
         return;
@@ -386,7 +385,7 @@ void SignalDelivery::on_sigreturn(Thread& t) {
     if (memory.read(at, std::as_writable_bytes(std::span(&mask, 1))) != sizeof mask) return injector_.resume(t);   // it will die
     t.mask = mask & ~kNeverBlocked;
     masks_.weigh_gates(*t.process);
-    if (t.mask == t.mask_at_home) return finish_sigreturn(t);
+    if (t.mask == t.mask_at_home || masks_.tells_mask(t, t.mask)) return finish_sigreturn(t);
     forwarder_.forward(t, 0, SYS_rt_sigprocmask, {SIG_SETMASK, at.value, 0, sizeof mask});
 }
 

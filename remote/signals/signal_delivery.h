@@ -17,7 +17,6 @@ class HomeSession;
 class MigrationDestination;
 class MigrationSource;
 class OneWayCalls;
-class ReadAhead;
 class Restorer;
 class SignalMasks;
 class SyscallForwarder;
@@ -32,7 +31,7 @@ public:
     using Process = GuestProcess;
 
     SignalDelivery(const WorkerSetup& setup, Link& link, Guests& guests, GuestInjector& injector, HomeSession& session,
-                   OneWayCalls& one_way, Delegations& delegations, ReadAhead& read_ahead, GuestMappings& mappings,
+                   OneWayCalls& one_way, Delegations& delegations, GuestMappings& mappings,
                    RemoteAccesses& remote_accesses, FastPath& fast_path, SyscallForwarder& forwarder,
                    SignalMasks& masks, CloneQueue& clones, Restorer& restorer, MigrationSource& source,
                    MigrationDestination& destination)
@@ -43,7 +42,6 @@ public:
           session_(session),
           one_way_(one_way),
           delegations_(delegations),
-          read_ahead_(read_ahead),
           mappings_(mappings),
           remote_accesses_(remote_accesses),
           fast_path_(fast_path),
@@ -84,7 +82,6 @@ private:
     HomeSession& session_;
     OneWayCalls& one_way_;
     Delegations& delegations_;
-    ReadAhead& read_ahead_;
     GuestMappings& mappings_;
     RemoteAccesses& remote_accesses_;
     FastPath& fast_path_;

@@ -13,6 +13,7 @@
 #include "remote/process/guest_registry.h"
 #include "remote/process/island_state.h"
 #include "remote/process/worker_setup.h"
+#include "remote/session/one_way_calls.h"
 
 namespace omx {
 
@@ -36,10 +37,39 @@ bool mask_stays_here(GuestThread& t, const CallArgs& args) {
 
 // Blocking more needs no answer: the link keeps the order.
 void SignalMasks::tell_mask(Thread& t) {
-    if (!std::exchange(t.more_signals, false) && t.mask == t.mask_at_home) return;
+    bool has_more = std::exchange(t.more_signals, false);
+    if (!has_more && t.mask == t.mask_at_home) return;
     t.mask_at_home = t.mask;
     weigh_gates(*t.process);
+    if (!has_more && may_tell_masks(t)) return void(t.told += one_way_.tell_mask(t.tid, t.mask));
+    if (t.mask_changes.is_allowed()) one_way_.tell_the_rest();
     link_.send(FrameType::mask, 0, MaskFrame{t.tid, t.mask});
+}
+
+// A thread that home has made in advance has the mask that its maker had then.
+bool SignalMasks::may_tell_masks(const Thread& t) const {
+    auto& p = *t.process;
+    return t.mask_changes.is_allowed() && t.may_run_ahead() && p.may_tell && p.threads.size() == 1 && !p.homing && !p.frozen &&
+           p.island.gates.built.empty() && clones_.last_thread_maker() == HomeTid();
+}
+
+// True: home gets this mask ahead of the thread's next call, and nobody waits for that.
+bool SignalMasks::tells_mask(Thread& t, uint64_t mask) {
+    auto& p = *t.process;
+    if (!may_tell_masks(t) || t.more_signals || !is_alone(p)) return false;
+    if ((t.mask_at_home & ~mask) && (p.has_timers || p.island.looks_up)) return false;
+    auto& quiet = t.mask_changes.quiet();
+    if (!t.mask_changes.change(t.mask_at_home, mask, quiet && guests_.may_use(p, *quiet), p.knows)) return false;
+    t.mask = t.mask_at_home = mask;
+    t.told += one_way_.tell_mask(t.tid, mask);
+    return true;
+}
+
+// True: the node's kernel makes this rt_sigprocmask now.
+bool SignalMasks::tells_mask_call(Thread& t, const CallArgs& args) {
+    if (args[3] != sizeof(uint64_t) || !may_tell_masks(t)) return false;
+    auto mask = mask_to_be(t, args);
+    return !args[1] || (mask && tells_mask(t, *mask));
 }
 
 // Home's half has made this rt_sigprocmask, and ours follows.
@@ -174,7 +204,12 @@ void put_gates_back(GuestProcess& p) {
 }
 
 void SignalMasks::join(GuestRegistry& registry) {
-    registry.add(this, {.forget = [](Process& p, ProgramEnd) { p.handlers.clear(); }});
+    registry.add(this, {
+        .quiesce = [this](Process& p, const MigrationState&) {
+            for (pid_t tid : p.threads) guests_.thread(HomeTid(tid))->mask_changes = {};
+            return Status();
+        },
+        .forget = [](Process& p, ProgramEnd) { p.handlers.clear(); }});
 }
 
 }  // namespace omx

@@ -6,7 +6,6 @@
 namespace omx {
 
 class CloneQueue;
-class FastPath;
 class GuestInjector;
 class GuestRegistry;
 class OneWayCalls;
@@ -19,13 +18,12 @@ public:
     using Process = GuestProcess;
 
     SignalMasks(const WorkerSetup& setup, Link& link, Guests& guests, GuestInjector& injector, OneWayCalls& one_way,
-                FastPath& fast_path, SyscallForwarder& forwarder, CloneQueue& clones)
+                SyscallForwarder& forwarder, CloneQueue& clones)
         : setup_(setup),
           link_(link),
           guests_(guests),
           injector_(injector),
           one_way_(one_way),
-          fast_path_(fast_path),
           forwarder_(forwarder),
           clones_(clones) {}
 
@@ -36,6 +34,8 @@ public:
     void on_next_signal(Thread&, const Reply&);
     bool hands_back(Thread&, int status);
     void tell_mask(Thread&);
+    bool tells_mask(Thread&, uint64_t mask);
+    bool tells_mask_call(Thread&, const CallArgs&);
     bool tells_action(Thread&, const CallArgs&);
     void follow_mask(Thread&, const CallArgs&);
     void weigh_gates(Process&);
@@ -43,6 +43,7 @@ public:
     void build_gates(Thread&);
 
 private:
+    bool may_tell_masks(const Thread&) const;
     bool tell_action(Thread&, int signal, GuestAddr action, bool used_up = false);
 
     const WorkerSetup& setup_;
@@ -50,7 +51,6 @@ private:
     Guests& guests_;
     GuestInjector& injector_;
     OneWayCalls& one_way_;
-    FastPath& fast_path_;
     SyscallForwarder& forwarder_;
     CloneQueue& clones_;
 };
@@ -60,6 +60,7 @@ void note_handlers(GuestProcess&, const Image&);
 void note_pending_call(GuestThread&, const GuestCall&);
 uint64_t signals_missed_by(const GuestThread&, uint32_t nr, const CallArgs&);
 bool hands_back_first(GuestThread&, const GuestCall&);
+bool hands_back_before_exec(GuestThread&);
 void begin_handing_back(GuestThread&, uint64_t wanted);
 bool hides_from_signals(const GuestThread&);
 bool action_stays(GuestThread&, const CallArgs&);

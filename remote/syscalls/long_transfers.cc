@@ -10,7 +10,6 @@
 
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/marshal_sizes.h"
-#include "remote/fs/read_ahead.h"
 #include "remote/process/long_transfers.h"
 #include "remote/session/one_way_calls.h"
 #include "remote/signals/signal_delivery.h"
@@ -80,7 +79,6 @@ bool SyscallForwarder::begins_long_transfer(Thread& t, const GuestCall& call) {
     p.memory.through(t.tid);
     t.transfer = LongTransfer::of({call.nr, call.args}, p.memory);
     if (!t.transfer) return false;
-    read_ahead_.drop_ahead(p);
     if (p.homing) t.transfer.reset(), p.listener->answer(call.notification, -abi::kErestartNoIntr);
     else forward(t, call.notification, SYS_lseek, {call.args[0], 0, SEEK_CUR});
     return true;

@@ -13,9 +13,10 @@
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
-#include "remote/fastpath/fast_path.h"
+#include "remote/fs/descriptor_calls.h"
+#include "remote/fs/file_calls.h"
 #include "remote/fs/metadata_cache.h"
-#include "remote/fs/read_ahead.h"
+#include "remote/fs/program_states.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/guest_stops.h"
 #include "remote/lifecycle/restorer.h"
@@ -55,12 +56,6 @@ std::string describe(uint32_t nr, const CallArgs& args) {
             return fmt::format("mmap(…{}, {:#x}, {:#x}, {}…)", args[1], args[2], args[3], static_cast<int>(args[4]));
         default: return find_row(nr) ? std::string(call_name(nr)) : fmt::format("system call {}", nr);
     }
-}
-
-// By another file, or nothing.
-bool is_replaced(int number, uint32_t nr, const CallArgs& args) {
-    if (nr == SYS_close_range) return true;
-    return (nr == SYS_close && static_cast<int>(args[0]) == number) || ((nr == SYS_dup2 || nr == SYS_dup3) && static_cast<int>(args[1]) == number);
 }
 
 }  // namespace
@@ -127,20 +122,6 @@ void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
     else begin_call(*t, n.id, nr, args);
 }
 
-namespace {
-std::optional<int64_t> known_id(const GuestProcess& p, uint32_t nr) {
-    if (!p.ids || !p.may_tell || p.frozen) return std::nullopt;
-    auto [user, effective_user, group, effective_group] = *p.ids;
-    switch (nr) {
-        case SYS_getuid: return user;
-        case SYS_geteuid: return effective_user;
-        case SYS_getgid: return group;
-        case SYS_getegid: return effective_group;
-        default: return std::nullopt;
-    }
-}
-}  // namespace
-
 void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto placement = place_of(nr, args);
     OMX_DEBUG("{}: {} {}", t.tid.value, call_name(nr), name(placement.place));
@@ -150,7 +131,6 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
     }
     if (nr == SYS_rseq || nr == SYS_getcpu) return begin_cpu_number_call(t, notification, nr, args);
     if (t.made_by) note_first_call(t);
-    if (auto& epoll = t.process->epoll; epoll >= 0 && is_replaced(epoll, nr, args)) epoll = -1;
     GuestCall call{.notification = notification, .nr = nr, .args = args};
     if (signal_comes_first(t, call)) return interrupt_call(t, call, restart_of_not_begun(t, nr, args));
     if (nr == SYS_rt_sigprocmask && mask_stays_here(t, args)) {
@@ -158,6 +138,7 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
         t.process->listener->proceed(notification);
         return;
     }
+    if (nr == SYS_rt_sigprocmask && masks_.tells_mask_call(t, args)) return void(t.process->listener->proceed(notification));
     if (nr == SYS_rt_sigaction && action_stays(t, args)) {
         t.process->listener->proceed(notification);
         return;
@@ -166,23 +147,22 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
         t.process->listener->proceed(notification);
         return;
     }
-    if (auto id = known_id(*t.process, nr)) {
+    if (auto id = programs_.answer(t, call)) {
         one_way_.count_lookups(nr);
         t.process->listener->answer(notification, *id);
         return;
     }
     if (nr == SYS_mmap && setup_.loads_code_at_home && args[2] & PROT_EXEC && !(args[3] & MAP_ANONYMOUS))
         return go_home_for(t, notification, nr, args, kLoadsCodeAtHome);
-    if ((placement.place == Place::forward || (nr == SYS_mmap && placement.place == Place::life)) && delegations_.serves(t, call)) return;
-    if (placement.place != Place::local && read_ahead_.answered_ahead(t, notification, nr, args)) return;
-    if (read_ahead_.tells_descriptor_call(t, notification, nr, args)) return mappings_.tell_stores(*t.process, SYS_write, {});
-    if (metadata_.looked_up_here(t, notification, nr, args) || metadata_.opens_known_file(t, notification, nr, args)) return;
+    bool uses_files = placement.place == Place::forward || (nr == SYS_mmap && placement.place == Place::life);
+    if ((uses_files || placement.place == Place::cached) && files_.serves(t, call)) return;
+    if (uses_files && delegations_.serves(t, call)) return;
     bool ends = nr == SYS_exit || nr == SYS_exit_group;
     if (placement.place != Place::local && !(ends && hides_from_signals(t))) masks_.tell_mask(t);
     if (placement.place == Place::forward && hands_back_first(t, call)) return;
     switch (placement.place) {
         case Place::local:
-            if (row_is_noted(nr)) note_sleep(t, nr, args);
+            if (row_is_noted(nr)) note_sleep(t, nr, args), t.process->knows = guests_.moments().advance();
             t.process->listener->proceed(notification);
             return;
         case Place::cached:
@@ -252,7 +232,8 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
     std::optional<Link::Together> together;
     if (!both || nr != SYS_lseek) delegations_.before_call(*t.process, nr, args);       // that one is their own
     if (changes_view_of_names(nr)) metadata_.names_change_for(*t.process);
-    note_descriptors(guests_, t, nr, args);
+    descriptors_.before_forwarding(t, nr, args);
+    t.process->has_timers |= nr == SYS_alarm || nr == SYS_setitimer || nr == SYS_getitimer || nr == SYS_timer_create;
     if (changed_by(nr) == Changes::rights || nr == SYS_unshare) t.process->ids.reset();
     if (one_way_.has_more_to_tell()) together.emplace(link_);
     if (clones_.last_thread_maker() != HomeTid() && nr != SYS_clone) clones_.give_back_next_thread();
@@ -300,16 +281,18 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     auto reply = apply_reply(body, call.nr, call.args, call.both ? static_cast<GuestMemory&>(unwritten) : memory);
     if (!reply) return session_.link_ended(reply.error());
     OMX_DEBUG("{}: {} = {} (restart {})", t->tid.value, call_name(call.nr), reply->head.result, reply->head.restart);
-    if (call.nr == SYS_epoll_ctl && reply->head.result == -EPERM) t->process->epoll = static_cast<int>(call.args[0]);
-    read_ahead_.hear_of_others(*t, call.nr);
-    if (!reply->head.restart) t->told = 0;
+    t->process->knows = guests_.moments().now();
+    if (!reply->head.restart) t->told = 0, t->mask_changes.on_reply();
+    if (reply->head.has_no_pending_signal && !t->process->homing) t->mask_changes.on_report({t->process->knows});
+    bool is_older_home = !setup_.features.has(Feature::file_cache);
+    if (is_older_home && !reply->head.restart) release_offered_library(contents_, call.nr, reply->attachment);
+    if (!files_.on_reply(*t, call, is_older_home ? Reply{reply->head, {}} : *reply))
+        return session_.link_ended({"what home sent about a file makes no sense", EPROTO});
     if (reply->head.restart == kComeHome && call.nr != SYS_futex) return come_home(*t, call, reply->attachment);
     if (t->call.was_left()) return source_.answer_at_rest(*t, call, reply->head);
     bool refused = reply->head.result < 0 || reply->head.restart;
     if (!refused && locks_memory(call.nr, call.args)) return mappings_.finish_lock(*t, call, *reply);
     if (call.nr == SYS_mmap && call.notification && !reply->head.restart) return mappings_.finish_mmap(*t, call, *reply);
-    bool of_file = call.nr == SYS_read || call.nr == SYS_openat || call.nr == SYS_open;
-    if (of_file && !refused) read_ahead_.note_ahead(*t, call, *reply);
     if (changes_view_of_names(call.nr)) metadata_.names_change_for(*t->process);           // home may have told of it while it was on its way
     call_over(*t);
     if (delegations_.on_reply(*t, call, reply->head)) return;
@@ -331,7 +314,6 @@ void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply
     if (reply.head.restart) return interrupt_call(t, call, reply.head.restart);
     t.overtaken_write.made({call.nr, call.args}, reply.head.result);
     t.made_again = {};
-    follow_numbers(guests_, t, call, reply.head.result);
     bool failed = reply.head.result < 0 && reply.head.result > -4096;
     bool copies = call.nr == SYS_process_vm_readv || call.nr == SYS_process_vm_writev;
     if (copies && !failed) return finish_memory_copy(t, call);
@@ -345,7 +327,6 @@ void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply
 
 // What is to be done here when home's half of a call has succeeded.
 void SyscallForwarder::after_call(Thread& t, const GuestCall& call, int64_t result) {
-    follow_descriptors(t, call, result);
     switch (call.nr) {
         case SYS_rt_sigprocmask: return masks_.follow_mask(t, call.args);
         case SYS_rt_sigaction: return note_handler(t, call.args);

@@ -8,7 +8,8 @@ namespace omx {
 
 class Delegations;
 class CloneQueue;
-class FastPath;
+class DescriptorCalls;
+class FileCalls;
 class GuestInjector;
 class GuestMappings;
 class GuestRegistry;
@@ -17,7 +18,7 @@ class HomeSession;
 class MetadataCache;
 class MigrationSource;
 class OneWayCalls;
-class ReadAhead;
+class ProgramStates;
 class Restorer;
 class SignalMasks;
 class Timekeeper;
@@ -30,9 +31,9 @@ public:
 
     SyscallForwarder(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Contents& contents,
                      Spinner& spinner, GuestInjector& injector, HomeSession& session, OneWayCalls& one_way,
-                     Delegations& delegations, Timekeeper& timekeeper, MetadataCache& metadata, ReadAhead& read_ahead,
-                     GuestMappings& mappings, FastPath& fast_path, SignalMasks& masks, CloneQueue& clones,
-                     Restorer& restorer, GuestStops& stops, MigrationSource& source)
+                     Delegations& delegations, Timekeeper& timekeeper, MetadataCache& metadata, FileCalls& files,
+                     GuestMappings& mappings, DescriptorCalls& descriptors, ProgramStates& programs, SignalMasks& masks,
+                     CloneQueue& clones, Restorer& restorer, GuestStops& stops, MigrationSource& source)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -45,9 +46,10 @@ public:
           delegations_(delegations),
           timekeeper_(timekeeper),
           metadata_(metadata),
-          read_ahead_(read_ahead),
+          files_(files),
           mappings_(mappings),
-          fast_path_(fast_path),
+          descriptors_(descriptors),
+          programs_(programs),
           masks_(masks),
           clones_(clones),
           restorer_(restorer),
@@ -99,9 +101,10 @@ private:
     Delegations& delegations_;
     Timekeeper& timekeeper_;
     MetadataCache& metadata_;
-    ReadAhead& read_ahead_;
+    FileCalls& files_;
     GuestMappings& mappings_;
-    FastPath& fast_path_;
+    DescriptorCalls& descriptors_;
+    ProgramStates& programs_;
     SignalMasks& masks_;
     CloneQueue& clones_;
     Restorer& restorer_;

@@ -19,7 +19,7 @@ Worker::Worker(WorkerSetup setup, Loop& loop, Link& link)
       contents_(link, std::move(setup_.cache), std::move(setup_.big_pages)),
       lazy_files_(link, setup_.lazy_bytes), shared_copies_(link) {
     // The order of their handlers: one-way calls are flushed after the components that queue them.
-    enlist(registry_, clones_, read_ahead_, delegations_, fast_path_, remote_accesses_, destination_, one_way_,
+    enlist(registry_, clones_, files_, descriptors_, delegations_, fast_path_, remote_accesses_, destination_, one_way_,
            restorer_, mappings_, timekeeper_, masks_, metadata_, forwarder_, checkpoints_);
 }
 
@@ -86,10 +86,13 @@ void Worker::dispatch(const Frame& f, Component& component, void (Component::*ha
 
 void Worker::on_frame(const Frame& f) {
     record_frame(f.type);
+    if (f.type != FrameType::seen && f.type != FrameType::clock && f.type != FrameType::cache) guests_.moments().advance();
     if (!delegations_.on_frame(f)) return session_.link_ended({"home sent a delegation frame that makes no sense", EPROTO});
     switch (f.type) {
         case FrameType::delegation: return;
+        case FrameType::old_names: return;
         case FrameType::names: return dispatch(f, metadata_, &MetadataCache::on_names);
+        case FrameType::cache: return on_cache(f.body);
         case FrameType::reply: return forwarder_.on_reply(f.id, f.body);
         case FrameType::image: return dispatch(f, restorer_, &Restorer::on_image);
         case FrameType::mask: return dispatch(f, masks_, &SignalMasks::on_more_signals);
@@ -142,6 +145,16 @@ void Worker::on_frame(const Frame& f) {
         default:
             return session_.link_ended({fmt::format("home sent a {} frame, which only a node may send", name(f.type)), EPROTO});
     }
+}
+
+void Worker::on_cache(View body) {
+    auto take = [this]<class Message>(const Message& message) {
+        if constexpr (std::is_same_v<Message, cache::Content>) files_.on_content(message);
+        else if constexpr (std::is_same_v<Message, cache::Location>) metadata_.on_location(message);
+        else programs_.on_state(message);
+        return true;
+    };
+    if (!codec::for_each<cache::FromHome>(body, take)) session_.link_ended({"home sent a cache frame that makes no sense", EPROTO});
 }
 
 // An answer, or home's word that the clocks have been set, or that it is time to ask again. Until the first guest,

@@ -8,7 +8,7 @@
 
 namespace omx {
 
-enum class WantedFor : rlim_t { promised_file = 1, copy = 2, process = 3 };      // quarters of all that it may be given
+enum class WantedFor : rlim_t { copy = 2, process = 3 };      // quarters of all that it may be given
 
 // The lowest free number is the one that is given out.
 inline bool can_spare_descriptor(WantedFor what) {

@@ -2,6 +2,7 @@
 #pragma once
 #include <algorithm>
 #include <array>
+#include <memory>
 #include <optional>
 #include <vector>
 
@@ -15,6 +16,7 @@ struct ToldCall {
     std::optional<Memory> memory{};      // to which an argument is to point
     std::optional<int> opens{};          // the descriptor that the guest has got by it
     unsigned pointer = 1;                // that argument
+    std::shared_ptr<UniqueFd> pin{};     // the file that it opens
 };
 
 struct ToldCalls {

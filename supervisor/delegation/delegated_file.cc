@@ -30,18 +30,6 @@ bool is_near_quota(int fd, int type, uint32_t id, uint64_t spare) {
     return is_near(quota.dqb_bsoftlimit) || is_near(quota.dqb_bhardlimit);
 }
 
-// A change within the same clock tick leaves the ctime alone, and so does a write or mapping that has begun already.
-bool will_show_changes(int fd, const struct stat& file) {
-    using namespace std::chrono;
-    auto age =
-        system_clock::now().time_since_epoch() - seconds(file.st_ctim.tv_sec) - nanoseconds(file.st_ctim.tv_nsec);
-    if (age < (file.st_ctim.tv_nsec ? 20ms : 2s)) return false;
-    auto writers = other_writers_of(fd);
-    if (writers != OtherWriters::unknown) return writers == OtherWriters::none && stamps_new_mappings(fd);
-    // The age only saves time: such a file hardly has dirty pages, for which we would have to wait.
-    return age > 60s && make_stores_stamp(fd);
-}
-
 int error_of(long result) { return result < 0 ? errno : 0; }
 
 }  // namespace

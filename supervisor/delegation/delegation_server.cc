@@ -4,7 +4,6 @@
 
 #include <thread>
 
-#include "remote/delegation/written_files.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/mounted_files.h"
 #include "supervisor/base/output.h"
@@ -12,7 +11,7 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/delegation/late_writes.h"
-#include "supervisor/fs/metadata_server.h"
+#include "supervisor/fs/snapshots.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
@@ -47,7 +46,7 @@ CallHead as_call(int fd, const SetAttributes& change) {
 
 DelegationServer::DelegationServer(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
                                    KeptFiles& kept, StreamOutput& output, ProcessTable& table, NodeSession& session,
-                                   MetadataServer& metadata, LateWrites& late, Hooks hooks)
+                                   LateWrites& late, Hooks hooks)
     : setup_(setup),
       link_(link),
       stats_(stats),
@@ -56,7 +55,6 @@ DelegationServer::DelegationServer(const JobSetup& setup, Loop& loop, Link& link
       output_(output),
       table_(table),
       session_(session),
-      metadata_(metadata),
       late_(late),
       hooks_(std::move(hooks)),
       pipes_(loop, scan_, output,
@@ -114,7 +112,9 @@ void DelegationServer::before_reply(Thread& t, const ActiveCall& active, const R
     if (call.nr == SYS_lseek) lease_renewed_ = std::chrono::steady_clock::now();
     if (auto file = opens(call.nr) && !pipes_.empty() ? file_behind(t, reply.result) : std::nullopt)
         pipes_.on_opened(*file);
-    if (!want || want.mapped().call != active.from.id || reply.result < 0 || entries_.size() >= kMaxDelegations) return;
+    if (!want || want.mapped().call != active.from.id || want.mapped().directory || reply.result < 0 ||
+        entries_.size() >= kMaxDelegations)
+        return;
     auto fd = opens(call.nr) ? static_cast<int>(reply.result) : static_cast<int>(call.guest[0]);
     grant(want.mapped(), {t.process->pid, fd}, call, reply.result);
 }
@@ -125,18 +125,12 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
     if (!copy || fstat(copy.get(), &file) < 0) return;
     Entry entry{.pid = holder.pid, .number = holder.fd, .id = {file.st_dev, file.st_ino}};
     Grant grant{.id = ++last_id_, .tid = want.tid, .call = want.call, .fd = holder.fd};
-    std::string path;
     uint64_t handle = setup_.node_features.has(Feature::exports) ? export_handle_of(copy.get(), file) : 0;
     if (handle) {
         grant.terms = terms_of_exported(want, holder, copy.get(), file);
         grant.data = std::as_bytes(std::span(&handle, 1));
         entry.exported = std::move(copy);
         has_granted_direct_writes_ |= grant.terms.writes;
-    } else if (want.directory) {
-        path = metadata_.watched_path_of(copy.get());
-        if (path.empty()) return;
-        grant.terms.kind = Kind::directory;
-        grant.data = std::as_bytes(std::span(path));
     } else if (S_ISREG(file.st_mode)) {
         if ((!want.reads && !want.writes) || !is_ordinary_file(copy.get()) || shared_.find(file.st_dev, file.st_ino))
             return;
@@ -173,12 +167,11 @@ bool DelegationServer::grant_file(Grant& grant, Entry& entry, const Want& want, 
     int64_t bytes = std::min<int64_t>({want.ahead_bytes, kMaxPieceBytes, terms.bytes - from});
     // An assembler goes back and forth in its output, and the node can follow writes only in a whole copy.
     if (call.nr == SYS_read && terms.writes && terms.bytes <= kWholeFileBytes) from = 0, bytes = terms.bytes;
-    if (terms.reads && from >= 0 && bytes > 0 && !offers_digest(grant, entry)) {
+    if (terms.reads && from >= 0 && bytes > 0) {
         if (!entry.file->read(from, static_cast<size_t>(bytes), data_)) return false;
         grant.data_offset = from, grant.data = data_;
         stats_.calls[SYS_read].bytes_in += data_.size();
     }
-    if (terms.writes) metadata_.note_writer(entry.id, true);
     return true;
 }
 
@@ -194,17 +187,6 @@ Terms DelegationServer::terms_of_exported(const Want& want, FileHolder holder, i
             .uid = file.st_uid,
             .gid = file.st_gid,
             .offset = want.is_exclusive ? lseek(copy, 0, SEEK_CUR) : -1};
-}
-
-// The node may have dropped its copy, so the offers for one file are few.
-bool DelegationServer::offers_digest(Grant& grant, const Entry& entry) {
-    constexpr int kMaxOffers = 4;
-    auto copy = std::ranges::find(copies_, entry.id, &NodesCopy::id);
-    if (copy == copies_.end() || !grant.terms.is_read_only || std::cmp_not_equal(copy->bytes, grant.terms.bytes) ||
-        copy->offers++ >= kMaxOffers || !entry.file->read(0, copy->bytes, data_))
-        return false;
-    grant.digest = WrittenFiles::digest_of(data_);
-    return true;
 }
 
 // ---- recalling ----
@@ -377,12 +359,6 @@ bool DelegationServer::apply(const Return& returned) {
     if (entry.was_used_directly && (fcntl(entry.exported.get(), F_GETFL) & O_ACCMODE) != O_RDONLY)
         refresh_size(entry.exported.get());
     if (!entry.file || !entry.file->terms().writes) return true;
-    metadata_.note_writer(entry.id, false);
-    if (entry.written && entry.written <= kMaxKeptFileBytes && entry.file->terms().bytes == 0 &&
-        setup_.node_features.has(Feature::user_files)) {
-        if (copies_.size() == WrittenFiles::kMaxFiles) copies_.pop_back();
-        copies_.push_front({entry.id, entry.written});
-    }
     auto path = link_of_descriptor(entry.file->fd());
     if (int error = entry.file->close(); error && !entry.has_failed)
         late_.note_failure(entry.pid, entry.id, path, error);

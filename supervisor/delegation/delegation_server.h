@@ -12,7 +12,6 @@ struct JobSetup;
 struct JobStats;
 class KeptFiles;
 class LateWrites;
-class MetadataServer;
 class NodeSession;
 class ProcessTable;
 
@@ -29,7 +28,7 @@ public:
         std::function<bool(HomePid, int number)> allows_writes;
     };
     DelegationServer(const JobSetup&, Loop&, Link&, JobStats&, SharedFiles&, KeptFiles&, StreamOutput&, ProcessTable&,
-                     NodeSession&, MetadataServer&, LateWrites&, Hooks);
+                     NodeSession&, LateWrites&, Hooks);
 
     void on_frame(View body);
     [[nodiscard]] bool is_wanted_by(HomeTid tid) const { return wants_.contains(tid); }
@@ -53,12 +52,6 @@ private:
         uint64_t written = 0;
         bool is_recalled = false, has_failed = false, was_used_directly = false;
     };
-    // A file that the node has written from its beginning, and so probably has.
-    struct NodesCopy {
-        FileId id;
-        uint64_t bytes;
-        int offers = 0;
-    };
     [[nodiscard]] bool may_delegate_to(const DeputyProcess&) const;
     UniqueFd borrow(FileHolder);
     void send(const delegation::FromHome&);
@@ -67,7 +60,6 @@ private:
     void grant(const delegation::Want&, FileHolder, const HomeCall&, int64_t result);
     bool grant_file(delegation::Grant&, Entry&, const delegation::Want&, const HomeCall&, int64_t result);
     delegation::Terms terms_of_exported(const delegation::Want&, FileHolder, int copy, const struct stat&);
-    bool offers_digest(delegation::Grant&, const Entry&);
     void recall_files_without_room();
     void confirm_writes();
     void outlast_direct_writes() const;
@@ -94,7 +86,6 @@ private:
     StreamOutput& output_;
     ProcessTable& table_;
     NodeSession& session_;
-    MetadataServer& metadata_;
     LateWrites& late_;
     Hooks hooks_;
 
@@ -103,7 +94,6 @@ private:
     std::unordered_map<HomeTid, delegation::Want> wants_;
     std::map<delegation::Id, Entry> entries_;
     std::set<delegation::Id> written_to_;  // By the current frame.
-    std::deque<NodesCopy> copies_;
     delegation::Id last_id_ = 0;
     uint64_t unconfirmed_ = 0;
     bool has_granted_direct_writes_ = false;

@@ -5,93 +5,93 @@
 // queue ahead of each frame. So the node may be late by the clock, as any look that began a moment earlier, and never by what
 // anybody has told it.
 #pragma once
-#include <sys/stat.h>
-
 #include <chrono>
-#include <functional>
 #include <map>
-#include <set>
-#include <string>
-#include <unordered_map>
+#include <span>
 #include <unordered_set>
-#include <vector>
 
-#include "loader/procfs/maps.h"
 #include "protocol/metadata/name_tree.h"
-#include "protocol/base/unique_fd.h"
+#include "supervisor/fs/watched_files.h"
 
 namespace omx {
 
 class KnownNames {
 public:
-    // `has_no_writer` is asked of a watched file that has just been opened.
-    explicit KnownNames(std::function<bool(const std::string&)> has_no_writer = {}) : has_no_writer_(std::move(has_no_writer)) {}
-    // A process that sees what we see has asked this, in that working directory.
-    void asked(std::string_view path, const std::string& directory, const NameQuestion&, bool users_files = false);
-    bool is_watched(const std::string& directory) const { return directories_.contains(directory) && directories_.at(directory).watch >= 0; }
-    // The attributes of a file are not cached while the node may have writes to it on their way.
-    void note_writer(FileId, bool begins);
+    using Wish = WatchedFiles::Wish;
+
+    explicit KnownNames(PinnedFiles& pins, std::function<MountTable()> read_mounts = MountTable::of_this_process)
+        : pins_(pins), read_mounts_(std::move(read_mounts)) {}
+    // Tells the names on the way. `from`: where a relative path begins. A file server may be gone, so it is asked only if
+    // a deputy `has_walked` that path just now.
+    NameTree::Found walk(std::string_view path, const std::string& from, bool follows, bool has_walked = true);
+    // Tells the attributes of regular files in a directory that has been walked to. Returns how many are new to the node.
+    size_t tell_files(const std::string& directory, std::span<const std::string> names, const Wish&);
+    // Likewise of a directory, with its entries if it is pinned. False: they wouldn't hold.
+    bool tell_directory(const std::string& path, const Wish&);
+    // Of a watched, local directory. Else empty, and 0.
+    Bytes entries_of(const std::string& directory);
+    uint64_t size_of(const std::string& directory) const;
+    size_t most_at_once() const { return std::max<size_t>(pins_.capacity() / 4, 16); }
+    // Whether the node would hear that it has moved.
+    bool is_watched(const std::string& directory, bool has_walked);
+    bool is_local_directory(const std::string& path) { return watched(path) && watched(path)->mount.is_local(); }
+    bool is_local(uint64_t mount);
     bool in_use() const { return static_cast<bool>(changes_); }
-    void may_use(HomePid pid, const std::string& directory) { news_.pid = pid, news_.directory = directory; }
-    // Of a file or directory at `path`, which has no link on its way and has been asked for. True: from now on the name is taken back when somebody
-    // writes to it, or changes what is said of it. As long as these facts can hold, that is.
-    bool watches(const std::string& path, const struct stat& facts);
+    bool holds_anything() const { return !directories_.empty(); }
     // Looks what has changed. Costs one system call if nothing has, and none before anything was told.
     void look();
     int changes() const { return changes_.get(); }       // readable when there is something to look at, but for mounts
-    bool has_news() const { return news_.afresh || news_.moved || news_.pid.value || !news_.told.empty(); }
-    // Since the last time, in order.
-    NamesFrame take_news() { return std::exchange(news_, {}); }
-    // Another node has the job now, which knows nothing.
+    uint64_t moves() const { return news_.moves; }
+    bool has_news() const { return news_.afresh || news_.moves != moves_told_ || !news_.told.empty() || pins_.has_news(); }
+    // Since the last time, in order; nullopt: there is none.
+    std::optional<NamesFrame> take_news();
     void forget();
 
 private:
+    using Clock = std::chrono::steady_clock;
     struct Directory {
         int watch = -1;
+        Mount mount;
+        uint64_t bytes = 0;
+        int64_t changed_ns = 0;   // on a file server: its ctime as home's client had it then
         unsigned asked = 0;       // for names in it that weren't told of yet
-        unsigned asks_to_list = 0;         // by its size: to tell of all costs as much as some questions
-        unsigned asked_for_facts = 0;      // of files in it
         bool is_listed = false, has_facts = false;
+        uint8_t permits = 0;
+        PinId pin = 0;
         unsigned changed = 0;     // names in it, since it was listed
-        bool is_read_unseen = true;        // its facts change whenever somebody reads it
-        bool keeps_links = true;           // else who follows one of them may be refused (fs.protected_symlinks)
+        bool keeps_links = true;  // else who follows one of them may be refused (fs.protected_symlinks)
     };
     bool begin();
-    bool look_at(const std::string& path);
+    bool look_at(const std::string& path, bool has_walked);
     static bool names_are_plain(const std::string& directory, const struct statx&);
-    Directory* watched(const std::string& path);
-    bool list(const std::string& path);
+    Directory* watched(const std::string& path, bool has_walked = false);
+    bool list(const std::string& path, View entries);
+    void make_room(size_t files, bool pinned);
     void tell(const std::string& directory, std::vector<ToldName>, bool is_all = false);
     void take_back(const std::string& directory, std::string_view name, bool is_directory);
+    void take_back_directory(const std::string& path);
+    void take_back_file(const std::string& path);
     void stop_watching(const std::string& path);
-    void stop_watching_files(const std::string& path);
     void on_change(const std::string& directory, uint32_t what, std::string_view name);
     void read_changes();
-    std::optional<Directory> may_tell_of(uint64_t mount);
-    bool hold_for_now(const struct stat&);
-    void tell_facts(const std::string& directory);
-    void tell_facts_of_file(const std::string& path, bool users_files);
-    void tell_facts_of_all(const std::string& directory);
-    std::optional<ToldName> watched_facts(const std::string& path, bool users_files);
-    bool watch_file(const std::string& path, const struct stat&, uint32_t also);
+    std::optional<Mount> mount_of(uint64_t id);
     void drop_facts(const std::string& directory);
 
-    UniqueFd changes_, mounts_;               // inotify; mountinfo, which can be polled (proc(5))
-    std::unordered_map<uint64_t, Directory> ordinary_;   // by mount, of file systems that only this kernel changes
-    std::chrono::system_clock::time_point facts_hold_until_ = std::chrono::system_clock::time_point::max();
-    bool mounts_known_ = false, gave_up_ = false;
+    PinnedFiles& pins_;
+    std::function<MountTable()> read_mounts_;
+    UniqueFd changes_, mount_changes_;        // inotify; mountinfo, which can be polled (proc(5))
+    std::optional<MountTable> mounts_;
+    Clock::time_point first_told_, last_asked_;
+    std::multimap<Clock::time_point, std::string> expiries_;        // of directories on file servers
+    bool gave_up_ = false;
     unsigned questions_ = 0;
     NameTree tree_;                           // as the node has it
     std::map<std::string, Directory> directories_;
     std::unordered_map<int, std::vector<std::string>> paths_;       // by watch: one directory may lie at several places
-    struct File { int watch; FileId id; uint32_t also; };
-    std::map<std::string, File> files_;       // that are watched themselves
-    std::map<FileId, int> watches_;           // of those
-    std::multiset<FileId> written_;
-    std::function<bool(const std::string&)> has_no_writer_;
+    WatchedFiles files_{pins_};
     std::unordered_set<std::string> busy_;    // directories that aren't worth a list
-    std::unordered_set<std::string> asked_for_facts_;
     NamesFrame news_;
+    uint64_t moves_told_ = 0;
 };
 
 }  // namespace omx

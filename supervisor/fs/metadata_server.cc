@@ -1,16 +1,24 @@
-// What the node is told of names of files, so that its guests' next questions needn't come here: known_names.h.
 #include "supervisor/fs/metadata_server.h"
 
+#include <fcntl.h>
 #include <limits.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <filesystem>
+#include <fstream>
 #include <sstream>
 
+#include "loader/dump/original_files.h"
+#include "loader/os/task_status.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/calls/descriptors.h"
+#include "supervisor/fs/file_server.h"
+#include "supervisor/fs/snapshots.h"
+#include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/kept_files.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
@@ -18,14 +26,6 @@
 namespace omx {
 
 namespace {
-// Empty: it lies nowhere any more, or can't be told.
-std::string working_directory(HomePid pid) {
-    std::array<char, PATH_MAX> text;
-    auto n = readlink(fmt::format("/proc/{}/cwd", pid.value).c_str(), text.data(), text.size());
-    std::string path(text.data(), n > 0 && n < PATH_MAX ? static_cast<size_t>(n) : 0);
-    return path.starts_with('/') && !path.ends_with(" (deleted)") ? path : std::string();
-}
-
 // Of the directory that a link in /proc leads to. Empty: that path leads elsewhere, or it is no directory.
 std::string path_behind(const std::string& link) {
     std::error_code gone;
@@ -49,43 +49,206 @@ const std::vector<std::string>& search_path() {
     }();
     return path;
 }
+
+// A security module may give a new program other rights than we have.
+bool has_our_label(HomePid pid) {
+    auto label_of = [](const std::string& process) {
+        std::string label;
+        std::getline(std::ifstream("/proc/" + process + "/attr/current"), label);
+        return label;
+    };
+    static const auto ours = label_of("self");
+    return ours.empty() || label_of(std::to_string(pid.value)) == ours;
+}
 }  // namespace
+
+bool MetadataServer::is_caching() const { return setup_.node_features.has(Feature::file_cache); }
+
+// What is answered on the node is not seen here; and files tell another identity of other owners than us.
+// Under any Landlock ruleset a deputy cannot open a pin, because that goes through our /proc/PID/fd.
+bool MetadataServer::may_tell_ahead(const Process& p) const {
+    return is_caching() && !setup_.trace_file && !p.shares_descriptors && !p.identity_changed && !p.steering.confinement;
+}
+
+void MetadataServer::send(const cache::FromHome& message) {
+    Bytes body;
+    codec::append(body, message);
+    link_.send(FrameType::cache, 0, View(body), std::holds_alternative<cache::Content>(message) ? Link::Priority::bulk : Link::Priority::urgent);
+}
+
+// ---- ahead of replies and images ----
 
 // Who doesn't find a program in one directory asks for it in the next.
 void MetadataServer::tell_along_path(std::string_view program) {
     auto name = program.substr(std::min(program.rfind('/'), program.size()));
     auto& path = search_path();
     auto here = std::ranges::find(path, program.substr(0, program.size() - name.size()));
-    while (here != path.end() && ++here != path.end()) known_names_.asked(*here + std::string(name), "", {});
+    while (here != path.end() && ++here != path.end()) known_names_.walk(*here + std::string(name), "", true, false);
 }
 
-// Behind a question about a name, ahead of its answer. Where a process is, is told once it has asked from there: by then each part of
-// that path is watched, and it has to be there still.
-void MetadataServer::tell_of_names(Thread& t, int64_t result) {
+// The path of that descriptor, or of the working directory if it is negative. The node is told it if every part is watched, and it lies there
+// still by then. Else it is empty.
+std::string MetadataServer::locate(Thread& t, int directory) {
+    auto& p = *t.process;
+    if (directory < 0 && p.names_from && !p.names_from->empty()) return *p.names_from;
+    auto link = directory < 0 ? fmt::format("/proc/{}/cwd", t.tid.value) : fmt::format("/proc/{}/fd/{}", t.tid.value, directory);
+    auto path = path_behind(link);
+    if (path.empty() || !known_names_.is_watched(path, true) || path_behind(link) != path) return "";
+    if (directory < 0) p.names_from = path;
+    send(cache::Location{t.tid, directory, known_names_.moves(), cache::as_view(path)});
+    return path;
+}
+
+PinId MetadataServer::tell_of_names(Thread& t, int64_t result, const cache::Opened* opened) {
     auto& p = *t.process;
     auto& call = t.call.active()->call;
     auto question = NameQuestion::of(call.nr, call.deputy);
-    if (changes_view_of_names(call.nr)) p.names_from.reset();
-    bool opened = result >= 0 && (call.nr == SYS_openat || call.nr == SYS_open);
-    if (!question || !direct_ || !may_tell_ahead(p)) return;
-    auto text = in_slot(t, question->path, 1);                     // it ends by a NUL: see decode_call
-    if (!text) return;
-    std::string path(reinterpret_cast<const char*>(text)), directory = p.names_from.value_or("");
-    bool users_files = setup_.node_features.has(Feature::user_files), from_there = !path.starts_with('/') && question->directory < 0;
-    if ((question->directory >= 0 && !users_files) || (opened && !(users_files && from_there && directory.empty()))) return;
-    if (from_there) directory = working_directory(p.pid);
-    auto from = question->directory < 0 ? directory : path_behind(fmt::format("/proc/{}/fd/{}", t.tid.value, question->directory));
-    known_names_.asked(path, from, *question, users_files);
+    if (call.nr == SYS_getcwd && known_names_.in_use()) locate(t, -1);
+    auto text = question ? in_slot(t, question->path, 1) : nullptr;                     // it ends by a NUL: see decode_call
+    if (!text) return 0;
+    std::string path(reinterpret_cast<const char*>(text));
+    auto from = path.starts_with('/') || !known_names_.in_use() ? "" : locate(t, question->directory);
+    auto found = known_names_.walk(path, from, question->follows);
+    if (!known_names_.in_use()) return 0;
+    if (!p.names_from) p.names_from.emplace(), send(cache::Location{.tid = t.tid});
+    using enum NameQuestion::Wants;
+    WatchedFiles::Wish wish{.pins = opened != nullptr, .permissions = question->wants == permission,
+                            .allows_users_files = setup_.node_features.has(Feature::user_files)};
+    bool wants_more = result >= 0 && !found.path.empty() && (opened || question->wants == facts || wish.permissions);
+    struct stat file{};
     if (result == -ENOENT) tell_along_path(path);
-    if (from_there && working_directory(p.pid) != directory) directory.clear();
-    if (!known_names_.in_use() || p.names_from == directory) return;
-    p.names_from = directory;
-    known_names_.may_use(p.pid, directory);
+    if (!wants_more) return 0;
+    if (found.kind == NameKind::directory) {
+        if (opened && !is_observed_) prefetcher_.on_directory(found.path, question->directory >= 0);
+        else if (!opened) known_names_.tell_directory(found.path, wish);
+    } else if (!is_observed_ && known_names_.is_local_directory(split_path(found.path).first) && lstat(found.path.c_str(), &file) == 0 && S_ISREG(file.st_mode)) {
+        prefetcher_.on_file(found.path, file, wish);
+    }
+    if (!opened) return 0;
+    found = known_names_.walk(found.path, "", false, false);
+    bool is_same = found.pin && found.facts->st_dev == opened->facts.st_dev && found.facts->st_ino == opened->facts.st_ino;
+    return is_same ? found.pin : 0;
 }
 
-std::string MetadataServer::watched_path_of(int fd) const {
-    auto path = known_names_.in_use() ? path_behind(fmt::format("/proc/self/fd/{}", fd)) : "";
-    return known_names_.is_watched(path) ? path : "";
+Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected) {
+    auto& p = *t.process;
+    auto& call = t.call.active()->call;
+    if (changes_view_of_names(call.nr)) p.names_from.reset();
+    if ((call.nr == SYS_inotify_add_watch || call.nr == SYS_fanotify_mark) && !std::exchange(is_observed_, true)) forget_names();
+    if (!may_tell_ahead(p)) return {};
+    bool opens = (call.nr == SYS_openat || call.nr == SYS_open) && result >= 0;
+    auto flags = call.guest[call.nr == SYS_openat ? 2 : 1];
+    auto copy = opens && !(flags & O_PATH) ? get_descriptor(p.pidfd.get(), static_cast<int>(result)) : UniqueFd();
+    auto opened = copy && kind_of(copy.get()) != DescriptorKind::proc ? describe_opened(copy.get()) : std::nullopt;
+    bool reads = opened && opened->is_plain && opens_only_to_read(flags);
+    if (reads) note_access(*opened, copy.get());
+    auto pin = direct_ && (reads || !opens) ? tell_of_names(t, result, reads ? &*opened : nullptr) : 0;
+    // A snapshot must not be older than any name that the node gets with it, nor a content older than its file's watch.
+    Bytes content;
+    if (reads && fstat(copy.get(), &opened->facts) == 0 && (!pin || S_ISREG(opened->facts.st_mode))) add_content(*opened, copy.get(), content);
+    if (!opened) return {};
+    opened->pin = pin;
+    if (reads && !pin) add_traits(*opened, copy.get());
+    opened->closes_safely &= reads || !is_protected;
+    Bytes attachment;
+    codec::append(attachment, *opened);
+    return attachment;
+}
+
+void MetadataServer::before_image(Process& p, bool is_protected) {
+    if (!is_caching()) return;
+    p.identity_changed |= !has_our_label(p.pid);
+    cache::ProgramState state{.pid = p.pid, .may_tell = may_tell_ahead(p)};
+    if (!state.may_tell) return send(state);
+    state.uses_names = direct_ && known_names_.in_use();
+    auto link = fmt::format("/proc/{}/cwd", p.pid.value);
+    auto directory = state.uses_names ? path_behind(link) : "";
+    if (directory.empty() || !known_names_.is_watched(directory, false) || path_behind(link) != directory) directory.clear();
+    state.moves = known_names_.moves();
+    state.directory = cache::as_view(directory);
+    add_descriptors(state, [this](uint64_t mount) { return known_names_.is_local(mount); });
+    for (auto& descriptor : state.descriptors) descriptor.closes_safely &= !is_protected;
+    state.has_no_pending_signal = !is_protected && !TaskStatus(p.pid).pending();
+    send(state);
+}
+
+// ---- what the node says ----
+
+// The sixth argument is the number that the guest has got.
+bool MetadataServer::open_pinned(Thread& t, const CallHead& head) {
+    constexpr uint64_t kKept = O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW | O_DIRECTORY;
+    auto pin = pins_.find(head.args[0]);
+    if (!pin) return false;
+    // O_NOFOLLOW would refuse the link in /proc, unless something follows that.
+    auto flags = head.args[2] & (head.args[2] & O_DIRECTORY ? kKept : kKept & ~uint64_t{O_NOFOLLOW});
+    ToldCall::Memory where{};
+    snprintf(where.data(), where.size(), "/proc/%d/fd/%d%s", getpid(), pin->get(), flags & O_NOFOLLOW ? "/." : "");
+    auto here = static_cast<uint64_t>(AT_FDCWD);
+    t.told.waiting.push_back({op(SYS_openat, {here, 0, flags, 0}), where});
+    // Its owner may have taken the right to read it away just now. The guest has the content, and the number must be in use.
+    snprintf(where.data(), where.size(), "/proc/%d/fd/%d", getpid(), pin->get());
+    t.told.waiting.push_back({.op = op(SYS_openat, {here, 0, (flags & O_CLOEXEC) | O_PATH, 0}, OMX_OP_IF_FAILED), .memory = where,
+                              .opens = static_cast<int>(head.args[5]), .pin = std::move(pin)});
+    return true;
+}
+
+void MetadataServer::on_frame(View body, bool keeps_pins) {
+    keeps_pins_ = keeps_pins;
+    auto is_sound = [this](const auto& message) {
+        if (link_.kept_bytes() > setup_.limits.queue_bytes) session_.too_much("queue-bytes", setup_.limits.queue_bytes, "bytes that are not taken");
+        return session_.is_up() && apply(message);
+    };
+    if (!codec::for_each<cache::FromNode>(body, is_sound) && session_.is_up()) session_.link_lost({"the node sent a cache frame that makes no sense"});
+}
+
+// Only a regular file, so that reading it can't wait for anybody.
+PinnedFiles::Pin MetadataServer::file_behind(const cache::FileReference& reference) {
+    auto file = pins_.find(reference.pin);
+    auto t = reference.pin ? nullptr : table_.thread(reference.tid);
+    if (t && t->process->away) file = std::make_shared<UniqueFd>(get_descriptor(t->process->pidfd.get(), reference.fd));
+    struct stat facts{};
+    return file && fstat(file->get(), &facts) == 0 && S_ISREG(facts.st_mode) && (reference.pin || is_ordinary_file(file->get())) ? file : nullptr;
+}
+
+bool MetadataServer::apply(const cache::Fetch& fetch) {
+    if (fetch.bytes > cache::kMaxContentBytes) return false;
+    auto file = file_behind(fetch.source);
+    // Only an installed file is pinned without the right to read it.
+    if (file && fetch.source.pin && is_path_only(file->get()))
+        file = std::make_shared<UniqueFd>(open(fmt::format("/proc/self/fd/{}", file->get()).c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+    cache::Content content{.file = fetch.file};
+    Bytes data;
+    if (file && read_beginning(file->get(), fetch.bytes, content.ctime_ns, data)) content.data = data;
+    stats_.round_trips += fetch.is_awaited;
+    stats_.calls[SYS_read].bytes_in += content.data.size();
+    if (auto t = fetch.is_awaited ? table_.thread(fetch.source.tid) : nullptr) t->process->calls++;
+    send(content);
+    return true;
+}
+
+bool MetadataServer::apply(const cache::NoteRead& note) {
+    auto file = file_behind({.pin = note.pin});
+    if (!file || fcntl(file->get(), F_SETFL, O_NONBLOCK) < 0) return true;
+    char first = 0;
+    std::ignore = pread(file->get(), &first, 1, 0);
+    fcntl(file->get(), F_SETFL, O_NONBLOCK | O_NOATIME);
+    return true;
+}
+
+// A process that comes home maps the file again.
+bool MetadataServer::apply(const cache::NoteMapped& note) {
+    auto t = table_.thread(note.source.tid);
+    if (auto file = t ? file_behind(note.source) : nullptr) kept_.keep(t->process->pid, cache::key_of(note.facts, {}), file->get());
+    if (t && kept_.has_many_new(t->process->pid)) file_server_.ask_what_is_mapped(*t->process);
+    return true;
+}
+
+// ---- invalidations ----
+
+void MetadataServer::forget_names() {
+    known_names_.forget();
+    prefetcher_.forget();
+    if (!session_.is_up()) known_names_.take_news(), pins_.release_all();
 }
 
 // Who waits for a file by asking again and again hears nothing else from us, ahead of which he could be told. Changes come in bursts,
@@ -93,23 +256,24 @@ std::string MetadataServer::watched_path_of(int fd) const {
 void MetadataServer::watch_names() {
     constexpr std::chrono::milliseconds kSoon{5}, kNowAndThen{1000};
     if (!session_.is_up()) return;
-    names_look_.ring_in(kNowAndThen);
     link_.send_leader();
+    if (known_names_.holds_anything()) names_look_.ring_in(kNowAndThen);
     loop_.watch_readable(known_names_.changes(), [this, kSoon] {
         names_look_.ring_in(kSoon);
         loop_.unwatch_readable(known_names_.changes());
     });
 }
 
-// For the link, ahead of each frame.
 Bytes MetadataServer::news_of_names() {
-    if (known_names_.in_use() && !names_look_.is_set()) names_look_.ring_in(std::chrono::milliseconds(1));
+    if (!is_caching()) return {};
+    if (known_names_.holds_anything() && !names_look_.is_set()) names_look_.ring_in(std::chrono::milliseconds(1));
     known_names_.look();
-    if (!known_names_.has_news()) return {};
     auto news = known_names_.take_news();
-    if (news.moved)
+    if (!news) return {};
+    if (news->afresh) prefetcher_.forget();
+    if (std::exchange(moves_told_, news->moves) != news->moves)
         for (auto& [pid, p] : table_.processes()) p->names_from.reset();
-    return encode_frame(news);
+    return encode_frame(*news);
 }
 
 void MetadataServer::on_looked_up(uint32_t nr, uint64_t number) {

@@ -1,10 +1,9 @@
-// Sends the node directory entries, attributes and file beginnings before its guests ask, and invalidates them. It owns
-// what the node has been told. It calls higher layers only through its hooks.
+// Home's half of the file cache (docs/file-cache.md): it sends the node names, attributes and contents, and invalidates
+// them. It owns what the node has been told.
 #pragma once
-#include "protocol/metadata/file_ahead.h"
+#include "protocol/metadata/messages.h"
 #include "supervisor/calls/direct.h"
-#include "supervisor/fs/known_names.h"
-#include "supervisor/fs/promised_files.h"
+#include "supervisor/fs/prefetcher.h"
 #include "supervisor/process/deputies.h"
 
 namespace omx {
@@ -34,25 +33,34 @@ public:
           file_server_(file_server) {}
 
     void join(MigrationRegistry&);
-    bool open_promised(Thread&, const CallHead&, View body);
-    bool may_tell_ahead(const Process&) const;
-    Bytes what_loader_asks_next(const Process&, const HomeCall&, int fd, int64_t result);
-    Bytes what_opener_asks_next(Thread&, int64_t result);
-    void tell_of_names(Thread&, int64_t result);
+    // Whether the node may answer calls for the process, and let others leave without a reply.
+    [[nodiscard]] bool may_tell_ahead(const Process&) const;
+    // Sends what the thread's next calls will need, and returns the attachment of the reply. For a protected process,
+    // closes that have an effect must stay synchronous.
+    Bytes before_reply(Thread&, int64_t result, bool is_protected);
+    void before_image(Process&, bool is_protected);
+    // Queues the deputy's half of an open that the node has answered. False if there is no such pin.
+    bool open_pinned(Thread&, const CallHead&);
+    // While `keeps_pins` is set, an open of a pin may still be waiting for its turn.
+    void on_frame(View body, bool keeps_pins);
+    // For the link, ahead of each frame.
     Bytes news_of_names();
     void on_looked_up(uint32_t nr, uint64_t number);
-    bool caches_names() const { return known_names_.in_use(); }
-    // Of an open directory whose names the node has. Else it is empty.
-    std::string watched_path_of(int fd) const;
-    // The node begins or ends writing to the file without a reply.
-    void note_writer(FileId id, bool begins) { known_names_.note_writer(id, begins); }
-    void forget_names() { known_names_.forget(); }
+    void forget_names();
 
 private:
-    bool promises(Thread&, int file, const FileAhead&, const std::string& path);
-    bool add_library(const Process&, FileAhead&, int fd, Bytes& beginning, bool is_locale = false);
+    [[nodiscard]] bool is_caching() const;
+    // Returns the pin of the file that the call has opened, if any.
+    PinId tell_of_names(Thread&, int64_t result, const cache::Opened*);
+    std::string locate(Thread&, int directory);
     void tell_along_path(std::string_view program);
     void watch_names();
+    void send(const cache::FromHome&);
+    PinnedFiles::Pin file_behind(const cache::FileReference&);
+    bool apply(const cache::Fetch&);
+    bool apply(const cache::NoteRead&);
+    bool apply(const cache::NoteMapped&);
+    bool apply(const cache::Release& release) { return keeps_pins_ || pins_.release(release.retired); }
 
     const JobSetup& setup_;
     Loop& loop_;
@@ -64,12 +72,13 @@ private:
     FileServer& file_server_;
 
     Alarm names_look_{loop_, [this] { watch_names(); }};
-    KnownNames known_names_{[this](const std::string& path) { return promised_.has_no_writer(path); }};
-    PromisedFiles promised_;
-    OwnArena own_arena_;
+    PinnedFiles pins_;
+    KnownNames known_names_{pins_};
+    Prefetcher prefetcher_{known_names_};
+    uint64_t moves_told_ = 0;
     bool direct_ = may_run_calls_directly();
+    bool is_observed_ = false;  // A guest has added an inotify watch, and would notice what the cache does with files.
+    bool keeps_pins_ = false;
 };
-
-bool is_ordinary_file(int fd);
 
 }  // namespace omx

@@ -144,6 +144,8 @@ void Job::on_frame(const Frame& f) {
             return dispatch(f, signals_, &SignalRouter::on_raise);
         case FrameType::file_done:
             return dispatch(f, file_server_, &FileServer::on_file_done);
+        case FrameType::cache:
+            return metadata_.on_frame(f.body, guard_.has_deferred_calls());
         case FrameType::checkpoint:
             return checkpointer_.on_frame(f.body);
         case FrameType::lane_ask:
@@ -237,9 +239,9 @@ void Job::on_program_ending(Process& p) {
 void Job::close_link() {
     say_job_is_over(link_);
     termination_.end_job("", "");
-    metadata_.forget_names();
     file_server_.drop_files_if([](uint64_t) { return true; });
     session_.close_link();
+    metadata_.forget_names();
 }
 
 void Job::route_proc_told(uint64_t id, const ProcTold& told) {

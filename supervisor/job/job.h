@@ -152,7 +152,7 @@ private:
     LateWrites late_writes_{loop_, table_, report_,
         {.run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
          .on_frame = std::bind_front(&Job::on_frame, this)}};
-    DelegationServer delegations_{setup_, loop_, link_, stats_, shared_, kept_, late_writes_.output(), table_, session_, metadata_,
+    DelegationServer delegations_{setup_, loop_, link_, stats_, shared_, kept_, late_writes_.output(), table_, session_,
         late_writes_,
         {.finish_one_way_calls = [this] { syscalls_.see_to_told(); },
          .around_call = std::bind_front(&CallGuard::around_delegated, &guard_),

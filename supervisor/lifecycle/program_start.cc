@@ -137,17 +137,17 @@ void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool 
 
     const bool leaves = session_.is_up();
     if (privileged_ && p.raises_privileges) p.identity_changed = !has_our_rights(p.pid);
-    if (is_exec && metadata_.caches_names() && metadata_.may_tell_ahead(p)) p.names_from.emplace();
+    if (!is_exec) p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
+    if (leaves) metadata_.before_image(p, first_checkpoints_.is_wanted_for(p));
     // A node that still has its former guest would add that guest's time once more, and knows the total anyway.
     if (const auto& used = p.remote_cpu.total(); used && leaves && !is_exec && !old_copies_.has_old_copy(p.pid))
         link_.send(FrameType::used, 0, UsedFrame{p.pid, *used});
-    if (leaves) send_image(*image, {.pid = p.pid, .tid = caller, .is_exec = is_exec, .uses_names = !!p.names_from});
+    if (leaves) send_image(*image, {.pid = p.pid, .tid = caller, .is_exec = is_exec});
     p.is_now(true, "");
     p.image_on_its_way = leaves;
 
     // The node restores the image while the rest happens here. The process may be killed at any step.
     if (!is_at_call_end && !injector_.reach_call_stop(t.tid)) return;
-    if (!is_exec) p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
     if (!p.balanced && !first_checkpoints_.is_wanted_for(p)) return become_deputy(p, *image);
     // Nobody has asked for this node, or the program is to survive it. So it must lose nothing if the node refuses it.
     p.program = program_of(p.pid);

@@ -7,7 +7,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/mounted_files.h"
 #include "supervisor/fs/file_server.h"
-#include "supervisor/fs/metadata_server.h"
+#include "supervisor/fs/snapshots.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/process_table.h"
 

@@ -49,6 +49,8 @@ struct DeputyThread {
     struct { uint64_t rip = 0, rax = 0, orig_rax = 0; } interrupted_at;
     bool sets_actions = false;                             // likewise: what its process does at signals
     std::optional<uint64_t> new_mask;                      // of its guest, to be set before the next call
+    unsigned reports_left = 0;                             // replies that say whether a signal is pending: see queue_mask
+    bool tells_masks = false;                              // its guest changes its mask without waiting
     ToldCalls told;                                        // by its guest, likewise: libraries closed
     bool trap_blocked = false;                             // SIGTRAP, by its guest: see mend_trap
     std::vector<siginfo_t> faults;                         // blocked ones that an int3 has brought out: see put_faults_back

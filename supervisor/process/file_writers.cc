@@ -36,4 +36,29 @@ bool stamps_new_mappings(int fd) { return asks_for_extents(fd, 0); }
 
 bool make_stores_stamp(int fd) { return asks_for_extents(fd, FIEMAP_FLAG_SYNC); }
 
+std::chrono::nanoseconds age_of_change(const struct stat& file) {
+    using namespace std::chrono;
+    return system_clock::now().time_since_epoch() - seconds(file.st_ctim.tv_sec) - nanoseconds(file.st_ctim.tv_nsec);
+}
+
+bool has_distinct_ctime(const struct stat& file) {
+    return age_of_change(file) >= std::chrono::milliseconds(file.st_ctim.tv_nsec ? 20 : 2000);
+}
+
+bool will_show_changes(int fd, const struct stat& file) {
+    if (!has_distinct_ctime(file)) return false;
+    auto writers = other_writers_of(fd);
+    if (writers != OtherWriters::unknown) return writers == OtherWriters::none && stamps_new_mappings(fd);
+    // The age only saves time: such a file hardly has dirty pages, for which we would have to wait.
+    return age_of_change(file) > std::chrono::minutes(1) && make_stores_stamp(fd);
+}
+
+bool have_same_state(const struct stat& one, const struct stat& other) {
+    auto state = [](const struct stat& file) {
+        return std::tuple(file.st_dev, file.st_ino, file.st_size, file.st_mtim.tv_sec, file.st_mtim.tv_nsec,
+                          file.st_ctim.tv_sec, file.st_ctim.tv_nsec, file.st_atim.tv_sec, file.st_atim.tv_nsec);
+    };
+    return state(one) == state(other);
+}
+
 }  // namespace omx

@@ -1,6 +1,9 @@
 // Whether somebody can change a file unnoticed. A store through a shared mapping raises no inotify event, and changes
 // the file's times only if it faults.
 #pragma once
+#include <sys/stat.h>
+
+#include <chrono>
 
 namespace omx {
 
@@ -15,5 +18,13 @@ bool stamps_new_mappings(int fd);
 // Writes the file's dirty pages back, so that the next store through any mapping changes the ctime. False if the file
 // system does not do that.
 bool make_stores_stamp(int fd);
+
+std::chrono::nanoseconds age_of_change(const struct stat&);
+// A change within the same clock tick would leave the ctime alone.
+bool has_distinct_ctime(const struct stat&);
+// Whether every change from now on shows in the ctime. A write or a mapping that has begun already would not.
+bool will_show_changes(int fd, const struct stat&);
+// The same file with the same size and times.
+bool have_same_state(const struct stat&, const struct stat&);
 
 }  // namespace omx

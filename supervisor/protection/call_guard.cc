@@ -172,7 +172,7 @@ bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) 
         CallHead judged{HomeTid(), head.nr, head.args};
         if (head.nr != SYS_openat &&
             is_harmless(p, *guest, judged, head.nr == SYS_lseek ? CallClass::sets_flags : kind, body))
-            return epoch.undo.complete(context, judged.tid, head.nr == SYS_dup2 ? static_cast<int>(head.args[1]) : 0),
+            return epoch.undo.complete(context, judged.tid, static_cast<int>(head.args[head.nr == SYS_dup2 ? 1 : 5])),
                    false;
     }
     constexpr size_t kMostDeferred = 1 << 16;
@@ -207,6 +207,18 @@ bool CallGuard::allows_delegated_writes(HomePid pid, int number) {
 
 void CallGuard::on_handed_back(HomePid pid, const siginfo_t& info) {
     if (auto* guest = protections_.find(pid); guest && guest->epoch) guest->epoch->signals.remove(info);
+}
+
+std::optional<RecoverMode> CallGuard::mode_of(HomePid pid) const {
+    const auto* guest = protections_.find(pid);
+    return guest && (guest->epoch || guest->mode == RecoverMode::always) ? std::optional(guest->mode) : std::nullopt;
+}
+
+bool CallGuard::has_deferred_calls() const {
+    return std::ranges::any_of(table_.processes(), [this](const auto& each) {
+        const auto* guest = protections_.find(each.first);
+        return guest && !guest->deferred.empty();
+    });
 }
 
 }  // namespace omx

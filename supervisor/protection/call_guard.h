@@ -34,6 +34,9 @@ public:
     // True if the call is kept, and will come again.
     bool defers_one_way_call(Thread&, const CallHead&, View body);
     void on_handed_back(HomePid, const siginfo_t&);
+    // Nothing if its calls are not guarded.
+    [[nodiscard]] std::optional<RecoverMode> mode_of(HomePid) const;
+    [[nodiscard]] bool has_deferred_calls() const;
     // Runs `make`, which does what the node has done with a delegated descriptor, and gives the result of that call.
     void around_delegated(HomePid, const CallHead&, const std::function<int64_t()>& make);
     // Whether the node may answer writes to this descriptor by itself. With -1 it is about pipes between guests.

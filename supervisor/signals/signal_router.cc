@@ -52,6 +52,13 @@ std::optional<uint64_t> block_those_behind(const DeputyThread& t, const siginfo_
     return mask | behind;
 }
 
+// Its guest may have unblocked them without waiting, and then they must not come long after this signal's handler.
+std::optional<uint64_t> mask_that_holds_others(const DeputyThread& t) {
+    uint64_t mask = 0;
+    if (!t.tells_masks || !tracee::signal_mask(t.tid, mask) || !mask) return std::nullopt;
+    return TaskStatus(t.tid).pending() & mask ? std::optional(mask) : std::nullopt;
+}
+
 // Between the kernel's decision to make an interrupted call again and that call a signal's handler would run and end
 // nothing. Natively the thread would never have been there: it is put back into its call. But who has been woken from his
 // wait for the child that this tells of makes it again.
@@ -216,7 +223,9 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         t.met_on_its_way.push_back(info);              // its guest stands in front of that call still
     } else {
         Link::Together together(link_);
-        if (auto mask = block_those_behind(t, info); mask && session_.is_up()) link_.send(FrameType::mask, 0, MaskFrame{tid, *mask});
+        auto mask = block_those_behind(t, info);
+        if (!mask) mask = mask_that_holds_others(t);
+        if (mask && session_.is_up()) link_.send(FrameType::mask, 0, MaskFrame{tid, *mask});
         deliver_to_guest(t, info);
         if (auto aside = t.call.aside(); aside && !waits_for_child(aside->call.nr, aside->call.guest, info))
             syscalls_.reply(t, {-EINTR, aside->restart});
@@ -508,7 +517,8 @@ bool SignalRouter::put_faults_back(Thread& t, const user_regs_struct& regs) {
 void SignalRouter::on_mask(const MaskFrame& m) {
     auto t = table_.thread(m.tid);
     if (!t || !t->process->slots) return;
-    t->new_mask = m.mask;
+    if (t->told.waiting.empty()) t->new_mask = m.mask;
+    else if (t->told.waiting.size() < kMostTold) queue_mask(*t, m.mask);
     if (t->call.is_idle()) syscalls_.run_waiting(*t);
 }
 

@@ -33,6 +33,24 @@ bool is_at_told_calls(const DeputyThread* t) {
 
 static void follow_in_file(DeputyThread&, const SlotOp&);
 
+// The sixth argument is the number that the guest has got.
+static bool note_control(DeputyThread& t, const CallArgs& a) {
+    auto call = op(SYS_fcntl, {a[0], a[1], a[2]});
+    switch (static_cast<uint32_t>(a[1])) {
+        case F_SETFL: follow_in_file(t, call); return true;
+        case F_SETFD: t.told.waiting.push_back({call}); return true;
+        case F_DUPFD: case F_DUPFD_CLOEXEC: t.told.waiting.push_back({.op = call, .opens = static_cast<int>(a[5])}); return true;
+        default: return false;
+    }
+}
+
+void queue_mask(DeputyThread& t, uint64_t mask) {
+    ToldCall call{.op = op(SYS_rt_sigprocmask, {SIG_SETMASK, 0, 0, sizeof mask})};
+    std::memcpy(call.memory.emplace().data(), &mask, sizeof mask);
+    t.told.waiting.push_back(call);
+    t.reports_left = mask ? kMostReports : 0;
+}
+
 // Mostly a call comes right behind it and takes it along.
 void SyscallServer::on_told(Thread& t, const CallHead& head, View body) {
     auto& a = head.args;
@@ -42,11 +60,17 @@ void SyscallServer::on_told(Thread& t, const CallHead& head, View body) {
             if (!note_action(t, head, body)) return session_.link_lost({"an action for a signal that makes no sense"});
             break;
         case SYS_openat:
-            if (!metadata_.open_promised(t, head, body)) return session_.link_lost({"a file opened that it wasn't told of"});
+            if (!metadata_.open_pinned(t, head)) return session_.link_lost({"a file opened that it wasn't told of"});
             break;
-        case SYS_close: case SYS_dup2: t.told.waiting.push_back({op(head.nr, {a[0], a[1]})}); break;
+        case SYS_rt_sigprocmask: t.tells_masks = true, queue_mask(t, a[5]); break;
+        case SYS_close: t.told.waiting.push_back({op(SYS_close, {a[0]})}); break;
+        case SYS_dup: case SYS_dup2: case SYS_dup3:
+            t.told.waiting.push_back({.op = op(head.nr, {a[0], a[1], a[2]}), .opens = static_cast<int>(a[head.nr == SYS_dup ? 5 : 1])});
+            break;
         case SYS_lseek: follow_in_file(t, op(SYS_lseek, {a[0], a[1], a[2] == SEEK_SET ? a[2] : SEEK_CUR})); break;
-        case SYS_fcntl: follow_in_file(t, op(SYS_fcntl, {a[0], F_SETFL, a[2]})); break;
+        case SYS_fcntl:
+            if (!note_control(t, a)) return session_.link_lost({"an fcntl without a number"});
+            break;
         default: return session_.link_lost({"a call without a number"});
     }
     if (t.told.waiting.size() > kMostTold) return session_.link_lost({"too much that a guest has done without waiting"});
@@ -104,6 +128,7 @@ std::vector<SlotOp> take_told(DeputyThread& t) {
     std::vector<SlotOp> ops;
     for (auto& call : posted) {
         if (call.memory) call.op.args[call.pointer] = own_data(t, call.memory->data(), kBytes, kBehindOthers + ops.size() * kBytes);
+        if (call.op.nr == SYS_rt_sigprocmask) t.trap_blocked = Reader(std::as_bytes(std::span(*call.memory))).get<uint64_t>() & bit(SIGTRAP);
         ops.emplace_back(call.op).result = kNotMade;
     }
     return ops;

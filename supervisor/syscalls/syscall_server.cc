@@ -15,6 +15,7 @@
 #include <csignal>
 #include <ctime>
 
+#include "loader/os/task_status.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
@@ -73,7 +74,7 @@ bool takes_told_along(const DeputyThread& t, uint32_t nr) {
     if (t.process->threads.size() > 1) return false;               // see see_to_told
     switch (nr) {
         case SYS_openat: case SYS_access: case SYS_newfstatat: case SYS_readlink: case SYS_faccessat2: case SYS_pipe: case SYS_pipe2:
-        case SYS_close: case SYS_dup2: case SYS_wait4: return t.told.waiting.size() <= kFew;
+        case SYS_close: case SYS_dup2: case SYS_wait4: case SYS_unlink: case SYS_getcwd: return t.told.waiting.size() <= kFew;
         default: return false;
     }
 }
@@ -266,8 +267,6 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     auto result = run_directly(*call, fd, *kind, pages_);
     if (!result) return false;
     guard_.on_done(t, *call, {*result, 0});
-    Bytes ahead;
-    if (*kind == DescriptorKind::regular) ahead = metadata_.what_loader_asks_next(p, *call, fd, *result);
     record_event(FlightEvent::call_direct, t.tid.value, head.nr);
     answering_ = true;                            // news may begin another thread's call
     hooks_.hear_children();                              // a signal that came before the data must leave before it (F4)
@@ -280,7 +279,7 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     stats_.run_by_supervisor++;
     t.interrupted_wait.forget();
     t.call.begin(std::move(active));
-    reply(t, {*result, 0}, View(ahead), "supervisor");
+    reply(t, {*result, 0}, {}, "supervisor");
     return true;
 }
 
@@ -380,8 +379,9 @@ void SyscallServer::collect(Thread& t) {
         t.call.hold_reply(head);
         return signals_.hold_reply_of(t.tid);
     }
-    auto ahead = metadata_.what_opener_asks_next(t, head.result);
-    if (!head.restart) metadata_.tell_of_names(t, head.result);
+    std::optional<Link::Together> together;
+    if (NameQuestion::of(active.call.nr, active.call.guest)) together.emplace(link_);
+    auto ahead = head.restart ? Bytes() : metadata_.before_reply(t, head.result, guard_.mode_of(t.process->pid).has_value());
     reply(t, head, View(ahead));
 }
 
@@ -401,7 +401,8 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     guard_.on_reply(t, active.call, head, head.result != own_result);
     std::optional<Link::Together> together;
     if (delegations_.is_wanted_by(t.tid) && !active.pages) together.emplace(link_);
-    if (active.call.nr != SYS_read || attachment.empty()) delegations_.before_reply(t, active, head);       // not of a library
+    delegations_.before_reply(t, active, head);
+    head.has_no_pending_signal = !head.restart && finds_no_pending_signal(t, active.call.nr);
     if (changed_by(active.call.nr) == Changes::clocks) session_.tell_clocks();      // ahead of the answer
     auto w = begin_reply();
     View tail;
@@ -414,6 +415,18 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     count.bytes_in += scratch_.size() + tail.size() + sizeof(FrameHeader);
     count.home_us += static_cast<uint64_t>(duration_cast<microseconds>(steady_clock::now() - active.since).count());
     if (setup_.trace_file) report_.trace(t.tid, active.text, active.call.nr, head.result, where);
+}
+
+// Lets its guest change its mask without waiting (remote/base/mask_changes.h). Looking takes some microseconds, so only a few replies behind
+// a change say it. Calls that are deferred for held output would be overtaken by a `mask` frame.
+bool SyscallServer::finds_no_pending_signal(Thread& t, uint32_t nr) {
+    if (nr == SYS_rt_sigprocmask) t.reports_left = kMostReports;
+    if (!t.reports_left) return false;
+    t.reports_left--;
+    auto& p = *t.process;
+    if (p.threads.size() > 1 || !metadata_.may_tell_ahead(p) || guard_.mode_of(p.pid) == RecoverMode::always) return false;
+    TaskStatus status(t.tid);
+    return status.exists() && !status.pending();
 }
 
 // In scratch_.

@@ -33,6 +33,7 @@ class Termination;
 class ThreadRestorer;
 
 using FindOurs = std::function<const std::byte*(uint64_t address)>;  // Finds a call's argument in our memory.
+constexpr unsigned kMostReports = 4;
 enum class Sink { other, file, stream };
 
 class SyscallServer {
@@ -106,6 +107,7 @@ private:
     bool is_made_already(Thread&, const CallHead&, const CallOrigin&, View body);
     void on_told(Thread&, const CallHead&, View body);
     bool note_action(Thread&, const CallHead&, View body);
+    bool finds_no_pending_signal(Thread&, uint32_t nr);
     void check_told(Thread&);
 
     const JobSetup& setup_;
@@ -148,6 +150,7 @@ bool misses_signals(const CallHead&);
 uint16_t restart_of_not_begun(const DeputyThread&, const HomeCall&, const FindOurs&);
 uint16_t restart_of_not_begun(DeputyThread&, const HomeCall&);
 Sink sink_of_long_write(const DeputyThread&, const CallHead&, View body);
+void queue_mask(DeputyThread&, uint64_t mask);
 std::vector<SlotOp> take_told(DeputyThread&);
 
 }  // namespace omx

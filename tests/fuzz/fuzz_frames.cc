@@ -1,7 +1,7 @@
 // Feeds broken bodies to every frame decoder and broken streams to a link. fuzz_frames SECONDS [SEED]
 #include "remote/cache/cache_socket.h"
 #include "loader/os/cpu.h"
-#include "protocol/metadata/file_ahead.h"
+#include "protocol/metadata/messages.h"
 #include "protocol/transport/link.h"
 #include "protocol/metadata/names.h"
 #include "tests/fuzz/mutate.h"
@@ -161,17 +161,12 @@ bool try_decoders(Random& random) {
             ArrivalFrame f{pid(random), static_cast<int64_t>(random() >> 3), {file}, {{start, start + 8192}}, content};
             return try_body(f, random);
         }
-        case 35: {
-            auto beginning = noise(random, 200);
-            FileAhead ahead;
-            ahead.facts.st_size = static_cast<off_t>(beginning.size()), ahead.plain = random() % 2, ahead.beginning = beginning;
-            if (random() % 2) ahead.lib = {{.handle = random()}, random() % 2 == 0};
-            return try_body(ahead, random);
-        }
         case 37: {
-            NamesFrame names{.afresh = random() % 2 == 0, .moved = random() % 2 == 0, .pid = pid(random), .directory = "/a", .told = {}};
+            NamesFrame names{.afresh = random() % 2 == 0, .moves = random(), .retiring = {random()}, .retired = random(), .told = {}};
+            struct stat facts{};
+            facts.st_mode = S_IFDIR;
             for (auto n = random() % 4; n > 0; n--)
-                names.told.push_back({"/", random() % 2 == 0, {{"a", NameKind::directory}, {"b", NameKind::link, "a"}, {"c"}}});
+                names.told.push_back({"/", random() % 2 == 0, {{"a", NameKind::directory, "", facts, 1, 2, {}, noise(random, 100)}, {"b", NameKind::link, "a"}, {"c"}}});
             return try_body(names, random);
         }
         default: break;
@@ -183,6 +178,14 @@ bool try_decoders(Random& random) {
     body.shrink_to_fit();
     bool accepted = CacheRequest::decode(View(body)).has_value();
     accepted |= CacheAnswer::decode(View(body)).has_value();
+    auto data = noise(random, 100);
+    Bytes messages;
+    codec::append<cache::FromHome>(messages, cache::ProgramState{.directory = data, .descriptors = {{}, {}}});
+    codec::append<cache::FromHome>(messages, cache::Content{1, 2, data});
+    codec::append<cache::FromNode>(messages, cache::NoteMapped{});
+    mutate(messages, random);
+    accepted |= codec::for_each<cache::FromHome>(messages, [](const auto&) { return true; });
+    accepted |= codec::for_each<cache::FromNode>(messages, [](const auto&) { return true; });
     CpuFeatures node{}, home{};
     for (auto& word : node) word = static_cast<uint32_t>(nasty(random));
     if (!features_beyond(home, home).empty()) broken("a CPU has more than itself");

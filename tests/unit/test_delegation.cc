@@ -4,7 +4,6 @@
 
 #include "remote/cache/large_twin.h"
 #include "remote/delegation/read_buffer.h"
-#include "remote/delegation/written_files.h"
 
 using namespace omx;
 
@@ -44,19 +43,6 @@ TEST_CASE("a read buffer stays ahead of sequential readers, and fetches little f
     for (int i = 0; i < 100; i++) read_through(buffer, file, {somewhere(), 100});
     CHECK(buffer.held_bytes() < 100 * 8192);
     for (int i = 0; i < 300; i++) read_through(buffer, file, {somewhere(), 1U << random() % 21});
-}
-
-TEST_CASE("a written file is used only if it has home's digest") {
-    WrittenFiles files;
-    Bytes content(100, std::byte{1});
-    files.begin({1, 1});
-    files.append({1, 1}, content);
-    auto digest = WrittenFiles::digest_of(content);
-    CHECK(files.find({1, 1}, digest).size() == 100);
-    content[50] = {};
-    CHECK(files.find({1, 1}, WrittenFiles::digest_of(content)).empty());
-    for (uint64_t inode = 0; inode < WrittenFiles::kMaxFiles; inode++) files.begin({2, inode});
-    CHECK(files.find({1, 1}, digest).empty());
 }
 
 TEST_CASE("a large twin reports exactly the bytes that have changed") {

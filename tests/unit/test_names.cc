@@ -1,10 +1,12 @@
 // Names of home's files that a node answers itself: what both ends remember, and how home sees that they change.
 #include "supervisor/fs/known_names.h"
+#include "supervisor/process/file_writers.h"
 #include <cstring>
 #include <doctest/doctest.h>
 #include <fcntl.h>
 #include <filesystem>
 #include <fstream>
+#include <sstream>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -15,26 +17,33 @@ using namespace omx;
 namespace {
 // A node's end: it hears what home has to say ahead of whatever else would be sent.
 struct Node {
+    PinnedFiles pins{64};
     KnownNames home;
     NameTree tree;
     bool moved = false;
+    uint64_t moves = 0;
+    explicit Node(std::function<MountTable()> mounts = MountTable::of_this_process) : home(pins, std::move(mounts)) {}
     void hear() {
         home.look();
         Bytes body;
         Writer w(body);
-        home.take_news().encode(w);
+        auto told_now = home.take_news();
+        if (!told_now) return;
+        told_now->encode(w);
         auto news = NamesFrame::decode(View(body));
         REQUIRE(news);
         if (news->afresh) tree.clear();
         for (auto& told : news->told) tree.tell(told);
-        moved |= news->moved;
+        moved |= std::exchange(moves, news->moves) != news->moves;
+        CHECK(pins.release(news->retired));
     }
     // What the guest hears: from the tree if it knows, else home is asked, which tells of it.
     NameTree::Found find(const std::string& path, bool follows = true, NameQuestion::Wants wants = {}) {
         hear();
         auto found = tree.find(path, "", follows);
         if (found.kind != NameKind::unknown && (wants != NameQuestion::Wants::facts || found.facts)) return found;
-        home.asked(path, "", {.follows = follows, .wants = wants});
+        found = home.walk(path, "", follows);
+        if (wants == NameQuestion::Wants::facts && found.kind == NameKind::directory) home.tell_directory(found.path, {});
         hear();
         return tree.find(path, "", follows);
     }
@@ -212,17 +221,15 @@ TEST_CASE("names: a file that is watched is taken back by whatever changes it, u
     REQUIRE(link((d / "file").c_str(), (d / "other").c_str()) == 0);
     Node node;
     ask_a_little(node);
-    // Once it has been read, which the kernel notes only the first time.
+    auto is_told = [&] { return node.hear(), node.tree.find(d / "file", "", true).pin != 0; };
+    // Once its ctime is older than a tick of the kernel's clock.
     auto watched = [&] {
         struct stat facts;
-        do {
-            std::string text;
-            std::ifstream(d / "file") >> text;
-            REQUIRE(stat((d / "file").c_str(), &facts) == 0);
-        } while (facts.st_atim.tv_sec == facts.st_ctim.tv_sec && facts.st_atim.tv_nsec == facts.st_ctim.tv_nsec);
-        return node.kind(d / "file") == NameKind::file && node.home.watches(d / "file", facts);
+        do REQUIRE(stat((d / "file").c_str(), &facts) == 0);
+        while (!has_distinct_ctime(facts));
+        REQUIRE(node.kind(d / "file") == NameKind::file);
+        return node.home.tell_files(d.path, std::vector<std::string>{"file"}, {.pins = true}) == 1 && is_told();
     };
-    auto is_told = [&] { return node.hear(), node.tree.find(d / "file", "", true).kind == NameKind::file; };
     REQUIRE(watched());
     CHECK(is_told());
     std::ofstream(d / "other", std::ios::app) << "more";
@@ -233,9 +240,9 @@ TEST_CASE("names: a file that is watched is taken back by whatever changes it, u
     REQUIRE(watched());
     auto mapped = static_cast<char*>(mmap(nullptr, 1, PROT_WRITE, MAP_SHARED, UniqueFd(open((d / "file").c_str(), O_RDWR)).get(), 0));
     REQUIRE(mapped != MAP_FAILED);
-    *mapped = '!';
-    munmap(mapped, 1);
     CHECK_FALSE(is_told());
+    CHECK_FALSE(watched());
+    munmap(mapped, 1);
     REQUIRE(watched());
     REQUIRE(chmod((d / "file").c_str(), 0400) == 0);
     CHECK_FALSE(is_told());
@@ -259,7 +266,7 @@ TEST_CASE("names: news that make no sense are refused") {
         news.encode(w);
         return !NamesFrame::decode(View(body));
     };
-    auto of = [](ToldDirectory told) { return NamesFrame{.afresh = false, .moved = false, .pid = {}, .directory = {}, .told = {told}}; };
+    auto of = [](ToldDirectory told) { return NamesFrame{.told = {told}}; };
     CHECK_FALSE(refused(of({"/", true, {{"a", NameKind::link, "b"}, {"c"}}})));
     CHECK(refused(of({"a", false, {}})));
     for (auto name : {"", ".", "..", "a/b"}) CHECK(refused(of({"/", false, {{name, NameKind::file}}})));
@@ -267,16 +274,79 @@ TEST_CASE("names: news that make no sense are refused") {
     CHECK(refused(of({"/", false, {{"a", static_cast<NameKind>(9)}}})));
 }
 
-TEST_CASE("names: the facts of an installed file are told at the second question, until somebody opens it") {
+TEST_CASE("names: a pin stays open until the node has released it, and the oldest ones give way") {
+    Directory d;
+    std::vector<std::string> names;
+    for (int i = 0; i < 100; i++) d.make(names.emplace_back(std::to_string(i)));
+    struct stat facts;
+    do REQUIRE(stat((d / "99").c_str(), &facts) == 0);
+    while (!has_distinct_ctime(facts));
     Node node;
     ask_a_little(node);
-    std::string file = std::filesystem::canonical("/usr/include/sysexits.h");
-    auto told = [&] { return node.find(file, true, NameQuestion::Wants::facts).facts; };
-    REQUIRE(node.kind(file) == NameKind::file);
-    CHECK_FALSE(told());
-    REQUIRE(told());
-    CHECK(told()->st_size == static_cast<off_t>(std::filesystem::file_size(file)));
-    std::ifstream opened(file);
-    node.hear();
-    CHECK_FALSE(node.tree.find(file, "", true).facts);
+    REQUIRE(node.kind(d / "0") == NameKind::file);
+    for (size_t first = 0; first < 96; first += 16) {
+        CHECK(node.home.tell_files(d.path, std::span(names).subspan(first), {.pins = true}) == 16);
+        node.hear();
+    }
+    CHECK(node.tree.find(d / "0", "", true).pin == 0);
+    auto pin = node.tree.find(d / "95", "", true).pin;
+    REQUIRE(unlink((d / "95").c_str()) == 0);
+    node.home.look();
+    auto news = node.home.take_news();
+    CHECK(news->retiring == std::vector{pin});
+    CHECK(node.pins.find(pin));
+    CHECK_FALSE(node.pins.release(news->retired + 1));
+    CHECK(node.pins.release(news->retired));
+    CHECK_FALSE(node.pins.find(pin));
+}
+
+namespace {
+// The mount of that path poses as one of NFS.
+std::function<MountTable()> as_nfs(const std::string& path, const std::string& options) {
+    struct statx facts;
+    REQUIRE(statx(AT_FDCWD, path.c_str(), 0, STATX_MNT_ID, &facts) == 0);
+    return [=] {
+        std::stringstream lines;
+        lines << std::ifstream("/proc/self/mountinfo").rdbuf() << facts.stx_mnt_id << " 1 0:9 / / rw,relatime - nfs4 a:/ " << options << "\n";
+        return MountTable(lines, {});
+    };
+}
+}  // namespace
+
+TEST_CASE("names: on NFS only those are told that were asked for, until the client's own time for them is over") {
+    Directory d;
+    d.make("file");
+    Node node(as_nfs(d.path, "rw,acdirmin=1"));
+    ask_a_little(node);
+    auto began = std::chrono::steady_clock::now();
+    for (auto name : {"a", "b", "c"}) CHECK(node.kind(d / name) == NameKind::nothing);
+    CHECK(node.kind(d / "file") == NameKind::file);
+    CHECK(node.home.tell_files(d.path, std::vector<std::string>{"file"}, {.pins = true}) == 0);
+    CHECK(node.tree.find(d / "never asked", "", true).kind == NameKind::unknown);
+    CHECK(node.home.walk(d / "nobody has walked there", "", true, false).kind == NameKind::unknown);
+    d.make("a");
+    CHECK(node.kind(d / "a") == NameKind::file);
+    while (node.tree.find(d / "a", "", true).kind == NameKind::file && std::chrono::steady_clock::now() < began + std::chrono::seconds(20))
+        usleep(20'000), node.hear();
+    CHECK(node.tree.find(d / "a", "", true).kind == NameKind::unknown);
+}
+
+TEST_CASE("names: a mount's options say what may be cached") {
+    std::istringstream lines("1 0 8:1 / / rw,relatime shared:1 - ext4 /dev/a rw\n"
+                             "2 1 0:2 / /home rw,relatime - nfs4 a:/ rw,vers=4.2\n"
+                             "3 1 0:3 / /a rw - nfs a:/ rw,acregmin=0,acdirmin=0,noac\n"
+                             "4 1 0:4 / /b rw - nfs a:/ rw,lookupcache=pos\n"
+                             "5 1 8:2 / /media/stick rw,noexec,noatime - ext4 /dev/b rw\n"
+                             "6 1 0:5 / /c rw - fuse.sshfs a: rw\n"
+                             "7 1 8:3 / /scratch rw - xfs /dev/c rw\n"
+                             "nonsense\n");
+    MountTable table(lines, {"/usr"});
+    CHECK(table.find(1)->may_pin);
+    CHECK(table.find(2)->names_hold_for == std::chrono::seconds(30));
+    for (uint64_t id : {2, 5, 7}) CHECK_FALSE(table.find(id)->may_pin);
+    for (uint64_t id : {3, 4, 6}) CHECK_FALSE(table.find(id));
+    CHECK_FALSE(table.find(5)->may_execute);
+    CHECK(table.find(5)->reads_keep_access_time({}));
+    CHECK_FALSE(table.find(1)->reads_keep_access_time({}));
+    CHECK(table.find(7)->access_times == Mount::AccessTimes::always);
 }

@@ -89,9 +89,6 @@ void check_files(Recording& frames) {
     frames.check("shared", SharedFrame{1, 2, 30, {{4, kData}}});
     frames.check("shared_done", SharedDone{1, 2});
     frames.check("shared_over", SharedOver{1, "why"});
-    NamesFrame names{.afresh = true, .pid = kPid, .directory = "/a"};
-    names.told.push_back({"/", true, {{"a", NameKind::directory}, {"b", NameKind::link, "a"}}});
-    frames.check("names", names);
 }
 
 void check_migration(Recording& frames) {

@@ -223,7 +223,7 @@ TEST_CASE("rejoin: who only listens says now and then what it has received") {
     ends.b.link->flush(1000);
     REQUIRE(ends.a.receive());
     CHECK(ends.b.link->counters().frames_out == kFrames / 4096);
-    CHECK(ends.a.link->take_unseen().size() < 4096);
+    CHECK(ends.a.link->kept_bytes() < 4096 * (sizeof(FrameHeader) + 10));
 }
 
 TEST_CASE("rejoin: numbers that can't be are refused, and nothing has happened") {

@@ -52,7 +52,7 @@ TEST_CASE_FIXTURE(WorkerServices, "a broken link ends the job after the grace pe
 }
 
 TEST_CASE_FIXTURE(WorkerServices, "one-way calls wait, and leave in order behind changes to shared files") {
-    one_way.tell_position(HomeTid(5), 3, 100);
+    one_way.tell_later({HomeTid(5), SYS_lseek, {3, 100}});
     one_way.tell_later({HomeTid(5), SYS_close, {3}});
     CHECK(one_way.has_more_to_tell());
     CHECK(has_sent_nothing());

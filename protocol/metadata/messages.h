@@ -1,0 +1,115 @@
+// The file cache's messages besides `names` frames (docs/file-cache.md). A `cache` frame holds any number of them.
+#pragma once
+#include "protocol/cluster/codec.h"
+#include "protocol/metadata/names.h"
+#include "protocol/wire/frames.h"
+
+namespace omx::cache {
+
+constexpr uint32_t kMaxContentBytes = 1 << 20;  // A larger file is read through a delegation.
+constexpr uint32_t kInlineBytes = 32 << 10;     // Up to this size, the content comes with the reply to an open.
+constexpr uint32_t kHeadBytes = 4096;           // Of a larger file, this much does.
+constexpr int kMaxDescriptor = 1024;            // The node chooses only lower numbers.
+
+// The attachment of the reply to an open.
+struct Opened {
+    struct stat facts{};
+    int32_t flags = 0;      // As F_GETFL gives them.
+    bool is_plain = false;  // A regular file or directory whose content is what was written to it.
+    bool closes_safely = false;
+    FileTraits traits;
+    PinId pin = 0;  // If it is 0, the facts and the content are a snapshot.
+    View content;   // The beginning of a file, or all entries of a directory.
+    OMX_FIELDS(facts, flags, is_plain, closes_safely, traits, pin, content)
+};
+
+// ---- from home ----
+
+struct Content {
+    uint64_t file = 0;     // As in the Fetch.
+    int64_t ctime_ns = 0;  // Of the file after it was read. It is 0 if that failed.
+    View data;
+    OMX_FIELDS(file, ctime_ns, data)
+};
+
+// The path of a directory that the thread's call starts from. It also says that the process may use the cache.
+struct Location {
+    HomeTid tid;
+    int32_t fd = -1;     // Negative for the working directory.
+    uint64_t moves = 0;  // The path holds while NamesFrame::moves has this value.
+    View path;
+    OMX_FIELDS(tid, fd, moves, path)
+};
+
+struct InheritedDescriptor {
+    int32_t fd = 0;
+    bool closes_safely = false;
+    struct stat facts{};  // Those of a pipe. Of anything else there is only the type.
+    OMX_FIELDS(fd, closes_safely, facts)
+};
+
+// Precedes the image of a new program.
+struct ProgramState {
+    HomePid pid;
+    bool may_tell = false, uses_names = false, has_no_pending_signal = false;
+    uint64_t moves = 0;
+    View directory;
+    int32_t descriptor_limit = 0;  // The list has all descriptors below this number.
+    std::vector<InheritedDescriptor> descriptors;
+    OMX_FIELDS(pid, may_tell, uses_names, has_no_pending_signal, moves, directory, descriptor_limit, descriptors)
+};
+
+using FromHome = std::variant<Content, Location, ProgramState>;
+
+// ---- from the node ----
+
+// A pinned file, or else a descriptor that the thread has.
+struct FileReference {
+    PinId pin = 0;
+    HomeTid tid;
+    int32_t fd = -1;
+    OMX_FIELDS(pin, tid, fd)
+};
+
+struct Fetch {
+    uint64_t file = 0;
+    FileReference source;
+    uint32_t bytes = 0;       // From its beginning.
+    bool is_awaited = false;  // By a guest, which makes it a round trip.
+    OMX_FIELDS(file, source, bytes, is_awaited)
+};
+
+// A guest has read a file whose access time changes by that.
+struct NoteRead {
+    PinId pin = 0;
+    OMX_FIELDS(pin)
+};
+
+struct NoteMapped {
+    FileReference source;
+    struct stat facts{};  // Those that the mapped content belongs to.
+    OMX_FIELDS(source, facts)
+};
+
+// The node will not name any of the first so many retired pins again.
+struct Release {
+    uint64_t retired = 0;
+    OMX_FIELDS(retired)
+};
+
+using FromNode = std::variant<Fetch, NoteRead, NoteMapped, Release>;
+
+inline View as_view(std::string_view text) { return std::as_bytes(std::span(text)); }
+inline std::string as_text(View bytes) { return {reinterpret_cast<const char*>(bytes.data()), bytes.size()}; }
+inline int64_t in_ns(const timespec& time) { return time.tv_sec * std::nano::den + time.tv_nsec; }
+
+inline FileKey key_of(const struct stat& facts, FileTraits traits) {
+    return {.device = facts.st_dev,
+            .inode = facts.st_ino,
+            .bytes = static_cast<uint64_t>(facts.st_size),
+            .mtime_ns = in_ns(facts.st_mtim),
+            .ctime_ns = in_ns(facts.st_ctim),
+            .cacheable = traits.is_lasting};
+}
+
+}  // namespace omx::cache

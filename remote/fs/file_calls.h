@@ -1,0 +1,73 @@
+// Answers opens, and calls on open files, from the node's file cache (docs/file-cache.md). It owns the calls that wait
+// for a content. It calls higher layers only through its hooks.
+#pragma once
+#include "remote/delegation/delegation.h"
+#include "remote/fs/cached_files.h"
+
+namespace omx {
+
+class DescriptorCalls;
+class GuestRegistry;
+class MetadataCache;
+class OneWayCalls;
+
+class FileCalls {
+public:
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+    struct Hooks {
+        std::function<void(Thread&, const GuestCall&)> restart;
+        std::function<void(Process&)> tell_stores;  // Those to shared mappings, which must precede a close.
+    };
+
+    FileCalls(Guests& guests, Contents& contents, OneWayCalls& one_way, CachedFiles& files, MetadataCache& metadata,
+              DescriptorCalls& descriptors, Hooks hooks)
+        : guests_(guests),
+          contents_(contents),
+          one_way_(one_way),
+          files_(files),
+          metadata_(metadata),
+          descriptors_(descriptors),
+          hooks_(std::move(hooks)) {}
+
+    void join(GuestRegistry&);
+    // False if the call has to take another way.
+    bool serves(Thread&, const GuestCall&);
+    // False if the reply's attachment is malformed.
+    bool on_reply(Thread&, const GuestCall&, const Reply&);
+    void on_content(const cache::Content&);
+
+private:
+    struct Waiting {
+        ParkedCall parked;
+        CachedFiles::File file;
+    };
+    CallOutcome attempt(Thread&, const GuestCall&);
+    CallOutcome open(Thread&, const GuestCall&, PinId);
+    CallOutcome on_descriptor(Thread&, const GuestCall&);
+    CallOutcome give_facts(Thread&, const OpenFile&, uint64_t to);
+    CallOutcome read(Thread&, const GuestCall&, OpenFile&);
+    CallOutcome list(Thread&, const GuestCall&, OpenFile&);
+    CallOutcome seek(Thread&, const GuestCall&, OpenFile&);
+    bool maps(Thread&, const GuestCall&);
+    bool is_current(Thread&, const OpenFile&);
+    bool has_mappable(OpenFile&);
+    void tell_offset(Thread&, const GuestCall&, const OpenFile&, int64_t offset);
+    void describe(Thread&, const GuestCall&, OpenFile&, const cache::Opened&);
+
+    Guests& guests_;
+    Contents& contents_;
+    OneWayCalls& one_way_;
+    CachedFiles& files_;
+    MetadataCache& metadata_;
+    DescriptorCalls& descriptors_;
+    Hooks hooks_;
+    std::vector<Waiting> waiting_;
+    Bytes scratch_;
+};
+
+// A home of release 0.2.0 attaches a library's key to some replies, and keeps that file open until the node releases
+// it.
+void release_offered_library(Contents&, uint32_t nr, View attachment);
+
+}  // namespace omx

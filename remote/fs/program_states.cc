@@ -1,0 +1,68 @@
+#include "remote/fs/program_states.h"
+
+#include <sys/syscall.h>
+
+#include "remote/fs/cached_files.h"
+#include "remote/fs/metadata_cache.h"
+
+namespace omx {
+
+void ProgramStates::on_state(const cache::ProgramState& told) {
+    constexpr size_t kMostWaiting = 4096;  // A refused image leaves its state behind.
+    if (waiting_.size() >= kMostWaiting) waiting_.clear();
+    auto& state = waiting_[told.pid] = {told, cache::as_text(told.directory), SnapshotTime{guests_.moments().advance()}};
+    state.told.directory = {};
+}
+
+void ProgramStates::take_descriptors(GuestProcess& p, const State& state, bool is_exec) {
+    std::map<int, Descriptor> open;
+    bool may_read_file = false;
+    for (const auto& [fd, closes_safely, facts] : state.told.descriptors) {
+        auto file = std::make_shared<OpenFile>();
+        file->type = facts.st_mode & S_IFMT;
+        file->closes_safely = closes_safely;
+        if (S_ISFIFO(facts.st_mode) && facts.st_ino)
+            file->cached = std::make_shared<CachedFile>(CachedFile{.snapshot = state.snapshot, .facts = facts});
+        may_read_file |= S_ISREG(facts.st_mode) && fd != STDOUT_FILENO && fd != STDERR_FILENO;
+        open[fd] = {.file = std::move(file), .closes_on_exec = false};
+    }
+    p.descriptors->reconcile(std::move(open), state.told.descriptor_limit);
+    // Locks outlast an exec. A cached file has no writer, so only a descriptor for reading can hold one on it.
+    if (!is_exec) p.descriptors->note_locks(may_read_file || !state.told.descriptor_limit);
+}
+
+void ProgramStates::on_start(GuestProcess& p, const Image& image, bool is_exec, bool arrives) {
+    auto entry = waiting_.extract(p.pid);
+    auto& leader = *guests_.thread(HomeTid(p.pid.value));
+    leader.mask_changes = {};
+    p.may_tell = false;
+    p.stack_limit.reset();
+    p.knows = guests_.moments().now();
+    p.has_timers |= arrives;
+    if (!entry || arrives) return p.descriptors->forget_all();
+    const auto& state = entry.mapped();
+    take_descriptors(p, state, is_exec);
+    p.knows = state.snapshot.moment;
+    p.may_tell = state.told.may_tell;
+    if (state.told.uses_names) p.names_from = state.told.moves == metadata_.moves() ? state.directory : "";
+    if (state.told.has_no_pending_signal) leader.mask_changes.on_report(state.snapshot);
+    if (p.may_tell) p.stack_limit = {{image.limits.stack_soft, image.limits.stack_hard}, state.snapshot};
+}
+
+std::optional<int64_t> ProgramStates::answer(GuestThread& t, const GuestCall& call) {
+    auto& p = *t.process;
+    if (!p.may_tell || p.frozen) return std::nullopt;
+    if (call.nr == SYS_prlimit64) {
+        const auto& args = call.args;
+        bool is_known = args[0] == 0 && args[1] == RLIMIT_STACK && !args[2] && p.stack_limit &&
+                        guests_.may_use(p, p.stack_limit->second);
+        p.memory.through(t.tid);
+        return is_known && write_object(p.memory, args[3], p.stack_limit->first) ? std::optional(0) : std::nullopt;
+    }
+    constexpr std::array<uint32_t, 4> kIdCalls{SYS_getuid, SYS_geteuid, SYS_getgid, SYS_getegid};
+    const auto* which = std::ranges::find(kIdCalls, call.nr);
+    if (!p.ids || which == kIdCalls.end()) return std::nullopt;
+    return (*p.ids)[static_cast<size_t>(which - kIdCalls.begin())];
+}
+
+}  // namespace omx

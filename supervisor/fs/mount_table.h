@@ -1,0 +1,58 @@
+// What home's mounts allow a node to cache (docs/file-cache.md).
+#pragma once
+#include <sys/stat.h>
+
+#include <chrono>
+#include <istream>
+#include <optional>
+#include <string>
+#include <unordered_map>
+#include <vector>
+
+namespace omx {
+
+struct Mount {
+    enum class AccessTimes : uint8_t { never, relative, always };
+
+    uint64_t id = 0;
+    AccessTimes access_times = AccessTimes::relative;
+    bool may_execute = true;
+    bool stamps_stores = true;  // The first store through a new mapping changes the ctime.
+    bool may_pin = true;        // Nobody is likely to unmount it while the job runs.
+    // Other machines change it, and home's own client trusts a directory for at least so long. Zero if it is local.
+    std::chrono::seconds names_hold_for{0};
+
+    [[nodiscard]] bool is_local() const { return names_hold_for.count() == 0; }
+    // Whether reading the file in the next hour leaves its access time as it is.
+    [[nodiscard]] bool reads_keep_access_time(const struct stat&) const;
+};
+
+class MountTable {
+public:
+    // `lines` are those of /proc/PID/mountinfo. If `kept_paths` has any, only the mounts that hold these get pins.
+    MountTable(std::istream& lines, const std::vector<std::string>& kept_paths);
+    static MountTable of_this_process();
+
+    // Nothing if its names cannot be cached.
+    [[nodiscard]] std::optional<Mount> find(uint64_t id) const;
+
+private:
+    std::unordered_map<uint64_t, Mount> mounts_;
+};
+
+inline bool is_below(std::string_view path, std::string_view directory) {
+    return path.starts_with(directory) &&
+           (directory == "/" || path.size() == directory.size() || path[directory.size()] == '/');
+}
+
+inline std::string join_path(const std::string& directory, std::string_view name) {
+    return (directory == "/" ? std::string() : directory) + "/" + std::string(name);
+}
+
+// The directory and the name of an absolute path.
+inline std::pair<std::string, std::string> split_path(const std::string& path) {
+    auto at = path.rfind('/');
+    return {at == 0 ? "/" : path.substr(0, at), path.substr(at + 1)};
+}
+
+}  // namespace omx

@@ -1,0 +1,159 @@
+#include "supervisor/fs/watched_files.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <sys/inotify.h>
+
+#include <algorithm>
+
+#include "supervisor/host/file_lease.h"
+#include "supervisor/process/file_writers.h"
+
+namespace omx {
+
+using namespace std::chrono_literals;
+
+namespace {
+
+constexpr uint32_t kModifications = IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE;
+
+// Only root can write to it, and it is a part of the system or has not changed for long. So hardly anybody has it
+// mapped to store to it unseen.
+bool is_installed(const std::string& path, const struct stat& facts) {
+    constexpr time_t kHour = 3600;
+    bool is_systems = geteuid() != 0 && (is_below(path, "/usr") || is_below(path, "/etc") || is_below(path, "/opt"));
+    return facts.st_uid == 0 && !(facts.st_mode & (S_IWGRP | S_IWOTH)) &&
+           (is_systems || facts.st_mtime + kHour < time(nullptr));
+}
+
+// A file that has just been written will be written again. One that is more private than its neighbour may be a secret,
+// which should not reach a node unasked.
+bool is_worth_sending_ahead(const struct stat& facts, mode_t neighbour) {
+    return age_of_change(facts) > 1s && !(neighbour & ~facts.st_mode & (S_IRGRP | S_IROTH));
+}
+
+bool is_on_mount(int fd, const Mount& mount) {
+    struct statx facts{};
+    return statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_MNT_ID, &facts) == 0 && facts.stx_mnt_id == mount.id;
+}
+
+}  // namespace
+
+uint8_t permissions_for(const std::string& path) {
+    uint8_t granted = 0;
+    // W_OK also fails while a program runs, which raises no event.
+    for (int mode : {R_OK, X_OK})
+        if (geteuid() == getuid() && getegid() == getgid() && access(path.c_str(), mode) == 0) granted |= mode;
+    return granted;
+}
+
+// The file is opened before it is watched, and examined afterwards: a later writer's open raises an event.
+std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path, const Mount& mount, const Wish& wish) {
+    struct stat facts{};
+    if (lstat(path.c_str(), &facts) < 0 || !S_ISREG(facts.st_mode) || !has_distinct_ctime(facts)) return std::nullopt;
+    if (wish.neighbour_of && !is_worth_sending_ahead(facts, *wish.neighbour_of)) return std::nullopt;
+    bool pins = wish.pins && mount.may_pin && !pins_.is_full();
+    bool is_trusted = is_installed(path, facts);
+    // The kernel grants a lease, and O_NOATIME, only to the owner.
+    bool is_own = wish.allows_users_files && (facts.st_uid == geteuid() || geteuid() == 0);
+    File file{.is_readable = is_own && (pins || !is_trusted)};
+    if ((!file.is_readable && !is_trusted) || FileLease::excludes_opens_of(facts)) return std::nullopt;
+    int how = file.is_readable ? O_RDONLY | O_NONBLOCK | O_NOCTTY | O_NOATIME : O_PATH;
+    UniqueFd fd(open(path.c_str(), how | O_NOFOLLOW | O_CLOEXEC));
+    if (!fd || !is_on_mount(fd.get(), mount)) return std::nullopt;
+
+    bool is_stamped = !mount.reads_keep_access_time(facts);
+    uint32_t mask = kModifications | (is_stamped ? IN_OPEN | IN_ACCESS : 0) | (file.is_readable ? IN_OPEN : 0);
+    file.watch = inotify_add_watch(inotify_, path.c_str(), mask | IN_DONT_FOLLOW | IN_MASK_ADD);
+    if (file.watch < 0) return std::nullopt;
+    paths_[file.watch].push_back(path);
+    auto writers = file.is_readable ? other_writers_of(fd.get()) : OtherWriters::unknown;
+    struct stat now{};
+    if (writers == OtherWriters::some || (writers == OtherWriters::unknown && !is_trusted) ||
+        fstat(fd.get(), &now) < 0 || !have_same_state(now, facts))
+        return unwatch(file.watch, path), std::nullopt;
+
+    file.told = {.name = split_path(path).second, .kind = NameKind::file, .facts = now};
+    pins &= file.is_readable || (!is_stamped && faccessat(AT_FDCWD, path.c_str(), R_OK, AT_EACCESS) == 0);
+    file.is_readable &= pins;
+    if (!pins) return file;
+    file.told.pin = pins_.add(std::move(fd));
+    file.told.traits = {.is_lasting = mount.stamps_stores || is_trusted,
+                        .may_execute = mount.may_execute,
+                        .is_stamped_by_reads = is_stamped};
+    return file;
+}
+
+bool WatchedFiles::satisfies(const std::string& path, const Wish& wish) const {
+    auto found = files_.find(path);
+    return found != files_.end() && (!wish.pins || found->second.told.pin) && !wish.permissions;
+}
+
+const ToldName* WatchedFiles::watch(const std::string& path, const Mount& mount, const Wish& wish) {
+    auto found = files_.find(path);
+    if (found == files_.end() || (wish.pins && !found->second.told.pin)) {
+        drop(path);
+        auto file = inspect(path, mount, wish);
+        if (!file) return nullptr;
+        file->age = ++last_age_;
+        by_age_[file->told.pin != 0][file->age] = path;
+        found = files_.emplace(path, std::move(*file)).first;
+    }
+    if (wish.permissions) found->second.told.permits = permissions_for(path);
+    return &found->second.told;
+}
+
+// An open may be followed by a mapping, which changes the access time without an event.
+bool WatchedFiles::survives(const File& file, uint32_t mask) const {
+    const auto& told = file.told;
+    if (mask & ~(IN_OPEN | IN_ACCESS) || !file.is_readable) return false;
+    int fd = pins_.find(told.pin)->get();
+    if (mask & IN_OPEN) return !told.traits.is_stamped_by_reads && other_writers_of(fd) != OtherWriters::some;
+    struct stat now{};
+    return fstat(fd, &now) == 0 && told.facts && have_same_state(now, *told.facts);
+}
+
+std::vector<std::string> WatchedFiles::outdated_by(int watch, uint32_t mask) {
+    auto found = paths_.find(watch);
+    std::vector<std::string> outdated;
+    if (found == paths_.end()) return outdated;
+    for (const auto& path : found->second) {
+        const auto& file = files_.at(path);
+        if (survives(file, mask)) continue;
+        outdated.push_back(path);
+        if (!file.is_readable || !(mask & IN_OPEN) || file.told.traits.is_stamped_by_reads) continue;
+        // The writer may want a write lease, which a descriptor for reading would deny it.
+        auto pin = pins_.find(file.told.pin);
+        UniqueFd place(open(fmt::format("/proc/self/fd/{}", pin->get()).c_str(), O_PATH | O_CLOEXEC));
+        if (place) dup3(place.get(), pin->get(), O_CLOEXEC);
+    }
+    return outdated;
+}
+
+void WatchedFiles::unwatch(int watch, const std::string& path) {
+    auto& paths = paths_[watch];
+    std::erase(paths, path);
+    if (!paths.empty()) return;
+    inotify_rm_watch(inotify_, watch);
+    paths_.erase(watch);
+}
+
+void WatchedFiles::drop(const std::string& path) {
+    for (auto at = files_.lower_bound(path); at != files_.end() && at->first.starts_with(path);) {
+        const auto& [its_path, file] = *at;
+        if (!is_below(its_path, path)) {
+            ++at;
+            continue;
+        }
+        unwatch(file.watch, its_path);
+        by_age_[file.told.pin != 0].erase(file.age);
+        pins_.retire(file.told.pin);
+        at = files_.erase(at);
+    }
+}
+
+std::string WatchedFiles::oldest(bool pinned) const {
+    return by_age_[pinned].empty() ? "" : by_age_[pinned].begin()->second;
+}
+
+}  // namespace omx
