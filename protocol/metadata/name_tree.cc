@@ -51,7 +51,8 @@ NameTree::Found NameTree::find(std::string_view path, std::string_view from, boo
 
 NameTree::Found NameTree::find(Walk& walk, std::string_view path, std::string_view from, bool follows) const {
     auto wants_directory = [](std::string_view p) { return p.empty() || p.back() == '/'; };
-    if (wants_directory(path) || (path.front() != '/' && from.empty())) return {};
+    if (path.empty() || (path.front() != '/' && from.empty())) return {};
+    if (wants_directory(path)) walk.rest.push_back(".");
     walk.rest.push_back(path);
     if (path.front() != '/') walk.rest.push_back(from);
     for (;;) {

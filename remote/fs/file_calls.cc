@@ -129,6 +129,7 @@ CallOutcome FileCalls::list(Thread& t, const GuestCall& call, OpenFile& file) {
         return {};
     *file.offset += static_cast<int64_t>(bytes);
     if (bytes) tell_offset(t, call, file, static_cast<int64_t>(next));
+    files_.note_use(*file.cached);
     return CallOutcome::done(static_cast<int64_t>(bytes));
 }
 

@@ -10,7 +10,8 @@ namespace omx {
 void ProgramStates::on_state(const cache::ProgramState& told) {
     constexpr size_t kMostWaiting = 4096;  // A refused image leaves its state behind.
     if (waiting_.size() >= kMostWaiting) waiting_.clear();
-    auto& state = waiting_[told.pid] = {told, cache::as_text(told.directory), SnapshotTime{guests_.moments().advance()}};
+    auto& state =
+        waiting_[told.pid] = {told, cache::as_text(told.directory), SnapshotTime{guests_.moments().advance()}};
     state.told.directory = {};
 }
 
@@ -58,6 +59,13 @@ std::optional<int64_t> ProgramStates::answer(GuestThread& t, const GuestCall& ca
                         guests_.may_use(p, p.stack_limit->second);
         p.memory.through(t.tid);
         return is_known && write_object(p.memory, args[3], p.stack_limit->first) ? std::optional(0) : std::nullopt;
+    }
+    // posix_spawn sets the effective ids to what they mostly are already.
+    if (p.ids && (call.nr == SYS_setresuid || call.nr == SYS_setresgid)) {
+        auto given = [&](size_t index) { return static_cast<uint32_t>(call.args[index]); };
+        bool changes_nothing =
+            given(0) == UINT32_MAX && given(2) == UINT32_MAX && given(1) == (*p.ids)[call.nr == SYS_setresuid ? 1 : 3];
+        return changes_nothing ? std::optional(0) : std::nullopt;
     }
     constexpr std::array<uint32_t, 4> kIdCalls{SYS_getuid, SYS_geteuid, SYS_getgid, SYS_getegid};
     const auto* which = std::ranges::find(kIdCalls, call.nr);

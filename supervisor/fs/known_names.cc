@@ -106,6 +106,7 @@ bool KnownNames::look_at(const std::string& path, bool has_walked) {
     auto d = watched(in, has_walked);
     if (!d || (!d->mount.is_local() && !has_walked)) return false;
     auto asks_to_list = std::max<uint64_t>(kAsksToList, d->bytes / kBytesForAsk);       // to tell of all costs as much as some questions
+    if (is_listed(split_path(in).first)) asks_to_list /= 2;
     if (++d->asked == asks_to_list && d->bytes <= kMostBytesToList && !d->is_listed && list(in, entries_of(in))) return true;
     struct statx facts;
     ToldName told{.name = name};
@@ -167,7 +168,7 @@ Bytes KnownNames::entries_of(const std::string& directory) {
     auto d = watched(directory);
     if (!d || !d->mount.is_local()) return {};
     UniqueFd place(open(directory.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-    return read_entries(place.get(), kMostEntriesBytes);
+    return read_entries(place.get(), kMostEntriesBytes, true);
 }
 
 // Not of one where names come and go. What a link leads to is said when somebody asks.
@@ -210,7 +211,7 @@ size_t KnownNames::tell_files(const std::string& directory, std::span<const std:
     return count;
 }
 
-// A change of any kind is seen, only not that somebody has read it.
+// Reads are watched only if the next one changes its access time.
 bool KnownNames::tell_directory(const std::string& path, const Wish& wish) {
     auto d = path == "/" || walk(path, "", false, false).path != path ? nullptr : watched(path, true);
     if (!d) return false;
@@ -219,8 +220,13 @@ bool KnownNames::tell_directory(const std::string& path, const Wish& wish) {
     auto [in, name] = split_path(path);
     ToldName told{.name = name, .kind = NameKind::directory, .facts = {}, .pin = d->pin};
     UniqueFd place(open(path.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-    if (pins) told.entries = read_entries(place.get(), kMostEntriesBytes);
-    if (fstat(place.get(), &told.facts.emplace()) < 0 || !d->mount.reads_keep_access_time(*told.facts)) return false;
+    if (pins) told.entries = read_entries(place.get(), kMostEntriesBytes, true);
+    if (fstat(place.get(), &told.facts.emplace()) < 0) return false;
+    told.traits.is_stamped_by_reads = !d->mount.reads_keep_access_time(*told.facts);
+    if (told.traits.is_stamped_by_reads && (inotify_add_watch(changes_.get(), path.c_str(), IN_ACCESS | IN_MASK_ADD | IN_ONLYDIR | IN_DONT_FOLLOW) != d->watch ||
+                                            fstat(place.get(), &*told.facts) < 0))
+        return false;
+    if (!d->has_facts) d->accessed = told.facts->st_atim;
     if (!told.entries.empty() && (d->is_listed || list(path, told.entries))) told.pin = d->pin = pins_.add(std::move(place));
     else told.entries.clear();
     if (wish.permissions) d->permits = permissions_for(path);
@@ -287,10 +293,25 @@ void KnownNames::on_change(const std::string& directory, uint32_t what, std::str
         if (is_same) return;
         return take_back_directory(directory);
     }
+    if (what & IN_ACCESS) return on_read(directory, name.empty());
     if (name.empty()) return take_back_directory(directory);
     if ((what & IN_ATTRIB) && !is_directory) return;             // of files that is seen by those who are watched themselves
     if (!(what & IN_ATTRIB)) drop_facts(directory);
     take_back(directory, name, is_directory);
+}
+
+// The watch also reports each read of a file in it, of which there may be many.
+void KnownNames::on_read(const std::string& directory, bool is_itself) {
+    constexpr unsigned kMostReadsSeen = 1024;
+    auto& d = directories_.at(directory);
+    struct stat now;
+    bool holds = !is_itself ? ++d.reads_seen < kMostReadsSeen
+                            : lstat(directory.c_str(), &now) == 0 && cache::in_ns(now.st_atim) == cache::in_ns(d.accessed);
+    if (holds) return;
+    d.reads_seen = 0;
+    for (auto& path : paths_.at(d.watch)) drop_facts(path);
+    int watch = inotify_add_watch(changes_.get(), directory.c_str(), kChanges | IN_ONLYDIR | IN_DONT_FOLLOW);
+    if (watch >= 0 && watch != d.watch) forget(), inotify_rm_watch(changes_.get(), watch);
 }
 
 void KnownNames::take_back_directory(const std::string& path) {

@@ -35,6 +35,7 @@ public:
     // Whether the node would hear that it has moved.
     bool is_watched(const std::string& directory, bool has_walked);
     bool is_local_directory(const std::string& path) { return watched(path) && watched(path)->mount.is_local(); }
+    bool is_listed(const std::string& path) const { return directories_.contains(path) && directories_.at(path).is_listed; }
     bool is_local(uint64_t mount);
     bool in_use() const { return static_cast<bool>(changes_); }
     bool holds_anything() const { return !directories_.empty(); }
@@ -56,6 +57,8 @@ private:
         int64_t changed_ns = 0;   // on a file server: its ctime as home's client had it then
         unsigned asked = 0;       // for names in it that weren't told of yet
         bool is_listed = false, has_facts = false;
+        timespec accessed{};      // as the node has it
+        unsigned reads_seen = 0;  // of its files, since its own reads are watched
         uint8_t permits = 0;
         PinId pin = 0;
         unsigned changed = 0;     // names in it, since it was listed
@@ -73,6 +76,7 @@ private:
     void take_back_file(const std::string& path);
     void stop_watching(const std::string& path);
     void on_change(const std::string& directory, uint32_t what, std::string_view name);
+    void on_read(const std::string& directory, bool is_itself);
     void read_changes();
     std::optional<Mount> mount_of(uint64_t id);
     void drop_facts(const std::string& directory);

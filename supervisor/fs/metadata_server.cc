@@ -119,8 +119,9 @@ PinId MetadataServer::tell_of_names(Thread& t, int64_t result, const cache::Open
     if (result == -ENOENT) tell_along_path(path);
     if (!wants_more) return 0;
     if (found.kind == NameKind::directory) {
-        if (opened && !is_observed_) prefetcher_.on_directory(found.path, question->directory >= 0);
-        else if (!opened) known_names_.tell_directory(found.path, wish);
+        if (is_observed_) return 0;
+        if (opened) prefetcher_.on_directory(found.path, question->directory >= 0);
+        else prefetcher_.on_directory_facts(found.path, wish);
     } else if (!is_observed_ && known_names_.is_local_directory(split_path(found.path).first) && lstat(found.path.c_str(), &file) == 0 && S_ISREG(file.st_mode)) {
         prefetcher_.on_file(found.path, file, wish);
     }
@@ -227,6 +228,7 @@ bool MetadataServer::apply(const cache::Fetch& fetch) {
 }
 
 bool MetadataServer::apply(const cache::NoteRead& note) {
+    if (auto pin = pins_.find(note.pin)) read_entries(pin->get(), 0);                 // in case it is a directory
     auto file = file_behind({.pin = note.pin});
     if (!file || fcntl(file->get(), F_SETFL, O_NONBLOCK) < 0) return true;
     char first = 0;

@@ -66,8 +66,8 @@ void Prefetcher::on_file(const std::string& path, const struct stat& facts, cons
     auto [in, name] = split_path(path);
     bool is_repeated = !asked_.insert(path).second;
     auto& directory = directories_[in];
-    bool sends_all = !is_repeated && !wish.permissions && ++directory.misses >= misses_to_send(in, directory);
-    if (is_repeated || sends_all || (wish.pins && facts.st_uid != geteuid() && geteuid() != 0))
+    bool sends_all = !wish.permissions && ++directory.misses >= misses_to_send(in, directory);
+    if (is_repeated || sends_all || (wish.pins && (facts.st_uid != geteuid() || is_below(path, "/usr"))))
         names_.tell_files(in, std::span(&name, 1), wish);
     if (!sends_all) return;
     auto ahead = wish;
@@ -88,6 +88,14 @@ void Prefetcher::on_directory(const std::string& path, bool descends) {
         std::clamp(2 * window_, kFirstWindow, std::max(kFirstWindow, std::min(kLargestWindow, names_.most_at_once())));
     auto sent = send_tree(path, *wish, window_, 0);
     if (sent < window_) send_tree(parent, *wish, window_ - sent, 0);
+}
+
+// A program that has listed its parent will probably list it too.
+void Prefetcher::on_directory_facts(const std::string& path, WatchedFiles::Wish wish) {
+    auto parent = directories_.find(split_path(path).first);
+    wish.pins = parent != directories_.end() && parent->second.is_opened;
+    if (wish.pins) directories_[path].is_opened = true;
+    names_.tell_directory(path, wish);
 }
 
 }  // namespace omx

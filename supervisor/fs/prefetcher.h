@@ -15,6 +15,8 @@ public:
     void on_file(const std::string& path, const struct stat&, const WatchedFiles::Wish&);
     // It has opened this directory. A program that descends through descriptors is walking a tree.
     void on_directory(const std::string& path, bool descends);
+    // It has asked for this directory's attributes.
+    void on_directory_facts(const std::string& path, WatchedFiles::Wish);
     void forget() { directories_.clear(), asked_.clear(); }
 
 private:

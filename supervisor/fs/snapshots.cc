@@ -69,9 +69,10 @@ bool read_beginning(int fd, size_t bytes, int64_t& ctime_ns, Bytes& content) {
     return ctime_ns == cache::in_ns(before.st_ctim) && before.st_size == after.st_size;
 }
 
-Bytes read_entries(int directory, size_t most_bytes) {
+Bytes read_entries(int directory, size_t most_bytes, bool keeps_access_time) {
     constexpr size_t kPieceBytes = 32 << 10;
     UniqueFd own(openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC));  // The program's offset stays as it is.
+    if (keeps_access_time) fcntl(own.get(), F_SETFL, O_NOATIME);
     Bytes entries;
     for (size_t have = 0; own && have <= most_bytes;) {
         entries.resize(have + kPieceBytes);

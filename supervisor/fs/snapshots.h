@@ -19,7 +19,8 @@ void add_traits(cache::Opened&, int fd);
 // False unless all of the first `bytes` could be read while the file's ctime stayed `ctime_ns`.
 bool read_beginning(int fd, size_t bytes, int64_t& ctime_ns, Bytes& content);
 // All entries as getdents64 gives them. Empty if they take more than `most_bytes`, or cannot be read.
-Bytes read_entries(int directory, size_t most_bytes);
+// Only its owner can keep its access time.
+Bytes read_entries(int directory, size_t most_bytes, bool keeps_access_time = false);
 
 // Lists the descriptors of a process that has just executed a program. `is_local` tells that of a mount's id.
 void add_descriptors(cache::ProgramState&, const std::function<bool(uint64_t)>& is_local);

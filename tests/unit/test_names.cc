@@ -99,11 +99,13 @@ TEST_CASE("names: a tree is walked as the kernel walks its own") {
     CHECK(find("/usr/lib/x").kind == NameKind::nothing);
     CHECK_FALSE(find("/usr/lib/x").through_file);
     CHECK(find("/file/x").through_file);
+    CHECK(find("/file/").through_file);
+    CHECK(find("/bin/", "", false).path == "/usr/bin");
     CHECK(find("cc", "/usr/bin").kind == NameKind::file);
     CHECK(find("../lib", "/usr/bin").kind == NameKind::nothing);
     CHECK(find("/etc/passwd").unknown == "/etc");
     CHECK(find("/bin/as").unknown == "/usr/bin/as");
-    for (auto hopeless : {"", "/", "/usr/", "cc", "/usr/loop"}) {
+    for (auto hopeless : {"", "cc", "/usr/loop"}) {
         CAPTURE(hopeless);
         CHECK(find(hopeless).kind == NameKind::unknown);
         CHECK(find(hopeless).unknown.empty());
@@ -199,7 +201,7 @@ TEST_CASE("names: a directory's facts are told while nobody can change them unse
             REQUIRE(stat((d / "below").c_str(), &now) == 0);
         } while (now.st_atim.tv_sec == now.st_ctim.tv_sec && now.st_atim.tv_nsec == now.st_ctim.tv_nsec);
     };
-    CHECK_FALSE(told());                                               // who reads it next, changes them
+    CHECK(is_so(told()));
     read_it();
     CHECK(is_so(told()));
     d.make("below/new");
