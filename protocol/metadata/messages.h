@@ -1,5 +1,7 @@
 // The file cache's messages besides `names` frames (docs/file-cache.md). A `cache` frame holds any number of them.
 #pragma once
+#include <ratio>
+
 #include "protocol/cluster/codec.h"
 #include "protocol/metadata/names.h"
 #include "protocol/wire/frames.h"
