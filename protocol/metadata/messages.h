@@ -27,8 +27,8 @@ struct Opened {
 
 // ---- from home ----
 
-struct Content {
-    uint64_t file = 0;     // As in the Fetch.
+struct FileContent {
+    uint64_t file = 0;     // As in the FetchContent.
     int64_t ctime_ns = 0;  // Of the file after it was read. It is 0 if that failed.
     View data;
     OMX_FIELDS(file, ctime_ns, data)
@@ -61,7 +61,7 @@ struct ProgramState {
     OMX_FIELDS(pid, may_tell, uses_names, has_no_pending_signal, moves, directory, descriptor_limit, descriptors)
 };
 
-using FromHome = std::variant<Content, Location, ProgramState>;
+using FromHome = std::variant<FileContent, Location, ProgramState>;
 
 // ---- from the node ----
 
@@ -73,7 +73,7 @@ struct FileReference {
     OMX_FIELDS(pin, tid, fd)
 };
 
-struct Fetch {
+struct FetchContent {
     uint64_t file = 0;
     FileReference source;
     uint32_t bytes = 0;       // From its beginning.
@@ -99,7 +99,7 @@ struct Release {
     OMX_FIELDS(retired)
 };
 
-using FromNode = std::variant<Fetch, NoteRead, NoteMapped, Release>;
+using FromNode = std::variant<FetchContent, NoteRead, NoteMapped, Release>;
 
 inline View as_view(std::string_view text) { return std::as_bytes(std::span(text)); }
 inline std::string as_text(View bytes) { return {reinterpret_cast<const char*>(bytes.data()), bytes.size()}; }

@@ -96,7 +96,7 @@ void CachedFiles::ask_daemon(const File& wanted) {
 void CachedFiles::fetch(const File& file, uint64_t bytes, const cache::FileReference& source, bool is_awaited) {
     file->state = fetching;
     fetches_[++last_fetch_] = file;
-    tell_(cache::Fetch{last_fetch_, source, static_cast<uint32_t>(bytes), is_awaited});
+    tell_(cache::FetchContent{last_fetch_, source, static_cast<uint32_t>(bytes), is_awaited});
 }
 
 void CachedFiles::fetch_ahead(PinId after) {
@@ -138,7 +138,7 @@ void CachedFiles::note_use(CachedFile& file) {
     if (ahead_until_ < file.pin + 4 * kNeighbours) fetch_ahead(std::max(file.pin, ahead_until_));
 }
 
-CachedFiles::File CachedFiles::on_content(const cache::Content& content) {
+CachedFiles::File CachedFiles::on_content(const cache::FileContent& content) {
     auto entry = fetches_.extract(content.file);
     if (!entry) return nullptr;
     auto& file = entry.mapped();

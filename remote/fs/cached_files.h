@@ -48,7 +48,7 @@ public:
     // A guest is reading it.
     void note_use(CachedFile&);
     // The file that has stopped fetching, or null.
-    File on_content(const cache::Content&);
+    File on_content(const cache::FileContent&);
     // Hands what has been fetched to the daemon.
     void store_in_daemon();
     [[nodiscard]] size_t bytes_held() const { return held_bytes_; }

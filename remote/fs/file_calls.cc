@@ -237,7 +237,7 @@ bool FileCalls::serves(Thread& t, const GuestCall& call) {
     return true;
 }
 
-void FileCalls::on_content(const cache::Content& content) {
+void FileCalls::on_content(const cache::FileContent& content) {
     auto file = files_.on_content(content);
     auto others = std::ranges::stable_partition(waiting_, [&](auto& each) { return each.file != file; });
     std::vector<Waiting> ready(others.begin(), others.end());

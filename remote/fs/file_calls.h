@@ -35,7 +35,7 @@ public:
     bool serves(Thread&, const GuestCall&);
     // False if the reply's attachment is malformed.
     bool on_reply(Thread&, const GuestCall&, const Reply&);
-    void on_content(const cache::Content&);
+    void on_content(const cache::FileContent&);
 
 private:
     struct Waiting {

@@ -149,7 +149,7 @@ void Worker::on_frame(const Frame& f) {
 
 void Worker::on_cache(View body) {
     auto take = [this]<class Message>(const Message& message) {
-        if constexpr (std::is_same_v<Message, cache::Content>) files_.on_content(message);
+        if constexpr (std::is_same_v<Message, cache::FileContent>) files_.on_content(message);
         else if constexpr (std::is_same_v<Message, cache::Location>) metadata_.on_location(message);
         else programs_.on_state(message);
         return true;

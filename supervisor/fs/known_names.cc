@@ -77,7 +77,7 @@ std::optional<NamesFrame> KnownNames::take_news() {
     return std::exchange(news_, {.moves = moves_told_});
 }
 
-std::optional<Mount> KnownNames::mount_of(uint64_t id) {
+std::optional<MountTraits> KnownNames::mount_of(uint64_t id) {
     if (!mounts_) mounts_ = read_mounts_();
     return mounts_->find(id);
 }

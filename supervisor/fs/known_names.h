@@ -52,7 +52,7 @@ private:
     using Clock = std::chrono::steady_clock;
     struct Directory {
         int watch = -1;
-        Mount mount;
+        MountTraits mount;
         uint64_t bytes = 0;
         int64_t changed_ns = 0;   // on a file server: its ctime as home's client had it then
         unsigned asked = 0;       // for names in it that weren't told of yet
@@ -78,7 +78,7 @@ private:
     void on_change(const std::string& directory, uint32_t what, std::string_view name);
     void on_read(const std::string& directory, bool is_itself);
     void read_changes();
-    std::optional<Mount> mount_of(uint64_t id);
+    std::optional<MountTraits> mount_of(uint64_t id);
     void drop_facts(const std::string& directory);
 
     PinnedFiles& pins_;

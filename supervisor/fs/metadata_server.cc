@@ -73,7 +73,7 @@ bool MetadataServer::may_tell_ahead(const Process& p) const {
 void MetadataServer::send(const cache::FromHome& message) {
     Bytes body;
     codec::append(body, message);
-    link_.send(FrameType::cache, 0, View(body), std::holds_alternative<cache::Content>(message) ? Link::Priority::bulk : Link::Priority::urgent);
+    link_.send(FrameType::cache, 0, View(body), std::holds_alternative<cache::FileContent>(message) ? Link::Priority::bulk : Link::Priority::urgent);
 }
 
 // ---- ahead of replies and images ----
@@ -211,13 +211,13 @@ PinnedFiles::Pin MetadataServer::file_behind(const cache::FileReference& referen
     return file && fstat(file->get(), &facts) == 0 && S_ISREG(facts.st_mode) && (reference.pin || is_ordinary_file(file->get())) ? file : nullptr;
 }
 
-bool MetadataServer::apply(const cache::Fetch& fetch) {
+bool MetadataServer::apply(const cache::FetchContent& fetch) {
     if (fetch.bytes > cache::kMaxContentBytes) return false;
     auto file = file_behind(fetch.source);
     // Only an installed file is pinned without the right to read it.
     if (file && fetch.source.pin && is_path_only(file->get()))
         file = std::make_shared<UniqueFd>(open(fmt::format("/proc/self/fd/{}", file->get()).c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
-    cache::Content content{.file = fetch.file};
+    cache::FileContent content{.file = fetch.file};
     Bytes data;
     if (file && read_beginning(file->get(), fetch.bytes, content.ctime_ns, data)) content.data = data;
     stats_.round_trips += fetch.is_awaited;

@@ -57,7 +57,7 @@ private:
     void watch_names();
     void send(const cache::FromHome&);
     PinnedFiles::Pin file_behind(const cache::FileReference&);
-    bool apply(const cache::Fetch&);
+    bool apply(const cache::FetchContent&);
     bool apply(const cache::NoteRead&);
     bool apply(const cache::NoteMapped&);
     bool apply(const cache::Release& release) { return keeps_pins_ || pins_.release(release.retired); }

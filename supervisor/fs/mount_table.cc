@@ -33,7 +33,7 @@ std::chrono::seconds nfs_directory_time(const std::string& options) {
 }  // namespace
 
 // With relatime the kernel notes a read once a day, or if the file has changed since the last one (mount(8)).
-bool Mount::reads_keep_access_time(const struct stat& facts) const {
+bool MountTraits::reads_keep_access_time(const struct stat& facts) const {
     constexpr time_t kDayLessAnHour = time_t{23} * 3600;
     if (access_times != AccessTimes::relative) return access_times == AccessTimes::never;
     auto is_later = [&](const timespec& change) {
@@ -44,7 +44,7 @@ bool Mount::reads_keep_access_time(const struct stat& facts) const {
 
 MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept_paths) {
     for (std::string line; std::getline(lines, line);) {
-        Mount mount;
+        MountTraits mount;
         std::string unused, place, options, type, system_options;
         std::istringstream fields(line);
         fields >> mount.id >> unused >> unused >> unused >> place >> options;
@@ -56,7 +56,7 @@ MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept
         };
         if (type == "nfs" || type == "nfs4") mount.names_hold_for = nfs_directory_time("," + system_options + ",");
         if (!fields || has("nosymfollow") || (mount.is_local() && !is_local_type(type))) continue;
-        using enum Mount::AccessTimes;
+        using enum MountTraits::AccessTimes;
         mount.access_times = has("noatime") || has("ro") || !mount.is_local() ? never
                              : has("relatime")                                ? relative
                                                                               : always;
@@ -77,7 +77,7 @@ MountTable MountTable::of_this_process() {
     return {lines, geteuid() == 0 ? std::vector<std::string>{"/usr", start ? start : "/"} : std::vector<std::string>()};
 }
 
-std::optional<Mount> MountTable::find(uint64_t id) const {
+std::optional<MountTraits> MountTable::find(uint64_t id) const {
     auto found = mounts_.find(id);
     return found == mounts_.end() ? std::nullopt : std::optional(found->second);
 }

@@ -11,7 +11,7 @@
 
 namespace omx {
 
-struct Mount {
+struct MountTraits {
     enum class AccessTimes : uint8_t { never, relative, always };
 
     uint64_t id = 0;
@@ -34,10 +34,10 @@ public:
     static MountTable of_this_process();
 
     // Nothing if its names cannot be cached.
-    [[nodiscard]] std::optional<Mount> find(uint64_t id) const;
+    [[nodiscard]] std::optional<MountTraits> find(uint64_t id) const;
 
 private:
-    std::unordered_map<uint64_t, Mount> mounts_;
+    std::unordered_map<uint64_t, MountTraits> mounts_;
 };
 
 inline bool is_below(std::string_view path, std::string_view directory) {

@@ -32,7 +32,7 @@ bool is_worth_sending_ahead(const struct stat& facts, mode_t neighbour) {
     return age_of_change(facts) > 1s && !(neighbour & ~facts.st_mode & (S_IRGRP | S_IROTH));
 }
 
-bool is_on_mount(int fd, const Mount& mount) {
+bool is_on_mount(int fd, const MountTraits& mount) {
     struct statx facts{};
     return statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_MNT_ID, &facts) == 0 && facts.stx_mnt_id == mount.id;
 }
@@ -48,7 +48,8 @@ uint8_t permissions_for(const std::string& path) {
 }
 
 // The file is opened before it is watched, and examined afterwards: a later writer's open raises an event.
-std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path, const Mount& mount, const Wish& wish) {
+std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path, const MountTraits& mount,
+                                                        const Wish& wish) {
     struct stat facts{};
     if (lstat(path.c_str(), &facts) < 0 || !S_ISREG(facts.st_mode) || !has_distinct_ctime(facts)) return std::nullopt;
     if (wish.neighbour_of && !is_worth_sending_ahead(facts, *wish.neighbour_of)) return std::nullopt;
@@ -89,7 +90,7 @@ bool WatchedFiles::satisfies(const std::string& path, const Wish& wish) const {
     return found != files_.end() && (!wish.pins || found->second.told.pin) && !wish.permissions;
 }
 
-const ToldName* WatchedFiles::watch(const std::string& path, const Mount& mount, const Wish& wish) {
+const ToldName* WatchedFiles::watch(const std::string& path, const MountTraits& mount, const Wish& wish) {
     auto found = files_.find(path);
     if (found == files_.end() || (wish.pins && !found->second.told.pin)) {
         drop(path);

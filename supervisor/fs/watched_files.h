@@ -22,7 +22,7 @@ public:
 
     void use(int inotify) { inotify_ = inotify; }
     // What the node may know of the file from now on, or null. Its directory must be watched already.
-    const ToldName* watch(const std::string& path, const Mount&, const Wish&);
+    const ToldName* watch(const std::string& path, const MountTraits&, const Wish&);
     [[nodiscard]] bool satisfies(const std::string& path, const Wish&) const;
     // The paths of which the node must hear after this event.
     std::vector<std::string> outdated_by(int watch, uint32_t mask);
@@ -39,7 +39,7 @@ private:
         bool is_readable = false;  // Its pin is, so that a lease can show whether it has a writer.
         ToldName told;
     };
-    std::optional<File> inspect(const std::string& path, const Mount&, const Wish&);
+    std::optional<File> inspect(const std::string& path, const MountTraits&, const Wish&);
     bool survives(const File&, uint32_t mask) const;
     void unwatch(int watch, const std::string& path);
 

@@ -1,5 +1,5 @@
 """Two hosts, a node on one of them, and the ping-pong between them that everything is held against."""
-import argparse, contextlib, json, os, struct, subprocess
+import argparse, contextlib, json, os, struct, subprocess, tempfile
 
 _args = argparse.ArgumentParser()
 _args.add_argument("build")
@@ -18,6 +18,10 @@ CPUS = os.cpu_count()
 ROUNDS = 1 if args.quick else 3
 NS = f"omxb{os.getpid()}"
 rows = []
+# All links are encrypted, as in a cluster with keys. Both hosts use this one member's key.
+KEYS = tempfile.TemporaryDirectory()
+os.environ.update(XDG_CONFIG_HOME=KEYS.name, XDG_STATE_HOME=KEYS.name, OMXSUP_DAEMON=KEYS.name + "/daemon")
+subprocess.run([OMXSUP, "cluster", "init", "--no-start", "--name", "bench"], check=True, stdout=subprocess.DEVNULL)
 
 
 class Hosts:
@@ -76,16 +80,16 @@ def port_of(p):
 
 class Bed:
     """A node on one host, everything else on the other."""
-    def __init__(self, hosts, home_cpu=0, node_cpu=None, spin=None, lanes="auto", without=()):
+    def __init__(self, hosts, home_cpu=0, node_cpu=None, spin=None, without=()):
         self.hosts, self.home_cpu, self.node_cpu = hosts, home_cpu, (1 % CPUS if node_cpu is None else node_cpu)
-        self.options, self.env = ["--lanes", lanes, *(f"--without={what}" for what in without)], dict(os.environ)
+        self.options, self.env = [f"--without={what}" for what in without], dict(os.environ)
         if spin is not None:
             self.env["OMXSUP_SPIN_US"] = str(spin)
 
     def __enter__(self):
         self.stack = contextlib.ExitStack()
         node = self.stack.enter_context(running(self.hosts.command(2, self.node_cpu,
-            [OMXSUP, "node", "--listen", self.hosts.address + ":0", "--insecure", "--name", "bench", *self.options]), stdout=subprocess.PIPE, env=self.env))
+            [OMXSUP, "node", "--listen", self.hosts.address + ":0", "--name", "bench", *self.options]), stdout=subprocess.PIPE, env=self.env))
         self.node = f"{self.hosts.address}:{port_of(node)}"
         server = self.stack.enter_context(running(self.hosts.command(2, self.node_cpu, [PINGPONG, "server", "0"]), stdout=subprocess.PIPE))
         self.pingpong_port = server.stdout.readline().decode().split()[-1]

@@ -181,7 +181,7 @@ bool try_decoders(Random& random) {
     auto data = noise(random, 100);
     Bytes messages;
     codec::append<cache::FromHome>(messages, cache::ProgramState{.directory = data, .descriptors = {{}, {}}});
-    codec::append<cache::FromHome>(messages, cache::Content{1, 2, data});
+    codec::append<cache::FromHome>(messages, cache::FileContent{1, 2, data});
     codec::append<cache::FromNode>(messages, cache::NoteMapped{});
     mutate(messages, random);
     accepted |= codec::for_each<cache::FromHome>(messages, [](const auto&) { return true; });

@@ -70,7 +70,7 @@ static void *plays(void *player) {
     return NULL;
 }
 
-// Who shares no memory has more of his calls answered on the node, or gets a lane.
+// Who shares no memory has more of his calls answered on the node.
 static int play_apart(int seed) {
     int ends[2];
     char byte;

@@ -84,12 +84,6 @@ def case_a_guest_that_watches_a_file_sees_each_of_its_calls(ctx):
     ctx.expect(said == (0, b"400\n", b""), f"it prints {said}")
 
 
-def case_a_file_that_the_node_has_written_is_not_read_back(ctx):
-    script = "perl -e 'open F, q(>), q(new); print F for 1..300000'; cksum new; rm new"
-    reads = stats_of(ctx, ["sh", "-c", script])["calls"]["read"]
-    ctx.expect(reads["bytes_to_node"] < MIB // 2, reads)
-
-
 def case_a_reader_sees_what_others_do_to_its_file(ctx):
     def overwrite(path):
         with open(path, "r+b") as file:

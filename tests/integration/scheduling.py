@@ -143,7 +143,7 @@ def case_cpu_that_the_node_lacks(ctx):
 
 def case_io_priority_is_the_deputys(ctx):
     """Home makes a guest's reads by itself only as long as the guest's I/O priority is its own."""
-    line = "{}; i=0; while [ $i -lt 20 ]; do i=$((i+1)); read line < data; done"
+    line = "{}; i=0; while [ $i -lt 20 ]; do i=$((i+1)); read line <> data; done"
     by_supervisor = {}
     with open(os.path.join(ctx.stage.work, "data"), "w") as f:
         f.write("a\n")

@@ -150,7 +150,8 @@ TEST_CASE("names: whatever is made, removed, moved or forbidden at home, the nod
     CHECK(node.moved);
     CHECK(node.kind(d / "beyond/deep/new") == NameKind::file);
     d.make_directory("empty");
-    CHECK(node.kind(d / "empty") == NameKind::directory);
+    node.hear();
+    CHECK(node.home.is_watched(d / "empty", true));
     node.moved = false;
     REQUIRE(rmdir((d / "empty").c_str()) == 0);
     node.hear();
@@ -205,11 +206,8 @@ TEST_CASE("names: a directory's facts are told while nobody can change them unse
     read_it();
     CHECK(is_so(told()));
     d.make("below/new");
-    // The change gets the coarse time, which can be earlier than the fine one of the last read. Then the facts do hold.
-    auto facts = told();
-    auto before = facts ? std::optional(*facts) : std::nullopt;
+    CHECK(is_so(told()));
     read_it();
-    CHECK((!before || is_so(&*before)));
     CHECK(is_so(told()));
     REQUIRE(chmod((d / "below").c_str(), 0750) == 0);
     CHECK_FALSE(node.tree.find(d / "below", "", true).facts == nullptr);       // not heard yet
@@ -350,5 +348,5 @@ TEST_CASE("names: a mount's options say what may be cached") {
     CHECK_FALSE(table.find(5)->may_execute);
     CHECK(table.find(5)->reads_keep_access_time({}));
     CHECK_FALSE(table.find(1)->reads_keep_access_time({}));
-    CHECK(table.find(7)->access_times == Mount::AccessTimes::always);
+    CHECK(table.find(7)->access_times == MountTraits::AccessTimes::always);
 }

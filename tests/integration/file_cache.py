@@ -1,0 +1,157 @@
+"""The node's file cache keeps the promises of docs/file-cache.md, and saves the round trips that it is meant to."""
+import json
+import os
+import pathlib
+import random
+import subprocess
+
+from context import read_line
+from delegations import Guest, let_age, stats_of, users_file
+from policy_rules import SOURCE
+
+DIRECTORIES = ["a", "b", "a/c"]
+SIZES = [1, 100, 5000, 40000, 300000]
+STEPS = 500
+
+
+def make_tree(ctx, top, names, size_of):
+    """Returns the last file."""
+    for directory in sorted({top, *(os.path.dirname(f"{top}/{name}") for name in names)}):
+        os.makedirs(path := os.path.join(ctx.stage.work, directory), exist_ok=True)
+        ctx.stage.user.give(path)
+    return [users_file(ctx, f"{top}/{name}", random.Random(name).randbytes(size_of(name))) for name in names][-1]
+
+
+class Operations:
+    """Random lines for programs/file_operations.py. Most only read, so that the cache fills between changes."""
+
+    def __init__(self, seed):
+        self.chance = random.Random(seed)
+
+    def path(self):
+        directory = self.chance.choice(DIRECTORIES)
+        return directory if self.chance.random() < 0.1 else f"{directory}/{self.chance.randrange(8)}"
+
+    def query(self):
+        pick, slot, size = self.chance.choice, self.chance.randrange(3), self.chance.choice(SIZES)
+        return pick([
+            [pick(["stat", "lstat", "readlink", "list", "cat", "cat", "cat"]), self.path()],
+            ["cat", self.path()], ["access", self.path(), pick([os.F_OK, os.R_OK, os.X_OK])],
+            ["open", slot, self.path(), pick([0, 0, 0, os.O_NONBLOCK, os.O_DIRECTORY])],
+            pick([["close", slot], ["flags", slot], ["fstat", slot], ["stat_at", slot, "1"], ["seek", slot, 0],
+                  ["blocking", slot, pick([True, False])], [pick(["dup", "dup2"]), slot, self.chance.randrange(3)]]),
+            pick([["read", slot, size], ["read", slot, 10], ["pread", slot, size, 50]]),
+            pick([["walk", pick(DIRECTORIES)], ["thread", "read", slot, 10], ["thread", "cat", self.path()],
+                  ["fork", slot, 10], ["exec", slot, 10], ["map", self.path()], *[["stat", self.path()]] * 10])])
+
+    def change(self, is_at_home):
+        pick, slot, letter = self.chance.choice, self.chance.randrange(3), self.chance.choice("abcdefgh")
+        changes = [
+            ["write", self.path(), letter, pick(SIZES), pick([0, os.O_TRUNC, os.O_APPEND])],
+            ["write", self.path(), letter, 10, 0], ["unlink", self.path()], ["truncate", self.path(), pick(SIZES)],
+            [pick(["rename", "link"]), self.path(), self.path()], ["symlink", pick(["1", "../b/2"]), self.path()],
+            ["mkdir", pick(DIRECTORIES)], ["chmod", self.path(), pick([0o755, 0o755, 0o311])],
+            ["open", slot, self.path(), os.O_RDWR], ["put", slot, letter, 10]]
+        mapped = f"b/{self.chance.randrange(2)}"
+        return pick(changes + [["store", mapped, letter], ["store", mapped, letter], ["unmap", mapped]] * is_at_home)
+
+    def line(self, is_at_home):
+        count = self.chance.randint(1, 12)
+        return [self.change(is_at_home) if self.chance.random() < 0.04 else self.query() for _ in range(count)]
+
+
+class Actor:
+    def __init__(self, ctx, top, *wrapper):
+        program = ctx.stage.reachable(SOURCE / "tests/programs/file_operations.py")
+        words = ["env", "-C", top, *wrapper, "/usr/bin/python3", "-S", program]
+        self.ctx, self.process = ctx, ctx.start(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.pid = self.answer()
+
+    def answer(self):
+        return json.loads(read_line(self.process.stdout.fileno(), self.ctx.stage.timeout_s))
+
+    def does(self, operations):
+        os.write(self.process.stdin.fileno(), json.dumps(operations).encode() + b"\n")
+        return self.answer()
+
+    def end(self):
+        self.process.stdin.close()
+        return self.process.wait(self.ctx.stage.timeout_s)
+
+
+def case_random_file_operations_at_home_and_on_two_nodes(ctx):
+    """Each actor hears of its turn after the previous one has ended, so it must see all that a native twin sees."""
+    names = [f"{directory}/{number}" for directory in DIRECTORIES for number in range(6)]
+    last = [make_tree(ctx, top, names, lambda name: random.Random(name).choice(SIZES)) for top in ("native", "away")]
+    let_age(last[-1], 1)
+    nodes = [ctx.stage.node(options).address for options in ((), ("--lanes=always",))]
+    twins = [Actor(ctx, "native") for _ in range(3)]
+    actors = [Actor(ctx, "away")] + [Actor(ctx, "away", ctx.stage.omxsup, "run", "--on", node, f"--stats=../stats{index}")
+                                     for index, node in enumerate(nodes)]
+    operations = Operations(ctx.stage.seed)
+    for step in range(STEPS):
+        index = operations.chance.randrange(3)
+        if index == 2 and operations.chance.random() < 0.1:
+            place = operations.chance.choice(["home", *nodes])
+            moved = ctx.run([ctx.stage.omxsup, "migrate", str(actors[index].pid), place])
+            ctx.expect(moved[0] == 0, f"step {step}: the move to {place} gives {moved}")
+        line = operations.line(index == 0)
+        wanted, got = twins[index].does(line), actors[index].does(line)
+        if got != wanted:
+            wrong = next(each for each in zip(line, got, wanted) if each[1] != each[2])
+            return [f"seed {ctx.stage.seed}, step {step}, actor {index}: %s gives %s, natively %s" % wrong, line]
+    ctx.expect([each.end() for each in twins + actors] == [0] * 6, "an actor has not ended well")
+    calls = json.loads(pathlib.Path(ctx.stage.work, "stats0").read_text())["calls"]
+    ctx.expect(calls["openat"]["served_on_node"] > 50, f"the cache was hardly used: {calls['openat']}")
+
+
+def case_a_walk_is_sent_ahead_and_a_second_job_fetches_nothing(ctx):
+    names = [f"{number // 100}/{number // 20}/{number}" for number in range(600)]
+    let_age(make_tree(ctx, "tree", names, lambda name: 5000), 1)
+    first, second = (stats_of(ctx, ["grep", "-rc", "x", "tree"]) for _ in range(2))
+    for stats in first, second:
+        ctx.expect(stats["round_trips"] < 400, f"{stats['round_trips']} round trips for 600 files")
+    fetched = [stats["calls"]["read"]["bytes_to_node"] for stats in (first, second)]
+    is_lasting = subprocess.check_output(["stat", "-fc%T", ctx.stage.work]).strip() not in (b"tmpfs", b"overlayfs")
+    ctx.expect(not is_lasting or fetched[1] * 10 < fetched[0], f"the jobs have fetched {fetched} bytes")
+
+
+def case_a_cached_read_changes_the_access_time_of_that_file_only(ctx):
+    names = [str(number) for number in range(30)]
+    seen = []
+    let_age([make_tree(ctx, top, names, lambda name: 10) for top in ("native", "away")][-1], 1)
+    for top, mode in ("native", None), ("away", "remote"):
+        words = ["sh", "-c", f"cd {top}; cat $(seq 0 2 29) >/dev/null; find . -type f -atime -1 | sort"]
+        seen.append(ctx.run(ctx.stage.words(mode, words) if mode else words))
+    ctx.expect(seen[0] == seen[1], f"natively {seen[0]}, away {seen[1]}")
+
+
+def case_closing_a_cached_file_releases_its_locks(ctx):
+    let_age(users_file(ctx, "file", b"text"), 0.05)
+    guest = Guest(ctx)
+    guest.does("import fcntl\ndef touch(): os.close(os.open('file', 0))\nfor _ in range(30): touch()")
+    guest.does("f = os.open('file', 0); fcntl.lockf(f, fcntl.LOCK_SH)")
+    has_lock = "'lock:' in open(f'/proc/self/fdinfo/{f}').read()"
+    guest.gives(has_lock, True)
+    guest.gives(f"touch(), {has_lock}", (None, False))
+    guest.has_served("openat", 10)
+
+
+def case_a_turn_of_a_shell_loop_takes_few_round_trips(ctx):
+    few, many = (stats_of(ctx, ["bash", "-c", f"for i in $(seq {turns}); do x=$(basename a/$i); done; echo $x"])
+                 for turns in (20, 120))
+    each = (many["round_trips"] - few["round_trips"]) / 100
+    ctx.expect(each < 13, f"a turn takes {each} round trips")
+
+
+def case_a_signal_that_is_known_to_be_pending_comes_when_it_is_unblocked(ctx):
+    guest = Guest(ctx)
+    guest.does("import signal, time; got = []; signal.signal(10, lambda *_: got.append(1))\n"
+               "def block(): signal.pthread_sigmask(signal.SIG_BLOCK, [10])\n"
+               "def unblock(): signal.pthread_sigmask(signal.SIG_UNBLOCK, [10]); return len(got)")
+    for count in range(1, 100, 2):
+        guest.gives("block(), unblock(), block(), os.kill(os.getpid(), 10), len(got), unblock(), block()",
+                    (None, count - 1, None, None, count - 1, count, None))
+        os.kill(guest.pid, 10)
+        guest.gives("len(got), unblock()", (count, count + 1))
+    guest.has_served("read", 0)
