@@ -93,7 +93,7 @@ def case_random_file_operations_at_home_and_on_two_nodes(ctx):
         index = operations.chance.randrange(3)
         if index == 2 and operations.chance.random() < 0.1:
             place = operations.chance.choice(["home", *nodes])
-            moved = ctx.run([ctx.stage.omxsup, "migrate", str(actors[index].pid), place])
+            moved = ctx.run_beside([ctx.stage.omxsup, "migrate", str(actors[index].pid), place])
             ctx.expect(moved[0] == 0, f"step {step}: the move to {place} gives {moved}")
         line = operations.line(index == 0)
         wanted, got = twins[index].does(line), actors[index].does(line)
