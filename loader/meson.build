@@ -17,8 +17,8 @@ runner = custom_target('runner.bin', input: 'stub/runner.c', output: 'runner.bin
     '-Wl,-T,' + meson.current_source_dir() / 'stub/runner.ld', '-o', '@OUTPUT@', '@INPUT@'])
 
 island_script = files('island/island.ld')
-island = custom_target('island.bin', input: ['island/island.c', 'island/entry.S'], output: 'island.bin',
-  depend_files: [files('island/island.h'), island_script],
+island = custom_target('island.bin', input: ['island/island.c', 'island/descriptors.c', 'island/entry.S'], output: 'island.bin',
+  depend_files: [files('island/island.h', 'island/journal.h', 'island/call.h', 'stub/calls.h'), island_script],
   command: freestanding + ['-fno-pie', '-static', '-no-pie', '-fno-asynchronous-unwind-tables', '-mno-red-zone',
     '-fno-tree-loop-distribute-patterns', '-I' + meson.project_source_root(),
     '-Wl,-T,' + meson.current_source_dir() / 'island/island.ld', '-o', '@OUTPUT@', '@INPUT@'])

@@ -1,18 +1,20 @@
 /* The island's C part. It runs on the island's stack with the guest's registers saved, and uses general registers only.
  *
- * It may be stopped at any instruction. It changes nothing but the call's output, so the worker then lets the call begin anew
- * (remote/fastpath/fast_path.cc). After a fault at a bad pointer, the call is made by notification. */
-#include "loader/island/island.h"
-#include <stddef.h>
+ * It may be stopped at any instruction. Nothing that it does counts before entry.S commits it, so the worker then lets the call
+ * begin anew (remote/fastpath/fast_path.cc). After a fault at a bad pointer, the call is made by notification. */
+#include "loader/island/call.h"
+#include "loader/stub/calls.h"
+#include <asm/errno.h>
+#include <linux/fcntl.h>
+#include <linux/mman.h>
 
 enum { page = 4096 };
 
-#define data ((volatile struct omx_island_data*)OMX_ISLAND_DATA)
 #define news ((const volatile struct omx_news*)OMX_ISLAND_NEWS)
 
-static inline void copy(void* to, const void* from, size_t n) {
-    __asm__ volatile("rep movsb" : "+D"(to), "+S"(from), "+c"(n) : : "memory");
-}
+_Static_assert(sizeof(struct omx_private) <= page, "the island's data reaches into its stack");
+_Static_assert(sizeof(struct omx_journal) <= OMX_JOURNAL_BYTES, "the journal has outgrown its pages");
+_Static_assert(OMX_ISLAND_NEWS + sizeof(struct omx_news) <= OMX_ISLAND_BASE + OMX_ISLAND_BYTES, "the names have outgrown the island");
 
 /* Makes sure that every page of it can be written, without changing anything: else a fault, before the call is made. */
 static inline void must_be_writable(uint64_t at, uint64_t bytes) {
@@ -20,79 +22,112 @@ static inline void must_be_writable(uint64_t at, uint64_t bytes) {
         __asm__ volatile("lock orb $0, (%0)" : : "r"(p) : "memory");
 }
 
-/* The name's error; -1: it isn't known. The worker may write there meanwhile. */
-static int find_name(const char* path, struct omx_facts* facts) {
-    uint32_t hash = OMX_HASH_BEGIN;
-    uint16_t length = 0;
-    if (path[0] != '/') return -1;
-    for (; path[length]; length++) {
-        if (length == OMX_NAME_LONGEST) return -1;
-        hash = omx_hash(hash, path[length]);
+int omx_give_facts(struct omx_call* call, uint64_t to, const void* facts) {
+    must_be_writable(to, sizeof(struct omx_facts));
+    omx_copy((void*)to, facts, sizeof(struct omx_facts));
+    omx_shared->queries[OMX_QUERY_STAT]++;
+    call->result = 0;
+    return 1;
+}
+
+/* 0: it isn't known. The worker may write there meanwhile. */
+static int find_name(int directory, const char* given, struct omx_name* found) {
+    const struct omx_loans* loans = &omx_own->loans;
+    char path[OMX_NAME_LONGEST];
+    int length = 0;
+    if (given[0] != '/') {
+        if (directory != AT_FDCWD || loans->directory_bytes < 0 || loans->directory_bytes >= OMX_NAME_LONGEST) return 0;
+        omx_copy(path, loans->directory, length = loans->directory_bytes);
+        path[length++] = '/';
     }
+    for (; *given; given++) {
+        if (length == OMX_NAME_LONGEST) return 0;
+        path[length++] = *given;
+    }
+    uint32_t hash = OMX_HASH_BEGIN;
+    for (int i = 0; i < length; i++) hash = omx_hash(hash, path[i]);
     for (unsigned i = 0; i < 2; i++) {
         const volatile struct omx_name* name = &news->names[(hash ^ i) % OMX_NAMES];
         uint32_t changes = name->changes;
         if ((changes & 1) || name->hash != hash || name->length != length) continue;
-        uint16_t same = 0;
-        while (same < length && name->path[same] == path[same]) same++;
-        int error = name->error;
-        if (facts) copy(facts, (const void*)&name->facts, sizeof *facts);
-        if (same == length && name->changes == changes) return error;
+        omx_copy(found, name, sizeof *found);
+        int same = 0;
+        while (same < length && found->path[same] == path[same]) same++;
+        if (same == length && found->length == length && name->changes == changes) return 1;
     }
-    return -1;
+    return 0;
 }
 
-static void give(uint64_t to, const void* from, size_t bytes) {
-    must_be_writable(to, bytes);
-    copy((void*)to, from, bytes);
-}
-
-/* Questions that what lies at a name answers, as NameQuestion (protocol/metadata/names.h) has them. 0: this one, it doesn't. */
-static int look_up(const struct omx_island_frame* f, int64_t* result) {
-    enum { nr_open = 2, nr_stat = 4, nr_lstat = 6, nr_access = 21, nr_readlink = 89, nr_openat = 257, nr_newfstatat = 262 };
-    enum { makes_files = 020000100, flags_of_stat = 0x900, modes = 7, einval = 22 };
-    uint64_t path = f->rdi, facts_to = f->rsi;
-    enum omx_look look = OMX_LOOK_STAT;
-    int if_there = 0; /* what it ends with then; 0: there is more to say */
+/* Questions that what lies at a name answers, as NameQuestion (protocol/metadata/names.h) has them. */
+static int serve(struct omx_call* call) {
+    enum { makes_files = 020000100, flags_of_stat = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT, modes = 7 };
+    const struct omx_island_frame* f = call->frame;
+    int has_directory = f->rax == __NR_openat || f->rax == __NR_newfstatat;
+    uint64_t path = has_directory ? f->rsi : f->rdi, second = has_directory ? f->rdx : f->rsi;
+    enum omx_query query = OMX_QUERY_STAT;
     switch (f->rax) {
-        case nr_readlink:
+        case __NR_readlink:
             if ((int32_t)f->rdx <= 0) return 0;
-            look = OMX_LOOK_READLINK, if_there = -einval;
+            query = OMX_QUERY_READLINK;
             break;
-        case nr_access:
-            if ((uint32_t)f->rsi & ~(uint32_t)modes) return 0;
-            look = OMX_LOOK_ACCESS;
+        case __NR_access:
+            if ((uint32_t)second & ~(uint32_t)modes) return 0;
+            query = OMX_QUERY_ACCESS;
             break;
-        case nr_stat: case nr_lstat: break;
-        case nr_newfstatat:
+        case __NR_stat: case __NR_lstat: break;
+        case __NR_newfstatat:
+            if ((uint32_t)f->r10 == AT_EMPTY_PATH && path) return omx_use_descriptor(call);
             if ((uint32_t)f->r10 & ~(uint32_t)flags_of_stat) return 0;
-            path = f->rsi, facts_to = f->rdx;
             break;
-        case nr_open:
-            if (f->rsi & makes_files) return 0;
-            look = OMX_LOOK_OPEN;
+        case __NR_open: case __NR_openat:
+            if (second & makes_files) return 0;
+            query = OMX_QUERY_OPEN;
             break;
-        case nr_openat:
-            if (f->rdx & makes_files) return 0;
-            path = f->rsi, look = OMX_LOOK_OPEN;
-            break;
-        default: return 0;
+        default: return omx_use_descriptor(call);
     }
-    struct omx_facts facts;
-    int error = find_name((const char*)path, look == OMX_LOOK_STAT ? &facts : 0);
-    if (error < 0) return 0;
-    if (error == 0 && look == OMX_LOOK_STAT && facts.words[1]) give(facts_to, &facts, sizeof facts);
-    else if (error == 0 && !if_there && !(look == OMX_LOOK_ACCESS && (uint32_t)f->rsi == 0)) return 0;
-    *result = error ? -error : if_there;
-    data->looked_up[look]++;
+    struct omx_name name;
+    if (!(call->state & OMX_STATE_LOOKS_UP) || !find_name(has_directory ? (int32_t)f->rdi : AT_FDCWD, (const char*)path, &name)) return 0;
+    if (!name.error && query == OMX_QUERY_OPEN) return omx_open(call, &name, second);
+    if (!name.error && query == OMX_QUERY_STAT) return name.facts.words[1] && omx_give_facts(call, second, &name.facts);
+    if (!name.error && query == OMX_QUERY_ACCESS && (uint32_t)second != 0) return 0;
+    call->result = name.error ? -name.error : query == OMX_QUERY_READLINK ? -EINVAL : 0;
+    omx_shared->queries[query]++;
+    return 1;
+}
+
+static int map_journal(volatile struct omx_island_data* data) {
+    uint64_t at = data->journal_at;
+    if (at == data->mapped_at) return 1;
+    long mapped = omx_call6(__NR_mmap, OMX_ISLAND_JOURNAL, OMX_JOURNAL_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED,
+                            OMX_JOURNAL_FD, (long)at);
+    if (mapped != OMX_ISLAND_JOURNAL) return data->on = 0;
+    data->mapped_at = at;
+    return 1;
+}
+
+/* 0: the worker has changed them meanwhile. */
+static int take_loans(uint64_t state) {
+    uint64_t generation = state >> OMX_STATE_GENERATION_SHIFT;
+    uint32_t count = omx_shared->loans.count;
+    if (omx_own->generation == generation) return 1;
+    if (count > OMX_LOANS) return 0;
+    omx_own->generation = 0;
+    omx_copy(&omx_own->loans, &omx_shared->loans, offsetof(struct omx_loans, files) + count * sizeof(struct omx_loan));
+    if (omx_shared->state != state) return 0;
+    omx_own->generation = generation;
     return 1;
 }
 
 /* 0: the call has to be made by notification. */
-long omx_island_call(const struct omx_island_frame* f) __attribute__((used));
-long omx_island_call(const struct omx_island_frame* f) {
-    int64_t result;
-    if (!look_up(f, &result)) return 0;
-    data->result = result;
+int omx_island_call(const struct omx_island_frame* f) __attribute__((used));
+int omx_island_call(const struct omx_island_frame* f) {
+    struct omx_island_data* data = &omx_own->data;
+    if (!map_journal(data)) return 0;
+    uint64_t state = omx_shared->state;
+    if (!(state & (OMX_STATE_RECORDS | OMX_STATE_LOOKS_UP))) return 0;
+    struct omx_call call = {f, state, (int32_t)omx_call2(__NR_gettid, 0, 0), 0};
+    if (call.tid != omx_shared->pid && omx_call2(__NR_getpid, 0, 0) != omx_shared->pid) return 0;
+    if (!take_loans(state) || !serve(&call)) return 0;
+    data->result = call.result, data->old_state = state, data->new_state = call.state;
     return 1;
 }

@@ -1,4 +1,4 @@
-/* The island: a few pages inside every guest, in which its hot path lookups are answered without leaving the process.
+/* The island: a few pages inside every guest, in which its hot file calls are answered without leaving the process.
  * The worker rewrites a hot call site (remote/fastpath/call_sites.h) to jump to a stub here. See docs/island.md.
  * Both ends are of one build: the layout may change freely. C11, C++ and assembler.
  *
@@ -9,20 +9,23 @@
 
 #define OMX_ISLAND_BASE 0x200000
 #define OMX_ISLAND_DATA OMX_ISLAND_BASE /* struct omx_island_data, private */
-#define OMX_ISLAND_STACK_TOP (OMX_ISLAND_BASE + 0x9000)
-#define OMX_ISLAND_DATA_BYTES (OMX_ISLAND_STACK_TOP - OMX_ISLAND_DATA)
-#define OMX_ISLAND_CODE (OMX_ISLAND_BASE + 0xa000) /* read and execute: this code, then the stubs */
-#define OMX_ISLAND_CODE_BYTES 0x1800
+#define OMX_ISLAND_STACK_TOP (OMX_ISLAND_BASE + 0x3000)
+#define OMX_ISLAND_FRAME (OMX_ISLAND_STACK_TOP - 13 * 8) /* struct omx_island_frame */
+#define OMX_ISLAND_JOURNAL OMX_ISLAND_STACK_TOP /* struct omx_journal: zeroes, until the island maps one there */
+#define OMX_JOURNAL_BYTES 0x24000
+#define OMX_ISLAND_DATA_BYTES (OMX_ISLAND_JOURNAL + OMX_JOURNAL_BYTES - OMX_ISLAND_DATA)
+#define OMX_ISLAND_CODE (OMX_ISLAND_BASE + 0x28000) /* read and execute: this code, then the stubs */
+#define OMX_ISLAND_CODE_BYTES 0x3800
 #define OMX_GATES (OMX_ISLAND_CODE + OMX_ISLAND_CODE_BYTES) /* ways of rt_sigprocmask: remote/process/mask_gates.h */
 #define OMX_GATE_BYTES 80
 #define OMX_GATES_MOST 16
 #define OMX_GATE_FALLS (OMX_GATES + OMX_GATES_MOST * OMX_GATE_BYTES) /* the same by notification, each */
 #define OMX_GATE_FALL_BYTES 24
-#define OMX_ISLAND_STUBS (OMX_ISLAND_BASE + 0xc000)
+#define OMX_ISLAND_STUBS (OMX_ISLAND_BASE + 0x2c000)
 #define OMX_ISLAND_STUBS_BYTES 0x1000
 #define OMX_ISLAND_ALL_CODE_BYTES (OMX_ISLAND_STUBS + OMX_ISLAND_STUBS_BYTES - OMX_ISLAND_CODE)
-#define OMX_ISLAND_NEWS (OMX_ISLAND_BASE + 0xd000) /* struct omx_news, shared with the worker, read only */
-#define OMX_ISLAND_BYTES 0x51000
+#define OMX_ISLAND_NEWS (OMX_ISLAND_BASE + 0x2d000) /* struct omx_news, shared with the worker, read only */
+#define OMX_ISLAND_BYTES 0x75000
 
 /* A call site is `syscall` (2 bytes) and a comparison of rax (6 bytes) or eax (5); it becomes `mov $door, %ecx; jmp *%rcx`,
  * and a nop if there is room.
@@ -33,19 +36,20 @@
 #define OMX_SITE_TRAP 3 /* bytes of the site behind which such an int3 reports */
 #define OMX_DOORS (OMX_ISLAND_STUBS + 0xc00)
 #define OMX_DOOR_BYTES 5
-#define OMX_STUB_BYTES 72
-#define OMX_SITES 42
-#define OMX_STUB_SAVED 29  /* from here on the guest's stack pointer is in saved_rsp … */
-#define OMX_STUB_CALLED 39 /* … the call into the code is over … */
-#define OMX_STUB_CALL 49   /* … the system call made after all, by notification … */
-#define OMX_STUB_DONE 51   /* … and from here on the island plays no part any more */
+#define OMX_STUB_BYTES 64
+#define OMX_SITES 48
+#define OMX_STUB_TRIED 20 /* it has tried to take the lock, and the carry flag is clear if it has it */
+#define OMX_STUB_CALL 38  /* the system call made after all, by notification */
+#define OMX_STUB_DONE 40  /* the comparison */
 
-/* Offsets in struct omx_island_data that assembler needs. */
+/* Addresses in struct omx_island_data that assembler needs. */
 #define OMX_ISLAND_ON (OMX_ISLAND_DATA + 0)
 #define OMX_ISLAND_SITE (OMX_ISLAND_DATA + 4)
 #define OMX_ISLAND_SAVED_RSP (OMX_ISLAND_DATA + 8)
-#define OMX_ISLAND_FRAME (OMX_ISLAND_DATA + 16)
+#define OMX_ISLAND_LOCK (OMX_ISLAND_DATA + 16)
 #define OMX_ISLAND_RESULT (OMX_ISLAND_DATA + 24)
+#define OMX_ISLAND_OLD_STATE (OMX_ISLAND_DATA + 32)
+#define OMX_ISLAND_NEW_STATE (OMX_ISLAND_DATA + 40)
 
 #define OMX_NAMES 1024
 #define OMX_NAME_LONGEST 116
@@ -53,19 +57,17 @@
 #ifndef __ASSEMBLER__
 #include <stdint.h>
 
-/* What is asked about a name. */
-enum omx_look { OMX_LOOK_READLINK, OMX_LOOK_ACCESS, OMX_LOOK_STAT, OMX_LOOK_OPEN, OMX_LOOKS };
-
-/* Written by the worker while the guest is held, and by the island. */
+/* Private to the process. Only the thread that has the lock uses the island's stack and the fields from `site` to `new_state`. */
 struct omx_island_data {
     uint32_t on; /* the worker's: 0 sends every call by notification */
     uint32_t site; /* index of the site the call came from */
     uint64_t saved_rsp; /* the guest's */
-    uint64_t frame; /* address of its struct omx_island_frame */
+    uint64_t lock;
     int64_t result;
+    uint64_t old_state, new_state; /* of the journal, before and after the call's commit */
     uint64_t gate_mask; /* the signals that every thread blocks, as home knows … */
     uint64_t gates_open; /* … or 0: that isn't so */
-    uint32_t looked_up[OMX_LOOKS]; /* how many questions the names below have answered */
+    uint64_t journal_at, mapped_at; /* offsets in the worker's file: of the process's journal, and of the one that is mapped */
 };
 
 /* What lies at a path of home's that leads through no link. */
@@ -78,6 +80,8 @@ struct omx_name {
     struct omx_facts {
         uint64_t words[18]; /* struct stat; its second is the inode, 0: they aren't known */
     } facts;
+    uint64_t pin; /* 0: the island cannot open it */
+    uint64_t content_at; /* in the worker's file */
 };
 
 /* Shared with all guests of a worker. */
@@ -94,10 +98,16 @@ struct omx_island_frame {
     uint64_t rax, r9, r8, r10, rdx, rsi, rdi, r15, r14, r13, r12, rbp, rbx;
 };
 
-/* At the beginning of the code. */
+/* At the beginning of the code: places in entry.S, in the order of their addresses. */
 struct omx_island_entries {
-    uint64_t common; /* called by the stubs */
-    uint64_t framed; /* from here on `frame` is valid */
+    uint64_t common;    /* stubs jump here with the lock */
+    uint64_t stacked;   /* the guest's stack pointer is in saved_rsp */
+    uint64_t framed;    /* its other registers are in the frame */
+    uint64_t tried;     /* the zero flag says whether the call is committed */
+    uint64_t committed; /* it is */
+    uint64_t answered;  /* it has its result and its registers, and the lock is free */
+    uint64_t missed;    /* the call is not made; the frame is valid */
+    uint64_t released;  /* it has its registers, and the lock is free */
 };
 #endif
 #endif

@@ -15,7 +15,7 @@
 
 /* Where a plan lies if the image leaves room there: below any program, behind the island. The filter lets the runner map
  * files natively, and knows it by where its code is, in the page behind the header. */
-#define OMX_PLAN_PLACE 0x260000ull
+#define OMX_PLAN_PLACE 0x280000ull
 #define OMX_RUNNER_CODE (OMX_PLAN_PLACE + OMX_PLAN_PAGE)
 
 /* Where the stub is linked (meson.build): between the plan and where programs begin, within the same 2 MiB as plan and

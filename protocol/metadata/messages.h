@@ -1,5 +1,8 @@
 // The file cache's messages besides `names` frames (docs/file-cache.md). A `cache` frame holds any number of them.
 #pragma once
+#include <sys/resource.h>
+#include <sys/sysinfo.h>
+
 #include <ratio>
 
 #include "protocol/cluster/codec.h"
@@ -50,6 +53,14 @@ struct InheritedDescriptor {
     OMX_FIELDS(fd, closes_safely, facts)
 };
 
+// What a program asks in order to size its heap.
+struct MemoryFacts {
+    bool is_known = false;
+    rlimit address_space{}, data{}, resident{};
+    std::array<std::byte, sizeof(struct sysinfo)> machine{};
+    OMX_FIELDS(is_known, address_space, data, resident, machine)
+};
+
 // Precedes the image of a new program.
 struct ProgramState {
     HomePid pid;
@@ -58,7 +69,9 @@ struct ProgramState {
     View directory;
     int32_t descriptor_limit = 0;  // The list has all descriptors below this number.
     std::vector<InheritedDescriptor> descriptors;
-    OMX_FIELDS(pid, may_tell, uses_names, has_no_pending_signal, moves, directory, descriptor_limit, descriptors)
+    MemoryFacts memory;
+    OMX_FIELDS(pid, may_tell, uses_names, has_no_pending_signal, moves, directory, descriptor_limit, descriptors,
+               memory)
 };
 
 using FromHome = std::variant<FileContent, Location, ProgramState>;

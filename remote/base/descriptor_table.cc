@@ -36,7 +36,16 @@ std::optional<int> DescriptorTable::lowest_free(int from) const {
     return is_free(fd) ? std::optional(fd) : std::nullopt;
 }
 
+uint64_t DescriptorTable::lowest_free_bits() const {
+    constexpr int kBits = 64;
+    uint64_t bits = known_below_ >= kBits ? ~uint64_t{0} : (uint64_t{1} << known_below_) - 1;
+    for (auto at = used_.lower_bound(0); at != used_.end() && at->first < kBits; ++at)
+        bits &= ~(uint64_t{1} << at->first);
+    return bits;
+}
+
 void DescriptorTable::put(int fd, Descriptor descriptor) {
+    newest_ = fd;
     changes_++;
     used_.insert_or_assign(fd, std::move(descriptor));
 }

@@ -59,8 +59,14 @@ public:
     // No other descriptor refers to its open file.
     bool is_sole(int fd);
     [[nodiscard]] bool is_free(int fd) const { return fd >= 0 && fd < known_below_ && !used_.contains(fd); }
+    // Lower numbers are free unless the table has them.
+    [[nodiscard]] int known_below() const { return known_below_; }
     // The number that home's kernel will give out next, if that is known.
     [[nodiscard]] std::optional<int> lowest_free(int from = 0) const;
+    // A bit for each of the first 64 numbers that is known to be free.
+    [[nodiscard]] uint64_t lowest_free_bits() const;
+    // The number that was put last.
+    [[nodiscard]] int newest() const { return newest_; }
 
     void put(int fd, Descriptor);
     void close(int fd);
@@ -93,7 +99,7 @@ private:
     [[nodiscard]] int first_unused(int from) const;
 
     std::map<int, Descriptor> used_;
-    int known_below_ = 0;  // Lower numbers are free unless they are in `used_`.
+    int known_below_ = 0, newest_ = -1;
     uint64_t changes_ = 0, replacements_ = 0;
     bool may_hold_locks_ = true;
 };

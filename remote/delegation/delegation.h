@@ -1,5 +1,6 @@
 // What the node knows of one delegated descriptor, and what the components that serve calls on it have in common.
 #pragma once
+#include "loader/island/journal.h"
 #include "remote/base/snapshot.h"
 #include "remote/cache/contents.h"
 #include "remote/delegation/descriptor_use.h"
@@ -21,6 +22,14 @@ struct CallOutcome {
 
     static CallOutcome done(int64_t result) { return {Kind::done, result}; }
     static CallOutcome wait() { return {Kind::wait}; }
+};
+
+// What a guest's island may do with a delegated descriptor (docs/island.md#the-journal).
+struct Loan {
+    uint32_t may = 0;
+    int64_t offset = 0, size = 0;
+    uint64_t credit = 0;
+    uint64_t source = 0;  // While this stays the same, so does the data at each offset.
 };
 
 struct DirectFile;

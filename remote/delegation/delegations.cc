@@ -52,7 +52,8 @@ Delegations::Delegations(const WorkerSetup& setup, Loop& loop, Link& link, Guest
       hooks_(std::move(hooks)),
       outbox_(loop, [&link] { link.send_leader(); }),
       pipes_(loop, guests, outbox_,
-             {std::bind_front(&Delegations::answer, this), std::bind_front(&Delegations::forward, this)}),
+             {std::bind_front(&Delegations::answer, this), std::bind_front(&Delegations::forward, this),
+              hooks_.end_loans}),
       direct_(setup.exports.get(), outbox_) {
     link.lead_each_by(FrameType::delegation, [this] { return outbox_.take(); });
 }
@@ -112,17 +113,21 @@ CallOutcome Delegations::attempt(Delegation& held, Thread& t, const GuestCall& c
     return transfer->writes ? writer_.write(held, t, *transfer) : reader_.read(held, t, *transfer);
 }
 
-void Delegations::answer(Thread& t, const GuestCall& call, int64_t result) {
-    auto& p = *t.process;
-    OMX_DEBUG("{}: {} = {}, delegated", t.tid.value, call_name(call.nr), result);
+void Delegations::note_served(Process& p, const GuestCall& call, int64_t result) {
     auto& history = tables_[p.pid].descriptors[descriptor_of(call)];
     history.asks = Backoff(1);
     if (DescriptorUse::of(call.nr, call.args).kind == Use::reads) history.served_bytes += static_cast<uint64_t>(result);
     if (call.nr == SYS_pread64) history.next_offset = call.args[3] + call.args[2];
     p.knows = guests_.moments().advance();
+}
+
+void Delegations::answer(Thread& t, const GuestCall& call, int64_t result) {
+    OMX_DEBUG("{}: {} = {}, delegated", t.tid.value, call_name(call.nr), result);
+    note_served(*t.process, call, result);
     one_way_.count_lookups(call.nr);
     t.made_again = {};
-    p.listener->answer(call.notification, result);
+    hooks_.before_answer(t, call);
+    t.process->listener->answer(call.notification, result);
 }
 
 void Delegations::forward(const ParkedCall& parked) {
@@ -150,6 +155,36 @@ void Delegations::retry_all() {
     for (const auto& [id, held] : delegations_)
         if (!held.parked.empty()) ids.push_back(id);
     for (auto id : ids) retry(id);
+}
+
+// ---- loans to the island ----
+
+Loan Delegations::lend(Process& p, int fd, uint64_t credit) {
+    if (!may_delegate_to(p)) return {};
+    const auto* held = find(p.pid, fd);
+    if (!held) return pipes_.has(p.pid, fd) ? pipes_.lend(p.pid, fd) : Loan();
+    if (held->direct || !held->parked.empty()) return {};
+    return held->terms.writes ? writer_.lend(*held, credit) : reader_.lend(*held);
+}
+
+std::vector<View> Delegations::peek(HomePid pid, int fd, uint32_t bytes) {
+    auto* held = find(pid, fd);
+    return held ? reader_.peek(*held, bytes) : std::vector{pipes_.peek(pid, fd, bytes)};
+}
+
+bool Delegations::replay(Thread& t, const omx_record& record, View written) {
+    auto& p = *t.process;
+    if (!written.empty()) keep_order(p);
+    note_served(p, {.nr = record.nr, .args = {static_cast<uint64_t>(record.fd)}}, record.amount);
+    auto* held = find(p.pid, record.fd);
+    if (!held) return pipes_.has(p.pid, record.fd) && pipes_.replay(p.pid, record, written);
+    if (held->direct || held->terms.writes == written.empty() || record.place < 0 || record.place > INT64_MAX / 2)
+        return false;
+    if (!written.empty())
+        writer_.enqueue(*held, t.tid, record.nr == SYS_pwrite64 ? std::optional(record.place) : std::nullopt, written);
+    else if (held->has_offset())
+        reader_.move_offset(*held, record.place - held->terms.offset);
+    return true;
 }
 
 // ---- exported files ----
@@ -229,6 +264,7 @@ SharedFd Delegations::file_to_map(const Process& p, int fd, const FileKey& key) 
 // ---- returning ----
 
 void Delegations::give_back(Id id) {
+    if (const auto* held = find(id)) hooks_.end_loans(held->pid);
     auto entry = delegations_.extract(id);
     if (!entry) return;
     if (auto bytes = entry.mapped().direct_bytes) outbox_.add(DirectBytes{id, bytes});
@@ -257,6 +293,7 @@ void Delegations::before_call(Process& p, uint32_t nr, const CallArgs& args) {
 }
 
 void Delegations::release(Process& p) {
+    hooks_.end_loans(p.pid);
     p.descriptors->let_all_escape();
     give_back_all(p);
 }
@@ -353,6 +390,7 @@ bool Delegations::accept(const Grant& grant) {
     if (!t || !t->call.awaits(grant.call) || !may_delegate_to(*t->process) || !is_sound(grant) || find(grant.id))
         return false;
     auto& p = *t->process;
+    hooks_.end_loans(p.pid);
     auto& table = tables_[p.pid];
     CallsInFlight crossing;
     crossing.add(guests_, p, grant.fd, t);
@@ -383,6 +421,7 @@ bool Delegations::accept(const Grant& grant) {
     // A write that is still on its way home must not be missing from a read here.
     for (auto& [id, other] : delegations_) {
         if (other.file() != held.file() || held.direct) continue;
+        hooks_.end_loans(other.pid);
         if (other.terms.writes) held.stop_reading();
         if (held.terms.writes) other.stop_reading();
     }
@@ -411,6 +450,7 @@ void Delegations::take(const Recall& recall) {
 void Delegations::take(const PipeOffer& offer) {
     bool is_possible = true;
     for (const auto& end : offer.ends) {
+        hooks_.end_loans(end.pid);
         auto* p = guests_.process(end.pid);
         is_possible &= p && may_delegate_to(*p) && tables_[end.pid].changed.time_since_epoch().count() < offer.asked;
     }

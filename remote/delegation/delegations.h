@@ -21,6 +21,8 @@ public:
         std::function<void(Thread&, const GuestCall&)> forward;
         std::function<void(Process&)> tell_stores;  // Those to shared mappings, which must precede a write.
         std::function<void(Thread&, const GuestCall&)> restart;
+        std::function<void(Thread&, const GuestCall&)> before_answer;
+        std::function<void(HomePid)> end_loans;  // Has the calls of its island replayed.
     };
     Delegations(const WorkerSetup&, Loop&, Link&, Guests&, OneWayCalls&, Hooks);
 
@@ -40,6 +42,16 @@ public:
     [[nodiscard]] const FileKey* mapped_file(FileId id) const { return direct_.mapped_file(id); }
     // Sees every frame from home. False if a `delegation` frame is malformed.
     bool on_frame(const Frame&);
+
+    // What the guest's island may do with the descriptor until end_loans(). A file gets at most that credit.
+    Loan lend(Process&, int fd, uint64_t credit);
+    // The next bytes of a descriptor that has just been lent for reading, as far as they are here.
+    std::vector<View> peek(HomePid, int fd, uint32_t bytes);
+    void end_loans(HomePid pid) { writer_.end_loans(pid), pipes_.end_loans(pid); }
+    // Repeats a call that the island has answered. False if it could not have made it.
+    bool replay(Thread&, const omx_record&, View written);
+    // Sends replayed writes, and answers the calls that have waited for them.
+    void after_replay() { outbox_.send_soon(), pipes_.wake(); }
 
 private:
     using Clock = std::chrono::steady_clock;
@@ -69,6 +81,7 @@ private:
     CallOutcome attempt(Delegation&, Thread&, const GuestCall&);
     void keep_order(Process&);
     void answer(Thread&, const GuestCall&, int64_t result);
+    void note_served(Process&, const GuestCall&, int64_t result);
     void forward(const ParkedCall&);
     void retry(delegation::Id);
     void retry_all();

@@ -13,14 +13,29 @@ void FileReader::move_offset(Delegation& file, int64_t distance) {
     outbox_.add_seek(file.id, distance);
 }
 
+void FileReader::fetch(Delegation& file, ReadBuffer::Range range) {
+    auto wanted = file.buffer.request(range);
+    for (auto piece : wanted) outbox_.add(delegation::Fetch{file.id, piece.offset, piece.bytes});
+    if (!wanted.empty()) outbox_.send_now();
+}
+
+Loan FileReader::lend(const Delegation& file) {
+    if (!file.terms.is_guarded || !file.has_offset() || !is_current(file)) return {};
+    return {.may = OMX_MAY_READ | OMX_MAY_SEEK,
+            .offset = file.terms.offset,
+            .size = file.buffer.file_bytes(),
+            .source = file.id};
+}
+
+std::vector<View> FileReader::peek(Delegation& file, uint32_t bytes) {
+    fetch(file, {file.terms.offset, bytes});
+    return file.buffer.find_front({file.terms.offset, bytes});
+}
+
 CallOutcome FileReader::read(Delegation& file, GuestThread& thread, const GuestTransfer& transfer) {
     ReadBuffer::Range range{transfer.offset.value_or(file.terms.offset), transfer.bytes};
     if (!file.terms.reads || range.offset < 0) return {};
-    if (file.terms.is_guarded) {
-        auto wanted = file.buffer.request(range);
-        for (auto piece : wanted) outbox_.add(delegation::Fetch{file.id, piece.offset, piece.bytes});
-        if (!wanted.empty()) outbox_.send_now();
-    }
+    if (file.terms.is_guarded) fetch(file, range);
     auto pieces = is_current(file) ? file.buffer.find(range) : std::nullopt;
     if (!pieces) return file.terms.is_guarded ? CallOutcome::wait() : CallOutcome();
     if (!transfer.scatter(thread, *pieces)) return {};

@@ -10,10 +10,14 @@ public:
 
     CallOutcome read(Delegation&, GuestThread&, const GuestTransfer&);
     CallOutcome seek(Delegation&, int64_t distance, uint64_t whence);
+    Loan lend(const Delegation&);
+    // What is here of the next bytes. It fetches ahead as a read of them would.
+    std::vector<View> peek(Delegation&, uint32_t bytes);
+    void move_offset(Delegation&, int64_t distance);
 
 private:
     bool is_current(const Delegation&);
-    void move_offset(Delegation&, int64_t distance);
+    void fetch(Delegation&, ReadBuffer::Range);
 
     DelegationOutbox& outbox_;
     Freshness& freshness_;

@@ -1,5 +1,7 @@
 #include "remote/delegation/local_pipes.h"
 
+#include <sys/syscall.h>
+
 namespace omx {
 
 using namespace delegation;
@@ -11,6 +13,16 @@ constexpr uint64_t kMaxBytesInTransition = kReservedPipeBytes / 4;
 constexpr std::chrono::milliseconds kIdle{250};
 
 }  // namespace
+
+void LocalPipes::Pipe::append(View data) {
+    if (consumed >= unread().size())
+        buffer.erase(buffer.begin(), buffer.begin() + static_cast<ptrdiff_t>(std::exchange(consumed, 0)));
+    buffer.insert(buffer.end(), data.begin(), data.end());
+}
+
+bool LocalPipes::Pipe::has_room(uint64_t bytes) const {
+    return unread().size() < offer.capacity && unread().size() + lent + bytes <= kReservedPipeBytes;
+}
 
 CallsInFlight LocalPipes::calls_at_home(const PipeOffer& offer) {
     CallsInFlight calls;
@@ -38,21 +50,15 @@ CallOutcome LocalPipes::attempt(Pipe& pipe, GuestThread& thread, const GuestCall
         if (pipe.phase != Phase::local || unread.empty()) return CallOutcome::wait();
         auto piece = unread.first(std::min<size_t>(unread.size(), transfer->bytes));
         if (!transfer->scatter(thread, {&piece, 1})) return {};
-        pipe.consumed += piece.size();
-        pipe.was_read = true;
+        pipe.take(piece.size());
         return CallOutcome::done(std::ssize(piece));
     }
     if (pipe.phase == Phase::draining && transfer->bytes > kMaxBytesInTransition) return {};
-    bool has_room = pipe.phase == Phase::local
-                        ? unread.size() < pipe.offer.capacity && unread.size() + transfer->bytes <= kReservedPipeBytes
-                        : pipe.phase == Phase::draining && unread.empty();
+    bool has_room =
+        pipe.phase == Phase::local ? pipe.has_room(transfer->bytes) : pipe.phase == Phase::draining && unread.empty();
     if (!has_room) return CallOutcome::wait();
     if (!transfer->gather(thread, data_)) return {};
-    if (pipe.consumed >= unread.size()) {
-        pipe.buffer.erase(pipe.buffer.begin(), pipe.buffer.end() - std::ssize(unread));
-        pipe.consumed = 0;
-    }
-    pipe.buffer.insert(pipe.buffer.end(), data_.begin(), data_.end());
+    pipe.append(data_);
     return CallOutcome::done(transfer->bytes);
 }
 
@@ -124,6 +130,8 @@ void LocalPipes::on_data(const PipeData& taken) {
 }
 
 void LocalPipes::give_back(Id id) {
+    if (auto found = pipes_.find(id); found != pipes_.end())
+        for (const auto& end : found->second.offer.ends) hooks_.end_loans(end.pid);
     auto entry = pipes_.extract(id);
     if (!entry) return;
     const auto& pipe = entry.mapped();
@@ -150,6 +158,56 @@ std::vector<ParkedCall> LocalPipes::take_parked(HomePid pid) {
             return is_meant;
         });
     return taken;
+}
+
+Loan LocalPipes::lend(HomePid pid, int fd) {
+    auto& end = ends_.at({pid, fd});
+    auto& pipe = pipes_.at(end.id);
+    auto is_rival = [&](const ParkedCall& parked) {
+        return (DescriptorUse::of(parked.call.nr, parked.call.args).kind == DescriptorUse::Kind::writes) == end.writes;
+    };
+    if (pipe.phase != Phase::local || std::ranges::any_of(pipe.parked, is_rival)) return {};
+    if (!end.writes) {
+        if (std::ranges::count(pipe.offer.ends, false, &PipeEnd::writes) != 1) return {};
+        return {.may = OMX_MAY_READ | OMX_IS_STREAM,
+                .offset = pipe.total_read,
+                .size = pipe.total_read + std::ssize(pipe.unread()),
+                .source = ~end.id};
+    }
+    if (!pipe.has_room(OMX_WRITTEN_BYTES)) return {};
+    end.has_credit = true;
+    pipe.lent += OMX_WRITTEN_BYTES;
+    return {.may = OMX_MAY_WRITE | OMX_IS_STREAM, .credit = OMX_WRITTEN_BYTES};
+}
+
+View LocalPipes::peek(HomePid pid, int fd, uint32_t bytes) const {
+    auto unread = pipes_.at(ends_.at({pid, fd}).id).unread();
+    return unread.first(std::min<size_t>(unread.size(), bytes));
+}
+
+void LocalPipes::end_loans(HomePid pid) {
+    for (auto at = ends_.lower_bound({pid, 0}); at != ends_.end() && at->first.first == pid; ++at) {
+        auto& end = at->second;
+        if (!std::exchange(end.has_credit, false)) continue;
+        pipes_.at(end.id).lent -= OMX_WRITTEN_BYTES;
+        stirred_.insert(end.id);
+    }
+}
+
+bool LocalPipes::replay(HomePid pid, const omx_record& record, View written) {
+    const auto& end = ends_.at({pid, record.fd});
+    auto& pipe = pipes_.at(end.id);
+    auto unread = pipe.unread().size();
+    if (pipe.phase != Phase::local || record.nr != (end.writes ? SYS_write : SYS_read)) return false;
+    if (end.writes ? unread + written.size() > kReservedPipeBytes : record.amount > unread) return false;
+    end.writes ? pipe.append(written) : pipe.take(record.amount);
+    stirred_.insert(end.id);
+    return true;
+}
+
+void LocalPipes::wake() {
+    for (auto id : std::exchange(stirred_, {}))
+        if (auto found = pipes_.find(id); found != pipes_.end()) advance(found->second);
 }
 
 // Data that no guest reads may be meant for a reader that home could not see.

@@ -34,6 +34,7 @@ void DelegationOutbox::settle_offset(Id id) {
 void DelegationOutbox::send_soon() {
     constexpr std::chrono::milliseconds kDelay{1};
     constexpr size_t kEnoughBytes = 60 << 10;
+    if (body_.empty()) return;
     auto now = std::chrono::steady_clock::now();
     bool was_idle = std::exchange(busy_until_, now + kDelay) < now;
     if (was_idle || body_.size() >= kEnoughBytes || (!delay_.is_set() && !delay_.ring_in(kDelay))) send_now();

@@ -25,15 +25,23 @@ ReadBuffer::Pieces::const_iterator ReadBuffer::piece_at(int64_t offset) const {
     return offset < piece->first + piece->second.bytes ? piece : pieces_.end();
 }
 
-std::optional<std::vector<View>> ReadBuffer::find(Range range) const {
+std::vector<View> ReadBuffer::find_front(Range range) const {
     std::vector<View> parts;
     for (int64_t at = range.offset, end = std::min(at + range.bytes, file_bytes_); at < end;
          at += std::ssize(parts.back())) {
         auto piece = piece_at(at);
-        if (piece == pieces_.end() || piece->second.data.empty()) return std::nullopt;
+        if (piece == pieces_.end() || piece->second.data.empty()) break;
         auto rest = View(piece->second.data).subspan(static_cast<size_t>(at - piece->first));
         parts.push_back(rest.first(std::min(rest.size(), static_cast<size_t>(end - at))));
     }
+    return parts;
+}
+
+std::optional<std::vector<View>> ReadBuffer::find(Range range) const {
+    auto parts = find_front(range);
+    int64_t end = range.offset;
+    for (auto part : parts) end += std::ssize(part);
+    if (end < std::min(range.offset + range.bytes, file_bytes_)) return std::nullopt;
     return parts;
 }
 

@@ -22,6 +22,8 @@ public:
     [[nodiscard]] int64_t held_bytes() const { return held_bytes_; }
     // All that a read of this range gives, or nothing if a part is missing.
     [[nodiscard]] std::optional<std::vector<View>> find(Range) const;
+    // As much of its beginning as is here.
+    [[nodiscard]] std::vector<View> find_front(Range) const;
     // What to fetch for this read and, if the reader is sequential, for its next ones. It counts as requested.
     std::vector<Range> request(Range);
     // False if no such piece was requested.

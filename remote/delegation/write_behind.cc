@@ -21,21 +21,21 @@ bool keeps_id(uint64_t argument, uint32_t id) {
 uint64_t space_for(const Delegation& file, int64_t offset, uint64_t bytes) {
     return file.write_end == offset ? bytes : bytes + 2 * kBlockBytes;
 }
+static_assert(OMX_SCATTER_COST == 2 * kBlockBytes);
 
 }  // namespace
 
 bool WriteBehind::fits_window(uint64_t space) {
     for (; !batches_.empty() && freshness_.is_answered(batches_.front().renewal); batches_.pop_front())
         unconfirmed_ -= batches_.front().space;
-    return unconfirmed_ + space <= kWindowBytes;
+    return unconfirmed_ + lent_ + space <= kWindowBytes;
 }
 
 // Its message must be in the outbox already.
 void WriteBehind::take_from_window(uint64_t space) {
     unconfirmed_ += space;
     unbatched_ += space;
-    if (unbatched_ < kWindowBytes / 8) return outbox_.send_soon();
-    batches_.push_back({freshness_.renew(), std::exchange(unbatched_, 0)});
+    if (unbatched_ >= kWindowBytes / 8) batches_.push_back({freshness_.renew(), std::exchange(unbatched_, 0)});
 }
 
 bool WriteBehind::may_write(const Delegation& target) {
@@ -44,28 +44,48 @@ bool WriteBehind::may_write(const Delegation& target) {
 
 CallOutcome WriteBehind::write(Delegation& file, GuestThread& thread, const GuestTransfer& transfer) {
     if (!may_write(file)) return {};
-    if (file.terms.kind == Kind::stream) return write_to_stream(file, thread, transfer);
+    bool is_stream = file.terms.kind == Kind::stream;
     int64_t offset = transfer.offset.value_or(file.terms.offset);
-    auto space = space_for(file, offset, transfer.bytes);
-    if (!fits_window(space) || offset > kMaxWriteOffset || !transfer.gather(thread, data_)) return {};
-    outbox_.add_write({file.id, transfer.offset.value_or(kAtFileOffset), data_});
-    take_from_window(space);
-    file.write_end = offset < 0 ? offset : offset + std::ssize(data_);
-    if (file.terms.appends) offset = file.terms.offset = -1;
-    if (file.has_offset() && !transfer.offset) file.terms.offset += transfer.bytes;
-    // Home cannot tell this write from another process's by the file's times, so its guard ends here.
-    if (file.terms.reads && (file.terms.is_guarded || offset < 0 || !file.buffer.patch(offset, data_)))
-        file.stop_reading();
+    bool fits = is_stream ? !transfer.offset && file.sent + transfer.bytes <= file.limit
+                          : offset <= kMaxWriteOffset && fits_window(space_for(file, offset, transfer.bytes));
+    if (!fits || !transfer.gather(thread, data_)) return {};
+    // A reader may be waiting for this very write, so it is held back only until the previous one has been confirmed.
+    bool is_urgent = is_stream && file.sent == file.written;
+    enqueue(file, thread.tid, transfer.offset, data_);
+    is_urgent ? outbox_.send_now() : outbox_.send_soon();
     return CallOutcome::done(transfer.bytes);
 }
 
-// A reader may be waiting for this very write, so it is held back only until the previous one has been confirmed.
-CallOutcome WriteBehind::write_to_stream(Delegation& stream, GuestThread& thread, const GuestTransfer& transfer) {
-    if (transfer.offset || stream.sent + transfer.bytes > stream.limit || !transfer.gather(thread, data_)) return {};
-    outbox_.add(StreamWrite{stream.id, thread.tid, data_});
-    stream.sent == stream.written ? outbox_.send_now() : outbox_.send_soon();
-    stream.sent += transfer.bytes;
-    return CallOutcome::done(transfer.bytes);
+void WriteBehind::enqueue(Delegation& file, HomeTid tid, std::optional<int64_t> position, View data) {
+    if (file.terms.kind == Kind::stream) {
+        outbox_.add(StreamWrite{file.id, tid, data});
+        file.sent += data.size();
+        return;
+    }
+    int64_t offset = position.value_or(file.terms.offset);
+    outbox_.add_write({file.id, position.value_or(kAtFileOffset), data});
+    take_from_window(space_for(file, offset, data.size()));
+    file.write_end = offset < 0 ? offset : offset + std::ssize(data);
+    if (file.terms.appends) offset = file.terms.offset = -1;
+    if (file.has_offset() && !position) file.terms.offset += std::ssize(data);
+    // Home cannot tell this write from another process's by the file's times, so its guard ends here.
+    if (file.terms.reads && (file.terms.is_guarded || offset < 0 || !file.buffer.patch(offset, data)))
+        file.stop_reading();
+}
+
+Loan WriteBehind::lend(const Delegation& file, uint64_t bytes) {
+    if (!may_write(file)) return {};
+    if (file.terms.kind == Kind::stream)
+        return {.may = OMX_MAY_WRITE | OMX_IS_STREAM, .credit = file.limit - std::min(file.limit, file.sent)};
+    // Half of the window is left for the writes that the worker answers.
+    if (file.terms.offset > kMaxWriteOffset / 2 || lent_ + bytes > kWindowBytes / 2 || !fits_window(bytes)) return {};
+    loans_[file.pid] += bytes;
+    lent_ += bytes;
+    return {.may = OMX_MAY_WRITE, .credit = bytes};
+}
+
+void WriteBehind::end_loans(HomePid pid) {
+    if (auto loan = loans_.extract(pid)) lent_ -= loan.mapped();
 }
 
 void WriteBehind::on_credit(Delegation& stream, const Credit& credit) {
@@ -89,6 +109,7 @@ CallOutcome WriteBehind::set_attributes(Delegation& file, GuestThread& thread, c
     }
     outbox_.add(change);
     take_from_window(sizeof change);
+    outbox_.send_soon();
     return CallOutcome::done(0);
 }
 

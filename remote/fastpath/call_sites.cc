@@ -52,12 +52,10 @@ Bytes site_stub(unsigned index, GuestAddr site, View original) {
     Assembler a(stub_address(index).value);
     a.bytes({0x83, 0x3c, 0x25}).address(OMX_ISLAND_ON).bytes({0});                        // cmpl $0, on
     a.bytes({0x74, OMX_STUB_CALL - 10});                                                // je   call
-    a.bytes({0x48, 0x89, 0x24, 0x25}).address(OMX_ISLAND_SAVED_RSP);                      // mov  %rsp, saved_rsp
+    a.bytes({0xf0, 0x0f, 0xba, 0x2c, 0x25}).address(OMX_ISLAND_LOCK).bytes({0});          // lock btsl $0, lock
+    a.must_be_at(OMX_STUB_TRIED).bytes({0x72, OMX_STUB_CALL - OMX_STUB_TRIED - 2});     // jc   call
     a.bytes({0xc7, 0x04, 0x25}).address(OMX_ISLAND_SITE).word(index);                     // movl $index, site
-    a.must_be_at(OMX_STUB_SAVED).bytes({0xbc}).address(OMX_ISLAND_STACK_TOP);           // mov  $top, %esp
-    a.bytes({0xe8}).distance(entries.common);                                           // call common
-    a.must_be_at(OMX_STUB_CALLED).bytes({0x48, 0x8b, 0x24, 0x25}).address(OMX_ISLAND_SAVED_RSP);
-    a.bytes({0x72, OMX_STUB_DONE - OMX_STUB_CALL});                                     // jc   done
+    a.bytes({0xe9}).distance(entries.common);                                           // jmp  common
     a.must_be_at(OMX_STUB_CALL).bytes({0x0f, 0x05});                                    // call: syscall
     a.must_be_at(OMX_STUB_DONE).raw(original.subspan(2));                               // done: cmp
     if (original.size() < OMX_SITE_BYTES) a.bytes({0x90});                              // nop

@@ -1,8 +1,7 @@
-// Rewrites guests' call sites and takes guests out of their islands (docs/island.md). It owns the island's code and the
+// Decides when a guest's call site is rewritten (docs/island.md). It owns the island's code and the
 // pages that all islands read. It may call the services and the other core components.
 #pragma once
 #include "remote/process/guest.h"
-#include "remote/process/island_state.h"
 
 namespace omx {
 
@@ -23,8 +22,7 @@ public:
 
     void join(GuestRegistry&);
     Status prepare();
-    void close_island(Process&);
-    bool tell_island(Process&);
+    // The thread is about to get the answer to a call that its island could have made.
     void heat_site(Thread&);
     void on_stop(Thread&);
     void on_ping(const Frame&);
@@ -45,8 +43,5 @@ private:
     UniqueFd island_code_, island_news_;  // Every guest maps these.
     omx_news* news_ = nullptr;            // The worker's mapping of island_news_.
 };
-
-void leave_island(GuestThread&);
-bool island_holds_back(GuestThread&, int signal, const siginfo_t&, user_regs_struct&);
 
 }  // namespace omx

@@ -129,7 +129,7 @@ std::optional<int64_t> DescriptorCalls::close(Thread& t, const GuestCall& call) 
     else
         tell(t, call, 0);
     // A mapping pins its content anyway, and the loader's next library gets the same number.
-    if (!table.find(fd)->is_installed) release_installed(t, call);
+    if (call.notification && !table.find(fd)->is_installed) release_installed(t, call);
     table.close(fd);
     if (others_change_table(t)) table.doubt_from(fd);
     return 0;

@@ -22,6 +22,8 @@ public:
     void join(GuestRegistry&);
     // The call's result, unless home has to make it.
     std::optional<int64_t> serve(Thread&, const GuestCall&);
+    // The table must have its open file.
+    std::optional<int64_t> close(Thread&, const GuestCall&);
     // The number for a descriptor that the node may make without waiting for home.
     std::optional<int> next_number(Thread&, int from = 0);
     void before_forwarding(Thread&, uint32_t nr, const CallArgs&);
@@ -34,7 +36,6 @@ private:
         DescriptorTable::Ticket ticket;
         bool is_alone = false, is_unreplaced = false;  // By the calls of other threads when it left.
     };
-    std::optional<int64_t> close(Thread&, const GuestCall&);
     std::optional<int64_t> duplicate(Thread&, const GuestCall&, std::optional<int> target, bool closes_on_exec);
     std::optional<int64_t> replace(Thread&, const GuestCall&);
     std::optional<int64_t> control(Thread&, const GuestCall&);

@@ -52,6 +52,11 @@ CallOutcome FileCalls::open(Thread& t, const GuestCall& call, PinId pin) {
     if ((flags & O_DIRECTORY) && !cached->is_directory()) return CallOutcome::done(-ENOTDIR);
     auto fd = descriptors_.next_number(t);
     if (!fd) return {};
+    add_open_file(t, std::move(cached), *fd, flags);
+    return CallOutcome::done(*fd);
+}
+
+void FileCalls::add_open_file(Thread& t, CachedFiles::File cached, int fd, int flags) {
     auto file = std::make_shared<OpenFile>();
     file->type = cached->facts.st_mode & S_IFMT;
     file->closes_safely = file->is_plain = file->is_confined = file->is_pinned = true;
@@ -61,11 +66,10 @@ CallOutcome FileCalls::open(Thread& t, const GuestCall& call, PinId pin) {
     file->cached = std::move(cached);
     one_way_.tell_later({.tid = t.tid,
                          .nr = SYS_openat,
-                         .args = {pin, 0, static_cast<uint64_t>(flags), 0, 0, static_cast<uint64_t>(*fd)},
+                         .args = {file->cached->pin, 0, static_cast<uint64_t>(flags), 0, 0, static_cast<uint64_t>(fd)},
                          .subject = file->serial});
     t.told++;
-    t.process->descriptors->put(*fd, {.file = std::move(file), .closes_on_exec = (flags & O_CLOEXEC) != 0});
-    return CallOutcome::done(*fd);
+    t.process->descriptors->put(fd, {.file = std::move(file), .closes_on_exec = (flags & O_CLOEXEC) != 0});
 }
 
 CallOutcome FileCalls::give_facts(Thread& t, const OpenFile& file, uint64_t to) {
@@ -214,7 +218,7 @@ bool FileCalls::maps(Thread& t, const GuestCall& call) {
 CallOutcome FileCalls::attempt(Thread& t, const GuestCall& call) {
     t.process->memory.through(t.tid);
     auto looked = metadata_.look_up(t, call.nr, call.args);
-    if (looked.result) return metadata_.let_island_look(t), CallOutcome::done(*looked.result);
+    if (looked.result) return CallOutcome::done(*looked.result);
     if (!has_own_table(*t.process)) return {};
     return is_opening(call.nr) ? open(t, call, looked.pin) : on_descriptor(t, call);
 }
@@ -232,8 +236,24 @@ bool FileCalls::serves(Thread& t, const GuestCall& call) {
     OMX_DEBUG("{}: {} = {}, cached", t.tid.value, call_name(call.nr), outcome.result);
     one_way_.count_lookups(call.nr);
     t.made_again = {};
-    if (t.site_to_rewrite) interrupt(t);  // Its site is rewritten at that stop.
+    hooks_.before_answer(t, call);
     p.listener->answer(call.notification, outcome.result);
+    return true;
+}
+
+bool FileCalls::replay(Thread& t, const omx_record& record) {
+    auto& table = *t.process->descriptors;
+    if (record.nr == SYS_openat) {
+        auto cached = files_.find(static_cast<PinId>(record.place));
+        if (!cached || table.lowest_free() != record.fd) return false;
+        return add_open_file(t, std::move(cached), record.fd, static_cast<int>(record.amount)), true;
+    }
+    auto* file = table.file(record.fd);
+    GuestCall call{.nr = record.nr, .args = {static_cast<uint64_t>(record.fd)}};
+    if (!file || !file->cached || !file->offset || record.place < 0) return false;
+    if (record.nr == SYS_close) return descriptors_.close(t, call).has_value();
+    if (std::exchange(file->offset, record.place) != record.place) tell_offset(t, call, *file, record.place);
+    if (record.nr != SYS_lseek) files_.note_use(*file->cached);
     return true;
 }
 
@@ -264,6 +284,7 @@ void FileCalls::describe(Thread& t, const GuestCall& call, OpenFile& file, const
 bool FileCalls::on_reply(Thread& t, const GuestCall& call, const Reply& reply) {
     auto& p = *t.process;
     auto* made = descriptors_.on_reply(t, call, reply.head);
+    p.may_tell |= reply.head.may_tell;
     if (reply.head.restart || reply.head.result < 0) return true;
     // A program may look for holes before it reads.
     if (call.nr == SYS_lseek && !call.both && p.threads.size() == 1 && p.descriptors->is_sole(descriptor_in(call))) {
@@ -275,7 +296,6 @@ bool FileCalls::on_reply(Thread& t, const GuestCall& call, const Reply& reply) {
     cache::Opened opened;
     codec::get(in, opened);
     if (!in.finished() || opened.facts.st_size < 0) return false;
-    p.may_tell = true;
     if (made) describe(t, call, *made, opened);
     return true;
 }

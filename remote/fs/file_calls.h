@@ -1,6 +1,7 @@
 // Answers opens, and calls on open files, from the node's file cache (docs/file-cache.md). It owns the calls that wait
 // for a content. It calls higher layers only through its hooks.
 #pragma once
+#include "loader/island/journal.h"
 #include "remote/delegation/delegation.h"
 #include "remote/fs/cached_files.h"
 
@@ -18,6 +19,7 @@ public:
     struct Hooks {
         std::function<void(Thread&, const GuestCall&)> restart;
         std::function<void(Process&)> tell_stores;  // Those to shared mappings, which must precede a close.
+        std::function<void(Thread&, const GuestCall&)> before_answer;
     };
 
     FileCalls(Guests& guests, Contents& contents, OneWayCalls& one_way, CachedFiles& files, MetadataCache& metadata,
@@ -36,6 +38,8 @@ public:
     // False if the reply's attachment is malformed.
     bool on_reply(Thread&, const GuestCall&, const Reply&);
     void on_content(const cache::FileContent&);
+    // Repeats a call on a pinned file that the guest's island has answered. False if the record makes no sense.
+    bool replay(Thread&, const omx_record&);
 
 private:
     struct Waiting {
@@ -44,6 +48,7 @@ private:
     };
     CallOutcome attempt(Thread&, const GuestCall&);
     CallOutcome open(Thread&, const GuestCall&, PinId);
+    void add_open_file(Thread&, CachedFiles::File, int fd, int flags);
     CallOutcome on_descriptor(Thread&, const GuestCall&);
     CallOutcome give_facts(Thread&, const OpenFile&, uint64_t to);
     CallOutcome read(Thread&, const GuestCall&, OpenFile&);

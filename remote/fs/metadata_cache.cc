@@ -7,8 +7,6 @@
 
 #include "remote/fs/cached_files.h"
 #include "remote/process/guest_registry.h"
-#include "remote/process/island_state.h"
-#include "remote/session/one_way_calls.h"
 
 namespace omx {
 
@@ -30,12 +28,14 @@ std::string path_at(GuestMemory& memory, uint64_t at) {
 }  // namespace
 
 void MetadataCache::on_names(const NamesFrame& frame) {
+    before_names_(frame.moves != moves_);
     guests_.moments().note_names();
     if (frame.afresh) names_.clear(), board_.clear();
     for (auto& told : frame.told) {
         board_.take_back(told);
         names_.tell(told);
     }
+    board_.take_back_pins(frame.retiring);
     files_.on_names(frame);
     if (std::exchange(moves_, frame.moves) == frame.moves) return;
     for (auto& [pid, p] : guests_.processes())
@@ -84,6 +84,8 @@ MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallA
     uint16_t error = found.kind != NameKind::nothing ? 0 : found.through_file ? ENOTDIR : ENOENT;
     auto pinned = files_.find(found.pin);
     bool facts_may_change = found.pin && (!pinned || pinned->traits.is_stamped_by_reads);
+    if (const auto& from = *p.names_from; !path.starts_with('/') && question->directory < 0 && !from.empty())
+        path = (from == "/" ? from : from + "/") + path;
     if (!found.through_link && found.kind != NameKind::link) board_.put(path, error, facts_may_change ? nullptr : found.facts);
     if (error) return {-int64_t{error}};
     switch (question->wants) {
@@ -97,35 +99,6 @@ MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallA
     if (found.kind != NameKind::link) return {-EINVAL};
     auto text = std::as_bytes(std::span(found.target)).first(std::min<uint64_t>(found.target.size(), question->room));
     return given(question->to, text, text.size());
-}
-
-// Who asks again and again finds it by itself from now on: that we are asked takes ten times as long as to look.
-void MetadataCache::let_island_look(Thread& t) {
-    auto& p = *t.process;
-    if (!board_.is_shown() || !p.island.is_mapped || !p.alone || p.threads.size() != 1 || p.homing || t.mask_changes.has_unblocked()) return;
-    hooks_.heat_site(t);
-    if (p.island.looks_up || (!t.site_to_rewrite && !is_on_island(t.call_site))) return;
-    p.island.looks_up = true;
-    if (!hooks_.tell_island(p)) p.island.looks_up = false;
-}
-
-// It may be elsewhere, or somebody else, from now on; or what lies around it is.
-void MetadataCache::names_change_for(Process& p) {
-    p.names_from.reset();
-    if (std::exchange(p.island.looks_up, false)) hooks_.tell_island(p);
-}
-
-// What it has found by itself, for the statistics.
-void MetadataCache::count_looks(Process& p) {
-    constexpr std::array<uint32_t, OMX_LOOKS> asked_by{SYS_readlink, SYS_access, SYS_newfstatat, SYS_openat};
-    constexpr uint64_t at = OMX_ISLAND_DATA + offsetof(omx_island_data, looked_up);
-    std::array<uint32_t, OMX_LOOKS> looked{};
-    if (p.island.sites.empty()) return;
-    p.memory.through(HomeTid(p.pid.value));
-    if (!read_object(p.memory, at, looked) || looked == decltype(looked){}) return;
-    for (size_t i = 0; i < looked.size(); i++)
-        if (looked[i]) one_way_.count_lookups(asked_by[i], looked[i]);
-    write_object(p.memory, at, decltype(looked){});         // a child has a copy of it
 }
 
 void MetadataCache::join(GuestRegistry& registry) {

@@ -6,7 +6,7 @@
 #pragma once
 #include "loader/island/island.h"
 #include "protocol/metadata/names.h"
-#include <optional>
+#include <functional>
 #include <string_view>
 #include <vector>
 
@@ -18,12 +18,17 @@ public:
     explicit NameBoard(omx_news* news = nullptr) : names_(news ? news->names : nullptr) {}
     // `path` leads through no link. `error`: with which every question for it ends (ENOENT, ENOTDIR); 0: it is there, perhaps with facts.
     void put(std::string_view path, uint16_t error, const struct stat* facts = nullptr);
+    // The same for a pinned file that islands may open, whose content lies there in the worker's file.
+    void put_file(std::string_view path, const struct stat& facts, PinId, uint64_t content_at);
+    // Islands may no longer open those files. Without an argument, none at all.
+    void take_back_pins(std::span<const PinId>);
+    void take_back_pins();
     void take_back(const ToldDirectory&);                       // whatever is told anew, and all that lies below it
     void clear();
-    bool is_shown() const { return names_ != nullptr; }
 
 private:
-    void write(omx_name&, std::string_view path, uint32_t hash, uint16_t error, const struct stat* facts = nullptr);
+    void place(std::string_view path, omx_name content);
+    void erase_if(const std::function<bool(const omx_name&)>&);
     omx_name* names_;
     std::vector<uint16_t> used_;                                // places that may have a name
 };

@@ -6,6 +6,22 @@
 #include "remote/fs/metadata_cache.h"
 
 namespace omx {
+namespace {
+
+bool gives(const GuestProcess::StartFacts& facts, const GuestCall& call, ProcessMemory& guest) {
+    const auto& args = call.args;
+    const auto& memory = facts.memory;
+    if (call.nr == SYS_sysinfo) return memory.is_known && write_object(guest, args[0], memory.machine);
+    if (args[0] != 0 || args[2]) return false;
+    if (args[1] == RLIMIT_STACK) return write_object(guest, args[3], facts.stack);
+    const auto* limit = args[1] == RLIMIT_AS     ? &memory.address_space
+                        : args[1] == RLIMIT_DATA ? &memory.data
+                        : args[1] == RLIMIT_RSS  ? &memory.resident
+                                                 : nullptr;
+    return limit && memory.is_known && write_object(guest, args[3], *limit);
+}
+
+}  // namespace
 
 void ProgramStates::on_state(const cache::ProgramState& told) {
     constexpr size_t kMostWaiting = 4096;  // A refused image leaves its state behind.
@@ -37,7 +53,7 @@ void ProgramStates::on_start(GuestProcess& p, const Image& image, bool is_exec, 
     auto& leader = *guests_.thread(HomeTid(p.pid.value));
     leader.mask_changes = {};
     p.may_tell = false;
-    p.stack_limit.reset();
+    p.start_facts.reset();
     p.knows = guests_.moments().now();
     p.has_timers |= arrives;
     if (!entry || arrives) return p.descriptors->forget_all();
@@ -47,18 +63,18 @@ void ProgramStates::on_start(GuestProcess& p, const Image& image, bool is_exec, 
     p.may_tell = state.told.may_tell;
     if (state.told.uses_names) p.names_from = state.told.moves == metadata_.moves() ? state.directory : "";
     if (state.told.has_no_pending_signal) leader.mask_changes.on_report(state.snapshot);
-    if (p.may_tell) p.stack_limit = {{image.limits.stack_soft, image.limits.stack_hard}, state.snapshot};
+    if (p.may_tell)
+        p.start_facts = {state.snapshot, {image.limits.stack_soft, image.limits.stack_hard}, state.told.memory};
 }
 
 std::optional<int64_t> ProgramStates::answer(GuestThread& t, const GuestCall& call) {
     auto& p = *t.process;
     if (!p.may_tell || p.frozen) return std::nullopt;
-    if (call.nr == SYS_prlimit64) {
-        const auto& args = call.args;
-        bool is_known = args[0] == 0 && args[1] == RLIMIT_STACK && !args[2] && p.stack_limit &&
-                        guests_.may_use(p, p.stack_limit->second);
+    if (call.nr == SYS_prlimit64 || call.nr == SYS_sysinfo) {
         p.memory.through(t.tid);
-        return is_known && write_object(p.memory, args[3], p.stack_limit->first) ? std::optional(0) : std::nullopt;
+        bool is_given =
+            p.start_facts && guests_.may_use(p, p.start_facts->snapshot) && gives(*p.start_facts, call, p.memory);
+        return is_given ? std::optional(0) : std::nullopt;
     }
     // posix_spawn sets the effective ids to what they mostly are already.
     if (p.ids && (call.nr == SYS_setresuid || call.nr == SYS_setresgid)) {

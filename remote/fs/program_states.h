@@ -16,7 +16,7 @@ public:
     void on_state(const cache::ProgramState&);
     // The process is about to run a new program, or to go on after a migration.
     void on_start(GuestProcess&, const Image&, bool is_exec, bool arrives);
-    // The result of a call that only asks for the process's ids or its stack limit, if the node knows it.
+    // The result of a call that only asks for the process's ids or memory limits, if the node knows it.
     std::optional<int64_t> answer(GuestThread&, const GuestCall&);
 
 private:

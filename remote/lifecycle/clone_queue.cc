@@ -20,9 +20,7 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
-#include "remote/fastpath/fast_path.h"
 #include "remote/fs/descriptor_calls.h"
-#include "remote/fs/metadata_cache.h"
 #include "remote/lifecycle/guest_stops.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_source.h"
@@ -187,7 +185,6 @@ void CloneQueue::run_clone(Thread& t) {
     }
     if (auto chosen = choose_next_id(setup_.ns_last_pid.get(), c.number.value); !chosen)
         return forwarder_.lose(*t.process, SYS_clone, {c.flags}, chosen.error().what);
-    fast_path_.close_island(*t.process);
     c.running = true;
     disturb_clone(t);
     if (needs_no_stop(t, c)) return make_without_stop(t);
@@ -303,7 +300,7 @@ void CloneQueue::finish_clone_if_ready() {
         p.island = parent.island.of_child(), p.alone = apart;
         parent.may_share = p.may_share = true;
         p.may_tell = parent.may_tell;
-        if (c.flags & CLONE_FS) metadata_.names_change_for(parent);           // each may change what the other sees
+        if (c.flags & CLONE_FS) parent.names_from.reset();           // each may change what the other sees
         if (!(c.flags & kNamespacesOfHome)) p.names_from = parent.names_from, p.ids = parent.ids;
         if (!apart && !(c.args.flags & CLONE_VFORK)) parent.alone = false;
         p.memory.remote_file = parent.memory.remote_file, p.memory.remote_device = parent.memory.remote_device;

@@ -11,13 +11,11 @@
 namespace omx {
 
 class DescriptorCalls;
-class FastPath;
 class GuestInjector;
 class GuestMappings;
 class GuestRegistry;
 class GuestStops;
 class HomeSession;
-class MetadataCache;
 class MigrationSource;
 class OneWayCalls;
 class Restorer;
@@ -62,11 +60,10 @@ public:
     using Process = GuestProcess;
 
     CloneQueue(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, GuestInjector& injector,
-               HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper, MetadataCache& metadata,
-               DescriptorCalls& descriptors,
+               HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper, DescriptorCalls& descriptors,
 
-               GuestMappings& mappings, FastPath& fast_path, SyscallForwarder& forwarder, SignalMasks& masks,
-               SignalDelivery& signals, Restorer& restorer, GuestStops& stops, MigrationSource& source)
+               GuestMappings& mappings, SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals,
+               Restorer& restorer, GuestStops& stops, MigrationSource& source)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -75,10 +72,8 @@ public:
           session_(session),
           one_way_(one_way),
           timekeeper_(timekeeper),
-          metadata_(metadata),
           descriptors_(descriptors),
           mappings_(mappings),
-          fast_path_(fast_path),
           forwarder_(forwarder),
           masks_(masks),
           signals_(signals),
@@ -133,10 +128,8 @@ private:
     HomeSession& session_;
     OneWayCalls& one_way_;
     Timekeeper& timekeeper_;
-    MetadataCache& metadata_;
     DescriptorCalls& descriptors_;
     GuestMappings& mappings_;
-    FastPath& fast_path_;
     SyscallForwarder& forwarder_;
     SignalMasks& masks_;
     SignalDelivery& signals_;

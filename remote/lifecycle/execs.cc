@@ -61,7 +61,6 @@ void Restorer::request_exec(Thread& t) {
 }
 
 void Restorer::exec_stub(Thread& t) {
-    metadata_.count_looks(*t.process);
     auto regs = t.at_stop;
     auto at = write_exec_strings(t, regs);
     if (!at) return image_failed(t.process->pid, "no writable memory is left in the process that executes");

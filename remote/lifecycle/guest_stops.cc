@@ -9,7 +9,8 @@
 
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
-#include "remote/fastpath/fast_path.h"
+#include "remote/fastpath/journals.h"
+#include "remote/fastpath/site_rewriting.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_source.h"
@@ -32,6 +33,7 @@ void GuestStops::take_stops() {
 void GuestStops::on_wait(HomeTid tid, int status, const rusage& usage) {
     record_stop(tid.value, status);
     auto t = guests_.thread(tid);
+    if (t) journals_.close(t->process->pid);
     if (WIFSTOPPED(status)) {
         if (t) on_stop(*t, status);
         else clones_.on_unknown_stop(tid, status);
@@ -51,6 +53,7 @@ void GuestStops::on_stop(Thread& t, int status) {
     if (auto listener = t.process->listener; listener && listener->stops())
         if (auto call = listener->stops()->on_stop(t.tid, status, t.injected || t.lent_moment ? PTRACE_SYSCALL : PTRACE_CONT))
             return forwarder_.on_call(*listener, *call);
+    if (event != PTRACE_EVENT_SECCOMP) follow_rewritten_site(t);
     if (t.injected) return injector_.on_injected_stop(t, status);
     if (t.mask_behind_handing_back && masks_.hands_back(t, status)) return;
     if (t.process->landing && source_.is_landing(t, status)) return;

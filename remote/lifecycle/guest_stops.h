@@ -9,6 +9,7 @@ class GuestRegistry;
 class RemoteAccesses;
 class CloneQueue;
 class GuestInjector;
+class Journals;
 class MigrationSource;
 class Restorer;
 class SignalDelivery;
@@ -22,8 +23,9 @@ public:
     using Process = GuestProcess;
 
     GuestStops(Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry, GuestInjector& injector,
-               Timekeeper& timekeeper, RemoteAccesses& remote_accesses, SyscallForwarder& forwarder, SignalMasks& masks,
-               SignalDelivery& signals, CloneQueue& clones, Restorer& restorer, MigrationSource& source)
+               Timekeeper& timekeeper, RemoteAccesses& remote_accesses, Journals& journals, SyscallForwarder& forwarder,
+               SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones, Restorer& restorer,
+               MigrationSource& source)
         : loop_(loop),
           link_(link),
           guests_(guests),
@@ -31,6 +33,7 @@ public:
           injector_(injector),
           timekeeper_(timekeeper),
           remote_accesses_(remote_accesses),
+          journals_(journals),
           forwarder_(forwarder),
           masks_(masks),
           signals_(signals),
@@ -55,6 +58,7 @@ private:
     GuestInjector& injector_;
     Timekeeper& timekeeper_;
     RemoteAccesses& remote_accesses_;
+    Journals& journals_;
     SyscallForwarder& forwarder_;
     SignalMasks& masks_;
     SignalDelivery& signals_;

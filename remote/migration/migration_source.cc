@@ -35,8 +35,7 @@
 #include "remote/base/debug.h"
 #include "remote/base/node_log.h"
 #include "remote/checkpoints/checkpoint_source.h"
-#include "remote/fastpath/call_sites.h"
-#include "remote/fastpath/fast_path.h"
+#include "remote/fastpath/site_rewriting.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_destination.h"
@@ -80,7 +79,6 @@ std::vector<uint64_t> shared_memory_of(HomePid pid) {
 
 static void leave_call_at_home(GuestThread&);
 static std::vector<AddressRange> not_missed(const GuestProcess&);
-static void put_sites_back(GuestProcess&);
 static ThreadState state_of(GuestThread&);
 
 void MigrationSource::bring_home(Process& p, const std::string& reason, const std::string& call) {
@@ -257,11 +255,10 @@ void MigrationSource::join_homing(Process& parent, Process& child) {
 // Instead of going on from a stop. A signal that was to be delivered goes home with it.
 // Of what home has made its half, ours is made first.
 void MigrationSource::rest(Thread& t, Resume how) {
-    if (clones_.has_to_clone(t) || has_pending_remote_fault(t)) {
+    if (clones_.has_to_clone(t) || has_pending_remote_fault(t) || !leave_island(t)) {
         tracee::request(PTRACE_CONT, t.tid);
         return;
     }
-    leave_island(t);
     siginfo_t info{};
     user_regs_struct regs;
     bool comes = how.signal && tracee::signal_info(t.tid, info);
@@ -357,7 +354,7 @@ Status MigrationSource::send_home(Process& p) {
     HomeTid through(*p.threads.begin());
     if (p.frames_in_nodes_layout && !p.homing->dies_of) return fail("a signal handler has interrupted it while it used registers that only this node has");
     OMX_TRY(registry_.quiesce(p, p.homing->state));
-    put_sites_back(p);
+    restore_sites(p), put_gates_back(p);
     p.homing->monotonic = clocks_.monotonic(), p.homing->since = std::chrono::steady_clock::now();
     std::vector<HomeTid> threads(p.threads.begin(), p.threads.end());
     auto& last = p.homing->dies_of;
@@ -410,30 +407,6 @@ static std::vector<AddressRange> not_missed(const GuestProcess& p) {
             (leads_to(r, OMX_ISLAND_BASE) && !p.island.handlers_return_to_it))
             ranges.push_back(r);
     return ranges;
-}
-
-// What was rewritten becomes what it was: a frame on the guest's stack may still lead into the island, new calls don't.
-static void put_sites_back(GuestProcess& p) {
-    auto& sites = p.island.sites;
-    p.memory.through(HomeTid(*p.threads.begin()));
-    for (unsigned i = 0; i < sites.size(); i++) {
-        std::array<std::byte, OMX_SITE_BYTES> original{std::byte{0x0f}, std::byte{0x05}};
-        auto compare = std::span(original).subspan(kCallBytes);
-        if (p.memory.read(stub_address(i) + OMX_STUB_DONE, compare) != compare.size()) continue;
-        auto bytes = site_bytes(compare);
-        p.memory.write_forced(GuestAddr(sites[i]), View(original).first(bytes));
-        // Who stands at its call there, at the comparison behind it or behind that, does so in its own code.
-        for (pid_t tid : p.threads) {
-            user_regs_struct regs;
-            if (!tracee::registers(HomeTid(tid), regs)) continue;
-            uint64_t at = regs.rip - (stub_address(i) + OMX_STUB_CALL).value;
-            if (at > OMX_SITE_BYTES || (at != 0 && at != kCallBytes && at < bytes)) continue;
-            regs.rip = sites[i] + std::min<uint64_t>(at, bytes);
-            tracee::set_registers(HomeTid(tid), regs);
-        }
-    }
-    sites.clear();
-    put_gates_back(p);
 }
 
 // Of a call that home has answered when its thread had left it.

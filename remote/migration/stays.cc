@@ -44,7 +44,6 @@ void MigrationSource::on_stays(const KillFrame& frame) {
     const std::vector resting(p->threads.begin(), p->threads.end());
     stays_behind(*p, then.has_value());
     bool frozen = std::exchange(p->frozen, p->frozen || then);     // not an instruction of it may run before it is home
-    p->island.is_retired = p->island.handlers_return_to_it;
     for (pid_t tid : resting) {
         auto& t = *guests_.thread(HomeTid(tid));
         forwarder_.call_over(t);

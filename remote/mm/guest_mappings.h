@@ -10,7 +10,6 @@
 namespace omx {
 
 class Delegations;
-class FastPath;
 class GuestInjector;
 class GuestRegistry;
 class HomeSession;
@@ -26,8 +25,7 @@ public:
 
     GuestMappings(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Contents& contents,
                   LazyFiles& lazy_files, SharedCopies& shared_copies, GuestInjector& injector, HomeSession& session,
-                  Delegations& delegations, FastPath& fast_path, SyscallForwarder& forwarder, Restorer& restorer,
-                  MigrationSource& source)
+                  Delegations& delegations, SyscallForwarder& forwarder, Restorer& restorer, MigrationSource& source)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -38,7 +36,6 @@ public:
           injector_(injector),
           session_(session),
           delegations_(delegations),
-          fast_path_(fast_path),
           forwarder_(forwarder),
           restorer_(restorer),
           source_(source) {}
@@ -95,7 +92,6 @@ private:
     GuestInjector& injector_;
     HomeSession& session_;
     Delegations& delegations_;
-    FastPath& fast_path_;
     SyscallForwarder& forwarder_;
     Restorer& restorer_;
     MigrationSource& source_;

@@ -20,7 +20,6 @@
 #include "loader/dump/capture.h"
 #include "protocol/base/kernel_abi.h"
 #include "remote/base/debug.h"
-#include "remote/fastpath/fast_path.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_destination.h"
 #include "remote/mm/guest_mappings.h"

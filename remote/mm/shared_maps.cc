@@ -10,7 +10,6 @@
 #include "protocol/base/kernel_abi.h"
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
-#include "remote/fastpath/fast_path.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_source.h"
 #include "remote/mm/guest_mappings.h"

@@ -5,6 +5,7 @@
 #include "loader/image/image.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "loader/dump/proc_view.h"
+#include "protocol/metadata/messages.h"
 #include "protocol/syscalls/marshal.h"
 #include "remote/calls/forwarded_call.h"
 #include "remote/process/arrivals.h"
@@ -150,7 +151,12 @@ struct GuestProcess {
     bool may_share = false;                      // anonymous memory, with a process that it has forked or that has forked it
     std::vector<Bytes> pongs;                    // home waits for these: held back until it has stopped for its signal
     Moment knows = 0;                            // the latest of which it may have heard
-    std::optional<std::pair<rlimit, SnapshotTime>> stack_limit;
+    struct StartFacts {
+        SnapshotTime snapshot;
+        rlimit stack;
+        cache::MemoryFacts memory;
+    };
+    std::optional<StartFacts> start_facts;
     bool has_timers = false;                     // it may know by the clock that a signal is pending
     bool may_tell = false;                       // home needn't be asked for what it only has to know
     // Who it is, as programs ask for it: user, effective user, group, effective group. Nobody else can change that.

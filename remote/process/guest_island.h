@@ -2,8 +2,10 @@
 #pragma once
 #include <cstdint>
 #include <map>
+#include <set>
 #include <vector>
 
+#include "remote/process/island_state.h"
 #include "remote/process/mask_gates.h"
 
 namespace omx {
@@ -12,17 +14,18 @@ struct GuestIsland {
     static constexpr unsigned kNever = ~0U;
 
     bool is_mapped = false;
-    bool handlers_return_to_it = false;  // A handler may have interrupted a call there.
-    bool is_retired = false;             // Its stubs must stay as they are, for such a handler.
+    bool handlers_return_to_it = false;  // A handler may have interrupted a call in a gate.
     bool looks_up = false;               // It answers lookups from the name board.
-    std::vector<uint64_t> sites;         // The rewritten ones, by the index of their stubs.
-    std::map<uint64_t, unsigned> heat;   // The calls at each other site, or kNever if it cannot be rewritten.
+    unsigned served = 0;                 // The calls that the worker has answered in its place.
+    std::vector<CallSite> sites;
+    std::map<uint64_t, unsigned> heat;  // The calls at each other site, or kNever if it cannot be rewritten.
+    std::set<int> overtaken;            // Threads that were in the kernel while a site was rewritten.
     Gates gates;
 
     [[nodiscard]] GuestIsland of_child() const {
-        auto copy = *this;
-        copy.looks_up = copy.gates.open = false;
-        copy.heat.clear();
+        GuestIsland copy{is_mapped, handlers_return_to_it};
+        copy.sites = sites, copy.gates = gates;
+        copy.gates.open = false;
         return copy;
     }
 };

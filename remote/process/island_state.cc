@@ -18,17 +18,7 @@ bool in_code(uint64_t rip) { return rip >= OMX_ISLAND_CODE && rip < OMX_ISLAND_C
 bool in_stubs(uint64_t rip) {
     return rip >= OMX_ISLAND_STUBS && rip < OMX_ISLAND_STUBS + uint64_t{OMX_SITES} * OMX_STUB_BYTES;
 }
-uint64_t stub_offset(uint64_t rip) { return (rip - OMX_ISLAND_STUBS) % OMX_STUB_BYTES; }
-uint64_t stub_of(const user_regs_struct& r, const omx_island_data& data) {
-    if (in_stubs(r.rip)) return r.rip - stub_offset(r.rip);
-    return OMX_ISLAND_STUBS + uint64_t{data.site} * OMX_STUB_BYTES;
-}
-
-// Not begun in earnest: no register but rsp has changed.
-bool untouched(const user_regs_struct& r) {
-    if (in_stubs(r.rip)) return stub_offset(r.rip) < OMX_STUB_CALLED;
-    return r.rip >= entries().common && r.rip < entries().framed;
-}
+uint64_t stub_at(uint64_t index) { return OMX_ISLAND_STUBS + index * OMX_STUB_BYTES; }
 
 user_regs_struct with_frame(user_regs_struct r, const omx_island_frame& f) {
     r.rdi = f.rdi, r.rsi = f.rsi, r.rdx = f.rdx, r.r10 = f.r10, r.r8 = f.r8, r.r9 = f.r9;
@@ -36,51 +26,55 @@ user_regs_struct with_frame(user_regs_struct r, const omx_island_frame& f) {
     return r;
 }
 
-// On the guest's own stack, in no call of the kernel's.
-user_regs_struct off_island(user_regs_struct r, const omx_island_data& data) {
-    r.rsp = data.saved_rsp;
+constexpr uint64_t kCarryFlag = 1, kZeroFlag = 0x40, kMoveBytes = 5;
+
+std::optional<WayOut> way_out_of_code(user_regs_struct r, std::span<const CallSite> sites, const omx_island_data& data,
+                                      const omx_island_frame& frame, bool faulted) {
+    const auto& e = entries();
+    // Another thread may have the lock by now, so the data is no longer this call's.
+    bool is_unlocked = r.rip == e.answered || r.rip == e.released;
+    uint64_t index = is_unlocked ? (r.rcx - OMX_ISLAND_STUBS) / OMX_STUB_BYTES : data.site;
+    if (index >= sites.size()) return std::nullopt;
+    bool is_committed = (r.rip >= e.committed && r.rip <= e.answered) || (r.rip == e.tried && (r.eflags & kZeroFlag));
+    if (!is_unlocked && r.rip != e.common) r.rsp = data.saved_rsp;
+    if (!is_unlocked && (r.rip < e.common || r.rip >= e.framed)) {
+        r = with_frame(r, frame);
+        r.rax = is_committed ? static_cast<uint64_t>(data.result) : frame.rax;
+    }
     r.orig_rax = ~uint64_t{0};
-    return r;
+    r.rip = is_committed ? stub_at(index) + OMX_STUB_DONE : faulted ? stub_at(index) + OMX_STUB_CALL : sites[index].address;
+    return WayOut{r, !is_unlocked};
 }
 
 }  // namespace
-
-unsigned stub_index(const user_regs_struct& r, const omx_island_data& data) {
-    return static_cast<unsigned>((stub_of(r, data) - OMX_ISLAND_STUBS) / OMX_STUB_BYTES);
-}
 
 bool is_on_island(uint64_t address) { return address >= OMX_ISLAND_BASE && address < OMX_ISLAND_BASE + OMX_ISLAND_BYTES; }
 
 bool in_island(const user_regs_struct& r) { return in_code(r.rip) || in_stubs(r.rip); }
 
-bool is_in_island_call(const user_regs_struct& r) {
-    return in_code(r.rip) || (in_stubs(r.rip) && stub_offset(r.rip) < OMX_STUB_DONE);
-}
-
-bool needs_frame(const user_regs_struct& r) {
-    return !untouched(r) && !(in_stubs(r.rip) && stub_offset(r.rip) == OMX_STUB_CALL);
-}
-
-user_regs_struct before_call(const user_regs_struct& r, const omx_island_data& data, const omx_island_frame* frame,
-                             uint64_t site) {
-    auto to = r;
-    if (frame && needs_frame(r)) {
-        to = with_frame(r, *frame);
-        to.rax = frame->rax;
+std::optional<WayOut> way_out(const user_regs_struct& r, std::span<const CallSite> sites, const omx_island_data& data,
+                              const omx_island_frame& frame, bool faulted) {
+    if (in_code(r.rip)) return way_out_of_code(r, sites, data, frame, faulted);
+    for (size_t i = 0; i < sites.size(); i++) {
+        uint64_t in_stub = r.rip - stub_at(i);
+        if (in_stub > OMX_STUB_CALL && r.rip != sites[i].address + kMoveBytes && r.rip != OMX_DOORS + i * OMX_DOOR_BYTES) continue;
+        WayOut out{r, in_stub == OMX_STUB_TRIED ? !(r.eflags & kCarryFlag) : in_stub > OMX_STUB_TRIED && in_stub < OMX_STUB_CALL};
+        out.regs.rip = sites[i].address, out.regs.orig_rax = ~uint64_t{0};
+        return out;
     }
-    uint64_t at = stub_offset(r.rip);
-    bool on_its_own_stack = in_stubs(r.rip) && (at <= OMX_STUB_SAVED || at == OMX_STUB_CALL);
-    if (!on_its_own_stack) to.rsp = data.saved_rsp;
-    to.orig_rax = ~uint64_t{0};
-    to.rip = site;
-    return to;
+    return std::nullopt;
 }
 
-user_regs_struct call_by_notification(const user_regs_struct& r, const omx_island_data& data, const omx_island_frame& frame) {
-    auto to = off_island(with_frame(r, frame), data);
-    to.rax = frame.rax;
-    to.rip = stub_of(r, data) + OMX_STUB_CALL;
-    return to;
+std::optional<uint64_t> place_in_program(uint64_t rip, std::span<const CallSite> sites) {
+    uint64_t index = (rip - OMX_ISLAND_STUBS) / OMX_STUB_BYTES, offset = rip - stub_at(index);
+    if (index >= sites.size() || offset < OMX_STUB_CALL) return std::nullopt;
+    return sites[index].address + std::min<uint64_t>(offset - OMX_STUB_CALL, sites[index].original.size());
+}
+
+std::optional<uint64_t> place_in_stub(uint64_t rip, uint64_t offset, std::span<const CallSite> sites) {
+    for (size_t i = 0; i < sites.size(); i++)
+        if (rip == sites[i].address + offset) return stub_at(i) + OMX_STUB_DONE;
+    return std::nullopt;
 }
 
 }  // namespace omx

@@ -1,22 +1,33 @@
 // A guest can be stopped at any instruction of its island. What it then means, by its registers and the island's data.
 #pragma once
 #include "loader/island/island.h"
+#include "protocol/base/bytes.h"
+#include <optional>
 #include <sys/user.h>
 
 namespace omx {
 
+// A site that has been rewritten. Its index among them is that of its stub.
+struct CallSite {
+    uint64_t address = 0;
+    Bytes original;
+};
+
 bool is_on_island(uint64_t address);              // its data and stack, too
-bool in_island(const user_regs_struct&);
-// The island has not handed it back to its own code yet, so its call can begin anew.
-bool is_in_island_call(const user_regs_struct&);
-unsigned stub_index(const user_regs_struct&, const omx_island_data&);       // of the site the call came from
+bool in_island(const user_regs_struct&);          // its code or a stub
 
-// The registers with which the guest stands before its call: at the site, where a signal may be delivered as natively.
-// `frame` is what data.frame points to; not read (and not valid) where the code has not got so far.
-bool needs_frame(const user_regs_struct&);
-user_regs_struct before_call(const user_regs_struct&, const omx_island_data&, const omx_island_frame* frame, uint64_t site);
+struct WayOut {
+    user_regs_struct regs;
+    bool has_lock = false;                        // which must be released for it
+};
+// For a thread on its way from a site to the end of its call: it stands in front of the site again or, if the call is committed,
+// at the comparison in the stub. After a fault it stands in front of the stub's system call.
+std::optional<WayOut> way_out(const user_regs_struct&, std::span<const CallSite>, const omx_island_data&, const omx_island_frame&,
+                              bool faulted);
 
-// The registers with which it makes the call by notification.
-user_regs_struct call_by_notification(const user_regs_struct&, const omx_island_data&, const omx_island_frame&);
+// For a thread behind the system call in a stub: where it would stand in the program's own code.
+std::optional<uint64_t> place_in_program(uint64_t rip, std::span<const CallSite>);
+// The reverse, for a thread at `offset` in a site: the comparison in its stub.
+std::optional<uint64_t> place_in_stub(uint64_t rip, uint64_t offset, std::span<const CallSite>);
 
 }  // namespace omx

@@ -22,6 +22,7 @@
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
+#include "remote/fastpath/site_rewriting.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_destination.h"
@@ -268,7 +269,7 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
         note_overrun(p, info);
         OMX_DEBUG("{}: gets signal {}", t.tid.value, signal);
     }
-    if (island_holds_back(t, signal, info, regs)) return injector_.resume(t);
+    if (island_holds_back(t, signal, info, regs)) return resume_after_fault(t, signal, regs);
     p.knows = guests_.moments().now();
     if (needs_homes_cpu(t, signal, info)) {
         if (p.homing) source_.rest(t, {PTRACE_CONT, signal});
@@ -284,14 +285,16 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (source_.dies_at_home(t, info, from_home)) return;
     if (waits_again_for(info, regs) || begin_again_what_never_began(t, regs, info) || ends_what_it_met(t, regs, info))
         tracee::set_registers(t.tid, regs);
-    if (p.island.is_mapped && !p.island.handlers_return_to_it) p.island.handlers_return_to_it = in_island(regs) || in_gates(regs.rip);
+    if (p.island.is_mapped && !p.island.handlers_return_to_it) p.island.handlers_return_to_it = in_gates(regs.rip);
     if (mask) {
+        hide_stub_from_handler(t, regs);
         t.mask = *mask;
         masks_.weigh_gates(p);
         return injector_.resume(t, {PTRACE_CONT, signal});
     }
     // A step into a handler ends before its first instruction. Without one it might end behind a call and other stops, and kill.
     if (!p.handlers.contains(signal) && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal))) return injector_.resume(t, {PTRACE_CONT, signal});
+    hide_stub_from_handler(t, regs);
     t.entering_handler = signal;
     injector_.resume(t, {PTRACE_SINGLESTEP, signal});
 }

@@ -57,7 +57,7 @@ bool SignalMasks::may_tell_masks(const Thread& t) const {
 bool SignalMasks::tells_mask(Thread& t, uint64_t mask) {
     auto& p = *t.process;
     if (!may_tell_masks(t) || t.more_signals || !is_alone(p)) return false;
-    if ((t.mask_at_home & ~mask) && (p.has_timers || p.island.looks_up)) return false;
+    if ((t.mask_at_home & ~mask) && p.has_timers) return false;
     auto& quiet = t.mask_changes.quiet();
     if (!t.mask_changes.change(t.mask_at_home, mask, quiet && guests_.may_use(p, *quiet), p.knows)) return false;
     t.mask = t.mask_at_home = mask;

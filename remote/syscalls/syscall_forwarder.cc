@@ -7,15 +7,16 @@
 
 #include <csignal>
 
+#include "protocol/metadata/names.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal_sizes.h"
 #include "protocol/syscalls/remote_memory.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
+#include "remote/fastpath/journals.h"
 #include "remote/fs/descriptor_calls.h"
 #include "remote/fs/file_calls.h"
-#include "remote/fs/metadata_cache.h"
 #include "remote/fs/program_states.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/guest_stops.h"
@@ -101,6 +102,7 @@ void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
         return;
     }
     if (t->process->killed) return;                 // it dies without an answer
+    journals_.before_call(*t, nr, args);
     if (t->injected) {
         injector_.on_injected_call(*t, n.id, nr);
         return;
@@ -210,7 +212,6 @@ void SyscallForwarder::begin_life_call(Thread& t, uint64_t notification, uint32_
     // several is told without waiting: whatever its joiner does at home comes behind that, and home lets it end first.
     if (nr == SYS_exit && clones_.last_thread_maker() == t.tid) clones_.give_back_next_thread();
     if (nr == SYS_exit && !ends_process) one_way_.tell_later({t.tid, SYS_exit, {args[0]}});
-    if (ends_process) metadata_.count_looks(*t.process);
     if (nr == SYS_exit || ends_process) { t.process->listener->proceed(notification); return; }
     forward(t, notification, nr, args);
 }
@@ -231,7 +232,7 @@ bool SyscallForwarder::answered_here(Thread& t, uint64_t notification, uint32_t 
 bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args, bool both) {
     std::optional<Link::Together> together;
     if (!both || nr != SYS_lseek) delegations_.before_call(*t.process, nr, args);       // that one is their own
-    if (changes_view_of_names(nr)) metadata_.names_change_for(*t.process);
+    if (changes_view_of_names(nr)) t.process->names_from.reset();
     descriptors_.before_forwarding(t, nr, args);
     t.process->has_timers |= nr == SYS_alarm || nr == SYS_setitimer || nr == SYS_getitimer || nr == SYS_timer_create;
     if (changed_by(nr) == Changes::rights || nr == SYS_unshare) t.process->ids.reset();
@@ -275,6 +276,7 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     // A stopped thread's memory can be written, a dead one's can't, and its number isn't given to another before we
     // have reaped it: no check of the notification's id is needed before writing.
     GuestCall call = t->call.current();
+    journals_.before_call(*t, call.nr, call.args);
     auto& memory = t->process->memory;
     memory.through(t->tid);
     UnwrittenMemory unwritten(memory);
@@ -293,7 +295,7 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     bool refused = reply->head.result < 0 || reply->head.restart;
     if (!refused && locks_memory(call.nr, call.args)) return mappings_.finish_lock(*t, call, *reply);
     if (call.nr == SYS_mmap && call.notification && !reply->head.restart) return mappings_.finish_mmap(*t, call, *reply);
-    if (changes_view_of_names(call.nr)) metadata_.names_change_for(*t->process);           // home may have told of it while it was on its way
+    if (changes_view_of_names(call.nr)) t->process->names_from.reset();           // home may have told of it while it was on its way
     call_over(*t);
     if (delegations_.on_reply(*t, call, reply->head)) return;
     mappings_.look_at_shared();
@@ -320,7 +322,7 @@ void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply
     if (!failed) after_call(t, call, reply.head.result);
     if (call.both && !failed) listener.proceed(call.notification);
     else {
-        if (t.site_to_rewrite) interrupt(t);      // at the stop its site is rewritten
+        journals_.reopen(t);
         listener.answer(call.notification, reply.head.result);
     }
 }

@@ -15,7 +15,7 @@ class GuestMappings;
 class GuestRegistry;
 class GuestStops;
 class HomeSession;
-class MetadataCache;
+class Journals;
 class MigrationSource;
 class OneWayCalls;
 class ProgramStates;
@@ -31,7 +31,7 @@ public:
 
     SyscallForwarder(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Contents& contents,
                      Spinner& spinner, GuestInjector& injector, HomeSession& session, OneWayCalls& one_way,
-                     Delegations& delegations, Timekeeper& timekeeper, MetadataCache& metadata, FileCalls& files,
+                     Delegations& delegations, Timekeeper& timekeeper, Journals& journals, FileCalls& files,
                      GuestMappings& mappings, DescriptorCalls& descriptors, ProgramStates& programs, SignalMasks& masks,
                      CloneQueue& clones, Restorer& restorer, GuestStops& stops, MigrationSource& source)
         : setup_(setup),
@@ -45,7 +45,7 @@ public:
           one_way_(one_way),
           delegations_(delegations),
           timekeeper_(timekeeper),
-          metadata_(metadata),
+          journals_(journals),
           files_(files),
           mappings_(mappings),
           descriptors_(descriptors),
@@ -100,7 +100,7 @@ private:
     OneWayCalls& one_way_;
     Delegations& delegations_;
     Timekeeper& timekeeper_;
-    MetadataCache& metadata_;
+    Journals& journals_;
     FileCalls& files_;
     GuestMappings& mappings_;
     DescriptorCalls& descriptors_;

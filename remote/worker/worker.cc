@@ -18,8 +18,8 @@ Worker::Worker(WorkerSetup setup, Loop& loop, Link& link)
     : setup_(std::move(setup)), loop_(loop), link_(link), clocks_(std::move(setup_.clocks)),
       contents_(link, std::move(setup_.cache), std::move(setup_.big_pages)),
       lazy_files_(link, setup_.lazy_bytes), shared_copies_(link) {
-    // The order of their handlers: one-way calls are flushed after the components that queue them.
-    enlist(registry_, clones_, files_, descriptors_, delegations_, fast_path_, remote_accesses_, destination_, one_way_,
+    // The order of their handlers: journals are replayed first, and one-way calls are flushed after the components that queue them.
+    enlist(registry_, journals_, clones_, files_, descriptors_, delegations_, fast_path_, remote_accesses_, destination_, one_way_,
            restorer_, mappings_, timekeeper_, masks_, metadata_, forwarder_, checkpoints_);
 }
 
@@ -86,6 +86,7 @@ void Worker::dispatch(const Frame& f, Component& component, void (Component::*ha
 
 void Worker::on_frame(const Frame& f) {
     record_frame(f.type);
+    journals_.before_frame();
     if (f.type != FrameType::seen && f.type != FrameType::clock && f.type != FrameType::cache) guests_.moments().advance();
     if (!delegations_.on_frame(f)) return session_.link_ended({"home sent a delegation frame that makes no sense", EPROTO});
     switch (f.type) {

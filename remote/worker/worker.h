@@ -7,6 +7,7 @@
 #include "remote/checkpoints/checkpoint_source.h"
 #include "remote/delegation/delegations.h"
 #include "remote/fastpath/fast_path.h"
+#include "remote/fastpath/journals.h"
 #include "remote/fs/descriptor_calls.h"
 #include "remote/fs/file_calls.h"
 #include "remote/fs/metadata_cache.h"
@@ -88,37 +89,39 @@ private:
     Delegations delegations_{setup_, loop_, link_, guests_, one_way_,
         {.forward = [this](auto& t, auto& call) { masks_.tell_mask(t), forwarder_.forward(t, call.notification, call.nr, call.args, call.both); },
          .tell_stores = [this](auto& p) { mappings_.tell_stores(p, SYS_write, {}); },
-         .restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); }}};
+         .restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); },
+         .before_answer = std::bind_front(&Journals::before_answer, &journals_),
+         .end_loans = std::bind_front(&Journals::end_loans, &journals_)}};
     CheckpointSource checkpoints_{link_, guests_, std::bind_front(&MigrationSource::on_come, &source_)};
     NodeProcfs procfs_{link_, guests_, session_,
         {.file_of = std::bind_front(&GuestMappings::file_of, &mappings_)}};
     CachedFiles cached_files_{contents_, std::bind_front(&OneWayCalls::tell_message, &one_way_)};
-    MetadataCache metadata_{guests_, one_way_, cached_files_,
-        {.heat_site = std::bind_front(&FastPath::heat_site, &fast_path_),
-         .tell_island = std::bind_front(&FastPath::tell_island, &fast_path_)}};
+    MetadataCache metadata_{guests_, cached_files_, std::bind_front(&Journals::before_names, &journals_)};
     DescriptorCalls descriptors_{guests_, one_way_, delegations_};
     FileCalls files_{guests_, contents_, one_way_, cached_files_, metadata_, descriptors_,
         {.restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); },
-         .tell_stores = [this](auto& p) { mappings_.tell_stores(p, SYS_write, {}); }}};
+         .tell_stores = [this](auto& p) { mappings_.tell_stores(p, SYS_write, {}); },
+         .before_answer = std::bind_front(&Journals::before_answer, &journals_)}};
     ProgramStates programs_{guests_, metadata_};
     GuestMappings mappings_{setup_, loop_, link_, guests_, contents_, lazy_files_, shared_copies_, injector_, session_,
-        delegations_, fast_path_, forwarder_, restorer_, source_};
+        delegations_, forwarder_, restorer_, source_};
     RemoteAccesses remote_accesses_{injector_,
         {.forward = [this](auto& t, auto& args) { masks_.tell_mask(t), forwarder_.forward(t, 0, SYS_futex, args); },
          .bring_home = [this](auto& p, auto& reason) { source_.bring_home(p, reason, "futex"); },
          .resume_after_fault = [this](auto& t, auto& regs) { signals_.resume_after_fault(t, SIGBUS, regs); }}};
     FastPath fast_path_{setup_, link_, guests_, one_way_, metadata_, masks_};
+    Journals journals_{setup_, loop_, guests_, one_way_, delegations_, metadata_, descriptors_, files_, fast_path_};
     SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, spinner_, injector_, session_, one_way_, delegations_,
-        timekeeper_, metadata_, files_, mappings_, descriptors_, programs_, masks_, clones_, restorer_, stops_, source_};
+        timekeeper_, journals_, files_, mappings_, descriptors_, programs_, masks_, clones_, restorer_, stops_, source_};
     SignalMasks masks_{setup_, link_, guests_, injector_, one_way_, forwarder_, clones_};
     SignalDelivery signals_{setup_, link_, guests_, injector_, session_, one_way_, delegations_, mappings_,
         remote_accesses_, fast_path_, forwarder_, masks_, clones_, restorer_, source_, destination_};
-    CloneQueue clones_{setup_, loop_, link_, guests_, injector_, session_, one_way_, timekeeper_, metadata_, descriptors_, mappings_,
-        fast_path_, forwarder_, masks_, signals_, restorer_, stops_, source_};
+    CloneQueue clones_{setup_, loop_, link_, guests_, injector_, session_, one_way_, timekeeper_, descriptors_, mappings_,
+        forwarder_, masks_, signals_, restorer_, stops_, source_};
     Restorer restorer_{setup_, loop_, link_, guests_, registry_, clocks_, contents_, lazy_files_, shared_copies_,
         injector_, session_, one_way_, timekeeper_, metadata_, programs_, mappings_, fast_path_, forwarder_, masks_, clones_,
         source_, destination_};
-    GuestStops stops_{loop_, link_, guests_, registry_, injector_, timekeeper_, remote_accesses_,
+    GuestStops stops_{loop_, link_, guests_, registry_, injector_, timekeeper_, remote_accesses_, journals_,
         forwarder_, masks_, signals_, clones_, restorer_, source_};
     MigrationSource source_{setup_, loop_, link_, guests_, registry_, clocks_, keeper_, injector_, timekeeper_,
         checkpoints_, mappings_, forwarder_, masks_, signals_, clones_, restorer_};

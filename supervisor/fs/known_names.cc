@@ -92,7 +92,6 @@ NameTree::Found KnownNames::walk(std::string_view path, const std::string& from,
     if (!begin()) return {};
     if (tree_.size() > kMostNames || directories_.size() > kMostDirectories) forget();
     last_asked_ = Clock::now();
-    if (directories_.empty()) first_told_ = last_asked_;
     for (unsigned step = 0; step < kStepsToFind; step++) {
         auto found = tree_.find(path, from, follows);
         if (found.kind != NameKind::unknown || found.unknown.empty() || !look_at(found.unknown, has_walked)) return found;
@@ -222,7 +221,7 @@ bool KnownNames::tell_directory(const std::string& path, const Wish& wish) {
     UniqueFd place(open(path.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
     if (pins) told.entries = read_entries(place.get(), kMostEntriesBytes, true);
     if (fstat(place.get(), &told.facts.emplace()) < 0) return false;
-    told.traits.is_stamped_by_reads = !d->mount.reads_keep_access_time(*told.facts);
+    told.traits.is_stamped_by_reads = files_.is_stamped_by_reads(d->mount, *told.facts);
     if (told.traits.is_stamped_by_reads && (inotify_add_watch(changes_.get(), path.c_str(), IN_ACCESS | IN_MASK_ADD | IN_ONLYDIR | IN_DONT_FOLLOW) != d->watch ||
                                             fstat(place.get(), &*told.facts) < 0))
         return false;
@@ -251,11 +250,11 @@ void KnownNames::tell(const std::string& directory, std::vector<ToldName> names,
 
 // ---- changes ----
 
-// Access times are known to hold for an hour. A job that has stopped asking gives its watches and pins back.
+// A job that has stopped asking gives its watches and pins back.
 void KnownNames::look() {
     if (directories_.empty()) return;
     auto now = Clock::now();
-    if (now > first_told_ + 30min || now > last_asked_ + 30s) return forget();
+    if (files_.is_outdated() || now > last_asked_ + 30s) return forget();
     while (!expiries_.empty() && expiries_.begin()->first <= now) {
         auto path = std::move(expiries_.extract(expiries_.begin()).mapped());
         if (directories_.contains(path)) take_back_directory(path);

@@ -85,7 +85,7 @@ private:
     std::function<MountTable()> read_mounts_;
     UniqueFd changes_, mount_changes_;        // inotify; mountinfo, which can be polled (proc(5))
     std::optional<MountTable> mounts_;
-    Clock::time_point first_told_, last_asked_;
+    Clock::time_point last_asked_;
     std::multimap<Clock::time_point, std::string> expiries_;        // of directories on file servers
     bool gave_up_ = false;
     unsigned questions_ = 0;

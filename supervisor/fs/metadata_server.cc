@@ -169,6 +169,7 @@ void MetadataServer::before_image(Process& p, bool is_protected) {
     state.directory = cache::as_view(directory);
     add_descriptors(state, [this](uint64_t mount) { return known_names_.is_local(mount); });
     for (auto& descriptor : state.descriptors) descriptor.closes_safely &= !is_protected;
+    if (direct_) state.memory = memory_facts_of(p.pid);
     state.has_no_pending_signal = !is_protected && !TaskStatus(p.pid).pending();
     send(state);
 }

@@ -33,13 +33,15 @@ std::chrono::seconds nfs_directory_time(const std::string& options) {
 }  // namespace
 
 // With relatime the kernel notes a read once a day, or if the file has changed since the last one (mount(8)).
-bool MountTraits::reads_keep_access_time(const struct stat& facts) const {
-    constexpr time_t kDayLessAnHour = time_t{23} * 3600;
-    if (access_times != AccessTimes::relative) return access_times == AccessTimes::never;
+time_t MountTraits::keeps_access_time_until(const struct stat& facts) const {
+    constexpr time_t kMinute = 60, kDay = kMinute * 60 * 24;
+    if (access_times != AccessTimes::relative)
+        return access_times == AccessTimes::never ? std::numeric_limits<time_t>::max() : 0;
     auto is_later = [&](const timespec& change) {
         return std::pair(facts.st_atim.tv_sec, facts.st_atim.tv_nsec) > std::pair(change.tv_sec, change.tv_nsec);
     };
-    return is_later(facts.st_mtim) && is_later(facts.st_ctim) && facts.st_atim.tv_sec + kDayLessAnHour > time(nullptr);
+    time_t now = time(nullptr), until = std::min(facts.st_atim.tv_sec, now) + kDay - kMinute;
+    return is_later(facts.st_mtim) && is_later(facts.st_ctim) && until > now + kMinute ? until : 0;
 }
 
 MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept_paths) {

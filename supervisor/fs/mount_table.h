@@ -23,8 +23,8 @@ struct MountTraits {
     std::chrono::seconds names_hold_for{0};
 
     [[nodiscard]] bool is_local() const { return names_hold_for.count() == 0; }
-    // Whether reading the file in the next hour leaves its access time as it is.
-    [[nodiscard]] bool reads_keep_access_time(const struct stat&) const;
+    // Until when reading the file leaves its access time as it is. Zero if a read may change it within a minute.
+    [[nodiscard]] time_t keeps_access_time_until(const struct stat&) const;
 };
 
 class MountTable {

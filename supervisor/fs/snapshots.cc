@@ -5,6 +5,7 @@
 #include <linux/magic.h>
 #include <sys/resource.h>
 #include <sys/statvfs.h>
+#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
 
@@ -114,6 +115,15 @@ void add_traits(cache::Opened& opened, int fd) {
     opened.traits.may_execute = !(system.f_flags & ST_NOEXEC);
     opened.traits.is_lasting =
         is_network_type(system.f_type) ? age_of_change(opened.facts) > 60s : will_show_changes(fd, opened.facts);
+}
+
+cache::MemoryFacts memory_facts_of(HomePid pid) {
+    cache::MemoryFacts facts;
+    facts.is_known = prlimit(pid.value, RLIMIT_AS, nullptr, &facts.address_space) == 0 &&
+                     prlimit(pid.value, RLIMIT_DATA, nullptr, &facts.data) == 0 &&
+                     prlimit(pid.value, RLIMIT_RSS, nullptr, &facts.resident) == 0 &&
+                     syscall(SYS_sysinfo, facts.machine.data()) == 0;
+    return facts;
 }
 
 // Nothing here asks a file server.

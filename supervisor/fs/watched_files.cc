@@ -63,7 +63,7 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
     UniqueFd fd(open(path.c_str(), how | O_NOFOLLOW | O_CLOEXEC));
     if (!fd || !is_on_mount(fd.get(), mount)) return std::nullopt;
 
-    bool is_stamped = !mount.reads_keep_access_time(facts);
+    bool is_stamped = is_stamped_by_reads(mount, facts);
     uint32_t mask = kModifications | (is_stamped ? IN_OPEN | IN_ACCESS : 0) | (file.is_readable ? IN_OPEN : 0);
     file.watch = inotify_add_watch(inotify_, path.c_str(), mask | IN_DONT_FOLLOW | IN_MASK_ADD);
     if (file.watch < 0) return std::nullopt;
@@ -83,6 +83,12 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
                         .may_execute = mount.may_execute,
                         .is_stamped_by_reads = is_stamped};
     return file;
+}
+
+bool WatchedFiles::is_stamped_by_reads(const MountTraits& mount, const struct stat& facts) {
+    auto until = mount.keeps_access_time_until(facts);
+    if (until) holds_until_ = std::min(holds_until_, until);
+    return !until;
 }
 
 bool WatchedFiles::satisfies(const std::string& path, const Wish& wish) const {
@@ -140,6 +146,7 @@ void WatchedFiles::unwatch(int watch, const std::string& path) {
 }
 
 void WatchedFiles::drop(const std::string& path) {
+    if (path == "/") holds_until_ = std::numeric_limits<time_t>::max();
     for (auto at = files_.lower_bound(path); at != files_.end() && at->first.starts_with(path);) {
         const auto& [its_path, file] = *at;
         if (!is_below(its_path, path)) {

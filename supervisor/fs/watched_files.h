@@ -1,6 +1,7 @@
 // The regular files whose attributes or contents the node has cached. Each has an inotify watch of its own, which
 // covers its other hard links. A store through a mapping raises no event, so a file must be known to have no writer.
 #pragma once
+#include <limits>
 #include <map>
 
 #include "loader/procfs/maps.h"
@@ -29,6 +30,9 @@ public:
     // That file, or all below that directory.
     void drop(const std::string& path);
     [[nodiscard]] size_t size() const { return files_.size(); }
+    // Whether the next read may change the access time of this file or directory. A no holds until is_outdated().
+    bool is_stamped_by_reads(const MountTraits&, const struct stat&);
+    [[nodiscard]] bool is_outdated() const { return time(nullptr) >= holds_until_; }
     // Empty if there is none.
     [[nodiscard]] std::string oldest(bool pinned) const;
 
@@ -49,6 +53,7 @@ private:
     std::unordered_map<int, std::vector<std::string>> paths_;  // By watch.
     std::array<std::map<uint64_t, std::string>, 2> by_age_;    // Without and with a pin.
     uint64_t last_age_ = 0;
+    time_t holds_until_ = std::numeric_limits<time_t>::max();
 };
 
 // Which of R_OK, W_OK and X_OK this process is granted for the file.

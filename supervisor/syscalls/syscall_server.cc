@@ -403,6 +403,7 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     if (delegations_.is_wanted_by(t.tid) && !active.pages) together.emplace(link_);
     delegations_.before_reply(t, active, head);
     head.has_no_pending_signal = !head.restart && finds_no_pending_signal(t, active.call.nr);
+    head.may_tell = !head.restart && metadata_.may_tell_ahead(*t.process);
     if (changed_by(active.call.nr) == Changes::clocks) session_.tell_clocks();      // ahead of the answer
     auto w = begin_reply();
     View tail;

@@ -346,7 +346,10 @@ TEST_CASE("names: a mount's options say what may be cached") {
     for (uint64_t id : {2, 5, 7}) CHECK_FALSE(table.find(id)->may_pin);
     for (uint64_t id : {3, 4, 6}) CHECK_FALSE(table.find(id));
     CHECK_FALSE(table.find(5)->may_execute);
-    CHECK(table.find(5)->reads_keep_access_time({}));
-    CHECK_FALSE(table.find(1)->reads_keep_access_time({}));
+    CHECK(table.find(5)->keeps_access_time_until({}) > time(nullptr));
+    CHECK(table.find(1)->keeps_access_time_until({}) == 0);
+    struct stat read_yesterday{};
+    read_yesterday.st_atim.tv_sec = time(nullptr) - 23 * 3600 - 1800;
+    CHECK(table.find(1)->keeps_access_time_until(read_yesterday) == read_yesterday.st_atim.tv_sec + 24 * 3600 - 60);
     CHECK(table.find(7)->access_times == MountTraits::AccessTimes::always);
 }
