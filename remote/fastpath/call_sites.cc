@@ -33,7 +33,8 @@ size_t can_be_rewritten(View code, GuestAddr start, GuestAddr site) {
     View at = code.subspan(site.value - start.value);
     if (std::memcmp(at.data(), kSyscall, sizeof kSyscall) != 0) return 0;
     auto bytes = site_bytes(at.subspan(sizeof kSyscall));
-    return bytes && !Jumps(code, start.value, site.value, bytes).any() ? bytes : 0;
+    // A jump into it can only be meant for the comparison.
+    return bytes && !Jumps(code, start.value, site.value + 1, sizeof kSyscall).any() ? bytes : 0;
 }
 
 Bytes site_jump(unsigned index, size_t bytes) {

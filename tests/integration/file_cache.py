@@ -3,9 +3,11 @@ import json
 import os
 import pathlib
 import random
+import re
 import subprocess
+import threading
 
-from context import read_line
+from context import guest_of, read_line, wait_until
 from delegations import Guest, let_age, stats_of, users_file
 from policy_rules import SOURCE
 
@@ -135,6 +137,50 @@ def case_closing_a_cached_file_releases_its_locks(ctx):
     guest.gives(has_lock, True)
     guest.gives(f"touch(), {has_lock}", (None, False))
     guest.has_served("openat", 10)
+
+
+def sleeps_of(guest, statements):
+    """A call by notification puts its thread to sleep, and one that the island answers does not."""
+    def count():
+        status = pathlib.Path(f"/proc/{guest_of(guest.pid)}/status").read_text()
+        return int(re.search(r"^voluntary_ctxt_switches:\s*(\d+)", status, re.M)[1])
+    before = count()
+    guest.does(statements)
+    return count() - before
+
+
+def case_hot_calls_are_answered_inside_a_threaded_guest(ctx):
+    users_file(ctx, "small", b"text")
+    let_age(users_file(ctx, "large", bytes(4 << 20)), 0.05)
+    guest = Guest(ctx)
+    guest.does("import subprocess, threading; threading.Thread(target=threading.Event().wait, daemon=True).start()\n"
+               "def cat(): f = os.open('small', 0); assert os.read(f, 9) == b'text'; os.lseek(f, 1, 0); os.close(f)\n"
+               "counter = subprocess.Popen(['sh', '-c', 'exec wc -c >count'], stdin=subprocess.PIPE)\n"
+               "large, log = os.open('large', 0), os.open('log', os.O_WRONLY | os.O_CREAT)")
+    for call in ("os.stat('small')", "cat()", "os.read(large, 50)", "os.write(log, b'line')",
+                 "os.write(counter.stdin.fileno(), b'line')"):
+        sleeps = sleeps_of(guest, f"for _ in range(20000): {call}")
+        ctx.expect(sleeps < 4000, f"20000 times {call} take {sleeps} context switches")
+    guest.gives("counter.stdin.close(), counter.wait(), open('count').read(), os.path.getsize('log')",
+                (None, 0, "80000\n", 80000))
+    guest.has_served("openat", 19000)
+
+
+def case_a_change_at_home_reaches_a_guest_that_only_calls_its_island(ctx):
+    let_age(path := users_file(ctx, "flag", b"old"), 0.05)
+    guest = Guest(ctx)
+    guest.does("def cat(): f = os.open('flag', 0); text = os.read(f, 9); os.close(f); return text\n"
+               "def spin():\n for _ in range(2000): cat()\n os.write(log, b'spins')\n while cat() == b'old': pass\n"
+               "log = os.open('log', os.O_WRONLY | os.O_CREAT); [os.write(log, b'.') for _ in range(100)]")
+
+    def change():
+        wait_until(ctx, lambda: pathlib.Path(ctx.stage.work, "log").read_text().endswith("spins"), "a write is held")
+        users_file(ctx, "next", b"new").rename(path)
+    changer = threading.Thread(target=change)
+    changer.start()
+    guest.gives("spin(), cat()", (None, b"new"))
+    changer.join()
+    guest.has_served("openat", 1000)
 
 
 def case_a_turn_of_a_shell_loop_takes_few_round_trips(ctx):
