@@ -125,7 +125,7 @@ int omx_island_call(const struct omx_island_frame* f) {
     if (!map_journal(data)) return 0;
     uint64_t state = omx_shared->state;
     if (!(state & (OMX_STATE_RECORDS | OMX_STATE_LOOKS_UP))) return 0;
-    struct omx_call call = {f, state, (int32_t)omx_call2(__NR_gettid, 0, 0), 0};
+    struct omx_call call = {f, state, data->sole_thread ? data->sole_thread : (int32_t)omx_call2(__NR_gettid, 0, 0), 0};
     if (call.tid != omx_shared->pid && omx_call2(__NR_getpid, 0, 0) != omx_shared->pid) return 0;
     if (!take_loans(state) || !serve(&call)) return 0;
     data->result = call.result, data->old_state = state, data->new_state = call.state;

@@ -68,6 +68,7 @@ struct omx_island_data {
     uint64_t gate_mask; /* the signals that every thread blocks, as home knows … */
     uint64_t gates_open; /* … or 0: that isn't so */
     uint64_t journal_at, mapped_at; /* offsets in the worker's file: of the process's journal, and of the one that is mapped */
+    int32_t sole_thread; /* the worker's: the only one that runs in this memory, or 0 */
 };
 
 /* What lies at a path of home's that leads through no link. */

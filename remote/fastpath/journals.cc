@@ -40,6 +40,12 @@ bool may_borrow(GuestProcess& p) {
            has_own_table(p) && is_alone(p);
 }
 
+// This spares the island a call of gettid, which costs as much as all the rest.
+bool name_sole_thread(GuestThread& t, pid_t tid) {
+    t.process->memory.through(t.tid);
+    return write_object(t.process->memory, OMX_ISLAND_DATA + offsetof(omx_island_data, sole_thread), tid);
+}
+
 }  // namespace
 
 // ---- lending ----
@@ -145,6 +151,8 @@ void Journals::open(Thread& t, Borrower& borrower, const GuestCall& answered) {
         return;
     close(p.pid);
     borrower.has_lost_file |= p.installed->contains(OMX_JOURNAL_FD);
+    if (p.threads.size() == 1 && !borrower.knows_its_thread)
+        borrower.knows_its_thread = name_sole_thread(t, t.tid.value);
     omx_loans loans{};
     lend_names(p, loans);
     if (tick_.is_set() || tick_.ring_in(kTick)) {
@@ -180,7 +188,7 @@ bool Journals::replay(Process& p, Borrower& borrower, const omx_record& record, 
     one_way_.count_lookups(record.nr);
     note_use(borrower, record.fd);
     borrower.written_bytes = (std::exchange(borrower.was_used, true) ? borrower.written_bytes : 0) + written.size();
-    has_replayed_ |= !is_cached;
+    if (is_cached) p.knows = std::max(p.knows, guests_.moments().of_names());
     t->made_again = {};
     return true;
 }
@@ -193,13 +201,16 @@ void Journals::revoke(HomePid pid, uint32_t flags) {
     auto& borrower = found->second;
     auto& p = *guests_.process(pid);
     borrower.journal->revoke(flags);
-    p.knows = std::max(p.knows, guests_.moments().of_names());
     p.island.looks_up = borrower.journal->allows(OMX_STATE_LOOKS_UP);
     auto counts = borrower.journal->take_queries();
-    for (size_t i = 0; i < counts.size(); i++)
-        if (counts[i]) one_way_.count_lookups(kQueries[i], counts[i]);
+    for (size_t i = 0; i < counts.size(); i++) {
+        if (!counts[i]) continue;
+        one_way_.count_lookups(kQueries[i], counts[i]);
+        p.knows = std::max(p.knows, guests_.moments().of_names());
+    }
     if (!recording_.erase(pid)) return;
     delegations_.end_loans(pid);
+    has_ended_loans_ = true;
     borrower.was_used = false;
     if (borrower.journal->take_records(std::bind_front(&Journals::replay, this, std::ref(p), std::ref(borrower))))
         return;
@@ -219,7 +230,15 @@ void Journals::before_call(Thread& t, uint32_t nr, const CallArgs& args) {
     if (nr == SYS_prlimit64 && args[2]) end_all_loans();  // It may lower another guest's limit of descriptors.
     if (auto found = borrowers_.find(p.pid); found != borrowers_.end())
         found->second.has_lost_file |= p.installed->contains(OMX_JOURNAL_FD);
-    if (std::exchange(has_replayed_, false)) delegations_.after_replay();
+    if (std::exchange(has_ended_loans_, false)) delegations_.after_replay();
+}
+
+// Every clone begins with a stop.
+void Journals::before_stop(Thread& t) {
+    auto found = borrowers_.find(t.process->pid);
+    if (found == borrowers_.end()) return;
+    close(found->first);
+    if (std::exchange(found->second.knows_its_thread, false)) name_sole_thread(t, 0);
 }
 
 void Journals::before_names(bool have_directories_moved) {
@@ -234,7 +253,7 @@ void Journals::on_tick() {
     std::vector<HomePid> recording(recording_.begin(), recording_.end());
     end_all_loans();
     if (file_.is_full()) metadata_.board().take_back_pins(), file_.clear_arena();
-    has_replayed_ = false;
+    has_ended_loans_ = false;
     delegations_.after_replay();
     for (auto pid : recording) {
         auto& borrower = borrowers_.at(pid);

@@ -38,9 +38,9 @@ public:
     void before_call(Thread&, uint32_t nr, const CallArgs&);
     void before_frame() { current_ = HomeTid(); }
     void before_names(bool have_directories_moved);
-    // The island answers nothing from now on.
-    void close(HomePid pid) { revoke(pid, OMX_STATE_RECORDS | OMX_STATE_LOOKS_UP); }
-    // It answers only lookups.
+    // The thread has stopped or ended.
+    void before_stop(Thread&);
+    // The island answers only lookups from now on.
     void end_loans(HomePid pid) { revoke(pid, OMX_STATE_RECORDS); }
     // The worker is about to answer the thread's call from its cache or a delegation.
     void before_answer(Thread&, const GuestCall&);
@@ -55,7 +55,7 @@ private:
         bool has_lost_file = false;   // A file to be mapped has taken its descriptor.
         std::vector<int> recent_fds;  // The latest is the first.
         uint64_t written_bytes = 0;   // In the last generation.
-        bool was_used = false;
+        bool was_used = false, knows_its_thread = false;
         HomeTid opener;
     };
     static void note_use(Borrower&, int fd);
@@ -65,6 +65,7 @@ private:
     bool lend_numbers(Thread&, omx_loans&);
     void lend_pinned(Process&, Borrower&, omx_loan&, bool may_close);
     void lend_delegated(Process&, Borrower&, omx_loan&, const GuestCall& answered);
+    void close(HomePid pid) { revoke(pid, OMX_STATE_RECORDS | OMX_STATE_LOOKS_UP); }
     void revoke(HomePid, uint32_t flags);
     void end_all_loans();
     bool replay(Process&, Borrower&, const omx_record&, View written);
@@ -83,7 +84,7 @@ private:
     std::unordered_map<HomePid, Borrower> borrowers_;
     std::set<HomePid> recording_;
     HomeTid current_;  // The thread whose call is being handled.
-    bool has_replayed_ = false;
+    bool has_ended_loans_ = false;
     Alarm tick_;
 };
 

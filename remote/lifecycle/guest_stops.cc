@@ -33,7 +33,7 @@ void GuestStops::take_stops() {
 void GuestStops::on_wait(HomeTid tid, int status, const rusage& usage) {
     record_stop(tid.value, status);
     auto t = guests_.thread(tid);
-    if (t) journals_.close(t->process->pid);
+    if (t) journals_.before_stop(*t);
     if (WIFSTOPPED(status)) {
         if (t) on_stop(*t, status);
         else clones_.on_unknown_stop(tid, status);
