@@ -1,7 +1,10 @@
 // Calls that a guest's thread has made without waiting for home, and that its deputy has yet to make, in their order (one_way_calls.cc).
 #pragma once
+#include <sys/syscall.h>
+
 #include <algorithm>
 #include <array>
+#include <cstring>
 #include <memory>
 #include <optional>
 #include <vector>
@@ -24,6 +27,13 @@ struct ToldCalls {
     std::vector<ToldCall> posted;        // the first operations in its deputy's slot
 
     bool all_made() const { return waiting.empty() && posted.empty(); }
+    // The last signal mask among those that are posted.
+    std::optional<uint64_t> posted_mask() const {
+        std::optional<uint64_t> mask;
+        for (const auto& call : posted)
+            if (call.op.nr == SYS_rt_sigprocmask && call.memory) std::memcpy(&mask.emplace(), call.memory->data(), sizeof(uint64_t));
+        return mask;
+    }
     // Until then a number may stand for another file at home than it does for the guest.
     bool have_files_to_open() const {
         auto opens = [](auto& call) { return call.opens.has_value(); };

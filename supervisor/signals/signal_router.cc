@@ -252,13 +252,14 @@ void SignalRouter::answer_interrupted(Thread& t) {
     syscalls_.reply(t, {-EINTR, active.restart});
 }
 
-// At the stop that ends its call, or at the first one of what the call has made. A mask that the call has set is right.
+// At the stop that ends its call, or at the first one of what the call has made. A mask that the call, or its guest ahead of it, has set is right.
 void unblock_after_call(const DeputyThread& caller, HomeTid tid) {
     uint64_t mask = 0;
     if (!caller.blocked_for_call || !tracee::signal_mask(tid, mask)) return;
     auto& made = caller.process->slots->slot(caller.slot).ops[caller.call.active() ? caller.call.active()->guest_op : 0];
-    if (made.nr == SYS_rt_sigprocmask && made.args[0] == SIG_SETMASK) return;
-    tracee::set_signal_mask(tid, mask & ~caller.blocked_for_call);
+    auto told = caller.told.posted_mask();
+    if (!told && made.nr == SYS_rt_sigprocmask && made.args[0] == SIG_SETMASK) return;
+    tracee::set_signal_mask(tid, mask & ~(caller.blocked_for_call & ~told.value_or(0)));
 }
 
 // Another one, that is to interrupt the call.
