@@ -41,6 +41,7 @@ endforeach
 executable('guest_work', 'bench/guest_work.c', c_args: ['-O2'])
 executable('life_work', 'bench/life_work.c', c_args: ['-O2'], dependencies: threads_dep)
 executable('move_work', 'bench/move_work.c', c_args: ['-O2'], dependencies: threads_dep)
+executable('hot_calls', 'bench/hot_calls.c', c_args: ['-O2'], dependencies: threads_dep)
 
 # Whole programs, compared with what they do natively (tests/README.md).
 subdir('guests')

@@ -61,6 +61,17 @@ def measure(bed, work, node, link):
         report(f"{name}, {link}", away / home, "-", home_ms=home * 1000, round_trips=trips)
 
 
+def hot_calls(bed):
+    with tempfile.TemporaryDirectory() as work:
+        pathlib.Path(work, "large").write_bytes(bytes(32 << 20))
+        for threads in "12":
+            words = [os.path.join(BUILD, "tests/hot_calls"), threads, "large"]
+            runs = [[json.loads(run(words, cwd=work)) for run in (bed.home, bed.away)] for _ in range(ROUNDS)]
+            for name in runs[0][0]:
+                home, away = (statistics.median(each[name] for each in side) for side in zip(*runs))
+                report(f"in the guest: {name}, {threads} thread(s), added", away - home, "<= 1", "µs", home_us=home)
+
+
 def all_of(bed):
     hosts = bed.hosts
     with tempfile.TemporaryDirectory() as work:

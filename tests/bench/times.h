@@ -1,4 +1,4 @@
-// What both programs of the benchmarks say of how long things took.
+// What the programs of the benchmarks say of how long things took.
 #pragma once
 #include <stdint.h>
 #include <stdio.h>

@@ -40,7 +40,8 @@ def check_the_tutorial(lab):
 def check_signals_on_both_kernels(lab):
     user = lab.account()
     lab.cluster(user)
-    for name in "signal_handlers", "signals_interrupt", "masks_of_handlers", "threads_and_masks":
+    for name in ("signal_handlers", "signals_interrupt", "masks_of_handlers", "threads_and_masks",
+                 "threads_make_hot_file_calls", "handlers_meet_hot_call_sites"):
         lab.here.put(lab.guests / name, f"/opt/{name}")
         native = lab.here.run(user, f"/opt/{name}")
         for place in "--local-node", "--on vm2":
@@ -81,6 +82,15 @@ def check_a_home_on_nfs(lab):
     expect("has left" in lab.there.run(user, "omxsup cluster leave"), "vm2 cannot leave")
     expect("Removed vm2" in lab.here.run(user, "omxsup cluster remove vm2"), "vm1 has lost its keys")
     lab.await_nodes(user, ["vm1"])
+
+
+def check_the_file_cache_on_nfs(lab):
+    mount_shared_homes(lab)
+    user = lab.account("/homes")
+    lab.cluster(user)
+    lab.here.put(ROOT / "tests/vm/nfs_cache.py", "/opt/nfs_cache.py")
+    lab.here.put(ROOT / "tests/programs/file_operations.py", "/opt/file_operations.py")
+    lab.figures.append(lab.here.run(user, "python3 /opt/nfs_cache.py vm2 /opt/file_operations.py").strip())
 
 
 def check_keys_of_the_last_release_on_nfs(lab):

@@ -1,0 +1,57 @@
+"""nfs_cache.py NODE PROGRAM: in a directory on NFS, checks what docs/file-cache.md promises. NODE mounts it too."""
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import time
+
+NODE, PROGRAM = sys.argv[1:]
+RUN = ["omxsup", "run", "--on", NODE, "--stats=stats"]
+
+
+def calls():
+    return json.loads(pathlib.Path("stats").read_text())["calls"]
+
+
+def on_the_other_client(script):
+    subprocess.run(["ssh", NODE, f"cd {os.getcwd()}; {script}"], check=True)
+
+
+def check_coherence():
+    guest = subprocess.Popen([*RUN, "python3", "-S", PROGRAM], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    guest.stdout.readline()
+
+    def last_of(*operations):
+        print(json.dumps(operations), file=guest.stdin, flush=True)
+        return json.loads(guest.stdout.readline())[-1]
+
+    for name in "here", "there":
+        assert last_of(*[["stat", f"tree/{name}"]] * 200) == "ENOENT"
+        if name == "here":
+            pathlib.Path("tree/here").write_text("x")
+        else:
+            on_the_other_client("printf x >tree/there")
+            assert name in last_of(["list", "tree"])
+        assert last_of(["cat", f"tree/{name}"])[0] == 1, f"a file that was made {name} is not seen"
+    assert last_of(*[["cat", "tree/0"]] * 20)[0] == 200000
+    on_the_other_client("printf new >tree/0")
+    assert last_of(["cat", "tree/0"])[0] == 3, "an open does not see what another client has closed"
+    guest.communicate()
+    assert calls()["newfstatat"]["served_on_node"] > 300, calls()["newfstatat"]
+
+
+def fetched_by_a_job():
+    subprocess.run([*RUN, "sh", "-c", "md5sum tree/? | cmp - sums"], check=True)
+    return calls()["read"]["bytes_to_node"]
+
+
+os.mkdir("tree")
+for number in range(10):
+    pathlib.Path("tree", str(number)).write_bytes(os.urandom(200000))
+subprocess.run("md5sum tree/? >sums", shell=True, check=True)
+time.sleep(61)  # Only a file that is a minute old outlives a job.
+first, second = fetched_by_a_job(), fetched_by_a_job()
+assert second * 10 < first, f"the jobs have fetched {first} and {second} bytes"
+check_coherence()
+print(f"on NFS, two jobs fetch {first} and {second} bytes")
