@@ -7,6 +7,7 @@ namespace omx {
 namespace {
 
 constexpr uint8_t kSyscall[] = {0x0f, 0x05};
+constexpr uint8_t kSixthArgument[] = {0x4c, 0x8b, 0x4c, 0x24, 0x08};       // mov 8(%rsp), %r9
 // cmp $-4096, %rax and cmp $-4095, %rax; and the same of %eax, where a result has no more bits.
 constexpr uint8_t kCompare[2][6] = {{0x48, 0x3d, 0x00, 0xf0, 0xff, 0xff}, {0x48, 0x3d, 0x01, 0xf0, 0xff, 0xff}};
 constexpr uint8_t kShortCompare[2][5] = {{0x3d, 0x00, 0xf0, 0xff, 0xff}, {0x3d, 0x01, 0xf0, 0xff, 0xff}};
@@ -32,6 +33,10 @@ size_t can_be_rewritten(View code, GuestAddr start, GuestAddr site) {
     if (site.value < start.value || site.value - start.value + OMX_SITE_BYTES > code.size()) return 0;
     View at = code.subspan(site.value - start.value);
     if (std::memcmp(at.data(), kSyscall, sizeof kSyscall) != 0) return 0;
+    // syscall(3) makes any call there, and the worker remembers where some of them were made.
+    View before = code.first(site.value - start.value);
+    if (before.size() >= sizeof kSixthArgument && std::memcmp(at.data() - sizeof kSixthArgument, kSixthArgument, sizeof kSixthArgument) == 0)
+        return 0;
     auto bytes = site_bytes(at.subspan(sizeof kSyscall));
     // A jump into it can only be meant for the comparison.
     return bytes && !Jumps(code, start.value, site.value + 1, sizeof kSyscall).any() ? bytes : 0;

@@ -1,5 +1,6 @@
 #include "remote/fastpath/journal_file.h"
 
+#include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -22,6 +23,10 @@ std::optional<uint64_t> JournalFile::take_slot() {
 
 bool JournalFile::write(uint64_t at, View data) const {
     return pwrite(fd(), data.data(), data.size(), static_cast<off_t>(at)) == std::ssize(data);
+}
+
+void JournalFile::erase() const {
+    (void)fallocate(fd(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 0, static_cast<off_t>(end_));
 }
 
 std::optional<uint64_t> JournalFile::place(PinId pin, View content) {

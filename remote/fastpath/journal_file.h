@@ -23,6 +23,8 @@ public:
     std::optional<uint64_t> take_slot();
     void release_slot(uint64_t at) { free_slots_.push_back(at); }
     [[nodiscard]] bool write(uint64_t at, View data) const;
+    // Fills all of it with zeroes.
+    void erase() const;
 
     // Where the content lies in the arena, unless there is no room for it.
     std::optional<uint64_t> place(PinId, View content);

@@ -61,12 +61,13 @@ void Journals::note_use(Borrower& borrower, int fd) {
 
 bool Journals::connect(Thread& t, const GuestCall& call) {
     auto& p = *t.process;
-    if (p.installed->contains(OMX_JOURNAL_FD)) return false;
+    if (is_retired_ || p.installed->contains(OMX_JOURNAL_FD)) return false;
     auto journal = borrowers_.contains(p.pid) ? nullptr : Journal::make(file_, p.pid.value);
     if (journal) borrowers_[p.pid].journal = std::move(journal);
     if (!borrowers_.contains(p.pid) || !p.listener->install(call.notification, file_.fd(), OMX_JOURNAL_FD))
         return false;
     auto& borrower = borrowers_.at(p.pid);
+    p.island.has_journal_file = true;
     p.memory.through(t.tid);
     // It may have been forked while another thread of its parent had the lock.
     if (p.threads.size() == 1) write_object(p.memory, OMX_ISLAND_LOCK, uint8_t{0});
@@ -95,6 +96,7 @@ void Journals::before_answer(Thread& t, const GuestCall& call) {
 
 // The worker may be in the middle of another thread's call, which relies on the journal being closed.
 void Journals::reopen(Thread& t, const GuestCall& answered) {
+    if (t.process->island.has_journal_file && !t.process->may_tell && !is_retired_) retire();
     auto found = borrowers_.find(t.process->pid);
     if (found != borrowers_.end() && (t.tid == current_ || t.process->threads.size() == 1))
         open(t, found->second, answered);
@@ -220,6 +222,14 @@ void Journals::revoke(HomePid pid, uint32_t flags) {
 
 void Journals::end_all_loans() {
     while (!recording_.empty()) end_loans(*recording_.begin());
+}
+
+// A process has given up rights, but could still read the worker's file and forge the records of others.
+void Journals::retire() {
+    is_retired_ = true;
+    for (auto& [pid, borrower] : borrowers_) close(pid), borrower.is_connected = false;
+    metadata_.board().take_back_pins();
+    file_.erase();
 }
 
 void Journals::before_call(Thread& t, uint32_t nr, const CallArgs& args) {

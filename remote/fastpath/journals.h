@@ -68,6 +68,7 @@ private:
     void close(HomePid pid) { revoke(pid, OMX_STATE_RECORDS | OMX_STATE_LOOKS_UP); }
     void revoke(HomePid, uint32_t flags);
     void end_all_loans();
+    void retire();
     bool replay(Process&, Borrower&, const omx_record&, View written);
     void on_tick();
 
@@ -84,7 +85,7 @@ private:
     std::unordered_map<HomePid, Borrower> borrowers_;
     std::set<HomePid> recording_;
     HomeTid current_;  // The thread whose call is being handled.
-    bool has_ended_loans_ = false;
+    bool has_ended_loans_ = false, is_retired_ = false;
     Alarm tick_;
 };
 

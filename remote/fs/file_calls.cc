@@ -7,6 +7,7 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/dirents.h"
+#include "protocol/syscalls/judges.h"
 #include "remote/base/debug.h"
 #include "remote/fs/descriptor_calls.h"
 #include "remote/fs/metadata_cache.h"
@@ -284,6 +285,7 @@ void FileCalls::describe(Thread& t, const GuestCall& call, OpenFile& file, const
 bool FileCalls::on_reply(Thread& t, const GuestCall& call, const Reply& reply) {
     auto& p = *t.process;
     auto* made = descriptors_.on_reply(t, call, reply.head);
+    if (changed_by(call.nr) == Changes::rights && !reply.head.restart) p.may_tell = false;
     p.may_tell |= reply.head.may_tell;
     if (reply.head.restart || reply.head.result < 0) return true;
     // A program may look for holes before it reads.

@@ -15,6 +15,7 @@ struct GuestIsland {
 
     bool is_mapped = false;
     bool handlers_return_to_it = false;  // A handler may have interrupted a call in a gate.
+    bool has_journal_file = false;       // Its own or its parent's.
     bool looks_up = false;               // It answers lookups from the name board.
     unsigned served = 0;                 // The calls that the worker has answered in its place.
     std::vector<CallSite> sites;
@@ -23,7 +24,7 @@ struct GuestIsland {
     Gates gates;
 
     [[nodiscard]] GuestIsland of_child() const {
-        GuestIsland copy{is_mapped, handlers_return_to_it};
+        GuestIsland copy{is_mapped, handlers_return_to_it, has_journal_file};
         copy.sites = sites, copy.gates = gates;
         copy.gates.open = false;
         return copy;

@@ -9,7 +9,7 @@ import threading
 
 from context import guest_of, read_line, wait_until
 from delegations import Guest, let_age, stats_of, users_file
-from policy_rules import SOURCE
+from policy_rules import SOURCE, ask
 
 DIRECTORIES = ["a", "b", "a/c"]
 SIZES = [1, 100, 5000, 40000, 300000]
@@ -164,6 +164,23 @@ def case_hot_calls_are_answered_inside_a_threaded_guest(ctx):
     guest.gives("counter.stdin.close(), counter.wait(), open('count').read(), os.path.getsize('log')",
                 (None, 0, "80000\n", 80000))
     guest.has_served("openat", 19000)
+
+
+def case_journals_end_when_a_child_gives_up_rights(ctx):
+    let_age(users_file(ctx, "small", b"text"), 0.05)
+    guest = Guest(ctx)
+    guest.does("import ctypes, struct; libc = ctypes.CDLL(None)\n"
+               "def confine():\n"
+               " rules = libc.syscall(444, struct.pack('Q', 4), 8, 0); libc.prctl(38, 1, 0, 0, 0)\n"
+               " return libc.syscall(446, rules, 0) != 0\n"
+               "def confine_child(): return os.waitpid(os.fork() or os._exit(confine()), 0)[1]")
+    looks = "for _ in range(5000): os.stat('small')"
+    before = sleeps_of(guest, looks)
+    if ask(ctx, guest.process, "confine_child()") != "0":
+        ctx.skip("this kernel has no Landlock")
+    after = sleeps_of(guest, looks)
+    ctx.expect(before < 1000 < after, f"the lookups take {before} context switches, and then {after}")
+    guest.has_served("newfstatat", 9000)
 
 
 def case_a_change_at_home_reaches_a_guest_that_only_calls_its_island(ctx):

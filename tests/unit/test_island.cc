@@ -71,6 +71,10 @@ TEST_CASE("only glibc's shape of a call is rewritten, and nothing that is jumped
         put(10, {0x0f, 0x84, 86, 0, 0, 0});
         CHECK_FALSE(can_be_rewritten(View(code), start, site));
     }
+    SUBCASE("the site of syscall(3)") {
+        put(95, {0x4c, 0x8b, 0x4c, 0x24, 0x08});
+        CHECK_FALSE(can_be_rewritten(View(code), start, site));
+    }
     SUBCASE("another comparison") {
         put(103, {0x3c});
         CHECK_FALSE(can_be_rewritten(View(code), start, site));
