@@ -58,7 +58,7 @@ void release_installed(GuestThread& t, const GuestCall& call) {
     static const auto nothing = sealed_zeroes(0);
     std::erase_if(numbers, [&](int fd) {
         if (std::cmp_less(fd, first) || std::cmp_greater(fd, last)) return false;
-        if (nothing) (void)t.process->listener->install(call.notification, nothing->get(), fd);
+        if (nothing) std::ignore = t.process->listener->install(call.notification, nothing->get(), fd);
         return true;
     });
 }

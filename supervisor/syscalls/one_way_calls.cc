@@ -21,6 +21,7 @@ namespace omx {
 
 namespace {
 constexpr int64_t kNotMade = INT64_MIN;
+constexpr uint64_t kEndOfHashedDirectory = INT64_MAX;
 
 // Those that went along with a call of its guest's, which may last: nothing tells when they are over.
 bool is_at_told_calls(const DeputyThread* t) {
@@ -67,7 +68,11 @@ void SyscallServer::on_told(Thread& t, const CallHead& head, View body) {
         case SYS_dup: case SYS_dup2: case SYS_dup3:
             t.told.waiting.push_back({.op = op(head.nr, {a[0], a[1], a[2]}), .opens = static_cast<int>(a[head.nr == SYS_dup ? 5 : 1])});
             break;
-        case SYS_lseek: follow_in_file(t, op(SYS_lseek, {a[0], a[1], a[2] == SEEK_SET ? a[2] : SEEK_CUR})); break;
+        case SYS_lseek:
+            // On ext4, a directory whose very first read is made at its end stays empty after a rewind. So one comes before.
+            if (a[1] == kEndOfHashedDirectory) follow_in_file(t, op(SYS_getdents64, {a[0], 0, 0}));
+            follow_in_file(t, op(SYS_lseek, {a[0], a[1], a[2] == SEEK_SET ? a[2] : SEEK_CUR}));
+            break;
         case SYS_fcntl:
             if (!note_control(t, a)) return session_.link_lost({"an fcntl without a number"});
             break;

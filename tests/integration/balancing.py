@@ -21,6 +21,9 @@ class TwoHosts:
     def __init__(self, ctx, cluster, cpu, options):
         self.ctx, self.cluster, self.there = ctx, cluster, cluster.host("there", cpu)
         self.compute = f"/usr/bin/python3 {ctx.stage.reachable(COMPUTE)}"
+        self.start_daemons(options)
+
+    def start_daemons(self, options):
         self.node = self.there.daemon(*options)
         self.start_home_daemon()
 
@@ -67,12 +70,12 @@ class TwoHosts:
 
 
 @contextlib.contextmanager
-def two_hosts(ctx, *options):
+def two_hosts(ctx, *options, kind=TwoHosts):
     cpus = sorted(os.sched_getaffinity(0))
     if not isolation.is_private() or len(cpus) < 2:
         ctx.skip("two hosts need root and two CPUs")
     with Cluster(ctx.stage, home_cpu=cpus[0]) as cluster:
-        yield TwoHosts(ctx, cluster, cpus[1], options)
+        yield kind(ctx, cluster, cpus[1], options)
 
 
 def case_eight_processes_spread_and_stay(ctx):

@@ -42,7 +42,7 @@ class Operations:
             ["open", slot, self.path(), pick([0, 0, 0, os.O_NONBLOCK, os.O_DIRECTORY])],
             pick([["close", slot], ["flags", slot], ["fstat", slot], ["stat_at", slot, "1"], ["seek", slot, 0],
                   ["blocking", slot, pick([True, False])], [pick(["dup", "dup2"]), slot, self.chance.randrange(3)]]),
-            pick([["read", slot, size], ["read", slot, 10], ["pread", slot, size, 50]]),
+            pick([["read", slot, size], ["read", slot, 10], ["pread", slot, size, 50], ["scan", slot]]),
             pick([["walk", pick(DIRECTORIES)], ["thread", "read", slot, 10], ["thread", "cat", self.path()],
                   ["fork", slot, 10], ["exec", slot, 10], ["map", self.path()], *[["stat", self.path()]] * 10])])
 
@@ -88,8 +88,9 @@ def case_random_file_operations_at_home_and_on_two_nodes(ctx):
     let_age(last[-1], 1)
     nodes = [ctx.stage.node(options).address for options in ((), ("--lanes=always",))]
     twins = [Actor(ctx, "native") for _ in range(3)]
-    actors = [Actor(ctx, "away")] + [Actor(ctx, "away", ctx.stage.omxsup, "run", "--on", node, f"--stats=../stats{index}")
-                                     for index, node in enumerate(nodes)]
+    actors = [Actor(ctx, "away")]
+    actors += [Actor(ctx, "away", ctx.stage.omxsup, "run", "--on", node, f"--stats=../stats{index}")
+               for index, node in enumerate(nodes)]
     operations = Operations(ctx.stage.seed)
     for step in range(STEPS):
         index = operations.chance.randrange(3)
@@ -126,6 +127,18 @@ def case_a_cached_read_changes_the_access_time_of_that_file_only(ctx):
         words = ["sh", "-c", f"cd {top}; cat $(seq 0 2 29) >/dev/null; find . -type f -atime -1 | sort"]
         seen.append(ctx.run(ctx.stage.words(mode, words) if mode else words))
     ctx.expect(seen[0] == seen[1], f"natively {seen[0]}, away {seen[1]}")
+
+
+def case_a_directory_is_rewound_at_home_after_the_node_has_listed_it(ctx):
+    let_age(make_tree(ctx, "tree", ["a", "b"], lambda name: 1), 0.05)
+    guest = Guest(ctx)
+    guest.does("import ctypes; libc = ctypes.CDLL(None); room = ctypes.create_string_buffer(4096)\n"
+               "def list_twice():\n"
+               " f = os.open('tree', os.O_DIRECTORY); libc.getdents64(f, room, 4096)\n"
+               " os.lseek(f, 0, os.SEEK_CUR); assert libc.getdents64(f, room, 4096) == 0\n"
+               " os.lseek(f, 0, os.SEEK_SET); names = os.listdir(f); os.close(f); return len(names)")
+    guest.gives("{list_twice() for _ in range(30)}", {2})
+    guest.has_served("getdents64", 10)
 
 
 def case_closing_a_cached_file_releases_its_locks(ctx):

@@ -72,6 +72,11 @@ def walk(path):
             for top, _, files in sorted(os.walk(path))]
 
 
+def scan(fd):
+    """Each look at /proc is a round trip, which ends a snapshot of the directory in the middle of the listing."""
+    return sorted(entry.name for entry in os.scandir(fd) if os.stat("/proc/self/stat"))
+
+
 def in_thread(*operation):
     results = []
     thread = threading.Thread(target=lambda: results.append(attempt(*operation)))
@@ -96,6 +101,7 @@ OPERATIONS = {
     "put": lambda slot, letter, size: os.write(slots[slot], letter.encode() * size),
     "fstat": lambda slot: facts(os.fstat(slots[slot])),
     "stat_at": lambda slot, name: facts(os.stat(name, dir_fd=slots[slot])),
+    "scan": lambda slot: (scan(slots[slot]), sorted(os.listdir(slots[slot]))),
     "fork": lambda slot, size: read_in_child(slots[slot], size),
     "exec": lambda slot, size: read_in_program(slots[slot], size),
     "write": write_file, "store": store, "unmap": lambda path: slots.pop(path).close(), "truncate": os.truncate,
