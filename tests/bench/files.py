@@ -28,13 +28,14 @@ def calls_of_homes(bed, words):
 def library(directory, piece=32 << 10):
     """A file with contents of its own, written so many bytes at a time. That says in what pages the kernel keeps it, and so how fast it
     is mapped natively: installers write small pieces."""
-    with tempfile.NamedTemporaryFile(dir=directory, prefix="lib", suffix=".so", buffering=0) as f:
+    with tempfile.NamedTemporaryFile(dir=directory, prefix="lib", suffix=".so", buffering=0, delete=False) as f:
         header = b"\x7fELF\x02\x01\x01" + bytes(9) + struct.pack("<HH", 3, 62)          # of a shared object for x86-64
         content = (header + random.randbytes((1 << 20) - len(header))) * LIBRARY_MIB
         for at in range(0, len(content), piece):
             f.write(content[at:at + piece])
-        os.utime(f.name)
-        yield f.name
+    os.utime(f.name)
+    yield f.name                                          # closed, since a node does not cache a file that has a writer
+    os.unlink(f.name)
 
 
 def touched(run, path):
