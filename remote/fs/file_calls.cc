@@ -224,13 +224,42 @@ CallOutcome FileCalls::attempt(Thread& t, const GuestCall& call) {
     return is_opening(call.nr) ? open(t, call, looked.pin) : on_descriptor(t, call);
 }
 
+// That read asks for read-ahead, which comes without the offset if another read crosses the grant. Home's kernel would
+// make the reads one after the other anyway.
+bool FileCalls::waits_for_first_read(Thread& t, const GuestCall& call) {
+    first_readers_.erase(t.tid);
+    auto& p = *t.process;
+    int fd = descriptor_in(call);
+    if (call.nr != SYS_read || p.threads.size() == 1 || !has_own_table(p)) return false;
+    const auto* file = p.descriptors->file(fd);
+    if (!file || file->type != S_IFREG || !file->is_plain) return false;
+    if (file->offset && call.args[2] <= delegation::kMaxTransferBytes) first_readers_.insert(t.tid);
+    auto first = std::ranges::find_if(first_readers_, [&](HomeTid tid) {
+        const auto* other = guests_.thread(tid);
+        return other && other->process == &p && other->call.is_pending() && other->call.current().nr == SYS_read &&
+               descriptor_in(other->call.current()) == fd;
+    });
+    if (first == first_readers_.end()) return false;
+    waiting_.push_back({{t.tid, call}, nullptr, *first});
+    return true;
+}
+
+void FileCalls::restart_waiting(const std::function<bool(const Waiting&, const Thread&)>& is_due) {
+    std::erase_if(waiting_, [&](const Waiting& each) {
+        auto* t = guests_.thread(each.parked.tid);
+        if (t && !is_due(each, *t)) return false;
+        if (t && t->process->listener->valid(each.parked.call.notification)) hooks_.restart(*t, each.parked.call);
+        return true;
+    });
+}
+
 bool FileCalls::serves(Thread& t, const GuestCall& call) {
     auto& p = *t.process;
     if (call.nr == SYS_mmap) return has_own_table(p) && maps(t, call);
     auto outcome = attempt(t, call);
-    if (outcome.kind == CallOutcome::Kind::forward) return false;
+    if (outcome.kind == CallOutcome::Kind::forward) return waits_for_first_read(t, call);
     if (outcome.kind == CallOutcome::Kind::wait) {
-        waiting_.push_back({{t.tid, call}, p.descriptors->file(descriptor_in(call))->cached});
+        waiting_.push_back({{t.tid, call}, p.descriptors->file(descriptor_in(call))->cached, HomeTid()});
         one_way_.tell_the_rest();
         return true;
     }
@@ -263,7 +292,7 @@ void FileCalls::on_content(const cache::FileContent& content) {
     auto others = std::ranges::stable_partition(waiting_, [&](auto& each) { return each.file != file; });
     std::vector<Waiting> ready(others.begin(), others.end());
     waiting_.erase(others.begin(), others.end());
-    for (const auto& [parked, wanted] : ready) {
+    for (const auto& [parked, wanted, reader] : ready) {
         auto* t = guests_.thread(parked.tid);
         if (t && t->process->listener->valid(parked.call.notification) && !serves(*t, parked.call))
             hooks_.restart(*t, parked.call);
@@ -285,6 +314,7 @@ void FileCalls::describe(Thread& t, const GuestCall& call, OpenFile& file, const
 bool FileCalls::on_reply(Thread& t, const GuestCall& call, const Reply& reply) {
     auto& p = *t.process;
     auto* made = descriptors_.on_reply(t, call, reply.head);
+    if (first_readers_.erase(t.tid)) restart_waiting([&](auto& each, auto&) { return each.reader == t.tid; });
     if (changed_by(call.nr) == Changes::rights && !reply.head.restart) p.may_tell = false;
     p.may_tell |= reply.head.may_tell;
     if (reply.head.restart || reply.head.result < 0) return true;
@@ -304,15 +334,15 @@ bool FileCalls::on_reply(Thread& t, const GuestCall& call, const Reply& reply) {
 
 void FileCalls::join(GuestRegistry& registry) {
     const auto quiesce = [this](Process& p, const MigrationState&) {
-        std::erase_if(waiting_, [&](const Waiting& each) {
-            auto* t = guests_.thread(each.parked.tid);
-            if (t && t->process == &p) hooks_.restart(*t, each.parked.call);
-            return !t || t->process == &p;
-        });
+        restart_waiting([&](auto&, auto& t) { return t.process == &p; });
         files_.store_in_daemon();
         return Status();
     };
-    registry.add(this, {.quiesce = quiesce, .forget = [this](Process&, ProgramEnd) { files_.store_in_daemon(); }});
+    const auto forget = [this](Process&, ProgramEnd) {
+        std::erase_if(first_readers_, [&](HomeTid tid) { return !guests_.thread(tid); });
+        files_.store_in_daemon();
+    };
+    registry.add(this, {.quiesce = quiesce, .forget = forget});
 }
 
 void release_offered_library(Contents& contents, uint32_t nr, View attachment) {

@@ -1,6 +1,8 @@
 // Answers opens, and calls on open files, from the node's file cache (docs/file-cache.md). It owns the calls that wait
-// for a content. It calls higher layers only through its hooks.
+// for a content, or for another thread's read. It calls higher layers only through its hooks.
 #pragma once
+#include <set>
+
 #include "loader/island/journal.h"
 #include "remote/delegation/delegation.h"
 #include "remote/fs/cached_files.h"
@@ -45,6 +47,7 @@ private:
     struct Waiting {
         ParkedCall parked;
         CachedFiles::File file;
+        HomeTid reader;  // Without a file, the call waits for this thread's reply.
     };
     CallOutcome attempt(Thread&, const GuestCall&);
     CallOutcome open(Thread&, const GuestCall&, PinId);
@@ -55,6 +58,8 @@ private:
     CallOutcome list(Thread&, const GuestCall&, OpenFile&);
     CallOutcome seek(Thread&, const GuestCall&, OpenFile&);
     bool maps(Thread&, const GuestCall&);
+    bool waits_for_first_read(Thread&, const GuestCall&);
+    void restart_waiting(const std::function<bool(const Waiting&, const Thread&)>& is_due);
     bool is_current(Thread&, const OpenFile&);
     bool has_mappable(OpenFile&);
     void tell_offset(Thread&, const GuestCall&, const OpenFile&, int64_t offset);
@@ -68,6 +73,7 @@ private:
     DescriptorCalls& descriptors_;
     Hooks hooks_;
     std::vector<Waiting> waiting_;
+    std::set<HomeTid> first_readers_;  // Their last read was the first of its file that the cache could not answer.
     Bytes scratch_;
 };
 
