@@ -40,9 +40,8 @@ void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
             add(name.resident, name.supervisor);
 }
 
-// Nothing if there is only one supervisor, from which no process can pass to another that is known.
 std::vector<HomePid> supervised_by(const std::vector<pid_t>& supervisors) {
-    if (supervisors.size() < 2) return {};
+    if (supervisors.empty()) return {};
     auto found = processes_in_handover();
     auto add_residents = [&] {
         for (const auto& name : control_names())
@@ -87,14 +86,17 @@ void mark_stopped(PsRows& rows) {
     for (auto pid : stopped) rows[pid].state = kStopped;
 }
 
-PsRows collect_rows(Loop& loop) {
+PsRows collect_rows(Loop& loop, Listing listing) {
     constexpr int kRounds = 4;  // New jobs may start without end.
     auto deadline = std::chrono::steady_clock::now() + kListingPatience;
     std::vector<JobListing> jobs;
     PsRows rows;
     auto to_ask = find_supervisors();
-    auto expected = supervised_by(to_ask);
+    std::vector<HomePid> expected;
     for (int round = 0; round < kRounds && std::chrono::steady_clock::now() < deadline; round++) {
+        // A process may leave even a single supervisor for a new one, and be back before that one is asked.
+        if (listing == Listing::once || round > 0 || to_ask.size() > 1)
+            std::ranges::copy(supervised_by(to_ask), std::back_inserter(expected));
         for (auto& job : list_jobs(to_ask, loop, deadline)) {
             for (const auto& placed : job.processes)
                 rows.try_emplace(placed.pid, PsRow{.placed = placed, .protection = job.protection_of(placed.pid)});

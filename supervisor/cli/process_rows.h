@@ -18,7 +18,10 @@ struct PsRow {
 };
 using PsRows = std::map<HomePid, PsRow>;
 
-PsRows collect_rows(Loop&);
+// A listing that is repeated saves a search of /proc, and may rarely lack a process that changes its supervisor.
+enum class Listing : uint8_t { once, repeated };
+
+PsRows collect_rows(Loop&, Listing = Listing::once);
 // It takes 10 ms if one is stopped.
 void mark_stopped(PsRows&);
 

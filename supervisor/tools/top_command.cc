@@ -62,8 +62,11 @@ int signal_named(std::string text) {
 }
 
 TopSample take_sample(Loop& loop) {
-    TopSample sample{
-        nodes_of_cluster().value_or(std::vector<NodeRow>()), collect_rows(loop), {}, {}, monotonic_seconds()};
+    TopSample sample{nodes_of_cluster().value_or(std::vector<NodeRow>()),
+                     collect_rows(loop, Listing::repeated),
+                     {},
+                     {},
+                     monotonic_seconds()};
     mark_stopped(sample.processes);
     for (const auto& [pid, row] : sample.processes) sample.commands[pid] = command_line_at_home(pid);
     sort_nodes(sample.nodes);
