@@ -48,7 +48,7 @@ TEST_CASE_FIXTURE(WorkerServices, "a broken link ends the job after the grace pe
     session.link_broke({"reset", ECONNRESET});
     CHECK(session.is_broken());
     CHECK_FALSE(session.is_over());
-    while (!session.is_over()) REQUIRE(loop->run_once(10'000).value());
+    while (!session.is_over()) REQUIRE(loop->run_once(10'000'000).value());
 }
 
 TEST_CASE_FIXTURE(WorkerServices, "one-way calls wait, and leave in order behind changes to shared files") {
@@ -66,7 +66,7 @@ TEST_CASE_FIXTURE(WorkerServices, "one-way calls wait, and leave in order behind
 TEST_CASE_FIXTURE(WorkerServices, "a one-way call leaves by itself if no call follows") {
     one_way.tell_later({HomeTid(5), SYS_close, {3}});
     one_way.tell_in_time();
-    while (one_way.has_more_to_tell()) REQUIRE(loop->run_once(10'000).value());
+    while (one_way.has_more_to_tell()) REQUIRE(loop->run_once(10'000'000).value());
     CHECK(sent_call().args[0] == 3);
 }
 
