@@ -20,6 +20,14 @@ struct WorkerServices : LinkPair {
     HomeSession session{setup, *loop, link, {.on_link = [] {}}};
     OneWayCalls one_way{*loop, link, guests, contents, {.tell_shared = [this](uint32_t) { shared_told++; }}};
 
+    // A turn of the loop may end early without running a handler, because its wait can be interrupted.
+    void run_until(const std::function<bool()>& is_done) {
+        for (auto deadline = std::chrono::steady_clock::now() + 10s; !is_done();) {
+            REQUIRE(std::chrono::steady_clock::now() < deadline);
+            REQUIRE(loop->run_once(10'000'000));
+        }
+    }
+
     CallHead sent_call() {
         auto frame = sent(FrameType::call);
         CHECK(frame.id == 0);
@@ -48,7 +56,7 @@ TEST_CASE_FIXTURE(WorkerServices, "a broken link ends the job after the grace pe
     session.link_broke({"reset", ECONNRESET});
     CHECK(session.is_broken());
     CHECK_FALSE(session.is_over());
-    while (!session.is_over()) REQUIRE(loop->run_once(10'000'000).value());
+    run_until([&] { return session.is_over(); });
 }
 
 TEST_CASE_FIXTURE(WorkerServices, "one-way calls wait, and leave in order behind changes to shared files") {
@@ -66,7 +74,7 @@ TEST_CASE_FIXTURE(WorkerServices, "one-way calls wait, and leave in order behind
 TEST_CASE_FIXTURE(WorkerServices, "a one-way call leaves by itself if no call follows") {
     one_way.tell_later({HomeTid(5), SYS_close, {3}});
     one_way.tell_in_time();
-    while (one_way.has_more_to_tell()) REQUIRE(loop->run_once(10'000'000).value());
+    run_until([&] { return !one_way.has_more_to_tell(); });
     CHECK(sent_call().args[0] == 3);
 }
 
