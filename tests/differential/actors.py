@@ -1,0 +1,96 @@
+"""The test's end of the channels to a process that runs actor/."""
+import contextlib
+import os
+import pathlib
+import select
+import signal
+import subprocess
+
+from .jobs import THREADS
+from .places import PROGRAMS
+from .waiting import PATIENCE_S, Fault, await_true
+
+# poll, restart_syscall and ppoll; and the number of entries with which the actor polls at each gate.
+POLLING_CALLS = ("7", "219", "271")
+GATES = {"first": 11, "second": 12}
+
+PROGRAM = r'''
+const char status[] = "status=0";
+__asm__(".globl _start; _start: movzbl status+7, %edi; sub $'0', %edi; mov $231, %eax; syscall");
+'''
+
+
+def build_tools(directory):
+    """Builds the actor, and programs of equal size that differ in their exit status."""
+    sources = sorted(pathlib.Path(__file__).with_name("actor").glob("*.c"))
+    subprocess.run(["cc", "-O1", "-D_GNU_SOURCE", "-no-pie", "-pthread", *sources, "-o", directory / "actor"],
+                   check=True)
+    subprocess.run(["cc", "-xc", "-static", "-nostdlib", "-", "-o", directory / "program"], input=PROGRAM, text=True,
+                   check=True)
+    for version in range(PROGRAMS):
+        path = directory / f"program{version}"
+        path.write_bytes((directory / "program").read_bytes().replace(b"status=0", b"status=%d" % version))
+        path.chmod(0o755)
+
+
+class Actor:
+    """It is made before its process, which then opens the channels and reports its pid."""
+
+    def __init__(self, control, name):
+        self.name, self.pid, self.pidfd, self.channels = name, None, None, {}
+        for channel in "commands", "replies", *GATES:
+            path = control / f"{name}.{channel}"
+            path.unlink(missing_ok=True)
+            os.mkfifo(path)
+            path.chmod(0o666)
+            self.channels[channel] = os.open(path, os.O_RDWR)
+
+    def greet(self):
+        self.pid = int(self._read_line())
+        self.pidfd = os.pidfd_open(self.pid)
+
+    def _read_line(self):
+        line, replies = b"", self.channels["replies"]
+        while not line.endswith(b"\n"):
+            ready = select.select([replies, *filter(None, [self.pidfd])], [], [], PATIENCE_S)[0]
+            if replies not in ready:
+                raise Fault("death", f"{self.name} has ended") if ready else Fault("hang", f"{self.name} is silent")
+            line += os.read(replies, 1 << 16)
+        return line.decode().strip()
+
+    def send(self, operations_by_thread, flags="", rounds=1):
+        parts = (";".join(operations_by_thread.get(thread, ())) for thread in range(THREADS))
+        os.write(self.channels["commands"], f"{flags} {rounds}|{'|'.join(parts)}\n".encode())
+
+    def receive(self):
+        """Returns the time at which the operations began, and a list of results for each thread."""
+        begun, *parts = self._read_line().split("|")
+        return float(begun), [part.split(";")[:-1] for part in parts]
+
+    def await_gate(self, gate):
+        """A guest's deputy makes its poll call, so this works wherever the process is."""
+        def is_there():
+            if self.has_ended():
+                raise Fault("death", f"{self.name} has ended")
+            words = pathlib.Path(f"/proc/{self.pid}/syscall").read_text().split()
+            return words[0] in POLLING_CALLS and int(words[2], 16) == GATES[gate]
+        await_true(is_there, f"{self.name} to reach its {gate} gate", 0.004)
+
+    def open_gate(self, gate):
+        """It stays open, so that a process which is rolled back passes it again."""
+        os.write(self.channels[gate], b".")
+
+    def close_gates(self):
+        for gate in GATES:
+            os.read(self.channels[gate], 1)
+
+    def has_ended(self):
+        return bool(select.select([self.pidfd], [], [], 0)[0])
+
+    def close(self):
+        if self.pidfd:
+            with contextlib.suppress(ProcessLookupError):
+                signal.pidfd_send_signal(self.pidfd, signal.SIGKILL)
+            os.close(self.pidfd)
+        for fd in self.channels.values():
+            os.close(fd)

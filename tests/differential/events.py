@@ -1,0 +1,112 @@
+"""What happens to a job from outside. Natively nothing does.
+
+An event is a function with @event. A job names it in a step of its own or in the head of an unordered step, with the
+function's further arguments as words. generator.py says when.
+"""
+import re
+import subprocess
+import time
+
+from harness import processes
+
+from .waiting import AllowedLoss, Fault, await_true
+
+EVENTS = {}
+
+
+def event(function):
+    EVENTS[function.__name__.replace("_", "-")] = function
+    return function
+
+
+def happen(play, text):
+    name, *words = text.split()
+    if not play.is_native:
+        EVENTS[name](play, *words)
+
+
+def chosen(play, names):
+    return [actor for actor in play.members() if actor.name in names or not names]
+
+
+def rows_of(play):
+    """The rows of `omxsup ps` for the job's living processes, once every supervisor has answered."""
+    def look():
+        rows = play.testbed.site.rows()
+        ours = {actor: rows[actor.pid] for actor in play.members() if actor.pid in rows and not actor.has_ended()}
+        return all(row["place"] != "?" for row in ours.values()) and [ours]
+    return await_true(look, "the supervisors to answer", 0.05)[0]
+
+
+@event
+def move(play, place, *names):
+    """Without names, all processes move."""
+    for actor in chosen(play, names):
+        status, said = play.testbed.omxsup("migrate", actor.pid, place)
+        if status != 0:
+            raise Fault("move", f"{actor.name} does not move to {place}: {said}")
+        play.reached["event: move home" if place == "home" else "event: move to a node"] += 1
+
+
+@event
+def checkpoint(play, *names):
+    """A refusal is no wrong result. It leaves the process exposed."""
+    for actor, row in rows_of(play).items():
+        if row["place"] != "home" and actor in chosen(play, names):
+            play.reached["event: checkpoint"] += play.testbed.omxsup("checkpoint", actor.pid)[0] == 0
+
+
+@event
+def cut(play, node):
+    """The cable is pulled, home's connections to the node end, and the cable is put back."""
+    host = play.testbed.site.nodes[node].host
+    host.cut(True)
+    subprocess.run(["ss", "--kill", "--tcp", "dst", host.address], capture_output=True, check=False)
+    host.cut(False)
+    play.reached["event: cut link"] += 1
+
+
+@event
+def kill(play, node):
+    """The node loses its power, and starts again."""
+    mortal = play.testbed.site.nodes[node]
+    try:
+        strike(play, node, mortal.kill)
+    finally:
+        mortal.kill() if mortal.daemon.process.poll() is None else None
+        mortal.start()
+        play.testbed.site.await_nodes()
+    play.reached["event: killed node"] += 1
+
+
+@event
+def kill_guests(play, node):
+    """As for lack of memory."""
+    below = processes.descendants(play.testbed.site.nodes[node].daemon.pid)
+    strike(play, node, lambda: processes.kill_all(pid for pid in below if processes.name_of(pid) == "actor"))
+
+
+def strike(play, node, blow):
+    """Returns when each guest of that node runs at home again. Only one that was not shown as protected may be lost."""
+    shown = {actor: row for actor, row in rows_of(play).items() if row["place"] == node}
+    play.last_kill = time.monotonic()
+    blow()
+
+    def is_over():
+        rows = rows_of(play)
+        return not any(rows[actor]["place"] == node or rows[actor]["protection"] == "recovering"
+                       for actor in shown if actor in rows) and all(actor in rows or is_gone(actor) for actor in shown)
+
+    def is_gone(actor):
+        return actor.has_ended() or not processes.tracer_of(actor.pid)
+    await_true(is_over, f"the guests of {node} to be recovered or lost", 0.05)
+    lost = [actor for actor in shown if actor.has_ended()]
+    play.reached["event: recovery"] += len(shown) - len(lost)
+    for actor in lost:
+        line = re.search(rf".*process {actor.pid} \(.*\) is lost.*", play.errors.read_text())
+        if not line:
+            raise Fault("silent loss", f"{actor.name} has ended without a line: {play.errors.read_text()}")
+        if shown[actor]["protection"] not in ("exposed", "off"):
+            raise Fault("loss", f"{actor.name} was shown as {shown[actor]['protection']}, but: {line[0]}")
+    if lost:
+        raise AllowedLoss()

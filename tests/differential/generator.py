@@ -1,0 +1,189 @@
+"""Makes a job from a seed. Twelve seeds in a row give each place to each user."""
+import random
+
+from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
+from .operations import Operations
+from .phases import Phase
+from .places import DIRECTORIES, PLACES, PROGRAMS, SIZES
+
+USERS = ("nobody", "root")
+SCENES = 24
+
+
+class Generator:
+    """Each method `scene_NAME` returns a few steps that belong together."""
+
+    def __init__(self, seed):
+        self.chance = random.Random(seed)
+        self.pick = self.chance.choice
+        self.file_system = list(PLACES)[seed % len(PLACES)]
+        self.user = USERS[seed // len(PLACES) % len(USERS)]
+        self.recover = self.pick(["auto", "auto", "auto", "always", "off"])
+        self.threads = self.chance.randint(1, THREADS)
+        self.operations = Operations(self.chance, self.file_system)
+        self.processes = [FIRST]
+
+    def job(self):
+        """A job uses only some of the scenes, so that a frequent fault does not hide the others."""
+        aged = 2.1 if self.file_system == "whole-seconds" else 1.1
+        settings = {"place": self.file_system, "user": self.user, "recover": self.recover,
+                    "stats": self.pick(["yes", "yes", "yes", "no"]), "files": self.pick(["new", "old", "mixed"]),
+                    "age": str(self.pick([0, 0.03, 0.03, aged]))}
+        scenes = [getattr(self, name) for name in sorted(dir(self)) if name.startswith("scene_")]
+        scenes = self.chance.sample(scenes, len(scenes) // 2) + [self.scene_lines, self.scene_move]
+        steps = self.beginning()
+        for _ in range(SCENES):
+            steps += self.pick(scenes)()
+        # These come last, because an exposed process that is lost ends the comparison.
+        for _ in range(self.chance.randint(2, 5)):
+            steps += Phase(self).steps() + self.scene_lines()
+        return Job(settings, tuple(steps))
+
+    def beginning(self):
+        self.processes = [FIRST]
+        steps = [self.fork(name) for name in CHILDREN[:self.chance.randint(0, len(CHILDREN))]]
+        return steps + [step(f"move {self.place() if name != FIRST else self.pick(NODES)} {name}")
+                        for name in self.processes]
+
+    def fork(self, name):
+        self.processes += [name] * (name not in self.processes)
+        return step(f"fork {name}")
+
+    def place(self):
+        return self.pick([*NODES, *NODES, "home"])
+
+    def member(self):
+        thread = self.chance.randrange(self.threads)
+        return self.pick(self.processes) + f".{thread}" * bool(thread)
+
+    def anybody(self):
+        return OUTSIDER if self.chance.random() < 0.2 else self.member()
+
+    def scene_lines(self):
+        return [do(self.anybody(), *self.operations.line()) for _ in range(self.chance.randint(1, 6))]
+
+    def scene_move(self):
+        return [step(f"move {self.place()} {self.pick(self.processes)}")]
+
+    def scene_event(self):
+        return [step(self.pick([f"cut {self.pick(NODES)}", f"checkpoint {self.pick(self.processes)}"]))]
+
+    def scene_family(self):
+        name = self.pick(CHILDREN)
+        if self.chance.random() < 0.3:
+            return [step("exec", (self.member(), self.operations.line()))]
+        if name not in self.processes:
+            return [self.fork(name)]
+        self.processes.remove(name)
+        return [step(f"exit {name}")]
+
+    def scene_next_job(self):
+        """A node keeps contents beyond the end of a job."""
+        paths = [self.operations.path_to_read() for _ in range(4)]
+        uses = [*(f"3*{self.pick(['cat', 'map'])} {path}" for path in paths),
+                f"run {'image/program' if self.file_system == 'images' else 'bin/0'}"]
+        node = self.pick(NODES)
+        steps = [step(f"move {node} {FIRST}"), do(FIRST, *uses), step("restart"),
+                 do(OUTSIDER, self.operations.change_of(self.pick(paths)))]
+        return steps + self.beginning() + [step(f"move {node} {FIRST}"), do(FIRST, *uses)]
+
+    def scene_revisit(self):
+        """An actor gets to know a file, somebody changes it, and the actor looks again."""
+        reader, path, slot = self.member(), self.operations.file(), self.operations.slot()
+        looks = [self.operations.look(path) for _ in range(3)]
+        change = self.pick([[self.operations.change_of(path)], [f"chmod {path} {self.pick(['0600', '0755', '0'])}"],
+                            [f"open {slot} {path} {self.pick(['w', 'wa'])}", f"put {slot} x 10"],
+                            [f"open {slot} {path} wa", *looks, f"put {slot} y 10"]])
+        learn = [f"{self.pick([1, 3, 12])}*{look}" for look in looks]
+        if self.chance.random() < 0.5:
+            return [do(reader, *learn, *change, *looks)]
+        return [step("do", (reader, learn), (self.anybody(), change), (reader, looks))]
+
+    def scene_times(self):
+        reader, changer, path = self.member(), self.anybody(), self.operations.path()
+        if self.chance.random() < 0.6 or self.file_system in ("whole-seconds", "fuse"):
+            first, second = (f"settimes {path} {which} {self.chance.randrange(1000)}"
+                             for which in ("am", self.pick(["a", "m", "am"])))
+            return [step("do", (changer, [first]), (reader, ["sleep 25", f"12*times {path}"]),
+                         (changer, [self.pick([second, second, f"write {path} t 10 w"])]), (reader, [f"times {path}"]))]
+        change = self.pick(["rename u/link u/other", "unlink u/link", "chmod u/link 0644", "write u/link t 10 w"])
+        return [step("do", (changer, ["unlink u/link", "unlink u/other", f"link {path} u/link"]),
+                     (reader, [f"note {path}"]), (changer, [change]), (reader, [f"changed {path}"]))]
+
+    def scene_programs(self):
+        runner, path, turns = self.member(), f"bin/{self.chance.randrange(2)}", []
+        for version in self.chance.sample(range(PROGRAMS), PROGRAMS):
+            copy = f"copy $tools/program{version}"
+            install = self.pick([[f"{copy} {path}"], [f"{copy} {path}"], [f"{copy} bin/new", f"rename bin/new {path}"]])
+            turns += [(self.pick([runner, self.anybody()]), install), (runner, [f"run {path}"])]
+        return [step("do", *turns)]
+
+    def scene_changing_directory(self):
+        is_slow = self.file_system == "fuse" or self.recover == "always"
+        count = self.pick([5, 20] if is_slow else [5, 20, 20, 150, 1100])
+        directory = self.pick(["u/many0", "u/many1", *DIRECTORIES * (count <= 20)])
+        lister, buffer = self.member(), self.pick([200, 4096, 32768])
+        convert = [f"convert {directory} {buffer}"] * (count <= 150 and self.chance.random() < 0.5)
+        return [step("do", (OUTSIDER, [f"mkdir {directory}", f"fill {directory} {count}"]),
+                     (lister, [*convert, f"consume {directory} {buffer}", f"list {directory}"]))]
+
+    def scene_streams(self):
+        """Long runs of small reads and writes are what gets delegated."""
+        actor, other, slot = self.member(), self.anybody(), self.operations.slot()
+        if self.chance.random() < 0.5:
+            read = f"40*{self.pick([f'preadv {slot} 3000 0', f'preadv {slot} 3000 0', f'read {slot} 3000'])}"
+            return [step("do", (actor, [f"open {slot} big r", read]),
+                         (other, [f"write big {self.operations.letter()} {self.pick(SIZES)} w"]), (actor, [read]))]
+        path = self.pick(["u/output", self.operations.file()])
+        write = self.pick([f"30*pwrite {slot} p 700 {self.pick(SIZES)}", f"30*put {slot} q 700"])
+        return [step("do", (actor, [f"open {slot} {path} {self.pick(['wc', 'bct', 'wca'])}", write,
+                                    f"fchmod {slot} {self.pick(['0644', '0640'])}", f"fstat {slot}"]),
+                     (other, [f"cat {path}", self.operations.change_of(path)]), (actor, [write, f"cat {path}"]))]
+
+    def scene_stores(self):
+        """The outsider keeps its mappings. A member does not, because a mapping may rightly keep it from moving."""
+        writer, path = self.pick([OUTSIDER, OUTSIDER, self.member()]), f"m/{self.chance.randrange(2)}"
+        reader, turns = self.member(), []
+        for _ in range(3):
+            store = [f"store {path} {self.operations.letter()} {self.chance.randrange(4096)}"]
+            store += [f"unmap {path}"] * (writer != OUTSIDER or self.chance.random() < 0.2)
+            turns += [(reader, [f"{self.pick([1, 5])}*{self.pick(['cat', 'map'])} {path}"]), (writer, store)]
+        return [step("do", *turns, (reader, [f"cat {path}"]))]
+
+    def scene_locks(self):
+        path, kind = self.operations.file(), self.pick(["posix", "ofd", "flock"])
+        holder, rival = self.member(), self.anybody()
+        takes = [f"open 0 {path} b", f"lock 0 {kind} {self.pick(['read', 'write'])}"]
+        ends = self.pick(["close 0", f"lock 0 {kind} none", f"3*cat {path}"])
+        return [step("do", (holder, takes), (rival, [f"locks {path}"])), *self.scene_move(),
+                step("do", (rival, takes), (holder, [ends]), (OUTSIDER, [f"locks {path}"]))]
+
+    def scene_relay(self):
+        means = self.pick(["pipe", "pipev", "pipev", "signal", "futex"])
+        actors = [name + f".{thread}" * bool(thread) for name in self.processes
+                  for thread in range(1 if means == "signal" else self.threads)]
+        actors = self.chance.sample(actors, min(len(actors), self.pick([2, 2, 3])))
+        path = self.operations.file()
+        turns = [(actor, [self.operations.look(path), *[self.operations.change_of(path)] * (actor == actors[0])])
+                 for actor in actors]
+        rounds = 3 if means == "futex" or self.recover == "always" else self.pick([3, 40])
+        gather = [step(f"move {self.pick(NODES)}")] * (self.chance.random() < 0.6)
+        return [*gather, step(f"relay {means} {rounds}", *turns)]
+
+    def scene_race(self):
+        process, slot = self.pick(self.processes), self.operations.slot()
+        other, path = (slot + 1) % 3, self.pick(["u/race", "u/race", self.operations.file()])
+        changer, reader = (f"{process}.{thread}".removesuffix(".0") for thread in self.chance.sample(range(THREADS), 2))
+        prepare = do(changer, f"unlink {path}", f"open {slot} {path} {self.pick(['wca', 'wc'])}", f"close {other}")
+        if self.chance.random() < 0.6:
+            change = self.pick([f"put {slot} r 5", f"pwrite {slot} r 5 0", f"write {path} r 5 w"])
+            during, after = [f"open {other} {path} r"], [f"read {other} 9999", f"fstat {other}", f"close {other}"]
+        else:
+            change = self.pick([f"put {slot} r 5", f"toggle {path}"])
+            during = after = [self.pick([f"stat {path}", f"cat {path}", f"list {path.rpartition('/')[0]}"])]
+        return [prepare, step(f"race {15 if self.recover == 'always' else 100}", (changer, [change]), (reader, during),
+                              (reader, after))]
+
+
+def generate(seed):
+    return Generator(seed).job()

@@ -1,0 +1,53 @@
+"""Counts the shortcuts of omxsup that jobs have reached. A comparison says nothing about one that was never taken."""
+import json
+
+from .jobs import name_of
+
+# The actors use some calls for one purpose only, so that --stats tells the paths apart.
+SERVED = {
+    "cache: attributes and missing names": ("newfstatat", "served_on_node"),
+    "cache: permissions": ("access", "served_on_node"),
+    "cache: link targets": ("readlink", "served_on_node"),
+    "cache: opens of pinned files": ("openat", "served_on_node"),
+    "cache: contents": ("pread64", "served_on_node"),
+    "cache: directory entries": ("getdents64", "served_on_node"),
+    "cache: mappings": ("mmap", "served_on_node"),
+    "cache: offsets": ("lseek", "served_on_node"),
+    "cache: asynchronous close": ("close", "told"),
+    "delegation: writes to files": ("pwrite64", "served_on_node"),
+    "delegation: attributes of written files": ("fchmod", "served_on_node"),
+    "delegation: read-ahead": ("preadv", "served_on_node"),
+    "delegation: writes to pipes": ("writev", "served_on_node"),
+    "delegation: pipes between guests": ("readv", "served_on_node"),
+}
+UNDONE = {"open": "undo: open", "close": "undo: close", "dup": "undo: dup", "read": "undo: read", "seek": "undo: seek",
+          "put": "undo: append", "thread": "undo: new thread"}
+EVENTS = ("event: move to a node", "event: move home", "event: checkpoint", "event: cut link", "event: killed node",
+          "event: recovery")
+REQUIRED = (*SERVED, *UNDONE.values(), *EVENTS)
+
+
+def count_served_calls(path, reached):
+    """Consumes a file of --stats, which has an object for each supervisor."""
+    text = path.read_text() if path.exists() else ""
+    path.unlink(missing_ok=True)
+    while text := text.lstrip():
+        report, end = json.JSONDecoder().raw_decode(text)
+        text = text[end:]
+        for name, (call, field) in SERVED.items():
+            reached[name] += report["calls"].get(call, {}).get(field, 0)
+
+
+def count_undone(operations, reached):
+    """For a turn that had ended before its node was killed, and that began again afterwards."""
+    reached.update(UNDONE[name] for name in map(name_of, operations) if name in UNDONE)
+
+
+def report(reached, skipped_places, places):
+    """Prints the counts, and returns the paths that were never reached."""
+    wanted = [*REQUIRED, *(f"place: {name}" for name in places if name not in skipped_places)]
+    for name in [*wanted, *sorted(reached.keys() - wanted)]:
+        print(f"{reached[name]:9} {name}")
+    for name, reason in skipped_places.items():
+        print(f"  skipped place: {name}: {reason}")
+    return [name for name in wanted if not reached[name]]

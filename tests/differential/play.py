@@ -1,0 +1,218 @@
+"""Runs the steps of a job, natively or in the cluster. A step that names an absent process leaves that one out."""
+import collections
+import itertools
+import re
+import subprocess
+
+from harness.outcome import files_below
+
+from . import events
+from .actors import Actor
+from .jobs import FIRST, OUTSIDER, name_of
+from .paths import count_served_calls, count_undone
+from .waiting import PATIENCE_S, Fault
+
+EXIT_STATUS = 7
+RECOVERY_LINE = re.compile(r"^omxsup: .* continues at home from .*\n", re.M)
+
+
+class Play:
+    """Each method `step_NAME` runs one kind of step, and returns pairs of an operation and its result."""
+
+    def __init__(self, testbed, settings, place, is_native, reverses=False):
+        self.testbed, self.settings, self.place = testbed, settings, place
+        self.is_native, self.reverses = is_native, reverses
+        self.control = place.directory / "control"
+        self.control.mkdir()
+        self.futexes, self.errors, self.stats = (self.control / name for name in ("futexes", "errors", "stats"))
+        self.futexes.write_bytes(bytes(4096))
+        for path in self.control, self.futexes:
+            testbed.stage.user.give(path)
+        self.actors, self.processes = {}, {}
+        self.reached = collections.Counter()
+        self.last_kill = None
+
+    def results(self, steps):
+        """Yields the results of each step, and at last the exit status and the files that are left."""
+        self._start(OUTSIDER)
+        self._start(FIRST)
+        for step in steps:
+            kind, *words = step.head.split()
+            turns = [turn for turn in step.turns if turn.process in self.actors]
+            if kind in events.EVENTS:
+                events.happen(self, step.head)
+                yield []
+            else:
+                yield getattr(self, "step_" + kind)(*words, *[turns] * bool(step.turns))
+        ending = self._end_job() + self._end(OUTSIDER)
+        yield ending + [(f"file {path}", facts) for path, facts in sorted(files_below(self.place.work).items())]
+
+    def close(self):
+        for actor in self.actors.values():
+            actor.close()
+        for process in self.processes.values():
+            process.kill()
+            process.wait()
+        self.testbed.await_supervisors(self.place.helpers)
+        count_served_calls(self.stats, self.reached)
+
+    def members(self):
+        return [actor for name, actor in self.actors.items() if name != OUTSIDER]
+
+    def _start(self, name):
+        self.actors[name] = Actor(self.control, name)
+        words = [self.testbed.tools / "actor", self.control, name]
+        if name == FIRST and not self.is_native:
+            options = [f"--recover={self.settings['recover']}"] * (self.settings["recover"] != "auto")
+            options += [f"--stats={self.stats}"] * (self.settings["stats"] == "yes")
+            words = [self.testbed.stage.omxsup, "run", *options, "--", *words]
+        with open(self.errors, "ab") as errors:
+            self.processes[name] = self.testbed.start(words, self.place.work, errors)
+        self.actors[name].greet()
+
+    def _end(self, name):
+        self.actors[name].send({0: [f"exit {EXIT_STATUS}"]})
+        if name in self.processes:
+            try:
+                results = [(f"{name}: exit", self.processes[name].wait(PATIENCE_S))]
+            except subprocess.TimeoutExpired:
+                raise Fault("hang", f"{name} does not exit") from None
+            del self.processes[name]
+        else:
+            results = self._make(FIRST, [f"wait @{name}"])
+        self.actors.pop(name).close()
+        return results
+
+    def _end_job(self):
+        results = [result for actor in reversed(self.members()) for result in self._end(actor.name)]
+        complaints = self.testbed.await_supervisors([*self.place.helpers, self.actors[OUTSIDER].pid])
+        count_served_calls(self.stats, self.reached)
+        return results + [("supervisors", complaints), ("stderr", RECOVERY_LINE.sub("", self.errors.read_text()))]
+
+    def _resolve(self, operation):
+        """Without its process, @B names a pid that cannot exist. The programs to copy are in the tools' directory."""
+        def pid_of(match):
+            return str(self.actors[match[1]].pid if match[1] in self.actors else 1 << 30)
+        return re.sub(r"@([A-Z])", pid_of, operation).replace("$tools", str(self.testbed.tools))
+
+    def _send(self, lines, flags="", rounds=1):
+        """`lines` maps (process, thread) to operations. All of them run at the same time."""
+        for process in dict.fromkeys(process for process, _ in lines):
+            self.actors[process].send({thread: list(map(self._resolve, operations))
+                                       for (owner, thread), operations in lines.items() if owner == process},
+                                      flags, rounds)
+
+    def _receive(self, lines):
+        """Returns when each process began, and the results of each line."""
+        answers = {process: self.actors[process].receive() for process in dict.fromkeys(name for name, _ in lines)}
+        results = {(process, thread): [(f"{process}{f'.{thread}' * bool(thread)}: {operation}", result)
+                                       for operation, result in zip(operations, answers[process][1][thread])]
+                   for (process, thread), operations in lines.items()}
+        return {process: answer[0] for process, answer in answers.items()}, results
+
+    def _run(self, lines, flags="", rounds=1):
+        self._send(lines, flags, rounds)
+        return self._receive(lines)[1]
+
+    def _make(self, process, operations):
+        return self._run({(process, 0): operations})[process, 0]
+
+    def step_do(self, turns, flags=""):
+        """The turns follow one another, and the test passes each on through pipes."""
+        return [result for turn in turns
+                for result in self._run({line_of(turn): turn.operations}, flags)[line_of(turn)]]
+
+    def step_exec(self, turns):
+        """Likewise, but each process first executes its program again."""
+        return self.step_do(turns, "e")
+
+    def step_fork(self, name):
+        """The first process makes a child, which inherits its descriptors."""
+        if name in self.actors:
+            return []
+        self.actors[name] = Actor(self.control, name)
+        results = self._make(FIRST, [f"fork {name}"])
+        self.actors[name].greet()
+        return results
+
+    def step_exit(self, name):
+        return self._end(name) if name in self.actors else []
+
+    def step_restart(self):
+        """The job ends, and a new one begins with the same files."""
+        results = self._end_job()
+        self.place.between_jobs()
+        self._start(FIRST)
+        return results
+
+    def step_relay(self, means, rounds, turns):
+        """The actors pass the turn on among themselves, by a pipe, pipev (with vectors), signal or futex."""
+        lines = {}
+        for position, turn in enumerate(turns):
+            following = (position + 1) % len(turns)
+            post = f"post {means} {following} @{turns[following].process} ../control/futexes"
+            wait = f"await {means} {position} ../control/futexes"
+            lines[line_of(turn)] = [wait, *turn.operations, post] if position else [*turn.operations, post, wait]
+        return flatten(self._run(lines, rounds=int(rounds)))
+
+    def step_race(self, rounds, turns):
+        """In each round two threads make the first two turns at once. The second thread then makes the third turn.
+
+        The results of the second turn may be those from before or after the first, and are not compared.
+        """
+        if not turns:
+            return []
+        change, during, after = turns
+        results = self._run({line_of(change): ["meet", *change.operations, "meet"],
+                             line_of(during): ["meet", *during.operations, "meet", *after.operations]},
+                            rounds=int(rounds))
+        return results[line_of(change)] + results[line_of(during)][1 + len(during.operations):]
+
+    def step_unordered(self, start, pace, *words_and_turns):
+        """Turns whose results do not depend on their order, apart from who takes which record. Events follow them.
+
+        The processes wait at a gate before and after their turns. That is no effect, so a rollback repeats the turn.
+        `start` is checkpoint (of all guests at the first gate), exec (before that gate) or plain. With the `pace`
+        staggered, a turn begins when the previous one has ended. With at-once all begin together, and with hurried the
+        events do not wait for their end.
+        """
+        *words, turns = words_and_turns
+        lines = {line_of(turn): turn.operations for turn in turns}
+        actors = [self.actors[name] for name in dict.fromkeys(turn.process for turn in turns)]
+        self._send(lines, "eg" if start == "exec" else "g")
+        for actor in actors:
+            actor.await_gate("first")
+        if start == "checkpoint":
+            events.happen(self, "checkpoint")
+        for actor in reversed(actors) if self.reverses else actors:
+            actor.open_gate("first")
+            if pace == "staggered" or self.is_native:
+                actor.await_gate("second")
+        for actor in actors if pace != "hurried" else []:
+            actor.await_gate("second")
+        self.last_kill = None
+        for event in filter(None, " ".join(words).split(",")):
+            events.happen(self, event)
+        for actor in actors:
+            actor.open_gate("second")
+        begun, results = self._receive(lines)
+        for actor in actors:
+            actor.close_gates()
+        for turn in turns if self.last_kill and pace != "hurried" else []:
+            if begun[turn.process] > self.last_kill:
+                count_undone(turn.operations, self.reached)
+        return pool_takes(flatten(results))
+
+
+def line_of(turn):
+    return turn.process, turn.thread
+
+
+def flatten(results):
+    return list(itertools.chain.from_iterable(results.values()))
+
+
+def pool_takes(results):
+    """Any process may get any record of a shared input, but together they must get each one once."""
+    takes = [pair for pair in results if name_of(pair[0].partition(": ")[2]) == "take"]
+    return [pair for pair in results if pair not in takes] + [("all: take", sorted(result for _, result in takes))]
