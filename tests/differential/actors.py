@@ -23,8 +23,7 @@ __asm__(".globl _start; _start: movzbl status+7, %edi; sub $'0', %edi; mov $231,
 def build_tools(directory):
     """Builds the actor, and programs of equal size that differ in their exit status."""
     sources = sorted(pathlib.Path(__file__).with_name("actor").glob("*.c"))
-    subprocess.run(["cc", "-O1", "-D_GNU_SOURCE", "-no-pie", "-pthread", *sources, "-o", directory / "actor"],
-                   check=True)
+    subprocess.run(["cc", "-O1", "-no-pie", "-pthread", *sources, "-o", directory / "actor"], check=True)
     subprocess.run(["cc", "-xc", "-static", "-nostdlib", "-", "-o", directory / "program"], input=PROGRAM, text=True,
                    check=True)
     for version in range(PROGRAMS):

@@ -49,6 +49,14 @@ def move(play, place, *names):
 
 
 @event
+def leave(play, node, name):
+    """A process that is on a node already stays there, with its warm cache."""
+    away = [actor.name for actor, row in rows_of(play).items() if row["place"] != "home"]
+    if name not in away:
+        move(play, node, name)
+
+
+@event
 def checkpoint(play, *names):
     """A refusal is no wrong result. It leaves the process exposed."""
     for actor, row in rows_of(play).items():
@@ -73,9 +81,9 @@ def kill(play, node):
     try:
         strike(play, node, mortal.kill)
     finally:
-        mortal.kill() if mortal.daemon.process.poll() is None else None
-        mortal.start()
-        play.testbed.site.await_nodes()
+        if mortal.daemon.process.poll() is not None:
+            mortal.start()
+            play.testbed.site.await_nodes()
     play.reached["event: killed node"] += 1
 
 

@@ -7,7 +7,7 @@ from .phases import Phase
 from .places import DIRECTORIES, PLACES, PROGRAMS, SIZES
 
 USERS = ("nobody", "root")
-SCENES = 24
+ROUNDS = 3
 
 
 class Generator:
@@ -21,7 +21,7 @@ class Generator:
         self.recover = self.pick(["auto", "auto", "auto", "always", "off"])
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
-        self.processes = [FIRST]
+        self.processes, self.steps = [FIRST], []
 
     def job(self):
         """A job uses only some of the scenes, so that a frequent fault does not hide the others."""
@@ -31,13 +31,14 @@ class Generator:
                     "age": str(self.pick([0, 0.03, 0.03, aged]))}
         scenes = [getattr(self, name) for name in sorted(dir(self)) if name.startswith("scene_")]
         scenes = self.chance.sample(scenes, len(scenes) // 2) + [self.scene_lines, self.scene_move]
-        steps = self.beginning()
-        for _ in range(SCENES):
-            steps += self.pick(scenes)()
+        self.steps += self.beginning()
+        for _ in range(ROUNDS):
+            for scene in self.chance.sample(scenes, len(scenes)):
+                self.steps.extend(scene())
         # These come last, because an exposed process that is lost ends the comparison.
         for _ in range(self.chance.randint(2, 5)):
-            steps += Phase(self).steps() + self.scene_lines()
-        return Job(settings, tuple(steps))
+            self.steps += Phase(self).steps() + self.scene_lines()
+        return Job(settings, tuple(self.steps))
 
     def beginning(self):
         self.processes = [FIRST]
@@ -49,12 +50,25 @@ class Generator:
         self.processes += [name] * (name not in self.processes)
         return step(f"fork {name}")
 
+    def new_family(self, node, *preparations):
+        """The first process goes to the node and replaces its children. All are then guests of one worker."""
+        steps = [*(step(f"exit {name}") for name in self.processes[1:]), step(f"move {node} {FIRST}"), *preparations]
+        self.processes = [FIRST]
+        return steps + [self.fork(name) for name in CHILDREN[:self.chance.randint(1, 2)]]
+
     def place(self):
         return self.pick([*NODES, *NODES, "home"])
 
     def member(self):
         thread = self.chance.randrange(self.threads)
         return self.pick(self.processes) + f".{thread}" * bool(thread)
+
+    def guest(self):
+        """A member that nearly always is on a node."""
+        actor = self.member()
+        if self.chance.random() < 0.9:
+            self.steps.append(step(f"leave {self.pick(NODES)} {actor[0]}"))
+        return actor
 
     def anybody(self):
         return OUTSIDER if self.chance.random() < 0.2 else self.member()
@@ -87,10 +101,13 @@ class Generator:
                  do(OUTSIDER, self.operations.change_of(self.pick(paths)))]
         return steps + self.beginning() + [step(f"move {node} {FIRST}"), do(FIRST, *uses)]
 
-    def scene_revisit(self):
+    def scene_revisits(self):
+        return [each for _ in range(4) for each in self.revisit()]
+
+    def revisit(self):
         """An actor gets to know a file, somebody changes it, and the actor looks again."""
-        reader, path, slot = self.member(), self.operations.file(), self.operations.slot()
-        looks = [self.operations.look(path) for _ in range(3)]
+        reader, path, slot = self.guest(), self.operations.file(), self.operations.slot()
+        looks = [self.operations.look(path) for _ in range(self.pick([1, 1, 3]))]
         change = self.pick([[self.operations.change_of(path)], [f"chmod {path} {self.pick(['0600', '0755', '0'])}"],
                             [f"open {slot} {path} {self.pick(['w', 'wa'])}", f"put {slot} x 10"],
                             [f"open {slot} {path} wa", *looks, f"put {slot} y 10"]])
@@ -100,7 +117,7 @@ class Generator:
         return [step("do", (reader, learn), (self.anybody(), change), (reader, looks))]
 
     def scene_times(self):
-        reader, changer, path = self.member(), self.anybody(), self.operations.path()
+        reader, changer, path = self.guest(), self.anybody(), self.operations.path()
         if self.chance.random() < 0.6 or self.file_system in ("whole-seconds", "fuse"):
             first, second = (f"settimes {path} {which} {self.chance.randrange(1000)}"
                              for which in ("am", self.pick(["a", "m", "am"])))
@@ -111,7 +128,7 @@ class Generator:
                      (reader, [f"note {path}"]), (changer, [change]), (reader, [f"changed {path}"]))]
 
     def scene_programs(self):
-        runner, path, turns = self.member(), f"bin/{self.chance.randrange(2)}", []
+        runner, path, turns = self.guest(), f"bin/{self.chance.randrange(2)}", []
         for version in self.chance.sample(range(PROGRAMS), PROGRAMS):
             copy = f"copy $tools/program{version}"
             install = self.pick([[f"{copy} {path}"], [f"{copy} {path}"], [f"{copy} bin/new", f"rename bin/new {path}"]])
@@ -122,14 +139,14 @@ class Generator:
         is_slow = self.file_system == "fuse" or self.recover == "always"
         count = self.pick([5, 20] if is_slow else [5, 20, 20, 150, 1100])
         directory = self.pick(["u/many0", "u/many1", *DIRECTORIES * (count <= 20)])
-        lister, buffer = self.member(), self.pick([200, 4096, 32768])
+        lister, buffer = self.guest(), self.pick([200, 4096, 32768])
         convert = [f"convert {directory} {buffer}"] * (count <= 150 and self.chance.random() < 0.5)
         return [step("do", (OUTSIDER, [f"mkdir {directory}", f"fill {directory} {count}"]),
                      (lister, [*convert, f"consume {directory} {buffer}", f"list {directory}"]))]
 
     def scene_streams(self):
         """Long runs of small reads and writes are what gets delegated."""
-        actor, other, slot = self.member(), self.anybody(), self.operations.slot()
+        actor, other, slot = self.guest(), self.anybody(), self.operations.slot()
         if self.chance.random() < 0.5:
             read = f"40*{self.pick([f'preadv {slot} 3000 0', f'preadv {slot} 3000 0', f'read {slot} 3000'])}"
             return [step("do", (actor, [f"open {slot} big r", read]),
@@ -143,7 +160,7 @@ class Generator:
     def scene_stores(self):
         """The outsider keeps its mappings. A member does not, because a mapping may rightly keep it from moving."""
         writer, path = self.pick([OUTSIDER, OUTSIDER, self.member()]), f"m/{self.chance.randrange(2)}"
-        reader, turns = self.member(), []
+        reader, turns = self.guest(), []
         for _ in range(3):
             store = [f"store {path} {self.operations.letter()} {self.chance.randrange(4096)}"]
             store += [f"unmap {path}"] * (writer != OUTSIDER or self.chance.random() < 0.2)
@@ -152,26 +169,26 @@ class Generator:
 
     def scene_locks(self):
         path, kind = self.operations.file(), self.pick(["posix", "ofd", "flock"])
-        holder, rival = self.member(), self.anybody()
+        holder, rival = self.guest(), self.anybody()
         takes = [f"open 0 {path} b", f"lock 0 {kind} {self.pick(['read', 'write'])}"]
         ends = self.pick(["close 0", f"lock 0 {kind} none", f"3*cat {path}"])
         return [step("do", (holder, takes), (rival, [f"locks {path}"])), *self.scene_move(),
                 step("do", (rival, takes), (holder, [ends]), (OUTSIDER, [f"locks {path}"]))]
 
     def scene_relay(self):
-        means = self.pick(["pipe", "pipev", "pipev", "signal", "futex"])
+        means = self.pick(["pipe", "pipev", "pipev", "pipev", "signal", "futex"])
+        family = self.new_family(self.pick(NODES)) if self.chance.random() < 0.6 else []
         actors = [name + f".{thread}" * bool(thread) for name in self.processes
                   for thread in range(1 if means == "signal" else self.threads)]
         actors = self.chance.sample(actors, min(len(actors), self.pick([2, 2, 3])))
         path = self.operations.file()
         turns = [(actor, [self.operations.look(path), *[self.operations.change_of(path)] * (actor == actors[0])])
                  for actor in actors]
-        rounds = 3 if means == "futex" or self.recover == "always" else self.pick([3, 40])
-        gather = [step(f"move {self.pick(NODES)}")] * (self.chance.random() < 0.6)
-        return [*gather, step(f"relay {means} {rounds}", *turns)]
+        rounds = 3 if means == "futex" or self.recover == "always" else self.pick([3, 40, 40])
+        return [*family, step(f"relay {means} {rounds}", *turns)]
 
     def scene_race(self):
-        process, slot = self.pick(self.processes), self.operations.slot()
+        process, slot = self.guest()[0], self.operations.slot()
         other, path = (slot + 1) % 3, self.pick(["u/race", "u/race", self.operations.file()])
         changer, reader = (f"{process}.{thread}".removesuffix(".0") for thread in self.chance.sample(range(THREADS), 2))
         prepare = do(changer, f"unlink {path}", f"open {slot} {path} {self.pick(['wca', 'wc'])}", f"close {other}")

@@ -1,4 +1,5 @@
 """Counts the shortcuts of omxsup that jobs have reached. A comparison says nothing about one that was never taken."""
+import collections
 import json
 
 from .jobs import name_of
@@ -43,11 +44,12 @@ def count_undone(operations, reached):
     reached.update(UNDONE[name] for name in map(name_of, operations) if name in UNDONE)
 
 
-def report(reached, skipped_places, places):
+def report(counts_of_jobs, skipped_places, places):
     """Prints the counts, and returns the paths that were never reached."""
+    reached = sum(counts_of_jobs, collections.Counter())
     wanted = [*REQUIRED, *(f"place: {name}" for name in places if name not in skipped_places)]
     for name in [*wanted, *sorted(reached.keys() - wanted)]:
-        print(f"{reached[name]:9} {name}")
+        print(f"{reached[name]:9} in {sum(bool(counts[name]) for counts in counts_of_jobs):4} jobs: {name}")
     for name, reason in skipped_places.items():
         print(f"  skipped place: {name}: {reason}")
     return [name for name in wanted if not reached[name]]

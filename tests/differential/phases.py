@@ -1,5 +1,5 @@
 """Unordered phases. Each is mixed from parts whose operations commute, so the native run gives the allowed outcome."""
-from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, do, step
+from .jobs import FIRST, NODES, OUTSIDER, do, step
 
 BLOCK_BYTES = 4096
 
@@ -62,14 +62,13 @@ class Phase:
     def part_shared_log(self):
         self._write_together("u/log", "wa", lambda letter, _: f"{self.pick([1, 5])}*put 7 {letter} 20", "tally")
 
+    def _new_family(self, *preparations):
+        self.before += self.generator.new_family(self.node, *preparations)
+        self.members, self.is_placed = list(self.generator.processes), True
+
     def part_shared_input(self):
-        """New children inherit the descriptor."""
-        children = self.chance.sample(CHILDREN, self.chance.randint(1, 2))
-        self.before += [step(f"exit {name}") for name in children]
-        self.before += [step(f"move {self.node} {FIRST}"),
-                        do(FIRST, f"{self.pick([1, 10, 10])}*cat u/input", "open 2 u/input r")]
-        self.before += [self.generator.fork(name) for name in children]
-        self.members, self.is_placed = [FIRST, *children], self.chance.random() < 0.8
+        self._new_family(do(FIRST, f"{self.pick([1, 10, 10])}*cat u/input", "open 2 u/input r"))
+        self.is_placed = self.chance.random() < 0.8
         pause = self.pick([[], ["sleep 5"]])
         for actor in self.members:
             self.add(actor, *["take 2 10"] * self.chance.randint(1, 2), *pause)
@@ -82,10 +81,10 @@ class Phase:
         self.after += [do(OUTSIDER, "locks u/locked"), do(holder, "close 0", "close 1"), do(OUTSIDER, "locks u/locked")]
 
     def part_memory_write(self):
-        """Only processes on one machine reach each other's memory."""
-        self.before.append(step(f"move {self.node}"))
-        self.is_placed = True
-        receiver = self.pick(self.generator.processes)
+        """Only the guests of one worker reach each other's memory."""
+        self._new_family()
+        self.chance.shuffle(self.members)
+        receiver = self.members[-1]
         self.add(self.members[0], f"poke @{receiver} {self.chance.randrange(1, 999)}")
         self.after.append(do(receiver, "mailbox"))
 
@@ -110,7 +109,7 @@ class Phase:
         return [self.pick([f"cut {self.node}", "checkpoint", *moves])]
 
     def steps(self):
-        """The parts of one group would get in each other's way. A shared input chooses the members, so it is first."""
+        """The parts of one group would get in each other's way. The first group chooses new members."""
         groups = [[self.part_shared_input, self.part_memory_write], [self.part_own_descriptors],
                   [self.part_own_logs, self.part_blocks, self.part_shared_log], [self.part_lock],
                   [self.part_signals, self.part_names]]

@@ -49,6 +49,13 @@ class Shrinker:
             return self.keeps_steps((*steps[:index], steps[index]._replace(turns=tuple(turns)), *steps[index + 1:]))
         without_runs(self.job.steps[index].turns[position].operations, self.has_time, keeps_operations)
 
+    def remove_turns(self, index):
+        def keeps_turns(turns):
+            steps = self.job.steps
+            return bool(turns) and self.keeps_steps((*steps[:index], steps[index]._replace(turns=turns),
+                                                     *steps[index + 1:]))
+        without_runs(self.job.steps[index].turns, self.has_time, keeps_turns)
+
     def shrink(self):
         """Returns the job and its failure."""
         self.simplify_settings()
@@ -57,6 +64,8 @@ class Shrinker:
             former = self.job
             without_runs(self.job.steps, self.has_time, self.keeps_steps)
             for index, step in enumerate(self.job.steps):
-                for position in range(len(step.turns)):
+                if not step.head.startswith("race"):
+                    self.remove_turns(index)
+                for position in range(len(self.job.steps[index].turns)):
                     self.shorten_turn(index, position)
         return self.job, self.failure

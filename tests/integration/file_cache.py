@@ -1,5 +1,4 @@
 """The node's file cache keeps the promises of docs/file-cache.md, and saves the round trips that it is meant to."""
-import json
 import os
 import pathlib
 import random
@@ -7,13 +6,9 @@ import re
 import subprocess
 import threading
 
-from context import guest_of, read_line, wait_until
+from context import guest_of, wait_until
 from delegations import Guest, let_age, stats_of, users_file
-from policy_rules import SOURCE, ask
-
-DIRECTORIES = ["a", "b", "a/c"]
-SIZES = [1, 100, 5000, 40000, 300000]
-STEPS = 500
+from policy_rules import ask
 
 
 def make_tree(ctx, top, names, size_of):
@@ -22,90 +17,6 @@ def make_tree(ctx, top, names, size_of):
         os.makedirs(path := os.path.join(ctx.stage.work, directory), exist_ok=True)
         ctx.stage.user.give(path)
     return [users_file(ctx, f"{top}/{name}", random.Random(name).randbytes(size_of(name))) for name in names][-1]
-
-
-class Operations:
-    """Random lines for programs/file_operations.py. Most only read, so that the cache fills between changes."""
-
-    def __init__(self, seed):
-        self.chance = random.Random(seed)
-
-    def path(self):
-        directory = self.chance.choice(DIRECTORIES)
-        return directory if self.chance.random() < 0.1 else f"{directory}/{self.chance.randrange(8)}"
-
-    def query(self):
-        pick, slot, size = self.chance.choice, self.chance.randrange(3), self.chance.choice(SIZES)
-        return pick([
-            [pick(["stat", "lstat", "readlink", "list", "cat", "cat", "cat"]), self.path()],
-            ["cat", self.path()], ["access", self.path(), pick([os.F_OK, os.R_OK, os.X_OK])],
-            ["open", slot, self.path(), pick([0, 0, 0, os.O_NONBLOCK, os.O_DIRECTORY])],
-            pick([["close", slot], ["flags", slot], ["fstat", slot], ["stat_at", slot, "1"], ["seek", slot, 0],
-                  ["blocking", slot, pick([True, False])], [pick(["dup", "dup2"]), slot, self.chance.randrange(3)]]),
-            pick([["read", slot, size], ["read", slot, 10], ["pread", slot, size, 50], ["scan", slot]]),
-            pick([["walk", pick(DIRECTORIES)], ["thread", "read", slot, 10], ["thread", "cat", self.path()],
-                  ["fork", slot, 10], ["exec", slot, 10], ["map", self.path()], *[["stat", self.path()]] * 10])])
-
-    def change(self, is_at_home):
-        pick, slot, letter = self.chance.choice, self.chance.randrange(3), self.chance.choice("abcdefgh")
-        changes = [
-            ["write", self.path(), letter, pick(SIZES), pick([0, os.O_TRUNC, os.O_APPEND])],
-            ["write", self.path(), letter, 10, 0], ["unlink", self.path()], ["truncate", self.path(), pick(SIZES)],
-            [pick(["rename", "link"]), self.path(), self.path()], ["symlink", pick(["1", "../b/2"]), self.path()],
-            ["mkdir", pick(DIRECTORIES)], ["chmod", self.path(), pick([0o755, 0o755, 0o311])],
-            ["open", slot, self.path(), os.O_RDWR], ["put", slot, letter, 10]]
-        mapped = f"b/{self.chance.randrange(2)}"
-        return pick(changes + [["store", mapped, letter], ["store", mapped, letter], ["unmap", mapped]] * is_at_home)
-
-    def line(self, is_at_home):
-        count = self.chance.randint(1, 12)
-        return [self.change(is_at_home) if self.chance.random() < 0.04 else self.query() for _ in range(count)]
-
-
-class Actor:
-    def __init__(self, ctx, top, *wrapper):
-        program = ctx.stage.reachable(SOURCE / "tests/programs/file_operations.py")
-        words = ["env", "-C", top, *wrapper, "/usr/bin/python3", "-S", program]
-        self.ctx, self.process = ctx, ctx.start(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        self.pid = self.answer()
-
-    def answer(self):
-        return json.loads(read_line(self.process.stdout.fileno(), self.ctx.stage.timeout_s))
-
-    def does(self, operations):
-        os.write(self.process.stdin.fileno(), json.dumps(operations).encode() + b"\n")
-        return self.answer()
-
-    def end(self):
-        self.process.stdin.close()
-        return self.process.wait(self.ctx.stage.timeout_s)
-
-
-def case_random_file_operations_at_home_and_on_two_nodes(ctx):
-    """Each actor hears of its turn after the previous one has ended, so it must see all that a native twin sees."""
-    names = [f"{directory}/{number}" for directory in DIRECTORIES for number in range(6)]
-    last = [make_tree(ctx, top, names, lambda name: random.Random(name).choice(SIZES)) for top in ("native", "away")]
-    let_age(last[-1], 1)
-    nodes = [ctx.stage.node(options).address for options in ((), ("--lanes=always",))]
-    twins = [Actor(ctx, "native") for _ in range(3)]
-    actors = [Actor(ctx, "away")]
-    actors += [Actor(ctx, "away", ctx.stage.omxsup, "run", "--on", node, f"--stats=../stats{index}")
-               for index, node in enumerate(nodes)]
-    operations = Operations(ctx.stage.seed)
-    for step in range(STEPS):
-        index = operations.chance.randrange(3)
-        if index == 2 and operations.chance.random() < 0.1:
-            place = operations.chance.choice(["home", *nodes])
-            moved = ctx.run_beside([ctx.stage.omxsup, "migrate", str(actors[index].pid), place])
-            ctx.expect(moved[0] == 0, f"step {step}: the move to {place} gives {moved}")
-        line = operations.line(index == 0)
-        wanted, got = twins[index].does(line), actors[index].does(line)
-        if got != wanted:
-            wrong = next(each for each in zip(line, got, wanted) if each[1] != each[2])
-            return [f"seed {ctx.stage.seed}, step {step}, actor {index}: %s gives %s, natively %s" % wrong, line]
-    ctx.expect([each.end() for each in twins + actors] == [0] * 6, "an actor has not ended well")
-    calls = json.loads(pathlib.Path(ctx.stage.work, "stats0").read_text())["calls"]
-    ctx.expect(calls["openat"]["served_on_node"] > 50, f"the cache was hardly used: {calls['openat']}")
 
 
 def case_a_walk_is_sent_ahead_and_a_second_job_fetches_nothing(ctx):

@@ -89,8 +89,8 @@ def check_the_file_cache_on_nfs(lab):
     user = lab.account("/homes")
     lab.cluster(user)
     lab.here.put(ROOT / "tests/vm/nfs_cache.py", "/opt/nfs_cache.py")
-    lab.here.put(ROOT / "tests/programs/file_operations.py", "/opt/file_operations.py")
-    lab.figures.append(lab.here.run(user, "python3 /opt/nfs_cache.py vm2 /opt/file_operations.py").strip())
+    lab.here.put(ROOT / "tests/programs/evaluates.py", "/opt/evaluates.py")
+    lab.figures.append(lab.here.run(user, "python3 /opt/nfs_cache.py vm2 /opt/evaluates.py").strip())
 
 
 def check_keys_of_the_last_release_on_nfs(lab):

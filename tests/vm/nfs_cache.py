@@ -20,23 +20,22 @@ def on_the_other_client(script):
 
 def check_coherence():
     guest = subprocess.Popen([*RUN, "python3", "-S", PROGRAM], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-    guest.stdout.readline()
 
-    def last_of(*operations):
-        print(json.dumps(operations), file=guest.stdin, flush=True)
-        return json.loads(guest.stdout.readline())[-1]
+    def last_of(expression, times=1):
+        print(f"[{expression} for _ in range({times})][-1]", file=guest.stdin, flush=True)
+        return guest.stdout.readline().strip()
 
     for name in "here", "there":
-        assert last_of(*[["stat", f"tree/{name}"]] * 200) == "ENOENT"
+        assert last_of(f"os.path.exists('tree/{name}')", 200) == "False"
         if name == "here":
             pathlib.Path("tree/here").write_text("x")
         else:
             on_the_other_client("printf x >tree/there")
-            assert name in last_of(["list", "tree"])
-        assert last_of(["cat", f"tree/{name}"])[0] == 1, f"a file that was made {name} is not seen"
-    assert last_of(*[["cat", "tree/0"]] * 20)[0] == 200000
+            assert last_of(f"'{name}' in os.listdir('tree')") == "True"
+        assert last_of(f"open('tree/{name}').read()") == "x", f"a file that was made {name} is not seen"
+    assert last_of("len(open('tree/0', 'rb').read())", 20) == "200000"
     on_the_other_client("printf new >tree/0")
-    assert last_of(["cat", "tree/0"])[0] == 3, "an open does not see what another client has closed"
+    assert last_of("open('tree/0', 'rb').read()") == "b'new'", "an open does not see what another client has closed"
     guest.communicate()
     assert calls()["newfstatat"]["served_on_node"] > 300, calls()["newfstatat"]
 

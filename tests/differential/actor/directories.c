@@ -1,4 +1,5 @@
 // Operations on names and directories. The comment above each gives its words.
+#define _GNU_SOURCE
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -120,8 +121,8 @@ static long do_fill(char** w) {
     return 0;
 }
 
-const Operation directory_operations[] = {
-    {"list", do_list},     {"walk", do_walk},         {"scan", do_scan},     {"consume", do_consume},
-    {"convert", do_convert}, {"fill", do_fill},       {"unlink", do_unlink}, {"rename", do_rename},
-    {"link", do_link},     {"symlink", do_symlink},   {"mkdir", do_mkdir},   {"rmdir", do_rmdir},
-    {"toggle", do_toggle}, {"readlink", do_readlink}, {NULL, NULL}};
+const Operation directory_operations[] = {{"list", do_list},       {"walk", do_walk},         {"scan", do_scan},
+                                          {"consume", do_consume}, {"convert", do_convert},   {"fill", do_fill},
+                                          {"unlink", do_unlink},   {"rename", do_rename},     {"link", do_link},
+                                          {"symlink", do_symlink}, {"mkdir", do_mkdir},       {"rmdir", do_rmdir},
+                                          {"toggle", do_toggle},   {"readlink", do_readlink}, {NULL, NULL}};

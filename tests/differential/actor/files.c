@@ -1,4 +1,5 @@
 // Operations on the content, attributes and locks of files. The comment above each gives its words.
+#define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -259,14 +260,42 @@ static long do_locks(char** w) {
 }
 
 // A take is a read whose result the test pools with those of other processes.
-const Operation file_operations[] = {
-    {"cat", do_cat},           {"tally", do_tally},       {"open", do_open},         {"close", do_close},
-    {"dup", do_dup},           {"dup2", do_dup2},         {"flags", do_flags},       {"setflags", do_setflags},
-    {"seek", do_seek},         {"tell", do_tell},         {"read", do_read},         {"take", do_read},
-    {"pread", do_pread},       {"preadv", do_preadv},     {"put", do_put},           {"pwrite", do_pwrite},
-    {"write", do_write},       {"fsync", do_fsync},       {"truncate", do_truncate}, {"ftruncate", do_ftruncate},
-    {"chmod", do_chmod},       {"fchmod", do_fchmod},     {"access", do_access},     {"stat", do_stat},
-    {"lstat", do_lstat},       {"fstat", do_fstat},       {"statat", do_statat},     {"settimes", do_settimes},
-    {"times", do_times},       {"note", do_note},         {"changed", do_changed},   {"setxattr", do_setxattr},
-    {"getxattr", do_getxattr}, {"map", do_map},           {"store", do_store},       {"unmap", do_unmap},
-    {"lock", do_lock},         {"locks", do_locks},       {NULL, NULL}};
+const Operation file_operations[] = {{"cat", do_cat},
+                                     {"tally", do_tally},
+                                     {"open", do_open},
+                                     {"close", do_close},
+                                     {"dup", do_dup},
+                                     {"dup2", do_dup2},
+                                     {"flags", do_flags},
+                                     {"setflags", do_setflags},
+                                     {"seek", do_seek},
+                                     {"tell", do_tell},
+                                     {"read", do_read},
+                                     {"take", do_read},
+                                     {"pread", do_pread},
+                                     {"preadv", do_preadv},
+                                     {"put", do_put},
+                                     {"pwrite", do_pwrite},
+                                     {"write", do_write},
+                                     {"fsync", do_fsync},
+                                     {"truncate", do_truncate},
+                                     {"ftruncate", do_ftruncate},
+                                     {"chmod", do_chmod},
+                                     {"fchmod", do_fchmod},
+                                     {"access", do_access},
+                                     {"stat", do_stat},
+                                     {"lstat", do_lstat},
+                                     {"fstat", do_fstat},
+                                     {"statat", do_statat},
+                                     {"settimes", do_settimes},
+                                     {"times", do_times},
+                                     {"note", do_note},
+                                     {"changed", do_changed},
+                                     {"setxattr", do_setxattr},
+                                     {"getxattr", do_getxattr},
+                                     {"map", do_map},
+                                     {"store", do_store},
+                                     {"unmap", do_unmap},
+                                     {"lock", do_lock},
+                                     {"locks", do_locks},
+                                     {NULL, NULL}};

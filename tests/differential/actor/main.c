@@ -1,5 +1,6 @@
 // actor CONTROL_DIRECTORY NAME answers lines of the form "FLAGS ROUNDS|OPERATIONS|OPERATIONS|OPERATIONS", with one part
 // for each thread. With the flag e it first executes itself, and with g it waits at a gate before and after the line.
+#define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -130,7 +131,8 @@ static void start(Thread* thread) {
     sem_init(&thread->done, 0, 0);
     pthread_attr_init(&attributes);
     pthread_attr_setstacksize(&attributes, kStackBytes);
-    if ((errno = pthread_create(&id, &attributes, work_on_request, thread))) give_up("pthread_create");
+    errno = pthread_create(&id, &attributes, work_on_request, thread);
+    if (errno) give_up("pthread_create");
     thread->is_started = true;
 }
 

@@ -1,4 +1,5 @@
 // Operations that start processes and threads, or pass something between them. The comment above each gives its words.
+#define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/futex.h>
@@ -87,7 +88,8 @@ static void* run_errand(void* argument) {
 static long do_thread(char** w) {
     Errand errand = {.words = w};
     pthread_t id;
-    if ((errno = pthread_create(&id, NULL, run_errand, &errand))) return -1;
+    errno = pthread_create(&id, NULL, run_errand, &errand);
+    if (errno) return -1;
     pthread_join(id, NULL);
     return say("%s", errand.text);
 }
@@ -196,9 +198,20 @@ static long do_await(char** w) {
     return result < 0 ? -1 : (long)checksum(0, token, result);
 }
 
-const Operation process_operations[] = {
-    {"child", do_child},     {"program", do_program}, {"run", do_run},       {"copy", do_copy},
-    {"thread", do_thread},   {"fork", do_fork},       {"wait", do_wait},     {"exit", do_exit},
-    {"sleep", do_sleep},     {"poke", do_poke},       {"mailbox", do_mailbox}, {"signal", do_signal},
-    {"signals", do_signals}, {"meet", do_meet},       {"post", do_post},     {"await", do_await},
-    {NULL, NULL}};
+const Operation process_operations[] = {{"child", do_child},
+                                        {"program", do_program},
+                                        {"run", do_run},
+                                        {"copy", do_copy},
+                                        {"thread", do_thread},
+                                        {"fork", do_fork},
+                                        {"wait", do_wait},
+                                        {"exit", do_exit},
+                                        {"sleep", do_sleep},
+                                        {"poke", do_poke},
+                                        {"mailbox", do_mailbox},
+                                        {"signal", do_signal},
+                                        {"signals", do_signals},
+                                        {"meet", do_meet},
+                                        {"post", do_post},
+                                        {"await", do_await},
+                                        {NULL, NULL}};
