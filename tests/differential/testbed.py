@@ -142,6 +142,10 @@ def testbed(binary, user_name, tools, skipped_places):
     stage.fresh_work()
     try:
         with Cluster(stage) as cluster:
-            yield Testbed(cluster, tools, skipped_places)
+            bed = Testbed(cluster, tools, skipped_places)
+            yield bed
+            # A node that is asked to stop would first wait for the jobs whose link has been cut at their end.
+            for node in bed.site.nodes.values():
+                node.kill()
     finally:
         stage.remove()
