@@ -65,6 +65,13 @@ def checkpoint(play, *names):
 
 
 @event
+def protect(play):
+    """Only exposed guests get a checkpoint, so the others keep their undo logs."""
+    if names := [actor.name for actor, row in rows_of(play).items() if row["protection"] == "exposed"]:
+        checkpoint(play, *names)
+
+
+@event
 def cut(play, node):
     """The cable is pulled, home's connections to the node end, and the cable is put back."""
     host = play.testbed.site.nodes[node].host

@@ -1,4 +1,4 @@
-"""Makes a job from a seed. Twelve seeds in a row give each place to each user."""
+"""Makes a job from a seed. Seeds in a row go through the places, the users and the modes of recovery."""
 import random
 
 from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
@@ -7,7 +7,8 @@ from .phases import Phase
 from .places import DIRECTORIES, PLACES, PROGRAMS, SIZES
 
 USERS = ("nobody", "root")
-ROUNDS = 3
+MODES = ("auto", "off", "auto", "always", "auto")
+ROUNDS = 2
 
 
 class Generator:
@@ -18,7 +19,7 @@ class Generator:
         self.pick = self.chance.choice
         self.file_system = list(PLACES)[seed % len(PLACES)]
         self.user = USERS[seed // len(PLACES) % len(USERS)]
-        self.recover = self.pick(["auto", "auto", "auto", "always", "off"])
+        self.recover = MODES[seed % len(MODES)]
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
         self.processes, self.steps = [FIRST], []
@@ -27,16 +28,18 @@ class Generator:
         """A job uses only some of the scenes, so that a frequent fault does not hide the others."""
         aged = 2.1 if self.file_system == "whole-seconds" else 1.1
         settings = {"place": self.file_system, "user": self.user, "recover": self.recover,
-                    "stats": self.pick(["yes", "yes", "yes", "no"]), "files": self.pick(["new", "old", "mixed"]),
+                    "stats": self.pick(["yes"] * 7 + ["no"]), "files": self.pick(["new", "old", "mixed"]),
                     "age": str(self.pick([0, 0.03, 0.03, aged]))}
         scenes = [getattr(self, name) for name in sorted(dir(self)) if name.startswith("scene_")]
-        scenes = self.chance.sample(scenes, len(scenes) // 2) + [self.scene_lines, self.scene_move]
+        scenes = self.chance.sample(scenes, len(scenes) // 2) + [self.scene_lines, self.scene_move] * 2
+        # Most delegations are only for guests that are not protected.
+        scenes += [self.scene_pipeline, self.scene_long_write] * (self.recover == "off")
         self.steps += self.beginning()
         for _ in range(ROUNDS):
             for scene in self.chance.sample(scenes, len(scenes)):
                 self.steps.extend(scene())
         # These come last, because an exposed process that is lost ends the comparison.
-        for _ in range(self.chance.randint(2, 5)):
+        for _ in range(self.chance.randint(4, 8) if self.recover == "auto" else 3):
             self.steps += Phase(self).steps() + self.scene_lines()
         return Job(settings, tuple(self.steps))
 
@@ -80,7 +83,8 @@ class Generator:
         return [step(f"move {self.place()} {self.pick(self.processes)}")]
 
     def scene_event(self):
-        return [step(self.pick([f"cut {self.pick(NODES)}", f"checkpoint {self.pick(self.processes)}"]))]
+        checkpoints = [f"checkpoint {self.pick(self.processes)}"] * (self.recover != "off")
+        return [step(self.pick([f"cut {self.pick(NODES)}", *checkpoints]))]
 
     def scene_family(self):
         name = self.pick(CHILDREN)
@@ -144,18 +148,21 @@ class Generator:
         return [step("do", (OUTSIDER, [f"mkdir {directory}", f"fill {directory} {count}"]),
                      (lister, [*convert, f"consume {directory} {buffer}", f"list {directory}"]))]
 
-    def scene_streams(self):
-        """Long runs of small reads and writes are what gets delegated."""
-        actor, other, slot = self.guest(), self.anybody(), self.operations.slot()
-        if self.chance.random() < 0.5:
-            read = f"40*{self.pick([f'preadv {slot} 3000 0', f'preadv {slot} 3000 0', f'read {slot} 3000'])}"
-            return [step("do", (actor, [f"open {slot} big r", read]),
-                         (other, [f"write big {self.operations.letter()} {self.pick(SIZES)} w"]), (actor, [read]))]
-        path = self.pick(["u/output", self.operations.file()])
-        write = self.pick([f"30*pwrite {slot} p 700 {self.pick(SIZES)}", f"30*put {slot} q 700"])
-        return [step("do", (actor, [f"open {slot} {path} {self.pick(['wc', 'bct', 'wca'])}", write,
-                                    f"fchmod {slot} {self.pick(['0644', '0640'])}", f"fstat {slot}"]),
-                     (other, [f"cat {path}", self.operations.change_of(path)]), (actor, [write, f"cat {path}"]))]
+    def scene_long_read(self):
+        """Runs of small reads and writes are what gets delegated."""
+        reader, slot = self.guest(), self.operations.slot()
+        read = f"40*{self.pick([f'preadv {slot} 3000 0', f'preadv {slot} 3000 0', f'read {slot} 3000'])}"
+        return [step("do", (reader, ["sleep 25", f"open {slot} big r", read]),
+                     (self.anybody(), [f"write big {self.operations.letter()} {self.pick(SIZES)} w"]),
+                     (reader, [read]))]
+
+    def scene_long_write(self):
+        writer, slot, path = self.guest(), self.operations.slot(), self.pick(["u/output", self.operations.file()])
+        write = self.pick([f"30*pwrite {slot} p 700 {self.pick(SIZES)}"] * 2 + [f"30*put {slot} q 700"])
+        return [step("do", (writer, [f"open {slot} {path} {self.pick(['wc', 'bct', 'wca'])}", write,
+                                     f"fchmod {slot} {self.pick(['0644', '0640'])}", f"fstat {slot}"]),
+                     (self.anybody(), [f"cat {path}", self.operations.change_of(path)]),
+                     (writer, [write, f"cat {path}"]))]
 
     def scene_stores(self):
         """The outsider keeps its mappings. A member does not, because a mapping may rightly keep it from moving."""
@@ -175,17 +182,23 @@ class Generator:
         return [step("do", (holder, takes), (rival, [f"locks {path}"])), *self.scene_move(),
                 step("do", (rival, takes), (holder, [ends]), (OUTSIDER, [f"locks {path}"]))]
 
-    def scene_relay(self):
-        means = self.pick(["pipe", "pipev", "pipev", "pipev", "signal", "futex"])
-        family = self.new_family(self.pick(NODES)) if self.chance.random() < 0.6 else []
+    def relay(self, means, rounds):
+        """The first actor changes a file in each round, and all look at it."""
         actors = [name + f".{thread}" * bool(thread) for name in self.processes
                   for thread in range(1 if means == "signal" else self.threads)]
         actors = self.chance.sample(actors, min(len(actors), self.pick([2, 2, 3])))
         path = self.operations.file()
         turns = [(actor, [self.operations.look(path), *[self.operations.change_of(path)] * (actor == actors[0])])
                  for actor in actors]
-        rounds = 3 if means == "futex" or self.recover == "always" else self.pick([3, 40, 40])
-        return [*family, step(f"relay {means} {rounds}", *turns)]
+        return step(f"relay {means} {min(rounds, 3) if self.recover == 'always' else rounds}", *turns)
+
+    def scene_relay(self):
+        means = self.pick(["pipe", "signal", "futex"])
+        return [self.relay(means, 3 if means == "futex" else self.pick([3, 30]))]
+
+    def scene_pipeline(self):
+        """A busy pipe moves to the node if all who hold it are there."""
+        return [*self.new_family(self.pick(NODES)), self.relay(self.pick(["pipe", "pipev", "pipev"]), 60)]
 
     def scene_race(self):
         process, slot = self.guest()[0], self.operations.slot()

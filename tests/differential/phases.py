@@ -19,7 +19,7 @@ class Phase:
         self.turns.setdefault(actor, []).extend(operations)
 
     def some(self, *choices):
-        return self.chance.sample(choices, self.chance.randint(1, len(choices)))
+        return self.chance.sample(choices, self.chance.randint(len(choices) // 2, len(choices)))
 
     def with_company(self):
         return self.members + [OUTSIDER] * (len(self.members) == 1 or self.chance.random() < 0.3)
@@ -101,27 +101,25 @@ class Phase:
 
     def events(self, pace):
         """Under auto, an effect that is under way may expose a process after it has been shown as protected."""
-        fatal = [f"kill {self.node}", f"kill-guests {self.node}"]
+        fatal = [f"kill {self.node}", *[f"kill-guests {self.node}"] * 2]
         may_kill = self.generator.recover == "always" or (self.generator.recover == "auto" and pace != "hurried")
         if may_kill and self.chance.random() < 0.8:
-            return [f"checkpoint {self.members[0]}"] * (self.chance.random() < 0.25) + [self.pick(fatal)]
+            return ["protect"] * (pace != "hurried" and self.chance.random() < 0.85) + [self.pick(fatal)]
         moves = [] if self.is_placed and pace == "hurried" else [f"move {self.generator.place()} {self.members[0]}"]
         return [self.pick([f"cut {self.node}", "checkpoint", *moves])]
 
     def steps(self):
         """The parts of one group would get in each other's way. The first group chooses new members."""
         groups = [[self.part_shared_input, self.part_memory_write], [self.part_own_descriptors],
-                  [self.part_own_logs, self.part_blocks, self.part_shared_log], [self.part_lock],
+                  [self.part_own_logs, self.part_blocks] * 2 + [self.part_shared_log], [self.part_lock],
                   [self.part_signals, self.part_names]]
-        for index in sorted(set(self.chance.choices(range(len(groups)), [3, 3, 4, 2, 1], k=self.pick([1, 1, 2])))):
+        for index in sorted(set(self.chance.choices(range(len(groups)), [3, 4, 5, 2, 1], k=self.pick([1, 1, 2])))):
             self.pick(groups[index])()
         moves = [] if self.is_placed else [step(f"move {self.node} {self.members[0]}")] + [
             step(f"move {self.pick([self.node, self.generator.place()])} {name}") for name in self.members[1:]]
         start = self.pick(["checkpoint", "checkpoint", "exec"] + ["exec", "plain"] * self.is_placed)
         pace = self.pick(["staggered", "staggered", "at-once", "at-once", "hurried"])
-        bystanders = [name for name in self.generator.processes if name not in self.turns]
-        protection = [step(f"checkpoint {' '.join(bystanders)}")] * (start != "checkpoint" and bool(bystanders))
         head = f"unordered {start} {pace} {', '.join(self.events(pace))}"
         order = self.chance.sample(sorted(self.turns.items()), len(self.turns))
         setup = self.before + moves if self.chance.random() < 0.5 else moves + self.before
-        return [*setup, *protection, step(head, *order), *self.after]
+        return [*setup, step(head, *order), *self.after]
