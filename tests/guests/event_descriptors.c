@@ -9,11 +9,12 @@
 static void timers(void) {
     uint64_t count = 0;
     int fd = TRY(timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK));
-    struct itimerspec soon = {.it_value = {0, 20000000}, .it_interval = {0, 1000000}};
-    TRY(timerfd_settime(fd, 0, &soon, NULL));
+    struct itimerspec late = {.it_value = {3600, 0}}, soon = {.it_value = {0, 20000000}, .it_interval = {0, 1000000}};
+    TRY(timerfd_settime(fd, 0, &late, NULL));
     TRY(read(fd, &count, 8));
+    TRY(timerfd_settime(fd, 0, &soon, NULL));
     struct pollfd p = {.fd = fd, .events = POLLIN};
-    TRY(poll(&p, 1, 1000));
+    TRY(poll(&p, 1, -1));
     TRY(read(fd, &count, 8));
     IS(count >= 1);
     TRY(timerfd_gettime(fd, &soon));

@@ -47,7 +47,8 @@ def case_a_make_of_a_hundred_files_opens_one_link(ctx):
 
 def case_short_commands_stay_at_home(ctx):
     status = "git init -q repo; cd repo; touch $(seq 300); git add .; for i in $(seq 100); do git status; done"
-    check = "echo 'int main() { return 0; }' >test$1.c; for i in $(seq 15); do cc test$1.c -o test$1; ./test$1; done"
+    # Linking takes nearly as much CPU time as a task needs to be placed. Parsing takes a fifth of that.
+    check = "echo 'int main() { return 0; }' >test$1.c; for i in $(seq 40); do cc -fsyntax-only test$1.c; done"
     with two_hosts(ctx) as hosts:
         output_of(ctx, hosts.run(f"check() {{ {check}; }}; check 1 & check 2 & ({status}) >/dev/null; wait"))
         ctx.expect(links_to(hosts.node) == 0, f"something has left:\n{hosts.home.log()}")
