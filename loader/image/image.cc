@@ -143,13 +143,6 @@ void get_lists(Reader& r, Image& i) {
 
 }  // namespace
 
-constexpr uint64_t kGuardInstall = 102;                 // MADV_GUARD_INSTALL, Linux 6.13
-
-const std::array<TraitAdvice, 9> kAdvice{{
-    {trait::dont_fork, MADV_DONTFORK}, {trait::wipe_on_fork, MADV_WIPEONFORK}, {trait::huge_pages, MADV_HUGEPAGE},
-    {trait::no_huge_pages, MADV_NOHUGEPAGE}, {trait::mergeable, MADV_MERGEABLE}, {trait::dont_dump, MADV_DONTDUMP},
-    {trait::sequential, MADV_SEQUENTIAL}, {trait::random, MADV_RANDOM}, {trait::guard, kGuardInstall}}};
-
 void Image::encode(Writer& w) const {
     w.put(pid.value);
     w.put(personality);

@@ -1,4 +1,5 @@
 #include "loader/restore/restore.h"
+#include "loader/image/region_calls.h"
 #include "loader/image/remote_regions.h"
 #include "loader/os/address_gaps.h"
 #include "loader/blobs.h"
@@ -146,7 +147,7 @@ public:
         add_keys("taking a protection key", taking_all_keys);
         OMX_TRY(add_regions());
         add_keys("giving memory its protection key", giving_regions_their_keys);
-        add_keys("giving a protection key back", giving_back_other_keys, OMX_MAY_FAIL);
+        add_keys("giving a protection key back", giving_back_other_keys, OMX_MAY_FAIL);     // The kernel's own key is not allocated.
         bool has_island = node.island_code >= 0;
         if (has_island) add_island(all, node);
         add_landing();
@@ -157,7 +158,6 @@ public:
         add_barriers();
         add_thread(image_.threads[0]);
         if (node.traps_cpuid) plan_.call("making CPUID fault", SYS_arch_prctl, {ARCH_SET_CPUID, 0});
-        add_limits();
         lock_future();
         // From here on no descriptor: the guest's own table is at home.
         plan_.call("closing the plan", SYS_close_range, {0, ~0u});
@@ -243,12 +243,8 @@ private:
         map(g, first_prot);
         for (const auto& c : contents) plan_.copy(text(g, "filling"), c.address, c.data);
         if (first_prot != g.prot || is_there(g)) protect(g);
-        for (auto [bit, advice] : kAdvice)
-            if (g.traits & bit)
-                plan_.call(text(g, "advising on"), SYS_madvise, {g.start, g.end - g.start, advice}, OMX_MAY_FAIL);
-        // What can't be read is locked all the same, and makes the call fail.
-        uint64_t how = g.traits & trait::locked_on_fault ? MLOCK_ONFAULT : 0;
-        if (g.traits & trait::locked) plan_.call(text(g, "locking"), SYS_mlock2, {g.start, g.end - g.start, how}, OMX_MAY_FAIL);
+        for (const auto& call : calls_for_traits(g))
+            plan_.call(text(g, call.doing), call.nr, {g.start, g.end - g.start, call.argument}, call.may_fail ? OMX_MAY_FAIL : 0);
     }
 
     void add_keys(const char* doing, std::vector<KeyCall> (*calls)(const Image&), uint32_t flags = 0) {
@@ -259,7 +255,7 @@ private:
     // Last, or what the plan itself maps would be.
     void lock_future() {
         if (uint64_t how = image_.locks_future & (MCL_FUTURE | MCL_ONFAULT); how & MCL_FUTURE)
-            plan_.call("locking what is to come", SYS_mlockall, {how}, OMX_MAY_FAIL);
+            plan_.call("locking what is to come", SYS_mlockall, {how});
     }
 
     // Home's functions at home's addresses are gone; ours are there, with the way to the node's filled in.
@@ -352,7 +348,7 @@ private:
     // While it has one thread: with more, each takes the kernel some milliseconds.
     void add_barriers() {
         for (uint32_t left = image_.barriers & kBarrierRegistrations; left; left &= left - 1)
-            plan_.call("registering for a barrier", SYS_membarrier, {left & -left}, OMX_MAY_FAIL);
+            plan_.call("registering for a barrier", SYS_membarrier, {left & -left});
     }
 
     void add_thread(const ThreadState& t) {
@@ -370,28 +366,11 @@ private:
         for (auto& g : image_.regions)
             if (g.traits & trait::locked) locked += g.end - g.start;
         struct rlimit64 here;
-        if (!locked || ::getrlimit64(RLIMIT_MEMLOCK, &here) != 0) return {};
+        if ((!locked && !image_.locks_future) || ::getrlimit64(RLIMIT_MEMLOCK, &here) != 0) return {};
         if (locked > here.rlim_max) return fail(fmt::format("the node doesn't let it lock so much memory ({} KiB)", locked >> 10));
-        add_limit(RLIMIT_MEMLOCK, RLIM64_INFINITY, RLIM64_INFINITY);
+        here.rlim_cur = here.rlim_max;
+        plan_.call("raising the limit of locked memory", SYS_prlimit64, {0, RLIMIT_MEMLOCK, plan_.data(here), 0});
         return {};
-    }
-
-    // The node may allow less than home; then the guest gets what there is.
-    void add_limits() {
-        const auto& l = image_.limits;
-        add_limit(RLIMIT_STACK, l.stack_soft, l.stack_hard);
-        add_limit(RLIMIT_DATA, l.data_soft, l.data_hard);
-        add_limit(RLIMIT_AS, l.as_soft, l.as_hard);
-    }
-
-    void add_limit(__rlimit_resource what, uint64_t soft, uint64_t hard) {
-        struct rlimit64 here;
-        if (::getrlimit64(what, &here) != 0) return;
-        if (here.rlim_cur == soft && here.rlim_max == hard) return;
-        hard = std::min<uint64_t>(hard, here.rlim_max);
-        struct rlimit64 wanted = {.rlim_cur = std::min(soft, hard), .rlim_max = hard};
-        plan_.call("setting a memory limit", SYS_prlimit64, {0, static_cast<uint64_t>(what), plan_.data(wanted), 0},
-                   OMX_MAY_FAIL);
     }
 
     const Image& image_;

@@ -75,12 +75,20 @@ constexpr size_t kQueueBytes = 4 << 20;
 constexpr uint64_t kUnregisterRseq = 1, k64BitCode = 0x33;
 
 bool asks_for(int signal) { return signal != SIGKILL && signal != SIGSTOP; }
+
+uint64_t lockable_bytes_of(HomePid pid) {
+    auto process = ProcDir::open(pid);
+    return process ? lockable_bytes(*process).value_or(0) : 0;
+}
 }  // namespace
 
 Status may_leave(HomePid pid) {
     OMX_TRY(may_make_slots());
     TaskStatus status(pid);
     if (status.has_filter_of_its_own()) return fail("it has a system call filter");
+    if (int* word = nullptr; prctl(PR_GET_TID_ADDRESS, &word) < 0) return fail("this kernel lacks CONFIG_CHECKPOINT_RESTORE");
+    if (auto locked = status.number("VmLck").value_or(0) << 10; locked && locked > lockable_bytes_of(pid))
+        return fail("it has more locked memory than it may lock again");
     // The int3s of a new deputy would unblock it and let it through.
     if (status.pending() >> (SIGTRAP - 1) & 1) return fail("a SIGTRAP is pending");
     for (auto space : {"pid", "pid_for_children", "time", "time_for_children"}) {
@@ -267,7 +275,7 @@ static std::vector<SlotOp> questions(DeputyThread& t) {
     auto& s = *t.process->departure->state_of(t.tid);
     auto at = own_place(t);
     Ops ops{op(SYS_sigaltstack, {0, at + offsetof(Asked, stack)}),
-            op(SYS_prctl, {PR_GET_TID_ADDRESS, at + offsetof(Asked, exit_word)}, OMX_OP_MAY_FAIL),
+            op(SYS_prctl, {PR_GET_TID_ADDRESS, at + offsetof(Asked, exit_word)}),
             op(SYS_set_tid_address, {0}),
             remote_window::guard_robust_word(t, remote_window::robust_word_of(t.tid, t.process->departure->capture.image).value_or(0))};
     if (s.rseq) ops.push_back(op(SYS_rseq, {s.rseq, s.rseq_size, kUnregisterRseq, s.rseq_signature}));

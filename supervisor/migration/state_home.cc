@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "loader/image/region_calls.h"
 #include "loader/os/task_status.h"
 #include "supervisor/calls/key_ops.h"
 #include "supervisor/migration/incoming_migration.h"
@@ -17,7 +18,6 @@ using Ops = std::vector<SlotOp>;
 constexpr uint32_t kMseal = 462;                                 // Linux 6.10
 }  // namespace
 
-// Whatever this kernel doesn't know, or this process may not do here, is left out: none of it changes what memory holds.
 void plan_traits(DeputyProcess& p) {
     auto& h = *p.homecoming;
     if (has_protection_keys()) {                                   // also if it has none: its deputy has those that it left with
@@ -28,17 +28,19 @@ void plan_traits(DeputyProcess& p) {
     for (auto& g : h.image->regions) {
         if (g.kind == RegionKind::vdso) continue;
         uint64_t bytes = g.end - g.start;
-        for (auto [bit, advice] : kAdvice)
-            if (g.traits & bit) ops.push_back(op(SYS_madvise, {g.start, bytes, advice}, OMX_OP_MAY_FAIL));
-        uint64_t how = g.traits & trait::locked_on_fault ? MLOCK_ONFAULT : 0;
-        if (g.traits & trait::locked) ops.push_back(op(SYS_mlock2, {g.start, bytes, how}, OMX_OP_MAY_FAIL));
+        for (const auto& call : calls_for_traits(g)) {
+            // Without guard pages in this kernel the C library, too, would have used an inaccessible mapping.
+            bool lacks_guards = call.nr == SYS_madvise && call.argument == kGuardInstall && madvise(nullptr, 0, kGuardInstall) < 0;
+            if (lacks_guards) ops.push_back(op(SYS_mprotect, {g.start, bytes, PROT_NONE}));
+            else ops.push_back(op(call.nr, {g.start, bytes, call.argument}, call.may_fail ? OMX_OP_MAY_FAIL : 0));
+        }
     }
     // What is mapped for a moment by the deputy itself is locked, too.
     if (uint64_t future = h.image->locks_future & (MCL_FUTURE | MCL_ONFAULT); future & MCL_FUTURE)
-        ops.push_back(op(SYS_mlockall, {future}, OMX_OP_MAY_FAIL));
+        ops.push_back(op(SYS_mlockall, {future}));
     // Behind everything else: no mapping of it can be changed from then on.
     for (auto& g : h.image->regions)
-        if (g.traits & trait::sealed) ops.push_back(op(kMseal, {g.start, g.end - g.start, 0}, OMX_OP_MAY_FAIL));
+        if (g.traits & trait::sealed) ops.push_back(op(kMseal, {g.start, g.end - g.start, 0}));
     plan_ops(h, std::move(ops));
 }
 

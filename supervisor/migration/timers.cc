@@ -117,7 +117,7 @@ void IncomingMigration::plan_cpu_timers(Process& p) {
                 Made made;
                 made.how.sigev_notify = SIGEV_SIGNAL, made.how.sigev_signo = timer.number;
                 auto at = own_data(lead, &made, sizeof made);
-                return Ops{op(SYS_timer_create, {CLOCK_PROCESS_CPUTIME_ID, at, at + offsetof(Made, id)}, OMX_OP_MAY_FAIL)};
+                return Ops{op(SYS_timer_create, {CLOCK_PROCESS_CPUTIME_ID, at, at + offsetof(Made, id)})};
             });
         h.work.push_back([&lead, &h, timer]() mutable {
             if (timer.kind == Kind::limit)

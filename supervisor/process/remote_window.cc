@@ -69,7 +69,7 @@ Result<Ops> map_back(const Image& image) {
     for (const auto& region : remote_regions(image)) {
         if (region.file_offset >= kWindowBytes) return fail("its remote memory is not here");
         ops.push_back(duplicate(OMX_WINDOW_BASE + region.file_offset, region, region.start));
-        ops.push_back(op(SYS_mprotect, {region.start, region.end - region.start, region.prot}, OMX_OP_MAY_FAIL));
+        ops.push_back(op(SYS_mprotect, {region.start, region.end - region.start, region.prot}));
     }
     return ops;
 }
