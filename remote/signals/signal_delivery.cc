@@ -16,6 +16,7 @@
 
 #include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
+#include "loader/vdso/rest_call.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
@@ -285,6 +286,8 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (source_.dies_at_home(t, info, from_home)) return;
     if (waits_again_for(info, regs) || begin_again_what_never_began(t, regs, info) || ends_what_it_met(t, regs, info))
         tracee::set_registers(t.tid, regs);
+    p.memory.through(t.tid);
+    if (from_home && end_rest_call(regs, p.vdsos.ours.start, p.memory)) tracee::set_registers(t.tid, regs);
     if (p.island.is_mapped && !p.island.handlers_return_to_it) p.island.handlers_return_to_it = in_gates(regs.rip);
     if (mask) {
         hide_stub_from_handler(t, regs);

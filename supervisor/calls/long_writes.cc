@@ -9,6 +9,8 @@
 #include <algorithm>
 #include <fstream>
 
+#include "loader/image/thread_state.h"
+#include "supervisor/calls/divisible_calls.h"
 #include "supervisor/calls/socket_waits.h"
 
 namespace omx {
@@ -36,33 +38,49 @@ std::vector<iovec> pieces_at(uint64_t address, uint64_t count, ProcessMemory& me
     return pieces;
 }
 
-void put_pieces(const LongWrite& w, const std::vector<iovec>& pieces, ProcessMemory& memory) {
-    if (w.regs.orig_rax == SYS_writev) memory.write_forced(GuestAddr(w.regs.rsi), std::as_bytes(std::span(pieces)));
+bool has_message(const user_regs_struct& regs) { return regs.orig_rax == SYS_sendmsg || regs.orig_rax == SYS_recvmsg; }
+
+std::optional<msghdr> message_of(const user_regs_struct& regs, ProcessMemory& memory) {
+    return divisible_message(regs.orig_rax, call_arguments(regs), memory);
 }
 
 }  // namespace
 
 bool may_be_cut_short(const user_regs_struct& regs) {
     constexpr uint64_t kPage = 4096;                       // /dev/zero and its like look for signals behind each
-    if (static_cast<int64_t>(regs.rax) <= 0 || (regs.rax >= regs.rdx && regs.orig_rax != SYS_writev)) return false;
+    if (static_cast<int64_t>(regs.rax) <= 0) return false;
+    bool is_short = regs.rax < regs.rdx;
     switch (regs.orig_rax) {
-        case SYS_write: case SYS_writev: return true;
-        case SYS_read: return regs.rax % kPage == 0;
-        case SYS_sendto: return !(regs.r10 & MSG_DONTWAIT);
-        case SYS_recvfrom: return (regs.r10 & (MSG_WAITALL | MSG_PEEK | MSG_DONTWAIT)) == MSG_WAITALL;
+        case SYS_write: return is_short;
+        case SYS_writev: return true;
+        case SYS_pwritev2: return regs.r10 == ~uint64_t{0} && !(regs.r9 & RWF_NOWAIT);
+        case SYS_read: return is_short && regs.rax % kPage == 0;
+        case SYS_sendto: return is_short && !(regs.r10 & MSG_DONTWAIT);
+        case SYS_recvfrom: return is_short && (regs.r10 & (MSG_WAITALL | MSG_PEEK | MSG_DONTWAIT)) == MSG_WAITALL;
+        case SYS_sendmsg: return !(regs.rdx & MSG_DONTWAIT);
+        case SYS_recvmsg: return (regs.rdx & (MSG_WAITALL | MSG_DONTWAIT)) == MSG_WAITALL;
+        case SYS_sendfile: return regs.rax < regs.r10;
         default: return false;
     }
 }
 
 std::optional<LongWrite> woken_from_write(HomePid pid, const user_regs_struct& regs, ProcessMemory& memory) {
+    constexpr uint64_t kLongestTransfer = 0x7ffff000;      // The kernel's MAX_RW_COUNT.
     if (!may_be_cut_short(regs)) return std::nullopt;
-    LongWrite w{.regs = regs, .pieces = {}, .total = regs.rdx, .done = regs.rax};
-    if (regs.orig_rax == SYS_writev) {
+    LongWrite w{.regs = regs, .pieces = {}, .total = 0, .done = regs.rax};
+    auto number = static_cast<int>(regs.rdi);
+    if (has_message(regs)) {
+        if (auto message = message_of(regs, memory))
+            w.pieces = pieces_at(reinterpret_cast<uint64_t>(message->msg_iov), message->msg_iovlen, memory);
+    } else if (regs.orig_rax == SYS_writev || regs.orig_rax == SYS_pwritev2) {
         w.pieces = pieces_at(regs.rsi, regs.rdx, memory);
-        w.total = 0;
-        for (auto& piece : w.pieces) w.total += piece.iov_len;
+    } else if (regs.orig_rax == SYS_sendfile) {            // To a pipe it waits only before its first byte.
+        if (is_whole_stream(pid, number)) w.total = std::min<uint64_t>(regs.r10, kLongestTransfer);
+    } else {
+        w.total = regs.rdx;
     }
-    if (w.done >= w.total || !takes_all(pid, static_cast<int>(regs.rdi), regs.orig_rax == SYS_read)) return std::nullopt;
+    for (auto& piece : w.pieces) w.total += piece.iov_len;
+    if (w.done >= w.total || !takes_all(pid, number, regs.orig_rax == SYS_read)) return std::nullopt;
     return w;
 }
 
@@ -78,7 +96,8 @@ user_regs_struct begun_anew(const LongWrite& w) {
 user_regs_struct rest_of_write(const LongWrite& w, ProcessMemory& memory) {
     auto regs = begun_anew(w);
     if (w.pieces.empty()) {
-        regs.rsi += w.done, regs.rdx -= w.done;
+        if (w.regs.orig_rax == SYS_sendfile) regs.r10 = w.total - w.done;      // The kernel has advanced the offset.
+        else regs.rsi += w.done, regs.rdx -= w.done;
         return regs;
     }
     auto pieces = w.pieces;
@@ -88,12 +107,17 @@ user_regs_struct rest_of_write(const LongWrite& w, ProcessMemory& memory) {
         piece.iov_base = static_cast<std::byte*>(piece.iov_base) + part, piece.iov_len -= part;
         skip -= part;
     }
-    put_pieces(w, pieces, memory);
+    GuestAddr array(w.regs.rsi);
+    if (auto message = has_message(w.regs) ? message_of(w.regs, memory) : std::nullopt) {
+        message->msg_controllen = 0;                       // Its descriptors have gone with the first part.
+        memory.write_forced(array, std::as_bytes(std::span(&*message, 1)));
+        array = GuestAddr(reinterpret_cast<uint64_t>(message->msg_iov));
+    }
+    memory.write_forced(array, std::as_bytes(std::span(pieces)));
     return regs;
 }
 
-user_regs_struct end_of_write(const LongWrite& w, ProcessMemory& memory) {
-    put_pieces(w, w.pieces, memory);
+user_regs_struct end_of_write(const LongWrite& w, ProcessMemory&) {
     auto regs = w.regs;
     regs.rax = w.done, regs.orig_rax = ~uint64_t{0};
     return regs;

@@ -22,6 +22,7 @@ int option_for(uint64_t nr) {
         case SYS_read: case SYS_readv: case SYS_recvfrom: case SYS_recvmsg: case SYS_recvmmsg: case SYS_accept:
         case SYS_accept4: return SO_RCVTIMEO;
         case SYS_write: case SYS_writev: case SYS_sendto: case SYS_sendmsg: case SYS_sendmmsg: case SYS_connect:
+        case SYS_pwritev2: case SYS_sendfile:
             return SO_SNDTIMEO;
         default: return 0;
     }

@@ -26,6 +26,7 @@
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/process/rest_frame.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
@@ -104,6 +105,7 @@ void Detacher::let_go(Thread& t) {
     auto tid = t.tid;
     report_.write_stats_at_end_of(t);
     if (auto sleep = sleep_of(tid, t.sleeps_here, [&] { return slept(t); })) t.process->left_asleep.push_back(*sleep);
+    poll_before_rest(t);
     if (!name_next_tracer(t) || !enter_call_again(tid)) return;
     tracee::detach(tid);
     termination_.forget(tid);

@@ -8,6 +8,7 @@
 
 #include "loader/os/task_status.h"
 #include "supervisor/base/reasons.h"
+#include "supervisor/calls/divisible_calls.h"
 #include "supervisor/control/handover_lock.h"
 #include "supervisor/group/supervisor_group.h"
 #include "supervisor/lifecycle/deputy_stops.h"
@@ -70,6 +71,7 @@ Status Handovers::give(const std::vector<HomePid>& pids, SupervisorId to, const 
     auto pending = prepare(pids, to, purpose);
     if (!pending) return std::unexpected(pending.error());
     OMX_TRY(has_all_stopped(*pending));
+    for (auto pid : pids) OMX_TRY(may_interrupt_calls(pid));
     for (auto pid : pids) {
         auto& threads = table_.process(pid)->threads;
         for (auto& [tid, t] : threads) t->asleep = asleep(tid);

@@ -8,6 +8,7 @@
 #include "loader/os/task_status.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
+#include "supervisor/calls/divisible_calls.h"
 #include "supervisor/calls/interrupted_calls.h"
 #include "supervisor/control/handover_lock.h"
 #include "supervisor/fs/file_server.h"
@@ -71,6 +72,8 @@ std::string OutgoingMigration::send_away(Process& p, uint64_t family) {
         if (auto why = why_not_now(*table_.process(pid)); !why.empty())
             return pid == p.pid ? std::string(why) : fmt::format("process {} shares memory with it: {}", pid.value, why);
     for (auto pid : company->all)
+        if (auto may = may_interrupt_calls(pid); !may) return may.error().what;
+    for (auto pid : company->all)
         if (auto fits = table_.process(pid)->cpu_needs.check(setup_.node_cpu, setup_.hello.cpu); !fits) return fits.error().what;
     for (auto pid : company->all)
         if (auto why = policy_.why_not_to(*table_.process(pid)); !why.empty()) return why;
@@ -131,6 +134,7 @@ void OutgoingMigration::stop_to_leave(Process& p) {
         auto main = table_.thread(HomeTid(each->pid.value));
         bool ends = !main || main->call.has_ended();              // and may not have got there yet
         if (ends || TaskStatus(each->pid).has_ended()) return stay(*each, kLeaderless);
+        if (auto may = may_interrupt_calls(each->pid); !may) return stay(*each, may.error().what);
     }
     for (auto each : all) come_to_rest(*each);
 }

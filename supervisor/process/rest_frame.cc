@@ -1,24 +1,29 @@
 #include "supervisor/process/rest_frame.h"
 
-#include <fcntl.h>
+#include <poll.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <unistd.h>
 
 #include <algorithm>
 
 #include "loader/blobs.h"
-#include "loader/os/vdso_symbols.h"
+#include "loader/image/thread_state.h"
+#include "loader/tracing/tracee.h"
+#include "loader/vdso/rest_call.h"
 #include "loader/vdso/wait_frame.h"
+#include "protocol/base/kernel_abi.h"
 #include "remote/cache/lazy_space.h"
+#include "supervisor/calls/divisible_calls.h"
 #include "supervisor/calls/socket_waits.h"
+#include "supervisor/calls/wait_frame.h"
 #include "supervisor/process/deputies.h"
 
 namespace omx {
 
 namespace {
 constexpr uint64_t kRedZoneBytes = 128;
-constexpr uint64_t kLongestTransfer = 0x7ffff000;  // The kernel's MAX_RW_COUNT.
 
 // A copy of all iovecs might not fit on the stack. So the piece that is begun is one call, and the pieces behind it,
 // the tail, are another.
@@ -40,31 +45,21 @@ static_assert(sizeof(RestFrame) + kRedZoneBytes == OMX_REST_DEPTH);
 
 bool has_message(uint64_t nr) { return nr == SYS_sendmsg || nr == SYS_recvmsg; }
 
-uint64_t rest_offset() {
-    static const uint64_t kOffset = vdso_symbol(our_vdso(), "__omx_rest").value_or(0);
-    return kOffset;
+bool has_our_vdso_at(uint64_t vdso, ProcessMemory& memory) {
+    std::array<std::byte, 48> code{};
+    return memory.read(GuestAddr(vdso + rest_call_offset()), code) == code.size() &&
+           std::ranges::equal(code, our_vdso().subspan(rest_call_offset(), code.size()));
 }
 
-std::optional<uint64_t> rest_code(const DeputyThread& t, ProcessMemory& memory) {
+std::optional<uint64_t> vdso_of(const DeputyThread& t, ProcessMemory& memory) {
     auto& vdsos = t.process->vdsos;
     if (!vdsos) vdsos = vdsos_of(t.tid);
     uint64_t vdso = vdsos->ours.start;
-    uint64_t offset = rest_offset();
-    std::array<std::byte, 48> code{};
-    bool is_there = vdso && memory.read(GuestAddr(vdso + offset), code) == code.size() &&
-                    std::ranges::equal(code, our_vdso().subspan(offset, code.size()));
-    return is_there ? std::optional(vdso + offset) : std::nullopt;
+    return vdso && has_our_vdso_at(vdso, memory) ? std::optional(vdso) : std::nullopt;
 }
 
 std::optional<msghdr> message_of(const user_regs_struct& regs, ProcessMemory& memory) {
-    msghdr message{};
-    auto bytes = std::as_writable_bytes(std::span(&message, 1));
-    return memory.read(GuestAddr(regs.rsi), bytes) == bytes.size() ? std::optional(message) : std::nullopt;
-}
-
-// Ancillary data and these flags would mean something else in several calls than in one.
-bool may_be_split(const msghdr& message, uint64_t flags) {
-    return message.msg_controllen == 0 && !(flags & (MSG_OOB | MSG_PEEK | MSG_FASTOPEN));
+    return divisible_message(regs.orig_rax, call_arguments(regs), memory);
 }
 
 UniqueFd file_of(HomePid pid, uint64_t number) {
@@ -85,7 +80,7 @@ int socket_type(const UniqueFd& file) {
 
 // The rest would wait for all of that time again.
 bool has_time_out(HomePid pid, const user_regs_struct& regs) {
-    auto nr = regs.orig_rax == SYS_sendfile ? SYS_write : regs.orig_rax == SYS_splice ? SYS_read : regs.orig_rax;
+    auto nr = regs.orig_rax == SYS_splice ? SYS_read : regs.orig_rax;
     return socket_wait(HomeTid(pid.value), nr, regs.rdi).has_value();
 }
 
@@ -96,11 +91,12 @@ bool may_be_interrupted(HomePid pid, const user_regs_struct& regs, ProcessMemory
         case SYS_sendto:
         case SYS_recvfrom:  // Without a look at its file, nobody would know whether it is over.
             return file_of(pid, regs.rdi) && !(regs.orig_rax == SYS_recvfrom && regs.r10 & MSG_PEEK);
+        case SYS_pwritev2:
+            return regs.r10 == ~uint64_t{0} && file_of(pid, regs.rdi);
         case SYS_sendmsg:
         case SYS_recvmsg: {
-            auto message = message_of(regs, memory);
             int type = socket_type(file_of(pid, regs.rdi));
-            return message && type && (type != SOCK_STREAM || may_be_split(*message, regs.rdx));
+            return type && (type != SOCK_STREAM || message_of(regs, memory));
         }
         // For a pipe these two wait only before their first byte.
         case SYS_sendfile: {
@@ -141,56 +137,50 @@ bool plan_pieces(const LongWrite& w, ProcessMemory& memory, uint64_t at, RestFra
 }
 }  // namespace
 
-bool needs_rest_frame(const LongWrite& w) { return has_message(w.regs.orig_rax) || w.regs.orig_rax == SYS_sendfile; }
-
-std::optional<LongWrite> woken_from_transfer(HomePid pid, const user_regs_struct& regs, ProcessMemory& memory) {
-    LongWrite w{.regs = regs, .pieces = {}, .total = 0, .done = regs.rax};
-    if (!needs_rest_frame(w)) return woken_from_write(pid, regs, memory);
-    if (static_cast<int64_t>(regs.rax) <= 0) return std::nullopt;
-    if (regs.orig_rax == SYS_sendfile) {
-        w.total = std::min<uint64_t>(regs.r10, kLongestTransfer);
-    } else {
-        bool wants_all = !(regs.rdx & MSG_DONTWAIT) && (regs.orig_rax == SYS_sendmsg || regs.rdx & MSG_WAITALL);
-        auto message = wants_all ? message_of(regs, memory) : std::nullopt;
-        if (!message || !may_be_split(*message, regs.rdx) || message->msg_iovlen > UIO_MAXIOV) return std::nullopt;
-        w.pieces.resize(message->msg_iovlen);
-        auto bytes = std::as_writable_bytes(std::span(w.pieces));
-        if (memory.read(GuestAddr(reinterpret_cast<uint64_t>(message->msg_iov)), bytes) != bytes.size())
-            return std::nullopt;
-        for (auto& piece : w.pieces) w.total += piece.iov_len;
-    }
-    if (w.done >= w.total || !is_whole_stream(pid, static_cast<int>(regs.rdi))) return std::nullopt;
-    if (fcntl(file_of(pid, regs.rdi).get(), F_GETFL) & O_NONBLOCK || has_time_out(pid, regs)) return std::nullopt;
-    return w;
-}
-
 bool can_finish_in_frame(const DeputyThread& t, const user_regs_struct& regs) {
     auto pid = t.process->pid;
     ProcessMemory memory;
     memory.through(t.tid);
-    return may_be_interrupted(pid, regs, memory) && !has_time_out(pid, regs) && rest_code(t, memory) &&
+    return may_be_interrupted(pid, regs, memory) && !has_time_out(pid, regs) && vdso_of(t, memory) &&
            memory.writable(GuestAddr(regs.rsp - OMX_REST_DEPTH), sizeof(RestFrame)) == sizeof(RestFrame);
 }
 
 std::optional<user_regs_struct> enter_rest_frame(const DeputyThread& t, const LongWrite& w, ProcessMemory& memory) {
-    auto code = rest_code(t, memory);
-    return code ? write_rest_frame(w, *code - rest_offset(), memory) : std::nullopt;
+    auto vdso = vdso_of(t, memory);
+    return vdso ? write_rest_frame(w, *vdso, memory) : std::nullopt;
 }
 
 std::optional<user_regs_struct> write_rest_frame(const LongWrite& w, uint64_t vdso, ProcessMemory& memory) {
-    auto regs = begun_anew(w);
-    RestFrame frame{
-        .nr = regs.rax, .args = {regs.rdi, regs.rsi, regs.rdx, regs.r10}, .return_to = w.regs.rip, .done = w.done};
+    auto regs = w.pieces.empty() ? rest_of_write(w, memory) : begun_anew(w);
+    RestFrame frame{.nr = regs.rax,
+                    .args = {w.regs.rdi, w.regs.rsi, w.regs.rdx, w.regs.r10},
+                    .return_to = w.regs.rip,
+                    .done = w.done};
     regs.rsp -= OMX_REST_DEPTH;
-    regs.rip = vdso + rest_offset();
-    if (frame.nr == SYS_sendfile)
-        regs.r10 = w.total - w.done;  // The kernel has advanced the offset.
-    else if (w.pieces.empty())
-        regs.rsi += w.done, regs.rdx -= w.done;
-    else if (!plan_pieces(w, memory, regs.rsp, frame, regs))
-        return std::nullopt;
+    regs.rip = vdso + rest_call_offset();
+    if (!w.pieces.empty() && !plan_pieces(w, memory, regs.rsp, frame, regs)) return std::nullopt;
     if (memory.write(GuestAddr(regs.rsp), std::as_bytes(std::span(&frame, 1))) != sizeof frame) return std::nullopt;
     return regs;
+}
+
+void poll_before_rest(const DeputyThread& t) {
+    user_regs_struct regs{};
+    if (!tracee::registers(t.tid, regs)) return;
+    ProcessMemory memory;
+    memory.through(t.tid);
+    bool is_in_call = begins_again(-static_cast<int64_t>(regs.rax));
+    uint64_t vdso = regs.rip - (is_in_call ? 2 : 0) - rest_call_offset();
+    if (!has_our_vdso_at(vdso, memory)) return;
+    auto nr = is_in_call ? regs.orig_rax : regs.rax;
+    auto file = file_of(t.process->pid, regs.rdi);
+    // Other devices may never report that they are ready. At a socket with a time-out, any handler ends the call.
+    bool can_be_polled = is_pipe(file) || socket_type(file) || isatty(file.get());
+    if (!can_be_polled || socket_wait(t.tid, nr, regs.rdi)) return;
+    bool receives = nr == SYS_recvfrom || nr == SYS_recvmsg;
+    RelativeTimeOut never{.length = std::chrono::years(30), .socket_events = receives ? short{POLLIN} : short{POLLOUT}};
+    if (!enter_wait_frame(regs, memory, vdso, never, std::chrono::steady_clock::now())) return;
+    if (is_in_call) regs.rax = static_cast<uint64_t>(-int64_t{abi::kErestartNoHand});
+    tracee::set_registers(t.tid, regs);
 }
 
 }  // namespace omx

@@ -12,10 +12,6 @@ namespace omx {
 
 struct DeputyThread;
 
-// Like woken_from_write, and also for the calls that go on only in a frame: sendmsg, recvmsg and sendfile.
-std::optional<LongWrite> woken_from_transfer(HomePid, const user_regs_struct&, ProcessMemory&);
-bool needs_rest_frame(const LongWrite&);
-
 // Whether the call with these registers may be interrupted at any point: it has then done nothing, or is over, or goes
 // on in a frame.
 bool can_finish_in_frame(const DeputyThread&, const user_regs_struct&);
@@ -26,5 +22,9 @@ std::optional<user_regs_struct> enter_rest_frame(const DeputyThread&, const Long
 
 // The same for a process that has our vDSO at `vdso`, or will have it there on its node.
 std::optional<user_regs_struct> write_rest_frame(const LongWrite&, uint64_t vdso, ProcessMemory&);
+
+// For a thread that is about to be detached. If it stands at the call for a rest, it first waits in ppoll, which any
+// handler ends. Without a tracer, SA_RESTART would restart that call (loader/vdso/rest_call.h).
+void poll_before_rest(const DeputyThread&);
 
 }  // namespace omx

@@ -13,6 +13,7 @@
 #include <fstream>
 
 #include "loader/os/task_status.h"
+#include "supervisor/calls/divisible_calls.h"
 #include "supervisor/process/new_program.h"
 #include "loader/tracing/tracee.h"
 
@@ -113,6 +114,8 @@ Status hold_running(HeldProcess& held) {
     constexpr int kRefusals = 50;
     int refused = 0;
     auto fails = [&](std::string_view how) { return fail(fmt::format("process {} {}", pid.value, how)); };
+    // Even to be detached again it would have to stop.
+    if (auto may = may_interrupt_calls(pid); !may) return fails("can't leave: " + may.error().what);
     Seizing seizing(pid);
     for (bool more = true; std::exchange(more, false);) {
         for (auto tid : tasks_of(pid)) {

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "loader/image/thread_state.h"
+#include "loader/tracing/asleep.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/process/deputies.h"
@@ -11,8 +13,11 @@ namespace omx {
 
 void UnfinishedWrites::rewind(DeputyProcess& p) {
     for (auto& [tid, t] : p.threads) {
+        t->interrupted_wait.forget();
         auto write = std::exchange(t->long_write, std::nullopt);
         if (!write) continue;
+        if (auto wait = std::exchange(t->waits_on, std::nullopt))
+            t->interrupted_wait.note(write->regs.orig_rax, call_arguments(write->regs), wait->since);
         ProcessMemory memory;
         memory.through(tid);
         auto regs = end_of_write(*write, memory);
@@ -27,11 +32,17 @@ Status UnfinishedWrites::write_frames(const DeputyProcess& p, bool node_has_fram
         ProcessMemory memory;
         memory.through(tid);
         user_regs_struct regs{};
-        auto write = tracee::registers(tid, regs) ? woken_from_transfer(p.pid, regs, memory) : std::nullopt;
+        auto write = tracee::registers(tid, regs) ? woken_from_write(p.pid, regs, memory) : std::nullopt;
         if (!write || can_begin_anew(*write)) continue;
         auto in_frame = node_has_frames ? write_rest_frame(*write, 0, memory) : std::nullopt;
         if (!in_frame) return fail("it writes more than there is room for, and nobody has read it yet");
         in_frames_[tid] = *in_frame;
+        // A socket's time-out goes on in the rest.
+        auto began = t->interrupted_wait.take(regs.orig_rax, call_arguments(regs));
+        auto asleep = t->asleep;
+        if (!began && asleep && was_still_asleep(tid, *asleep))
+            began = std::chrono::steady_clock::now() - asleep->since;
+        if (began) t->interrupted_wait.note(in_frame->rax, call_arguments(*in_frame), *began);
     }
     return {};
 }

@@ -52,7 +52,9 @@ bool interrupt_writers(DeputyProcess& p) {
     bool any = false;
     for (auto& [tid, t] : p.threads) {
         auto nr = blocked_call(tid).nr;
-        if (nr != SYS_write && nr != SYS_writev && nr != SYS_sendto && nr != SYS_recvfrom) continue;
+        constexpr std::array kTransfers{SYS_write,    SYS_writev,  SYS_pwritev2, SYS_sendto,
+                                        SYS_recvfrom, SYS_sendmsg, SYS_recvmsg,  SYS_sendfile};
+        if (!std::ranges::count(kTransfers, nr)) continue;
         t->asleep = asleep(tid);
         any |= interrupt(*t);
     }

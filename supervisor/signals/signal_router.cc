@@ -10,6 +10,7 @@
 
 #include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
+#include "loader/vdso/rest_call.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
@@ -79,6 +80,15 @@ void end_what_begins_again(DeputyThread& t, const siginfo_t& met) {
     if (returns) regs.rax = static_cast<uint64_t>(-int64_t{abi::kErestartNoIntr});
     else regs.rip = at.rip, regs.rax = at.rax, regs.orig_rax = at.orig_rax;
     tracee::set_registers(t.tid, regs);
+}
+
+// A thread that has come home in a frame is not watched as a long write.
+void end_rest_call_at_home(const DeputyThread& t) {
+    user_regs_struct regs;
+    if (!t.process->vdsos || !tracee::registers(t.tid, regs)) return;
+    ProcessMemory memory;
+    memory.through(t.tid);
+    if (end_rest_call(regs, t.process->vdsos->ours.start, memory)) tracee::set_registers(t.tid, regs);
 }
 
 // Whoever has woken it before: it makes its wait again, and finds that child.
@@ -173,6 +183,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         if (meaning != Disposition::ignored) end_long_write(t), t.sleeps_here.reset();
         if (signal != SIGCONT && meaning == Disposition::ignored) wait_on_at_home(t);
         else end_what_begins_again(t, info);
+        if (meaning == Disposition::handled) end_rest_call_at_home(t);
         return go_on_at_home(p, tid, signal);
     }
     if (on_the_way && p.homecoming && p.homecoming->dies.value) {                 // of another one

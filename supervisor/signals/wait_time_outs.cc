@@ -33,7 +33,6 @@ std::optional<steady_clock::time_point> start_of_wait(const DeputyThread& t, use
 }  // namespace
 
 void note_wait_before_leaving(DeputyThread& t, user_regs_struct& regs, GuestMemory& memory, const Waited& waited) {
-    t.interrupted_wait.forget();
     put_back_in_call(regs, memory);
     auto began = start_of_wait(t, regs, memory, waited);
     auto code = -static_cast<int64_t>(regs.rax);

@@ -1,6 +1,7 @@
 // A call goes on, whatever has woken its thread that natively wouldn't have: a signal that it ignores, or its tracer. The kernel
 // restarts most calls by itself. But some waits say EINTR, and go on here with what is left of their time; and long writes say how
 // far they have got (long_writes.h).
+#include <sys/socket.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
@@ -9,6 +10,7 @@
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/process/rest_frame.h"
 #include "supervisor/calls/socket_waits.h"
+#include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/process/deputy_injector.h"
@@ -46,6 +48,21 @@ int64_t bytes_of_pieces(const std::byte* iovecs, uint64_t count) {
     return static_cast<int64_t>(bytes);
 }
 
+// The total of a deputy's call with iovecs. -1: it has none, or they lie elsewhere.
+int64_t bytes_in_vectors(DeputyThread& t, const user_regs_struct& regs) {
+    uint64_t array = regs.rsi, count = regs.rdx;
+    if (regs.orig_rax == SYS_sendmsg || regs.orig_rax == SYS_recvmsg) {
+        auto header = in_slot(t, regs.rsi, sizeof(msghdr));
+        if (!header) return -1;
+        msghdr message;
+        std::memcpy(&message, header, sizeof message);
+        array = reinterpret_cast<uint64_t>(message.msg_iov), count = message.msg_iovlen;
+    } else if (regs.orig_rax != SYS_writev && regs.orig_rax != SYS_pwritev2) {
+        return -1;
+    }
+    return bytes_of_pieces(in_slot(t, array, count * sizeof(iovec)), count);
+}
+
 // Who takes a signal stops for it before any other thread can find it gone (get_signal() in the kernel's signal.c holds one lock over
 // both): we have seen that stop, or it stands there.
 bool has_taken_signal(const DeputyProcess& p, steady_clock::time_point since) {
@@ -56,18 +73,36 @@ bool has_taken_signal(const DeputyProcess& p, steady_clock::time_point since) {
     return p.signalled_at >= since || std::ranges::any_of(p.threads, stands_at_one);
 }
 
+// The rest of one iovec as a call without iovecs. Other threads may be using the program's array, so it must not change.
+user_regs_struct rest_of_piece(const LongWrite& w) {
+    auto regs = begun_anew(w);
+    auto piece = w.pieces.begin();
+    uint64_t skip = w.done;
+    for (; skip >= piece->iov_len; ++piece) skip -= piece->iov_len;
+    regs.rax = regs.rax == SYS_sendmsg ? SYS_sendto : regs.rax == SYS_recvmsg ? SYS_recvfrom : SYS_write;
+    regs.rsi = reinterpret_cast<uint64_t>(piece->iov_base) + skip, regs.rdx = piece->iov_len - skip;
+    regs.r10 = w.regs.rdx, regs.r8 = regs.r9 = 0;
+    return regs;
+}
+
+// Each part of a long write gets a socket's whole time-out from the kernel, so its start is kept here.
+void note_start_of_wait(DeputyThread& t, const LongWrite& w, steady_clock::time_point since) {
+    t.waits_on.reset();
+    if (auto wait = socket_wait(t.tid, w.regs.orig_rax, w.regs.rdi)) t.waits_on = WaitsOn{w.regs.rsp, w.regs.rip, 0, wait->longest, since, since};
+}
+
 // Puts a thread at home in front of the rest of its long write. False: it stands behind the call, with the count so far.
 bool begin_rest(DeputyThread& t, ProcessMemory& memory) {
     auto& w = *t.long_write;
     // The frame of the last part is about to change: the thread must not be in it if we are killed meanwhile.
     tracee::set_registers(t.tid, end_of_write(w, memory));
     auto regs = enter_rest_frame(t, w, memory);
-    if (!regs && !needs_rest_frame(w)) {
+    if (!regs) {
         // Only we can add up the parts. Without us the program would get too small a count, and write some bytes twice.
         tracee::die_with_supervisor(t.tid, true);
-        regs = rest_of_write(w, memory);
+        regs = w.pieces.empty() ? rest_of_write(w, memory) : rest_of_piece(w);
     }
-    return regs && tracee::set_registers(t.tid, *regs);
+    return tracee::set_registers(t.tid, *regs);
 }
 }  // namespace
 
@@ -102,8 +137,7 @@ bool SignalRouter::was_woken_in_vain(Thread& t) {
     auto& op = guests_op(t);
     auto regs = behind(op);
     bool ended = op.result == -EINTR && !active.restart && !p.slots->slot(t.slot).cancel;
-    bool has_pieces = op.nr == SYS_writev && op.result > 0;        // nearly all are whole: no thread is looked at for them
-    if (has_pieces && op.result == bytes_of_pieces(in_slot(t, regs.rsi, regs.rdx * sizeof(iovec)), regs.rdx)) return false;
+    if (op.result > 0 && op.result == bytes_in_vectors(t, regs)) return false;     // nearly all are whole: no thread is looked at for them
     if ((!ended && !may_be_cut_short(regs)) || !has_taken_signal(p, active.since)) return false;
     if (ended && p.homecoming && !active.written) return t.call.interrupt(abi::kErestartNoHand), false;     // see leave_call
     if (!rest_of_call(t, regs)) return false;
@@ -194,8 +228,10 @@ bool writes_on_at_home(DeputyThread& t, const user_regs_struct& regs) {
     if (p.fresh || p.borrowed) return false;
     ProcessMemory memory;
     memory.through(t.tid);
-    t.long_write = woken_from_transfer(p.pid, regs, memory);
-    if (t.long_write && !begin_rest(t, memory)) t.long_write.reset();
+    t.long_write = woken_from_write(p.pid, regs, memory);
+    if (!t.long_write) return false;
+    note_start_of_wait(t, *t.long_write, steady_clock::now() - slept(t).value_or(nanoseconds(0)));
+    if (!begin_rest(t, memory)) t.long_write.reset();
     return t.long_write.has_value();
 }
 
@@ -208,7 +244,8 @@ void SignalRouter::on_part_written(Thread& t) {
     if (result == -ENOSYS) return go_on_at_home(p, t.tid);
     auto& w = *t.long_write;
     bool woken = result == -abi::kErestartSys || result == -EINTR;
-    if (result > 0) w.done += static_cast<uint64_t>(result);
+    if (result > 0) w.done += static_cast<uint64_t>(result), note_start_of_wait(t, w, steady_clock::now());
+    if (t.waits_on && steady_clock::now() >= t.waits_on->since + t.waits_on->given) woken = false;
     ProcessMemory memory;
     memory.through(t.tid);
     bool goes_on = w.done < w.total && (result > 0 || woken) && !handled_signal_waits(t);
@@ -225,6 +262,7 @@ void end_long_write(DeputyThread& t) {
     memory.through(t.tid);
     tracee::set_registers(t.tid, end_of_write(*t.long_write, memory));
     t.long_write.reset();
+    t.waits_on.reset();
     tracee::die_with_supervisor(t.tid, false);
 }
 

@@ -137,6 +137,7 @@ int main(int argc, char **argv) {
 }"""
 TRANSFERS = {"write": "1", "writev": "20", "send": "44", "sendmsg": "46", "recv": "45", "recvmsg": "47",
              "sendfile": "40"}
+PPOLL = "271"  # A detached thread waits in it before the rest of its transfer.
 
 HOLDS_A_LOCK = HEADERS + r"""
 int main(void) {
@@ -272,7 +273,7 @@ def wait_for_the_transfer_to_block(ctx, pid, call):
 
     def blocks():
         with open(f"/proc/{pid}/task/{tid}/stat") as file:
-            return file.read().rpartition(")")[2].split()[0] == "S" and call_of(pid, tid) == TRANSFERS[call]
+            return file.read().rpartition(")")[2].split()[0] == "S" and call_of(pid, tid) in (TRANSFERS[call], PPOLL)
     wait_until(ctx, blocks, f"its thread does not go on with {call}")
     return int(tid)
 
