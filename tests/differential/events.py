@@ -76,9 +76,24 @@ def cut(play, node):
     """The cable is pulled, home's connections to the node end, and the cable is put back."""
     host = play.testbed.site.nodes[node].host
     host.cut(True)
-    subprocess.run(["ss", "--kill", "--tcp", "dst", host.address], capture_output=True, check=False)
+    ended = subprocess.run(["ss", "--kill", "--tcp", "--no-header", "dst", host.address], capture_output=True).stdout
     host.cut(False)
     play.reached["event: cut link"] += 1
+    play.reached["event: connection ended by a cut"] += len(ended.splitlines())
+
+
+@event
+def cut_off(play, node):
+    """The cable stays out until home has given the node up. With an exposed guest there, that would take minutes."""
+    if any(row["place"] == node and row["protection"] != "protected" for row in rows_of(play).values()):
+        return cut(play, node)
+    host = play.testbed.site.nodes[node].host
+    try:
+        strike(play, node, lambda: host.cut(True))
+    finally:
+        host.cut(False)
+        play.testbed.site.await_nodes()
+    play.reached["event: node cut off"] += 1
 
 
 @event

@@ -20,6 +20,8 @@ class Generator:
         self.file_system = list(PLACES)[seed % len(PLACES)]
         self.user = USERS[seed // len(PLACES) % len(USERS)]
         self.recover = MODES[seed % len(MODES)]
+        # Home waits for twelve seconds before it gives up a silent node, so few jobs have that event.
+        self.has_outages = seed % 71 == 70
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
         self.processes, self.steps = [FIRST], []

@@ -102,6 +102,8 @@ class Phase:
     def events(self, pace):
         """Under auto, an effect that is under way may expose a process after it has been shown as protected."""
         fatal = [f"kill {self.node}", *[f"kill-guests {self.node}"] * 2]
+        if self.generator.has_outages:
+            fatal[0] = f"cut-off {self.node}"
         may_kill = self.generator.recover == "always" or (self.generator.recover == "auto" and pace != "hurried")
         if may_kill and self.chance.random() < 0.8:
             return ["protect"] * (pace != "hurried" and self.chance.random() < 0.85) + [self.pick(fatal)]
