@@ -44,10 +44,11 @@ def check(tool, source, language, options=()):
     return None
 
 
-def check_headers(tool, headers):
-    """Checks C++ headers in one run, through a file that includes them all."""
-    with tempfile.NamedTemporaryFile("w", suffix=".cc") as source:
-        source.writelines(f'#include "{header}"\n' for header in headers)
+def check_together(tool, paths):
+    """Checks C++ files in one run, through a file that includes them all, so that their headers are read once."""
+    # The analyzer skips included sources unless the including file has such a name.
+    with tempfile.NamedTemporaryFile("w", prefix="UnifiedSource", suffix=".cc") as source:
+        source.writelines(f'#include "{path}"  // NOLINT(bugprone-suspicious-include)\n' for path in paths)
         source.flush()
-        ours = "(^|/)(" + "|".join(re.escape(str(header)) for header in headers) + ")$"
+        ours = "(^|/)(" + "|".join(re.escape(str(path)) for path in paths) + ")$"
         return check(tool, source.name, "c++", ["--config-file=.clang-tidy", "--header-filter=" + ours])

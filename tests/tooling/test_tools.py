@@ -84,6 +84,11 @@ class Lint(InDirectory):
         rejections = {line for line in self.lint(status=1).splitlines() if " rejects " in line}
         self.assertEqual(rejections, {f"{linter} rejects {name}:" for linter, name in mistakes})
 
+    def test_the_analyzer_reads_each_source_of_a_folder(self):
+        self.write("policy/first.cc", "int twice(int value) { return 2 * value; }\n")
+        self.write("policy/second.cc", "int first_of(const int* values) { return values ? 0 : *values; }\n")
+        self.assertRegex(self.lint(status=1), r"policy/second.cc:1:.*clang-analyzer-core.NullDereference")
+
     def test_a_mistake_in_a_header_is_found_after_the_header_has_passed(self):
         self.write("policy/same.h", "inline bool same(int one, int other) { return one == other; }\n")
         self.lint()
