@@ -7,6 +7,7 @@
 #include "loader/os/scheduling.h"
 #include "loader/os/text_scan.h"
 #include "loader/os/vdso_symbols.h"
+#include "protocol/base/file_systems.h"
 #include <algorithm>
 #include <elf.h>
 #include <fcntl.h>
@@ -214,11 +215,12 @@ Result<FileKey> key_of(int fd) {
     auto ns = [](const struct timespec& t) { return t.tv_sec * 1'000'000'000ll + t.tv_nsec; };
     FileKey key{.device = s.st_dev, .inode = s.st_ino, .bytes = static_cast<uint64_t>(s.st_size),
                 .mtime_ns = ns(s.st_mtim), .ctime_ns = ns(s.st_ctim), .cacheable = false};
-    // Two changes within one tick of the coarse clock carry the same stamp: a young stamp may come again with other
-    // content. 20 ms are two ticks of the slowest kernel (HZ=100). A stamp of the future proves nothing either.
-    struct timespec now;
-    ::clock_gettime(CLOCK_REALTIME_COARSE, &now);
-    key.cacheable = key.ctime_ns + 20'000'000 < ns(now);
+    key.cacheable = has_distinct_ctime(s);
+    if (is_unique_across_mounts(s)) return key;
+    // The key's ctime is only ever compared, so it can name the mount too. The multiplier spreads neighbouring ids.
+    auto mount = unique_mount_id(fd);
+    if (mount) key.ctime_ns ^= static_cast<int64_t>(*mount * 0x9e3779b97f4a7c15 >> 2);
+    key.cacheable &= mount.has_value();
     return key;
 }
 

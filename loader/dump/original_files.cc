@@ -1,10 +1,8 @@
 #include "loader/dump/original_files.h"
 
 #include <fcntl.h>
-#include <linux/magic.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <ctime>
@@ -14,6 +12,7 @@
 #include "loader/dump/held_files.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/os/access_time.h"
+#include "protocol/base/file_systems.h"
 
 namespace omx {
 namespace {
@@ -55,27 +54,9 @@ bool is_data_file(int fd) {
     bool is_program = file.st_mode & (S_IXUSR | S_IXGRP | S_IXOTH);
     if ((is_installed || is_program) && access_mode(fd) == O_RDONLY) return false;
     // Reading a hole through a mapping would fill it on tmpfs, and a file server may drop a file that nobody has open.
-    return is_on_tmpfs(fd) ? file.st_blocks * kBlockBytes >= file.st_size : is_on_local_disk(fd);
-}
-
-long file_system_of(int fd) {
-    struct statfs system{};
-    return fstatfs(fd, &system) == 0 ? system.f_type : 0;
-}
-
-bool is_on_tmpfs(int fd) { return file_system_of(fd) == TMPFS_MAGIC; }
-
-bool is_on_local_disk(int fd) {
-    switch (file_system_of(fd)) {
-        case EXT4_SUPER_MAGIC:
-        case XFS_SUPER_MAGIC:
-        case BTRFS_SUPER_MAGIC:
-        case F2FS_SUPER_MAGIC:
-        case OVERLAYFS_SUPER_MAGIC:
-            return true;
-        default:
-            return false;
-    }
+    auto system = file_system_of(fd);
+    return system.has_one_page_cache &&
+           (system.stamps != FileSystem::Stamps::writes || file.st_blocks * kBlockBytes >= file.st_size);
 }
 
 int try_lease(int fd, int kind) {

@@ -16,11 +16,6 @@ namespace omx {
 // Whether it is worth the slower, silent way. Programs, libraries and installed files are not.
 bool is_data_file(int fd);
 
-// As in linux/magic.h, or 0.
-long file_system_of(int fd);
-bool is_on_tmpfs(int fd);
-bool is_on_local_disk(int fd);
-
 // Takes a lease of this kind and gives it back at once. Returns 0 or an errno.
 int try_lease(int fd, int kind);
 

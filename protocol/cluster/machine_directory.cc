@@ -1,6 +1,5 @@
 #include "protocol/cluster/machine_directory.h"
 
-#include <linux/magic.h>
 #include <sys/utsname.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -10,6 +9,7 @@
 #include <cctype>
 #include <fstream>
 
+#include "protocol/base/file_systems.h"
 #include "protocol/base/words.h"
 
 namespace omx {
@@ -58,19 +58,12 @@ fs::path user_key_directory() {
 }
 
 bool is_on_network_file_system(fs::path path) {
-    constexpr long kZfs = 0x2fc12fc1, kBcachefs = 0xca451a4e, kJfs = 0x3153464a;
-    constexpr std::array<long, 12> kLocal{EXT4_SUPER_MAGIC,  XFS_SUPER_MAGIC,
-                                          BTRFS_SUPER_MAGIC, F2FS_SUPER_MAGIC,
-                                          TMPFS_MAGIC,       OVERLAYFS_SUPER_MAGIC,
-                                          RAMFS_MAGIC,       ECRYPTFS_SUPER_MAGIC,
-                                          SQUASHFS_MAGIC,    kZfs,
-                                          kBcachefs,         kJfs};
     struct statfs about{};
     while (statfs(path.c_str(), &about) != 0) {
         if (!path.has_relative_path()) return false;
         path = path.parent_path();
     }
-    return std::ranges::find(kLocal, about.f_type) == kLocal.end();
+    return file_system_of_type(about.f_type).place != FileSystem::Place::local;
 }
 
 }  // namespace omx

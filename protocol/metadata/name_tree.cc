@@ -7,6 +7,11 @@ namespace omx {
 namespace {
 constexpr size_t kMostLinks = 40;                 // MAXSYMLINKS
 
+// A slash at the end asks for a directory like a dot does, but needs no right to search it. It is known by its address.
+constexpr char kFinalSlash[] = ".";
+// Home tells names only of a directory that may be searched, so its answer for any name proves that right.
+constexpr std::string_view kAnyName = ".search";
+
 // Takes the next part off the path; empty: it has none left.
 std::string_view next_part(std::string_view& path) {
     path.remove_prefix(std::min(path.find_first_not_of('/'), path.size()));
@@ -52,18 +57,20 @@ NameTree::Found NameTree::find(std::string_view path, std::string_view from, boo
 NameTree::Found NameTree::find(Walk& walk, std::string_view path, std::string_view from, bool follows) const {
     auto wants_directory = [](std::string_view p) { return p.empty() || p.back() == '/'; };
     if (path.empty() || (path.front() != '/' && from.empty())) return {};
-    if (wants_directory(path)) walk.rest.push_back(".");
+    if (wants_directory(path)) walk.rest.push_back(kFinalSlash);
     walk.rest.push_back(path);
     if (path.front() != '/') walk.rest.push_back(from);
     for (;;) {
         auto name = walk.next();
         if (name.empty()) return walk.arrived();
+        if (name.data() == kFinalSlash) continue;
+        auto& here = walk.way.empty() ? root_ : *walk.way.back().at;
+        if ((name == "." || name == "..") && here.below.empty() && !here.has_all) return walk.ask_for(kAnyName);
         if (name == ".") continue;
         if (name == "..") {
             if (!walk.way.empty()) walk.way.pop_back();
             continue;
         }
-        auto& here = walk.way.empty() ? root_ : *walk.way.back().at;
         auto found = here.below.find(name);
         bool is_last = walk.over();
         if (name.size() > NAME_MAX) return {};

@@ -107,6 +107,7 @@ void Delegations::keep_order(Process& p) {
 
 CallOutcome Delegations::attempt(Delegation& held, Thread& t, const GuestCall& call) {
     if (call.nr == SYS_lseek) return reader_.seek(held, static_cast<int64_t>(call.args[1]), call.args[2]);
+    if (held.terms.writes) guests_.late_changes().note(held.terms.inode);
     if (sets_attributes(call.nr)) return writer_.set_attributes(held, t, call);
     auto transfer = GuestTransfer::of(t, call);
     if (!transfer) return {};
@@ -180,6 +181,7 @@ bool Delegations::replay(Thread& t, const omx_record& record, View written) {
     if (!held) return pipes_.has(p.pid, record.fd) && pipes_.replay(p.pid, record, written);
     if (held->direct || held->terms.writes == written.empty() || record.place < 0 || record.place > INT64_MAX / 2)
         return false;
+    if (!written.empty()) guests_.late_changes().note(held->terms.inode);
     if (!written.empty())
         writer_.enqueue(*held, t.tid, record.nr == SYS_pwrite64 ? std::optional(record.place) : std::nullopt, written);
     else if (held->has_offset())
@@ -419,6 +421,7 @@ bool Delegations::accept(const Grant& grant) {
         file && held.terms.writes && file->type != S_IFIFO && file->type != S_IFCHR)
         file->closes_safely = false;  // Its close reports the errors of late writes.
     // A write that is still on its way home must not be missing from a read here.
+    if (!held.direct && guests_.late_changes().crosses(held.terms.inode, t->call.current().since)) held.stop_reading();
     for (auto& [id, other] : delegations_) {
         if (other.file() != held.file() || held.direct) continue;
         hooks_.end_loans(other.pid);

@@ -304,6 +304,7 @@ void FileCalls::describe(Thread& t, const GuestCall& call, OpenFile& file, const
     file.is_plain = opened.is_plain;
     file.closes_safely = opened.closes_safely;
     file.flags = opened.flags;
+    if (!opened.pin && guests_.late_changes().crosses(opened.facts.st_ino, call.since)) return;
     file.cached = files_.on_opened(opened, t.process->knows);
     if (!file.cached) return;
     file.is_pinned = opened.pin != 0;

@@ -226,6 +226,7 @@ public:
     // How many threads of it may still run code of their own.
     size_t living(const GuestProcess&) const;
     Moments& moments() { return moments_; }
+    LateChanges& late_changes() { return late_changes_; }
     // Whether the process cannot know of anything that is newer than the snapshot.
     bool may_use(GuestProcess&, const SnapshotTime&);
     // Whether the thread may be answered from what home watches. From then on it knows that.
@@ -239,6 +240,7 @@ private:
     std::unordered_map<HomePid, std::unique_ptr<GuestProcess>> processes_;
     std::unordered_map<HomeTid, std::unique_ptr<GuestThread>> threads_;
     Moments moments_;
+    LateChanges late_changes_;
 };
 
 }  // namespace omx

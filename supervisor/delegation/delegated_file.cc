@@ -9,6 +9,7 @@
 #include <chrono>
 
 #include "supervisor/process/file_writers.h"
+#include "supervisor/process/kept_files.h"
 
 namespace omx {
 
@@ -58,6 +59,8 @@ DelegatedFile::DelegatedFile(UniqueFd copy, const struct stat& file, Wishes wish
     if (wishes.offset) terms_.offset = offset;
     if (!wishes.writes || terms_.is_read_only || (flags & O_DSYNC) || std::max(offset, file.st_size) > kMaxWriteOffset)
         return;
+    // The node may have cached such a file although it has a writer, and would answer without the late writes.
+    if (geteuid() != 0 && file.st_uid == 0 && is_installed(link_of_descriptor(fd()), file)) return;
     int seals = fcntl(fd(), F_GET_SEALS);
     terms_.writes = (seals < 0 || seals == F_SEAL_SEAL) && has_room();
     terms_.is_owner = file.st_uid == geteuid() && !terms_.appends;  // The file may be append-only.

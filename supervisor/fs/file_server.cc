@@ -11,6 +11,7 @@
 #include "loader/dump/original_files.h"
 #include "supervisor/base/silent_read.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/process/file_writers.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/outsiders.h"
@@ -30,12 +31,10 @@ Result<FileKey> FileServer::register_file(const Process& p, UniqueFd file) {
     auto key = key_of(file.get());
     if (!key) return key;
     key->handle = next_file_++;
-    // Stores through a mapping leave the times alone while a page is dirty, and on tmpfs they may never set them.
     struct stat facts{};
-    bool is_program = fstat(file.get(), &facts) == 0 && (facts.st_mode & S_IXUSR);
     bool has_writer = SharedFiles::may_write(file.get()) ||
                       (SharedFiles::one_page_cache(file.get()) && somebody_has_it_to_write(file.get()));
-    if (has_writer || (!is_program && may_change_silently(file.get()))) key->cacheable = false;
+    key->cacheable = key->cacheable && !has_writer && fstat(file.get(), &facts) == 0 && will_get_new_key(file.get(), facts);
     auto reader = kept_.keep(p.pid, *key, file.get());
     if (has_writer) note_writer(file.get());
     files_[key->handle] = {.fd = std::move(file), .reader = std::move(reader)};

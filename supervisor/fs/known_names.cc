@@ -28,13 +28,17 @@ constexpr size_t kMostEntriesBytes = 256 << 10;
 constexpr unsigned kAsksToList = 2, kMostChanges = 32;
 constexpr unsigned kStepsToFind = 64;
 constexpr uint32_t kChanges = IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF;
+// Setting only one of its times raises these and no IN_ATTRIB.
+constexpr uint32_t kUses = IN_ACCESS | IN_MODIFY;
+
+uint32_t events_for(const MountTraits& mount) { return kChanges | (mount.is_local() ? 0 : IN_OPEN) | IN_ONLYDIR | IN_DONT_FOLLOW; }
 
 NameKind kind_of_mode(mode_t mode) { return S_ISDIR(mode) ? NameKind::directory : S_ISLNK(mode) ? NameKind::link : NameKind::file; }
 
 // By default a file server is not asked for them.
 bool facts_of(const std::string& path, struct statx& facts, int sync = AT_STATX_DONT_SYNC) {
     int how = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | sync;
-    return statx(AT_FDCWD, path.c_str(), how, STATX_TYPE | STATX_MODE | STATX_SIZE | STATX_CTIME | STATX_MNT_ID, &facts) == 0;
+    return statx(AT_FDCWD, path.c_str(), how, STATX_TYPE | STATX_MODE | STATX_SIZE | STATX_ATIME | STATX_CTIME | STATX_MNT_ID, &facts) == 0;
 }
 
 int64_t changed_ns(const struct statx& facts) { return facts.stx_ctime.tv_sec * std::nano::den + facts.stx_ctime.tv_nsec; }
@@ -147,7 +151,7 @@ KnownNames::Directory* KnownNames::watched(const std::string& path, bool has_wal
     if (!mount->is_local() && !facts_of(path, facts, AT_STATX_FORCE_SYNC)) return nullptr;
     if (faccessat(AT_FDCWD, path.c_str(), X_OK, AT_EACCESS) < 0 || !names_are_plain(path, facts)) return nullptr;
     d = {.mount = *mount, .bytes = facts.stx_size, .changed_ns = changed_ns(facts), .keeps_links = !(facts.stx_mode & S_ISVTX)};
-    d.watch = inotify_add_watch(changes_.get(), path.c_str(), kChanges | (mount->is_local() ? 0 : IN_OPEN) | IN_ONLYDIR | IN_DONT_FOLLOW);
+    d.watch = inotify_add_watch(changes_.get(), path.c_str(), events_for(*mount) | IN_MASK_ADD);
     if (d.watch < 0) return nullptr;
     paths_[d.watch].push_back(path);
     return &d;
@@ -210,22 +214,21 @@ size_t KnownNames::tell_files(const std::string& directory, std::span<const std:
     return count;
 }
 
-// Reads are watched only if the next one changes its access time.
+// The node may list it only where home's own open file can go on from the offsets of ours.
 bool KnownNames::tell_directory(const std::string& path, const Wish& wish) {
     auto d = path == "/" || walk(path, "", false, false).path != path ? nullptr : watched(path, true);
     if (!d) return false;
-    bool pins = wish.pins && !d->pin && d->mount.may_pin && !pins_.is_full() && pins_.active() < pins_.capacity() / 8 * 7;
+    bool pins = wish.pins && !d->pin && d->mount.may_pin && d->mount.system.has_stable_offsets && !pins_.is_full() && pins_.active() < pins_.capacity() / 8 * 7;
     if (d->has_facts && !pins && !wish.permissions) return true;
     auto [in, name] = split_path(path);
     ToldName told{.name = name, .kind = NameKind::directory, .facts = {}, .pin = d->pin};
     UniqueFd place(open(path.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
     if (pins) told.entries = read_entries(place.get(), kMostEntriesBytes, true);
-    if (fstat(place.get(), &told.facts.emplace()) < 0) return false;
-    told.traits.is_stamped_by_reads = files_.is_stamped_by_reads(d->mount, *told.facts);
-    if (told.traits.is_stamped_by_reads && (inotify_add_watch(changes_.get(), path.c_str(), IN_ACCESS | IN_MASK_ADD | IN_ONLYDIR | IN_DONT_FOLLOW) != d->watch ||
-                                            fstat(place.get(), &*told.facts) < 0))
+    if (inotify_add_watch(changes_.get(), path.c_str(), kUses | events_for(d->mount)) != d->watch || fstat(place.get(), &told.facts.emplace()) < 0)
         return false;
+    told.traits.is_stamped_by_reads = files_.is_stamped_by_reads(d->mount, *told.facts);
     if (!d->has_facts) d->accessed = told.facts->st_atim;
+    if (!d->has_facts && d->mount.is_local()) d->changed_ns = cache::in_ns(told.facts->st_ctim);
     if (!told.entries.empty() && (d->is_listed || list(path, told.entries))) told.pin = d->pin = pins_.add(std::move(place));
     else told.entries.clear();
     if (wish.permissions) d->permits = permissions_for(path);
@@ -285,6 +288,9 @@ void KnownNames::on_change(const std::string& directory, uint32_t what, std::str
     bool is_directory = what & IN_ISDIR;
     auto d = directories_.find(directory);
     if (d == directories_.end()) return;
+    // Only a new modification time raises IN_MODIFY for the directory itself, and it may leave the ctime in the same tick.
+    if ((what & IN_MODIFY) && name.empty()) drop_facts(directory);
+    if (what & kUses) return on_use(directory, name.empty());
     // With any call that reaches the server, home's client may have learnt of other machines' changes.
     if (!d->second.mount.is_local()) {
         struct statx facts;
@@ -292,25 +298,30 @@ void KnownNames::on_change(const std::string& directory, uint32_t what, std::str
         if (is_same) return;
         return take_back_directory(directory);
     }
-    if (what & IN_ACCESS) return on_read(directory, name.empty());
     if (name.empty()) return take_back_directory(directory);
     if ((what & IN_ATTRIB) && !is_directory) return;             // of files that is seen by those who are watched themselves
     if (!(what & IN_ATTRIB)) drop_facts(directory);
     take_back(directory, name, is_directory);
 }
 
-// The watch also reports each read of a file in it, of which there may be many.
-void KnownNames::on_read(const std::string& directory, bool is_itself) {
+// The watch also reports each read and write of a file in it, of which there may be many.
+void KnownNames::on_use(const std::string& directory, bool is_itself) {
     constexpr unsigned kMostReadsSeen = 1024;
     auto& d = directories_.at(directory);
-    struct stat now;
+    struct statx now;
     bool holds = !is_itself ? ++d.reads_seen < kMostReadsSeen
-                            : lstat(directory.c_str(), &now) == 0 && cache::in_ns(now.st_atim) == cache::in_ns(d.accessed);
+                            : facts_of(directory, now) && changed_ns(now) == d.changed_ns && now.stx_atime.tv_sec == d.accessed.tv_sec &&
+                                  now.stx_atime.tv_nsec == d.accessed.tv_nsec;
     if (holds) return;
     d.reads_seen = 0;
     for (auto& path : paths_.at(d.watch)) drop_facts(path);
-    int watch = inotify_add_watch(changes_.get(), directory.c_str(), kChanges | IN_ONLYDIR | IN_DONT_FOLLOW);
+    int watch = inotify_add_watch(changes_.get(), directory.c_str(), events_for(d.mount));
     if (watch >= 0 && watch != d.watch) forget(), inotify_rm_watch(changes_.get(), watch);
+}
+
+void KnownNames::forget_served() {
+    for (auto& [when, path] : std::exchange(expiries_, {}))
+        if (directories_.contains(path)) take_back_directory(path);
 }
 
 void KnownNames::take_back_directory(const std::string& path) {

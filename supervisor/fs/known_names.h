@@ -37,6 +37,11 @@ public:
     bool is_local_directory(const std::string& path) { return watched(path) && watched(path)->mount.is_local(); }
     bool is_listed(const std::string& path) const { return directories_.contains(path) && directories_.at(path).is_listed; }
     bool is_local(uint64_t mount);
+    // A file server has refused a call that changes names, which raises no event but may have refreshed home's client.
+    void forget_served();
+    // What the node would answer.
+    NameKind kind_of(std::string_view path, const std::string& from) const { return tree_.find(path, from, false).kind; }
+    bool holds_served() const { return !expiries_.empty(); }
     bool in_use() const { return static_cast<bool>(changes_); }
     bool holds_anything() const { return !directories_.empty(); }
     // Looks what has changed. Costs one system call if nothing has, and none before anything was told.
@@ -54,11 +59,11 @@ private:
         int watch = -1;
         MountTraits mount;
         uint64_t bytes = 0;
-        int64_t changed_ns = 0;   // on a file server: its ctime as home's client had it then
+        int64_t changed_ns = 0;   // its ctime: as the node has it, or on a file server as home's client had it
         unsigned asked = 0;       // for names in it that weren't told of yet
         bool is_listed = false, has_facts = false;
         timespec accessed{};      // as the node has it
-        unsigned reads_seen = 0;  // of its files, since its own reads are watched
+        unsigned reads_seen = 0;  // reads and writes of its files, since its own times are watched
         uint8_t permits = 0;
         PinId pin = 0;
         unsigned changed = 0;     // names in it, since it was listed
@@ -76,7 +81,7 @@ private:
     void take_back_file(const std::string& path);
     void stop_watching(const std::string& path);
     void on_change(const std::string& directory, uint32_t what, std::string_view name);
-    void on_read(const std::string& directory, bool is_itself);
+    void on_use(const std::string& directory, bool is_itself);
     void read_changes();
     std::optional<MountTraits> mount_of(uint64_t id);
     void drop_facts(const std::string& directory);

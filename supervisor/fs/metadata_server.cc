@@ -18,6 +18,7 @@
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/snapshots.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/file_writers.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
@@ -48,6 +49,12 @@ const std::vector<std::string>& search_path() {
         return all;
     }();
     return path;
+}
+
+bool changes_names(uint32_t nr, const CallArgs& args) {
+    constexpr std::array<uint32_t, 17> kCalls{SYS_mkdir, SYS_mkdirat, SYS_rmdir, SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2,
+                                              SYS_link, SYS_linkat, SYS_symlink, SYS_symlinkat, SYS_mknod, SYS_mknodat, SYS_creat, SYS_openat2, SYS_bind};
+    return nr == SYS_open || nr == SYS_openat ? args[nr == SYS_openat ? 2 : 1] & O_CREAT : std::ranges::count(kCalls, nr) > 0;
 }
 
 // A security module may give a new program other rights than we have.
@@ -131,11 +138,26 @@ PinId MetadataServer::tell_of_names(Thread& t, int64_t result, const cache::Open
     return is_same ? found.pin : 0;
 }
 
+// mkdir and unlink fail all the time. They have shown nothing new if the node's names predict the error.
+void MetadataServer::on_failed_change(Thread& t, int64_t result) {
+    auto& call = t.call.active()->call;
+    bool is_at = call.nr == SYS_mkdirat || call.nr == SYS_unlinkat;
+    bool exists = (call.nr == SYS_mkdir || call.nr == SYS_mkdirat) && result == -EEXIST;
+    bool is_missing = (call.nr == SYS_unlink || call.nr == SYS_unlinkat) && result == -ENOENT;
+    auto text = exists || is_missing ? reinterpret_cast<const char*>(in_slot(t, call.deputy[is_at], 1)) : nullptr;
+    bool is_from_cwd = !is_at || static_cast<int>(call.guest[0]) == AT_FDCWD;
+    auto from = is_from_cwd ? t.process->names_from.value_or("") : "";
+    if (!text || (*text != '/' && from.empty())) return known_names_.forget_served();
+    auto kind = known_names_.kind_of(text, from);
+    if (kind != NameKind::unknown && (kind == NameKind::nothing) == exists) known_names_.forget_served();
+}
+
 Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected) {
     auto& p = *t.process;
     auto& call = t.call.active()->call;
     if (changes_view_of_names(call.nr)) p.names_from.reset();
     if ((call.nr == SYS_inotify_add_watch || call.nr == SYS_fanotify_mark) && !std::exchange(is_observed_, true)) forget_names();
+    if (result < 0 && known_names_.holds_served() && changes_names(call.nr, call.guest)) on_failed_change(t, result);
     if (!may_tell_ahead(p)) return {};
     bool opens = (call.nr == SYS_openat || call.nr == SYS_open) && result >= 0;
     auto flags = call.guest[call.nr == SYS_openat ? 2 : 1];
@@ -220,6 +242,9 @@ bool MetadataServer::apply(const cache::FetchContent& fetch) {
         file = std::make_shared<UniqueFd>(open(fmt::format("/proc/self/fd/{}", file->get()).c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
     cache::FileContent content{.file = fetch.file};
     Bytes data;
+    // The node compares ctimes to see whether this is the content of its snapshot.
+    struct stat facts{};
+    if (file && (fstat(file->get(), &facts) < 0 || !has_distinct_ctime(facts))) file.reset();
     if (file && read_beginning(file->get(), fetch.bytes, content.ctime_ns, data)) content.data = data;
     stats_.round_trips += fetch.is_awaited;
     stats_.calls[SYS_read].bytes_in += content.data.size();

@@ -1,9 +1,9 @@
 #include "supervisor/fs/mount_table.h"
 
+#include <fcntl.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <fstream>
 #include <sstream>
 #include <vector>
@@ -14,11 +14,14 @@ using namespace std::chrono_literals;
 
 namespace {
 
-// Every change of these passes this kernel's own hooks.
-bool is_local_type(std::string_view type) {
-    constexpr std::array<std::string_view, 9> kTypes{"ext4", "ext3",  "ext2",    "xfs",     "btrfs",
-                                                     "f2fs", "tmpfs", "overlay", "squashfs"};
-    return std::ranges::count(kTypes, type) > 0;
+// Zero if its file system records none, and nothing if the file cannot be examined.
+std::optional<std::chrono::nanoseconds> birth_time(int directory, const char* path, uint64_t mount) {
+    struct statx facts{};
+    if (statx(directory, path, AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_BTIME | STATX_MNT_ID, &facts) < 0 ||
+        facts.stx_mnt_id != mount)
+        return std::nullopt;
+    if (!(facts.stx_mask & STATX_BTIME)) return 0ns;
+    return std::chrono::seconds(facts.stx_btime.tv_sec) + std::chrono::nanoseconds(facts.stx_btime.tv_nsec);
 }
 
 // Zero if the client asks the server for some lookups every time (nfs(5)).
@@ -31,6 +34,10 @@ std::chrono::seconds nfs_directory_time(const std::string& options) {
 }
 
 }  // namespace
+
+bool MountTraits::is_in_lower_layer(int fd) const {
+    return upper_layer_born > 0ns && birth_time(fd, "", id).value_or(upper_layer_born) < upper_layer_born;
+}
 
 // With relatime the kernel notes a read once a day, or if the file has changed since the last one (mount(8)).
 time_t MountTraits::keeps_access_time_until(const struct stat& facts) const {
@@ -47,9 +54,9 @@ time_t MountTraits::keeps_access_time_until(const struct stat& facts) const {
 MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept_paths) {
     for (std::string line; std::getline(lines, line);) {
         MountTraits mount;
-        std::string unused, place, options, type, system_options;
+        std::string unused, root, place, options, type, system_options;
         std::istringstream fields(line);
-        fields >> mount.id >> unused >> unused >> unused >> place >> options;
+        fields >> mount.id >> unused >> unused >> root >> place >> options;
         while (fields >> unused && unused != "-") {
         }
         fields >> type >> unused >> system_options;
@@ -57,13 +64,15 @@ MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept
             return all.contains("," + std::string(option) + ",");
         };
         if (type == "nfs" || type == "nfs4") mount.names_hold_for = nfs_directory_time("," + system_options + ",");
-        if (!fields || has("nosymfollow") || (mount.is_local() && !is_local_type(type))) continue;
+        mount.system = file_system_named(type);
+        if (!fields || has("nosymfollow") || (mount.is_local() && !mount.system.notifies)) continue;
         using enum MountTraits::AccessTimes;
         mount.access_times = has("noatime") || has("ro") || !mount.is_local() ? never
                              : has("relatime")                                ? relative
                                                                               : always;
         mount.may_execute = !has("noexec");
-        mount.stamps_stores = type != "tmpfs";
+        if (type == "overlay" && root == "/")
+            mount.upper_layer_born = birth_time(AT_FDCWD, place.c_str(), mount.id).value_or(0ns);
         auto is_held = [&](const std::string& path) { return is_below(path, place); };
         // A pinned file on NFS could not be removed: it would stay behind as .nfsXXXX.
         mount.may_pin = mount.is_local() && !is_below(place, "/media") && !is_below(place, "/run/media") &&

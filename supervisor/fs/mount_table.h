@@ -9,20 +9,26 @@
 #include <unordered_map>
 #include <vector>
 
+#include "protocol/base/file_systems.h"
+
 namespace omx {
 
 struct MountTraits {
     enum class AccessTimes : uint8_t { never, relative, always };
 
     uint64_t id = 0;
+    FileSystem system;
     AccessTimes access_times = AccessTimes::relative;
     bool may_execute = true;
-    bool stamps_stores = true;  // The first store through a new mapping changes the ctime.
-    bool may_pin = true;        // Nobody is likely to unmount it while the job runs.
+    bool may_pin = true;  // Nobody is likely to unmount it while the job runs.
     // Other machines change it, and home's own client trusts a directory for at least so long. Zero if it is local.
     std::chrono::seconds names_hold_for{0};
+    // Of an overlay: when its upper directory was made. Zero if that is not known.
+    std::chrono::nanoseconds upper_layer_born{0};
 
     [[nodiscard]] bool is_local() const { return names_hold_for.count() == 0; }
+    // Whether the file lies in an overlay's lower layer. Any open for writing would have copied it up.
+    [[nodiscard]] bool is_in_lower_layer(int fd) const;
     // Until when reading the file leaves its access time as it is. Zero if a read may change it within a minute.
     [[nodiscard]] time_t keeps_access_time_until(const struct stat&) const;
 };

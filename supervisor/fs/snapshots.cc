@@ -2,7 +2,6 @@
 
 #include <dirent.h>
 #include <fcntl.h>
-#include <linux/magic.h>
 #include <sys/resource.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
@@ -12,21 +11,12 @@
 #include "protocol/base/dirents.h"
 #include "supervisor/process/file_writers.h"
 #include "supervisor/process/kept_files.h"
-#include "supervisor/process/shared_files.h"
 
 namespace omx {
 
 using namespace std::chrono_literals;
 
 namespace {
-
-// Such a client asks the server for a file's attributes when it is opened.
-bool is_network_type(long type) {
-    constexpr std::array<long, 7> kTypes{NFS_SUPER_MAGIC,  CEPH_SUPER_MAGIC,        SMB2_SUPER_MAGIC,
-                                         CIFS_SUPER_MAGIC, 0x0bd00bd0 /* Lustre */, 0x47504653 /* GPFS */,
-                                         0x19830326 /* BeeGFS */};
-    return std::ranges::count(kTypes, type) > 0;
-}
 
 bool is_mapped_by_libraries(int fd) {
     auto path = link_of_descriptor(fd);
@@ -42,21 +32,16 @@ bool is_null_device(mode_t mode, unsigned major, unsigned minor) { return S_ISCH
 
 }  // namespace
 
-bool is_ordinary_file(int fd) {
-    constexpr long kZfs = 0x2fc12fc1;
-    struct statfs system{};
-    if (SharedFiles::one_page_cache(fd)) return true;
-    return fstatfs(fd, &system) == 0 &&
-           (is_network_type(system.f_type) || system.f_type == SQUASHFS_MAGIC || system.f_type == kZfs);
-}
+bool is_ordinary_file(int fd) { return file_system_of(fd).has_ordinary_files(); }
 
 std::optional<cache::Opened> describe_opened(int fd) {
     cache::Opened opened{.flags = fcntl(fd, F_GETFL)};
     auto& facts = opened.facts;
     if (opened.flags < 0 || fstat(fd, &facts) < 0) return std::nullopt;
-    opened.is_plain = (S_ISREG(facts.st_mode) || S_ISDIR(facts.st_mode)) && is_ordinary_file(fd);
+    auto system = S_ISREG(facts.st_mode) || S_ISDIR(facts.st_mode) ? file_system_of(fd) : FileSystem();
+    opened.is_plain = system.has_ordinary_files();
     // A file server reports the errors of writes at the close.
-    opened.closes_safely = opened.is_plain ? (opened.flags & O_ACCMODE) == O_RDONLY || SharedFiles::one_page_cache(fd)
+    opened.closes_safely = opened.is_plain ? (opened.flags & O_ACCMODE) == O_RDONLY || system.has_one_page_cache
                                            : is_null_device(facts.st_mode, major(facts.st_rdev), minor(facts.st_rdev));
     return opened;
 }
@@ -94,7 +79,8 @@ void add_content(cache::Opened& opened, int fd, Bytes& storage) {
     auto size = static_cast<uint64_t>(opened.facts.st_size);
     int64_t ctime_ns = 0;
     if (S_ISDIR(opened.facts.st_mode)) {
-        storage = size <= cache::kInlineBytes ? read_entries(fd, cache::kInlineBytes) : Bytes();
+        bool may_list = size <= cache::kInlineBytes && file_system_of(fd).has_stable_offsets;
+        storage = may_list ? read_entries(fd, cache::kInlineBytes) : Bytes();
     } else {
         auto bytes = inline_bytes(opened, fd);
         if (bytes == 0 || !read_beginning(fd, bytes, ctime_ns, storage)) return;
@@ -107,14 +93,16 @@ void add_content(cache::Opened& opened, int fd, Bytes& storage) {
     opened.content = storage;
 }
 
-// A server's clock may differ from ours, so on a network file system only an old ctime is sure to be distinct.
+// The node makes the key from the attributes, which do not name the mount.
 void add_traits(cache::Opened& opened, int fd) {
     struct statfs system{};
     bool needs_key = std::cmp_greater(opened.facts.st_size, cache::kInlineBytes) || is_mapped_by_libraries(fd);
     if (!S_ISREG(opened.facts.st_mode) || !needs_key || fstatfs(fd, &system) < 0) return;
     opened.traits.may_execute = !(system.f_flags & ST_NOEXEC);
-    opened.traits.is_lasting =
-        is_network_type(system.f_type) ? age_of_change(opened.facts) > 60s : will_show_changes(fd, opened.facts);
+    auto type = file_system_of_type(system.f_type);
+    opened.traits.is_lasting = is_unique_across_mounts(opened.facts) &&
+                               (type.stamps == FileSystem::Stamps::on_server ? has_distinct_ctime(opened.facts, type)
+                                                                             : will_show_changes(fd, opened.facts));
 }
 
 cache::MemoryFacts memory_facts_of(HomePid pid) {

@@ -15,16 +15,8 @@ using namespace std::chrono_literals;
 
 namespace {
 
-constexpr uint32_t kModifications = IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE;
-
-// Only root can write to it, and it is a part of the system or has not changed for long. So hardly anybody has it
-// mapped to store to it unseen.
-bool is_installed(const std::string& path, const struct stat& facts) {
-    constexpr time_t kHour = 3600;
-    bool is_systems = geteuid() != 0 && (is_below(path, "/usr") || is_below(path, "/etc") || is_below(path, "/opt"));
-    return facts.st_uid == 0 && !(facts.st_mode & (S_IWGRP | S_IWOTH)) &&
-           (is_systems || facts.st_mtime + kHour < time(nullptr));
-}
+// Setting only the access time raises IN_ACCESS, and renaming another hard link changes the ctime.
+constexpr uint32_t kFileEvents = IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | IN_ACCESS | IN_MOVE_SELF;
 
 // A file that has just been written will be written again. One that is more private than its neighbour may be a secret,
 // which should not reach a node unasked.
@@ -54,9 +46,11 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
     if (lstat(path.c_str(), &facts) < 0 || !S_ISREG(facts.st_mode) || !has_distinct_ctime(facts)) return std::nullopt;
     if (wish.neighbour_of && !is_worth_sending_ahead(facts, *wish.neighbour_of)) return std::nullopt;
     bool pins = wish.pins && mount.may_pin && !pins_.is_full();
-    bool is_trusted = is_installed(path, facts);
+    bool is_image = mount.system.stamps == FileSystem::Stamps::immutable, is_systems = is_installed(path, facts);
+    // Root's job can write installed files like any others, so it has to look for their writers.
+    bool is_trusted = is_image || (is_systems && geteuid() != 0);
     // The kernel grants a lease, and O_NOATIME, only to the owner.
-    bool is_own = wish.allows_users_files && (facts.st_uid == geteuid() || geteuid() == 0);
+    bool is_own = (wish.allows_users_files || is_systems) && (facts.st_uid == geteuid() || geteuid() == 0);
     File file{.is_readable = is_own && (pins || !is_trusted)};
     if ((!file.is_readable && !is_trusted) || FileLease::excludes_opens_of(facts)) return std::nullopt;
     int how = file.is_readable ? O_RDONLY | O_NONBLOCK | O_NOCTTY | O_NOATIME : O_PATH;
@@ -64,11 +58,12 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
     if (!fd || !is_on_mount(fd.get(), mount)) return std::nullopt;
 
     bool is_stamped = is_stamped_by_reads(mount, facts);
-    uint32_t mask = kModifications | (is_stamped ? IN_OPEN | IN_ACCESS : 0) | (file.is_readable ? IN_OPEN : 0);
+    uint32_t mask = kFileEvents | (is_stamped || file.is_readable ? IN_OPEN : 0);
     file.watch = inotify_add_watch(inotify_, path.c_str(), mask | IN_DONT_FOLLOW | IN_MASK_ADD);
     if (file.watch < 0) return std::nullopt;
     paths_[file.watch].push_back(path);
     auto writers = file.is_readable ? other_writers_of(fd.get()) : OtherWriters::unknown;
+    if (writers == OtherWriters::unknown && mount.is_in_lower_layer(fd.get())) writers = OtherWriters::none;
     struct stat now{};
     if (writers == OtherWriters::some || (writers == OtherWriters::unknown && !is_trusted) ||
         fstat(fd.get(), &now) < 0 || !have_same_state(now, facts))
@@ -79,7 +74,8 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
     file.is_readable &= pins;
     if (!pins) return file;
     file.told.pin = pins_.add(std::move(fd));
-    file.told.traits = {.is_lasting = mount.stamps_stores || is_trusted,
+    bool shows_stores = mount.system.stamps != FileSystem::Stamps::writes || is_systems;
+    file.told.traits = {.is_lasting = shows_stores && is_unique_across_mounts(now),
                         .may_execute = mount.may_execute,
                         .is_stamped_by_reads = is_stamped};
     return file;
@@ -111,13 +107,15 @@ const ToldName* WatchedFiles::watch(const std::string& path, const MountTraits& 
 }
 
 // An open may be followed by a mapping, which changes the access time without an event.
-bool WatchedFiles::survives(const File& file, uint32_t mask) const {
+bool WatchedFiles::survives(const std::string& path, const File& file, uint32_t mask) const {
     const auto& told = file.told;
-    if (mask & ~(IN_OPEN | IN_ACCESS) || !file.is_readable) return false;
-    int fd = pins_.find(told.pin)->get();
-    if (mask & IN_OPEN) return !told.traits.is_stamped_by_reads && other_writers_of(fd) != OtherWriters::some;
+    if (mask & ~(IN_OPEN | IN_ACCESS)) return false;
+    if (mask & IN_OPEN)
+        return file.is_readable && !told.traits.is_stamped_by_reads &&
+               other_writers_of(pins_.find(told.pin)->get()) != OtherWriters::some;
     struct stat now{};
-    return fstat(fd, &now) == 0 && told.facts && have_same_state(now, *told.facts);
+    int result = told.pin ? fstat(pins_.find(told.pin)->get(), &now) : lstat(path.c_str(), &now);
+    return result == 0 && told.facts && have_same_state(now, *told.facts);
 }
 
 std::vector<std::string> WatchedFiles::outdated_by(int watch, uint32_t mask) {
@@ -126,7 +124,7 @@ std::vector<std::string> WatchedFiles::outdated_by(int watch, uint32_t mask) {
     if (found == paths_.end()) return outdated;
     for (const auto& path : found->second) {
         const auto& file = files_.at(path);
-        if (survives(file, mask)) continue;
+        if (survives(path, file, mask)) continue;
         outdated.push_back(path);
         if (!file.is_readable || !(mask & IN_OPEN) || file.told.traits.is_stamped_by_reads) continue;
         // The writer may want a write lease, which a descriptor for reading would deny it.

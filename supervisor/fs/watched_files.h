@@ -44,7 +44,7 @@ private:
         ToldName told;
     };
     std::optional<File> inspect(const std::string& path, const MountTraits&, const Wish&);
-    bool survives(const File&, uint32_t mask) const;
+    bool survives(const std::string& path, const File&, uint32_t mask) const;
     void unwatch(int watch, const std::string& path);
 
     PinnedFiles& pins_;

@@ -21,8 +21,8 @@ bool may_map_copy(int file, Features features) {
     bool is_allowed = features.has(Feature::large_mappings) && facts.st_nlink > 0;
     if (SharedFiles::one_page_cache(file))
         return (is_allowed || (facts.st_nlink > 0 && is_steady(file))) && prepare_to_watch(file);
-    return is_steady(file) || (is_allowed && std::cmp_greater(facts.st_size, kMaxSharedBytes) &&
-                               (is_ordinary_file(file) || export_handle_of(file, facts)));
+    bool is_large = is_allowed && std::cmp_greater(facts.st_size, kMaxSharedBytes);
+    return is_ordinary_file(file) ? is_large || is_steady(file) : is_large && export_handle_of(file, facts);
 }
 
 CopyGuard::CopyGuard(const JobSetup& setup, Loop& loop, Link& link, KeptFiles& kept, ProcessTable& table)

@@ -3,7 +3,9 @@
 #pragma once
 #include <sys/stat.h>
 
-#include <chrono>
+#include <string_view>
+
+#include "protocol/base/file_systems.h"
 
 namespace omx {
 
@@ -19,9 +21,12 @@ bool stamps_new_mappings(int fd);
 // system does not do that.
 bool make_stores_stamp(int fd);
 
-std::chrono::nanoseconds age_of_change(const struct stat&);
-// A change within the same clock tick would leave the ctime alone.
-bool has_distinct_ctime(const struct stat&);
+// Whether the file is a part of the system, which only root can write. Package managers replace such files, and do not
+// store to them through mappings.
+bool is_installed(std::string_view path, const struct stat&);
+
+// Whether each change of the content from now on gives the file a new key, so that a node may keep a copy of it.
+bool will_get_new_key(int fd, const struct stat&);
 // Whether every change from now on shows in the ctime. A write or a mapping that has begun already would not.
 bool will_show_changes(int fd, const struct stat&);
 // The same file with the same size and times.

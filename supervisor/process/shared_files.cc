@@ -10,6 +10,7 @@
 
 #include "loader/dump/capture.h"
 #include "loader/dump/original_files.h"
+#include "protocol/base/file_systems.h"
 #include "supervisor/base/bus_guard.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/migration_registry.h"
@@ -32,7 +33,7 @@ bool has_name(int fd) {
 }
 }  // namespace
 
-bool SharedFiles::one_page_cache(int fd) { return is_on_tmpfs(fd) || is_on_local_disk(fd); }
+bool SharedFiles::one_page_cache(int fd) { return file_system_of(fd).has_one_page_cache; }
 
 // Sealed memory can be mapped by a descriptor for writing, and never written.
 bool SharedFiles::may_write(int fd) {

@@ -1,8 +1,6 @@
 #include "supervisor/process/watched_copy.h"
 
-#include <linux/magic.h>
 #include <sys/stat.h>
-#include <sys/vfs.h>
 
 #include <ctime>
 
@@ -30,7 +28,7 @@ nanoseconds age_of(const struct stat& file) {
 
 // Installed files on the root file system of a live system are not changed in place.
 bool may_change_silently(int fd) {
-    auto path = is_on_tmpfs(fd) ? link_of_descriptor(fd) : "";
+    auto path = file_system_of(fd).stamps == FileSystem::Stamps::writes ? link_of_descriptor(fd) : "";
     return !path.empty() && !path.starts_with("/usr/") && !path.starts_with("/etc/");
 }
 
@@ -49,20 +47,20 @@ bool outlast_tick(int fd) {
 }
 
 // On a disk, the first store to a clean page sets the modification time. Without a writer, or after a flush, each new
-// store is such a one. The kernel has long since cleaned the pages of an old file.
+// store is such a one. A file that cannot be flushed must be one that gets no stores.
 bool prepare_to_watch(int fd) {
     struct stat file{};
     if (!outlast_tick(fd) || fstat(fd, &file) < 0) return false;
     auto writers = other_writers_of(fd);
     if (writers != OtherWriters::unknown) return writers == OtherWriters::none;
-    return !may_change_silently(fd) && (age_of(file) > 1h || make_stores_stamp(fd));
+    return !may_change_silently(fd) && (make_stores_stamp(fd) || will_get_new_key(fd, file));
 }
 
 // A writer may have come since the file was prepared, and before its key was taken.
 WatchedCopy::WatchedCopy(const FileKey& key, std::weak_ptr<UniqueFd> kept, int readable)
     : key_(key), kept_(std::move(kept)), is_shared_(true), needs_lease_(may_change_silently(readable)) {
     if (!needs_lease_) {
-        is_stale_ = is_on_local_disk(readable) && somebody_has_it_to_write(readable);
+        is_stale_ = file_system_of(readable).has_one_page_cache && somebody_has_it_to_write(readable);
         return;
     }
     // The program's own open file must not outlive its mapping, because of its locks.

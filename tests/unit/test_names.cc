@@ -331,6 +331,18 @@ TEST_CASE("names: on NFS only those are told that were asked for, until the clie
     CHECK(node.tree.find(d / "a", "", true).kind == NameKind::unknown);
 }
 
+TEST_CASE("names: after a change that a file server has refused, its names are asked for again") {
+    Directory d;
+    Node node(as_nfs(d.path, "rw"));
+    ask_a_little(node);
+    REQUIRE(node.kind(d / "made elsewhere") == NameKind::nothing);
+    CHECK(node.home.kind_of(d / "made elsewhere", "") == NameKind::nothing);
+    node.home.forget_served();
+    node.hear();
+    CHECK(node.tree.find(d / "made elsewhere", "", true).kind == NameKind::unknown);
+    CHECK_FALSE(node.home.holds_served());
+}
+
 TEST_CASE("names: a mount's options say what may be cached") {
     std::istringstream lines("1 0 8:1 / / rw,relatime shared:1 - ext4 /dev/a rw\n"
                              "2 1 0:2 / /home rw,relatime - nfs4 a:/ rw,vers=4.2\n"
