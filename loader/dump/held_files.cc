@@ -18,11 +18,12 @@ std::multimap<std::string, int> descriptors_by_name(HomeTid tid) {
     std::multimap<std::string, int> all;
     std::unique_ptr<DIR, int (*)(DIR*)> entries(opendir(fmt::format("/proc/{}/fd", tid.value).c_str()), closedir);
     std::array<char, PATH_MAX> name;
-    while (auto entry = entries ? readdir(entries.get()) : nullptr) {
+    int directory = entries ? dirfd(entries.get()) : -1;
+    while (auto entry = directory >= 0 ? readdir(entries.get()) : nullptr) {
         std::string_view digits = entry->d_name;
         int number = 0;
         if (std::from_chars(digits.begin(), digits.end(), number).ec != std::errc()) continue;
-        auto length = readlinkat(dirfd(entries.get()), entry->d_name, name.data(), name.size());
+        auto length = readlinkat(directory, entry->d_name, name.data(), name.size());
         if (length > 0) all.emplace(std::string(name.data(), static_cast<size_t>(length)), number);
     }
     return all;

@@ -7,7 +7,7 @@ namespace {
 
 // The kernel's rt_sigframe is a return address, a ucontext and a siginfo. The vector state lies above it.
 constexpr size_t kContextAt = 8, kFrameBytes = 440, kPointerAt = offsetof(ucontext_t, uc_mcontext.fpregs);
-constexpr size_t kDescriptionAt = 464, kLeastBytes = 576, kMostBytes = 16384;
+constexpr size_t kDescriptionAt = 464, kLeastFrameBytes = 576, kMostFrameBytes = 16384;
 constexpr uint32_t kMagic1 = 0x46505853, kMagic2 = 0x46505845, kInNodesLayout = 0x6f6d7873;
 constexpr uint64_t kUpToAvx = 7;
 
@@ -39,7 +39,7 @@ std::optional<SavedState> read_state(GuestMemory& memory, uint64_t context) {
     SavedState state;
     auto& told = state.description;
     if (!fetch(memory, context + kPointerAt, state.address) || !fetch(memory, state.address + kDescriptionAt, told) ||
-        told.magic != kMagic1 || told.bytes < kLeastBytes || told.bytes > kMostBytes)
+        told.magic != kMagic1 || told.bytes < kLeastFrameBytes || told.bytes > kMostFrameBytes)
         return std::nullopt;
     state.bytes.resize(told.bytes);
     if (memory.read(GuestAddr(state.address), state.bytes) != told.bytes) return std::nullopt;

@@ -10,7 +10,7 @@ constexpr double kResidenceAfterShortageS = 60;
 constexpr unsigned kMaxResidenceDoublings = 4;
 // A report that was under way during a move still names the old place.
 constexpr double kReportLagS = 1;
-constexpr double kForgetS = 15, kStartUpS = 2;
+constexpr double kForgetProcessS = 15, kStartUpS = 2;
 constexpr float kMaxSmoothedDemandOfIdle = 0.25F;
 
 ProcessUsage smooth(const ProcessUsage& old, const ProcessUsage& now) {
@@ -143,7 +143,7 @@ void ProcessHistory::release(ClientId client, int32_t pid) {
 void ProcessHistory::forget_ended(double now) {
     std::erase_if(records_, [now](auto& each) {
         auto& record = each.second;
-        return !record.client && !record.moving && now - record.reported > kForgetS;
+        return !record.client && !record.moving && now - record.reported > kForgetProcessS;
     });
 }
 

@@ -14,7 +14,7 @@
 namespace omx {
 namespace {
 
-constexpr itimerval kPatience{.it_interval = {}, .it_value = {.tv_sec = 1, .tv_usec = 0}};
+constexpr itimerval kParseTimeOut{.it_interval = {}, .it_value = {.tv_sec = 1, .tv_usec = 0}};
 
 // The answer is the error's text, which is empty on success, and the file.
 [[noreturn]] void answer_and_exit(int answer, std::string_view text, const PolicyParser& parse) noexcept {
@@ -23,7 +23,7 @@ constexpr itimerval kPatience{.it_interval = {}, .it_value = {.tv_sec = 1, .tv_u
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, nullptr);
-    setitimer(ITIMER_REAL, &kPatience, nullptr);
+    setitimer(ITIMER_REAL, &kParseTimeOut, nullptr);
     auto policy = parse(text);
     Bytes bytes;
     Writer out(bytes);

@@ -12,7 +12,7 @@ namespace omx {
 
 namespace {
 
-constexpr std::string_view kVersion = "1", kBlanks = " \t\r", kByteOrderMark = "\xef\xbb\xbf";
+constexpr std::string_view kFileVersion = "1", kBlanks = " \t\r", kByteOrderMark = "\xef\xbb\xbf";
 
 // Root must not follow the owner's links with its own rights.
 class AccessAs {
@@ -40,8 +40,8 @@ Result<PrivateFile::Lines> PrivateFile::parse(std::string_view text, std::string
     auto head = take_line(text);
     auto expected = fmt::format("omxsup {} ", kind);
     if (!head.starts_with(expected))
-        return fail(fmt::format("does not begin with '{}{}'; restore it from a backup", expected, kVersion));
-    if (auto version = head.substr(expected.size()); version != kVersion)
+        return fail(fmt::format("does not begin with '{}{}'; restore it from a backup", expected, kFileVersion));
+    if (auto version = head.substr(expected.size()); version != kFileVersion)
         return fail(fmt::format("has format {}, which needs a newer omxsup", printable(version.substr(0, 20))));
     Lines lines;
     while (!text.empty())
@@ -86,7 +86,7 @@ Status PrivateFile::update(const std::function<Status(Lines&)>& change) const {
 }
 
 Status PrivateFile::replace(const Lines& lines) const {
-    auto text = fmt::format("omxsup {} {}\n", path_.filename().string(), kVersion);
+    auto text = fmt::format("omxsup {} {}\n", path_.filename().string(), kFileVersion);
     for (const auto& line : lines) text += line + '\n';
     auto name = printable(path_.string());
     if (text.size() > kMaxBytes) return fail(fmt::format("{} would have more than {} MiB", name, kMaxBytes >> 20));

@@ -15,7 +15,7 @@ using namespace omx;
 
 namespace {
 
-constexpr HomeTid kTid(7);
+constexpr HomeTid kDeputyTid(7);
 constexpr uint16_t kRestart = 512;
 constexpr uint64_t kCalls = 2;
 constexpr int kDisturbances = 4;
@@ -36,8 +36,8 @@ enum class Step : uint8_t {
     commit_move,
 };
 
-Bytes body_of(uint32_t nr, uint64_t number) {
-    const marshal::CallHeader header{.tid = kTid.value, .nr = nr, .args = {number}};
+Bytes call_body(uint32_t nr, uint64_t number) {
+    const marshal::CallHeader header{.tid = kDeputyTid.value, .nr = nr, .args = {number}};
     const auto bytes = std::as_bytes(std::span(&header, 1));
     return {bytes.begin(), bytes.end()};
 }
@@ -122,7 +122,7 @@ private:
     void ask_ahead() { has_asked_ahead_ = true, arrive(clone_id_ = ++last_id_, SYS_clone, kCalls); }
 
     void arrive(uint64_t id, uint32_t nr, uint64_t number) {
-        const auto body = body_of(nr, number);
+        const auto body = call_body(nr, number);
         const auto repetition = call_.recognise(*peek_call(View(body)), {id}, is_moving_);
         REQUIRE(repetition != DeputyCall::Repetition::handler);
         if (repetition == DeputyCall::Repetition::finished) call_.take_kept(), hear(id, 0);
@@ -211,7 +211,7 @@ private:
         call_.run_at_home();
     }
 
-    DeputyCall call_{kTid};
+    DeputyCall call_{kDeputyTid};
     std::array<int, kCalls + 1> made_{};
     uint64_t next_ = 0, last_id_ = 0, awaited_ = 0, clone_id_ = 0;
     bool has_asked_ahead_ = false, is_moving_ = false, is_done_ = false;
@@ -253,31 +253,31 @@ TEST_CASE("in every order of events a deputy makes each call once and answers it
 }
 
 TEST_CASE("an errand that would displace a guest's call is a violation") {
-    DeputyCall call(kTid);
+    DeputyCall call(kDeputyTid);
     call.become_ready();
-    call.begin(call_without_buffers({kTid, SYS_read}, {1}));
+    call.begin(call_without_buffers({kDeputyTid, SYS_read}, {1}));
     const Violations violations;
     call.begin_errand();
     CHECK(violations.count() == 1);
 }
 
 TEST_CASE("a thread has one queued call at most, and only a clone may be asked for again") {
-    DeputyCall call(kTid);
+    DeputyCall call(kDeputyTid);
     call.prepare();
     CHECK(call.admission(SYS_read, false) == DeputyCall::Admission::queue);
-    call.queue({1}, View(body_of(SYS_clone, 0)));
+    call.queue({1}, View(call_body(SYS_clone, 0)));
     CHECK(call.admission(SYS_clone, false) == DeputyCall::Admission::retry);
     CHECK(call.admission(SYS_read, false) == DeputyCall::Admission::conflict);
 }
 
 TEST_CASE("a handler's call is told apart from the repetition of the call that it has interrupted") {
-    DeputyCall call(kTid);
+    DeputyCall call(kDeputyTid);
     call.become_ready();
-    call.begin(call_without_buffers({kTid, SYS_read, {3}}, {1}));
+    call.begin(call_without_buffers({kDeputyTid, SYS_read, {3}}, {1}));
     call.post(SYS_read);
     call.outlive_migration();
-    CHECK(call.recognise({kTid, SYS_read, {4}}, {2}, false) == DeputyCall::Repetition::handler);
-    CHECK(call.recognise({kTid, SYS_read, {3}}, {3}, false) == DeputyCall::Repetition::running);
+    CHECK(call.recognise({kDeputyTid, SYS_read, {4}}, {2}, false) == DeputyCall::Repetition::handler);
+    CHECK(call.recognise({kDeputyTid, SYS_read, {3}}, {3}, false) == DeputyCall::Repetition::running);
     call.finish();
     CHECK(call.answer().from.id == 3);
 }

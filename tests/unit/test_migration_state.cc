@@ -13,6 +13,7 @@
 using namespace omx;
 using enum MigrationKind;
 using enum MigrationPhase;
+constexpr auto kMapping = MigrationPhase::mapping;  // `mapping` is also a namespace.
 
 namespace {
 
@@ -29,28 +30,28 @@ MigrationState after(MigrationKind kind, std::initializer_list<MigrationPhase> p
 }  // namespace
 
 TEST_CASE("each kind of migration passes through its phases") {
-    CHECK(after(outgoing, {freezing, dumping, mapping, transferring, transferred, restored}).kind() == outgoing);
-    CHECK(after(incoming, {mapping, transferring, releasing, resuming}).kind() == incoming);
-    CHECK(after(relay, {mapping, transferring}).kind() == relay);
-    CHECK(after(source, {dumping, mapping, transferring, transferred}).kind() == source);
+    CHECK(after(outgoing, {freezing, dumping, kMapping, transferring, transferred, restored}).kind() == outgoing);
+    CHECK(after(incoming, {kMapping, transferring, releasing, resuming}).kind() == incoming);
+    CHECK(after(relay, {kMapping, transferring}).kind() == relay);
+    CHECK(after(source, {dumping, kMapping, transferring, transferred}).kind() == source);
     CHECK(after(MigrationKind::checkpoint, {transferring, aborting}).kind() == MigrationKind::checkpoint);
 }
 
 TEST_CASE("a migration neither skips the transfer nor goes back") {
-    CHECK_FALSE(after(outgoing, {freezing, dumping, mapping}).may_advance(restored));
-    CHECK_FALSE(after(incoming, {mapping}).may_advance(releasing));
-    CHECK_FALSE(after(source, {dumping, mapping}).may_advance(dumping));
+    CHECK_FALSE(after(outgoing, {freezing, dumping, kMapping}).may_advance(restored));
+    CHECK_FALSE(after(incoming, {kMapping}).may_advance(releasing));
+    CHECK_FALSE(after(source, {dumping, kMapping}).may_advance(dumping));
 }
 
 TEST_CASE("a migration is either committed or aborted, never both") {
-    CHECK(after(incoming, {mapping, transferring}).may_advance(aborting));
-    CHECK_FALSE(after(incoming, {mapping, transferring, releasing}).may_advance(aborting));
-    CHECK_FALSE(after(incoming, {mapping, transferring, aborting}).may_advance(releasing));
+    CHECK(after(incoming, {kMapping, transferring}).may_advance(aborting));
+    CHECK_FALSE(after(incoming, {kMapping, transferring, releasing}).may_advance(aborting));
+    CHECK_FALSE(after(incoming, {kMapping, transferring, aborting}).may_advance(releasing));
     CHECK_FALSE(after(outgoing, {freezing, resuming}).may_advance(dumping));
 }
 
 TEST_CASE("a relayed process never resumes at home") {
-    CHECK_FALSE(after(relay, {mapping, transferring}).may_advance(releasing));
+    CHECK_FALSE(after(relay, {kMapping, transferring}).may_advance(releasing));
     CHECK_FALSE(after(relay, {aborting}).may_advance(resuming));
 }
 

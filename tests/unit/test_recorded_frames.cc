@@ -18,7 +18,7 @@ using namespace omx;
 
 namespace {
 
-const HomePid kPid(101);
+const HomePid kRecordedPid(101);
 const HomeTid kTid(102);
 const View kData = std::as_bytes(std::span("data", 4));
 const FileKey kFile{1, 2, 3, 4, 5, 6, true};
@@ -34,9 +34,9 @@ struct Letters : GuestMemory {
 
 Image small_image() {
     Image image;
-    image.pid = kPid;
+    image.pid = kRecordedPid;
     auto& thread = image.threads.emplace_back();
-    thread.tid = HomeTid(kPid.value), thread.regs.rip = 0x400100, thread.regs.rsp = 0x7ffc00000ff0;
+    thread.tid = HomeTid(kRecordedPid.value), thread.regs.rip = 0x400100, thread.regs.rsp = 0x7ffc00000ff0;
     thread.scheduling = {.policy = 3, .nice = 5, .cpus = CpuSet::below(3)};
     image.files = {kFile};
     image.regions = {{0x400000, 0x401000, PROT_READ | PROT_EXEC, RegionKind::file, 0, 0},
@@ -53,8 +53,8 @@ void check_session(Recording& frames) {
     frames.check("rejoined", Rejoined{1});
     frames.check("clock_ask", ClockAsk{1, 2});
     frames.check("clock", ClockFrame{1, 2, 3, 4, 5, 6});
-    frames.check("ask", AskFrame{30, Wish::away, kPid, "place", true});
-    frames.check("placed", PlacedFrame{kPid, "program", "place", "why", 1, 2, 3, 4, 5, 6});
+    frames.check("ask", AskFrame{30, Wish::away, kRecordedPid, "place", true});
+    frames.check("placed", PlacedFrame{kRecordedPid, "program", "place", "why", 1, 2, 3, 4, 5, 6});
     frames.check("moved", MovedFrame{MovedFrame::Step::done, 1, 2, "text", {{kTid, 3, 4, 5, 6}}});
 }
 
@@ -65,20 +65,20 @@ void check_processes(Recording& frames) {
     REQUIRE(encode_call(kTid, SYS_write, {1, 0x1000, 3}, memory, out));
     frames.check_bytes("call", call);
     frames.check_bytes("process_image", encode_frame(small_image()));
-    frames.check("image", ImageFrame{kPid, kTid, true, false, kData});
-    frames.check("image_done", ImageDone{kPid, "why"});
-    SignalFrame signal{kPid, kTid};
+    frames.check("image", ImageFrame{kRecordedPid, kTid, true, false, kData});
+    frames.check("image_done", ImageDone{kRecordedPid, "why"});
+    SignalFrame signal{kRecordedPid, kTid};
     signal.info.si_signo = SIGUSR1;
     frames.check("signal", signal);
-    frames.check("kill", KillFrame{kPid});
-    frames.check("gone", GoneFrame{kPid, 256});
-    frames.check("lost", LostFrame{kPid, "program", "why"});
-    frames.check("used", UsedFrame{kPid, {1, 2, 3, 4}});
-    frames.check("freeze", FreezeFrame{kPid, true});
+    frames.check("kill", KillFrame{kRecordedPid});
+    frames.check("gone", GoneFrame{kRecordedPid, 256});
+    frames.check("lost", LostFrame{kRecordedPid, "program", "why"});
+    frames.check("used", UsedFrame{kRecordedPid, {1, 2, 3, 4}});
+    frames.check("freeze", FreezeFrame{kRecordedPid, true});
     frames.check("mask", MaskFrame{kTid, 1});
-    frames.check("undo", UndoFrame{kPid, kTid, 1});
+    frames.check("undo", UndoFrame{kRecordedPid, kTid, 1});
     frames.check("scheduling", SchedulingFrame{kTid, {.policy = 3, .nice = -5, .cpus = CpuSet::below(2)}});
-    frames.check("proc_ask", ProcAsk{kPid, kTid, 1, true, false, 2, 3, kData});
+    frames.check("proc_ask", ProcAsk{kRecordedPid, kTid, 1, true, false, 2, 3, kData});
     frames.check("proc_told", ProcTold{1, 2, kData});
 }
 
@@ -92,19 +92,19 @@ void check_files(Recording& frames) {
 }
 
 void check_migration(Recording& frames) {
-    frames.check("leave", LeaveFrame{kPid, "program", "why", kTid, 4096});
-    frames.check("evict", EvictFrame{kPid, 4096, "why"});
-    frames.check("come", ComeFrame{kPid, "why"});
-    frames.check("homecoming", HomecomingFrame{kPid, 1, {{4096, 8192}}, kData});
-    frames.check("ready", ReadyFrame{kPid, {1, 2}});
-    frames.check("pages", PagesFrame{kPid, 4096, true, kData});
-    frames.check("expect", ExpectFrame{kPid, {kFile}, {{{4096, 8192}, true}}});
-    frames.check("expected", ExpectedFrame{kPid, true, false});
-    frames.check("arrival", ArrivalFrame{kPid, 1, {{kFile, {.content = kData}}}, {{4096, 8192}}, kData});
-    frames.check("held", HeldFrame{kPid, {1}, 4096, {{2, 3}}});
-    frames.check("to_come", ToComeFrame{kPid, {{4096, 8192}}});
-    frames.check("neighbour", NeighbourFrame{kPid, {1}, "192.0.2.1:7117"});
-    frames.check("passed", PassedFrame{kPid, 1});
+    frames.check("leave", LeaveFrame{kRecordedPid, "program", "why", kTid, 4096});
+    frames.check("evict", EvictFrame{kRecordedPid, 4096, "why"});
+    frames.check("come", ComeFrame{kRecordedPid, "why"});
+    frames.check("homecoming", HomecomingFrame{kRecordedPid, 1, {{4096, 8192}}, kData});
+    frames.check("ready", ReadyFrame{kRecordedPid, {1, 2}});
+    frames.check("pages", PagesFrame{kRecordedPid, 4096, true, kData});
+    frames.check("expect", ExpectFrame{kRecordedPid, {kFile}, {{{4096, 8192}, true}}});
+    frames.check("expected", ExpectedFrame{kRecordedPid, true, false});
+    frames.check("arrival", ArrivalFrame{kRecordedPid, 1, {{kFile, {.content = kData}}}, {{4096, 8192}}, kData});
+    frames.check("held", HeldFrame{kRecordedPid, {1}, 4096, {{2, 3}}});
+    frames.check("to_come", ToComeFrame{kRecordedPid, {{4096, 8192}}});
+    frames.check("neighbour", NeighbourFrame{kRecordedPid, {1}, "192.0.2.1:7117"});
+    frames.check("passed", PassedFrame{kRecordedPid, 1});
 }
 
 template <class Variant>
@@ -126,10 +126,11 @@ TEST_CASE("what version 31 has added is as it was recorded") {
                                           Fetch{1, 2, 3}, WaitNotice{1}, Renewal(), Return{1}, WantPipe{kTid, 1, 2},
                                           PipeData{1, kData}, TakePipe{1}, ReturnPipe{1, true, kData}}));
     Terms terms{Kind::stream, 1, 2, true, false, true, false, true, false, 3, 4, 5, 6};
-    frames.check_bytes("delegation-from-home",
-                       body_of<FromHome>({Grant{1, kTid, 2, 3, terms, {4, 5}, 6, kData}, Data{1, 2, kData}, Written{1},
-                                          Credit{1, 2, 3}, Recall{1}, Renewal(), PipeOffer{1, 2, 3, {{kPid, 4, true}}},
-                                          PipeData{1, kData}, RecallPipe{1}}));
+    frames.check_bytes(
+        "delegation-from-home",
+        body_of<FromHome>({Grant{1, kTid, 2, 3, terms, {4, 5}, 6, kData}, Data{1, 2, kData}, Written{1},
+                           Credit{1, 2, 3}, Recall{1}, Renewal(), PipeOffer{1, 2, 3, {{kRecordedPid, 4, true}}},
+                           PipeData{1, kData}, RecallPipe{1}}));
     frames.check_bytes("mapping-from-node",
                        body_of<mapping::FromNode>({mapping::Fill{1, 2}, mapping::Stores{1, 2, kData.first(1), kData}}));
     frames.check_bytes("mapping-from-home",

@@ -9,13 +9,13 @@
 using namespace omx;
 
 namespace {
-const HomePid kPid(10);
+const HomePid kTimedPid(10);
 const HomeTid kMain(10), kOther(11);
 
 void report_stay(RemoteCpuTime& time, uint64_t total_s) {
-    time.report(kPid, kMain, {1'000'000, 0, 0, 0});
-    time.report(kPid, kOther, {2'000'000, 0, 0, 0});
-    time.report(kPid, kMain, {total_s * 1'000'000, 0, 0, 0});
+    time.report(kTimedPid, kMain, {1'000'000, 0, 0, 0});
+    time.report(kTimedPid, kOther, {2'000'000, 0, 0, 0});
+    time.report(kTimedPid, kMain, {total_s * 1'000'000, 0, 0, 0});
 }
 
 time_t added_seconds(const RemoteCpuTime& time, HomeTid caller, clockid_t clock, RemoteCpuTime::Clocks clocks) {
@@ -23,7 +23,7 @@ time_t added_seconds(const RemoteCpuTime& time, HomeTid caller, clockid_t clock,
     ProcessMemory memory;
     memory.through(HomeTid(getpid()));
     CallArgs args{static_cast<uint64_t>(clock), reinterpret_cast<uint64_t>(&answer)};
-    time.add_to_answer(kPid, caller, SYS_clock_gettime, args, memory, clocks);
+    time.add_to_answer(kTimedPid, caller, SYS_clock_gettime, args, memory, clocks);
     return answer.tv_sec;
 }
 }  // namespace
@@ -61,14 +61,14 @@ TEST_CASE("remote CPU time: the thread that executes a program keeps its time un
     report_stay(before, 3);
     before.commit();
     before.note_read();
-    RemoteCpuTime time(kPid, before.past_exec(kOther));
+    RemoteCpuTime time(kTimedPid, before.past_exec(kOther));
     CHECK(time.must_be_added_at_home());
     CHECK(added_seconds(time, kMain, CLOCK_THREAD_CPUTIME_ID, all) == 2);
     CHECK(added_seconds(time, kOther, CLOCK_THREAD_CPUTIME_ID, all) == 0);
-    time.commit_at_exec(kPid, {});
+    time.commit_at_exec(kTimedPid, {});
     CHECK(added_seconds(time, kMain, CLOCK_PROCESS_CPUTIME_ID, all) == 3);
-    time.report(kPid, kMain, {4'000'000, 0, 0, 0});
-    time.commit_at_exec(kPid, {9'000'000, 0, 0, 0});
+    time.report(kTimedPid, kMain, {4'000'000, 0, 0, 0});
+    time.commit_at_exec(kTimedPid, {9'000'000, 0, 0, 0});
     CHECK(added_seconds(time, kMain, CLOCK_THREAD_CPUTIME_ID, all) == 6);
     CHECK(added_seconds(time, kMain, CLOCK_PROCESS_CPUTIME_ID, all) == 9);
 }
@@ -76,10 +76,10 @@ TEST_CASE("remote CPU time: the thread that executes a program keeps its time un
 TEST_CASE("remote CPU time: its reports give another supervisor the same record") {
     using enum RemoteCpuTime::Clocks;
     RemoteCpuTime former, next;
-    CHECK(former.as_reports(kPid).empty());
+    CHECK(former.as_reports(kTimedPid).empty());
     report_stay(former, 3);
     former.commit();
-    for (auto& report : former.as_reports(kPid)) next.report(kPid, HomeTid(report.pid.value), report.in_all);
+    for (auto& report : former.as_reports(kTimedPid)) next.report(kTimedPid, HomeTid(report.pid.value), report.in_all);
     next.commit();
     CHECK(added_seconds(next, kMain, CLOCK_THREAD_CPUTIME_ID, all) == 1);
     CHECK(added_seconds(next, kOther, CLOCK_THREAD_CPUTIME_ID, all) == 2);
