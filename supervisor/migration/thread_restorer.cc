@@ -36,6 +36,8 @@ using namespace std::chrono;
 
 namespace {
 constexpr size_t kSignalsPerPost = 16;
+constexpr std::pair<uint64_t, uint64_t> kDeputyAreas[] = {
+    {OMX_BIG_BASE, OMX_BIG_SPAN}, {OMX_SLOTS_BASE, OMX_SLOTS_SPAN + OMX_WINDOW_SPAN}, {OMX_BLOB_BASE, OMX_BLOB_BYTES}};
 using Ops = std::vector<SlotOp>;
 
 // Of a process that has closed itself again: by what was opened before.
@@ -227,6 +229,9 @@ void ThreadRestorer::go_back(Thread& t) {
         if (s.robust_list) ops.push_back(op(SYS_set_robust_list, {s.robust_list, s.robust_list_size}));
         if (h.opened && t.tid == h.lead) ops.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 0}));
         if (s.rseq) ops.push_back(op(SYS_rseq, {s.rseq, s.rseq_size, 0, s.rseq_signature}));
+        // It may fork before the last thread has unmapped these, and a child that had them could never leave.
+        if (p.threads.size() > 1 && !p.borrowed)
+            for (auto [at, bytes] : kDeputyAreas) ops.push_back(op(SYS_madvise, {at, bytes, MADV_DONTFORK}));
         t.going_home = true;
     }
     own_data(t, &data, sizeof data);
@@ -332,9 +337,7 @@ bool ThreadRestorer::take_blob_away(Thread& t) {
     auto tid = t.tid;
     auto vdso = t.process->homecoming->vdso_at;
     if (!offset) return true;
-    constexpr std::pair<uint64_t, uint64_t> places[] = {
-        {OMX_BIG_BASE, OMX_BIG_SPAN}, {OMX_SLOTS_BASE, OMX_SLOTS_SPAN + OMX_WINDOW_SPAN}, {OMX_BLOB_BASE, OMX_BLOB_BYTES}};
-    for (auto [at, bytes] : places) {
+    for (auto [at, bytes] : kDeputyAreas) {
         user_regs_struct regs;
         if (!tracee::registers(tid, regs)) return false;
         regs.rip = vdso + *offset;
