@@ -24,9 +24,6 @@ constexpr uint32_t dont_fork = 1, wipe_on_fork = 2, huge_pages = 4, no_huge_page
 constexpr uint32_t first_of_key = 1 << 24, all = 32767 | 15 * first_of_key;     // four bits are its protection key
 constexpr uint32_t watched = 32768;     // by a userfaultfd, for writes: never in an image
 }
-// What madvise(2) has to be told for some of them. A kernel that doesn't know one does without: none changes contents.
-struct TraitAdvice { uint32_t trait; uint64_t advice; };
-extern const std::array<TraitAdvice, 9> kAdvice;
 
 struct Region {
     uint64_t start = 0, end = 0;        // page aligned, in the guest's address space

@@ -117,7 +117,7 @@ user_regs_struct rest_of_write(const LongWrite& w, ProcessMemory& memory) {
     return regs;
 }
 
-user_regs_struct end_of_write(const LongWrite& w, ProcessMemory&) {
+user_regs_struct end_of_write(const LongWrite& w) {
     auto regs = w.regs;
     regs.rax = w.done, regs.orig_rax = ~uint64_t{0};
     return regs;

@@ -16,7 +16,7 @@ namespace omx {
 // One whose thread has been woken in the middle of it.
 struct LongWrite {
     user_regs_struct regs{};             // as it stood then, behind the call
-    std::vector<iovec> pieces;           // writev: what the program has at the address in its second argument
+    std::vector<iovec> pieces;           // The call's iovecs, if it has any.
     uint64_t total = 0, done = 0;        // bytes
 };
 
@@ -27,9 +27,9 @@ std::optional<LongWrite> woken_from_write(HomePid, const user_regs_struct&, Proc
 // Elsewhere, from its beginning: who reads what never ends.
 bool can_begin_anew(const LongWrite&);
 user_regs_struct begun_anew(const LongWrite&);
-// The thread is to write what is left: these are its registers then, in front of the call.
+// The registers in front of the rest. The call's iovecs are changed in place, so they must be a deputy's copy.
 user_regs_struct rest_of_write(const LongWrite&, ProcessMemory&);
-// It returns with what has been written, and finds everything as it was.
-user_regs_struct end_of_write(const LongWrite&, ProcessMemory&);
+// The registers with which the call returns its count so far.
+user_regs_struct end_of_write(const LongWrite&);
 
 }  // namespace omx

@@ -18,9 +18,7 @@ void UnfinishedWrites::rewind(DeputyProcess& p) {
         if (!write) continue;
         if (auto wait = std::exchange(t->waits_on, std::nullopt))
             t->interrupted_wait.note(write->regs.orig_rax, call_arguments(write->regs), wait->since);
-        ProcessMemory memory;
-        memory.through(tid);
-        auto regs = end_of_write(*write, memory);
+        auto regs = end_of_write(*write);
         regs.orig_rax = write->regs.orig_rax;
         tracee::set_registers(tid, regs);
         tracee::die_with_supervisor(tid, false);

@@ -95,7 +95,7 @@ void note_start_of_wait(DeputyThread& t, const LongWrite& w, steady_clock::time_
 bool begin_rest(DeputyThread& t, ProcessMemory& memory) {
     auto& w = *t.long_write;
     // The frame of the last part is about to change: the thread must not be in it if we are killed meanwhile.
-    tracee::set_registers(t.tid, end_of_write(w, memory));
+    tracee::set_registers(t.tid, end_of_write(w));
     auto regs = enter_rest_frame(t, w, memory);
     if (!regs) {
         // Only we can add up the parts. Without us the program would get too small a count, and write some bytes twice.
@@ -258,9 +258,7 @@ void SignalRouter::on_part_written(Thread& t) {
 
 void end_long_write(DeputyThread& t) {
     if (!t.long_write) return;
-    ProcessMemory memory;
-    memory.through(t.tid);
-    tracee::set_registers(t.tid, end_of_write(*t.long_write, memory));
+    tracee::set_registers(t.tid, end_of_write(*t.long_write));
     t.long_write.reset();
     t.waits_on.reset();
     tracee::die_with_supervisor(t.tid, false);
