@@ -8,7 +8,7 @@ namespace {
 constexpr double kRoundS = 1;
 // The mean age of an entry grows by one round for every kMaxGossipEntries peers. The limit grows five times as fast.
 constexpr double kFreshS = 10, kFreshPerPeerS = 5 * kRoundS / kMaxGossipEntries;
-constexpr double kForgetS = 24 * 3600;
+constexpr double kForgetMemberS = 24 * 3600;
 // A node with several addresses keeps the one that it was last heard from for this long.
 constexpr double kKeepAddressS = 15;
 constexpr uint64_t kRoundsPerRetry = 3;
@@ -89,7 +89,7 @@ void Membership::tick(double now) {
 // There are no failure verdicts. Trying silent peers and seeds again is what heals a partition.
 void Membership::retry_lost(double now) {
     for (size_t i = peers_.size(); i-- > 0;)
-        if (now - peers_[i].measured > kForgetS) remove(i);
+        if (now - peers_[i].measured > kForgetMemberS) remove(i);
     auto lost = select([&](const Peer& peer) { return !is_fresh(peer, now) || peer.load.leaving; });
     if (!lost.empty()) probe(lost[random_() % lost.size()]->address, now);
     if (seeds_.empty()) return;
