@@ -5,6 +5,7 @@
 
 #include <climits>
 
+#include "protocol/base/kernel_abi.h"
 #include "remote/base/debug.h"
 #include "remote/mm/guest_mappings.h"
 #include "remote/process/worker_setup.h"
@@ -117,7 +118,9 @@ void SyscallForwarder::begin_memory_call(Thread& t, uint64_t notification, uint3
 // Home's kernel allows it. Its owner may have gone home meanwhile.
 void SyscallForwarder::finish_memory_copy(Thread& t, const GuestCall& call) {
     auto owner = guest_of(call.args[0]);
-    if (!owner || owner->stage != Process::Stage::running || owner->homing)
+    // After a checkpoint or an aborted migration its memory is still here.
+    if (owner && owner->homing) return interrupt_call(t, call, abi::kErestartNoIntr);
+    if (!owner || owner->stage != Process::Stage::running)
         return go_home_for(t, call.notification, call.nr, call.args, "the memory of another process is at home");
     auto& mine = t.process->memory;
     auto& theirs = owner->memory;
