@@ -16,6 +16,7 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/fs/shared_offsets.h"
 #include "supervisor/fs/snapshots.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/file_writers.h"
@@ -191,6 +192,7 @@ void MetadataServer::before_image(Process& p, bool is_protected) {
     state.directory = cache::as_view(directory);
     add_descriptors(state, [this](uint64_t mount) { return known_names_.is_local(mount); });
     for (auto& descriptor : state.descriptors) descriptor.closes_safely &= !is_protected;
+    if (is_protected) withhold_shared_offsets(state, table_);
     if (direct_) state.memory = memory_facts_of(p.pid);
     state.has_no_pending_signal = !is_protected && !TaskStatus(p.pid).pending();
     send(state);

@@ -66,14 +66,13 @@ CallClass of_ioctl(uint32_t request) {
     return request == FIONREAD ? repeatable : barrier;
 }
 
-// A wait that is made again looks at the word again, so a wake-up that it had taken is not missed.
 CallClass of_remote_access(const CallArgs& args) {
     auto access = remote_memory::Access::of(args);
     if (!access) return barrier;
     auto command = access->futex_operation & FUTEX_CMD_MASK;
-    bool waits =
-        access->kind == remote_memory::AccessKind::futex && (command == FUTEX_WAIT || command == FUTEX_WAIT_BITSET);
-    return waits || access->kind == remote_memory::AccessKind::load ? repeatable : barrier;
+    if (access->kind == remote_memory::AccessKind::futex && (command == FUTEX_WAIT || command == FUTEX_WAIT_BITSET))
+        return waits;
+    return access->kind == remote_memory::AccessKind::load ? repeatable : barrier;
 }
 
 CallClass of_prctl(uint64_t option) {

@@ -8,6 +8,7 @@ enum class CallClass : uint8_t {
     barrier,     // Somebody may receive its effect. This is the class of every call that is not listed.
     unrelated,   // It changes nothing, and cannot tell whether the process's output has been written.
     repeatable,  // It changes nothing, but may wait for that output or see it.
+    waits,       // On a futex in remote memory. Being woken is an effect, because no other waiter gets that wake-up.
     opens,       // The following ones depend on their descriptor or file.
     closes,
     duplicates,

@@ -26,10 +26,18 @@ std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs& args) {
 // The supervisor would find its own descriptors there.
 bool names_descriptor(std::string_view path) { return path.starts_with("/dev/std") || path.contains("/fd/"); }
 
+// A thread of the process whose memory the call reads or writes.
+std::optional<HomeTid> accessed_by(const ActiveCall& active) {
+    if (active.proc)
+        return active.proc->path.file == ProcFile::mem ? std::optional(active.proc->path.task) : std::nullopt;
+    if (active.call.nr != SYS_process_vm_readv && active.call.nr != SYS_process_vm_writev) return std::nullopt;
+    return HomeTid(static_cast<pid_t>(active.call.guest[0]));
+}
+
 }  // namespace
 
 // Opening a FIFO or a device is an effect, and so is creating a file. Under "auto" the result shows the former in time.
-bool CallGuard::opens_plain_file(const Process& p, const Protection& guest, const CallHead& head, View body) {
+bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const CallHead& head, View body) {
     bool may_create = open_flags_of(head.nr, head.args).value_or(0) & O_CREAT;
     if (!may_create && guest.mode != RecoverMode::always) return true;
     arena_.reset();
@@ -45,7 +53,9 @@ bool CallGuard::opens_plain_file(const Process& p, const Protection& guest, cons
                                         : fmt::format("/proc/{}/fd/{}/{}", head.tid.value, directory, path);
     struct stat facts{};
     if (names_descriptor(path)) return false;
-    return stat(seen.c_str(), &facts) < 0 ? !may_create : S_ISREG(facts.st_mode) || S_ISDIR(facts.st_mode);
+    if (stat(seen.c_str(), &facts) < 0) return !may_create;
+    if (!S_ISREG(facts.st_mode) && !S_ISDIR(facts.st_mode)) return false;
+    return !may_create || present(guest.epoch).undo.expect_existing(head.tid, seen, facts);
 }
 
 bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHead& head, CallClass kind) {
@@ -61,6 +71,7 @@ bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHea
 bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head, CallClass kind, View body) {
     if (!may_overtake_output(p, guest, head, kind)) return false;
     if (kind == CallClass::unrelated || kind == CallClass::repeatable || kind == CallClass::makes_thread) return true;
+    if (kind == CallClass::waits) return guest.mode != RecoverMode::always;
     auto& epoch = *guest.epoch;
     if (kind == CallClass::barrier || p.shares_descriptors || epoch.checkpoint.calls.has_far_reaching_call())
         return false;
@@ -68,7 +79,35 @@ bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head,
     return epoch.undo.admit(protections_.context_of(p, guest), head, kind);
 }
 
-std::optional<int64_t> CallGuard::hold(Process& p, Protection& guest, View body) {
+// Whether a call of another thread is under way that may change what the descriptor is, or bring the node a content
+// that lacks the write.
+bool CallGuard::may_be_crossed(Process& p, Protection& guest, const CallHead& write) {
+    auto file_of = [&](uint64_t number) {
+        return present(guest.epoch).undo.file_behind(protections_.context_of(p, guest), static_cast<int>(number));
+    };
+    return std::ranges::any_of(p.threads, [&](const auto& each) {
+        if (each.first == write.tid || !each.second->call.has_guest_call()) return false;
+        const auto& call = each.second->call.active()->call;
+        switch (class_of(call.nr, call.guest)) {
+            case CallClass::opens:
+            case CallClass::closes:
+            case CallClass::duplicates:
+                return true;
+            case CallClass::reads_at:
+            case CallClass::reads:
+            case CallClass::seeks:
+            case CallClass::writes: {
+                auto file = file_of(call.guest[call.nr == SYS_mmap ? 4 : 0]);
+                return file && file == file_of(write.args[0]);
+            }
+            default:
+                return call.nr == SYS_lseek;
+        }
+    });
+}
+
+std::optional<int64_t> CallGuard::hold(Process& p, Protection& guest, const CallHead& head, View body) {
+    if (may_be_crossed(p, guest, head)) return std::nullopt;
     arena_.reset();
     auto call = decode_call(body, arena_);
     if (!call || arena_.unusual || present(guest.epoch).checkpoint.calls.has_far_reaching_call()) return std::nullopt;
@@ -93,12 +132,26 @@ void CallGuard::expose_by(Process& p, uint32_t nr) {
     protections_.expose(p, fmt::format("it has made {} since its checkpoint", call), call_name(nr));
 }
 
+// A rollback would forget what has been written to that memory, and take back what has been read from it.
+void CallGuard::expose_owner_of_memory(const Thread& caller, const ActiveCall& active) {
+    auto task = accessed_by(active);
+    const auto* owner = task ? table_.thread(*task) : nullptr;
+    auto* guest = owner ? protections_.find(owner->process->pid) : nullptr;
+    if (!guest || guest->is_recovering) return;
+    if (owner->process == caller.process) {
+        if (active.proc && active.proc->write) expose_by(*owner->process, active.call.nr);
+        return;
+    }
+    guest->was_accessed = true;
+    protections_.expose(*owner->process, std::string(kMemoryWasAccessed));
+}
+
 Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     auto& p = *t.process;
     auto* guest = protections_.find(p.pid);
     if (!guest || head.nr == SYS_exit) return {};
     auto kind = class_of(head.nr, head.args);
-    if (head.nr == SYS_sendmsg || head.nr == SYS_sendmmsg) guest->unshared.clear();
+    guest->sharers.note_call(head);
     if (!guest->epoch) {
         if (kind == CallClass::barrier) guest->schedule.on_effect(monotonic_seconds());
         return {};
@@ -114,7 +167,7 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
             return {Verdict::Kind::run_in_deputy};
         }
         if (kind == CallClass::writes && guest->mode == RecoverMode::always)
-            if (auto result = hold(p, *guest, body)) return {Verdict::Kind::done, *result};
+            if (auto result = hold(p, *guest, head, body)) return {Verdict::Kind::done, *result};
     }
     bool only_waits = is_behind_others || !guest->epoch->output.is_empty();
     if (only_waits) guest->misses = 0;
@@ -129,10 +182,10 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
     auto& p = *t.process;
     auto* guest = protections_.find(p.pid);
     if (!guest) return;
-    // This saves the search for sharers when the guest appends to the file.
-    if (auto flags = open_flags_of(call.nr, call.guest); flags && (*flags & O_ACCMODE) != O_RDONLY && head.result >= 0)
-        if (auto file = file_behind(t, head.result)) guest->unshared.try_emplace(*file, true);
+    if (open_flags_of(call.nr, call.guest) && head.result >= 0) guest->sharers.note_open(static_cast<int>(head.result));
     if (!guest->epoch) return;
+    if (head.result == 0 && call.nr == SYS_futex && class_of(call.nr, call.guest) == CallClass::waits)
+        return expose_by(p, call.nr);
     auto& [checkpoint, signals, undo, output] = *guest->epoch;
     if (!checkpoint.calls.is_running(t.tid)) {
         if (!undo.complete(protections_.context_of(p, *guest), t.tid, head.result)) expose_by(p, call.nr);
@@ -148,7 +201,9 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
         checkpoint.image.handled |= bit(static_cast<int>(call.guest[0]));
 }
 
-void CallGuard::on_reply(Thread& t, const HomeCall& call, const ReplyHead& head, bool reports_late_error) {
+void CallGuard::on_reply(Thread& t, const ActiveCall& active, const ReplyHead& head, bool reports_late_error) {
+    const auto& call = active.call;
+    if (!head.restart && head.result >= 0) expose_owner_of_memory(t, active);
     auto* guest = protections_.find(t.process->pid);
     if (!guest || !guest->epoch) return;
     // That error is reported only once, so a second run would not get it.
@@ -159,15 +214,19 @@ void CallGuard::on_reply(Thread& t, const HomeCall& call, const ReplyHead& head,
 bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) {
     auto& p = *t.process;
     auto* guest = protections_.find(p.pid);
-    if (!guest || !guest->epoch || guest->is_recovering || head.nr == SYS_readlink) return false;
+    if (!guest) return false;
+    guest->sharers.note_call(head);
+    if (head.nr == SYS_openat) guest->sharers.note_open(static_cast<int>(head.args[5]));
+    if (!guest->epoch || guest->is_recovering || head.nr == SYS_readlink) return false;
     auto& epoch = *guest->epoch;
     epoch.checkpoint.calls.on_one_way_call(t.tid);
     if (guest->deferred.empty()) {
         if (head.nr == SYS_exit && !is_in_image(epoch, t.tid)) return false;
-        if (head.nr == SYS_openat && !epoch.checkpoint.calls.has_far_reaching_call())
-            return epoch.undo.note_delegated_open(static_cast<int>(head.args[5])), false;
-        auto kind = class_of(head.nr, head.args);
         auto context = protections_.context_of(p, *guest);
+        if (head.nr == SYS_openat && !epoch.checkpoint.calls.has_far_reaching_call() &&
+            epoch.undo.admit_delegated_open(context, static_cast<int>(head.args[5])))
+            return false;
+        auto kind = class_of(head.nr, head.args);
         // Only a file that has just been opened is moved this way, and the offset may change later than now.
         CallHead judged{HomeTid(), head.nr, head.args};
         if (head.nr != SYS_openat &&

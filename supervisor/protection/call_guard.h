@@ -30,7 +30,7 @@ public:
     Verdict admit(Thread&, const CallHead&, View body);
     void on_done(Thread&, const HomeCall&, const ReplyHead&);
     // For every reply, however its call was made. `reports_late_error`: it tells of an earlier write that has failed.
-    void on_reply(Thread&, const HomeCall&, const ReplyHead&, bool reports_late_error);
+    void on_reply(Thread&, const ActiveCall&, const ReplyHead&, bool reports_late_error);
     // True if the call is kept, and will come again.
     bool defers_one_way_call(Thread&, const CallHead&, View body);
     void on_handed_back(HomePid, const siginfo_t&);
@@ -45,10 +45,12 @@ public:
 private:
     bool is_harmless(Process&, Protection&, const CallHead&, CallClass, View body);
     bool may_overtake_output(Process&, Protection&, const CallHead&, CallClass);
-    bool opens_plain_file(const Process&, const Protection&, const CallHead&, View body);
-    std::optional<int64_t> hold(Process&, Protection&, View body);
+    bool opens_plain_file(const Process&, Protection&, const CallHead&, View body);
+    bool may_be_crossed(Process&, Protection&, const CallHead& write);
+    std::optional<int64_t> hold(Process&, Protection&, const CallHead&, View body);
     bool may_carry(Process&, Protection&, const CallHead&);
     void expose_by(Process&, uint32_t nr);
+    void expose_owner_of_memory(const Thread& caller, const ActiveCall&);
 
     ProcessTable& table_;
     Protections& protections_;

@@ -1,6 +1,9 @@
 #include "supervisor/protection/file_changes.h"
 
-#include <sys/inotify.h>
+#include <linux/kcmp.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
 
 #include "supervisor/host/file_lease.h"
 #include "supervisor/process/kept_files.h"
@@ -9,36 +12,40 @@
 namespace omx {
 namespace {
 
-constexpr uint32_t kWritersEvents = IN_OPEN | IN_CLOSE_WRITE;
-
 std::string path_of_appended(const AppendedFile& file) { return link_of_descriptor(file.path.get()); }
 
-// An outsider's open may look like the guest's own. Then its read or its close shows it, or else the lease.
-std::string intrusion_into(AppendedFile& file, bool compares_sizes) {
-    if (file.watch->events() & ~(file.is_reopened ? kWritersEvents : 0))
-        return fmt::format("another process has opened {}", path_of_appended(file));
-    struct stat facts{};
-    if (compares_sizes && (fstat(file.path.get(), &facts) < 0 || facts.st_size != file.expected))
-        return fmt::format("another process has written to {}", path_of_appended(file));
-    return {};
+std::string moved_by_others(const TrackedOffset& offset) {
+    return fmt::format("another process has moved its offset in {}", link_of_descriptor(offset.file.get()));
 }
 
-UniqueFd open_to_truncate(AppendedFile& file, FileId id, const FileChanges::Borrow& borrow) {
-    auto own = borrow(file.number);
+struct Truncation {
+    AppendedFile* file;
+    UniqueFd fd;
+    std::unique_ptr<FileLease> lease;  // Null if the file is open elsewhere.
+};
+
+Truncation prepare_truncation(AppendedFile& file, FileId id, const FileChanges::Borrow& borrow) {
+    auto fd = borrow(file.number);
     struct stat facts{};
-    if (own && fstat(own.get(), &facts) == 0 && FileId{facts.st_dev, facts.st_ino} == id &&
-        SharedFiles::may_write(own.get()))
-        return own;
-    file.is_reopened = true;
-    return UniqueFd(open(fmt::format("/proc/self/fd/{}", file.path.get()).c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
+    bool is_open = fd && fstat(fd.get(), &facts) == 0 && FileId{facts.st_dev, facts.st_ino} == id &&
+                   SharedFiles::may_write(fd.get());
+    if (!is_open)
+        fd.reset(open(fmt::format("/proc/self/fd/{}", file.path.get()).c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
+    auto lease = fd ? FileLease::take(fd.get(), F_WRLCK) : nullptr;
+    if (lease && !is_open) file.watch->explain_open();
+    return {&file, std::move(fd), std::move(lease)};
 }
 
 }  // namespace
 
+bool AppendedFile::is_written_by_others() const {
+    struct stat facts{};
+    return watch->uses().is_written || fstat(path.get(), &facts) < 0 || facts.st_size != expected;
+}
+
 TrackedOffset* FileChanges::track_offset(UniqueFd file) {
-    HomePid self(getpid());
     for (auto& known : offsets_)
-        if (is_same_open_file(self, file.get(), self, known->file.get())) return known.get();
+        if (syscall(SYS_kcmp, getpid(), getpid(), KCMP_FILE, file.get(), known->file.get()) == 0) return known.get();
     auto offset = lseek(file.get(), 0, SEEK_CUR);
     if (offset < 0 || offsets_.size() == kMostFiles) return nullptr;
     return offsets_.emplace_back(std::make_unique<TrackedOffset>(std::move(file), offset, offset)).get();
@@ -57,35 +64,42 @@ AppendedFile* FileChanges::track_size(int file, FileId id, int64_t size, Private
     return &(appended_[id] = {.path = std::move(path), .watch = std::move(watch), .original = size, .expected = size});
 }
 
-std::optional<FileChanges::Intrusion> FileChanges::find_intrusion(bool compares_sizes) {
+void FileChanges::rely_on(const std::vector<Sleeper>& sleepers, int file) {
+    for (const auto& sleeper : sleepers)
+        if (std::ranges::none_of(sharers_, [&](const Sharer& known) { return known.process.pid() == sleeper.pid(); }))
+            sharers_.push_back({sleeper, link_of_descriptor(file)});
+}
+
+Status FileChanges::check_sharers() const {
+    for (const auto& [process, path] : sharers_)
+        if (process.has_run())
+            return fail(fmt::format("another process ({}) shares {} with it, and has run", process.pid().value, path));
+    return {};
+}
+
+std::optional<FileChanges::Intrusion> FileChanges::find_intrusion(bool is_at_rest) {
     for (auto& [id, file] : appended_) {
         if (file.expected == file.original) continue;
-        if (auto what = intrusion_into(file, compares_sizes); !what.empty()) return Intrusion{id, what};
+        if (auto uses = file.watch->uses(); uses.is_opened || uses.is_met)
+            return Intrusion{fmt::format("another process has opened {}", path_of_appended(file))};
+        if (is_at_rest && file.is_written_by_others())
+            return Intrusion{fmt::format("another process has written to {}", path_of_appended(file)), file.number};
     }
+    for (const auto& offset : offsets_)
+        if (is_at_rest && offset->actual() != offset->expected) return Intrusion{moved_by_others(*offset)};
+    if (auto asleep = check_sharers(); !asleep) return Intrusion{asleep.error().what};
     return std::nullopt;
 }
 
 Status FileChanges::roll_back(const Borrow& borrow) {
     if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
-    struct Truncation {
-        AppendedFile* file;
-        UniqueFd fd;
-        std::unique_ptr<FileLease> lease;
-    };
     std::vector<Truncation> truncations;
     for (auto& [id, file] : appended_) {
         if (file.expected == file.original) continue;
-        auto fd = open_to_truncate(file, id, borrow);
-        auto lease = fd ? FileLease::take(fd.get(), F_WRLCK) : nullptr;
-        if (!lease) return fail(fmt::format("another process has opened {}", path_of_appended(file)));
-        truncations.push_back({&file, std::move(fd), std::move(lease)});
+        if (!truncations.emplace_back(prepare_truncation(file, id, borrow)).lease)
+            return fail(fmt::format("another process has opened {}", path_of_appended(file)));
     }
-    auto moved_by_others = [](const TrackedOffset& offset) {
-        return fail(fmt::format("another process has moved its offset in {}", link_of_descriptor(offset.file.get())));
-    };
     if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
-    for (const auto& offset : offsets_)
-        if (offset->actual() != offset->expected) return moved_by_others(*offset);
     for (const auto& [file, fd, lease] : truncations)
         if (ftruncate(fd.get(), file->original) < 0) return fail_errno(path_of_appended(*file));
     // A relative seek is atomic, and so shows a sharer that has come in between.
@@ -94,9 +108,9 @@ Status FileChanges::roll_back(const Borrow& borrow) {
         bool is_directory = fstat(offset->file.get(), &facts) == 0 && S_ISDIR(facts.st_mode);
         auto now = is_directory ? lseek(offset->file.get(), offset->original, SEEK_SET)
                                 : lseek(offset->file.get(), offset->original - offset->expected, SEEK_CUR);
-        if (now != offset->original) return moved_by_others(*offset);
+        if (now != offset->original) return fail(moved_by_others(*offset));
     }
-    return {};
+    return check_sharers();  // No lease holds them up.
 }
 
 std::vector<int> FileChanges::descriptors() const {

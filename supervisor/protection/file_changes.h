@@ -4,6 +4,7 @@
 #pragma once
 #include "loader/procfs/maps.h"
 #include "protocol/base/result.h"
+#include "supervisor/protection/file_sharers.h"
 #include "supervisor/protection/private_files.h"
 
 namespace omx {
@@ -19,7 +20,9 @@ struct AppendedFile {
     std::unique_ptr<PrivateFiles::Watch> watch;
     int number = -1;  // The descriptor through which the guest has written last.
     int64_t original = 0, expected = 0;
-    bool is_reopened = false;  // The guest itself opens or closes it for writing.
+
+    // It means nothing while a write of the guest is under way.
+    [[nodiscard]] bool is_written_by_others() const;
 };
 
 class FileChanges {
@@ -27,17 +30,19 @@ public:
     static constexpr size_t kMostFiles = 64;
     using Borrow = std::function<UniqueFd(int number)>;
     struct Intrusion {
-        FileId file;
         std::string what;
+        int shared_number = -1;  // The guest's descriptor of a file that has another writer.
     };
 
     // Each returns null if the change could not be taken back. The records live as long as this object.
     TrackedOffset* track_offset(UniqueFd file);
     AppendedFile* track_size(int file, FileId, int64_t size, PrivateFiles&);
     AppendedFile* find(FileId);
+    // They share the open file, so a change to it can be taken back only until one of them runs.
+    void rely_on(const std::vector<Sleeper>&, int file);
 
-    // What another process has done with an appended file. Sizes count only if no write of the guest is under way.
-    std::optional<Intrusion> find_intrusion(bool compares_sizes);
+    // What another process has done with a changed file. Writes and offsets count only while the guest is at rest.
+    std::optional<Intrusion> find_intrusion(bool is_at_rest);
     // Changes nothing unless everything can be taken back.
     Status roll_back(const Borrow&);
 
@@ -46,6 +51,13 @@ public:
     [[nodiscard]] std::vector<int> descriptors() const;
 
 private:
+    struct Sharer {
+        Sleeper process;
+        std::string path;
+    };
+    [[nodiscard]] Status check_sharers() const;
+
+    std::vector<Sharer> sharers_;
     std::vector<std::unique_ptr<TrackedOffset>> offsets_;
     std::map<FileId, AppendedFile> appended_;
 };

@@ -1,4 +1,4 @@
-// Finds out whether other processes can see what a guest does with a regular file. It owns the supervisor's inotify
+// Finds out whether other processes have opened, read or written a regular file. It owns the supervisor's inotify
 // instance for that.
 #pragma once
 #include <functional>
@@ -7,12 +7,17 @@
 
 #include "protocol/base/unique_fd.h"
 #include "protocol/event/loop.h"
-#include "supervisor/delegation/holder_scan.h"
 
 namespace omx {
 
 class PrivateFiles {
 public:
+    // The events that the guest's own calls do not explain. The kernel queues one within the call that causes it.
+    struct Uses {
+        bool is_opened = false;  // Once, and nothing has been closed since.
+        bool is_written = false;
+        bool is_met = false;  // In a way that nothing can explain any more.
+    };
     // It ends when this is destroyed.
     class Watch {
     public:
@@ -20,10 +25,16 @@ public:
         ~Watch();
         Watch(const Watch&) = delete;
         Watch& operator=(const Watch&) = delete;
-        // The inotify events so far. The kernel queues one within the call that causes it.
-        uint32_t events();
+
+        Uses uses() { return current(); }
+        // The caller holds a write lease on the open file that it has just made. Equal events merge, but another open
+        // would have refused the lease, or shows by its close.
+        void explain_open() { current().is_opened = false; }
+        void explain_write() { current().is_written = false; }
 
     private:
+        Uses& current();
+
         PrivateFiles& owner_;
         int number_;
     };
@@ -36,8 +47,6 @@ public:
 
     // Null unless the file is on a local file system, and `file` is the only way in which it is open.
     std::unique_ptr<Watch> watch(int file);
-    // Whether no process shares that open file with `owner`, apart from omxsup and from ancestors such as a shell.
-    bool is_unshared(int file, HomePid owner);
 
 private:
     void read_events();
@@ -45,11 +54,7 @@ private:
     Loop& loop_;
     std::function<void()> on_event_;
     UniqueFd inotify_;
-    std::map<int, uint32_t> events_;  // By watch.
-    HolderScan scan_;
+    std::map<int, Uses> uses_;  // By watch.
 };
-
-// Whether two descriptors refer to one open file, and so share its offset.
-bool is_same_open_file(HomePid, int fd, HomePid other, int others_fd);
 
 }  // namespace omx

@@ -47,7 +47,7 @@ Protection* Protections::find(HomePid pid) {
 }
 
 UndoLog::Context Protections::context_of(const Process& p, Protection& guest) {
-    return {p.pid, p.pidfd.get(), private_files_, guest.unshared, guest.mode == RecoverMode::always};
+    return {p.pid, p.pidfd.get(), private_files_, scan_, guest.sharers, guest.mode == RecoverMode::always};
 }
 
 void Protections::expose(Process& p, const std::string& why, std::string_view call) {
@@ -63,7 +63,7 @@ void Protections::expose(Process& p, const std::string& why, std::string_view ca
 void Protections::expose_intruded() {
     std::vector<std::pair<HomePid, std::string>> intruded;
     for (const auto& [pid, guest] : guests_) {
-        const auto* p = guest->epoch && present(guest->epoch).undo.has_appended() ? table_.process(pid) : nullptr;
+        const auto* p = guest->epoch ? table_.process(pid) : nullptr;
         if (auto what = p ? present(guest->epoch).undo.find_intrusion(context_of(*p, *guest)) : ""; !what.empty())
             intruded.emplace_back(pid, what);
     }
@@ -195,7 +195,7 @@ void Protections::join(MigrationRegistry& registry) {
     auto inherit = [this](Process& parent, Process& child) {
         auto* guest = find(parent.pid);
         if (!guest) return;
-        guest->unshared.clear();
+        guest->sharers.note_fork();
         begin_stay(child, guest->mode).schedule.on_exposed(monotonic_seconds());
     };
     registry.add(this, {.quiesce = quiesce,

@@ -14,6 +14,7 @@
 namespace omx {
 
 constexpr std::string_view kNoCheckpointYet = "it has no checkpoint yet";
+constexpr std::string_view kMemoryWasAccessed = "another process has accessed its memory";
 
 class JobPolicy;
 struct JobSetup;
@@ -31,11 +32,12 @@ struct Protection {
     std::optional<PageStore> pages;
     checkpoint::Number base = 0;  // Not 0: the node has the digests of `pages` under this number.
     CheckpointSchedule schedule;
-    UnsharedFiles unshared;
+    FileSharers sharers;
     // One-way calls that wait for the next checkpoint, under "always".
     std::deque<Bytes> deferred;
     unsigned misses = 0;  // Checkpoints that were taken for a call, and in which that call did not run.
     bool is_recovering = false;
+    bool was_accessed = false;  // Another process has used its memory since the last checkpoint began.
 
     [[nodiscard]] bool defers_exit_of(HomeTid) const;
     void begin_epoch(Checkpoint checkpoint) {
@@ -104,6 +106,7 @@ private:
     Hooks hooks_;
 
     PrivateFiles private_files_;
+    HolderScan scan_;
     MachineLedger ledger_;
     PausePool pool_;
     std::unordered_map<HomePid, std::unique_ptr<Protection>> guests_;

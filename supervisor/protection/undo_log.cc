@@ -13,6 +13,8 @@
 #include "supervisor/base/spare_descriptors.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/direct.h"
+#include "supervisor/host/file_lease.h"
+#include "supervisor/process/kept_files.h"
 
 namespace omx {
 namespace {
@@ -29,29 +31,14 @@ bool has_close_on_exec(const std::string& info) {
     return at != std::string::npos && (std::strtoul(&info.at(at + kLabel.size()), nullptr, 8) & O_CLOEXEC);
 }
 
-// Closing any descriptor of a file releases the process's POSIX locks on it. And giving a descriptor back takes a few
-// free numbers above the others.
-bool can_closes_be_undone(HomePid pid) {
-    constexpr rlim_t kFreeNumbers = 4;
-    rlimit limit{};
-    if (prlimit(pid.value, RLIMIT_NOFILE, nullptr, &limit) < 0) return false;
-    std::error_code error;
-    for (const auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fdinfo", pid.value), error))
-        if (std::stoul(entry.path().filename()) + kFreeNumbers >= limit.rlim_cur ||
-            read_proc_file(entry.path()).contains(" POSIX "))
-            return false;
-    return !error;
-}
-
 // A main thread that has exited shows no descriptors, although the others have them.
 bool is_not_open(const UndoLog::Context& context, int number) {
     return !get_descriptor(context.pidfd, number) && errno == EBADF && !TaskStatus(context.pid).has_ended();
 }
 
-bool is_unshared(const UndoLog::Context& context, FileId id, int file) {
-    auto [known, is_first] = context.unshared.try_emplace(id);
-    if (is_first) known->second = context.private_files.is_unshared(file, context.pid);
-    return known->second;
+// Such a file looks regular, but what one reader takes from it no other gets.
+bool is_consumed_by_reads(int file, bool is_in_proc) {
+    return lseek(file, 0, SEEK_CUR) < 0 || (is_in_proc && link_of_descriptor(file).ends_with("/kmsg"));
 }
 
 }  // namespace
@@ -74,6 +61,29 @@ UndoLog::Descriptor* UndoLog::look_up(const Context& context, int number) {
     return copy ? &(known_[number] = describe(copy.get())) : nullptr;
 }
 
+// A rollback closes new descriptors, and any close releases the process's POSIX locks on that file. Giving a descriptor
+// back takes a few free numbers above the others.
+UndoLog::Obstacles UndoLog::obstacles(const Context& context) {
+    constexpr rlim_t kFreeNumbers = 4;
+    if (obstacles_) return *obstacles_;
+    rlimit limit{};
+    Obstacles found{.lacks_numbers = prlimit(context.pid.value, RLIMIT_NOFILE, nullptr, &limit) < 0};
+    std::error_code error;
+    auto directory = fmt::format("/proc/{}/fdinfo", context.pid.value);
+    for (const auto& entry : std::filesystem::directory_iterator(directory, error)) {
+        found.lacks_numbers |= std::stoul(entry.path().filename()) + kFreeNumbers >= limit.rlim_cur;
+        found.may_hold_lock |= read_proc_file(entry.path()).contains(" POSIX ");
+    }
+    found.may_hold_lock |= error || TaskStatus(context.pid).has_ended();
+    return obstacles_.emplace(found);
+}
+
+bool UndoLog::rely_on_sharers(const Context& context, int number, int copy) {
+    auto sleepers = context.sharers.find_sleepers({context.pid, number, copy, !context.must_be_certain}, context.scan);
+    if (sleepers) changes_.rely_on(*sleepers, copy);
+    return sleepers.has_value();
+}
+
 bool UndoLog::is_under_way(const std::function<bool(const Pending&)>& is_meant) const {
     return std::ranges::any_of(pending_, [&](const auto& each) { return is_meant(each.second); });
 }
@@ -88,12 +98,13 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
     bool is_admitted = false;
     switch (kind) {
         case CallClass::opens:
-            is_admitted = true;
+            is_admitted = !obstacles(context).may_hold_lock;
             break;
         case CallClass::closes:
             is_admitted = admit_close(context, number);
             break;
         case CallClass::duplicates: {
+            if (obstacles(context).may_hold_lock) return false;
             auto target = static_cast<int>(call.args[1]);
             is_admitted = (call.nr != SYS_dup2 && call.nr != SYS_dup3) || target == number ||
                           (look_up(context, target) ? admit_close(context, target) : is_not_open(context, target));
@@ -122,9 +133,7 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
 
 bool UndoLog::admit_close(const Context& context, int number) {
     const auto& descriptor = known_.at(number);
-    if (!can_undo_closes_) can_undo_closes_ = can_closes_be_undone(context.pid);
-    if (!*can_undo_closes_) return false;
-    if (auto* appended = changes_.find(descriptor.id)) appended->is_reopened = true;
+    if (auto [may_hold_lock, lacks_numbers] = obstacles(context); may_hold_lock || lacks_numbers) return false;
     if (originals_.contains(number)) return true;
     // A copy would keep a reader from seeing the end of a pipe, a written file from being executed, or a lock held.
     if (descriptor.kind == Descriptor::Kind::other || can_write(descriptor.flags)) return false;
@@ -145,8 +154,9 @@ bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& d
     if (descriptor.is_new) return true;
     if (descriptor.kind != Descriptor::Kind::file) return false;
     if (!descriptor.offset) {
-        auto copy = get_descriptor(context.pidfd, static_cast<int>(pending.call.args[0]));
-        if (!copy || (context.must_be_certain && !is_unshared(context, descriptor.id, copy.get()))) return false;
+        auto number = static_cast<int>(pending.call.args[0]);
+        auto copy = get_descriptor(context.pidfd, number);
+        if (!copy || !rely_on_sharers(context, number, copy.get())) return false;
         descriptor.offset = changes_.track_offset(std::move(copy));
     }
     auto* offset = pending.offset = descriptor.offset;
@@ -167,25 +177,46 @@ bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& 
         pending.position = is_positional ? static_cast<int64_t>(call.args[3]) : lseek(copy.get(), 0, SEEK_CUR);
     auto* appended = changes_.find(descriptor.id);
     if (pending.position != -1 && pending.position < (appended ? appended->original : facts.st_size)) return false;
-    if (!appended && (descriptor.is_new || is_unshared(context, descriptor.id, copy.get())))
+    if (!appended && (descriptor.is_new || rely_on_sharers(context, number, copy.get())))
         appended = changes_.track_size(copy.get(), descriptor.id, facts.st_size, context.private_files);
     if (!appended) return false;
     bool is_alone = !is_under_way([&](const Pending& other) { return other.appended == appended; });
-    if (is_alone && facts.st_size != appended->expected) return context.unshared[descriptor.id] = false;
+    if (is_alone && appended->is_written_by_others()) {
+        context.sharers.note_shared(number);
+        return false;
+    }
     appended->number = number;
     pending.appended = appended;
     return is_positional || admit_move(context, pending, descriptor);
 }
 
-bool UndoLog::complete_open(const Context& context, int number) {
-    known_.erase(number);
+// An appended file is held already. Before Linux 6.10 even O_PATH would raise an event there.
+bool UndoLog::expect_existing(HomeTid tid, const std::string& path, const struct stat& seen) {
+    auto& existing = existing_[tid] = {.id = {seen.st_dev, seen.st_ino}};
+    if (changes_.find(existing.id)) return true;
+    existing.path.reset(open(path.c_str(), O_PATH | O_CLOEXEC));
+    struct stat held{};
+    return fstat(existing.path.get(), &held) == 0 && FileId{held.st_dev, held.st_ino} == existing.id;
+}
+
+bool UndoLog::complete_open(const Context& context, const CallHead& call, int number) {
+    auto existing = existing_.extract(call.tid);
     originals_.try_emplace(number);
-    auto* descriptor = look_up(context, number);
-    if (!descriptor) return true;  // Another thread has closed it already.
-    descriptor->is_new = true;
-    if (auto* appended = can_write(descriptor->flags) ? changes_.find(descriptor->id) : nullptr)
-        appended->is_reopened = true;
-    return descriptor->kind != Descriptor::Kind::other || (descriptor->flags & O_PATH);
+    auto copy = get_descriptor(context.pidfd, number);
+    if (!copy) return false;
+    auto& descriptor = known_[number] = describe(copy.get());
+    descriptor.is_new = true;
+    if ((descriptor.flags & O_PATH) || descriptor.kind == Descriptor::Kind::harmless_device) return true;
+    bool may_create = call.args[call.nr == SYS_openat ? 2 : 1] & O_CREAT;
+    if (may_create && (!existing || existing.mapped().id != descriptor.id)) return false;
+    if (auto* appended = changes_.find(descriptor.id)) {
+        // A rollback needs the only open file for its lease, and truncates through it.
+        auto lease = can_write(descriptor.flags) ? FileLease::take(copy.get(), F_WRLCK) : nullptr;
+        if (lease) appended->watch->explain_open();
+        return lease != nullptr;
+    }
+    return descriptor.kind != Descriptor::Kind::other &&
+           !is_consumed_by_reads(copy.get(), descriptor.kind == Descriptor::Kind::proc_file);
 }
 
 bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result) {
@@ -194,28 +225,32 @@ bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result) {
     const auto& [call, kind, offset, appended, position] = node.mapped();
     auto number = static_cast<int>(call.args[0]), made = static_cast<int>(result);
     if (kind == CallClass::closes) known_.erase(number);
-    if (result < 0) return true;
-    if (kind == CallClass::opens) return complete_open(context, made);
+    if (result < 0) return existing_.erase(tid), true;
+    if (kind == CallClass::opens) return complete_open(context, call, made);
     if (kind == CallClass::duplicates && made != number) {
         originals_.try_emplace(made);
         known_.erase(made);
         if (auto source = known_.find(number); source != known_.end()) known_[made] = source->second;
     }
-    if (appended && result > 0)
+    if (appended && result > 0) {
         appended->expected = std::max(appended->expected, (position == -1 ? appended->expected : position) + result);
+        appended->watch->explain_write();
+    }
     bool is_counted = kind == CallClass::reads || (kind == CallClass::writes && position != -1);
     if (offset) offset->expected = is_counted ? offset->expected + result : offset->actual();
     return true;
 }
 
-void UndoLog::note_delegated_open(int number) {
+bool UndoLog::admit_delegated_open(const Context& context, int number) {
+    if (obstacles(context).may_hold_lock) return false;
     originals_.try_emplace(number);
     known_[number] = {.kind = Descriptor::Kind::file, .flags = O_RDONLY, .is_new = true};
+    return true;
 }
 
 void UndoLog::forget_descriptors() {
     std::erase_if(known_, [this](const auto& each) { return !originals_.contains(each.first); });
-    can_undo_closes_.reset();
+    obstacles_.reset();
 }
 
 std::optional<FileId> UndoLog::file_behind(const Context& context, int number) {
@@ -230,12 +265,16 @@ bool UndoLog::concerns(const Context& context, int number) {
 std::string UndoLog::find_intrusion(const Context& context) {
     // The event of the guest's own open comes before its result.
     if (is_under_way([](const Pending& each) { return each.kind == CallClass::opens; })) return {};
-    auto intrusion = changes_.find_intrusion(!is_under_way([](const Pending& each) { return each.appended; }));
-    if (intrusion && intrusion->what.contains("written")) context.unshared[intrusion->file] = false;
+    auto intrusion =
+        changes_.find_intrusion(!is_under_way([](const Pending& each) { return each.appended || each.offset; }));
+    if (intrusion && intrusion->shared_number >= 0) context.sharers.note_shared(intrusion->shared_number);
     return intrusion ? intrusion->what : "";
 }
 
 Result<std::map<int, UndoLog::Original>> UndoLog::roll_back(const Context& context) {
+    for (const auto& [number, descriptor] : known_)
+        if (auto* appended = changes_.find(descriptor.id); appended && can_write(descriptor.flags))
+            appended->number = number;
     OMX_TRY(changes_.roll_back([&](int number) { return get_descriptor(context.pidfd, number); }));
     return std::move(originals_);
 }

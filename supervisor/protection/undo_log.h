@@ -7,16 +7,14 @@
 
 namespace omx {
 
-// For each file: whether no other process shares the guest's open file. It outlasts a checkpoint, but not a fork.
-using UnsharedFiles = std::map<FileId, bool>;
-
 class UndoLog {
 public:
     struct Context {
         HomePid pid;
         int pidfd;
         PrivateFiles& private_files;
-        UnsharedFiles& unshared;
+        HolderScan& scan;
+        FileSharers& sharers;
         // Nothing is admitted that another process could later keep from being taken back.
         bool must_be_certain;
     };
@@ -29,8 +27,10 @@ public:
     bool admit(const Context&, const CallHead&, CallClass);
     // False if an open has turned out to be such an effect.
     bool complete(const Context&, HomeTid, int64_t result);
+    // Before an open with O_CREAT, which must then find this very file. False if there is none.
+    bool expect_existing(HomeTid, const std::string& path, const struct stat&);
     // A one-way open, which is always of a regular file or directory and for reading.
-    void note_delegated_open(int number);
+    bool admit_delegated_open(const Context&, int number);
     // Another call has run, which may have changed any descriptor or taken a lock.
     void forget_descriptors();
 
@@ -40,7 +40,7 @@ public:
     bool concerns(const Context&, int number);
     [[nodiscard]] bool is_empty() const { return originals_.empty() && changes_.is_empty() && pending_.empty(); }
     [[nodiscard]] bool has_appended() const { return changes_.has_appended(); }
-    // Empty if nobody else has used an appended file.
+    // Empty if nobody else has used a changed file.
     std::string find_intrusion(const Context&);
 
     // Restores the files, and returns the descriptors that the deputy has to restore.
@@ -63,19 +63,30 @@ private:
         AppendedFile* appended = nullptr;
         int64_t position = -1;  // Of a write. -1: at the end.
     };
+    struct Existing {
+        FileId id{};
+        UniqueFd path;  // It keeps a new file from getting the same inode number.
+    };
+    // What would keep a descriptor from being closed or given back.
+    struct Obstacles {
+        bool may_hold_lock = false, lacks_numbers = false;
+    };
     static Descriptor describe(int file);
     Descriptor* look_up(const Context&, int number);
+    Obstacles obstacles(const Context&);
+    bool rely_on_sharers(const Context&, int number, int copy);
     bool admit_close(const Context&, int number);
     bool admit_move(const Context&, Pending&, Descriptor&);
     bool admit_write(const Context&, Pending&, Descriptor&);
-    bool complete_open(const Context&, int number);
+    bool complete_open(const Context&, const CallHead&, int number);
     [[nodiscard]] bool is_under_way(const std::function<bool(const Pending&)>&) const;
 
     std::map<int, Descriptor> known_;
     std::map<int, Original> originals_;
     std::map<HomeTid, Pending> pending_;
+    std::map<HomeTid, Existing> existing_;
     FileChanges changes_;
-    std::optional<bool> can_undo_closes_;
+    std::optional<Obstacles> obstacles_;
     size_t kept_files_ = 0;
 };
 

@@ -23,7 +23,8 @@ constexpr double kLeastBookedPause = 0.025;
 }
 
 void Checkpointer::start(Process& p, CheckpointPurpose purpose, std::optional<double> longest_s) {
-    const auto& guest = *protections_.find(p.pid);
+    auto& guest = *protections_.find(p.pid);
+    guest.was_accessed = false;
     auto& attempt = attempts_[p.pid] = {.number = ++last_number_, .purpose = purpose, .began = monotonic_seconds()};
     if (longest_s && guest.schedule.expected_pause() > kLeastBookedPause) {
         attempt.booked_s = guest.schedule.expected_pause();
@@ -183,7 +184,10 @@ bool Checkpointer::take(const End& end) {
     if (!attempt) return true;
     if (end.base && end.base != protections_.find(end.pid)->base) return false;
     auto& p = *table_.process(end.pid);
-    if (auto noted = present(attempt->made).note_threads(p); !noted)
+    // The node may have sent a page before it was written.
+    if (protections_.find(end.pid)->was_accessed)
+        give_up(p, std::string(kMemoryWasAccessed));
+    else if (auto noted = present(attempt->made).note_threads(p); !noted)
         give_up(p, noted.error().what);
     else
         commit(p, end.base != 0);

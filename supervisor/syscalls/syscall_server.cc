@@ -398,7 +398,7 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     auto active = t.call.answer();
     auto own_result = head.result;
     late_writes_.correct_result(t.tid, active.call.nr, head);
-    guard_.on_reply(t, active.call, head, head.result != own_result);
+    guard_.on_reply(t, active, head, head.result != own_result);
     std::optional<Link::Together> together;
     if (delegations_.is_wanted_by(t.tid) && !active.pages) together.emplace(link_);
     delegations_.before_reply(t, active, head);

@@ -1,8 +1,11 @@
 // The test's own process stands for the deputy.
 #include <doctest/doctest.h>
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 
+#include <csignal>
 #include <filesystem>
 
 #include "supervisor/protection/undo_log.h"
@@ -18,10 +21,24 @@ struct Deputy {
     Deputy& operator=(const Deputy&) = delete;
 
     // False if the call would expose the guest.
-    bool makes(uint32_t nr, const CallArgs& args) {
+    bool makes(uint32_t nr, const CallArgs& args, const std::function<void()>& meanwhile = [] {}) {
         CallHead call{HomeTid(getpid()), nr, args};
         if (!undo.admit(context, call, class_of(nr, args))) return false;
-        return undo.complete(context, call.tid, syscall(nr, args[0], args[1], args[2]));
+        meanwhile();
+        result = syscall(nr, args[0], args[1], args[2]);
+        return undo.complete(context, call.tid, result);
+    }
+    bool reopens(uint64_t flags, const std::function<void()>& meanwhile) {
+        REQUIRE(makes(SYS_close, {static_cast<uint64_t>(file.release())}));
+        bool is_undoable = makes(SYS_open, {std::bit_cast<uint64_t>(path.c_str()), flags, 0600}, meanwhile);
+        file.reset(static_cast<int>(result));
+        return is_undoable;
+    }
+    // Only a descriptor that it has opened since the checkpoint can be closed again.
+    void opens_anew() {
+        file.reset();
+        REQUIRE(makes(SYS_open, {std::bit_cast<uint64_t>(path.c_str()), O_WRONLY | O_APPEND}));
+        file.reset(static_cast<int>(result));
     }
     bool writes(int fd) { return makes(SYS_write, {static_cast<uint64_t>(fd), std::bit_cast<uint64_t>(&"new"), 3}); }
     [[nodiscard]] uintmax_t size() const { return std::filesystem::file_size(path); }
@@ -31,9 +48,11 @@ struct Deputy {
     UniqueFd pidfd{static_cast<int>(syscall(SYS_pidfd_open, getpid(), 0))};
     std::unique_ptr<Loop> loop = Loop::make().value();
     PrivateFiles private_files{*loop, [] {}};
-    UnsharedFiles unshared;
-    UndoLog::Context context{HomePid(getpid()), pidfd.get(), private_files, unshared, false};
+    HolderScan scan;
+    FileSharers sharers;
+    UndoLog::Context context{HomePid(getpid()), pidfd.get(), private_files, scan, sharers, false};
     UndoLog undo;
+    int64_t result = 0;  // Of the last call.
 };
 
 }  // namespace
@@ -51,6 +70,7 @@ TEST_CASE_FIXTURE(Deputy, "nothing is taken back that another process has met") 
     REQUIRE(writes(file.get()));
     SUBCASE("a reader has come and gone") { UniqueFd reader(open(path.c_str(), O_RDONLY | O_CLOEXEC)); }
     SUBCASE("a sharer has moved the offset") { lseek(file.get(), 1, SEEK_SET); }
+    SUBCASE("a sharer has overwritten them") { REQUIRE(pwrite(file.get(), "x", 1, 4) == 1); }
     CHECK_FALSE(undo.roll_back(context));
     CHECK(size() == 9);
 }
@@ -62,4 +82,72 @@ TEST_CASE_FIXTURE(Deputy, "a write that cannot be taken back is not admitted") {
     SUBCASE("a reader has the file open") { reader.reset(open(path.c_str(), O_RDONLY | O_CLOEXEC)); }
     CHECK_FALSE(writes(file.get()));
     CHECK(size() == 3);
+}
+
+TEST_CASE_FIXTURE(Deputy, "a guest's own open of its appended file is no intrusion") {
+    opens_anew();
+    REQUIRE(writes(file.get()));
+    REQUIRE(reopens(O_WRONLY | O_APPEND, [] {}));
+    REQUIRE(writes(file.get()));
+    REQUIRE(undo.roll_back(context));
+    CHECK(size() == 3);
+}
+
+TEST_CASE_FIXTURE(Deputy, "a file is truncated through a duplicate of the descriptor that has written it") {
+    opens_anew();
+    REQUIRE(writes(file.get()));
+    REQUIRE(makes(SYS_dup, {static_cast<uint64_t>(file.get())}));
+    UniqueFd duplicate(static_cast<int>(result));
+    REQUIRE(makes(SYS_close, {static_cast<uint64_t>(file.release())}));
+    REQUIRE(undo.roll_back(context));
+    CHECK(size() == 3);
+}
+
+TEST_CASE_FIXTURE(Deputy, "another open does not hide behind the guest's own") {
+    opens_anew();
+    REQUIRE(writes(file.get()));
+    UniqueFd other;
+    bool stays = false;
+    SUBCASE("it is over") {}
+    SUBCASE("it lasts") { stays = true; }
+    bool is_undoable = reopens(O_WRONLY, [&] {
+        other.reset(open(path.c_str(), O_RDWR | O_CLOEXEC));
+        if (!stays) other.reset();
+    });
+    other.reset();
+    CHECK_FALSE((is_undoable && undo.roll_back(context)));
+    CHECK(size() == 6);
+}
+
+TEST_CASE_FIXTURE(Deputy, "an open that has created its file after all is an effect") {
+    opens_anew();
+    struct stat seen{};
+    REQUIRE(fstat(file.get(), &seen) == 0);
+    REQUIRE(undo.expect_existing(HomeTid(getpid()), path, seen));
+    SUBCASE("the file stays") {
+        CHECK(reopens(O_WRONLY | O_CREAT, [] {}));
+    }
+    SUBCASE("the file is removed") {
+        CHECK_FALSE(reopens(O_WRONLY | O_CREAT, [&] { unlink(path.c_str()); }));
+    }
+}
+
+TEST_CASE_FIXTURE(Deputy, "the holder of a POSIX lock gets no descriptor that a rollback would close") {
+    REQUIRE(lockf(file.get(), F_LOCK, 0) == 0);
+    // This comes first, because the log's copy of the descriptor is closed in the process that holds the lock.
+    CHECK_FALSE(undo.admit_delegated_open(context, file.get() + 1));
+    CHECK_FALSE(makes(SYS_dup, {static_cast<uint64_t>(file.get())}));
+    CHECK_FALSE(makes(SYS_open, {std::bit_cast<uint64_t>(path.c_str()), O_RDONLY}));
+}
+
+TEST_CASE_FIXTURE(Deputy, "a sharer that is no ancestor forbids reads and writes") {
+    auto child = fork();
+    if (child == 0)
+        while (true) pause();
+    REQUIRE(child > 0);
+    char byte = 0;
+    CHECK_FALSE(makes(SYS_read, {static_cast<uint64_t>(file.get()), std::bit_cast<uint64_t>(&byte), 1}));
+    CHECK_FALSE(writes(file.get()));
+    kill(child, SIGKILL);
+    waitpid(child, nullptr, 0);
 }

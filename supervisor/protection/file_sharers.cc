@@ -1,0 +1,96 @@
+#include "supervisor/protection/file_sharers.h"
+
+#include <fcntl.h>
+#include <linux/kcmp.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/os/cpu_usage.h"
+#include "loader/os/task_status.h"
+#include "supervisor/calls/slot.h"
+#include "supervisor/process/kept_files.h"
+
+namespace omx {
+namespace {
+
+std::optional<uint64_t> switches_if_asleep(HomePid pid) {
+    TaskStatus status(pid);
+    auto voluntary = status.number("voluntary_ctxt_switches"), forced = status.number("nonvoluntary_ctxt_switches");
+    if (status.state() != 'S' || status.number("Threads") != 1 || !voluntary || !forced) return std::nullopt;
+    return *voluntary + *forced;
+}
+
+std::string mappings_of(HomePid pid) { return read_proc_file(fmt::format("/proc/{}/maps", pid.value)); }
+
+// A deputy sleeps while its guest runs.
+bool is_deputy(HomePid pid) { return mappings_of(pid).contains(fmt::format("{:x}-", OMX_BLOB_BASE)); }
+
+std::vector<Sleeper> ancestors_of(HomePid pid) {
+    std::vector<Sleeper> line;
+    while (true) {
+        pid = HomePid(static_cast<pid_t>(TaskStatus(pid).number("PPid").value_or(0)));
+        if (!pid.value || std::ranges::count(line, pid, &Sleeper::pid)) return line;
+        line.emplace_back(pid);
+    }
+}
+
+bool may_be_same_open_file(int ours, const FileHolder& holder) {
+    auto order = syscall(SYS_kcmp, getpid(), holder.pid.value, KCMP_FILE, ours, holder.fd);
+    return order == 0 || (order < 0 && errno != EBADF && errno != ESRCH);
+}
+
+// A mapping outlasts its descriptor, and a store to it raises no event.
+bool may_be_stored_to(int file, HomePid owner) {
+    if ((fcntl(file, F_GETFL) & O_ACCMODE) != O_RDWR) return false;
+    auto line_end = fmt::format(" {}\n", link_of_descriptor(file));
+    return std::ranges::any_of(all_processes(),
+                               [&](HomePid pid) { return pid != owner && mappings_of(pid).contains(line_end); });
+}
+
+}  // namespace
+
+Sleeper::Sleeper(HomePid pid) : pid_(pid), switches_(switches_if_asleep(pid)) {}
+
+bool Sleeper::has_run() const { return !switches_ || switches_if_asleep(pid_) != switches_; }
+
+// The ancestors come first, so that none can make another holder behind the scan without having run.
+FileSharers::Record FileSharers::search(const Question& question, HolderScan& scan) {
+    auto ancestors = question.allows_sleepers ? ancestors_of(question.owner) : std::vector<Sleeper>();
+    auto holders = scan.holders_of(question.copy);
+    if (!holders) return {};
+    Record found{.state = State::unshared};
+    for (const auto& holder : *holders) {
+        if (holder.pid == question.owner || !may_be_same_open_file(question.copy, holder)) continue;
+        TaskStatus status(holder.pid);
+        if (status.name() == "omxsup") continue;
+        auto ancestor = std::ranges::find(ancestors, holder.pid, &Sleeper::pid);
+        if (ancestor == ancestors.end() || status.number("Threads") != 1 || is_deputy(holder.pid))
+            return {.state = State::shared};
+        found.sleepers.push_back(*ancestor);
+    }
+    if (may_be_stored_to(question.copy, question.owner)) return {.state = State::shared};
+    return found;
+}
+
+std::optional<std::vector<Sleeper>> FileSharers::find_sleepers(const Question& question, HolderScan& scan) {
+    auto& record = known_[question.number];
+    if (std::ranges::any_of(record.sleepers, &Sleeper::has_run)) {
+        // The next search waits until they sleep again, so that a busy ancestor does not use up the time for scans.
+        for (auto& sleeper : record.sleepers) sleeper = Sleeper(sleeper.pid());
+        std::erase_if(record.sleepers, [](const Sleeper& each) { return TaskStatus(each.pid()).has_ended(); });
+        record.state = State::unknown;
+        return std::nullopt;
+    }
+    if (record.state == State::unknown) record = search(question, scan);
+    if (record.state != State::unshared || std::ranges::any_of(record.sleepers, &Sleeper::has_run)) return std::nullopt;
+    return record.sleepers;
+}
+
+void FileSharers::note_call(const CallHead& call) {
+    if (call.nr == SYS_close) known_.erase(static_cast<int>(call.args[0]));
+    if (call.nr == SYS_dup2 || call.nr == SYS_dup3) known_.erase(static_cast<int>(call.args[1]));
+    if (call.nr == SYS_close_range || call.nr == SYS_sendmsg || call.nr == SYS_sendmmsg) known_.clear();
+}
+
+}  // namespace omx
