@@ -27,6 +27,7 @@
 #include "supervisor/mm/file_recalls.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/protection/call_classes.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
 
@@ -99,10 +100,7 @@ void keep_result(DeputyThread& t) {
     auto& active = *t.call.active();
     // What was asked of the node about another process's memory is read anew, at home.
     // So is CPU time, of which this answer lacks the node's part.
-    // And of a call on another guest's memory, home has only checked the rights.
-    auto nr = active.call.nr;
-    bool is_only_checked = nr == SYS_process_vm_readv || nr == SYS_process_vm_writev || nr == SYS_get_robust_list;
-    bool again = active.proc || is_only_checked || reads_cpu_time(nr, active.call.guest);
+    bool again = active.proc || is_only_checked_at_home(active.call.nr) || reads_cpu_time(active.call.nr, active.call.guest);
     keep_result(t, active, again ? ReplyHead{-EINTR, 513} : head_of(t, active));
 }
 

@@ -155,4 +155,8 @@ bool can_be_carried(uint32_t nr, const CallArgs& args) {
 
 bool stays_with_its_descriptor(uint32_t nr) { return std::ranges::count(kWithTheirDescriptor, nr) > 0; }
 
+bool is_only_checked_at_home(uint32_t nr) {
+    return nr == SYS_process_vm_readv || nr == SYS_process_vm_writev || nr == SYS_get_robust_list;
+}
+
 }  // namespace omx

@@ -29,4 +29,7 @@ bool can_be_carried(uint32_t nr, const CallArgs&);
 // Whether it concerns only the file of its first argument, or no file at all, and creates no descriptor.
 bool stays_with_its_descriptor(uint32_t nr);
 
+// Of a call on another guest's memory, home only checks the rights. The node then makes it.
+bool is_only_checked_at_home(uint32_t nr);
+
 }  // namespace omx

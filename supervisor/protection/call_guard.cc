@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <sys/syscall.h>
 
+#include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
@@ -161,6 +162,8 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     bool is_behind_others = !guest->deferred.empty();
     if (!is_behind_others) {
         if (is_harmless(p, *guest, head, kind, body)) return {};
+        // It must not come home for such a call, because the other guest's memory would stay on the node.
+        if (is_only_checked_at_home(head.nr) && guest->epoch->output.is_empty()) return {};
         if (is_repeated && may_carry(p, *guest, head)) {
             checkpoint.calls.start(t.tid);
             guest->misses = 0;
@@ -191,9 +194,11 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
         if (!undo.complete(protections_.context_of(p, *guest), t.tid, head.result)) expose_by(p, call.nr);
         return;
     }
-    KeptReply reply{.nr = call.nr, .args = call.guest, .restart = head.restart};
+    // The node has yet to make such a call, so home's result cannot stand for it after a rollback.
+    auto kept = is_only_checked_at_home(call.nr) ? ReplyHead{-EINTR, abi::kErestartNoIntr} : head;
+    KeptReply reply{.nr = call.nr, .args = call.guest, .restart = kept.restart};
     Writer writer(reply.body);
-    encode_reply(call, head, writer);
+    encode_reply(call, kept, writer);
     checkpoint.calls.finish(t.tid, std::move(reply));
     if (!stays_with_its_descriptor(call.nr)) undo.forget_descriptors();
     // A handler that the image does not know would count as used up.
@@ -206,6 +211,8 @@ void CallGuard::on_reply(Thread& t, const ActiveCall& active, const ReplyHead& h
     if (!head.restart && head.result >= 0) expose_owner_of_memory(t, active);
     auto* guest = protections_.find(t.process->pid);
     if (!guest || !guest->epoch) return;
+    // A second run would write to the other guest's memory again.
+    if (call.nr == SYS_process_vm_writev && !head.restart && head.result > 0) return expose_by(*t.process, call.nr);
     // That error is reported only once, so a second run would not get it.
     if (reports_late_error) return expose_by(*t.process, call.nr);
     if (guest->epoch->checkpoint.calls.is_running(t.tid)) on_done(t, call, head);

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <linux/kcmp.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
@@ -40,15 +41,18 @@ bool may_be_same_open_file(int ours, const FileHolder& holder) {
     return order == 0 || (order < 0 && errno != EBADF && errno != ESRCH);
 }
 
-// A mapping outlasts its descriptor, and a store to it raises no event.
-bool may_be_stored_to(int file, HomePid owner) {
-    if ((fcntl(file, F_GETFL) & O_ACCMODE) != O_RDWR) return false;
-    auto line_end = fmt::format(" {}\n", link_of_descriptor(file));
-    return std::ranges::any_of(all_processes(),
-                               [&](HomePid pid) { return pid != owner && mappings_of(pid).contains(line_end); });
-}
-
 }  // namespace
+
+// The name differs under another link or root, and the inode number on some overlays.
+bool is_mapped_by_others(int file, HomePid owner) {
+    struct stat facts{};
+    if (fstat(file, &facts) < 0) return true;
+    auto line_end = fmt::format(" {}\n", link_of_descriptor(file)), inode = fmt::format(" {} ", facts.st_ino);
+    return std::ranges::any_of(all_processes(), [&](HomePid pid) {
+        auto maps = pid == owner ? "" : mappings_of(pid);
+        return maps.contains(line_end) || maps.contains(inode);
+    });
+}
 
 Sleeper::Sleeper(HomePid pid) : pid_(pid), switches_(switches_if_asleep(pid)) {}
 
@@ -69,7 +73,9 @@ FileSharers::Record FileSharers::search(const Question& question, HolderScan& sc
             return {.state = State::shared};
         found.sleepers.push_back(*ancestor);
     }
-    if (may_be_stored_to(question.copy, question.owner)) return {.state = State::shared};
+    // A mapping outlasts its descriptor, and a store to it raises no event.
+    bool may_be_stored_to = (fcntl(question.copy, F_GETFL) & O_ACCMODE) == O_RDWR;
+    if (may_be_stored_to && is_mapped_by_others(question.copy, question.owner)) return {.state = State::shared};
     return found;
 }
 

@@ -8,6 +8,9 @@
 
 namespace omx {
 
+// By a search of /proc.
+bool is_mapped_by_others(int file, HomePid owner = {});
+
 // A process with one thread. It has done nothing for as long as it has not been woken.
 class Sleeper {
 public:

@@ -4,8 +4,9 @@
 
 #include <cstring>
 
+#include "protocol/base/file_systems.h"
 #include "supervisor/host/file_lease.h"
-#include "supervisor/process/shared_files.h"
+#include "supervisor/protection/file_sharers.h"
 
 namespace omx {
 namespace {
@@ -40,7 +41,8 @@ PrivateFiles::Uses& PrivateFiles::Watch::current() {
 
 // The watch comes before the lease, so that no open can fall between the two.
 std::unique_ptr<PrivateFiles::Watch> PrivateFiles::watch(int file) {
-    if (!SharedFiles::one_page_cache(file)) return nullptr;
+    auto system = file_system_of(file);
+    if (!system.has_one_page_cache) return nullptr;
     if (!inotify_) {
         inotify_.reset(inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
         if (!inotify_) return nullptr;
@@ -51,7 +53,9 @@ std::unique_ptr<PrivateFiles::Watch> PrivateFiles::watch(int file) {
     if (number < 0) return nullptr;
     uses_[number] = {};
     auto watch = std::make_unique<Watch>(*this, number);
-    return FileLease::take(file, F_WRLCK) ? std::move(watch) : nullptr;
+    if (!FileLease::take(file, F_WRLCK)) return nullptr;
+    bool has_missed_mapping = system.leases != FileSystem::Leases::all_writers && is_mapped_by_others(file);
+    return has_missed_mapping ? nullptr : std::move(watch);
 }
 
 void PrivateFiles::read_events() {

@@ -71,7 +71,7 @@ class Lint(InDirectory):
     def test_each_linter_rejects_its_mistake_and_nothing_else(self):
         mistakes = {
             ("clang-format-19", "policy/spaces.h"): "int  twice(int value);\n",
-            ("clang-tidy-19", "policy/same.cc"): "bool same(int value) { return value == value; }\n",
+            ("clang-tidy-19", "protocol/same.cc"): "bool same(int value) { return value == value; }\n",
             ("clang-tidy-19", "tests/guests/same.c"): "int same(int value) { return value == value; }\n",
             ("flake8", "tests/unused.py"): "import os\n",
             ("mypy", "examples/untyped.py"): "def twice(value):\n    return 2 * value\n",
