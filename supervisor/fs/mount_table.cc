@@ -14,13 +14,12 @@ using namespace std::chrono_literals;
 
 namespace {
 
-// Zero if its file system records none, and nothing if the file cannot be examined.
-std::optional<std::chrono::nanoseconds> birth_time(int directory, const char* path, uint64_t mount) {
+// Zero if it is not known.
+std::chrono::nanoseconds birth_time(const std::string& path, uint64_t mount) {
     struct statx facts{};
-    if (statx(directory, path, AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_BTIME | STATX_MNT_ID, &facts) < 0 ||
-        facts.stx_mnt_id != mount)
-        return std::nullopt;
-    if (!(facts.stx_mask & STATX_BTIME)) return 0ns;
+    if (statx(AT_FDCWD, path.c_str(), AT_STATX_DONT_SYNC, STATX_BTIME | STATX_MNT_ID, &facts) < 0 ||
+        facts.stx_mnt_id != mount || !(facts.stx_mask & STATX_BTIME))
+        return 0ns;
     return std::chrono::seconds(facts.stx_btime.tv_sec) + std::chrono::nanoseconds(facts.stx_btime.tv_nsec);
 }
 
@@ -35,8 +34,9 @@ std::chrono::seconds nfs_directory_time(const std::string& options) {
 
 }  // namespace
 
-bool MountTraits::is_in_lower_layer(int fd) const {
-    return upper_layer_born > 0ns && birth_time(fd, "", id).value_or(upper_layer_born) < upper_layer_born;
+bool MountTraits::is_in_lower_layer(const struct stat& facts) const {
+    return std::chrono::seconds(facts.st_ctim.tv_sec) + std::chrono::nanoseconds(facts.st_ctim.tv_nsec) <
+           upper_layer_born;
 }
 
 // With relatime the kernel notes a read once a day, or if the file has changed since the last one (mount(8)).
@@ -71,8 +71,7 @@ MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept
                              : has("relatime")                                ? relative
                                                                               : always;
         mount.may_execute = !has("noexec");
-        if (type == "overlay" && root == "/")
-            mount.upper_layer_born = birth_time(AT_FDCWD, place.c_str(), mount.id).value_or(0ns);
+        if (type == "overlay" && root == "/") mount.upper_layer_born = birth_time(place, mount.id);
         auto is_held = [&](const std::string& path) { return is_below(path, place); };
         // A pinned file on NFS could not be removed: it would stay behind as .nfsXXXX.
         mount.may_pin = mount.is_local() && !is_below(place, "/media") && !is_below(place, "/run/media") &&

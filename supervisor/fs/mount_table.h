@@ -28,7 +28,7 @@ struct MountTraits {
 
     [[nodiscard]] bool is_local() const { return names_hold_for.count() == 0; }
     // Whether the file lies in an overlay's lower layer. Any open for writing would have copied it up.
-    [[nodiscard]] bool is_in_lower_layer(int fd) const;
+    [[nodiscard]] bool is_in_lower_layer(const struct stat&) const;
     // Until when reading the file leaves its access time as it is. Zero if a read may change it within a minute.
     [[nodiscard]] time_t keeps_access_time_until(const struct stat&) const;
 };

@@ -63,7 +63,7 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
     if (file.watch < 0) return std::nullopt;
     paths_[file.watch].push_back(path);
     auto writers = file.is_readable ? other_writers_of(fd.get()) : OtherWriters::unknown;
-    if (writers == OtherWriters::unknown && mount.is_in_lower_layer(fd.get())) writers = OtherWriters::none;
+    is_trusted |= is_systems && mount.is_in_lower_layer(facts);
     struct stat now{};
     if (writers == OtherWriters::some || (writers == OtherWriters::unknown && !is_trusted) ||
         fstat(fd.get(), &now) < 0 || !have_same_state(now, facts))

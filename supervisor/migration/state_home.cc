@@ -24,6 +24,8 @@ void plan_traits(DeputyProcess& p) {
         plan_ops(h, key_ops(giving_regions_their_keys(*h.image), 0));
         plan_ops(h, key_ops(giving_back_other_keys(*h.image)));
     }
+    // Locks and seals change no content, so a process that cannot stay on its node is not given up for them.
+    uint32_t if_forced = h.may_stay() ? 0 : OMX_OP_MAY_FAIL;
     Ops ops;
     for (auto& g : h.image->regions) {
         if (g.kind == RegionKind::vdso) continue;
@@ -32,15 +34,15 @@ void plan_traits(DeputyProcess& p) {
             // Without guard pages in this kernel the C library, too, would have used an inaccessible mapping.
             bool lacks_guards = call.nr == SYS_madvise && call.argument == kGuardInstall && madvise(nullptr, 0, kGuardInstall) < 0;
             if (lacks_guards) ops.push_back(op(SYS_mprotect, {g.start, bytes, PROT_NONE}));
-            else ops.push_back(op(call.nr, {g.start, bytes, call.argument}, call.may_fail ? OMX_OP_MAY_FAIL : 0));
+            else ops.push_back(op(call.nr, {g.start, bytes, call.argument}, call.may_fail ? OMX_OP_MAY_FAIL : call.nr == SYS_mlock2 ? if_forced : 0));
         }
     }
     // What is mapped for a moment by the deputy itself is locked, too.
     if (uint64_t future = h.image->locks_future & (MCL_FUTURE | MCL_ONFAULT); future & MCL_FUTURE)
-        ops.push_back(op(SYS_mlockall, {future}));
+        ops.push_back(op(SYS_mlockall, {future}, if_forced));
     // Behind everything else: no mapping of it can be changed from then on.
     for (auto& g : h.image->regions)
-        if (g.traits & trait::sealed) ops.push_back(op(kMseal, {g.start, g.end - g.start, 0}));
+        if (g.traits & trait::sealed) ops.push_back(op(kMseal, {g.start, g.end - g.start, 0}, if_forced));
     plan_ops(h, std::move(ops));
 }
 

@@ -1,10 +1,12 @@
 #include "supervisor/protection/file_changes.h"
 
+#include <fcntl.h>
 #include <linux/kcmp.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
 
+#include "loader/os/task_status.h"
 #include "supervisor/host/file_lease.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/shared_files.h"
@@ -65,15 +67,23 @@ AppendedFile* FileChanges::track_size(int file, FileId id, int64_t size, Private
 }
 
 void FileChanges::rely_on(const std::vector<Sleeper>& sleepers, int file) {
-    for (const auto& sleeper : sleepers)
-        if (std::ranges::none_of(sharers_, [&](const Sharer& known) { return known.process.pid() == sleeper.pid(); }))
-            sharers_.push_back({sleeper, link_of_descriptor(file)});
+    bool can_only_write = (fcntl(file, F_GETFL) & O_ACCMODE) == O_WRONLY;
+    for (const auto& sleeper : sleepers) {
+        auto is_known = [&](const Sharer& known) {
+            return known.process.pid() == sleeper.pid() && known.can_only_write == can_only_write;
+        };
+        if (std::ranges::none_of(sharers_, is_known))
+            sharers_.push_back({sleeper, link_of_descriptor(file), can_only_write});
+    }
+}
+
+std::string FileChanges::Sharer::complaint() const {
+    return fmt::format("another process ({}) shares {} with it, and has run", process.pid().value, path);
 }
 
 Status FileChanges::check_sharers() const {
-    for (const auto& [process, path] : sharers_)
-        if (process.has_run())
-            return fail(fmt::format("another process ({}) shares {} with it, and has run", process.pid().value, path));
+    for (const auto& sharer : sharers_)
+        if (sharer.process.has_run()) return fail(sharer.complaint());
     return {};
 }
 
@@ -87,11 +97,17 @@ std::optional<FileChanges::Intrusion> FileChanges::find_intrusion(bool is_at_res
     }
     for (const auto& offset : offsets_)
         if (is_at_rest && offset->actual() != offset->expected) return Intrusion{moved_by_others(*offset)};
-    if (auto asleep = check_sharers(); !asleep) return Intrusion{asleep.error().what};
+    for (const auto& sharer : sharers_)
+        if (!sharer.can_only_write && sharer.process.has_run()) return Intrusion{sharer.complaint()};
     return std::nullopt;
 }
 
 Status FileChanges::roll_back(const Borrow& borrow) {
+    // What these have done so far is found below. From now on they have to sleep.
+    std::erase_if(sharers_,
+                  [](auto& each) { return each.can_only_write && TaskStatus(each.process.pid()).has_ended(); });
+    for (auto& sharer : sharers_)
+        if (sharer.can_only_write) sharer.process = Sleeper(sharer.process.pid());
     if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
     std::vector<Truncation> truncations;
     for (auto& [id, file] : appended_) {

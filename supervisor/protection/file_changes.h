@@ -38,8 +38,10 @@ public:
     TrackedOffset* track_offset(UniqueFd file);
     AppendedFile* track_size(int file, FileId, int64_t size, PrivateFiles&);
     AppendedFile* find(FileId);
-    // They share the open file, so a change to it can be taken back only until one of them runs.
+    // They share the open file, so a change to it can be taken back only until one of them runs. If it is open only
+    // for writing, events and offsets show what they do, except during one of the guest's own writes.
     void rely_on(const std::vector<Sleeper>&, int file);
+    [[nodiscard]] Status check_sharers() const;
 
     // What another process has done with a changed file. Writes and offsets count only while the guest is at rest.
     std::optional<Intrusion> find_intrusion(bool is_at_rest);
@@ -54,8 +56,10 @@ private:
     struct Sharer {
         Sleeper process;
         std::string path;
+        bool can_only_write = false;
+
+        [[nodiscard]] std::string complaint() const;
     };
-    [[nodiscard]] Status check_sharers() const;
 
     std::vector<Sharer> sharers_;
     std::vector<std::unique_ptr<TrackedOffset>> offsets_;

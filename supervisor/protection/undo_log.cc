@@ -238,7 +238,8 @@ bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result) {
     }
     bool is_counted = kind == CallClass::reads || (kind == CallClass::writes && position != -1);
     if (offset) offset->expected = is_counted ? offset->expected + result : offset->actual();
-    return true;
+    // A sharer's write could have merged with this call's event, and its seek with this call's offset.
+    return !(appended || (offset && !is_counted)) || changes_.check_sharers().has_value();
 }
 
 bool UndoLog::admit_delegated_open(const Context& context, int number) {

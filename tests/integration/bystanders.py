@@ -7,6 +7,7 @@ import signal
 
 from checkpoints import STEPS, Steps
 from context import read_line, wait_until
+from file_systems import overlay
 from harness.cluster import await_value
 from harness.mortal_nodes import mortal_cluster
 from recovering import finish, in_work
@@ -22,6 +23,11 @@ if child := os.fork():
     {}
     print('done')
     os._exit(os.waitstatus_to_exitcode(os.wait()[1]))"""
+MAPS_AND_CLOSES = """
+import ctypes, mmap, os
+fd = os.open('place/result', os.O_RDWR)
+ctypes.CDLL(None).mmap(None, 4096, mmap.PROT_WRITE, mmap.MAP_SHARED, fd, ctypes.c_long())
+os.close(fd); print(flush=True); input()"""
 
 
 def own_file(ctx, name, content=b""):
@@ -113,6 +119,36 @@ def case_a_rollback_keeps_what_a_parent_has_written(ctx):
 
 def case_a_rollback_keeps_what_a_parent_has_stored_in_a_mapping(ctx):
     parent_fills_the_gap(ctx, "mmap.mmap(fd, 4)[:2] = b'AA'")
+
+
+def case_an_append_to_a_file_that_is_mapped_on_overlayfs_is_not_undone(ctx):
+    with overlay(ctx), mortal_cluster(ctx, lab7=ONLY_FIRST) as site:
+        result = own_file(ctx, "place/result", b"AA")
+        mapper = ctx.start(["python3", "-Sc", MAPS_AND_CLOSES])
+        next_line(ctx, mapper)
+        guest = Steps(ctx, site, "os.write(os.open('place/result', os.O_WRONLY | os.O_APPEND), b'BB')", "")
+        guest.next()
+        await_size(ctx, result, 4)
+        guest.is_now("exposed")
+        for process in guest.job, mapper:
+            process.kill()
+            process.communicate(timeout=ctx.stage.timeout_s)
+
+
+def case_a_parent_that_only_wakes_leaves_a_shared_log_protected(ctx):
+    with mortal_cluster(ctx, lab7=ONLY_FIRST) as site:
+        log = own_file(ctx, "log")
+        family, child = start_family(ctx, site, "fd = os.dup2(os.open('log', os.O_WRONLY), 9)", "pass",
+                                     "os.write(fd, b'line')", "print('end')")
+        family.next()
+        await_size(ctx, log, 4)
+        site.await_row(child, "its protection", protection="protected")
+        let_parent_act(ctx, family)
+        await_sleep(ctx, family.pid)
+        site.nodes["lab7"].kill()
+        family.next()
+        out = family.job.communicate(timeout=ctx.stage.timeout_s)[0]
+        ctx.expect((family.job.returncode, out, log.read_bytes()) == (0, b"end\n", b"line"), (out, log.read_bytes()))
 
 
 def case_a_rollback_keeps_an_offset_that_a_parent_has_set(ctx):

@@ -1,5 +1,7 @@
 """The cache relies only on what a file system guarantees (docs/file-systems.md), and follows the job's own changes."""
 import contextlib
+import ctypes
+import mmap
 import os
 import pathlib
 import shutil
@@ -134,15 +136,37 @@ def case_a_job_sees_its_own_writes_to_a_containers_installed_files(ctx):
 
 
 def case_a_containers_files_are_cached_until_they_are_copied_up(ctx):
-    shell(ctx, f"mkdir lower; echo old >lower/file; chown -R {ctx.user.uid} lower")
-    let_age(pathlib.Path(ctx.stage.work, "lower"), 0.05)
-    with overlay(ctx) as place:
+    shell(ctx, "mkdir lower; echo old >lower/file")
+    let_age(pathlib.Path(ctx.stage.work, "lower/file"), 0.05)
+    with overlay(ctx, place="/usr/src") as place:
         guest = Guest(ctx)
-        guest.does("def size(): return [os.stat('place/file').st_size for _ in range(200)][-1]")
+        guest.does("def size(): return [os.stat('/usr/src/file').st_size for _ in range(200)][-1]")
         guest.gives("size()", 4)
         (place / "file").write_text("longer")
         guest.gives("size()", 6)
         guest.has_served("newfstatat", 150)
+
+
+def map_and_close(path):
+    """Python's own mappings keep a descriptor. Returns the first page, which stays mapped."""
+    libc = ctypes.CDLL(None)
+    libc.mmap.restype = ctypes.c_void_p
+    with open(path, "r+b") as file:
+        address = libc.mmap(None, ctypes.c_size_t(4096), mmap.PROT_READ | mmap.PROT_WRITE, mmap.MAP_SHARED,
+                            file.fileno(), ctypes.c_long(0))
+    return (ctypes.c_char * 4096).from_address(address)
+
+
+def case_stores_to_a_file_on_overlayfs_are_seen(ctx):
+    let_age(users_file(ctx, "file", b"0"), 0.05)
+    shell(ctx, "mkdir upper; mv file upper")
+    with overlay(ctx) as place:
+        page, guest = map_and_close(place / "file"), Guest(ctx)
+        for digit in b"123":
+            page[0] = digit
+            let_age(place / "file", 0.05)
+            guest.gives("{open('place/file', 'rb').read()[0] for _ in range(30)}", {digit})
+        guest.has_served("openat", 0)
 
 
 def case_each_change_of_a_time_stamp_reaches_the_cache(ctx):
