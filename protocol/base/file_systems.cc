@@ -31,6 +31,7 @@ constexpr FileSystem kOverlay{.place = Place::local,
                               .stamps = Stamps::stores,
                               .leases = Leases::descriptors,
                               .notifies = true,
+                              .copies_up = true,
                               .has_one_page_cache = true};
 constexpr FileSystem kImage{.place = Place::local,
                             .stamps = Stamps::immutable,

@@ -30,6 +30,8 @@ struct FileSystem {
     bool notifies = false;
     // An offset of one open file of a directory means the same entry in another, also after the directory has changed.
     bool has_stable_offsets = false;
+    // A change below a directory may copy it to another layer, which changes its attributes without an event.
+    bool copies_up = false;
     // Reads, writes and shared mappings of a writable file use the same pages.
     bool has_one_page_cache = false;
 

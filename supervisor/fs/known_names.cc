@@ -217,7 +217,7 @@ size_t KnownNames::tell_files(const std::string& directory, std::span<const std:
 // The node may list it only where home's own open file can go on from the offsets of ours.
 bool KnownNames::tell_directory(const std::string& path, const Wish& wish) {
     auto d = path == "/" || walk(path, "", false, false).path != path ? nullptr : watched(path, true);
-    if (!d) return false;
+    if (!d || d->mount.system.copies_up) return false;
     bool pins = wish.pins && !d->pin && d->mount.may_pin && d->mount.system.has_stable_offsets && !pins_.is_full() && pins_.active() < pins_.capacity() / 8 * 7;
     if (d->has_facts && !pins && !wish.permissions) return true;
     auto [in, name] = split_path(path);

@@ -212,7 +212,7 @@ void CallGuard::on_reply(Thread& t, const ActiveCall& active, const ReplyHead& h
     auto* guest = protections_.find(t.process->pid);
     if (!guest || !guest->epoch) return;
     // A second run would write to the other guest's memory again.
-    if (call.nr == SYS_process_vm_writev && !head.restart && head.result > 0) return expose_by(*t.process, call.nr);
+    if (call.nr == SYS_process_vm_writev && !head.restart && head.result >= 0) return expose_by(*t.process, call.nr);
     // That error is reported only once, so a second run would not get it.
     if (reports_late_error) return expose_by(*t.process, call.nr);
     if (guest->epoch->checkpoint.calls.is_running(t.tid)) on_done(t, call, head);

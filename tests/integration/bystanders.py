@@ -275,6 +275,17 @@ def case_a_guest_is_exposed_by_a_write_through_proc(ctx):
     child_is_exposed_by(ctx, "os.pwrite(os.open(f'/proc/{child}/mem', os.O_RDWR), b'*', ctypes.addressof(box))")
 
 
+def case_a_guest_is_exposed_by_its_write_to_anothers_memory(ctx):
+    with mortal_cluster(ctx, lab7=ONLY_FIRST) as site:
+        family, child = start_family(ctx, site, BOX, "copy(libc.process_vm_writev, ctypes.c_long(42))", "")
+        site.send(family.pid, "lab7")
+        let_parent_act(ctx, family)
+        exposed_by = site.rows()[family.pid]["exposed_by"] or ""
+        ctx.expect("process_vm_writev" in exposed_by, f"the writer is exposed by {exposed_by!r}")
+        family.next()
+        family.job.communicate(timeout=ctx.stage.timeout_s)
+
+
 def case_the_next_checkpoint_has_what_another_guest_has_written(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
         family, child = start_family(ctx, site, BOX, "copy(libc.process_vm_writev, ctypes.c_long(42))",
