@@ -11,7 +11,7 @@ supervisor_sources = [
   'base/bus_guard.cc', 'base/caller_stderr.cc', 'base/home_clocks.cc',
   'base/node_trust.cc', 'base/output.cc', 'base/remote_cpu_time.cc', 'base/remote_usage.cc',
   'base/silent_read.cc', 'base/stats.cc', 'base/stats_file.cc',
-  'host/cache_directory.cc', 'host/file_lease.cc', 'host/program_traits.cc', 'host/self_spawn.cc',
+  'host/cache_directory.cc', 'host/file_lease.cc', 'host/file_threads.cc', 'host/program_traits.cc', 'host/self_spawn.cc',
   'calls/deputy_area.cc', 'calls/deputy_call.cc', 'calls/descriptors.cc', 'calls/direct.cc', 'calls/divisible_calls.cc',
   'calls/interrupted_calls.cc', 'calls/long_writes.cc', 'calls/slots.cc', 'calls/socket_waits.cc', 'calls/time_outs.cc', 'calls/wait_frame.cc',
   'process/cpu_clocks.cc', 'process/deputy_injector.cc', 'process/dispositions.cc', 'process/kept_files.cc',

@@ -82,8 +82,9 @@ FileSystem find_file_system(const auto& value, auto column) {
 // A container's root may be an image or an overlay, whose device number the next one gets again.
 bool is_system_disk(dev_t device) {
     static const dev_t root = [] {
-        struct stat facts{};
-        return stat("/", &facts) == 0 ? facts.st_dev : 0;
+        struct statx facts{};
+        statx(AT_FDCWD, "/", AT_STATX_DONT_SYNC, 0, &facts);
+        return makedev(facts.stx_dev_major, facts.stx_dev_minor);
     }();
     return device == root && major(device) != UNNAMED_MAJOR && major(device) != LOOP_MAJOR;
 }
@@ -97,6 +98,17 @@ FileSystem file_system_named(std::string_view name) { return find_file_system(na
 FileSystem file_system_of(int fd) {
     struct statfs system{};
     return fstatfs(fd, &system) == 0 ? file_system_of_type(system.f_type) : FileSystem();
+}
+
+bool has_file_server(std::string_view name, bool has_block_device) {
+    constexpr auto kKernelsOwn = std::to_array<std::string_view>(
+        {"proc",      "sysfs",  "devtmpfs", "devpts",      "cgroup",  "cgroup2",    "mqueue",
+         "hugetlbfs", "nsfs",   "bpf",      "tracefs",     "debugfs", "securityfs", "selinuxfs",
+         "configfs",  "pstore", "efivarfs", "binfmt_misc", "fusectl", "rootfs"});
+    constexpr auto kSharedDisks = std::to_array<std::string_view>({"gfs2", "ocfs2"});
+    if (auto place = file_system_named(name).place; place != Place::unknown) return place == Place::network;
+    if (name == "fuse.omxsup" || std::ranges::count(kKernelsOwn, name)) return false;
+    return !has_block_device || name.starts_with("fuse") || std::ranges::count(kSharedDisks, name);
 }
 
 std::chrono::nanoseconds age_of_change(const struct stat& file) {

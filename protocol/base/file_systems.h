@@ -43,7 +43,10 @@ struct FileSystem {
 FileSystem file_system_of_type(long type);
 // By the type's name in /proc/PID/mountinfo.
 FileSystem file_system_named(std::string_view name);
+// This asks the file's server, if it has one.
 FileSystem file_system_of(int fd);
+// Whether a call on a file of this type may wait for a process or for another machine.
+bool has_file_server(std::string_view name, bool has_block_device);
 
 std::chrono::nanoseconds age_of_change(const struct stat&);
 // False while a further change could get the same ctime, because stamps have the grain of a clock tick or of seconds.

@@ -1,4 +1,5 @@
 #include "supervisor/job/job.h"
+#include "supervisor/host/file_threads.h"
 
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -55,6 +56,9 @@ Status Job::run() {
     CallerStderr caller_stderr(loop_, setup_.messages.get(), setup_.command);
     OMX_TRY(loop_.watch_children([this] { stops_.on_children(); }));
     loop_.watch_readable(own_signals_.get(), [this] { on_own_signals(); });
+    auto& file_threads = FileThreads::of_this_process();
+    if (file_threads.events() < 0) return fail("no descriptor for the threads that read served files");
+    loop_.watch_readable(file_threads.events(), [&file_threads] { file_threads.finish_work(); });
     if (session_.is_up()) {
         loop_.watch_readable(link_.fd(), [this] { hear_link(); });
         session_.watch_clocks();

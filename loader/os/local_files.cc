@@ -1,0 +1,129 @@
+#include "loader/os/local_files.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <linux/limits.h>
+#include <linux/openat2.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <array>
+
+#include "protocol/base/detached_thread.h"
+
+namespace omx {
+namespace {
+
+constexpr int kPathOnly = O_PATH | O_CLOEXEC;
+
+UniqueFd refusal(int error) {
+    errno = error;
+    return {};
+}
+
+bool waits_when_closed(int directory, const char* path, MountView& mounts) {
+    struct statx facts{};
+    if (!cached_statx(directory, path, facts)) {
+        // FUSE refuses the attributes but not the path. /proc refuses both.
+        if (errno != EACCES && errno != ESTALE && errno != EIO && errno != ENOTCONN) return false;
+        return !*path || UniqueFd(openat(directory, path, O_PATH | O_CLOEXEC)).valid();
+    }
+    return (S_ISREG(facts.stx_mode) || S_ISDIR(facts.stx_mode)) && mounts.of_file(facts).is_served;
+}
+
+std::string_view take_name(std::string_view& path) {
+    path.remove_prefix(std::min(path.find_first_not_of('/'), path.size()));
+    auto name = path.substr(0, path.find('/'));
+    path.remove_prefix(name.size());
+    return name;
+}
+
+// It fails wherever the kernel would have to ask a file system.
+UniqueFd find_in_cache(int directory, std::string_view path) {
+    open_how how{.flags = kPathOnly, .resolve = RESOLVE_CACHED};
+    std::string relative(path.substr(std::min(path.find_first_not_of('/'), path.size())));
+    return UniqueFd(static_cast<int>(syscall(SYS_openat2, directory, relative.c_str(), &how, sizeof how)));
+}
+
+bool is_on_procfs(const struct statx& facts) {
+    static const auto proc = [] {
+        struct statx root{};
+        cached_statx(AT_FDCWD, "/proc", root);
+        return std::pair(root.stx_dev_major, root.stx_dev_minor);
+    }();
+    return std::pair(facts.stx_dev_major, facts.stx_dev_minor) == proc;
+}
+
+}  // namespace
+
+UniqueFd get_descriptor(int pidfd, HomeTid thread, int number) {
+    MountView mounts(thread);
+    if (waits_when_closed(AT_FDCWD, fmt::format("/proc/{}/fd/{}", thread.value, number).c_str(), mounts))
+        return refusal(kServed);
+    UniqueFd copy(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd, number, 0)));
+    if (!copy || !waits_when_closed(copy.get(), "", mounts)) return copy;
+    // Another thread has given the number to such a file meanwhile.
+    start_detached_thread([fd = copy.release()] { close(fd); });
+    return refusal(kServed);
+}
+
+UniqueFd get_descriptor(HomeTid thread, int number) {
+    constexpr unsigned kOfThread = O_EXCL;  // PIDFD_THREAD, Linux 6.9
+    UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, thread.value, kOfThread)));
+    if (!pidfd) pidfd.reset(static_cast<int>(syscall(SYS_pidfd_open, thread.value, 0)));
+    return pidfd ? get_descriptor(pidfd.get(), thread, number) : UniqueFd();
+}
+
+// One name at a time, because a lookup asks the server of the directory in which it is made.
+UniqueFd find_local_file(const std::string& path, MountView& mounts) {
+    constexpr int kMostLinks = 40;
+    // Our own root may be served, and yet /proc is in reach.
+    const std::string start = path.starts_with("/proc/") ? "/proc" : "/";
+    UniqueFd at(open(start.c_str(), kPathOnly));
+    std::string text = path.substr(std::min(start.size(), path.size()));
+    std::string_view rest = text;
+    struct statx facts{};
+    bool has_tried_cache = false;
+    for (int links = 0; at;) {
+        if (!cached_statx(at.get(), "", facts)) return refusal(kServed);
+        bool jumps = is_on_procfs(facts);
+        if (!jumps && !std::exchange(has_tried_cache, true)) {
+            if (auto found = find_in_cache(at.get(), rest)) at = std::move(found), rest = {};
+            continue;
+        }
+        if (!jumps && mounts.of_file(facts).is_served) return refusal(kServed);
+        std::string name(take_name(rest));
+        if (name.empty()) return at;
+        UniqueFd next(openat(at.get(), name.c_str(), kPathOnly | (jumps ? 0 : O_NOFOLLOW)));
+        if (!next || jumps || !cached_statx(next.get(), "", facts) || !S_ISLNK(facts.stx_mode)) {
+            at = std::move(next);
+            continue;
+        }
+        std::array<char, PATH_MAX> target{};
+        auto bytes = readlinkat(next.get(), "", target.data(), target.size());
+        if (bytes <= 0 || ++links > kMostLinks) return refusal(ELOOP);
+        rest = text = std::string(target.data(), static_cast<size_t>(bytes)).append(rest);
+        if (target[0] == '/') at.reset(open("/", kPathOnly));
+    }
+    return at;
+}
+
+UniqueFd open_local_file(const std::string& path, int flags, MountView& mounts) {
+    auto found = find_local_file(path, mounts);
+    struct stat facts{};
+    if (!found) return found;
+    if (!cached_stat(found.get(), facts) || !S_ISREG(facts.st_mode)) return refusal(EINVAL);
+    return UniqueFd(open(fmt::format("/proc/self/fd/{}", found.get()).c_str(), flags | O_NONBLOCK | O_CLOEXEC));
+}
+
+bool stat_local_file(const std::string& path, struct stat& facts, MountView& mounts) {
+    auto found = find_local_file(path, mounts);
+    return found && fstat(found.get(), &facts) == 0;
+}
+
+bool is_local_path(const std::string& path) {
+    MountView mounts;
+    return find_local_file(path, mounts) || errno != kServed;
+}
+
+}  // namespace omx

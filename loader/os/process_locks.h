@@ -1,0 +1,20 @@
+// Questions about another process that need one of its locks: most files of /proc/PID, and kcmp. A process holds those
+// locks in execve and munmap while it waits for a file server. So once a server has been seen, a thread of its own
+// asks, and the caller gives up when that thread is stuck (docs/file-servers.md).
+#pragma once
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "protocol/base/types.h"
+
+namespace omx {
+
+// `ask` may outlive this call, so it must own what it uses. Nothing: the process holds its lock.
+std::optional<std::string> ask_unless_locked(HomeTid about, std::function<std::string()> ask);
+// The text of /proc/TID/NAME. It is empty if the thread is gone or holds its lock.
+std::string read_unless_locked(HomeTid, const std::string& name);
+// How many questions have been given up. A search that must be complete compares this before and after.
+uint64_t unanswered_questions();
+
+}  // namespace omx
