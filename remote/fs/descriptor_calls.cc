@@ -279,8 +279,10 @@ OpenFile* DescriptorCalls::on_reply(Thread& t, const GuestCall& call, const Repl
     if (head.restart) return nullptr;
     if (head.result >= 0 && call.notification) release_installed(t, call);
     // Duplicates in another process change at home in an order that the replies do not show.
-    if (!flight || p.homing || p.descriptors.use_count() > 1) return nullptr;
-    return follow(t, call, static_cast<int>(head.result), flight.mapped());
+    bool is_followed = flight && !p.homing && p.descriptors.use_count() == 1;
+    auto* made = is_followed ? follow(t, call, static_cast<int>(head.result), flight.mapped()) : nullptr;
+    if (!head.may_tell) p.descriptors->doubt_from(0);  // Another process may have lowered its limit.
+    return made;
 }
 
 void DescriptorCalls::on_fork(Process& parent, Process& child, uint64_t clone_flags) {

@@ -1,5 +1,5 @@
-// Keeps guests' descriptor tables in step with home's, and answers the calls that only change a table. Those cannot
-// fail, so home hears of them ahead of the guest's next forwarded call.
+// Keeps guests' descriptor tables in step with home's, and answers the calls that only change a table. Their results
+// are known, so home hears of them only ahead of the guest's next forwarded call.
 #pragma once
 #include <unordered_map>
 

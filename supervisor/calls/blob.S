@@ -5,34 +5,16 @@
 #include "supervisor/calls/slot.h"
 #include <asm/unistd.h>
 
-        .section .rodata
-        .balign 16
-        .global omx_blob_begin, omx_blob_end, omx_blob_process_start, omx_blob_make_memfd, omx_blob_made_memfd
-        .global omx_blob_mapped, omx_blob_wait, omx_blob_run, omx_blob_committed, omx_blob_call, omx_blob_called
-        .global omx_blob_skip, omx_blob_reported
-omx_blob_begin:
-
-// A fresh process: make the memfd, let the supervisor take its copy (int3), map slot 0 and the big area. The child of one
-// that has closed itself (PR_SET_DUMPABLE, 0) opens itself for that moment: nobody could take the copy.
-omx_blob_process_start:
-        mov     $__NR_prctl, %eax
-        mov     $3, %edi                        // PR_GET_DUMPABLE
-        syscall
-        mov     %eax, %ebp
-        test    %eax, %eax
-        jnz     omx_blob_make_memfd
-        mov     $__NR_prctl, %eax
-        mov     $4, %edi                        // PR_SET_DUMPABLE
-        mov     $1, %esi
-        syscall
-omx_blob_make_memfd:
+.macro make_memfd
         mov     $__NR_memfd_create, %eax
         lea     memfd_name(%rip), %rdi
         mov     $1, %esi                        // MFD_CLOEXEC
         syscall
         movslq  %eax, %rbx
-        int3                                    // supervisor: rbx is the descriptor or -errno
-omx_blob_made_memfd:
+.endm
+
+// From the descriptor rbx. The results are r12 and r13.
+.macro map_slots
         mov     $__NR_munmap, %eax              // after fork: the parent's slots must not stay mapped (S4)
         movabs  $OMX_SLOTS_BASE, %rdi
         movabs  $OMX_SLOTS_SPAN, %rsi
@@ -56,9 +38,59 @@ omx_blob_made_memfd:
         movabs  $OMX_BIG_OFFSET, %r9
         syscall
         mov     %rax, %r13
+.endm
+
+.macro wait_while value, word
+1:      cmpl    \value, \word
+        jne     2f
+        mov     $__NR_futex, %eax
+        lea     \word, %rdi
+        xor     %esi, %esi                      // FUTEX_WAIT
+        mov     \value, %edx
+        xor     %r10d, %r10d
+        syscall
+        jmp     1b
+2:
+.endm
+
+.macro store_and_wake value, word
+        movl    \value, \word
+        mov     $__NR_futex, %eax
+        lea     \word, %rdi
+        mov     $1, %esi                        // FUTEX_WAKE
+        mov     $1, %edx
+        syscall
+.endm
+
+        .section .rodata
+        .balign 16
+        .global omx_blob_begin, omx_blob_end, omx_blob_process_start, omx_blob_make_memfd, omx_blob_made_memfd
+        .global omx_blob_mapped, omx_blob_wait, omx_blob_run, omx_blob_committed, omx_blob_call, omx_blob_called
+        .global omx_blob_skip, omx_blob_reported, omx_blob_make_memfd_aside, omx_blob_made_memfd_aside
+omx_blob_begin:
+
+// A fresh process: make the memfd, let the supervisor take its copy (int3), map slot 0 and the big area. The child of one
+// that has closed itself (PR_SET_DUMPABLE, 0) opens itself for that moment: nobody could take the copy.
+omx_blob_process_start:
+        mov     $__NR_prctl, %eax
+        mov     $3, %edi                        // PR_GET_DUMPABLE
+        syscall
+        mov     %eax, %ebp
+        test    %eax, %eax
+        jnz     omx_blob_make_memfd
+        mov     $__NR_prctl, %eax
+        mov     $4, %edi                        // PR_SET_DUMPABLE
+        mov     $1, %esi
+        syscall
+omx_blob_make_memfd:
+        make_memfd
+        int3                                    // supervisor: rbx is the descriptor or -errno
+omx_blob_made_memfd:
+        map_slots
         mov     $__NR_close, %eax
         mov     %ebx, %edi
         syscall
+close_again:
         test    %ebp, %ebp
         jnz     say_mapped
         mov     $__NR_prctl, %eax
@@ -200,6 +232,82 @@ report:
 omx_blob_reported:
         jmp     wait
 
+// Where no descriptor number is free, a thread with a table of its own makes the memfd, maps it and exits. It is not traced, so it
+// blocks all signals. The two threads share a page at r15.
+#define HELPER_TID 0
+#define HELPER_STEP 4                           /* 1: it has the memfd; 2: so has the supervisor */
+#define OLD_MASK 8
+#define HELPER_RESULTS 16
+omx_blob_make_memfd_aside:
+        mov     $__NR_mmap, %eax
+        xor     %edi, %edi
+        mov     $OMX_PAGE, %esi
+        mov     $3, %edx                        // PROT_READ|PROT_WRITE
+        mov     $0x22, %r10d                    // MAP_PRIVATE|MAP_ANONYMOUS
+        mov     $-1, %r8
+        xor     %r9d, %r9d
+        syscall
+        mov     %rax, %r15
+        mov     %rax, %rbx
+        test    %rax, %rax
+        js      say_made_aside
+        mov     $__NR_rt_sigprocmask, %eax
+        mov     $2, %edi                        // SIG_SETMASK
+        lea     all_signals(%rip), %rsi
+        lea     OLD_MASK(%r15), %rdx
+        mov     $8, %r10d
+        syscall
+        mov     $__NR_clone, %eax
+        mov     $0xb50b00, %edi                 // VM|FS|SIGHAND|THREAD|SYSVSEM|PARENT_SETTID|CHILD_CLEARTID|UNTRACED
+        xor     %esi, %esi
+        lea     HELPER_TID(%r15), %rdx
+        mov     %rdx, %r10
+        syscall
+        test    %rax, %rax
+        jz      helper
+        mov     %rax, %r14
+        mov     %rax, %rbx
+        mov     $__NR_rt_sigprocmask, %eax
+        mov     $2, %edi
+        lea     OLD_MASK(%r15), %rsi
+        xor     %edx, %edx
+        mov     $8, %r10d
+        syscall
+        test    %rbx, %rbx
+        js      say_made_aside
+        wait_while $0, HELPER_STEP(%r15)
+        mov     HELPER_RESULTS(%r15), %rbx
+say_made_aside:
+        int3
+omx_blob_made_memfd_aside:
+        store_and_wake $2, HELPER_STEP(%r15)
+        wait_while %r14d, HELPER_TID(%r15)
+        mov     HELPER_RESULTS + 8(%r15), %r12
+        mov     HELPER_RESULTS + 16(%r15), %r13
+        mov     $__NR_munmap, %eax
+        mov     %r15, %rdi
+        mov     $OMX_PAGE, %esi
+        syscall
+        jmp     close_again
+helper:
+        mov     $__NR_close_range, %eax
+        xor     %edi, %edi
+        mov     $-1, %esi
+        xor     %edx, %edx
+        syscall
+        make_memfd
+        map_slots
+        mov     %rbx, HELPER_RESULTS(%r15)
+        mov     %r12, HELPER_RESULTS + 8(%r15)
+        mov     %r13, HELPER_RESULTS + 16(%r15)
+        store_and_wake $1, HELPER_STEP(%r15)
+        wait_while $1, HELPER_STEP(%r15)
+        mov     $__NR_exit, %eax
+        xor     %edi, %edi
+        syscall
+
+all_signals:
+        .quad   -1
 memfd_name:
         .asciz  "omxsup"
 omx_blob_end:

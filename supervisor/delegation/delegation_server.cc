@@ -290,6 +290,7 @@ bool DelegationServer::change_file(const auto& message, uint64_t window_bytes) {
             error = entry->file->apply(message);
             return error ? -error : static_cast<int64_t>(window_bytes);
         });
+    if (window_bytes && has_size_limit(entry->pid)) recall(message.id);  // Another process has set one.
     if (!error) return true;
     entry->has_failed = true;
     if (entry->file->terms().writes)

@@ -25,7 +25,8 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
     // The order of their handlers: a migration lets go of what it holds before the services forget that.
     enlist(registry_, incoming_, outgoing_, deferred_, detacher_, lifecycle_, procfs_, mappings_, late_writes_,
            metadata_, file_server_, kept_, shared_, old_copies_, session_, injector_, scheduling_, programs_,
-           usage_, dispatcher_, stays_, recovery_, checkpointer_, planner_, first_checkpoints_, protections_);
+           usage_, dispatcher_, stays_, recovery_, checkpointer_, planner_, first_checkpoints_, protections_,
+           one_way_failures_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us

@@ -56,6 +56,7 @@
 #include "supervisor/session/scheduling_sync.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/summary/stay_log.h"
+#include "supervisor/syscalls/one_way_failures.h"
 #include "supervisor/syscalls/syscall_server.h"
 #include "supervisor/wide/wide_programs.h"
 
@@ -173,9 +174,10 @@ private:
         {.checkpoint_first = std::bind_front(&CheckpointPlanner::checkpoint_first, &planner_),
          .on_schedule_change = std::bind_front(&CheckpointPlanner::on_schedule_change, &planner_),
          .borrow_for_late_writes = std::bind_front(&DelegationServer::borrow_for_late_writes, &delegations_)}};
+    OneWayFailures one_way_failures_{report_};
     SyscallServer syscalls_{setup_, link_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
         scheduling_, metadata_, procfs_, mappings_, signals_, lifecycle_, termination_, stops_, deferred_, outgoing_,
-        restorer_, delegations_, late_writes_, guard_,
+        restorer_, delegations_, late_writes_, guard_, one_way_failures_,
         {.hear_children = std::bind_front(&Job::hear_children, this), .hear_group = [this] { group_.hear(); }}};
     SignalRouter signals_{loop_, link_, table_, injector_, report_, session_, old_copies_, mappings_, protections_,
         syscalls_, lifecycle_, stops_, detacher_, incoming_};

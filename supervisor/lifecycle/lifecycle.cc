@@ -17,6 +17,7 @@
 #include "protocol/syscalls/judges.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/spare_descriptors.h"
+#include "supervisor/calls/full_table.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/termination.h"
 #include "supervisor/migration/incoming_migration.h"
@@ -345,7 +346,7 @@ bool Lifecycle::on_blob_trap(Thread& t) {
         if (std::exchange(t.going_home, false) && !met_signals(t)) return restorer_.leave_blob(t), true;
         tracee::resume(t.tid);
         syscalls_.collect(t);
-    } else if (regs.rip == blob_address(omx_blob_made_memfd)) {
+    } else if (regs.rip == blob_address(omx_blob_made_memfd) || regs.rip == blob_address(omx_blob_made_memfd_aside)) {
         take_memfd(t, regs);
     } else if (regs.rip == blob_address(omx_blob_mapped)) {
         auto failed = [](uint64_t r) { return r > static_cast<uint64_t>(-4096); };
@@ -380,13 +381,15 @@ void Lifecycle::take_memfd(Thread& t, const user_regs_struct& regs) {
         syscall(SYS_tgkill, p.pid.value, t.tid.value, SIGKILL);
     };
     auto fd = static_cast<int64_t>(regs.rbx);
-    if (fd == -EMFILE && make_room_for_memfd(t, regs)) return tracee::resume(t.tid), void();
+    bool is_aside = regs.rip == blob_address(omx_blob_made_memfd_aside);
+    if (fd == -EMFILE && !is_aside && make_room_for_memfd(t, regs)) return tracee::resume(t.tid), void();
     if (fd < 0) return give_up(fmt::format("a deputy can't make its slots: {}", strerror(static_cast<int>(-fd))));
     p.pidfd = UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, p.pid.value, 0)));
     if (!p.pidfd && errno == EMFILE) return give_up("its supervisor has no descriptor left (ulimit -Hn)");
-    UniqueFd memfd(static_cast<int>(syscall(SYS_pidfd_getfd, p.pidfd.get(), fd, 0)));
+    UniqueFd memfd(is_aside ? open(fmt::format("/proc/{}/task/{}/fd/{}", p.pid.value, regs.r14, fd).c_str(), O_RDWR | O_CLOEXEC)
+                            : static_cast<int>(syscall(SYS_pidfd_getfd, p.pidfd.get(), fd, 0)));
     // Killed meanwhile, its table is gone: its end is seen to elsewhere.
-    if (!memfd && (errno == EBADF || errno == ESRCH)) return tracee::resume(t.tid), void();
+    if (!memfd && (errno == EBADF || errno == ESRCH || errno == ENOENT)) return tracee::resume(t.tid), void();
     if (!memfd) return give_up(fmt::format("pidfd_getfd: {}", strerror(errno)));
     auto slots = SlotMemory::make(std::move(memfd));
     if (!slots) return give_up(slots.error().what);
@@ -395,15 +398,19 @@ void Lifecycle::take_memfd(Thread& t, const user_regs_struct& regs) {
     tracee::resume(t.tid);
 }
 
-// The guest's descriptor table is full: the memfd needs one number more, for a moment.
+// The guest's descriptor table is full: the memfd needs one number more, for a moment. A process that is about to leave home
+// stays there if its hard limit is reached, because it would have no room for its files on its way back.
 static bool make_room_for_memfd(DeputyThread& t, user_regs_struct regs) {
     auto& p = *t.process;
-    rlimit limit{};
-    if (p.descriptor_limit || prlimit(p.pid.value, RLIMIT_NOFILE, nullptr, &limit) < 0) return false;
-    rlimit more{limit.rlim_cur + 1, std::max(limit.rlim_max, limit.rlim_cur + 1)};
-    if (prlimit(p.pid.value, RLIMIT_NOFILE, &more, nullptr) < 0) return false;
-    p.descriptor_limit = limit;
-    regs.rip = blob_address(omx_blob_make_memfd);
+    auto limit = limit_of(p.pid, RLIMIT_NOFILE);
+    rlimit most{limit.rlim_max, limit.rlim_max};
+    bool is_raised = !p.descriptor_limit && limit.rlim_cur < limit.rlim_max && prlimit(p.pid.value, RLIMIT_NOFILE, &most, nullptr) == 0;
+    if (is_raised) p.descriptor_limit = limit;
+    if (!is_raised && p.departure) {
+        if (auto before = std::exchange(p.descriptor_limit, std::nullopt)) prlimit(p.pid.value, RLIMIT_NOFILE, &*before, nullptr);
+        return false;
+    }
+    regs.rip = blob_address(is_raised ? omx_blob_make_memfd : omx_blob_make_memfd_aside);
     return tracee::set_registers(t.tid, regs);
 }
 

@@ -13,6 +13,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/calls/full_table.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/metadata_server.h"
 #include "supervisor/lifecycle/detacher.h"
@@ -207,6 +208,7 @@ Result<Image> ProgramStart::dump(Process& p, bool is_exec) {
     OMX_TRY(leaves_room(*image));
     OMX_TRY(check_limits(image->limits, setup_.node_limits));
     OMX_TRY(may_make_slots());
+    OMX_TRY(may_have_descriptor(p.pid));
     OMX_TRY(first_checkpoints_.may_leave(p, *image));
     return image;
 }

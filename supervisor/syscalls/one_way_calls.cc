@@ -7,6 +7,7 @@
 
 #include "protocol/base/masks.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/calls/descriptors.h"
 #include "supervisor/fs/metadata_server.h"
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/lifecycle.h"
@@ -15,12 +16,12 @@
 #include "supervisor/process/process_table.h"
 #include "supervisor/protection/call_guard.h"
 #include "supervisor/session/node_session.h"
+#include "supervisor/syscalls/one_way_failures.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
 namespace {
-constexpr int64_t kNotMade = INT64_MIN;
 constexpr uint64_t kEndOfHashedDirectory = INT64_MAX;
 
 // Those that went along with a call of its guest's, which may last: nothing tells when they are over.
@@ -116,18 +117,22 @@ void SyscallServer::on_handed_back(const SignalFrame& f) {
 
 // Position and flags are the open file's, so a copy of the descriptor will do, if there is that file yet.
 static void follow_in_file(DeputyThread& t, const SlotOp& call) {
-    if (t.told.have_files_to_open()) t.told.waiting.push_back({call});
-    else if (auto file = borrow_descriptor(t, static_cast<int>(call.args[0]))) syscall(call.nr, file->get(), call.args[1], call.args[2]);
+    auto file = t.told.have_files_to_open() ? UniqueFd() : get_descriptor(t.process->pidfd.get(), static_cast<int>(call.args[0]));
+    // The deputy makes it if we have no descriptor left for the copy, and must not be overtaken then.
+    auto is_alike = [&](const ToldCall& earlier) { return earlier.op.nr == call.nr; };
+    if (!file || std::ranges::any_of(t.told.waiting, is_alike) || std::ranges::any_of(t.told.posted, is_alike)) t.told.waiting.push_back({call});
+    else syscall(call.nr, file.get(), call.args[1], call.args[2]);
 }
 
 // Of those that wait as many as one hand-over takes. They are to be the first operations that its deputy is posted next.
-std::vector<SlotOp> take_told(DeputyThread& t) {
+std::vector<SlotOp> take_told(DeputyThread& t, bool ends_at_first_number) {
     constexpr size_t kBehindOthers = OMX_PAGE / 2, kBytes = sizeof(ToldCall::Memory);
     constexpr size_t kAtOnce = (OMX_PAGE - kBehindOthers - sizeof(siginfo_t)) / kBytes;              // see put_faults_back
     static_assert(kAtOnce <= OMX_MAX_OPS);
     auto& [waiting, posted] = t.told;
     auto end = waiting.begin() + std::min<ptrdiff_t>(std::ssize(waiting), kAtOnce);
     if (end != waiting.end() && (end->op.flags & OMX_OP_IF_FAILED)) --end;
+    if (auto opens = std::find_if(waiting.begin(), end, may_be_refused); ends_at_first_number && opens != end) end = opens + 1;
     posted.assign(waiting.begin(), end);
     waiting.erase(waiting.begin(), end);
     std::vector<SlotOp> ops;
@@ -135,16 +140,9 @@ std::vector<SlotOp> take_told(DeputyThread& t) {
         if (call.memory) call.op.args[call.pointer] = own_data(t, call.memory->data(), kBytes, kBehindOthers + ops.size() * kBytes);
         if (call.op.nr == SYS_rt_sigprocmask) t.trap_blocked = Reader(std::as_bytes(std::span(*call.memory))).get<uint64_t>() & bit(SIGTRAP);
         ops.emplace_back(call.op).result = kNotMade;
+        if (may_be_refused(call)) ops.back().flags |= OMX_OP_STOP_ON_ERROR;
     }
     return ops;
-}
-
-// Its deputy is done with them.
-void SyscallServer::check_told(Thread& t) {
-    auto made = t.process->slots->slot(t.slot).ops;
-    for (auto& call : std::exchange(t.told.posted, {}))
-        if (auto result = made++->result; call.opens && result != *call.opens)
-            session_.link_lost({fmt::format("the node has opened a file as descriptor {}, which gives {} here", *call.opens, result)});
 }
 
 void SyscallServer::see_to_told(Thread& t) {

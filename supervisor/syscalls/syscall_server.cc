@@ -24,6 +24,7 @@
 #include "supervisor/base/output.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
+#include "supervisor/calls/full_table.h"
 #include "supervisor/delegation/delegation_server.h"
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/home_procfs.h"
@@ -44,6 +45,7 @@
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/scheduling_sync.h"
 #include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/one_way_failures.h"
 
 namespace omx {
 
@@ -72,6 +74,7 @@ bool stops_its_caller(uint32_t nr) {
 bool takes_told_along(const DeputyThread& t, uint32_t nr) {
     constexpr size_t kFew = 8;
     if (t.process->threads.size() > 1) return false;               // see see_to_told
+    if (std::ranges::any_of(t.told.waiting, may_be_refused)) return false;
     switch (nr) {
         case SYS_openat: case SYS_access: case SYS_newfstatat: case SYS_readlink: case SYS_faccessat2: case SYS_pipe: case SYS_pipe2:
         case SYS_close: case SYS_dup2: case SYS_wait4: case SYS_unlink: case SYS_getcwd: return t.told.waiting.size() <= kFew;
@@ -126,6 +129,7 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
     bool two_halves = t->process->stopped && has_two_halves(head->nr, head->args);
     if (two_halves && head->nr == SYS_clone)                   // see finishes_its_call
         return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
+    failures_.queue_placeholders(*t);
     if (!takes_told_along(*t, head->nr)) see_to_told(*t);
     switch (t->call.admission(head->nr, t->process->undo || late_writes_.holds_up(*t, body))) {
         case DeputyCall::Admission::start:
@@ -173,12 +177,16 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
     }
     if (is_denied(t.process->steering, head->nr, head->args)) return answer_without_deputy(*head, from, {.result = -EACCES});
     if (int error = late_writes_.error_before(t, *head)) return answer_without_deputy(*head, from, {.result = -error});
+    if (auto result = failures_.result_of(*t.process, *head)) return answer_without_deputy(*head, from, {.result = *result});
     auto verdict = guard_.admit(t, *head, body);
     if (verdict.kind == CallGuard::Verdict::Kind::not_yet) return postpone(*head, from, body);
-    if (verdict.kind == CallGuard::Verdict::Kind::done) return answer_without_deputy(*head, from, {.result = verdict.result});
+    if (verdict.kind == CallGuard::Verdict::Kind::done)
+        return answer_without_deputy(*head, from, {.result = verdict.result, .may_tell = may_go_on_telling(*t.process)});
     if (locks_memory(head->nr, head->args)) return mappings_.say_what_it_may_lock(t, *head, from);
     switch (head->nr) {
         case SYS_clone:
+            if (auto can = head->args[0] & CLONE_THREAD ? Status() : may_have_descriptor(t.process->pid); !can)
+                return send_caller_home(t, *head, from, can.error().what);
             return lifecycle_.start_clone(t, *head, from);
         case SYS_exit:
             return stops_.start_thread_exit(t, *head, from);
@@ -255,6 +263,8 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
         if (writes(head.nr)) return false;             // to many of these only the process itself may write
     }
     if (!allowed) return false;
+    // Another process may have given it a limit.
+    if (*kind == DescriptorKind::regular && writes(head.nr) && limit_of(p.pid, RLIMIT_FSIZE).rlim_cur != RLIM_INFINITY) return false;
     ActiveCall active{.from = from, .since = steady_clock::now()};
     own_arena_.reset();
     pages_.clear();
@@ -335,7 +345,7 @@ void SyscallServer::collect(Thread& t) {
     if (std::exchange(t.stops_when_ready, false)) interrupt(t);
     if (!t.call.active()) return;
     t.process->slots->note_growth(t.slot);
-    if (!t.told.posted.empty()) check_told(t);
+    if (auto sound = t.told.posted.empty() ? Status() : failures_.check(t); !sound) session_.link_lost(sound.error());
     if (signals_.was_woken_in_vain(t)) return;
     take_answers(t);
     if (t.call.has_guest_call()) guard_.on_done(t, t.call.active()->call, head_of(t, *t.call.active()));
@@ -403,7 +413,8 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     if (delegations_.is_wanted_by(t.tid) && !active.pages) together.emplace(link_);
     delegations_.before_reply(t, active, head);
     head.has_no_pending_signal = !head.restart && finds_no_pending_signal(t, active.call.nr);
-    head.may_tell = !head.restart && metadata_.may_tell_ahead(*t.process);
+    head.may_tell = !head.restart && may_go_on_telling(*t.process);
+    if (!head.restart) failures_.after_call(*t.process, active.call, head.result);
     if (changed_by(active.call.nr) == Changes::clocks) session_.tell_clocks();      // ahead of the answer
     auto w = begin_reply();
     View tail;
@@ -416,6 +427,11 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     count.bytes_in += scratch_.size() + tail.size() + sizeof(FrameHeader);
     count.home_us += static_cast<uint64_t>(duration_cast<microseconds>(steady_clock::now() - active.since).count());
     if (setup_.trace_file) report_.trace(t.tid, active.text, active.call.nr, head.result, where);
+}
+
+// A reply without `may_tell` makes the node forget which descriptor numbers are free.
+bool SyscallServer::may_go_on_telling(const DeputyProcess& p) {
+    return metadata_.may_tell_ahead(p) && !failures_.has_lost_numbers(p);
 }
 
 // Lets its guest change its mask without waiting (remote/base/mask_changes.h). Looking takes some microseconds, so only a few replies behind
@@ -483,7 +499,7 @@ void SyscallServer::run_waiting(Thread& t) {
         return injector_.wait_inline(t, 300) ? collect(t) : void();
     }
     if (!t.told.waiting.empty()) {
-        injector_.post_ours(t, take_told(t), false);
+        injector_.post_ours(t, take_told(t, failures_.may_lack_numbers(*t.process)), false);
         return injector_.wait_inline(t, 300) ? collect(t) : void();
     }
     if (!t.call.queued()) return deferred_.go_on_emptying(t);

@@ -25,6 +25,7 @@ class LateWrites;
 class Lifecycle;
 class MetadataServer;
 class NodeSession;
+class OneWayFailures;
 class OutgoingMigration;
 class ProcessTable;
 class SchedulingSync;
@@ -49,7 +50,8 @@ public:
                   SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs, DeputyMappings& mappings,
                   SignalRouter& signals, Lifecycle& lifecycle, Termination& termination, DeputyStops& stops,
                   DeferredWork& deferred, OutgoingMigration& outgoing, ThreadRestorer& restorer,
-                  DelegationServer& delegations, LateWrites& late_writes, CallGuard& guard, Hooks hooks)
+                  DelegationServer& delegations, LateWrites& late_writes, CallGuard& guard, OneWayFailures& failures,
+                  Hooks hooks)
         : setup_(setup),
           link_(link),
           stats_(stats),
@@ -73,6 +75,7 @@ public:
           delegations_(delegations),
           late_writes_(late_writes),
           guard_(guard),
+          failures_(failures),
           hooks_(std::move(hooks)) {}
 
     void on_call(const CallOrigin&, View body);
@@ -108,7 +111,7 @@ private:
     void on_told(Thread&, const CallHead&, View body);
     bool note_action(Thread&, const CallHead&, View body);
     bool finds_no_pending_signal(Thread&, uint32_t nr);
-    void check_told(Thread&);
+    bool may_go_on_telling(const DeputyProcess&);
 
     const JobSetup& setup_;
     Link& link_;
@@ -133,6 +136,7 @@ private:
     DelegationServer& delegations_;
     LateWrites& late_writes_;
     CallGuard& guard_;
+    OneWayFailures& failures_;
     Hooks hooks_;
 
     HomeTid told_by_;               // This thread's one-way calls wait to run with its next call.
@@ -151,6 +155,6 @@ uint16_t restart_of_not_begun(const DeputyThread&, const HomeCall&, const FindOu
 uint16_t restart_of_not_begun(DeputyThread&, const HomeCall&);
 Sink sink_of_long_write(const DeputyThread&, const CallHead&, View body);
 void queue_mask(DeputyThread&, uint64_t mask);
-std::vector<SlotOp> take_told(DeputyThread&);
+std::vector<SlotOp> take_told(DeputyThread&, bool ends_at_first_number = false);
 
 }  // namespace omx
