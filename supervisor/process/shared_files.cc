@@ -190,6 +190,7 @@ void SharedFiles::abandon_user(HomePid pid) {
     for (auto& [handle, f] : files_) {
         if (!f->users.erase(pid) || !f->users.empty()) continue;
         munmap(std::exchange(f->memory, nullptr), f->mapped_bytes());
+        if (f->watch >= 0) inotify_rm_watch(events_.get(), std::exchange(f->watch, -1));
         f->lease.reset(), f->fd.reset();
         f->inode = 0, f->over = true;
         hooks_.on_released();
@@ -387,6 +388,10 @@ int64_t SharedFiles::sync(uint64_t handle, int flags) const {
 
 void SharedFiles::join(MigrationRegistry& registry) {
     registry.add(this, {
+        // Its guest has never run, so the node has no stores. Our mapping and lease must not outlast the program's own.
+        .resume = [this](DeputyProcess& p, Resumption how) {
+            if (how == Resumption::stayed_home) abandon_user(p.pid);
+        },
         .inherit = [this](DeputyProcess& parent, DeputyProcess& child) { inherit(parent.pid, child.pid); },
         .forget = [this](DeputyProcess& p, ProgramEnd) { forget_user(p.pid); }});
 }

@@ -218,6 +218,37 @@ def case_interrupted_attach_calls_the_move_off(ctx):
     ctx.expect(result == (5, b"read 1\n", b""), f"it ended with {result}")
 
 
+SEALS_AFTER_A_BYTE = HEADERS + r"""
+int main(void) {
+    int fd = memfd_create("sealed", MFD_ALLOW_SEALING);
+    ftruncate(fd, 4096);
+    char *memory = mmap(0, 4096, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    write(1, "ready\n", 6);
+    read(0, memory, 1);
+    munmap(memory, 4096);
+    dprintf(1, "%d\n", fcntl(fd, F_ADD_SEALS, F_SEAL_WRITE));
+}"""
+
+
+def case_an_aborted_move_leaves_no_mapping_of_a_shared_file(ctx):
+    """The node never says that it has dropped its copy."""
+    node = FakeNode(os.path.join(ctx.stage.directory, "fake"))
+    process, _ = started(ctx, [built(ctx, SEALS_AFTER_A_BYTE)])
+    attached = ctx.start([ctx.stage.omxsup, "attach", str(process.pid), "--to=" + node.address])
+    node.take_link()
+    node.expect(EXPECT)
+    node.link.send(EXPECTED, struct.pack("<i", process.pid) + b"\0\0")
+    node.expect(ARRIVAL)
+    os.write(process.stdin.fileno(), b"x")
+    attached.send_signal(signal.SIGINT)
+    node.expect(KILL)
+    result = read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    ctx.expect(result == b"0\n", f"F_SEAL_WRITE gives {result!r}")
+    end_of_attach(ctx, attached)
+    node.close()
+    ctx.end(process)
+
+
 def call_of(pid, tid):
     with open(f"/proc/{pid}/task/{tid}/syscall") as file:
         return file.read().split()[0]
