@@ -25,7 +25,7 @@ island = custom_target('island.bin', input: ['island/island.c', 'island/descript
 
 vdso_script = files('vdso/vdso.ld')
 vdso = custom_target('vdso.so', input: ['vdso/vdso.c', 'vdso/note.S', 'vdso/wait.S'], output: 'vdso.so',
-  depend_files: [freestanding_headers, vdso_script, 'vdso/wait_frame.h'],
+  depend_files: [freestanding_headers, vdso_script, 'vdso/wait_frame.h', 'vdso/rest_mark.h'],
   command: freestanding + ['-fPIC', '-shared', '-fvisibility=hidden', '-fasynchronous-unwind-tables',
     '-Wl,-soname,linux-vdso.so.1', '-Wl,-Bsymbolic', '-Wl,--hash-style=both', '-Wl,--eh-frame-hdr',
     '-Wl,-z,max-page-size=4096', '-Wl,-z,noseparate-code', '-Wl,-T,' + meson.current_source_dir() / 'vdso/vdso.ld',

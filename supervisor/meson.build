@@ -14,6 +14,7 @@ supervisor_sources = [
   'host/cache_directory.cc', 'host/file_lease.cc', 'host/file_threads.cc', 'host/program_traits.cc', 'host/self_spawn.cc',
   'calls/deputy_area.cc', 'calls/deputy_call.cc', 'calls/descriptors.cc', 'calls/direct.cc', 'calls/divisible_calls.cc',
   'calls/interrupted_calls.cc', 'calls/long_writes.cc', 'calls/missing_descriptors.cc',
+  'calls/guarded_rest.cc',
   'calls/slots.cc', 'calls/socket_waits.cc', 'calls/time_outs.cc', 'calls/wait_frame.cc',
   'process/cpu_clocks.cc', 'process/deputy_injector.cc', 'process/dispositions.cc', 'process/kept_files.cc',
   'process/new_program.cc', 'process/outsiders.cc', 'process/process_table.cc', 'process/remote_window.cc', 'process/rest_frame.cc',

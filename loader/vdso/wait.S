@@ -1,11 +1,14 @@
 /* The rest of a wait whose relative time-out began elsewhere (supervisor/calls/wait_frame.h). A thread is put at one of the two
  * system calls, with a frame below its red zone. It returns to the program with the program's own registers and flags, and
  * needs no tracer for that. */
+#include "rest_mark.h"
 #include "wait_frame.h"
 
-.macro restore_and_jump distance, depth=OMX_WAIT_DEPTH
+.macro restore_and_jump distance, depth=OMX_WAIT_DEPTH, restores_rdi=1
     .cfi_remember_state
+    .if \restores_rdi
     mov OMX_WAIT_ARGS(%rsp), %rdi
+    .endif
     mov OMX_WAIT_ARGS + 8(%rsp), %rsi
     mov OMX_WAIT_ARGS + 16(%rsp), %rdx
     mov OMX_WAIT_ARGS + 24(%rsp), %r10
@@ -39,8 +42,10 @@ timed_out:
 done:
     restore_and_jump 0
 ready:
-    mov OMX_WAIT_NR(%rsp), %rax
-    restore_and_jump -2
+    jmp look_for_error
+    .org ready + 9, 0xcc /* keeps what follows in its place */
+make_call:
+    restore_and_jump -2, restores_rdi=0
     .cfi_endproc
     .size __omx_wait, . - __omx_wait
 
@@ -75,4 +80,23 @@ tail:
     jmp call_for_part
     .cfi_endproc
     .size __omx_rest, . - __omx_rest
+
+/* A part of __omx_wait: the rest of a transfer is not made after POLLERR (rest_mark.h). Threads migrate between releases with
+ * addresses of the code above, so that must not move. This part therefore comes last, and has no unwind information. */
+look_for_error:
+    mov OMX_WAIT_NR(%rsp), %rax
+    mov OMX_WAIT_ARGS(%rsp), %rdi
+    mov OMX_WAIT_ARGS + 4(%rsp), %ecx
+    lea -OMX_REST_MARK(%rcx), %ecx
+    jrcxz is_rest
+no_error:
+    jmp make_call
+is_rest:
+    movzbl OMX_WAIT_REVENTS(%rsp), %ecx
+    lea (, %rcx, 8), %ecx
+    lea (%rcx, %rcx), %ecx /* POLLERR is the sign of cl now */
+    movsbl %cl, %ecx
+    movzbl %ch, %ecx
+    jrcxz no_error
+    jmp timed_out
     .section .note.GNU-stack, "", @progbits

@@ -8,6 +8,7 @@
 #define OMX_WAIT_ARGS 8
 #define OMX_WAIT_RETURN 40
 #define OMX_WAIT_TIMED_OUT 48
+#define OMX_WAIT_REVENTS 78
 #define OMX_WAIT_DEPTH 224 /* the frame and the red zone above it */
 
 /* The frame of a half-done transfer begins like that of a wait, up to OMX_WAIT_RETURN. */

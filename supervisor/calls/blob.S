@@ -2,6 +2,7 @@
 // It uses no stack at all, so that a child of clone may go on in it at once, whatever memory it shares.
 // The kernel clobbers only rax, rcx and r11 in a system call; r12-r15, rbx and rbp are ours throughout.
 //   r15 slot    r14 current operation    r13 operations left    r12 non-zero: an operation failed    rbx its flags
+//   rbp non-zero: the operation is still in the ppoll that the upper half of its flags asks for (guarded_rest.h)
 #include "supervisor/calls/slot.h"
 #include <asm/unistd.h>
 
@@ -66,7 +67,7 @@
         .balign 16
         .global omx_blob_begin, omx_blob_end, omx_blob_process_start, omx_blob_make_memfd, omx_blob_made_memfd
         .global omx_blob_mapped, omx_blob_wait, omx_blob_run, omx_blob_committed, omx_blob_call, omx_blob_called
-        .global omx_blob_skip, omx_blob_reported, omx_blob_make_memfd_aside, omx_blob_made_memfd_aside
+        .global omx_blob_skip, omx_blob_reported, omx_blob_next, omx_blob_make_memfd_aside, omx_blob_made_memfd_aside
 omx_blob_begin:
 
 // A fresh process: make the memfd, let the supervisor take its copy (int3), map slot 0 and the big area. The child of one
@@ -125,10 +126,13 @@ omx_blob_run:
         mov     OMX_OP_COUNT(%r15), %r13d
         lea     OMX_OPS(%r15), %r14
         xor     %r12d, %r12d
+omx_blob_next:
 next:
         test    %r13d, %r13d
         jz      done
         mov     4(%r14), %ebx                   // flags
+        mov     %ebx, %ebp
+        shr     $16, %ebp
         test    %r12d, %r12d
         jz      load
         test    $OMX_OP_ALWAYS, %ebx
@@ -152,6 +156,15 @@ rest:
         mov     32(%r14), %r10
         mov     40(%r14), %r8
         mov     48(%r14), %r9
+        test    %ebp, %ebp
+        jz      loaded
+        mov     %edi, 56(%r14)                  // the result's place holds the pollfd
+        mov     %ebp, 60(%r14)
+        lea     56(%r14), %rdi
+        mov     $1, %esi
+        xor     %edx, %edx
+        xor     %r10d, %r10d
+loaded:
         test    $OMX_OP_ATOMIC, %ebx
         jnz     atomic
         test    $OMX_OP_GUEST_CALL, %ebx
@@ -160,9 +173,13 @@ rest:
 omx_blob_committed:
         jne     omx_blob_skip
 omx_blob_call:
-        mov     (%r14), %eax
+        mov     $__NR_ppoll, %eax
+        test    %ebp, %ebp
+        cmovz   (%r14), %eax
         syscall
 omx_blob_called:
+        test    %ebp, %ebp
+        jnz     polled
         test    %rax, %rax
         jz      maybe_child
 store:
@@ -179,6 +196,14 @@ advance:
 omx_blob_skip:
         mov     $-4, %rax                       // EINTR: the signal's handler runs instead
         jmp     store
+polled:
+        xor     %ebp, %ebp
+        test    %rax, %rax
+        js      store
+        xor     %eax, %eax
+        testb   $8, 62(%r14)                    // POLLERR
+        jnz     store
+        jmp     first_argument
 maybe_child:
         test    $OMX_OP_NEW_PROCESS, %ebx
         jnz     omx_blob_process_start

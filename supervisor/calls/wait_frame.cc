@@ -30,6 +30,7 @@ struct WaitFrame {
 static_assert(offsetof(WaitFrame, nr) == OMX_WAIT_NR && offsetof(WaitFrame, args) == OMX_WAIT_ARGS);
 static_assert(offsetof(WaitFrame, return_to) == OMX_WAIT_RETURN);
 static_assert(offsetof(WaitFrame, timed_out) == OMX_WAIT_TIMED_OUT);
+static_assert(offsetof(WaitFrame, socket.revents) == OMX_WAIT_REVENTS);
 static_assert(sizeof(WaitFrame) + kRedZoneBytes == OMX_WAIT_DEPTH);
 
 uint64_t offset_of_wait_code() {

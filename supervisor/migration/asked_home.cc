@@ -8,6 +8,7 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
+#include "supervisor/calls/guarded_rest.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/process/rest_frame.h"
 #include "supervisor/migration/incoming_migration.h"
@@ -100,7 +101,7 @@ void leave_call(DeputyThread& t) {
     interrupt_call(t);
     user_regs_struct regs;
     if (t.call.active()->restart || !tracee::registers(t.tid, regs) || regs.rip != blob_address(omx_blob_called)) return;
-    if (rest_at_home && is_at_guests_own(t, regs) && static_cast<int64_t>(regs.rax) > 0) {
+    if (rest_at_home && is_at_guests_own(t, regs) && !is_polling_first(regs) && static_cast<int64_t>(regs.rax) > 0) {
         t.call.note_written(std::exchange(regs.rax, 0));       // so the deputy doesn't write on: see collect_at_home
         tracee::set_registers(t.tid, regs);
     }

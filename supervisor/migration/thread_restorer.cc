@@ -304,6 +304,7 @@ void ThreadRestorer::leave_blob(Thread& t) {
     auto status = injector_.stop_where_calls_restart(tid);
     if (!status) return;
     shorten_wait_at_home(t, s.regs);
+    guard_rest(t, s.regs);
     p.remote_cpu.commit();
     write_thread(t.tid, s);
     t.interrupted_at = {s.regs.rip, s.regs.rax, s.regs.orig_rax};

@@ -16,6 +16,7 @@
 #include "protocol/base/kernel_abi.h"
 #include "remote/cache/lazy_space.h"
 #include "supervisor/calls/divisible_calls.h"
+#include "supervisor/calls/guarded_rest.h"
 #include "supervisor/calls/socket_waits.h"
 #include "supervisor/calls/wait_frame.h"
 #include "supervisor/process/deputies.h"
@@ -147,15 +148,17 @@ bool can_finish_in_frame(const DeputyThread& t, const user_regs_struct& regs) {
 
 std::optional<user_regs_struct> enter_rest_frame(const DeputyThread& t, const LongWrite& w, ProcessMemory& memory) {
     auto vdso = vdso_of(t, memory);
-    return vdso ? write_rest_frame(w, *vdso, memory) : std::nullopt;
+    return vdso ? write_rest_frame(t.process->pid, w, *vdso, memory) : std::nullopt;
 }
 
-std::optional<user_regs_struct> write_rest_frame(const LongWrite& w, uint64_t vdso, ProcessMemory& memory) {
+std::optional<user_regs_struct> write_rest_frame(HomePid pid, const LongWrite& w, uint64_t vdso,
+                                                 ProcessMemory& memory) {
     auto regs = w.pieces.empty() ? rest_of_write(w, memory) : begun_anew(w);
     RestFrame frame{.nr = regs.rax,
                     .args = {w.regs.rdi, w.regs.rsi, w.regs.rdx, w.regs.r10},
                     .return_to = w.regs.rip,
                     .done = w.done};
+    if (events_before_rest(pid, frame.nr, regs.rdi)) regs.rdi = marked_as_rest(regs.rdi);
     regs.rsp -= OMX_REST_DEPTH;
     regs.rip = vdso + rest_call_offset();
     if (!w.pieces.empty() && !plan_pieces(w, memory, regs.rsp, frame, regs)) return std::nullopt;
@@ -163,24 +166,32 @@ std::optional<user_regs_struct> write_rest_frame(const LongWrite& w, uint64_t vd
     return regs;
 }
 
-void poll_before_rest(const DeputyThread& t) {
-    user_regs_struct regs{};
-    if (!tracee::registers(t.tid, regs)) return;
+// False if the thread is not at the call for a rest, or cannot wait for it in this way.
+static bool enter_poll(const DeputyThread& t, user_regs_struct& regs) {
     ProcessMemory memory;
     memory.through(t.tid);
     bool is_in_call = begins_again(-static_cast<int64_t>(regs.rax));
     uint64_t vdso = regs.rip - (is_in_call ? 2 : 0) - rest_call_offset();
-    if (!has_our_vdso_at(vdso, memory)) return;
+    if (!has_our_vdso_at(vdso, memory)) return false;
     auto nr = is_in_call ? regs.orig_rax : regs.rax;
     auto file = file_of(t.process->pid, regs.rdi);
     // Other devices may never report that they are ready. At a socket with a time-out, any handler ends the call.
     bool can_be_polled = is_pipe(file) || socket_type(file) || isatty(file.get());
-    if (!can_be_polled || socket_wait(t.tid, nr, regs.rdi)) return;
+    if (!can_be_polled || socket_wait(t.tid, nr, regs.rdi)) return false;
     bool receives = nr == SYS_recvfrom || nr == SYS_recvmsg;
     RelativeTimeOut never{.length = std::chrono::years(30), .socket_events = receives ? short{POLLIN} : short{POLLOUT}};
-    if (!enter_wait_frame(regs, memory, vdso, never, std::chrono::steady_clock::now())) return;
+    if (!enter_wait_frame(regs, memory, vdso, never, std::chrono::steady_clock::now())) return false;
     if (is_in_call) regs.rax = static_cast<uint64_t>(-int64_t{abi::kErestartNoHand});
-    tracee::set_registers(t.tid, regs);
+    return true;
+}
+
+void guard_rest(const DeputyThread& t, user_regs_struct& regs) {
+    if (is_marked_as_rest(regs.rdi)) enter_poll(t, regs);
+}
+
+void poll_before_rest(const DeputyThread& t) {
+    user_regs_struct regs{};
+    if (tracee::registers(t.tid, regs) && enter_poll(t, regs)) tracee::set_registers(t.tid, regs);
 }
 
 }  // namespace omx

@@ -21,7 +21,10 @@ bool can_finish_in_frame(const DeputyThread&, const user_regs_struct&);
 std::optional<user_regs_struct> enter_rest_frame(const DeputyThread&, const LongWrite&, ProcessMemory&);
 
 // The same for a process that has our vDSO at `vdso`, or will have it there on its node.
-std::optional<user_regs_struct> write_rest_frame(const LongWrite&, uint64_t vdso, ProcessMemory&);
+std::optional<user_regs_struct> write_rest_frame(HomePid, const LongWrite&, uint64_t vdso, ProcessMemory&);
+
+// If a thread at home would make a rest on a network socket with these registers, it polls first (guarded_rest.h).
+void guard_rest(const DeputyThread&, user_regs_struct&);
 
 // For a thread that is about to be detached. If it stands at the call for a rest, it first waits in ppoll, which any
 // handler ends. Without a tracer, SA_RESTART would restart that call (loader/vdso/rest_call.h).

@@ -32,7 +32,7 @@ Status UnfinishedWrites::write_frames(const DeputyProcess& p, bool node_has_fram
         user_regs_struct regs{};
         auto write = tracee::registers(tid, regs) ? woken_from_write(p.pid, regs, memory) : std::nullopt;
         if (!write || can_begin_anew(*write)) continue;
-        auto in_frame = node_has_frames ? write_rest_frame(*write, 0, memory) : std::nullopt;
+        auto in_frame = node_has_frames ? write_rest_frame(p.pid, *write, 0, memory) : std::nullopt;
         if (!in_frame) return fail("it writes more than there is room for, and nobody has read it yet");
         in_frames_[tid] = *in_frame;
         // A socket's time-out goes on in the rest.

@@ -1,5 +1,6 @@
 // A signal that reached a deputy is seen here before the deputy sees it. The deputy's dispositions and mask mirror the
 // guest's, so its kernel state says what the signal means.
+#include "supervisor/calls/guarded_rest.h"
 #include "supervisor/signals/signal_router.h"
 
 #include <sys/syscall.h>
@@ -402,6 +403,7 @@ void interrupt_call(DeputyThread& t) {
         // own: the node must know that the handler comes first.
         bool masked = regs.orig_rax == SYS_epoll_pwait || regs.orig_rax == SYS_epoll_pwait2;
         if (masked && code == EINTR) t.call.interrupt(kRestartNoHand);
+        if (!inside && is_polling_first(regs)) slot.cancel = 1;
         if (!inside) return;  // it was over already
         t.call.interrupt(static_cast<uint16_t>(code));
         regs.rax = static_cast<uint64_t>(-EINTR);

@@ -1,6 +1,7 @@
 // A call goes on, whatever has woken its thread that natively wouldn't have: a signal that it ignores, or its tracer. The kernel
 // restarts most calls by itself. But some waits say EINTR, and go on here with what is left of their time; and long writes say how
 // far they have got (long_writes.h).
+#include <poll.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 
@@ -9,6 +10,7 @@
 #include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/process/rest_frame.h"
+#include "supervisor/calls/guarded_rest.h"
 #include "supervisor/calls/socket_waits.h"
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/detacher.h"
@@ -91,16 +93,27 @@ void note_start_of_wait(DeputyThread& t, const LongWrite& w, steady_clock::time_
     if (auto wait = socket_wait(t.tid, w.regs.orig_rax, w.regs.rdi)) t.waits_on = WaitsOn{w.regs.rsp, w.regs.rip, 0, wait->longest, since, since};
 }
 
+// For a thread without a frame that stands in front of its rest.
+void poll_first(const DeputyThread& t, user_regs_struct& regs, ProcessMemory& memory) {
+    constexpr uint64_t kRedZoneBytes = 128;
+    pollfd socket{static_cast<int>(regs.rdi), events_before_rest(t.process->pid, regs.rax, regs.rdi), 0};
+    GuestAddr at(regs.rsp - kRedZoneBytes - sizeof socket);
+    if (!socket.events || memory.write(at, std::as_bytes(std::span(&socket, 1))) != sizeof socket) return;
+    regs.rax = SYS_ppoll, regs.rdi = at.value, regs.rsi = 1, regs.rdx = regs.r10 = 0;
+}
+
 // Puts a thread at home in front of the rest of its long write. False: it stands behind the call, with the count so far.
-bool begin_rest(DeputyThread& t, ProcessMemory& memory) {
+bool begin_rest(DeputyThread& t, ProcessMemory& memory, bool has_polled = false) {
     auto& w = *t.long_write;
     // The frame of the last part is about to change: the thread must not be in it if we are killed meanwhile.
     tracee::set_registers(t.tid, end_of_write(w));
     auto regs = enter_rest_frame(t, w, memory);
+    if (regs && !has_polled) guard_rest(t, *regs);
     if (!regs) {
         // Only we can add up the parts. Without us the program would get too small a count, and write some bytes twice.
         tracee::die_with_supervisor(t.tid, true);
         regs = w.pieces.empty() ? rest_of_write(w, memory) : rest_of_piece(w);
+        if (!has_polled) poll_first(t, *regs, memory);
     }
     return tracee::set_registers(t.tid, *regs);
 }
@@ -177,6 +190,8 @@ bool SignalRouter::rest_of_call(Thread& t, user_regs_struct& regs) {
         regs.rip -= 2;
     }
     guests_op(t).args = call_arguments(regs);
+    if (short events = write ? events_before_rest(t.process->pid, regs.rax, regs.rdi) : short{0})
+        guests_op(t).flags |= flag_to_poll_first(events), regs.rip = blob_address(omx_blob_next);
     return true;
 }
 
@@ -243,13 +258,15 @@ void SignalRouter::on_part_written(Thread& t) {
     auto result = static_cast<int64_t>(regs.rax);
     if (result == -ENOSYS) return go_on_at_home(p, t.tid);
     auto& w = *t.long_write;
-    bool woken = result == -abi::kErestartSys || result == -EINTR;
+    bool polls = regs.orig_rax == SYS_ppoll, has_polled = polls && result > 0;
+    bool woken = result == -abi::kErestartSys || result == -EINTR || (polls && result == -abi::kErestartNoHand);
+    if (has_polled) result = 0, woken = is_whole_stream(p.pid, static_cast<int>(w.regs.rdi));
     if (result > 0) w.done += static_cast<uint64_t>(result), note_start_of_wait(t, w, steady_clock::now());
     if (t.waits_on && steady_clock::now() >= t.waits_on->since + t.waits_on->given) woken = false;
     ProcessMemory memory;
     memory.through(t.tid);
     bool goes_on = w.done < w.total && (result > 0 || woken) && !handled_signal_waits(t);
-    if (!goes_on || !begin_rest(t, memory)) {
+    if (!goes_on || !begin_rest(t, memory, has_polled)) {
         end_long_write(t);
         if (may_be_let_go(p)) return detacher_.let_go(t);
     }

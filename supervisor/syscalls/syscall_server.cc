@@ -25,6 +25,8 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/full_table.h"
+#include "supervisor/calls/guarded_rest.h"
+#include "supervisor/calls/socket_waits.h"
 #include "supervisor/delegation/delegation_server.h"
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/home_procfs.h"
@@ -312,6 +314,8 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
     ops.insert(ops.begin(), done.begin(), done.end());
     active.guest_op = static_cast<unsigned>(ops.size());
     ops.push_back(op(head.nr, active.call.deputy, OMX_OP_GUEST_CALL));
+    if (is_marked_as_rest(head.args[0]) && may_wait_at_socket(head.nr))
+        ops.back().flags |= flag_to_poll_first(events_before_rest(t.process->pid, head.nr, head.args[0]));
     ops.insert(ops.end(), active.arena->after.begin(), active.arena->after.end());
     bool stops = stops_its_caller(head.nr);
     bool may_last = head.nr == SYS_rt_sigprocmask || (may_block(head.nr, head.args) && spinner_.worth_it());

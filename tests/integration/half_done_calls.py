@@ -10,23 +10,40 @@ from context import read_line, tracer_of, wait_until
 from unharmed import HEADERS, built, started
 
 CALLS = "write writev pwritev2 send sendmsg sendmsg+fd sendfile recv recvmsg".split()
-# Those calls, and the ppoll in which a detached thread waits for them.
+TCP_CALLS = [call.removesuffix("+fd") for call in CALLS]
+# Those calls, and the ppoll in which a thread may wait for them.
 BLOCKING = {"1", "20", "328", "44", "46", "40", "45", "47", "271"}
 
 # Each call blocks half way in a thread of its own. Then a byte on standard input says how all of them end: "s" by a
 # handler with SA_RESTART, and "x" because the other end serves them. The senders share one array of iovecs.
+# With -DTCP all calls use TCP, and "r" resets their connections.
 TRANSFERS = HEADERS + r"""
+#include <errno.h>
+#include <netinet/in.h>
 enum { BYTES = 1500000, FIRST = 1000 };
 static char data[BYTES];
 static struct iovec shared[] = {{data, 10}, {data + 10, 700000}, {data, 0}, {data + 700010, BYTES - 700010}};
 static struct transfer {
     char *name, got[BYTES + 1];
-    int ends[2], receives, descriptors;
+    int ends[2], receives, descriptors, error;
     long served;
     _Atomic int returned;
     pthread_t thread;
 } all[16];
 static int file;
+static char step;
+static void connect_ends(int *ends) {
+    struct sockaddr_in address = {AF_INET, 0, {htonl(INADDR_LOOPBACK)}};
+    int listener = socket(AF_INET, SOCK_STREAM, 0), room = 65536;
+    ends[1] = socket(AF_INET, SOCK_STREAM, 0);
+    setsockopt(listener, SOL_SOCKET, SO_RCVBUF, &room, sizeof room);
+    setsockopt(ends[1], SOL_SOCKET, SO_SNDBUF, &room, sizeof room);
+    bind(listener, (void *)&address, sizeof address), listen(listener, 1);
+    getsockname(listener, (void *)&address, &(socklen_t){sizeof address});
+    connect(ends[1], (void *)&address, sizeof address);
+    ends[0] = accept(listener, 0, 0);
+    close(listener);
+}
 static void nothing(int number) {}
 static long call(struct transfer *t) {
     int fd = t->ends[1];
@@ -50,6 +67,7 @@ static void *transfers(void *argument) {
     struct transfer *t = argument;
     long result = call(t);
     t->returned = 1;
+    if (step == 'r' && (t->receives ? read(t->ends[1], t->got, 1) : write(t->ends[1], data, 1)) < 0) t->error = errno;
     close(t->ends[1]);
     return (void *)result;
 }
@@ -69,14 +87,17 @@ static void serve(struct transfer *t, long until) {
     }
 }
 int main(int count, char **names) {
-    char step;
     for (int i = 0; i < BYTES; i++) data[i] = i * 11 + i / 253;
     write(file = open("data", O_RDWR | O_CREAT, 0600), data, BYTES);
     signal(SIGPIPE, SIG_IGN);
     sigaction(SIGUSR1, &(struct sigaction){.sa_handler = nothing, .sa_flags = SA_RESTART}, 0);
     for (struct transfer *t = all; (t->name = *++names); t++) {
         t->receives = !strncmp(t->name, "recv", 4);
+#ifdef TCP
+        connect_ends(t->ends);
+#else
         strstr(t->name, "write") ? pipe(t->ends) : socketpair(AF_UNIX, SOCK_STREAM, 0, t->ends);
+#endif
         pthread_create(&t->thread, 0, transfers, t);
         serve(t, FIRST);
     }
@@ -85,8 +106,16 @@ int main(int count, char **names) {
     for (struct transfer *t = all; t->name; t++) {
         void *result;
         int early = t->returned;
+        if (step == 'r') {
+            setsockopt(t->ends[0], SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
+            close(t->ends[0]), pthread_join(t->thread, &result);
+            /* The kernel's sendfile works in parts, and may take the error itself. */
+            int is_told = t->error == ECONNRESET || !strcmp(t->name, "sendfile");
+            dprintf(1, "%s %s\n", t->name, !early && (long)result > 0 && is_told ? "reset" : "wrong");
+            continue;
+        }
         if (step == 's') pthread_kill(t->thread, SIGUSR1), pthread_join(t->thread, &result);
-        serve(t, BYTES + !t->receives);
+        if (step != 's' || !t->receives) serve(t, BYTES + !t->receives);
         if (step != 's') pthread_join(t->thread, &result);
         int is_right = (long)result == t->served && !memcmp(data, t->got, t->served) &&
                        t->descriptors == !!strchr(t->name, '+');
@@ -162,9 +191,10 @@ def leave(ctx, pid):
     return attached
 
 
-def expect_ends(ctx, process, step, where):
+def expect_ends(ctx, process, step, where, calls=CALLS):
     wait_until_blocked(ctx, process.pid)
-    wanted = "".join(f"{call} {'short' if step == b's' else 'whole'}\n" for call in CALLS).encode()
+    end = {b"s": "short", b"x": "whole", b"r": "reset"}[step]
+    wanted = "".join(f"{call} {end}\n" for call in calls).encode()
     out, _ = process.communicate(step, timeout=ctx.stage.timeout_s)
     ctx.expect((process.returncode, out) == (0, wanted), f"{where}, {step}: {process.returncode} {out!r}")
 
@@ -214,11 +244,48 @@ def case_half_done_calls_go_on_after_ignored_signals(ctx):
         for step in b"s", b"x":
             process, _ = started(ctx, ctx.stage.words(mode, [program, *CALLS]))
             for _ in range(2):
-                wait_until_blocked(ctx, process.pid)
-                for tid in blocked_threads(process.pid, BLOCKING):
-                    os.kill(tid, signal.SIGWINCH)
-                    place_of(ctx, process.pid)  # The supervisor has seen the signal when it answers.
+                wake_in_vain(ctx, process.pid)
             expect_ends(ctx, process, step, mode)
+
+
+def wake_in_vain(ctx, pid):
+    wait_until_blocked(ctx, pid)
+    for tid in blocked_threads(pid, BLOCKING):
+        os.kill(tid, signal.SIGWINCH)
+        place_of(ctx, pid)  # The supervisor has seen the signal when it answers.
+
+
+def start_in_mode(ctx, mode, words):
+    """With "executed" the program is traced at home, and has never had omxsup's vDSO."""
+    if mode != "executed":
+        return started(ctx, ctx.stage.words(mode, words, ["--stats=stats"]))[0]
+    process = start_in_mode(ctx, "remote", ["sh", "-c", 'echo; read line; exec "$@"', "sh", *words])
+    ask(ctx, "migrate", process.pid, "home")
+    os.write(process.stdin.fileno(), b"\n")
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    return process
+
+
+def case_half_done_calls_leave_a_reset_to_the_next_call(ctx):
+    words = [built(ctx, TRANSFERS, "-pthread", "-DTCP"), *TCP_CALLS]
+    journeys = ("native", "native leave", "executed wake", "remote wake", "remote detach", "remote home", "remote home wake",
+                "remote home testnode", "remote home testnode home")
+    others = itertools.product(("native leave", "executed wake", "remote wake", "remote home wake"), (b"s", b"x"))
+    for journey, step in *((each, b"r") for each in journeys), *others:
+        mode, *moves = journey.split()
+        process = start_in_mode(ctx, mode, words)
+        attached = None
+        for move in moves:
+            wait_until_blocked(ctx, process.pid)
+            if move == "leave":
+                attached = leave(ctx, process.pid)
+            elif move == "wake":
+                wake_in_vain(ctx, process.pid)
+            else:
+                ask(ctx, *(("detach", process.pid) if move == "detach" else ("migrate", process.pid, move)))
+        expect_ends(ctx, process, step, journey, TCP_CALLS)
+        if attached:
+            end_of_attach(ctx, attached)
 
 
 def case_a_half_done_call_keeps_its_time_out_when_it_leaves(ctx):

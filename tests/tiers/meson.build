@@ -37,6 +37,7 @@ busy_cases = '''
   only_what_has_changed_travels_between_home_and_a_node programs_that_look_for_leaks
   shared_memory_is_ahead_of_messages_without_inotify a_chain_is_whole_or_lost_at_every_frame
   a_chain_is_always_whole_at_every_frame a_recovery_waits_for_memory_at_home
+  half_done_calls_leave_a_reset_to_the_next_call
 '''.split()
 
 # Cases that spend nearly all of their time waiting for a time-out.
