@@ -1,4 +1,5 @@
 protocol_lib = static_library('protocol',
+  'base/allowance.cc',
   'base/detached_thread.cc', 'base/file_systems.cc', 'base/fmt_library.cc', 'base/result.cc', 'base/text.cc', 'base/words.cc',
   'event/alarm.cc', 'event/bell.cc', 'event/children.cc', 'event/load.cc', 'event/loop.cc', 'event/loop_epoll.cc',
   'event/loop_uring.cc', 'event/spin.cc',

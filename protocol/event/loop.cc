@@ -1,4 +1,5 @@
 #include "protocol/event/loop.h"
+#include "protocol/base/allowance.h"
 #include "protocol/event/children.h"
 #include "protocol/event/watches.h"
 
@@ -6,9 +7,12 @@ namespace omx {
 
 Result<std::unique_ptr<Loop>> Loop::make(LoopKind kind) {
     if (kind == LoopKind::epoll) return make_epoll_loop();
-    auto loop = make_uring_loop();
+    if (kind == LoopKind::io_uring) return make_uring_loop();
+    auto ticket = Allowance::of_rings().take();
+    if (!ticket) return make_epoll_loop();
+    auto loop = make_uring_loop(std::move(*ticket));
     // Switched off by sysctl, by a container's seccomp filter or not built in: epoll does the same a little slower.
-    if (!loop && kind == LoopKind::automatic) return make_epoll_loop();
+    if (!loop) return make_epoll_loop();
     return loop;
 }
 

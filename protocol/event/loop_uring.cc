@@ -33,6 +33,7 @@ struct Cookie {
 
 class UringLoop : public Loop {
 public:
+    explicit UringLoop(UniqueFd ticket) : ticket_(std::move(ticket)) {}
     // The ring must stay where it is, so it is set up in place.
     Status open() {
         // Each set for an older kernel than the one before: 6.1, 5.19, any.
@@ -86,6 +87,7 @@ private:
     bool run_for_children();
     Result<bool> dispatch();
 
+    UniqueFd ticket_;
     io_uring ring_{};
     bool open_ = false;
     WatchTable watches_;
@@ -252,8 +254,8 @@ Result<bool> UringLoop::run_once(int64_t timeout_us) {
 
 }  // namespace
 
-Result<std::unique_ptr<Loop>> make_uring_loop() {
-    auto loop = std::make_unique<UringLoop>();
+Result<std::unique_ptr<Loop>> make_uring_loop(UniqueFd ticket) {
+    auto loop = std::make_unique<UringLoop>(std::move(ticket));
     OMX_TRY(loop->open());
     return loop;
 }

@@ -54,7 +54,8 @@ private:
     uint64_t turn_ = 0;
 };
 
-Result<std::unique_ptr<Loop>> make_uring_loop();
+// The loop keeps the ticket (protocol/base/allowance.h) for as long as it has its ring.
+Result<std::unique_ptr<Loop>> make_uring_loop(UniqueFd ticket = {});
 Result<std::unique_ptr<Loop>> make_epoll_loop();
 
 }  // namespace omx

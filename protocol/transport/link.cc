@@ -1,4 +1,5 @@
 #include "protocol/transport/link.h"
+#include "protocol/event/alarm.h"
 #include "protocol/transport/frames_in_place.h"
 #include "protocol/transport/receive_buffer.h"
 #include "protocol/transport/send_queue.h"
@@ -70,6 +71,7 @@ struct Link::Impl {
     std::optional<Error> send_error;    // frames that have arrived are still delivered
     std::optional<Error> receive_error;
     std::optional<UnseenFrames> unseen; // kept for another connection
+    std::optional<Alarm> pipe_expiry;   // Its pipes count against the user's allowance, so an idle link has none.
     uint64_t said_frames = 0, said_bytes = 0;      // that we have received, as far as the other end knows
 
     uint16_t seen();
@@ -82,6 +84,7 @@ struct Link::Impl {
     size_t hand_over(const iovec*, size_t count, bool more = false);
     size_t hand_over_big(std::span<const iovec>, size_t total);
     void send(std::array<iovec, 3> pieces, PagePipe& tail, bool urgent);
+    std::unique_ptr<PagePipe> keep(const PagePipe&);
     void hand_over(PagePipe&, std::chrono::microseconds patience);
     void send_queued();
     void watch();
@@ -167,13 +170,21 @@ size_t Link::Impl::hand_over_big(std::span<const iovec> pieces, size_t total) {
     }
 }
 
+// An encrypted link has to copy the pages anyway.
+std::unique_ptr<PagePipe> Link::Impl::keep(const PagePipe& pages) {
+    if (!unseen || channel->key()) return nullptr;
+    if (!pipe_expiry) pipe_expiry.emplace(*loop, [this] { unseen->close_shared_pipes(); });
+    if (!pipe_expiry->is_set()) pipe_expiry->ring_in(std::chrono::seconds(1));
+    return unseen->share(pages);
+}
+
 // What the socket doesn't take in time is copied after all, and queued as everything else. Should all of it be needed
 // once more, its pages are: they are kept, not copied.
 void Link::Impl::send(std::array<iovec, 3> pieces, PagePipe& tail, bool urgent) {
     if (over()) return;
     ++counters.frames_out;
     size_t head = pieces[0].iov_len + pieces[1].iov_len, taken = 0;
-    auto kept = unseen ? unseen->share(tail) : nullptr;
+    auto kept = keep(tail);
     if (!held && queue.empty() && !send_error && (kept || !unseen)) {
         taken = hand_over(pieces.data(), 2, true);
         if (taken == head) hand_over(tail, urgent ? kBigFramePatience : kBulkPatience);
@@ -469,6 +480,7 @@ Status Link::resume(std::unique_ptr<Channel> channel, uint64_t frames_there, Vie
 
 void Link::prepare_for_fork() {
     if (impl_->unseen) impl_->unseen->copy_pages();
+    impl_->pipe_expiry.reset();
 }
 
 void Link::go_on_in(Loop& loop) {

@@ -1,4 +1,5 @@
 #include "protocol/transport/page_intake.h"
+#include "protocol/base/allowance.h"
 #include "protocol/transport/link.h"
 #include <array>
 #include <fcntl.h>
@@ -12,9 +13,9 @@ using Piece = std::array<std::byte, 64 << 10>;     // of what is copied after al
 }
 
 PageIntake::PageIntake(UniqueFd reading, UniqueFd writing, Process process)
-    : reading_(std::move(reading)), writing_(std::move(writing)), process_(std::move(process)) {
+    : ticket_(Allowance::of_large_pipes().take()), reading_(std::move(reading)), writing_(std::move(writing)), process_(std::move(process)) {
     // Refused to who has many big ones. With a small one the switches of the CPU would cost more than the copy.
-    open_ = fcntl(writing_.get(), F_SETPIPE_SZ, PagePipe::kMostBytes) > 0;
+    open_ = ticket_ && fcntl(writing_.get(), F_SETPIPE_SZ, PagePipe::kMostBytes) > 0;
 }
 
 void PageIntake::go_to(uint64_t address) {

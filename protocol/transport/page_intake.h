@@ -5,6 +5,7 @@
 #include "protocol/base/unique_fd.h"
 #include <chrono>
 #include <functional>
+#include <optional>
 
 namespace omx {
 
@@ -42,6 +43,7 @@ public:
     bool is_whole() const { return whole_; }
 
 private:
+    std::optional<UniqueFd> ticket_;   // For the pipe's size (protocol/base/allowance.h).
     UniqueFd reading_, writing_;
     Process process_;
     uint64_t address_ = 0;             // of the first byte in the pipe

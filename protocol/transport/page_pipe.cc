@@ -1,4 +1,6 @@
 #include "protocol/transport/page_pipe.h"
+#include "protocol/base/allowance.h"
+#include "protocol/event/alarm.h"
 #include <fcntl.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -7,12 +9,37 @@ namespace omx {
 
 namespace {
 constexpr size_t kPage = 4096;
+constexpr std::chrono::seconds kPipeLife{1};
+}
+
+struct PagePipe::Ration {
+    Allowance allowance = Allowance::of_large_pipes();
+    std::optional<UniqueFd> ticket;
+    std::optional<Alarm> expiry;
+};
+
+PagePipe::PagePipe() : ration_(std::make_unique<Ration>()) {}
+
+PagePipe::PagePipe(Loop& loop) : PagePipe() {
+    ration_->expiry.emplace(loop, [this] { bytes_ ? void(ration_->expiry->ring_in(kPipeLife)) : close(); });
+}
+
+PagePipe::~PagePipe() = default;
+
+void PagePipe::close() {
+    in_.reset();
+    out_.reset();
+    bytes_ = 0;
+    ration_->ticket.reset();
 }
 
 bool PagePipe::open() {
     if (in_) return true;
+    auto ticket = ration_->allowance.take_or_back_off();
     int ends[2];
-    if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) return false;
+    if (!ticket || pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) return false;
+    ration_->ticket = std::move(ticket);
+    if (ration_->expiry) ration_->expiry->ring_in(kPipeLife);
     out_.reset(ends[0]);
     in_.reset(ends[1]);
     fcntl(ends[1], F_SETPIPE_SZ, kMostBytes);       // refused to who has many big ones: then it is a small one
@@ -29,10 +56,7 @@ void PagePipe::clear() {
         if (gone <= 0) break;
         bytes_ -= static_cast<size_t>(gone);
     }
-    if (bytes_ == 0) return;
-    in_.reset();
-    out_.reset();
-    bytes_ = 0;
+    if (bytes_ > 0) close();
 }
 
 bool PagePipe::has_room(uint64_t at, size_t bytes) {

@@ -5,13 +5,24 @@
 #include "protocol/base/unique_fd.h"
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 
 namespace omx {
+
+class Loop;
 
 class PagePipe {
 public:
     // More than the kernel gives an ordinary user.
     static constexpr size_t kMostBytes = 1 << 20;
+
+    // The pipe is made at its first use, and only if the user's allowance has room (docs/allowances.md).
+    PagePipe();
+    // This one also gives the pipe back within a second of being empty. Only the loop's thread may use it.
+    explicit PagePipe(Loop&);
+    ~PagePipe();
+    PagePipe(const PagePipe&) = delete;
+    PagePipe& operator=(const PagePipe&) = delete;
 
     // Whether it could hold them: a page that is touched takes a place, however little of it.
     bool has_room(uint64_t at, size_t bytes);
@@ -30,9 +41,12 @@ public:
     void left(size_t bytes) { bytes_ -= bytes; }        // by splice(2) from fd()
 
 private:
+    struct Ration;
     bool open();
+    void close();
     bool holds(ssize_t got, size_t wanted);
 
+    std::unique_ptr<Ration> ration_;
     UniqueFd in_, out_, nowhere_;
     size_t bytes_ = 0, places_ = 0;
 };

@@ -96,10 +96,8 @@ std::unique_ptr<PagePipe> UnseenFrames::share(const PagePipe& pages) {
     return shared->share(pages) ? std::move(shared) : nullptr;
 }
 
-void UnseenFrames::copy_pages() {
+void UnseenFrames::close_shared_pipes() {
     for (auto& block : blocks_) {
-        Writer(block.bytes).raw(block.tail.data(), block.tail.size());
-        block.tail = {}, block.borrowed = {};
         auto pages = std::move(block.pages);
         if (!pages) continue;
         auto head = block.bytes.size();
@@ -108,6 +106,14 @@ void UnseenFrames::copy_pages() {
         pages->take(block.bytes.data() + head);
     }
     spare_pages_.reset(), used_pages_.reset();
+}
+
+void UnseenFrames::copy_pages() {
+    for (auto& block : blocks_) {
+        Writer(block.bytes).raw(block.tail.data(), block.tail.size());
+        block.tail = {}, block.borrowed = {};
+    }
+    close_shared_pipes();
     end_borrowing();
 }
 

@@ -27,6 +27,8 @@ public:
     // The same pages once more, to be added when they have left; null: there is no room for them.
     std::unique_ptr<PagePipe> share(const PagePipe&);
 
+    // Copies the pages out of the pipes that share() has made, and closes those.
+    void close_shared_pipes();
     // Out of their pipes, all of which are closed, and out of borrowed buffers.
     void copy_pages();
 

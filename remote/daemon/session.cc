@@ -5,6 +5,7 @@
 #include "loader/vdso/node_vdso.h"
 #include "loader/image/cpu_needs.h"
 #include "loader/procfs/warm_up.h"
+#include "protocol/base/allowance.h"
 #include "protocol/base/stderr.h"
 #include "protocol/security/handshakes.h"
 #include "remote/base/debug.h"
@@ -323,8 +324,13 @@ int wait_for(pid_t worker, const FlightLog* log = nullptr) {
 }
 
 // Makes the namespaces and the worker in them, and waits until it has locked itself in.
-Result<pid_t> start_worker(SessionSetup& setup, const NodeOptions& options) {
+Result<pid_t> start_worker(SessionSetup& setup, NodeOptions options) {
     allow_own_priority();
+    // The worker's network namespace hides the user's tickets, so this process holds one for it until it exits.
+    if (loop_kind(options.link) == LoopKind::automatic) {
+        if (auto ticket = Allowance::of_rings().take()) ticket->release();
+        else options.link = "epoll";
+    }
     raise_own_limits();
     OMX_TRY(unshare_namespaces());
     if (options.test_skew[1]) OMX_TRY(shift_time(options.test_skew[1]));

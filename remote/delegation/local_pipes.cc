@@ -10,7 +10,7 @@ namespace {
 
 // Until home's pipe has been emptied, its content, the writes in flight and our buffer must fit its reserve together.
 constexpr uint64_t kMaxBytesInTransition = kReservedPipeBytes / 4;
-constexpr std::chrono::milliseconds kIdle{250};
+constexpr std::chrono::milliseconds kIdle{250}, kQuiet{3000};
 
 }  // namespace
 
@@ -36,6 +36,7 @@ bool LocalPipes::accept(const PipeOffer& offer) {
         std::ranges::any_of(offer.ends, [&](auto& end) { return has(end.pid, end.fd); }))
         return false;
     for (const auto& end : offer.ends) ends_[{end.pid, end.fd}] = {offer.id, end.writes};
+    if (!quiet_check_.is_set()) quiet_check_.ring_in(kQuiet);
     drain(pipes_[offer.id] = {.offer = offer});
     return true;
 }
@@ -221,6 +222,15 @@ void LocalPipes::return_idle() {
             idle.push_back(id);
     }
     for (auto id : idle) give_back(id);
+}
+
+// Home's enlarged pipe counts against the user's allowance.
+void LocalPipes::return_quiet() {
+    std::vector<Id> quiet;
+    for (auto& [id, pipe] : pipes_)
+        if (std::exchange(pipe.read_at_last_check, pipe.total_read) == pipe.total_read) quiet.push_back(id);
+    for (auto id : quiet) give_back(id);
+    if (!pipes_.empty()) quiet_check_.ring_in(kQuiet);
 }
 
 }  // namespace omx

@@ -13,7 +13,11 @@ public:
         std::function<void(HomePid)> end_loans;
     };
     LocalPipes(Loop& loop, Guests& guests, DelegationOutbox& outbox, Hooks hooks)
-        : guests_(guests), outbox_(outbox), hooks_(std::move(hooks)), idle_check_(loop, [this] { return_idle(); }) {}
+        : guests_(guests),
+          outbox_(outbox),
+          hooks_(std::move(hooks)),
+          idle_check_(loop, [this] { return_idle(); }),
+          quiet_check_(loop, [this] { return_quiet(); }) {}
 
     // All ends belong to running guests. False if one of their calls at home stands in the way.
     bool accept(const delegation::PipeOffer&);
@@ -46,7 +50,7 @@ private:
         bool has_spilled = false, was_read = true;
         Bytes buffer;
         size_t consumed = 0;
-        int64_t total_read = 0;
+        int64_t total_read = 0, read_at_last_check = -1;
         uint64_t lent = 0;  // What islands may still write.
         std::deque<ParkedCall> parked;
         [[nodiscard]] View unread() const { return View(buffer).subspan(consumed); }
@@ -64,6 +68,7 @@ private:
     void drain(Pipe&);
     void advance(Pipe&);
     void return_idle();
+    void return_quiet();
 
     Guests& guests_;
     DelegationOutbox& outbox_;
@@ -71,7 +76,7 @@ private:
     std::map<delegation::Id, Pipe> pipes_;
     std::map<std::pair<HomePid, int>, End> ends_;
     std::set<delegation::Id> stirred_;
-    Alarm idle_check_;
+    Alarm idle_check_, quiet_check_;
     Bytes data_;
 };
 

@@ -3,6 +3,9 @@
 #include <fcntl.h>
 #include <sys/ioctl.h>
 
+#include <filesystem>
+
+#include "loader/os/local_files.h"
 #include "supervisor/process/kept_files.h"
 
 namespace omx {
@@ -22,6 +25,20 @@ Bytes take_all(int pipe) {
     if (!data.empty()) data.resize(static_cast<size_t>(std::max<ssize_t>(0, read(pipe, data.data(), data.size()))));
     return data;
 }
+
+// A descriptor that we kept would hide the end of the stream from a reader, or the reader's exit from a writer.
+UniqueFd find_pipe(FileId id, std::span<const PipeEnd> ends) {
+    auto name = fmt::format("pipe:[{}]", id.inode);
+    for (const auto& end : ends) {
+        std::error_code gone;
+        if (std::filesystem::read_symlink(fmt::format("/proc/{}/fd/{}", end.pid.value, end.fd), gone) != name) continue;
+        auto copy = get_descriptor(HomeTid(end.pid.value), end.fd);
+        if (copy && link_of_descriptor(copy.get()) == name) return copy;
+    }
+    return {};
+}
+
+constexpr std::chrono::seconds kShrinkAgain{1};
 
 }  // namespace
 
@@ -44,16 +61,21 @@ void DelegatedPipes::offer(FileHolder reader, int64_t asked) {
     FileId id{file.st_dev, file.st_ino};
     if (pipes_.size() >= kMaxPipes || has(id) || output_.holds(id) || unread_bytes(copy.get()) > kReservedPipeBytes / 4)
         return;
+    shrink_returned();
+    auto ticket = Allowance::of_large_pipes().take();
+    if (!ticket) return;
     auto ends = ends_of(copy.get(), id.inode);
     auto writer = std::ranges::find(ends, true, &PipeEnd::writes);
     if (writer == ends.end() || std::ranges::all_of(ends, &PipeEnd::writes)) return;
     Pipe pipe{
+        .enlargement = {std::move(*ticket), ends},
         .reader = open_without_blocking(copy.get(), O_RDONLY),
         .writer = std::make_shared<OutputStream>(OutputStream{open_without_blocking(copy.get(), O_WRONLY), id, true}),
         .author = {writer->pid, HomeTid()}};
     if (!pipe.reader || !pipe.writer->fd) return;
     int capacity = output_.original_size(*pipe.writer);
     if (capacity > kReservedPipeBytes || !output_.enlarge(*pipe.writer, kReservedPipeBytes)) return;
+    returned_.erase(id);
     pipes_.emplace(++last_id_, std::move(pipe));
     hooks_.send(PipeOffer{last_id_, asked, static_cast<uint32_t>(capacity), std::move(ends)});
 }
@@ -87,8 +109,18 @@ bool DelegatedPipes::apply(const ReturnPipe& returned) {
     data.insert(data.end(), returned.unread.begin(), returned.unread.end());
     if (pipe.is_emptied && !data.empty()) std::ranges::copy(take_all(pipe.reader.get()), std::back_inserter(data));
     if (!data.empty()) output_.write(pipe.writer, pipe.author, data);
-    output_.shrink(*pipe.writer);
+    if (output_.shrink(*pipe.writer)) return true;
+    returned_[pipe.writer->id] = std::move(pipe.enlargement);
+    if (!shrinking_.is_set()) shrinking_.ring_in(kShrinkAgain);
     return true;
+}
+
+void DelegatedPipes::shrink_returned() {
+    std::erase_if(returned_, [this](const auto& each) {
+        OutputStream pipe{find_pipe(each.first, each.second.ends), each.first, true};
+        return !pipe.fd || output_.shrink(pipe);
+    });
+    if (!returned_.empty() && !shrinking_.is_set()) shrinking_.ring_in(kShrinkAgain);
 }
 
 RecallPipe DelegatedPipes::recall(Id id) {

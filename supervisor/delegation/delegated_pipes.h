@@ -1,6 +1,8 @@
 // Home's half of the pipes that stay on the node. The real pipe is kept empty, with room for all that may come back.
 #pragma once
+#include "protocol/base/allowance.h"
 #include "protocol/delegation/messages.h"
+#include "protocol/event/alarm.h"
 #include "supervisor/delegation/holder_scan.h"
 #include "supervisor/delegation/stream_output.h"
 
@@ -30,7 +32,13 @@ public:
     void clear();
 
 private:
+    // What the enlargement of a pipe takes of the user's allowance, and where the pipe can be found to undo it.
+    struct Enlargement {
+        UniqueFd ticket;
+        std::vector<delegation::PipeEnd> ends;
+    };
     struct Pipe {
+        Enlargement enlargement;
         UniqueFd reader;
         std::shared_ptr<OutputStream> writer;
         StreamOutput::Author author;
@@ -38,6 +46,7 @@ private:
         bool is_emptied = false, is_recalled = false;
     };
     std::vector<delegation::PipeEnd> ends_of(int fd, uint64_t inode);
+    void shrink_returned();
     delegation::RecallPipe recall(delegation::Id);
 
     Loop& loop_;
@@ -45,6 +54,8 @@ private:
     StreamOutput& output_;
     Hooks hooks_;
     std::map<delegation::Id, Pipe> pipes_;
+    std::map<FileId, Enlargement> returned_;  // Their content has not yet fitted their original size.
+    Alarm shrinking_{loop_, [this] { shrink_returned(); }};
     delegation::Id last_id_ = 0;
 };
 

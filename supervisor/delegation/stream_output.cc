@@ -130,11 +130,12 @@ bool StreamOutput::enlarge(const OutputStream& pipe, int bytes) {
     return true;
 }
 
-void StreamOutput::shrink(const OutputStream& pipe) {
-    if (!enlarged_.contains(pipe.id)) return;
+bool StreamOutput::shrink(const OutputStream& pipe) {
+    if (!enlarged_.contains(pipe.id)) return true;
     int original = original_size(pipe), size = original;
     while (size < enlarged_[pipe.id].enlarged && fcntl(pipe.fd.get(), F_SETPIPE_SZ, size) < 0) size *= 2;
     size == original ? void(enlarged_.erase(pipe.id)) : void(enlarged_[pipe.id].enlarged = size);
+    return size == original;
 }
 
 }  // namespace omx

@@ -41,7 +41,8 @@ public:
     [[nodiscard]] bool holds(const std::function<bool(Author)>& is_meant) const;
     // Makes a pipe larger than its users have made it, until shrink() finds that its content fits again.
     bool enlarge(const OutputStream&, int bytes);
-    void shrink(const OutputStream&);
+    // False if it is still larger.
+    bool shrink(const OutputStream&);
     [[nodiscard]] int original_size(const OutputStream&) const;
 
 private:

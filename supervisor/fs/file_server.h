@@ -35,8 +35,15 @@ public:
         std::function<Link&(const Transfer&)> link_for;
     };
 
-    FileServer(Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session, Hooks hooks)
-        : link_(link), stats_(stats), kept_(kept), table_(table), session_(session), hooks_(std::move(hooks)) {}
+    FileServer(Loop& loop, Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session,
+               Hooks hooks)
+        : link_(link),
+          stats_(stats),
+          kept_(kept),
+          table_(table),
+          session_(session),
+          hooks_(std::move(hooks)),
+          file_pages_(loop) {}
 
     void join(MigrationRegistry&);
     Result<FileKey> register_file(const Process&, UniqueFd);

@@ -12,7 +12,6 @@
 
 #include <algorithm>
 #include <array>
-#include <fstream>
 
 #include "protocol/base/dirents.h"
 #include "supervisor/fs/snapshots.h"
@@ -43,31 +42,22 @@ bool facts_of(const std::string& path, struct statx& facts, int sync = AT_STATX_
 
 int64_t changed_ns(const struct statx& facts) { return facts.stx_ctime.tv_sec * std::nano::den + facts.stx_ctime.tv_nsec; }
 
-size_t most_files() {
-    static const size_t most = [] {
-        size_t of_user = 0;
-        std::ifstream("/proc/sys/fs/inotify/max_user_watches") >> of_user;
-        return std::clamp<size_t>(of_user / 8, 2048, 12288);
-    }();
-    return most;
-}
+size_t most_files() { return std::clamp<size_t>(InotifyLimits::of_user().watches / 8, 1024, 12288); }
 }  // namespace
 
 bool KnownNames::begin() {
-    if (changes_) return true;
+    if (in_use()) return true;
     constexpr unsigned kFewQuestions = 16;                 // they cost the user no inotify instance
-    if (gave_up_ || ++questions_ <= kFewQuestions) return false;
-    changes_.reset(inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
-    mount_changes_.reset(open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC));
-    files_.use(changes_.get());
-    if (changes_ && mount_changes_) return true;
-    changes_.reset();
-    gave_up_ = true;
-    return false;
+    if (++questions_ <= kFewQuestions) return false;
+    if (!mount_changes_) mount_changes_.reset(open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC));
+    if (!mount_changes_ || !changes_.open()) return false;
+    questions_ = 0;
+    mounts_.reset();
+    return true;
 }
 
 void KnownNames::forget() {
-    if (!changes_) return;
+    if (!mount_changes_) return;
     files_.drop("/");
     stop_watching("/");
     busy_.clear(), expiries_.clear(), tree_.clear(), mounts_.reset();
@@ -88,7 +78,7 @@ std::optional<MountTraits> KnownNames::mount_of(uint64_t id) {
 
 // Only while a change of the mounts would be noticed.
 bool KnownNames::is_local(uint64_t id) {
-    auto mount = changes_ ? mount_of(id) : std::nullopt;
+    auto mount = in_use() ? mount_of(id) : std::nullopt;
     return mount && mount->is_local();
 }
 
@@ -142,6 +132,7 @@ bool KnownNames::names_are_plain(const std::string& directory, const struct stat
 // the client checks each against the directory's attributes, and we have it fetch those now.
 KnownNames::Directory* KnownNames::watched(const std::string& path, bool has_walked) {
     if (auto known = directories_.find(path); known != directories_.end()) return known->second.watch < 0 ? nullptr : &known->second;
+    if (!in_use() || !changes_.has_room()) return nullptr;
     struct statx facts;
     auto mount = facts_of(path, facts) && (facts.stx_mask & STATX_MNT_ID) ? mount_of(facts.stx_mnt_id) : std::nullopt;
     if (mount && !mount->is_local() && !has_walked) return nullptr;
@@ -151,7 +142,7 @@ KnownNames::Directory* KnownNames::watched(const std::string& path, bool has_wal
     if (!mount->is_local() && !facts_of(path, facts, AT_STATX_FORCE_SYNC)) return nullptr;
     if (faccessat(AT_FDCWD, path.c_str(), X_OK, AT_EACCESS) < 0 || !names_are_plain(path, facts)) return nullptr;
     d = {.mount = *mount, .bytes = facts.stx_size, .changed_ns = changed_ns(facts), .keeps_links = !(facts.stx_mode & S_ISVTX)};
-    d.watch = inotify_add_watch(changes_.get(), path.c_str(), events_for(*mount) | IN_MASK_ADD);
+    d.watch = changes_.add_watch(path, events_for(*mount) | IN_MASK_ADD);
     if (d.watch < 0) return nullptr;
     paths_[d.watch].push_back(path);
     return &d;
@@ -206,7 +197,7 @@ size_t KnownNames::tell_files(const std::string& directory, std::span<const std:
     for (auto name = names.begin(); name != names.end() && count < most && !(possible.pins && pins_.is_full()); ++name) {
         auto path = join_path(directory, *name);
         if (files_.satisfies(path, possible)) continue;
-        bool had_facts = files_.satisfies(path, {});
+        bool had_facts = files_.has(path);
         if (auto file = files_.watch(path, d->mount, possible)) told.push_back(*file), count++;
         else if (had_facts) told.push_back({.name = *name});
     }
@@ -224,7 +215,9 @@ bool KnownNames::tell_directory(const std::string& path, const Wish& wish) {
     ToldName told{.name = name, .kind = NameKind::directory, .facts = {}, .pin = d->pin};
     UniqueFd place(open(path.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
     if (pins) told.entries = read_entries(place.get(), kMostEntriesBytes, true);
-    if (inotify_add_watch(changes_.get(), path.c_str(), kUses | events_for(d->mount)) != d->watch || fstat(place.get(), &told.facts.emplace()) < 0)
+    int watch = changes_.add_watch(path, kUses | events_for(d->mount));
+    if (!paths_.contains(watch)) changes_.remove_watch(watch);       // Another directory has taken the name.
+    if (watch != d->watch || fstat(place.get(), &told.facts.emplace()) < 0)
         return false;
     told.traits.is_stamped_by_reads = files_.is_stamped_by_reads(d->mount, *told.facts);
     if (!d->has_facts) d->accessed = told.facts->st_atim;
@@ -262,15 +255,19 @@ void KnownNames::look() {
         auto path = std::move(expiries_.extract(expiries_.begin()).mapped());
         if (directories_.contains(path)) take_back_directory(path);
     }
-    std::array<pollfd, 2> both{{{changes_.get(), POLLIN, 0}, {mount_changes_.get(), POLLPRI, 0}}};
+    std::array<pollfd, 2> both{{{changes_.fd(), POLLIN, 0}, {mount_changes_.get(), POLLPRI, 0}}};
     if (poll(both.data(), both.size(), 0) <= 0) return;
     if (both[1].revents) forget();                       // other names lie at the same paths, and no event says so
     if (both[0].revents) read_changes();
 }
 
+void KnownNames::poll_files() {
+    for (const auto& path : files_.poll()) take_back_file(path);
+}
+
 void KnownNames::read_changes() {
     alignas(inotify_event) std::array<char, 16 << 10> buffer;
-    for (ssize_t n; (n = read(changes_.get(), buffer.data(), buffer.size())) > 0;) {
+    for (ssize_t n; (n = read(changes_.fd(), buffer.data(), buffer.size())) > 0;) {
         for (auto at = buffer.data(); at < buffer.data() + n;) {
             auto event = reinterpret_cast<const inotify_event*>(at);
             at += sizeof *event + event->len;
@@ -315,8 +312,8 @@ void KnownNames::on_use(const std::string& directory, bool is_itself) {
     if (holds) return;
     d.reads_seen = 0;
     for (auto& path : paths_.at(d.watch)) drop_facts(path);
-    int watch = inotify_add_watch(changes_.get(), directory.c_str(), events_for(d.mount));
-    if (watch >= 0 && watch != d.watch) forget(), inotify_rm_watch(changes_.get(), watch);
+    int watch = changes_.add_watch(directory, events_for(d.mount));
+    if (watch >= 0 && watch != d.watch) forget(), changes_.remove_watch(watch);
 }
 
 void KnownNames::forget_served() {
@@ -358,7 +355,7 @@ void KnownNames::stop_watching(const std::string& path) {
         auto paths = paths_.find(at->second.watch);
         if (paths != paths_.end()) std::erase(paths->second, at->first);
         if (paths != paths_.end() && paths->second.empty()) {
-            inotify_rm_watch(changes_.get(), at->second.watch);
+            changes_.remove_watch(at->second.watch);
             paths_.erase(paths);
         }
         pins_.retire(at->second.pin);

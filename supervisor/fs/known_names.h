@@ -19,8 +19,8 @@ class KnownNames {
 public:
     using Wish = WatchedFiles::Wish;
 
-    explicit KnownNames(PinnedFiles& pins, std::function<MountTable()> read_mounts = MountTable::of_this_process)
-        : pins_(pins), read_mounts_(std::move(read_mounts)) {}
+    KnownNames(PinnedFiles& pins, Inotify& changes, std::function<MountTable()> read_mounts = MountTable::of_this_process)
+        : pins_(pins), changes_(changes), read_mounts_(std::move(read_mounts)) {}
     // Tells the names on the way. `from`: where a relative path begins. A file server may be gone, so it is asked only if
     // a deputy `has_walked` that path just now.
     NameTree::Found walk(std::string_view path, const std::string& from, bool follows, bool has_walked = true);
@@ -42,11 +42,14 @@ public:
     // What the node would answer.
     NameKind kind_of(std::string_view path, const std::string& from) const { return tree_.find(path, from, false).kind; }
     bool holds_served() const { return !expiries_.empty(); }
-    bool in_use() const { return static_cast<bool>(changes_); }
+    bool in_use() const { return changes_.fd() >= 0; }
     bool holds_anything() const { return !directories_.empty(); }
     // Looks what has changed. Costs one system call if nothing has, and none before anything was told.
     void look();
-    int changes() const { return changes_.get(); }       // readable when there is something to look at, but for mounts
+    // The same for the files that have been sent ahead without a lease. It costs a system call for each.
+    void poll_files();
+    size_t polled_files() const { return files_.polled(); }
+    void note_open(PinId pin) { files_.note_open(pin); }
     uint64_t moves() const { return news_.moves; }
     bool has_news() const { return news_.afresh || news_.moves != moves_told_ || !news_.told.empty() || pins_.has_news(); }
     // Since the last time, in order; nullopt: there is none.
@@ -87,17 +90,17 @@ private:
     void drop_facts(const std::string& directory);
 
     PinnedFiles& pins_;
+    Inotify& changes_;
     std::function<MountTable()> read_mounts_;
-    UniqueFd changes_, mount_changes_;        // inotify; mountinfo, which can be polled (proc(5))
+    UniqueFd mount_changes_;                  // mountinfo, which can be polled (proc(5))
     std::optional<MountTable> mounts_;
     Clock::time_point last_asked_;
     std::multimap<Clock::time_point, std::string> expiries_;        // of directories on file servers
-    bool gave_up_ = false;
     unsigned questions_ = 0;
     NameTree tree_;                           // as the node has it
     std::map<std::string, Directory> directories_;
     std::unordered_map<int, std::vector<std::string>> paths_;       // by watch: one directory may lie at several places
-    WatchedFiles files_{pins_};
+    WatchedFiles files_{pins_, changes_};
     std::unordered_set<std::string> busy_;    // directories that aren't worth a list
     NamesFrame news_;
     uint64_t moves_told_ = 0;

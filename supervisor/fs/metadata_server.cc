@@ -126,6 +126,7 @@ PinId MetadataServer::tell_of_names(Thread& t, int64_t result, const cache::Open
     struct stat file{};
     if (result == -ENOENT) tell_along_path(path);
     if (!wants_more) return 0;
+    bool was_polling = known_names_.polled_files() > 0;
     if (found.kind == NameKind::directory) {
         if (is_observed_) return 0;
         if (opened) prefetcher_.on_directory(found.path, question->directory >= 0);
@@ -133,6 +134,7 @@ PinId MetadataServer::tell_of_names(Thread& t, int64_t result, const cache::Open
     } else if (!is_observed_ && known_names_.is_local_directory(split_path(found.path).first) && lstat(found.path.c_str(), &file) == 0 && S_ISREG(file.st_mode)) {
         prefetcher_.on_file(found.path, file, wish);
     }
+    if (!was_polling && known_names_.polled_files()) names_look_.ring_in(std::chrono::milliseconds(1));
     if (!opened) return 0;
     found = known_names_.walk(found.path, "", false, false);
     bool is_same = found.pin && found.facts->st_dev == opened->facts.st_dev && found.facts->st_ino == opened->facts.st_ino;
@@ -205,6 +207,7 @@ bool MetadataServer::open_pinned(Thread& t, const CallHead& head) {
     constexpr uint64_t kKept = O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW | O_DIRECTORY;
     auto pin = pins_.find(head.args[0]);
     if (!pin) return false;
+    known_names_.note_open(head.args[0]);
     // O_NOFOLLOW would refuse the link in /proc, unless something follows that.
     auto flags = head.args[2] & (head.args[2] & O_DIRECTORY ? kKept : kKept & ~uint64_t{O_NOFOLLOW});
     ToldCall::Memory where{};
@@ -251,7 +254,10 @@ bool MetadataServer::apply(const cache::FetchContent& fetch) {
     stats_.round_trips += fetch.is_awaited;
     stats_.calls[SYS_read].bytes_in += content.data.size();
     if (auto t = fetch.is_awaited ? table_.thread(fetch.source.tid) : nullptr) t->process->calls++;
+    // The node takes a pin's content only with the ctime that it knows.
+    sends_old_news_ = fetch.source.pin != 0;
     send(content);
+    sends_old_news_ = false;
     return true;
 }
 
@@ -284,13 +290,14 @@ void MetadataServer::forget_names() {
 // Who waits for a file by asking again and again hears nothing else from us, ahead of which he could be told. Changes come in bursts,
 // and mostly some answer takes them along: so a moment later. Mounts can't be waited for by the loop, which would use up their event.
 void MetadataServer::watch_names() {
-    constexpr std::chrono::milliseconds kSoon{5}, kNowAndThen{1000};
+    constexpr std::chrono::milliseconds kSoon{5}, kForPolling{50}, kNowAndThen{1000};
     if (!session_.is_up()) return;
     link_.send_leader();
-    if (known_names_.holds_anything()) names_look_.ring_in(kNowAndThen);
-    loop_.watch_readable(known_names_.changes(), [this, kSoon] {
+    if (known_names_.holds_anything()) names_look_.ring_in(known_names_.polled_files() ? kForPolling : kNowAndThen);
+    if (!known_names_.in_use()) return;
+    loop_.watch_readable(inotify_.fd(), [this, kSoon] {
         names_look_.ring_in(kSoon);
-        loop_.unwatch_readable(known_names_.changes());
+        loop_.unwatch_readable(inotify_.fd());
     });
 }
 
@@ -298,6 +305,7 @@ Bytes MetadataServer::news_of_names() {
     if (!is_caching()) return {};
     if (known_names_.holds_anything() && !names_look_.is_set()) names_look_.ring_in(std::chrono::milliseconds(1));
     known_names_.look();
+    if (!sends_old_news_) known_names_.poll_files();
     auto news = known_names_.take_news();
     if (!news) return {};
     if (news->afresh) prefetcher_.forget();

@@ -30,7 +30,9 @@ public:
           kept_(kept),
           table_(table),
           session_(session),
-          file_server_(file_server) {}
+          file_server_(file_server) {
+        inotify_.run_in(loop);
+    }
 
     void join(MigrationRegistry&);
     // Whether the node may answer calls for the process, and let others leave without a reply.
@@ -74,12 +76,14 @@ private:
 
     Alarm names_look_{loop_, [this] { watch_names(); }};
     PinnedFiles pins_;
-    KnownNames known_names_{pins_};
+    Inotify inotify_{Inotify::Purpose::cache};
+    KnownNames known_names_{pins_, inotify_};
     Prefetcher prefetcher_{known_names_};
     uint64_t moves_told_ = 0;
     bool direct_ = may_run_calls_directly();
     bool is_observed_ = false;  // A guest has added an inotify watch, and would notice what the cache does with files.
     bool keeps_pins_ = false;
+    bool sends_old_news_ = false;  // The frame that is leaving shows no state that the node has not been told of.
 };
 
 }  // namespace omx

@@ -25,15 +25,18 @@ unsigned Prefetcher::misses_to_send(const std::string& path, const Directory& di
     auto misses = std::max<uint64_t>(2, names_.size_of(path) / kDirectoryBytesPerMiss);
     auto parent = directories_.find(split_path(path).first);
     if (directory.is_opened || (parent != directories_.end() && parent->second.sent)) misses /= 2;
-    return static_cast<unsigned>(misses << std::min(directory.fruitless, kMostDoublings));
+    constexpr uint64_t kPolledFilesPerMiss = 8;  // Sending them again costs as much as these misses have.
+    misses = std::max(misses << std::min(directory.fruitless, kMostDoublings), directory.polled / kPolledFilesPerMiss);
+    return static_cast<unsigned>(misses);
 }
 
 // The missed file is the first, because a directory may have more than can be pinned at once.
 size_t Prefetcher::send_files(const std::string& path, std::string_view first, const WatchedFiles::Wish& wish) {
     auto names = names_of_type(names_.entries_of(path), DT_REG);
     std::ranges::rotate(names, std::ranges::find(names, first));
-    size_t sent = names_.tell_files(path, names, wish);
+    size_t polled = names_.polled_files(), sent = names_.tell_files(path, names, wish);
     auto& directory = directories_[path];
+    directory.polled = std::max(names_.polled_files(), polled) - polled;
     directory.misses = 0;
     directory.fruitless = sent > 1 ? 0 : directory.fruitless + 1;
     directory.sent = wish;

@@ -23,6 +23,7 @@ private:
     struct Directory {
         unsigned misses = 0;
         unsigned fruitless = 0;  // Scans in a row that have found nothing to send.
+        size_t polled = 0;       // Files of the last scan that the node keeps only for a few frames.
         bool is_opened = false, is_walked = false;
         std::optional<WatchedFiles::Wish> sent;  // How its files were.
     };

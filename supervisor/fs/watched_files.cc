@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "protocol/base/present.h"
 #include "supervisor/host/file_lease.h"
 #include "supervisor/process/file_writers.h"
 
@@ -18,10 +19,19 @@ namespace {
 // Setting only the access time raises IN_ACCESS, and renaming another hard link changes the ctime.
 constexpr uint32_t kFileEvents = IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | IN_ACCESS | IN_MOVE_SELF;
 
+// So many polls of a file cost about as much as sending it.
+constexpr unsigned kPolls = 16;
+
 // A file that has just been written will be written again. One that is more private than its neighbour may be a secret,
 // which should not reach a node unasked.
 bool is_worth_sending_ahead(const struct stat& facts, mode_t neighbour) {
     return age_of_change(facts) > 1s && !(neighbour & ~facts.st_mode & (S_IRGRP | S_IROTH));
+}
+
+// A pin keeps a removed file's disk space until the node has released it, and no node fetches a larger file ahead.
+bool is_worth_pinning_ahead(const struct stat& facts) {
+    constexpr off_t kMostBytes = 256 << 10, kBlockBytes = 512;
+    return std::max(facts.st_size, facts.st_blocks * kBlockBytes) <= kMostBytes;
 }
 
 bool is_on_mount(int fd, const MountTraits& mount) {
@@ -44,28 +54,32 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
                                                         const Wish& wish) {
     struct stat facts{};
     if (lstat(path.c_str(), &facts) < 0 || !S_ISREG(facts.st_mode) || !has_distinct_ctime(facts)) return std::nullopt;
-    if (wish.neighbour_of && !is_worth_sending_ahead(facts, *wish.neighbour_of)) return std::nullopt;
-    bool pins = wish.pins && mount.may_pin && !pins_.is_full();
+    bool is_used = !wish.neighbour_of;
+    if ((!is_used && !is_worth_sending_ahead(facts, *wish.neighbour_of)) || !inotify_.has_room()) return std::nullopt;
+    bool pins = wish.pins && mount.may_pin && !pins_.is_full() && (is_used || is_worth_pinning_ahead(facts));
     bool is_image = mount.system.stamps == FileSystem::Stamps::immutable, is_systems = is_installed(path, facts);
     // Root's job can write installed files like any others, so it has to look for their writers.
     bool is_trusted = is_image || (is_systems && geteuid() != 0);
     // The kernel grants a lease, and O_NOATIME, only to the owner.
     bool is_own = (wish.allows_users_files || is_systems) && (facts.st_uid == geteuid() || geteuid() == 0);
-    File file{.is_readable = is_own && (pins || !is_trusted)};
-    if ((!file.is_readable && !is_trusted) || FileLease::excludes_opens_of(facts)) return std::nullopt;
+    File file{.is_readable = is_own && (pins || (is_used && !is_trusted)), .is_used = is_used};
+    if ((!is_own && !is_trusted) || FileLease::excludes_opens_of(facts)) return std::nullopt;
     int how = file.is_readable ? O_RDONLY | O_NONBLOCK | O_NOCTTY | O_NOATIME : O_PATH;
     UniqueFd fd(open(path.c_str(), how | O_NOFOLLOW | O_CLOEXEC));
     if (!fd || !is_on_mount(fd.get(), mount)) return std::nullopt;
 
     bool is_stamped = is_stamped_by_reads(mount, facts);
-    uint32_t mask = kFileEvents | (is_stamped || file.is_readable ? IN_OPEN : 0);
-    file.watch = inotify_add_watch(inotify_, path.c_str(), mask | IN_DONT_FOLLOW | IN_MASK_ADD);
+    uint32_t mask = kFileEvents | (is_stamped || file.is_readable || !is_trusted ? IN_OPEN : 0);
+    file.watch = inotify_.add_watch(path, mask | IN_DONT_FOLLOW | IN_MASK_ADD);
     if (file.watch < 0) return std::nullopt;
     paths_[file.watch].push_back(path);
-    auto writers = file.is_readable ? other_writers_of(fd.get()) : OtherWriters::unknown;
+    auto writers = file.is_readable && is_used ? other_writers_of(fd.get()) : OtherWriters::unknown;
     is_trusted |= is_systems && mount.is_in_lower_layer(facts);
+    file.needs_polling = !is_used && !is_trusted && mount.system.leases == FileSystem::Leases::all_writers;
+    // Polling shows every change of the attributes, but a change of the content only if that sets the ctime.
+    if (file.needs_polling) pins = pins && make_stores_stamp_at_once(fd.get(), facts);
     struct stat now{};
-    if (writers == OtherWriters::some || (writers == OtherWriters::unknown && !is_trusted) ||
+    if (writers == OtherWriters::some || (writers == OtherWriters::unknown && !is_trusted && !file.needs_polling) ||
         fstat(fd.get(), &now) < 0 || !have_same_state(now, facts))
         return unwatch(file.watch, path), std::nullopt;
 
@@ -87,18 +101,30 @@ bool WatchedFiles::is_stamped_by_reads(const MountTraits& mount, const struct st
     return !until;
 }
 
+// A second attempt to pin a file ahead would fail as the first did.
+bool WatchedFiles::serves(const File& file, const Wish& wish) {
+    if (!wish.neighbour_of && !file.is_used && (file.needs_polling || !file.told.pin)) return false;
+    if (!wish.pins || file.told.pin) return true;
+    return wish.neighbour_of && (file.was_wished_pinned || !is_worth_pinning_ahead(present(file.told.facts)));
+}
+
 bool WatchedFiles::satisfies(const std::string& path, const Wish& wish) const {
     auto found = files_.find(path);
-    return found != files_.end() && (!wish.pins || found->second.told.pin) && !wish.permissions;
+    return found != files_.end() && serves(found->second, wish) && !wish.permissions;
 }
 
 const ToldName* WatchedFiles::watch(const std::string& path, const MountTraits& mount, const Wish& wish) {
     auto found = files_.find(path);
-    if (found == files_.end() || (wish.pins && !found->second.told.pin)) {
+    if (found == files_.end() || !serves(found->second, wish)) {
+        auto renewed = wish;
+        if (found != files_.end() && found->second.is_used) renewed.neighbour_of.reset();
         drop(path);
-        auto file = inspect(path, mount, wish);
+        auto file = inspect(path, mount, renewed);
         if (!file) return nullptr;
         file->age = ++last_age_;
+        file->was_wished_pinned = wish.pins;
+        if (file->needs_polling) polls_left_[path] = kPolls;
+        if (!file->is_used && file->told.pin) unused_pins_[file->told.pin] = path;
         by_age_[file->told.pin != 0][file->age] = path;
         found = files_.emplace(path, std::move(*file)).first;
     }
@@ -106,16 +132,39 @@ const ToldName* WatchedFiles::watch(const std::string& path, const MountTraits& 
     return &found->second.told;
 }
 
+void WatchedFiles::note_open(PinId pin) {
+    auto unused = unused_pins_.extract(pin);
+    if (!unused) return;
+    const auto& path = unused.mapped();
+    auto& file = files_.at(path);
+    file.is_used = true;
+    if (!file.needs_polling || !has_no_other_writer(pins_.find(pin)->get()) || !is_unchanged(path, file)) return;
+    file.needs_polling = false;
+    polls_left_.erase(path);
+}
+
+bool WatchedFiles::is_unchanged(const std::string& path, const File& file) const {
+    const auto& told = file.told;
+    struct stat now{};
+    int result = told.pin ? fstat(pins_.find(told.pin)->get(), &now) : lstat(path.c_str(), &now);
+    return result == 0 && told.facts && have_same_state(now, *told.facts);
+}
+
+std::vector<std::string> WatchedFiles::poll() {
+    std::vector<std::string> outdated;
+    for (auto& [path, left] : polls_left_)
+        if (left-- == 0 || !is_unchanged(path, files_.at(path))) outdated.push_back(path);
+    return outdated;
+}
+
 // An open may be followed by a mapping, which changes the access time without an event.
 bool WatchedFiles::survives(const std::string& path, const File& file, uint32_t mask) const {
     const auto& told = file.told;
     if (mask & ~(IN_OPEN | IN_ACCESS)) return false;
     if (mask & IN_OPEN)
-        return file.is_readable && !told.traits.is_stamped_by_reads &&
+        return file.is_readable && file.is_used && !told.traits.is_stamped_by_reads &&
                other_writers_of(pins_.find(told.pin)->get()) != OtherWriters::some;
-    struct stat now{};
-    int result = told.pin ? fstat(pins_.find(told.pin)->get(), &now) : lstat(path.c_str(), &now);
-    return result == 0 && told.facts && have_same_state(now, *told.facts);
+    return is_unchanged(path, file);
 }
 
 std::vector<std::string> WatchedFiles::outdated_by(int watch, uint32_t mask) {
@@ -139,7 +188,7 @@ void WatchedFiles::unwatch(int watch, const std::string& path) {
     auto& paths = paths_[watch];
     std::erase(paths, path);
     if (!paths.empty()) return;
-    inotify_rm_watch(inotify_, watch);
+    inotify_.remove_watch(watch);
     paths_.erase(watch);
 }
 
@@ -153,6 +202,8 @@ void WatchedFiles::drop(const std::string& path) {
         }
         unwatch(file.watch, its_path);
         by_age_[file.told.pin != 0].erase(file.age);
+        polls_left_.erase(its_path);
+        unused_pins_.erase(file.told.pin);
         pins_.retire(file.told.pin);
         at = files_.erase(at);
     }

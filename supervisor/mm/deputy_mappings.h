@@ -86,8 +86,6 @@ private:
     NodeSession& session_;
     FileServer& file_server_;
     Hooks hooks_;
-
-    bool shared_watched_ = false;
 };
 
 }  // namespace omx

@@ -133,9 +133,7 @@ void DeputyMappings::follow_open(Thread& t) {
 }
 
 void DeputyMappings::watch_shared() {
-    if (std::exchange(shared_watched_, true)) return;
-    if (shared_.events() >= 0)
-        loop_.watch_readable(shared_.events(), [this] { shared_.on_events(link_), tell_shared(); });
+    shared_.report_events(loop_, [this] { shared_.on_events(link_), tell_shared(); });
 }
 
 // Ahead of everything from which a guest may learn that something has happened here.

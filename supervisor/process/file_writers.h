@@ -20,6 +20,8 @@ bool stamps_new_mappings(int fd);
 // Writes the file's dirty pages back, so that the next store through any mapping changes the ctime. False if the file
 // system does not do that.
 bool make_stores_stamp(int fd);
+// The same, but also false if it would probably have to wait for the disk.
+bool make_stores_stamp_at_once(int fd, const struct stat&);
 
 // Whether the file is a part of the system, which only root can write. Package managers replace such files, and do not
 // store to them through mappings.

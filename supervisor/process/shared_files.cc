@@ -114,6 +114,9 @@ Result<SharedFiles::File*> SharedFiles::share(HomePid user, UniqueFd file, uint6
     auto known = find(st.st_dev, st.st_ino);
     if (!known && !has_room_for(static_cast<uint64_t>(st.st_size)))
         return fail("more files mapped shared than a node may have at once");
+    // No lease keeps others out of a file without a name, so only an event shows that it has been opened.
+    if (!known && !has_name(file.get()) && !events_.has_room())
+        return fail("no inotify watch is left for a file that it maps shared; raise the limits in fs.inotify");
     // A process at home may have changed it since the node's copy was made, which no event reports.
     bool is_outdated = known && known->grants && !is_guest_(user);
     if (known && (known->over || is_outdated || known->large_bytes != large_bytes)) return fail(kComingHome);
@@ -190,7 +193,7 @@ void SharedFiles::abandon_user(HomePid pid) {
     for (auto& [handle, f] : files_) {
         if (!f->users.erase(pid) || !f->users.empty()) continue;
         munmap(std::exchange(f->memory, nullptr), f->mapped_bytes());
-        if (f->watch >= 0) inotify_rm_watch(events_.get(), std::exchange(f->watch, -1));
+        events_.remove_watch(std::exchange(f->watch, -1));
         f->lease.reset(), f->fd.reset();
         f->inode = 0, f->over = true;
         hooks_.on_released();
@@ -313,7 +316,7 @@ void SharedFiles::NoMore::operator()(File* f) const {
 }
 
 void SharedFiles::forget(const File& f) {
-    if (f.watch >= 0) inotify_rm_watch(events_.get(), f.watch);
+    events_.remove_watch(f.watch);
     files_.erase(uint64_t{f.handle});
     hooks_.on_released();
 }
@@ -329,9 +332,8 @@ void SharedFiles::forget_all() {
 // ---- what others do here ----
 
 void SharedFiles::watch(File& f) {
-    if (!events_) events_.reset(inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
     auto path = fmt::format("/proc/self/fd/{}", f.fd.get());
-    f.watch = inotify_add_watch(events_.get(), path.c_str(), IN_MODIFY | (has_name(f.fd.get()) ? 0 : IN_OPEN));
+    f.watch = events_.add_watch(path, IN_MODIFY | (has_name(f.fd.get()) ? 0 : IN_OPEN));
     // What is done by the descriptor that memfd_create has given makes no event on newer kernels (FMODE_NONOTIFY).
     f.tells_changes = f.watch >= 0 && !is_memfd(f.fd.get());
 }
@@ -340,7 +342,7 @@ void SharedFiles::watch(File& f) {
 void SharedFiles::on_events(Link& link) {
     alignas(inotify_event) char events[4096];
     std::set<File*> opened;
-    for (ssize_t n; events_ && (n = read(events_.get(), events, sizeof events)) > 0;)
+    for (ssize_t n; events_.fd() >= 0 && (n = read(events_.fd(), events, sizeof events)) > 0;)
         for (ssize_t at = 0; at < n;) {
             inotify_event event;
             std::memcpy(&event, events + at, sizeof event);

@@ -17,6 +17,7 @@
 #include "protocol/transport/link.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/host/file_lease.h"
+#include "supervisor/host/inotify.h"
 
 namespace omx {
 
@@ -110,9 +111,8 @@ public:
     // msync of a file, or (0) of all. A result of the kernel's.
     int64_t sync(uint64_t handle, int flags) const;
 
-    // What happens to these files here while no answer is due: readable when one has been changed or opened (inotify).
-    // -1: nothing to watch yet, or the kernel has no more of these.
-    int events() const { return events_.get(); }
+    // The loop calls `handler` when one of these files has been changed or opened here.
+    void report_events(Loop& loop, Loop::Handler handler) { events_.run_in(loop, std::move(handler)); }
     void on_events(Link&);
 
     bool empty() const { return files_.empty(); }
@@ -129,7 +129,7 @@ private:
     std::string obstacle_to(int file, const std::vector<HomePid>& leaving) const;
     std::function<bool(HomePid)> is_guest_;
     Hooks hooks_{[] {}, [] {}};
-    UniqueFd events_;
+    Inotify events_{Inotify::Purpose::guard};
     bool has_changes_ = false;                              // An event has reported some, and they are not told yet.
     std::set<std::pair<uint64_t, uint64_t>> passed_;        // devices and inodes
     std::map<uint64_t, std::unique_ptr<File>> files_;       // by handle

@@ -25,12 +25,8 @@ void add_event(PrivateFiles::Uses& uses, uint32_t mask) {
 
 }  // namespace
 
-PrivateFiles::~PrivateFiles() {
-    if (inotify_) loop_.unwatch_readable(inotify_.get());
-}
-
 PrivateFiles::Watch::~Watch() {
-    inotify_rm_watch(owner_.inotify_.get(), number_);
+    owner_.inotify_.remove_watch(number_);
     owner_.uses_.erase(number_);
 }
 
@@ -43,13 +39,8 @@ PrivateFiles::Uses& PrivateFiles::Watch::current() {
 std::unique_ptr<PrivateFiles::Watch> PrivateFiles::watch(int file) {
     auto system = file_system_of(file);
     if (!system.has_one_page_cache) return nullptr;
-    if (!inotify_) {
-        inotify_.reset(inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
-        if (!inotify_) return nullptr;
-        loop_.watch_readable(inotify_.get(), [this] { read_events(), on_event_(); });
-    }
-    int number = inotify_add_watch(inotify_.get(), fmt::format("/proc/self/fd/{}", file).c_str(),
-                                   IN_OPEN | IN_ACCESS | IN_MODIFY | IN_CLOSE | IN_MOVE_SELF | IN_MASK_CREATE);
+    int number = inotify_.add_watch(fmt::format("/proc/self/fd/{}", file),
+                                    IN_OPEN | IN_ACCESS | IN_MODIFY | IN_CLOSE | IN_MOVE_SELF | IN_MASK_CREATE);
     if (number < 0) return nullptr;
     uses_[number] = {};
     auto watch = std::make_unique<Watch>(*this, number);
@@ -60,7 +51,7 @@ std::unique_ptr<PrivateFiles::Watch> PrivateFiles::watch(int file) {
 
 void PrivateFiles::read_events() {
     std::array<char, 4096> buffer{};
-    for (ssize_t bytes = 0; (bytes = read(inotify_.get(), buffer.data(), buffer.size())) > 0;) {
+    for (ssize_t bytes = 0; (bytes = read(inotify_.fd(), buffer.data(), buffer.size())) > 0;) {
         inotify_event event{};
         for (size_t at = 0; at + sizeof event <= static_cast<size_t>(bytes); at += sizeof event + event.len) {
             std::memcpy(&event, &buffer.at(at), sizeof event);

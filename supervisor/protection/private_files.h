@@ -5,8 +5,7 @@
 #include <map>
 #include <memory>
 
-#include "protocol/base/unique_fd.h"
-#include "protocol/event/loop.h"
+#include "supervisor/host/inotify.h"
 
 namespace omx {
 
@@ -40,8 +39,9 @@ public:
     };
 
     // `on_event` is called from the event loop.
-    PrivateFiles(Loop& loop, std::function<void()> on_event) : loop_(loop), on_event_(std::move(on_event)) {}
-    ~PrivateFiles();
+    PrivateFiles(Loop& loop, std::function<void()> on_event) {
+        inotify_.run_in(loop, [this, on_event = std::move(on_event)] { read_events(), on_event(); });
+    }
     PrivateFiles(const PrivateFiles&) = delete;
     PrivateFiles& operator=(const PrivateFiles&) = delete;
 
@@ -51,9 +51,7 @@ public:
 private:
     void read_events();
 
-    Loop& loop_;
-    std::function<void()> on_event_;
-    UniqueFd inotify_;
+    Inotify inotify_{Inotify::Purpose::guard};
     std::map<int, Uses> uses_;  // By watch.
 };
 

@@ -45,11 +45,11 @@ public:
         std::function<void()> hear_group;
     };
 
-    SyscallServer(const JobSetup& setup, Link& link, JobStats& stats, KnownDescriptors& descriptors, Spinner& spinner,
-                  ProcessTable& table, DeputyInjector& injector, JobReport& report, NodeSession& session,
-                  SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs, DeputyMappings& mappings,
-                  SignalRouter& signals, Lifecycle& lifecycle, Termination& termination, DeputyStops& stops,
-                  DeferredWork& deferred, OutgoingMigration& outgoing, ThreadRestorer& restorer,
+    SyscallServer(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, KnownDescriptors& descriptors,
+                  Spinner& spinner, ProcessTable& table, DeputyInjector& injector, JobReport& report,
+                  NodeSession& session, SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs,
+                  DeputyMappings& mappings, SignalRouter& signals, Lifecycle& lifecycle, Termination& termination,
+                  DeputyStops& stops, DeferredWork& deferred, OutgoingMigration& outgoing, ThreadRestorer& restorer,
                   DelegationServer& delegations, LateWrites& late_writes, CallGuard& guard, OneWayFailures& failures,
                   Hooks hooks)
         : setup_(setup),
@@ -76,7 +76,8 @@ public:
           late_writes_(late_writes),
           guard_(guard),
           failures_(failures),
-          hooks_(std::move(hooks)) {}
+          hooks_(std::move(hooks)),
+          pages_(loop) {}
 
     void on_call(const CallOrigin&, View body);
     bool collect_watched();

@@ -33,6 +33,12 @@ def let_age(path, seconds):
     time.sleep(max(0, path.stat().st_ctime + seconds - time.time()))
 
 
+def write_back(paths):
+    for path in paths:
+        with open(path, "rb") as file:
+            os.fsync(file.fileno())
+
+
 def stats_of(ctx, words, *node_options):
     native = ctx.run(words)
     got = ctx.run([ctx.stage.omxsup, "run", "--on", ctx.stage.node(node_options).address, "--stats=stats", *words])
@@ -41,9 +47,9 @@ def stats_of(ctx, words, *node_options):
 
 
 class Guest(Evaluator):
-    def __init__(self, ctx, *node_options, **how):
+    def __init__(self, ctx, *node_options, options=(), **how):
         self.script = Script(ctx)
-        super().__init__(self.script, "--on", ctx.stage.node(node_options).address, "--stats=stats", **how)
+        super().__init__(self.script, "--on", ctx.stage.node(node_options).address, "--stats=stats", *options, **how)
 
     def does(self, statements):
         self.gives(f"exec({statements!r})", None)

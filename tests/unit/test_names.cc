@@ -18,13 +18,15 @@ namespace {
 // A node's end: it hears what home has to say ahead of whatever else would be sent.
 struct Node {
     PinnedFiles pins{64};
+    Inotify inotify{Inotify::Purpose::cache};
     KnownNames home;
     NameTree tree;
     bool moved = false;
     uint64_t moves = 0;
-    explicit Node(std::function<MountTable()> mounts = MountTable::of_this_process) : home(pins, std::move(mounts)) {}
+    explicit Node(std::function<MountTable()> mounts = MountTable::of_this_process) : home(pins, inotify, std::move(mounts)) {}
     void hear() {
         home.look();
+        home.poll_files();
         Bytes body;
         Writer w(body);
         auto told_now = home.take_news();
@@ -298,6 +300,77 @@ TEST_CASE("names: a pin stays open until the node has released it, and the oldes
     CHECK_FALSE(node.pins.release(news->retired + 1));
     CHECK(node.pins.release(news->retired));
     CHECK_FALSE(node.pins.find(pin));
+}
+
+namespace {
+// Files that no guest has asked for, old enough to be sent ahead.
+struct Neighbours {
+    Directory d;
+    Node node;
+    std::vector<std::string> names{"clean", "large", "mapped", "opened"};
+    Neighbours() {
+        for (auto& name : names) d.make(name);
+        std::ofstream(d / "large") << std::string(300 << 10, 'x');
+        for (auto& name : names) REQUIRE(fsync(UniqueFd(open((d / name).c_str(), O_RDONLY)).get()) == 0);
+        ask_a_little(node);
+    }
+    void send(bool pins) {
+        usleep(1'050'000);       // Nothing but time makes a ctime old.
+        REQUIRE(node.kind(d / "clean") == NameKind::file);
+        node.home.tell_files(d.path, names, {.pins = pins, .neighbour_of = 0});
+        node.hear();
+    }
+    NameTree::Found told(std::string_view name) { return node.tree.find(d / name, "", true); }
+    char* map(std::string_view name) {
+        void* page = mmap(nullptr, 1, PROT_WRITE, MAP_SHARED, UniqueFd(open((d / name).c_str(), O_RDWR)).get(), 0);
+        REQUIRE(page != MAP_FAILED);
+        return static_cast<char*>(page);
+    }
+    bool can_be_pinned() {
+        UniqueFd file(open((d / "clean").c_str(), O_RDONLY));
+        struct stat facts;
+        return fstat(file.get(), &facts) == 0 && make_stores_stamp_at_once(file.get(), facts) && has_no_other_writer(file.get());
+    }
+};
+}  // namespace
+
+TEST_CASE("names: a file that the job has not used gets no lease, and is polled for a few frames instead") {
+    for (bool pins : {false, true}) {
+        Neighbours n;
+        if (!n.can_be_pinned()) return;
+        auto page = n.map("mapped");
+        n.send(pins);
+        // A lease would have been refused for this one.
+        REQUIRE(n.told("mapped").facts);
+        CHECK((n.told("mapped").pin != 0) == pins);
+        *page = '!';
+        n.node.hear();
+        CHECK_FALSE(n.told("mapped").facts);
+        munmap(page, 1);
+        // Only a lease could show that this open is for reading.
+        REQUIRE(n.told("opened").facts);
+        UniqueFd(open((n.d / "opened").c_str(), O_RDONLY)).reset();
+        n.node.hear();
+        CHECK_FALSE(n.told("opened").facts);
+        CHECK(n.told("clean").facts);
+        for (int frame = 0; frame < 20; frame++) n.node.hear();
+        CHECK_FALSE(n.told("clean").facts);
+        CHECK(n.node.pins.active() == 0);
+    }
+}
+
+TEST_CASE("names: only small files are pinned ahead, and one stays if a guest opens it and it has no writer") {
+    Neighbours n;
+    if (!n.can_be_pinned()) return;
+    auto page = n.map("mapped");
+    n.send(true);
+    CHECK(n.told("large").facts);
+    CHECK(n.told("large").pin == 0);
+    for (auto name : {"clean", "mapped"}) n.node.home.note_open(n.told(name).pin);
+    for (int frame = 0; frame < 20; frame++) n.node.hear();
+    CHECK(n.told("clean").pin != 0);
+    CHECK(n.told("mapped").pin == 0);
+    munmap(page, 1);
 }
 
 namespace {

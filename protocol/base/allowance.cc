@@ -1,0 +1,71 @@
+#include "protocol/base/allowance.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <charconv>
+
+namespace omx {
+
+uint64_t kernel_setting(const char* path, uint64_t otherwise) {
+    UniqueFd file(open(path, O_RDONLY | O_CLOEXEC));
+    std::array<char, 32> text{};
+    auto bytes = file ? read(file.get(), text.data(), text.size()) : 0;
+    if (bytes > 0) std::from_chars(text.data(), text.data() + bytes, otherwise);
+    return otherwise;
+}
+
+// Zero switches a limit off (pipe(7)).
+Allowance Allowance::of_large_pipes() {
+    static const uint64_t tickets = [] {
+        constexpr uint64_t kDefaultPages = 16384, kPagesOfOne = 256;
+        auto soft = kernel_setting("/proc/sys/fs/pipe-user-pages-soft", kDefaultPages);
+        auto hard = kernel_setting("/proc/sys/fs/pipe-user-pages-hard", 0);
+        auto pages = std::min(soft ? soft : kUnlimited, hard ? hard : kUnlimited);
+        return pages == kUnlimited ? kUnlimited : pages / 2 / kPagesOfOne;
+    }();
+    return {"pipes", tickets};
+}
+
+// Some kernels charge a ring to a count of locked memory that all processes of the user share. Root is exempt.
+Allowance Allowance::of_rings() {
+    constexpr uint64_t kBytesOfOne = 32 << 10;
+    rlimit limit{};
+    getrlimit(RLIMIT_MEMLOCK, &limit);
+    return {"rings", geteuid() == 0 || limit.rlim_cur == RLIM_INFINITY ? kUnlimited : limit.rlim_cur / 2 / kBytesOfOne};
+}
+
+std::optional<UniqueFd> Allowance::take() const {
+    if (tickets_ == kUnlimited) return UniqueFd();
+    UniqueFd ticket(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    auto count = std::min(tickets_, kMostTickets);
+    auto user = geteuid();
+    // Processes begin at different tickets, so that most find a free one at once.
+    auto first = static_cast<uint64_t>(getpid());
+    for (uint64_t tried = 0; ticket && tried < count; tried++) {
+        sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
+        auto name = fmt::format("omxsup-allowance/{}/{}/{}", user, name_, (first + tried) % count);
+        auto bytes = offsetof(sockaddr_un, sun_path) + 1 + name.copy(&address.sun_path[1], sizeof address.sun_path - 1);
+        if (bind(ticket.get(), reinterpret_cast<const sockaddr*>(&address), static_cast<socklen_t>(bytes)) == 0)
+            return ticket;
+        if (errno != EADDRINUSE) break;
+    }
+    return std::nullopt;
+}
+
+std::optional<UniqueFd> Allowance::take_or_back_off() {
+    constexpr std::chrono::milliseconds kPause{100};
+    auto now = std::chrono::steady_clock::now();
+    if (now < next_try_) return std::nullopt;
+    auto ticket = take();
+    if (!ticket) next_try_ = now + kPause;
+    return ticket;
+}
+
+}  // namespace omx
