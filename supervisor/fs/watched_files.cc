@@ -56,10 +56,13 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
     if (lstat(path.c_str(), &facts) < 0 || !S_ISREG(facts.st_mode) || !has_distinct_ctime(facts)) return std::nullopt;
     bool is_used = !wish.neighbour_of;
     if ((!is_used && !is_worth_sending_ahead(facts, *wish.neighbour_of)) || !inotify_.has_room()) return std::nullopt;
-    bool pins = wish.pins && mount.may_pin && !pins_.is_full() && (is_used || is_worth_pinning_ahead(facts));
     bool is_image = mount.system.stamps == FileSystem::Stamps::immutable, is_systems = is_installed(path, facts);
     // Root's job can write installed files like any others, so it has to look for their writers.
     bool is_trusted = is_image || (is_systems && geteuid() != 0);
+    // Each exec opens its program, and only a pin can show that this was not for writing.
+    bool is_program_of_root = is_used && is_systems && !is_trusted && (facts.st_mode & S_IXUSR);
+    bool pins = (wish.pins || is_program_of_root) && mount.may_pin && !pins_.is_full() &&
+                (is_used || is_worth_pinning_ahead(facts));
     // The kernel grants a lease, and O_NOATIME, only to the owner.
     bool is_own = (wish.allows_users_files || is_systems) && (facts.st_uid == geteuid() || geteuid() == 0);
     File file{.is_readable = is_own && (pins || (is_used && !is_trusted)), .is_used = is_used};

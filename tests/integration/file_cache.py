@@ -138,6 +138,8 @@ def case_a_turn_of_a_shell_loop_takes_few_round_trips(ctx):
                  for turns in (20, 120))
     each = (many["round_trips"] - few["round_trips"]) / 100
     ctx.expect(each < 13, f"a turn takes {each} round trips")
+    asked = many["calls"]["access"]["count"] - many["calls"]["access"]["served_on_node"]
+    ctx.expect(asked < 60, f"user {ctx.user.uid} has asked home {asked} times whether it may run a program")
 
 
 def case_a_signal_that_is_known_to_be_pending_comes_when_it_is_unblocked(ctx):
