@@ -12,6 +12,7 @@ supervisor_sources = [
   'base/node_trust.cc', 'base/output.cc', 'base/remote_cpu_time.cc', 'base/remote_usage.cc',
   'base/silent_read.cc', 'base/stats.cc', 'base/stats_file.cc',
   'host/cache_directory.cc', 'host/file_lease.cc', 'host/file_threads.cc', 'host/program_traits.cc', 'host/self_spawn.cc',
+  'host/report_file.cc',
   'host/inotify.cc',
   'calls/deputy_area.cc', 'calls/deputy_call.cc', 'calls/descriptors.cc', 'calls/direct.cc', 'calls/divisible_calls.cc',
   'calls/interrupted_calls.cc', 'calls/long_writes.cc', 'calls/missing_descriptors.cc',

@@ -19,6 +19,7 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/base/stats_file.h"
+#include "supervisor/host/report_file.h"
 #include "supervisor/job/supervise.h"
 #include "supervisor/rules/confinement.h"
 #include "supervisor/ssh/tunnel.h"
@@ -148,9 +149,16 @@ int run_supervised(const RunOptions& o) {
     command.become();
 }
 
+Status check_outputs(const RunOptions& o) {
+    OMX_TRY(check_output("--stats", o.stats));
+    OMX_TRY(check_output("--trace", o.trace));
+    return check_output("--timeline", o.timeline);
+}
+
 }  // namespace
 
 int run_main(const RunOptions& given) {
+    if (auto harmless = check_outputs(given); !harmless) return complain(harmless.error().what, kExitOurFailure);
     auto loaded = load_policy();
     if (loaded.has_unread_denials) return refuse_unconfined(loaded.mistake);
     bool may_leave = given.where != RunOptions::Where::home || given.where_defaulted;

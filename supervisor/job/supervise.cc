@@ -20,6 +20,7 @@
 #include "remote/daemon/node.h"
 #include "supervisor/base/node_trust.h"
 #include "supervisor/base/reasons.h"
+#include "supervisor/host/report_file.h"
 #include "supervisor/host/self_spawn.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/session/greeting.h"
@@ -321,14 +322,6 @@ Result<HomePid> wait_until_held(const Descriptors& d) {
 }
 
 }  // namespace
-
-Result<UniqueFd> open_output(const std::optional<std::string>& where) {
-    if (!where) return UniqueFd();
-    UniqueFd fd(where->empty() ? fcntl(2, F_DUPFD_CLOEXEC, 3)
-                               : open(where->c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0666));
-    if (!fd) return fail_errno(fmt::format("can't write {}", where->empty() ? "to standard error" : *where));
-    return fd;
-}
 
 int member_main() {
     auto order = from_bytes<MemberOrder>(take_spawn_order());

@@ -22,7 +22,4 @@ Result<HomePid> start_supervisor(const RunOptions&, const TakeHold&, SupervisorM
 // A supervisor that its job's leader has started. It begins with no process.
 int member_main();
 
-// As --stats and --trace name it: a file, or standard error for an empty name. Invalid: not asked for.
-Result<UniqueFd> open_output(const std::optional<std::string>& where);
-
 }  // namespace omx

@@ -1,6 +1,7 @@
 """What omxsup reports is valid, safe for a terminal, there in time, and keeps no caller waiting."""
 import json
 import os
+import pathlib
 import select
 import shutil
 import socket
@@ -89,3 +90,36 @@ def case_write_errors_are_reported(ctx):
     for words in ["ps"], ["ps", "--json"], ["why", job.pid], ["syscalls"]:
         script.call(*words, before=to_full, status=125, err=r"\Aomxsup: can't write to standard output")
     script.ends(job, 7, given=b"\n")
+
+
+def case_a_report_replaces_only_an_earlier_report(ctx):
+    script = Script(ctx)
+
+    def write(name, text, mode=0o644):
+        path = pathlib.Path(in_work(ctx, name))
+        path.write_text(text)
+        path.chmod(mode)
+        ctx.stage.user.give(path)
+        return path
+
+    others = {"simulate": "#!/bin/sh\necho result\n", "input.json": '{"steps": 3}\n', "table": "1 2 3\n"}
+    for name, text in others.items():
+        path = write(name, text, 0o755 if name == "simulate" else 0o644)
+        for words in ["--timeline", name], ["--stats=" + name], ["--local-node", "--trace=" + name]:
+            script.fails("run", *words, "true", naming="would overwrite " + name)
+        ctx.expect(path.read_text() == text, f"{name} has changed")
+
+    files = {option: write(option, "") for option in ("stats", "trace", "timeline")}
+    for word in "first-run", "second-run":
+        script.call("run", "--local-node", *(f"--{option}={option}" for option in files), "echo", word, err=r"\A\Z")
+        ctx.complaints += ctx.stage.leftover_processes()
+    texts = {option: path.read_text() for option, path in files.items()}
+    ctx.expect(texts["stats"].count("round_trips") == texts["timeline"].count("<svg") == 1 and
+               "second-run" in texts["trace"] and "first-run" not in texts["trace"], texts)
+    script.fails("run", "--stats=stats", "--timeline=simulate", "true", naming="simulate")
+    ctx.expect(files["stats"].read_text() == texts["stats"], "a refused command has emptied a report")
+
+    for name, redirection in ("/dev/stdout", ">>log"), ("/dev/fd/7", "7>>log"):
+        log = write("log", "earlier\n")
+        script.call("run", "--home", "--stats=" + name, "true", before=["sh", "-c", f'exec "$@" {redirection}', "sh"])
+        ctx.expect(log.read_text().startswith("earlier\n{"), f"{name} leaves {log.read_text()[:40]!r}")
