@@ -4,6 +4,6 @@ policy_lib = static_library('policy', 'programs.cc',
   'cluster/granted_slots.cc', 'cluster/slot_broker.cc',
   'cluster/home_memory.cc', 'cluster/usher.cc', 'memory/memory_gauge.cc', 'memory/memory_limiter.cc',
   'rules/exports.cc', 'rules/hours.cc', 'rules/keys.cc', 'rules/node_rules.cc', 'rules/policy.cc', 'rules/program_rules.cc', 'rules/toml_reader.cc',
-  'cluster/away_budgets.cc', 'files/policy_files.cc', 'files/accounts.cc', 'files/name_service.cc', 'files/policy_parser.cc',
+  'cluster/away_budgets.cc', 'files/policy_files.cc', 'files/accounts.cc', 'files/home_paths.cc', 'files/name_service.cc', 'files/policy_parser.cc',
   dependencies: [protocol_dep, loader_dep, toml_dep])
 policy_dep = declare_dependency(link_with: policy_lib, dependencies: [protocol_dep])

@@ -37,7 +37,7 @@ remote_sources = [
   'cluster/local_clients.cc', 'cluster/member_keys.cc', 'cluster/node_fit.cc', 'cluster/seed_resolver.cc',
   'exports/client_files.cc', 'exports/export_server.cc', 'exports/export_tree.cc', 'exports/file_requests.cc',
   'exports/client_leases.cc', 'exports/file_sharing.cc', 'exports/record_locks.cc',
-  'daemon/admin_desk.cc', 'daemon/export_process.cc', 'daemon/listening.cc',
+  'daemon/admin_desk.cc', 'daemon/export_process.cc', 'daemon/listening.cc', 'daemon/start_conditions.cc',
   'daemon/gate.cc', 'daemon/gate_process.cc', 'daemon/newcomers.cc', 'daemon/node.cc', 'daemon/refusals.cc',
   'daemon/sandbox.cc', 'daemon/session.cc', 'daemon/ssh_node.cc', 'daemon/voucher_desk.cc']
 # Each folder is compiled as one unit (docs/architecture.md).

@@ -8,6 +8,7 @@
 
 #include "loader/os/cpu_usage.h"
 #include "policy/files/accounts.h"
+#include "policy/files/home_paths.h"
 #include "policy/files/policy_parser.h"
 #include "policy/rules/keys.h"
 #include "protocol/base/unique_fd.h"
@@ -45,7 +46,9 @@ Status parse_into(PolicyFile& layer, const std::string& path, const std::string&
     auto& [last_text, parsed] = known[path];
     if (text != last_text || (!parsed && parsed.error().code)) parsed = parse_policy_in_child(text), last_text = text;
     if (!parsed) return fail(fmt::format("{}, {}", path, parsed.error().what));
-    layer.append(*parsed, path);
+    auto file = *parsed;
+    expand_home_paths(file);
+    layer.append(file, path);
     return {};
 }
 

@@ -27,6 +27,7 @@
 #include "remote/daemon/refusals.h"
 #include "remote/daemon/sandbox.h"
 #include "remote/daemon/session.h"
+#include "remote/daemon/start_conditions.h"
 #include "remote/process/stop_signals.h"
 #include <algorithm>
 #include <csignal>
@@ -137,26 +138,6 @@ private:
     unsigned interrupts_ = 0;                  // SIGINT and SIGTERM; the second one ends the guests
 };
 
-// The kernel takes the file's being open as the wish: an idle CPU then polls instead of halting.
-Result<UniqueFd> hold_latency() {
-    UniqueFd fd(open("/dev/cpu_dma_latency", O_WRONLY | O_CLOEXEC));
-    int32_t microseconds = 0;
-    if (!fd || write(fd.get(), &microseconds, sizeof microseconds) != sizeof microseconds)
-        return fail_errno("--low-latency: can't hold /dev/cpu_dma_latency at 0 (root may, or whom an udev rule lets)");
-    return fd;
-}
-
-// Sessions and guests inherit the daemon's CPUs.
-Status lend_only(const std::string& list) {
-    if (list.empty()) return {};
-    auto wanted = parse_cpu_list(list);
-    if (!wanted || wanted->empty()) return fail(fmt::format("--cpus: '{}' is no list of CPUs, such as 0-3,8", printable(list)));
-    syscall(SYS_sched_setaffinity, 0, wanted->words().size() * sizeof(uint64_t), wanted->words().data());
-    auto now = scheduling_of(HomeTid());
-    if (now && now->cpus == *wanted) return {};
-    return fail(fmt::format("--cpus: this node may not use all of {}; `lscpu` shows the machine's CPUs", list));
-}
-
 GuestAccounts::Settings limits_of(const NodeOptions& o) {
     return {{o.max_memory, o.job_memory}, o.max_processes, o.job_processes, o.guest_nice != 0,
             o.starter < 0 && !std::ranges::count(o.without, "cgroups")};
@@ -197,11 +178,8 @@ Status Node::serve_metrics() {
 
 Status Node::start() {
     bool has_key = !options_.insecure && KeyStore::of_user().is_member();
-    auto address = address_to_listen_on(options_.listen, has_key || options_.insecure);
+    auto address = permitted_address(options_, has_key);
     if (!address) return std::unexpected(address.error());
-    if (!address->loopback() && !options_.insecure && !has_key)
-        return fail(fmt::format("{} can be reached from other machines, and this one has no key to tell them apart: run "
-                                "`omxsup cluster init`, listen on 127.0.0.1 or unix:PATH, or say --insecure", address->text()));
     if (options_.low_latency) {
         auto held = hold_latency();
         if (!held) return std::unexpected(held.error());

@@ -21,6 +21,7 @@
 #include "supervisor/control/handover_lock.h"
 #include "supervisor/process/seizing.h"
 #include "supervisor/job/supervise.h"
+#include "supervisor/rules/ineffective_settings.h"
 #include "supervisor/ssh/tunnel.h"
 
 namespace omx {
@@ -228,6 +229,7 @@ Result<MovedFrame> take_on(HomePid pid, RunOptions job) {
     auto former = inheritance_of(pid, job);
     if (!former) return std::unexpected(former.error());
     if (*former) (*former)->pass_to(job);
+    else warn_of_ineffective_settings(job.rules.policy);
     auto supervisor = hand_over(pid, job, *former ? (*former)->standing.cpu_suspects : std::vector<CpuFeatures>());
     if (!supervisor) return std::unexpected(supervisor.error());
     if (job.where == RunOptions::Where::home) return MovedFrame{.step = MovedFrame::Step::done};
@@ -245,6 +247,7 @@ int attach_main(AttachOptions o) {
     o.job.rules.policy = load_policy().policy;
     o.job.allows_richer_cpus |= o.job.rules.policy.allows_richer_cpus();
     if (auto may = may_be_attached(pid); !may) return failed(may.error().what);
+    warn_of_ineffective_settings(o.job.rules.policy);
     if (o.job.where == RunOptions::Where::home) return attach_to_balancer(o);
     auto job = o.job;
     auto node = open_tunnel(job.node, job.patience_s);

@@ -136,7 +136,7 @@ std::optional<Finding> examine_stop_time() {
 Finding examine_policy() {
     auto loaded = load_policy();
     auto problems = problems_of(loaded);
-    if (!problems.empty()) return degraded(problems.front(), "correct it, and run `omxsup policy check`");
+    if (!problems.empty()) return degraded(fmt::format("{}", fmt::join(problems, ". ")), "correct it, and run `omxsup policy check`");
     return found(loaded.files.empty() ? "no file" : fmt::format("{}", fmt::join(loaded.files, ", ")));
 }
 

@@ -22,6 +22,7 @@
 #include "supervisor/host/report_file.h"
 #include "supervisor/job/supervise.h"
 #include "supervisor/rules/confinement.h"
+#include "supervisor/rules/ineffective_settings.h"
 #include "supervisor/ssh/tunnel.h"
 
 namespace omx {
@@ -164,6 +165,7 @@ int run_main(const RunOptions& given) {
     bool may_leave = given.where != RunOptions::Where::home || given.where_defaulted;
     if (may_leave && !loaded.mistake.empty()) complain(loaded.mistake, 0);
     if (may_leave && !loaded.policy.mistake.empty()) complain("the job stays at home until its policy is corrected", 0);
+    if (may_leave) warn_of_ineffective_settings(loaded.policy);
     auto o = given;
     o.rules.policy = std::move(loaded.policy);
     o.allows_richer_cpus |= o.rules.policy.allows_richer_cpus();

@@ -8,21 +8,12 @@
 #include <algorithm>
 
 #include "loader/image/image_check.h"
+#include "supervisor/host/unnamed_file.h"
 
 namespace omx {
 namespace {
 
 off_t offset_of_slot(uint32_t slot) { return static_cast<off_t>((slot - uint64_t{1}) * kPage); }
-
-// NFS and some other file systems lack O_TMPFILE.
-UniqueFd create_without_name(const std::string& directory) {
-    UniqueFd file(open(directory.c_str(), O_TMPFILE | O_EXCL | O_RDWR | O_CLOEXEC, 0600));
-    if (file || (errno != EOPNOTSUPP && errno != EISDIR)) return file;
-    auto path = directory + "/omxsup-XXXXXX";
-    file.reset(mkostemp(path.data(), O_CLOEXEC));
-    if (file) unlink(path.c_str());
-    return file;
-}
 
 }  // namespace
 

@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <set>
 
+#include "policy/files/home_paths.h"
 #include "protocol/base/unique_fd.h"
 
 namespace omx {
@@ -22,15 +23,12 @@ constexpr uint64_t kOfFiles =
 // Listing stays free, because denying it would also deny it for every directory above.
 constexpr uint64_t kOfVersion2 = (2 * LANDLOCK_ACCESS_FS_REFER - 1) & ~LANDLOCK_ACCESS_FS_READ_DIR;
 
-Result<fs::path> resolved(std::string text) {
-    const char* home = std::getenv("HOME");
-    if (text.starts_with('~')) {
-        if (!home || home[0] != '/') return fail("$HOME is not set, so it is not known where " + text + " is");
-        text.replace(0, 1, home);
-    }
+Result<fs::path> resolved(const std::string& given) {
+    auto text = with_home(given);
+    if (!text) return std::unexpected(text.error());
     std::error_code error;
-    auto path = fs::weakly_canonical(text, error);
-    if (error) path = fs::path(text).lexically_normal();
+    auto path = fs::weakly_canonical(*text, error);
+    if (error) path = fs::path(*text).lexically_normal();
     return path.has_filename() ? path : path.parent_path();
 }
 

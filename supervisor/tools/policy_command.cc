@@ -2,15 +2,20 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 #include <sstream>
 
+#include "policy/files/home_paths.h"
 #include "policy/rules/keys.h"
 #include "protocol/base/stderr.h"
+#include "protocol/cluster/system_service.h"
 #include "remote/admin/node_config.h"
+#include "remote/daemon/start_conditions.h"
 #include "supervisor/base/output.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/rules/ineffective_settings.h"
 #include "supervisor/rules/landlock.h"
 #include "supervisor/tools/tools.h"
 
@@ -130,16 +135,38 @@ int explain(const Policy& policy, const PolicyOptions& options) {
     return 0;
 }
 
+Status check_denials(const PolicySection& rule) {
+    Confinement wanted{rule.words("deny-paths")};
+    wanted.denies_exec = std::ranges::count(rule.words("deny-calls"), "exec") > 0;
+    auto refuse = [&](const Error& why) {
+        const auto* setting = rule.find(wanted.paths.empty() ? "deny-calls" : "deny-paths");
+        return fail(fmt::format("{}: {}", setting->origin(), why.what));
+    };
+    if (auto handled = access_handled_for(wanted); !handled) return refuse(handled.error());
+    for (const auto& path : wanted.paths)
+        if (auto known = with_home(path); !known) return refuse(known.error());
+    return {};
+}
+
 }  // namespace
 
 std::vector<std::string> problems_of(const LoadedPolicy& loaded) {
     if (!loaded.mistake.empty()) return {loaded.mistake};
-    auto problems = policy_warnings(loaded.policy);
-    if (auto options = with_policy({}, loaded.policy); !options) problems.push_back(options.error().what);
+    auto problems = ineffective_settings(loaded.policy);
     for (const auto* layer : loaded.policy.layers())
         for (const auto& rule : layer->programs)
-            if (auto handled = access_handled_for({rule.words("deny-paths")}); !handled)
-                problems.push_back(fmt::format("{}: {}", rule.find("deny-paths")->origin(), handled.error().what));
+            if (auto works = check_denials(rule); !works) problems.push_back(works.error().what);
+    auto options = with_policy({}, loaded.policy);
+    if (!options) return problems.push_back(options.error().what), problems;
+    for (const auto& [key, error] : unusable_settings(*options)) {
+        const auto* setting = loaded.policy.user.node.find(key);
+        // The administrator's settings may be meant for the system service, which has other rights.
+        if (!setting && system_account() && !is_system_service() && (error.code == EACCES || error.code == EPERM))
+            continue;
+        if (!setting) setting = loaded.policy.admin.node.find(key);
+        if (setting)
+            problems.push_back(fmt::format("{}, column {}: {}", setting->origin(), setting->column, error.what));
+    }
     return problems;
 }
 

@@ -4,9 +4,11 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import tomllib
 
 import holders
+from checkpoints import checkpoint_files
 from context import read_line, wait_until
 from control_guards import write_policy
 from harness import processes
@@ -234,3 +236,53 @@ def case_two_users_with_different_policies_share_three_hosts(ctx):
         ctx.expect(b"sends its guests away" in read_line(second.stderr.fileno(), 10), "its user is not told")
         for job in first, second:
             finish(ctx, job)
+
+
+def case_every_path_in_a_policy_takes_a_tilde(ctx):
+    script, work = Script(ctx), pathlib.Path(ctx.stage.work)
+    # The home directory is reached through a link, and its name looks like a pattern.
+    for directory in "h[1]", "h[1]/data":
+        (work / directory).mkdir()
+        ctx.stage.user.give(work / directory)
+    (work / "link").symlink_to("h[1]")
+    shutil.copy("/bin/true", work / "h[1]/data/tool")
+    write_policy(ctx, b"checkpoint-directory = '~/data'\n[[program]]\nmatch = '~/data/*'\nleave = false\n"
+                      b"[node]\nexport = 'data=~/data:ro'\nlisten = 'unix:~/node'")
+    env = {"HOME": str(work / "link"), "XDG_CONFIG_HOME": str(work / ".config")}
+    script.call("policy", "check", out=": ok$", env=env)
+    script.call("policy", "explain", "link/data/tool", out="stays at home", env=env)
+    node = script.start("node", env=env)
+    script.says(node, f".* listening on unix:{work}/link/node")
+    node.terminate()
+    node.communicate(timeout=ctx.stage.timeout_s)
+    job = script.start("run", "--local-node", "--recover=auto", "sh", "-c", "echo ready; read line; exit 7", env=env)
+    script.says(job, "ready")
+    script.call("checkpoint", job.pid)
+    ctx.expect(checkpoint_files(job.pid, (work / "h[1]/data").resolve()), "the checkpoint is elsewhere")
+    script.ends(job, 7, err=r"\A\Z", given=b"\n")
+
+
+def case_a_setting_that_cannot_take_effect_is_reported(ctx):
+    script, work = Script(ctx), pathlib.Path(ctx.stage.work).resolve()
+    (work / "real").touch()
+    (work / "alias").symlink_to("real")
+    for_jobs = {"checkpoint-directory = '~/missing'": "no checkpoint can be stored in .*/missing",
+                "checkpoint-directory = '~nobody/x'": "write a path that begins with",
+                "movers = ['4294968299']": "is ignored",
+                "[[program]]\nmatch = 'bin/tool'": "bin/tool matches no program",
+                "[[program]]\nmatch = '~/alias'": f"links are resolved first; write {work}/real"}
+    for_nodes = {"[node]\nexport = 'data=~/missing'": "can't use the directory",
+                 "[node]\ncpus = '1000'": "may not use all of 1000",
+                 "[node]\nlisten = 'unix:~/missing/node'": "can't listen on"}
+    for text, problem in (for_jobs | for_nodes).items():
+        write_policy(ctx, text.encode())
+        script.call("policy", "check", status=1, err=r"policy\.toml, line \d, column \d+: .*" + problem)
+    write_policy(ctx, b"checkpoint-directory = '~/missing'\n[node]\ncpus = '1000'")
+    script.call("doctor", out="degraded +policy: .*no checkpoint can be stored.*all of 1000")
+    nodes = script.node("alpha", "--cpus", str(min(os.sched_getaffinity(0)))).address
+    for text, problem in for_jobs.items():
+        write_policy(ctx, text.encode())
+        script.call("run", "--on", nodes, "--recover=auto", "sh", "-c", "/bin/true; /bin/true",
+                    err=rf"\Aomxsup: .*{problem}.*\n\Z")
+    write_policy(ctx, b"[[program]]\nmatch = ['~/alias', '~/re*']")
+    script.call("policy", "check", out=": ok$")

@@ -1,0 +1,14 @@
+// Gives `~` its meaning in the paths of a policy.
+#pragma once
+#include "policy/rules/policy.h"
+#include "protocol/base/result.h"
+
+namespace omx {
+
+// Replaces a leading `~` that is alone or before a slash. It fails if $HOME does not say what that stands for.
+Result<std::string> with_home(const std::string& path);
+
+// A path that cannot be expanded stays as it is. So does `deny-paths`, which is resolved at each exec.
+void expand_home_paths(PolicyFile&);
+
+}  // namespace omx
