@@ -39,7 +39,7 @@ supervisor_sources = [
   'wide/initial_stack.cc', 'wide/wide_files.cc', 'wide/wide_programs.cc',
   'protection/call_classes.cc', 'protection/call_guard.cc', 'protection/carried_calls.cc', 'protection/checkpoint.cc',
   'protection/file_changes.cc', 'protection/held_output.cc', 'protection/machine_ledger.cc', 'protection/page_store.cc',
-  'protection/file_sharers.cc', 'protection/private_files.cc', 'protection/protections.cc', 'protection/undo_log.cc',
+  'protection/file_sharers.cc', 'protection/private_files.cc', 'protection/protections.cc', 'protection/secrecy.cc', 'protection/undo_log.cc',
   'recovery/checkpoint_planner.cc', 'recovery/checkpointer.cc', 'recovery/descriptor_rollback.cc',
   'recovery/first_checkpoints.cc', 'recovery/protection_reporter.cc', 'recovery/recovery.cc',
   'syscalls/not_begun.cc', 'syscalls/one_way_calls.cc', 'syscalls/one_way_failures.cc', 'syscalls/syscall_server.cc',

@@ -1,22 +1,22 @@
 #include "supervisor/protection/checkpoint.h"
 
 #include "loader/image/remote_regions.h"
-#include "loader/tracing/tracee.h"
 #include "protocol/base/monotonic.h"
 #include "supervisor/calls/slots.h"
 #include "supervisor/process/kept_files.h"
+#include "supervisor/protection/secrecy.h"
 
 namespace omx {
 
 Status may_be_checkpointed(const Image& image, const KeptFiles& kept) {
     if (image.borrows) return fail("it runs in its parent's memory");
     // Programs lock memory or forbid dumps to keep secrets off the disk.
-    if (tracee::is_closed(image.threads.empty() ? HomeTid(image.pid.value) : image.threads.front().tid))
-        return fail("it is not dumpable");
+    OMX_TRY(check_dumpable(image.threads.empty() ? HomeTid(image.pid.value) : image.threads.front().tid));
+    auto is_locked = [](const auto& region) { return (region.traits & trait::locked) != 0; };
+    if (image.locks_future || std::ranges::any_of(image.regions, is_locked))
+        return std::unexpected(Error{"it has locked memory", kKeepsSecrets});
     OMX_TRY(leave_room_for_deputy(image.regions));
-    if (image.locks_future) return fail("it has locked memory");
     for (const auto& region : image.regions) {
-        if (region.traits & trait::locked) return fail("it has locked memory");
         if (region.kind == RegionKind::shared_anonymous) return fail("it has shared memory");
         if (region.kind != RegionKind::shared_file) continue;
         const auto& file = image.files.at(static_cast<size_t>(region.file));

@@ -60,6 +60,16 @@ void Protections::expose(Process& p, const std::string& why, std::string_view ca
     end_epoch(p);
 }
 
+void Protections::discard(Process& p, const std::string& obstacle) {
+    auto& guest = *find(p.pid);
+    guest.obstacle = obstacle;
+    guest.secrecy.reset();
+    guest.pages.reset();
+    guest.base = 0;
+    count_stored_bytes();
+    if (guest.epoch) expose(p, "its checkpoint has been deleted");
+}
+
 void Protections::expose_intruded() {
     std::vector<std::pair<HomePid, std::string>> intruded;
     for (const auto& [pid, guest] : guests_) {

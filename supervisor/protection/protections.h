@@ -10,6 +10,7 @@
 #include "supervisor/protection/checkpoint_schedule.h"
 #include "supervisor/protection/machine_ledger.h"
 #include "supervisor/protection/page_store.h"
+#include "supervisor/protection/secrecy.h"
 
 namespace omx {
 
@@ -33,6 +34,7 @@ struct Protection {
     checkpoint::Number base = 0;  // Not 0: the node has the digests of `pages` under this number.
     CheckpointSchedule schedule;
     FileSharers sharers;
+    SecrecyWatch secrecy;
     // One-way calls that wait for the next checkpoint, under "always".
     std::deque<Bytes> deferred;
     unsigned misses = 0;  // Checkpoints that were taken for a call, and in which that call did not run.
@@ -43,6 +45,7 @@ struct Protection {
     void begin_epoch(Checkpoint checkpoint) {
         epoch.emplace(std::move(checkpoint));
         exposed_by = exposing_call = obstacle = {};
+        secrecy.reset();
     }
 };
 
@@ -73,6 +76,8 @@ public:
 
     void expose(Process&, const std::string& why, std::string_view call = {});
     void expose_intruded();
+    // Deletes its pages, which exposes it. Nothing may be writing or reading them.
+    void discard(Process&, const std::string& obstacle);
     // Makes all that was held back, because there will be no rollback to the present checkpoint. The process may be
     // gone afterwards.
     void end_epoch(Process&);

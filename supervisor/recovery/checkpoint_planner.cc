@@ -46,6 +46,7 @@ void CheckpointPlanner::tick() {
 
 double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
     const auto& schedule = guest.schedule;
+    if (removes_secrets(p, guest)) return now;
     if (checkpointer_.has_client(p.pid)) {
         if (can_be_asked(p)) first_.finish(p), checkpointer_.start(p, CheckpointPurpose::forced, std::nullopt);
         return now + kRetry;
@@ -60,6 +61,19 @@ double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
         start_within_budget(p, guest, purpose);
     }
     return now + (purpose == CheckpointPurpose::periodic ? kLongestRest : kRetry);
+}
+
+// True if it has acted, after which the process may be gone.
+bool CheckpointPlanner::removes_secrets(Process& p, Protection& guest) {
+    if (!guest.pages || guest.is_recovering || !can_be_asked(p)) return false;
+    auto live = std::ranges::find_if(p.threads, [](const auto& each) { return !each.second->call.has_ended(); });
+    auto why = live == p.threads.end() ? "" : guest.secrecy.reason(live->first);
+    if (why.empty()) return false;
+    // Its return deletes the checkpoint too, and leaves it protected until then.
+    if (guest.mode == RecoverMode::always && guest.epoch && send_home(p, why)) return true;
+    first_.finish(p);
+    protections_.discard(p, why);
+    return true;
 }
 
 bool CheckpointPlanner::can_be_asked(const Process& p) const {

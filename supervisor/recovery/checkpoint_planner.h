@@ -46,6 +46,7 @@ private:
     void tick();
     // Returns the time of the next look.
     double tend(Process&, Protection&, double now);
+    bool removes_secrets(Process&, Protection&);
     [[nodiscard]] bool can_be_asked(const Process&) const;
     bool start_within_budget(Process&, Protection&, CheckpointPurpose);
     bool keep_protected(Process&, Protection&);

@@ -81,7 +81,10 @@ void Checkpointer::on_image(Process& p, const HomecomingFrame& frame) {
     for (auto& [tid, t] : p.threads)
         if (t->stands) interrupt(*t);
     auto made = Checkpoint::of(std::move(*image), std::move(body), kept_);
-    if (!made) return give_up(p, made.error().what);
+    if (!made) {
+        protections_.find(p.pid)->secrecy.on_refusal(made.error());
+        return give_up(p, made.error().what);
+    }
     made->monotonic = frame.monotonic;
     attempt->second.made = std::move(*made);
     leave_calls(p);
@@ -107,6 +110,8 @@ Result<bool> Checkpointer::is_settled(Process& p, const Image& image) {
         return p.threads.contains(s.tid) && !p.threads.at(s.tid)->call.has_ended();
     };
     if (!std::ranges::all_of(image.threads, is_here)) return fail("its threads are not those of its image");
+    // A call that was under way when the image came may have changed this.
+    if (!image.threads.empty()) OMX_TRY(check_dumpable(image.threads.front().tid));
     return true;
 }
 

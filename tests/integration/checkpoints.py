@@ -12,6 +12,7 @@ from context import read_line, supervisor_of, wait_until
 from harness import isolation
 from harness.cluster import await_value
 from harness.mortal_nodes import mortal_cluster
+from interface import Script
 from recovering import finish, in_work
 
 MIB = 1 << 20
@@ -215,3 +216,39 @@ def case_an_attached_process_survives_its_node(ctx):
         job.terminate()
         attached.communicate(timeout=ctx.stage.timeout_s)
         job.communicate(timeout=ctx.stage.timeout_s)
+
+
+def keeps_its_secrets(ctx, secret, why, before=(), under=()):
+    script = Script(ctx)
+    program = ("import ctypes, os, sys; libc = ctypes.CDLL(None); print('ready'); sys.stdin.readline(); "
+               f"{secret}; print('secret'); sys.stdin.readline()")
+    how = {"before": before, "preexec_fn": None} if before else {}
+    job = script.start("run", "--local-node", "--recover=auto", *under, "/usr/bin/python3", "-uSc", program, **how)
+    script.says(job, "ready")
+    script.call("checkpoint", job.pid, **how)
+
+    def stored_bytes():
+        row, = (row for row in json.loads(script.call("ps", "--json", **how)[0]) if row["pid"] == job.pid)
+        return row["checkpoint_bytes"]
+
+    ctx.expect(stored_bytes() > 0, f"nothing is stored before {secret}")
+    job.stdin.write(b"\n")
+    job.stdin.flush()
+    script.says(job, "secret")
+    wait_until(ctx, lambda: stored_bytes() == 0, f"its checkpoint is kept after {secret}")
+    script.fails("checkpoint", job.pid, naming=why, **how)
+    ctx.expect(stored_bytes() == 0, f"it is stored again after {secret}")
+    script.ends(job, 0, given=b"\n")
+
+
+def case_a_process_that_begins_to_keep_secrets_loses_its_checkpoint(ctx):
+    keeps_its_secrets(ctx, "libc.prctl(4, 0)", "not dumpable")
+    keeps_its_secrets(ctx, "page = ctypes.create_string_buffer(1); libc.mlock(page, 1)", "locked memory")
+
+
+def case_privilege_does_not_put_secrets_on_the_disk(ctx):
+    if os.getuid() != 0:
+        ctx.skip("it needs root")
+    keeps_its_secrets(ctx, "libc.prctl(4, 0)", "not dumpable", before=["env"])
+    keeps_its_secrets(ctx, "os.seteuid(64010); os.seteuid(0)", "not dumpable", before=["env"])
+    keeps_its_secrets(ctx, "libc.prctl(4, 0)", "not dumpable", under=["unshare", "--map-root-user"])

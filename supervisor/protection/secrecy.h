@@ -1,0 +1,31 @@
+// Tells whether a process keeps its memory off the disk, and when a guest may have begun to.
+#pragma once
+#include <string>
+
+#include "protocol/base/result.h"
+#include "protocol/base/types.h"
+#include "protocol/syscalls/table.h"
+
+namespace omx {
+
+// The code of an error if a process gets no checkpoint because of its secrets.
+constexpr int kKeepsSecrets = ENOKEY;
+
+// Fails if PR_GET_DUMPABLE would not give 1 in that thread, however privileged the supervisor is.
+Status check_dumpable(HomeTid);
+
+class SecrecyWatch {
+public:
+    void on_call(uint32_t nr, const CallArgs&);
+    void on_refusal(const Error&);
+
+    // Why what is stored of the guest must be deleted, or empty.
+    const std::string& reason(HomeTid);
+    void reset() { *this = {}; }
+
+private:
+    bool may_have_changed_ = false;
+    std::string reason_;
+};
+
+}  // namespace omx
