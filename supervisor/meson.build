@@ -63,6 +63,7 @@ supervisor_sources = [
   'job/job.cc', 'job/job_group.cc', 'job/job_listens.cc', 'job/supervise.cc',
   'ssh/ssh_command.cc', 'ssh/ssh_session.cc', 'ssh/tunnel.cc',
   'admin/cluster_admin.cc', 'admin/enrolment.cc', 'admin/installed_program.cc', 'admin/node_service.cc',
+  'admin/node_restart.cc', 'admin/replaced_node.cc',
   'admin/node_trial.cc', 'admin/spawn.cc', 'admin/ssh_enrolment.cc', 'admin/system_setup.cc', 'admin/systemd_unit.cc',
   'mount/file_node.cc', 'mount/file_operations.cc', 'mount/inode_table.cc', 'mount/mount_command.cc',
   'mount/mounted_nodes.cc', 'mount/name_operations.cc', 'mount/mount_lease.cc', 'mount/retried_calls.cc',

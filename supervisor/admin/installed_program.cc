@@ -21,10 +21,10 @@ constexpr const char* kOwnProgram = "/proc/self/exe";
 fs::path draft_of(const fs::path& path) { return fmt::format("{}.{}.{}", path.native(), machine_name(), getpid()); }
 
 // Without `replaces` a file that is there already stays, because another machine may be running it over NFS.
-Status copy_own_program(const fs::path& path, bool replaces) {
+Status copy_program(const fs::path& source, const fs::path& path, bool replaces) {
     std::error_code error;
     auto draft = draft_of(path);
-    if (fs::copy_file(kOwnProgram, draft, fs::copy_options::overwrite_existing, error))
+    if (fs::copy_file(source, draft, fs::copy_options::overwrite_existing, error))
         fs::permissions(draft, static_cast<fs::perms>(0755), error);
     if (!error && (replaces || (link(draft.c_str(), path.c_str()) != 0 && errno != EEXIST)))
         fs::rename(draft, path, error);
@@ -59,7 +59,7 @@ Result<std::string> install_for_system() {
     std::error_code ignored;
     auto own = fs::read_symlink(kOwnProgram, ignored).string();
     if (own.starts_with("/usr/")) return own;
-    OMX_TRY(copy_own_program(kInstalled, true));
+    OMX_TRY(copy_program(kOwnProgram, kInstalled, true));
     return kInstalled;
 }
 
@@ -74,11 +74,26 @@ Result<std::string> install_for_user() {
     auto program = fs::path(home) / ".local/lib/omxsup" / name.substr(0, kShortNameBytes);
     fs::create_directories(program.parent_path(), error);
     // A home that is read-only or noexec leaves the copy where it is.
-    if (link(own.c_str(), program.c_str()) != 0 && errno != EEXIST && !copy_own_program(program, false)) return own;
+    if (link(own.c_str(), program.c_str()) != 0 && errno != EEXIST && !copy_program(kOwnProgram, program, false))
+        return own;
     if (access(program.c_str(), X_OK) != 0) return unlink(program.c_str()), own;
     link_command(fs::path(home) / ".local/bin/omxsup", program);
     remove_other_versions(program);
     return program;
+}
+
+Result<std::string> reinstall(const std::string& source, fs::path path, bool is_system) {
+    const char* variable = std::getenv("HOME");
+    fs::path home = variable && variable[0] == '/' ? variable : "/nonexistent";
+    auto own_directory = is_system ? fs::path("/usr/local/lib") : home / ".local/lib/omxsup";
+    if (path.empty()) path = own_directory / (is_system ? "omxsup-former" : "omxsup-former-" + machine_name());
+    if (std::error_code ignored; !fs::equivalent(source, path, ignored)) {
+        fs::create_directories(path.parent_path(), ignored);
+        OMX_TRY(copy_program(source, path, true));
+    }
+    if (std::error_code ignored; !is_system && fs::equivalent(path.parent_path(), own_directory, ignored))
+        link_command(home / ".local/bin/omxsup", own_directory / path.filename());
+    return path;
 }
 
 bool runs_this_program(pid_t pid) {

@@ -2,6 +2,7 @@
 #pragma once
 #include <sys/types.h>
 
+#include <filesystem>
 #include <string>
 
 #include "protocol/base/result.h"
@@ -12,6 +13,9 @@ namespace omx {
 Result<std::string> install_for_system();
 // A copy that ssh has brought is put into ~/.local/lib/omxsup, with a link as ~/.local/bin/omxsup. Any other stays.
 Result<std::string> install_for_user();
+// Undoes either for the program that was at `path` and can still be read as `source`. If `path` is empty, it gets a
+// place where it replaces no package's file.
+Result<std::string> reinstall(const std::string& source, std::filesystem::path path, bool is_system);
 
 // Whether that process runs the same bytes as this one.
 bool runs_this_program(pid_t);

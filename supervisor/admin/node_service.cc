@@ -7,7 +7,6 @@
 #include <csignal>
 #include <fstream>
 #include <sstream>
-#include <thread>
 
 #include "loader/os/cpu_usage.h"
 #include "protocol/cluster/daemon_socket.h"
@@ -27,9 +26,10 @@ constexpr int kLookMs = 10;
 
 UniqueFd watch_process(pid_t pid) { return UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, pid, 0))); }
 
-// Nothing tells when a socket begins to listen. `process` is a pidfd, or -1.
+// Nothing tells when a socket begins to listen. A node can still fail after that, until it answers a command. `process`
+// is a pidfd, or -1.
 bool await_node(int process) {
-    for (auto end = std::chrono::steady_clock::now() + kStartPatience; !node_is_running();) {
+    for (auto end = std::chrono::steady_clock::now() + kStartPatience; !node_is_running() || !command_node("status");) {
         pollfd exited{process, POLLIN, 0};
         if (poll(&exited, 1, kLookMs) == 1 || std::chrono::steady_clock::now() > end) return false;
     }
@@ -54,14 +54,13 @@ void remove_unit(ServiceKind kind) {
     systemctl(kind, {"reset-failed", path.filename()});
 }
 
-Result<std::string> start_under_systemd(ServiceKind kind, const Words& command, const fs::path& log) {
+Result<std::string> start_under_systemd(ServiceKind kind, const std::string& text, const fs::path& log) {
     auto path = unit_path(kind);
     auto unit = path.filename().string(), before = LogFile(log).read();
     bool is_system = kind == ServiceKind::system;
     std::error_code ignored;
     fs::create_directories(path.parent_path(), ignored);
-    if (!(std::ofstream(path) << systemd_unit(kind, command) << std::flush))
-        return fail_errno("can't write " + printable(path.string()));
+    if (!(std::ofstream(path) << text << std::flush)) return fail_errno("can't write " + printable(path.string()));
     if (!systemctl(kind, {"daemon-reload"}) || !systemctl(kind, {"enable", "--now", unit}) || !await_node(-1)) {
         remove_unit(kind);
         return start_failure(log, before, fmt::format("`journalctl {}-u {}`", is_system ? "" : "--user ", unit));
@@ -81,20 +80,9 @@ Result<std::string> start_detached(ServiceKind kind, const Words& command, const
     auto process = watch_process(*pid);
     if (await_node(process.get()))
         return fmt::format("detached, until the machine restarts; its log is {}", printable(log.string()));
-    syscall(SYS_pidfd_send_signal, process.get(), SIGKILL, nullptr, 0);
+    pollfd exited{process.get(), POLLIN, 0};
+    if (syscall(SYS_pidfd_send_signal, process.get(), SIGKILL, nullptr, 0) == 0) poll(&exited, 1, -1);
     return start_failure(log, before, "what `omxsup node` says");
-}
-
-// A stop alone would give up the guests of a home that sleeps. Guests are children of workers, so no event tells.
-Status drain_node(const OnProgress& on_progress) {
-    constexpr unsigned kLooksPerReport = 60;
-    auto status = command_node("expel");
-    for (unsigned looks = 0; status && status->guests > 0; looks++) {
-        if (looks % kLooksPerReport == 0) on_progress(fmt::format("waiting for guests to leave: {}", status->guests));
-        std::this_thread::sleep_for(std::chrono::milliseconds(50));
-        status = command_node("status");
-    }
-    return status ? Status() : std::unexpected(status.error());
 }
 
 }  // namespace
@@ -111,8 +99,12 @@ Result<std::string> start_node_service(ServiceKind kind, const Words& options) {
     auto log = node_log_path(is_system);
     if (std::error_code ignored; is_system && fs::create_directories(log.parent_path(), ignored))
         std::ignore = chown(log.parent_path().c_str(), system_account().value_or(0), -1);
-    return systemctl(kind, {"show-environment"}) ? start_under_systemd(kind, command, log)
-                                                 : start_detached(kind, command, log);
+    return start_node_command(kind, command, systemctl(kind, {"show-environment"}) ? systemd_unit(kind, command) : "");
+}
+
+Result<std::string> start_node_command(ServiceKind kind, const Words& command, const std::string& unit) {
+    auto log = node_log_path(kind == ServiceKind::system);
+    return unit.empty() ? start_detached(kind, command, log) : start_under_systemd(kind, unit, log);
 }
 
 Status stop_node() {
@@ -132,14 +124,17 @@ Status stop_node_service(ServiceKind kind) {
     return stop_node();
 }
 
+Words present_node_command(ServiceKind kind) {
+    auto pid = daemon_pid(own_daemon_socket_name());
+    if (!pid) return command_of_unit(read_proc_file(unit_path(kind)));
+    Words words;
+    std::istringstream line(read_proc_file(fmt::format("/proc/{}/cmdline", *pid)));
+    for (std::string word; std::getline(line, word, '\0');) words.push_back(word);
+    return words;
+}
+
 Words present_node_options(ServiceKind kind) {
-    Words words, options;
-    if (auto pid = daemon_pid(own_daemon_socket_name())) {
-        std::istringstream line(read_proc_file(fmt::format("/proc/{}/cmdline", *pid)));
-        for (std::string word; std::getline(line, word, '\0');) words.push_back(word);
-    } else {
-        words = command_of_unit(read_proc_file(unit_path(kind)));
-    }
+    Words words = present_node_command(kind), options;
     for (size_t at = 2; at < words.size(); at++) {
         if (words[at] == "--token")
             at++;
@@ -147,21 +142,6 @@ Words present_node_options(ServiceKind kind) {
             options.push_back(words[at]);
     }
     return options;
-}
-
-Result<std::string> restart_node_service(ServiceKind kind, const OnProgress& on_progress) {
-    auto options = present_node_options(kind);
-    NodeModes modes;
-    if (node_is_running()) {
-        modes = command_node("status").value_or(NodeStatus()).modes;
-        OMX_TRY(drain_node(on_progress));
-    }
-    OMX_TRY(stop_node_service(kind));
-    auto runs = start_node_service(kind, options);
-    for (auto [verb, is_set] :
-         {std::pair("block", modes.block), {"stay", modes.stay}, {"lstay", modes.lstay}, {"quiet", modes.quiet}})
-        if (runs && is_set) std::ignore = command_node(verb);
-    return runs;
 }
 
 void bind_unit_to_this_machine() {

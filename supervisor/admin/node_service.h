@@ -16,14 +16,15 @@ bool node_is_running();
 // `options` follow `omxsup node`. Returns when the node answers, with a phrase that says how it runs. After an error
 // no unit is left.
 Result<std::string> start_node_service(ServiceKind, const std::vector<std::string>& options);
+// The same for a whole command line. It runs detached if the text of the unit is empty.
+Result<std::string> start_node_command(ServiceKind, const std::vector<std::string>& command, const std::string& unit);
 // Returns when its guests have gone home and it has ended. A unit would start it again at the next boot.
 Status stop_node();
 // The same, and its unit is removed.
 Status stop_node_service(ServiceKind);
 // Those of the node that runs, or else of its unit.
+std::vector<std::string> present_node_command(ServiceKind);
 std::vector<std::string> present_node_options(ServiceKind);
-// Replaces the node by one of this program, with the same options and switches, when all guests have left it.
-Result<std::string> restart_node_service(ServiceKind, const OnProgress&);
 // Keeps a unit of release 0.2.0 from starting on the other machines that share the home directory.
 void bind_unit_to_this_machine();
 

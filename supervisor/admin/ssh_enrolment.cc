@@ -11,6 +11,7 @@
 #include "remote/daemon/ssh_node.h"
 #include "supervisor/admin/enrolment.h"
 #include "supervisor/admin/installed_program.h"
+#include "supervisor/admin/node_restart.h"
 #include "supervisor/admin/system_setup.h"
 #include "supervisor/ssh/ssh_session.h"
 
@@ -214,7 +215,7 @@ Result<AddedMachine> add_over_ssh(const KeyStore& store, const std::string& plac
     // The far end needs a moment to undo its work.
     ssh.end(std::chrono::seconds(added ? 1 : 30));
     if (!added && is_new) std::ignore = store.forget_member(admission->member);
-    if (!added) return added;
+    if (!added) return std::unexpected(Error{added.error().what, kNodeFailed});
     if (Address::parse(added->address)) OMX_TRY(store.add_address(added->address));
     OMX_TRY(store.save_login(admission->member, place));
     return added;

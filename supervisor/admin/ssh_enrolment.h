@@ -10,6 +10,8 @@ namespace omx {
 constexpr std::string_view kSshAdmit = "admit";
 // The code of an error if ssh did not get as far as starting omxsup.
 constexpr int kLoginFailed = EACCES;
+// The code of an error if the machine was asked to run a node, and that has not worked.
+constexpr int kNodeFailed = ECANCELED;
 
 struct AddedMachine {
     Admission admission;

@@ -81,6 +81,15 @@ Words command_of_unit(std::string_view text) {
     return words;
 }
 
+std::string with_program(std::string unit, const std::string& program) {
+    constexpr std::string_view kKey = "\nExecStart=";
+    auto start = unit.find(kKey);
+    if (start == std::string::npos) return unit;
+    start += kKey.size();
+    auto end = unit[start] == '"' ? unit.find('"', start + 1) + 1 : unit.find_first_of(" \n", start);
+    return unit.replace(start, end - start, quoted(std::string_view(program), false));
+}
+
 bool systemctl(ServiceKind kind, Words words) {
     words.insert(words.begin(), {"systemctl", kind == ServiceKind::system ? "--system" : "--user"});
     return succeeds(std::move(words));

@@ -18,6 +18,8 @@ std::string systemd_unit(ServiceKind, const Words& command);
 std::string host_conditions();
 // The reverse of systemd_unit.
 Words command_of_unit(std::string_view text);
+// The same unit, for a program at another path.
+std::string with_program(std::string unit, const std::string& program);
 
 bool systemctl(ServiceKind, Words);
 // As systemctl shows it, such as "1min 30s". None for "infinity".

@@ -20,5 +20,7 @@ int cluster_main(const ClusterOptions&);
 struct NodeOptions;
 // `omxsup node`, which first joins a cluster if it is given a token.
 int join_and_run_node(const NodeOptions&);
+// Says what would keep that from starting once the present node has stopped.
+int check_node_main(const NodeOptions&);
 
 }  // namespace omx

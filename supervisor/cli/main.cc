@@ -1,4 +1,5 @@
 #include "remote/daemon/own_limits.h"
+#include "supervisor/admin/node_restart.h"
 #include "supervisor/admin/ssh_enrolment.h"
 #include "remote/daemon/ssh_node.h"
 #include "protocol/syscalls/listing.h"
@@ -52,8 +53,12 @@ int main(int argc, char** argv) {
     if (argc == 4 && argv[1] == kSshNodeArgument) return argv[2] == kSshAdmit ? ssh_admit_main(argv[3]) : ssh_node_main(argv[2], argv[3]);
     if (argc >= 2 && argv[1] == kCompleteArgument)
         return with_checked_stdout([&] { return complete_main(words_that_may_follow({argv + 2, argv + argc})); });
+    std::string node = "node";
+    bool only_checks = argc >= 2 && argv[1] == kCheckNodeArgument;
+    if (only_checks) argv[1] = node.data();
     auto line = parse_command_line(argc, argv);
     if (!line) return line.error().status;
+    if (auto* options = std::get_if<NodeOptions>(&line->invocation); options && only_checks) return check_node_main(*options);
     trust_other_users(line->insecure);
     return with_checked_stdout([&] { return std::visit(Dispatch{}, line->invocation); });
 }

@@ -5,9 +5,11 @@
 
 #include "policy/files/policy_files.h"
 #include "protocol/base/stderr.h"
+#include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
 #include "remote/admin/log_file.h"
 #include "remote/admin/node_config.h"
+#include "remote/daemon/start_conditions.h"
 #include "supervisor/admin/enrolment.h"
 #include "supervisor/admin/system_setup.h"
 #include "supervisor/base/output.h"
@@ -56,7 +58,29 @@ std::vector<std::string> worth_storing(std::vector<std::string> words) {
     return words;
 }
 
+Status check_node(const NodeOptions& given) {
+    // Root reads other policy files than the service's account does.
+    if (given.system) OMX_TRY(enter_system_service(given));
+    auto o = with_policy(given, load_policy().policy);
+    if (o && o->system && !given.system) OMX_TRY(enter_system_service(*o));
+    auto store = KeyStore::of_user();
+    if (o) o = with_stored_options(given, store);
+    if (o) o = with_policy(*o, load_policy().policy);
+    if (!o) return std::unexpected(o.error());
+    bool has_key = !o->insecure && store.is_member();
+    if (has_key) OMX_TRY(store.identity());
+    OMX_TRY(permitted_address(*o, has_key));
+    if (auto unusable = unusable_settings(*o); !unusable.empty()) return std::unexpected(unusable.front().error);
+    auto present_node = daemon_pid(own_daemon_socket_name());
+    return present_node ? check_ports(*o, *present_node) : Status();
+}
+
 }  // namespace
+
+int check_node_main(const NodeOptions& given) {
+    auto fine = check_node(given);
+    return fine ? 0 : exit_status_after(fine.error());
+}
 
 int join_and_run_node(const NodeOptions& given) {
     auto o = with_policy(given, load_policy().policy);

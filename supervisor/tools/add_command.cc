@@ -7,6 +7,7 @@
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/admin/cluster_admin.h"
 #include "supervisor/admin/installed_program.h"
+#include "supervisor/admin/node_restart.h"
 #include "supervisor/admin/node_trial.h"
 #include "supervisor/admin/ssh_enrolment.h"
 #include "supervisor/ssh/ssh_session.h"
@@ -57,7 +58,8 @@ Result<std::string> upgrade_one(const KeyStore& store, const ClusterAdmin& admin
     if (admin.is_this_machine(member)) {
         auto pid = daemon_pid(own_daemon_socket_name());
         if (pid && runs_this_program(*pid)) return "already";
-        return restart_node_service(options.service, progress_of(member.name));
+        auto runs = restart_node_service(options.service, progress_of(member.name));
+        return runs ? runs : std::unexpected(Error{runs.error().what, kNodeFailed});
     }
     options.member = member.member;
     options.restart = AddOptions::Restart::if_different;
@@ -74,7 +76,15 @@ Result<std::string> upgrade_one(const KeyStore& store, const ClusterAdmin& admin
     if (!added && added.error().code == kLoginFailed && places.size() > 1)
         added = add_over_ssh(store, places.back(), options);
     if (added) return added->runs;
+    if (added.error().code == kNodeFailed) return std::unexpected(added.error());
     return fail(added.error().what + "; to log in another way, run `omxsup cluster add --restart USER@HOST`");
+}
+
+// What has kept one node from starting is likely to hit the next one too.
+Status stop_restarting(size_t machines_left) {
+    if (machines_left == 0) return fail("");
+    return fail(fmt::format("stopping here, with {} more machine{} untouched; correct that, and run the command again",
+                            machines_left, machines_left == 1 ? "" : "s"));
 }
 
 }  // namespace
@@ -98,8 +108,12 @@ Status add_members(const KeyStore& store, const ClusterOptions& o) {
         for_each_at_once(o.machines.size(), add);
         options.may_prompt = true;
     }
-    for (size_t index = 0; index < results.size(); index++)
-        if (!results[index]) add(index);
+    for (size_t index = 0; index < results.size(); index++) {
+        const auto& result = results[index];
+        if (!result) add(index);
+        if (o.restart && result && !*result && result->error().code == kNodeFailed)
+            return stop_restarting(results.size() - index - 1);
+    }
     return std::ranges::all_of(results, [](auto& result) { return result && *result; }) ? Status() : fail("");
 }
 
@@ -123,6 +137,7 @@ Status upgrade_members(const KeyStore& store, const ClusterOptions& o) {
         else
             say_now(*runs == "already" ? step + " is up to date."
                                        : fmt::format("{} is upgraded. Its node runs {}.", step, *runs));
+        if (!runs && runs.error().code == kNodeFailed) return stop_restarting(members.size() - done);
     }
     return failures == 0 ? Status() : fail("");
 }

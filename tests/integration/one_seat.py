@@ -6,6 +6,7 @@ import pathlib
 import re
 import shutil
 import socket
+import subprocess
 
 from context import read_line
 from harness import isolation, processes
@@ -216,6 +217,78 @@ def case_an_upgrade_restarts_each_node_and_loses_no_process(ctx):
         log = cluster.omxsup("cluster", "logs", "there")
         ctx.expect(len(re.findall(r"^[-\d]{10} [:\d]{8} .* has started on", log, re.M)) == 2, log)
         ctx.expect(len(os.listdir(host.home / ".local/lib/omxsup")) == 1, "the former program is left")
+
+
+@contextlib.contextmanager
+def machines_to_upgrade(ctx):
+    with two_machines(ctx) as (here, there):
+        newer = shutil.copy(ctx.stage.omxsup, here.path("/run/tools/newer"))
+        with open(newer, "ab") as program:
+            program.write(b"the next release")
+        yield here, there
+        there.omxsup(0, "cluster", "leave", "--system")
+        here.omxsup(0, "cluster", "leave", "--system", "--force")
+
+
+def install_as_a_package(newer, machine):
+    os.rename(shutil.copy(newer, machine.path("/usr/local/bin/draft")), machine.path("/usr/local/bin/omxsup"))
+
+
+def case_an_upgrade_stops_no_node_that_could_not_start_again(ctx):
+    with machines_to_upgrade(ctx) as (here, there):
+        job = here.start(61001, "omxsup", "run", "--on", "there", *ECHO)
+        job.stdout.readline()
+        mistakes = {"orphan-seconds = '1h'": "line 2", "export = 'data=/missing'": "/missing",
+                    "listen = '10.98.0.99'": "no such address", "metrics = '127.0.0.1:9717'": "in use"}
+        other = here.start(0, "python3", "-c", "import socket; s = socket.create_server(('127.0.0.1', 9717)); "
+                                               "print(flush=True); input()")
+        other.stdout.readline()
+        for text, problem in mistakes.items():
+            pathlib.Path(here.path("/etc/omxsup/policy.toml")).write_text(f"[node]\n{text}\n")
+            status, out, err = here.call(0, "newer", "cluster", "upgrade", "--system")
+            ctx.expect((status, out) == (125, "") and problem in err and "1 more machine untouched" in err, out + err)
+        other.communicate(b"\n")
+        os.unlink(here.path("/etc/omxsup/policy.toml"))
+        install_as_a_package(here.path("/run/tools/newer"), there)
+        pathlib.Path(there.path("/etc/omxsup/policy.toml")).write_text("[node]\nnonsense = 1\n")
+        status, out, err = here.call(0, "newer", "cluster", "upgrade", "--system")
+        ctx.expect(status == 125 and "here is upgraded" in out and "there is not upgraded" in err, out + err)
+        os.unlink(there.path("/etc/omxsup/policy.toml"))
+        ctx.expect(there.json(0, "ctl")["guests"] == 1, "the guest has been disturbed")
+        has_survived(ctx, job)
+
+
+# It starts a unit's command, unless that is the next release.
+FUSSY_SYSTEMCTL = """
+[ "$2 $3" = "enable --now" ] || exit 0
+eval "set -- $(sed -n 's/^ExecStart=//p' /etc/systemd/system/omxsup.service)"
+[ "$(tail -c 16 "$1")" = "the next release" ] && exit 1
+setsid "$@" </dev/null >/dev/null 2>&1 &"""
+
+
+def case_a_failed_upgrade_puts_the_former_node_back_and_stops(ctx):
+    with machines_to_upgrade(ctx) as (here, there):
+        unit, installed = (pathlib.Path(here.path(path))
+                           for path in ("/etc/systemd/system/omxsup.service", "/usr/local/bin/omxsup"))
+        unit.parent.mkdir(parents=True, exist_ok=True)
+        here.add_tool("systemctl", FUSSY_SYSTEMCTL)
+        here.omxsup(0, "ctl", "lstay")
+        for former_unit in None, '[Service]\nExecStart="/usr/local/bin/omxsup" "node" "--log" "--system"\n':
+            if former_unit:
+                unit.write_text(former_unit)
+            status, out, err = here.call(0, "newer", "cluster", "upgrade", "--system")
+            ctx.expect((status, out) == (125, "") and "former node is restored" in err and "untouched" in err, out + err)
+            ctx.expect(installed.stat().st_size == os.path.getsize(ctx.stage.omxsup), "the new program is left")
+            ctx.expect((unit.read_text() if unit.exists() else None) == former_unit, "the unit is not as it was")
+            switches = here.json(0, "ctl")
+            ctx.expect(switches["lstay"] and not switches["block"], switches)
+        install_as_a_package(here.path("/run/tools/newer"), here)
+        # The copy must not land on the machine that runs the test.
+        subprocess.run(here.words(0, "mount", "-t", "tmpfs", "files", "/usr/local/lib"), check=True)
+        err = here.call(0, "/usr/local/bin/omxsup", "cluster", "upgrade", "--system")[2]
+        ctx.expect("former node is restored" in err and "/usr/local/lib/omxsup-former" in unit.read_text(), err)
+        ctx.expect(installed.stat().st_size > os.path.getsize(ctx.stage.omxsup), "the package's file is replaced")
+        ctx.expect(here.omxsup(0, "cluster", "upgrade", "--system").count("up to date") == 2, "a new program runs")
 
 
 def case_a_machine_that_can_run_no_guest_is_not_added(ctx):
