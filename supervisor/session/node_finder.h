@@ -21,6 +21,8 @@ public:
 
     // The link is connected.
     void start();
+    // Whether it could learn of a new address.
+    [[nodiscard]] bool can_look() const { return link_.key() && connect_to_daemon(daemon_socket_name()); }
 
 private:
     void look();

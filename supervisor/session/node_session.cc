@@ -21,7 +21,7 @@ void NodeSession::prepare_to_rejoin() {
     if (setup_.grace.count() == 0) return;
     reconnection_.emplace(
         loop_, link_, setup_.token, setup_.patience_s, std::bind_front(&NodeSession::go_on_over, this),
-        [this] { link_lost(*broken_); });
+        [this] { link_lost(*broken_); }, [this] { return finder_.can_look() && !hooks_.can_recover(); });
     addresses_.emplace(loop_, [this] { look_at_address(); });
     finder_.start();
 }
@@ -34,7 +34,7 @@ void NodeSession::link_broke(const Error& why) {
     silence_.expect_answer();
     report_.tell_person(fmt::format("the link to node {} is broken ({}): trying for {} s to join it anew", setup_.node_name,
                             why.what, setup_.grace.count()));
-    reconnection_->begin(link_.counters().frames_in, setup_.grace);
+    reconnection_->begin(link_, setup_.grace);
 }
 
 void NodeSession::go_on_over(std::unique_ptr<Channel> channel, uint64_t frames_there) {

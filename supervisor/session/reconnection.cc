@@ -3,6 +3,7 @@
 #include <linux/netlink.h>
 #include <linux/rtnetlink.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <unistd.h>
 
 #include "protocol/security/tls_channel.h"
@@ -27,19 +28,29 @@ bool is_loopback(const sockaddr_storage& peer) {
     return peer.ss_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&reinterpret_cast<const sockaddr_in6&>(peer).sin6_addr);
 }
 
+// Any machine can reset a connection, but only the one that had it can close it in order.
+bool was_closed_by_peer(int socket) {
+    tcp_info info{};
+    socklen_t size = sizeof info;
+    return getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size) == 0 && info.tcpi_state == TCP_CLOSE_WAIT;
+}
+
 }  // namespace
 
-Reconnection::Reconnection(Loop& loop, const Link& link, const SessionToken& token, unsigned patience_s, Joined joined, GivenUp given_up)
-    : loop_(loop), token_(token), patience_s_(patience_s), joined_(std::move(joined)), given_up_(std::move(given_up)) {
+Reconnection::Reconnection(Loop& loop, const Link& link, const SessionToken& token, unsigned patience_s, Joined joined, GivenUp given_up,
+                           KeepsLooking keeps_looking)
+    : loop_(loop), token_(token), patience_s_(patience_s), joined_(std::move(joined)), given_up_(std::move(given_up)),
+      keeps_looking_(std::move(keeps_looking)) {
     if (link.key()) key_ = *link.key();
     peer_.bytes = sizeof peer_.name;
     if (getpeername(link.fd(), reinterpret_cast<sockaddr*>(&peer_.name), &peer_.bytes) != 0) peer_.bytes = 0;
 }
 
-void Reconnection::begin(uint64_t frames_here, std::chrono::seconds patience) {
+void Reconnection::begin(const Link& link, std::chrono::seconds patience) {
+    has_kept_address_ = was_closed_by_peer(link.fd());
     was_refused_ = false;
     trying_ = true;
-    frames_here_ = frames_here;
+    frames_here_ = link.counters().frames_in;
     pause_ = kShortestPause;
     due_ = Clock::now();
     until_ = due_ + patience;
@@ -60,6 +71,7 @@ void Reconnection::try_again_in(std::chrono::nanoseconds time) {
 
 void Reconnection::try_to_connect() {
     if (!trying_) return;
+    if (attempt_fd() >= 0) has_kept_address_ = false;
     drop_attempt();
     discount_sleep();
     if (other_) std::swap(peer_, *other_);
@@ -101,7 +113,8 @@ void Reconnection::on_connected() {
 // The daemon's refusal is plain, and so anybody on the way could forge it. But such a one could also keep the link down.
 void Reconnection::on_handshake(TlsChannel& tls) {
     auto done = tls.shake_hands();
-    if (!done) return done.error().code == kRefusedInPlain && !other_ ? give_up() : failed(ECONNRESET);
+    if (!done && done.error().code == kRefusedInPlain) return is_refusal_final() ? give_up() : failed(kRefusedInPlain);
+    if (!done) return failed(ECONNRESET);
     if (*done) loop_.watch_readable(tls.fd(), [this] { on_answer(); });
 }
 
@@ -124,13 +137,18 @@ void Reconnection::on_answer() {
 }
 
 void Reconnection::failed(int code) {
-    was_refused_ = code == ECONNREFUSED;
+    was_refused_ = code == ECONNREFUSED || code == kRefusedInPlain;
+    if (!was_refused_ && code != ECONNRESET && code != EPIPE) has_kept_address_ = false;
     drop_attempt();
     // A node that nobody listens for has ended, and its guests with it. But on this machine it may be a tunnel's end, which
     // comes back with the network.
-    if ((code == ECONNREFUSED || code == ENOENT) && !is_loopback(peer_.name) && !other_) return give_up();
+    if ((code == ECONNREFUSED || code == ENOENT) && !is_loopback(peer_.name) && is_refusal_final()) return give_up();
     try_again_in(pause_);
     pause_ = std::min(pause_ * 2, kLongestPause);
+}
+
+bool Reconnection::is_refusal_final() {
+    return !other_ && (has_kept_address_ || is_loopback(peer_.name) || !keeps_looking_());
 }
 
 void Reconnection::give_up() {

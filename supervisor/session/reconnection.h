@@ -19,15 +19,17 @@ public:
     using Joined = std::function<void(std::unique_ptr<Channel>, uint64_t frames_there)>;
     // It can't: nobody is there to go on with, or the time is over.
     using GivenUp = std::function<void()>;
+    // Whether to go on after a refusal that may come from another machine, which has got the node's address.
+    using KeepsLooking = std::function<bool()>;
     // The link is still connected to the node.
-    Reconnection(Loop&, const Link&, const SessionToken&, unsigned patience_s, Joined, GivenUp);
+    Reconnection(Loop&, const Link&, const SessionToken&, unsigned patience_s, Joined, GivenUp, KeepsLooking);
     ~Reconnection() { drop_attempt(); }
 
-    // Tries at once, and then again and again for so long. We have received so many frames.
-    void begin(uint64_t frames_here, std::chrono::seconds patience);
+    // Tries at once, and then again and again for so long. The link still has the connection that has ended.
+    void begin(const Link&, std::chrono::seconds patience);
     // The node may be there now. Attempts alternate between this and the address that has worked last.
     void also_try(const Endpoint& other) { other_ = other; }
-    // Nothing listened at the last attempt.
+    // At the last attempt nothing listened, or the job was not known.
     bool was_refused() const { return was_refused_; }
 
 private:
@@ -40,6 +42,7 @@ private:
     void on_answer();
     int attempt_fd() const { return channel_ ? channel_->fd() : socket_.get(); }
     void failed(int code);
+    bool is_refusal_final();
     void give_up();
     void drop_attempt();
 
@@ -49,10 +52,12 @@ private:
     unsigned patience_s_;
     Joined joined_;
     GivenUp given_up_;
+    KeepsLooking keeps_looking_;
     Endpoint peer_{};
     std::optional<Endpoint> other_;
     uint64_t frames_here_ = 0;
     bool trying_ = false, was_refused_ = false;
+    bool has_kept_address_ = false;                         // The node has closed the link, and each attempt was answered since.
     std::chrono::milliseconds pause_{};
     Clock::time_point until_{}, due_{};
     UniqueFd socket_;                                       // of the attempt under way, until it is connected

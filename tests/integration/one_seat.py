@@ -360,6 +360,44 @@ def case_a_node_with_a_new_address_keeps_its_guests(ctx):
         has_survived(ctx, job)
 
 
+def refusals_by(machine):
+    """How many connections it has reset or accepted."""
+    lines = pathlib.Path(f"/proc/{machine.pid}/net/snmp").read_text().splitlines()
+    counts = dict(zip(*(line.split() for line in lines if line.startswith("Tcp:"))))
+    return int(counts["OutRsts"]) + int(counts["PassiveOpens"])
+
+
+def case_a_node_keeps_its_guests_when_another_machine_gets_its_address(ctx):
+    with hosts(ctx) as cluster:
+        machines = there, other, stranger = [Machine(cluster, name) for name in ("there", "other", "stranger")]
+        cluster.omxsup("cluster", "init", "--no-start")
+        cluster.daemon("--name=head")
+        nodes = [machine.start(0, "omxsup", "node", "--join", "10.98.0.1", "--token",
+                               cluster.omxsup("cluster", "token")) for machine in machines[:2]]
+        await_value(cluster.usable_nodes, ["head", "other", "there"].__eq__, "all nodes")
+        job = cluster.start(ctx.stage.omxsup, "run", "--on", "there", *ECHO)
+        job.stdout.readline()
+        # The first has a node that does not know the job, and on the second nothing listens.
+        for partner in other, stranger:
+            there.address, partner.address = partner.address, there.address
+            for machine in there, partner:
+                machine.call(0, "sh", "-c", "PATH=/usr/sbin:$PATH; ip address flush dev eth0")
+            partner.call(0, "sh", "-c", f"PATH=/usr/sbin:$PATH; ip address add {partner.address}/24 dev eth0")
+            ip("neighbour", "flush", "dev", "bridge")
+            # The node stays silent until home has been refused, so that its gossip cannot come first.
+            before = refusals_by(partner)
+            job.stdin.write(b"after the swap\n")
+            job.stdin.flush()
+            await_value(lambda: job.poll() is not None or refusals_by(partner) > before + 3, bool, "refusals")
+            there.call(0, "sh", "-c", f"PATH=/usr/sbin:$PATH; ip address add {there.address}/24 dev eth0")
+            ctx.expect(b"after the swap" in read_line(job.stdout.fileno(), ctx.stage.timeout_s), "the job is lost")
+        ctx.expect(there.json(0, "ctl")["guests"] == 1, "the guest has not stayed")
+        has_survived(ctx, job)
+        for node in nodes:
+            processes.kill_all(processes.descendants(node.pid))
+            node.communicate()
+
+
 def case_a_node_keeps_the_guests_of_a_silent_home(ctx):
     with job_on_a_member(ctx, "--patience=1", grace_s=6) as (there, node, job):
         ip("link", "set", there.cable, "down")
