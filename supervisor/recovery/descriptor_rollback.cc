@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <sys/syscall.h>
 
+#include "supervisor/base/raised_limit.h"
 #include "supervisor/migration/descriptor_inbox.h"
 #include "supervisor/migration/incoming_migration.h"
 
@@ -49,10 +50,15 @@ void plan_descriptor_rollback(DeputyProcess& p, std::map<int, UndoLog::Original>
     plan_ops(homecoming, std::move(closes));
     std::erase_if(originals, [](const auto& each) { return !each.second.file; });
     if (originals.empty()) return;
-    plan_inbox_above(p, originals.rbegin()->first);
+    // Another process may have lowered the limit since they were closed. The last errand holds it until it has run.
+    constexpr rlim_t kNumbersAbove = 4;
+    int highest = originals.rbegin()->first;
+    std::shared_ptr raised = RaisedLimit::make(p.pid, RLIMIT_NOFILE, static_cast<rlim_t>(highest) + kNumbersAbove);
+    plan_inbox_above(p, highest);
     for (auto& [number, original] : originals) plan_return(p, number, std::move(original));
-    homecoming.work.emplace_back(
-        [&homecoming] { return Errand{op(SYS_close, {as_argument(std::exchange(homecoming.own_descriptor, -1))})}; });
+    homecoming.work.emplace_back([&homecoming, raised] {
+        return Errand{op(SYS_close, {as_argument(std::exchange(homecoming.own_descriptor, -1))})};
+    });
 }
 
 }  // namespace omx

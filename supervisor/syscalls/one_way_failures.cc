@@ -76,7 +76,10 @@ std::vector<ToldCall> OneWayFailures::on_refused_descriptor(const Process& p, st
 // The kernel takes a signal that claims to come from kill() even when the queue is full, but drops its details then.
 std::vector<ToldCall> OneWayFailures::on_refused_signal(const Process& p, ToldCall call) {
     auto& raised = raised_[p.pid].signals;
-    if (!raised && (raised = RaisedLimit::make(p.pid, RLIMIT_SIGPENDING, 0))) return {call};
+    if (!raised) {
+        raised = RaisedLimit::make(p.pid, RLIMIT_SIGPENDING, 0);
+        if (raised) return {call};
+    }
     constexpr int kFromKill = SI_USER;
     auto* code = call.memory ? call.memory->data() + offsetof(siginfo_t, si_code) : nullptr;
     if (!code || std::memcmp(code, &kFromKill, sizeof kFromKill) == 0) return {};

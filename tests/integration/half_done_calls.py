@@ -268,8 +268,8 @@ def start_in_mode(ctx, mode, words):
 
 def case_half_done_calls_leave_a_reset_to_the_next_call(ctx):
     words = [built(ctx, TRANSFERS, "-pthread", "-DTCP"), *TCP_CALLS]
-    journeys = ("native", "native leave", "executed wake", "remote wake", "remote detach", "remote home", "remote home wake",
-                "remote home testnode", "remote home testnode home")
+    journeys = ("native", "native leave", "executed wake", "remote wake", "remote detach", "remote home",
+                "remote home wake", "remote home testnode", "remote home testnode home")
     others = itertools.product(("native leave", "executed wake", "remote wake", "remote home wake"), (b"s", b"x"))
     for journey, step in *((each, b"r") for each in journeys), *others:
         mode, *moves = journey.split()

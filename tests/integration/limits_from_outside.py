@@ -6,22 +6,22 @@ import resource
 import signal
 
 from attaching import ask
-from context import read_line, supervisor_of
+from context import read_line, supervisor_of, wait_until
 from harness.mortal_nodes import mortal_cluster
 from unharmed import HEADERS, built, started
 
 LIMIT = 16
 
-# Each argument is a step, and most steps print a line. "spin" ends at a signal, so the node hears nothing else from home.
+# Each argument is a step. "spin" ends at a signal, so that no reply precedes its end.
 STEPS = HEADERS + r"""
 #include <errno.h>
 #include <sched.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
-static volatile int is_signalled;
+static volatile int is_signalled, is_told_to_end;
 static int fds[64], count, flags;
-static void note(int number) { is_signalled = 1; }
+static void note(int number) { *(number == SIGUSR1 ? &is_signalled : &is_told_to_end) = 1; }
 static void say(const char *line) { write(1, line, strlen(line)); }
 /* "r" for the right byte, "b" for EBADF. The first call goes home in any case. */
 static char tried(int fd, char wanted) {
@@ -39,13 +39,19 @@ static void step(char *name, char **rest) {
     if (!strcmp(name, "wait")) say("waits\n"), read(0, line, 1);
     if (!strcmp(name, "spin")) for (is_signalled = 0, say("waits\n"); !is_signalled;) sched_yield();
     if (!strcmp(name, "open"))
-        while (count < 30 && (fds[count] = count % 5 == 4 ? dup(fds[count - 1]) : open("f", O_RDONLY | flags)) >= 0) count++;
+        while (count < 30 && (fds[count] = count % 5 == 4 ? dup(fds[count - 1]) : open("f", O_RDONLY | flags)) >= 0)
+            count++;
     if (!strcmp(name, "skip")) read(fds[0], line, 1);
     if (!strcmp(name, "redirect")) dup2(fds[count - 2], 0);
     if (!strcmp(name, "input")) dprintf(1, "%c\n", tried(0, 'a'));
     if (!strcmp(name, "read")) {
         for (int i = 0; i < count; i++) line[i] = tried(fds[i], i % 5 == 4 ? 'b' : 'a');
         dprintf(1, "%s\n", line);
+    }
+    if (!strcmp(name, "last")) {
+        for (status = close(30); !is_told_to_end;) sched_yield();
+        getrlimit(RLIMIT_NOFILE, &limit);
+        dprintf(1, "%d %lu\n", status, limit.rlim_cur);
     }
     if (!strcmp(name, "free")) close(fds[0]);
     if (!strcmp(name, "close")) while (count) if (close(fds[--count])) say("close fails\n");
@@ -65,7 +71,7 @@ static void step(char *name, char **rest) {
     }
 }
 int main(int argc, char **words) {
-    signal(SIGUSR1, note), signal(SIGXFSZ, SIG_IGN);
+    signal(SIGUSR1, note), signal(SIGUSR2, note), signal(SIGXFSZ, SIG_IGN);
     while (*++words) step(*words, words);
 }"""
 
@@ -163,7 +169,7 @@ def case_a_guest_beyond_its_limit_of_descriptors_is_recovered(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
         jobs = {}
         for hard in None, LIMIT:
-            job = jobs[hard] = site.run(program, *"wait warm spin open wait read".split())
+            job = jobs[hard] = site.run(program, *"wait warm open close spin open wait read".split())
             next_line(ctx, job)
             site.send(job.pid, "lab7")
             go_on(job, "wait")
@@ -178,6 +184,24 @@ def case_a_guest_beyond_its_limit_of_descriptors_is_recovered(ctx):
             out, err = job.communicate(b"x", timeout=ctx.stage.timeout_s)
             ctx.expect(job.returncode == 0 and re.fullmatch(rb"r{13}b*\n" if hard else rb"r{13,30}\n", out),
                        f"hard limit {hard}: {job.returncode} {out!r} {err!r}")
+
+
+def case_a_rollback_restores_descriptors_beyond_a_lowered_soft_limit(ctx):
+    with mortal_cluster(ctx, lab7=()) as site:
+        job = site.run(stepper(ctx), *"wait open spin last".split())
+        next_line(ctx, job)
+        site.send(job.pid, "lab7")
+        go_on(job, "wait")
+        next_line(ctx, job)
+        site.cluster.omxsup("checkpoint", job.pid)
+        go_on(job, "spin")
+        wait_until(ctx, lambda: not os.path.lexists(f"/proc/{job.pid}/fd/30"), "it does not close its descriptor")
+        set_limit(ctx, job.pid, LIMIT)
+        site.nodes["lab7"].fail("killed")
+        site.await_row(job.pid, "the recovery", place="home")
+        job.send_signal(signal.SIGUSR2)
+        out, err = job.communicate(b"", timeout=ctx.stage.timeout_s)
+        ctx.expect((job.returncode, out) == (0, b"0 16\n"), f"{job.returncode} {out!r} {err!r}")
 
 
 def case_a_guest_with_no_descriptor_left_forks_and_executes(ctx):
