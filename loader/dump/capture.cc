@@ -3,6 +3,7 @@
 #include "loader/image/image_check.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/dump/own_pages.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/os/scheduling.h"
 #include "loader/os/text_scan.h"
@@ -51,8 +52,8 @@ Result<RegionKind> kind_of(const MapsEntry& e) {
 
 class Capture {
 public:
-    Capture(const ProcDir& process, const FileRegistrar& registrar, int memory_fd, int pagemap_fd)
-        : files_(process, registrar), own_(memory_fd, pagemap_fd) {}
+    Capture(const ProcDir& process, const FileRegistrar& registrar, const FoundFiles& found, int memory_fd, int pagemap_fd)
+        : files_(process, registrar, found), own_(memory_fd, pagemap_fd) {}
 
     Status add(const MapsEntry& e) {
         if (e.is_kernels_data()) return {};
@@ -80,7 +81,7 @@ private:
             g.file_offset = e.offset;
         }
         regions_.push_back(g);
-        return own_.collect(g, use->fd, lost);
+        return own_.collect(g, use->fd < 0 && !lost ? OwnPages::kUnreadFile : use->fd, lost);
     }
 
     Status add_memory(const Region& g) {
@@ -94,7 +95,7 @@ private:
     std::vector<Region> regions_;
 };
 
-Status capture_memory(const ProcDir& process, const FileRegistrar& registrar, Image& image) {
+Status capture_memory(const ProcDir& process, const FileRegistrar& registrar, const FoundFiles& found, Image& image) {
     auto text = process.read_text("maps");
     if (!text) return std::unexpected(text.error());
     auto maps = parse_maps(*text);
@@ -104,7 +105,7 @@ Status capture_memory(const ProcDir& process, const FileRegistrar& registrar, Im
     auto pagemap = process.open_file("pagemap", O_RDONLY);
     if (!pagemap) return std::unexpected(pagemap.error());
 
-    Capture capture(process, registrar, memory->get(), pagemap->get());
+    Capture capture(process, registrar, found, memory->get(), pagemap->get());
     for (const auto& e : *maps) OMX_TRY(capture.add(e));
     capture.finish(image);
     for (const auto& e : *maps)
@@ -190,7 +191,7 @@ Status capture_facts(const ProcDir& process, Image& image) {
     return capture_limits(process, image);
 }
 
-Result<Image> capture_exec(HomePid pid, const FileRegistrar& registrar) {
+Result<Image> capture_exec(HomePid pid, const FileRegistrar& registrar, const FoundFiles& found) {
     Image image;
     image.pid = pid;
     image.threads.emplace_back().tid = HomeTid(pid.value);
@@ -203,14 +204,14 @@ Result<Image> capture_exec(HomePid pid, const FileRegistrar& registrar) {
     OMX_TRY(capture_facts(*process, image));
     OMX_TRY(capture_status(*process, image));
     OMX_TRY(holds_no_fanotify(pid));
-    OMX_TRY(capture_memory(*process, registrar, image));
+    OMX_TRY(capture_memory(*process, registrar, found, image));
     OMX_TRY(check_image(image));        // what the node would refuse is refused here, with the process still whole
     return image;
 }
 
 Result<FileKey> key_of(int fd) {
     struct stat s;
-    if (::fstat(fd, &s) != 0) return fail_errno("fstat");
+    if (is_path_only(fd) ? !cached_stat(fd, s) : ::fstat(fd, &s) != 0) return fail_errno("fstat");
     if (!S_ISREG(s.st_mode)) return fail("not a regular file");
     auto ns = [](const struct timespec& t) { return t.tv_sec * 1'000'000'000ll + t.tv_nsec; };
     FileKey key{.device = s.st_dev, .inode = s.st_ino, .bytes = static_cast<uint64_t>(s.st_size),

@@ -1,6 +1,7 @@
 #include "loader/dump/common_files.h"
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/mapped_files.h"
+#include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "protocol/syscalls/remote_memory.h"
 #include <algorithm>
@@ -26,7 +27,9 @@ std::vector<std::string> other_names(const ProcDir& process, const MapsEntry& e)
     std::vector<std::string> names;
     if (e.path.starts_with(kMemfd)) return names;
     auto directory = directory_of(e);
-    std::unique_ptr<DIR, int (*)(DIR*)> entries(opendir((process.path() + "/" + directory).c_str()), closedir);
+    MountView mounts(HomeTid(process.pid().value));
+    auto place = find_local_file(process.path() + "/" + directory, mounts);
+    std::unique_ptr<DIR, int (*)(DIR*)> entries(opendir(fmt::format("/proc/self/fd/{}", place.get()).c_str()), closedir);
     while (auto entry = entries ? readdir(entries.get()) : nullptr)
         if (entry->d_ino == e.inode) names.push_back(directory + entry->d_name);
     return names;
@@ -41,7 +44,7 @@ void for_each_open_file(const std::string& process, auto&& see) {
     std::error_code gone;
     struct stat st;
     for (auto& entry : std::filesystem::directory_iterator(process + "/fd", gone))
-        if (stat(entry.path().c_str(), &st) == 0 && S_ISREG(st.st_mode)) see(st, entry.path());
+        if (cached_stat(entry.path(), st) && S_ISREG(st.st_mode)) see(st, entry.path());
 }
 
 std::vector<std::string> descriptors_on(const std::string& process, const MapsEntry& e) {
@@ -52,33 +55,28 @@ std::vector<std::string> descriptors_on(const std::string& process, const MapsEn
     return names;
 }
 
-// Opening what isn't a file could do something.
-UniqueFd open_if_file(const ProcDir& process, const std::string& name, int access) {
-    auto found = process.open_file(name.c_str(), O_PATH);
-    struct stat st;
-    if (!found || fstat(found->get(), &st) < 0 || !S_ISREG(st.st_mode)) return {};
-    return UniqueFd(open(fmt::format("/proc/self/fd/{}", found->get()).c_str(), access | O_NONBLOCK | O_CLOEXEC));
-}
-
 // So that who has it open can be found by what stat says, which isn't what maps say on every file system.
 bool is_known_to_stat(const ProcDir& process, const MapsEntry& e) {
     struct stat st;
-    if (!e.path.starts_with(kMemfd))
-        return stat((process.path() + "/" + directory_of(e)).c_str(), &st) == 0 && st.st_dev == e.id().device;
+    if (MountView mounts(HomeTid(process.pid().value)); !e.path.starts_with(kMemfd))
+        return stat_local_file(process.path() + "/" + directory_of(e), st, mounts) && st.st_dev == e.id().device;
     UniqueFd memfd(memfd_create("", MFD_CLOEXEC));                  // one of huge pages is on another device
     return memfd && fstat(memfd.get(), &st) == 0 && st.st_dev == e.id().device;
 }
 
 }  // namespace
 
-UniqueFd open_common_file(const ProcDir& process, const MapsEntry& e, int access) {
+UniqueFd open_common_file(const ProcDir& process, const MapsEntry& e, int access, const FoundFile* found) {
     std::vector<std::string> names{"root" + e.path, fmt::format("map_files/{:x}-{:x}", e.start, e.end)};
     if (is_deleted(e)) {
         std::ranges::copy(other_names(process, e), std::back_inserter(names));
         std::ranges::copy(descriptors_on(process.path(), e), std::back_inserter(names));
     }
+    for (auto& name : names) name = process.path() + "/" + name;
+    if (found) names.push_back(fmt::format("/proc/self/fd/{}", found->path->get()));
+    MountView mounts(HomeTid(process.pid().value));
     for (auto& name : names)
-        if (auto file = open_if_file(process, name, access); file && is_mapped_there(file.get(), e)) return file;
+        if (auto file = open_local_file(name, access, mounts); file && is_mapped_there(file.get(), e)) return file;
     return {};
 }
 

@@ -10,7 +10,7 @@
 namespace omx {
 
 // The very file that is mapped there, opened once more with these rights. Invalid: it can't be.
-UniqueFd open_common_file(const ProcDir&, const MapsEntry&, int access);
+UniqueFd open_common_file(const ProcDir&, const MapsEntry&, int access, const FoundFile* = nullptr);
 
 // What all others have mapped but some processes that stand still, and what anybody has open. As of the first question, since
 // to look at every process of a machine takes some milliseconds.

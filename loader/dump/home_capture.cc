@@ -5,6 +5,7 @@
 #include "loader/dump/held_files.h"
 #include "loader/image/image_check.h"
 #include "loader/dump/mapped_files.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/vdso/our_vdso.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/procfs/smaps.h"
@@ -34,14 +35,14 @@ std::unexpected<Error> stays(const MapsEntry& e, std::string_view why) {
 
 uint64_t size_of(int fd) {
     struct stat st;
-    return fd >= 0 && fstat(fd, &st) == 0 ? static_cast<uint64_t>(st.st_size) : 0;
+    return fd >= 0 && cached_stat(fd, st) ? static_cast<uint64_t>(st.st_size) : 0;
 }
 
 class Regions {
 public:
     Regions(HomeCapture& capture, const ProcDir& process, Others& others, const FileRegistrar& registrar,
-            const SharingRules& rules, std::optional<uint64_t> ours)
-        : capture_(capture), process_(process), everybody_else_(others), files_(process, registrar), rules_(rules),
+            const FoundFiles& found, const SharingRules& rules, std::optional<uint64_t> ours)
+        : capture_(capture), process_(process), everybody_else_(others), files_(process, registrar, found), rules_(rules),
           ours_(ours) {}
 
     Status add(const MapsEntry& e) {
@@ -148,9 +149,10 @@ private:
         }
         if (e.path.starts_with("/SYSV")) return stays(e, "is System V shared memory");
         bool read_only = e.traits & trait::never_written;
+        if (files_.is_served(e)) return add_served(e, g);
         int access = read_only ? O_RDONLY : O_RDWR;
         auto file = files_.originals().behind(e, access);
-        if (!file) file = open_common_file(process_, e, access);
+        if (!file) file = open_common_file(process_, e, access, files_.found(e));
         if (read_only && file && rules_.may_be_copied(file.get())) return add_steady(e, g);
         if (becomes_remote(e)) return add_remote(g);
         if (everybody_else_.have_no_part_in(e, process_, file.get())) return add_memory_to_share(e, g);
@@ -162,6 +164,13 @@ private:
             return may_be_remote(e) && everybody_else_.are_all_but_one() ? add_remote(g) : fail(obstacle->second);
         if (find_other(e, g)) capture_.common.push_back({others_.size() - 1, std::move(file), !read_only});
         return add(g, RegionKind::shared_file);
+    }
+
+    // No lease could keep others from it.
+    Status add_served(const MapsEntry& e, const Region& g) {
+        if ((e.traits & trait::never_written) && files_.found(e) && files_.found(e)->is_steady) return add_steady(e, g);
+        if (becomes_remote(e) || (may_be_remote(e) && everybody_else_.are_all_but_one())) return add_remote(g);
+        return stays(e, "is shared, of a file that a file server has");
     }
 
     Status add_steady(const MapsEntry& e, Region g) {
@@ -203,7 +212,7 @@ private:
 
 }  // namespace
 
-std::vector<FileKey> files_mapped_by(HomePid pid, const FileRegistrar& registrar) {
+std::vector<FileKey> files_mapped_by(HomePid pid, const FileRegistrar& registrar, const FoundFiles& found) {
     auto process = ProcDir::open(pid);
     if (!process || !holds_no_fanotify(pid)) return {};
     auto maps = maps_of(pid);
@@ -215,7 +224,7 @@ std::vector<FileKey> files_mapped_by(HomePid pid, const FileRegistrar& registrar
         if (!is_program && size_of(file.get()) > kFetchedAhead) return fail("it is big");
         return registrar(std::move(file), path);
     };
-    MappedFiles files(*process, what_it_needs_at_once);
+    MappedFiles files(*process, what_it_needs_at_once, found);
     for (auto& e : maps) {
         is_program = programs.contains(e.id());
         if (e.inode != 0 && e.path.starts_with('/') && !(e.shared && (e.prot & PROT_WRITE))) (void)files.use(e);
@@ -224,7 +233,7 @@ std::vector<FileKey> files_mapped_by(HomePid pid, const FileRegistrar& registrar
 }
 
 Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegistrar& registrar,
-                                    const SharingRules& rules) {
+                                    const SharingRules& rules, const FoundFiles& found) {
     HomeCapture capture;
     capture.image.pid = pid;
     auto process = ProcDir::open(pid);
@@ -235,7 +244,7 @@ Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegis
     if (!maps) return std::unexpected(maps.error());
     auto ours = find_our_vdso(*process, *maps);
     capture.own.reserve(maps->size()), capture.image.regions.reserve(maps->size() + 1);
-    Regions regions(capture, *process, others, registrar, rules, ours);
+    Regions regions(capture, *process, others, registrar, found, rules, ours);
     for (const auto& e : *maps) OMX_TRY(regions.add(e));
     if (!capture.vdso) return fail(std::string(kNoVdso));
     regions.finish();

@@ -31,7 +31,7 @@ struct HomeCapture {
 };
 
 // The files behind the mappings of a process that runs, as far as an image of it will name them.
-std::vector<FileKey> files_mapped_by(HomePid, const FileRegistrar&);
+std::vector<FileKey> files_mapped_by(HomePid, const FileRegistrar&, const FoundFiles& = {});
 
 // What may become of a shared mapping.
 struct SharingRules {
@@ -42,6 +42,7 @@ struct SharingRules {
 
 // All its threads are in a ptrace stop, and those of all who leave with it, as `others` knows them.
 // An error says why it can't leave.
-Result<HomeCapture> capture_at_home(HomePid, Others& others, const FileRegistrar&, const SharingRules&);
+Result<HomeCapture> capture_at_home(HomePid, Others& others, const FileRegistrar&, const SharingRules&,
+                                    const FoundFiles& = {});
 
 }  // namespace omx

@@ -1,6 +1,7 @@
 #include "loader/dump/mapped_files.h"
 #include "loader/image/image_check.h"
 #include "loader/os/access_time.h"
+#include "loader/os/local_files.h"
 #include <fcntl.h>
 #include <fstream>
 #include <sstream>
@@ -44,15 +45,30 @@ bool is_mapped_there(int fd, const MapsEntry& e) { return stats_like(fd, e) || (
 
 // Three ways to one inode: by its path (in the process's own root), the program by its link even if it was deleted or
 // replaced, and the kernel's link per mapping, which finds every file but is only for the privileged.
-UniqueFd MappedFiles::open(const MapsEntry& e) const {
-    const std::string ways[] = {"root" + e.path, "exe", fmt::format("map_files/{:x}-{:x}", e.start, e.end)};
+std::vector<std::string> ways_to_mapped_file(const MapsEntry& e) {
+    return {"root" + e.path, "exe", fmt::format("map_files/{:x}-{:x}", e.start, e.end)};
+}
+
+const FoundFile* MappedFiles::found(const MapsEntry& e) const {
+    auto file = found_.find(e.id());
+    return file == found_.end() ? nullptr : &file->second;
+}
+
+bool MappedFiles::is_served(const MapsEntry& e) {
+    return found(e) ? found(e)->is_served : e.path.starts_with('/') && mounts_.of_device(e.id().device).is_served;
+}
+
+UniqueFd MappedFiles::open(const MapsEntry& e) {
+    auto ways = ways_to_mapped_file(e);
+    for (auto& way : ways) way = process_.path() + "/" + way;
+    if (found(e)) ways = {fmt::format("/proc/self/fd/{}", found(e)->path->get())};
     std::vector<UniqueFd> others;
     for (const auto& way : ways) {
-        auto fd = process_.open_file(way.c_str(), O_RDONLY | O_NONBLOCK | O_NOCTTY);
+        auto fd = open_local_file(way, O_RDONLY, mounts_);
         if (!fd) continue;
-        keep_access_time(fd->get());
-        if (stats_like(fd->get(), e)) return std::move(*fd);
-        others.push_back(std::move(*fd));
+        keep_access_time(fd.get());
+        if (stats_like(fd.get(), e)) return fd;
+        others.push_back(std::move(fd));
     }
     for (auto& fd : others)
         if (is_regular(fd.get()) && maps_like(fd.get(), e)) return std::move(fd);
@@ -63,11 +79,18 @@ Result<MappedFiles::Use> MappedFiles::use(const MapsEntry& e) {
     auto [at, is_new] = known_.try_emplace({makedev(e.dev_major, e.dev_minor), e.inode});
     Known& known = at->second;
     if (!is_new) return known.use;
-    UniqueFd fd = originals_.behind(e);
-    if (!fd) fd = open(e);
-    if (!fd) return known.use;
-    known.fd.reset(::fcntl(fd.get(), F_DUPFD_CLOEXEC, 0));      // the registrar keeps the other; ours compares pages
-    if (!known.fd) return fail_errno(e.path);
+    UniqueFd fd;
+    if (is_served(e)) {
+        // Its pages cannot travel as memory, because reading them would wait for the server.
+        if (found(e)) fd.reset(::fcntl(found(e)->path->get(), F_DUPFD_CLOEXEC, 0));
+        if (!fd) return known_.erase(at), fail(fmt::format("it maps {}, which its file server has not opened for omxsup", e.path));
+    } else {
+        fd = originals_.behind(e);
+        if (!fd) fd = open(e);
+        if (!fd) return known.use;
+        known.fd.reset(::fcntl(fd.get(), F_DUPFD_CLOEXEC, 0));      // the registrar keeps the other; ours compares pages
+        if (!known.fd) return fail_errno(e.path);
+    }
     auto key = registrar_(std::move(fd), e.path);
     if (!key) return std::unexpected(key.error());
     keys_.push_back(*key);

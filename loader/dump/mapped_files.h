@@ -2,6 +2,7 @@
 #pragma once
 #include "loader/dump/capture.h"
 #include "loader/dump/original_files.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/procfs/proc_files.h"
 #include <map>
 
@@ -10,23 +11,31 @@ namespace omx {
 // Whether this open file is the one behind that mapping.
 bool is_mapped_there(int fd, const MapsEntry&);
 
+// Paths below /proc/PID that may lead to it.
+std::vector<std::string> ways_to_mapped_file(const MapsEntry&);
+
 class MappedFiles {
 public:
-    MappedFiles(const ProcDir& process, const FileRegistrar& registrar)
-        : process_(process), registrar_(registrar), originals_(process.pid(), HomeTid(process.pid().value)) {}
+    MappedFiles(const ProcDir& process, const FileRegistrar& registrar, const FoundFiles& found)
+        : process_(process), registrar_(registrar), found_(found), mounts_(HomeTid(process.pid().value)), originals_(process.pid(), HomeTid(process.pid().value)) {}
 
     // What an entry of a private file mapping became. index -1: the file can't be opened (execute-only, deleted …),
-    // so that its contents must travel as memory.
+    // so that its contents must travel as memory. A served file has no `fd`.
     struct Use { int32_t index = -1; int fd = -1; };
     Result<Use> use(const MapsEntry&);
+    bool is_served(const MapsEntry&);
+    // Null if no file server was needed for it, or if that has not found it.
+    const FoundFile* found(const MapsEntry&) const;
     OriginalFiles& originals() { return originals_; }
     std::vector<FileKey> take_keys() { return std::move(keys_); }
 
 private:
     struct Known { Use use; UniqueFd fd; };
-    UniqueFd open(const MapsEntry&) const;
+    UniqueFd open(const MapsEntry&);
     const ProcDir& process_;
     const FileRegistrar& registrar_;
+    const FoundFiles& found_;
+    MountView mounts_;
     OriginalFiles originals_;
     std::map<std::pair<uint64_t, uint64_t>, Known> known_;     // by device and inode of the map
     std::vector<FileKey> keys_;

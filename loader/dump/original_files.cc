@@ -12,6 +12,7 @@
 #include "loader/dump/held_files.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/os/access_time.h"
+#include "loader/os/local_files.h"
 #include "protocol/base/file_systems.h"
 
 namespace omx {
@@ -24,7 +25,7 @@ int access_mode(int fd) { return fcntl(fd, F_GETFL) & O_ACCMODE; }
 
 bool have_one_inode(int one, int other) {
     struct stat x, y;
-    return fstat(one, &x) == 0 && fstat(other, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
+    return cached_stat(one, x) && cached_stat(other, y) && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
 }
 
 // A mark outlasts munmap, and the file may have been mapped through another open file since. A lock is not worth that
@@ -79,7 +80,7 @@ UniqueFd OriginalFiles::find(const std::string& name, Accepts accepts) {
     if (!descriptors_) descriptors_ = descriptors_by_name(through_);
     for (auto [at, end] = descriptors_->equal_range(name); at != end; ++at) {
         if (!pidfd_) pidfd_.reset(static_cast<int>(syscall(SYS_pidfd_open, pid_.value, 0)));
-        UniqueFd copy(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd_.get(), at->second, 0)));
+        auto copy = get_descriptor(pidfd_.get(), through_, at->second);
         if (!copy || is_path_only(copy.get()) || access_mode(copy.get()) == O_WRONLY) continue;
         if (accepts(copy.get())) return copy;
     }

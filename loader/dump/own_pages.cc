@@ -47,7 +47,7 @@ Status OwnPages::collect_page(const Region& region, uint64_t address, int file_f
     if (got != static_cast<ssize_t>(kPage))
         return fail_errno(fmt::format("memory at {:x}", address), got < 0 ? errno : EIO);
     read_file_page(file_fd, region.file_offset + (address - region.start), by_itself);
-    auto differs = [&](size_t i) { return page[i] != by_itself[i]; };
+    auto differs = [&](size_t i) { return file_fd == kUnreadFile || page[i] != by_itself[i]; };
     size_t first = 0, last = kPage;
     while (first < last && !differs(first)) first++;
     while (last > first && !differs(last - 1)) last--;

@@ -9,6 +9,8 @@ public:
     // Borrowed descriptors of /proc/PID/{mem,pagemap}.
     OwnPages(int memory_fd, int pagemap_fd) : memory_fd_(memory_fd), pagemap_fd_(pagemap_fd) {}
 
+    // For `file_fd`: the file cannot be compared with, so the process's own pages are added whole.
+    static constexpr int kUnreadFile = -2;
     // Adds what of `region` is the process's own. `file_fd` is what a file region maps, else -1: such pages are
     // compared with zeroes. `everything`: not only pages that are the process's own (a file we may not open).
     Status collect(const Region& region, int file_fd, bool everything);

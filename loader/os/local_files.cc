@@ -74,6 +74,16 @@ UniqueFd get_descriptor(HomeTid thread, int number) {
     return pidfd ? get_descriptor(pidfd.get(), thread, number) : UniqueFd();
 }
 
+// The link's permissions show the access mode.
+bool is_open_for_writing(HomeTid thread, int number) {
+    struct stat link{};
+    return lstat(fmt::format("/proc/{}/fd/{}", thread.value, number).c_str(), &link) == 0 && (link.st_mode & S_IWUSR);
+}
+
+UniqueFd path_of_descriptor(HomeTid thread, int number) {
+    return UniqueFd(open(fmt::format("/proc/{}/fd/{}", thread.value, number).c_str(), kPathOnly));
+}
+
 // One name at a time, because a lookup asks the server of the directory in which it is made.
 UniqueFd find_local_file(const std::string& path, MountView& mounts) {
     constexpr int kMostLinks = 40;

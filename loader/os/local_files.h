@@ -21,6 +21,10 @@ inline UniqueFd get_descriptor(int pidfd, HomePid pid, int number) {
 // The same for a thread that has no pidfd yet.
 UniqueFd get_descriptor(HomeTid thread, int number);
 
+bool is_open_for_writing(HomeTid thread, int number);
+// An O_PATH descriptor for the file behind a descriptor, which may be served.
+UniqueFd path_of_descriptor(HomeTid thread, int number);
+
 // Opens a local file with O_PATH, and follows links. `path` is absolute, and may lead through the links of /proc.
 UniqueFd find_local_file(const std::string& path, MountView&);
 // The same, and then opens it with `flags` if it is a regular file.

@@ -23,8 +23,9 @@ namespace {
 
 constexpr MountKind kLocalMount{.is_served = false};
 
+// It is false in every other thread, which may wait.
 bool& has_seen_servers() {
-    static bool has_seen = false;
+    static thread_local bool has_seen = false;
     return has_seen;
 }
 

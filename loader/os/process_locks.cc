@@ -55,7 +55,10 @@ bool await_answer(const LockedQuestion& question) {
 }  // namespace
 
 std::optional<std::string> ask_unless_locked(HomeTid about, std::function<std::string()> ask) {
-    if (!has_seen_file_servers() || is_in_our_ptrace_stop(about)) return ask();
+    return !has_seen_file_servers() || is_in_our_ptrace_stop(about) ? ask() : ask_on_thread(about, std::move(ask));
+}
+
+std::optional<std::string> ask_on_thread(HomeTid about, std::function<std::string()> ask) {
     auto& [waiting, count] = given_up();
     // After a fork the threads are gone.
     std::erase_if(waiting, [](const auto& each) {

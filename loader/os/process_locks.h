@@ -12,6 +12,8 @@ namespace omx {
 
 // `ask` may outlive this call, so it must own what it uses. Nothing: the process holds its lock.
 std::optional<std::string> ask_unless_locked(HomeTid about, std::function<std::string()> ask);
+// The same, but always on a thread.
+std::optional<std::string> ask_on_thread(HomeTid about, std::function<std::string()> ask);
 // The text of /proc/TID/NAME. It is empty if the thread is gone or holds its lock.
 std::string read_unless_locked(HomeTid, const std::string& name);
 // How many questions have been given up. A search that must be complete compares this before and after.

@@ -1,13 +1,12 @@
 #include "loader/os/task_stat.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/text_scan.h"
 #include <fmt/core.h>
-#include <fstream>
 
 namespace omx {
 
 TaskStat::TaskStat(HomePid pid, HomeTid thread) {
-    auto path = thread.value ? fmt::format("/proc/{}/task/{}/stat", pid.value, thread.value) : fmt::format("/proc/{}/stat", pid.value);
-    std::getline(std::ifstream(path), text_, '\0');
+    text_ = read_unless_locked(HomeTid(pid.value), thread.value ? fmt::format("task/{}/stat", thread.value) : "stat");
 }
 
 std::optional<uint64_t> TaskStat::number(int field) const {

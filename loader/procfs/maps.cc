@@ -1,5 +1,6 @@
 // /proc/PID/maps, line by line.
 #include "loader/procfs/maps.h"
+#include "loader/os/process_locks.h"
 #include "loader/pages/page_source.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/procfs/smaps.h"
@@ -200,9 +201,7 @@ Result<std::vector<MapsEntry>> parse_maps(std::string_view text) {
 }
 
 std::vector<MapsEntry> maps_of(HomeTid tid) {
-    auto process = ProcDir::open(HomePid(tid.value));
-    auto text = process ? process->read_text("maps") : std::unexpected(process.error());
-    auto entries = text ? parse_maps(*text) : std::unexpected(text.error());
+    auto entries = parse_maps(read_unless_locked(tid, "maps"));
     return entries ? std::move(*entries) : std::vector<MapsEntry>();
 }
 

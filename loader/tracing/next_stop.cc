@@ -1,6 +1,7 @@
 #include "loader/tracing/next_stop.h"
 #include "loader/os/task_status.h"
 #include <cerrno>
+#include <map>
 #include <sched.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -30,7 +31,22 @@ std::optional<siginfo_t> news_of_main_thread(HomeTid tid) {
 
 }  // namespace
 
+static std::map<HomeTid, int>& put_back_stops() {
+    static std::map<HomeTid, int> stops;
+    return stops;
+}
+
+void put_back_stop(HomeTid tid, int status) { put_back_stops()[tid] = status; }
+
+bool has_put_back_stop(HomeTid tid) { return put_back_stops().contains(tid); }
+
+std::optional<int> take_put_back_stop(HomeTid tid) {
+    auto stop = put_back_stops().extract(tid);
+    return stop ? std::optional(stop.mapped()) : std::nullopt;
+}
+
 std::optional<int> await_stop(HomeTid tid) {
+    if (has_put_back_stop(tid)) return put_back_stops().at(tid);
     bool is_main = syscall(SYS_tgkill, tid.value, tid.value, 0) == 0 || errno != ESRCH;
     auto info = is_main ? news_of_main_thread(tid) : news(P_PID, tid, 0);
     if (!info || (info->si_code != CLD_TRAPPED && info->si_code != CLD_STOPPED)) return std::nullopt;
@@ -39,6 +55,7 @@ std::optional<int> await_stop(HomeTid tid) {
 
 // Without WEXITED: it may be killed in between.
 std::optional<int> take_stop(HomeTid tid) {
+    if (has_put_back_stop(tid)) return take_put_back_stop(tid);
     while (await_stop(tid)) {
         siginfo_t info{};
         waitid(P_PID, static_cast<id_t>(tid.value), &info, WSTOPPED | WNOHANG | __WALL);

@@ -12,4 +12,9 @@ std::optional<int> await_stop(HomeTid);
 // The same, and taken.
 std::optional<int> take_stop(HomeTid);
 
+// A stop that waitpid(2) has given is handled later. Until it is taken again, the two functions above find it.
+void put_back_stop(HomeTid, int status);
+bool has_put_back_stop(HomeTid);
+std::optional<int> take_put_back_stop(HomeTid);
+
 }  // namespace omx

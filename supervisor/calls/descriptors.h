@@ -13,6 +13,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "loader/os/local_files.h"
 #include "protocol/base/types.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/calls/direct.h"
@@ -50,10 +51,5 @@ private:
     uint64_t uses_ = 0;
     std::unordered_map<HomePid, std::unordered_map<int, DescriptorKind>> kinds_;
 };
-
-// A copy of a descriptor of the process that `pidfd` stands for.
-inline UniqueFd get_descriptor(int pidfd, int number) {
-    return UniqueFd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd, number, 0)));
-}
 
 }  // namespace omx

@@ -12,6 +12,7 @@
 
 #include <fstream>
 
+#include "loader/os/mount_kinds.h"
 #include "loader/procfs/proc_files.h"
 #include "supervisor/base/mounted_files.h"
 
@@ -29,7 +30,7 @@ std::string rights_of(HomePid pid) {
     auto all = fmt::format("{}\n", syscall(SYS_ioprio_get, kIoprioOfThread, pid.value));
     for (auto place : {"ns/user", "ns/uts", "ns/ipc", "ns/net", "ns/mnt", "root"}) {
         struct stat its{};
-        stat(fmt::format("/proc/{}/{}", pid.value, place).c_str(), &its);
+        cached_stat(fmt::format("/proc/{}/{}", pid.value, place), its);
         all += fmt::format("{} {}\n", its.st_dev, its.st_ino);
     }
     // The label that a security module has for it; an error where there is none.
@@ -172,9 +173,11 @@ bool is_in_proc(const struct stat& st) {
 
 DescriptorKind kind_of(int fd) {
     struct stat st;
-    if (fstat(fd, &st) != 0) return DescriptorKind::other;  // O_PATH and the like: the kernel's words, from the deputy
+    if (!cached_stat(fd, st)) return DescriptorKind::other;  // O_PATH and the like: the kernel's words, from the deputy
     if (!is_in_proc(st) && export_handle_of(fd, st)) return DescriptorKind::other;     // the mount counts bytes by their caller
     if (S_ISREG(st.st_mode)) return is_in_proc(st) ? DescriptorKind::proc : DescriptorKind::regular;
+    // A write to a FIFO changes its times, and a device may be asked for its attributes.
+    if (has_seen_file_servers() && MountView().of_descriptor(fd).is_served) return DescriptorKind::other;
     if (S_ISFIFO(st.st_mode)) return DescriptorKind::pipe;
     bool harmless = S_ISCHR(st.st_mode) && major(st.st_rdev) == 1 && (minor(st.st_rdev) == 3 || minor(st.st_rdev) == 5);
     return harmless ? DescriptorKind::harmless_device : DescriptorKind::other;  // null and zero

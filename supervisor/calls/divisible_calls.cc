@@ -5,6 +5,7 @@
 #include "loader/os/task_status.h"
 #include "loader/tracing/asleep.h"
 #include "remote/process/guest_process_memory.h"
+#include "supervisor/calls/home_memory.h"
 #include "supervisor/calls/socket_waits.h"
 
 namespace omx {
@@ -27,8 +28,7 @@ bool sends_only_descriptors(const msghdr& message, GuestMemory& memory) {
 bool is_indivisible(HomePid pid, HomeTid tid, const BlockedCall& call) {
     const auto& args = call.args;
     auto is_bound_message = [&] {
-        ProcessMemory memory;
-        memory.through(tid);
+        HomeMemory memory(tid);
         return !divisible_message(static_cast<uint64_t>(call.nr), args, memory) &&
                is_whole_stream(pid, static_cast<int>(args[0]));
     };

@@ -9,7 +9,9 @@
 #include <algorithm>
 #include <fstream>
 
+#include "loader/image/image.h"
 #include "loader/image/thread_state.h"
+#include "loader/os/mount_kinds.h"
 #include "supervisor/calls/divisible_calls.h"
 #include "supervisor/calls/socket_waits.h"
 
@@ -21,7 +23,7 @@ namespace {
 bool takes_all(HomePid pid, int number, bool reads) {
     constexpr unsigned kMemoryDevices = 1;                 // zero, random, urandom: they never end
     struct stat file{};
-    if (stat(fmt::format("/proc/{}/fd/{}", pid.value, number).c_str(), &file) != 0) return false;
+    if (!cached_stat(fmt::format("/proc/{}/fd/{}", pid.value, number), file)) return false;
     if (reads) return S_ISCHR(file.st_mode) && major(file.st_rdev) == kMemoryDevices;
     if (!S_ISFIFO(file.st_mode) && !S_ISSOCK(file.st_mode) && !S_ISCHR(file.st_mode)) return false;
     if (S_ISSOCK(file.st_mode) && !is_whole_stream(pid, number)) return false;
@@ -47,7 +49,6 @@ std::optional<msghdr> message_of(const user_regs_struct& regs, ProcessMemory& me
 }  // namespace
 
 bool may_be_cut_short(const user_regs_struct& regs) {
-    constexpr uint64_t kPage = 4096;                       // /dev/zero and its like look for signals behind each
     if (static_cast<int64_t>(regs.rax) <= 0) return false;
     bool is_short = regs.rax < regs.rdx;
     switch (regs.orig_rax) {

@@ -10,8 +10,8 @@
 #include <algorithm>
 #include <cerrno>
 
+#include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
-#include "remote/cache/lazy_space.h"
 
 namespace omx {
 
@@ -35,7 +35,7 @@ std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) 
     int option = option_for(nr);
     if (!option) return std::nullopt;
     auto process = TaskStatus(tid).number("Tgid").value_or(tid.value);
-    auto file = take_descriptor(HomeTid(static_cast<pid_t>(process)), static_cast<int>(first)).value_or(UniqueFd());
+    auto file = get_descriptor(HomeTid(static_cast<pid_t>(process)), static_cast<int>(first));
     timeval limit{};
     socklen_t bytes = sizeof limit;
     if (!file || getsockopt(file.get(), SOL_SOCKET, option, &limit, &bytes) < 0) return std::nullopt;
@@ -47,7 +47,7 @@ std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) 
 }
 
 bool is_whole_stream(HomePid pid, int number) {
-    auto file = take_descriptor(HomeTid(pid.value), number).value_or(UniqueFd());
+    auto file = get_descriptor(HomeTid(pid.value), number);
     int type = 0;
     socklen_t bytes = sizeof type;
     pollfd look{file.get(), 0, 0};

@@ -6,6 +6,7 @@
 
 #include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "supervisor/host/program_traits.h"
@@ -15,7 +16,7 @@ namespace omx {
 std::string program_key(HomePid pid, const std::string& path) {
     constexpr size_t kMaxWordBytes = 256;
     if (!is_interpreter(path)) return path;
-    std::istringstream words(read_proc_file(fmt::format("/proc/{}/cmdline", pid.value)));
+    std::istringstream words(read_unless_locked(HomeTid(pid.value), "cmdline"));
     std::string word;
     std::getline(words, word, '\0');
     while (std::getline(words, word, '\0')) {
@@ -29,7 +30,7 @@ std::string program_key(HomePid pid, const std::string& path) {
 }
 
 IoCounters IoCounters::of(HomePid pid) {
-    auto text = read_proc_file(fmt::format("/proc/{}/io", pid.value));
+    auto text = read_unless_locked(HomeTid(pid.value), "io");
     auto field = [&](std::string_view name) {
         auto at = text.find(name);
         return at == std::string::npos ? 0 : std::strtod(text.c_str() + at + name.size(), nullptr);

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "loader/os/cpu_usage.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
 
 namespace omx {
@@ -45,7 +46,8 @@ void UsageSampler::update(std::vector<BalancedProcess> processes, uint64_t call_
 
 void UsageSampler::sample_at_home(Entry& entry, double now) {
     auto pid = entry.process.pid;
-    auto text = read_proc_file(fmt::format("/proc/{}/stat", pid.value));
+    auto text = read_unless_locked(HomeTid(pid.value), "stat");
+    if (text.empty()) return entry.last.reset(), void(entry.report.measured = false);
     TaskStat stat(text);
     auto& report = entry.report;
     Counters counters{.time = now,

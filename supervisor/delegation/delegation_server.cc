@@ -72,7 +72,10 @@ bool DelegationServer::may_delegate_to(const DeputyProcess& p) const {
 UniqueFd DelegationServer::borrow(FileHolder holder) {
     const auto* p = table_.process(holder.pid);
     if (!p || !may_delegate_to(*p) || !can_spare_descriptor(WantedFor::copy)) return {};
-    return get_descriptor(p->pidfd.get(), holder.fd);
+    auto copy = get_descriptor(p->pidfd.get(), p->pid, holder.fd);
+    // Even a FIFO or a device asks its file system when it is opened again.
+    bool is_served = copy && has_seen_file_servers() && MountView().of_descriptor(copy.get()).is_served;
+    return is_served ? UniqueFd() : std::move(copy);
 }
 
 UniqueFd DelegationServer::borrow_for_late_writes(HomePid pid, int number) {

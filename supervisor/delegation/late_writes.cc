@@ -2,6 +2,7 @@
 
 #include <sys/syscall.h>
 
+#include "loader/os/mount_kinds.h"
 #include "remote/delegation/descriptor_use.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
@@ -12,7 +13,7 @@ namespace omx {
 
 std::optional<FileId> file_behind(const DeputyThread& t, int64_t fd) {
     struct stat file{};
-    if (stat(fmt::format("/proc/{}/fd/{}", t.tid.value, static_cast<int>(fd)).c_str(), &file) < 0) return std::nullopt;
+    if (!cached_stat(fmt::format("/proc/{}/fd/{}", t.tid.value, static_cast<int>(fd)), file)) return std::nullopt;
     return FileId{file.st_dev, file.st_ino};
 }
 

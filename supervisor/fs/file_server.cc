@@ -11,6 +11,7 @@
 #include "loader/dump/original_files.h"
 #include "supervisor/base/silent_read.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/host/served_file.h"
 #include "supervisor/process/file_writers.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/migration_registry.h"
@@ -26,6 +27,15 @@ constexpr size_t kQueueBytes = 1 << 20;  // so much may wait in the link
 }  // namespace
 
 Result<FileKey> FileServer::register_file(const Process& p, UniqueFd file) {
+    if (auto served = ServedFile::behind(file.get())) {
+        auto key = served->key();
+        if (!key) return key;
+        key->handle = next_file_++;
+        kept_.keep(p.pid, *key, served->path());
+        files_[key->handle] = {.fd = std::move(file), .served = std::move(served)};
+        if (kept_.has_many_new(p.pid)) ask_what_is_mapped(p);
+        return key;
+    }
     if (is_path_only(file.get())) file = OriginalFiles(p.pid, HomeTid(p.pid.value)).readable(file.get(), files_);
     if (!file) return fail("a file that it maps can't be opened any more");
     auto key = key_of(file.get());
@@ -108,17 +118,38 @@ FileData FileServer::send_piece(const Transfer& t, uint64_t bytes) {
     return data;
 }
 
+void FileServer::read_served_piece(Transfer& transfer, uint64_t bytes) {
+    transfer.read = ++last_read_;
+    files_.at(transfer.handle).served->read(transfer.at, bytes, [this, number = transfer.read, bytes](View piece, int error) {
+        auto t = std::ranges::find(transfers_, number, &Transfer::read);
+        if (t == transfers_.end() || !session_.is_up()) return;
+        FileData data{.handle = t->handle, .offset = t->at, .last = piece.size() < bytes || t->at + bytes >= t->end, .data = piece};
+        data.error = error;
+        hooks_.link_for(*t).send(FrameType::file_data, t->id, data, Link::Priority::bulk);
+        stats_.file_bytes_fetched += piece.size();
+        t->at += piece.size(), t->read = 0;
+        if (data.last) transfers_.erase(t);
+        send_files();
+    });
+}
+
 bool FileServer::send_files() {
+    auto next = [&] { return std::ranges::find(transfers_, 0, &Transfer::read); };
     auto more = [&] {
-        return session_.is_up() && !transfers_.empty() && hooks_.link_for(transfers_.front()).queued_bytes() < kQueueBytes;
+        return session_.is_up() && next() != transfers_.end() && hooks_.link_for(*next()).queued_bytes() < kQueueBytes;
     };
     while (more()) {
-        auto& t = transfers_.front();
-        auto sent = send_piece(t, std::min<uint64_t>(kPieceBytes, t.end - t.at));
+        // In turns: what a guest waits for at a page of one file must not wait until all of another has been sent.
+        std::rotate(next(), next() + 1, transfers_.end());
+        auto& t = transfers_.back();
+        auto bytes = std::min<uint64_t>(kPieceBytes, t.end - t.at);
+        if (files_.at(t.handle).served) {
+            read_served_piece(t, bytes);
+            continue;
+        }
+        auto sent = send_piece(t, bytes);
         stats_.file_bytes_fetched += sent.data.size();
         t.at += sent.data.size();
-        // In turns: what a guest waits for at a page of one file must not wait until all of another has been sent.
-        std::rotate(transfers_.begin(), transfers_.begin() + 1, transfers_.end());
         if (sent.last) transfers_.pop_back();
     }
     return more();
@@ -132,13 +163,19 @@ bool is_steady(int file) {
 }
 
 void FileServer::join(MigrationRegistry& registry) {
-    registry.add(this, {.hand_over = [this](Process&, const HandOver& from) {
+    auto resume = [this](Process& p, Resumption) { lookups_.forget(p.pid); };
+    // At an exec they are the new program's already.
+    auto forget = [this](Process& p, ProgramEnd end) {
+        if (end != ProgramEnd::exec) lookups_.forget(p.pid);
+    };
+    registry.add(this, {.resume = resume, .hand_over = [this](Process&, const HandOver& from) {
         auto& former = from.former<FileServer>();
         for (auto handle : from.files) files_.insert(former.files_.extract(handle));
         std::ranges::copy_if(former.transfers_, std::back_inserter(transfers_),
                              [&](auto& t) { return files_.contains(t.handle); });
+        for (auto& t : transfers_) t.read = 0;
         next_file_ = former.next_file_;
-    }});
+    }, .forget = forget});
 }
 
 }  // namespace omx

@@ -7,6 +7,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "supervisor/fs/file_lookups.h"
 #include "supervisor/process/deputies.h"
 
 namespace omx {
@@ -16,13 +17,16 @@ class KeptFiles;
 class MigrationRegistry;
 class NodeSession;
 class ProcessTable;
+class ServedFile;
 
 struct Transfer {
     uint64_t id, handle, at, end;
+    uint64_t read = 0;  // The number of a file thread's read that is under way.
 };
 struct NamedFile {
     UniqueFd fd;
     std::weak_ptr<UniqueFd> reader;
+    std::shared_ptr<ServedFile> served;
     bool fetched = false;  // It has been counted in the statistics.
 };
 
@@ -47,7 +51,8 @@ public:
 
     void join(MigrationRegistry&);
     Result<FileKey> register_file(const Process&, UniqueFd);
-    // `file` is open on a file that some process can write.
+    FileLookups& lookups() { return lookups_; }
+    // `file` is open on a file that some process can write. For a served one it has O_PATH.
     void note_writer(int file);
     void ask_what_is_mapped(const Process&);
     void on_what_is_mapped(uint64_t question, std::string_view maps);
@@ -68,6 +73,7 @@ public:
 
 private:
     FileData send_piece(const Transfer&, uint64_t bytes);
+    void read_served_piece(Transfer&, uint64_t bytes);
 
     Link& link_;
     JobStats& stats_;
@@ -78,7 +84,8 @@ private:
 
     std::unordered_map<uint64_t, NamedFile> files_;  // By handle.
     std::vector<Transfer> transfers_;
-    uint64_t next_file_ = 1;
+    uint64_t next_file_ = 1, last_read_ = 0;
+    FileLookups lookups_;
     PagePipe file_pages_;
     Bytes scratch_;
 };

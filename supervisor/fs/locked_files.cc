@@ -1,4 +1,6 @@
 #include "supervisor/fs/locked_files.h"
+#include "loader/dump/original_files.h"
+#include "loader/os/mount_kinds.h"
 
 #include <fcntl.h>
 #include <fmt/core.h>
@@ -53,12 +55,14 @@ LockedFiles::LockedFiles(HomePid pid, HomeTid through) : through_(through) {
 
 std::optional<int> LockedFiles::own_number(int file, bool to_write) const {
     struct stat wanted, its, link;
-    if (fstat(file, &wanted) < 0 || (!inodes_.contains(wanted.st_ino) && !may_be_locked_at_server(file, wanted))) return std::nullopt;
+    bool is_served = is_path_only(file);                       // its server cannot be asked for its locks
+    if (!cached_stat(file, wanted) || (!is_served && !inodes_.contains(wanted.st_ino) && !may_be_locked_at_server(file, wanted)))
+        return std::nullopt;
     std::optional<int> found;
     std::error_code gone;
     for (auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fd", through_.value), gone)) {
         auto& path = entry.path().native();
-        if (stat(path.c_str(), &its) < 0 || its.st_ino != wanted.st_ino || its.st_dev != wanted.st_dev) continue;
+        if (!cached_stat(path, its) || its.st_ino != wanted.st_ino || its.st_dev != wanted.st_dev) continue;
         if (lstat(path.c_str(), &link) < 0 || !(link.st_mode & S_IRUSR)) continue;     // as it may be used by that number
         bool writable = link.st_mode & S_IWUSR;
         if (to_write && !writable) continue;

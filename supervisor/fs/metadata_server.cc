@@ -11,6 +11,7 @@
 #include <sstream>
 
 #include "loader/dump/original_files.h"
+#include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
@@ -33,10 +34,9 @@ std::string path_behind(const std::string& link) {
     std::error_code gone;
     std::string path = std::filesystem::read_symlink(link, gone);
     struct statx opened, named;
-    auto look = [](const std::string& at, struct statx& facts) {
-        return statx(AT_FDCWD, at.c_str(), AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO | STATX_MNT_ID, &facts) == 0;
-    };
-    bool is_there = path.starts_with('/') && look(link, opened) && look(path, named) && S_ISDIR(opened.stx_mode);
+    MountView mounts;
+    bool is_there = path.starts_with('/') && cached_statx(AT_FDCWD, link.c_str(), opened) && S_ISDIR(opened.stx_mode) &&
+                    cached_statx(find_local_file(path, mounts).get(), "", named);
     return is_there && opened.stx_ino == named.stx_ino && opened.stx_mnt_id == named.stx_mnt_id ? path : std::string();
 }
 
@@ -164,7 +164,7 @@ Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected)
     if (!may_tell_ahead(p)) return {};
     bool opens = (call.nr == SYS_openat || call.nr == SYS_open) && result >= 0;
     auto flags = call.guest[call.nr == SYS_openat ? 2 : 1];
-    auto copy = opens && !(flags & O_PATH) ? get_descriptor(p.pidfd.get(), static_cast<int>(result)) : UniqueFd();
+    auto copy = opens && !(flags & O_PATH) ? get_descriptor(p.pidfd.get(), t.tid, static_cast<int>(result)) : UniqueFd();
     auto opened = copy && kind_of(copy.get()) != DescriptorKind::proc ? describe_opened(copy.get()) : std::nullopt;
     bool reads = opened && opened->is_plain && opens_only_to_read(flags);
     if (reads) note_access(*opened, copy.get());
@@ -234,9 +234,9 @@ void MetadataServer::on_frame(View body, bool keeps_pins) {
 PinnedFiles::Pin MetadataServer::file_behind(const cache::FileReference& reference) {
     auto file = pins_.find(reference.pin);
     auto t = reference.pin ? nullptr : table_.thread(reference.tid);
-    if (t && t->process->away) file = std::make_shared<UniqueFd>(get_descriptor(t->process->pidfd.get(), reference.fd));
+    if (t && t->process->away) file = std::make_shared<UniqueFd>(get_descriptor(t->process->pidfd.get(), t->tid, reference.fd));
     struct stat facts{};
-    return file && fstat(file->get(), &facts) == 0 && S_ISREG(facts.st_mode) && (reference.pin || is_ordinary_file(file->get())) ? file : nullptr;
+    return file && cached_stat(file->get(), facts) && S_ISREG(facts.st_mode) && (reference.pin || is_ordinary_file(file->get())) ? file : nullptr;
 }
 
 bool MetadataServer::apply(const cache::FetchContent& fetch) {

@@ -1,4 +1,5 @@
 #include "supervisor/fs/mount_table.h"
+#include "loader/os/local_files.h"
 
 #include <fcntl.h>
 #include <unistd.h>
@@ -17,7 +18,8 @@ namespace {
 // Zero if it is not known.
 std::chrono::nanoseconds birth_time(const std::string& path, uint64_t mount) {
     struct statx facts{};
-    if (statx(AT_FDCWD, path.c_str(), AT_STATX_DONT_SYNC, STATX_BTIME | STATX_MNT_ID, &facts) < 0 ||
+    MountView mounts;
+    if (statx(find_local_file(path, mounts).get(), "", AT_EMPTY_PATH, STATX_BTIME | STATX_MNT_ID, &facts) < 0 ||
         facts.stx_mnt_id != mount || !(facts.stx_mask & STATX_BTIME))
         return 0ns;
     return std::chrono::seconds(facts.stx_btime.tv_sec) + std::chrono::nanoseconds(facts.stx_btime.tv_nsec);
@@ -52,7 +54,10 @@ time_t MountTraits::keeps_access_time_until(const struct stat& facts) const {
 }
 
 MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept_paths) {
-    for (std::string line; std::getline(lines, line);) {
+    std::stringstream text;
+    text << lines.rdbuf();
+    const MountKinds kinds(text.str(), true);
+    for (std::string line; std::getline(text, line);) {
         MountTraits mount;
         std::string unused, root, place, options, type, system_options;
         std::istringstream fields(line);
@@ -65,7 +70,9 @@ MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept
         };
         if (type == "nfs" || type == "nfs4") mount.names_hold_for = nfs_directory_time("," + system_options + ",");
         mount.system = file_system_named(type);
-        if (!fields || has("nosymfollow") || (mount.is_local() && !mount.system.notifies)) continue;
+        if (!fields || has("nosymfollow") || kinds.by_id(mount.id).value_or(MountKind()).is_served ||
+            (mount.is_local() && !mount.system.notifies))
+            continue;
         using enum MountTraits::AccessTimes;
         mount.access_times = has("noatime") || has("ro") || !mount.is_local() ? never
                              : has("relatime")                                ? relative

@@ -8,6 +8,7 @@
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
 
+#include "loader/os/mount_kinds.h"
 #include "protocol/base/dirents.h"
 #include "supervisor/process/file_writers.h"
 #include "supervisor/process/kept_files.h"
@@ -37,7 +38,7 @@ bool is_ordinary_file(int fd) { return file_system_of(fd).has_ordinary_files(); 
 std::optional<cache::Opened> describe_opened(int fd) {
     cache::Opened opened{.flags = fcntl(fd, F_GETFL)};
     auto& facts = opened.facts;
-    if (opened.flags < 0 || fstat(fd, &facts) < 0) return std::nullopt;
+    if (opened.flags < 0 || !cached_stat(fd, facts)) return std::nullopt;
     auto system = S_ISREG(facts.st_mode) || S_ISDIR(facts.st_mode) ? file_system_of(fd) : FileSystem();
     opened.is_plain = system.has_ordinary_files();
     // A file server reports the errors of writes at the close.

@@ -9,6 +9,8 @@
 
 #include "loader/os/cpu_usage.h"
 #include "loader/os/dynamic_names.h"
+#include "loader/os/local_files.h"
+#include "loader/os/process_locks.h"
 #include "loader/procfs/maps.h"
 #include "protocol/base/unique_fd.h"
 
@@ -43,6 +45,25 @@ void for_each_proc_path(int file, const std::function<void(std::string_view)>& l
     }
 }
 
+ProgramTraits::Traits read_traits(int file, bool is_library) {
+    constexpr std::array kUsageCalls{"getrusage\0"sv, "times\0"sv, "wait3\0"sv, "wait4\0"sv, "\0clock\0"sv};
+    constexpr std::array kProcessLibraries{"libproc"sv, "libgtop"sv, "libstatgrab"sv};
+    constexpr std::array kNoProcess{"/self"sv,    "/thread-self"sv, "/sys"sv,     "/meminfo"sv, "/cpuinfo"sv,
+                                    "/mounts"sv,  "/filesystems"sv, "/loadavg"sv, "/stat"sv,    "/uptime"sv,
+                                    "/version"sv, "/net"sv,         "ess"sv,      "edure"sv};
+    ProgramTraits::Traits traits{names_any(file, kUsageCalls), names_any(file, kProcessLibraries)};
+    if (!is_library) {
+        // A static program shows none of its calls.
+        traits.reads_usage |= !names_any(file, std::array{"libc."sv});
+        for_each_proc_path(file, [&](std::string_view rest) {
+            traits.reads_usage |= rest.starts_with("/self/stat");
+            traits.reads_processes |=
+                std::ranges::none_of(kNoProcess, [&](auto each) { return rest.starts_with(each); });
+        });
+    }
+    return traits;
+}
+
 }  // namespace
 
 bool is_interpreter(std::string_view path) {
@@ -53,38 +74,36 @@ bool is_interpreter(std::string_view path) {
     return std::ranges::count(kNames, name.substr(0, name.find_first_of("0123456789"))) > 0;
 }
 
-ProgramTraits::Traits ProgramTraits::traits_of(const std::string& path, bool is_library) {
+void add_program_traits(int executable, ServedProgram& program) {
+    auto traits = read_traits(executable, false);
+    program.reads_usage = traits.reads_usage;
+    program.reads_processes = traits.reads_processes;
+}
+
+ProgramTraits::Traits ProgramTraits::traits_of(const std::string& path, bool is_library, MountView& mounts) {
     constexpr size_t kRemembered = 4096;
-    constexpr std::array kUsageCalls{"getrusage\0"sv, "times\0"sv, "wait3\0"sv, "wait4\0"sv, "\0clock\0"sv};
-    constexpr std::array kProcessLibraries{"libproc"sv, "libgtop"sv, "libstatgrab"sv};
-    constexpr std::array kNoProcess{"/self"sv,    "/thread-self"sv, "/sys"sv,     "/meminfo"sv, "/cpuinfo"sv,
-                                    "/mounts"sv,  "/filesystems"sv, "/loadavg"sv, "/stat"sv,    "/uptime"sv,
-                                    "/version"sv, "/net"sv,         "ess"sv,      "edure"sv};
     struct stat about{};
-    if (stat(path.c_str(), &about) < 0 || !S_ISREG(about.st_mode)) return {};
+    if (!stat_local_file(path, about, mounts)) return {.reads_usage = errno == kServed};
     std::tuple key(about.st_dev, about.st_ino, about.st_ctim.tv_sec, about.st_ctim.tv_nsec);
     if (auto found = known_.find(key); found != known_.end()) return found->second;
-    UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-    Traits traits{names_any(file.get(), kUsageCalls), names_any(file.get(), kProcessLibraries)};
-    if (!is_library) {
-        // A static program shows none of its calls.
-        traits.reads_usage |= !names_any(file.get(), std::array{"libc."sv});
-        for_each_proc_path(file.get(), [&](std::string_view rest) {
-            traits.reads_usage |= rest.starts_with("/self/stat");
-            traits.reads_processes |=
-                std::ranges::none_of(kNoProcess, [&](auto each) { return rest.starts_with(each); });
-        });
-    }
     if (known_.size() >= kRemembered) known_.clear();
-    return known_[key] = traits;
+    return known_[key] = read_traits(open_local_file(path, O_RDONLY, mounts).get(), is_library);
+}
+
+ProgramTraits::Traits ProgramTraits::traits_of_program(HomePid pid) {
+    if (auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt)
+        return {served->reads_usage, served->reads_processes};
+    MountView mounts{HomeTid(pid.value)};
+    return traits_of(fmt::format("/proc/{}/exe", pid.value), false, mounts);
 }
 
 bool ProgramTraits::may_read_usage(HomePid pid, const std::string& program) {
-    if (is_interpreter(program) || traits_of(fmt::format("/proc/{}/exe", pid.value), false).reads_usage) return true;
-    return std::ranges::any_of(maps_of(pid), [this](const MapsEntry& mapping) {
+    if (is_interpreter(program) || traits_of_program(pid).reads_usage) return true;
+    MountView mounts;
+    return std::ranges::any_of(maps_of(pid), [&](const MapsEntry& mapping) {
         auto name = file_name_of(mapping.path);
         bool is_library = mapping.offset == 0 && name.contains(".so") && mapping.path.starts_with('/');
-        return is_library && !name.starts_with("libc.") && traits_of(mapping.path, true).reads_usage;
+        return is_library && !name.starts_with("libc.") && traits_of(mapping.path, true, mounts).reads_usage;
     });
 }
 
@@ -93,12 +112,13 @@ bool ProgramTraits::may_read_processes(HomePid pid, const std::string& program) 
     // It reads only the names of its ancestors there, and makes very many calls.
     if (file_name_of(program) == "git") return false;
     auto directory = fmt::format("/proc/{}/", pid.value);
-    if (traits_of(directory + "exe", false).reads_processes) return true;
+    if (traits_of_program(pid).reads_processes) return true;
     auto leads_to_proc = [&](const char* link) {
         std::error_code gone;
         return std::filesystem::read_symlink(directory + link, gone).native().starts_with("/proc");
     };
-    return read_proc_file(directory + "cmdline").contains("/proc") || leads_to_proc("cwd") || leads_to_proc("fd/0");
+    return read_unless_locked(HomeTid(pid.value), "cmdline").contains("/proc") || leads_to_proc("cwd") ||
+           leads_to_proc("fd/0");
 }
 
 }  // namespace omx

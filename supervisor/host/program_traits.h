@@ -4,12 +4,17 @@
 #include <map>
 #include <string>
 
+#include "loader/os/mount_kinds.h"
 #include "protocol/base/types.h"
+#include "supervisor/host/served_programs.h"
 
 namespace omx {
 
 // What it does depends on a script.
 bool is_interpreter(std::string_view path);
+
+// For a file thread.
+void add_program_traits(int executable, ServedProgram&);
 
 class ProgramTraits {
 public:
@@ -18,11 +23,13 @@ public:
     // Whether it may read the files of /proc about other processes.
     bool may_read_processes(HomePid, const std::string& program);
 
-private:
     struct Traits {
         bool reads_usage = false, reads_processes = false;
     };
-    Traits traits_of(const std::string& path, bool is_library);
+
+private:
+    Traits traits_of_program(HomePid);
+    Traits traits_of(const std::string& path, bool is_library, MountView&);
 
     std::map<std::tuple<uint64_t, uint64_t, int64_t, int64_t>, Traits> known_;  // By device, inode and ctime.
 };

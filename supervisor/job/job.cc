@@ -13,6 +13,7 @@
 #include "protocol/recorder/flight_log.h"
 #include "supervisor/base/caller_stderr.h"
 #include "supervisor/base/reasons.h"
+#include "supervisor/host/served_file.h"
 #include "supervisor/lifecycle/libuv_rings.h"
 #include "supervisor/session/greeting.h"
 
@@ -73,6 +74,7 @@ Status Job::run() {
     role_.publish();
     if (!group_.is_leader()) group_.send(kLeader, Started{});
     if (group_.is_listed()) placement_.watch_load();
+    for (auto& [pid, p] : table_.processes()) MountView(HomeTid(pid.value)).may_reach_servers();
     stops_.on_children();  // stops from before SIGCHLD was blocked
     Spinner::Clock::time_point burst_at{};
     for (bool in_burst = false; role_.goes_on() || late_writes_.output().held_bytes();) {
@@ -231,6 +233,7 @@ void Job::on_exec(Process& p) {
 }
 
 void Job::on_program_at_home(Process& p) {
+    file_server_.lookups().forget(p.pid);
     usage_.on_settling(p);
     watch_for_libuvs_ring(p);
     stays_.begin(p);
@@ -300,7 +303,7 @@ static void let_go_of_inherited(const std::set<int>& kept, int slots) {
 
 // Runs in the fork that a relay makes (supervisor/migration/parts.cc).
 // This job is never used again, nor destroyed: its loop is the other supervisor's.
-void Job::supervise_alone(std::span<ParkedThread> threads, GroupSetup group, UniqueFd word) {
+void Job::supervise_alone(std::span<ParkedThread> threads, GroupSetup group, UniqueFd word, UniqueFd served_files) {
     auto& next = relay_.next_node();
     auto& p = *table_.process(next.pid);
     std::set<int> kept{word.get(), next.link.fd(), setup_.messages.get(), p.slots->fd(), p.pidfd.get(), setup_.tie.get(),
@@ -308,12 +311,15 @@ void Job::supervise_alone(std::span<ParkedThread> threads, GroupSetup group, Uni
     for (int file : kept_.of(p.pid)) kept.insert(file);
     for (int file : protections_.prepare_for_split(p.pid)) kept.insert(file);
     for (auto handle : next.files)
-        if (auto file = file_server_.named_files().find(handle); file != file_server_.named_files().end()) kept.insert(file->second.fd.get());
+        if (auto file = file_server_.named_files().find(handle); file != file_server_.named_files().end())
+            kept.insert({file->second.fd.get(), file->second.served ? file->second.served->path()->get() : -1});
     if (!next.rooms.empty()) relay_.note_former_node(p, next, {});
     for (auto& node : p.former_nodes) kept.insert(node.link.get());
     p.still_watched.reset();
     setsid();
+    kept.insert(served_files.get());
     let_go_of_inherited(kept, p.slots->fd());
+    if (!ServedFile::unpack_after_fork(std::move(served_files), kept)) _exit(1);
     auto loop = Loop::make(loop_.kind() == std::string_view("epoll") ? LoopKind::epoll : LoopKind::automatic);
     if (!loop) _exit(1);
     next.link.go_on_in(**loop);

@@ -19,6 +19,7 @@
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/fs/proc_queries.h"
 #include "supervisor/group/supervisor_group.h"
+#include "supervisor/lifecycle/deferred_stops.h"
 #include "supervisor/lifecycle/handovers.h"
 #include "supervisor/lifecycle/program_start.h"
 #include "supervisor/lifecycle/usage_watch.h"
@@ -79,7 +80,7 @@ private:
     void check_limits(const Link&);
     void on_own_signals();
     bool hear_children();                     // the same, mostly without a system call if there is none
-    [[noreturn]] void supervise_alone(std::span<ParkedThread>, GroupSetup, UniqueFd word);
+    [[noreturn]] void supervise_alone(std::span<ParkedThread>, GroupSetup, UniqueFd word, UniqueFd served_files);
     void take_from(Job& former, Process&);
     // True: the next turn of the loop must not wait.
     bool tend_journeys();
@@ -195,8 +196,9 @@ private:
          .policy = [this]() -> const Policy& { return policy_.rules().policy; },
          .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_),
          .on_guest_ended = std::bind_front(&UsageWatch::on_exit, &usage_)}};
+    DeferredStops deferred_stops_{table_, kept_, file_server_.lookups(), std::bind_front(&DeputyStops::on_stop, &stops_)};
     DeputyStops stops_{setup_, link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
-        signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_,
+        signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, deferred_stops_,
         std::bind_front(&Job::on_program_ending, this)};
     Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
         lifecycle_, termination_, placement_, outgoing_, incoming_,

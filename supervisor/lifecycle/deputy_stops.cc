@@ -13,6 +13,8 @@
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/calls/descriptors.h"
+#include "supervisor/calls/home_memory.h"
+#include "supervisor/lifecycle/deferred_stops.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/handovers.h"
 #include "supervisor/lifecycle/libuv_rings.h"
@@ -38,6 +40,7 @@ bool DeputyStops::on_children() {
     int status = 0;
     bool news = false;
     for (pid_t tid; (tid = waitpid(-1, &status, __WALL | WNOHANG)) > 0;) {
+        if (deferred_stops_.defers(HomeTid(tid), status)) continue;
         if (WIFSTOPPED(status))
             on_stop(HomeTid(tid), status);
         else
@@ -204,8 +207,7 @@ void wait_on_at_home(DeputyThread& t) {
     if (!t.call.is_at_home() || !tracee::registers(t.tid, regs)) return;
     auto waited = [&] { return slept(t); };
     bool in_call = static_cast<int64_t>(regs.orig_rax) >= 0;       // else it may stand in front of that one still
-    ProcessMemory memory;
-    memory.through(t.tid);
+    HomeMemory memory(t.tid);
     if (in_call) {
         auto stood = regs;
         put_back_in_call(stood, memory);

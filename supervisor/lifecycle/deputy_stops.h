@@ -7,6 +7,7 @@
 
 namespace omx {
 
+class DeferredStops;
 class DeferredWork;
 class DeputyInjector;
 class Detacher;
@@ -33,7 +34,7 @@ public:
                 DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
                 SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, ProgramStart& programs,
                 Detacher& detacher, Handovers& handovers, UsageWatch& usage, DeferredWork& deferred,
-                OutgoingMigration& outgoing, IncomingMigration& incoming,
+                OutgoingMigration& outgoing, IncomingMigration& incoming, DeferredStops& deferred_stops,
                 std::function<void(DeputyProcess&)> on_program_ending)
         : setup_(setup),
           link_(link),
@@ -53,6 +54,7 @@ public:
           deferred_(deferred),
           outgoing_(outgoing),
           incoming_(incoming),
+          deferred_stops_(deferred_stops),
           on_program_ending_(std::move(on_program_ending)) {}
 
     void see_it_end(HomeTid);
@@ -89,6 +91,7 @@ private:
     DeferredWork& deferred_;
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
+    DeferredStops& deferred_stops_;
     std::function<void(DeputyProcess&)> on_program_ending_;
 };
 

@@ -10,6 +10,7 @@
 #include <cstring>
 #include <optional>
 
+#include "loader/os/local_files.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/tracing/tracee.h"
 
@@ -75,8 +76,13 @@ public:
     // Whether a path means the running program, to that process.
     bool names_the_program(const std::string& path) const {
         struct stat named, running;
-        return stat(seen_from_here(path).c_str(), &named) == 0 && stat(of_process("exe").c_str(), &running) == 0 &&
+        MountView mounts{HomeTid(pid_.value)};
+        return stat_local_file(seen_from_here(path), named, mounts) && cached_stat(of_process("exe"), running) &&
                named.st_dev == running.st_dev && named.st_ino == running.st_ino;
+    }
+    bool leads_to_server(const std::string& path) const {
+        MountView mounts{HomeTid(pid_.value)};
+        return !find_local_file(seen_from_here(path), mounts) && errno == kServed;
     }
 
 private:
@@ -109,6 +115,7 @@ Result<ExecArguments> arguments_again(const FreshMemory& m, size_t word, uint64_
     constexpr uint64_t most_words = 16;
     for (uint64_t at = argv + word; at < std::min(envp - word, argv + most_words * word); at += word)
         if (m.text(m.word(at)) == path) return ExecArguments{given, at, envp};
+    if (m.leads_to_server(path)) return ExecArguments{given, argv, envp};
     constexpr std::string_view any("/proc/self/exe\0", 15);  // a descriptor that this exec has closed
     auto below = stack - 256;
     if (!m.write(below, any)) return fail("can't write below its stack");

@@ -6,28 +6,45 @@
 #include <algorithm>
 
 #include "loader/os/dynamic_names.h"
+#include "loader/os/local_files.h"
 #include "loader/procfs/maps.h"
 #include "loader/tracing/tracee.h"
 #include "remote/syscalls/libuv.h"
+#include "supervisor/calls/home_memory.h"
+#include "supervisor/process/new_program.h"
 
 namespace omx {
 namespace {
 
-bool uses_libuv(HomePid pid) {
-    UniqueFd file(open(fmt::format("/proc/{}/exe", pid.value).c_str(), O_RDONLY | O_CLOEXEC));
-    return among_dynamic_names(file.get(), [](std::string_view names) {
+bool names_libuv(int executable) {
+    return among_dynamic_names(executable, [](std::string_view names) {
         return std::ranges::any_of(
             std::array{"libuv.so", "libnode.so", "libjulia", "uv_replace_allocator"},
             [&](std::string_view name) { return memmem(names.data(), names.size(), name.data(), name.size()); });
     });
 }
 
+bool uses_libuv(HomePid pid) {
+    if (auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt) return served->uses_libuv;
+    return names_libuv(UniqueFd(open(fmt::format("/proc/{}/exe", pid.value).c_str(), O_RDONLY | O_CLOEXEC)).get());
+}
+
+// A served library has not been read, so its name must do.
+bool holds_libuv_if_served(HomePid pid, const std::string& path) {
+    if (path == program_of(pid)) return served_program_of(pid).value_or(ServedProgram()).holds_libuv;
+    return std::ranges::any_of(std::array{"/libuv.so", "/libnode.so", "/libjulia-internal.so"},
+                               [&](const char* name) { return path.contains(name); });
+}
+
 bool is_libuvs_code(HomeTid tid, uint64_t address) {
+    MountView mounts(tid);
     for (const auto& mapping : maps_of(tid)) {
         if (address < mapping.start || address >= mapping.end || !mapping.path.starts_with('/')) continue;
         auto path = fmt::format("/proc/{}/root{}", tid.value, mapping.path);
-        UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-        return !mapping.shared && holds_libuv(file.get());
+        if (mapping.shared) return false;
+        auto file = open_local_file(path, O_RDONLY, mounts);
+        return file ? holds_libuv(file.get())
+                    : errno == kServed && holds_libuv_if_served(HomePid(tid.value), mapping.path);
     }
     return false;
 }
@@ -57,6 +74,11 @@ std::optional<uint64_t> find_call_site(ProcessMemory& memory, uint64_t returns_t
 
 }  // namespace
 
+void add_libuv(int executable, ServedProgram& program) {
+    program.uses_libuv = names_libuv(executable);
+    program.holds_libuv = program.uses_libuv && holds_libuv(executable);
+}
+
 void watch_for_libuvs_ring(DeputyProcess& p) {
     // A program that has made no loop by then is not watched any longer.
     constexpr uint16_t kCallsBeforeFirstLoop = 4000;
@@ -71,8 +93,7 @@ void refuse_libuvs_ring(DeputyThread& t) {
     if (!is_entry || !t.call.is_at_home()) return;
     auto& calls_left = t.process->watch.calls_for_ring;
     calls_left--;
-    ProcessMemory memory;
-    memory.through(t.tid);
+    HomeMemory memory(t.tid);
     uint64_t returns_to = 0;
     if (!is_like_libuvs_wish(regs.orig_rax, regs.rdi) || !read_object(memory, regs.rsp, returns_to) ||
         !is_libuvs_code(t.tid, returns_to))
@@ -80,7 +101,8 @@ void refuse_libuvs_ring(DeputyThread& t) {
     regs.orig_rax = ~uint64_t{0};  // The call is skipped, and fails with ENOSYS.
     tracee::set_registers(t.tid, regs);
     auto site = find_call_site(memory, returns_to);
-    if (site && memory.write_forced(GuestAddr(*site + 1), kSecondByte)) calls_left = 0;
+    if (site && !memory.is_served(GuestAddr(*site + 1), 1) && memory.write_forced(GuestAddr(*site + 1), kSecondByte))
+        calls_left = 0;
 }
 
 }  // namespace omx

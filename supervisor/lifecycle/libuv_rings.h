@@ -4,10 +4,13 @@
 // A program that has libuv is watched from its exec to its first loop. That call is refused, and its number is changed
 // in the process's private copy of the code. So later loops get no ring either, and nothing has to be watched for them.
 #pragma once
+#include "supervisor/host/served_programs.h"
 #include "supervisor/process/deputies.h"
 
 namespace omx {
 
+// For a file thread.
+void add_libuv(int executable, ServedProgram&);
 // The process is stopped behind its exec, and goes on at home.
 void watch_for_libuvs_ring(DeputyProcess&);
 // The thread is stopped at the entry or the exit of a call.

@@ -2,6 +2,7 @@
 
 #include <sys/stat.h>
 
+#include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
 #include "policy/rules/program_rules.h"
 #include "protocol/cluster/daemon_socket.h"
@@ -13,11 +14,11 @@ namespace {
 
 bool is_stderr_of(const DeputyProcess& p, int fd) {
     struct stat ours{};
-    if (fstat(fd, &ours) < 0) return false;
+    if (!cached_stat(fd, ours)) return false;
     // A main thread that has exited has no descriptors.
     return std::ranges::any_of(p.threads, [&](const auto& thread) {
         struct stat its{};
-        return stat(fmt::format("/proc/{}/fd/2", thread.first.value).c_str(), &its) == 0 && its.st_dev == ours.st_dev &&
+        return cached_stat(fmt::format("/proc/{}/fd/2", thread.first.value), its) && its.st_dev == ours.st_dev &&
                its.st_ino == ours.st_ino;
     });
 }

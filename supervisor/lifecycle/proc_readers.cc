@@ -2,8 +2,9 @@
 
 #include <sys/syscall.h>
 
+#include "loader/os/local_files.h"
 #include "loader/tracing/tracee.h"
-#include "remote/cache/lazy_space.h"
+#include "supervisor/calls/home_memory.h"
 #include "supervisor/fs/proc_queries.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/process/process_table.h"
@@ -27,8 +28,7 @@ std::vector<iovec> buffers_of(const user_regs_struct& regs, ProcessMemory& memor
 
 // Has the call return this text instead of being made. The kernel makes a call with a bad buffer, and says so.
 void answer_read(HomeTid tid, user_regs_struct regs, int file, std::string_view text, uint64_t offset) {
-    ProcessMemory memory;
-    memory.through(tid);
+    HomeMemory memory(tid);
     auto rest = std::as_bytes(std::span(text)).subspan(std::min<size_t>(offset, text.size()));
     auto buffers = buffers_of(regs, memory);
     if (buffers.empty()) return;
@@ -49,7 +49,7 @@ bool ProcReaders::on_call_entry(DeputyThread& t, const user_regs_struct& regs) {
     if (regs.orig_rax != SYS_read && regs.orig_rax != SYS_pread64 && regs.orig_rax != SYS_readv) return false;
     auto number = static_cast<int>(regs.rdi);
     auto path = proc_file_behind(t.tid, number);
-    auto file = path ? take_descriptor(t.tid, number).value_or(UniqueFd()) : UniqueFd();
+    auto file = path ? get_descriptor(t.tid, number) : UniqueFd();
     struct stat about{};
     if (!path || fstat(file.get(), &about) < 0) return false;
     auto offset = regs.orig_rax == SYS_pread64 ? static_cast<off_t>(regs.r10) : lseek(file.get(), 0, SEEK_CUR);

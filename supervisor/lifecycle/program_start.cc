@@ -126,7 +126,23 @@ void ProgramStart::stay_home(Process& p, Judgement why, bool is_at_call_end) {
     if (is_at_call_end || injector_.reach_call_stop(HomeTid(p.pid.value))) detacher_.stay_home(p, std::move(why));
 }
 
+// Another supervisor has seen its exec.
+bool ProgramStart::waits_for_files(Process& p) {
+    auto go_on = [this, pid = p.pid] {
+        auto* still = table_.process(pid);
+        if (!still || !still->staying || still->staying->hold != Hold::hand_over || !still->held.empty()) return;
+        if (detacher_.is_asked_to_end() || still->to_be_let_go) return detacher_.settle_at_home(*still);
+        still->staying.reset();
+        start_on_node(*still, HomeTid(pid.value), false);
+    };
+    if (!file_server_.lookups().look_up(p.pid, go_on)) return false;
+    p.why = "it waits for the server of its files";
+    p.staying = Judgement{.hold = Hold::hand_over};
+    return true;
+}
+
 void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool is_at_call_end) {
+    if (!is_exec && is_at_call_end && waits_for_files(p)) return;
     auto& t = *table_.thread(HomeTid(p.pid.value));
     auto image = dump(p, is_exec);
     if (!image) return stay_home(p, {Hold::keep, image.error().what}, is_at_call_end);
@@ -201,8 +217,8 @@ void ProgramStart::become_deputy(Process& p, const Image& image) {
 Result<Image> ProgramStart::dump(Process& p, bool is_exec) {
     if (auto forbidden = policy_.why_not_to(p); !forbidden.empty()) return fail(forbidden);
     if (!session_.is_up() && !is_exec) return fail("the link is gone");
-    auto image =
-        capture_exec(p.pid, [&](UniqueFd file, auto&) { return file_server_.register_file(p, std::move(file)); });
+    auto registrar = [&](UniqueFd file, auto&) { return file_server_.register_file(p, std::move(file)); };
+    auto image = capture_exec(p.pid, registrar, file_server_.lookups().found_for(p.pid));
     if (!image) return image;
     OMX_TRY(leave_room_for_deputy(image->regions));
     OMX_TRY(leaves_room(*image));

@@ -67,6 +67,7 @@ private:
     void become_deputy(Process&, const Image&);
     void replace_program(Process&, HomeTid caller);
     Judgement judge(Process&, bool was_away);
+    bool waits_for_files(Process&);
     Result<Image> dump(Process&, bool is_exec);
     void send_image(const Image&, ImageFrame);
     void stay_home(Process&, Judgement, bool is_at_call_end);

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "loader/dump/common_files.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
@@ -25,6 +26,27 @@ namespace omx {
 using namespace std::chrono;
 
 static void come_to_rest(DeputyProcess&);
+
+// Only an exec holds the lock of kcmp for long, and by then that process shares neither.
+bool have_one(int what, HomePid one, HomePid other) {
+    auto compare = [=] { return syscall(SYS_kcmp, one.value, other.value, what, 0, 0) == 0 ? "same" : ""; };
+    return one != other && ask_unless_locked(HomeTid(other.value), compare) == "same";
+}
+
+// One thread asks about all of them, unless one holds its lock.
+std::vector<HomePid> neighbours_of(HomePid pid) {
+    auto all = all_processes();
+    auto shares = [pid](HomePid other) { return have_one(KCMP_VM, pid, other) || have_one(KCMP_FILES, pid, other); };
+    auto marks = ask_unless_locked(HomeTid(), [all, shares] {
+        std::string each;
+        std::ranges::transform(all, std::back_inserter(each), shares);
+        return each;
+    });
+    std::vector<HomePid> found;
+    for (size_t i = 0; i < all.size(); i++)
+        if (marks ? (*marks)[i] : shares(all[i])) found.push_back(all[i]);
+    return found;
+}
 
 // Known before it is stopped for nothing: that ends some waits, or has them begin anew (docs/limits-reference.md).
 std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
@@ -87,20 +109,22 @@ void OutgoingMigration::announce(Process& p, const std::shared_ptr<Company>& com
     p.wanted_home = p.to_be_let_go = false;
     p.departure = std::make_unique<Departure>(p.pid);
     p.departure->company = company;
-    for (auto other : all_processes())
-        if (have_one(KCMP_VM, p.pid, other) || have_one(KCMP_FILES, p.pid, other))
-            p.departure->neighbours.push_back(other);
+    p.departure->neighbours = neighbours_of(p.pid);
     if (!old_copies_.has_old_copy(p.pid)) have_expected(p);             // else when nothing of its last visit there is left
 }
 
 void OutgoingMigration::have_expected(Process& p) {
+    auto go_on = [this, pid = p.pid] {
+        if (auto still = table_.process(pid); still && still->departure) have_expected(*still);
+    };
+    if (file_server_.lookups().look_up(p.pid, go_on)) return;
     auto registrar = [&](UniqueFd file, const std::string&) { return file_server_.register_file(p, std::move(file)); };
     auto all = company_of(p);
     bool others_stand = std::ranges::any_of(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
     auto& other = p.departure->other;
     if (!others_stand) other = OtherSide{rooms_for(p.pid)};
     p.has_stub = true;
-    link_.send(FrameType::expect, p.departure->company->family, ExpectFrame{p.pid, files_mapped_by(p.pid, registrar), other.rooms, other.seed});
+    link_.send(FrameType::expect, p.departure->company->family, ExpectFrame{p.pid, files_mapped_by(p.pid, registrar, file_server_.lookups().found_for(p.pid)), other.rooms, other.seed});
 }
 
 // Who leaves with it, itself included, and hasn't ended meanwhile.

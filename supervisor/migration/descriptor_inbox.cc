@@ -5,6 +5,7 @@
 
 #include <cstring>
 
+#include "supervisor/host/served_file.h"
 #include "supervisor/process/deputy_injector.h"
 
 namespace omx {
@@ -55,14 +56,7 @@ void plan_inbox(DeputyProcess& p) {
 }
 
 Result<std::vector<SlotOp>> send_to_inbox(DeputyProcess& p, std::span<const int> files) {
-    Rights rights{.length = CMSG_LEN(files.size_bytes()), .level = SOL_SOCKET, .type = SCM_RIGHTS};
-    std::ranges::copy(files, rights.numbers.begin());
-    char byte = 0;
-    iovec piece{&byte, 1};
-    msghdr header{
-        .msg_iov = &piece, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = CMSG_SPACE(files.size_bytes())};
-    if (sendmsg(p.homecoming->files_to.get(), &header, MSG_NOSIGNAL | MSG_DONTWAIT) != 1)
-        return fail_errno("its files can't be handed over");
+    OMX_TRY(ServedFile::send(p.homecoming->files_to.get(), files));
     uint64_t at = own_place(lead_of(p));
     Inbox inbox{.header = {.msg_iov = std::bit_cast<iovec*>(at + offsetof(Inbox, piece)),
                            .msg_iovlen = 1,

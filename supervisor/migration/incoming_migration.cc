@@ -30,6 +30,7 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/key_ops.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/host/served_file.h"
 #include "supervisor/migration/descriptor_inbox.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/locked_files.h"
@@ -358,7 +359,10 @@ Status IncomingMigration::plan_files(Process& p) {
         auto fd = h.is_recovery ? recovery_.file_of(p.pid, i) : file_for(p, h.image->files[i], bytes);
         if (!fd) return std::unexpected(fd.error());
         if (!room && !mapped_shared(*h.image, i)) *fd = -1;
-        if (is_path_only(*fd)) *fd = h.readers.emplace_back(originals.readable(*fd, file_server_.named_files())).get();
+        if (ServedFile::behind(*fd)) {
+            for (auto& g : h.image->regions)
+                if (g.kind == RegionKind::file && of_file(g, i)) h.served.add_region(g);
+        } else if (is_path_only(*fd)) *fd = h.readers.emplace_back(originals.readable(*fd, file_server_.named_files())).get();
         for (auto& g : h.image->regions)
             if (g.kind == RegionKind::shared_anonymous && of_file(g, i))
                 h.shared.push_back({g.start, g.end, g.file_offset, *fd});
@@ -403,7 +407,7 @@ Result<std::vector<SlotOp>> IncomingMigration::map_files(Process& p, const Files
     for (size_t i = 0; i < files.size(); i++) {
         int number = (*numbers)[i];
         bool is_kept = h.is_recovery || kept_.find(p.pid, h.image->files[files[i].index]) >= 0;
-        auto flags = is_kept ? flags_if_mapping_is_an_access(files[i].fd) : std::nullopt;
+        auto flags = is_kept && !is_path_only(files[i].fd) ? flags_if_mapping_is_an_access(files[i].fd) : std::nullopt;
         if (flags) maps.push_back(op(SYS_fcntl, {arg(number), F_SETFL, arg(*flags | O_NOATIME)}, OMX_OP_MAY_FAIL));
         for (auto& g : h.image->regions)
             if (of_file(g, files[i].index) && is_readers(g) == files[i].for_readers)

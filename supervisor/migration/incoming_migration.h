@@ -95,6 +95,7 @@ public:
     bool receives_memory() const { return !filling_.empty(); }
 
 private:
+    bool fills_served_pages(Process&);
     RoomWaits room_waits();
     void plan_intake(Process&);
     bool closes_own_descriptor(Process&);

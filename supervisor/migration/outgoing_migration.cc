@@ -21,6 +21,7 @@
 #include "loader/image/image_check.h"
 #include "loader/image/thread_state.h"
 #include "loader/os/cpu_usage.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/scheduling.h"
 #include "loader/os/task_status.h"
 #include "loader/pages/send_pages.h"
@@ -34,6 +35,7 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/barriers.h"
+#include "supervisor/calls/home_memory.h"
 #include "supervisor/calls/interrupted_calls.h"
 #include "supervisor/calls/key_ops.h"
 #include "supervisor/control/migration_requests.h"
@@ -119,6 +121,7 @@ Status OutgoingMigration::take_image(Process& p) {
     for (auto& [tid, t] : p.threads)
         if (tid != tids.front()) tids.push_back(tid);
     if (!table_.thread(tids.front())) return fail(std::string(kLeaderless));
+    auto unanswered = unanswered_questions();
     auto vdsos = p.vdsos ? *p.vdsos : vdsos_of(tids.front());
     UnfinishedWrites::rewind(p);
     OMX_TRY(step_out_of_vdsos(tids, vdsos));
@@ -128,7 +131,7 @@ Status OutgoingMigration::take_image(Process& p) {
     SharingRules rules{.may_be_copied = [this](int file) { return may_map_copy(file, setup_.node_features); },
                        .why_not_exclusive = [&](int file) { return mappings_.why_not_exclusive(p, file); },
                        .may_be_remote = may_be_remote};
-    auto capture = capture_at_home(p.pid, *d.company->others, registrar, rules);
+    auto capture = capture_at_home(p.pid, *d.company->others, registrar, rules, file_server_.lookups().found_for(p.pid));
     if (!capture) return std::unexpected(capture.error());
     OMX_TRY(leave_room_for_deputy(capture->image.regions));
     d.capture = std::move(*capture);
@@ -148,8 +151,7 @@ Status OutgoingMigration::take_image(Process& p) {
     }
     leave_out_sent(d.capture.own, image.regions, image.files, d.company->sent);
     OMX_TRY(registry_.quiesce(p, d.state));
-    ProcessMemory memory;
-    memory.through(tids.front());
+    HomeMemory memory(tids.front());
     for (auto tid : tids) {
         auto s = read_thread(tid);
         OMX_TRY(remote_window::robust_word_of(tid, image));
@@ -170,6 +172,7 @@ Status OutgoingMigration::take_image(Process& p) {
         s.scheduling = std::move(*scheduling);
         d.capture.image.threads.push_back(std::move(s));
     }
+    if (unanswered_questions() != unanswered) return fail("its memory, or a process that may share it, waits for a file server");
     return {};
 }
 
@@ -198,8 +201,7 @@ Result<bool> OutgoingMigration::trap_action_by_call(Thread& lead, bool sets) {
     auto offset = tracee::syscall_offset_in_vdso();
     if (stack == d.capture.image.regions.end() || !offset) return fail("its action for SIGTRAP can't be asked for");
     GuestAddr place(stack->end - OMX_PAGE);
-    ProcessMemory memory;
-    memory.through(lead.tid);
+    HomeMemory memory(lead.tid);
     SignalAction before;
     auto as_bytes = [](SignalAction& a) { return std::as_writable_bytes(std::span(&a, 1)); };
     user_regs_struct regs{};

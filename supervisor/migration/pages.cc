@@ -61,7 +61,7 @@ void IncomingMigration::plan_intake(Process& p) {
         auto& its = *whose->homecoming;
         auto at = pages->address;
         if (its.state.phase() != MigrationPhase::transferring || its.filler || !its.intake || !its.intake->is_open()) return {};
-        if (!lies_in_memory(its.image->regions, at, at + bytes) || touches(its.shared, at, bytes)) return {};
+        if (!lies_in_memory(its.image->regions, at, at + bytes) || touches(its.shared, at, bytes) || its.served.touches(at, bytes)) return {};
         if (!its.budget.allows(whose->pid, bytes)) return {};
         its.bytes += bytes;
         its.intake->go_to(at);
@@ -130,6 +130,19 @@ bool IncomingMigration::others_bring_shared_memory(HomePid pid) const {
     return std::ranges::any_of(coming, [&](auto h) { return !h->image || std::ranges::any_of(h->image->files, has); });
 }
 
+// True: not yet; see collect_at_home.
+bool IncomingMigration::fills_served_pages(Process& p) {
+    auto& h = *p.homecoming;
+    auto lead = table_.thread(h.lead);
+    if (h.served.is_empty()) return false;
+    if (!lead || !lead->call.is_idle()) return true;
+    auto copied = h.served.awaits_copies() ? errand_done(*lead) : Status();
+    auto ops = copied ? h.served.next_operations(std::bind_front(&Homecoming::write, &h)) : std::unexpected(copied.error());
+    if (!ops) return cannot_come_home(p, fmt::format("a file that it maps cannot be read any more: {}", ops.error().what)), true;
+    if (!ops->empty()) injector_.post_ours(*lead, *ops);
+    return !ops->empty();
+}
+
 // Before the program goes on, here or there: the number is its to use. True: not yet; see collect_at_home.
 bool IncomingMigration::closes_own_descriptor(Process& p) {
     auto& h = *p.homecoming;
@@ -143,7 +156,7 @@ bool IncomingMigration::closes_own_descriptor(Process& p) {
 // The node's clock may have run a little faster than ours since the job began, and no clock goes back, the coarse ones
 // included, which are some milliseconds behind.
 void IncomingMigration::go_on_when_due(Process& p) {
-    if (closes_own_descriptor(p)) return;
+    if (fills_served_pages(p) || closes_own_descriptor(p)) return;
     timespec shown{};
     clock_gettime(CLOCK_MONOTONIC_COARSE, &shown);
     int64_t early = p.homecoming->monotonic - (shown.tv_sec * kSecond + shown.tv_nsec);
@@ -158,7 +171,11 @@ void IncomingMigration::go_on_who_is_due() {
             if (p->homecoming->state.phase() == MigrationPhase::transferring) go_on_when_due(*p);
 }
 
-bool Homecoming::fill(uint64_t address, View data) const {
+bool Homecoming::fill(uint64_t address, View data) {
+    return served.fill(address, data, std::bind_front(&Homecoming::write, this));
+}
+
+bool Homecoming::write(uint64_t address, View data) const {
     return fill_parts(shared, address, data, write_shared, [&](uint64_t at, View own) {
         ProcessMemory its;                                         // the faster way, where the process may write itself
         its.through(lead);

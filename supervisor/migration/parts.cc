@@ -15,6 +15,7 @@
 #include "supervisor/control/handover_lock.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/group/supervisor_group.h"
+#include "supervisor/host/served_file.h"
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/lifecycle/residents.h"
@@ -66,6 +67,8 @@ void RelayMigration::go_on_from(std::span<const ParkedThread> threads) {
 void RelayMigration::part_with(HomePid pid) {
     auto lock = lock_handover(pid);
     if (!lock) return stay_on_node(lock.error().what);
+    auto served_files = ServedFile::pack_for_fork();
+    if (!served_files) return stay_on_node(served_files.error().what);
     auto member = group_.add_member();
     if (!member) return stay_on_node(member.error().what);
     std::vector<ParkedThread> threads;
@@ -77,9 +80,9 @@ void RelayMigration::part_with(HomePid pid) {
     record_event(FlightEvent::handover, pid.value);
     next_->link.prepare_for_fork();
     pid_t copy = fork();
-    if (copy == 0) hooks_.supervise_alone(threads, std::move(*member), std::move(its_word));
+    if (copy == 0) hooks_.supervise_alone(threads, std::move(*member), std::move(its_word), std::move(*served_files));
     if (copy > 0) next_->link.leave_to_child();
-    its_word.reset();
+    its_word.reset(), served_files->reset();
     *member = {};
     for (auto& t : threads) tracee::detach(t.tid);
     shutdown(word.get(), SHUT_WR);

@@ -23,6 +23,7 @@
 #include "loader/image/hard_limits.h"
 #include "loader/image/image_check.h"
 #include "loader/image/remote_regions.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/os/scheduling.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
@@ -130,7 +131,7 @@ void RelayMigration::greet_next_node(const Frame& frame) {
     ExpectFrame expect{.pid = next_->pid, .files = {}, .rooms = {}};
     for (int file : kept_.of(next_->pid)) {
         struct stat st;
-        if (fstat(file, &st) < 0 || st.st_size > kFetchedAhead) continue;
+        if (!cached_stat(file, st) || st.st_size > kFetchedAhead) continue;
         if (auto key = name_for_next_node(file)) expect.files.push_back(*key);
     }
     next_->link.send(FrameType::expect, 0, expect);

@@ -39,7 +39,7 @@ public:
     struct Hooks {
         std::function<bool()> hear_link;
         std::function<void()> repeat_listing_queries;
-        std::function<void(std::span<ParkedThread>, GroupSetup, UniqueFd word)> supervise_alone;
+        std::function<void(std::span<ParkedThread>, GroupSetup, UniqueFd word, UniqueFd served_files)> supervise_alone;
     };
 
     RelayMigration(JobSetup& setup, Loop& loop, Link& link, Control& control, SupervisorGroup& group, JobStats& stats,

@@ -194,7 +194,11 @@ void ThreadRestorer::go_back(Thread& t) {
     auto& h = *p.homecoming;
     t.call.drop_queued();  // a call that hadn't begun begins anew by itself
     auto& s = *h.state_of(t.tid);
-    if (t.call.kept()) finish_call_at_home(t, s);
+    if (t.call.kept()) {
+        auto copies = h.served.operations_for_reply(t.tid, View(t.call.kept()->body), t.call.kept()->nr);
+        if (!copies.empty()) return injector_.post_ours(t, copies);              // and then here again
+        finish_call_at_home(t, s);
+    }
     t.new_mask.reset();
     if (t.tid == h.lead) start_cpu_timers_again(t, *h.image);
     if (!t.told.waiting.empty()) return syscalls_.run_waiting(t);            // and then here again

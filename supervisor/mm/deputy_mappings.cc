@@ -13,8 +13,10 @@
 #include <algorithm>
 
 #include "loader/dump/original_files.h"
+#include "loader/os/local_files.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/host/served_file.h"
 #include "supervisor/mm/copy_guard.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/deputy_injector.h"
@@ -72,6 +74,8 @@ void DeputyMappings::start_mmap(Thread& t, const CallHead& head, const CallOrigi
     constexpr uint64_t place_flags = MAP_FIXED | MAP_FIXED_NOREPLACE | MAP_POPULATE | MAP_LOCKED | MAP_GROWSDOWN;
     std::vector<SlotOp> ops;
     if (opened) ops.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 1}));
+    // The key of a served file is made from the attributes that the kernel has, so the deputy has them refreshed.
+    if (has_seen_file_servers()) ops.push_back(op(SYS_fstat, {head.args[4], 0}, OMX_OP_MAY_FAIL));
     active.guest_op = static_cast<unsigned>(ops.size());
     ops.push_back(op(SYS_mmap,
                      {0, head.args[1], head.args[2], head.args[3] & ~place_flags, head.args[4], head.args[5]},
@@ -102,17 +106,34 @@ void DeputyMappings::answer_mmap(Thread& t, const ReplyHead& head) {
         if (t.call.active()->opened) return reply(t, {-EAGAIN, 0});  // it closes itself again and again
         return start_mmap(t, {.tid = t.tid, .nr = SYS_mmap, .args = args}, t.call.withdraw().from, true);
     }
+    if (!file && file.error().code == kServed) return answer_served_mmap(t, number);
     if (!file) return reply(t, {-EBADF, 0});  // closed meanwhile by another thread
     struct stat st {};
     struct statfs fs;                                  // asked only where its pages may be: a file server would be, too
-    bool zeroes = fstat(file->get(), &st) == 0 && S_ISCHR(st.st_mode) && st.st_rdev == makedev(1, 5);
-    if (st.st_blksize > (1 << 20) && fstatfs(file->get(), &fs) == 0 && fs.f_type == HUGETLBFS_MAGIC)
+    bool zeroes = cached_stat(file->get(), st) && S_ISCHR(st.st_mode) && st.st_rdev == makedev(1, 5);
+    if (S_ISREG(st.st_mode) && st.st_blksize > (1 << 20) && fstatfs(file->get(), &fs) == 0 && fs.f_type == HUGETLBFS_MAGIC)
         return reply(t, {0, kComeHome}, std::as_bytes(std::span(kHuge)));
     if (zeroes) return answer_with_zeroes(t, SharedFiles::may_write(file->get()));
     // If it has the file mapped through another open file already, this one must not stand in for both.
     if (is_data_file(file->get()) && kept_.path_of(t.process->pid, st.st_dev, st.st_ino).empty()) mark_as_mapped(file->get());
     if ((args[3] & MAP_SHARED) && !may_map_copy(file->get(), setup_.node_features)) return share_file(t, std::move(*file));
-    auto key = file_server_.register_file(*t.process, std::move(*file));
+    answer_with_key(t, std::move(*file));
+}
+
+void DeputyMappings::answer_served_mmap(Thread& t, int number) {
+    auto file = ServedFile::of_descriptor(t.process->pid, t.tid, number);
+    std::string_view why;
+    if (!file) why = "the server of a file that it maps does not answer omxsup";
+    else if (is_open_for_writing(t.tid, number)) why = "it maps a file that a file server has, and may write to it";
+    else if ((t.call.active()->call.guest[3] & MAP_SHARED) && !file->has_no_local_writer())
+        why = "it maps a file shared that a file server has, and that a process at home could change";
+    if (!why.empty()) return reply(t, {0, kComeHome}, std::as_bytes(std::span(why)));
+    answer_with_key(t, UniqueFd(fcntl(file->path()->get(), F_DUPFD_CLOEXEC, 0)));
+}
+
+void DeputyMappings::answer_with_key(Thread& t, UniqueFd file) {
+    auto args = t.call.active()->call.guest;
+    auto key = file_server_.register_file(*t.process, std::move(file));
     if (!key) return reply(t, {0, kComeHome}, std::as_bytes(std::span(key.error().what)));
     std::string_view why;
     if (args[5] >= key->bytes) why = "what it maps is behind the end of a file that may grow";

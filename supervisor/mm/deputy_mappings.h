@@ -71,6 +71,8 @@ private:
         hooks_.answer_without_deputy(call, from, head, {});
     }
     void answer_mmap(Thread&, const ReplyHead&);
+    void answer_served_mmap(Thread&, int number);
+    void answer_with_key(Thread&, UniqueFd file);
     void share_file(Thread&, UniqueFd);
     void answer_with_zeroes(Thread&, bool writable);
     bool watch_copy(const Process&, const FileKey&);

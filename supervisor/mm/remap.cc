@@ -5,8 +5,10 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
+#include "loader/os/local_files.h"
 #include "loader/tracing/tracee.h"
 #include "remote/process/guest_process_memory.h"
+#include "supervisor/calls/home_memory.h"
 #include "supervisor/process/deputy_injector.h"
 
 namespace omx {
@@ -33,9 +35,10 @@ std::optional<UniqueFd> remap_through_new_file(DeputyInjector& injector, DeputyT
     const HomeTid tid = lead.tid;
     const GuestAddr scratch(stack->end - OMX_PAGE);
     auto path = fmt::format("/proc/{}/fd/{}", getpid(), current);
+    // We wait for its open, which begins at its own root.
+    if (MountView mounts(tid); !find_local_file(fmt::format("/proc/{}/root/.", tid.value), mounts)) return UniqueFd();
     Bytes saved(path.size() + 1);
-    ProcessMemory memory;
-    memory.through(tid);
+    HomeMemory memory(tid);
     user_regs_struct regs{};
     uint64_t mask = 0;
     if (memory.read(scratch, saved) != saved.size() || !tracee::registers(tid, regs) ||

@@ -5,6 +5,7 @@
 #include <sys/syscall.h>
 
 #include "loader/dump/original_files.h"
+#include "loader/os/local_files.h"
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/fs/file_server.h"
@@ -103,7 +104,7 @@ std::string_view DeputyMappings::why_only_at_home(const Thread& t, const HomeCal
         auto file = borrow_descriptor(t, number);
         struct stat facts{};
         if (!file) return file.error().code == EPERM && !shared_.empty();
-        if (fstat(file->get(), &facts) < 0) return false;
+        if (!cached_stat(file->get(), facts)) return false;
         if (is_passed) shared_.note_passed(facts);
         return shared_.find(facts.st_dev, facts.st_ino) != nullptr;
     };
@@ -130,6 +131,8 @@ void DeputyMappings::follow_open(Thread& t) {
     if (result < 0 || !(flags & O_ACCMODE) || is_new) return;
     auto file = borrow_descriptor(t, static_cast<int>(result));
     if (file && (fcntl(file->get(), F_GETFL) & O_ACCMODE)) file_server_.note_writer(file->get());
+    if (!file && file.error().code == kServed && is_open_for_writing(t.tid, static_cast<int>(result)))
+        file_server_.note_writer(path_of_descriptor(t.tid, static_cast<int>(result)).get());
 }
 
 void DeputyMappings::watch_shared() {

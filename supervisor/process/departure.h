@@ -32,9 +32,9 @@ struct Company {
 constexpr std::string_view kHasRing = "it has an io_uring at work";
 
 // Two processes that have one memory (KCMP_VM), or one table of descriptors (KCMP_FILES).
-inline bool have_one(int what, HomePid one, HomePid other) {
-    return one != other && syscall(SYS_kcmp, one.value, other.value, what, 0, 0) == 0;
-}
+bool have_one(int what, HomePid one, HomePid other);
+// All processes of the machine that have either in common with it.
+std::vector<HomePid> neighbours_of(HomePid);
 
 // Why the kernel's view of a process would not be a node's.
 Status may_leave(HomePid);

@@ -15,6 +15,7 @@
 #include "protocol/syscalls/table.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/calls/descriptors.h"
+#include "supervisor/calls/home_memory.h"
 #include "supervisor/process/dispositions.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
@@ -180,8 +181,7 @@ bool DeputyInjector::make_call(HomeTid tid, const user_regs_struct& regs) {
 // Gives what the call has returned; nullopt: it doesn't stand there any more.
 std::optional<int64_t> DeputyInjector::call_in_place(HomeTid tid, uint64_t instruction, uint64_t nr, std::array<uint64_t, 2> args, int& status) {
     auto before = read_thread(tid);
-    ProcessMemory memory;
-    memory.through(tid);
+    HomeMemory memory(tid);
     abort_restartable_sequence(before, memory);
     auto call = before.regs;
     call.rip = instruction, call.orig_rax = ~uint64_t{0};
@@ -214,11 +214,11 @@ std::optional<int> DeputyInjector::stop_where_calls_restart(HomeTid tid) {
 // What a number stands for in a process. A leader that has ended has no descriptors any more, although the others still
 // have (F14); then it goes by the thread's own pidfd (Linux 6.9), or, without that, by opening the same file.
 Result<UniqueFd> borrow_descriptor(const DeputyThread& t, int number) {
-    if (auto fd = get_descriptor(t.process->pidfd.get(), number)) return fd;
-    if (errno == EPERM) return fail_errno("pidfd_getfd");
+    if (auto fd = get_descriptor(t.process->pidfd.get(), t.tid, number)) return fd;
+    if (errno == EPERM || errno == kServed) return fail_errno("pidfd_getfd");
     constexpr unsigned of_thread = O_EXCL;  // PIDFD_THREAD
     UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, t.tid.value, of_thread)));
-    auto fd = pidfd ? get_descriptor(pidfd.get(), number)
+    auto fd = pidfd ? get_descriptor(pidfd.get(), t.tid, number)
                     : UniqueFd(open(fmt::format("/proc/{}/task/{}/fd/{}", t.process->pid.value, t.tid.value, number)
                                         .c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));      // a FIFO would wait for a writer
     if (!fd) return fail_errno("pidfd_getfd");

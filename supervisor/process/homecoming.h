@@ -19,6 +19,7 @@
 #include "protocol/migration/migration_state.h"
 #include "protocol/wire/reasons.h"
 #include "protocol/base/unique_fd.h"
+#include "supervisor/calls/served_pages.h"
 #include "supervisor/calls/slots.h"
 
 namespace omx {
@@ -80,6 +81,7 @@ struct Homecoming {
     std::vector<uint32_t> whole;         // files that can't be mapped here: their pages travel
     UniqueFd memory;                     // /proc/PID/mem
     std::vector<SharedPart> shared;      // where it has memory that it shares
+    ServedPages served;
     std::unique_ptr<Borrowed> borrowed;  // none: it is its own
     std::vector<CpuTimerState> timers_set;         // by its deputy
     bool opened = false;                 // it has closed itself to us (PR_SET_DUMPABLE, 0), and will be again
@@ -108,7 +110,8 @@ struct Homecoming {
     }
     bool is_relay() const { return state.kind() == MigrationKind::relay; }
     bool is_checkpoint() const { return state.kind() == MigrationKind::checkpoint; }
-    bool fill(uint64_t address, View) const;       // False: its memory can't be written there
+    bool fill(uint64_t address, View);             // False: its memory can't be written there
+    bool write(uint64_t address, View) const;      // the same, also where a page of a served file is replaced
     std::chrono::nanoseconds stood_still() const { return runs_since.value_or(std::chrono::steady_clock::now()) - since; }
     ThreadState* state_of(HomeTid tid) {
         for (auto& t : image->threads)

@@ -12,6 +12,7 @@
 
 #include "loader/dump/original_files.h"
 #include "loader/os/access_time.h"
+#include "loader/os/mount_kinds.h"
 #include "supervisor/process/migration_registry.h"
 
 namespace omx {
@@ -28,8 +29,7 @@ const KeptFiles::Files& KeptFiles::files_of(HomePid pid) const {
 }
 
 std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd) {
-    auto& known = open_[{key.device, key.inode}];
-    auto file = known.lock();
+    auto file = open_[{key.device, key.inode}].lock();
     auto now = file ? key_of(file->get()) : fail("");
     if (!now || identity(*now) != identity(key)) {                 // a file server may have given that number to another one
         // Opening a data file would raise inotify events. OriginalFiles::readable makes up for it when the content is needed.
@@ -38,13 +38,17 @@ std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd)
         if (!own) return {};
         if (how != O_PATH) keep_access_time(own.get());
         file = std::make_shared<UniqueFd>(std::move(own));
-        known = file;
     }
+    keep(pid, key, file);
+    return file;
+}
+
+void KeptFiles::keep(HomePid pid, const FileKey& key, std::shared_ptr<UniqueFd> file) {
+    open_[{key.device, key.inode}] = file;
     auto& its = of_[pid];
     auto [kept, is_new] = its.own().try_emplace(identity(key));
     kept->second = {.fd = std::move(file), .handle = key.handle, .watched = kept->second.watched};
     its.new_ones += is_new;
-    return known;
 }
 
 WatchedCopy* KeptFiles::copy_of(const Identity& id) {
@@ -67,9 +71,9 @@ bool KeptFiles::watch(WatchedCopy::Grant grant, const FileKey& key, int readable
 
 void KeptFiles::watch_private_mappings(int fd, const std::function<uint64_t(HomePid)>& calls_of) {
     struct stat facts{};
-    if (fstat(fd, &facts) < 0 || !open_.contains({facts.st_dev, facts.st_ino})) return;
+    if (!cached_stat(fd, facts) || !open_.contains({facts.st_dev, facts.st_ino})) return;
     FileId id{facts.st_dev, facts.st_ino};
-    outlast_tick(fd);
+    if (!is_path_only(fd)) outlast_tick(fd);
     for (auto& [pid, its] : of_) {
         if (path_of(pid, id.device, id.inode).empty()) continue;
         for (auto& [version, file] : its.own()) {
@@ -81,6 +85,7 @@ void KeptFiles::watch_private_mappings(int fd, const std::function<uint64_t(Home
             (copy ? *copy : copies_.emplace_back(key, file.fd)).note_grant({pid, calls_of(pid)});
         }
     }
+    if (is_path_only(fd)) outdate_copies_of(fd);
 }
 
 bool KeptFiles::has_copy(uint64_t device, uint64_t inode) const {

@@ -30,10 +30,13 @@ public:
     // of the process's own must not live longer than natively (its locks, its right to write).
     // Returns our own open file, which can be read without changing the file's access time.
     std::weak_ptr<UniqueFd> keep(HomePid, const FileKey&, int fd);
+    // Likewise by a descriptor that is ours already.
+    void keep(HomePid, const FileKey&, std::shared_ptr<UniqueFd>);
     // … and it is mapped shared, as a copy, which is checked before every frame (supervisor/mm/copy_guard.h). `readable`
     // is open on it. False if the file is not kept.
     bool watch(WatchedCopy::Grant, const FileKey&, int readable);
-    // The file has a writer, so its private mappings are checked too. `fd` is open on it.
+    // The file has a writer, so its private mappings are checked too. `fd` is open on it. A served file shows no
+    // change in time, so with an O_PATH descriptor they are stale at once.
     void watch_private_mappings(int fd, const std::function<uint64_t(HomePid)>& calls_of);
     std::vector<WatchedCopy>& copies() { return copies_; }
     bool has_copy(uint64_t device, uint64_t inode) const;

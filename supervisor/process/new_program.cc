@@ -1,4 +1,5 @@
 #include "loader/os/dynamic_names.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/os/task_status.h"
 #include "remote/process/guest_process_memory.h"
@@ -60,18 +61,22 @@ std::string text_of(HomePid pid, const char* file) {
     return process ? process->read_text(file).value_or("") : "";
 }
 
-std::string by_descriptor(int fd) { return fmt::format("/proc/self/fd/{}", fd); }
+bool has_capabilities(int executable) { return fgetxattr(executable, "security.capability", nullptr, 0) > 0; }
+
+bool is_on_nosuid_mount(int executable) {
+    struct statvfs mount;
+    return fstatvfs(executable, &mount) != 0 || (mount.f_flag & ST_NOSUID);
+}
 
 // Would the kernel have given this process another user, group or capabilities, were it not traced? A wrong yes costs
 // only that the process stays at home.
-std::string raised_by(int executable, HomePid pid) {
+std::string raised_by(int executable, HomePid pid, const std::optional<ServedProgram>& served) {
     constexpr mode_t setgid = S_ISGID | S_IXGRP;  // without the second it means something else
     struct stat file;
-    struct statvfs mount;
-    if (fstat(executable, &file) != 0) return "";
-    bool capable = getxattr(by_descriptor(executable).c_str(), "security.capability", nullptr, 0) > 0;
+    if (!cached_stat(executable, file)) return "";
+    bool capable = served ? served->has_capabilities : has_capabilities(executable);
     if (!(file.st_mode & S_ISUID) && (file.st_mode & setgid) != setgid && !capable) return "";      // as nearly all
-    if (fstatvfs(executable, &mount) != 0 || (mount.f_flag & ST_NOSUID)) return "";
+    if (served ? served->is_on_nosuid_mount : is_on_nosuid_mount(executable)) return "";
     TaskStatus status(pid);
     if (status.number("NoNewPrivs") == 1) return "";
     if ((file.st_mode & S_ISUID) && file.st_uid != status.number("Uid")) return "setuid";
@@ -102,6 +107,12 @@ SanitizerKind sanitizer_of(int executable) {
         return kind == SanitizerKind::wide_shadow;
     });
     return kind;
+}
+
+void add_privileges_and_sanitizer(int executable, ServedProgram& program) {
+    program.has_capabilities = has_capabilities(executable);
+    program.is_on_nosuid_mount = is_on_nosuid_mount(executable);
+    program.sanitizer = sanitizer_of(executable);
 }
 
 SanitizerKind LeakCheckers::in(int executable) {
@@ -149,17 +160,19 @@ std::string program_of(HomePid pid) {
 
 Judgement judge_new_program(HomePid pid, bool privileged, LeakCheckers& leak_checkers, bool was_away) {
     auto link = fmt::format("/proc/{}/exe", pid.value);
-    UniqueFd executable(open(link.c_str(), O_RDONLY | O_CLOEXEC));
+    auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt;
+    UniqueFd executable(open(link.c_str(), (served ? O_PATH : O_RDONLY) | O_CLOEXEC));
     // The kernel shuts everybody out of a process whose file its user may not read; that file may be setuid, too.
     if (!executable && (errno == EACCES || errno == EPERM))
         return {Hold::exec_again, "its file may be executed, but not be read"};
     if (!executable) return {.raises_privileges = true};
-    auto how = raised_by(executable.get(), pid);
+    auto how = raised_by(executable.get(), pid, served);
     if (!privileged && !how.empty())
         return {Hold::exec_again, fmt::format("it gets privileges ({}), which no traced process gets", how)};
     if (traces_others(program_of(pid)))
         return {Hold::let_go, "it traces others, which no traced process's children let it"};
-    if (auto kind = leak_checkers.in(executable.get()); kind != SanitizerKind::none) return judge_sanitizer(kind);
+    if (served && !served->is_read) return {Hold::keep, "the server of its file has not let omxsup read it", !how.empty()};
+    if (auto kind = served ? served->sanitizer : leak_checkers.in(executable.get()); kind != SanitizerKind::none) return judge_sanitizer(kind);
     return {Hold::keep, was_away ? "" : bound_to_home(pid), !how.empty()};
 }
 

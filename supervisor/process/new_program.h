@@ -7,15 +7,9 @@
 #include "protocol/base/result.h"
 #include "protocol/base/types.h"
 #include "protocol/base/unique_fd.h"
+#include "supervisor/host/served_programs.h"
 
 namespace omx {
-
-// A sanitizer runtime that keeps its program at home.
-enum class SanitizerKind {
-    none,
-    leak_checker,    // LeakSanitizer and AddressSanitizer refuse to work while their process is traced
-    wide_shadow,     // ThreadSanitizer and MemorySanitizer map the addresses that a deputy needs
-};
 
 // Says of executables which such runtime they hold. Remembers what it has read: a job executes the same few programs again and again.
 class LeakCheckers {
@@ -30,6 +24,9 @@ private:
 
 // By an ELF file's dynamic names.
 SanitizerKind sanitizer_of(int executable);
+
+// For a file thread.
+void add_privileges_and_sanitizer(int executable, ServedProgram&);
 
 // The path of a process's executable; its name where that may not be read.
 std::string program_of(HomePid);

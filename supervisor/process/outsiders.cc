@@ -12,20 +12,21 @@
 #include "loader/dump/held_files.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/dump/original_files.h"
+#include "loader/os/mount_kinds.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "supervisor/calls/slot.h"
 #include "supervisor/process/kept_files.h"
 
 namespace omx {
 
-// Names are compared first, because a stat of every descriptor could wait for a file server.
 bool has_descriptor_of(HomeTid tid, int fd) {
     struct stat ours, theirs;
     if (fstat(fd, &ours) < 0) return false;
     auto name = link_of_descriptor(fd);
     return std::ranges::any_of(descriptors_by_name(tid), [&](auto& each) {
         if (ours.st_nlink > 0 ? each.first != name : !each.first.ends_with(" (deleted)")) return false;
-        return stat(fmt::format("/proc/{}/fd/{}", tid.value, each.second).c_str(), &theirs) == 0 &&
+        return cached_stat(fmt::format("/proc/{}/fd/{}", tid.value, each.second), theirs) &&
                theirs.st_ino == ours.st_ino && theirs.st_dev == ours.st_dev;
     });
 }
@@ -38,6 +39,7 @@ std::string find_other_user(int fd, const std::function<bool(HomePid)>& is_in_gr
     if (fstat(fd, &file) < 0) return "a file that it maps shared cannot be examined";
     auto name = link_of_descriptor(fd);
     std::set<HomePid> seen{HomePid(getpid())};
+    auto unanswered = unanswered_questions();
     for (int round = 0; round < kMaxRounds; round++) {
         auto known = seen.size();
         for (auto pid : all_processes()) {
@@ -54,7 +56,7 @@ std::string find_other_user(int fd, const std::function<bool(HomePid)>& is_in_gr
         }
         if (seen.size() == known) break;
     }
-    return {};
+    return unanswered_questions() == unanswered ? "" : "a process that may use a file that it maps shared waits for a file server";
 }
 
 // The kernel gives a read lease only while no open file may write.

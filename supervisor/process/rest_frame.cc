@@ -10,13 +10,14 @@
 
 #include "loader/blobs.h"
 #include "loader/image/thread_state.h"
+#include "loader/os/local_files.h"
 #include "loader/tracing/tracee.h"
 #include "loader/vdso/rest_call.h"
 #include "loader/vdso/wait_frame.h"
 #include "protocol/base/kernel_abi.h"
-#include "remote/cache/lazy_space.h"
 #include "supervisor/calls/divisible_calls.h"
 #include "supervisor/calls/guarded_rest.h"
+#include "supervisor/calls/home_memory.h"
 #include "supervisor/calls/socket_waits.h"
 #include "supervisor/calls/wait_frame.h"
 #include "supervisor/process/deputies.h"
@@ -63,13 +64,11 @@ std::optional<msghdr> message_of(const user_regs_struct& regs, ProcessMemory& me
     return divisible_message(regs.orig_rax, call_arguments(regs), memory);
 }
 
-UniqueFd file_of(HomePid pid, uint64_t number) {
-    return take_descriptor(HomeTid(pid.value), static_cast<int>(number)).value_or(UniqueFd());
-}
+UniqueFd file_of(HomePid pid, uint64_t number) { return get_descriptor(HomeTid(pid.value), static_cast<int>(number)); }
 
 bool is_pipe(const UniqueFd& file) {
     struct stat facts{};
-    return fstat(file.get(), &facts) == 0 && S_ISFIFO(facts.st_mode);
+    return cached_stat(file.get(), facts) && S_ISFIFO(facts.st_mode);
 }
 
 // 0 if it is no socket.
@@ -140,8 +139,7 @@ bool plan_pieces(const LongWrite& w, ProcessMemory& memory, uint64_t at, RestFra
 
 bool can_finish_in_frame(const DeputyThread& t, const user_regs_struct& regs) {
     auto pid = t.process->pid;
-    ProcessMemory memory;
-    memory.through(t.tid);
+    HomeMemory memory(t.tid);
     return may_be_interrupted(pid, regs, memory) && !has_time_out(pid, regs) && vdso_of(t, memory) &&
            memory.writable(GuestAddr(regs.rsp - OMX_REST_DEPTH), sizeof(RestFrame)) == sizeof(RestFrame);
 }
@@ -168,8 +166,7 @@ std::optional<user_regs_struct> write_rest_frame(HomePid pid, const LongWrite& w
 
 // False if the thread is not at the call for a rest, or cannot wait for it in this way.
 static bool enter_poll(const DeputyThread& t, user_regs_struct& regs) {
-    ProcessMemory memory;
-    memory.through(t.tid);
+    HomeMemory memory(t.tid);
     bool is_in_call = begins_again(-static_cast<int64_t>(regs.rax));
     uint64_t vdso = regs.rip - (is_in_call ? 2 : 0) - rest_call_offset();
     if (!has_our_vdso_at(vdso, memory)) return false;

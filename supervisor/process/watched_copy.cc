@@ -58,7 +58,9 @@ bool prepare_to_watch(int fd) {
 
 // A writer may have come since the file was prepared, and before its key was taken.
 WatchedCopy::WatchedCopy(const FileKey& key, std::weak_ptr<UniqueFd> kept, int readable)
-    : key_(key), kept_(std::move(kept)), is_shared_(true), needs_lease_(may_change_silently(readable)) {
+    : key_(key), kept_(std::move(kept)), is_shared_(true) {
+    if (is_path_only(readable)) return;  // It is served, and nobody here can write to it.
+    needs_lease_ = may_change_silently(readable);
     if (!needs_lease_) {
         is_stale_ = file_system_of(readable).has_one_page_cache && somebody_has_it_to_write(readable);
         return;

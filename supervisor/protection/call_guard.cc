@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <sys/syscall.h>
 
+#include "loader/os/local_files.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
@@ -26,6 +27,17 @@ std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs& args) {
 
 // The supervisor would find its own descriptors there.
 bool names_descriptor(std::string_view path) { return path.starts_with("/dev/std") || path.contains("/fd/"); }
+
+// Before Linux 6.10 even O_PATH raises an event, so only the directory is opened where no link is in the way.
+bool is_stated_locally(const std::string& path, struct stat& facts, MountView& mounts) {
+    auto name = path.rfind('/') + 1;
+    auto directory = find_local_file(path.substr(0, name), mounts);
+    struct statx found{};
+    constexpr int kFlags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
+    if (!directory || statx(directory.get(), &path[name], kFlags, STATX_TYPE | STATX_MNT_ID, &found) < 0) return false;
+    if (S_ISLNK(found.stx_mode) || mounts.of_file(found).is_served) return stat_local_file(path, facts, mounts);
+    return fstatat(directory.get(), &path[name], &facts, kFlags) == 0;
+}
 
 // A thread of the process whose memory the call reads or writes.
 std::optional<HomeTid> accessed_by(const ActiveCall& active) {
@@ -54,7 +66,8 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
                                         : fmt::format("/proc/{}/fd/{}/{}", head.tid.value, directory, path);
     struct stat facts{};
     if (names_descriptor(path)) return false;
-    if (stat(seen.c_str(), &facts) < 0) return !may_create;
+    MountView mounts(head.tid);
+    if (!is_stated_locally(seen, facts, mounts)) return !may_create && errno != kServed;
     if (!S_ISREG(facts.st_mode) && !S_ISDIR(facts.st_mode)) return false;
     return !may_create || present(guest.epoch).undo.expect_existing(head.tid, seen, facts);
 }

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "loader/os/cpu_usage.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "supervisor/calls/slot.h"
 #include "supervisor/process/kept_files.h"
@@ -22,7 +23,7 @@ std::optional<uint64_t> switches_if_asleep(HomePid pid) {
     return *voluntary + *forced;
 }
 
-std::string mappings_of(HomePid pid) { return read_proc_file(fmt::format("/proc/{}/maps", pid.value)); }
+std::string mappings_of(HomePid pid) { return read_unless_locked(HomeTid(pid.value), "maps"); }
 
 // A deputy sleeps while its guest runs.
 bool is_deputy(HomePid pid) { return mappings_of(pid).contains(fmt::format("{:x}-", OMX_BLOB_BASE)); }
@@ -37,8 +38,11 @@ std::vector<Sleeper> ancestors_of(HomePid pid) {
 }
 
 bool may_be_same_open_file(int ours, const FileHolder& holder) {
-    auto order = syscall(SYS_kcmp, getpid(), holder.pid.value, KCMP_FILE, ours, holder.fd);
-    return order == 0 || (order < 0 && errno != EBADF && errno != ESRCH);
+    auto compare = [ours, holder] {
+        auto order = syscall(SYS_kcmp, getpid(), holder.pid.value, KCMP_FILE, ours, holder.fd);
+        return order == 0 || (order < 0 && errno != EBADF && errno != ESRCH) ? "same" : "other";
+    };
+    return ask_unless_locked(HomeTid(holder.pid.value), compare) != "other";
 }
 
 }  // namespace
@@ -48,9 +52,9 @@ bool is_mapped_by_others(int file, HomePid owner) {
     struct stat facts{};
     if (fstat(file, &facts) < 0) return true;
     auto line_end = fmt::format(" {}\n", link_of_descriptor(file)), inode = fmt::format(" {} ", facts.st_ino);
-    return std::ranges::any_of(all_processes(), [&](HomePid pid) {
+    return std::ranges::any_of(all_processes(), [&, unanswered = unanswered_questions()](HomePid pid) {
         auto maps = pid == owner ? "" : mappings_of(pid);
-        return maps.contains(line_end) || maps.contains(inode);
+        return maps.contains(line_end) || maps.contains(inode) || unanswered_questions() != unanswered;
     });
 }
 

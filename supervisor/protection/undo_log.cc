@@ -25,15 +25,16 @@ std::string descriptor_info(HomePid pid, int number) {
     return read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid.value, number));
 }
 
-bool has_close_on_exec(const std::string& info) {
+int flags_in(const std::string& info) {
     constexpr std::string_view kLabel = "flags:";
     auto at = info.find(kLabel);
-    return at != std::string::npos && (std::strtoul(&info.at(at + kLabel.size()), nullptr, 8) & O_CLOEXEC);
+    return at == std::string::npos ? 0 : static_cast<int>(std::strtoul(&info.at(at + kLabel.size()), nullptr, 8));
 }
 
 // A main thread that has exited shows no descriptors, although the others have them.
 bool is_not_open(const UndoLog::Context& context, int number) {
-    return !get_descriptor(context.pidfd, number) && errno == EBADF && !TaskStatus(context.pid).has_ended();
+    return !get_descriptor(context.pidfd, context.pid, number) && errno == EBADF &&
+           !TaskStatus(context.pid).has_ended();
 }
 
 // Such a file looks regular, but what one reader takes from it no other gets.
@@ -47,7 +48,7 @@ UndoLog::Descriptor UndoLog::describe(int fd) {
     using enum Descriptor::Kind;
     constexpr unsigned kNull = 3, kZero = 5, kRandom = 8, kUrandom = 9;
     struct stat facts{};
-    if (fstat(fd, &facts) < 0) return {};
+    if (!cached_stat(fd, facts)) return {};
     Descriptor found{.flags = fcntl(fd, F_GETFL), .id = {facts.st_dev, facts.st_ino}};
     auto device = S_ISCHR(facts.st_mode) && major(facts.st_rdev) == 1 ? minor(facts.st_rdev) : 0;
     if (device == kNull || device == kZero || device == kRandom || device == kUrandom) found.kind = harmless_device;
@@ -57,8 +58,13 @@ UndoLog::Descriptor UndoLog::describe(int fd) {
 
 UndoLog::Descriptor* UndoLog::look_up(const Context& context, int number) {
     if (auto found = known_.find(number); found != known_.end()) return &found->second;
-    auto copy = get_descriptor(context.pidfd, number);
-    return copy ? &(known_[number] = describe(copy.get())) : nullptr;
+    auto copy = get_descriptor(context.pidfd, context.pid, number);
+    if (copy) return &(known_[number] = describe(copy.get()));
+    if (errno != kServed) return nullptr;
+    // Without a copy, only what is done through a descriptor that is new can be undone.
+    auto& served = known_[number] = describe(path_of_descriptor(HomeTid(context.pid.value), number).get());
+    served.flags = flags_in(descriptor_info(context.pid, number));
+    return &served;
 }
 
 // A rollback closes new descriptors, and any close releases the process's POSIX locks on that file. Giving a descriptor
@@ -143,10 +149,10 @@ bool UndoLog::admit_close(const Context& context, int number) {
     if (info.empty() || info.contains("lock:") || kept_files_ == FileChanges::kMostFiles ||
         !can_spare_descriptor(WantedFor::copy))
         return false;
-    auto copy = get_descriptor(context.pidfd, number);
+    auto copy = get_descriptor(context.pidfd, context.pid, number);
     if (!copy) return false;
     kept_files_++;
-    originals_[number] = {std::move(copy), has_close_on_exec(info)};
+    originals_[number] = {std::move(copy), (flags_in(info) & O_CLOEXEC) != 0};
     return true;
 }
 
@@ -155,7 +161,7 @@ bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& d
     if (descriptor.kind != Descriptor::Kind::file) return false;
     if (!descriptor.offset) {
         auto number = static_cast<int>(pending.call.args[0]);
-        auto copy = get_descriptor(context.pidfd, number);
+        auto copy = get_descriptor(context.pidfd, context.pid, number);
         if (!copy || !rely_on_sharers(context, number, copy.get())) return false;
         descriptor.offset = changes_.track_offset(std::move(copy));
     }
@@ -169,9 +175,9 @@ bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& d
 bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& descriptor) {
     const auto& call = pending.call;
     auto number = static_cast<int>(call.args[0]);
-    auto copy = context.must_be_certain ? UniqueFd() : get_descriptor(context.pidfd, number);
+    auto copy = context.must_be_certain ? UniqueFd() : get_descriptor(context.pidfd, context.pid, number);
     struct stat facts{};
-    if (!copy || fstat(copy.get(), &facts) < 0 || !S_ISREG(facts.st_mode)) return false;
+    if (!copy || !cached_stat(copy.get(), facts) || !S_ISREG(facts.st_mode)) return false;
     bool is_positional = call.nr == SYS_pwrite64 || call.nr == SYS_pwritev;
     if (!(fcntl(copy.get(), F_GETFL) & O_APPEND))
         pending.position = is_positional ? static_cast<int64_t>(call.args[3]) : lseek(copy.get(), 0, SEEK_CUR);
@@ -194,7 +200,8 @@ bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& 
 bool UndoLog::expect_existing(HomeTid tid, const std::string& path, const struct stat& seen) {
     auto& existing = existing_[tid] = {.id = {seen.st_dev, seen.st_ino}};
     if (changes_.find(existing.id)) return true;
-    existing.path.reset(open(path.c_str(), O_PATH | O_CLOEXEC));
+    MountView mounts(tid);
+    existing.path = find_local_file(path, mounts);
     struct stat held{};
     return fstat(existing.path.get(), &held) == 0 && FileId{held.st_dev, held.st_ino} == existing.id;
 }
@@ -202,7 +209,14 @@ bool UndoLog::expect_existing(HomeTid tid, const std::string& path, const struct
 bool UndoLog::complete_open(const Context& context, const CallHead& call, int number) {
     auto existing = existing_.extract(call.tid);
     originals_.try_emplace(number);
-    auto copy = get_descriptor(context.pidfd, number);
+    auto copy = get_descriptor(context.pidfd, context.pid, number);
+    if (!copy && errno == kServed) {
+        known_.erase(number);
+        auto* served = look_up(context, number);
+        if (served) served->is_new = true;
+        return served && served->kind == Descriptor::Kind::file &&
+               !(call.args[call.nr == SYS_openat ? 2 : 1] & O_CREAT);
+    }
     if (!copy) return false;
     auto& descriptor = known_[number] = describe(copy.get());
     descriptor.is_new = true;
@@ -276,7 +290,7 @@ Result<std::map<int, UndoLog::Original>> UndoLog::roll_back(const Context& conte
     for (const auto& [number, descriptor] : known_)
         if (auto* appended = changes_.find(descriptor.id); appended && can_write(descriptor.flags))
             appended->number = number;
-    OMX_TRY(changes_.roll_back([&](int number) { return get_descriptor(context.pidfd, number); }));
+    OMX_TRY(changes_.roll_back([&](int number) { return get_descriptor(context.pidfd, context.pid, number); }));
     return std::move(originals_);
 }
 

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <sys/syscall.h>
 
+#include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
@@ -26,13 +27,14 @@ namespace omx {
 namespace {
 
 // A deputy that has no descriptor left gets anonymous memory in place of its private mappings of files.
-Status copy_unmapped_files(const Homecoming& homecoming, const Checkpoint& checkpoint) {
+Status copy_unmapped_files(Homecoming& homecoming, const Checkpoint& checkpoint) {
     Bytes piece(1 << 20);
     for (const auto& region : checkpoint.image.regions) {
         auto index = static_cast<uint32_t>(region.file);
         if (!std::ranges::count(homecoming.whole, index) || !checkpoint.files.at(index)) continue;
-        UniqueFd file(
-            open(fmt::format("/proc/self/fd/{}", checkpoint.files.at(index)->get()).c_str(), O_RDONLY | O_CLOEXEC));
+        MountView mounts(homecoming.lead);
+        auto file =
+            open_local_file(fmt::format("/proc/self/fd/{}", checkpoint.files.at(index)->get()), O_RDONLY, mounts);
         for (auto at = region.start; at < region.end; at += piece.size()) {
             auto bytes = pread(file.get(), piece.data(), std::min(piece.size(), region.end - at),
                                static_cast<off_t>(region.file_offset + (at - region.start)));

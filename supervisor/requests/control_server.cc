@@ -4,6 +4,7 @@
 #include <sys/syscall.h>
 
 #include "loader/image/hard_limits.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "loader/procfs/proc_files.h"
@@ -301,10 +302,9 @@ PlacedFrame ControlServer::placed(Process& p) {
 
 // `use_there`: the node's /proc/PID/stat, of one that is away.
 void ControlServer::tell_one(uint64_t client, PlacedFrame said, std::optional<std::string_view> use_there) {
-    auto dir = ProcDir::open(said.pid);
-    auto home = dir ? dir->read_text("stat") : std::unexpected(dir.error());
-    if (auto t = table_.thread(HomeTid(said.pid.value)); home) {
-        TaskStat stat(t ? procfs_.proc_text(*t, {t->tid, false, ProcFile::stat}, *home, use_there, false) : *home);
+    auto home = read_unless_locked(HomeTid(said.pid.value), "stat");
+    if (auto t = table_.thread(HomeTid(said.pid.value)); !home.empty()) {
+        TaskStat stat(t ? procfs_.proc_text(*t, {t->tid, false, ProcFile::stat}, home, use_there, false) : home);
         said.cpu_ms = (stat[TaskStat::user] + stat[TaskStat::system]) * 1000 / static_cast<uint64_t>(sysconf(_SC_CLK_TCK));
         said.resident_bytes = stat[TaskStat::resident] * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
     }

@@ -4,6 +4,7 @@
 #include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
 #include "remote/process/guest_process_memory.h"
+#include "supervisor/calls/home_memory.h"
 #include "supervisor/calls/wait_frame.h"
 #include "supervisor/signals/signal_router.h"
 
@@ -46,8 +47,7 @@ void shorten_wait_at_home(DeputyThread& t, user_regs_struct& regs) {
     auto began = t.interrupted_wait.take(nr, call_arguments(regs));
     t.interrupted_wait.forget();
     if (!began) return;
-    ProcessMemory memory;
-    memory.through(t.tid);
+    HomeMemory memory(t.tid);
     if (in_call ? begins_again(-static_cast<int64_t>(regs.rax)) : stands_at_system_call(regs, memory))
         finish_in_frame(t, regs, memory, nr, *began);
 }

@@ -12,6 +12,7 @@
 #include <fstream>
 
 #include "loader/os/task_status.h"
+#include "loader/os/local_files.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
@@ -87,7 +88,8 @@ Sink sink_of_long_write(const DeputyThread& t, const CallHead& head, View body) 
     if (body.size() <= kLongWriteBytes || waits_for(head.nr, {}) != POLLOUT) return Sink::other;
     auto file = borrow_descriptor(t, static_cast<int>(head.args[0]));
     struct stat facts;
-    if (!file || fstat(file->get(), &facts) < 0) return Sink::other;
+    if (!file && file.error().code == kServed) return Sink::file;
+    if (!file || !cached_stat(file->get(), facts)) return Sink::other;
     bool is_null = S_ISCHR(facts.st_mode) && major(facts.st_rdev) == MEM_MAJOR;
     if (S_ISREG(facts.st_mode) || S_ISBLK(facts.st_mode) || is_null) return Sink::file;
     int type = 0;

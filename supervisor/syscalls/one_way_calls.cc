@@ -6,6 +6,7 @@
 #include <atomic>
 
 #include "protocol/base/masks.h"
+#include "loader/os/local_files.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/fs/metadata_server.h"
@@ -117,7 +118,7 @@ void SyscallServer::on_handed_back(const SignalFrame& f) {
 
 // Position and flags are the open file's, so a copy of the descriptor will do, if there is that file yet.
 static void follow_in_file(DeputyThread& t, const SlotOp& call) {
-    auto file = t.told.have_files_to_open() ? UniqueFd() : get_descriptor(t.process->pidfd.get(), static_cast<int>(call.args[0]));
+    auto file = t.told.have_files_to_open() ? UniqueFd() : get_descriptor(t.process->pidfd.get(), t.tid, static_cast<int>(call.args[0]));
     // The deputy makes it if we have no descriptor left for the copy, and must not be overtaken then.
     auto is_alike = [&](const ToldCall& earlier) { return earlier.op.nr == call.nr; };
     if (!file || std::ranges::any_of(t.told.waiting, is_alike) || std::ranges::any_of(t.told.posted, is_alike)) t.told.waiting.push_back({call});

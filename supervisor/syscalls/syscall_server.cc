@@ -244,25 +244,28 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     bool remembered = !p.shares_descriptors;
     bool allowed = is_allowed && direct_ && remembered && !p.identity_changed && !p.stopped;
     auto number = static_cast<int>(head.args[0]);
-    auto kind = remembered ? descriptors_.kind(p.pid, number) : std::nullopt;
-    if (kind && *kind != DescriptorKind::proc && (!allowed || *kind == DescriptorKind::other)) return false;
+    bool is_known = remembered && descriptors_.kind(p.pid, number);
+    auto kind = descriptors_.kind(p.pid, number).value_or(DescriptorKind::other);
+    if (is_known && kind != DescriptorKind::proc && (!allowed || kind == DescriptorKind::other)) return false;
     UniqueFd fresh;
     int fd = descriptors_.copy(p.pid, number);
     if (fd < 0) {
-        fresh.reset(static_cast<int>(syscall(SYS_pidfd_getfd, p.pidfd.get(), number, 0)));
+        fresh = get_descriptor(p.pidfd.get(), p.pid, number);
+        if (!fresh && errno == kServed && remembered && !changes_descriptors(p)) descriptors_.note(p.pid, number, DescriptorKind::other);
         if (!fresh) return false;  // EBADF is the kernel's to say
         fd = fresh.get();
     }
-    if (!kind) {
+    if (!is_known) {
         kind = kind_of(fd);
-        if (remembered && !changes_descriptors(p)) descriptors_.note(p.pid, number, *kind);
+        if (remembered && !changes_descriptors(p)) descriptors_.note(p.pid, number, kind);
     }
     // Otherwise it is closed behind the reply.
-    if (allowed && fresh && *kind != DescriptorKind::other && !calling(p))
+    if (allowed && fresh && kind != DescriptorKind::other && !calling(p))
         descriptors_.keep(p.pid, number, std::move(fresh));
-    if (*kind == DescriptorKind::proc) {
+    if (kind == DescriptorKind::proc) {
         if (procfs_.run_on_proc(t, head, from, body, fd)) return true;
         if (writes(head.nr)) return false;             // to many of these only the process itself may write
+        if (has_seen_file_servers()) return false;     // see loader/os/process_locks.h
     }
     if (!allowed) return false;
     // Another process may have given it a limit.
@@ -276,7 +279,7 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
         session_.link_lost(call.error());
         return true;
     }
-    auto result = run_directly(*call, fd, *kind, pages_);
+    auto result = run_directly(*call, fd, kind, pages_);
     if (!result) return false;
     guard_.on_done(t, *call, {*result, 0});
     record_event(FlightEvent::call_direct, t.tid.value, head.nr);
@@ -477,7 +480,7 @@ void SyscallServer::answer_without_deputy(const CallHead& head, const CallOrigin
 static bool leads_to_own_numbers(const DeputyThread& t, const CallHead& head) {
     auto space = head.args[1] ? fail("told by the flags") : borrow_descriptor(t, static_cast<int>(head.args[0]));
     struct statfs fs;
-    if (!space || fstatfs(space->get(), &fs) < 0 || fs.f_type != NSFS_MAGIC) return false;
+    if (!space || MountView().of_descriptor(space->get()).is_served || fstatfs(space->get(), &fs) < 0 || fs.f_type != NSFS_MAGIC) return false;
     return static_cast<uint64_t>(ioctl(space->get(), NS_GET_NSTYPE)) & kNamespacesOfTheNode;
 }
 

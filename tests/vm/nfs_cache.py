@@ -1,4 +1,4 @@
-"""nfs_cache.py NODE PROGRAM: in a directory on NFS, checks what docs/file-cache.md promises. NODE mounts it too."""
+"""nfs_cache.py NODE PROGRAM: in a directory on NFS, checks what docs/file-servers.md promises. NODE mounts it too."""
 import json
 import os
 import pathlib
@@ -8,10 +8,6 @@ import time
 
 NODE, PROGRAM = sys.argv[1:]
 RUN = ["omxsup", "run", "--on", NODE, "--stats=stats"]
-
-
-def calls():
-    return json.loads(pathlib.Path("stats").read_text())["calls"]
 
 
 def on_the_other_client(script):
@@ -37,20 +33,19 @@ def check_coherence():
     on_the_other_client("printf new >tree/0")
     assert last_of("open('tree/0', 'rb').read()") == "b'new'", "an open does not see what another client has closed"
     guest.communicate()
-    assert calls()["newfstatat"]["served_on_node"] > 300, calls()["newfstatat"]
 
 
 def fetched_by_a_job():
-    subprocess.run([*RUN, "sh", "-c", "md5sum tree/? | cmp - sums"], check=True)
-    return calls()["read"]["bytes_to_node"]
+    subprocess.run([*RUN, "sh", "-c", "tree/md5sum tree/? | cmp - sums"], check=True)
+    return json.loads(pathlib.Path("stats").read_text())["file_bytes_fetched"]
 
 
 os.mkdir("tree")
 for number in range(10):
     pathlib.Path("tree", str(number)).write_bytes(os.urandom(200000))
-subprocess.run("md5sum tree/? >sums", shell=True, check=True)
+subprocess.run("md5sum tree/? >sums && cp /usr/bin/md5sum tree", shell=True, check=True)
 time.sleep(61)  # Only a file that is a minute old outlives a job.
 first, second = fetched_by_a_job(), fetched_by_a_job()
-assert second * 10 < first, f"the jobs have fetched {first} and {second} bytes"
+assert second < os.path.getsize("tree/md5sum") <= first, f"the jobs have fetched {first} and {second} bytes"
 check_coherence()
-print(f"on NFS, two jobs fetch {first} and {second} bytes")
+print(f"on NFS, two jobs fetch {first} and {second} bytes of programs")

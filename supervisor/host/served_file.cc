@@ -1,0 +1,239 @@
+#include "supervisor/host/served_file.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+#include <array>
+#include <cstring>
+#include <map>
+#include <mutex>
+
+#include "loader/dump/capture.h"
+#include "loader/dump/original_files.h"
+
+namespace omx {
+
+struct ServedFile::Reader {
+    std::shared_ptr<ThreadsDescriptor> open;
+    bool is_the_programs = false;
+    std::once_flag is_replaced;
+
+    // For work. The program's own open file must not outlive its mapping, because of its locks.
+    int descriptor() {
+        std::call_once(is_replaced, [this] {
+            if (!is_the_programs) return;
+            auto link = fmt::format("/proc/thread-self/fd/{}", open->get());
+            const UniqueFd own(::open(link.c_str(), O_RDONLY | O_CLOEXEC));
+            if (own) dup3(own.get(), open->get(), O_CLOEXEC);
+        });
+        return open->get();
+    }
+};
+
+namespace {
+
+constexpr size_t kDescriptorsInMessage = 253;  // SCM_MAX_FD
+
+// By inode number.
+std::multimap<uint64_t, std::weak_ptr<ServedFile>>& served_files() {
+    static std::multimap<uint64_t, std::weak_ptr<ServedFile>> files;
+    return files;
+}
+
+std::vector<std::weak_ptr<ServedFile>>& packed_files() {
+    static std::vector<std::weak_ptr<ServedFile>> files;
+    return files;
+}
+
+// A server may give an inode number to another file, but the kernel keeps one set of attributes for each file.
+bool is_same_served_file(const struct statx& one, const struct statx& other) {
+    auto identity = [](const struct statx& file) {
+        return std::tuple(file.stx_mnt_id, file.stx_dev_major, file.stx_dev_minor, file.stx_ino, file.stx_size,
+                          file.stx_ctime.tv_sec, file.stx_ctime.tv_nsec, file.stx_mtime.tv_sec, file.stx_mtime.tv_nsec);
+    };
+    return identity(one) == identity(other);
+}
+
+// Both are asked again if they differ, since the attributes may change in between.
+ServedFile::Shared find_served_file(int directory, const char* path) {
+    struct statx wanted{}, known{};
+    if (served_files().empty() || !cached_statx(directory, path, wanted)) return nullptr;
+    for (auto [at, end] = served_files().equal_range(wanted.stx_ino); at != end; ++at) {
+        auto file = at->second.lock();
+        if (file && *path == '\0' && file->path()->get() == directory) return file;
+        for (int tries = 0; file && tries < 3; tries++)
+            if (cached_statx(directory, path, wanted) && cached_statx(file->path()->get(), "", known) &&
+                is_same_served_file(wanted, known))
+                return file;
+    }
+    return nullptr;
+}
+
+struct DescriptorRights {
+    size_t length = CMSG_LEN(sizeof numbers);
+    int level = SOL_SOCKET, type = SCM_RIGHTS;
+    std::array<int, kDescriptorsInMessage> numbers{};
+};
+static_assert(offsetof(DescriptorRights, numbers) == sizeof(cmsghdr));
+
+bool send_rights(int socket, std::span<const int> files) {
+    DescriptorRights rights{.length = CMSG_LEN(files.size_bytes())};
+    std::ranges::copy(files, rights.numbers.begin());
+    char byte = 0;
+    iovec piece{&byte, 1};
+    const msghdr header{
+        .msg_iov = &piece, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = CMSG_SPACE(files.size_bytes())};
+    return sendmsg(socket, &header, MSG_NOSIGNAL | MSG_DONTWAIT) == 1;
+}
+
+// Appends those of the next message. False if there is none, or if some are missing.
+bool receive_rights(int socket, std::vector<int>& files) {
+    DescriptorRights rights{.length = 0};
+    char byte = 0;
+    iovec piece{&byte, 1};
+    msghdr header{.msg_iov = &piece, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = sizeof rights};
+    if (recvmsg(socket, &header, MSG_DONTWAIT | MSG_CMSG_CLOEXEC) != 1 || rights.length < CMSG_LEN(0)) return false;
+    std::copy_n(rights.numbers.begin(), (rights.length - CMSG_LEN(0)) / sizeof(int), std::back_inserter(files));
+    return !(header.msg_flags & MSG_CTRUNC);
+}
+
+}  // namespace
+
+ServedFile::Shared ServedFile::make(std::shared_ptr<Reader> reader, UniqueFd path, const MountKind& mount) {
+    struct stat facts{};
+    if (!cached_stat(path.get(), facts) || !S_ISREG(facts.st_mode)) return nullptr;
+    if (auto known = behind(path.get())) return known;
+    std::erase_if(served_files(), [](const auto& each) { return each.second.expired(); });
+    auto file = std::make_shared<ServedFile>(std::move(reader), std::move(path), mount);
+    served_files().emplace(facts.st_ino, file);
+    return file;
+}
+
+ServedFile::Shared ServedFile::adopt(std::shared_ptr<ThreadsDescriptor> open, UniqueFd path, const MountKind& mount) {
+    return make(std::make_shared<Reader>(std::move(open)), std::move(path), mount);
+}
+
+ServedFile::Shared ServedFile::of_descriptor(HomePid pid, HomeTid tid, int number) {
+    auto link = fmt::format("/proc/{}/fd/{}", tid.value, number);
+    if (auto known = find_served_file(AT_FDCWD, link.c_str())) return known;
+    struct stat facts{};
+    if (!cached_stat(link, facts)) return nullptr;
+    auto& threads = FileThreads::of_this_process();
+    int copy = -1;
+    threads.run_now([&] {
+        constexpr unsigned kOfThread = O_EXCL;  // PIDFD_THREAD, Linux 6.9
+        UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, tid.value, kOfThread)));
+        if (!pidfd) pidfd.reset(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
+        copy = static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), number, 0));
+    });
+    if (copy < 0) return nullptr;
+    auto reader =
+        std::make_shared<Reader>(std::make_shared<ThreadsDescriptor>(threads, facts.st_dev, UniqueFd(copy)), true);
+    auto path = threads.path_of(copy);
+    auto mount = MountView(tid).of_descriptor(path.get());
+    auto file = make(reader, std::move(path), mount);
+    if (file) threads.run(mount.device, [reader] { reader->descriptor(); });
+    return file;
+}
+
+ServedFile::Shared ServedFile::behind(int fd) {
+    return !served_files().empty() && is_path_only(fd) ? find_served_file(fd, "") : nullptr;
+}
+
+// The layers of an overlay must not change while it is mounted.
+Result<FileKey> ServedFile::key() const {
+    auto key = key_of(path_.get());
+    struct stat facts{};
+    if (!key || !cached_stat(path_.get(), facts))
+        return fail("the server of a file that it maps does not answer omxsup");
+    bool has_stamps = mount_.system.stamps == FileSystem::Stamps::on_server;
+    key->cacheable &=
+        has_stamps ? has_distinct_ctime(facts, mount_.system) : mount_.system.copies_up && mount_.is_read_only;
+    return key;
+}
+
+bool ServedFile::has_no_local_writer() const {
+    struct stat facts{};
+    return mount_.is_read_only ||
+           (geteuid() != 0 && mount_.system.has_ordinary_files() && cached_stat(path_.get(), facts) &&
+            facts.st_uid == 0 && !(facts.st_mode & (S_IWGRP | S_IWOTH)));
+}
+
+void ServedFile::read(uint64_t offset, size_t bytes, std::function<void(View, int)> done) const {
+    struct Piece {
+        Bytes data;
+        int error = 0;
+    };
+    auto piece = std::make_shared<Piece>();
+    auto work = [piece, reader = reader_, offset, bytes] {
+        piece->data.resize(bytes);
+        size_t have = 0;
+        for (ssize_t more = 1; more > 0 && have < bytes; have += static_cast<size_t>(std::max<ssize_t>(more, 0))) {
+            more = pread(reader->descriptor(), &piece->data[have], bytes - have, static_cast<off_t>(offset + have));
+            if (more < 0) piece->error = errno;
+        }
+        piece->data.resize(piece->error ? 0 : have);
+    };
+    FileThreads::of_this_process().run(mount_.device, work,
+                                       [piece, done = std::move(done)] { done(piece->data, piece->error); });
+}
+
+Status ServedFile::send(int socket, std::span<const int> files) {
+    constexpr std::string_view kFailure = "its files can't be handed over";
+    std::vector<Shared> served;
+    std::ranges::transform(files, std::back_inserter(served), behind);
+    if (std::ranges::count(served, nullptr) == std::ssize(served))
+        return send_rights(socket, files) ? Status() : fail_errno(kFailure);
+    auto& threads = FileThreads::of_this_process();
+    int error = EAGAIN;
+    threads.run_now([&] {
+        std::vector<UniqueFd> copies;
+        std::vector<int> numbers;
+        for (size_t i = 0; i < files.size(); i++)
+            numbers.push_back(served[i] ? served[i]->reader_->open->get()
+                                        : copies.emplace_back(threads.copy_of(files[i])).get());
+        error = send_rights(threads.copy_of(socket).get(), numbers) ? 0 : errno;
+    });
+    return error ? fail_errno(kFailure, error) : Status();
+}
+
+Result<UniqueFd> ServedFile::pack_for_fork() {
+    std::vector<int> paths;
+    packed_files().clear();
+    for (const auto& [inode, known] : served_files())
+        if (auto file = known.lock()) paths.push_back(file->path_.get()), packed_files().push_back(known);
+    if (paths.empty()) return UniqueFd();
+    std::array<int, 2> ends{};
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) < 0) return fail_errno("socketpair");
+    UniqueFd sender(ends[0]), parcel(ends[1]);
+    for (size_t at = 0; at < paths.size(); at += kDescriptorsInMessage)
+        OMX_TRY(send(sender.get(), std::span(paths).subspan(at, std::min(kDescriptorsInMessage, paths.size() - at))));
+    return parcel;
+}
+
+bool ServedFile::unpack_after_fork(UniqueFd parcel, const std::set<int>& kept) {
+    if (!parcel) return true;
+    auto& threads = FileThreads::of_this_process();
+    std::vector<int> received;
+    threads.run_now([&] {
+        auto socket = threads.copy_of(parcel.get());
+        while (receive_rights(socket.get(), received)) {
+        }
+    });
+    if (received.size() != packed_files().size()) return false;
+    served_files().clear();
+    for (size_t i = 0; i < received.size(); i++) {
+        auto file = packed_files()[i].lock();
+        auto open = std::make_shared<ThreadsDescriptor>(threads, file ? file->mount_.device : 0, UniqueFd(received[i]));
+        struct stat facts{};
+        if (!file || !kept.contains(file->path_.get()) || !cached_stat(file->path_.get(), facts)) continue;
+        file->reader_ = std::make_shared<Reader>(std::move(open));
+        served_files().emplace(facts.st_ino, file);
+    }
+    return true;
+}
+
+}  // namespace omx

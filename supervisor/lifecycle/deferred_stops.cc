@@ -1,0 +1,91 @@
+#include "supervisor/lifecycle/deferred_stops.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <sys/ptrace.h>
+#include <sys/wait.h>
+
+#include "loader/os/mount_kinds.h"
+#include "loader/tracing/next_stop.h"
+#include "loader/tracing/tracee.h"
+#include "supervisor/fs/file_lookups.h"
+#include "supervisor/host/file_threads.h"
+#include "supervisor/host/program_traits.h"
+#include "supervisor/host/served_programs.h"
+#include "supervisor/lifecycle/libuv_rings.h"
+#include "supervisor/process/kept_files.h"
+#include "supervisor/process/new_program.h"
+#include "supervisor/process/process_table.h"
+
+namespace omx {
+namespace {
+
+// It runs on a file thread.
+ServedProgram read_served_program(HomePid pid) {
+    ServedProgram program;
+    const UniqueFd file(open(fmt::format("/proc/{}/exe", pid.value).c_str(), O_RDONLY | O_CLOEXEC));
+    if (!file) return program;
+    program.is_read = true;
+    add_privileges_and_sanitizer(file.get(), program);
+    add_program_traits(file.get(), program);
+    add_libuv(file.get(), program);
+    return program;
+}
+
+// A main thread may also exit alone, or for another thread's exec.
+bool ends_with_main_thread(const DeputyProcess& p, const DeputyThread& main) {
+    return p.ending || (p.away && !main.exit_expected && !p.exec_in_progress);
+}
+
+}  // namespace
+
+bool DeferredStops::defers(HomeTid tid, int status) {
+    // It has been killed, so its former stop is over.
+    if (held_.erase(tid)) take_put_back_stop(tid);
+    int event = WIFSTOPPED(status) ? tracee::event_of(status) : 0;
+    const HomePid pid(tid.value);
+    const auto* p = event == PTRACE_EVENT_EXEC || event == PTRACE_EVENT_EXIT ? table_.process(pid) : nullptr;
+    const auto* main = p ? table_.thread(tid) : nullptr;
+    if (!p) return false;
+    Held held{.number = ++last_number_};
+    auto done = [this, tid, number = held.number] { on_work_done(tid, number); };
+    // Whoever waits for the process may unmount its files next.
+    lookups_.forget(pid);
+    if (event == PTRACE_EVENT_EXEC || (main && ends_with_main_thread(*p, *main))) kept_.forget(pid);
+    held.awaited = FileThreads::of_this_process().after_recent_closes(done);
+    if (event == PTRACE_EVENT_EXEC) {
+        held.awaited += lookups_.look_up(pid, done);
+        held.awaited += has_seen_file_servers() && read_program(pid, held.number);
+    }
+    if (!held.awaited) return false;
+    held_[tid] = held;
+    put_back_stop(tid, status);
+    return true;
+}
+
+bool DeferredStops::read_program(HomePid pid, uint64_t number) {
+    struct stat file{};
+    if (auto known = served_program_of(pid); !known || known->is_read) return false;
+    if (!cached_stat(fmt::format("/proc/{}/exe", pid.value), file)) return false;
+    auto program = std::make_shared<ServedProgram>();
+    auto finish = [this, program, pid, number] {
+        const HomeTid tid(pid.value);
+        if (is_held(tid, number) && has_put_back_stop(tid)) remember_served_program(pid, *program);
+        on_work_done(tid, number);
+    };
+    return FileThreads::of_this_process().run(
+        file.st_dev, [program, pid] { *program = read_served_program(pid); }, finish);
+}
+
+bool DeferredStops::is_held(HomeTid tid, uint64_t number) const {
+    auto held = held_.find(tid);
+    return held != held_.end() && held->second.number == number;
+}
+
+void DeferredStops::on_work_done(HomeTid tid, uint64_t number) {
+    if (!is_held(tid, number) || --held_.at(tid).awaited > 0) return;
+    held_.erase(tid);
+    if (auto status = take_put_back_stop(tid)) on_stop_(tid, *status);
+}
+
+}  // namespace omx

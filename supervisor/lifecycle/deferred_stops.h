@@ -1,0 +1,40 @@
+// Holds a process in its stop at an exec or at its exit while the file threads work for it. The rest of the supervisor
+// sees only an exec or an exit that takes longer (docs/file-servers.md). It owns the stops that are held.
+#pragma once
+#include <functional>
+#include <map>
+
+#include "protocol/base/types.h"
+
+namespace omx {
+
+class FileLookups;
+class KeptFiles;
+class ProcessTable;
+
+class DeferredStops {
+public:
+    DeferredStops(ProcessTable& table, KeptFiles& kept, FileLookups& lookups, std::function<void(HomeTid, int)> on_stop)
+        : table_(table), kept_(kept), lookups_(lookups), on_stop_(std::move(on_stop)) {}
+
+    // For each status that the loop's waitpid gives. True if it goes to `on_stop` later, or to a wait for that thread.
+    bool defers(HomeTid, int status);
+
+private:
+    struct Held {
+        uint64_t number = 0;
+        unsigned awaited = 0;
+    };
+    bool read_program(HomePid, uint64_t number);
+    [[nodiscard]] bool is_held(HomeTid, uint64_t number) const;
+    void on_work_done(HomeTid, uint64_t number);
+
+    ProcessTable& table_;
+    KeptFiles& kept_;
+    FileLookups& lookups_;
+    std::function<void(HomeTid, int)> on_stop_;
+    std::map<HomeTid, Held> held_;
+    uint64_t last_number_ = 0;
+};
+
+}  // namespace omx
