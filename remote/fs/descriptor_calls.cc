@@ -152,7 +152,8 @@ std::optional<int64_t> DescriptorCalls::replace(Thread& t, const GuestCall& call
     auto& table = *t.process->descriptors;
     int target = number_in(call.args[1]), flags = call.nr == SYS_dup3 ? number_in(call.args[2]) : 0;
     const auto* former = table.file(target);
-    bool is_standard = target >= 0 && target <= STDERR_FILENO;  // No limit of descriptors is that low.
+    // No limit of descriptors is that low. Home tells no type for a served file, whose close would keep it waiting.
+    bool is_standard = target >= 0 && target <= STDERR_FILENO && former && former->type;
     bool cannot_fail =
         is_standard || table.is_free(target) || (former && former->closes_safely && table.lowest_free(target));
     if (!cannot_fail || target == number_in(call.args[0]) || (flags & ~O_CLOEXEC) || others_change_table(t))

@@ -5,13 +5,13 @@
 #include <sys/socket.h>
 #include <sys/syscall.h>
 
-#include "remote/cache/lazy_space.h"
+#include "loader/os/local_files.h"
 #include "supervisor/calls/socket_waits.h"
 
 namespace omx {
 
 short events_before_rest(HomePid pid, uint64_t nr, uint64_t descriptor) {
-    auto file = take_descriptor(HomeTid(pid.value), static_cast<int>(descriptor)).value_or(UniqueFd());
+    auto file = get_descriptor(HomeTid(pid.value), static_cast<int>(descriptor));
     auto option = [&](int name) {
         int value = -1;
         socklen_t bytes = sizeof value;

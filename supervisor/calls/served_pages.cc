@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "protocol/syscalls/marshal.h"
+#include "supervisor/host/served_file.h"
 
 namespace omx {
 namespace {
@@ -38,6 +39,15 @@ private:
 
 std::vector<Region>::const_iterator ServedPages::first_behind(uint64_t address) const {
     return std::ranges::upper_bound(regions_, address, {}, &Region::end);
+}
+
+bool ServedPages::awaits_servers(std::span<const int> files, std::function<void()> go_on) {
+    if (has_answers_) return !*has_answers_;
+    has_answers_ = std::make_shared<bool>(false);
+    *has_answers_ = !ServedFile::probe(files, [wanted = std::weak_ptr(has_answers_), go_on = std::move(go_on)] {
+        if (auto has_answers = wanted.lock()) *has_answers = true, go_on();
+    });
+    return !*has_answers_;
 }
 
 void ServedPages::add_region(const Region& region) { regions_.insert(first_behind(region.start), region); }

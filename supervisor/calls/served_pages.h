@@ -3,6 +3,7 @@
 #pragma once
 #include <deque>
 #include <functional>
+#include <memory>
 #include <set>
 #include <vector>
 
@@ -15,6 +16,9 @@ class ServedPages {
 public:
     using Write = std::function<bool(uint64_t address, View)>;
 
+    // Whether the servers of these files still have to answer; `go_on` runs when they have. The deputy closes each file
+    // after mapping it, and not even SIGKILL ends a close, so it must not begin at a server that hangs already.
+    bool awaits_servers(std::span<const int> files, std::function<void()> go_on);
     void add_region(const Region&);
     [[nodiscard]] bool touches(uint64_t address, size_t bytes) const;
     // Keeps what lies in a served region, and gives the rest to `write`.
@@ -35,6 +39,7 @@ private:
 
     std::vector<Region> regions_;
     std::deque<Run> runs_;
+    std::shared_ptr<bool> has_answers_;
     std::set<HomeTid> have_replies_;
     size_t touched_ = 0;  // So many of the first runs.
 };

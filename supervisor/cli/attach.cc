@@ -12,6 +12,7 @@
 #include <filesystem>
 
 #include "loader/dump/common_files.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
 #include "policy/files/policy_files.h"
 #include "policy/programs.h"
@@ -52,11 +53,15 @@ std::vector<HomePid> family_of(HomePid root) {
 // Others that have been made of the same program, and share memory with each other that has no name: it was inherited, and can't
 // be on two machines. Who shares a file with one of them, or what a desktop hands around, has its own life.
 SharedMappings inherited_memory(HomePid one) {
-    std::error_code gone;
-    auto program = [&](HomePid pid) { return fmt::format("/proc/{}/exe", pid.value); };
+    auto program = [](HomePid pid) {
+        struct stat file{};
+        return cached_stat(fmt::format("/proc/{}/exe", pid.value), file) ? std::optional(FileId{file.st_dev, file.st_ino}) : std::nullopt;
+    };
+    MountView(HomeTid(one.value)).may_reach_servers();
+    auto ones = program(one);
     std::vector<HomePid> of_program;
     for (auto pid : all_processes())
-        if (std::filesystem::equivalent(program(one), program(pid), gone)) of_program.push_back(pid);
+        if (ones && program(pid) == ones) of_program.push_back(pid);
     auto mappings = shared_mappings_of(of_program);
     for (auto& [pid, its] : mappings) std::erase_if(its, [](auto& m) { return !m.nameless; });
     return mappings;

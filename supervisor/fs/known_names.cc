@@ -30,13 +30,13 @@ constexpr uint32_t kChanges = IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_T
 // Setting only one of its times raises these and no IN_ATTRIB.
 constexpr uint32_t kUses = IN_ACCESS | IN_MODIFY;
 
-uint32_t events_for(const MountTraits& mount) { return kChanges | (mount.is_local() ? 0 : IN_OPEN) | IN_ONLYDIR | IN_DONT_FOLLOW; }
+constexpr uint32_t kDirectoryEvents = kChanges | IN_ONLYDIR | IN_DONT_FOLLOW;
 
 NameKind kind_of_mode(mode_t mode) { return S_ISDIR(mode) ? NameKind::directory : S_ISLNK(mode) ? NameKind::link : NameKind::file; }
 
-// By default a file server is not asked for them.
-bool facts_of(const std::string& path, struct statx& facts, int sync = AT_STATX_DONT_SYNC) {
-    int how = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | sync;
+// The path may be the root of a served mount, whose server is not asked.
+bool facts_of(const std::string& path, struct statx& facts) {
+    int how = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
     return statx(AT_FDCWD, path.c_str(), how, STATX_TYPE | STATX_MODE | STATX_SIZE | STATX_ATIME | STATX_CTIME | STATX_MNT_ID, &facts) == 0;
 }
 
@@ -60,7 +60,7 @@ void KnownNames::forget() {
     if (!mount_changes_) return;
     files_.drop("/");
     stop_watching("/");
-    busy_.clear(), expiries_.clear(), tree_.clear(), mounts_.reset();
+    busy_.clear(), tree_.clear(), mounts_.reset();
     news_ = {.afresh = true, .moves = news_.moves + 1};
 }
 
@@ -77,27 +77,24 @@ std::optional<MountTraits> KnownNames::mount_of(uint64_t id) {
 }
 
 // Only while a change of the mounts would be noticed.
-bool KnownNames::is_local(uint64_t id) {
-    auto mount = in_use() ? mount_of(id) : std::nullopt;
-    return mount && mount->is_local();
-}
+bool KnownNames::is_local(uint64_t id) { return in_use() && mount_of(id); }
 
-NameTree::Found KnownNames::walk(std::string_view path, const std::string& from, bool follows, bool has_walked) {
+NameTree::Found KnownNames::walk(std::string_view path, const std::string& from, bool follows) {
     if (!begin()) return {};
     if (tree_.size() > kMostNames || directories_.size() > kMostDirectories) forget();
     last_asked_ = Clock::now();
     for (unsigned step = 0; step < kStepsToFind; step++) {
         auto found = tree_.find(path, from, follows);
-        if (found.kind != NameKind::unknown || found.unknown.empty() || !look_at(found.unknown, has_walked)) return found;
+        if (found.kind != NameKind::unknown || found.unknown.empty() || !look_at(found.unknown)) return found;
     }
     return {};
 }
 
 // Tells of one name, or of all in its directory. False: nothing can be said.
-bool KnownNames::look_at(const std::string& path, bool has_walked) {
+bool KnownNames::look_at(const std::string& path) {
     auto [in, name] = split_path(path);
-    auto d = watched(in, has_walked);
-    if (!d || (!d->mount.is_local() && !has_walked)) return false;
+    auto d = watched(in);
+    if (!d) return false;
     auto asks_to_list = std::max<uint64_t>(kAsksToList, d->bytes / kBytesForAsk);       // to tell of all costs as much as some questions
     if (is_listed(split_path(in).first)) asks_to_list /= 2;
     if (++d->asked == asks_to_list && d->bytes <= kMostBytesToList && !d->is_listed && list(in, entries_of(in))) return true;
@@ -128,28 +125,24 @@ bool KnownNames::names_are_plain(const std::string& directory, const struct stat
     return fd && !folds && !(facts.stx_attributes & STATX_ATTR_ENCRYPTED);
 }
 
-// Watched from now on, if it can be. On a file server its names are as fresh as home's client could have them for a while, because
-// the client checks each against the directory's attributes, and we have it fetch those now.
-KnownNames::Directory* KnownNames::watched(const std::string& path, bool has_walked) {
+// Watched from now on, if it can be.
+KnownNames::Directory* KnownNames::watched(const std::string& path) {
     if (auto known = directories_.find(path); known != directories_.end()) return known->second.watch < 0 ? nullptr : &known->second;
     if (!in_use() || !changes_.has_room()) return nullptr;
     struct statx facts;
     auto mount = facts_of(path, facts) && (facts.stx_mask & STATX_MNT_ID) ? mount_of(facts.stx_mnt_id) : std::nullopt;
-    if (mount && !mount->is_local() && !has_walked) return nullptr;
     auto& d = directories_[path];
     if (!mount) return nullptr;
-    if (!mount->is_local()) expiries_.emplace(Clock::now() + mount->names_hold_for, path);
-    if (!mount->is_local() && !facts_of(path, facts, AT_STATX_FORCE_SYNC)) return nullptr;
     if (faccessat(AT_FDCWD, path.c_str(), X_OK, AT_EACCESS) < 0 || !names_are_plain(path, facts)) return nullptr;
     d = {.mount = *mount, .bytes = facts.stx_size, .changed_ns = changed_ns(facts), .keeps_links = !(facts.stx_mode & S_ISVTX)};
-    d.watch = changes_.add_watch(path, events_for(*mount) | IN_MASK_ADD);
+    d.watch = changes_.add_watch(path, kDirectoryEvents | IN_MASK_ADD);
     if (d.watch < 0) return nullptr;
     paths_[d.watch].push_back(path);
     return &d;
 }
 
-bool KnownNames::is_watched(const std::string& directory, bool has_walked) {
-    return (directory == "/" ? in_use() : walk(directory, "", false, has_walked).path == directory) && watched(directory, has_walked);
+bool KnownNames::is_watched(const std::string& directory) {
+    return (directory == "/" ? in_use() : walk(directory, "", false).path == directory) && watched(directory);
 }
 
 uint64_t KnownNames::size_of(const std::string& directory) const {
@@ -157,10 +150,9 @@ uint64_t KnownNames::size_of(const std::string& directory) const {
     return d == directories_.end() ? 0 : d->second.bytes;
 }
 
-// A file server's client looks a name up that it has never been asked for, so its list would promise less than the mount does.
 Bytes KnownNames::entries_of(const std::string& directory) {
     auto d = watched(directory);
-    if (!d || !d->mount.is_local()) return {};
+    if (!d) return {};
     UniqueFd place(open(directory.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
     return read_entries(place.get(), kMostEntriesBytes, true);
 }
@@ -188,7 +180,7 @@ void KnownNames::make_room(size_t files, bool pinned) {
 
 size_t KnownNames::tell_files(const std::string& directory, std::span<const std::string> names, const Wish& wish) {
     auto d = watched(directory);
-    if (!d || !d->mount.is_local()) return 0;
+    if (!d) return 0;
     auto possible = wish;
     possible.pins &= d->mount.may_pin;
     size_t most = std::min(possible.pins ? most_at_once() : names.size(), most_files() / 4), count = 0;
@@ -207,7 +199,7 @@ size_t KnownNames::tell_files(const std::string& directory, std::span<const std:
 
 // The node may list it only where home's own open file can go on from the offsets of ours.
 bool KnownNames::tell_directory(const std::string& path, const Wish& wish) {
-    auto d = path == "/" || walk(path, "", false, false).path != path ? nullptr : watched(path, true);
+    auto d = path == "/" || walk(path, "", false).path != path ? nullptr : watched(path);
     if (!d || d->mount.system.copies_up) return false;
     bool pins = wish.pins && !d->pin && d->mount.may_pin && d->mount.system.has_stable_offsets && !pins_.is_full() && pins_.active() < pins_.capacity() / 8 * 7;
     if (d->has_facts && !pins && !wish.permissions) return true;
@@ -215,13 +207,13 @@ bool KnownNames::tell_directory(const std::string& path, const Wish& wish) {
     ToldName told{.name = name, .kind = NameKind::directory, .facts = {}, .pin = d->pin};
     UniqueFd place(open(path.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
     if (pins) told.entries = read_entries(place.get(), kMostEntriesBytes, true);
-    int watch = changes_.add_watch(path, kUses | events_for(d->mount));
+    int watch = changes_.add_watch(path, kUses | kDirectoryEvents);
     if (!paths_.contains(watch)) changes_.remove_watch(watch);       // Another directory has taken the name.
     if (watch != d->watch || fstat(place.get(), &told.facts.emplace()) < 0)
         return false;
     told.traits.is_stamped_by_reads = files_.is_stamped_by_reads(d->mount, *told.facts);
     if (!d->has_facts) d->accessed = told.facts->st_atim;
-    if (!d->has_facts && d->mount.is_local()) d->changed_ns = cache::in_ns(told.facts->st_ctim);
+    if (!d->has_facts) d->changed_ns = cache::in_ns(told.facts->st_ctim);
     if (!told.entries.empty() && (d->is_listed || list(path, told.entries))) told.pin = d->pin = pins_.add(std::move(place));
     else told.entries.clear();
     if (wish.permissions) d->permits = permissions_for(path);
@@ -251,10 +243,6 @@ void KnownNames::look() {
     if (directories_.empty()) return;
     auto now = Clock::now();
     if (files_.is_outdated() || now > last_asked_ + 30s) return forget();
-    while (!expiries_.empty() && expiries_.begin()->first <= now) {
-        auto path = std::move(expiries_.extract(expiries_.begin()).mapped());
-        if (directories_.contains(path)) take_back_directory(path);
-    }
     std::array<pollfd, 2> both{{{changes_.fd(), POLLIN, 0}, {mount_changes_.get(), POLLPRI, 0}}};
     if (poll(both.data(), both.size(), 0) <= 0) return;
     if (both[1].revents) forget();                       // other names lie at the same paths, and no event says so
@@ -288,13 +276,6 @@ void KnownNames::on_change(const std::string& directory, uint32_t what, std::str
     // Only a new modification time raises IN_MODIFY for the directory itself, and it may leave the ctime in the same tick.
     if ((what & IN_MODIFY) && name.empty()) drop_facts(directory);
     if (what & kUses) return on_use(directory, name.empty());
-    // With any call that reaches the server, home's client may have learnt of other machines' changes.
-    if (!d->second.mount.is_local()) {
-        struct statx facts;
-        bool is_same = (what & IN_OPEN) && facts_of(directory, facts) && changed_ns(facts) == d->second.changed_ns;
-        if (is_same) return;
-        return take_back_directory(directory);
-    }
     if (name.empty()) return take_back_directory(directory);
     if ((what & IN_ATTRIB) && !is_directory) return;             // of files that is seen by those who are watched themselves
     if (!(what & IN_ATTRIB)) drop_facts(directory);
@@ -312,13 +293,8 @@ void KnownNames::on_use(const std::string& directory, bool is_itself) {
     if (holds) return;
     d.reads_seen = 0;
     for (auto& path : paths_.at(d.watch)) drop_facts(path);
-    int watch = changes_.add_watch(directory, events_for(d.mount));
+    int watch = changes_.add_watch(directory, kDirectoryEvents);
     if (watch >= 0 && watch != d.watch) forget(), changes_.remove_watch(watch);
-}
-
-void KnownNames::forget_served() {
-    for (auto& [when, path] : std::exchange(expiries_, {}))
-        if (directories_.contains(path)) take_back_directory(path);
 }
 
 void KnownNames::take_back_directory(const std::string& path) {

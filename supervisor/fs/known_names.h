@@ -21,9 +21,8 @@ public:
 
     KnownNames(PinnedFiles& pins, Inotify& changes, std::function<MountTable()> read_mounts = MountTable::of_this_process)
         : pins_(pins), changes_(changes), read_mounts_(std::move(read_mounts)) {}
-    // Tells the names on the way. `from`: where a relative path begins. A file server may be gone, so it is asked only if
-    // a deputy `has_walked` that path just now.
-    NameTree::Found walk(std::string_view path, const std::string& from, bool follows, bool has_walked = true);
+    // Tells the names on the way. `from`: where a relative path begins.
+    NameTree::Found walk(std::string_view path, const std::string& from, bool follows);
     // Tells the attributes of regular files in a directory that has been walked to. Returns how many are new to the node.
     size_t tell_files(const std::string& directory, std::span<const std::string> names, const Wish&);
     // Likewise of a directory, with its entries if it is pinned. False: they wouldn't hold.
@@ -33,15 +32,10 @@ public:
     uint64_t size_of(const std::string& directory) const;
     size_t most_at_once() const { return std::max<size_t>(pins_.capacity() / 4, 16); }
     // Whether the node would hear that it has moved.
-    bool is_watched(const std::string& directory, bool has_walked);
-    bool is_local_directory(const std::string& path) { return watched(path) && watched(path)->mount.is_local(); }
+    bool is_watched(const std::string& directory);
+    bool is_local_directory(const std::string& path) { return watched(path); }
     bool is_listed(const std::string& path) const { return directories_.contains(path) && directories_.at(path).is_listed; }
     bool is_local(uint64_t mount);
-    // A file server has refused a call that changes names, which raises no event but may have refreshed home's client.
-    void forget_served();
-    // What the node would answer.
-    NameKind kind_of(std::string_view path, const std::string& from) const { return tree_.find(path, from, false).kind; }
-    bool holds_served() const { return !expiries_.empty(); }
     bool in_use() const { return changes_.fd() >= 0; }
     bool holds_anything() const { return !directories_.empty(); }
     // Looks what has changed. Costs one system call if nothing has, and none before anything was told.
@@ -62,7 +56,7 @@ private:
         int watch = -1;
         MountTraits mount;
         uint64_t bytes = 0;
-        int64_t changed_ns = 0;   // its ctime: as the node has it, or on a file server as home's client had it
+        int64_t changed_ns = 0;   // its ctime: as the node has it
         unsigned asked = 0;       // for names in it that weren't told of yet
         bool is_listed = false, has_facts = false;
         timespec accessed{};      // as the node has it
@@ -73,9 +67,9 @@ private:
         bool keeps_links = true;  // else who follows one of them may be refused (fs.protected_symlinks)
     };
     bool begin();
-    bool look_at(const std::string& path, bool has_walked);
+    bool look_at(const std::string& path);
     static bool names_are_plain(const std::string& directory, const struct statx&);
-    Directory* watched(const std::string& path, bool has_walked = false);
+    Directory* watched(const std::string& path);
     bool list(const std::string& path, View entries);
     void make_room(size_t files, bool pinned);
     void tell(const std::string& directory, std::vector<ToldName>, bool is_all = false);
@@ -95,7 +89,6 @@ private:
     UniqueFd mount_changes_;                  // mountinfo, which can be polled (proc(5))
     std::optional<MountTable> mounts_;
     Clock::time_point last_asked_;
-    std::multimap<Clock::time_point, std::string> expiries_;        // of directories on file servers
     unsigned questions_ = 0;
     NameTree tree_;                           // as the node has it
     std::map<std::string, Directory> directories_;

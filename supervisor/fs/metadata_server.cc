@@ -52,12 +52,6 @@ const std::vector<std::string>& search_path() {
     return path;
 }
 
-bool changes_names(uint32_t nr, const CallArgs& args) {
-    constexpr std::array<uint32_t, 17> kCalls{SYS_mkdir, SYS_mkdirat, SYS_rmdir, SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2,
-                                              SYS_link, SYS_linkat, SYS_symlink, SYS_symlinkat, SYS_mknod, SYS_mknodat, SYS_creat, SYS_openat2, SYS_bind};
-    return nr == SYS_open || nr == SYS_openat ? args[nr == SYS_openat ? 2 : 1] & O_CREAT : std::ranges::count(kCalls, nr) > 0;
-}
-
 // A security module may give a new program other rights than we have.
 bool has_our_label(HomePid pid) {
     auto label_of = [](const std::string& process) {
@@ -91,7 +85,7 @@ void MetadataServer::tell_along_path(std::string_view program) {
     auto name = program.substr(std::min(program.rfind('/'), program.size()));
     auto& path = search_path();
     auto here = std::ranges::find(path, program.substr(0, program.size() - name.size()));
-    while (here != path.end() && ++here != path.end()) known_names_.walk(*here + std::string(name), "", true, false);
+    while (here != path.end() && ++here != path.end()) known_names_.walk(*here + std::string(name), "", true);
 }
 
 // The path of that descriptor, or of the working directory if it is negative. The node is told it if every part is watched, and it lies there
@@ -101,7 +95,7 @@ std::string MetadataServer::locate(Thread& t, int directory) {
     if (directory < 0 && p.names_from && !p.names_from->empty()) return *p.names_from;
     auto link = directory < 0 ? fmt::format("/proc/{}/cwd", t.tid.value) : fmt::format("/proc/{}/fd/{}", t.tid.value, directory);
     auto path = path_behind(link);
-    if (path.empty() || !known_names_.is_watched(path, true) || path_behind(link) != path) return "";
+    if (path.empty() || !known_names_.is_watched(path) || path_behind(link) != path) return "";
     if (directory < 0) p.names_from = path;
     send(cache::Location{t.tid, directory, known_names_.moves(), cache::as_view(path)});
     return path;
@@ -136,23 +130,9 @@ PinId MetadataServer::tell_of_names(Thread& t, int64_t result, const cache::Open
     }
     if (!was_polling && known_names_.polled_files()) names_look_.ring_in(std::chrono::milliseconds(1));
     if (!opened) return 0;
-    found = known_names_.walk(found.path, "", false, false);
+    found = known_names_.walk(found.path, "", false);
     bool is_same = found.pin && found.facts->st_dev == opened->facts.st_dev && found.facts->st_ino == opened->facts.st_ino;
     return is_same ? found.pin : 0;
-}
-
-// mkdir and unlink fail all the time. They have shown nothing new if the node's names predict the error.
-void MetadataServer::on_failed_change(Thread& t, int64_t result) {
-    auto& call = t.call.active()->call;
-    bool is_at = call.nr == SYS_mkdirat || call.nr == SYS_unlinkat;
-    bool exists = (call.nr == SYS_mkdir || call.nr == SYS_mkdirat) && result == -EEXIST;
-    bool is_missing = (call.nr == SYS_unlink || call.nr == SYS_unlinkat) && result == -ENOENT;
-    auto text = exists || is_missing ? reinterpret_cast<const char*>(in_slot(t, call.deputy[is_at], 1)) : nullptr;
-    bool is_from_cwd = !is_at || static_cast<int>(call.guest[0]) == AT_FDCWD;
-    auto from = is_from_cwd ? t.process->names_from.value_or("") : "";
-    if (!text || (*text != '/' && from.empty())) return known_names_.forget_served();
-    auto kind = known_names_.kind_of(text, from);
-    if (kind != NameKind::unknown && (kind == NameKind::nothing) == exists) known_names_.forget_served();
 }
 
 Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected) {
@@ -160,7 +140,6 @@ Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected)
     auto& call = t.call.active()->call;
     if (changes_view_of_names(call.nr)) p.names_from.reset();
     if ((call.nr == SYS_inotify_add_watch || call.nr == SYS_fanotify_mark) && !std::exchange(is_observed_, true)) forget_names();
-    if (result < 0 && known_names_.holds_served() && changes_names(call.nr, call.guest)) on_failed_change(t, result);
     if (!may_tell_ahead(p)) return {};
     bool opens = (call.nr == SYS_openat || call.nr == SYS_open) && result >= 0;
     auto flags = call.guest[call.nr == SYS_openat ? 2 : 1];
@@ -189,7 +168,7 @@ void MetadataServer::before_image(Process& p, bool is_protected) {
     state.uses_names = direct_ && known_names_.in_use();
     auto link = fmt::format("/proc/{}/cwd", p.pid.value);
     auto directory = state.uses_names ? path_behind(link) : "";
-    if (directory.empty() || !known_names_.is_watched(directory, false) || path_behind(link) != directory) directory.clear();
+    if (directory.empty() || !known_names_.is_watched(directory) || path_behind(link) != directory) directory.clear();
     state.moves = known_names_.moves();
     state.directory = cache::as_view(directory);
     add_descriptors(state, [this](uint64_t mount) { return known_names_.is_local(mount); });

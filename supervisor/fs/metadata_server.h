@@ -55,7 +55,6 @@ private:
     // Returns the pin of the file that the call has opened, if any.
     PinId tell_of_names(Thread&, int64_t result, const cache::Opened*);
     std::string locate(Thread&, int directory);
-    void on_failed_change(Thread&, int64_t result);
     void tell_along_path(std::string_view program);
     void watch_names();
     void send(const cache::FromHome&);

@@ -25,15 +25,6 @@ std::chrono::nanoseconds birth_time(const std::string& path, uint64_t mount) {
     return std::chrono::seconds(facts.stx_btime.tv_sec) + std::chrono::nanoseconds(facts.stx_btime.tv_nsec);
 }
 
-// Zero if the client asks the server for some lookups every time (nfs(5)).
-std::chrono::seconds nfs_directory_time(const std::string& options) {
-    constexpr std::string_view kOption = ",acdirmin=";
-    if (options.contains(",noac,") || options.contains(",lookupcache=none,") || options.contains(",lookupcache=pos"))
-        return 0s;
-    auto at = options.find(kOption);
-    return at == std::string::npos ? 30s : std::chrono::seconds(strtoul(&options[at + kOption.size()], nullptr, 10));
-}
-
 }  // namespace
 
 bool MountTraits::is_in_lower_layer(const struct stat& facts) const {
@@ -59,29 +50,25 @@ MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept
     const MountKinds kinds(text.str(), true);
     for (std::string line; std::getline(text, line);) {
         MountTraits mount;
-        std::string unused, root, place, options, type, system_options;
+        std::string unused, root, place, options, type;
         std::istringstream fields(line);
         fields >> mount.id >> unused >> unused >> root >> place >> options;
         while (fields >> unused && unused != "-") {
         }
-        fields >> type >> unused >> system_options;
+        fields >> type;
         auto has = [all = "," + options + ","](std::string_view option) {
             return all.contains("," + std::string(option) + ",");
         };
-        if (type == "nfs" || type == "nfs4") mount.names_hold_for = nfs_directory_time("," + system_options + ",");
         mount.system = file_system_named(type);
         if (!fields || has("nosymfollow") || kinds.by_id(mount.id).value_or(MountKind()).is_served ||
-            (mount.is_local() && !mount.system.notifies))
+            !mount.system.notifies)
             continue;
         using enum MountTraits::AccessTimes;
-        mount.access_times = has("noatime") || has("ro") || !mount.is_local() ? never
-                             : has("relatime")                                ? relative
-                                                                              : always;
+        mount.access_times = has("noatime") || has("ro") ? never : has("relatime") ? relative : always;
         mount.may_execute = !has("noexec");
         if (type == "overlay" && root == "/") mount.upper_layer_born = birth_time(place, mount.id);
         auto is_held = [&](const std::string& path) { return is_below(path, place); };
-        // A pinned file on NFS could not be removed: it would stay behind as .nfsXXXX.
-        mount.may_pin = mount.is_local() && !is_below(place, "/media") && !is_below(place, "/run/media") &&
+        mount.may_pin = !is_below(place, "/media") && !is_below(place, "/run/media") &&
                         (kept_paths.empty() || std::ranges::any_of(kept_paths, is_held));
         mounts_[mount.id] = mount;
     }

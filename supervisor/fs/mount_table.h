@@ -21,12 +21,9 @@ struct MountTraits {
     AccessTimes access_times = AccessTimes::relative;
     bool may_execute = true;
     bool may_pin = true;  // Nobody is likely to unmount it while the job runs.
-    // Other machines change it, and home's own client trusts a directory for at least so long. Zero if it is local.
-    std::chrono::seconds names_hold_for{0};
     // Of an overlay: when its upper directory was made. Zero if that is not known.
     std::chrono::nanoseconds upper_layer_born{0};
 
-    [[nodiscard]] bool is_local() const { return names_hold_for.count() == 0; }
     // Whether the file lies in an overlay's lower layer. Any open for writing would have copied it up.
     [[nodiscard]] bool is_in_lower_layer(const struct stat&) const;
     // Until when reading the file leaves its access time as it is. Zero if a read may change it within a minute.

@@ -122,6 +122,7 @@ void add_descriptors(cache::ProgramState& state, const std::function<bool(uint64
     UniqueFd directory(open(fmt::format("/proc/{}/fd", state.pid.value).c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
     auto entries = read_entries(directory.get(), kMostEntriesBytes);
     if (entries.empty() || prlimit(state.pid.value, RLIMIT_NOFILE, nullptr, &limit) < 0) return;
+    MountView mounts{HomeTid(state.pid.value)};
     state.descriptor_limit = static_cast<int32_t>(std::min<rlim_t>(limit.rlim_cur, cache::kMaxDescriptor));
     for (size_t at = 0; entry_at(entries, at).bytes; at += entry_at(entries, at).bytes) {
         std::string name(entry_at(entries, at).name);
@@ -134,6 +135,7 @@ void add_descriptors(cache::ProgramState& state, const std::function<bool(uint64
             fstatat(directory.get(), name.c_str(), &link, AT_SYMLINK_NOFOLLOW) < 0 ||
             !(link.st_mode & (S_IRUSR | S_IWUSR)))
             continue;
+        if (has_seen_file_servers() && mounts.of_file(file).is_served) continue;
         mode_t type = descriptor.facts.st_mode = file.stx_mode & S_IFMT;
         descriptor.closes_safely = type == S_IFIFO || (type == S_IFREG && is_local(file.stx_mnt_id)) ||
                                    is_null_device(type, file.stx_rdev_major, file.stx_rdev_minor);

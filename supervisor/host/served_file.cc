@@ -181,6 +181,18 @@ void ServedFile::read(uint64_t offset, size_t bytes, std::function<void(View, in
                                        [piece, done = std::move(done)] { done(piece->data, piece->error); });
 }
 
+bool ServedFile::probe(std::span<const int> files, std::function<void()> done) {
+    std::map<dev_t, std::shared_ptr<Reader>> readers;
+    for (int file : files)
+        if (auto served = behind(file)) readers[served->mount_.device] = served->reader_;
+    auto on_answer = [awaited = std::make_shared<size_t>(readers.size()), done = std::move(done)] {
+        if (--*awaited == 0) done();
+    };
+    for (const auto& [server, reader] : readers)
+        FileThreads::of_this_process().run(server, [its = reader] { close(dup(its->descriptor())); }, on_answer);
+    return !readers.empty();
+}
+
 Status ServedFile::send(int socket, std::span<const int> files) {
     constexpr std::string_view kFailure = "its files can't be handed over";
     std::vector<Shared> served;

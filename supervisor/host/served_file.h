@@ -48,6 +48,9 @@ public:
     // `done` runs in the loop. It gets fewer bytes at the end of the file, and an errno or 0.
     void read(uint64_t offset, size_t bytes, std::function<void(View, int error)> done) const;
 
+    // `done` runs in the loop when the servers of these files have answered a close. False if none is served.
+    static bool probe(std::span<const int> files, std::function<void()> done);
+
     // Sends one byte and these descriptors, each of which is local or stands for a served file.
     static Status send(int socket, std::span<const int> files);
 

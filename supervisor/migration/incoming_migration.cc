@@ -190,6 +190,10 @@ void IncomingMigration::make_room(Process& p) {
     if (auto quiet = registry_.quiesce(p, h.state); !quiet) return cannot_come_home(p, quiet.error().what);
     if (relay_.moves_on(p.pid)) return relay_.ask_for_next_image(p, lead);
     if (!lead) return leave_calls(p);              // it came with others, and may wait for long
+    auto try_again = [this, pid = p.pid] {
+        if (auto still = table_.process(pid); still && still->homecoming && !still->kill_sent) make_room(*still);
+    };
+    if (h.served.awaits_servers(kept_.of(p.pid), try_again)) return;
     auto fits = room_waits_.admits(p);
     if (!fits) return cannot_come_home(p, fits.error().what);
     if (!*fits) return;

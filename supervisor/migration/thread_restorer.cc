@@ -237,6 +237,9 @@ void ThreadRestorer::go_back(Thread& t) {
         // It may fork before the last thread has unmapped these, and a child that had them could never leave.
         if (p.threads.size() > 1 && !p.borrowed)
             for (auto [at, bytes] : kDeputyAreas) ops.push_back(op(SYS_madvise, {at, bytes, MADV_DONTFORK}));
+        // Unmapping a served file may wait for its server, so that is not left to take_blob_away.
+        auto is_done = [&](auto& other) { return other.first == t.tid || other.second->going_home || other.second->call.is_at_home() || other.second->call.has_ended(); };
+        if (std::ranges::all_of(p.threads, is_done)) ops.push_back(op(SYS_munmap, {OMX_WINDOW_BASE, OMX_WINDOW_SPAN}));
         t.going_home = true;
     }
     own_data(t, &data, sizeof data);

@@ -153,7 +153,7 @@ TEST_CASE("names: whatever is made, removed, moved or forbidden at home, the nod
     CHECK(node.kind(d / "beyond/deep/new") == NameKind::file);
     d.make_directory("empty");
     node.hear();
-    CHECK(node.home.is_watched(d / "empty", true));
+    CHECK(node.home.is_watched(d / "empty"));
     node.moved = false;
     REQUIRE(rmdir((d / "empty").c_str()) == 0);
     node.hear();
@@ -373,49 +373,6 @@ TEST_CASE("names: only small files are pinned ahead, and one stays if a guest op
     munmap(page, 1);
 }
 
-namespace {
-// The mount of that path poses as one of NFS.
-std::function<MountTable()> as_nfs(const std::string& path, const std::string& options) {
-    struct statx facts;
-    REQUIRE(statx(AT_FDCWD, path.c_str(), 0, STATX_MNT_ID, &facts) == 0);
-    return [=] {
-        std::stringstream lines;
-        lines << std::ifstream("/proc/self/mountinfo").rdbuf() << facts.stx_mnt_id << " 1 0:9 / / rw,relatime - nfs4 a:/ " << options << "\n";
-        return MountTable(lines, {});
-    };
-}
-}  // namespace
-
-TEST_CASE("names: on NFS only those are told that were asked for, until the client's own time for them is over") {
-    Directory d;
-    d.make("file");
-    Node node(as_nfs(d.path, "rw,acdirmin=1"));
-    ask_a_little(node);
-    auto began = std::chrono::steady_clock::now();
-    for (auto name : {"a", "b", "c"}) CHECK(node.kind(d / name) == NameKind::nothing);
-    CHECK(node.kind(d / "file") == NameKind::file);
-    CHECK(node.home.tell_files(d.path, std::vector<std::string>{"file"}, {.pins = true}) == 0);
-    CHECK(node.tree.find(d / "never asked", "", true).kind == NameKind::unknown);
-    CHECK(node.home.walk(d / "nobody has walked there", "", true, false).kind == NameKind::unknown);
-    d.make("a");
-    CHECK(node.kind(d / "a") == NameKind::file);
-    while (node.tree.find(d / "a", "", true).kind == NameKind::file && std::chrono::steady_clock::now() < began + std::chrono::seconds(20))
-        usleep(20'000), node.hear();
-    CHECK(node.tree.find(d / "a", "", true).kind == NameKind::unknown);
-}
-
-TEST_CASE("names: after a change that a file server has refused, its names are asked for again") {
-    Directory d;
-    Node node(as_nfs(d.path, "rw"));
-    ask_a_little(node);
-    REQUIRE(node.kind(d / "made elsewhere") == NameKind::nothing);
-    CHECK(node.home.kind_of(d / "made elsewhere", "") == NameKind::nothing);
-    node.home.forget_served();
-    node.hear();
-    CHECK(node.tree.find(d / "made elsewhere", "", true).kind == NameKind::unknown);
-    CHECK_FALSE(node.home.holds_served());
-}
-
 TEST_CASE("names: a mount's options say what may be cached") {
     std::istringstream lines("1 0 8:1 / / rw,relatime shared:1 - ext4 /dev/a rw\n"
                              "2 1 0:2 / /home rw,relatime - nfs4 a:/ rw,vers=4.2\n"
@@ -427,9 +384,8 @@ TEST_CASE("names: a mount's options say what may be cached") {
                              "nonsense\n");
     MountTable table(lines, {"/usr"});
     CHECK(table.find(1)->may_pin);
-    CHECK(table.find(2)->names_hold_for == std::chrono::seconds(30));
-    for (uint64_t id : {2, 5, 7}) CHECK_FALSE(table.find(id)->may_pin);
-    for (uint64_t id : {3, 4, 6}) CHECK_FALSE(table.find(id));
+    for (uint64_t id : {5, 7}) CHECK_FALSE(table.find(id)->may_pin);
+    for (uint64_t id : {2, 3, 4, 6}) CHECK_FALSE(table.find(id));
     CHECK_FALSE(table.find(5)->may_execute);
     CHECK(table.find(5)->keeps_access_time_until({}) > time(nullptr));
     CHECK(table.find(1)->keeps_access_time_until({}) == 0);
