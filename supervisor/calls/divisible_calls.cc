@@ -5,8 +5,8 @@
 #include "loader/os/task_status.h"
 #include "loader/tracing/asleep.h"
 #include "remote/process/guest_process_memory.h"
-#include "supervisor/calls/home_memory.h"
 #include "supervisor/calls/socket_waits.h"
+#include "supervisor/host/tracee_memory.h"
 
 namespace omx {
 
@@ -28,7 +28,7 @@ bool sends_only_descriptors(const msghdr& message, GuestMemory& memory) {
 bool is_indivisible(HomePid pid, HomeTid tid, const BlockedCall& call) {
     const auto& args = call.args;
     auto is_bound_message = [&] {
-        HomeMemory memory(tid);
+        TraceeMemory memory(tid);
         return !divisible_message(static_cast<uint64_t>(call.nr), args, memory) &&
                is_whole_stream(pid, static_cast<int>(args[0]));
     };

@@ -14,7 +14,7 @@
 #include "remote/process/guest_process_memory.h"
 #include "protocol/base/kernel_abi.h"
 #include "loader/tracing/tracee.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/calls/socket_waits.h"
 
 namespace omx {
@@ -138,7 +138,7 @@ void put_back_in_call(user_regs_struct& r, GuestMemory& memory) {
 }
 
 bool may_enter_again(HomeTid tid, user_regs_struct r) {
-    HomeMemory memory(tid);
+    TraceeMemory memory(tid);
     put_back_in_call(r, memory);
     auto code = -static_cast<int64_t>(r.rax);
     if (static_cast<int64_t>(r.orig_rax) < 0 || !begins_again(code) || code == abi::kErestartNoIntr) return false;
@@ -176,7 +176,7 @@ Result<uint16_t> put_in_front_of_call(ThreadState& s, GuestMemory& memory, const
 
 std::optional<LeftAsleep> sleep_of(HomeTid tid, const std::optional<SleepsHere>& known, const Waited& waited) {
     ThreadState s{.tid = tid};
-    HomeMemory memory(tid);
+    TraceeMemory memory(tid);
     if (!tracee::registers(tid, s.regs)) return std::nullopt;
     auto now = steady_clock::now();
     auto left = left_of_sleep(known, s.regs, now);

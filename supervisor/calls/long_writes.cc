@@ -9,7 +9,7 @@
 #include <algorithm>
 #include <fstream>
 
-#include "loader/image/image.h"
+#include "loader/image/image_check.h"
 #include "loader/image/thread_state.h"
 #include "loader/os/mount_kinds.h"
 #include "supervisor/calls/divisible_calls.h"

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "loader/image/image_check.h"
 #include "protocol/syscalls/marshal.h"
 #include "supervisor/host/served_file.h"
 

@@ -12,6 +12,8 @@
 #include <filesystem>
 #include <memory>
 
+#include "loader/os/mount_kinds.h"
+#include "loader/os/process_locks.h"
 #include "protocol/syscalls/trace.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
@@ -156,6 +158,8 @@ bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& 
     if (head.nr == SYS_lseek || head.nr == SYS_fstat || head.nr == SYS_fcntl || flagged || !session_.is_up()) return false;
     auto path = proc_file_away(file);
     if (!path || (write && is_text(path->file)) || (!write && path->file == ProcFile::clear_refs)) return false;
+    // Natively the reader would wait for that process's lock, and so does its deputy.
+    if (has_seen_file_servers() && path->file != ProcFile::status && read_unless_locked(path->task, "stat").empty()) return false;
     ActiveCall active{.from = from, .since = std::chrono::steady_clock::now()};
     auto& proc = active.proc.emplace();
     proc.path = *path, proc.write = write, proc.offset = offset_of(head.nr, head.args);
@@ -210,7 +214,9 @@ void HomeProcfs::on_proc_told(uint64_t id, const ProcTold& told) {
 }
 
 std::string HomeProcfs::proc_text(const Thread& reader, const ProcCall& proc, std::optional<std::string_view> node) {
-    auto home = read_whole(proc.file.get());
+    auto file = std::make_shared<UniqueFd>(fcntl(proc.file.get(), F_DUPFD_CLOEXEC, 0));
+    auto home = *file ? ask_unless_locked(proc.path.task, [file] { return read_whole(file->get()); }).value_or("")
+                      : read_whole(proc.file.get());
     auto of = table_.thread(proc.path.task);
     return of ? proc_text(*of, proc.path, home, node, &reader == of) : node ? std::string(*node) : home;
 }

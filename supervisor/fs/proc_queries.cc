@@ -1,6 +1,7 @@
 #include "supervisor/fs/proc_queries.h"
 
 #include "loader/os/cpu_usage.h"
+#include "loader/os/process_locks.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
@@ -48,7 +49,7 @@ std::optional<std::string> ProcQueries::compose(const ProcPath& path, std::optio
     const auto* t = table_.thread(path.task);
     if (!t) return std::nullopt;
     auto thread = path.of_thread ? fmt::format("task/{}/", path.task.value) : "";
-    auto home = read_proc_file(fmt::format("/proc/{}/{}{}", path.task.value, thread, name(path.file)));
+    auto home = read_unless_locked(path.task, thread.append(name(path.file)));
     if (home.empty()) return std::nullopt;
     return procfs_.proc_text(*t, path, home, node, is_self);
 }

@@ -33,9 +33,10 @@ public:
             events_ = copy_of(events).release();
         }
         keeper_ = gettid();
-        bool can_begin = events_ >= 0;
-        has_begun.set_value(can_begin);
-        for (std::unique_lock lock(mutex_); can_begin;) {
+        has_begun.set_value(events_ >= 0);
+        if (events_ < 0) return;
+        std::unique_lock lock(mutex_);
+        while (true) {
             if (urgent_) (*urgent_)(), urgent_ = nullptr, urgent_is_done_.notify_one();
             constexpr std::chrono::milliseconds kTryAgain{20};
             bool is_settled = start_workers() && waiters_.empty();

@@ -13,7 +13,7 @@
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/calls/descriptors.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/lifecycle/deferred_stops.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/handovers.h"
@@ -207,7 +207,7 @@ void wait_on_at_home(DeputyThread& t) {
     if (!t.call.is_at_home() || !tracee::registers(t.tid, regs)) return;
     auto waited = [&] { return slept(t); };
     bool in_call = static_cast<int64_t>(regs.orig_rax) >= 0;       // else it may stand in front of that one still
-    HomeMemory memory(t.tid);
+    TraceeMemory memory(t.tid);
     if (in_call) {
         auto stood = regs;
         put_back_in_call(stood, memory);

@@ -10,7 +10,7 @@
 #include "loader/procfs/maps.h"
 #include "loader/tracing/tracee.h"
 #include "remote/syscalls/libuv.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/process/new_program.h"
 
 namespace omx {
@@ -93,7 +93,7 @@ void refuse_libuvs_ring(DeputyThread& t) {
     if (!is_entry || !t.call.is_at_home()) return;
     auto& calls_left = t.process->watch.calls_for_ring;
     calls_left--;
-    HomeMemory memory(t.tid);
+    TraceeMemory memory(t.tid);
     uint64_t returns_to = 0;
     if (!is_like_libuvs_wish(regs.orig_rax, regs.rdi) || !read_object(memory, regs.rsp, returns_to) ||
         !is_libuvs_code(t.tid, returns_to))

@@ -4,8 +4,8 @@
 
 #include "loader/os/local_files.h"
 #include "loader/tracing/tracee.h"
-#include "supervisor/calls/home_memory.h"
 #include "supervisor/fs/proc_queries.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/process/process_table.h"
 
@@ -28,7 +28,7 @@ std::vector<iovec> buffers_of(const user_regs_struct& regs, ProcessMemory& memor
 
 // Has the call return this text instead of being made. The kernel makes a call with a bad buffer, and says so.
 void answer_read(HomeTid tid, user_regs_struct regs, int file, std::string_view text, uint64_t offset) {
-    HomeMemory memory(tid);
+    TraceeMemory memory(tid);
     auto rest = std::as_bytes(std::span(text)).subspan(std::min<size_t>(offset, text.size()));
     auto buffers = buffers_of(regs, memory);
     if (buffers.empty()) return;

@@ -35,7 +35,7 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/barriers.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/calls/interrupted_calls.h"
 #include "supervisor/calls/key_ops.h"
 #include "supervisor/control/migration_requests.h"
@@ -151,7 +151,7 @@ Status OutgoingMigration::take_image(Process& p) {
     }
     leave_out_sent(d.capture.own, image.regions, image.files, d.company->sent);
     OMX_TRY(registry_.quiesce(p, d.state));
-    HomeMemory memory(tids.front());
+    TraceeMemory memory(tids.front());
     for (auto tid : tids) {
         auto s = read_thread(tid);
         OMX_TRY(remote_window::robust_word_of(tid, image));
@@ -201,7 +201,7 @@ Result<bool> OutgoingMigration::trap_action_by_call(Thread& lead, bool sets) {
     auto offset = tracee::syscall_offset_in_vdso();
     if (stack == d.capture.image.regions.end() || !offset) return fail("its action for SIGTRAP can't be asked for");
     GuestAddr place(stack->end - OMX_PAGE);
-    HomeMemory memory(lead.tid);
+    TraceeMemory memory(lead.tid);
     SignalAction before;
     auto as_bytes = [](SignalAction& a) { return std::as_writable_bytes(std::span(&a, 1)); };
     user_regs_struct regs{};

@@ -8,7 +8,7 @@
 #include "loader/os/local_files.h"
 #include "loader/tracing/tracee.h"
 #include "remote/process/guest_process_memory.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/process/deputy_injector.h"
 
 namespace omx {
@@ -38,7 +38,7 @@ std::optional<UniqueFd> remap_through_new_file(DeputyInjector& injector, DeputyT
     // We wait for its open, which begins at its own root.
     if (MountView mounts(tid); !find_local_file(fmt::format("/proc/{}/root/.", tid.value), mounts)) return UniqueFd();
     Bytes saved(path.size() + 1);
-    HomeMemory memory(tid);
+    TraceeMemory memory(tid);
     user_regs_struct regs{};
     uint64_t mask = 0;
     if (memory.read(scratch, saved) != saved.size() || !tracee::registers(tid, regs) ||

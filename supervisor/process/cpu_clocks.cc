@@ -5,7 +5,7 @@
 #include "loader/image/thread_state.h"
 #include "loader/tracing/tracee.h"
 #include "remote/process/guest_process_memory.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/process/deputies.h"
 
 namespace omx {
@@ -52,7 +52,7 @@ void on_watched_call(DeputyThread& t, const user_regs_struct& regs) {
     // A 32-bit program gives the same numbers to other calls.
     constexpr uint64_t kCodeSegment64 = 0x33;
     if (result < 0 || regs.cs != kCodeSegment64) return;
-    HomeMemory memory(t.tid);
+    TraceeMemory memory(t.tid);
     if (reads_usage(regs.orig_rax)) p.usage.add_to_answer(regs.orig_rax, args, result, memory, is_reaped);
     if (reads_cpu_time(regs.orig_rax, args))
         p.remote_cpu.add_to_answer(p.pid, t.tid, regs.orig_rax, args, memory, RemoteCpuTime::Clocks::all);

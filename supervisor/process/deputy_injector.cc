@@ -15,7 +15,7 @@
 #include "protocol/syscalls/table.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/calls/descriptors.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/process/dispositions.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
@@ -181,7 +181,7 @@ bool DeputyInjector::make_call(HomeTid tid, const user_regs_struct& regs) {
 // Gives what the call has returned; nullopt: it doesn't stand there any more.
 std::optional<int64_t> DeputyInjector::call_in_place(HomeTid tid, uint64_t instruction, uint64_t nr, std::array<uint64_t, 2> args, int& status) {
     auto before = read_thread(tid);
-    HomeMemory memory(tid);
+    TraceeMemory memory(tid);
     abort_restartable_sequence(before, memory);
     auto call = before.regs;
     call.rip = instruction, call.orig_rax = ~uint64_t{0};

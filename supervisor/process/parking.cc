@@ -6,7 +6,7 @@
 #include "loader/image/thread_state.h"
 #include "loader/tracing/tracee.h"
 #include "remote/process/guest_process_memory.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 
 namespace omx {
 namespace {
@@ -40,7 +40,7 @@ void park(std::span<ParkedThread> threads) {
         tracee::set_signal_mask(thread.tid, ~uint64_t{0});
         if (!thread.site) continue;
         auto state = read_thread(thread.tid);
-        HomeMemory memory(thread.tid);
+        TraceeMemory memory(thread.tid);
         abort_restartable_sequence(state, memory);
         thread.registers = state.regs;
         // Unlike other waits, pause leaves alone what the kernel needs to go on with an interrupted sleep.

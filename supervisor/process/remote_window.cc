@@ -4,7 +4,7 @@
 #include <sys/syscall.h>
 
 #include "remote/process/guest_process_memory.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 
 namespace omx::remote_window {
 
@@ -106,7 +106,7 @@ Value old_content(DeputyThread& t, const Access& access) {
 
 Result<uint32_t> robust_word_of(HomeTid tid, const Image& image) {
     if (std::ranges::none_of(image.files, is_remote)) return 0;
-    HomeMemory memory(tid);
+    TraceeMemory memory(tid);
     auto word = only_robust_mutex(tid, memory);
     if (!word) return fail("it holds several robust mutexes, and shares memory with a process that stays");
     for (const auto& region : remote_regions(image))

@@ -17,9 +17,9 @@
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/calls/divisible_calls.h"
 #include "supervisor/calls/guarded_rest.h"
-#include "supervisor/calls/home_memory.h"
 #include "supervisor/calls/socket_waits.h"
 #include "supervisor/calls/wait_frame.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/process/deputies.h"
 
 namespace omx {
@@ -139,7 +139,7 @@ bool plan_pieces(const LongWrite& w, ProcessMemory& memory, uint64_t at, RestFra
 
 bool can_finish_in_frame(const DeputyThread& t, const user_regs_struct& regs) {
     auto pid = t.process->pid;
-    HomeMemory memory(t.tid);
+    TraceeMemory memory(t.tid);
     return may_be_interrupted(pid, regs, memory) && !has_time_out(pid, regs) && vdso_of(t, memory) &&
            memory.writable(GuestAddr(regs.rsp - OMX_REST_DEPTH), sizeof(RestFrame)) == sizeof(RestFrame);
 }
@@ -166,7 +166,7 @@ std::optional<user_regs_struct> write_rest_frame(HomePid pid, const LongWrite& w
 
 // False if the thread is not at the call for a rest, or cannot wait for it in this way.
 static bool enter_poll(const DeputyThread& t, user_regs_struct& regs) {
-    HomeMemory memory(t.tid);
+    TraceeMemory memory(t.tid);
     bool is_in_call = begins_again(-static_cast<int64_t>(regs.rax));
     uint64_t vdso = regs.rip - (is_in_call ? 2 : 0) - rest_call_offset();
     if (!has_our_vdso_at(vdso, memory)) return false;

@@ -6,7 +6,7 @@
 #include "loader/tracing/asleep.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/kernel_abi.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/process/deputies.h"
 #include "supervisor/process/rest_frame.h"
 
@@ -28,7 +28,7 @@ void UnfinishedWrites::rewind(DeputyProcess& p) {
 
 Status UnfinishedWrites::write_frames(const DeputyProcess& p, bool node_has_frames) {
     for (const auto& [tid, t] : p.threads) {
-        HomeMemory memory(tid);
+        TraceeMemory memory(tid);
         user_regs_struct regs{};
         auto write = tracee::registers(tid, regs) ? woken_from_write(p.pid, regs, memory) : std::nullopt;
         if (!write || can_begin_anew(*write)) continue;

@@ -15,7 +15,7 @@
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/lifecycle.h"
@@ -88,7 +88,7 @@ void end_what_begins_again(DeputyThread& t, const siginfo_t& met) {
 void end_rest_call_at_home(const DeputyThread& t) {
     user_regs_struct regs;
     if (!t.process->vdsos || !tracee::registers(t.tid, regs)) return;
-    HomeMemory memory(t.tid);
+    TraceeMemory memory(t.tid);
     if (end_rest_call(regs, t.process->vdsos->ours.start, memory)) tracee::set_registers(t.tid, regs);
 }
 

@@ -4,8 +4,8 @@
 #include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
 #include "remote/process/guest_process_memory.h"
-#include "supervisor/calls/home_memory.h"
 #include "supervisor/calls/wait_frame.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/signals/signal_router.h"
 
 namespace omx {
@@ -47,7 +47,7 @@ void shorten_wait_at_home(DeputyThread& t, user_regs_struct& regs) {
     auto began = t.interrupted_wait.take(nr, call_arguments(regs));
     t.interrupted_wait.forget();
     if (!began) return;
-    HomeMemory memory(t.tid);
+    TraceeMemory memory(t.tid);
     if (in_call ? begins_again(-static_cast<int64_t>(regs.rax)) : stands_at_system_call(regs, memory))
         finish_in_frame(t, regs, memory, nr, *began);
 }

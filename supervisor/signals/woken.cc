@@ -9,7 +9,7 @@
 
 #include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 #include "supervisor/process/rest_frame.h"
 #include "supervisor/calls/guarded_rest.h"
 #include "supervisor/calls/socket_waits.h"
@@ -165,7 +165,7 @@ bool SignalRouter::was_woken_in_vain(Thread& t) {
 // `regs`: of a deputy behind its guest's call. They become those in front of the rest of it, as does its operation; or behind it, with what
 // it says when its time is over. False: it has ended by itself.
 bool SignalRouter::rest_of_call(Thread& t, user_regs_struct& regs) {
-    HomeMemory memory(t.tid);
+    TraceeMemory memory(t.tid);
     auto write = woken_from_write(t.process->pid, regs, memory);
     bool waited = static_cast<int64_t>(regs.rax) == -EINTR;
     auto at_socket = write || waited ? socket_wait(t.tid, regs.orig_rax, regs.rdi) : std::nullopt;
@@ -241,7 +241,7 @@ bool writes_on_at_home(DeputyThread& t, const user_regs_struct& regs) {
     auto& p = *t.process;
     if (t.long_write) return true;
     if (p.fresh || p.borrowed) return false;
-    HomeMemory memory(t.tid);
+    TraceeMemory memory(t.tid);
     t.long_write = woken_from_write(p.pid, regs, memory);
     if (!t.long_write) return false;
     note_start_of_wait(t, *t.long_write, steady_clock::now() - slept(t).value_or(nanoseconds(0)));
@@ -262,7 +262,7 @@ void SignalRouter::on_part_written(Thread& t) {
     if (has_polled) result = 0, woken = is_whole_stream(p.pid, static_cast<int>(w.regs.rdi));
     if (result > 0) w.done += static_cast<uint64_t>(result), note_start_of_wait(t, w, steady_clock::now());
     if (t.waits_on && steady_clock::now() >= t.waits_on->since + t.waits_on->given) woken = false;
-    HomeMemory memory(t.tid);
+    TraceeMemory memory(t.tid);
     bool goes_on = w.done < w.total && (result > 0 || woken) && !handled_signal_waits(t);
     if (!goes_on || !begin_rest(t, memory, has_polled)) {
         end_long_write(t);

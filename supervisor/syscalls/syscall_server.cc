@@ -269,7 +269,7 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     }
     if (!allowed) return false;
     // Another process may have given it a limit.
-    if (*kind == DescriptorKind::regular && writes(head.nr) && limit_of(p.pid, RLIMIT_FSIZE).rlim_cur != RLIM_INFINITY) return false;
+    if (kind == DescriptorKind::regular && writes(head.nr) && limit_of(p.pid, RLIMIT_FSIZE).rlim_cur != RLIM_INFINITY) return false;
     ActiveCall active{.from = from, .since = steady_clock::now()};
     own_arena_.reset();
     pages_.clear();

@@ -5,9 +5,9 @@
 
 namespace omx {
 
-class HomeMemory : public ProcessMemory {
+class TraceeMemory : public ProcessMemory {
 public:
-    explicit HomeMemory(HomeTid tid) : thread_(tid) { through(tid); }
+    explicit TraceeMemory(HomeTid tid) : thread_(tid) { through(tid); }
 
     size_t read(GuestAddr from, std::span<std::byte> out) override;
     size_t write(GuestAddr to, View in) override;

@@ -1,4 +1,4 @@
-#include "supervisor/calls/home_memory.h"
+#include "supervisor/host/tracee_memory.h"
 
 #include <fcntl.h>
 #include <fmt/core.h>
@@ -14,7 +14,7 @@
 
 namespace omx {
 
-bool HomeMemory::is_served(GuestAddr at, size_t bytes) const {
+bool TraceeMemory::is_served(GuestAddr at, size_t bytes) const {
     MountView mounts(thread_);
     if (!bytes || at.value >= kUserEnd || (!has_seen_file_servers() && !mounts.may_reach_servers())) return false;
     const uint64_t first = at.value / kPage, end = at.value + std::min<uint64_t>(bytes, kUserEnd - at.value);
@@ -32,7 +32,7 @@ bool HomeMemory::is_served(GuestAddr at, size_t bytes) const {
     });
 }
 
-size_t HomeMemory::read(GuestAddr from, std::span<std::byte> out) {
+size_t TraceeMemory::read(GuestAddr from, std::span<std::byte> out) {
     if (!is_served(from, out.size())) return ProcessMemory::read(from, out);
     auto read = ask_on_thread(thread_, [tid = thread_, from, size = out.size()] {
         ProcessMemory memory;
@@ -45,6 +45,8 @@ size_t HomeMemory::read(GuestAddr from, std::span<std::byte> out) {
     return read ? read->size() : 0;
 }
 
-size_t HomeMemory::write(GuestAddr to, View in) { return is_served(to, in.size()) ? 0 : ProcessMemory::write(to, in); }
+size_t TraceeMemory::write(GuestAddr to, View in) {
+    return is_served(to, in.size()) ? 0 : ProcessMemory::write(to, in);
+}
 
 }  // namespace omx
