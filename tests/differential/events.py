@@ -9,6 +9,8 @@ import time
 
 from harness import processes
 
+from .frozen_mount import FrozenMount
+from .jobs import FIRST, NODES, OUTSIDER
 from .waiting import AllowedLoss, Fault, await_true
 
 EVENTS = {}
@@ -114,6 +116,32 @@ def kill_guests(play, node):
     """As for lack of memory."""
     below = processes.descendants(play.testbed.site.nodes[node].daemon.pid)
     strike(play, node, lambda: processes.kill_all(pid for pid in below if processes.name_of(pid) == "actor"))
+
+
+@event
+def freeze(play, place, whose, passing):
+    """The job starts a FUSE server, and a process in that place which waits for it until `thaw`."""
+    thaw(play)
+    if "fuse" in play.testbed.skipped_places:
+        return
+    # Without --stats, a process that is moved home leaves the job.
+    if not processes.tracer_of(play.actors[FIRST].pid):
+        move(play, NODES[0], FIRST)
+    mount = play.frozen_mount = FrozenMount(play.control, play.testbed.tools, play.testbed.stage.user)
+    mount.start(play.actors[FIRST], play.actors[OUTSIDER])
+    if place != "home" or play.settings["stats"] == "yes":
+        status, said = play.testbed.omxsup("migrate", mount.waiter.pid, place)
+        if status != 0:
+            raise Fault("move", f"the waiter does not move to {place}: {said}")
+    mount.freeze(whose, int(passing))
+    play.reached["event: frozen file server"] += 1
+
+
+@event
+def thaw(play):
+    if play.frozen_mount:
+        play.frozen_mount.thaw()
+        play.close_mount()
 
 
 def strike(play, node, blow):

@@ -22,6 +22,7 @@ class Generator:
         self.recover = MODES[seed % len(MODES)]
         # Home waits for twelve seconds before it gives up a silent node, so few jobs have that event.
         self.has_outages = seed % 71 == 70
+        self.freezing = random.Random(f"freeze {seed}") if seed % 7 in (1, 4) else None
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
         self.processes, self.steps = [FIRST], []
@@ -40,10 +41,19 @@ class Generator:
         for _ in range(ROUNDS):
             for scene in self.chance.sample(scenes, len(scenes)):
                 self.steps.extend(scene())
+        if self.freezing:
+            self.add_freeze(self.freezing)
         # These come last, because an exposed process that is lost ends the comparison.
         for _ in range(self.chance.randint(4, 8) if self.recover == "auto" else 3):
             self.steps += Phase(self).steps() + self.scene_lines()
         return Job(settings, tuple(self.steps))
+
+    def add_freeze(self, chance):
+        """A file server in the job is frozen during half of the steps so far. It has random numbers of its own."""
+        start = chance.randrange(len(self.steps) // 2)
+        self.steps.insert(start + len(self.steps) // 2, step("thaw"))
+        whose = chance.choice(["anybody", "omxsup", "omxsup"])
+        self.steps.insert(start, step(f"freeze {chance.choice([*NODES, 'home'])} {whose} {chance.randrange(20)}"))
 
     def beginning(self):
         self.processes = [FIRST]

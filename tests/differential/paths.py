@@ -25,6 +25,7 @@ UNDONE = {"open": "undo: open", "close": "undo: close", "dup": "undo: dup", "rea
           "put": "undo: append", "thread": "undo: new thread"}
 EVENTS = ("event: move to a node", "event: move home", "event: checkpoint", "event: cut link", "event: killed node",
           "event: recovery")
+FROZEN_SERVER = "event: frozen file server"
 REQUIRED = (*SERVED, *UNDONE.values(), *EVENTS)
 
 
@@ -47,7 +48,8 @@ def count_undone(operations, reached):
 def report(counts_of_jobs, skipped_places, places):
     """Prints the counts, and returns the paths that were never reached."""
     reached = sum(counts_of_jobs, collections.Counter())
-    wanted = [*REQUIRED, *(f"place: {name}" for name in places if name not in skipped_places)]
+    wanted = [*REQUIRED, *[FROZEN_SERVER] * ("fuse" not in skipped_places),
+              *(f"place: {name}" for name in places if name not in skipped_places)]
     for name in [*wanted, *sorted(reached.keys() - wanted)]:
         print(f"{reached[name]:9} in {sum(bool(counts[name]) for counts in counts_of_jobs):4} jobs: {name}")
     for name, reason in skipped_places.items():

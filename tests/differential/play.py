@@ -30,7 +30,7 @@ class Play:
             testbed.stage.user.give(path)
         self.actors, self.processes = {}, {}
         self.reached = collections.Counter()
-        self.last_kill = None
+        self.last_kill, self.frozen_mount = None, None
 
     def results(self, steps):
         """Yields the results of each step, and at last the exit status and the files that are left."""
@@ -47,7 +47,13 @@ class Play:
         ending = self._end_job() + self._end(OUTSIDER)
         yield ending + [(f"file {path}", facts) for path, facts in sorted(files_below(self.place.work).items())]
 
+    def close_mount(self):
+        mount, self.frozen_mount = self.frozen_mount, None
+        if mount:
+            mount.close()
+
     def close(self):
+        self.close_mount()
         for actor in self.actors.values():
             actor.close()
         for process in self.processes.values():
@@ -84,6 +90,7 @@ class Play:
         return results
 
     def _end_job(self):
+        events.thaw(self)
         results = [result for actor in reversed(self.members()) for result in self._end(actor.name)]
         complaints = self.testbed.await_supervisors([*self.place.helpers, self.actors[OUTSIDER].pid])
         count_served_calls(self.stats, self.reached)

@@ -70,6 +70,10 @@ def has_ended(pid):
     return _field(pid, "State") in "0ZX"
 
 
+def is_stopped(tid):
+    return _field(tid, "State") in "Tt"
+
+
 def handles(pid, number):
     return int(_field(pid, "SigCgt"), 16) >> (number - 1) & 1
 

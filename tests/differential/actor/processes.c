@@ -64,6 +64,15 @@ static long do_program(char** w) {
 // PATH
 static long do_run(char** w) { return run((char*[]){w[0], NULL}); }
 
+// PATH ARGUMENTS. The program runs on as an orphan, and inherits no descriptor that could hold a lock.
+static long do_spawn(char** w) {
+    pid_t child = fork();
+    if (child) return wait_for(child);
+    close_range(STDERR_FILENO + 1, ~0U, 0);
+    if (fork() == 0) execv(w[0], (char*[]){w[0], w[1], w[2], w[3], NULL});
+    _exit(0);
+}
+
 // PATH NEW_PATH. It writes a program over the former one.
 static long do_copy(char** w) {
     char content[kProgramBytes];
@@ -198,20 +207,8 @@ static long do_await(char** w) {
     return result < 0 ? -1 : (long)checksum(0, token, result);
 }
 
-const Operation process_operations[] = {{"child", do_child},
-                                        {"program", do_program},
-                                        {"run", do_run},
-                                        {"copy", do_copy},
-                                        {"thread", do_thread},
-                                        {"fork", do_fork},
-                                        {"wait", do_wait},
-                                        {"exit", do_exit},
-                                        {"sleep", do_sleep},
-                                        {"poke", do_poke},
-                                        {"mailbox", do_mailbox},
-                                        {"signal", do_signal},
-                                        {"signals", do_signals},
-                                        {"meet", do_meet},
-                                        {"post", do_post},
-                                        {"await", do_await},
-                                        {NULL, NULL}};
+const Operation process_operations[] = {
+    {"child", do_child},   {"program", do_program}, {"run", do_run},       {"spawn", do_spawn},     {"copy", do_copy},
+    {"thread", do_thread}, {"fork", do_fork},       {"wait", do_wait},     {"exit", do_exit},       {"sleep", do_sleep},
+    {"poke", do_poke},     {"mailbox", do_mailbox}, {"signal", do_signal}, {"signals", do_signals}, {"meet", do_meet},
+    {"post", do_post},     {"await", do_await},     {NULL, NULL}};
