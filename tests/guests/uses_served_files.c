@@ -60,6 +60,15 @@ static void do_fork(void) {
     if (fork() == 0) connect_to_test();
 }
 
+// Afterwards it needs nothing of the server.
+static void do_leave_mount(void) {
+    dup2(open("/dev/null", O_WRONLY | O_CLOEXEC), 2);
+    setenv("PATH", "/usr/bin:/bin", 1);
+    unsetenv("PWD");
+    chdir("/");
+    do_exec();
+}
+
 static void do_stat(void) {
     struct stat status = {0};
     struct statfs system = {0};
@@ -216,13 +225,13 @@ static void do_receive(void) {
 static const struct {
     const char* name;
     void (*make)(void);
-} actions[] = {ACTION(echo),         ACTION(sh),      ACTION(exit),         ACTION(chdir),          ACTION(exec),
-               ACTION(fexec),        ACTION(dlopen),  ACTION(wait),         ACTION(fork),           ACTION(stat),
-               ACTION(list),         ACTION(open),    ACTION(create),       ACTION(pread),          ACTION(read),
-               ACTION(write),        ACTION(change),  ACTION(lock),         ACTION(test_locks),     ACTION(close),
-               ACTION(map),          ACTION(touch),   ACTION(unmap),        ACTION(view),           ACTION(share),
-               ACTION(store),        ACTION(unshare), ACTION(pass_path),    ACTION(pass_arguments), ACTION(spawn),
-               ACTION(signal_stack), ACTION(raise),   ACTION(switch_stack), ACTION(receive),        {NULL, NULL}};
+} actions[] = {
+    ACTION(echo),         ACTION(sh),    ACTION(exit),         ACTION(chdir),     ACTION(exec),           ACTION(fexec),
+    ACTION(dlopen),       ACTION(wait),  ACTION(fork),         ACTION(stat),      ACTION(list),           ACTION(open),
+    ACTION(create),       ACTION(pread), ACTION(read),         ACTION(write),     ACTION(change),         ACTION(lock),
+    ACTION(test_locks),   ACTION(close), ACTION(map),          ACTION(touch),     ACTION(unmap),          ACTION(view),
+    ACTION(share),        ACTION(store), ACTION(unshare),      ACTION(pass_path), ACTION(pass_arguments), ACTION(spawn),
+    ACTION(signal_stack), ACTION(raise), ACTION(switch_stack), ACTION(receive),   ACTION(leave_mount),    {NULL, NULL}};
 
 static void obey(void) {
     for (;;) {

@@ -24,6 +24,9 @@ SHARED_MAPPINGS = ("view m/big", "view m/small", "share m/shared", "store", "uns
 HOLDINGS = ("exec m/bin/enclosed", "chdir m", "open m/data", "read", "create m/written", "write", "lock", "map",
             "signal_stack", "switch_stack")
 USES = ("read", "write", "touch", "pass_path", "raise")
+TRIPS = ((HOME, NODE), (NODE, LAZY_NODE), (LAZY_NODE, HOME))
+# What a process does first, what it then waits in, and the request that is held. An exec closes the descriptor.
+HELD_WAITS = (((), "open m/data", "open"), (("open m/data",), "exec m/bin/actor", "flush"))
 # What a process does before the server stops, and what it then waits in. It has no descriptor that needs a flush.
 KILLABLE_WAITS = (
     ((), "stat m/data"), ((), "open m/data"), ((), "list m/lib"), ((), "exec m/bin/actor"), (("map",), "touch"),
@@ -64,6 +67,19 @@ def guests(job):
 
 def lazy_guests(job):
     files(job, [LAZY_NODE])
+
+
+def hold(job, actor, command, holds):
+    """Returns whether a request is held before the command is over."""
+    job.begin(f"{command}, with a request held")
+    job.server.thaw(holds)
+    actor.send(command)
+    await_true(lambda: job.server.held or has_answer(actor), "a request", job.patience_s)
+    return bool(job.server.held)
+
+
+def has_answer(actor):
+    return bool(select.select([actor.socket], [], [], 0)[0])
 
 
 def drop_pages(job):
@@ -125,6 +141,21 @@ def attachments(job):
     use_holdings(job, actor)
 
 
+def waiters_that_move(job):
+    """A process cannot stop while the server holds its request, so its move has to wait."""
+    for (start, goal), wait in itertools.product(TRIPS, HELD_WAITS):
+        actor = job.new_actor(start)
+        actor.do(*wait[0])
+        hold(job, actor, wait[1], lambda request: not request.is_from_omxsup() and request.operation == wait[2])
+        answers = [] if job.is_native else job.ask_to_move(actor, goal)
+        job.expect_progress()
+        job.server.thaw(job.inspect)
+        job.results.append(actor.receive())
+        list(answers)
+        actor.do("stat m/data")
+        actor.exit()
+
+
 def travelling_server(job):
     """It moves while it holds a request, which must not be lost."""
     actor = job.new_actor(NODE)
@@ -145,7 +176,7 @@ def stop_in(job, actor, preparations, command):
     job.stop_server()
     job.begin(f"{command} after {preparations}, with the server stopped")
     actor.send(command)
-    await_true(lambda: job.server.count_unanswered() or select.select([actor.socket], [], [], 0)[0], "the request")
+    await_true(lambda: job.server.count_unanswered() or has_answer(actor), "the request")
 
 
 def kills(job):
@@ -162,10 +193,26 @@ def kills(job):
         job.server.resume()
 
 
+def kills_while_starting(job):
+    """The kill comes at every third request of an exec. The server has read that one, so the kill may wait."""
+    for place in HOME, NODE:
+        for last in itertools.count(0, 3):
+            actor, numbers = job.new_actor(place), itertools.count()
+            is_held = hold(job, actor, "exec m/bin/actor", lambda request: next(numbers) >= last)
+            actor.kill()
+            job.expect_progress()
+            job.server.thaw()
+            actor.reap()
+            if not is_held:
+                break
+    # The number of requests is not the native one.
+    job.results[:] = sorted(set(job.results))
+
+
 def kills_while_moving(job):
     """Natively the process only sleeps, so SIGKILL ends it at once."""
     job.server.thaw()
-    for start, goal in (HOME, NODE), (NODE, LAZY_NODE), (LAZY_NODE, HOME):
+    for start, goal in TRIPS:
         actor = job.new_actor(start)
         actor.do("exec m/bin/actor", "map")
         job.stop_server()
@@ -231,7 +278,7 @@ def case_files_from_a_server_in_the_job(ctx):
 def case_files_from_a_server_outside_the_job(ctx):
     site = Site(ctx)
     site.compare(guests, [*site.on_node, "--wide"], server="outside")
-    site.compare(lazy_guests, [*site.balanced, "--recover=off"], server="outside")
+    site.compare(lazy_guests, [*site.balanced, "--recover=off"], server="outside", starts_on_mount=True)
 
 
 def case_a_process_moves_with_served_files(ctx):
@@ -243,7 +290,7 @@ def case_a_process_moves_with_served_files(ctx):
 def case_a_process_is_recovered_with_served_files(ctx):
     site = Site(ctx)
     site.compare(recoveries, site.balanced)
-    site.compare(recoveries, [*site.on_node, "--recover=always"], server="outside")
+    site.compare(recoveries, [*site.on_node, "--recover=always"], server="outside", starts_on_mount=True)
 
 
 def case_a_process_is_attached_with_served_files(ctx):
@@ -260,8 +307,18 @@ def case_a_file_server_moves(ctx):
 def case_sigkill_works_while_a_file_server_is_stopped(ctx):
     site = Site(ctx)
     site.compare(kills, site.balanced)
-    site.compare(kills_while_moving, site.balanced)
     site.compare(killed_server, site.balanced)
+
+
+def case_sigkill_works_while_omxsup_waits_for_a_file_server(ctx):
+    site = Site(ctx)
+    site.compare(kills_while_starting, site.on_node)
+    site.compare(kills_while_moving, site.balanced)
+
+
+def case_a_process_is_asked_to_move_while_it_waits_for_a_file_server(ctx):
+    site = Site(ctx)
+    site.compare(waiters_that_move, site.on_node)
 
 
 def case_reads_of_a_slow_file_overlap(ctx):

@@ -18,6 +18,7 @@ from interface import Script
 HOME, NODE, LAZY_NODE = "home", "beta", "gamma"
 LOADER = "/lib64/ld-linux-x86-64.so.2"
 LIBRARIES = pathlib.Path(LOADER).resolve().parent
+ENTER_MOUNT = 'cd m && PATH=$PWD/bin:$PATH exec "$@" >>errors 2>&1'
 PAGE = 4096
 READERS = 8
 
@@ -57,7 +58,7 @@ class Site:
             job.start(options, **how)
             scenario(job)
             job.finish()
-        except (Hang, ConnectionError) as error:
+        except (Hang, ConnectionError, TimeoutError) as error:
             job.give_up(str(error))
         finally:
             job.close()
@@ -99,8 +100,9 @@ def make_files(work, program, user):
         (source / name).chmod(0o755 if name in programs else 0o644)
     with open(source / "sparse", "wb") as file:
         file.truncate(READERS << 20)
-    for link, target in {"source/m": ".", "source/link": "data", "source/true": "/bin/true", "to_data": "m/data",
-                         "to_actor": "m/bin/actor", "to_mount": "m"}.items():
+    for link, target in {"source/m": ".", "source/link": "data", "source/true": "/bin/true",
+                         "to_data": "m/data", "to_actor": "m/bin/actor", "to_mount": "m", "source/to_data": "data",
+                         "source/to_mount": "."}.items():
         (work / link).symlink_to(target)
     for path in work.rglob("*"):
         os.lchown(path, user.uid, user.gid)
@@ -130,7 +132,7 @@ class Actor:
             if not more:
                 raise Hang(f"process {self.pid} has ended after {text!r}")
             text += more
-        return text[:-2].decode()
+        return text[:-2].decode(errors="backslashreplace")
 
     def ask(self, command):
         self.send(command)
@@ -193,16 +195,24 @@ class Job:
                                                   stderr=errors))
         return self.children[-1]
 
-    def start(self, options, server=HOME, under=()):
-        """`server` is the server's place in the job, or "outside". `under` is a command that runs the first process."""
+    def start(self, options, server=HOME, under=(), starts_on_mount=False):
+        """`server` is the server's place in the job, or "outside". `under` is a command that runs the first process.
+
+        With `starts_on_mount`, omxsup itself has its working directory, its output and the job's program there.
+        """
         run = [self.stage.omxsup, "run", *options, "--"] * bool(options and not self.is_native)
         if server == "outside":
             self.spawn(self.server.words)
             await_true(lambda: self.server.pid, "the mount")
-        self.process = self.spawn([*run, *under, self.site.program, "first"])
+        if starts_on_mount:
+            self.process = self.spawn(["sh", "-c", ENTER_MOUNT, "sh", *run, "actor", "first"])
+        else:
+            self.process = self.spawn([*run, *under, self.site.program, "first"])
         self.first = Actor(self)
         self.actors.append(self.first)
         bystanders = [self.first.fork(), self.first.fork()]
+        for bystander in bystanders if starts_on_mount else []:
+            bystander.ask(f"leave_mount {self.site.program}")
         if server != "outside":
             self.first.ask(f"sh {' '.join(self.server.words)} </dev/null >/dev/null &")
             await_true(lambda: self.server.pid, "the mount")
@@ -300,6 +310,13 @@ class Job:
         self.children.append(self.site.script.start("migrate", actor.pid, address))
         return self.children[-1]
 
+    def ask_to_move(self, actor, place):
+        """Unlike a command, this has reached the supervisor when a later question is answered. Returns the answers."""
+        wish, address = (mover.HOME, "") if place == HOME else (mover.AWAY, self.site.nodes[place].address)
+        if place != HOME and self.place_of(actor) != HOME:
+            wish = mover.NEXT_NODE
+        return mover.Question(processes.tracer_of(actor.pid), wish, actor.pid, self.patience_s, address).answers()
+
     def attach_all(self):
         self.begin("attach")
         self.children.append(self.site.script.start("attach", self.first.pid, "--family", "--to",
@@ -332,13 +349,15 @@ class Job:
         self.begin("the end")
         await_true(lambda: not self.server.count_unanswered(), "the last requests")
         self.server.thaw()
-        self.server.unmount()
         for bystander in self.bystanders:
             bystander.exit()
         self.first.send("exit 0")
+        await_true(lambda: self.process.poll() is not None, "the first process to end", self.patience_s)
+        self.server.unmount()
         await_true(lambda: all(child.poll() is not None for child in self.children), "the job to end", self.patience_s)
-        self.results += [("status", self.process.returncode),
-                         ("stderr", RECOVERY_LINE.sub(b"", (self.work / "errors").read_bytes())),
+        for path in filter(os.path.exists, (self.work / "errors", self.work / "source/errors")):
+            path.write_bytes(RECOVERY_LINE.sub(b"", path.read_bytes()))
+        self.results += [("status", self.process.returncode), ("stderr", (self.work / "errors").read_text()),
                          *sorted(files_below(self.work / "source").items())]
 
     def give_up(self, why):
