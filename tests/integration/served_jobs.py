@@ -167,9 +167,9 @@ class Actor:
 
 
 class Job:
-    """Each request to the server is held until the supervisors have answered and two bystanders have gone on.
+    """A request to the server is held until the supervisors have answered and two bystanders have gone on.
 
-    The server is thus frozen once at every step of every operation, whoever makes that step. Natively nothing moves.
+    The server is thus frozen once at each step of every operation, whoever makes that step. Natively nothing moves.
     """
 
     def __init__(self, site, is_native):
@@ -227,7 +227,7 @@ class Job:
     def begin(self, step):
         if self.has_given_up:
             raise Hang("the job was given up")
-        self.step = step
+        self.step, self.seen = step, set()
 
     def supervisors(self):
         return {processes.tracer_of(each.pid) for each in (*self.actors, self.server)} - {0}
@@ -236,16 +236,17 @@ class Job:
         """Runs in the server's thread, and holds no request beyond its return."""
         if self.is_native or self.has_given_up:
             return False
-        # What omxsup asks for itself could hold up more than a job's own requests do, so it gets the costlier check.
         is_own = request.is_from_omxsup()
-        is_new = (self.step, request.operation) not in self.seen
-        if is_own:
-            self.seen.add((self.step, request.operation))
+        kind = "omxsup's" if is_own else str(request)
+        is_new = kind not in self.seen
+        self.seen.add(kind)
         try:
             # Nobody waits for a release.
             if request.operation != "release" and request.caller in self.supervisors():
                 raise Hang("that is the thread that traces")
-            self.expect_progress(is_thorough=is_own and is_new)
+            # Repeated lookups by the job's processes would take most of the time.
+            if is_own or is_new:
+                self.expect_progress(is_thorough=is_own and is_new)
         except (Hang, OSError, RuntimeError) as error:
             self.give_up(f"while the server holds the {request} for thread {request.caller}: {error}")
         return False
