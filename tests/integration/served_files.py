@@ -278,7 +278,7 @@ def case_files_from_a_server_in_the_job(ctx):
 def case_files_from_a_server_outside_the_job(ctx):
     site = Site(ctx)
     site.compare(guests, [*site.on_node, "--wide"], server="outside")
-    site.compare(lazy_guests, [*site.balanced, "--recover=off"], server="outside", starts_on_mount=True)
+    site.compare(lazy_guests, [*site.balanced, "--recover=off"], server="outside")
 
 
 def case_a_process_moves_with_served_files(ctx):
@@ -290,7 +290,7 @@ def case_a_process_moves_with_served_files(ctx):
 def case_a_process_is_recovered_with_served_files(ctx):
     site = Site(ctx)
     site.compare(recoveries, site.balanced)
-    site.compare(recoveries, [*site.on_node, "--recover=always"], server="outside", starts_on_mount=True)
+    site.compare(recoveries, [*site.on_node, "--recover=always"], server="outside")
 
 
 def case_a_process_is_attached_with_served_files(ctx):
