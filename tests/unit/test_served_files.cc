@@ -8,6 +8,7 @@
 
 #include <latch>
 
+#include "loader/image/image_check.h"
 #include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
 #include "supervisor/calls/served_pages.h"
