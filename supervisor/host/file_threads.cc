@@ -26,7 +26,7 @@ public:
 
     // Runs on that thread, and returns only if it cannot begin.
     void keep_table(int events, std::promise<bool>& has_begun) {
-        // This range is not copied, so no pipe or file is held for a moment longer than its owner holds it.
+        // The kernel copies a few descriptors before it closes them. The caller waits, so none outlives its original.
         if (close_range(0, ~0U, CLOSE_RANGE_UNSHARE) == 0) {
             for (int standard = 0; standard <= STDERR_FILENO; standard++) open("/dev/null", O_RDWR);
             process_ = static_cast<int>(syscall(SYS_pidfd_open, getpid(), 0));
