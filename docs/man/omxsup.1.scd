@@ -56,7 +56,7 @@ _~/.config/omxsup/_, _/etc/omxsup/_
 
 _~/.cache/omxsup/_
 	What jobs have learnt about programs, and the files of *--wide*. It may be
-	deleted.
+	deleted. If it is on a file server, _/var/tmp/omxsup-UID/_ is used instead.
 
 _/var/tmp/_
 	Checkpoints take room here, as files without a name.

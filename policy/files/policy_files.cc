@@ -41,13 +41,14 @@ Status read_text(int file, const std::string& path, Author author, std::string& 
 }
 
 // Other users can make a supervisor read the files as often as they like, so an unchanged text is not parsed again.
-Status parse_into(PolicyFile& layer, const std::string& path, const std::string& text) {
+Status parse_into(PolicyFile& layer, const std::string& path, const std::string& text,
+                  const std::string& resolved_home) {
     static std::map<std::string, std::pair<std::string, Result<PolicyFile>>> known;
     auto& [last_text, parsed] = known[path];
     if (text != last_text || (!parsed && parsed.error().code)) parsed = parse_policy_in_child(text), last_text = text;
     if (!parsed) return fail(fmt::format("{}, {}", path, parsed.error().what));
     auto file = *parsed;
-    expand_home_paths(file);
+    expand_home_paths(file, resolved_home);
     layer.append(file, path);
     return {};
 }
@@ -78,12 +79,20 @@ bool is_absent(const std::string& path, Author author, int error) {
            (error == EACCES && author == Author::user && access(path.c_str(), F_OK) != 0);
 }
 
-void load(const std::string& path, Author author, LoadedPolicy& loaded) {
+void read_into(PolicyTexts& texts, const std::string& path, Author author) {
     UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY));
     if (!file && is_absent(path, author, errno)) return;
     std::string text;
     auto done = read_text(file.get(), path, author, text);
-    if (done) done = parse_into(author == Author::admin ? loaded.policy.admin : loaded.policy.user, path, text);
+    if (text.contains('~')) texts.resolved_home = home_without_links();
+    auto use = author == Author::admin ? PolicyTexts::Use::admin : PolicyTexts::Use::user;
+    texts.files.push_back({use, path, std::move(text), std::move(done)});
+}
+
+void load(const PolicyTexts::File& file, const std::string& resolved_home, LoadedPolicy& loaded) {
+    const auto& [use, path, text, status] = file;
+    auto& layer = use == PolicyTexts::Use::admin ? loaded.policy.admin : loaded.policy.user;
+    auto done = status ? parse_into(layer, path, text, resolved_home) : status;
     loaded.files.push_back(printable(path));
     loaded.has_unread_denials |= !done && may_have_denials(text);
     if (done || !loaded.policy.mistake.empty()) return;
@@ -92,19 +101,22 @@ void load(const std::string& path, Author author, LoadedPolicy& loaded) {
 }
 
 // For an account without a name, any file that is called after an unknown user may be its own.
-void refuse_files_of_unknown_users(const Accounts& users, LoadedPolicy& loaded) {
+void read_files_of_all_users(PolicyTexts& texts) {
     std::error_code unlisted;
     for (std::filesystem::directory_iterator entry(kAdminDirectory, unlisted), end; entry != end;
-         entry.increment(unlisted)) {
-        const auto& path = entry->path();
-        if (path.extension() != ".toml" || users.id_of(path.stem())) continue;
-        loaded.has_unread_denials |= may_have_denials(read_proc_file(path));
-        if (!loaded.policy.mistake.empty()) continue;
-        loaded.policy.mistake = loaded.mistake = printable(
-            fmt::format("{} may be meant for you, because this machine knows neither that user nor a name for uid {}: "
-                        "repair its name service, or call the file after a uid",
-                        path.native(), geteuid()));
-    }
+         entry.increment(unlisted))
+        if (const auto& path = entry->path(); path.extension() == ".toml")
+            texts.files.push_back({PolicyTexts::Use::unless_user_is_known, path, read_proc_file(path), {}});
+}
+
+void refuse_unless_user_is_known(const PolicyTexts::File& file, const Accounts& users, LoadedPolicy& loaded) {
+    if (users.id_of(std::filesystem::path(file.path).stem())) return;
+    loaded.has_unread_denials |= may_have_denials(file.text);
+    if (!loaded.policy.mistake.empty()) return;
+    loaded.policy.mistake = loaded.mistake = printable(
+        fmt::format("{} may be meant for you, because this machine knows neither that user nor a name for uid {}: "
+                    "repair its name service, or call the file after a uid",
+                    file.path, geteuid()));
 }
 
 }  // namespace
@@ -114,26 +126,46 @@ std::string user_policy_path() {
     return access(own.c_str(), F_OK) == 0 ? own : user_config_directory() / "policy.toml";
 }
 
-LoadedPolicy load_policy() {
-    LoadedPolicy loaded;
-    load(kAdminFile, Author::admin, loaded);
-    if (access(kAdminDirectory, F_OK) == 0) {
-        auto users = Accounts::users();
-        auto uid = std::to_string(geteuid()), name = users.name_of(geteuid());
+std::vector<std::string> possible_policy_paths() {
+    return {with_home("~").value_or("/"), kAdminFile, kAdminDirectory, own_machine_directory() / "policy.toml",
+            user_config_directory() / "policy.toml"};
+}
+
+std::string own_account_name() { return Accounts::users().name_of(geteuid()); }
+
+PolicyTexts read_policy_texts(const std::function<std::string()>& account_name) {
+    PolicyTexts texts{.user_path = user_policy_path(), .has_admin_directory = access(kAdminDirectory, F_OK) == 0};
+    read_into(texts, kAdminFile, Author::admin);
+    if (texts.has_admin_directory) {
+        auto uid = std::to_string(geteuid()), name = account_name();
         if (name == uid)
-            refuse_files_of_unknown_users(users, loaded);
+            read_files_of_all_users(texts);
         else
-            load(fmt::format("{}/{}.toml", kAdminDirectory, name), Author::admin, loaded);
-        load(fmt::format("{}/{}.toml", kAdminDirectory, uid), Author::admin, loaded);
+            read_into(texts, fmt::format("{}/{}.toml", kAdminDirectory, name), Author::admin);
+        read_into(texts, fmt::format("{}/{}.toml", kAdminDirectory, uid), Author::admin);
     }
-    if (!is_system_service()) load(user_policy_path(), Author::user, loaded);
+    if (!is_system_service()) read_into(texts, texts.user_path, Author::user);
+    return texts;
+}
+
+LoadedPolicy policy_from(const PolicyTexts& texts) {
+    LoadedPolicy loaded{.user_path = texts.user_path};
+    std::optional<Accounts> users;
+    for (const auto& file : texts.files) {
+        if (file.use != PolicyTexts::Use::unless_user_is_known)
+            load(file, texts.resolved_home, loaded);
+        else
+            refuse_unless_user_is_known(file, users ? *users : users.emplace(Accounts::users()), loaded);
+    }
     return loaded;
 }
 
+LoadedPolicy load_policy() { return policy_from(read_policy_texts(own_account_name)); }
+
 LoadedPolicy load_policy_from(const std::string& path) {
-    LoadedPolicy loaded;
-    load(path, Author::anyone, loaded);
-    return loaded;
+    PolicyTexts texts{.user_path = path};
+    read_into(texts, path, Author::anyone);
+    return policy_from(texts);
 }
 
 std::vector<std::string> policy_warnings(const Policy& policy) {

@@ -107,7 +107,7 @@ bool has_file_server(std::string_view name, bool has_block_device) {
          "configfs",  "pstore", "efivarfs", "binfmt_misc", "fusectl", "rootfs"});
     constexpr auto kSharedDisks = std::to_array<std::string_view>({"gfs2", "ocfs2"});
     if (auto place = file_system_named(name).place; place != Place::unknown) return place == Place::network;
-    if (name == "fuse.omxsup" || std::ranges::count(kKernelsOwn, name)) return false;
+    if (std::ranges::count(kKernelsOwn, name)) return false;
     return !has_block_device || name.starts_with("fuse") || std::ranges::count(kSharedDisks, name);
 }
 

@@ -8,15 +8,22 @@
 #include <cstdio>
 #include <cstdlib>
 #include <exception>
+#include <utility>
 
 namespace omx {
 
 namespace {
 int bugs_go_to = STDERR_FILENO;
 void (*report_of_bug)(int fd) = nullptr;
+int (*open_for_bugs)(int fd) = nullptr;
+
+void open_output_of_bugs() {
+    if (auto* open = std::exchange(open_for_bugs, nullptr)) bugs_go_to = open(bugs_go_to);
+}
 
 // Nobody waits for a supervisor: without this nobody would ever learn of its crash. The addresses are for addr2line(1).
 [[maybe_unused]] void on_fault(int signal) {
+    open_output_of_bugs();
     if (report_of_bug) report_of_bug(bugs_go_to);                // first, because a broken stack can crash backtrace
     std::array<void*, 12> calls;
     auto count = static_cast<size_t>(backtrace(calls.data(), calls.size()));
@@ -49,6 +56,7 @@ void say_bugs_to(int fd) {
     bugs_go_to = fd;
     tell_of_faults();
     std::set_terminate([] {
+        open_output_of_bugs();
         dup2(bugs_go_to, STDERR_FILENO);
         std::fputs("omxsup: bug: ", stderr);
         __gnu_cxx::__verbose_terminate_handler();
@@ -57,8 +65,11 @@ void say_bugs_to(int fd) {
 
 void after_bug(void (*report)(int fd)) { report_of_bug = report; }
 
+void open_for_bugs_by(int (*open)(int fd)) { open_for_bugs = open; }
+
 void check_failed(const char* file, int line, const char* expression, const std::string& doing) {
     auto text = fmt::format("omxsup: bug at {}:{}: {} does not hold while {}\n", file, line, expression, doing);
+    open_output_of_bugs();
     (void)!write(bugs_go_to, text.data(), text.size());
     std::abort();
 }

@@ -16,5 +16,7 @@ std::optional<uid_t> system_account();
 bool is_system_service();
 // The service's account, if this user's jobs go through it. A key or a daemon of the user's own comes first.
 std::optional<uid_t> system_service_in_use();
+// From now on that does not look into the user's directory of keys, whose file server may hang.
+void assume_own_member_key(bool has_one);
 
 }  // namespace omx

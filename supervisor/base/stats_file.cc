@@ -23,7 +23,8 @@ struct stat status_of(int fd) {
     return status;
 }
 
-std::string link_to(int fd) { return fmt::format("/proc/self/fd/{}", fd); }
+// A file thread has descriptors of its own.
+std::string link_to(int fd) { return fmt::format("/proc/thread-self/fd/{}", fd); }
 
 // Where the file is, or was until another supervisor replaced it.
 std::string path_of(int fd) {

@@ -14,7 +14,6 @@
 
 #include "loader/os/mount_kinds.h"
 #include "loader/procfs/proc_files.h"
-#include "supervisor/base/mounted_files.h"
 
 namespace omx {
 
@@ -174,7 +173,6 @@ bool is_in_proc(const struct stat& st) {
 DescriptorKind kind_of(int fd) {
     struct stat st;
     if (!cached_stat(fd, st)) return DescriptorKind::other;  // O_PATH and the like: the kernel's words, from the deputy
-    if (!is_in_proc(st) && export_handle_of(fd, st)) return DescriptorKind::other;     // the mount counts bytes by their caller
     if (S_ISREG(st.st_mode)) return is_in_proc(st) ? DescriptorKind::proc : DescriptorKind::regular;
     // A write to a FIFO changes its times, and a device may be asked for its attributes.
     if (has_seen_file_servers() && MountView().of_descriptor(fd).is_served) return DescriptorKind::other;

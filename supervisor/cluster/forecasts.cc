@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 
+#include "loader/os/local_files.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/host/cache_directory.h"
 
@@ -11,7 +12,8 @@ namespace {
 std::string sibling_key(HomePid parent, const std::string& key) { return fmt::format("{} {}", parent.value, key); }
 
 std::map<std::string, ProgramRun> read_forecasts(const std::string& path) {
-    UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+    MountView mounts;
+    auto file = open_local_file(path, O_RDONLY, mounts);
     auto size = file ? lseek(file.get(), 0, SEEK_END) : 0;
     if (size <= 0 || std::cmp_greater(size, kMaxForecastFileBytes)) return {};
     std::string text(static_cast<size_t>(size), '\0');

@@ -2,6 +2,7 @@
 
 #include "protocol/security/hex.h"
 #include "supervisor/base/node_trust.h"
+#include "supervisor/host/packed_output.h"
 #include "supervisor/host/self_spawn.h"
 #include "supervisor/rules/job_policy.h"
 
@@ -24,9 +25,12 @@ Result<SupervisorId> NodeSupervisors::start(const NodeSpec& node, bool is_listed
     order.options.rules = policy_.rules();
     order.options.allows_richer_cpus |= node.allows_richer_cpus;
     order.node.trusts_other_users |= trusts_other_users();
-    OMX_TRY(spawn_self(kMemberArgument, to_bytes(order),
-                       std::array{setup_.messages.get(), setup_.stats_file.get(), setup_.trace_file.get(),
-                                  setup_.tie.get(), member->table.get(), member->door.get(), member->channel.get()}));
+    // Only the leader writes it, but whoever has the command at its exit waits for that.
+    int timeline = packed_file(setup_.timeline_file.get()) ? setup_.timeline_file.get() : -1;
+    OMX_TRY(
+        spawn_self(kMemberArgument, to_bytes(order),
+                   std::array{setup_.messages.get(), setup_.stats_file.get(), setup_.trace_file.get(), setup_.tie.get(),
+                              member->table.get(), member->door.get(), member->channel.get(), timeline}));
     return member->id;
 }
 

@@ -15,7 +15,7 @@ constexpr std::string_view kMemberArgument = "--supervisor";
 
 struct MemberOrder {
     // The order of its descriptors.
-    enum Descriptor : uint8_t { messages, stats, trace, tie, table, door, channel };
+    enum Descriptor : uint8_t { messages, stats, trace, tie, table, door, channel, timeline };
     JobOptions options;
     NodeSpec node;
     std::string command_line, daemon;

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "policy/files/policy_files.h"
+#include "supervisor/host/served_settings.h"
 
 namespace omx {
 
@@ -28,12 +29,12 @@ Result<Standing> standing_of(int socket) {
     socklen_t bytes = sizeof peer;
     if (getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &bytes) < 0) return fail_errno("SO_PEERCRED");
     if (peer.uid == geteuid() || peer.uid == 0) return Standing::owner;
-    auto loaded = load_policy();
+    auto loaded = current_policy();
     if (!loaded.mistake.empty()) return fail("it is another user's, whose policy file is wrong (`omxsup policy check` tells that user more)");
     auto groups = groups_of(socket, peer.gid);
     for (auto gid : mover_groups(loaded.policy))
         if (std::ranges::count(groups, gid)) return Standing::mover;
-    return fail("it is another user's, whose policy (movers in " + user_policy_path() + ") doesn't let you move it");
+    return fail("it is another user's, whose policy (movers in " + loaded.user_path + ") doesn't let you move it");
 }
 
 }  // namespace omx

@@ -4,14 +4,15 @@
 
 #include <thread>
 
+#include "loader/os/local_files.h"
+#include "protocol/files/requests.h"
 #include "supervisor/base/job_setup.h"
-#include "supervisor/base/mounted_files.h"
-#include "supervisor/base/output.h"
 #include "supervisor/base/spare_descriptors.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/snapshots.h"
+#include "supervisor/host/directly_used_file.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
@@ -40,6 +41,23 @@ CallHead as_call(int fd, const Seek& seek) {
 CallHead as_call(int fd, const SetAttributes& change) {
     return {.nr = change.nr == SYS_utimensat || change.nr == SYS_fchown ? change.nr : uint32_t{SYS_fchmod},
             .args = {static_cast<uint64_t>(fd)}};
+}
+
+// A device must not get the mount's ioctl, so it is made only where the call may lead to a served file.
+bool may_use_export(DeputyThread& t, const HomeCall& call) {
+    if (!opens(call.nr)) {
+        auto file = file_behind(t, static_cast<int>(call.guest[0]));
+        return file && is_export_mount(file->device);
+    }
+    bool has_directory = call.nr == SYS_openat || call.nr == SYS_openat2;
+    auto address = call.deputy[has_directory];
+    std::string path;
+    for (const std::byte* at = nullptr; (at = in_slot(t, address + path.size(), 1)) && *at != std::byte{0};)
+        path += std::to_integer<char>(*at);
+    int directory = has_directory ? static_cast<int>(call.guest[0]) : AT_FDCWD;
+    if (path.starts_with('/')) return !is_local_path(path);
+    auto start = directory == AT_FDCWD ? "cwd" : fmt::format("fd/{}", directory);
+    return !is_local_path(fmt::format("/proc/{}/{}/{}", t.tid.value, start, path));
 }
 
 }  // namespace
@@ -107,8 +125,31 @@ void DelegationServer::send(const FromHome& message) {
 
 // ---- granting ----
 
+void DelegationServer::prepare_for_exports(Thread& t, ActiveCall& active) {
+    if (!setup_.hello.features.has(Feature::exports)) return;
+    const auto& call = active.call;
+    auto& arena = *active.arena;
+    // These stop at the size that the kernel has last seen. fstat asks the mount before it misses its buffer.
+    if (call.nr == SYS_sendfile || call.nr == SYS_splice || call.nr == SYS_copy_file_range)
+        arena.before.push_back(op(SYS_fstat, {call.guest[call.nr == SYS_sendfile], 0}, OMX_OP_MAY_FAIL));
+    auto want = wants_.find(t.tid);
+    if (want == wants_.end() || want->second.call != active.from.id || want->second.directory ||
+        !setup_.node_features.has(Feature::exports) || !may_delegate_to(*t.process) || !may_use_export(t, call))
+        return;
+    auto handle = arena.allocate(sizeof(uint64_t), alignof(uint64_t));
+    if (!handle.ours) return;
+    std::memset(handle.ours, 0, sizeof(uint64_t));
+    uint32_t flags = OMX_OP_MAY_FAIL | (opens(call.nr) ? OMX_OP_RESULT_AS_ARG0 : 0);
+    arena.after.insert(arena.after.begin(),
+                       op(SYS_ioctl, {call.guest[0], files::kGetHandle, handle.theirs.value}, flags));
+    handles_[t.tid] = {&arena, handle.ours};
+}
+
 void DelegationServer::before_reply(Thread& t, const ActiveCall& active, const ReplyHead& reply) {
     auto want = wants_.extract(t.tid);
+    uint64_t handle = 0;
+    if (auto asked = handles_.extract(t.tid); asked && asked.mapped().first == active.arena.get())
+        std::memcpy(&handle, asked.mapped().second, sizeof handle);
     const auto& call = active.call;
     if (reply.restart || !session_.is_up()) return;
     if (may_take_disk_space(call.nr, call.guest)) recall_files_without_room();
@@ -119,6 +160,7 @@ void DelegationServer::before_reply(Thread& t, const ActiveCall& active, const R
         entries_.size() >= kMaxDelegations)
         return;
     auto fd = opens(call.nr) ? static_cast<int>(reply.result) : static_cast<int>(call.guest[0]);
+    if (handle) return grant_exported(want.mapped(), {t.process->pid, fd}, handle);
     grant(want.mapped(), {t.process->pid, fd}, call, reply.result);
 }
 
@@ -128,13 +170,7 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
     if (!copy || fstat(copy.get(), &file) < 0) return;
     Entry entry{.pid = holder.pid, .number = holder.fd, .id = {file.st_dev, file.st_ino}};
     Grant grant{.id = ++last_id_, .tid = want.tid, .call = want.call, .fd = holder.fd};
-    uint64_t handle = setup_.node_features.has(Feature::exports) ? export_handle_of(copy.get(), file) : 0;
-    if (handle) {
-        grant.terms = terms_of_exported(want, holder, copy.get(), file);
-        grant.data = std::as_bytes(std::span(&handle, 1));
-        entry.exported = std::move(copy);
-        has_granted_direct_writes_ |= grant.terms.writes;
-    } else if (S_ISREG(file.st_mode)) {
+    if (S_ISREG(file.st_mode)) {
         if ((!want.reads && !want.writes) || !is_ordinary_file(copy.get()) || shared_.find(file.st_dev, file.st_ino))
             return;
         auto guarded = std::ranges::count_if(
@@ -178,18 +214,29 @@ bool DelegationServer::grant_file(Grant& grant, Entry& entry, const Want& want, 
     return true;
 }
 
-Terms DelegationServer::terms_of_exported(const Want& want, FileHolder holder, int copy, const struct stat& file) {
-    int flags = fcntl(copy, F_GETFL), access = flags & O_ACCMODE;
-    return {.kind = Kind::exported,
-            .device = file.st_dev,
-            .inode = file.st_ino,
-            .reads = access == O_RDONLY || access == O_RDWR,
-            .writes = (access == O_WRONLY || access == O_RDWR) && !has_size_limit(holder.pid) &&
-                      hooks_.allows_writes(holder.pid, -1),
-            .appends = (flags & O_APPEND) != 0,
-            .uid = file.st_uid,
-            .gid = file.st_gid,
-            .offset = want.is_exclusive ? lseek(copy, 0, SEEK_CUR) : -1};
+void DelegationServer::grant_exported(const Want& want, FileHolder holder, uint64_t handle) {
+    const auto* p = table_.process(holder.pid);
+    auto file = p && may_delegate_to(*p) ? DirectlyUsedFile::of_descriptor(p->pid, p->pidfd.get(), holder.fd) : nullptr;
+    if (!file) return;
+    auto [id, uid, gid, flags, offset] = file->facts();
+    int access = flags & O_ACCMODE;
+    Grant grant{.id = ++last_id_, .tid = want.tid, .call = want.call, .fd = holder.fd};
+    grant.terms = {.kind = Kind::exported,
+                   .device = id.device,
+                   .inode = id.inode,
+                   .reads = access == O_RDONLY || access == O_RDWR,
+                   .writes = (access == O_WRONLY || access == O_RDWR) && !has_size_limit(holder.pid) &&
+                             hooks_.allows_writes(holder.pid, -1),
+                   .appends = (flags & O_APPEND) != 0,
+                   .uid = uid,
+                   .gid = gid,
+                   .offset = want.is_exclusive ? offset : -1};
+    grant.data = std::as_bytes(std::span(&handle, 1));
+    has_granted_direct_writes_ |= grant.terms.writes;
+    send(grant);
+    entries_.emplace(
+        grant.id,
+        Entry{.pid = holder.pid, .number = holder.fd, .id = id, .exported = std::move(file), .is_exported = true});
 }
 
 // ---- recalling ----
@@ -221,7 +268,7 @@ void DelegationServer::revoke(HomePid pid) {
         if (entry.pid != pid) continue;
         entry.is_recalled = entry.has_failed = true;
         if (entry.file) entry.file->close();
-        if (entry.exported) redirect_to_null(entry.exported.get());
+        entry.exported.reset();
         if (entry.stream) entry.stream = std::make_shared<OutputStream>();
     }
 }
@@ -234,7 +281,7 @@ void DelegationServer::outlast_direct_writes() const {
 
 void DelegationServer::clear() {
     outlast_direct_writes();
-    std::erase_if(entries_, [](auto& each) { return each.second.exported.valid(); });  // Their node may not answer.
+    std::erase_if(entries_, [](auto& each) { return each.second.is_exported; });
     while (!entries_.empty()) apply(Return{entries_.begin()->first});
     pipes_.clear();
 }
@@ -270,6 +317,7 @@ void DelegationServer::confirm_writes() {
         recall_files_without_room();
     for (auto id : std::exchange(written_to_, {})) {
         const auto* entry = find(id);
+        if (entry && entry->exported) entry->exported->report_traffic();
         if (entry && entry->stream) send(Credit{id, entry->written, entry->stream->room()});
     }
     if (unconfirmed_ >= kWindowBytes / 8) send(Written{std::exchange(unconfirmed_, 0)});
@@ -279,6 +327,7 @@ bool DelegationServer::apply(const Want& want) {
     if (wants_.size() > table_.threads().size())
         std::erase_if(wants_, [&](auto& each) { return !table_.thread(each.first); });
     wants_[want.tid] = want;
+    std::erase_if(handles_, [&](auto& each) { return each.first == want.tid || !wants_.contains(each.first); });
     return true;
 }
 
@@ -312,18 +361,16 @@ bool DelegationServer::apply(const Write& write) {
 
 bool DelegationServer::apply(const Seek& seek) {
     const auto* entry = find(seek.id);
-    if (!entry || !entry->exported) return change_file(seek, 0);
+    if (!entry || !entry->is_exported) return change_file(seek, 0);
     hooks_.around_call(entry->pid, as_call(entry->number, seek),
-                       [&] { return lseek(entry->exported.get(), seek.distance, SEEK_CUR); });
+                       [&] { return entry->exported ? entry->exported->seek(seek.distance) : 0; });
     return true;
 }
 
 bool DelegationServer::apply(const DirectBytes& moved) {
     auto* entry = find(moved.id);
-    if (!entry || !entry->exported) return false;
-    entry->was_used_directly = true;
-    files::DirectTraffic traffic{entry->pid.value, moved.bytes};
-    ioctl(entry->exported.get(), files::kCountTraffic, &traffic);
+    if (!entry || !entry->is_exported) return false;
+    if (entry->exported) entry->exported->count(moved.bytes), written_to_.insert(moved.id);
     return true;
 }
 
@@ -360,8 +407,7 @@ bool DelegationServer::apply(const Return& returned) {
     auto node = entries_.extract(returned.id);
     if (!node) return false;
     auto& entry = node.mapped();
-    if (entry.was_used_directly && (fcntl(entry.exported.get(), F_GETFL) & O_ACCMODE) != O_RDONLY)
-        refresh_size(entry.exported.get());
+    if (entry.exported) entry.exported->when_closed(late_.hold_up_closes(entry.pid, entry.id));
     if (!entry.file || !entry.file->terms().writes) return true;
     auto path = link_of_descriptor(entry.file->fd());
     if (int error = entry.file->close(); error && !entry.has_failed)

@@ -8,6 +8,7 @@
 
 namespace omx {
 
+class DirectlyUsedFile;
 struct JobSetup;
 struct JobStats;
 class KeptFiles;
@@ -32,6 +33,8 @@ public:
 
     void on_frame(View body);
     [[nodiscard]] bool is_wanted_by(HomeTid tid) const { return wants_.contains(tid); }
+    // Adds what the deputy must ask `omxsup mount` around this call, which has not been posted yet.
+    void prepare_for_exports(Thread&, ActiveCall&);
     // Sends the grant that the node has asked for with this call.
     void before_reply(Thread&, const ActiveCall&, const ReplyHead&);
     // A copy of the descriptor, if a write to it may return before it is made, and the node has no content of its file.
@@ -48,9 +51,9 @@ private:
         FileId id{};
         std::unique_ptr<DelegatedFile> file;
         std::shared_ptr<OutputStream> stream;
-        UniqueFd exported;  // A file of the mount, which the node may have itself.
+        std::shared_ptr<DirectlyUsedFile> exported;  // A file of the mount, which the node may have itself.
         uint64_t written = 0;
-        bool is_recalled = false, has_failed = false, was_used_directly = false;
+        bool is_recalled = false, has_failed = false, is_exported = false;
     };
     [[nodiscard]] bool may_delegate_to(const DeputyProcess&) const;
     UniqueFd borrow(FileHolder);
@@ -59,7 +62,7 @@ private:
     void recall(delegation::Id);
     void grant(const delegation::Want&, FileHolder, const HomeCall&, int64_t result);
     bool grant_file(delegation::Grant&, Entry&, const delegation::Want&, const HomeCall&, int64_t result);
-    delegation::Terms terms_of_exported(const delegation::Want&, FileHolder, int copy, const struct stat&);
+    void grant_exported(const delegation::Want&, FileHolder, uint64_t handle);
     void recall_files_without_room();
     void confirm_writes();
     void outlast_direct_writes() const;
@@ -92,6 +95,8 @@ private:
     HolderScan scan_;
     DelegatedPipes pipes_;
     std::unordered_map<HomeTid, delegation::Want> wants_;
+    // The arena of a call that is wanted, and where its deputy puts the handle of an exported file.
+    std::unordered_map<HomeTid, std::pair<const void*, const std::byte*>> handles_;
     std::map<delegation::Id, Entry> entries_;
     std::set<delegation::Id> written_to_;  // By the current frame.
     delegation::Id last_id_ = 0;

@@ -58,11 +58,25 @@ std::string LateWrites::why_must_stay(HomePid pid) const {
                        printable(failure->path));
 }
 
+std::function<void()> LateWrites::hold_up_closes(HomePid pid, FileId file) {
+    return [this, held = held_files_.emplace(pid, file)] { held_files_.erase(held), go_on(); };
+}
+
+bool LateWrites::closes_held_file(const Thread& t, const CallHead& call) const {
+    auto pid = t.process->pid;
+    if (call.nr == SYS_close_range)
+        return std::ranges::any_of(held_files_, [&](auto& each) { return each.first == pid; });
+    if (call.nr != SYS_close && call.nr != SYS_dup2 && call.nr != SYS_dup3) return false;
+    auto file = file_behind(t, static_cast<int>(call.args[call.nr == SYS_close ? 0 : 1]));
+    return file && held_files_.contains({pid, *file});
+}
+
 // Natively the author would still be in its write. Other threads go on, since one of them may be the reader.
 bool LateWrites::holds_up(const Thread& t, View body) const {
-    if (output_.held_bytes() == 0) return false;
+    if (output_.held_bytes() == 0 && held_files_.empty()) return false;
     auto call = peek_call(body);
     if (!call || call->nr == SYS_exit) return false;
+    if (closes_held_file(t, *call)) return true;
     if (output_.holds([&](auto author) { return author.tid == t.tid; })) return true;
     if (DescriptorUse::of(call->nr, call->args).kind != DescriptorUse::Kind::writes) return false;
     auto file = file_behind(t, static_cast<int>(call->args[0]));

@@ -1,6 +1,8 @@
 // What becomes of writes that a guest believes to be done: one that failed is reported by a later call, and one that
 // is still held keeps its author's later effects waiting. It calls higher layers only through its hooks.
 #pragma once
+#include <set>
+
 #include "protocol/event/alarm.h"
 #include "supervisor/delegation/stream_output.h"
 #include "supervisor/process/deputies.h"
@@ -32,6 +34,8 @@ public:
     int error_before(const Thread&, const CallHead&);
     // A close takes place in any case, and only its result changes.
     void correct_result(HomeTid, uint32_t nr, ReplyHead&);
+    // Until the result is called, the process cannot close that file. A copy of ours would keep its locks for longer.
+    std::function<void()> hold_up_closes(HomePid, FileId);
     [[nodiscard]] bool holds_up(const Thread&, View call) const;
     // True if the frame ends a process's stay, and is kept until its output has been written.
     bool defers(const Frame&);
@@ -49,6 +53,7 @@ private:
     [[nodiscard]] std::string why_must_stay(HomePid) const;
     void on_end(DeputyProcess&, bool has_succeeded);
     void go_on();
+    [[nodiscard]] bool closes_held_file(const Thread&, const CallHead&) const;
 
     ProcessTable& table_;
     JobReport& report_;
@@ -57,6 +62,7 @@ private:
     StreamOutput output_;
     Alarm check_;  // Notices that a process whose frame is deferred has been killed.
     std::vector<Failure> failures_;
+    std::multiset<std::pair<HomePid, FileId>> held_files_;
     std::map<HomePid, std::pair<FrameType, Bytes>> deferred_;
 };
 

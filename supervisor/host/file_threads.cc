@@ -63,18 +63,19 @@ public:
         urgent_is_done_.wait(lock, [this] { return !urgent_; });
     }
 
-    void close_later(uint64_t server, int fd) {
+    void close_later(uint64_t server, int fd, Work first, Work done) {
         std::unique_lock lock(mutex_);
         auto number = ++last_close_;
         closes_[number] = Clock::now();
         lock.unlock();
-        auto work = [this, fd, number] {
+        auto work = [this, fd, number, first = std::move(first)] {
+            if (first) first();
             close(fd);
             const std::scoped_lock held(mutex_);
             closes_.erase(number);
             release_waiters();
         };
-        run(server, work, {});
+        run(server, work, std::move(done));
     }
 
     bool after_recent_closes(Work done) {
@@ -192,8 +193,8 @@ UniqueFd FileThreads::path_of(int their_fd) const {
     return UniqueFd(open(link.c_str(), O_PATH | O_CLOEXEC));
 }
 
-void FileThreads::close_later(uint64_t server, int their_fd) {
-    if (process_ == getpid()) pool_->close_later(server, their_fd);
+void FileThreads::close_later(uint64_t server, int their_fd, Work first, Work done) {
+    if (process_ == getpid()) pool_->close_later(server, their_fd, std::move(first), std::move(done));
 }
 
 bool FileThreads::after_recent_closes(Work done) { return pool_ && pool_->after_recent_closes(std::move(done)); }

@@ -28,8 +28,8 @@ public:
     // An O_PATH descriptor for a descriptor of the threads.
     [[nodiscard]] UniqueFd path_of(int their_fd) const;
 
-    // Closes a descriptor of the threads. Work may call this too.
-    void close_later(uint64_t server, int their_fd);
+    // Closes a descriptor of the threads. Work may call this too. `first` runs on the thread before the close.
+    void close_later(uint64_t server, int their_fd, Work first = {}, Work done = {});
     // Runs `done` in the loop when the closes that were asked for lately are over. False if there is none.
     bool after_recent_closes(Work done);
 

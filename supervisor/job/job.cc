@@ -1,4 +1,6 @@
 #include "supervisor/job/job.h"
+#include "protocol/base/after_bug.h"
+#include "supervisor/host/packed_output.h"
 #include "supervisor/host/file_threads.h"
 
 #include <sys/mman.h>
@@ -11,9 +13,11 @@
 #include "loader/os/scheduling.h"
 #include "loader/procfs/smaps.h"
 #include "protocol/recorder/flight_log.h"
-#include "supervisor/base/caller_stderr.h"
+#include "supervisor/host/caller_stderr.h"
 #include "supervisor/base/reasons.h"
+#include "supervisor/host/job_outputs.h"
 #include "supervisor/host/served_file.h"
+#include "supervisor/host/served_settings.h"
 #include "supervisor/lifecycle/libuv_rings.h"
 #include "supervisor/session/greeting.h"
 
@@ -54,6 +58,8 @@ Status Job::run() {
     prctl(PR_SET_TIMERSLACK, 1);                 // ns; 50 µs otherwise, in which nobody else is served: see wait_inline
     if (!own_signals_) return fail("no descriptor for signals");
     if (setup_.messages) say_bugs_to(setup_.messages.get());
+    open_for_bugs_by(unpack_output);
+    follow_served_settings();
     const auto& flight_log = start_flight_log("supervisor");
     CallerStderr caller_stderr(loop_, setup_.messages.get(), setup_.command);
     OMX_TRY(loop_.watch_children([this] { stops_.on_children(); }));
@@ -308,6 +314,8 @@ void Job::supervise_alone(std::span<ParkedThread> threads, GroupSetup group, Uni
     auto& p = *table_.process(next.pid);
     std::set<int> kept{word.get(), next.link.fd(), setup_.messages.get(), p.slots->fd(), p.pidfd.get(), setup_.tie.get(),
                        setup_.stats_file.get(), setup_.trace_file.get(), group.table.get(), group.door.get(), group.channel.get()};
+    if (!packed_file(setup_.timeline_file.get())) setup_.timeline_file.reset();
+    kept.insert(setup_.timeline_file.get());
     for (int file : kept_.of(p.pid)) kept.insert(file);
     for (int file : protections_.prepare_for_split(p.pid)) kept.insert(file);
     for (auto handle : next.files)
@@ -328,7 +336,7 @@ void Job::supervise_alone(std::span<ParkedThread> threads, GroupSetup group, Uni
                    .hello = setup_.hello, .token = next.hello.token, .node_cpus = next.hello.cpus, .node_cpu = next.hello.cpu,
                    .node_features = next.hello.features, .node_limits = next.hello.hard_limits,
                    .daemon = setup_.daemon, .tie = std::move(setup_.tie), .command = setup_.command,
-                   .logs_stays = setup_.logs_stays};
+                   .logs_stays = setup_.logs_stays, .timeline_file = std::move(setup_.timeline_file)};
     setup.options() = setup_;
     setup.rules = policy_.rules();
     Job own(std::move(setup), std::move(group), **loop, next.link);
@@ -343,6 +351,8 @@ void Job::supervise_alone(std::span<ParkedThread> threads, GroupSetup group, Uni
     own.relay_.go_on_there(p, next, *journey, threads);
     bool done = own.run().has_value();
     say_job_is_over(next.link, FrameType::over, kFarewellMs);
+    close_range(STDERR_FILENO + 1, ~0U, 0);      // Commands must not wait for this supervisor's answer meanwhile.
+    await_own_outputs();
     _exit(done ? 0 : 1);
 }
 

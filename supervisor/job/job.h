@@ -196,7 +196,8 @@ private:
          .policy = [this]() -> const Policy& { return policy_.rules().policy; },
          .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_),
          .on_guest_ended = std::bind_front(&UsageWatch::on_exit, &usage_)}};
-    DeferredStops deferred_stops_{table_, kept_, file_server_.lookups(), std::bind_front(&DeputyStops::on_stop, &stops_)};
+    DeferredStops deferred_stops_{table_, kept_, file_server_.lookups(), policy_,
+        std::bind_front(&DeputyStops::on_stop, &stops_)};
     DeputyStops stops_{setup_, link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
         signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, deferred_stops_,
         std::bind_front(&Job::on_program_ending, this)};

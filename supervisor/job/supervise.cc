@@ -19,10 +19,13 @@
 #include "protocol/transport/tunnel_address.h"
 #include "remote/daemon/node.h"
 #include "supervisor/base/node_trust.h"
+#include "supervisor/host/packed_output.h"
 #include "supervisor/base/reasons.h"
+#include "supervisor/host/job_outputs.h"
 #include "supervisor/host/report_file.h"
 #include "supervisor/host/self_spawn.h"
 #include "supervisor/control/asking.h"
+#include "supervisor/host/served_settings.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/node_channel.h"
 
@@ -135,7 +138,7 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
     bool is_waited_for = hold != nullptr;
     auto tell = [&](const std::string& sentence, bool is_nodes_fault = false) {
         auto text = is_waited_for ? (is_nodes_fault ? kBlamesNode + sentence : sentence) : fmt::format("omxsup: {}{}\n", sentence, kWithoutThatNode);
-        if (is_waited_for || group.is_listed) (void)!write((is_waited_for ? d.word_write : d.messages).get(), text.data(), text.size());
+        if (is_waited_for || group.is_listed) write_message((is_waited_for ? d.word_write : d.messages).get(), text);
         if (!is_waited_for) tell_leader(group, {sentence, is_nodes_fault && !sentence.contains(kNotAdmitted)});
     };
 
@@ -143,6 +146,8 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
                     : o.link == "io_uring" ? LoopKind::io_uring
                                            : LoopKind::automatic;
     if (is_waited_for && !wait_for_leave(d)) return;
+    for (auto* output : {&d.messages, &d.stats, &d.trace, &d.timeline}) pack_if_served(*output);
+    read_settings_before_tracing();
     auto loop = Loop::make(kind);
     if (!loop) return tell(loop.error().what);
     auto connection = connect_node(o, spec);
@@ -158,7 +163,7 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
     if (is_exposed(link) && spec.is_named_by_user && isatty(d.messages.get())) {
         auto line = fmt::format("omxsup: warning: the link to {} is neither encrypted nor authenticated; use USER@HOST, or "
                                 "`omxsup cluster init`\n", o.node);
-        (void)!write(d.messages.get(), line.data(), line.size());
+        write_message(d.messages.get(), line);
     }
     std::optional<Farewell> farewell;
     if (has_node && hello.grace_s) farewell.emplace(link);
@@ -173,7 +178,7 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
         auto why = fmt::format("the command can't run on node {}: {}", printable(node->host), fits.error().what);
         if (group.is_listed) return tell(why);
         auto line = fmt::format("omxsup: {}; it runs at home\n", why);
-        (void)!write(d.messages.get(), line.data(), line.size());
+        write_message(d.messages.get(), line);
     }
     // Last, because from here on our end is the original's: EXITKILL would keep it from telling why we failed.
     auto held = is_waited_for ? hold(node->features) : std::vector<HeldProcess>();
@@ -248,6 +253,7 @@ struct Start {
         become_supervisor({&d.go_read, &d.word_write, &d.stats, &d.trace, &d.messages, &d.tie, &d.timeline});
         sigprocmask(SIG_SETMASK, &s.signals, nullptr);      // all were, for who was in between: see make_supervisor
         supervise(s.options, {.is_named_by_user = true}, s.hold, {.is_listed = !s.options.more_nodes.empty()}, std::move(d), s.starter);
+        await_own_outputs();
         _exit(0);
     }
 
@@ -328,9 +334,9 @@ int member_main() {
     if (!order) return kExitOurFailure;
     auto take = take_spawn_descriptor;
     Descriptors d{.stats = take(MemberOrder::stats), .trace = take(MemberOrder::trace), .messages = take(MemberOrder::messages),
-                  .tie = take(MemberOrder::tie)};
+                  .tie = take(MemberOrder::tie), .timeline = take(MemberOrder::timeline)};
     GroupSetup group{take(MemberOrder::table), take(MemberOrder::door), take(MemberOrder::channel), order->id, order->leader, order->is_listed};
-    become_supervisor({&d.stats, &d.trace, &d.messages, &d.tie, &group.table, &group.door, &group.channel});
+    become_supervisor({&d.stats, &d.trace, &d.messages, &d.tie, &d.timeline, &group.table, &group.door, &group.channel});
     trust_other_users(order->node.trusts_other_users);
     RunOptions o{.where = RunOptions::Where::on, .node = order->node.address, .logs_stays = order->logs_stays,
                  .command = {order->command_line}, .balancing = {.daemon = order->daemon}};
@@ -338,6 +344,7 @@ int member_main() {
     o.rules.steering.is_wide = order->is_wide;
     o.rules.steering.recover = order->recover;
     supervise(o, order->node, {}, std::move(group), std::move(d), order->command);
+    await_own_outputs();
     return 0;
 }
 

@@ -16,6 +16,7 @@
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/new_program.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/rules/job_policy.h"
 
 namespace omx {
 namespace {
@@ -56,6 +57,8 @@ bool DeferredStops::defers(HomeTid tid, int status) {
     if (event == PTRACE_EVENT_EXEC) {
         held.awaited += lookups_.look_up(pid, done);
         held.awaited += has_seen_file_servers() && read_program(pid, held.number);
+        held.for_policy = policy_.prepare_for_exec(*p, done);
+        held.awaited += held.for_policy != nullptr;
     }
     if (!held.awaited) return false;
     held_[tid] = held;
@@ -84,7 +87,7 @@ bool DeferredStops::is_held(HomeTid tid, uint64_t number) const {
 
 void DeferredStops::on_work_done(HomeTid tid, uint64_t number) {
     if (!is_held(tid, number) || --held_.at(tid).awaited > 0) return;
-    held_.erase(tid);
+    const auto until_handled = held_.extract(tid);
     if (auto status = take_put_back_stop(tid)) on_stop_(tid, *status);
 }
 

@@ -3,19 +3,22 @@
 #pragma once
 #include <functional>
 #include <map>
+#include <memory>
 
 #include "protocol/base/types.h"
 
 namespace omx {
 
 class FileLookups;
+class JobPolicy;
 class KeptFiles;
 class ProcessTable;
 
 class DeferredStops {
 public:
-    DeferredStops(ProcessTable& table, KeptFiles& kept, FileLookups& lookups, std::function<void(HomeTid, int)> on_stop)
-        : table_(table), kept_(kept), lookups_(lookups), on_stop_(std::move(on_stop)) {}
+    DeferredStops(ProcessTable& table, KeptFiles& kept, FileLookups& lookups, JobPolicy& policy,
+                  std::function<void(HomeTid, int)> on_stop)
+        : table_(table), kept_(kept), lookups_(lookups), policy_(policy), on_stop_(std::move(on_stop)) {}
 
     // For each status that the loop's waitpid gives. True if it goes to `on_stop` later, or to a wait for that thread.
     bool defers(HomeTid, int status);
@@ -24,6 +27,7 @@ private:
     struct Held {
         uint64_t number = 0;
         unsigned awaited = 0;
+        std::shared_ptr<void> for_policy;
     };
     bool read_program(HomePid, uint64_t number);
     [[nodiscard]] bool is_held(HomeTid, uint64_t number) const;
@@ -32,6 +36,7 @@ private:
     ProcessTable& table_;
     KeptFiles& kept_;
     FileLookups& lookups_;
+    JobPolicy& policy_;
     std::function<void(HomeTid, int)> on_stop_;
     std::map<HomeTid, Held> held_;
     uint64_t last_number_ = 0;

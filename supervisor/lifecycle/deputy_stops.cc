@@ -13,6 +13,7 @@
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/calls/descriptors.h"
+#include "supervisor/host/job_outputs.h"
 #include "supervisor/host/tracee_memory.h"
 #include "supervisor/lifecycle/deferred_stops.h"
 #include "supervisor/lifecycle/detacher.h"
@@ -269,9 +270,24 @@ void DeputyStops::on_exit_event(HomeTid tid) {
     report_.write_stats_at_end_of(*t);
     t->call.end();
     if (auto parent = lifecycle_.undoer_of(tid)) lifecycle_.hold_waiting_threads(*parent);
-    tracee::resume(tid);
+    resume_exit(*t);
     if (p.homecoming) incoming_.make_room(p);               // which may have waited for that
     if (p.to_be_let_go && tid.value == p.pid.value) detacher_.look_for_taken_over();
+}
+
+void DeputyStops::resume_exit(const Thread& t) {
+    auto has_ended = [](const auto& each) { return each.second->call.has_ended(); };
+    if (t.process->pid != setup_.command || !std::ranges::all_of(t.process->threads, has_ended))
+        return void(tracee::resume(t.tid));
+    // SIGKILL ends a command even if the server never answers.
+    unsigned long status = 0;
+    bool is_killed = tracee::event_message(t.tid, status) && WTERMSIG(static_cast<int>(status)) == SIGKILL;
+    auto patience = is_killed ? std::optional(std::chrono::seconds(1)) : std::nullopt;
+    auto resume = [this] { tracee::resume(std::exchange(delayed_exit_, HomeTid())); };
+    delayed_exit_ = t.tid;
+    const std::array outputs{setup_.messages.get(), setup_.stats_file.get(), setup_.trace_file.get(),
+                             setup_.timeline_file.get()};
+    if (!after_outputs(outputs, patience, resume)) resume();
 }
 
 // Whoever made it gets its number all the same: a child may be killed at any time.
@@ -301,7 +317,7 @@ void DeputyStops::see_it_end(HomeTid tid) {
 void DeputyStops::wait_for_deputy(HomeTid tid, bool (*is_at_it)(const Thread&)) {
     auto busy = [&](Thread* t) { return t && is_at_it(*t) && !t->process->stopped && t->process->held.empty(); };
     int status = 0;
-    while (busy(table_.thread(tid))) {
+    while (busy(table_.thread(tid)) && tid != delayed_exit_) {
         auto t = table_.thread(tid);
         bool is_main = tid.value == t->process->pid.value;
         if (is_main ? !tracee::wait_stop(tid, status) : waitpid(tid.value, &status, __WALL) != tid.value) return;

@@ -1,5 +1,6 @@
-// Routes the ptrace stops of the job's threads to the component that waits for them. It owns no state. It may call the
-// services and the other core components. A DeputyThread or DeputyProcess may be gone when on_stop returns.
+// Routes the ptrace stops of the job's threads to the component that waits for them. It owns only the delay of the
+// command's exit. It may call the services and the other core components.
+// A DeputyThread or DeputyProcess may be gone when on_stop returns.
 #pragma once
 #include <optional>
 
@@ -65,6 +66,9 @@ public:
     void on_stop(HomeTid, int status);
     void on_event_stop(HomeTid, int status);
     void died_before_it_was_ready(Thread&);
+    // The thread is in its exit stop, and its call has ended. The last one of the job's command goes on only when the
+    // job's served outputs are written, because the caller may read them next.
+    void resume_exit(const Thread&);
 
 private:
     void ask_to_stop_again(HomeTid, int status);
@@ -93,6 +97,8 @@ private:
     IncomingMigration& incoming_;
     DeferredStops& deferred_stops_;
     std::function<void(DeputyProcess&)> on_program_ending_;
+
+    HomeTid delayed_exit_;
 };
 
 void wait_on_at_home(DeputyThread&);

@@ -6,20 +6,22 @@
 #include "loader/os/task_status.h"
 #include "policy/rules/program_rules.h"
 #include "protocol/cluster/daemon_socket.h"
-#include "supervisor/base/output.h"
+#include "supervisor/host/job_outputs.h"
+#include "supervisor/host/packed_output.h"
 #include "supervisor/session/job_report.h"
 
 namespace omx {
 namespace {
 
 bool is_stderr_of(const DeputyProcess& p, int fd) {
-    struct stat ours{};
-    if (!cached_stat(fd, ours)) return false;
+    struct stat file{};
+    if (!cached_stat(fd, file)) return false;
+    auto ours = packed_file(fd).value_or(FileId{file.st_dev, file.st_ino});
     // A main thread that has exited has no descriptors.
     return std::ranges::any_of(p.threads, [&](const auto& thread) {
         struct stat its{};
-        return cached_stat(fmt::format("/proc/{}/fd/2", thread.first.value), its) && its.st_dev == ours.st_dev &&
-               its.st_ino == ours.st_ino;
+        return cached_stat(fmt::format("/proc/{}/fd/2", thread.first.value), its) &&
+               FileId{its.st_dev, its.st_ino} == ours;
     });
 }
 
@@ -45,7 +47,8 @@ std::string report_loss(const JobSetup& setup, const DeputyProcess& p, const std
     auto line = fmt::format("omxsup: {}; process {} ({}) is lost, and its output files may be incomplete\n",
                             printable(why), p.pid.value, command);
     // A script often sends the errors of its commands to a file that nobody reads.
-    if (p.slots && !is_stderr_of(p, setup.messages.get())) std::ignore = write_text(setup.messages.get(), line, "");
+    if (p.slots && !is_stderr_of(p, setup.messages.get()))
+        std::ignore = write_output(setup.messages.get(), line, "", -1);
     return line;
 }
 

@@ -13,6 +13,7 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/control/migration_requests.h"
+#include "supervisor/host/job_outputs.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/losses.h"
 #include "supervisor/lifecycle/residents.h"
@@ -232,7 +233,7 @@ void Termination::end_with_line(Process& p, const std::string& line) {
                   exposure.empty() ? line : fmt::format("{}; no rollback is possible, because {}", line, exposure));
     auto& t = ending_thread(p);
     if (!p.slots) {  // it never became a deputy
-        (void)!write(setup_.messages.get(), text.data(), text.size());
+        write_message(setup_.messages.get(), text);
         syscall(SYS_tgkill, p.pid.value, t.tid.value, SIGKILL);
         return;
     }

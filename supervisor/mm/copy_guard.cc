@@ -5,7 +5,6 @@
 #include "loader/dump/original_files.h"
 #include "protocol/delegation/mapping_messages.h"
 #include "supervisor/base/job_setup.h"
-#include "supervisor/base/mounted_files.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/snapshots.h"
 #include "supervisor/process/kept_files.h"
@@ -22,7 +21,7 @@ bool may_map_copy(int file, Features features) {
     if (SharedFiles::one_page_cache(file))
         return (is_allowed || (facts.st_nlink > 0 && is_steady(file))) && prepare_to_watch(file);
     bool is_large = is_allowed && std::cmp_greater(facts.st_size, kMaxSharedBytes);
-    return is_ordinary_file(file) ? is_large || is_steady(file) : is_large && export_handle_of(file, facts);
+    return is_ordinary_file(file) && (is_large || is_steady(file));
 }
 
 CopyGuard::CopyGuard(const JobSetup& setup, Loop& loop, Link& link, KeptFiles& kept, ProcessTable& table)

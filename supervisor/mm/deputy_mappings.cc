@@ -16,6 +16,7 @@
 #include "loader/os/local_files.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/host/directly_used_file.h"
 #include "supervisor/host/served_file.h"
 #include "supervisor/mm/copy_guard.h"
 #include "supervisor/process/kept_files.h"
@@ -122,10 +123,15 @@ void DeputyMappings::answer_mmap(Thread& t, const ReplyHead& head) {
 
 void DeputyMappings::answer_served_mmap(Thread& t, int number) {
     auto file = ServedFile::of_descriptor(t.process->pid, t.tid, number);
+    // A node keeps the delegation of an exported file only if it has that file itself. It then maps no copy.
+    struct stat facts{};
+    bool is_on_its_node = file && cached_stat(file->path()->get(), facts) && std::cmp_greater(facts.st_size, kMaxSharedBytes) &&
+                          setup_.node_features.has(Feature::large_mappings) &&
+                          DirectlyUsedFile::is_held_for(t.process->pid, {facts.st_dev, facts.st_ino});
     std::string_view why;
     if (!file) why = "the server of a file that it maps does not answer omxsup";
     else if (is_open_for_writing(t.tid, number)) why = "it maps a file that a file server has, and may write to it";
-    else if ((t.call.active()->call.guest[3] & MAP_SHARED) && !file->has_no_local_writer())
+    else if ((t.call.active()->call.guest[3] & MAP_SHARED) && !is_on_its_node && !file->has_no_local_writer())
         why = "it maps a file shared that a file server has, and that a process at home could change";
     if (!why.empty()) return reply(t, {0, kComeHome}, std::as_bytes(std::span(why)));
     answer_with_key(t, UniqueFd(fcntl(file->path()->get(), F_DUPFD_CLOEXEC, 0)));

@@ -13,6 +13,7 @@
 #include "loader/dump/original_files.h"
 #include "loader/os/access_time.h"
 #include "loader/os/mount_kinds.h"
+#include "supervisor/host/directly_used_file.h"
 #include "supervisor/process/migration_registry.h"
 
 namespace omx {
@@ -96,6 +97,7 @@ bool KeptFiles::pass_copies_on(WatchedCopy::Grant grant) {
     for (auto& [id, file] : files_of(grant.pid)) {
         auto* copy = file.watched ? copy_of(id) : nullptr;
         if (!copy) continue;
+        if (is_export_mount(copy->key().device)) return false;  // The next node would map a copy, not the file.
         // A new key, as after a chmod, would not be watched.
         auto now = key_of(file.fd->get());
         if (copy->is_stale() || copy->needs_lease() || !now || identity(*now) != id) return false;

@@ -6,8 +6,10 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <filesystem>
 
 #include "loader/image/image_check.h"
+#include "loader/os/local_files.h"
 #include "supervisor/host/unnamed_file.h"
 
 namespace omx {
@@ -18,6 +20,8 @@ off_t offset_of_slot(uint32_t slot) { return static_cast<off_t>((slot - uint64_t
 }  // namespace
 
 Result<PageStore> PageStore::create(const std::string& directory) {
+    if (!is_local_path(std::filesystem::absolute(directory)))
+        return fail(fmt::format("no checkpoint can be stored in {}, which is on a file server", directory));
     auto file = create_without_name(directory);
     if (!file) return fail_errno(fmt::format("no checkpoint can be stored in {}", directory));
     return PageStore(std::move(file));

@@ -2,6 +2,7 @@
 
 #include <sys/syscall.h>
 
+#include "loader/os/local_files.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
 #include "supervisor/base/job_setup.h"
@@ -145,9 +146,10 @@ checkpoint::ProtectionStatus Protections::status_of(Process& p) {
 
 Result<PageStore*> Protections::store_of(Protection& guest) {
     if (guest.pages) return &*guest.pages;
-    std::vector<std::string> directories{"/var/tmp", "/tmp"};
+    std::vector<std::string> directories;
     for (const auto* layer : policy_.rules().policy.layers())
         if (auto words = layer->top.words("checkpoint-directory"); !words.empty()) directories = words;
+    if (directories.empty() || !is_local_path("/" + directories.front())) directories = {"/var/tmp", "/tmp"};
     auto store = PageStore::create(directories.front());
     if (!store && directories.size() > 1) store = PageStore::create(directories.back());
     if (!store) return std::unexpected(store.error());

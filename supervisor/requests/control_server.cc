@@ -10,7 +10,7 @@
 #include "loader/procfs/proc_files.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/tunnel_address.h"
-#include "supervisor/base/caller_stderr.h"
+#include "supervisor/host/caller_stderr.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/node_trust.h"
 #include "supervisor/base/reasons.h"

@@ -52,7 +52,7 @@ Status fill_and_enforce(InjectedCalls& calls, HomePid pid, int ruleset, const Co
     UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
     auto copy = get_descriptor(process.get(), pid, ruleset);
     if (!copy) return fail_errno("pidfd_getfd");
-    OMX_TRY(grant_all_but(copy.get(), wanted, handled));
+    OMX_TRY(grant_all_but(copy.get(), pid, wanted, handled));
     OMX_TRY(calls.make("landlock_restrict_self", SYS_landlock_restrict_self, ruleset));
     return {};
 }

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "loader/os/local_files.h"
 #include "policy/files/home_paths.h"
 #include "policy/files/policy_files.h"
 #include "protocol/base/stderr.h"
@@ -17,6 +18,9 @@ namespace {
 Status check_checkpoint_directory(const std::string& directory) {
     OMX_TRY(with_home(directory));
     // A supervisor's working directory is the root.
+    if (!is_local_path("/" + directory))
+        return fail(fmt::format(
+            "{} is on a file server, so checkpoints go to /var/tmp; name a directory on a local disk", directory));
     if (create_without_name(std::filesystem::path("/") / directory)) return {};
     if (!directory.starts_with('/'))
         return fail(fmt::format("no checkpoint can be stored in {}; write a path that begins with / or ~/", directory));

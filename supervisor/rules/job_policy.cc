@@ -2,13 +2,14 @@
 
 #include "loader/os/task_status.h"
 #include "policy/cluster/away_budgets.h"
-#include "policy/files/policy_files.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/words.h"
 #include "protocol/transport/tunnel_address.h"
+#include "supervisor/host/served_settings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/confinement.h"
+#include "supervisor/rules/landlock.h"
 #include "supervisor/session/job_report.h"
 
 namespace omx {
@@ -72,7 +73,7 @@ JobPolicy::JobPolicy(const JobSetup& setup, Loop& loop, ProcessTable& table, Dep
 
 void JobPolicy::reread() {
     read_at_ = monotonic_seconds();
-    auto loaded = load_policy();
+    auto loaded = current_policy();
     if (loaded.mistake.empty()) rules_.policy = std::move(loaded.policy);
     if (rules_.policy.has_program_rules() && !next_look_.is_set()) next_look_.ring_in(kLookEvery);
 }
@@ -87,6 +88,14 @@ ProgramRules JobPolicy::rules_of(DeputyProcess& p) const {
 }
 
 NodeName JobPolicy::own_node() const { return {setup_.node_name, std::string(place_of_address(setup_.node_address))}; }
+
+std::shared_ptr<void> JobPolicy::prepare_for_exec(const DeputyProcess& p, std::function<void()> done) {
+    if (!has_rules() || !confines_programs(rules_.policy)) return nullptr;
+    auto steering = p.steering;
+    steering.name = {};
+    auto wanted = rules_of_process(rules_.policy, p.pid, program_of(p.pid), steering).confinement;
+    return wanted.fingerprint() == steering.confinement ? nullptr : find_granted_files(p.pid, wanted, std::move(done));
+}
 
 JobPolicy::AfterExec JobPolicy::on_exec(DeputyProcess& p, bool is_closed) {
     auto& steering = p.steering;

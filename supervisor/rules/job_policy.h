@@ -29,6 +29,8 @@ public:
     void reread();
     [[nodiscard]] const JobRules& rules() const { return rules_; }
 
+    // At PTRACE_EVENT_EXEC, before on_exec. As find_granted_files, for the rules of the new program.
+    std::shared_ptr<void> prepare_for_exec(const DeputyProcess&, std::function<void()> done);
     enum class AfterExec { at_event, at_call_end, gone };
     // At PTRACE_EVENT_EXEC. It confines the new program if a rule asks for that, and says where that has left it.
     AfterExec on_exec(DeputyProcess&, bool is_closed);

@@ -11,6 +11,8 @@
 #include "supervisor/base/output.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/group/supervisor_group.h"
+#include "supervisor/host/job_outputs.h"
+#include "supervisor/host/packed_output.h"
 #include "supervisor/process/process_table.h"
 
 namespace omx {
@@ -29,7 +31,7 @@ std::string command_line_of(const DeputyProcess& p) {
 
 void JobReport::say(std::string_view line) {
     auto text = fmt::format("omxsup: {}\n", printable(line));
-    (void)!write(setup_.messages.get(), text.data(), text.size());
+    write_message(setup_.messages.get(), text);
 }
 
 void JobReport::say_for_job(const std::string& line) {
@@ -44,7 +46,9 @@ void JobReport::tell_person(const std::string& line) {
 
 void JobReport::trace(HomeTid tid, const std::string& call, uint32_t nr, int64_t result, std::string_view where) {
     auto line = fmt::format("{:>7} {:<10} {} = {}\n", tid.value, where, call, format_result(nr, result));
-    if (auto written = write_text(setup_.trace_file.get(), line, "the trace stops: can't write it"); !written) {
+    auto written =
+        write_output(setup_.trace_file.get(), line, "the trace stops: can't write it", setup_.messages.get());
+    if (!written) {
         say(written.error().what);
         redirect_to_null(setup_.trace_file.get());
     }
@@ -68,7 +72,10 @@ void JobReport::write_stats(bool complete) {
     auto bytes = link_.counters();
     bytes += former_links_;
     auto text = stats_.json(bytes);
-    auto written = complete ? stats_file_.write_final(text) : stats_file_.write_interim(text);
+    int file = setup_.stats_file.get();
+    auto written = packed_file(file) ? write_packed_stats(file, text, complete, setup_.messages.get())
+                   : complete        ? stats_file_.write_final(text)
+                                     : stats_file_.write_interim(text);
     if (!written) say(written.error().what);
 }
 

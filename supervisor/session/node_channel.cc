@@ -2,11 +2,13 @@
 
 #include <algorithm>
 
+#include "protocol/base/present.h"
 #include "protocol/cluster/system_service.h"
 #include "protocol/security/handshakes.h"
 #include "protocol/security/voucher.h"
 #include "protocol/transport/listener_owner.h"
 #include "supervisor/base/node_trust.h"
+#include "supervisor/host/served_settings.h"
 #include "supervisor/session/greeting.h"
 
 namespace omx {
@@ -28,10 +30,10 @@ Opened open_plain(const std::string& address, const NodeChannelOptions& options)
     return plain_channel(std::move(*socket), options.patience_s);
 }
 
-Opened open_as_member(const KeyStore& store, const Address& address, const NodeChannelOptions& options) {
-    auto own = store.identity();
-    auto revocations = own ? store.revocations() : std::unexpected(own.error());
-    auto known = revocations ? store.addresses() : std::unexpected(revocations.error());
+Opened open_as_member(const ClusterKeys& keys, const Address& address, const NodeChannelOptions& options) {
+    const auto& own = present(keys.identity);
+    auto revocations = own ? keys.revocations : std::unexpected(own.error());
+    auto known = revocations ? keys.addresses : std::unexpected(revocations.error());
     auto socket =
         known ? with_preface(connect_to(address, options.timeout_ms), options) : std::unexpected(known.error());
     if (!socket) return std::unexpected(socket.error());
@@ -39,14 +41,13 @@ Opened open_as_member(const KeyStore& store, const Address& address, const NodeC
     bool is_local = is_local_connection(socket->get());
     auto link = open_secure_link(std::move(*socket), *own, *revocations, options.timeout_ms, options.patience_s);
     if (link) {
-        // A read-only directory only costs the memory of this address.
-        for (const auto& text : {name, numbers}) std::ignore = store.add_address(text);
+        for (const auto& text : {name, numbers}) remember_member_address(keys, text);
         return link;
     }
     if (link.error().code != kSpeaksNoTls) return fail(fmt::format("node {} {}", name, link.error().what));
     if (std::ranges::count(*known, name) || std::ranges::count(*known, numbers))
         return fail(fmt::format("node {} {}, but a member was there before; if it has left, remove its lines from {}",
-                                name, link.error().what, printable((store.directory() / "addresses").string())));
+                                name, link.error().what, printable((keys.directory / "addresses").string())));
     if (options.plain == PlainLinks::never && !is_local)
         return fail(fmt::format("node {} {}", name, link.error().what));
     return open_plain(numbers, options);
@@ -77,7 +78,7 @@ Opened open_node_channel(const std::string& text, const NodeChannelOptions& opti
     auto address = Address::parse(text);
     if (!address) return std::unexpected(address.error());
     if (address->is_unix) return open_plain(text, options);
-    if (auto store = KeyStore::of_user(); store.is_member()) return open_as_member(store, *address, options);
+    if (auto keys = current_keys(); keys.identity) return open_as_member(keys, *address, options);
     auto service = system_service_in_use();
     return service ? open_as_user(*service, *address, options) : open_plain(text, options);
 }

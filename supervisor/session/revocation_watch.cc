@@ -1,8 +1,8 @@
 #include "supervisor/session/revocation_watch.h"
 
 #include "protocol/cluster/system_service.h"
-#include "protocol/security/key_store.h"
 #include "protocol/security/voucher.h"
+#include "supervisor/host/served_settings.h"
 
 namespace omx {
 
@@ -14,7 +14,7 @@ void RevocationWatch::start() {
 void RevocationWatch::look() {
     const auto* key = link_.key();
     if (!key) return;
-    auto revocations = KeyStore::of_user().revocations();
+    auto revocations = current_revocations();
     if (revocations && is_revoked(*revocations, key->peer)) return on_revoked_();
     if (auto service = system_service_in_use(); service && service_has_revoked(*key, *service)) return on_revoked_();
     start();

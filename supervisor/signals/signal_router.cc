@@ -435,8 +435,10 @@ void SignalRouter::release_held(Process& p) {
         if (t && h.signal == 0) {
             report_.write_stats_at_end_of(*t);
             t->call.end();
+            stops_.resume_exit(*t);
+        } else {
+            tracee::resume(h.tid, h.signal);
         }
-        tracee::resume(h.tid, h.signal);
     }
 }
 

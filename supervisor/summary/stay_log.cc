@@ -6,10 +6,10 @@
 #include "loader/tracing/tracee.h"
 #include "policy/cluster/program_history.h"
 #include "supervisor/base/job_setup.h"
-#include "supervisor/base/output.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/cluster/program_usage.h"
 #include "supervisor/group/supervisor_group.h"
+#include "supervisor/host/job_outputs.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/job_policy.h"
@@ -129,8 +129,8 @@ void StayLog::write() {
     flush();
     double now = monotonic_seconds();
     if (setup_.timeline_file) {
-        auto written = write_text(setup_.timeline_file.get(), timeline_svg(summary_, setup_.hello.command, now),
-                                  "can't write the picture of --timeline");
+        auto written = write_output(setup_.timeline_file.get(), timeline_svg(summary_, setup_.hello.command, now),
+                                    "can't write the picture of --timeline", setup_.messages.get());
         if (!written) report_.say(written.error().what);
     }
     if (setup_.prints_summary)

@@ -20,7 +20,6 @@
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/trace.h"
-#include "supervisor/base/mounted_files.h"
 #include "supervisor/base/output.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
@@ -201,12 +200,6 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
         case SYS_getsid:
             if (static_cast<pid_t>(head->args[0]) == kAsksForSupervisor) return answer_without_deputy(*head, from, {.result = getpid()});
             break;
-        case SYS_sendfile:
-        case SYS_splice:
-        case SYS_copy_file_range:
-            if (!setup_.hello.features.has(Feature::exports)) break;
-            if (auto source = borrow_descriptor(t, static_cast<int>(head->args[head->nr == SYS_sendfile]))) refresh_size(source->get());
-            break;
         case SYS_setns:
             if (leads_to_own_numbers(t, *head)) return send_caller_home(t, *head, from, kOwnNumbers);
             break;
@@ -310,6 +303,7 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
         t.process->exec_in_progress = true;
         t.process->keeps_its_node = head.args[5] == kKeepsItsNode;
     }
+    delegations_.prepare_for_exports(t, active);
     std::vector<SlotOp>& ops = active.arena->before;
     if (t.told.waiting.size() + ops.size() + 1 + active.arena->after.size() > OMX_MAX_OPS)
         return answer_without_deputy(head, from, {.result = -ENOMEM});

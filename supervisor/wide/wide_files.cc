@@ -1,22 +1,19 @@
 #include "supervisor/wide/wide_files.h"
 
-#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "loader/blobs.h"
 #include "loader/os/cpu_usage.h"
+#include "loader/os/local_files.h"
 #include "supervisor/host/cache_directory.h"
 
 namespace omx {
 namespace {
 
-// Programs will run code from it, so nobody else may be able to write there.
-bool is_private_directory(const std::string& path) {
-    struct stat about{};
+bool may_run_code_from(const std::string& directory) {
     struct statvfs mount{};
-    return lstat(path.c_str(), &about) == 0 && S_ISDIR(about.st_mode) && about.st_uid == geteuid() &&
-           !(about.st_mode & (S_IWGRP | S_IWOTH)) && statvfs(path.c_str(), &mount) == 0 && !(mount.f_flag & ST_NOEXEC);
+    return make_private_directory(directory) && statvfs(directory.c_str(), &mount) == 0 && !(mount.f_flag & ST_NOEXEC);
 }
 
 }  // namespace
@@ -30,18 +27,19 @@ std::string widened_cpuinfo(std::string_view real, unsigned cpus) {
 }
 
 Result<std::string> WideFiles::provide(const std::string& name, std::string_view content) {
-    if (auto known = paths_.find(name); known != paths_.end() && access(known->second.c_str(), R_OK) == 0)
+    if (auto known = paths_.find(name);
+        known != paths_.end() && is_local_path(known->second) && access(known->second.c_str(), R_OK) == 0)
         return known->second;
-    auto own = fmt::format("/omxsup-{}", geteuid());
-    for (const auto& directory : {cache_directory(), "/var/tmp" + own, "/tmp" + own, "/dev/shm" + own}) {
+    auto directories = temporary_cache_directories();
+    directories.insert(directories.begin(), cache_directory());
+    for (const auto& directory : directories) {
         // LD_PRELOAD gives these characters a meaning.
         if (directory.empty() || directory.find_first_of(" :$") != std::string::npos) continue;
         auto path = fmt::format("{}/{}", directory, name);
-        make_cache_directory(directory);
-        if (!is_private_directory(directory)) continue;
+        if (!may_run_code_from(directory)) continue;
         if (read_proc_file(path) == content || replace_cached_file(path, content)) return paths_[name] = path;
     }
-    return fail("it finds no directory that it can write to and run code from; set $XDG_CACHE_HOME to one");
+    return fail("it finds no local directory that it can write to and run code from; set $XDG_CACHE_HOME to one");
 }
 
 Result<std::string> WideFiles::preload_path() {

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "loader/os/local_files.h"
 #include "loader/os/scheduling.h"
 #include "loader/tracing/tracee.h"
 #include "loader/wide/wide.h"
@@ -111,8 +112,10 @@ std::optional<std::string> WidePrograms::reachable(const DeputyProcess& p, const
     if (!path && !std::exchange(has_complained_, true)) report_.say("--wide has no effect: " + path.error().what);
     struct stat ours{}, its{}, process{};
     auto directory = fmt::format("/proc/{}", p.pid.value);
-    bool is_same = path && stat(path->c_str(), &ours) == 0 && stat((directory + "/root" + *path).c_str(), &its) == 0 &&
-                   ours.st_dev == its.st_dev && ours.st_ino == its.st_ino;
+    MountView mounts(HomeTid(p.pid.value));
+    bool is_same = path && stat(path->c_str(), &ours) == 0 &&
+                   stat_local_file(directory + "/root" + *path, its, mounts) && ours.st_dev == its.st_dev &&
+                   ours.st_ino == its.st_ino;
     if (!is_same || stat(directory.c_str(), &process) < 0 || process.st_uid != geteuid()) return std::nullopt;
     return p.steering.denies_paths && may_deny(policy_.rules().policy, *path) ? std::nullopt : std::optional(*path);
 }

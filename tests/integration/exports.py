@@ -125,13 +125,16 @@ def case_nothing_leads_out_of_an_export(ctx):
 def case_a_guest_uses_files_on_their_node_and_takes_descriptors_along(ctx):
     with three_hosts(ctx) as hosts, Python(ctx, hosts, "--on", hosts.alpha.address) as guest:
         data = os.urandom(32 * MIB)
-        (hosts.alpha.disk / "genomes/g").write_bytes(data)
+        for name in "g", "h":
+            (hosts.alpha.disk / "genomes" / name).write_bytes(data)
         before = hosts.alpha.bytes_on_link()
         guest.does("g = open('mfs/alpha/genomes/g', 'rb', 0); f = open('mfs/here/scratch/f', 'w+b', 0)")
         guest.gives("sum(map(f.write, iter(lambda: g.read(65536), b''))), os.fstat(f.fileno()).st_size",
                     (len(data),) * 2)
-        for flags in "MAP_SHARED", "MAP_PRIVATE":
-            guest.gives(f"hashlib.sha1(m := mmap.mmap(g.fileno(), 0, mmap.{flags}, mmap.PROT_READ)).hexdigest()",
+        # A shared mapping would keep the process at home later, so it has a file of its own.
+        guest.does("h = open('mfs/alpha/genomes/h', 'rb', 0)")
+        for file, flags in ("h", "MAP_SHARED"), ("g", "MAP_PRIVATE"):
+            guest.gives(f"hashlib.sha1(m := mmap.mmap({file}.fileno(), 0, mmap.{flags}, mmap.PROT_READ)).hexdigest()",
                         hashlib.sha1(data).hexdigest())
         crossed = hosts.alpha.bytes_on_link() - before
         ctx.expect(crossed < 4 * MIB, f"{crossed} bytes have crossed the link")

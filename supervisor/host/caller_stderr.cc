@@ -1,15 +1,16 @@
-#include "supervisor/base/caller_stderr.h"
+#include "supervisor/host/caller_stderr.h"
 
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
 #include "supervisor/base/output.h"
+#include "supervisor/host/packed_output.h"
 
 namespace omx {
 
 bool reader_awaits_end(int fd) {
     struct stat status{};
-    return fstat(fd, &status) == 0 && (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode));
+    return !packed_file(fd) && fstat(fd, &status) == 0 && (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode));
 }
 
 CallerStderr::CallerStderr(Loop& loop, int fd, HomePid command) : loop_(loop) {
