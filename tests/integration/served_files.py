@@ -293,6 +293,11 @@ def case_a_process_is_recovered_with_served_files(ctx):
     site.compare(recoveries, [*site.on_node, "--recover=always"], server="outside")
 
 
+def case_omxsup_runs_with_its_output_on_a_file_server(ctx):
+    site = Site(ctx)
+    site.compare(recoveries, site.balanced, server="outside", starts_on_mount=True)
+
+
 def case_a_process_is_attached_with_served_files(ctx):
     site = Site(ctx)
     site.compare(attachments, [], server="outside")
