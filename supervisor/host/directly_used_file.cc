@@ -6,6 +6,7 @@
 #include <sys/sysmacros.h>
 
 #include <algorithm>
+#include <map>
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"

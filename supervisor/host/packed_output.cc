@@ -48,8 +48,7 @@ int unpack_output(int output) {
     } rights;
     static_assert(sizeof rights == CMSG_SPACE(sizeof(int)));
     msghdr header{.msg_control = &rights, .msg_controllen = sizeof rights};
-    recvmsg(output, &header, MSG_PEEK | MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
-    return rights.file;
+    return recvmsg(output, &header, MSG_PEEK | MSG_DONTWAIT | MSG_CMSG_CLOEXEC) < 0 ? -1 : rights.file;
 }
 
 }  // namespace omx

@@ -92,7 +92,8 @@ def case_a_served_revocation_ends_a_link(ctx):
         bad = Member(ctx.stage, "bad").join(here)
         keys = home.disk / ".config/omxsup"
         subprocess.run(["cp", "-a", f"{here.keys}/.", keys], check=True)
-        job = home.script.start("run", "--on", bad.node.address, "sh", "-c", "echo ready; read line", env=home.environment)
+        job = home.script.start("run", "--on", bad.node.address, "sh", "-c", "echo ready; read line",
+                                env=home.environment)
         home.script.says(job, "ready")
         home.script.call("cluster", "remove", "bad", env=home.environment)
         job.wait(ctx.stage.timeout_s)
@@ -124,7 +125,8 @@ def case_served_outputs_are_complete_at_the_exit(ctx):
             script.call("ps")
             ctx.expect(job.process.poll() is None, "the exit is reported before the outputs are written")
         ctx.expect(job.process.wait(ctx.stage.timeout_s) == 0, "the job fails")
-        stats, trace, timeline, errors = ((home.disk / name).read_text() for name in ("stats", "trace", "timeline", "errors"))
+        names = "stats", "trace", "timeline", "errors"
+        stats, trace, timeline, errors = ((home.disk / name).read_text() for name in names)
         reports = json.loads("[" + stats.replace("}\n{", "},{") + "]")
         ctx.expect({report["node"] for report in reports} == {"alpha", "beta"}, f"the statistics are {stats!r}")
         ctx.expect('"last"' in trace, f"the trace ends with {trace[-300:]!r}")
@@ -148,13 +150,13 @@ def case_a_job_goes_on_while_omxsup_mount_hangs(ctx):
     with three_hosts(ctx) as hosts, Python(ctx, hosts, "--on", hosts.alpha.address) as guest:
         mount = next(pid for pid in processes.descendants()
                      if b"\0mount\0" in pathlib.Path(f"/proc/{pid}/cmdline").read_bytes())
-        guest.does("import threading; f = open('mfs/alpha/scratch/f', 'w+b', 0); r = open('mfs/alpha/scratch/f', 'rb', 0)")
+        guest.does("import threading; f = open('mfs/alpha/scratch/f', 'w+b', 0); r = open(f.name, 'rb', 0)")
         os.kill(mount, signal.SIGSTOP)
         try:
             # Direct access needs no mount, but its traffic is reported there, and so is the close.
             guest.gives("sum(f.write(bytes(1 << 20)) for _ in range(16)), len(r.read(100))", (16 << 20, 100))
             guest.does("closing = threading.Thread(target=f.close); closing.start()")
-            guest.gives("[len(open('/etc/passwd').read(1)) for _ in range(50)].count(1), closing.is_alive()", (50, True))
+            guest.gives("sum(len(open('/etc/passwd').read(1)) for _ in range(50)), closing.is_alive()", (50, True))
             ctx.expect(str(guest.process.pid) in hosts.cluster.omxsup("ps"), "ps does not list the guest")
         finally:
             os.kill(mount, signal.SIGCONT)
@@ -169,7 +171,7 @@ def case_only_a_confined_program_waits_for_its_denied_paths(ctx):
         home.write_policy("[[program]]\nmatch = 'cat'\ndeny-paths = '~/secret'\n")
         job = Evaluator(home.script, "--local-node", env=home.environment | {"PYTHONNOUSERSITE": "1"})
         with home.stopped():
-            child = int(ask(ctx, job.process, f"(cat := os.popen('exec cat ~/secret ~/public 2>&1'))._proc.pid"))
+            child = int(ask(ctx, job.process, "(cat := os.popen('exec cat ~/secret ~/public 2>&1'))._proc.pid"))
             wait_until(ctx, lambda: processes.name_of(child) == "cat", "cat does not start")
             job.gives("os.system('true')", 0)
         job.gives("cat.read().split(': ')[-1].split()", ["Permission", "denied", "public"])
