@@ -29,6 +29,16 @@ bool& has_seen_servers() {
     return has_seen;
 }
 
+struct ServerInJob {
+    bool is_known_here = false;
+    std::atomic<bool>* shared = nullptr;
+};
+
+ServerInJob& server_in_job() {
+    static ServerInJob state;
+    return state;
+}
+
 MountKind noted(const MountKind& kind) {
     has_seen_servers() |= kind.is_served;
     return kind;
@@ -78,6 +88,8 @@ const MountKinds& own_mounts() {
     for (ssize_t bytes = 0; (bytes = read(changes, piece.data(), piece.size())) > 0;)
         text.append(piece.data(), static_cast<size_t>(bytes));
     mounts = MountKinds(text, true);
+    static const MountKinds at_start = mounts;
+    if (mounts.has_fuse_beyond(at_start)) note_file_server_in_job();
     has_seen_servers() |= mounts.has_servers();
     return mounts;
 }
@@ -130,9 +142,17 @@ MountKinds::MountKinds(std::string_view mountinfo, bool is_our_namespace) {
         // Our own root was mounted before the job, and this program's own pages may come from it.
         if (type == "overlay") kind.is_served = !is_our_namespace || (has_servers_ && place != "/");
         if (auto same = by_device(kind.device)) kind.is_served = same->is_served;
+        kind.may_be_fuse = kind.is_served && (type.starts_with("fuse") || (type == "overlay" && !is_our_namespace));
         has_servers_ |= kind.is_served && type != "autofs";
         rows_.emplace_back(id, kind);
     }
+}
+
+bool MountKinds::has_fuse_beyond(const MountKinds& others) const {
+    return std::ranges::any_of(rows_, [&](const auto& row) {
+        auto known = others.by_device(row.second.device);
+        return row.second.may_be_fuse && (!known || known->system.copies_up != row.second.system.copies_up);
+    });
 }
 
 std::optional<MountKind> MountKinds::by_id(uint64_t id) const {
@@ -147,8 +167,10 @@ std::optional<MountKind> MountKinds::by_device(dev_t device) const {
 
 const MountKinds& MountView::foreign() {
     if (foreign_) return *foreign_;
-    return foreign_.emplace(thread_.value ? read_proc_file(fmt::format("/proc/{}/mountinfo", thread_.value)) : "",
-                            false);
+    auto& its =
+        foreign_.emplace(thread_.value ? read_proc_file(fmt::format("/proc/{}/mountinfo", thread_.value)) : "", false);
+    if (its.has_fuse_beyond(own_mounts())) note_file_server_in_job();
+    return its;
 }
 
 MountKind MountView::of_device(dev_t device) {
@@ -183,10 +205,28 @@ bool MountView::may_reach_servers() {
     };
     bool may_reach = ours.has_servers() || !is_in_our_namespace("root") || !is_in_our_namespace("exe");
     has_seen_servers() |= may_reach;
+    if (may_reach && !is_in_our_namespace("root")) foreign();
     return may_reach;
 }
 
 bool has_seen_file_servers() { return has_seen_servers(); }
+
+bool job_may_have_file_server() {
+    own_mounts();
+    auto& [is_known_here, shared] = server_in_job();
+    return is_known_here = is_known_here || (shared && *shared);
+}
+
+void note_file_server_in_job() {
+    auto& [is_known_here, shared] = server_in_job();
+    is_known_here = has_seen_servers() = true;
+    if (shared) *shared = true;
+}
+
+void share_file_server_flag(std::atomic<bool>* flag) {
+    server_in_job().shared = flag;
+    if (flag && job_may_have_file_server()) *flag = true;
+}
 
 bool cached_statx(int directory, const char* path, struct statx& facts) {
     constexpr int kFlags = AT_EMPTY_PATH | AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT;

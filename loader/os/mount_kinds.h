@@ -2,6 +2,7 @@
 // network file system, or on one that is not known to be local. Only the thread that traces may use this.
 #pragma once
 #include <sys/stat.h>
+#include <atomic>
 
 #include <optional>
 #include <string>
@@ -16,6 +17,7 @@ namespace omx {
 struct MountKind {
     bool is_served = true;
     bool is_read_only = false;  // No mount of this machine can write to it.
+    bool may_be_fuse = false;   // It is, or it is an overlay that hides its layers.
     dev_t device = 0;
     FileSystem system;
 };
@@ -29,6 +31,8 @@ public:
 
     [[nodiscard]] std::optional<MountKind> by_id(uint64_t) const;
     [[nodiscard]] std::optional<MountKind> by_device(dev_t) const;
+    // Whether one of its mounts that may be FUSE is on a device that `others` lacks.
+    [[nodiscard]] bool has_fuse_beyond(const MountKinds& others) const;
     // A place for the automounter does not count.
     [[nodiscard]] bool has_servers() const { return has_servers_; }
 
@@ -60,6 +64,13 @@ private:
 
 // Whether this process has ever met a served mount or another mount namespace.
 bool has_seen_file_servers();
+
+// Whether the job may have a FUSE server of its own, because such a mount has appeared since its start, here or in
+// another namespace. A process that waits for that server may hold the lock of a pipe or of a local file meanwhile.
+bool job_may_have_file_server();
+void note_file_server_in_job();
+// From now on all supervisors of the job learn that from each other, through this flag. Null ends that.
+void share_file_server_flag(std::atomic<bool>*);
 
 // These give the attributes that the kernel has now, and never ask a server for them. A path may lead only through
 // local directories and the links of /proc. An empty one means `directory` itself.

@@ -1,5 +1,7 @@
 #include "supervisor/admin/node_restart.h"
 
+#include <csignal>
+#include <map>
 #include <thread>
 
 #include "protocol/base/text.h"
@@ -9,6 +11,28 @@
 
 namespace omx {
 namespace {
+
+// A restart that is ended half way would leave the node blocked or stopped, so these signals only set a flag.
+class Interruptions {
+public:
+    Interruptions() {
+        has_come = 0;
+        struct sigaction noting{};
+        noting.sa_handler = [](int) { has_come = 1; };
+        noting.sa_flags = SA_RESTART;
+        for (auto& [signal, former] : actions_) sigaction(signal, &noting, &former);
+    }
+    Interruptions(const Interruptions&) = delete;
+    Interruptions& operator=(const Interruptions&) = delete;
+    ~Interruptions() {
+        for (auto& [signal, former] : actions_) sigaction(signal, &former, nullptr);
+    }
+
+    static inline volatile std::sig_atomic_t has_come = 0;
+
+private:
+    std::map<int, struct sigaction> actions_{{SIGINT, {}}, {SIGTERM, {}}, {SIGHUP, {}}, {SIGPIPE, {}}};
+};
 
 // In another process, because a system service reads its settings under its own account.
 Status check_new_node(ServiceKind kind, Words words) {
@@ -27,6 +51,7 @@ Status drain_node(const OnProgress& on_progress) {
     constexpr unsigned kLooksPerReport = 60;
     auto status = command_node("expel");
     for (unsigned looks = 0; status && status->guests > 0; looks++) {
+        if (Interruptions::has_come) return fail("its node is left as it is, because the restart was interrupted");
         if (looks % kLooksPerReport == 0) on_progress(fmt::format("waiting for guests to leave: {}", status->guests));
         std::this_thread::sleep_for(std::chrono::milliseconds(50));
         status = command_node("status");
@@ -59,6 +84,7 @@ Result<std::string> restart_node_service(ServiceKind kind, const OnProgress& on_
     OMX_TRY(check_new_node(kind, options));
     auto before = node_is_running() ? command_node("status") : NodeStatus();
     if (!before) return std::unexpected(before.error());
+    const Interruptions interruptions;
     auto runs = replace_node(kind, options, on_progress);
     if (node_is_running()) set_node_switches(before->modes);
     return runs;

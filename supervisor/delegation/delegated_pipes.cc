@@ -139,9 +139,9 @@ void DelegatedPipes::on_opened(FileId file) {
         if (pipe.writer->id == file) hooks_.send(recall(id));
 }
 
-void DelegatedPipes::add_recalls(Bytes& body) {
+void DelegatedPipes::add_recalls(Bytes& body, bool of_all) {
     for (const auto& [id, pipe] : pipes_)
-        if (pipe.is_emptied && !pipe.is_recalled && unread_bytes(pipe.reader.get()))
+        if (!pipe.is_recalled && (of_all || (pipe.is_emptied && unread_bytes(pipe.reader.get()))))
             codec::append<FromHome>(body, recall(id));
 }
 

@@ -28,7 +28,7 @@ public:
     // A process has opened it, by a name such as /dev/stdin.
     void on_opened(FileId);
     // Adds a recall for each pipe to which a process that we did not see has written.
-    void add_recalls(Bytes& body);
+    void add_recalls(Bytes& body, bool of_all);
     void clear();
 
 private:

@@ -89,7 +89,7 @@ bool DelegationServer::may_delegate_to(const DeputyProcess& p) const {
 
 UniqueFd DelegationServer::borrow(FileHolder holder) {
     const auto* p = table_.process(holder.pid);
-    if (!p || !may_delegate_to(*p) || !can_spare_descriptor(WantedFor::copy)) return {};
+    if (!p || !may_delegate_to(*p) || !can_spare_descriptor(WantedFor::copy) || job_may_have_file_server()) return {};
     auto copy = get_descriptor(p->pidfd.get(), p->pid, holder.fd);
     // Even a FIFO or a device asks its file system when it is opened again.
     bool is_served = copy && has_seen_file_servers() && MountView().of_descriptor(copy.get()).is_served;
@@ -243,8 +243,14 @@ void DelegationServer::grant_exported(const Want& want, FileHolder holder, uint6
 
 Bytes DelegationServer::due_recalls() {
     Bytes body;
+    bool ends_all = (!entries_.empty() || !pipes_.empty()) && job_may_have_file_server();
     for (auto& [id, entry] : entries_) {
         if (entry.is_recalled) continue;
+        if (ends_all && (entry.file || entry.stream)) {
+            entry.is_recalled = true;
+            codec::append<FromHome>(body, Recall{id});
+            continue;
+        }
         auto is_mapped = [&, file = entry.file.get(), inode = entry.id] {
             return shared_.find(inode.device, inode.inode) ||
                    (file->terms().writes && kept_.has_copy(inode.device, inode.inode));
@@ -253,7 +259,7 @@ Bytes DelegationServer::due_recalls() {
                                        : entry.stream && (output_.holds(entry.id) || !entry.stream->is_ready());
         if (entry.is_recalled) codec::append<FromHome>(body, Recall{id});
     }
-    pipes_.add_recalls(body);
+    pipes_.add_recalls(body, ends_all);
     return body;
 }
 

@@ -1,4 +1,5 @@
 #include "supervisor/group/supervisor_table.h"
+#include "loader/os/mount_kinds.h"
 
 #include <sys/mman.h>
 
@@ -12,6 +13,7 @@ constexpr std::string_view kNoTable = "there is no memory for another supervisor
 // The zeroes of a new file are its initial state.
 struct SupervisorTable::Shared {
     std::atomic<uint64_t> reserved;
+    std::atomic<bool> may_have_file_server;
     std::array<SupervisorRow, kMaxRows> rows;
 };
 
@@ -19,7 +21,10 @@ void SharedText::set(std::string_view text) { bytes_.at(text.copy(bytes_.data(),
 
 std::string SharedText::get() const { return {bytes_.data(), strnlen(bytes_.data(), bytes_.size())}; }
 
-void SupervisorTable::Unmap::operator()(Shared* shared) const { munmap(shared, sizeof *shared); }
+void SupervisorTable::Unmap::operator()(Shared* shared) const {
+    share_file_server_flag(nullptr);
+    munmap(shared, sizeof *shared);
+}
 
 Result<SupervisorTable> SupervisorTable::create() {
     UniqueFd file(memfd_create("omxsup-supervisors", MFD_CLOEXEC));
@@ -32,10 +37,12 @@ Result<SupervisorTable> SupervisorTable::create() {
 Result<SupervisorTable> SupervisorTable::open(UniqueFd file) {
     void* memory = mmap(nullptr, sizeof(Shared), PROT_READ | PROT_WRITE, MAP_SHARED, file.get(), 0);
     if (memory == MAP_FAILED) return fail_errno(kNoTable);
+    share_file_server_flag(&static_cast<Shared*>(memory)->may_have_file_server);
     return SupervisorTable(std::move(file), static_cast<Shared*>(memory));
 }
 
 Result<SupervisorId> SupervisorTable::reserve() {
+    job_may_have_file_server();  // The new supervisor cannot tell which mounts are younger than the job.
     for (SupervisorId tries = 0; tries < kMaxRows; tries++) {
         auto id = static_cast<SupervisorId>(shared_->reserved++ % kMaxRows);
         auto& row = shared_->rows.at(id);

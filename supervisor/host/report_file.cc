@@ -25,8 +25,8 @@ bool is_trace_line(std::string_view line) {
 bool begins_like_report(std::string_view text) {
     text.remove_prefix(std::min(text.find_first_not_of(" \t\r\n"), text.size()));
     if (text.starts_with('{')) return text.contains("\"round_trips\"");
-    if (text.starts_with("<?xml")) return text.contains("<svg");
-    return text.empty() || text.starts_with("<svg") || is_trace_line(text.substr(0, text.find('\n')));
+    if (text.starts_with('<')) return text.contains("<svg") && text.contains("<marker") && text.contains(R"(id="tip")");
+    return text.empty() || is_trace_line(text.substr(0, text.find('\n')));
 }
 
 bool is_written_through(int fd, const struct stat& file) {

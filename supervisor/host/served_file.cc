@@ -2,9 +2,11 @@
 
 #include <fcntl.h>
 #include <fmt/core.h>
+#include <linux/kcmp.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 
+#include <sys/sysmacros.h>
 #include <algorithm>
 #include <array>
 #include <cstring>
@@ -48,28 +50,12 @@ std::vector<std::weak_ptr<ServedFile>>& packed_files() {
     return files;
 }
 
-// A server may give an inode number to another file, but the kernel keeps one set of attributes for each file.
 bool is_same_served_file(const struct statx& one, const struct statx& other) {
     auto identity = [](const struct statx& file) {
         return std::tuple(file.stx_mnt_id, file.stx_dev_major, file.stx_dev_minor, file.stx_ino, file.stx_size,
                           file.stx_ctime.tv_sec, file.stx_ctime.tv_nsec, file.stx_mtime.tv_sec, file.stx_mtime.tv_nsec);
     };
     return identity(one) == identity(other);
-}
-
-// Both are asked again if they differ, since the attributes may change in between.
-ServedFile::Shared find_served_file(int directory, const char* path) {
-    struct statx wanted{}, known{};
-    if (served_files().empty() || !cached_statx(directory, path, wanted)) return nullptr;
-    for (auto [at, end] = served_files().equal_range(wanted.stx_ino); at != end; ++at) {
-        auto file = at->second.lock();
-        if (file && *path == '\0' && file->path()->get() == directory) return file;
-        for (int tries = 0; file && tries < 3; tries++)
-            if (cached_statx(directory, path, wanted) && cached_statx(file->path()->get(), "", known) &&
-                is_same_served_file(wanted, known))
-                return file;
-    }
-    return nullptr;
 }
 
 struct DescriptorRights {
@@ -102,13 +88,25 @@ bool receive_rights(int socket, std::vector<int>& files) {
 
 }  // namespace
 
+// sshfs keeps one inode for a path, whatever file has it on the server, and its times are whole seconds.
+ServedFile::Shared ServedFile::with_same_content(const struct statx& facts) {
+    for (auto [at, end] = served_files().equal_range(facts.stx_ino); at != end; ++at) {
+        auto file = at->second.lock();
+        if (file && (file->mount_.is_read_only || file->is_on_network()) &&
+            is_same_served_file(facts, file->opened_as_))
+            return file;
+    }
+    return nullptr;
+}
+
 ServedFile::Shared ServedFile::make(std::shared_ptr<Reader> reader, UniqueFd path, const MountKind& mount) {
-    struct stat facts{};
-    if (!cached_stat(path.get(), facts) || !S_ISREG(facts.st_mode)) return nullptr;
-    if (auto known = behind(path.get())) return known;
+    struct statx facts{};
+    if (!cached_statx(path.get(), "", facts) || !S_ISREG(facts.stx_mode)) return nullptr;
+    if (auto known = with_same_content(facts)) return known;
     std::erase_if(served_files(), [](const auto& each) { return each.second.expired(); });
     auto file = std::make_shared<ServedFile>(std::move(reader), std::move(path), mount);
-    served_files().emplace(facts.st_ino, file);
+    file->opened_as_ = facts;
+    served_files().emplace(facts.stx_ino, file);
     return file;
 }
 
@@ -118,9 +116,10 @@ ServedFile::Shared ServedFile::adopt(std::shared_ptr<ThreadsDescriptor> open, Un
 
 ServedFile::Shared ServedFile::of_descriptor(HomePid pid, HomeTid tid, int number) {
     auto link = fmt::format("/proc/{}/fd/{}", tid.value, number);
-    if (auto known = find_served_file(AT_FDCWD, link.c_str())) return known;
-    struct stat facts{};
-    if (!cached_stat(link, facts)) return nullptr;
+    struct statx facts{};
+    if (!cached_statx(AT_FDCWD, link.c_str(), facts)) return nullptr;
+    if (auto known = with_same_content(facts)) return known;
+    const dev_t server = makedev(facts.stx_dev_major, facts.stx_dev_minor);
     auto& threads = FileThreads::of_this_process();
     int copy = -1;
     threads.run_now([&] {
@@ -130,8 +129,7 @@ ServedFile::Shared ServedFile::of_descriptor(HomePid pid, HomeTid tid, int numbe
         copy = static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), number, 0));
     });
     if (copy < 0) return nullptr;
-    auto reader =
-        std::make_shared<Reader>(std::make_shared<ThreadsDescriptor>(threads, facts.st_dev, UniqueFd(copy)), true);
+    auto reader = std::make_shared<Reader>(std::make_shared<ThreadsDescriptor>(threads, server, UniqueFd(copy)), true);
     auto path = threads.path_of(copy);
     auto mount = MountView(tid).of_descriptor(path.get());
     auto file = make(reader, std::move(path), mount);
@@ -140,7 +138,17 @@ ServedFile::Shared ServedFile::of_descriptor(HomePid pid, HomeTid tid, int numbe
 }
 
 ServedFile::Shared ServedFile::behind(int fd) {
-    return !served_files().empty() && is_path_only(fd) ? find_served_file(fd, "") : nullptr;
+    struct statx facts{};
+    if (served_files().empty() || !is_path_only(fd) || !cached_statx(fd, "", facts)) return nullptr;
+    Shared newest;
+    for (auto [at, end] = served_files().equal_range(facts.stx_ino); at != end; ++at) {
+        auto file = at->second.lock();
+        if (!file || file->opened_as_.stx_mnt_id != facts.stx_mnt_id) continue;
+        if (file->path_.get() == fd || syscall(SYS_kcmp, getpid(), getpid(), KCMP_FILE, fd, file->path_.get()) == 0)
+            return file;
+        newest = std::move(file);
+    }
+    return newest;  // A container may forbid kcmp.
 }
 
 // The layers of an overlay must not change while it is mounted.

@@ -43,6 +43,7 @@ public:
     // The file stays open for as long as the result lives.
     std::shared_ptr<UniqueFd> path() { return {shared_from_this(), &path_}; }
     [[nodiscard]] Result<FileKey> key() const;
+    [[nodiscard]] bool is_on_network() const { return mount_.system.place == FileSystem::Place::network; }
     // Whether no process of this machine can change it, which its cached attributes would not show.
     [[nodiscard]] bool has_no_local_writer() const;
     // `done` runs in the loop. It gets fewer bytes at the end of the file, and an errno or 0.
@@ -64,11 +65,13 @@ public:
         : reader_(std::move(reader)), path_(std::move(path)), mount_(mount) {}
 
 private:
+    static Shared with_same_content(const struct statx&);
     static Shared make(std::shared_ptr<Reader>, UniqueFd path, const MountKind&);
 
     std::shared_ptr<Reader> reader_;
     UniqueFd path_;
     MountKind mount_;
+    struct statx opened_as_{};
 };
 
 }  // namespace omx

@@ -1,4 +1,5 @@
 #include "supervisor/job/job.h"
+#include "loader/dump/held_files.h"
 #include "protocol/base/after_bug.h"
 #include "supervisor/host/packed_output.h"
 #include "supervisor/host/file_threads.h"
@@ -80,7 +81,9 @@ Status Job::run() {
     role_.publish();
     if (!group_.is_leader()) group_.send(kLeader, Started{});
     if (group_.is_listed()) placement_.watch_load();
-    for (auto& [pid, p] : table_.processes()) MountView(HomeTid(pid.value)).may_reach_servers();
+    for (auto& [pid, p] : table_.processes())
+        if (MountView(HomeTid(pid.value)).may_reach_servers() && descriptors_by_name(HomeTid(pid.value)).contains("/dev/fuse"))
+            note_file_server_in_job();
     stops_.on_children();  // stops from before SIGCHLD was blocked
     Spinner::Clock::time_point burst_at{};
     for (bool in_burst = false; role_.goes_on() || late_writes_.output().held_bytes();) {
@@ -326,6 +329,7 @@ void Job::supervise_alone(std::span<ParkedThread> threads, GroupSetup group, Uni
     p.still_watched.reset();
     setsid();
     kept.insert(served_files.get());
+    share_file_server_flag(nullptr);
     let_go_of_inherited(kept, p.slots->fd());
     if (!ServedFile::unpack_after_fork(std::move(served_files), kept)) _exit(1);
     auto loop = Loop::make(loop_.kind() == std::string_view("epoll") ? LoopKind::epoll : LoopKind::automatic);

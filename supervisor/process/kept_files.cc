@@ -14,6 +14,7 @@
 #include "loader/os/access_time.h"
 #include "loader/os/mount_kinds.h"
 #include "supervisor/host/directly_used_file.h"
+#include "supervisor/host/served_file.h"
 #include "supervisor/process/migration_registry.h"
 
 namespace omx {
@@ -187,12 +188,14 @@ bool KeptFiles::has_many_new(HomePid pid) const {
     return its != of_.end() && its->second.new_ones >= std::max(kMany, its->second.were_mapped / 2);
 }
 
-// No file server is asked.
+// No file server is asked. FUSE hides a file that is removed while it is open, so there any file may be such a one.
 bool KeptFiles::has_removed(HomePid pid) const {
     constexpr uint64_t kBigBytes = 4 << 20;
     return std::ranges::any_of(files_of(pid), [](auto& file) {
         struct statx facts;
-        return std::get<uint64_t>(file.first) >= kBigBytes &&
+        auto served = ServedFile::behind(file.second.fd->get());
+        if (served && !served->is_on_network()) return true;
+        return (served || std::get<uint64_t>(file.first) >= kBigBytes) &&
                statx(file.second.fd->get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_NLINK, &facts) == 0 && facts.stx_nlink == 0;
     });
 }

@@ -158,7 +158,7 @@ bool UndoLog::admit_close(const Context& context, int number) {
 
 bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& descriptor) {
     if (descriptor.is_new) return true;
-    if (descriptor.kind != Descriptor::Kind::file) return false;
+    if (descriptor.kind != Descriptor::Kind::file || job_may_have_file_server()) return false;
     if (!descriptor.offset) {
         auto number = static_cast<int>(pending.call.args[0]);
         auto copy = get_descriptor(context.pidfd, context.pid, number);
@@ -175,6 +175,7 @@ bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& d
 bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& descriptor) {
     const auto& call = pending.call;
     auto number = static_cast<int>(call.args[0]);
+    if (!descriptor.is_new && job_may_have_file_server()) return false;  // A sharer may hold its offset's lock.
     auto copy = context.must_be_certain ? UniqueFd() : get_descriptor(context.pidfd, context.pid, number);
     struct stat facts{};
     if (!copy || !cached_stat(copy.get(), facts) || !S_ISREG(facts.st_mode)) return false;

@@ -235,7 +235,7 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     auto& p = *t.process;
     if (answering_ || !may_run_directly(head.nr, head.args)) return false;
     bool remembered = !p.shares_descriptors;
-    bool allowed = is_allowed && direct_ && remembered && !p.identity_changed && !p.stopped;
+    bool allowed = is_allowed && direct_ && remembered && !p.identity_changed && !p.stopped && !job_may_have_file_server();
     auto number = static_cast<int>(head.args[0]);
     bool is_known = remembered && descriptors_.kind(p.pid, number);
     auto kind = descriptors_.kind(p.pid, number).value_or(DescriptorKind::other);

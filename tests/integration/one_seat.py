@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 import socket
 import subprocess
 
@@ -219,6 +220,25 @@ def case_an_upgrade_restarts_each_node_and_loses_no_process(ctx):
         ctx.expect(len(os.listdir(host.home / ".local/lib/omxsup")) == 1, "the former program is left")
 
 
+def case_an_interrupted_upgrade_opens_the_node_again(ctx):
+    with ssh_cluster(ctx) as (cluster, host, there):
+        cluster.omxsup("cluster", "add", host.place)
+        job = cluster.start(ctx.stage.omxsup, "run", "--on", "there", *ECHO)
+        job.stdout.readline()
+        newer = shutil.copy(ctx.stage.omxsup, host.directory / "omxsup")
+        with open(newer, "ab") as program:
+            program.write(b"the next release")
+        supervisor = processes.tracer_of(job.pid)
+        os.kill(supervisor, signal.SIGSTOP)  # Its guest cannot leave, so the upgrade waits.
+        upgrade = cluster.start(newer, "cluster", "upgrade")
+        await_value(lambda: cluster.json("ctl", "--node", "there")["block"], bool, "the node to close")
+        upgrade.send_signal(signal.SIGINT)
+        upgrade.communicate()
+        await_value(lambda: not cluster.json("ctl", "--node", "there")["block"], bool, "the node to open")
+        os.kill(supervisor, signal.SIGCONT)
+        has_survived(ctx, job)
+
+
 @contextlib.contextmanager
 def machines_to_upgrade(ctx):
     with two_machines(ctx) as (here, there):
@@ -277,7 +297,8 @@ def case_a_failed_upgrade_puts_the_former_node_back_and_stops(ctx):
             if former_unit:
                 unit.write_text(former_unit)
             status, out, err = here.call(0, "newer", "cluster", "upgrade", "--system")
-            ctx.expect((status, out) == (125, "") and "former node is restored" in err and "untouched" in err, out + err)
+            ctx.expect((status, out) == (125, "") and "former node is restored" in err and "untouched" in err,
+                       out + err)
             ctx.expect(installed.stat().st_size == os.path.getsize(ctx.stage.omxsup), "the new program is left")
             ctx.expect((unit.read_text() if unit.exists() else None) == former_unit, "the unit is not as it was")
             switches = here.json(0, "ctl")

@@ -102,7 +102,8 @@ def case_a_report_replaces_only_an_earlier_report(ctx):
         ctx.stage.user.give(path)
         return path
 
-    others = {"simulate": "#!/bin/sh\necho result\n", "input.json": '{"steps": 3}\n', "table": "1 2 3\n"}
+    others = {"simulate": "#!/bin/sh\necho result\n", "input.json": '{"steps": 3}\n', "table": "1 2 3\n",
+              "logo.svg": '<svg xmlns="http://www.w3.org/2000/svg"><circle r="4"/></svg>\n'}
     for name, text in others.items():
         path = write(name, text, 0o755 if name == "simulate" else 0o644)
         for words in ["--timeline", name], ["--stats=" + name], ["--local-node", "--trace=" + name]:

@@ -263,6 +263,31 @@ def overlapping_reads(job):
             job.expect_at(actor, NODE)
 
 
+def held_locks(job):
+    """A sendfile holds the lock of its pipe while it waits for the server, and the reader of that pipe is a guest."""
+    sends = "import os; file = os.open('m/sparse', 0); [os.sendfile(1, file, n << 20, 60000) for n in range(4)]"
+    job.server.thaw(lambda request: request.operation == "read" and job.expect_progress())
+    job.new_actor(NODE).do(f'sh /usr/bin/python3 -Sc "{sends}" | dd bs=500 status=none | cksum')
+
+
+def replaced_files(job):
+    """The kernel keeps one inode for the path, although the server has another file there."""
+    actor = job.new_actor(NODE)
+    maps = "maps.append(mmap.mmap(os.open('m/f', 0), 0, access=mmap.ACCESS_COPY)); print(maps[-1][:1])"
+    steps = "; ".join(f"open('new', 'w').write('{n}' * 9000); os.rename('new', 'source/f'); {maps}" for n in range(2))
+    actor.do(f'sh /usr/bin/python3 -Sc "import mmap, os; maps = []; {steps}"')
+
+
+def case_a_lock_that_is_held_for_a_server_in_the_job_stops_no_supervisor(ctx):
+    site = Site(ctx)
+    site.compare(held_locks, site.on_node)
+
+
+def case_a_file_that_is_replaced_on_its_server_is_mapped_anew(ctx):
+    site = Site(ctx)
+    site.compare(replaced_files, site.on_node, server="outside")
+
+
 def case_programs_from_a_server_in_the_job(ctx):
     site = Site(ctx)
     site.compare(programs, site.balanced)
