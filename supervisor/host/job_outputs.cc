@@ -14,6 +14,7 @@
 #include "supervisor/base/output.h"
 #include "supervisor/base/stats_file.h"
 #include "supervisor/host/file_threads.h"
+#include "supervisor/host/late_messages.h"
 #include "supervisor/host/packed_output.h"
 
 namespace omx {
@@ -177,7 +178,7 @@ void write_message(int messages, std::string_view text) {
     if (packed_file(messages))
         std::ignore = write_output(messages, text, "", messages);
     else
-        std::ignore = write(messages, text.data(), text.size());
+        LateMessages::of_this_process().write(messages, text);
 }
 
 Status write_packed_stats(int output, const std::string& report, bool is_final, int messages) {
@@ -202,6 +203,9 @@ bool after_outputs(std::span<const int> outputs, std::optional<std::chrono::seco
     return !sockets.empty() && FileThreads::of_this_process().run(kOutputWaiter, wait, std::move(done));
 }
 
-void await_own_outputs() { OutputQueue::of_this_process().await_end(); }
+void await_own_outputs() {
+    OutputQueue::of_this_process().await_end();
+    LateMessages::of_this_process().await_end();
+}
 
 }  // namespace omx

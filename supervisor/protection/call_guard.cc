@@ -67,7 +67,8 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     struct stat facts{};
     if (names_descriptor(path)) return false;
     MountView mounts(head.tid);
-    if (!is_stated_locally(seen, facts, mounts)) return !may_create && errno != kServed;
+    // A served path cannot be looked up, so there too only the result shows a FIFO or a device.
+    if (!is_stated_locally(seen, facts, mounts)) return !may_create;
     if (!S_ISREG(facts.st_mode) && !S_ISDIR(facts.st_mode)) return false;
     return !may_create || present(guest.epoch).undo.expect_existing(head.tid, seen, facts);
 }

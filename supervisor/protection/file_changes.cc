@@ -6,8 +6,11 @@
 
 #include <algorithm>
 
+#include "loader/os/cpu_usage.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
 #include "supervisor/host/file_lease.h"
+#include "supervisor/host/file_threads.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/shared_files.h"
 
@@ -45,12 +48,42 @@ bool AppendedFile::is_written_by_others() const {
     return watch->uses().is_written || fstat(path.get(), &facts) < 0 || facts.st_size != expected;
 }
 
-TrackedOffset* FileChanges::track_offset(UniqueFd file) {
-    for (auto& known : offsets_)
-        if (syscall(SYS_kcmp, getpid(), getpid(), KCMP_FILE, file.get(), known->file.get()) == 0) return known.get();
-    auto offset = lseek(file.get(), 0, SEEK_CUR);
-    if (offset < 0 || offsets_.size() == kMostFiles) return nullptr;
-    return offsets_.emplace_back(std::make_unique<TrackedOffset>(std::move(file), offset, offset)).get();
+int64_t TrackedOffset::actual() const {
+    if (!served) return lseek(file.get(), 0, SEEK_CUR);
+    constexpr std::string_view kLabel = "pos:";
+    auto info = read_proc_file(fmt::format("/proc/{}/fdinfo/{}", served->pid.value, served->fd));
+    return info.starts_with(kLabel) ? std::strtoll(&info[kLabel.size()], nullptr, 10) : -1;
+}
+
+// Such a seek asks no server, but the close of the copy does.
+int64_t TrackedOffset::seek(int64_t offset, int whence) const {
+    if (!served) return lseek(file.get(), offset, whence);
+    auto& threads = FileThreads::of_this_process();
+    int copy = -1;
+    int64_t now = -1;
+    threads.run_now([&, holder = *served] {
+        const UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, holder.pid.value, 0)));
+        copy = static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), holder.fd, 0));
+        now = lseek(copy, offset, whence);
+    });
+    struct stat facts{};
+    cached_stat(file.get(), facts);
+    if (copy >= 0) threads.close_later(facts.st_dev, copy);
+    return now;
+}
+
+TrackedOffset* FileChanges::track_offset(UniqueFd file, std::optional<FileHolder> served) {
+    auto added = std::make_unique<TrackedOffset>(std::move(file), 0, 0, served);
+    auto holder_of = [](const TrackedOffset& each) {
+        return each.served.value_or(FileHolder{HomePid(getpid()), each.file.get()});
+    };
+    for (auto& known : offsets_) {
+        auto one = holder_of(*added), other = holder_of(*known);
+        if (syscall(SYS_kcmp, one.pid.value, other.pid.value, KCMP_FILE, one.fd, other.fd) == 0) return known.get();
+    }
+    added->original = added->expected = added->actual();
+    return added->original < 0 || offsets_.size() == kMostFiles ? nullptr
+                                                                : offsets_.emplace_back(std::move(added)).get();
 }
 
 AppendedFile* FileChanges::find(FileId id) {
@@ -121,9 +154,9 @@ Status FileChanges::roll_back(const Borrow& borrow) {
     // A relative seek is atomic, and so shows a sharer that has come in between.
     for (const auto& offset : offsets_) {
         struct stat facts{};
-        bool is_directory = fstat(offset->file.get(), &facts) == 0 && S_ISDIR(facts.st_mode);
-        auto now = is_directory ? lseek(offset->file.get(), offset->original, SEEK_SET)
-                                : lseek(offset->file.get(), offset->original - offset->expected, SEEK_CUR);
+        bool is_directory = cached_stat(offset->file.get(), facts) && S_ISDIR(facts.st_mode);
+        auto now = is_directory ? offset->seek(offset->original, SEEK_SET)
+                                : offset->seek(offset->original - offset->expected, SEEK_CUR);
         if (now != offset->original) return fail(moved_by_others(*offset));
     }
     return check_sharers();  // No lease holds them up.

@@ -4,6 +4,7 @@
 #pragma once
 #include "loader/procfs/maps.h"
 #include "protocol/base/result.h"
+#include "supervisor/delegation/holder_scan.h"
 #include "supervisor/protection/file_sharers.h"
 #include "supervisor/protection/private_files.h"
 
@@ -12,7 +13,11 @@ namespace omx {
 struct TrackedOffset {
     UniqueFd file;
     int64_t original = 0, expected = 0;
-    [[nodiscard]] int64_t actual() const { return lseek(file.get(), 0, SEEK_CUR); }
+    // For a served file, `file` has O_PATH, and this descriptor of the guest stands in. It stays open in the epoch.
+    std::optional<FileHolder> served;
+
+    [[nodiscard]] int64_t actual() const;
+    [[nodiscard]] int64_t seek(int64_t offset, int whence) const;
 };
 
 struct AppendedFile {
@@ -35,7 +40,7 @@ public:
     };
 
     // Each returns null if the change could not be taken back. The records live as long as this object.
-    TrackedOffset* track_offset(UniqueFd file);
+    TrackedOffset* track_offset(UniqueFd file, std::optional<FileHolder> served = std::nullopt);
     AppendedFile* track_size(int file, FileId, int64_t size, PrivateFiles&);
     AppendedFile* find(FileId);
     // They share the open file, so a change to it can be taken back only until one of them runs. If it is open only

@@ -7,6 +7,7 @@
 
 #include <algorithm>
 
+#include "loader/dump/original_files.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
@@ -37,9 +38,9 @@ std::vector<Sleeper> ancestors_of(HomePid pid) {
     }
 }
 
-bool may_be_same_open_file(int ours, const FileHolder& holder) {
+bool may_be_same_open_file(const FileHolder& ours, const FileHolder& holder) {
     auto compare = [ours, holder] {
-        auto order = syscall(SYS_kcmp, getpid(), holder.pid.value, KCMP_FILE, ours, holder.fd);
+        auto order = syscall(SYS_kcmp, ours.pid.value, holder.pid.value, KCMP_FILE, ours.fd, holder.fd);
         return order == 0 || (order < 0 && errno != EBADF && errno != ESRCH) ? "same" : "other";
     };
     return ask_unless_locked(HomeTid(holder.pid.value), compare) != "other";
@@ -68,8 +69,10 @@ FileSharers::Record FileSharers::search(const Question& question, HolderScan& sc
     auto holders = scan.holders_of(question.copy);
     if (!holders) return {};
     Record found{.state = State::unshared};
+    auto ours = is_path_only(question.copy) ? FileHolder{question.owner, question.number}
+                                            : FileHolder{HomePid(getpid()), question.copy};
     for (const auto& holder : *holders) {
-        if (holder.pid == question.owner || !may_be_same_open_file(question.copy, holder)) continue;
+        if (holder.pid == question.owner || !may_be_same_open_file(ours, holder)) continue;
         TaskStatus status(holder.pid);
         if (status.name() == "omxsup") continue;
         auto ancestor = std::ranges::find(ancestors, holder.pid, &Sleeper::pid);

@@ -28,7 +28,7 @@ public:
     struct Question {
         HomePid owner;
         int number;  // The owner's descriptor.
-        int copy;
+        int copy;    // For a served file it has O_PATH.
         bool allows_sleepers;
     };
 

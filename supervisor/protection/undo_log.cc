@@ -61,7 +61,6 @@ UndoLog::Descriptor* UndoLog::look_up(const Context& context, int number) {
     auto copy = get_descriptor(context.pidfd, context.pid, number);
     if (copy) return &(known_[number] = describe(copy.get()));
     if (errno != kServed) return nullptr;
-    // Without a copy, only what is done through a descriptor that is new can be undone.
     auto& served = known_[number] = describe(path_of_descriptor(HomeTid(context.pid.value), number).get());
     served.flags = flags_in(descriptor_info(context.pid, number));
     return &served;
@@ -162,8 +161,14 @@ bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& d
     if (!descriptor.offset) {
         auto number = static_cast<int>(pending.call.args[0]);
         auto copy = get_descriptor(context.pidfd, context.pid, number);
+        std::optional<FileHolder> served;
+        // A served descriptor cannot be closed in this epoch, unless it was made in it.
+        if (!copy && errno == kServed && !originals_.contains(number)) {
+            served = {context.pid, number};
+            copy = path_of_descriptor(HomeTid(context.pid.value), number);
+        }
         if (!copy || !rely_on_sharers(context, number, copy.get())) return false;
-        descriptor.offset = changes_.track_offset(std::move(copy));
+        descriptor.offset = changes_.track_offset(std::move(copy), served);
     }
     auto* offset = pending.offset = descriptor.offset;
     if (!offset || pending.kind == CallClass::reads) return offset != nullptr;

@@ -71,7 +71,8 @@ class Play:
         if name == FIRST and not self.is_native:
             options = [f"--recover={self.settings['recover']}"] * (self.settings["recover"] != "auto")
             options += [f"--stats={self.stats}"] * (self.settings["stats"] == "yes")
-            words = [self.testbed.stage.omxsup, "run", *options, "--", *words]
+            # An exposed guest of a killed node may be reported lost only when that period ends.
+            words = [self.testbed.stage.omxsup, "run", "--grace=20", *options, "--", *words]
         with open(self.errors, "ab") as errors:
             self.processes[name] = self.testbed.start(words, self.place.work, errors)
         self.actors[name].greet()

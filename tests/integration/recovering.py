@@ -244,3 +244,16 @@ def case_a_recovered_process_is_balanced_again(ctx):
         in_work(ctx, "stop").touch()
         for summary in finish(ctx, job, 2).splitlines(keepends=True):
             ctx.expect(re.fullmatch(rb"\d+ steps: \w+\n", summary), f"it has printed {summary!r}")
+
+
+def case_a_job_goes_on_while_its_standard_error_is_full(ctx):
+    with mortal_cluster(ctx, lab7=()) as site:
+        fills = "import fcntl, os; os.write(2, b'x' * fcntl.fcntl(2, fcntl.F_GETPIPE_SZ)); print(flush=True); input()"
+        job = site.run("--on=lab7", "--recover=always", "python3", "-Sc", fills + "; print('goes on')")
+        read_line(job.stdout.fileno(), ctx.stage.timeout_s)
+        site.await_row(job.pid, "its checkpoint", protection="protected")
+        site.nodes["lab7"].kill()
+        job.stdin.write(b"\n")
+        job.stdin.flush()
+        ctx.expect(read_line(job.stdout.fileno(), ctx.stage.timeout_s) == b"goes on\n", "the job stands")
+        ctx.expect(RECOVERY_LINE.fullmatch(job.communicate()[1].lstrip(b"x")), "the message is lost")

@@ -267,7 +267,7 @@ def held_locks(job):
     """A sendfile holds the lock of its pipe while it waits for the server, and the reader of that pipe is a guest."""
     sends = "import os; file = os.open('m/sparse', 0); [os.sendfile(1, file, n << 20, 60000) for n in range(4)]"
     job.server.thaw(lambda request: request.operation == "read" and job.expect_progress())
-    job.new_actor(NODE).do(f'sh /usr/bin/python3 -Sc "{sends}" | dd bs=500 status=none | cksum')
+    job.new_actor(NODE).do(f'sh /usr/bin/python3 -Sc "{sends}" | dd bs=500 status=none of=/dev/null')
 
 
 def replaced_files(job):

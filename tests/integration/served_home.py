@@ -70,7 +70,8 @@ def case_a_job_goes_on_while_its_home_directory_hangs(ctx):
         script = home.script
         here = Member(ctx.stage, "here").found()
         there = Member(ctx.stage, "there").join(here)
-        subprocess.run(["cp", "-a", f"{here.keys}/.", home.disk / ".config/omxsup"], check=True)
+        keys = [path for path in pathlib.Path(here.keys).iterdir() if path.suffix in ("", ".key")]  # No drafts.
+        subprocess.run(["cp", "-a", *keys, home.disk / ".config/omxsup"], check=True)
         home.write_policy('checkpoint-directory = "~"\n[[program]]\nmatch = "nothing"\nleave = false\n')
         job = Evaluator(script, "--on", here.node.address, "--wide", "--recover=auto", "--stats=/dev/null",
                         env=home.environment | {"PYTHONNOUSERSITE": "1"})
