@@ -31,13 +31,15 @@ remote_sources = [
   'limits/cpu_quota.cc', 'limits/guest_throttle.cc',
   'limits/guest_accounts.cc', 'limits/guest_cgroups.cc', 'limits/job_meter.cc',
   'admin/guest_list.cc', 'admin/metrics.cc', 'admin/metrics_server.cc', 'admin/node_admin.cc', 'admin/node_config.cc',
-  'admin/log_file.cc', 'admin/owner_watch.cc', 'admin/service_notifier.cc',
+  'admin/log_file.cc', 'admin/owner_watch.cc', 'admin/policy_source.cc', 'admin/service_notifier.cc',
   'cluster/client_rights.cc', 'cluster/event_log.cc',
   'cluster/cluster_service.cc', 'cluster/discovery.cc', 'cluster/gossip_socket.cc', 'cluster/load_meter.cc',
   'cluster/local_clients.cc', 'cluster/member_keys.cc', 'cluster/node_fit.cc', 'cluster/seed_resolver.cc',
+  'cluster/served_keys.cc',
   'exports/client_files.cc', 'exports/export_server.cc', 'exports/export_tree.cc', 'exports/file_requests.cc',
   'exports/client_leases.cc', 'exports/file_sharing.cc', 'exports/record_locks.cc',
-  'daemon/admin_desk.cc', 'daemon/export_process.cc', 'daemon/listening.cc', 'daemon/start_conditions.cc',
+  'daemon/admin_desk.cc', 'daemon/export_process.cc', 'daemon/file_helper.cc',
+  'daemon/listening.cc', 'daemon/start_conditions.cc',
   'daemon/gate.cc', 'daemon/gate_process.cc', 'daemon/newcomers.cc', 'daemon/node.cc', 'daemon/refusals.cc',
   'daemon/sandbox.cc', 'daemon/session.cc', 'daemon/ssh_node.cc', 'daemon/voucher_desk.cc']
 # Each folder is compiled as one unit (docs/architecture.md).

@@ -1,7 +1,6 @@
 #include "remote/admin/node_admin.h"
 
 #include "policy/files/accounts.h"
-#include "policy/files/policy_files.h"
 #include "protocol/base/monotonic.h"
 #include "remote/base/node_log.h"
 #include "remote/daemon/session.h"
@@ -40,8 +39,8 @@ void NodeAdmin::check_sandbox() {
     hooks_.publish(modes_, closure());
 }
 
-Status NodeAdmin::reload() {
-    if (auto loaded = config_.load(); !loaded) {
+Status NodeAdmin::reload(const LoadedPolicy& files) {
+    if (auto loaded = config_.load(files); !loaded) {
         node_log("keeps its last good policy: " + loaded.error().what);
         return loaded;
     }
@@ -53,9 +52,12 @@ Status NodeAdmin::reload() {
     return {};
 }
 
-bool NodeAdmin::has_settings() const {
-    auto now = load_policy().policy;
-    return had_settings_ || now.has_node_rules() || !now.mistake.empty();
+void NodeAdmin::on_hang_up(std::function<void()> instead) {
+    policy_files_.read([this, instead = std::move(instead)](const LoadedPolicy& files) {
+        bool has_settings = had_settings_ || files.policy.has_node_rules() || !files.policy.mistake.empty();
+        if (instead && !has_settings) return instead();
+        std::ignore = reload(files);
+    });
 }
 
 Status NodeAdmin::admit(const Visitor& visitor) const {
@@ -75,10 +77,18 @@ Status NodeAdmin::allows(const Visitor& visitor) const {
                     refusal, pattern));
 }
 
-NodeStatus NodeAdmin::on_command(std::string_view verb, bool is_owner) {
-    if (verb != "status" && !is_owner) return {.error = "only root and the account that runs the node may do that"};
-    if (verb != "status" && verb != "guests")
-        if (auto done = carry_out(verb); !done) return {.error = done.error().what};
+void NodeAdmin::on_command(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer) {
+    if (verb != "status" && !is_owner)
+        return answer({.error = "only root and the account that runs the node may do that"});
+    if (verb != "reload")
+        return answer(status_after(verb == "status" || verb == "guests" ? Status() : carry_out(verb), verb));
+    policy_files_.read([this, answer = std::move(answer)](const LoadedPolicy& files) {
+        answer(status_after(reload(files), "reload"));
+    });
+}
+
+NodeStatus NodeAdmin::status_after(const Status& done, std::string_view verb) const {
+    if (!done) return {.error = done.error().what};
     NodeStatus status{.name = node_name(config_.options()), .modes = modes_, .closure = closure()};
     for (const auto& job : hooks_.jobs()) {
         status.jobs++;
@@ -91,7 +101,6 @@ NodeStatus NodeAdmin::on_command(std::string_view verb, bool is_owner) {
 }
 
 Status NodeAdmin::carry_out(std::string_view verb) {
-    if (verb == "reload") return reload();
     const std::map<std::string_view, bool*> switches{{"block", &modes_.block}, {"expel", &modes_.block},
                                                      {"stay", &modes_.stay},   {"lstay", &modes_.lstay},
                                                      {"bring", &modes_.lstay}, {"quiet", &modes_.quiet}};

@@ -5,6 +5,7 @@
 #include "remote/admin/guest_list.h"
 #include "remote/admin/node_config.h"
 #include "remote/admin/owner_watch.h"
+#include "remote/admin/policy_source.h"
 
 namespace omx {
 
@@ -20,28 +21,33 @@ public:
     NodeAdmin(Loop& loop, NodeConfig& config, Hooks hooks)
         : config_(config),
           hooks_(std::move(hooks)),
+          policy_files_(loop),
           next_look_(loop, [this] { follow_rules(); }),
           next_check_(loop, [this] { check_sandbox(); }) {}
 
     void follow_rules();
     // It tries again from time to time while it fails.
     void check_sandbox();
-    Status reload();
-    // Whether a policy file has settings for the node now, or had some at any time.
-    [[nodiscard]] bool has_settings() const;
+    // Reloads the policy. It calls `instead`, if there is one, when no policy file has or ever had settings for the
+    // node.
+    void on_hang_up(std::function<void()> instead);
 
     [[nodiscard]] Status admit(const Visitor&) const;
     // By the policy's `allow` and `deny` alone.
     [[nodiscard]] Status allows(const Visitor&) const;
-    NodeStatus on_command(std::string_view verb, bool is_owner);
+    // Only the answer to `reload` may come later.
+    void on_command(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer);
 
 private:
+    Status reload(const LoadedPolicy&);
+    [[nodiscard]] NodeStatus status_after(const Status& done, std::string_view verb) const;
     Status carry_out(std::string_view verb);
     [[nodiscard]] Closure by_owner() const { return modes_.block ? Closure::blocked : by_rules_; }
     [[nodiscard]] Closure closure() const { return has_sandbox_ ? by_owner() : Closure::no_sandbox; }
 
     NodeConfig& config_;
     Hooks hooks_;
+    PolicySource policy_files_;
     NodeModes modes_;
     Closure by_rules_ = Closure::open;
     bool had_settings_ = false, has_sandbox_ = true;

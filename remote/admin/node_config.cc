@@ -1,7 +1,6 @@
 #include "remote/admin/node_config.h"
 
 #include "loader/os/scheduling.h"
-#include "policy/files/policy_files.h"
 #include "policy/memory/memory_limiter.h"
 #include "policy/rules/exports.h"
 #include "remote/base/node_log.h"
@@ -114,8 +113,7 @@ Result<NodeOptions> with_policy(NodeOptions o, const Policy& policy) {
     return o;
 }
 
-Status NodeConfig::load() {
-    auto loaded = load_policy();
+Status NodeConfig::load(LoadedPolicy loaded) {
     if (is_loaded_ && !loaded.mistake.empty()) return fail(loaded.mistake);
     auto next = with_policy(given_, loaded.policy);
     if (!next) return std::unexpected(next.error());

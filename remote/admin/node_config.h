@@ -1,6 +1,6 @@
 // A node's settings: its command line over its owner's policy file, within the administrator's bounds.
 #pragma once
-#include "policy/rules/policy.h"
+#include "policy/files/policy_files.h"
 #include "remote/daemon/node.h"
 
 namespace omx {
@@ -12,7 +12,7 @@ public:
     explicit NodeConfig(NodeOptions given) : given_(std::move(given)) {}
 
     // After an error all stays as it was. Later calls take only what can change while the node runs.
-    Status load();
+    Status load(LoadedPolicy);
     [[nodiscard]] const NodeOptions& options() const { return options_; }
     [[nodiscard]] const Policy& policy() const { return policy_; }
 

@@ -49,7 +49,8 @@ ClusterMember::Hooks ClusterService::hooks(const NodeDescription& own) {
             std::bind_front(&ClusterService::note_event, this)};
 }
 
-Status ClusterService::use_keys(GossipKeys keys, std::function<void(const PublicKey&)> revoked) {
+Status ClusterService::use_keys(GossipKeys keys, std::function<void(const PublicKey&)> revoked,
+                                ServedKeys::OnChange read) {
     auto add_seed = [this](const UdpAddress& seed) {
         member_.membership().add_seed(seed);
         member_.membership().probe(seed, monotonic_seconds());
@@ -58,7 +59,7 @@ Status ClusterService::use_keys(GossipKeys keys, std::function<void(const Public
         KeyStore::of_user(), std::move(keys),
         MemberKeys::Hooks{std::bind_front(&GossipSocket::send_bytes, &socket_), add_seed, std::move(revoked)});
     socket_.use_seal(used.seal());
-    return used.refresh();
+    return read ? used.follow_served_files(loop_, std::move(read)) : used.refresh();
 }
 
 Status ClusterService::start(int listener) {
@@ -141,13 +142,16 @@ std::string ClusterService::metrics() {
     NodeFigures figures{std::move(list.nodes), memory_().available, events_.moved(),
                         events_.failed(),      events_.recovered(), events_.lost()};
     for (const auto& [client, report] : protection_) figures.protection.push_back(report);
-    return metrics_text(command("status", true), figures);
+    std::string text;
+    command("status", true, [&](const NodeStatus& status) { text = metrics_text(status, figures); });
+    return text;
 }
 
-NodeStatus ClusterService::command(std::string_view verb, bool is_owner) {
-    auto status = on_command_(verb, is_owner);
-    status.moves = static_cast<uint32_t>(member_.balancer().moves_under_way());
-    return status;
+void ClusterService::command(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer) {
+    on_command_(verb, is_owner, [this, answer = std::move(answer)](NodeStatus status) {
+        status.moves = static_cast<uint32_t>(member_.balancer().moves_under_way());
+        answer(std::move(status));
+    });
 }
 
 void ClusterService::note_event(MoveEvent event) {
@@ -177,7 +181,8 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
     auto user = clients_.user_of(client);
     bool is_owner = user == geteuid() || user == 0;
     if (const auto* order = std::get_if<NodeCommand>(&message.body)) {
-        clients_.send(client, {command(order->verb, is_owner)});
+        command(order->verb, is_owner,
+                [this, client](NodeStatus status) { clients_.send(client, {std::move(status)}); });
     } else if (const auto* event = std::get_if<MoveEvent>(&message.body)) {
         event->is_loss() || event->is_recovery() ? note_outcome(*event, user) : note_event(*event);
     } else if (const auto* protection = std::get_if<ProtectionReport>(&message.body)) {

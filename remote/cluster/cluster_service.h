@@ -17,12 +17,13 @@ class ClusterService {
 public:
     using Sessions = std::function<std::vector<HomePid>()>;
     using MemoryForGuests = std::function<MemoryStatus()>;
-    using OnCommand = std::function<NodeStatus(std::string_view verb, bool is_owner)>;
+    using OnCommand = std::function<void(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer)>;
     using OnLoad = std::function<void(const NodeState&)>;
     ClusterService(const NodeOptions&, Loop&, Sessions, MemoryForGuests, OnCommand, OnLoad);
 
-    // Before start(), on a member of a cluster with keys. `revoked` hears of each removed member.
-    Status use_keys(GossipKeys, std::function<void(const PublicKey&)> revoked);
+    // Before start(), on a member of a cluster with keys. `revoked` hears of each removed member. `read` is given
+    // only if the key files are served, and hears of each change to them.
+    Status use_keys(GossipKeys, std::function<void(const PublicKey&)> revoked, ServedKeys::OnChange read);
     // `listener` is the node's socket for jobs. A node that was given only --listen waits until another one joins it.
     Status start(int listener);
     void leave();
@@ -37,7 +38,7 @@ private:
     void activate();
     void tick();
     void note_event(MoveEvent);
-    NodeStatus command(std::string_view verb, bool is_owner);
+    void command(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer);
     void on_datagram(const Datagram&, const UdpAddress& from);
     void on_message(ClientId, const DaemonMessage&);
     ClusterMember::Hooks hooks(const NodeDescription& own);

@@ -37,22 +37,36 @@ MemberKeys::MemberKeys(KeyStore store, GossipKeys keys, Hooks hooks)
       own_{keys.credential.admission.member, keys.credential.admission.name, "", true},
       seal_(std::move(keys.key), std::move(keys.credential), keys.cluster,
             {hooks_.send, std::bind_front(&MemberKeys::on_met, this), [this](auto news) {
+                 if (served_) return served_->add_revocations(news), on_revocations(news);
                  on_revocations(news);
                  log_failure(store_.add_revocations(news));
              }}) {}
 
+Status MemberKeys::follow_served_files(Loop& loop, ServedKeys::OnChange read) {
+    served_.emplace(loop, store_, [this, read](const KeyReading& reading) {
+        read(reading);
+        log_failure(take(reading));
+    });
+    read(served_->last());
+    return take(served_->last());
+}
+
 Status MemberKeys::refresh() {
+    if (served_) return served_->read_again(), Status();
     // A file system's times are coarse, so a recent stamp may stand for several changes.
     auto stamp = store_.stamp();
     bool is_recent = std::chrono::abs(std::filesystem::file_time_type::clock::now() - stamp) < std::chrono::seconds(3);
     if (std::exchange(stamp_, stamp) == stamp && !is_recent) return {};
-    auto revocations = store_.revocations();
-    auto addresses = revocations ? store_.addresses() : std::unexpected(revocations.error());
-    if (!addresses) return std::unexpected(addresses.error());
-    seal_.add_revocations(*revocations);
-    on_revocations(*revocations);
+    return take(KeyReading::of(store_));
+}
+
+Status MemberKeys::take(const KeyReading& reading) {
+    if (!reading.revocations_error.empty()) return fail(reading.revocations_error);
+    if (!reading.addresses_error.empty()) return fail(reading.addresses_error);
+    seal_.add_revocations(reading.revocations);
+    on_revocations(reading.revocations);
     size_t seeds = 0;
-    for (const auto& text : *addresses | std::views::reverse) {
+    for (const auto& text : reading.addresses | std::views::reverse) {
         if (!addresses_.insert(text).second || seeds == kSeedsAtOnce) continue;
         if (auto address = numeric_address(text)) hooks_.add_seed(*address), seeds++;
     }
@@ -69,6 +83,7 @@ MemberList MemberKeys::members() const {
 void MemberKeys::on_met(const Admission& member, const UdpAddress& at) {
     if (member.member != own_.key) met_[member.member] = {member.member, member.name, at.text()};
     addresses_.insert(at.text());
+    if (served_) return served_->add_member(member, at.text());
     log_failure(store_.add_member(member));
     log_failure(store_.add_address(at.text()));
 }

@@ -6,7 +6,7 @@
 
 #include "protocol/cluster/daemon_messages.h"
 #include "protocol/security/gossip_seal.h"
-#include "protocol/security/key_store.h"
+#include "remote/cluster/served_keys.h"
 
 namespace omx {
 
@@ -26,12 +26,15 @@ public:
     MemberKeys(KeyStore, GossipKeys, Hooks);
 
     GossipSeal& seal() { return seal_; }
+    // Waits for one reading. From then on the files are used through ServedKeys, and `read` hears of each change.
+    Status follow_served_files(Loop&, ServedKeys::OnChange read);
     // Reads the files again if one has changed.
     Status refresh();
     // This machine comes first, without an address.
     [[nodiscard]] MemberList members() const;
 
 private:
+    Status take(const KeyReading&);
     void on_met(const Admission&, const UdpAddress&);
     void on_revocations(std::span<const Revocation>);
 
@@ -43,6 +46,7 @@ private:
     std::optional<std::filesystem::file_time_type> stamp_;
     std::set<PublicKey> revoked_;
     std::set<std::string> addresses_;
+    std::optional<ServedKeys> served_;
 };
 
 }  // namespace omx

@@ -89,7 +89,7 @@ bool serve_admin_order(TlsChannel& channel, const AdminOrder& order) {
 Status start_admin_order(TlsChannel& channel, const AdminOrder& order) {
     if (order.verb.empty() || !std::ranges::all_of(order.verb, [](char c) { return c >= 'a' && c <= 'z'; }))
         return fail("the order makes no sense");
-    std::signal(SIGCHLD, SIG_IGN);  // The gate has no other children, and so never has to reap one.
+    std::signal(SIGCHLD, SIG_IGN);  // The gate needs no child's status, and so never has to reap one.
     pid_t gate = getpid(), desk = fork();
     if (desk != 0) return desk < 0 ? fail_errno("it can't make another process") : Status();
     std::signal(SIGCHLD, SIG_DFL);

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 
 #include <algorithm>
+#include <csignal>
 #include <list>
 
 #include "protocol/cluster/system_service.h"
@@ -13,6 +14,7 @@
 #include "remote/base/node_log.h"
 #include "remote/daemon/admin_desk.h"
 #include "remote/daemon/crowding.h"
+#include "remote/daemon/file_helper.h"
 #include "remote/daemon/voucher_desk.h"
 
 namespace omx {
@@ -22,6 +24,27 @@ namespace {
 using Clock = std::chrono::steady_clock;
 
 constexpr unsigned kMaxLogLinesPerSecond = 10;
+constexpr size_t kMaxWaitingApplicants = 128;
+
+struct Applicant {
+    PublicKey key{};
+    JoinRequest request;
+    OMX_FIELDS(key, request)
+};
+
+struct JoinOutcome {
+    std::string error;  // Empty if the machine is admitted.
+    Admission admission;
+    OMX_FIELDS(error, admission)
+};
+
+JoinOutcome admit_applicant(const KeyStore& store, const Applicant& applicant) {
+    auto now_s = std::time(nullptr);
+    auto invited = store.redeem_token(applicant.request.token, now_s);
+    auto admission = invited ? store.admit(applicant.key, *invited, applicant.request.name, now_s)
+                             : std::unexpected(invited.error());
+    return admission ? JoinOutcome{.admission = *admission} : JoinOutcome{.error = admission.error().what};
+}
 
 class Gate {
 public:
@@ -29,13 +52,22 @@ public:
         : loop_(loop),
           daemon_(std::move(daemon)),
           store_(std::move(store)),
+          keys_(store_),
           own_(std::move(own)),
           context_(std::move(context)) {}
+
+    void leave_files_to_others(KeyReading first) {
+        keys_.go_by(std::move(first));
+        std::signal(SIGCHLD, SIG_IGN);
+        admitter_.emplace(loop_, [this](View request) {
+            return to_bytes(admit_applicant(store_, from_bytes<Applicant>(request).value_or(Applicant{})));
+        });
+    }
 
     // `users` is valid for a system service.
     int run(UniqueFd users) {
         std::optional<VoucherDesk> desk;
-        if (users) desk.emplace(loop_, std::move(users), store_, own_);
+        if (users) desk.emplace(loop_, std::move(users), keys_, own_);
         loop_.watch_readable(daemon_.get(), [this] { on_connection(); });
         while (!is_over_)
             if (!loop_.run_once()) return 1;
@@ -55,6 +87,7 @@ private:
     void on_connection() {
         auto message = receive_message(daemon_.get());
         is_over_ = !message;
+        if (message && message->data[0] == kLongMessage) return on_reading(*message);
         if (!message || message->descriptors.empty()) return;
         auto origin = origin_of(message->descriptors[0].get());
         auto channel = TlsChannel::with_key(std::move(message->descriptors[0]), context_, TlsSide::server);
@@ -63,6 +96,15 @@ private:
         auto caller = callers_.insert(callers_.end(), {std::move(*channel), origin, Clock::now() + kHandshakePatience});
         loop_.watch_readable(caller->channel->fd(), [this, caller] { on_readable(caller); });
         if (!expiry_.is_set()) expiry_.ring_in(kHandshakePatience);
+    }
+
+    // A gate that has missed a revocation must not go on. The daemon starts another one.
+    void on_reading(const DescriptorMessage& message) {
+        auto text = text_of_long_message(message);
+        auto reading = text ? from_bytes<KeyReading>(*text) : std::nullopt;
+        if (reading) return keys_.go_by(std::move(*reading));
+        keys_.go_by({.revocations_error = "the gate has missed a reading of the key files"});
+        is_over_ = true;
     }
 
     void on_readable(Place caller) {
@@ -81,7 +123,7 @@ private:
         auto gone = drop(caller);
         if (!whole) return;
         if (gone->purpose() != kForAdmin)
-            return gone->purpose() == kForUser ? admit_job(*gone, request) : admit_member(*gone, request);
+            return gone->purpose() == kForUser ? admit_job(*gone, request) : admit_member(std::move(gone), request);
         if (auto taken = take_order(*gone, request); !taken) refuse(*gone, "an order", taken.error().what);
     }
 
@@ -89,7 +131,7 @@ private:
         auto request = from_hex<AdminRequest>(line);
         auto peer = channel.peer();
         auto binding = channel.export_secret(TlsChannel::Export::voucher_binding);
-        auto revocations = store_.revocations();
+        auto revocations = keys_.revocations();
         if (!request || !peer || !binding) return fail("the request makes no sense");
         if (!revocations) return fail("it can't read its list of removed members");
         if (is_revoked(*revocations, peer->key)) return fail(std::string(kCallerIsRemoved));
@@ -112,7 +154,7 @@ private:
     }
 
     Result<JobOwner> check_job(TlsChannel& channel, const std::optional<Voucher>& voucher) const {
-        auto revocations = store_.revocations();
+        auto revocations = keys_.revocations();
         if (!revocations) return node_log(revocations.error().what), fail("it can't read its list of removed members");
         auto peer = machine_of(channel, voucher);
         auto admission = peer ? peer->admitted_by(own_.cluster, *revocations) : std::unexpected(peer.error());
@@ -135,17 +177,25 @@ private:
         std::ignore = send_message(daemon_.get(), to_bytes(*owner), std::array{channel.fd(), reader.get()});
     }
 
-    void admit_member(TlsChannel& channel, std::string_view line) {
+    void admit_member(const std::shared_ptr<TlsChannel>& channel, std::string_view line) {
         auto request = from_hex<JoinRequest>(line);
-        auto peer = channel.peer();
-        if (!request || !peer) return refuse(channel, "a machine", "the request makes no sense");
-        auto now_s = std::time(nullptr);
-        auto invited = store_.redeem_token(request->token, now_s);
-        auto admission =
-            invited ? store_.admit(peer->key, *invited, request->name, now_s) : std::unexpected(invited.error());
-        if (!admission) return refuse(channel, "a machine", admission.error().what);
-        node_log(fmt::format("admitted {} with key {}", admission->name, fingerprint(admission->member)));
-        std::ignore = send_line(channel, kGateAccepts + to_hex(*admission));
+        auto peer = channel->peer();
+        if (!request || !peer) return refuse(*channel, "a machine", "the request makes no sense");
+        Applicant applicant{peer->key, *request};
+        if (!admitter_) return answer_applicant(*channel, admit_applicant(store_, applicant));
+        if (admitter_->unanswered() >= kMaxWaitingApplicants)
+            return refuse(*channel, "a machine", "too many machines wait for its file server; try again later");
+        admitter_->ask(to_bytes(applicant), [this, channel](const Result<Bytes>& answer) {
+            auto outcome = answer ? from_bytes<JoinOutcome>(*answer) : JoinOutcome{.error = answer.error().what};
+            answer_applicant(*channel, outcome.value_or(JoinOutcome{.error = "it can't use its key files"}));
+        });
+    }
+
+    void answer_applicant(TlsChannel& channel, const JoinOutcome& outcome) {
+        const auto& [error, admission] = outcome;
+        if (!error.empty()) return refuse(channel, "a machine", error);
+        node_log(fmt::format("admitted {} with key {}", admission.name, fingerprint(admission.member)));
+        std::ignore = send_line(channel, kGateAccepts + to_hex(admission));
     }
 
     void refuse(TlsChannel& channel, std::string_view what, const std::string& why) {
@@ -171,6 +221,8 @@ private:
     Loop& loop_;
     UniqueFd daemon_;
     KeyStore store_;
+    KeyView keys_;
+    std::optional<FileHelper> admitter_;  // If the key files are served.
     MemberIdentity own_;
     TlsContext context_;
     std::list<Caller> callers_;  // Oldest first.
@@ -182,9 +234,10 @@ private:
 
 }  // namespace
 
-int run_gate(UniqueFd daemon, const PublicKey& gossip_key) {
+int run_gate(UniqueFd daemon, const PublicKey& gossip_key, bool keys_are_served) {
     auto store = KeyStore::of_user();
     auto own = store.identity();
+    auto reading = keys_are_served ? std::optional(KeyReading::of(store)) : std::nullopt;
     auto context = own ? TlsContext::with_key(own->key, &own->admission) : std::unexpected(own.error());
     // Epoll forgets a closed socket at once, so that a dropped caller costs no descriptor.
     auto loop = context ? Loop::make(LoopKind::epoll) : std::unexpected(context.error());
@@ -194,7 +247,9 @@ int run_gate(UniqueFd daemon, const PublicKey& gossip_key) {
     auto greeting = users ? GateGreeting{"", own->cluster, GossipCredential::make(*own, gossip_key)}
                           : GateGreeting{users.error().what.substr(0, 500)};
     if (!send_message(daemon.get(), to_bytes(greeting)) || !users) return 1;
-    return Gate(**loop, std::move(daemon), store, *own, *context).run(std::move(*users));
+    Gate gate(**loop, std::move(daemon), store, *own, *context);
+    if (reading) gate.leave_files_to_others(std::move(*reading));
+    return gate.run(std::move(*users));
 }
 
 }  // namespace omx

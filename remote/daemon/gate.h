@@ -32,7 +32,8 @@ struct GateGreeting {
     OMX_FIELDS(error, cluster, credential)
 };
 
-// Takes connections from `daemon` until that is closed, and returns the exit status.
-int run_gate(UniqueFd daemon, const PublicKey& gossip_key);
+// Takes connections from `daemon` until that is closed, and returns the exit status. If the key files are served, the
+// daemon also sends each new KeyReading, as a long message.
+int run_gate(UniqueFd daemon, const PublicKey& gossip_key, bool keys_are_served);
 
 }  // namespace omx

@@ -3,6 +3,7 @@
 #include <list>
 
 #include "protocol/event/alarm.h"
+#include "remote/cluster/key_reading.h"
 #include "remote/daemon/crowding.h"
 #include "remote/daemon/gate.h"
 
@@ -17,8 +18,8 @@ struct MemberConnection {
 class GateProcess {
 public:
     using OnMember = std::function<void(MemberConnection)>;
-    GateProcess(Loop& loop, const PublicKey& gossip_key, OnMember on_member)
-        : loop_(loop), gossip_key_(gossip_key), on_member_(std::move(on_member)) {}
+    GateProcess(Loop& loop, const PublicKey& gossip_key, bool keys_are_served, OnMember on_member)
+        : loop_(loop), gossip_key_(gossip_key), keys_are_served_(keys_are_served), on_member_(std::move(on_member)) {}
     ~GateProcess() { close(); }
     GateProcess(const GateProcess&) = delete;
     GateProcess& operator=(const GateProcess&) = delete;
@@ -26,21 +27,29 @@ public:
     Result<GateGreeting> start();
     // The connection waits if the gate is busy, and is closed if there is no gate.
     void hand_over(UniqueFd);
+    // For served key files. The gate gets the reading before any further connection.
+    void go_by(const KeyReading&);
 
 private:
     struct Caller {
         UniqueFd socket;
         Origin origin;
     };
+    Status launch();
+    Result<GateGreeting> take_greeting();
     void send_backlog();
+    void on_restarted(const Result<GateGreeting>&);
     void on_readable();
     void restart();
     void close();
 
     Loop& loop_;
     PublicKey gossip_key_;
+    bool keys_are_served_;
     OnMember on_member_;
     UniqueFd gate_;
+    std::optional<KeyReading> reading_;
+    bool owes_reading_ = false;
     Alarm restart_{loop_, [this] { restart(); }};
     std::list<Caller> backlog_;  // While the gate's queue is full, so that a flood displaces only itself.
     Alarm retry_{loop_, [this] { send_backlog(); }};

@@ -3,6 +3,7 @@
 #include "protocol/cluster/system_service.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/listener_owner.h"
+#include "remote/admin/log_file.h"
 #include "remote/admin/metrics_server.h"
 #include "remote/admin/node_admin.h"
 #include "remote/admin/service_notifier.h"
@@ -38,6 +39,7 @@
 #include <sys/random.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
 #include <sys/wait.h>
@@ -87,6 +89,7 @@ private:
     NodeAdmin::Hooks admin_hooks();
     Status serve_metrics();
     void on_signal();
+    void begin_to_end();
     void send_jobs_home();
     size_t jobs() const;
     bool awaits_jobs() const { return !asked_to_end_ && options_.starter < 0; }
@@ -227,9 +230,12 @@ Status Node::start() {
 Status Node::open_gate() {
     auto key = SigningKey::generate();
     if (!key) return std::unexpected(key.error());
-    auto greeting = gate_.emplace(loop_, key->public_key(), std::bind_front(&Node::begin_members_job, this)).start();
+    bool are_served = has_served_keys(KeyStore::of_user());
+    auto greeting = gate_.emplace(loop_, key->public_key(), are_served, std::bind_front(&Node::begin_members_job, this)).start();
     if (!greeting) return std::unexpected(greeting.error());
-    return cluster_.use_keys({*key, greeting->credential, greeting->cluster}, std::bind_front(&Node::end_jobs_of, this));
+    ServedKeys::OnChange tell_gate;
+    if (are_served) tell_gate = std::bind_front(&GateProcess::go_by, &*gate_);
+    return cluster_.use_keys({*key, greeting->credential, greeting->cluster}, std::bind_front(&Node::end_jobs_of, this), tell_gate);
 }
 
 void Node::end_jobs_of(const PublicKey& member) {
@@ -262,15 +268,19 @@ void Node::on_signal() {
     while (read(signals_.get(), &info, sizeof info) == sizeof info) {
         if (info.ssi_signo == SIGCHLD) continue;
         // A node with nothing to reload ends with its terminal, as in release 0.1.0.
-        if (info.ssi_signo == SIGHUP && (notifier_.is_service() || admin_.has_settings())) {
-            (void)admin_.reload();
+        if (info.ssi_signo == SIGHUP) {
+            admin_.on_hang_up(notifier_.is_service() ? std::function<void()>() : [this] { begin_to_end(); });
             continue;
         }
-        // A terminal that closes sends SIGHUP twice, and systemd may send it right after SIGTERM.
-        if (info.ssi_signo != SIGHUP) ++interrupts_;
-        if (!std::exchange(asked_to_end_, true)) send_jobs_home();
+        // SIGHUP does not count: a terminal that closes sends it twice, and systemd may send it right after SIGTERM.
+        ++interrupts_;
+        begin_to_end();
     }
     reap();
+}
+
+void Node::begin_to_end() {
+    if (!std::exchange(asked_to_end_, true)) send_jobs_home();
 }
 
 // Nothing may be lost by a ^C. Until they have left they are served as ever: a link that is broken may be joined anew.
@@ -521,8 +531,12 @@ void Node::end_sessions() {
 }  // namespace
 
 int node_main(const NodeOptions& given) {
+    // A log writer without a log of its own does the waiting for a served stderr.
+    LogWriter relay;
+    if (struct stat about{}; fstat(STDERR_FILENO, &about) == 0 && S_ISREG(about.st_mode) && any_is_served({"/proc/self/fd/2"}))
+        (void)relay.start("/dev/null");
     NodeConfig config(given);
-    Status done = config.load();
+    Status done = config.load(load_policy());
     const auto& options = config.options();
     LoopKind kind = options.link == "epoll"      ? LoopKind::epoll
                     : options.link == "io_uring" ? LoopKind::io_uring

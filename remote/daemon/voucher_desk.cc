@@ -8,8 +8,8 @@
 
 namespace omx {
 
-VoucherDesk::VoucherDesk(Loop& loop, UniqueFd listener, const KeyStore& store, const MemberIdentity& own)
-    : loop_(loop), listener_(std::move(listener)), store_(store), own_(own) {
+VoucherDesk::VoucherDesk(Loop& loop, UniqueFd listener, const KeyView& keys, const MemberIdentity& own)
+    : loop_(loop), listener_(std::move(listener)), keys_(keys), own_(own) {
     loop_.watch_readable(listener_.get(), [this] { on_connection(); });
 }
 
@@ -40,11 +40,11 @@ void VoucherDesk::drop(Place asker) {
 }
 
 VoucherAnswer VoucherDesk::answer(const VoucherRequest& request, uid_t uid) const {
-    auto revocations = store_.revocations();
+    auto revocations = keys_.revocations();
     if (!revocations) return {.error = revocations.error().what};
     VoucherAnswer made{.cluster = own_.cluster, .node_is_revoked = is_revoked(*revocations, request.node)};
     if (!request.address.empty()) {
-        auto known = store_.addresses();
+        auto known = keys_.addresses();
         if (!known) return {.error = known.error().what};
         made.address_is_known =
             std::ranges::count(*known, request.address) || std::ranges::count(*known, request.numbers);

@@ -3,8 +3,8 @@
 #include <list>
 
 #include "protocol/event/loop.h"
-#include "protocol/security/key_store.h"
 #include "protocol/security/voucher.h"
+#include "remote/cluster/key_reading.h"
 #include "remote/daemon/crowding.h"
 
 namespace omx {
@@ -13,7 +13,7 @@ class VoucherDesk {
 public:
     static constexpr size_t kMaxWaiting = 256;
 
-    VoucherDesk(Loop&, UniqueFd listener, const KeyStore&, const MemberIdentity&);
+    VoucherDesk(Loop&, UniqueFd listener, const KeyView&, const MemberIdentity&);
 
 private:
     struct Asker {
@@ -30,7 +30,7 @@ private:
 
     Loop& loop_;
     UniqueFd listener_;
-    const KeyStore& store_;
+    const KeyView& keys_;
     const MemberIdentity& own_;
     std::list<Asker> waiting_;  // Oldest first.
 };

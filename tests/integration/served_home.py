@@ -12,8 +12,11 @@ from denials import need_landlock
 from exports import Python, need_fuse, three_hosts
 from harness import processes
 from harness.member import Member
+from harness.wiretap import Wiretap
 from interface import Script
 from policy_rules import Evaluator, ask
+from secure_links import expect_job, expect_refusal
+from ssh_nodes import expect_echo, start_echo
 
 
 class ServedHome:
@@ -99,6 +102,38 @@ def case_a_served_revocation_ends_a_link(ctx):
         home.script.call("cluster", "remove", "bad", env=home.environment)
         job.wait(ctx.stage.timeout_s)
         home.script.ends(job, 125, err="removed from the cluster")
+
+
+def case_a_node_goes_on_while_its_home_directory_hangs(ctx):
+    with ServedHome(ctx) as home:
+        here = Member(ctx.stage, "here").found()
+        there = Member(ctx.stage, "there")
+        there.environment["XDG_CONFIG_HOME"] = str(home.path / ".config")
+        there.join(here)
+        bad = Member(ctx.stage, "bad").join(here)
+        tap = Wiretap(there.node.address)
+        job, _ = start_echo(ctx, here.words("run", "--on", tap.address))
+        from_bad, _ = start_echo(ctx, bad.words("run", "--on", there.node.address))
+        home.write_policy("[node]\nmax-jobs = 9\n")
+        with home.stopped():
+            os.kill(there.node.pid, signal.SIGHUP)
+            connections = len(tap.connections)
+            tap.flips[0] = True
+            expect_echo(ctx, job, b"damaged")
+            wait_until(ctx, lambda: len(tap.connections) > connections, "the damaged connection is still used")
+            expect_echo(ctx, job, b"over a new connection")
+            here.omxsup("cluster", "remove", "bad")
+            wait_until(ctx, lambda: from_bad.poll() == 125, "the removed member's job goes on")
+            expect_refusal(ctx, bad, there.node.address, "has been removed")
+            expect_job(ctx, here, there.node.address)
+        wait_until(ctx, lambda: "has reloaded its policy" in there.node.log(), "the policy is not reloaded")
+        wait_until(ctx, lambda: any(home.disk.rglob("revoked")), "the revocation is not stored")
+        home.write_policy("[node]\nmax-jobs = 1\n")
+        there.omxsup("ctl", "reload")
+        expect_refusal(ctx, here, there.node.address, "--max-jobs 1")
+        job.stdin.close()
+        ctx.expect(job.wait(ctx.stage.timeout_s) == 0, "the job has not ended well")
+        there.stop_node()
 
 
 def start_with_served_outputs(home, *options):
