@@ -68,13 +68,18 @@ class ServedHome:
         draft.rename(draft.with_suffix(".toml"))
 
 
+def copy_keys(member, directory):
+    """Its node may be writing a draft of one file."""
+    files = [path for path in pathlib.Path(member.keys).iterdir() if path.suffix in ("", ".key")]
+    subprocess.run(["cp", "-a", *files, directory], check=True)
+
+
 def case_a_job_goes_on_while_its_home_directory_hangs(ctx):
     with ServedHome(ctx) as home:
         script = home.script
         here = Member(ctx.stage, "here").found()
         there = Member(ctx.stage, "there").join(here)
-        keys = [path for path in pathlib.Path(here.keys).iterdir() if path.suffix in ("", ".key")]  # No drafts.
-        subprocess.run(["cp", "-a", *keys, home.disk / ".config/omxsup"], check=True)
+        copy_keys(here, home.disk / ".config/omxsup")
         home.write_policy('checkpoint-directory = "~"\n[[program]]\nmatch = "nothing"\nleave = false\n')
         job = Evaluator(script, "--on", here.node.address, "--wide", "--recover=auto", "--stats=/dev/null",
                         env=home.environment | {"PYTHONNOUSERSITE": "1"})
@@ -95,7 +100,7 @@ def case_a_served_revocation_ends_a_link(ctx):
         here = Member(ctx.stage, "here").found()
         bad = Member(ctx.stage, "bad").join(here)
         keys = home.disk / ".config/omxsup"
-        subprocess.run(["cp", "-a", f"{here.keys}/.", keys], check=True)
+        copy_keys(here, keys)
         job = home.script.start("run", "--on", bad.node.address, "sh", "-c", "echo ready; read line",
                                 env=home.environment)
         home.script.says(job, "ready")
