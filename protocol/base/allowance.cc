@@ -28,7 +28,8 @@ Allowance Allowance::of_large_pipes() {
         auto soft = kernel_setting("/proc/sys/fs/pipe-user-pages-soft", kDefaultPages);
         auto hard = kernel_setting("/proc/sys/fs/pipe-user-pages-hard", 0);
         auto pages = std::min(soft ? soft : kUnlimited, hard ? hard : kUnlimited);
-        return pages == kUnlimited ? kUnlimited : pages / 2 / kPagesOfOne;
+        // Whoever has raised the limit has done so for programs that need the pages.
+        return pages == kUnlimited ? kUnlimited : std::min(pages, kDefaultPages) / 2 / kPagesOfOne;
     }();
     return {"pipes", tickets};
 }
