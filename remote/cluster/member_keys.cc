@@ -42,7 +42,7 @@ MemberKeys::MemberKeys(KeyStore store, GossipKeys keys, Hooks hooks)
                  log_failure(store_.add_revocations(news));
              }}) {}
 
-Status MemberKeys::follow_served_files(Loop& loop, ServedKeys::OnChange read) {
+Status MemberKeys::follow_served_files(Loop& loop, const ServedKeys::OnChange& read) {
     served_.emplace(loop, store_, [this, read](const KeyReading& reading) {
         read(reading);
         log_failure(take(reading));

@@ -27,7 +27,7 @@ public:
 
     GossipSeal& seal() { return seal_; }
     // Waits for one reading. From then on the files are used through ServedKeys, and `read` hears of each change.
-    Status follow_served_files(Loop&, ServedKeys::OnChange read);
+    Status follow_served_files(Loop&, const ServedKeys::OnChange& read);
     // Reads the files again if one has changed.
     Status refresh();
     // This machine comes first, without an address.

@@ -212,6 +212,7 @@ Status ServedFile::send(int socket, std::span<const int> files) {
     threads.run_now([&] {
         std::vector<UniqueFd> copies;
         std::vector<int> numbers;
+        numbers.reserve(files.size());
         for (size_t i = 0; i < files.size(); i++)
             numbers.push_back(served[i] ? served[i]->reader_->open->get()
                                         : copies.emplace_back(threads.copy_of(files[i])).get());

@@ -111,14 +111,14 @@ TEST_CASE("served files: a question that is stuck is given up, and not asked aga
 
 TEST_CASE("served files: their pages are written only after the deputy has copied them") {
     ServedPages pages;
-    pages.add_region({.start = 5 * kPage, .end = 6 * kPage, .prot = PROT_READ | PROT_WRITE});
-    pages.add_region({.start = 2 * kPage, .end = 4 * kPage, .prot = PROT_READ});
+    pages.add_region({.start = 5 * omx::kPage, .end = 6 * omx::kPage, .prot = PROT_READ | PROT_WRITE});
+    pages.add_region({.start = 2 * omx::kPage, .end = 4 * omx::kPage, .prot = PROT_READ});
     using Writes = std::vector<std::pair<uint64_t, size_t>>;
     Writes written;
     auto write = [&](uint64_t address, View data) {
-        return written.emplace_back(address / kPage, data.size() / kPage), true;
+        return written.emplace_back(address / omx::kPage, data.size() / omx::kPage), true;
     };
-    REQUIRE(pages.fill(kPage, Bytes(6 * kPage), write));
+    REQUIRE(pages.fill(omx::kPage, Bytes(6 * omx::kPage), write));
     CHECK(std::exchange(written, {}) == Writes{{1, 1}, {4, 1}, {6, 1}});
     std::vector<uint32_t> calls;
     for (const auto& each : pages.next_operations(write).value_or(std::vector<SlotOp>())) calls.push_back(each.nr);
