@@ -84,6 +84,7 @@ const MountKinds& own_mounts() {
     if (changes < 0) changes = open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC);
     std::string text;
     std::array<char, 4096> piece{};
+    if (changes < 0) return mounts = MountKinds("", true);
     lseek(changes, 0, SEEK_SET);
     for (ssize_t bytes = 0; (bytes = read(changes, piece.data(), piece.size())) > 0;)
         text.append(piece.data(), static_cast<size_t>(bytes));

@@ -50,7 +50,7 @@ ClusterMember::Hooks ClusterService::hooks(const NodeDescription& own) {
 }
 
 Status ClusterService::use_keys(GossipKeys keys, std::function<void(const PublicKey&)> revoked,
-                                ServedKeys::OnChange read) {
+                                const ServedKeys::OnChange& read) {
     auto add_seed = [this](const UdpAddress& seed) {
         member_.membership().add_seed(seed);
         member_.membership().probe(seed, monotonic_seconds());
@@ -59,7 +59,7 @@ Status ClusterService::use_keys(GossipKeys keys, std::function<void(const Public
         KeyStore::of_user(), std::move(keys),
         MemberKeys::Hooks{std::bind_front(&GossipSocket::send_bytes, &socket_), add_seed, std::move(revoked)});
     socket_.use_seal(used.seal());
-    return read ? used.follow_served_files(loop_, std::move(read)) : used.refresh();
+    return read ? used.follow_served_files(loop_, read) : used.refresh();
 }
 
 Status ClusterService::start(int listener) {

@@ -23,7 +23,7 @@ public:
 
     // Before start(), on a member of a cluster with keys. `revoked` hears of each removed member. `read` is given
     // only if the key files are served, and hears of each change to them.
-    Status use_keys(GossipKeys, std::function<void(const PublicKey&)> revoked, ServedKeys::OnChange read);
+    Status use_keys(GossipKeys, std::function<void(const PublicKey&)> revoked, const ServedKeys::OnChange& read);
     // `listener` is the node's socket for jobs. A node that was given only --listen waits until another one joins it.
     Status start(int listener);
     void leave();

@@ -45,8 +45,7 @@ TEST_CASE("allowance: a ticket is free again when its holder closes it or is kil
     REQUIRE(first);
     pid_t holder = fork();
     if (holder == 0) {
-        auto second = allowance.take();
-        std::ignore = raise(SIGSTOP);
+        if (auto second = allowance.take()) std::ignore = raise(SIGSTOP);
         _exit(0);
     }
     REQUIRE(waitpid(holder, nullptr, WUNTRACED) == holder);
