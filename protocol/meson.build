@@ -17,7 +17,7 @@ protocol_sources += [
   'recorder/flight_log.cc', 'recorder/flight_recorder.cc',
   'metadata/name_tree.cc', 'metadata/names.cc', 'metadata/statx_extras.cc',
   'transport/address.cc', 'transport/channel.cc', 'transport/descriptor_message.cc', 'transport/hosts.cc',
-  'transport/link.cc', 'transport/page_intake.cc', 'transport/page_pipe.cc', 'transport/pass_socket.cc',
+  'transport/link.cc', 'transport/pass_socket.cc',
   'transport/peer_uid.cc', 'transport/pump.cc', 'transport/unseen_frames.cc',
   'cluster/daemon_messages.cc', 'cluster/daemon_socket.cc', 'cluster/datagram.cc', 'cluster/system_service.cc',
   'cluster/machine_directory.cc', 'cluster/udp_address.cc',

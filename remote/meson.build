@@ -25,7 +25,7 @@ remote_sources = [
   'lifecycle/clone_queue.cc', 'lifecycle/execs.cc', 'lifecycle/guest_stops.cc', 'lifecycle/next_thread.cc',
   'lifecycle/quick_threads.cc', 'lifecycle/restorer.cc',
   'checkpoints/checkpoint_source.cc',
-  'migration/cores.cc', 'migration/intake.cc', 'migration/migration_destination.cc', 'migration/migration_source.cc',
+  'migration/cores.cc', 'migration/migration_destination.cc', 'migration/migration_source.cc',
   'migration/old_copies.cc', 'migration/onward.cc', 'migration/precopy.cc', 'migration/rooms.cc', 'migration/stays.cc',
   'worker/worker.cc',
   'limits/cpu_quota.cc', 'limits/guest_throttle.cc',

@@ -201,12 +201,4 @@ Result<Image> Image::decode(View body) {
     return i;
 }
 
-bool may_have_many_pages(const Image& image) {
-    constexpr uint64_t kMany = 16 << 20;
-    uint64_t bytes = 0;
-    for (auto& g : image.regions)
-        if (g.kind != RegionKind::shared_anonymous && g.kind != RegionKind::shared_file && (g.prot & PROT_WRITE)) bytes += g.end - g.start;
-    return bytes >= kMany;
-}
-
 }  // namespace omx

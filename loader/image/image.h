@@ -124,7 +124,4 @@ struct Image {
     static Result<Image> decode(View body);
 };
 
-// By what it has mapped: how much of that it has used only the pages that follow will show.
-bool may_have_many_pages(const Image&);
-
 }  // namespace omx

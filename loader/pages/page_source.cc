@@ -4,7 +4,6 @@
 #include "loader/os/page_scan.h"
 #include "loader/procfs/proc_files.h"
 #include <algorithm>
-#include <bit>
 #include <fcntl.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -140,9 +139,8 @@ bool PageSource::has_alone(uint64_t address) const {
 // In one go: each read costs as much again as a page or two. process_vm_readv copies once and a file of /proc twice; but the
 // former gives who shares a page a copy of his own first.
 Result<size_t> PageSource::read(uint64_t address, size_t bytes) {
-    if (buffer_.bytes().size() < bytes) buffer_ = PageBuffer(std::bit_ceil(bytes));
-    if (buffer_.bytes().empty()) return fail_errno("room for its pages", ENOMEM);
-    iovec into{buffer_.bytes().data(), bytes}, from{reinterpret_cast<void*>(address), bytes};
+    if (buffer_.size() * kPage < bytes) buffer_.resize((bytes + kPage - 1) / kPage);
+    iovec into{buffer_.data(), bytes}, from{reinterpret_cast<void*>(address), bytes};
     bool all = has_alone(address) &&
                process_vm_readv(tid_.value, &into, 1, &from, 1, 0) == static_cast<ssize_t>(bytes);
     if (all) return bytes;
@@ -181,7 +179,7 @@ Result<std::optional<PageSource::Run>> PageSource::next(size_t most_bytes) {
         auto& pages = found_[next_found_];
         auto got = read(pages.start, std::min(pages.end - pages.start, most_bytes));
         if (!got) return std::unexpected(got.error());
-        Run run{pages.start, buffer_.bytes().first(*got)};
+        Run run{pages.start, std::as_bytes(std::span(buffer_)).first(*got)};
         pages.start += std::max<uint64_t>(*got, kPage);
         if (pages.start >= pages.end) next_found_++;
         if (shown_to_) shown_to_(run);

@@ -2,10 +2,10 @@
 #pragma once
 #include "loader/os/address_gaps.h"
 #include "protocol/base/bytes.h"
-#include "protocol/transport/page_buffer.h"
 #include "protocol/base/result.h"
 #include "protocol/base/types.h"
 #include "protocol/base/unique_fd.h"
+#include <array>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -51,8 +51,6 @@ public:
     Result<std::optional<Run>> next(size_t most_bytes);
     // Whether all that has been shown has been seen to.
     bool is_between_reads() const { return to_compare_.bytes.empty(); }
-    // Where the last run lies, if nothing else in there is needed any more: it may be taken, or exchanged for another.
-    PageBuffer* spent_buffer() { return is_between_reads() ? &buffer_ : nullptr; }
 
 private:
     PageSource(HomeTid tid, UniqueFd memory, UniqueFd pagemap, std::vector<PageRange> ranges)
@@ -74,7 +72,9 @@ private:
     std::shared_ptr<PageDigests> there_;           // likewise
     Run to_compare_;                               // in buffer_
     bool can_scan_ = true;             // PAGEMAP_SCAN, Linux 6.7
-    PageBuffer buffer_;
+    // Aligned as its source is: on some CPUs a copy to a slightly greater offset in the page is much slower.
+    struct alignas(4096) Page { std::array<std::byte, 4096> bytes; };
+    std::vector<Page> buffer_;
     std::function<void(Run)> shown_to_;
     std::function<Status()> final_check_;
 };

@@ -1,16 +1,6 @@
 #include "loader/pages/send_pages.h"
 
 namespace omx {
-namespace {
-
-void lend(Link& link, FrameType type, const PagesFrame& pages, PageBuffer& buffer) {
-    Bytes head;
-    Writer writer(head);
-    pages.encode_head(writer);
-    link.lend(type, 0, View(head), pages.tail(), buffer);
-}
-
-}  // namespace
 
 Result<PagesSent> send_some(PageSource& source, HomePid pid, Link& link, FrameType type,
                             const std::function<void()>& before_last) {
@@ -29,8 +19,7 @@ Result<PagesSent> send_some(PageSource& source, HomePid pid, Link& link, FrameTy
         small = pages.data.size() < kSmallBytes;
         if (small && !together) together.emplace(link);
         if (pages.last && before_last) before_last();
-        if (auto buffer = small ? nullptr : source.spent_buffer()) lend(link, type, pages, *buffer);
-        else link.send(type, 0, pages, Link::Priority::bulk);
+        link.send(type, 0, pages, Link::Priority::bulk);
         sent.bytes += pages.data.size(), sent.last = pages.last;
     }
     return sent;

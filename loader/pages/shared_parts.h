@@ -31,11 +31,6 @@ bool fill_parts(const std::vector<Part>& parts, uint64_t address, View data, aut
     }
     return data.empty() || rest(address, data);
 }
-template <class Part>
-bool touches(const std::vector<Part>& parts, uint64_t address, size_t bytes) {
-    auto part = std::ranges::upper_bound(parts, address, {}, &Part::end);
-    return part != parts.end() && part->start < address + bytes;
-}
 // `inside` of memory that is shared.
 bool write_shared(const SharedPart&, uint64_t address, View);
 

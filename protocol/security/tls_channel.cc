@@ -245,7 +245,7 @@ void TlsChannel::encrypt(View record) {
 
 // What it reports as taken is encrypted, and cannot be changed or overtaken any more. If the socket fails meanwhile,
 // the peer may have received a part. So the bytes count as taken, and the next call reports the error.
-ssize_t TlsChannel::send(const iovec* pieces, int count, bool) {
+ssize_t TlsChannel::send(const iovec* pieces, int count) {
     if (auto held = send_held(); held < 0) return held;
     size_t taken = 0;
     bool has_room = true;

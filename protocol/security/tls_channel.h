@@ -40,7 +40,7 @@ public:
     // Ends TLS without a word. Neither end may have anything under way.
     UniqueFd release() { return std::move(socket_); }
 
-    ssize_t send(const iovec*, int count, bool more) override;
+    ssize_t send(const iovec*, int count) override;
     ssize_t receive(void* buffer, size_t size) override;
     [[nodiscard]] int fd() const override { return socket_.get(); }
     [[nodiscard]] bool holds_unsent() const override { return sent_ < outgoing_.size(); }

@@ -37,7 +37,6 @@ void prepare_link_socket(int socket, unsigned patience_s) {
     prepare_connection(socket, patience_s);
     // What the kernel has queued can't be overtaken any more: let it hold little of what has not left yet.
     setsockopt(socket, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &kUnsentBytes, sizeof kUnsentBytes);
-    // Of a socket's end splice(2) asks this, not its own flag.
     fcntl(socket, F_SETFL, fcntl(socket, F_GETFL) | O_NONBLOCK);
 }
 
@@ -47,8 +46,8 @@ class PlainChannel : public Channel {
 public:
     PlainChannel(UniqueFd socket, unsigned patience_s) : socket_(std::move(socket)) { prepare_link_socket(socket_.get(), patience_s); }
 
-    ssize_t send(const struct iovec* pieces, int count, bool more) override {
-        int flags = MSG_NOSIGNAL | MSG_DONTWAIT | (more ? MSG_MORE : 0);
+    ssize_t send(const struct iovec* pieces, int count) override {
+        int flags = MSG_NOSIGNAL | MSG_DONTWAIT;
         if (count == 1)      // half a microsecond cheaper
             return retried([&] { return ::send(socket_.get(), pieces->iov_base, pieces->iov_len, flags); });
         msghdr message{};
@@ -56,16 +55,8 @@ public:
         message.msg_iovlen = static_cast<size_t>(count);
         return retried([&] { return ::sendmsg(socket_.get(), &message, flags); });
     }
-    ssize_t send_from(const PagePipe& pages) override {
-        return retried([&] {
-            return splice(pages.fd(), nullptr, socket_.get(), nullptr, pages.bytes(), SPLICE_F_NONBLOCK);
-        });
-    }
     ssize_t receive(void* buffer, size_t size) override {
         return retried([&] { return ::recv(socket_.get(), buffer, size, MSG_DONTWAIT); });
-    }
-    ssize_t receive_into(int pipe, size_t size) override {
-        return retried([&] { return splice(socket_.get(), nullptr, pipe, nullptr, size, SPLICE_F_NONBLOCK); });
     }
     int fd() const override { return socket_.get(); }
 

@@ -1,9 +1,7 @@
 // Frames whose end is received where it belongs, not in the link's buffer: see Link::receive_in_place.
 #pragma once
 #include "protocol/transport/link.h"
-#include "protocol/transport/page_intake.h"
 #include "protocol/transport/receive_buffer.h"
-#include <array>
 #include <map>
 
 namespace omx {
@@ -22,29 +20,20 @@ public:
         if (buffer.unread() < sizeof *header + head_bytes) return;
         auto head = buffer.begun().subspan(sizeof *header, head_bytes);
         size_t bytes = header->length - head_bytes;            // the frame isn't whole: it is longer than that
-        auto where = bytes >= kWorthIt ? place(header->id, head, bytes) : Link::Where();
-        in_a_row_ = !where.memory.empty() || where.intake;
+        tail_ = bytes >= kWorthIt ? place(header->id, head, bytes) : std::span<std::byte>();
+        in_a_row_ = !tail_.empty();
         if (!in_a_row_) return;
-        if (where.intake != intake_.lock()) flush();
         header_ = *header, head_.assign(head.begin(), head.end());
-        tail_ = where.memory, intake_ = where.intake;
         auto begun = buffer.take_unread().subspan(front_bytes());
-        if (where.intake) where.intake->put(begun);
-        else std::ranges::copy(begun, tail_.begin());
+        std::ranges::copy(begun, tail_.begin());
         left_ = bytes - begun.size();
     }
     bool has_begun() const { return left_ > 0; }
     // More of it, as Channel::receive.
     ssize_t receive(Channel& channel) {
-        auto intake = intake_.lock();
-        auto got = intake          ? intake->receive(channel, left_)
-                   : tail_.empty() ? discard(channel)
-                                   : channel.receive(tail_.last(left_).data(), left_);
+        auto got = channel.receive(tail_.last(left_).data(), left_);
         if (got > 0) left_ -= static_cast<size_t>(got);
         return got;
-    }
-    void flush() {
-        if (auto intake = intake_.lock()) intake->flush();
     }
     // When all of it has come.
     const FrameHeader& header() const { return header_; }
@@ -60,16 +49,11 @@ public:
 private:
     struct Kind { size_t head_bytes; Link::Place place; };
     size_t front_bytes() const { return sizeof header_ + head_.size(); }
-    ssize_t discard(Channel& channel) const {
-        std::array<std::byte, 16 << 10> nowhere;
-        return channel.receive(nowhere.data(), std::min(left_, nowhere.size()));
-    }
 
     std::map<FrameType, Kind> kinds_;
     FrameHeader header_{};
     Bytes head_;
     std::span<std::byte> tail_;
-    std::weak_ptr<PageIntake> intake_;
     size_t left_ = 0;
     bool in_a_row_ = false;
 };

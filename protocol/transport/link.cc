@@ -1,5 +1,4 @@
 #include "protocol/transport/link.h"
-#include "protocol/event/alarm.h"
 #include "protocol/transport/frames_in_place.h"
 #include "protocol/transport/receive_buffer.h"
 #include "protocol/transport/send_queue.h"
@@ -17,7 +16,6 @@ using Clock = std::chrono::steady_clock;
 constexpr size_t kKeepScratchBytes = 1u << 20;
 constexpr size_t kBigFrameBytes = 128u << 10;
 constexpr auto kBigFramePatience = std::chrono::milliseconds(5);
-constexpr auto kBulkPatience = std::chrono::milliseconds(1);            // others may have something to say
 // What the other end keeps for us until it hears that we have it: so much, and then it is told even if there is nothing
 // else to say.
 constexpr uint64_t kUnsaidBytes = 1u << 20, kUnsaidFrames = 4096;
@@ -49,12 +47,6 @@ std::optional<Error> complaint(const FrameHeader& h, bool counts) {
     return std::nullopt;
 }
 
-Bytes joined(std::span<const iovec> pieces) {
-    Bytes whole;
-    for (auto& piece : pieces) Writer(whole).raw(piece.iov_base, piece.iov_len);
-    return whole;
-}
-
 }  // namespace
 
 struct Link::Impl {
@@ -71,7 +63,6 @@ struct Link::Impl {
     std::optional<Error> send_error;    // frames that have arrived are still delivered
     std::optional<Error> receive_error;
     std::optional<UnseenFrames> unseen; // kept for another connection
-    std::optional<Alarm> pipe_expiry;   // Its pipes count against the user's allowance, so an idle link has none.
     uint64_t said_frames = 0, said_bytes = 0;      // that we have received, as far as the other end knows
 
     uint16_t seen();
@@ -81,11 +72,8 @@ struct Link::Impl {
 
     void send(std::span<const iovec> pieces, size_t total, Priority, bool waits = false);
     size_t noted(ssize_t taken);
-    size_t hand_over(const iovec*, size_t count, bool more = false);
+    size_t hand_over(const iovec*, size_t count);
     size_t hand_over_big(std::span<const iovec>, size_t total);
-    void send(std::array<iovec, 3> pieces, PagePipe& tail, bool urgent);
-    std::unique_ptr<PagePipe> keep(const PagePipe&);
-    void hand_over(PagePipe&, std::chrono::microseconds patience);
     void send_queued();
     void watch();
     void writable();
@@ -100,8 +88,8 @@ struct Link::Impl {
 // ---- sending ----
 
 // Bytes that the socket took; 0 if it is full or broken.
-size_t Link::Impl::hand_over(const iovec* pieces, size_t count, bool more) {
-    auto taken = noted(channel->send(pieces, static_cast<int>(count), more));
+size_t Link::Impl::hand_over(const iovec* pieces, size_t count) {
+    auto taken = noted(channel->send(pieces, static_cast<int>(count)));
     if (channel->holds_unsent()) watch();
     return taken;
 }
@@ -167,56 +155,6 @@ size_t Link::Impl::hand_over_big(std::span<const iovec> pieces, size_t total) {
         if (taken == total || send_error) return taken;
         auto writable_again = wait_for(channel->fd(), POLLOUT, deadline);
         if (!writable_again || !*writable_again) return taken;
-    }
-}
-
-// An encrypted link has to copy the pages anyway.
-std::unique_ptr<PagePipe> Link::Impl::keep(const PagePipe& pages) {
-    if (!unseen || channel->key()) return nullptr;
-    if (!pipe_expiry) pipe_expiry.emplace(*loop, [this] { unseen->close_shared_pipes(); });
-    if (!pipe_expiry->is_set()) pipe_expiry->ring_in(std::chrono::seconds(1));
-    return unseen->share(pages);
-}
-
-// What the socket doesn't take in time is copied after all, and queued as everything else. Should all of it be needed
-// once more, its pages are: they are kept, not copied.
-void Link::Impl::send(std::array<iovec, 3> pieces, PagePipe& tail, bool urgent) {
-    if (over()) return;
-    ++counters.frames_out;
-    size_t head = pieces[0].iov_len + pieces[1].iov_len, taken = 0;
-    auto kept = keep(tail);
-    if (!held && queue.empty() && !send_error && (kept || !unseen)) {
-        taken = hand_over(pieces.data(), 2, true);
-        if (taken == head) hand_over(tail, urgent ? kBigFramePatience : kBulkPatience);
-        if (over()) return;
-        if (tail.bytes() == 0) {
-            if (unseen) unseen->add(joined(pieces), std::move(kept));
-            return;
-        }
-    }
-    if (kept) {
-        taken += kept->bytes() - tail.bytes();
-        tail.clear();
-    }
-    auto& left = kept ? *kept : tail;
-    Bytes rest(left.bytes());
-    left.take(rest.data());
-    pieces[2] = {rest.data(), rest.size()};
-    queue.push(pieces, taken, urgent);
-    if (held) return;
-    send_queued();
-    if (!queue.empty()) watch();
-}
-
-void Link::Impl::hand_over(PagePipe& pages, std::chrono::microseconds patience) {
-    auto deadline = Clock::now() + patience;
-    for (;;) {
-        auto taken = channel->send_from(pages);
-        if (taken == -EOPNOTSUPP) return;
-        pages.left(noted(taken));
-        if (pages.bytes() == 0 || send_error) return;
-        auto writable_again = wait_for(channel->fd(), POLLOUT, deadline);
-        if (!writable_again || !*writable_again) return;
     }
 }
 
@@ -290,8 +228,7 @@ Result<size_t> Link::Impl::received(ssize_t got) {
 Result<std::optional<Frame>> Link::Impl::receive_in_place() {
     if (auto got = received(in_place.receive(*channel)); !got) return std::unexpected(got.error());
     if (in_place.has_begun()) return std::nullopt;
-    auto frame = counted(in_place.header(), in_place.frame());
-    return frame && (*frame)->tail.empty() ? std::nullopt : frame;         // an intake has it
+    return counted(in_place.header(), in_place.frame());
 }
 
 Result<std::optional<Frame>> Link::Impl::receive() {
@@ -357,14 +294,6 @@ void Link::send(FrameType type, uint64_t id, View body, Priority priority, View 
     if (!leading_ && scratch_.capacity() > kKeepScratchBytes) scratch_ = {};        // else the frame behind it is in there
 }
 
-void Link::send(FrameType type, uint64_t id, View body, PagePipe& tail, Priority priority) {
-    std::optional<Together> together;
-    lead(together);
-    FrameHeader header{static_cast<uint32_t>(body.size() + tail.bytes()), static_cast<uint16_t>(type), impl_->seen(), id};
-    iovec head{const_cast<std::byte*>(body.data()), body.size()};
-    impl_->send({{{&header, sizeof header}, head, {}}}, tail, priority == Priority::urgent);
-}
-
 void Link::give(FrameType type, uint64_t id, Bytes& body) {
     std::optional<Together> together;
     lead(together);
@@ -381,26 +310,6 @@ void Link::give(FrameType type, uint64_t id, Bytes& body) {
     link.watch();
 }
 
-// Only the other end's word says when its pages may be written to again: without that they are copied.
-void Link::lend(FrameType type, uint64_t id, View body, View tail, PageBuffer& buffer) {
-    send_leader();
-    auto& link = *impl_;
-    bool at_once = link.unseen && !key() && !tail.empty() && !link.held && link.queue.empty() && !link.send_error;
-    if (!at_once || !link.unseen->pipe_for_borrowed().fill(tail)) return send(type, id, body, Priority::bulk, tail);
-    auto& pages = link.unseen->pipe_for_borrowed();
-    ++link.counters.frames_out;
-    FrameHeader header{static_cast<uint32_t>(body.size() + tail.size()), static_cast<uint16_t>(type), link.seen(), id};
-    iovec pieces[] = {{&header, sizeof header}, {const_cast<std::byte*>(body.data()), body.size()},
-                      {const_cast<std::byte*>(tail.data()), tail.size()}};
-    size_t taken = link.hand_over(pieces, 2, true);
-    if (taken == sizeof header + body.size()) link.hand_over(pages, type == FrameType::pages ? kBigFramePatience : kBulkPatience);
-    if (pages.bytes() == 0) return link.unseen->borrow(joined(std::span(pieces).first(2)), tail, buffer);
-    link.queue.push(pieces, taken + tail.size() - pages.bytes(), false);
-    pages.clear();
-    buffer = {};                                               // the socket may hold some of it
-    link.watch();
-}
-
 Link::Together::Together(Link& link) : link_(link) { link_.impl_->held++; }
 
 Link::Together::~Together() {
@@ -411,15 +320,7 @@ Link::Together::~Together() {
 
 Result<std::optional<Frame>> Link::receive() {
     if (impl_->unseen && impl_->much_is_unsaid()) send(FrameType::seen, 0, View());
-    // Frames that an intake takes are nobody else's business: a pipe full of them before the caller has its next turn.
-    // None stays in there: on one machine those are the sender's own pages, which it uses again when we say that we have them (lend).
-    for (auto until = impl_->counters.bytes_in + PagePipe::kMostBytes / 8 * 7;;) {
-        auto frames = impl_->counters.frames_in;
-        auto frame = impl_->receive();
-        if (frame && !*frame && impl_->counters.frames_in != frames && impl_->counters.bytes_in < until) continue;
-        impl_->in_place.flush();
-        return frame;
-    }
+    return impl_->receive();
 }
 
 void Link::receive_in_place(FrameType type, size_t head_bytes, Place place) { impl_->in_place.add(type, head_bytes, std::move(place)); }
@@ -476,11 +377,6 @@ Status Link::resume(std::unique_ptr<Channel> channel, uint64_t frames_there, Vie
     link.send_queued();
     if (!link.queue.empty()) link.watch();
     return {};
-}
-
-void Link::prepare_for_fork() {
-    if (impl_->unseen) impl_->unseen->copy_pages();
-    impl_->pipe_expiry.reset();
 }
 
 void Link::go_on_in(Loop& loop) {

@@ -4,8 +4,6 @@
 #pragma once
 #include "protocol/wire/frames.h"
 #include "protocol/event/loop.h"
-#include "protocol/transport/page_buffer.h"
-#include "protocol/transport/page_pipe.h"
 #include "protocol/base/unique_fd.h"
 #include <deque>
 #include <functional>
@@ -49,13 +47,8 @@ class Channel {
 public:
     virtual ~Channel() = default;
     // >0 bytes moved, 0 end of stream (receive), -EAGAIN would block, other -errno: broken.
-    // `more`: what follows at once may share a packet with it.
-    virtual ssize_t send(const iovec*, int count, bool more = false) = 0;
-    // The same of what a pipe holds, without a copy. -EOPNOTSUPP: this channel must see the bytes.
-    virtual ssize_t send_from(const PagePipe&) { return -EOPNOTSUPP; }
+    virtual ssize_t send(const iovec*, int count) = 0;
     virtual ssize_t receive(void* buffer, size_t size) = 0;
-    // The same into a pipe, without a copy. -EOPNOTSUPP as above; -EAGAIN also if the pipe is full.
-    virtual ssize_t receive_into(int /*pipe*/, size_t) { return -EOPNOTSUPP; }
     virtual int fd() const = 0;
     // A cipher may keep bytes that it has taken. send_held() returns 0 when they have left, or an error as send() does.
     virtual bool holds_unsent() const { return false; }
@@ -96,8 +89,6 @@ struct LinkCounters {
     }
 };
 
-class PageIntake;
-
 class Link {
 public:
     enum class Priority { urgent, bulk };
@@ -107,14 +98,9 @@ public:
     // Queues and tries to send at once; what the socket does not take leaves when it is writable. Never blocks.
     // `body` may be in two pieces to save a copy of big payloads.
     void send(FrameType, uint64_t id, View body, Priority = Priority::urgent, View body_tail = {});
-    // With pages of a file as the body's second piece. They are gone from there afterwards.
-    void send(FrameType, uint64_t id, View body, PagePipe& tail, Priority = Priority::urgent);
     // Urgent, and a big body that may have to be kept (keep_unseen) isn't copied but taken: another buffer is left in its
     // place.
     void give(FrameType, uint64_t id, Bytes& body);
-    // Bulk, and `tail` lies in `buffer`, from which the socket reads it without a copy if it can. Then the buffer is taken, and another
-    // one or an empty one is left in its place.
-    void lend(FrameType, uint64_t id, View body, View tail, PageBuffer& buffer);
     template <class F> requires requires(const F& f, Writer& w) { f.encode(w); }
     void send(FrameType type, uint64_t id, const F& message, Priority p = Priority::urgent) {
         scratch_.clear();
@@ -149,10 +135,8 @@ public:
     Result<std::optional<Frame>> receive();
     // Of big frames of this type all but the body's first `head_bytes` is received where `place` says, which saves a copy. It is
     // given the frame's id, that head, and how many bytes follow. It gives memory of just so many, which must be there until that frame has
-    // come, or the link is resumed: then it is asked again. Or an intake: then receive() never gives that frame, and should the
-    // intake be gone meanwhile, so is the rest. Or neither.
-    struct Where { std::span<std::byte> memory{}; std::shared_ptr<PageIntake> intake{}; };
-    using Place = std::function<Where(uint64_t id, View head, size_t bytes)>;
+    // come, or the link is resumed: then it is asked again. If it gives none, the frame is received as usual.
+    using Place = std::function<std::span<std::byte>(uint64_t id, View head, size_t bytes)>;
     void receive_in_place(FrameType, size_t head_bytes, Place);
     // As receive(), but waits up to timeout_ms by poll(2): for the handshake only.
     Result<Frame> receive_wait(int timeout_ms);
@@ -173,9 +157,8 @@ public:
     Status resume(std::unique_ptr<Channel>, uint64_t frames_there, View greeting = {});
     size_t kept_bytes() const;           // queued ones included
     void swap(Link& other) { std::swap(impl_, other.impl_); }      // while nothing is Together on either
-    // For a forked child to go on with it: then it needs no descriptor but fd(). The child names its own loop; the parent, if it
+    // For a forked child to go on with it, which needs no descriptor but fd(). The child names its own loop; the parent, if it
     // leaves it to the child, destroys it without another word.
-    void prepare_for_fork();
     void go_on_in(Loop&);
     // In the parent, after that fork. An encrypted link sends and receives nothing from then on.
     void leave_to_child();

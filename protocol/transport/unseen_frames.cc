@@ -45,21 +45,12 @@ void UnseenFrames::add(std::span<const iovec> pieces) {
     }
     ++count_;
     bytes_ += total;
-    let_go_of_pages();
 }
 
-void UnseenFrames::add(Bytes frame, std::unique_ptr<PagePipe> pages) {
+void UnseenFrames::add(Bytes frame) {
     bytes_ += frame.size();
-    blocks_.push_back({.bytes = std::move(frame), .pages = std::move(pages)});
+    blocks_.push_back({.bytes = std::move(frame)});
     ++count_;
-    let_go_of_pages();
-}
-
-// That takes a while: when another frame has left nobody waits for it.
-void UnseenFrames::let_go_of_pages() {
-    if (!used_pages_) return;
-    used_pages_->clear();
-    spare_pages_ = std::move(used_pages_);
 }
 
 void UnseenFrames::take_over(const FrameHeader& header, Bytes& body) {
@@ -71,52 +62,6 @@ void UnseenFrames::take_over(const FrameHeader& header, Bytes& body) {
     ++count_;
 }
 
-void UnseenFrames::borrow(Bytes head, View tail, PageBuffer& buffer) {
-    bytes_ += head.size() + tail.size();
-    blocks_.push_back({.bytes = std::move(head), .borrowed = std::move(buffer), .tail = tail});
-    ++count_, ++borrowed_;
-    if (spare_buffers_.empty()) return;
-    buffer = std::move(spare_buffers_.back());
-    spare_buffers_.pop_back();
-}
-
-PagePipe& UnseenFrames::pipe_for_borrowed() {
-    if (!borrowed_pipe_) borrowed_pipe_ = std::make_unique<PagePipe>();
-    return *borrowed_pipe_;
-}
-
-void UnseenFrames::end_borrowing() {
-    borrowed_ = 0;
-    spare_buffers_.clear();
-    borrowed_pipe_.reset();
-}
-
-std::unique_ptr<PagePipe> UnseenFrames::share(const PagePipe& pages) {
-    auto shared = spare_pages_ ? std::move(spare_pages_) : std::make_unique<PagePipe>();
-    return shared->share(pages) ? std::move(shared) : nullptr;
-}
-
-void UnseenFrames::close_shared_pipes() {
-    for (auto& block : blocks_) {
-        auto pages = std::move(block.pages);
-        if (!pages) continue;
-        auto head = block.bytes.size();
-        bytes_ += pages->bytes();
-        block.bytes.resize(head + pages->bytes());
-        pages->take(block.bytes.data() + head);
-    }
-    spare_pages_.reset(), used_pages_.reset();
-}
-
-void UnseenFrames::copy_pages() {
-    for (auto& block : blocks_) {
-        Writer(block.bytes).raw(block.tail.data(), block.tail.size());
-        block.tail = {}, block.borrowed = {};
-    }
-    close_shared_pipes();
-    end_borrowing();
-}
-
 bool UnseenFrames::seen(uint16_t frames) {
     return seen_exactly(seen_ + static_cast<uint16_t>(frames - static_cast<uint16_t>(seen_)));
 }
@@ -124,7 +69,6 @@ bool UnseenFrames::seen(uint16_t frames) {
 bool UnseenFrames::seen_exactly(uint64_t frames) {
     if (frames < seen_ || frames - seen_ > count_) return false;
     for (; seen_ < frames; ++seen_, --count_) drop_first();
-    if (borrowed_ == 0 && borrowed_pipe_) end_borrowing();
     return true;
 }
 
@@ -133,16 +77,13 @@ void UnseenFrames::drop_first() {
     auto end = block.end_of_first();
     bytes_ -= end - std::exchange(block.begin, end);
     if (block.begin < block.bytes.size()) return;
-    if (block.pages) used_pages_ = std::move(block.pages);
-    if (!block.tail.empty()) spare_buffers_.push_back(std::move(block.borrowed)), --borrowed_;
-    bytes_ -= block.body.size() + block.tail.size();
+    bytes_ -= block.body.size();
     if (block.body.capacity() <= kSpareBytes && !block.body.empty()) spare_body_ = std::move(block.body);
     if (block.bytes.capacity() >= kBlockBytes) keep(std::move(block.bytes));
     blocks_.pop_front();
 }
 
 std::deque<Bytes> UnseenFrames::take() {
-    copy_pages();
     std::deque<Bytes> frames;
     for (auto& block : blocks_)
         while (block.begin < block.bytes.size()) {

@@ -475,14 +475,6 @@ OMX_FRAME(EvictFrame, evict)
 OMX_FRAME(HomecomingFrame, homecoming)
 OMX_FRAME(ReadyFrame, ready)
 OMX_FRAME_WITH_TAIL(PagesFrame, pages)
-Result<PagesFrame> PagesFrame::decode_head(View head, size_t bytes) {
-    if (head.size() != kHeadBytes || Reader(head.last(sizeof(uint32_t))).get<uint32_t>() != bytes)
-        return fail("pages that are not as long as they say");
-    std::array<std::byte, kHeadBytes> empty{};
-    std::ranges::copy(head.first(kHeadBytes - sizeof(uint32_t)), empty.begin());
-    auto frame = decode(empty);
-    return frame && frame->last ? fail("the last pages") : frame;
-}
 OMX_FRAME(ProcAsk, proc_ask)
 OMX_FRAME(ProcTold, proc_told)
 OMX_FRAME(ClockAsk, clock_ask)

@@ -320,9 +320,6 @@ struct PagesFrame {
     void encode_head(Writer&) const;
     View tail() const { return data; }
     static Result<PagesFrame> decode(View);
-    // Of one whose data, so many bytes, haven't been received yet. Not the last one.
-    static constexpr size_t kHeadBytes = 17;
-    static Result<PagesFrame> decode_head(View head, size_t bytes);
 };
 
 // About a file of /proc of a guest (loader/dump/proc_view.h has their numbers): its whole text, or so many bytes at an offset.

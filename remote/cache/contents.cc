@@ -31,7 +31,7 @@ Result<UniqueFd> seal(UniqueFd file) {
 Contents::Contents(Link& link, std::optional<CacheClient> cache, std::optional<BigPageFiles> big_pages)
     : link_(link), cache_(std::move(cache)), big_pages_(std::move(big_pages)) {
     link_.receive_in_place(FrameType::file_data, FileData::kHeadBytes,
-                           [this](uint64_t id, View, size_t bytes) { return Link::Where{.memory = place_for(id, bytes)}; });
+                           [this](uint64_t id, View, size_t bytes) { return place_for(id, bytes); });
 }
 
 SharedFd Contents::known(const FileKey& key) {

@@ -18,7 +18,7 @@ bool send_whole_line(TlsChannel& channel, char kind, std::string_view text) {
     auto line = kind + std::string(text.substr(0, kMaxGateLineBytes - 2)) + '\n';
     for (size_t sent = 0; sent < line.size() || channel.holds_unsent();) {
         iovec piece{line.data() + sent, line.size() - sent};
-        auto put = channel.holds_unsent() ? std::min<ssize_t>(channel.send_held(), 0) : channel.send(&piece, 1, false);
+        auto put = channel.holds_unsent() ? std::min<ssize_t>(channel.send_held(), 0) : channel.send(&piece, 1);
         if (put < 0 && put != -EAGAIN) return false;
         sent += static_cast<size_t>(std::max<ssize_t>(put, 0));
         pollfd writable{channel.fd(), POLLOUT, 0};

@@ -285,10 +285,6 @@ void Restorer::on_stub_call(Thread& t, uint64_t notification, uint32_t nr, const
     else hand_plan(p, notification);
 }
 
-namespace {
-bool reads_its_pages(const Restore& r) { return r.arrives && may_have_many_pages(r.image); }
-}  // namespace
-
 void Restorer::hand_plan(Process& p, uint64_t notification) {
     p.wants_plan.reset();
     if (auto handed = hand_plan(p, *restores_.at(p.pid), notification); !handed) image_failed(p.pid, handed.error().what);
@@ -302,9 +298,8 @@ Status Restorer::hand_plan(Process& p, Restore& r, uint64_t notification) {
     p.folds_cpus = setup_.numbering && !setup_.numbering->needs_real_numbers(r.image, files);
     if (r.arrives && !p.folds_cpus && !setup_.scheduling->can_confine()) return fail(std::string(kNeedsRealCpuNumbers));
     own.island_code = fast_path_.island_code();
-    // Who runs while its memory is half there (intake.cc) can't have an rseq area: the kernel would follow the pointer in it.
     auto& rseq = r.image.threads.front().rseq;
-    auto its = std::exchange(rseq, reads_its_pages(r) || p.folds_cpus ? 0 : rseq);
+    auto its = std::exchange(rseq, p.folds_cpus ? 0 : rseq);
     auto plan = plan_restore(r.image, files, own, r.in_place);
     rseq = its;
     if (!plan) return std::unexpected(plan.error());
@@ -378,7 +373,6 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     if (!r.arrives) p.ids = ids_of(r.image.auxv);
     programs_.on_start(p, r.image, is_exec, r.arrives);
     if (r.arrives) p.arrival = arrival_of(r);
-    if (reads_its_pages(r)) p.arrival->lacks_rseq = true, destination_.give_intake(p, notification);
     // A home of release 0.2.0 sends a new program without having checked. It must stop before its first instruction.
     if (auto fits = check_limits(r.image.limits, own_hard_limits()); !fits) source_.on_come({p.pid, fits.error().what});
     restores_.erase(it);

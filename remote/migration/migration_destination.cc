@@ -106,7 +106,6 @@ void MigrationDestination::on_pages(const PagesFrame& pages) {
     if (!pages.data.empty() && !fill(*p, pages.address, pages.data))
         return restorer_.image_failed(p->pid, fmt::format("its memory at {:x} can't be written", pages.address));
     if (!pages.last) return;
-    if (!close_intake(*p)) return restorer_.image_failed(p->pid, "its memory can't be written");
     restorer_.queue_for_ids(p->pid);        // numbers are chosen for one clone at a time
     restorer_.start_waiting_stubs();
 }
@@ -123,8 +122,6 @@ bool fill(GuestProcess& p, uint64_t address, View data) {
 void MigrationDestination::make_threads(Process& p) {
     auto& leader = *guests_.thread(HomeTid(p.pid.value));
     auto& threads = p.arrival->threads;
-    if (p.arrival->lacks_rseq)
-        if (auto whole = set_up_thread(leader, threads.front()); !whole) return restorer_.image_failed(p.pid, whole.error().what);
     if (threads.size() > 1)
         if (auto made = make_threads(leader, std::span(threads).subspan(1)); !made)
             return restorer_.image_failed(p.pid, made.error().what);
@@ -322,7 +319,6 @@ void MigrationDestination::take_way_in(UniqueFd socket, HomePid pid) {
     auto p = guests_.process(pid);
     if (!p || !p->awaited) return;
     p->neighbour = std::make_unique<Neighbour>(std::move(socket), setup_.patience_s, loop_, [this, pid] { on_way_in(pid); });
-    take_in_pages_of(p->neighbour->link);
     p->neighbour->link.send(FrameType::rejoined, 0, Rejoined{});
 }
 

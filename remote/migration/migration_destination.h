@@ -55,8 +55,6 @@ public:
     void on_pages_ahead(const PagesFrame&);
     void on_arrival(const ArrivalFrame&);
     void on_pages(const PagesFrame&);
-    void give_intake(Process&, uint64_t notification);
-    void take_in_pages_of(Link&);
     void make_threads(Process&);
     Status make_threads(Thread& leader, std::span<const ThreadState>);
     void on_go_on(const KillFrame&);
@@ -72,8 +70,6 @@ private:
     void way_in_ended(Process&);
     bool has_rooms_for(HomePid, std::span<const AddressRange>);
     void refuse_awaited(HomePid);
-    bool have_arrival_call(Process&, std::span<const ListedCall>);
-    bool close_intake(Process&);
     Status make_thread(Thread& leader, const ThreadState&);
     bool sleeps_on(Thread&, const ThreadState&, int64_t since);
 

@@ -4,7 +4,6 @@
 #include "loader/pages/precopy.h"
 #include "loader/pages/shared_parts.h"
 #include "protocol/wire/frames.h"
-#include "protocol/transport/page_intake.h"
 #include "remote/cache/contents.h"
 #include "remote/peers/keeper.h"
 #include "remote/cache/lazy_files.h"
@@ -64,9 +63,7 @@ struct Arrival {
     std::vector<SharedPart> shared;        // where it has that
     std::vector<LazyRegion> lazy;
     std::vector<SignalFrame> signals;      // that it has met on its way
-    std::shared_ptr<PageIntake> intake;
     bool is_complete = false;              // home has been told so, and may have given it up
-    bool lacks_rseq = false;               // its main thread, as yet
     UniqueFd written;                      // its /proc/PID/mem, by which its threads are set up
 };
 

@@ -75,19 +75,6 @@ void add_calls_from(FilterProgram& program, std::initializer_list<uint32_t> numb
     });
 }
 
-// Likewise by a mark in their fourth argument, which none of them has.
-void add_marked_calls(FilterProgram& program, std::initializer_list<uint32_t> numbers) {
-    constexpr uint32_t kLow = offsetof(seccomp_data, args) + 3 * sizeof(uint64_t), kHigh = kLow + 4;
-    add_numbers(program, numbers, 5);
-    program.insert(program.end(), {
-        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, kHigh),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, kOurOwnCall >> 32, 0, 3),
-        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, kLow),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, static_cast<uint32_t>(kOurOwnCall), 0, 1),
-        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
-    });
-}
-
 // The island's gates set signal masks, its code maps and reads the worker's file, and the runner maps files for an image and sets up its process; nobody
 // else in the guest does so natively. libseccomp can't say that; and looked at before the number it would cost every call the
 // kernel's memory of those that are always allowed. So it is asked last: wherever the program would notify, it jumps to
@@ -100,7 +87,6 @@ void let_ours_through(FilterProgram& program, bool uses_stops) {
     add_calls_from(program, {SYS_rt_sigprocmask}, OMX_GATES, OMX_GATES_MOST * OMX_GATE_BYTES);
     add_calls_from(program, {SYS_pread64, SYS_mmap}, OMX_ISLAND_CODE, OMX_ISLAND_CODE_BYTES);
     add_calls_from(program, {SYS_mmap, SYS_prctl, SYS_close_range}, OMX_RUNNER_CODE, OMX_PLAN_PAGE);
-    add_marked_calls(program, {SYS_madvise, SYS_read, SYS_close});
     // What has no number is no call to the kernel, whatever is answered: it would restart none, and hand our -ERESTART… to the guest.
     program.insert(program.end(), {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),

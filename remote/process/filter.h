@@ -12,13 +12,9 @@ namespace omx {
 
 using FilterProgram = std::vector<sock_filter>;
 
-// As the fourth argument of read, close or madvise it has the node's kernel make that call: for what the worker has a guest do with
-// descriptors that are really its own. No secret: those are of no use to it.
-constexpr uint64_t kOurOwnCall = 0x9e3779b9'6f6d7873;
-
 // Makes the program by libseccomp, as a binary tree: its cost grows with the logarithm of the number of rows.
 // With `folds_cpus`, getcpu and rseq are notifications too (cpu_numbering.h), but for an rseq whose signature has this mark.
-constexpr uint64_t kOurOwnRseq = kOurOwnCall >> 32 << 32;
+constexpr uint64_t kOurOwnRseq = 0x9e3779b9'00000000;
 // With `uses_stops`, marked ptrace stops take the place of notifications (call_stops.h).
 Result<FilterProgram> build_filter(bool folds_cpus = false, bool uses_stops = false);
 

@@ -36,7 +36,6 @@ Status Worker::run() {
     loop_.watch_readable(link_.fd(), [this] { on_link(); });
     if (setup_.side_door) loop_.watch_readable(setup_.side_door.get(), [this] { on_side_door(); });
     OMX_TRY(fast_path_.prepare());
-    destination_.take_in_pages_of(link_);
     on_link();                                       // what came together with the hello makes nothing readable
     while (!session_.is_over()) {
         source_.send_pages();

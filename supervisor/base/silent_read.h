@@ -1,4 +1,4 @@
-// Reading a file through a mapping, which raises no inotify event, unlike pread and splice.
+// Reading a file through a mapping, which raises no inotify event, unlike pread.
 #pragma once
 #include <cstdint>
 #include <optional>

@@ -11,8 +11,6 @@
 
 namespace omx {
 
-class PagePipe;
-
 // Where a call came from.
 struct CallOrigin {
     uint64_t id = 0;  // The frame's id.
@@ -35,7 +33,6 @@ struct ActiveCall {
     CallOrigin from;
     HomeCall call;
     std::unique_ptr<SlotArena> arena;
-    PagePipe* pages = nullptr;     // Holds what was read, in place of the call's buffer.
     std::optional<ProcCall> proc;  // The node works on the call instead of the deputy.
     unsigned guest_op = 0;         // The index of the guest's call among the mailbox's operations.
     uint16_t restart = 0;          // As in ReplyHead.

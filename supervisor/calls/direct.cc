@@ -75,28 +75,6 @@ std::optional<int64_t> pipe_transfer(const HomeCall& c, int fd) {
     return unless_odd(n < 0 ? -errno : n);
 }
 
-// From here on handling pages is cheaper than copying them.
-constexpr off_t kLongRead = 128 << 10;
-
-// A long read that the file can satisfy whole, as all but the last can: by reference to its pages. Not with O_DIRECT:
-// there are none, and the buffer's place matters.
-bool read_pages(const HomeCall& c, int fd, PagePipe& pages) {
-    auto bytes = static_cast<off_t>(c.deputy[2]);
-    if ((c.nr != SYS_read && c.nr != SYS_pread64) || bytes < kLongRead) return false;
-    struct stat st;
-    if ((fcntl(fd, F_GETFL) & O_DIRECT) || fstat(fd, &st) != 0) return false;
-    off_t at = c.nr == SYS_pread64 ? static_cast<off_t>(c.deputy[3]) : lseek(fd, 0, SEEK_CUR);
-    if (at < 0 || st.st_size - at < bytes || !pages.has_room(static_cast<uint64_t>(at), c.deputy[2])) return false;
-    if (c.nr == SYS_pread64) return pages.fill(fd, static_cast<uint64_t>(at), c.deputy[2]);
-    // splice(2) reads first and sets the offset then. Whoever shares it must not get the same bytes meanwhile: it is
-    // moved first, by one step.
-    off_t end = lseek(fd, bytes, SEEK_CUR);
-    if (end < 0) return false;
-    if (pages.fill(fd, static_cast<uint64_t>(end - bytes), c.deputy[2])) return true;
-    lseek(fd, -bytes, SEEK_CUR);
-    return false;
-}
-
 }  // namespace
 
 bool may_run_calls_directly() {
@@ -181,11 +159,9 @@ DescriptorKind kind_of(int fd) {
     return harmless ? DescriptorKind::harmless_device : DescriptorKind::other;  // null and zero
 }
 
-std::optional<int64_t> run_directly(const HomeCall& c, int fd, DescriptorKind kind, PagePipe& pages) {
+std::optional<int64_t> run_directly(const HomeCall& c, int fd, DescriptorKind kind) {
     switch (kind) {
         case DescriptorKind::regular:
-            if (read_pages(c, fd, pages)) return static_cast<int64_t>(pages.bytes());
-            [[fallthrough]];
         case DescriptorKind::proc:
         case DescriptorKind::harmless_device: {
             auto result = call(c.nr, fd, c.deputy);

@@ -11,7 +11,6 @@
 #include <optional>
 
 #include "protocol/syscalls/marshal.h"
-#include "protocol/transport/page_pipe.h"
 
 namespace omx {
 
@@ -54,8 +53,7 @@ bool is_in_proc(const struct stat&);
 // `proc`: a file of /proc, which may be about a process that is away (home_procfs.cc).
 enum class DescriptorKind : uint8_t { regular, proc, harmless_device, pipe, other };
 DescriptorKind kind_of(int fd);
-// Runs it on `fd`, a copy. nullopt: the deputy must run it; nothing has happened. What a long read of a file gives may
-// be in `pages`, which were empty, instead of the call's buffer.
-std::optional<int64_t> run_directly(const HomeCall&, int fd, DescriptorKind, PagePipe& pages);
+// Runs it on `fd`, a copy. nullopt: the deputy must run it; nothing has happened.
+std::optional<int64_t> run_directly(const HomeCall&, int fd, DescriptorKind);
 
 }  // namespace omx

@@ -91,8 +91,6 @@ void FileServer::on_file_done(const FileDone& done) {
     std::erase_if(transfers_, [&](auto& t) { return t.handle == done.handle; });
 }
 
-// A piece of it, by reference to the file's own pages where that can be: a copy would need memory for itself and for what
-// the link has to keep, and to make that takes longer than to send it.
 FileData FileServer::send_piece(const Transfer& t, uint64_t bytes) {
     auto& named = files_.at(t.handle);
     auto reader = named.reader.lock();                   // reading by the program's own open file would count as an access
@@ -100,15 +98,6 @@ FileData FileServer::send_piece(const Transfer& t, uint64_t bytes) {
     int file = reader && !silently ? reader->get() : named.fd.get();
     MappedPiece mapped(file, t.at, silently ? bytes : 0);
     FileData data{.handle = t.handle, .offset = t.at, .last = t.at + bytes >= t.end, .data = {}};
-    auto fill = [&] { return mapped.bytes().empty() ? file_pages_.fill(file, t.at, bytes) : file_pages_.fill(mapped.bytes()); };
-    if (file_pages_.has_room(t.at, bytes) && fill()) {
-        data.data = View(static_cast<const std::byte*>(nullptr), bytes);        // its size counts: the rest is in the pipe
-        scratch_.clear();
-        Writer head(scratch_);
-        data.encode_head(head);
-        hooks_.link_for(t).send(FrameType::file_data, t.id, View(scratch_), file_pages_, Link::Priority::bulk);
-        return data;
-    }
     Bytes piece(bytes);
     auto n = read_silently(file, t.at, mapped.bytes(), piece);
     if (n < 0) data.error = errno;

@@ -39,15 +39,8 @@ public:
         std::function<Link&(const Transfer&)> link_for;
     };
 
-    FileServer(Loop& loop, Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session,
-               Hooks hooks)
-        : link_(link),
-          stats_(stats),
-          kept_(kept),
-          table_(table),
-          session_(session),
-          hooks_(std::move(hooks)),
-          file_pages_(loop) {}
+    FileServer(Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session, Hooks hooks)
+        : link_(link), stats_(stats), kept_(kept), table_(table), session_(session), hooks_(std::move(hooks)) {}
 
     void join(MigrationRegistry&);
     Result<FileKey> register_file(const Process&, UniqueFd);
@@ -86,8 +79,6 @@ private:
     std::vector<Transfer> transfers_;
     uint64_t next_file_ = 1, last_read_ = 0;
     FileLookups lookups_;
-    PagePipe file_pages_;
-    Bytes scratch_;
 };
 
 bool is_steady(int file);

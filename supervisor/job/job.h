@@ -141,7 +141,7 @@ private:
     SchedulingSync scheduling_{loop_, link_, kept_, table_, session_, old_copies_,
         {.ask_what_is_mapped = std::bind_front(&FileServer::ask_what_is_mapped, &file_server_)}};
     MigrationRequests requests_{};
-    FileServer file_server_{loop_, link_, stats_, kept_, table_, session_,
+    FileServer file_server_{link_, stats_, kept_, table_, session_,
         {.ask_home = std::bind_front(&IncomingMigration::ask_home, &incoming_),
          .link_for = std::bind_front(&RelayMigration::link_for, &relay_)}};
     MetadataServer metadata_{setup_, loop_, link_, stats_, kept_, table_, session_, file_server_};
@@ -177,7 +177,7 @@ private:
          .on_schedule_change = std::bind_front(&CheckpointPlanner::on_schedule_change, &planner_),
          .borrow_for_late_writes = std::bind_front(&DelegationServer::borrow_for_late_writes, &delegations_)}};
     OneWayFailures one_way_failures_{report_};
-    SyscallServer syscalls_{setup_, loop_, link_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
+    SyscallServer syscalls_{setup_, link_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
         scheduling_, metadata_, procfs_, mappings_, signals_, lifecycle_, termination_, stops_, deferred_, outgoing_,
         restorer_, delegations_, late_writes_, guard_, one_way_failures_,
         {.hear_children = std::bind_front(&Job::hear_children, this), .hear_group = [this] { group_.hear(); }}};

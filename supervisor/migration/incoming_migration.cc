@@ -245,7 +245,6 @@ Status IncomingMigration::plan_mapping(Process& p) {
     OMX_TRY(plan_layout(p, *dir));
     plan_actions(p);
     plan_cpu_timers(p);
-    plan_intake(p);
     return {};
 }
 

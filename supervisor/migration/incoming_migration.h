@@ -97,9 +97,6 @@ public:
 private:
     bool fills_served_pages(Process&);
     RoomWaits room_waits();
-    void plan_intake(Process&);
-    bool closes_own_descriptor(Process&);
-    bool reads_pages(Process&, uint64_t address, size_t bytes);
     Status plan_death(Process&);
     void die_without_core(Process&);
     Status plan_mapping(Process&);

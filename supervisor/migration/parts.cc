@@ -78,7 +78,6 @@ void RelayMigration::part_with(HomePid pid) {
     UniqueFd word(ends[0]), its_word(ends[1]);
     park(threads);
     record_event(FlightEvent::handover, pid.value);
-    next_->link.prepare_for_fork();
     pid_t copy = fork();
     if (copy == 0) hooks_.supervise_alone(threads, std::move(*member), std::move(its_word), std::move(*served_files));
     if (copy > 0) next_->link.leave_to_child();

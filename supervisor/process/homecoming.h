@@ -15,7 +15,6 @@
 #include "loader/pages/precopy.h"
 #include "loader/pages/room_filler.h"
 #include "loader/pages/shared_parts.h"
-#include "protocol/transport/page_intake.h"
 #include "protocol/migration/migration_state.h"
 #include "protocol/wire/reasons.h"
 #include "protocol/base/unique_fd.h"
@@ -86,8 +85,7 @@ struct Homecoming {
     std::vector<CpuTimerState> timers_set;         // by its deputy
     bool opened = false;                 // it has closed itself to us (PR_SET_DUMPABLE, 0), and will be again
     UniqueFd files_to;                   // over which the deputy gets descriptors
-    std::shared_ptr<PageIntake> intake;  // … and then pages
-    int own_descriptor = -1;             // its end of either
+    int own_descriptor = -1;             // the deputy's end of that
     std::set<int> temporary_descriptors;           // All that its errands have opened and not closed yet.
     std::optional<rlimit> files_before;  // how many it may have open, which is raised for that
     std::vector<UniqueFd> readers;       // of files that are mapped for reading only: such a mapping stays so

@@ -265,14 +265,13 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     if (kind == DescriptorKind::regular && writes(head.nr) && limit_of(p.pid, RLIMIT_FSIZE).rlim_cur != RLIM_INFINITY) return false;
     ActiveCall active{.from = from, .since = steady_clock::now()};
     own_arena_.reset();
-    pages_.clear();
     auto call = decode_call(body, own_arena_);
     if (own_arena_.unusual) return false;
     if (!call) {
         session_.link_lost(call.error());
         return true;
     }
-    auto result = run_directly(*call, fd, kind, pages_);
+    auto result = run_directly(*call, fd, kind);
     if (!result) return false;
     guard_.on_done(t, *call, {*result, 0});
     record_event(FlightEvent::call_direct, t.tid.value, head.nr);
@@ -282,7 +281,6 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     if (table_.thread(head.tid) != &t) return true;      // or an exec of another thread has ended this one
     if (p.ending || !p.held.empty()) return true;
     active.call = std::move(*call);
-    if (pages_.bytes()) active.pages = &pages_;
     if (setup_.trace_file) active.text = format_call(head, body);
     stats_.run_by_supervisor++;
     t.interrupted_wait.forget();
@@ -411,7 +409,7 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     late_writes_.correct_result(t.tid, active.call.nr, head);
     guard_.on_reply(t, active, head, head.result != own_result);
     std::optional<Link::Together> together;
-    if (delegations_.is_wanted_by(t.tid) && !active.pages) together.emplace(link_);
+    if (delegations_.is_wanted_by(t.tid)) together.emplace(link_);
     delegations_.before_reply(t, active, head);
     head.has_no_pending_signal = !head.restart && finds_no_pending_signal(t, active.call.nr);
     head.may_tell = !head.restart && may_go_on_telling(*t.process);
@@ -423,7 +421,7 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
         tail = encode_reply_but_tail(active.call, head, w);
     else
         encode_reply(active.call, head, w, attachment);
-    send_reply(active.from, tail, active.pages);
+    send_reply(active.from, tail);
     auto& count = stats_.calls[active.call.nr];
     count.bytes_in += scratch_.size() + tail.size() + sizeof(FrameHeader);
     count.home_us += static_cast<uint64_t>(duration_cast<microseconds>(steady_clock::now() - active.since).count());
@@ -454,10 +452,9 @@ Writer SyscallServer::begin_reply() {
     return Writer(scratch_);
 }
 
-void SyscallServer::send_reply(const CallOrigin& to, View tail, PagePipe* pages) {
+void SyscallServer::send_reply(const CallOrigin& to, View tail) {
     if (!session_.is_up()) return;
-    if (pages) link_.send(FrameType::reply, to.id, View(scratch_), *pages);
-    else link_.send(FrameType::reply, to.id, View(scratch_), Link::Priority::urgent, tail);
+    link_.send(FrameType::reply, to.id, View(scratch_), Link::Priority::urgent, tail);
 }
 
 // An answer that no deputy had to be asked for.

@@ -45,7 +45,7 @@ public:
         std::function<void()> hear_group;
     };
 
-    SyscallServer(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, KnownDescriptors& descriptors,
+    SyscallServer(const JobSetup& setup, Link& link, JobStats& stats, KnownDescriptors& descriptors,
                   Spinner& spinner, ProcessTable& table, DeputyInjector& injector, JobReport& report,
                   NodeSession& session, SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs,
                   DeputyMappings& mappings, SignalRouter& signals, Lifecycle& lifecycle, Termination& termination,
@@ -76,8 +76,7 @@ public:
           late_writes_(late_writes),
           guard_(guard),
           failures_(failures),
-          hooks_(std::move(hooks)),
-          pages_(loop) {}
+          hooks_(std::move(hooks)) {}
 
     void on_call(const CallOrigin&, View body);
     bool collect_watched();
@@ -103,7 +102,7 @@ private:
     void start_plain_call(Thread&, const CallHead&, const CallOrigin&, View body);
     bool run_by_supervisor(Thread&, const CallHead&, const CallOrigin&, View body, bool is_allowed);
     Writer begin_reply();
-    void send_reply(const CallOrigin&, View tail = {}, PagePipe* pages = nullptr);
+    void send_reply(const CallOrigin&, View tail = {});
     void refuse_call(Thread&, const CallHead&, std::string_view why);
     void send_caller_home(Thread&, const CallHead&, const CallOrigin&, std::string_view why);
     void answer_not_begun(const Thread&, const CallHead&, const CallOrigin&, View body, bool is_overtaken = true);
@@ -143,8 +142,7 @@ private:
     HomeTid told_by_;               // This thread's one-way calls wait to run with its next call.
     std::vector<HomeTid> watched_;  // Threads in blocking calls whose mailboxes are polled.
     OwnArena not_begun_arena_;      // Used while own_arena_ still holds a reply.
-    PagePipe pages_;                // Holds the data of a call's reply.
-    bool answering_ = false;        // own_arena_ and pages_ hold what a call has read.
+    bool answering_ = false;        // own_arena_ holds what a call has read.
     Bytes scratch_;
     OwnArena own_arena_;
     bool direct_ = may_run_calls_directly();

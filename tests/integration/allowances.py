@@ -121,14 +121,12 @@ def workers():
 
 def case_an_idle_job_gives_its_large_pipes_back(ctx):
     needs_own_tickets(ctx)
-    users_file(ctx, "large", bytes(4 * MIB))
-    guest = Guest(ctx, "--without=read-ahead")
+    guest = Guest(ctx)
     guest.does(RELAY)
 
     def sizes():
         return [pipe_size(guest, name) for name in ("there", "back")]
     wait_until(ctx, lambda: guest.gives("talk(200)", True) or MIB in sizes(), "no pipe stays on the node")
-    guest.does("f = os.open('large', 0)\nwhile os.read(f, 256 << 10): pass")
     wait_until(ctx, lambda: tickets_in_use(ctx, "pipes") == 0, "the idle job keeps tickets for pipes")
     ctx.expect(sizes() == [64 << 10] * 2, f"its pipes hold {sizes()} bytes")
     guest.gives("talk(200), end_relay()", (True, 0))

@@ -107,14 +107,6 @@ TEST_CASE("the stub can ask for its plan, and signals can return") {
     CHECK(verdict(SYS_restart_syscall) == kAllow);
 }
 
-TEST_CASE("our mark lets a guest read and close what is its own, and nothing else") {
-    for (uint32_t nr : {SYS_read, SYS_close}) {
-        CHECK(verdict(nr, {3, 0, 0, kOurOwnCall}) == kAllow);
-        for (int bit : {0, 32}) CHECK(verdict(nr, {3, 0, 0, kOurOwnCall ^ 1ull << bit}) == kNotify);
-    }
-    CHECK(verdict(SYS_openat, {3, 0, 0, kOurOwnCall}) == kNotify);
-}
-
 TEST_CASE("other entries into the kernel end the guest") {
     CHECK(verdict(SYS_getpid, {}, AUDIT_ARCH_I386) == kKill);
     CHECK(verdict(0x40000000u | SYS_read) == kKill);

@@ -79,7 +79,7 @@ struct SlowChannel : Channel {
     std::string* taken;
     int* calls;
     SlowChannel(UniqueFd s, size_t* b, std::string* t, int* c) : socket(std::move(s)), budget(b), taken(t), calls(c) {}
-    ssize_t send(const iovec* pieces, int count, bool) override {
+    ssize_t send(const iovec* pieces, int count) override {
         ++*calls;
         ssize_t moved = 0;
         for (int i = 0; i < count; ++i) {

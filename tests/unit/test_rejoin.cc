@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <doctest/doctest.h>
 #include <random>
-#include <sys/mman.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -31,12 +30,11 @@ Bytes content(uint64_t number, size_t size) {
 class Stutterer : public Channel {
 public:
     Stutterer(UniqueFd socket, Random& random) : plain_(plain_channel(std::move(socket))), random_(random) {}
-    ssize_t send(const iovec* pieces, int, bool) override {
+    ssize_t send(const iovec* pieces, int) override {
         iovec part{pieces->iov_base, std::min<size_t>(pieces->iov_len, some())};
-        return plain_->send(&part, 1, false);
+        return plain_->send(&part, 1);
     }
     ssize_t receive(void* buffer, size_t size) override { return plain_->receive(buffer, std::min(size, some())); }
-    ssize_t send_from(const PagePipe& pages) override { return plain_->send_from(pages); }
     int fd() const override { return plain_->fd(); }
 
 private:
@@ -48,15 +46,11 @@ private:
 struct End {
     std::unique_ptr<Link> link;
     uint64_t urgent_sent = 0, bulk_sent = 0, urgent_got = 0, bulk_got = 0;
-    UniqueFd file;
     Bytes place;                                             // for the ends of big bulk frames, now and then
-    uint64_t in_place = 0, used_again = 0;
-    PageBuffer buffer;
+    uint64_t in_place = 0;
 
     void send(Random& random) {
         size_t size = random() % 8 ? random() % 200 : random() % 300'000;
-        if (random() % 16 == 0) return send_pages();
-        if (random() % 6 == 0) return lend(size);
         if (random() % 8 == 0) {
             auto body = content(urgent_sent, size + 100'000);
             return link->give(FrameType::ping, urgent_sent++, body);
@@ -65,25 +59,6 @@ struct End {
         auto number = urgent ? urgent_sent++ : bulk_sent++;
         link->send(urgent ? FrameType::ping : FrameType::file_data, number, content(number, size),
                    urgent ? Priority::urgent : Priority::bulk);
-    }
-    // A frame whose end lies in a file.
-    void send_pages() {
-        auto whole = content(urgent_sent, 200'000);
-        REQUIRE(pwrite(file.get(), whole.data(), whole.size(), 0) == static_cast<ssize_t>(whole.size()));
-        PagePipe pages;
-        REQUIRE(pages.fill(file.get(), 100, whole.size() - 100));
-        link->send(FrameType::ping, urgent_sent++, View(whole).first(100), pages);
-        file.reset(memfd_create("pages", MFD_CLOEXEC));      // what the first one holds may have to leave once more
-    }
-    // A frame whose end lies in a buffer, which is written over as soon as it is ours again.
-    void lend(size_t size) {
-        auto whole = content(bulk_sent, 100 + size);
-        if (buffer.bytes().empty()) buffer = PageBuffer(320'000);
-        auto tail = buffer.bytes().first(whole.size() - 100);
-        std::ranges::copy(View(whole).subspan(100), tail.begin());
-        link->lend(FrameType::file_data, bulk_sent++, View(whole).first(100), tail, buffer);
-        used_again += !buffer.bytes().empty() && buffer.bytes().data() != tail.data();
-        if (!buffer.bytes().empty()) std::memset(buffer.bytes().data(), 0xee, buffer.bytes().size());
     }
     // False: its connection has ended.
     bool receive() {
@@ -110,9 +85,8 @@ struct Ends {
     Random random;
     std::unique_ptr<Loop> loop = std::move(*Loop::make(LoopKind::epoll));
     End a, b;
-    bool stutters;
 
-    explicit Ends(unsigned seed, bool its_stutters = true) : random(seed), stutters(its_stutters) {
+    explicit Ends(unsigned seed) : random(seed) {
         auto [x, y] = connection();
         a.link = std::make_unique<Link>(std::move(x), *loop);
         b.link = std::make_unique<Link>(std::move(y), *loop);
@@ -120,15 +94,13 @@ struct Ends {
             end->link->keep_unseen();
             end->link->receive_in_place(FrameType::file_data, 25, [end](uint64_t id, View, size_t bytes) {
                 end->place.assign(id % 3 ? bytes : 0, std::byte{});
-                return Link::Where{.memory = end->place};
+                return std::span(end->place);
             });
-            end->file.reset(memfd_create("pages", MFD_CLOEXEC));
         }
     }
     std::pair<std::unique_ptr<Channel>, std::unique_ptr<Channel>> connection() {
         int ends[2];
         REQUIRE(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0);
-        if (!stutters) return {plain_channel(UniqueFd(ends[0])), plain_channel(UniqueFd(ends[1]))};
         return {std::make_unique<Stutterer>(UniqueFd(ends[0]), random),
                 std::make_unique<Stutterer>(UniqueFd(ends[1]), random)};
     }
@@ -187,19 +159,6 @@ TEST_CASE("rejoin: whenever connections break, every frame arrives once and in o
         ends.reconnect();
         ends.finish();
         CHECK(ends.a.in_place + ends.b.in_place > 0);
-    }
-}
-
-TEST_CASE("rejoin: buffers that were lent come back when their frames have been received, and not before") {
-    for (unsigned seed = 1; seed <= 3; ++seed) {
-        Ends ends(seed, false);
-        for (int step = 0; step < 300; ++step) {
-            ends.a.lend(ends.random() % 2 ? 60'000 : 300'000);         // the socket takes a part of the latter
-            if (ends.random() % 2) ends.b.send(ends.random);
-            if (ends.random() % 2) ends.finish();
-        }
-        ends.finish();
-        CHECK(ends.a.used_again > 0);
     }
 }
 

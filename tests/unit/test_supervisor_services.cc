@@ -45,8 +45,7 @@ struct Services : LinkPair {
                         {.end_job = [this](auto&, auto& last_words) { session.go_down(last_words); },
                          .hear_link = [] { return false; }}};
     OldCopies old_copies{link, session};
-    FileServer files{*loop,
-                     link,
+    FileServer files{link,
                      stats,
                      kept,
                      table,
