@@ -74,5 +74,5 @@ foreach folder, includes : folders
   units += configure_file(input: unity_template, output: 'all_' + folder + '.cc', configuration: {'includes': includes})
 endforeach
 loader_lib = static_library('loader', units, blobs, cpp_args: unity_arguments,
-  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, hash_dep, digest_dep])
-loader_dep = declare_dependency(link_with: loader_lib, dependencies: [protocol_dep, hash_dep])
+  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, digest_dep])
+loader_dep = declare_dependency(link_with: loader_lib, dependencies: [protocol_dep])

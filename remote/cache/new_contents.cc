@@ -1,11 +1,12 @@
 #include "remote/cache/new_contents.h"
+#include "protocol/security/sha256.h"
 #include <algorithm>
+#include <bit>
 #include <condition_variable>
 #include <deque>
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <mutex>
-#include <nettle/sha2.h>
 #include <sched.h>
 #include <sys/eventfd.h>
 #include <sys/stat.h>
@@ -48,15 +49,12 @@ template <class Take> Status read_through(int fd, uint64_t bytes, const std::sto
 // Each piece is also handed to `also`, which thus gets exactly what is hashed, whatever happens to the file meanwhile.
 template <class Also>
 Result<ContentHash> hash_of(int fd, uint64_t bytes, const std::stop_token& stop, Also also) {
-    sha256_ctx context;
-    sha256_init(&context);
+    Sha256 hash;
     OMX_TRY(read_through(fd, bytes, stop, [&](View piece, uint64_t at) -> Status {
-        sha256_update(&context, piece.size(), reinterpret_cast<const uint8_t*>(piece.data()));
+        hash.add(piece);
         return also(piece, at);
     }));
-    ContentHash hash;
-    sha256_digest(&context, hash.size(), reinterpret_cast<uint8_t*>(hash.data()));
-    return hash;
+    return std::bit_cast<ContentHash>(hash.finish());
 }
 
 Result<CachedContent> copy_in_big_pages(const BigPageFiles& files, int fd, uint64_t bytes, const std::stop_token& stop) {

@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <fmt/ranges.h>
-#include <nettle/sha2.h>
 #include <poll.h>
 #include <spawn.h>
 #include <sys/sendfile.h>
@@ -15,6 +14,7 @@
 #include <random>
 
 #include "protocol/base/text.h"
+#include "protocol/security/sha256.h"
 #include "protocol/transport/hang_up.h"
 #include "remote/daemon/ssh_node.h"
 
@@ -34,16 +34,13 @@ struct OwnProgram {
 // /proc/self/exe is this very program even after an upgrade has replaced its file.
 Result<OwnProgram> read_own_program() {
     OwnProgram own{.file = UniqueFd(open("/proc/self/exe", O_RDONLY | O_CLOEXEC))};
-    sha256_ctx context{};
-    sha256_init(&context);
-    std::vector<uint8_t> piece(128 << 10);
+    Sha256 hash;
+    Bytes piece(128 << 10);
     for (ssize_t got = 0; (got = read(own.file.get(), piece.data(), piece.size())) != 0; own.bytes += got) {
         if (got < 0) return fail_errno("can't read omxsup's own program file");
-        sha256_update(&context, static_cast<size_t>(got), piece.data());
+        hash.add(View(piece).first(static_cast<size_t>(got)));
     }
-    std::array<uint8_t, SHA256_DIGEST_SIZE> digest{};
-    sha256_digest(&context, digest.size(), digest.data());
-    own.sha256 = fmt::format("{:02x}", fmt::join(digest, ""));
+    own.sha256 = fmt::format("{:02x}", fmt::join(hash.finish(), ""));
     return own;
 }
 

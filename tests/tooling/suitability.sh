@@ -7,7 +7,7 @@ least_versions=(
     libseccomp-dev:libseccomp:2.5 libfmt-dev:fmt:9 libcli11-dev:CLI11:2.1 libtomlplusplus-dev:tomlplusplus:3.3
     libxxhash-dev:libxxhash:0.8
 )
-static_modules=(libseccomp liburing nettle libssl libcrypto ncursesw fuse3)
+static_modules=(libseccomp liburing libssl libcrypto ncursesw fuse3)
 
 installed_version() {
     case $1 in

@@ -70,7 +70,7 @@ class Choice(InCheckout):
         self.assertEqual((self.directory / "apt.log").read_text(), "-q update\n")
 
     def test_a_library_that_is_not_static_leads_to_the_root(self) -> None:
-        self.write("nettle.pc", "Name: n\nDescription: n\nVersion: 3.8\nLibs.private: -lonly_shared\n")
+        self.write("ncursesw.pc", "Name: n\nDescription: n\nVersion: 3.8\nLibs.private: -lonly_shared\n")
         said = self.dev("build", PKG_CONFIG_PATH=str(self.directory))
         self.assertRegex(said, "(?s)only_shared.*cannot be linked statically.*root: run bookworm build")
 
