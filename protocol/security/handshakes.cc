@@ -68,8 +68,7 @@ Result<ReachedGate> reach_gate(UniqueFd socket, const Result<TlsContext>& contex
 Status send_line(TlsChannel& channel, std::string_view text) {
     auto line = std::string(text.substr(0, kMaxGateLineBytes - 1)) + '\n';
     iovec piece{line.data(), line.size()};
-    if (channel.send(&piece, 1) != std::ssize(line) || channel.holds_unsent())
-        return fail("has closed the connection");
+    if (channel.send(&piece, 1) != std::ssize(line) || channel.holds_unsent()) return fail("has closed the connection");
     return {};
 }
 

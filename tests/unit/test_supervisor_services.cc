@@ -45,12 +45,9 @@ struct Services : LinkPair {
                         {.end_job = [this](auto&, auto& last_words) { session.go_down(last_words); },
                          .hear_link = [] { return false; }}};
     OldCopies old_copies{link, session};
-    FileServer files{link,
-                     stats,
-                     kept,
-                     table,
-                     session,
-                     {.ask_home = [](auto&, auto) {}, .link_for = [this](auto&) -> Link& { return link; }}};
+    FileServer files{link,    stats,
+                     kept,    table,
+                     session, {.ask_home = [](auto&, auto) {}, .link_for = [this](auto&) -> Link& { return link; }}};
     DeputyProcess& process = add(table, kPid);
 
     uint64_t serve(std::string_view text) {
