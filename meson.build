@@ -33,6 +33,7 @@ if dependency('fmt', version: '>=9').version().version_compare('>=11')
 endif
 seccomp_dep = dependency('libseccomp', static: true)
 uring_dep = dependency('liburing', static: true)
+json_dep = dependency('jansson', version: '>=2.14', static: true)
 tls_dep = [dependency('libssl', static: true), dependency('libcrypto', static: true),
            declare_dependency(link_args: '-Wl,--wrap=dlopen,--wrap=gethostbyname,--wrap=getaddrinfo')]  # see keys.cc
 digest_dep = dependency('libxxhash').partial_dependency(includes: true)      # all of it is in its header

@@ -1,5 +1,5 @@
 protocol_sources = [
-  'base/allowance.cc',
+  'base/allowance.cc', 'base/json.cc',
   'base/detached_thread.cc', 'base/file_systems.cc', 'base/result.cc', 'base/text.cc', 'base/words.cc',
   'event/alarm.cc', 'event/bell.cc', 'event/children.cc', 'event/load.cc', 'event/loop.cc', 'event/loop_epoll.cc',
   'event/loop_uring.cc', 'event/spin.cc',
@@ -36,5 +36,5 @@ foreach folder, includes : folders
   units += configure_file(input: unity_template, output: 'all_' + folder + '.cc', configuration: {'includes': includes})
 endforeach
 protocol_lib = static_library('protocol', units, syscall_sources, 'base/fmt_library.cc', cpp_args: unity_arguments,
-  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [fmt_dep, uring_dep, tls_dep])
-protocol_dep = declare_dependency(link_with: protocol_lib, include_directories: root_include, dependencies: [fmt_dep, uring_dep, tls_dep])
+  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [fmt_dep, uring_dep, tls_dep, json_dep])
+protocol_dep = declare_dependency(link_with: protocol_lib, include_directories: root_include, dependencies: [fmt_dep, uring_dep, tls_dep, json_dep])

@@ -1,4 +1,5 @@
 #include "protocol/syscalls/listing.h"
+#include "protocol/base/json.h"
 #include "protocol/syscalls/table.h"
 #include <algorithm>
 #include <fmt/core.h>
@@ -25,33 +26,17 @@ std::string joined_names(const Subtable& sub, Place place) {
     return text;
 }
 
-std::string quoted(std::string_view s) {
-    std::string text = "\"";
-    for (char c : s) {
-        if (c == '"' || c == '\\') text += '\\';
-        text += c;
-    }
-    return text + '"';
-}
-
 constexpr Place places[] = {Place::forward, Place::both, Place::local, Place::memory_of, Place::home};
 
-std::string variant_json(const Variant& v) {
-    return fmt::format(R"({{"name": {}, "place": {}, "why": {}}})", quoted(v.name), quoted(name(v.place)),
-                       quoted(v.why));
-}
+Json variant_json(const Variant& v) { return Json::object({{"name", v.name}, {"place", name(v.place)}, {"why", v.why}}); }
 
-std::string row_json(const Row& row) {
-    constexpr auto form = R"({{"number": {}, "name": {}, "place": {}, "by_arguments": {}, "may_block": {}, "why": {})";
-    std::string text = fmt::format(form, row.number, quoted(row.name), quoted(name(row.place)),
-                                   !row.local_when.empty() || row.judge || row.subtable, row.blocks, quoted(row.why));
-    if (row.subtable) {
-        text += R"(, "commands": [)";
-        for (const Variant& v : row.subtable->variants)
-            text += (&v == &row.subtable->variants.front() ? "" : ", ") + variant_json(v);
-        text += fmt::format(R"(], "other_commands": {})", quoted(name(row.subtable->other.place)));
-    }
-    return text + "}";
+Json row_json(const Row& row) {
+    auto json = Json::object({{"number", row.number}, {"name", row.name}, {"place", name(row.place)},
+                              {"by_arguments", !row.local_when.empty() || row.judge || row.subtable},
+                              {"may_block", row.blocks}, {"why", row.why}});
+    if (auto sub = row.subtable)
+        json.add({{"commands", Json::array(sub->variants, variant_json)}, {"other_commands", name(sub->other.place)}});
+    return json;
 }
 
 std::string markdown_rows() {
@@ -94,11 +79,7 @@ std::string syscalls_text() {
     return text + fmt::format("\n{}. A star: by its arguments.\n", counts());
 }
 
-std::string syscalls_json() {
-    std::string text = "[\n";
-    for (const Row& row : rows()) text += "  " + row_json(row) + (&row == &rows().back() ? "\n" : ",\n");
-    return text + "]\n";
-}
+std::string syscalls_json() { return Json::array(rows(), row_json).lines(); }
 
 std::string syscalls_markdown() {
     std::string text = "# Where each system call runs\n\n"

@@ -16,13 +16,6 @@ void redirect_to_null(int fd);
 // Says what has failed, and returns 125.
 int exit_status_after(const Error&);
 
-// With each item on a line of its own.
-std::string json_array(const auto& items, auto to_json) {
-    std::string text = "[";
-    for (const auto& item : items) text.append(text.size() > 1 ? ",\n  " : "\n  ").append(to_json(item));
-    return text + "\n]";
-}
-
 // Runs a command and returns its status, or 125 with a message if its standard output could not be written.
 int with_checked_stdout(const std::function<int()>& command);
 

@@ -1,68 +1,44 @@
 #include "supervisor/base/stats.h"
 
-#include <fmt/core.h>
-
+#include "protocol/base/json.h"
 #include "protocol/syscalls/table.h"
-#include "protocol/base/text.h"
 
 namespace omx {
-
-std::string json_string(std::string_view s) {
-    std::string out = "\"";
-    auto valid = printable(s);
-    for (size_t i = 0; i < s.size(); i++) {
-        auto c = static_cast<unsigned char>(s[i]);
-        if (c == '"' || c == '\\')
-            out += '\\', out += static_cast<char>(c);
-        else if (c < 0x20 || c == 0x7f)
-            out += fmt::format("\\u{:04x}", c);
-        else
-            out += valid[i];
-    }
-    return out + '"';
-}
-
 namespace {
-template <class Items, class Each>
-std::string joined(const Items& items, Each each) {
-    std::string out;
-    for (auto& i : items) out += (out.empty() ? "\n    " : ",\n    ") + each(i);
-    return out;
+
+Json call_json(const CallStats& c) {
+    return Json::object({{"count", c.count}, {"forwarded", c.forwarded}, {"served_on_node", c.served_on_node}, {"told", c.told},
+                         {"bytes_to_home", c.bytes_out}, {"bytes_to_node", c.bytes_in}, {"home_us", c.home_us}});
 }
 
-std::string call_json(uint32_t nr, const CallStats& c) {
-    return fmt::format(
-        R"({}: {{"count": {}, "forwarded": {}, "served_on_node": {}, "told": {}, )"
-        R"("bytes_to_home": {}, "bytes_to_node": {}, "home_us": {}}})",
-        json_string(call_name(nr)), c.count, c.forwarded, c.served_on_node, c.told, c.bytes_out, c.bytes_in, c.home_us);
+Json process_json(const ProcessStats& p) {
+    return Json::object({{"pid", p.pid}, {"program", p.program}, {"where", p.where}, {"reason", p.reason}, {"wall_us", p.wall_us},
+                         {"user_us", p.user_us}, {"system_us", p.system_us}, {"max_rss_kib", p.max_rss_kib}});
 }
-std::string process_json(const ProcessStats& p) {
-    return fmt::format(
-        R"({{"pid": {}, "program": {}, "where": {}, "reason": {}, )"
-        R"("wall_us": {}, "user_us": {}, "system_us": {}, "max_rss_kib": {}}})",
-        p.pid, json_string(p.program), json_string(p.where), json_string(p.reason), p.wall_us, p.user_us, p.system_us,
-        p.max_rss_kib);
+
+Json link_json(const LinkCounters& link) {
+    return Json::object({{"bytes_to_node", link.bytes_out}, {"bytes_to_home", link.bytes_in}, {"frames_to_node", link.frames_out},
+                         {"frames_to_home", link.frames_in}, {"sends", link.sends}, {"receives", link.receives}});
 }
-std::string count_json(const std::pair<const std::string, uint64_t>& n) {
-    return fmt::format("{}: {}", json_string(n.first), n.second);
+
+Json counts_json(const std::map<std::string, uint64_t>& counts) {
+    auto json = Json::object();
+    for (const auto& [call, count] : counts) json.add({{call, count}});
+    return json;
 }
+
 }  // namespace
 
 std::string JobStats::json(const LinkCounters& link) const {
-    return fmt::format(
-        "{{\n  \"node\": {}, \"where_defaulted\": {}, \"complete\": {},\n"
-        "  \"round_trips\": {}, \"execs\": {}, \"run_by_supervisor\": {}, \"run_inline\": {}, \"run_async\": {}, "
-        "\"lanes\": 0, \"calls_over_lanes\": 0,\n"
-        "  \"files_fetched\": {}, \"file_reads\": {}, \"file_bytes_fetched\": {},\n"
-        "  \"link\": {{\"bytes_to_node\": {}, \"bytes_to_home\": {}, \"frames_to_node\": {}, \"frames_to_home\": {}, "
-        "\"sends\": {}, \"receives\": {}}},\n"
-        "  \"calls\": {{{}}},\n  \"not_yet\": {{{}}},\n  \"came_home\": {{{}}},\n  \"processes\": [{}]\n}}\n",
-        json_string(node), where_defaulted, complete, round_trips, execs, run_by_supervisor, run_inline, run_async,
-        files_fetched, file_reads, file_bytes_fetched, link.bytes_out, link.bytes_in,
-        link.frames_out, link.frames_in, link.sends, link.receives,
-        joined(calls, [](auto& c) { return call_json(c.first, c.second); }),
-        joined(not_yet, count_json), joined(came_home, count_json),
-        joined(processes, process_json));
+    auto by_name = Json::object();
+    for (const auto& [nr, call] : calls) by_name.add({{call_name(nr), call_json(call)}});
+    return Json::object({
+        {"node", node}, {"where_defaulted", where_defaulted}, {"complete", complete}, {"round_trips", round_trips},
+        {"execs", execs}, {"run_by_supervisor", run_by_supervisor}, {"run_inline", run_inline}, {"run_async", run_async},
+        {"lanes", 0}, {"calls_over_lanes", 0}, {"files_fetched", files_fetched}, {"file_reads", file_reads},
+        {"file_bytes_fetched", file_bytes_fetched}, {"link", link_json(link)}, {"calls", by_name},
+        {"not_yet", counts_json(not_yet)}, {"came_home", counts_json(came_home)},
+        {"processes", Json::array(processes, process_json)}}).lines();
 }
 
 }  // namespace omx

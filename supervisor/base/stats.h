@@ -33,7 +33,4 @@ struct JobStats {
     std::string json(const LinkCounters&) const;
 };
 
-// Bytes that are not UTF-8 become '?'.
-std::string json_string(std::string_view);
-
 }  // namespace omx

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
@@ -11,7 +12,6 @@
 #include "supervisor/admin/node_service.h"
 #include "supervisor/admin/system_setup.h"
 #include "supervisor/base/run_options.h"
-#include "supervisor/base/stats.h"
 #include "supervisor/tools/member_commands.h"
 
 namespace omx {
@@ -72,22 +72,22 @@ Status list(const KeyStore& store, const ClusterOptions& o) {
     if (!revocations) return std::unexpected(revocations.error());
     size_t width = 4;
     for (const auto& member : *members) width = std::max(width, member.name.size());
-    if (o.json)
-        fmt::print("[");
-    else
-        fmt::print("{:<{}}  {:<16}  ROLE\n", "NAME", width, "KEY");
+    auto rows = Json::array();
+    if (!o.json) fmt::print("{:<{}}  {:<16}  ROLE\n", "NAME", width, "KEY");
     for (const auto& member : *members) {
         std::string_view role = member.role == MemberRole::node ? "node" : "submit";
         bool is_removed = is_revoked(*revocations, member.member), is_home = member.member == own->admission.member;
         if (o.json)
-            fmt::print(R"({}  {{"name": {}, "key": "{}", "role": "{}", "home": {}, "removed": {}}})",
-                       &member == members->data() ? "\n" : ",\n", json_string(member.name), to_hex(member.member), role,
-                       is_home, is_removed);
+            rows.append(Json::object({{"name", member.name},
+                                      {"key", to_hex(member.member)},
+                                      {"role", role},
+                                      {"home", is_home},
+                                      {"removed", is_removed}}));
         else
             fmt::print("{:<{}}  {}  {}{}\n", member.name, width, fingerprint(member.member),
                        is_removed ? "removed" : role, is_home ? " (this machine)" : "");
     }
-    if (o.json) fmt::print("\n]\n");
+    if (o.json) fmt::print("{}", rows.lines());
     return {};
 }
 

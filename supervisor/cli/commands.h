@@ -7,6 +7,8 @@
 
 namespace omx {
 
+class Json;
+
 struct NodesOptions {
     bool json = false, cpus = false, allows_richer_cpus = false;
 };
@@ -22,6 +24,6 @@ int why_main(const WhyOptions&);
 struct NodeRow;
 // This machine comes first.
 void sort_nodes(std::vector<NodeRow>&);
-std::string json_of(const std::vector<NodeRow>&);
+Json json_of(const std::vector<NodeRow>&);
 
 }  // namespace omx

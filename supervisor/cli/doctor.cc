@@ -3,6 +3,7 @@
 #include "loader/image/hard_limits.h"
 #include "loader/os/cpu.h"
 #include "loader/os/cpu_usage.h"
+#include "protocol/base/json.h"
 #include "protocol/base/text.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
@@ -14,7 +15,6 @@
 #include "supervisor/session/greeting.h"
 #include "protocol/transport/listener_owner.h"
 #include "supervisor/cli/probe.h"
-#include "supervisor/base/stats.h"
 #include "supervisor/mount/mount_command.h"
 #include "supervisor/session/node_channel.h"
 #include "supervisor/ssh/tunnel.h"
@@ -201,15 +201,9 @@ void print_text(const std::vector<Line>& lines) {
     }
 }
 
-void print_json(const std::vector<Line>& lines, bool usable) {
-    fmt::print("{{\n  \"usable\": {},\n  \"findings\": [\n", usable);
-    for (auto& line : lines) {
-        auto& f = line.finding;
-        fmt::print(R"(    {{"what": {}, "state": "{}", "detail": {}, "remedy": {}}})", json_string(line.what),
-                   name(f.state), json_string(f.detail), json_string(f.remedy));
-        fmt::print("{}", &line == &lines.back() ? "\n" : ",\n");
-    }
-    fmt::print("  ]\n}}\n");
+Json finding_json(const Line& line) {
+    auto& f = line.finding;
+    return Json::object({{"what", line.what}, {"state", name(f.state)}, {"detail", f.detail}, {"remedy", f.remedy}});
 }
 
 }  // namespace
@@ -218,7 +212,7 @@ int doctor_main(const DoctorOptions& options) {
     auto lines = examine(options);
     bool usable = true;
     for (auto& line : lines) usable = usable && line.finding.state != State::missing;
-    if (options.json) print_json(lines, usable);
+    if (options.json) fmt::print("{}", Json::object({{"usable", usable}, {"findings", Json::array(lines, finding_json)}}).lines());
     else print_text(lines);
     return usable ? 0 : 1;
 }

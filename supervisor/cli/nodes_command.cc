@@ -2,10 +2,10 @@
 
 #include "loader/os/scheduling.h"
 #include "policy/files/policy_files.h"
+#include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/admin/node_trial.h"
-#include "supervisor/base/stats.h"
 #include "supervisor/cli/commands.h"
 #include "supervisor/cli/run.h"
 
@@ -38,17 +38,22 @@ void print_cpus(const std::vector<NodeRow>& nodes) {
 
 }  // namespace
 
-std::string json_of(const std::vector<NodeRow>& nodes) {
-    std::string text = "[";
-    for (const auto& node : nodes)
-        text += fmt::format(
-            R"({}{{"name": {}, "address": {}, "home": {}, "cpus": {}, "speed": {:.2f}, "load": {:.2f}, )"
-            R"("outside_load": {:.2f}, "free_bytes": {}, "guests": {}, "age_ms": {:.0f}, "usable": {}, "why": {}, )"
-            R"("total_bytes": {}}})",
-            text.size() > 1 ? ",\n  " : "\n  ", json_string(node.name), json_string(node.address), node.is_home,
-            node.cpus, node.speed, node.load, node.outside, uint64_t{node.free_mib} << 20, node.guests,
-            node.age_s * 1000, node.unusable.empty(), json_string(node.unusable), uint64_t{node.total_mib} << 20);
-    return text + "\n]";
+Json json_of(const std::vector<NodeRow>& nodes) {
+    return Json::array(nodes, [](const NodeRow& node) {
+        return Json::object({{"name", node.name},
+                             {"address", node.address},
+                             {"home", node.is_home},
+                             {"cpus", node.cpus},
+                             {"speed", Json::rounded(node.speed, 2)},
+                             {"load", Json::rounded(node.load, 2)},
+                             {"outside_load", Json::rounded(node.outside, 2)},
+                             {"free_bytes", uint64_t{node.free_mib} << 20},
+                             {"guests", node.guests},
+                             {"age_ms", Json::rounded(node.age_s * 1000)},
+                             {"usable", node.unusable.empty()},
+                             {"why", node.unusable},
+                             {"total_bytes", uint64_t{node.total_mib} << 20}});
+    });
 }
 
 void sort_nodes(std::vector<NodeRow>& nodes) {
@@ -67,7 +72,7 @@ int nodes_main(const NodesOptions& options) {
     }
     mark_unreachable(*nodes);
     sort_nodes(*nodes);
-    options.json ? fmt::print("{}\n", json_of(*nodes)) : print_table(*nodes);
+    options.json ? fmt::print("{}", json_of(*nodes).lines()) : print_table(*nodes);
     return 0;
 }
 

@@ -4,8 +4,8 @@
 
 #include "loader/os/task_status.h"
 #include "policy/files/accounts.h"
+#include "protocol/base/json.h"
 #include "protocol/base/text.h"
-#include "supervisor/base/stats.h"
 #include "supervisor/cli/protection_text.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/control/control_client.h"
@@ -126,19 +126,26 @@ std::string as_clock(uint64_t ms) {
     return fmt::format("{}:{:02}:{:02}", s / 3600, s / 60 % 60, s % 60);
 }
 
-std::string json_of(const PsRows& rows) {
-    std::string text = "[";
-    for (const auto& [pid, row] : rows) {
+Json json_of(const PsRows& rows) {
+    return Json::array(rows, [](const auto& entry) {
+        const auto& [pid, row] = entry;
         const auto& p = row.placed;
-        text += fmt::format(
-            R"({}{{"pid": {}, "place": {}, "since_ms": {}, "moves": {}, "cpu_ms": {}, "resident_bytes": {}, )"
-            R"("calls": {}, "calls_s": {}, "why": {}, "program": {}, "user": {}, "uid": {}, "state": {}, )"
-            R"("locked": {}, {}}})",
-            text.size() > 1 ? ",\n  " : "\n  ", pid.value, json_string(p.place), p.since_ms, p.moves, p.cpu_ms,
-            p.resident_bytes, p.calls, p.calls_s, json_string(p.why), json_string(p.program), json_string(row.user),
-            row.uid, json_string(row.state), p.locked, protection_as_json(p, row.protection));
-    }
-    return text + "\n]";
+        auto json = Json::object({{"pid", pid.value},
+                                  {"place", p.place},
+                                  {"since_ms", p.since_ms},
+                                  {"moves", p.moves},
+                                  {"cpu_ms", p.cpu_ms},
+                                  {"resident_bytes", p.resident_bytes},
+                                  {"calls", p.calls},
+                                  {"calls_s", p.calls_s},
+                                  {"why", p.why},
+                                  {"program", p.program},
+                                  {"user", row.user},
+                                  {"uid", row.uid},
+                                  {"state", row.state},
+                                  {"locked", p.locked}});
+        return with_protection(json, p, row.protection);
+    });
 }
 
 }  // namespace omx

@@ -7,6 +7,8 @@
 
 namespace omx {
 
+class Json;
+
 constexpr std::string_view kRunning = "running", kStopped = "stopped", kNotAnswering = "not answering";
 
 struct PsRow {
@@ -25,7 +27,7 @@ PsRows collect_rows(Loop&, Listing = Listing::once);
 // It takes 10 ms if one is stopped.
 void mark_stopped(PsRows&);
 
-std::string json_of(const PsRows&);
+Json json_of(const PsRows&);
 std::string as_clock(uint64_t ms);
 
 }  // namespace omx

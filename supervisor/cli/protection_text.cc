@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "supervisor/base/stats.h"
+#include "protocol/base/json.h"
 
 namespace omx {
 namespace {
@@ -65,14 +65,14 @@ std::string protection_in_full(const PlacedFrame& placed, const KnownProtection&
     return text;
 }
 
-std::string protection_as_json(const PlacedFrame& placed, const KnownProtection& known) {
+Json with_protection(Json object, const PlacedFrame& placed, const KnownProtection& known) {
     auto status = status_or_default(placed, known);
-    return fmt::format(R"("recover": {}, "protection": {}, "checkpoint_age_ms": {}, "checkpoint_bytes": {}, )"
-                       R"("exposed_by": {}, "recoveries": {})",
-                       json_string(name(status.mode)),
-                       json_string(is_unknown(placed, known) ? "unknown" : word_for(status.state)),
-                       status.has_checkpoint ? std::to_string(status.age_ms) : "null", status.stored_bytes,
-                       json_string(status.exposed_by), status.recoveries);
+    return object.add({{"recover", name(status.mode)},
+                       {"protection", is_unknown(placed, known) ? "unknown" : word_for(status.state)},
+                       {"checkpoint_age_ms", status.has_checkpoint ? Json(status.age_ms) : Json()},
+                       {"checkpoint_bytes", status.stored_bytes},
+                       {"exposed_by", status.exposed_by},
+                       {"recoveries", status.recoveries}});
 }
 
 }  // namespace omx

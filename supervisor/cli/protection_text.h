@@ -5,6 +5,8 @@
 
 namespace omx {
 
+class Json;
+
 using KnownProtection = std::optional<checkpoint::ProtectionStatus>;
 
 // Four columns at most.
@@ -13,7 +15,7 @@ std::string protection_as_column(const PlacedFrame&, const KnownProtection&);
 std::string protection_remarks(const KnownProtection&);
 // Whole lines.
 std::string protection_in_full(const PlacedFrame&, const KnownProtection&);
-// The fields of an object, without its braces.
-std::string protection_as_json(const PlacedFrame&, const KnownProtection&);
+// Adds the fields to an object.
+Json with_protection(Json, const PlacedFrame&, const KnownProtection&);
 
 }  // namespace omx

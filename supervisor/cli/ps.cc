@@ -4,10 +4,10 @@
 
 #include "policy/files/policy_files.h"
 #include "protocol/base/descriptor_limit.h"
+#include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/output.h"
-#include "supervisor/base/stats.h"
 #include "supervisor/cli/process_rows.h"
 #include "supervisor/cli/protection_text.h"
 
@@ -43,17 +43,20 @@ void warn_of_policy() {
         print_to_stderr("omxsup: {}\n", line);
 }
 
-std::string json_of(const GuestRow& row) {
-    return fmt::format(R"({{"pid": {}, "home_pid": {}, "owner": {}, "cpu_ms": {}, "resident_bytes": {}, )"
-                       R"("program": {}, "command": {}}})",
-                       row.pid, row.home_pid, json_string(row.owner), row.cpu_ms, row.resident_bytes,
-                       json_string(row.program), json_string(row.command));
+Json guest_json(const GuestRow& row) {
+    return Json::object({{"pid", row.pid},
+                         {"home_pid", row.home_pid},
+                         {"owner", row.owner},
+                         {"cpu_ms", row.cpu_ms},
+                         {"resident_bytes", row.resident_bytes},
+                         {"program", row.program},
+                         {"command", row.command}});
 }
 
 int list_guests(bool as_json) {
     auto status = command_node("guests");
     if (!status) return exit_status_after(status.error());
-    if (as_json) return fmt::print("{}\n", json_array(status->rows, json_of)), 0;
+    if (as_json) return fmt::print("{}", Json::array(status->rows, guest_json).lines()), 0;
     size_t owner = 5;
     for (const auto& row : status->rows) owner = std::max(owner, row.owner.size());
     fmt::print("    PID  {:<{}}  AT HOME       CPU      MIB  PROGRAM          JOB\n", "OWNER", owner);
@@ -73,7 +76,7 @@ int ps_main(const PsOptions& options) {
     raise_limit_of_files();  // All supervisors are asked at once.
     auto rows = collect_rows(**loop);
     mark_stopped(rows);
-    options.json ? fmt::print("{}\n", json_of(rows)) : print_table(rows, options.wide);
+    options.json ? fmt::print("{}", json_of(rows).lines()) : print_table(rows, options.wide);
     return 0;
 }
 

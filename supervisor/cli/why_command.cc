@@ -1,9 +1,9 @@
 #include <fmt/ranges.h>
 
 #include "loader/os/task_status.h"
+#include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
-#include "supervisor/base/stats.h"
 #include "supervisor/cli/commands.h"
 #include "supervisor/cli/protection_text.h"
 #include "supervisor/cli/run.h"
@@ -45,32 +45,33 @@ Result<Answer> find_out(HomePid pid) {
     return answer;
 }
 
-std::string json_fields(const MoveRow& row) {
-    return fmt::format(R"("node": {}, "why": {}, "gain_s": {:.3f}, "cost_s": {:.3f})", json_string(row.node),
-                       json_string(row.reason), row.gain_s, row.cost_s);
+Json move_json(const MoveRow& row) {
+    return Json::object({{"node", row.node},
+                         {"why", row.reason},
+                         {"gain_s", Json::rounded(row.gain_s, 3)},
+                         {"cost_s", Json::rounded(row.cost_s, 3)}});
 }
 
 void print_json(const Answer& answer) {
     const auto& why = answer.why;
-    auto last = why.last.node.empty() ? "null"
-                                      : fmt::format(R"({{{}, "age_ms": {:.0f}, "error": {}}})", json_fields(why.last),
-                                                    why.last_age_s * 1000, json_string(why.last_error));
-    std::vector<std::string> rows;
-    rows.reserve(why.passed_over.size());
-    for (const auto& row : why.passed_over) rows.push_back(fmt::format("\n    {{{}}}", json_fields(row)));
-    std::vector<std::string> flows;
-    flows.reserve(answer.traffic.flows.size());
-    for (const auto& flow : answer.traffic.flows)
-        flows.push_back(fmt::format(R"({{"node": {}, "bytes_s": {:.0f}}})", json_string(flow.node), flow.bytes_per_s));
-    fmt::print(
-        "{{\n  \"pid\": {}, \"program\": {}, \"place\": {}, \"balanced\": {},\n  \"why\": {},\n"
-        "  \"moves_with\": [{}],\n"
-        "  \"runnable\": {:.2f}, \"cpu\": {:.2f}, \"calls_s\": {:.0f}, \"memory_bytes\": {:.0f},\n"
-        "  \"files_on\": [{}],\n  \"last_decision\": {},\n  \"passed_over\": [{}],\n  {}\n}}\n",
-        answer.pid, json_string(answer.program), json_string(why.place), answer.balanced, json_string(why.reason),
-        fmt::join(why.group, ", "), why.usage.demand, why.usage.cpu, why.usage.calls, why.memory_bytes,
-        fmt::join(flows, ", "), last, fmt::join(rows, ","),
-        protection_as_json(answer.standing.placed, answer.standing.protection));
+    auto last = move_json(why.last).add({{"age_ms", Json::rounded(why.last_age_s * 1000)}, {"error", why.last_error}});
+    auto flow_json = [](const auto& flow) {
+        return Json::object({{"node", flow.node}, {"bytes_s", Json::rounded(flow.bytes_per_s)}});
+    };
+    auto json = Json::object({{"pid", answer.pid},
+                              {"program", answer.program},
+                              {"place", why.place},
+                              {"balanced", answer.balanced},
+                              {"why", why.reason},
+                              {"moves_with", Json::array(why.group, std::identity())},
+                              {"runnable", Json::rounded(why.usage.demand, 2)},
+                              {"cpu", Json::rounded(why.usage.cpu, 2)},
+                              {"calls_s", Json::rounded(why.usage.calls)},
+                              {"memory_bytes", Json::rounded(why.memory_bytes)},
+                              {"files_on", Json::array(answer.traffic.flows, flow_json)},
+                              {"last_decision", why.last.node.empty() ? Json() : last},
+                              {"passed_over", Json::array(why.passed_over, move_json)}});
+    fmt::print("{}", with_protection(json, answer.standing.placed, answer.standing.protection).lines());
 }
 
 std::string numbers_of(const MoveRow& row) {

@@ -1,3 +1,4 @@
+#include "protocol/base/json.h"
 #include "supervisor/base/output.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/tools/tools.h"
@@ -9,10 +10,10 @@ int checkpoint_main(const CheckpointOptions& options) {
     if (!taken) return exit_status_after(taken.error());
     bool is_home = taken->text == "home";
     auto pause_ms = static_cast<double>(taken->still_us) / 1e3;
+    auto json = Json::object(
+        {{"pid", options.pid}, {"taken", !is_home}, {"pause_ms", Json::rounded(pause_ms, 1)}, {"bytes", taken->bytes}});
     if (options.json)
-        fmt::print(R"({{"pid": {}, "taken": {}, "pause_ms": {:.1f}, "bytes": {}}})"
-                   "\n",
-                   options.pid, !is_home, pause_ms, taken->bytes);
+        fmt::print("{}\n", json.line());
     else if (is_home)
         fmt::print("{} is at home, where it needs no checkpoint\n", options.pid);
     else

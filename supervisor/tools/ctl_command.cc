@@ -1,11 +1,11 @@
 #include <thread>
 
 #include "protocol/base/descriptor_limit.h"
+#include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/output.h"
 #include "supervisor/base/run_options.h"
-#include "supervisor/base/stats.h"
 #include "supervisor/cli/process_rows.h"
 #include "supervisor/cluster/return_trips.h"
 #include "supervisor/control/asking.h"
@@ -74,12 +74,16 @@ Result<NodeStatus> carry_out(const CtlOptions& options) {
 
 }  // namespace
 
-std::string json_of(const NodeStatus& status) {
-    const auto& modes = status.modes;
-    return fmt::format(R"({{"name": {}, "accepts_guests": {}, "why": {}, "block": {}, "stay": {}, "lstay": {}, )"
-                       R"("quiet": {}, "jobs": {}, "guests": {}}})",
-                       json_string(status.name), status.closure == Closure::open, json_string(describe(status.closure)),
-                       modes.block, modes.stay, modes.lstay, modes.quiet, status.jobs, status.guests);
+Json json_of(const NodeStatus& status) {
+    return Json::object({{"name", status.name},
+                         {"accepts_guests", status.closure == Closure::open},
+                         {"why", describe(status.closure)},
+                         {"block", status.modes.block},
+                         {"stay", status.modes.stay},
+                         {"lstay", status.modes.lstay},
+                         {"quiet", status.modes.quiet},
+                         {"jobs", status.jobs},
+                         {"guests", status.guests}});
 }
 
 std::string summary_of(const NodeStatus& status) {
@@ -95,7 +99,7 @@ int ctl_main(const CtlOptions& options) {
     }
     auto status = carry_out(options);
     if (!status) return exit_status_after(status.error());
-    if (options.json) return fmt::print("{}\n", json_of(*status)), 0;
+    if (options.json) return fmt::print("{}\n", json_of(*status).line()), 0;
     auto no = [](bool is_set) { return is_set ? "" : "no"; };
     const auto& modes = status->modes;
     fmt::print("{} ({}block {}stay {}lstay {}quiet)\n", summary_of(*status), no(modes.block), no(modes.stay),

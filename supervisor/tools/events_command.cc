@@ -1,21 +1,25 @@
+#include "protocol/base/json.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/output.h"
-#include "supervisor/base/stats.h"
 #include "supervisor/tools/tools.h"
 
 namespace omx {
 namespace {
 
-std::string json_line(const MoveEvent& event) {
+Json event_json(const MoveEvent& event) {
     bool is_loss = event.is_loss();
-    return fmt::format(R"({{"time_ms": {}, "pid": {}, "uid": {}, "program": {}, "from": {}, "to": {}, "why": {}, )"
-                       R"("error": {}, "lost": {}, "command": {}, "recovered": {}}})",
-                       event.unix_ms, event.pid, event.uid, json_string(event.program), json_string(event.from),
-                       json_string(is_loss               ? ""
-                                   : event.is_recovery() ? "home"
-                                                         : event.to),
-                       json_string(is_loss ? event.error : event.reason), json_string(event.error), is_loss,
-                       json_string(is_loss ? event.reason : ""), event.is_recovery());
+    auto to = event.is_recovery() ? "home" : event.to;
+    return Json::object({{"time_ms", event.unix_ms},
+                         {"pid", event.pid},
+                         {"uid", event.uid},
+                         {"program", event.program},
+                         {"from", event.from},
+                         {"to", is_loss ? "" : to},
+                         {"why", is_loss ? event.error : event.reason},
+                         {"error", event.error},
+                         {"lost", is_loss},
+                         {"command", is_loss ? event.reason : ""},
+                         {"recovered", event.is_recovery()}});
 }
 
 std::string text_line(const MoveEvent& event) {
@@ -40,7 +44,7 @@ Status print(const DaemonMessage& message, bool as_json) {
     std::string text;
     if (const auto* list = std::get_if<EventList>(&message.body))
         for (const auto& event : list->events)
-            text.append(as_json ? json_line(event) : text_line(event)).push_back('\n');
+            text.append(as_json ? event_json(event).line() : text_line(event)).push_back('\n');
     return write_text(STDOUT_FILENO, text, "can't write to standard output");
 }
 

@@ -2,6 +2,7 @@
 #include <csignal>
 #include <iostream>
 
+#include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
@@ -10,7 +11,6 @@
 #include "supervisor/admin/node_service.h"
 #include "supervisor/admin/system_setup.h"
 #include "supervisor/base/output.h"
-#include "supervisor/base/stats.h"
 #include "supervisor/tools/member_commands.h"
 
 namespace omx {
@@ -117,17 +117,16 @@ Status steer_members(const CtlOptions& options) {
     std::vector<Result<std::string>> outputs(members.size());
     for_each_at_once(members.size(),
                      [&](size_t i) { outputs[i] = output_of_order(*admin, members[i], {options.verb, options.json}); });
-    std::vector<std::string> items;
+    auto items = Json::array();
     for (size_t i = 0; i < members.size(); i++) {
         const auto& output = outputs[i];
         if (!output && !output.error().what.empty()) print_to_stderr("omxsup: {}\n", output.error().what);
         if (output && !(options.all && options.json)) fmt::print("{}", *output);
-        items.push_back(
-            output ? output->substr(0, output->find('\n'))
-                   : fmt::format(R"({{"name": {}, "error": {}}})", json_string(members[i].name),
-                                 json_string(output.error().what.empty() ? "it has failed" : output.error().what)));
+        auto error = output || output.error().what.empty() ? "it has failed" : output.error().what;
+        items.append(output ? Json::parse(output->substr(0, output->find('\n')))
+                            : Json::object({{"name", members[i].name}, {"error", error}}));
     }
-    if (options.all && options.json) fmt::print("{}\n", json_array(items, std::identity()));
+    if (options.all && options.json) fmt::print("{}", items.lines());
     return std::ranges::all_of(outputs, [](auto& output) { return output.has_value(); }) ? Status() : fail("");
 }
 

@@ -9,12 +9,12 @@
 
 #include "policy/files/home_paths.h"
 #include "policy/rules/keys.h"
+#include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/system_service.h"
 #include "remote/admin/node_config.h"
 #include "remote/daemon/start_conditions.h"
 #include "supervisor/base/output.h"
-#include "supervisor/base/stats.h"
 #include "supervisor/rules/ineffective_settings.h"
 #include "supervisor/rules/landlock.h"
 #include "supervisor/tools/tools.h"
@@ -24,32 +24,31 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// It is valid both as TOML and as JSON.
-std::string value_of(const PolicySetting& setting) {
+// Its text is also valid as TOML.
+Json value_of(const PolicySetting& setting) {
     auto kind = find_policy_key(setting.key)->kind;
-    if (kind == ValueKind::flag) return setting.number ? "true" : "false";
-    if (kind <= ValueKind::size) return std::to_string(setting.number);
-    auto words = setting.words;
-    for (auto& word : words) word = json_string(word);
-    return kind < ValueKind::groups ? words.at(0) : fmt::format("[{}]", fmt::join(words, ", "));
+    if (kind == ValueKind::flag) return setting.number != 0;
+    if (kind <= ValueKind::size) return setting.number;
+    return kind < ValueKind::groups ? Json(setting.words.at(0)) : Json::array(setting.words, std::identity());
 }
 
-std::string json_of_setting(const PolicySetting* setting) {
-    return fmt::format(R"({{"key": {}, "value": {}, "file": {}, "line": {}}})", json_string(setting->key),
-                       value_of(*setting), json_string(setting->file), setting->line);
+Json json_of_setting(const PolicySetting* setting) {
+    return Json::object(
+        {{"key", setting->key}, {"value", value_of(*setting)}, {"file", setting->file}, {"line", setting->line}});
 }
 
 void print_setting(const PolicySetting& setting) {
-    fmt::print("{:<40}  # {}\n", fmt::format("{} = {}", setting.key, value_of(setting)), setting.origin());
+    fmt::print("{:<40}  # {}\n", fmt::format("{} = {}", setting.key, value_of(setting).line()), setting.origin());
 }
 
-std::string json_of_section(const PolicySection& section) {
-    return json_array(section.settings, [](auto& setting) { return json_of_setting(&setting); });
+Json json_of_section(const PolicySection& section) {
+    return Json::array(section.settings, [](auto& setting) { return json_of_setting(&setting); });
 }
 
-std::string json_of_layer(const PolicyFile& layer) {
-    return fmt::format(R"({{"top": {}, "program": {}, "node": {}}})", json_of_section(layer.top),
-                       json_array(layer.programs, json_of_section), json_of_section(layer.node));
+Json json_of_layer(const PolicyFile& layer) {
+    return Json::object({{"top", json_of_section(layer.top)},
+                         {"program", Json::array(layer.programs, json_of_section)},
+                         {"node", json_of_section(layer.node)}});
 }
 
 void print_layer(const PolicyFile& layer, std::string title) {
@@ -71,9 +70,11 @@ void say_if_none(const LoadedPolicy& loaded) {
 
 void show(const LoadedPolicy& loaded, bool as_json) {
     const auto& policy = loaded.policy;
-    if (as_json)
-        return fmt::print("{{\"administrator\": {}, \"user\": {}}}\n", json_of_layer(policy.admin),
-                          json_of_layer(policy.user));
+    if (as_json) {
+        auto json =
+            Json::object({{"administrator", json_of_layer(policy.admin)}, {"user", json_of_layer(policy.user)}});
+        return fmt::print("{}", json.lines());
+    }
     say_if_none(loaded);
     print_layer(policy.admin, "# The administrator's policy, which yours can only narrow.\n");
     print_layer(policy.user, "# Your policy.\n");
@@ -123,9 +124,11 @@ int explain(const Policy& policy, const PolicyOptions& options) {
     auto rules = rules_for(policy, *program, geteuid());
     bool may_leave = rules.placement.stays.empty();
     if (options.json) {
-        fmt::print("{{\"name\": {}, \"program\": {}, \"may_leave\": {}, \"settings\": {}}}\n",
-                   json_string(program->name), json_string(program->path), may_leave,
-                   json_array(rules.applied, json_of_setting));
+        auto json = Json::object({{"name", program->name},
+                                  {"program", program->path},
+                                  {"may_leave", may_leave},
+                                  {"settings", Json::array(rules.applied, json_of_setting)}});
+        fmt::print("{}", json.lines());
         return 0;
     }
     fmt::print("{} ({}) {}. {}\n", printable(program->name), printable(program->path),

@@ -7,6 +7,8 @@
 
 namespace omx {
 
+class Json;
+
 struct PolicyOptions {
     std::string verb = "show", subject;
     bool json = false;
@@ -28,7 +30,7 @@ struct CtlOptions {
 };
 int ctl_main(const CtlOptions&);
 struct NodeStatus;
-std::string json_of(const NodeStatus&);
+Json json_of(const NodeStatus&);
 std::string summary_of(const NodeStatus&);
 
 struct LockOptions {

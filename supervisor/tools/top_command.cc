@@ -8,6 +8,7 @@
 
 #include "loader/os/cpu_usage.h"
 #include "protocol/base/descriptor_limit.h"
+#include "protocol/base/json.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
@@ -212,8 +213,10 @@ private:
 };
 
 void print_json(const TopSample& sample) {
-    fmt::print("{{\"node\": {},\n\"nodes\": {},\n\"processes\": {}}}\n",
-               sample.status ? json_of(*sample.status) : "null", json_of(sample.nodes), json_of(sample.processes));
+    auto json = Json::object({{"node", sample.status ? json_of(*sample.status) : Json()},
+                              {"nodes", json_of(sample.nodes)},
+                              {"processes", json_of(sample.processes)}});
+    fmt::print("{}", json.lines());
 }
 
 void print_once(Loop& loop, TopView view) {
