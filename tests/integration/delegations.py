@@ -90,6 +90,12 @@ def case_a_guest_that_watches_a_file_sees_each_of_its_calls(ctx):
     ctx.expect(said == (0, b"400\n", b""), f"it prints {said}")
 
 
+def case_a_file_that_the_node_has_written_is_read_back_once(ctx):
+    script = "perl -e 'open F, q(>), q(new); print F q(line) for 1..1<<19'; cksum new; rm new"
+    reads = stats_of(ctx, ["sh", "-c", script])["calls"]["read"]
+    ctx.expect(2 * MIB <= reads["bytes_to_node"] < 3 * MIB, f"for a file of 2 MiB: {reads}")
+
+
 def case_a_reader_sees_what_others_do_to_its_file(ctx):
     def overwrite(path):
         with open(path, "r+b") as file:
