@@ -191,8 +191,10 @@ static void do_pass_arguments(void) {
 static void do_spawn(void) {
     pid_t child = 0;
     char *path = untouched() + kProgramPath, *word = untouched(), *variable = untouched() + kVariable;
-    TRY(posix_spawn(&child, path, NULL, NULL, (char*[]){"echo", word, NULL}, (char*[]){variable, NULL}));
+    int error = posix_spawn(&child, path, NULL, NULL, (char*[]){"echo", word, NULL}, (char*[]){variable, NULL});
+    // The child prints too, so the parent says nothing before its end.
     TRY(waitpid(child, (int*)untouched(), 0) == child);
+    SAY("posix_spawn: %d\n", error);
 }
 
 static void on_signal(int number) { SAY("signal %d\n", number); }
