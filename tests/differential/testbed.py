@@ -113,6 +113,8 @@ class Testbed:
         reached = collections.Counter() if reached is None else reached
         native = self._natively(job)
         failure = self._in_cluster(job, native, reached)
+        if not failure and (violations := flight_records.violations(self.stage.events)):
+            failure = Failure(len(job.steps) - 1, "violation", "\n".join(violations))
         if job.settings["place"] not in self.skipped_places:
             reached[f"place: {job.settings['place']}"] += 1
         if not failure:

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "announcements.h"
+
 static int log_file, ends[2];
 static sem_t is_hot;
 static int cleanups;

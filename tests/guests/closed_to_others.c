@@ -43,6 +43,7 @@ int main(int argc, char **argv) {
     path_fd = open("text", O_RDWR | O_CREAT, 0600);
     write(path_fd, "text", 4);
     if (argc > 1) return uses_files("executed"), 5;
+    guest_offer_a_move();
     TRY(prctl(PR_SET_DUMPABLE, 0));
     uses_files("itself");
     pthread_t other;

@@ -24,8 +24,12 @@
 #include <ucontext.h>
 #include <unistd.h>
 
+#include "announcements.h"
+
+static inline int guest_after_a_line(int length) { return guest_offer_a_move(), length; }
+
 // Unbuffered: a fork between two lines must not print one of them twice.
-#define SAY(...) dprintf(1, __VA_ARGS__)
+#define SAY(...) guest_after_a_line(dprintf(1, __VA_ARGS__))
 
 static inline long guest_say_result(const char *what, long result) {
     if (result == -1) SAY("%s: %s\n", what, strerrorname_np(errno));

@@ -26,6 +26,7 @@ int main(int argc, char **argv, char **envp) {
     }
     char self[4096] = {0};
     readlink("/proc/self/exe", self, sizeof self - 1);
+    guest_offer_a_move();
     execve(self, words, environment);
     SAY("%s\n", strerrorname_np(errno));
     return 1;

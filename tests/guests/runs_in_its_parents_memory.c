@@ -25,6 +25,7 @@ static int shares_all(void *parent) {
 
 int main(int argc, char **argv) {
     int right = 0;
+    if (argc == 1) SAY("alone so far\n");
     pid_t pid = clone(child, stack + sizeof stack, CLONE_VM | SIGCHLD, argc > 1 ? argv[1] : NULL);
     for (int i = 1; i <= kRounds; i++) {
         question = i;

@@ -1,6 +1,7 @@
 """Hosts for tests of a cluster. Home is the test's own network namespace, and each other host hangs on a bridge there.
 
-A host has its own network, mounts, process numbers and name, and a root that holds nothing but omxsup.
+A host has its own network, mounts, process numbers and name, and a root that holds nothing but omxsup and the
+test's directory for flight records.
 """
 import json
 import os
@@ -18,8 +19,10 @@ set -e
 hostname "$1"
 mount -t tmpfs -o mode=755 root "$2"
 cd "$2"
-mkdir proc dev old
-cp "$3" omxsup
+mkdir proc dev old events
+mount --bind "$4" events
+touch omxsup
+mount --bind -o ro "$3" omxsup
 cp "$(command -v busybox)" busybox
 touch dev/null dev/urandom
 for device in null urandom; do mount --bind /dev/$device dev/$device; done
@@ -67,7 +70,8 @@ class Host:
         root = os.path.join(cluster.stage.directory, name)
         os.makedirs(root, exist_ok=True)
         self.init = Child(["unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "sh", "-c", BOOT, "sh",
-                           name, root, cluster.stage.omxsup], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+                           name, root, cluster.stage.omxsup, cluster.stage.events],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         if self.init.stdout.readline() != b"up\n":
             raise RuntimeError(f"host {name} did not come up")
         self.pid = descendants(self.init.pid)[0]
@@ -87,16 +91,23 @@ class Host:
         if self.cpu is not None:
             os.sched_setaffinity(0, {self.cpu})
 
-    def daemon(self, *options, **variables):
-        words = self.inside("/omxsup", "node", "--insecure", *options)
-        return self.cluster.keep(Daemon(self.cluster.stage, words, self.cluster.environment | variables,
-                                        preexec_fn=self.pin))
-
-    def member_daemon(self, directory, *options):
-        """A daemon with keys, which it keeps in that directory of the host."""
-        environment = self.cluster.environment | {"HOME": directory, "XDG_CONFIG_HOME": directory}
+    def _start_daemon(self, options, variables):
+        environment = self.cluster.environment | {"OMXSUP_EVENT_DIR": "/events"} | variables
         words = self.inside("/omxsup", "node", *options)
         return self.cluster.keep(Daemon(self.cluster.stage, words, environment, preexec_fn=self.pin))
+
+    def plain_daemon(self, *options, **variables):
+        return self._start_daemon(("--insecure", *options), variables)
+
+    def daemon(self, *options):
+        """A member of home's cluster. Home's daemon must be running, and admits it at its first start."""
+        directory = f"/proc/{self.pid}/root/user"
+        if not os.path.exists(directory):
+            os.mkdir(directory)
+            self.cluster.stage.user.give(directory)
+            options += "--token", self.cluster.omxsup("cluster", "token").strip()
+        return self._start_daemon(("--join", HOME_ADDRESS, *options),
+                                  dict.fromkeys(("HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME"), "/user"))
 
     def spin(self):
         """Starts a process of one of the host's own users. It computes until `end_spinner`."""
@@ -184,10 +195,11 @@ class Cluster:
 
 
 def await_value(look, is_wanted, what, patience_s=PATIENCE_S):
-    """Polls slowly, because the commands that look are load, too."""
-    end = time.monotonic() + patience_s
+    """Polls ever more slowly, because the commands that look are load, too."""
+    end, pause_s = time.monotonic() + patience_s, 0.02
     while not is_wanted(value := look()):
         if time.monotonic() > end:
             raise RuntimeError(f"waited in vain for {what}; the last look gave {value}")
-        time.sleep(0.2)
+        time.sleep(pause_s)
+        pause_s = min(2 * pause_s, 0.2)
     return value

@@ -4,14 +4,18 @@ import os
 import random
 import zlib
 
-from .held_moves import FREQUENT, RARE, SingleMove, Tour, phases_for
+from .held_moves import FREQUENT, RARE, SingleMove, Tour, TourOfMain, phases_for
 from .holds import Point
-from .stage import MOVED_AT_RANDOM, TimedOut
+from .stage import MOVED_AT_RANDOM, ExposedLoss, TimedOut
 
 SKIPPED = 77
 # Held mode: the mode that it is based on, the way of its moves, and how many follow the first trip.
 HELD = {"held": ("remote", "back", 10), "held-onward": ("remote", "onward", 5), "held-at-start": ("remote", "back", 0),
         "held-no-room": ("no-room", "refused", 8)}
+# Guests whose main begins on a node, but forwards no call from there.
+NO_CALL_FROM_A_NODE = {
+    "changes_little_of_its_memory": "It only changes memory and sleeps, until a call brings it home.",
+}
 MOST_RUNS_WITHOUT_A_MOVE = 60
 SWEPT_NUMBERS = (*range(1, 9), 10, 13, 17, 22, 28, 35, 45, 60)
 
@@ -30,8 +34,9 @@ def held_mode(mode):
 
 
 class Comparison:
-    def __init__(self, stage, name, command):
-        self.stage, self.name, self.command = stage, name, command
+    def __init__(self, stage, name, command, kind="command"):
+        """`kind` is that of tests/run. Only a guest or a script shows where its main begins."""
+        self.stage, self.name, self.command, self.kind = stage, name, command, kind
         self.native, left = stage.run("native", command)
         if self.native.status == SKIPPED:
             raise SystemExit(SKIPPED)
@@ -46,30 +51,37 @@ class Comparison:
             if not self._move_once(mode, Point.parse(point)):
                 self.complaints.append(f"{mode}: the hold point {point} was never reached")
         elif held:
-            chance = random.Random(f"{self.stage.seed} {self.name} {mode}")
-            self.run_held(mode, held[0], Tour(chance, held[2], held[1], self._nodes_for(held[1])))
+            self._tour(mode, *held)
         elif mode in MOVED_AT_RANDOM:
             self._move_at_random(mode)
         else:
             self._run(mode, mode)
 
-    def _run(self, title, mode):
+    def _tour(self, mode, base, way, moves):
+        route = random.Random(f"{self.stage.seed} {self.name} {mode}"), moves, way, self.nodes_for(way)
+        tour = Tour(*route) if self.kind == "command" else TourOfMain(*route, self.name not in NO_CALL_FROM_A_NODE)
+        self.run_held(mode, base, tour, ("env", "GUEST_ANNOUNCES_MAIN=1") if self.kind == "guest" else ())
+
+    def _run(self, title, mode, under=()):
         try:
-            outcome, left = self.stage.run(mode, self.command)
+            outcome, left = self.stage.run(mode, self.command, under)
             self.complaints += [f"{title}: {line}" for line in outcome.differences(self.native) + left]
+        except ExposedLoss:
+            print(f"{self.name}, {title}: the kill has met an exposed process")
+            self.complaints += [f"{title}: {line}" for line in self.stage.leftover_processes()]
         except TimedOut as error:
             self.complaints.append(f"{title}: {error}")
         if self.complaints:
             os.rename(self.stage.work, f"{self.stage.work}-{mode}")
 
-    def _nodes_for(self, way):
+    def nodes_for(self, way):
         with self.stage.with_hold_points():
             return [self.stage.node().address, self.stage.node(name="other").address] if way == "onward" else []
 
-    def run_held(self, title, base, plan):
+    def run_held(self, title, base, plan, under=()):
         with self.stage.with_hold_points():
             self.stage.holds.plan = plan
-            self._run(title, base)
+            self._run(title, base, under)
         self.complaints += [f"{title}: {line}" for line in plan.finish()]
         if self.complaints:
             self.complaints += ["last hold points:", *("  " + line for line in plan.log[-12:])]
@@ -79,7 +91,7 @@ class Comparison:
 
     def _move_once(self, mode, point):
         base, way, _ = held_mode(mode)
-        plan = SingleMove(point, way, self._nodes_for(way))
+        plan = SingleMove(point, way, self.nodes_for(way))
         return self.run_held(f"{mode} --hold '{point}'", base, plan).is_reached
 
     def _sweep(self, mode):

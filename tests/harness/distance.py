@@ -31,10 +31,12 @@ class Distance:
 
     def accept(self):
         home, _ = self.listener.accept()
-        node = socket.socket(socket.AF_UNIX)
+        node = socket.socket(self.listener.family)
         node.connect(self.node)
         for end in home, node:
             end.setblocking(False)
+            if end.family == socket.AF_INET:
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.ways += [Way(home, node), Way(node, home)]
 
     def take(self, way):
@@ -98,14 +100,18 @@ class Distance:
 
 
 def main(node, path, seed, longest_s):
-    listener = socket.socket(socket.AF_UNIX)
+    is_tcp = not node.startswith("/")
+    if is_tcp:
+        node, path = ("127.0.0.1", int(node.rpartition(":")[2])), ("127.0.0.1", 0)
+    listener = socket.socket(socket.AF_INET if is_tcp else socket.AF_UNIX)
     listener.bind(path)
     listener.listen(64)
-    print("ready", flush=True)
+    print("ready", *["%s:%d" % listener.getsockname()] if is_tcp else (), flush=True)
     distance = Distance(node, listener, int(seed), float(longest_s))
     while distance.turn():
         pass
-    os.unlink(path)
+    if not is_tcp:
+        os.unlink(path)
 
 
 if __name__ == "__main__":

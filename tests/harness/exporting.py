@@ -6,7 +6,7 @@ import stat
 import subprocess
 
 from . import isolation
-from .cluster import Cluster, await_value
+from .cluster import HOME_ADDRESS, Cluster, await_value
 from .processes import PATIENCE_S
 
 
@@ -39,7 +39,9 @@ class ExportingHost:
         self.start()
 
     def start(self):
-        self.node = self.host.daemon("--export=scratch=/scratch", "--export=genomes=/genomes:ro", *self.options)
+        options = "--export=scratch=/scratch", "--export=genomes=/genomes:ro", *self.options
+        has_keys = self.host.cluster.stage.keys
+        self.node = self.host.daemon(*options) if has_keys else self.host.plain_daemon("--join", HOME_ADDRESS, *options)
 
     def bytes_on_link(self):
         lines = pathlib.Path(f"/proc/{self.host.pid}/net/dev").read_text().splitlines()
@@ -55,11 +57,10 @@ class ExportingHost:
 class Exporting:
     def __init__(self, cluster, options):
         self.cluster, self.stage = cluster, cluster.stage
-        self.alpha = ExportingHost(cluster, "alpha", *options)
-        self.beta = ExportingHost(cluster, "beta", "--join", self.alpha.address)
         own = pathlib.Path(self.stage.work, "own")
         self.shell(f"mkdir {own}")
-        self.home = cluster.daemon("--insecure", "--name=desk", "--join", self.alpha.address, f"--export=scratch={own}")
+        self.home = cluster.daemon("--name=desk", f"--export=scratch={own}", *[] if self.stage.keys else ["--insecure"])
+        self.alpha, self.beta = ExportingHost(cluster, "alpha", *options), ExportingHost(cluster, "beta")
         await_value(cluster.usable_nodes, ["alpha", "beta", "desk"].__eq__, "three nodes")
 
     def shell(self, script):

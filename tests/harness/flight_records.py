@@ -1,4 +1,4 @@
-"""The last events of a test's supervisors and workers, for the report of a failure."""
+"""The last events of a test's supervisors and workers, which show violations and explain a failure."""
 import contextlib
 import os
 import pathlib
@@ -24,6 +24,12 @@ def _end(pid, number, awaited):
     with contextlib.suppress(OSError), open(os.pidfd_open(awaited), "rb", 0) as pidfd:
         os.kill(pid, number)
         select.select([pidfd], [], [], 2)
+
+
+def violations(directory):
+    """A complaint for each event that a state machine has got out of order."""
+    return [f"{path.name} records a violation: {line}" for path in pathlib.Path(directory).glob("omxsup-*.events")
+            for line in path.read_text().splitlines() if " violation" in line]
 
 
 def last_events(directory):

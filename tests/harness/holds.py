@@ -37,6 +37,7 @@ class Tracer:
     def __init__(self, plan, role, pid):
         self.plan, self.is_worker, self.pid = plan, role == "worker", pid
         self.orders, self.actions, self.serial = [], {}, 0
+        self.event = ""  # The one at hand.
 
     def set(self, point, action):
         """Calls `action(tracer, id)` at the point, with the id of the event's thread or process."""
@@ -134,6 +135,7 @@ class HoldServer:
         elif kind == "reached":
             serial, tid, label = words
             plan.log.append(f"{side}: {tid} {label}")
+            tracer.event = label
             tracer.actions.pop(serial)(tracer, int(tid))
         elif kind == "released":
             plan.log.append(f"{side}: released by {words[0]}")

@@ -10,6 +10,7 @@ import time
 from . import mover, processes
 
 RECOVERY_LINE = re.compile(rb"omxsup: [^\n]*; [^\n]* continues at home from its checkpoint of [\d.]+ s ago\n")
+LOSS_OF_AN_EXPOSED_PROCESS = b"; no rollback is possible, because "
 
 
 def tasks_on(node):
@@ -23,7 +24,7 @@ def tasks_on(node):
     return found
 
 
-def kill_until_it_ends(stage, job, node, kills_worker):
+def kill_at_random(stage, job, node, kills_worker, only_once):
     """A process that is at home is sent to the node again, unless the worker is the one to die."""
     chance, supervisor = random.Random(stage.seed + stage.haste), 0
     end = time.monotonic() + stage.timeout_s
@@ -41,3 +42,5 @@ def kill_until_it_ends(stage, job, node, kills_worker):
         for victim in tasks_on(node).get(pid, []):
             with contextlib.suppress(ProcessLookupError, FileNotFoundError):
                 os.kill(processes.tracer_of(victim) or victim if kills_worker else victim, signal.SIGKILL)
+                if only_once:
+                    return

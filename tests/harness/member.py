@@ -42,7 +42,6 @@ class Member:
     def start_node(self, *options, listen="127.0.0.1:0"):
         self.node = Node(self.stage.omxsup, str(self.directory), self.stage.user, self.environment, options,
                          name=self.name, listen=listen)
-        self.node.first_fds = None  # Its timers and sockets appear as it meets others.
         self.stage.nodes[self.name, os.urandom(4)] = self.node
         return self
 

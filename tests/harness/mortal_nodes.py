@@ -8,19 +8,16 @@ import tempfile
 import urllib.request
 
 from . import isolation, processes
-from .cluster import HOME_ADDRESS, Cluster, await_value
+from .cluster import Cluster, await_value
 
 
 class MortalNode:
     def __init__(self, cluster, name, cpu, options):
         self.cluster, self.host, self.options = cluster, cluster.host(name, cpu), options
-        directory = pathlib.Path(f"/proc/{self.host.pid}/root/user")
-        directory.mkdir()
-        cluster.stage.user.give(directory)
-        self.start("--token", cluster.omxsup("cluster", "token").strip())
+        self.start()
 
-    def start(self, *more):
-        self.daemon = self.host.member_daemon("/user", "--join", HOME_ADDRESS, *self.options, *more)
+    def start(self):
+        self.daemon = self.host.daemon(*self.options)
 
     def _signal_all(self, number):
         for pid in self.daemon.pid, *processes.descendants(self.daemon.pid):

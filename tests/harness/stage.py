@@ -45,6 +45,11 @@ MOVED_AT_RANDOM = (*MOVED_AND_TRACED, "settling", "onward", "onward-and-broken",
 KILLING = ("killed", "worker-killed")
 for mode in "checkpointed", *KILLING:
     MODES[mode] = ["--on", "--recover=always", "--stats=/dev/null"]
+# Under `auto` a run has one kill, because one of many would nearly always meet an exposed process.
+KILLING_ONCE = ("killed-auto", "worker-killed-auto")
+for mode in KILLING_ONCE:
+    MODES[mode] = ["--on", "--recover=auto", "--stats=/dev/null"]
+KILLING += KILLING_ONCE
 MOVED_AT_RANDOM += KILLING
 NETWORKS = {"broken": BreakingNetwork, "far": DistantNetwork}
 # `skewed`: a node that was started a day later than home (it sees so; all guests' clocks are home's all the same).
@@ -70,8 +75,12 @@ class TimedOut(Exception):
     pass
 
 
+class ExposedLoss(Exception):
+    """A process was killed while it was exposed, and omxsup has said so. Such a run cannot be compared."""
+
+
 class Stage:
-    def __init__(self, omxsup, user, timeout_s, seed=0, tls=False):
+    def __init__(self, omxsup, user, timeout_s, seed=0):
         self.user, self.timeout_s = user, timeout_s
         self.seed, self.moves, self.haste = seed, collections.Counter(), 1
         self.directory = tempfile.mkdtemp(prefix="omxsup-test-")
@@ -86,11 +95,19 @@ class Stage:
         self.holds, self.is_held = None, False
         self.nodes = {}
         self.network, self.network_leads_to, self.breaks = None, None, 0
-        self.keys = {"XDG_CONFIG_HOME": os.path.join(self.directory, "config")} if tls else {}
-        if tls:
-            self.fresh_work()
-            if self.start([self.omxsup, "cluster", "init", "--no-start"], stdout=subprocess.DEVNULL).wait() != 0:
-                raise RuntimeError("cluster init has failed")
+        self.keys = {}
+
+    def config_directory(self):
+        """Where omxsup looks for the user's policy and keys."""
+        return os.path.join(self.keys.get("XDG_CONFIG_HOME", os.path.join(self.work, ".config")), "omxsup")
+
+    def make_keys(self):
+        """Makes the user a member of a new cluster. Nodes then listen on loopback, and their links are encrypted."""
+        self.keys = {"XDG_CONFIG_HOME": os.path.join(self.directory, "config"),
+                     "XDG_STATE_HOME": os.path.join(self.directory, "state")}
+        words = [self.omxsup, "cluster", "init", "--no-start"]
+        if self.start(words, cwd=self.directory, stdout=subprocess.DEVNULL).wait() != 0:
+            raise RuntimeError("cluster init has failed")
 
     @contextlib.contextmanager
     def with_hold_points(self):
@@ -133,10 +150,10 @@ class Stage:
             self.user.give(directory)
             # What it logs is in the report of a test that fails.
             debug = {k: v for k, v in os.environ.items() if k == "OMXSUP_DEBUG"}
-            self.nodes[key] = Node(self.omxsup, directory, self.user, self.environment() | debug, options, under,
-                                   name, listen="127.0.0.1:0" if self.keys else None)
-            if self.keys:
-                self.nodes[key].first_fds = None          # a member's timers and sockets appear as it meets others
+            # It stands for another machine, so it must not become the daemon of home.
+            environment = self.environment() | debug | {"OMXSUP_DAEMON": os.path.join(directory, "daemon")}
+            self.nodes[key] = Node(self.omxsup, directory, self.user, environment, options, under, name,
+                                   listen="127.0.0.1:0" if self.keys else None)
         return self.nodes[key]
 
     def lose(self, node):
@@ -205,7 +222,7 @@ class Stage:
                 elif mode.endswith("travelling"):
                     self._travel(process)
                 elif mode in KILLING:
-                    self._kill(process, mode == "worker-killed")
+                    self._kill(process, mode, err)
                 elif mode == "disturbed":
                     self._disturb(process)
                 status = process.wait(self.timeout_s)
@@ -255,9 +272,23 @@ class Stage:
             except TimeoutError as e:
                 raise TimedOut(f"{e}\n{self._autopsy(process, b'', b'')}") from None
 
-    def _kill(self, process, kills_worker):
+    def _await_end_or_loss(self, process, err):
+        """The rest of a job may wait for ever for a process that is lost."""
+        end, has_ended = time.monotonic() + self.timeout_s, False
+        while not has_ended and time.monotonic() < end:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                has_ended = process.wait(0.05) is not None
+            if killer.LOSS_OF_AN_EXPOSED_PROCESS in os.pread(err.fileno(), 1 << 20, 0):
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                process.wait(self.timeout_s)
+                raise ExposedLoss
+
+    def _kill(self, process, mode, err):
         try:
-            killer.kill_until_it_ends(self, process, self.node(), kills_worker)
+            killer.kill_at_random(self, process, self.node(), mode.startswith("worker"), mode in KILLING_ONCE)
+            if mode in KILLING_ONCE:
+                self._await_end_or_loss(process, err)
         except TimeoutError as e:
             raise TimedOut(f"{e}\n{self._autopsy(process, b'', b'')}") from None
 
@@ -331,7 +362,7 @@ class Stage:
             complaints += node.stop()
         if self.holds:
             self.holds.close()
-        return complaints + self.leftover_processes()
+        return complaints + self.leftover_processes() + flight_records.violations(self.events)
 
     def remove(self):
         shutil.rmtree(self.directory, ignore_errors=True)

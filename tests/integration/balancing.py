@@ -21,15 +21,20 @@ class TwoHosts:
     def __init__(self, ctx, cluster, cpu, options):
         self.ctx, self.cluster, self.there = ctx, cluster, cluster.host("there", cpu)
         self.compute = f"/usr/bin/python3 {ctx.stage.reachable(COMPUTE)}"
-        self.start_daemons(options)
-
-    def start_daemons(self, options):
+        self.home = cluster.daemon("--name=here")
         self.node = self.there.daemon(*options)
-        self.start_home_daemon()
+        self.await_nodes()
 
     def start_home_daemon(self, *options):
-        self.home = self.cluster.daemon("--insecure", "--name=here", "--join", self.there.address, *options)
+        self.home = self.cluster.daemon("--name=here", "--join", self.there.address, *options)
+        self.await_nodes()
+
+    def await_nodes(self):
         await_value(self.cluster.usable_nodes, ["here", "there"].__eq__, "both nodes")
+
+    def await_busy_home(self):
+        await_value(lambda: {node["name"]: node["load"] for node in self.cluster.json("nodes")},
+                    lambda load: load["here"] >= 0.8 and load["there"] < 0.5, "load at home alone")
 
     def run(self, script):
         return self.cluster.start(self.ctx.stage.omxsup, "run", "--grace=2", "--", "bash", "-c", script)
@@ -70,12 +75,12 @@ class TwoHosts:
 
 
 @contextlib.contextmanager
-def two_hosts(ctx, *options, kind=TwoHosts):
+def two_hosts(ctx, *options):
     cpus = sorted(os.sched_getaffinity(0))
     if not isolation.is_private() or len(cpus) < 2:
         ctx.skip("two hosts need root and two CPUs")
     with Cluster(ctx.stage, home_cpu=cpus[0]) as cluster:
-        yield kind(ctx, cluster, cpus[1], options)
+        yield TwoHosts(ctx, cluster, cpus[1], options)
 
 
 def case_eight_processes_spread_and_stay(ctx):
@@ -124,6 +129,18 @@ def case_a_process_that_does_io_stays_at_home_or_returns(ctx):
         hosts.await_reason(away, "waits for calls to home")
         open(os.path.join(ctx.stage.work, "stop"), "w").close()
         hosts.finish(job, pids, 2)
+
+
+def case_the_balancer_brings_a_process_back_to_a_free_home(ctx):
+    with two_hosts(ctx) as hosts:
+        job, pids = hosts.computers(4)
+        away, at_home = hosts.await_away(pids, 2)
+        for pid in at_home:
+            os.kill(pid, signal.SIGUSR1)
+        _, (returned,) = hosts.await_away(away, 1)
+        line = rf"moved process {returned} .* from there to home: (home has a free CPU|it gets more CPU time)"
+        await_value(hosts.home.log, re.compile(line).search, "the balancer's reason")
+        ctx.expect(hosts.finish(job, away, 4) == b"", "omxsup has written to the job's stderr")
 
 
 def case_a_node_that_restarts_is_used_again(ctx):
@@ -276,18 +293,22 @@ def case_programs_are_placed_when_they_start(ctx):
     burn = "perl -e '$x++ until $x % 9999 == 0 && (times)[0] > 0.2; print qq(@ARGV\\n)'"
     script = f"for i in $(seq 6); do {burn} $i & {burn} $i & /bin/true; wait; done"
     with two_hosts(ctx) as hosts:
-        # The daemon must first learn the program and sample the load, so the work goes on until it has placed three.
-        for _ in range(3):
-            out, err = hosts.run(script).communicate(timeout=ctx.stage.timeout_s)
-            ctx.expect((out.split(), err) == ([b"%d" % (i // 2) for i in range(2, 14)], b""), f"{out} {err}")
-            placed = re.findall(r"moved process \d+ \((\w+)\).*it has just started", hosts.home.log())
-            if len(placed) >= 3:
-                break
+        # A task is placed if its program is known to compute, and if the daemon has seen that home has no free CPU.
+        rival = hosts.cluster.start("sh", "-c", "while :; do :; done")
+        hosts.run(f"{burn}; {burn}; /bin/true; exit").communicate(timeout=ctx.stage.timeout_s)
+        hosts.await_busy_home()
+        known = len(hosts.home.log())
+        out, err = hosts.run(script).communicate(timeout=ctx.stage.timeout_s)
+        ctx.expect((out.split(), err) == ([b"%d" % (i // 2) for i in range(2, 14)], b""), f"{out} {err}")
+        placed = re.findall(r"moved process \d+ \((\w+)\).*it has just started", hosts.home.log()[known:])
         ctx.expect(len(placed) >= 3 and set(placed) == {"perl"}, f"these were placed: {placed}\n{hosts.home.log()}")
         hosts.home.stop()
         hosts.start_home_daemon("--without=exec-placement")
+        hosts.await_busy_home()
         hosts.run(script).communicate(timeout=ctx.stage.timeout_s)
         ctx.expect("it has just started" not in hosts.home.log(), hosts.home.log())
+        rival.kill()
+        rival.wait()
 
 
 def case_a_simulation_that_logs_leaves_home(ctx):

@@ -8,6 +8,7 @@ import importlib
 import itertools
 import json
 import os
+import pathlib
 import pty
 import random
 import re
@@ -15,6 +16,7 @@ import signal
 import subprocess
 import time
 
+import keyless
 from context import Context, FAR_MODES, cpu_ticks, guest_of, read_line, tracer_of, wait_for_state
 from harness import processes, user as users
 from harness.node import Node
@@ -254,7 +256,9 @@ def case_node_keeps_no_directory_busy(ctx):
     """Its sessions have copies of its machine's mounts: whoever stays in one keeps all of them from being unmounted."""
     process = ctx.outsider("remote")
     node = ctx.stage.node()
-    elsewhere = {pid: os.readlink(f"/proc/{pid}/cwd") for pid in processes.descendants(node.pid)}
+    # The gate has no copy: it shares the daemon's mounts and directory, and ends with it.
+    elsewhere = {pid: os.readlink(f"/proc/{pid}/cwd") for pid in processes.descendants(node.pid)
+                 if processes.name_of(pid) != "omxsup-gate"}
     ctx.expect(len(elsewhere) > 1 and set(elsewhere.values()) == {"/"}, f"processes of the node are in {elsewhere}")
     ctx.end(process, b"x")
 
@@ -363,19 +367,22 @@ def case_listening_beyond_loopback_needs_a_word(ctx):
     ctx.expect(b"--insecure" in err, f"the remedy isn't named: {err!r}")
 
 
+def module_of(name):
+    """Found by its text, because importing every module takes longer than most cases do."""
+    for path in pathlib.Path(__file__).parent.glob("*.py"):
+        if f"\ndef case_{name}(" in path.read_text():
+            return path.stem
+    raise SystemExit(f"there is no case_{name}")
+
+
 def run(options, name, user, stage):
+    module = module_of(name)
+    if not options.plain and not {module, name} & keyless.NAMES:
+        stage.make_keys()
     ctx = Context(options, user, stage)
-    function = "case_" + name
-    for file in sorted(os.listdir(os.path.dirname(os.path.abspath(__file__)))):
-        module, extension = os.path.splitext(file)
-        if extension != ".py":
-            continue
-        case = getattr(importlib.import_module(module), function, None)
-        if case:
-            try:
-                return ctx.complaints + (case(ctx) or [])
-            except Exception:
-                # An earlier complaint often names the cause.
-                print(*ctx.complaints, sep="\n")
-                raise
-    raise SystemExit(f"there is no {function}")
+    try:
+        return ctx.complaints + (getattr(importlib.import_module(module), "case_" + name)(ctx) or [])
+    except Exception:
+        # An earlier complaint often names the cause.
+        print(*ctx.complaints, sep="\n")
+        raise

@@ -22,7 +22,7 @@ BROKEN_POLICIES = [b'movers = ["render",}', b"[", b"movers = " + b"[" * 30000, b
 
 def write_policy(ctx, content):
     """None makes it a FIFO."""
-    path = os.path.join(ctx.stage.work, ".config/omxsup/policy.toml")
+    path = os.path.join(ctx.stage.config_directory(), "policy.toml")
     os.makedirs(os.path.dirname(path), exist_ok=True)
     # A running job must not see half of it.
     draft = path + ".new"

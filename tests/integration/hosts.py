@@ -58,7 +58,8 @@ def node_on_another_host(ctx, *options, node_options=()):
         hosts = Hosts()
     except (subprocess.CalledProcessError, OSError) as e:
         ctx.skip(f"no virtual network here: {e}")
-    listen = [ctx.stage.omxsup, "node", "--listen", "10.99.0.2:7117", "--insecure", *options, *node_options]
+    listen = [ctx.stage.omxsup, "node", "--listen", "10.99.0.2:7117", *options, *node_options]
+    listen += [] if ctx.stage.keys else ["--insecure"]
     node = ctx.start([*hosts.node, *as_user(ctx.user), *listen], stdin=subprocess.DEVNULL, preexec_fn=None)
     try:
         hosts.wait_for("10.99.0.2", 7117)

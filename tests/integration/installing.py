@@ -35,8 +35,8 @@ def case_the_packages_work_outside_the_checkout(ctx):
         manual = run(f"zcat {root}/usr/share/man/man[135]/*")
         missing = [word for word in " ".join([*FLAGS.values(), "deny-paths omxsup_hint"]).split() if word not in manual]
         ctx.expect(not missing, f"the manual pages lack {missing}")
-        cluster.daemon("--insecure", "--name=here")
-        cluster.host("there").daemon("--join=10.98.0.1")
+        cluster.daemon("--name=here")
+        cluster.host("there").daemon()
         await_value(cluster.usable_nodes, ["here", "there"].__eq__, "both nodes")
         examples = root / "usr/share/doc/omxsup/examples/library"
         for linking in "", "-static":

@@ -37,7 +37,7 @@ def case_many_daemons_join_by_one_address_and_heal_a_partition(ctx):
             if number < 16:
                 cluster.daemon("--insecure", f"--listen=0.0.0.0:{7200 + number}", *options, OMXSUP_DAEMON="@" + name)
             else:
-                far.daemon(f"--listen=0.0.0.0:{7200 + number}", *options, OMXSUP_DAEMON="@" + name)
+                far.plain_daemon(f"--listen=0.0.0.0:{7200 + number}", *options, OMXSUP_DAEMON="@" + name)
 
         def all_at_home_see(wanted):
             for name in names[:16]:
@@ -53,8 +53,8 @@ def case_many_daemons_join_by_one_address_and_heal_a_partition(ctx):
 def case_daemons_discover_each_other_by_multicast(ctx):
     with cluster_of(ctx) as cluster:
         for name in "first", "second":
-            cluster.host(name).daemon("--discover")
-        cluster.host("apart").daemon()
+            cluster.host(name).plain_daemon("--discover")
+        cluster.host("apart").plain_daemon()
         cluster.daemon("--insecure", "--discover", "--name=here")
         await_value(cluster.usable_nodes, ["first", "here", "second"].__eq__, "the nodes that say --discover")
 

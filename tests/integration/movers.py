@@ -10,9 +10,9 @@ def case_others_move_what_its_owner_lets_them(ctx):
         ctx.skip("only root can be somebody else")
     process = ctx.outsider("remote")
     omxsup = shutil.copy(ctx.stage.omxsup, os.path.join(ctx.stage.directory, "omxsup-of-others"))
-    config = os.path.join(ctx.stage.work, ".config/omxsup")
+    config = ctx.stage.config_directory()
     path = os.path.join(config, "policy.toml")
-    os.makedirs(config)
+    os.makedirs(config, exist_ok=True)
 
     def policy(text, mode=0o644):
         with open(path, "w") as file:

@@ -33,7 +33,6 @@ def limited_node(ctx, *limits, listen=None):
     under = *(UNPRIVILEGED if ctx.user.uid == 0 else ()), "prlimit", *limits
     options = ["--insecure"] if listen else []  # The test's proxy may be another user's.
     stage.nodes[limits] = Node(stage.omxsup, directory, ctx.user, stage.environment(), options, under, "small", listen)
-    stage.nodes[limits].first_fds = None
     return stage.nodes[limits]
 
 

@@ -75,7 +75,7 @@ def case_a_node_closes_on_battery_and_while_its_owner_works(ctx):
                  "idle-seconds = 600\nguest-nice = 7")
         for name, text in ("status", "Discharging\n"), ("scope", "Device\n"):
             put_file(there, "/sys/class/power_supply/mouse/" + name, text)
-        cluster.daemon("--insecure", "--name=here")
+        cluster.daemon("--name=here")
         there.daemon()
 
         def await_reason(wanted):
@@ -156,7 +156,6 @@ def case_metrics_are_served_whatever_other_clients_do(ctx):
     script.call("migrate", job.pid, "home")
     await_value(lambda: get("/metrics")[1], lambda text: "\nomxsup_moves_total 1\n" in text, "the move")
     script.ends(job, 7, given=b"\n")
-    ctx.stage.nodes["seed"].first_fds = node.first_fds = None
 
 
 def case_a_node_tells_systemd_how_it_is(ctx):

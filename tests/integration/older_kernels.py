@@ -60,7 +60,6 @@ def node_without(ctx, call, advice):
     stage, directory = ctx.stage, tempfile.mkdtemp(dir=ctx.stage.directory)
     ctx.user.give(directory)
     node = Node(stage.omxsup, directory, ctx.user, stage.environment(), under=without(ctx, call, advice), name="older")
-    node.first_fds = None
     stage.nodes[call, advice] = node
     return node.address
 

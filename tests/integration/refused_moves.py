@@ -18,7 +18,7 @@ def cluster_of_two(ctx, script):
     """Returns the environment of commands on the other node."""
     there = {"OMXSUP_DAEMON": os.path.join(ctx.stage.directory, "beta", "daemon")}
     beta = script.node("beta", env=there)
-    script.node("alpha", "--join", beta.address).first_fds = beta.first_fds = None
+    script.node("alpha", "--join", beta.address)
     wait_until(ctx, lambda: "beta" in script.call("nodes")[0], "nodes does not list the other node")
     return there
 

@@ -143,6 +143,7 @@ def case_what_remote_memory_cannot_do_is_done_at_home(ctx):
 def case_four_processes_on_three_hosts_count_exactly(ctx, each=2000):
     with hosts(ctx) as cluster:
         places = ["home"]
+        cluster.daemon("--name=here")
         for host in map(cluster.host, ["alpha", "beta"]):
             host.daemon()
             places.append(f"{host.address}:7117")

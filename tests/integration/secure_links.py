@@ -52,7 +52,6 @@ def plain_node(ctx, name="plain"):
     directory = Member(ctx.stage, name).directory
     node = Node(ctx.stage.omxsup, str(directory), ctx.user, ctx.stage.environment(), ("--insecure",), name=name,
                 listen="127.0.0.1:0")
-    node.first_fds = None
     ctx.stage.nodes[name] = node
     return node
 
@@ -318,7 +317,7 @@ def case_a_job_starts_while_a_stranger_makes_ten_thousand_connections(ctx):
 def case_a_plain_link_to_another_machine_is_announced_on_a_terminal(ctx):
     with hosts(ctx) as cluster:
         there = cluster.host("there")
-        there.daemon()
+        there.plain_daemon()
         words = [ctx.stage.omxsup, "run", "--on", there.address, "echo", "ran"]
         terminal = Terminal(ctx.stage, words)
         warned = terminal.wait_for("neither encrypted nor authenticated") and terminal.wait_for("ran")

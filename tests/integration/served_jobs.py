@@ -38,7 +38,6 @@ class Site:
         for name, options in {"alpha": [], NODE: [], LAZY_NODE: [f"--lazy-above={1 << 20}", "--lanes=always"]}.items():
             own = {"OMXSUP_DAEMON": os.path.join(ctx.stage.directory, name, "daemon")} if join else {}
             self.nodes[name] = self.script.node(name, *join, *options, env=own)
-            self.nodes[name].first_fds = None
             join = ["--join", self.nodes["alpha"].address]
         await_true(lambda: all(name in self.script.call("nodes")[0] for name in self.nodes), "the nodes to meet")
         # Nothing moves by itself, and with --stats a process that comes home stays traced.

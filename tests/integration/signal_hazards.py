@@ -65,8 +65,8 @@ def case_process_in_a_handler_over_the_vdso_leaves_only_when_that_has_returned(c
 
 def case_killed_supervisor_leaves_no_write_with_a_wrong_count(ctx):
     """The process dies with it while the write lasts, and only then."""
-    policy = os.path.join(ctx.stage.work, ".config", "omxsup")
-    os.makedirs(policy)
+    policy = ctx.stage.config_directory()
+    os.makedirs(policy, exist_ok=True)
     with open(os.path.join(policy, "policy.toml"), "w") as file:
         file.write("[[program]]\nleave = false\n")
     for is_over in False, True:

@@ -172,8 +172,8 @@ def case_ten_thousand_tasks_run_over_sixteen_daemons(ctx):
     batch = f"seq $first $((first + 1999)) | xargs -P 32 -n 1 perl -e '{task}' >>squares"
     script = f"for first in $(seq 1 2000 10000); do {batch}; echo done; read line; done"
     with Cluster(ctx.stage, home_cpu=cpus[0]) as cluster:
-        home = cluster.daemon("--insecure", "--name=here")
-        nodes = [cluster.host(f"n{n}", cpus[1 + n % (len(cpus) - 1)]).daemon("--join=10.98.0.1") for n in range(16)]
+        home = cluster.daemon("--name=here")
+        nodes = [cluster.host(f"n{n}", cpus[1 + n % (len(cpus) - 1)]).daemon() for n in range(16)]
         await_value(lambda: len(cluster.usable_nodes()), (17).__eq__, "all nodes")
         job = cluster.start(ctx.stage.omxsup, "run", "--wide", "bash", "-c", script)
         sizes = []

@@ -50,7 +50,6 @@ def case_top_steers_processes_and_expels_guests(ctx):
     script = Script(ctx)
     beta = script.node("beta", env={"OMXSUP_DAEMON": ctx.stage.directory + "/other"})
     alpha = script.node("alpha", "--join", beta.address)
-    alpha.first_fds = beta.first_fds = None
     first, second = sorted((script.job("--on", alpha.address) for _ in range(2)), key=lambda job: job.pid)
     with top(ctx) as tmux:
         tmux.shows(rf"alpha has 2 guests.*\nNODE.*\nalpha +\*.*\[.*\[.*\[.*\nbeta .*\n"

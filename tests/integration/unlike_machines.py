@@ -108,9 +108,9 @@ def case_the_balancer_knows_which_cpus_suit_a_process(ctx):
     program, cpus = compiled(ctx, "meets_unknown", MEETS_UNKNOWN), len(os.sched_getaffinity(0))
     with Cluster(ctx.stage) as cluster:
         ctx.expect(cluster.omxsup("nodes", "--cpus") == f"{cpus}\n", "without a daemon it is not this machine's CPUs")
-        cluster.daemon("--insecure", "--name=here")
+        cluster.daemon("--name=here")
         for name, cpu in ("poor", "--test-cpu=-sse4_2"), ("rich", RICHER):
-            cluster.host(name).daemon("--join=10.98.0.1", cpu)
+            cluster.host(name).daemon(cpu)
         await_value(lambda: sorted(node["name"] for node in cluster.json("nodes")),
                     ["here", "poor", "rich"].__eq__, "all nodes")
         counts = [int(cluster.omxsup("nodes", "--cpus", *more)) for more in ([], ["--allow-richer-cpus"])]

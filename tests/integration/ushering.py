@@ -12,8 +12,8 @@ from harness.cluster import Cluster, await_value
 class TightHome:
     def __init__(self, ctx, cluster, nodes):
         self.ctx, self.cluster = ctx, cluster
-        self.home = cluster.daemon("--insecure", "--name=here")
-        self.nodes = {name: cluster.host(name).daemon("--join=10.98.0.1", *options) for name, options in nodes.items()}
+        self.home = cluster.daemon("--name=here")
+        self.nodes = {name: cluster.host(name).daemon(*options) for name, options in nodes.items()}
         await_value(cluster.usable_nodes, sorted(["here", *nodes]).__eq__, "all nodes")
 
     def holder(self, *options):

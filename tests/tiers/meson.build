@@ -73,7 +73,7 @@ alone_cases = '''
   the_balancer_knows_which_cpus_suit_a_process a_hog_and_a_fork_bomb_without_cgroups
   the_balancer_follows_the_librarys_hints a_make_of_a_hundred_files_opens_one_link short_commands_stay_at_home
   forks_are_placed_and_share_their_siblings_pages everyday_jobs_survive_a_node_that_is_killed
-  short_tasks_always_survive a_recovered_process_is_balanced_again
+  short_tasks_always_survive a_recovered_process_is_balanced_again the_balancer_brings_a_process_back_to_a_free_home
 '''.split()
 
 # Likewise, but only the soak runs them.

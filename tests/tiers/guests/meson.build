@@ -154,15 +154,15 @@ groups += {
   'guests moved and broken': [broken['moved-and-broken'], 'held-and-broken', 'moved-and-broken', ['--users=root']],
 }
 
-# Over TLS. ./dev test runs a few guests in each way, and the soak the suites for moves and broken links.
-few_secure = ['big_transfers', 'forks', 'keeps_busy', 'signals_interrupt', 'threads'] + delegating
+# Without keys, as over ssh or a Unix socket. Only there do pages go straight from node to node.
+few = ['big_transfers', 'forks', 'keeps_busy', 'signals_interrupt', 'threads'] + delegating
 groups += {
-  'guests over tls': [few_secure, 'remote/broken,held/held-onward', 'remote,moved,onward,broken', ['--users=nobody']],
-  'guests hurried over tls': [hurried, '', 'hurried', ['--users=nobody']],
-  'guests no room over tls': [staying, '', 'no-room', ['--users=nobody']],
+  'guests plain': [few, 'remote/broken,held/held-onward', 'remote,moved,onward,broken', ['--users=nobody']],
+  'guests hurried plain': [hurried, '', 'hurried', ['--users=nobody']],
+  'guests no room plain': [staying, '', 'no-room', ['--users=nobody']],
 }
 foreach way, names : broken
-  groups += {'guests ' + way + ' over tls': [names, '', way, ['--users=nobody']]}
+  groups += {'guests ' + way + ' plain': [names, '', way, ['--users=nobody']]}
 endforeach
 
 # With checkpoints before every effect, and with guests or their worker killed at random moments.
@@ -175,7 +175,9 @@ foreach name : movable
 endforeach
 groups += {
   'guests recovered': [recovered, 'killed', 'checkpointed,killed,worker-killed', ['--users=root']],
-  'guests recovered over tls': [few_secure, 'killed/worker-killed', 'checkpointed,killed,worker-killed', ['--users=nobody']],
+  'guests recovered under auto': [recovered, 'killed-auto/worker-killed-auto', 'killed-auto,worker-killed-auto',
+    ['--users=nobody', '--times=4']],
+  'guests recovered plain': [few, 'killed/worker-killed', 'checkpointed,killed,worker-killed', ['--users=nobody']],
 }
 foreach way : ['checkpointed', 'killed', 'worker-killed']
   groups += {'all guests ' + way: [recoverable, '', way, ['--users=nobody']]}
@@ -183,7 +185,7 @@ endforeach
 
 # Jobs that begin at home, and that a stand-in for the daemon moves among home and two nodes.
 groups += {
-  'guests balanced': [['keeps_busy'] + some_guests, '', 'balanced', ['--users=nobody']],
+  'guests balanced': [['keeps_busy'] + some_guests, 'balanced', 'balanced', ['--users=nobody']],
   'all guests balanced': [movable, '', 'balanced', ['--users=nobody']],
 }
 
@@ -193,7 +195,7 @@ foreach title, group : groups
     needed += guests[name]
   endforeach
   waits = title.contains('broken') or title in ['guests far', 'clocks skewed'] ? ['waiting'] : []
-  arguments = [runner, 'guest'] + group[0] + ['--timeout=120'] + (title.endswith('tls') ? ['--tls'] : []) + run_arguments
+  arguments = [runner, 'guest'] + group[0] + ['--timeout=120'] + (title.endswith('plain') ? ['--plain'] : []) + run_arguments
   if group[1] != ''
     test(title.replace('-', ' '), python, args: arguments + ['--modes=' + group[1], '--users=nobody'], depends: needed,
       suite: ['groups'] + waits, timeout: 600)
