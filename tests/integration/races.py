@@ -1,6 +1,8 @@
 """Races that once were faults, each produced on demand by a hold point."""
+import contextlib
 import ctypes
 import os
+import pathlib
 import signal
 
 from context import read_line, state_of, wait_until
@@ -8,6 +10,7 @@ from harness import killer, mover, processes
 from harness.comparison import Comparison
 from harness.held_moves import HeldMoves, SingleMove
 from harness.holds import LONG_PATIENCE_MS, Plan, Point
+from harness.memory_holder import MemoryHolder
 
 
 def compare(ctx, guest, plan, mode="remote"):
@@ -183,6 +186,14 @@ def case_a_timer_expires_before_its_thread_has_made_a_call(ctx):
     ctx.expect(plan.is_reached, "the hold point was never reached")
 
 
+def case_a_cpu_timer_that_is_created_during_a_move_between_nodes_rings(ctx):
+    comparison = Comparison(ctx.stage, "timers", [ctx.guest("counts_its_cpu_time")])
+    point = Point("call.post:timer_create", until="relay:dumping", patience_ms=LONG_PATIENCE_MS)
+    plan = comparison.run_held("timers", "remote", SingleMove(point, "onward", comparison.nodes_for("onward")))
+    ctx.expect(plan.has_made_a_trip(), "it did not move")
+    return comparison.complaints
+
+
 class AwayAtHandOver(Plan):
     """Asks a new program to leave home when its next supervisor has seized it, but has not seen it stop."""
     is_reached = False
@@ -282,9 +293,9 @@ class KillAmidThePages(Plan):
     """Kills the guest when its worker is about to read its memory for the first time."""
     is_reached = False
 
-    def __init__(self, ctx):
+    def __init__(self, ctx, before):
         super().__init__()
-        self.ctx = ctx
+        self.ctx, self.before = ctx, before
 
     def begin(self, tracer):
         if tracer.is_worker:
@@ -292,16 +303,41 @@ class KillAmidThePages(Plan):
 
     def _kill(self, _, pid):
         victim, = killer.tasks_on(self.ctx.stage.node())[pid]
+        self.before(victim)
         os.kill(victim, signal.SIGKILL)
         wait_until(self.ctx, lambda: state_of(victim) == "Z", "the guest has not died")
         self.is_reached = True
 
 
-def case_the_memory_of_a_dying_guest_is_no_checkpoint(ctx):
+def recovers_from_a_kill_amid_the_pages(ctx, before=lambda victim: None):
+    """The guest is so small that the worker reads all of it before it can hear of its death."""
     with ctx.stage.with_hold_points():
-        plan = ctx.stage.holds.plan = KillAmidThePages(ctx)
-        words = ctx.stage.words("remote", ["python3", "-c", "print(6 * 7)"], ["--recover=always"])
-        status, out, err = ctx.end(ctx.start(words), b"")
-    ctx.expect((status, out) == (0, b"42\n") and killer.RECOVERY_LINE.fullmatch(err), f"{status} {out!r} {err!r}")
+        plan = ctx.stage.holds.plan = KillAmidThePages(ctx, before)
+        status, out, err = ctx.run(ctx.stage.words("remote", [ctx.guest("knows_its_thread_id")], ["--recover=always"]))
+    is_right = status == 0 and [line.split()[-1] for line in out.splitlines()] == [b"0", b"yes"]
+    ctx.expect(is_right and killer.RECOVERY_LINE.fullmatch(err), f"{status} {out!r} {err!r}")
     ctx.expect(plan.is_reached, "the hold point was never reached")
     return plan.finish()
+
+
+def case_the_memory_of_a_dead_guest_is_no_checkpoint(ctx):
+    return recovers_from_a_kill_amid_the_pages(ctx)
+
+
+def case_the_memory_of_a_dying_guest_is_no_checkpoint(ctx):
+    """It can still be read without an error, but the kernel has cleared the thread's id in it."""
+    try:
+        holder = MemoryHolder()
+    except OSError as error:
+        ctx.skip(f"this user cannot make the kernel wait for a page: {error}")
+    with contextlib.closing(holder):
+        return recovers_from_a_kill_amid_the_pages(ctx, holder.hold)
+
+
+def case_a_recorded_violation_fails_its_test(ctx):
+    ctx.run(ctx.stage.words("remote", [ctx.guest("hello")]))
+    record, = pathlib.Path(ctx.stage.events).glob("omxsup-supervisor-*.events")
+    record.write_text(record.read_text().replace("call.post", "violation", 1))
+    complaints = ctx.stage.finish()
+    record.unlink()
+    ctx.expect(len(complaints) == 1 and "records a violation" in complaints[0], f"{complaints}")
