@@ -56,15 +56,12 @@ public:
     void keep(HomePid, KeptPages);
     KeptPages take(HomePid);                       // empty: there are none
     bool empty() const { return kept_.empty(); }
-    struct Kept { KeptPages pages; std::chrono::steady_clock::time_point until; };
-    using All = std::map<HomePid, Kept>;
-    All take_all() { return std::exchange(kept_, {}); }        // for that it needn't have a loop any more
-    void adopt(All all) { kept_.merge(all), drop_old(); }
 
 private:
+    struct Kept { KeptPages pages; std::chrono::steady_clock::time_point until; };
     void drop_old();
 
-    All kept_;
+    std::map<HomePid, Kept> kept_;
     std::chrono::nanoseconds least_;
     Alarm alarm_;
 };

@@ -14,6 +14,7 @@
 #include "protocol/base/after_bug.h"
 #include "protocol/base/result.h"
 #include "protocol/migration/migration_state.h"
+#include "protocol/migration/process_activity.h"
 #include "protocol/syscalls/table.h"
 #include "protocol/wire/frames.h"
 
@@ -23,22 +24,60 @@ namespace {
 
 constexpr int kFormatVersion = 1;
 
-constexpr std::array kNames{
-    "call.queue",      "call.post",     "call.finish",    "call.direct",      "call.interrupt",
-    "call.step_aside", "call.take_up",  "call.give_back", "call.hold_reply",  "call.keep",
-    "call.answer",     "call.drop",     "errand.post",    "guest.forward",    "guest.leave_call",
-    "guest.finish",    "violation",     "errand.finish",  "thread.prepare",   "thread.ready",
-    "thread.rest",     "thread.resume", "thread.end",     "guest.rest",       "guest.resume",
-    "stop.clone",      "stop.exec",     "stop.exit",      "stop.seccomp",     "stop.interrupt",
-    "stop.syscall",    "stop.trap",     "stop.gone",      "migration.commit", "handover",
-    "stop.signal",     "frame",         "outgoing",       "incoming",         "relay",
-    "checkpoint",      "source"};
+constexpr std::array kNames{"call.queue",
+                            "call.post",
+                            "call.finish",
+                            "call.direct",
+                            "call.interrupt",
+                            "call.step_aside",
+                            "call.take_up",
+                            "call.give_back",
+                            "call.hold_reply",
+                            "call.keep",
+                            "call.answer",
+                            "call.drop",
+                            "errand.post",
+                            "guest.forward",
+                            "guest.leave_call",
+                            "guest.finish",
+                            "violation",
+                            "errand.finish",
+                            "thread.prepare",
+                            "thread.ready",
+                            "thread.rest",
+                            "thread.resume",
+                            "thread.end",
+                            "guest.rest",
+                            "guest.resume",
+                            "stop.clone",
+                            "stop.exec",
+                            "stop.exit",
+                            "stop.seccomp",
+                            "stop.interrupt",
+                            "stop.syscall",
+                            "stop.trap",
+                            "stop.gone",
+                            "migration.commit",
+                            "handover",
+                            "stop.signal",
+                            "frame",
+                            "process",
+                            "exit",
+                            "outgoing",
+                            "incoming",
+                            "relay",
+                            "checkpoint",
+                            "source"};
 static_assert(kNames.size() == std::to_underlying(FlightEvent::source) + 1);
 
 // Empty if the detail has no name. A crashed worker may have left any bytes, so nothing is trusted.
 std::string_view name_of_detail(const FlightEntry& entry) {
     if (entry.event <= FlightEvent::violation) return call_name(entry.detail);
     if (entry.event == FlightEvent::frame) return name(static_cast<FrameType>(entry.detail));
+    if (entry.event == FlightEvent::activity && entry.detail < kActivityNames.size())
+        return kActivityNames[entry.detail];
+    if (entry.event == FlightEvent::exit_stage && entry.detail < kExitStageNames.size())
+        return kExitStageNames[entry.detail];
     const bool is_phase = entry.event >= FlightEvent::outgoing && entry.event <= FlightEvent::source &&
                           entry.detail <= std::to_underlying(MigrationPhase::resuming);
     return is_phase ? name(static_cast<MigrationPhase>(entry.detail)) : "";
@@ -80,12 +119,13 @@ FlightLabel::FlightLabel(const FlightEntry& entry) {
 void write_flight_record(int fd, const FlightRecorder& recorder, std::string_view role) {
     print(fd, "omxsup flight record, version {}: the last {} of {} events of a {}\n", kFormatVersion, recorder.size(),
           recorder.total(), role);
-    for (size_t i = 0; i < recorder.size(); i++) {
-        const auto& entry = recorder[i];
+    auto print_entry = [fd](const FlightEntry& entry) {
         const auto microseconds = entry.time_ns / 1000;
         print(fd, "{}.{:06} {:>7} {}\n", microseconds / 1'000'000, microseconds % 1'000'000, entry.id,
               FlightLabel(entry).text());
-    }
+    };
+    if (recorder.old_violation().time_ns) print_entry(recorder.old_violation());
+    for (size_t i = 0; i < recorder.size(); i++) print_entry(recorder[i]);
 }
 
 FlightLog::FlightLog(std::string_view role) : role_(role) {

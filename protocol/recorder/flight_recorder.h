@@ -55,6 +55,8 @@ enum class FlightEvent : uint8_t {
 
     stop_signal,  // The detail is the signal's number.
     frame,        // The detail is a FrameType.
+    activity,     // Of a ProcessState. The detail is an Activity.
+    exit_stage,   // Likewise, with an ExitStage.
 
     // In the order of MigrationKind. The detail is a MigrationPhase.
     outgoing,
@@ -75,7 +77,13 @@ class FlightRecorder {
 public:
     static constexpr size_t kCapacity = 512;
 
-    void add(const FlightEntry& entry) { entries_[total_++ % kCapacity] = entry; }
+    void add(const FlightEntry& entry) {
+        auto& place = entries_[total_++ % kCapacity];
+        if (place.event == FlightEvent::violation && !old_violation_.time_ns) old_violation_ = place;
+        place = entry;
+    }
+    // The first violation that later events have displaced. Its time is 0 if there is none.
+    [[nodiscard]] const FlightEntry& old_violation() const { return old_violation_; }
     [[nodiscard]] uint64_t total() const { return total_; }
     [[nodiscard]] size_t size() const { return total_ < kCapacity ? total_ : kCapacity; }
     // Index 0 is the oldest entry that is still kept.
@@ -83,6 +91,7 @@ public:
 
 private:
     uint64_t total_ = 0;
+    FlightEntry old_violation_;
     std::array<FlightEntry, kCapacity> entries_{};
 };
 

@@ -46,7 +46,6 @@ public:
     [[nodiscard]] bool holds_unsent() const override { return sent_ < outgoing_.size(); }
     ssize_t send_held() override;
     [[nodiscard]] const LinkKey* key() const override { return key_ ? &*key_ : nullptr; }
-    void abandon() override { send_error_ = receive_error_ = EPIPE; }
 
 private:
     struct Callbacks;

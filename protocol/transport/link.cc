@@ -379,13 +379,6 @@ Status Link::resume(std::unique_ptr<Channel> channel, uint64_t frames_there, Vie
     return {};
 }
 
-void Link::go_on_in(Loop& loop) {
-    impl_->loop = &loop;
-    if (std::exchange(impl_->watching, false)) impl_->watch();
-}
-
-void Link::leave_to_child() { impl_->channel->abandon(); }
-
 size_t Link::kept_bytes() const { return queued_bytes() + (impl_->unseen ? impl_->unseen->bytes() : 0); }
 
 size_t Link::queued_bytes() const { return impl_->queue.bytes(); }

@@ -54,8 +54,6 @@ public:
     virtual bool holds_unsent() const { return false; }
     virtual ssize_t send_held() { return 0; }
     virtual const LinkKey* key() const { return nullptr; }
-    // A forked copy may have used the cipher's state, and a second use would repeat a nonce.
-    virtual void abandon() {}
 };
 // `patience_s`: a peer from whom nothing has come for so long, although it was asked, is gone.
 constexpr unsigned kPatienceSeconds = 180;
@@ -157,11 +155,6 @@ public:
     Status resume(std::unique_ptr<Channel>, uint64_t frames_there, View greeting = {});
     size_t kept_bytes() const;           // queued ones included
     void swap(Link& other) { std::swap(impl_, other.impl_); }      // while nothing is Together on either
-    // For a forked child to go on with it, which needs no descriptor but fd(). The child names its own loop; the parent, if it
-    // leaves it to the child, destroys it without another word.
-    void go_on_in(Loop&);
-    // In the parent, after that fork. An encrypted link sends and receives nothing from then on.
-    void leave_to_child();
 
 private:
     struct Impl;

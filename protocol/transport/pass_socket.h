@@ -9,7 +9,7 @@ namespace omx {
 // What a connection is to the session that gets it: its link, which goes on over this one; or the way of a guest's memory to
 // another node, or from there; or of what was kept of it, to its new session or from its former one. Or there is none, and the node is to end,
 // or the number is a MemoryVerdict.
-enum class Joins : uint64_t { other, link, pages_out, pages_in, kept_out, kept_in, no_more, memory_verdict };
+enum class Joins : uint64_t { other, link, pages_out, pages_in, no_more, memory_verdict };
 
 // Never waits: a receiver that doesn't take what it is given must not hold up the sender. -1: the connection can't be had.
 Status pass_socket(int over, int socket, uint64_t number = 0, Joins as = Joins::other);

@@ -196,6 +196,7 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::join_pages: return "join_pages";
         case FrameType::passed: return "passed";
         case FrameType::ending: return "ending";
+        case FrameType::pace: return "pace";
         case FrameType::evict: return "evict";
         case FrameType::delegation: return "delegation";
         case FrameType::mapping: return "mapping";

@@ -72,7 +72,7 @@ enum class FrameType : uint16_t {
     ending = 64,      // node -> home: it is to end, and waits until this job has left it
     held = 65,        // both ways, to where it comes from: these pages of it are here already, from an earlier journey
     to_come = 66,     // both ways: for these pages it is going to stand still: make them now; answered by expected
-    moved_on = 67,    // home -> node: as over, but its process may come back: keep its pages while this connection is there
+    moved_on = 67,    // home -> node: as over. Only releases up to 0.3 send it
     evict = 69,       // node -> home: this guest has to leave, for any place that has room
     delegation = 71,  // both ways: messages about descriptors that the node serves (protocol/delegation/messages.h)
     mapping = 72,     // both ways: messages about shared mappings (protocol/delegation/mapping_messages.h)
@@ -80,6 +80,7 @@ enum class FrameType : uint16_t {
     checkpoint = 74,  // both ways, and to a command: messages about checkpoints (protocol/recovery/messages.h)
     cache = 75,       // both ways: messages of the file cache (protocol/metadata/messages.h)
     names = 76,       // home -> node: directory entries and attributes, and their invalidations (protocol/metadata/names.h)
+    pace = 77,        // home -> node: with id 1 it holds back this guest's pages, and with 0 it goes on
     // Between a supervisor and the commands that ask it for something (supervisor/control/control.h), on one machine:
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is

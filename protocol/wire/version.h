@@ -22,6 +22,7 @@ enum class Feature : uint32_t {
     checkpoints = 128,
     file_cache = 256,
     statx_extras = 512,
+    pacing = 1024,
     // These two are not in all(), because each end sets only its own.
     asks_for_limits = 1 << 16,  // Home understands `has_limits`.
     has_limits = 1 << 17,       // The node's hello ends with its hard limits.
@@ -29,7 +30,7 @@ enum class Feature : uint32_t {
 
 struct Features {
     uint32_t bits = 0;
-    static constexpr Features all() { return {1023}; }
+    static constexpr Features all() { return {2047}; }
     [[nodiscard]] constexpr bool has(Feature one) const { return bits & static_cast<uint32_t>(one); }
     constexpr void add(Feature one) { bits |= static_cast<uint32_t>(one); }
     constexpr void remove(Feature one) { bits &= ~static_cast<uint32_t>(one); }

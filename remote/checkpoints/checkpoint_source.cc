@@ -123,7 +123,7 @@ Result<bool> CheckpointSource::send_some(const Process& p, PageSource& source) {
 }
 
 void CheckpointSource::join(GuestRegistry& registry) {
-    registry.add(this, {.forget = [this](Process& p, ProgramEnd) { records_.erase(p.pid); }});
+    registry.add({.forget = [this](Process& p, ProgramEnd) { records_.erase(p.pid); }});
 }
 
 }  // namespace omx

@@ -113,7 +113,6 @@ private:
     }
     void on_cache_request(pid_t);
     void on_wish(pid_t);
-    void introduce_former(const NeighbourFrame&, const Session& asker);
     const Session* session_with(const SessionToken&) const;
     void drop_cache(Session&);
     void reap();
@@ -491,24 +490,12 @@ void Node::on_wish(pid_t pid) {
     int side_door = sessions_.at(pid).side_door.get();
     auto wish = take_wish(side_door);
     if (!wish) return loop_.unwatch_readable(side_door);
-    if (wish->address.empty()) return introduce_former(*wish, sessions_.at(pid));
     // The connection would be plain.
     if (sessions_.at(pid).member) return void(pass_socket(side_door, -1, static_cast<uint64_t>(wish->pid.value), Joins::pages_out));
     pid_t daemon = getpid(), child = fork();
     if (child == 0)
         _exit(die_with_parent(daemon) && keep_descriptors_only({&side_door, 1}) ? introduce(*wish, side_door) : 1);
     if (child < 0) (void)pass_socket(side_door, -1, static_cast<uint64_t>(wish->pid.value), Joins::pages_out);
-}
-
-// A process comes back. If its former session has ended, the new one finds that connection closed.
-void Node::introduce_former(const NeighbourFrame& wish, const Session& asker) {
-    int ends[2] = {-1, -1};
-    (void)socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends);
-    UniqueFd out(ends[0]), in(ends[1]);
-    auto number = static_cast<uint64_t>(wish.pid.value);
-    if (auto former = session_with(wish.token); former && former->member == asker.member)
-        (void)pass_socket(former->side_door.get(), out.get(), number, Joins::kept_out);
-    (void)pass_socket(asker.side_door.get(), in.get(), number, Joins::kept_in);
 }
 
 void Node::drop_cache(Session& s) {

@@ -167,7 +167,7 @@ struct Readiness {
 };
 
 // Inside the sandbox. Everything that can fail before the first frame has been done.
-int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estate& estate) {
+int serve(SessionSetup setup, const NodeOptions& options, Readiness ready) {
     auto& [worker_setup, loop, ours] = ready;
     auto channel = channel_of(setup, options.patience_s);
     if (!channel) return 1;
@@ -205,7 +205,6 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready, Estat
     Worker worker(std::move(worker_setup), *loop, link);
     auto ended = worker.run();
     if (!ended) complain(fmt::format("job {} of {}: {}", home->job, home->host, ended.error().what));
-    estate = worker.estate();
     return ended ? 0 : 1;
 }
 
@@ -289,10 +288,7 @@ Result<Readiness> get_ready(const SessionSetup& setup, const NodeOptions& option
     if (!setup.socket) _exit(0);               // the node has ended
     setup.door.reset();
     prctl(PR_SET_NAME, "omxsup-worker");
-    Estate estate;
-    int status = serve(std::move(setup), options, std::move(*ready), estate);
-    linger(std::move(estate));
-    _exit(status);
+    _exit(serve(std::move(setup), options, std::move(*ready)));
 }
 
 sigset_t signals_of_session() {

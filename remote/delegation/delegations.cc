@@ -476,7 +476,7 @@ void Delegations::join(GuestRegistry& registry) {
         tables_.erase(p.pid);
         for (pid_t tid : p.threads) detours_.erase(guests_.thread(HomeTid(tid))->call.current().id);
     };
-    registry.add(this, {.quiesce = quiesce, .forget = forget});
+    registry.add({.quiesce = quiesce, .forget = forget});
 }
 
 }  // namespace omx

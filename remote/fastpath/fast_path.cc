@@ -70,7 +70,7 @@ bool FastPath::is_about_to_stop(const Process& p) {
 }
 
 void FastPath::join(GuestRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         .quiesce = [this](Process& p, const MigrationState& state) {
             if (state.phase() == MigrationPhase::freezing) return Status();
             one_way_.tell_the_rest();

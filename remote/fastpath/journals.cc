@@ -278,7 +278,7 @@ void Journals::join(GuestRegistry& registry) {
         auto entry = borrowers_.extract(p.pid);
         if (entry && end == ProgramEnd::exec) borrowers_[p.pid].journal = std::move(entry.mapped().journal);
     };
-    registry.add(this, {.quiesce = quiesce, .forget = forget});
+    registry.add({.quiesce = quiesce, .forget = forget});
 }
 
 }  // namespace omx

@@ -311,7 +311,7 @@ void DescriptorCalls::join(GuestRegistry& registry) {
         if (end == ProgramEnd::exec && p.descriptors.use_count() > 1)
             p.descriptors = std::make_shared<DescriptorTable>();
     };
-    registry.add(this, {.quiesce = quiesce, .forget = forget});
+    registry.add({.quiesce = quiesce, .forget = forget});
 }
 
 }  // namespace omx

@@ -359,7 +359,7 @@ void FileCalls::join(GuestRegistry& registry) {
         std::erase_if(first_readers_, [&](HomeTid tid) { return !guests_.thread(tid); });
         files_.store_in_daemon();
     };
-    registry.add(this, {.quiesce = quiesce, .forget = forget});
+    registry.add({.quiesce = quiesce, .forget = forget});
 }
 
 void release_offered_library(Contents& contents, uint32_t nr, View attachment) {

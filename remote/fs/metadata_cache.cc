@@ -106,7 +106,7 @@ MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallA
 }
 
 void MetadataCache::join(GuestRegistry& registry) {
-    registry.add(this, {.forget = [](Process& p, ProgramEnd) { p.names_from.reset(); }});
+    registry.add({.forget = [](Process& p, ProgramEnd) { p.names_from.reset(); }});
 }
 
 }  // namespace omx

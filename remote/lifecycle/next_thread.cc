@@ -88,7 +88,7 @@ bool CloneQueue::takes_unawaited_reply(uint64_t id, HomeTid caller, View reply) 
 }
 
 void CloneQueue::join(GuestRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         .quiesce = [this](Process&, const MigrationState& state) {
             if (state.phase() == MigrationPhase::freezing) give_back_next_thread();
             return Status();

@@ -391,7 +391,7 @@ bool Restorer::is_to_be_mapped(uint64_t handle) {
 }
 
 void Restorer::join(GuestRegistry& registry) {
-    registry.add(this, {.forget = [this](Process& p, ProgramEnd end) {
+    registry.add({.forget = [this](Process& p, ProgramEnd end) {
         if (end == ProgramEnd::exit) forget_restore(p.pid);
     }});
 }

@@ -86,6 +86,7 @@ void MigrationDestination::forget_early_expect(HomePid pid) {
 
 void MigrationDestination::on_arrival(const ArrivalFrame& frame) {
     OMX_DEBUG("{}: arrives, image of {} bytes", frame.pid.value, frame.image.size());
+    if (auto p = guests_.process(frame.pid); p && p->killed && p->image_error) return;     // home is about to hear of that
     if (restorer_.restore_of(frame.pid) || restorer_.is_here(frame.pid))
         return session_.link_ended({fmt::format("home sent {}, which is here", frame.pid.value), EPROTO});
     auto restore = std::make_unique<Restore>();
@@ -348,7 +349,7 @@ void MigrationDestination::way_in_ended(Process& p) {
 }
 
 void MigrationDestination::join(GuestRegistry& registry) {
-    registry.add(this, {.forget = [this](Process& p, ProgramEnd end) {
+    registry.add({.forget = [this](Process& p, ProgramEnd end) {
         if (end == ProgramEnd::exit && p.rooms) rooms_decided(p, false);
         if (end == ProgramEnd::exit) families_.forget(p.pid);
     }});

@@ -26,7 +26,7 @@ public:
     using Process = GuestProcess;
 
     MigrationDestination(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, GuestClocks& clocks,
-                         Contents& contents, SharedCopies& shared_copies, Keeper& keeper, GuestInjector& injector,
+                         Contents& contents, SharedCopies& shared_copies, PageKeeper& keeper, GuestInjector& injector,
                          HomeSession& session, Timekeeper& timekeeper, GuestMappings& mappings, SignalMasks& masks,
                          SignalDelivery& signals, Restorer& restorer)
         : setup_(setup),
@@ -80,7 +80,7 @@ private:
     GuestClocks& clocks_;
     Contents& contents_;
     SharedCopies& shared_copies_;
-    Keeper& keeper_;
+    PageKeeper& keeper_;
     GuestInjector& injector_;
     HomeSession& session_;
     Timekeeper& timekeeper_;

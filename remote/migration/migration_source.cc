@@ -83,6 +83,8 @@ static ThreadState state_of(GuestThread&);
 
 void MigrationSource::bring_home(Process& p, const std::string& reason, const std::string& call) {
     if (p.homing && leaves_alone(p.homing->reason) && !call.empty()) return turn_home(*p.homing, reason, call);
+    // Home may abort a move that nothing has forced, and the guest must not run on then.
+    if (p.homing && p.homing->call.empty() && !call.empty()) p.homing->then = {reason, call};
     if (p.homing || p.killed || has_next_program(p.pid)) return;
     std::vector<HomePid> all{p.pid};
     // A parent in vfork can't come to rest before its child is gone; the child brings nobody along, nor is brought.
@@ -218,6 +220,10 @@ void MigrationSource::stop_for_home(Thread& t) {
 
 static void leave_call_at_home(GuestThread& t) {
     if (t.transfer || !t.call.may_be_left()) return;
+    // The next node learns of CPU timers only from the image, so this one must see them come and go.
+    auto nr = t.call.current().nr;
+    auto& homing = t.process->homing;
+    if ((nr == SYS_timer_create || nr == SYS_timer_delete) && homing && asks_for_relay(homing->reason)) return;
     t.call.leave();
     t.process->listener->answer(t.call.current().notification, -abi::kErestartNoIntr);
 }
@@ -301,7 +307,7 @@ void MigrationSource::stays_behind(Process& p, bool comes_later) {
 void MigrationSource::ask_to_leave(Process& p) {
     auto at_rest = [&](HomePid pid) {
         auto each = guests_.process(pid);
-        if (each && !each->killed && each->homing && each->homing->then && pid != p.pid) return false;    // see bring_home
+        if (each && !each->killed && each->homing && each->homing->then && leaves_alone(each->homing->reason) && pid != p.pid) return false;    // see bring_home
         return !each || each->killed || !each->homing ||
                std::ranges::all_of(each->threads, [&](pid_t tid) { return guests_.thread(HomeTid(tid))->call.is_at_rest(); });
     };
@@ -354,6 +360,7 @@ Status MigrationSource::send_home(Process& p) {
     HomeTid through(*p.threads.begin());
     if (p.frames_in_nodes_layout && !p.homing->dies_of) return fail("a signal handler has interrupted it while it used registers that only this node has");
     OMX_TRY(registry_.quiesce(p, p.homing->state));
+    p.memory.through(through);                         // the thread that it was last reached by may have ended
     restore_sites(guests_, p), put_gates_back(p);
     p.homing->monotonic = clocks_.monotonic(), p.homing->since = std::chrono::steady_clock::now();
     std::vector<HomeTid> threads(p.threads.begin(), p.threads.end());
@@ -551,15 +558,19 @@ void MigrationSource::on_ready(const ReadyFrame& ready) {
 void MigrationSource::has_sent_all(Process& p) {
     auto& h = *p.homing;
     h.state.advance(MigrationPhase::transferred);
-    if (h.ahead && h.ahead->watch) keeper_.pages.keep(p.pid, h.ahead->watch->take_kept());
+    if (h.ahead && h.ahead->watch) keeper_.keep(p.pid, h.ahead->watch->take_kept());
+}
+
+bool MigrationSource::is_held_back(const Process& p) {
+    return p.holds_pages_back || (&way_of_pages(p) != &link_ && way_of_pages(p).queued_bytes() >= kQueueBytes);
 }
 
 // In every turn of the loop some, unless the link is full. One after the other: what they share comes with the first, and
 // the others go on at home as soon as their own is there.
 void MigrationSource::send_pages() {
-    while (!sending_.empty()) {
-        auto pid = sending_.front();
+    for (auto pid : decltype(sending_)(sending_)) {
         auto p = guests_.process(pid);
+        if (p && is_held_back(*p)) continue;                       // it goes alone, so others may overtake it
         if (p && p->homing && !p->killed && p->homing->state.phase() == MigrationPhase::transferring) {
             auto& way = way_of_pages(*p);
             if (way.queued_bytes() >= kQueueBytes) return;
@@ -577,8 +588,9 @@ void MigrationSource::send_pages() {
 }
 
 bool MigrationSource::can_send_pages() {
-    auto next = sending_.empty() ? nullptr : guests_.process(sending_.front());
-    return next && way_of_pages(*next).queued_bytes() == 0;
+    for (auto pid : sending_)
+        if (auto p = guests_.process(pid); p && !is_held_back(*p)) return way_of_pages(*p).queued_bytes() == 0;
+    return false;
 }
 
 }  // namespace omx

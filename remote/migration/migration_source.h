@@ -25,7 +25,7 @@ public:
     using Process = GuestProcess;
 
     MigrationSource(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry,
-                    GuestClocks& clocks, Keeper& keeper, GuestInjector& injector, Timekeeper& timekeeper,
+                    GuestClocks& clocks, PageKeeper& keeper, GuestInjector& injector, Timekeeper& timekeeper,
                     CheckpointSource& checkpoints, GuestMappings& mappings, SyscallForwarder& forwarder,
                     SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones, Restorer& restorer)
         : setup_(setup),
@@ -83,6 +83,7 @@ private:
     bool forget_ended_leader(Thread&);
     void cannot_go_home(Process&, std::string_view why);
     Status send_home(Process&);
+    bool is_held_back(const Process&);
     Link& way_of_pages(const Process&);
     void stop_when_all_is_there(Process&);
     void tell_what_passed(const Process&, uint64_t least = 0);
@@ -101,7 +102,7 @@ private:
     Guests& guests_;
     const GuestRegistry& registry_;
     GuestClocks& clocks_;
-    Keeper& keeper_;
+    PageKeeper& keeper_;
     GuestInjector& injector_;
     Timekeeper& timekeeper_;
     CheckpointSource& checkpoints_;

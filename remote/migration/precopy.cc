@@ -144,6 +144,7 @@ bool MigrationSource::send_ahead() {
     std::erase_if(ahead_, [&](HomePid pid) {
         auto p = guests_.process(pid);
         if (!p || p->killed || !p->going_ahead || !p->going_ahead->watch || p->homing) return true;
+        if (p->holds_pages_back) return false;
         auto& ahead = *p->going_ahead;
         auto next = ahead.watch->send_some(way_of_pages(*p));
         more |= next == Precopy::Next::at_once;

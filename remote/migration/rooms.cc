@@ -26,11 +26,8 @@ void MigrationDestination::give_rooms(Process& p, uint64_t notification) {
 void MigrationDestination::rooms_decided(Process& p, bool there) {
     auto& rooms = *p.rooms;
     if (!there) return rooms.tell(false);
-    rooms.filler->put_back(keeper_.pages.take(p.pid));
+    rooms.filler->put_back(keeper_.take(p.pid));
     rooms.filler->put_in(families_.of(p.pid));
-    bool was_here = rooms.former_token != SessionToken() && setup_.has_daemon;
-    if (was_here && ask_for_neighbour(setup_.side_door.get(), {p.pid, rooms.former_token, ""}))
-        rooms.former = std::make_unique<FormerSession>(p.pid, *rooms.filler, loop_);
     filling_.push_back(p.pid);
 }
 
@@ -45,14 +42,12 @@ void MigrationDestination::on_to_come(const ToComeFrame& frame) {
 
 // In every turn of the loop. True: there is more to do at once.
 bool MigrationDestination::fill_rooms() {
-    bool more = keeper_.send_some();
+    bool more = false;
     std::erase_if(filling_, [&](HomePid pid) {
         auto p = guests_.process(pid);
         if (!p || p->killed || !p->rooms || !p->rooms->filler) return true;
         auto& rooms = *p->rooms;
-        if (rooms.former && !rooms.former->is_over()) return false;
         if (rooms.filler->step(HomeTid(pid.value))) return more = true, false;
-        rooms.former.reset();
         rooms.tell(true);
         return true;
     });

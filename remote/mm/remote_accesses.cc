@@ -166,7 +166,7 @@ void RemoteAccesses::join(GuestRegistry& registry) {
     const auto forget = [this](GuestProcess& p, ProgramEnd end) {
         if (end == ProgramEnd::exit) budgets_.erase(p.pid);
     };
-    registry.add(this, {.forget = forget});
+    registry.add({.forget = forget});
 }
 
 }  // namespace omx

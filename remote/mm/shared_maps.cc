@@ -218,7 +218,7 @@ void GuestMappings::sync_shared(Thread& t, uint64_t notification, const CallArgs
 }
 
 void GuestMappings::join(GuestRegistry& registry) {
-    registry.add(this, {.forget = [this](Process& p, ProgramEnd end) {
+    registry.add({.forget = [this](Process& p, ProgramEnd end) {
         if (end == ProgramEnd::exit) let_go_of_shared(p);
     }});
 }

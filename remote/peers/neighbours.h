@@ -6,7 +6,6 @@
 
 namespace omx {
 
-// Without an address: to a session of this node, for the pages that it keeps (keeper.h).
 Status ask_for_neighbour(int side_door, const NeighbourFrame&);
 // What a worker has asked for. An error: it has ended, or makes no sense.
 Result<NeighbourFrame> take_wish(int side_door);

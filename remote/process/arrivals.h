@@ -5,7 +5,8 @@
 #include "loader/pages/shared_parts.h"
 #include "protocol/wire/frames.h"
 #include "remote/cache/contents.h"
-#include "remote/peers/keeper.h"
+#include "loader/pages/room_filler.h"
+#include "remote/peers/neighbours.h"
 #include "remote/cache/lazy_files.h"
 #include <chrono>
 #include <functional>
@@ -21,18 +22,16 @@ struct LazyRegion {
 // Its memory comes while it still runs there, before anything else of it (loader/pages/precopy.h).
 struct RoomsAhead {
     RoomsAhead(const ExpectFrame& expect, Link& link, std::function<void()> then)
-        : rooms(expect.rooms), former_token(expect.former), filler(std::make_unique<RoomFiller>(expect, link)), decided(std::move(then)) {}
+        : rooms(expect.rooms), filler(std::make_unique<RoomFiller>(expect, link)), decided(std::move(then)) {}
     void tell(bool are_there) {
         there = are_there;
         if (decided) std::exchange(decided, {})();
     }
     // Nothing more is written into them but what comes.
-    void stop_filling() { former.reset(), filler.reset(), decided = {}; }
+    void stop_filling() { filler.reset(), decided = {}; }
 
     std::vector<Room> rooms;
-    SessionToken former_token;
     std::unique_ptr<RoomFiller> filler;
-    std::unique_ptr<FormerSession> former;
     bool given = false;                    // the stub has been told of them
     bool there = false;                    // and the other side knows all that is in them
     std::function<void()> decided;         // once: they are there, or can't be; and again, for pages that are to come

@@ -133,6 +133,7 @@ struct GuestProcess {
     HomePid pid;
     Stage stage = Stage::starting;
     std::unique_ptr<StubBirth> birth;            // until it has memory of its own
+    bool holds_pages_back = false;               // its next node is behind
     bool awaited = false;                        // made while home still takes its image, which may never come
     std::optional<uint64_t> wants_plan;          // the notification by which the stub asks for it
     std::set<pid_t> threads;

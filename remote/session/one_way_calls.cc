@@ -97,17 +97,17 @@ void OneWayCalls::tell_what_was_looked_up(HomeTid by) {
 }
 
 void OneWayCalls::join(GuestRegistry& registry) {
-    registry.add(this, {.quiesce =
-                            [this](Process&, const MigrationState& state) {
-                                if (state.phase() == MigrationPhase::freezing) tell_the_rest();
-                                return Status();
-                            },
-                        .forget =
-                            [this](Process& p, ProgramEnd end) {
-                                if (end != ProgramEnd::exit) return;
-                                tell_what_was_looked_up(HomeTid(p.pid.value));
-                                tell_the_rest();
-                            }});
+    registry.add({.quiesce =
+                      [this](Process&, const MigrationState& state) {
+                          if (state.phase() == MigrationPhase::freezing) tell_the_rest();
+                          return Status();
+                      },
+                  .forget =
+                      [this](Process& p, ProgramEnd end) {
+                          if (end != ProgramEnd::exit) return;
+                          tell_what_was_looked_up(HomeTid(p.pid.value));
+                          tell_the_rest();
+                      }});
 }
 
 }  // namespace omx

@@ -194,7 +194,7 @@ void put_gates_back(GuestProcess& p) {
         for (pid_t tid : p.threads) {
             user_regs_struct regs;
             if (!tracee::registers(HomeTid(tid), regs)) continue;
-            auto at = at_gate(i, regs.rip);
+            auto at = site.middle(regs.rip) ? AtGate::before : at_gate(i, regs.rip);      // the jump is two instructions
             if (!at) continue;
             regs.rip = (*at == AtGate::before ? site.start : site.end()).value;
             tracee::set_registers(HomeTid(tid), regs);
@@ -204,7 +204,7 @@ void put_gates_back(GuestProcess& p) {
 }
 
 void SignalMasks::join(GuestRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         .quiesce = [this](Process& p, const MigrationState&) {
             for (pid_t tid : p.threads) guests_.thread(HomeTid(tid))->mask_changes = {};
             return Status();

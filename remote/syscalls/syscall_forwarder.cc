@@ -367,7 +367,7 @@ void SyscallForwarder::lose(Process& p, uint32_t nr, const CallArgs& args, std::
 }
 
 void SyscallForwarder::join(GuestRegistry& registry) {
-    registry.add(this, {.forget = [this](Process& p, ProgramEnd) {
+    registry.add({.forget = [this](Process& p, ProgramEnd) {
         for (pid_t tid : p.threads) call_over(*guests_.thread(HomeTid(tid)));
     }});
 }

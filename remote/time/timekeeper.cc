@@ -147,7 +147,7 @@ std::optional<int64_t> Timekeeper::told_time(Thread& t, uint32_t nr, const CallA
 }
 
 void Timekeeper::join(GuestRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         .resume = [this](Process&, Resumption) { look_at_cpu_timers(); },
         .forget = [](Process& p, ProgramEnd) {
             std::erase_if(p.cpu_timers, [](auto& timer) { return timer.first >= 0; });    // setitimer's outlast an exec

@@ -58,12 +58,6 @@ Status Worker::run() {
     return session_.outcome();
 }
 
-Estate Worker::estate() {
-    if (session_.is_ending()) return {};       // a keeper would hold up the daemon
-    if (!moved_on_ || !setup_.has_daemon) return {};
-    return {keeper_.pages.take_all(), UniqueFd(fcntl(link_.fd(), F_DUPFD_CLOEXEC, 0)), std::move(setup_.side_door)};
-}
-
 // ---- frames ----
 
 void Worker::on_link() {
@@ -120,6 +114,9 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::held: return dispatch(f, source_, &MigrationSource::on_held);
         case FrameType::to_come: return dispatch(f, destination_, &MigrationDestination::on_to_come);
         case FrameType::neighbour: return dispatch(f, source_, &MigrationSource::on_neighbour);
+        case FrameType::pace:
+            if (auto p = guests_.process(Reader(f.body).get<HomePid>())) p->holds_pages_back = f.id != 0;
+            return;
         case FrameType::go_on: return dispatch(f, destination_, &MigrationDestination::on_go_on);
         case FrameType::proc_ask: {
             auto m = ProcAsk::decode(f.body);
@@ -139,7 +136,7 @@ void Worker::on_frame(const Frame& f) {
             return;
         }
         case FrameType::ping: return fast_path_.on_ping(f);
-        case FrameType::moved_on: moved_on_ = true; [[fallthrough]];
+        case FrameType::moved_on:
         case FrameType::over: return session_.link_ended({"home has said that the job is over", ECONNRESET});
         case FrameType::seen: return;                             // the link has seen to it
         default:
@@ -195,14 +192,11 @@ void Worker::on_side_door() {
     if (!taken.gone && taken.as == Joins::pages_out) return source_.take_way_out(std::move(taken.socket), pid);
     if (!taken.gone && taken.as == Joins::no_more) return session_.say_ending(taken.number);
     if (!taken.gone && taken.as == Joins::memory_verdict) return limits_.on_verdict(MemoryVerdict::unpacked(taken.number));
-    if (auto p = guests_.process(pid); taken.as == Joins::kept_in && p && p->rooms && p->rooms->former)
-        return p->rooms->former->connect(std::move(taken.socket));
     if (!taken.socket) return;
     switch (taken.as) {
         case Joins::link: return session_.go_on_over(std::move(taken.socket), taken.number);
         case Joins::pages_in: return destination_.take_way_in(std::move(taken.socket), pid);
-        case Joins::kept_out: return keeper_.hand_over(pid, std::move(taken.socket));
-        case Joins::other: case Joins::pages_out: case Joins::kept_in: case Joins::no_more: case Joins::memory_verdict: return;
+        case Joins::other: case Joins::pages_out: case Joins::no_more: case Joins::memory_verdict: return;
     }
 }
 

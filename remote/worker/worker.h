@@ -40,7 +40,6 @@ public:
     ~Worker();
     // Until the link ends. No guest is left afterwards.
     Status run();
-    Estate estate();               // behind that; empty unless the job has moved on
 
 private:
     void on_link();
@@ -62,9 +61,8 @@ private:
     SharedCopies shared_copies_;
     Guests guests_;
     GuestRegistry registry_;
-    Keeper keeper_{loop_};
+    PageKeeper keeper_{loop_};
     Spinner spinner_;
-    bool moved_on_ = false;
     unsigned looks_ = 0;
     Load load_;
     bool clock_asked_ = false;                // before the first guest: the sooner the answer comes, the more it says

@@ -13,6 +13,7 @@
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/transport/hosts.h"
 #include "supervisor/admin/spawn.h"
+#include "supervisor/base/reasons.h"
 
 namespace omx {
 
@@ -86,7 +87,8 @@ Result<std::string> try_out_node(const std::string& address) {
     bool is_closed = std::ranges::any_of(
         std::array{Closure::blocked, Closure::send_only, Closure::hours, Closure::in_use, Closure::battery},
         [&](auto closure) { return output.contains(describe(closure)); });
-    if (!has_run && !is_closed && !output.contains(kNotAdmitted)) return fail(last_message_in(output));
+    if (!has_run && !is_closed && Reason::from_peer(output).cause != Cause::not_admitted)
+        return fail(last_message_in(output));
     return row.unusable.empty() ? last_message_in(output) : row.unusable;
 }
 

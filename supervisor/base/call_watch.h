@@ -5,10 +5,11 @@
 namespace omx {
 
 struct CallWatch {
-    bool for_usage = false;       // See supervisor/lifecycle/usage_watch.h.
-    uint16_t calls_for_ring = 0;  // That are still to be watched. See supervisor/lifecycle/libuv_rings.h.
+    bool for_usage = false;        // See supervisor/lifecycle/usage_watch.h.
+    uint16_t calls_for_ring = 0;   // That are still to be watched. See supervisor/lifecycle/libuv_rings.h.
+    uint16_t calls_for_texts = 0;  // Likewise. See HomeProcfs::follow_reader.
 
-    [[nodiscard]] bool is_on() const { return for_usage || calls_for_ring > 0; }
+    [[nodiscard]] bool is_on() const { return for_usage || calls_for_ring > 0 || calls_for_texts > 0; }
 };
 
 }  // namespace omx

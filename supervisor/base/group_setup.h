@@ -19,6 +19,11 @@ struct GroupSetup {
     bool is_listed = false;  // Its node is one of several that --on names.
 };
 
+// One end of a private connection between two supervisors. `parcels` is a SEQPACKET socket.
+struct PeerConnection {
+    UniqueFd stream, parcels;
+};
+
 // A node, and the terms on which a link to it is opened.
 struct NodeSpec {
     std::string address;

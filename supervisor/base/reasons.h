@@ -1,18 +1,52 @@
-// Reasons for where a process is that the supervisor both shows and acts on.
+// Why a process is where it is. People read the text, and the supervisor acts only on the cause.
 #pragma once
+#include <cstdint>
+#include <string>
 #include <string_view>
+
+#include "protocol/cluster/codec.h"
 
 namespace omx {
 
-constexpr std::string_view kAsked = "it was asked to come home";
-constexpr std::string_view kCalledOff = "its journey was called off";
+enum class Cause : uint8_t {
+    other,
+    // These have a standard text.
+    asked,
+    called_off,
+    starts_at_home,
+    reads_clock,
+    began_here,
+    about_to_begin,
+    // These come from a peer.
+    loads_code,
+    too_many_processes,
+    stays_with_sharers,
+    shared_file,
+    hard_limit,
+    not_admitted,
+    other_supervisor,  // A command that is told so asks the process's present supervisor.
+};
+
+struct Reason {
+    Reason() = default;
+    Reason(Cause);
+    Reason(std::string words) : text(std::move(words)) {}
+    Reason(std::string_view words) : text(words) {}
+    Reason(const char* words) : text(words) {}
+    Reason(Cause its_cause, std::string words) : cause(its_cause), text(std::move(words)) {}
+
+    // Released nodes and supervisors send no cause, so certain phrases are part of the protocol. Only this reads them.
+    static Reason from_peer(std::string text);
+    [[nodiscard]] Reason with_prefix(std::string_view prefix) const { return {cause, std::string(prefix) + text}; }
+
+    Cause cause = Cause::other;
+    std::string text;
+    OMX_FIELDS(cause, text)
+};
+
+constexpr const char* kNotInThisJob = "it is no process of this job";
+constexpr const char* kChangesSupervisor = "it is passing to another supervisor; try again";
 constexpr std::string_view kLeaderless = "its main thread has ended";
-constexpr std::string_view kStartsAtHome = "its program starts here, so that it chooses its code for this CPU";
-constexpr std::string_view kReadsClock = "a signal's handler has interrupted it while it read a clock";
-
-constexpr std::string_view kBeganHere = "its program began here";
-constexpr std::string_view kAboutToBegin = "it is about to begin";
-
 constexpr const char* kWithoutThatNode = ": the job goes on without that node";
 
 constexpr std::string_view why_without_node(bool where_defaulted) {

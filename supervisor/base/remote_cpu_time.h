@@ -5,6 +5,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
 #include "protocol/wire/frames.h"
 
@@ -51,6 +52,7 @@ public:
     enum class Clocks { of_threads, all };
     // Corrects what a successful call has written to `memory`.
     void add_to_answer(HomePid, HomeTid caller, uint64_t nr, const CallArgs&, GuestMemory& memory, Clocks) const;
+    OMX_FIELDS(total_, reported_total_, threads_, reported_threads_, was_read_)
 
 private:
     CpuTimeUsed of_thread(HomeTid tid) const { return threads_.contains(tid) ? threads_.at(tid) : CpuTimeUsed{}; }

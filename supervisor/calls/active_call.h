@@ -6,6 +6,7 @@
 #include <string>
 
 #include "loader/dump/proc_view.h"
+#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
 #include "supervisor/calls/slots.h"
 
@@ -85,6 +86,7 @@ struct KeptReply {
     bool made_again = false;  // As in ActiveCall.
     Bytes body;
     std::optional<TimeLeft> time_left;
+    OMX_FIELDS(id, nr, args, restart, made_again, body, time_left)
 };
 
 }  // namespace omx

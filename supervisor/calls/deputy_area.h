@@ -5,6 +5,7 @@
 #include <span>
 #include <vector>
 
+#include "protocol/cluster/codec.h"
 #include "supervisor/calls/slot.h"
 
 namespace omx {
@@ -17,6 +18,7 @@ public:
     std::vector<SlotOp> growth_to(uint64_t bytes);
     // A deputy has finished these operations, which may include some of the above.
     void note_results(std::span<const SlotOp>);
+    OMX_FIELDS(mapped_, steps_)
 
 private:
     uint64_t base_;

@@ -27,6 +27,33 @@ Record take(std::optional<Record>& record) {
     return taken;
 }
 
+bool may_follow(DeputyCall::State from, DeputyCall::State to) {
+    using enum DeputyCall::State;
+    auto is_one_of = [from](auto... allowed) { return ((from == allowed) || ...); };
+    switch (to) {
+        case unborn:
+            return false;
+        case preparing:
+            return is_one_of(unborn, home, resting);
+        case idle:
+        case home:
+            return is_one_of(unborn, preparing, calling, resting);
+        case calling:
+            return from == idle;
+        case resting:
+            return is_one_of(preparing, home);
+        case ended:
+            return true;
+    }
+    return false;
+}
+
+// Nothing brings back a thread that has ended.
+void enter(HomeTid tid, DeputyCall::State& state, DeputyCall::State next) {
+    if (!may_follow(state, next)) record_event(FlightEvent::violation, tid.value, kNoCall);
+    if (state != DeputyCall::State::ended) state = next;
+}
+
 }  // namespace
 
 void DeputyCall::note(FlightEvent event) const {
@@ -41,30 +68,32 @@ ActiveCall& DeputyCall::current() { return existing(active_); }
 
 void DeputyCall::prepare() {
     expect(!active_);
-    state_ = State::preparing;
+    enter(tid_, state_, State::preparing);
     record_event(FlightEvent::thread_prepare, tid_.value);
 }
 
 void DeputyCall::become_ready() {
     expect(!active_);
-    state_ = State::idle;
+    enter(tid_, state_, State::idle);
     record_event(FlightEvent::thread_ready, tid_.value);
 }
 
 void DeputyCall::run_at_home() {
     expect(!has_guest_call() && !aside_);
     active_.reset();
-    if (std::exchange(state_, State::home) != State::home) record_event(FlightEvent::thread_resume, tid_.value);
+    if (is_at_home()) return;
+    enter(tid_, state_, State::home);
+    record_event(FlightEvent::thread_resume, tid_.value);
 }
 
 void DeputyCall::rest() {
     expect(!active_);
-    state_ = State::resting;
+    enter(tid_, state_, State::resting);
     record_event(FlightEvent::thread_rest, tid_.value);
 }
 
 void DeputyCall::end() {
-    state_ = State::ended;
+    enter(tid_, state_, State::ended);
     record_event(FlightEvent::thread_end, tid_.value);
 }
 
@@ -119,7 +148,7 @@ void DeputyCall::begin_errand() {
 
 void DeputyCall::post(uint32_t last_nr) {
     expect(is_idle() && active_);
-    state_ = State::calling;
+    enter(tid_, state_, State::calling);
     if (has_guest_call())
         note(FlightEvent::call_post);
     else
@@ -127,7 +156,8 @@ void DeputyCall::post(uint32_t last_nr) {
 }
 
 void DeputyCall::finish() {
-    state_ = State::idle;
+    expect(is_posted());
+    enter(tid_, state_, State::idle);
     if (has_guest_call())
         note(FlightEvent::call_finish);
     else
@@ -159,7 +189,7 @@ void DeputyCall::step_aside(const SlotOp& op, uint16_t restart) {
     expect(runs_guest_call() && !aside_);
     note(FlightEvent::call_step_aside);
     aside_.emplace(AsideCall{take(active_), op}).call.restart = restart;
-    state_ = State::idle;
+    enter(tid_, state_, State::idle);
 }
 
 SlotOp DeputyCall::take_up() {
@@ -197,7 +227,7 @@ void DeputyCall::abandon() {
     if (has_guest_call()) note(FlightEvent::call_drop);
     active_.reset();
     held_reply_.reset();
-    if (is_posted()) state_ = State::idle;
+    if (is_posted()) enter(tid_, state_, State::idle);
 }
 
 void DeputyCall::hold_reply(const ReplyHead& head) {

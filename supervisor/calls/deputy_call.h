@@ -1,8 +1,8 @@
 // The state machine of one deputy thread and its calls (docs/architecture.md has the diagram). It does no I/O and
 // knows no component: others act on the thread, tell it what has happened, and ask it what may happen next.
 //
-// An event that the state does not allow is recorded as a violation and still applied. A test stops at one, whereas
-// an abort of the product would cost the user a job that might well have finished.
+// An event that the state does not allow is recorded as a violation and still applied, unless the thread has ended. A
+// test stops at one, whereas an abort of the product would cost the user a job that might well have finished.
 #pragma once
 #include "protocol/recorder/flight_recorder.h"
 #include "supervisor/calls/active_call.h"

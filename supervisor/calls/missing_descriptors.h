@@ -6,6 +6,7 @@
 #include <map>
 #include <vector>
 
+#include "protocol/cluster/codec.h"
 #include "supervisor/calls/told_calls.h"
 
 namespace omx {
@@ -29,11 +30,13 @@ public:
     // Any other call that has been made.
     void follow(const SlotOp&);
     void on_exec();
+    OMX_FIELDS(numbers_, has_placeholders_)
 
 private:
     struct Entry {
         std::shared_ptr<UniqueFd> pin;  // The file that was meant, if that is known.
         bool closes_on_exec = false;
+        OMX_FIELDS(pin, closes_on_exec)
     };
     static ToldCall placeholder(int number, const Entry&);
 

@@ -1,4 +1,5 @@
 #include "supervisor/calls/slots.h"
+#include "supervisor/parcel/parcel.h"
 
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -49,6 +50,16 @@ Result<std::unique_ptr<SlotMemory>> SlotMemory::make(UniqueFd memfd) {
         return fail_errno("can't size a deputy's slots (does a file size limit, ulimit -f, forbid it?)");
     std::unique_ptr<SlotMemory> slots(new SlotMemory(std::move(memfd)));
     if (!slots->map_more()) return fail_errno("can't map a deputy's slots");
+    return slots;
+}
+
+void SlotMemory::save(Parcel& parcel) const { parcel.put(memfd_, used_, slots_there_, big_there_, big_size_); }
+
+std::unique_ptr<SlotMemory> SlotMemory::load(Parcel& parcel) {
+    std::unique_ptr<SlotMemory> slots(new SlotMemory(parcel.take<UniqueFd>()));
+    parcel.get(slots->used_, slots->slots_there_, slots->big_there_, slots->big_size_);
+    while (slots->ours_.size() < slots->used_.size())
+        if (!slots->map_more()) return nullptr;
     return slots;
 }
 

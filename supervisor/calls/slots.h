@@ -15,15 +15,19 @@
 
 namespace omx {
 
+class Parcel;
+
 class SlotMemory {
 public:
     static constexpr unsigned kMaxSlots = 16000;     // fewer than a job may have threads: JobLimits
     // Sizes the memfd and maps it. Slot 0 and one page of the big area are mapped by the blob itself.
     static Result<std::unique_ptr<SlotMemory>> make(UniqueFd memfd);
+    // For a deputy without calls. Null if its memory cannot be mapped.
+    void save(Parcel&) const;
+    static std::unique_ptr<SlotMemory> load(Parcel&);
     ~SlotMemory();
     SlotMemory(const SlotMemory&) = delete;
 
-    int fd() const { return memfd_.get(); }
     Slot& slot(unsigned index) { return *reinterpret_cast<Slot*>(ours_.at(index)); }
     std::byte* slot_data(unsigned index) { return ours_.at(index) + OMX_PAGE; }
     static DeputyAddr slot_address(unsigned index) {

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "loader/image/hard_limits.h"
+#include "supervisor/base/reasons.h"
 #include "policy/files/policy_files.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
@@ -119,9 +119,9 @@ Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOpt
                                                                    : std::unexpected(address.error());
     if (!connection) return std::unexpected(connection.error());
     auto on = take_along(pid, *address, connection->get());
-    // A supervisor that died may have left an untraced deputy for its forked copy, whose attach ours would make fail.
+    // A supervisor that died may have left an untraced deputy for the next one, whose attach ours would make fail.
     if (on || was_interrupted() || on.error().code == EOWNERDEAD) return on;
-    if (on.error().what.contains(kAboveHardLimit)) return on;       // a detour through home would not help
+    if (Reason::from_peer(on.error().what).cause == Cause::hard_limit) return on;       // a detour through home would not help
     connection->reset();
     return move_to_other_node(pid, node, job);
 }

@@ -10,9 +10,9 @@
 #include "supervisor/cluster/node_supervisors.h"
 #include "supervisor/cluster/program_usage.h"
 #include "supervisor/cluster/tasks.h"
-#include "supervisor/lifecycle/detacher.h"
+#include "supervisor/lifecycle/exec_placement.h"
 #include "supervisor/lifecycle/handovers.h"
-#include "supervisor/migration/incoming_migration.h"
+#include "supervisor/parcel/parcel.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/job_policy.h"
@@ -26,23 +26,27 @@ constexpr float kExecCostS = 0.005F;
 }  // namespace
 
 void Dispatcher::join(MigrationRegistry& registry) {
-    registry.add(this, {.hand_over =
-                            [this](Process& p, const HandOver& from) {
-                                if (const auto* task = from.former<Dispatcher>().tasks_.find(p.pid))
-                                    tasks_.adopt(p.pid, *task);
-                            },
-                        .inherit =
-                            [this](Process& parent, Process& child) {
-                                if (!parent.balanced) return;
-                                tasks_.on_fork(parent.pid, child.pid, monotonic_seconds());
-                                if (tasks_.find(parent.pid)->has_ended_children) recall_dispatcher(parent.pid);
-                            },
-                        .forget =
-                            [this](Process& p, ProgramEnd end) {
-                                if (end == ProgramEnd::exit) tasks_.forget(p.pid);
-                                std::erase(waiting_, p.pid);
-                                gate_.forget(p.pid);
-                            }});
+    auto save = [this](Process& p, Parcel& parcel) {
+        const auto* task = tasks_.find(p.pid);
+        parcel.put(task ? *task : TaskRecord());
+    };
+    auto load = [this](Process& p, Parcel& parcel) {
+        if (auto task = parcel.take<TaskRecord>(); p.balanced) tasks_.adopt(p.pid, task);
+    };
+    registry.add({.save = save,
+                  .load = load,
+                  .inherit =
+                      [this](Process& parent, Process& child) {
+                          if (!parent.balanced) return;
+                          tasks_.on_fork(parent.pid, child.pid, monotonic_seconds());
+                          if (tasks_.find(parent.pid)->has_ended_children) recall_dispatcher(parent.pid);
+                      },
+                  .forget =
+                      [this](Process& p, ProgramEnd end) {
+                          if (end == ProgramEnd::exit) tasks_.forget(p.pid);
+                          std::erase(waiting_, p.pid);
+                          gate_.forget(p.pid);
+                      }});
 }
 
 // A guest's children start on its node. One that starts many of them belongs at home, from where they can spread.
@@ -50,9 +54,11 @@ void Dispatcher::recall_dispatcher(HomePid pid) {
     constexpr uint32_t kManyChildren = 3;
     auto* p = table_.process(pid);
     const auto* task = tasks_.find(pid);
-    if (!p || !task || task->children < kManyChildren || !p->away || p->wanted_home || p->steering.locked) return;
-    if (task->children > setup_.node_cpus && p->balanced && p->why.empty())
-        incoming_.ask_home(*p, "it starts more tasks than its node has CPUs");
+    if (!p || !task || task->children < kManyChildren || !p->state.is_remote() || p->state.is_wanted_home() ||
+        p->steering.locked)
+        return;
+    if (task->children > setup_.node_cpus && p->balanced && p->why.text.empty())
+        p->state.want_home("it starts more tasks than its node has CPUs");
 }
 
 bool Dispatcher::on_fork_at_home(HomePid parent, Process& child) {
@@ -82,7 +88,7 @@ void Dispatcher::on_exec(Process& p) {
     if (!p.balanced) return;
     orders_.call_off_placement(p.pid);
     report(tasks_.on_exec(p.pid, program_key(p.pid, program_of(p.pid)), cpu_seconds_of(p), monotonic_seconds()));
-    if (p.away) recall_dispatcher(tasks_.find(p.pid)->parent);
+    if (p.state.is_remote()) recall_dispatcher(tasks_.find(p.pid)->parent);
 }
 
 void Dispatcher::on_exit(const Process& p, ProgramRun run) {
@@ -90,7 +96,8 @@ void Dispatcher::on_exit(const Process& p, ProgramRun run) {
         // Its children that other supervisors had have told their ends before it could wait for them.
         if (task->children > 0) group_.hear();
         run.cpu_s = cpu_seconds_of(p);
-        if (float all_s = run.cpu_s + task->descendants.cpu_s; !p.away && all_s >= ProgramHistory::kMinCpuS) {
+        if (float all_s = run.cpu_s + task->descendants.cpu_s;
+            !p.state.is_remote() && all_s >= ProgramHistory::kMinCpuS) {
             auto at_home = run_at_home(p.pid, all_s);
             run = {run.cpu_s, run.calls + at_home.calls, at_home.bytes,
                    std::max(run.memory_bytes, at_home.memory_bytes)};
@@ -120,7 +127,8 @@ void Dispatcher::tick() {
     double now = monotonic_seconds();
     for (const auto& [pid, p] : table_.processes()) {
         const auto* task = tasks_.find(pid);
-        if (!task || p->away || task->is_parallel || tasks_.load_of(pid) < 0.5F || forecasts_.of(*task)) continue;
+        if (!task || p->state.is_remote() || task->is_parallel || tasks_.load_of(pid) < 0.5F || forecasts_.of(*task))
+            continue;
         if (float cpu_s = cpu_seconds_of(*p) - task->cpu_before_s; cpu_s >= 2 * ProgramHistory::kMinCpuS)
             forecasts_.guess(*task, run_at_home(pid, cpu_s));
     }
@@ -132,7 +140,7 @@ void Dispatcher::tick() {
 bool Dispatcher::keeps_guest(Process& p) {
     const auto* task = tasks_.find(p.pid);
     const auto* parent = task ? table_.process(task->parent) : nullptr;
-    return role_.is_open() && !(parent && parent->away && parent->wanted_home);
+    return role_.is_open() && !(parent && parent->state.is_remote() && parent->state.is_wanted_home());
 }
 
 std::optional<ProgramRun> Dispatcher::forecast_if_long(const Process& p) {
@@ -162,7 +170,8 @@ bool Dispatcher::holds_at_gate(Process& p) {
     if (std::ranges::none_of(table_.processes(), is_alike)) return false;
     auto is_busy = [&](const auto& each) {
         const auto& [pid, other] = each;
-        if (pid == p.pid || other->away || other->staying || tasks_.load_of(pid) < 0.1F) return false;
+        if (pid == p.pid || other->state.is_remote() || other->state.is_held_at_exec() || tasks_.load_of(pid) < 0.1F)
+            return false;
         return TaskStatus(pid).state() != 'S';
     };
     auto busy = [&] { return static_cast<float>(std::ranges::count_if(table_.processes(), is_busy)); };
@@ -172,7 +181,7 @@ bool Dispatcher::holds_at_gate(Process& p) {
 
 void Dispatcher::retry_held(HomePid pid) {
     auto* p = table_.process(pid);
-    if (p && p->staying && p->staying->hold == Hold::hand_over) detacher_.settle_at_home(*p);
+    if (p && p->state.is_held_for(Hold::hand_over)) placement_.hand_over(*p);
 }
 
 SlotClient& Dispatcher::client() {
@@ -188,7 +197,9 @@ SlotRequest Dispatcher::present_use(const Process* newcomer) {
     const auto* task = newcomer ? tasks_.find(newcomer->pid) : nullptr;
     SlotRequest use;
     for (const auto& [pid, p] : table_.processes()) {
-        if (p.get() == newcomer || p->away || p->departure || p->staying || (task && pid == task->parent)) continue;
+        if (p.get() == newcomer || p->state.is_remote() || p->departure || p->state.is_held_at_exec() ||
+            (task && pid == task->parent))
+            continue;
         const auto* target = orders_.target_of(pid);
         auto& load =
             target && !target->empty() ? uses.try_emplace(*target, *target).first->second.load : use.load_at_home;

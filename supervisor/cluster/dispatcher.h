@@ -10,7 +10,6 @@
 namespace omx {
 
 class GroupRole;
-class IncomingMigration;
 class JobPolicy;
 class MigrationRegistry;
 class MoveOrders;
@@ -23,8 +22,8 @@ public:
     using Process = DeputyProcess;
 
     Dispatcher(const JobSetup& setup, Loop& loop, SupervisorGroup& group, Tasks& tasks, ProcessTable& table,
-               JobPolicy& policy, Handovers& handovers, IncomingMigration& incoming, NodeSupervisors& supervisors,
-               GroupRole& role, MoveOrders& orders, Detacher& detacher, StayLog& stays)
+               JobPolicy& policy, Handovers& handovers, NodeSupervisors& supervisors, GroupRole& role,
+               MoveOrders& orders, ExecPlacement& placement, StayLog& stays)
         : setup_(setup),
           loop_(loop),
           group_(group),
@@ -32,11 +31,10 @@ public:
           table_(table),
           policy_(policy),
           handovers_(handovers),
-          incoming_(incoming),
           supervisors_(supervisors),
           role_(role),
           orders_(orders),
-          detacher_(detacher),
+          placement_(placement),
           stays_(stays) {}
 
     void join(MigrationRegistry&);
@@ -72,11 +70,10 @@ private:
     ProcessTable& table_;
     JobPolicy& policy_;
     Handovers& handovers_;
-    IncomingMigration& incoming_;
     NodeSupervisors& supervisors_;
     GroupRole& role_;
     MoveOrders& orders_;
-    Detacher& detacher_;
+    ExecPlacement& placement_;
     StayLog& stays_;
 
     Forecasts forecasts_{forecast_file()};

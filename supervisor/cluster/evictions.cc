@@ -1,7 +1,5 @@
 #include "supervisor/cluster/evictions.h"
 
-#include "supervisor/migration/incoming_migration.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/mm/room_waits.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
@@ -18,7 +16,7 @@ constexpr auto kBalancersTurn = 2s, kLapse = 3s, kTryAgain = 3s, kAnnounceAfter 
 }  // namespace
 
 void Evictions::on_evict(const EvictFrame& frame) {
-    if (auto* p = table_.process(frame.pid); p && p->away)
+    if (auto* p = table_.process(frame.pid); p && p->state.is_remote())
         add(*p, frame.memory_bytes, frame.reason, Clock::now() + kLapse);
 }
 
@@ -38,7 +36,7 @@ void Evictions::add(const DeputyProcess& p, uint64_t bytes, const std::string& r
 
 bool Evictions::has(const DeputyProcess& p) const {
     auto found = requests_.find(p.pid);
-    return found != requests_.end() && p.away && found->second.moves == p.moves;
+    return found != requests_.end() && p.state.is_remote() && found->second.moves == p.moves;
 }
 
 void Evictions::look() {
@@ -52,15 +50,16 @@ void Evictions::look() {
 }
 
 void Evictions::try_home(DeputyProcess& p, Request& request) {
-    if (p.is_leaving_its_node() || p.coming_ahead || p.wanted_home || relay_.moves_on(p.pid)) return;
+    if (p.is_moving()) return;
     bool has_room = home_has_room(p.pid, request.bytes);
     if (!has_room) p.why = fmt::format("it can't come home: {}", kNoMemoryLeft);
-    if (Clock::now() - request.since > kAnnounceAfter && !p.why.empty() && !std::exchange(request.is_announced, true))
-        report_.say(fmt::format("{} has to leave its node ({}), but {}", p.program, request.reason, p.why));
+    if (Clock::now() - request.since > kAnnounceAfter && !p.why.text.empty() &&
+        !std::exchange(request.is_announced, true))
+        report_.say(fmt::format("{} has to leave its node ({}), but {}", p.program, request.reason, p.why.text));
     if (!has_room) return;
     request.next_try = Clock::now() + kTryAgain;
-    p.called_off = false;
-    incoming_.ask_home(p, request.reason);
+    p.state.call_off_return(false);
+    p.state.want_home(request.reason);
 }
 
 }  // namespace omx

@@ -7,15 +7,13 @@
 
 namespace omx {
 
-class IncomingMigration;
 class JobReport;
 class ProcessTable;
-class RelayMigration;
 
 class Evictions {
 public:
-    Evictions(Loop& loop, ProcessTable& table, JobReport& report, IncomingMigration& incoming, RelayMigration& relay)
-        : table_(table), report_(report), incoming_(incoming), relay_(relay), next_look_(loop, [this] { look(); }) {}
+    Evictions(Loop& loop, ProcessTable& table, JobReport& report)
+        : table_(table), report_(report), next_look_(loop, [this] { look(); }) {}
 
     void on_evict(const EvictFrame&);
     // The node is ending, so the request never lapses.
@@ -37,8 +35,6 @@ private:
 
     ProcessTable& table_;
     JobReport& report_;
-    IncomingMigration& incoming_;
-    RelayMigration& relay_;
 
     std::map<HomePid, Request> requests_;
     Alarm next_look_;

@@ -6,6 +6,7 @@
 #include "supervisor/cluster/tasks.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/residents.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
 
@@ -18,7 +19,7 @@ constexpr double kIdleLinkS = 60, kFirstProcessS = 15, kRefusalPauseS = 5;
 float threads_at_work(const DeputyProcess& p) {
     return static_cast<float>(std::ranges::count_if(p.threads, [&](const auto& each) {
         const auto& call = each.second->call;
-        return call.state() == DeputyCall::State::preparing || (p.away && call.is_idle());
+        return call.state() == DeputyCall::State::preparing || (p.state.is_remote() && call.is_idle());
     }));
 }
 
@@ -64,6 +65,8 @@ void GroupRole::close_idle_link() {
         return;
     else if (!has_had_process_)
         keep_s = kFirstProcessS;
+    else if (retains_pages_ && is_open())
+        keep_s = kIdleLinkS;
     if (now >= used_at_ + keep_s) {
         // The last supervisor says farewell when it exits, and waits for a busy node then.
         bool ends_job = group_.is_leader() && !has_work() &&
@@ -85,7 +88,7 @@ float GroupRole::load() const {
     for (const auto& [pid, p] : table_.processes()) {
         if (!p->balanced)
             load += threads_at_work(*p);
-        else if ((p->away || p->departure) && !p->ending)
+        else if ((p->state.is_remote() || p->departure) && !p->state.is_exiting())
             load += tasks_.load_of(pid);
     }
     return load;
@@ -105,8 +108,7 @@ void GroupRole::describe_node(SupervisorRow& row) {
 void GroupRole::publish() {
     if (group_.rows().empty()) return;
     auto& row = group_.rows()[group_.id()];
-    // A relay gives the supervisor another node.
-    if (std::exchange(described_, setup_.token) != setup_.token) describe_node(row);
+    if (!std::exchange(has_described_node_, true)) describe_node(row);
     row.load = load();
     if (session_.is_up() && (session_.is_broken() || session_.silence().is_silent())) pause();
     row.state = is_open() ? SupervisorRow::State::open : SupervisorRow::State::closed;
@@ -124,6 +126,11 @@ void GroupRole::on_node_load(unsigned runnable) {
 void GroupRole::note_use() {
     used_at_ = monotonic_seconds();
     has_had_process_ = true;
+}
+
+// The row must show the process before its former supervisor's ceases to, or the job would seem to be over.
+void GroupRole::join(MigrationRegistry& registry) {
+    registry.add({.load = [this](DeputyProcess&, Parcel&) { note_use(), publish(); }});
 }
 
 void GroupRole::pause() {

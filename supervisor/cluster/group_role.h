@@ -11,6 +11,7 @@ namespace omx {
 
 class Detacher;
 struct JobSetup;
+class MigrationRegistry;
 class NodeSession;
 class ProcessTable;
 class Residents;
@@ -36,6 +37,7 @@ public:
           hooks_(std::move(hooks)),
           next_look_(loop, [] {}) {}
 
+    void join(MigrationRegistry&);
     // In each turn of the loop. False: the supervisor can exit.
     bool goes_on();
     void publish();
@@ -47,6 +49,8 @@ public:
     // Both figures are of a moment, so only half of what is new in them counts.
     void on_node_load(unsigned runnable);
     void note_use();
+    // A guest that has gone to another node may come back to the pages that this one retains.
+    void note_retained_pages() { retains_pages_ = true; }
     // The link is closed as soon as nothing is on the node.
     void wind_down() { is_winding_down_ = true; }
     // The node has refused a program.
@@ -71,7 +75,7 @@ private:
     Detacher& detacher_;
     Hooks hooks_;
 
-    std::optional<SessionToken> described_;
+    bool has_described_node_ = false, retains_pages_ = false;
     std::map<HomePid, double> lent_;
     double used_at_ = monotonic_seconds();
     bool has_had_process_ = false, is_winding_down_ = false, has_let_go_ = false;

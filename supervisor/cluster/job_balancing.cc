@@ -14,10 +14,10 @@
 #include "supervisor/cluster/tasks.h"
 #include "supervisor/control/control.h"
 #include "supervisor/lifecycle/detacher.h"
-#include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/mm/room_waits.h"
+#include "supervisor/parcel/parcel.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/node_session.h"
@@ -50,12 +50,11 @@ void JobBalancing::start_balancing(const std::string& daemon) {
 std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
     std::vector<BalancedProcess> all;
     for (const auto& [pid, p] : table_.processes()) {
-        if (!p->balanced || p->ending || p->to_be_let_go || detacher_.is_asked_to_end()) continue;
-        bool in_transit = p->departure || p->is_leaving_its_node() || p->coming_ahead || p->image_on_its_way ||
-                          relay_.moves_on(pid) || (p->away && p->wanted_home) || p->staying || orders_.target_of(pid);
-        all.push_back({pid, p->program, p->away ? node_as_numbers() : "", p->why, in_transit, p->moves, p->calls,
-                       evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu, p->cpu_needs.suspects(),
-                       policy_.for_balancer(*p), p->steering.stays_with_sharers()});
+        if (!p->balanced || p->state.is_exiting() || p->state.is_to_detach() || detacher_.is_asked_to_end()) continue;
+        bool in_transit = p->is_moving() || p->state.activity() == Activity::starting || orders_.target_of(pid);
+        all.push_back({pid, p->program, p->state.is_remote() ? node_as_numbers() : "", p->why.text, in_transit,
+                       p->moves, p->calls, evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu,
+                       p->cpu_needs.suspects(), policy_.for_balancer(*p), p->steering.stays_with_sharers()});
     }
     return all;
 }
@@ -98,11 +97,11 @@ void JobBalancing::on_node_ending(bool only_expels) {
     if (!balancer_ || !role_.serves_balancer()) return detacher_.end_at_home(why, "");
     role_.wind_down();
     for (auto& [pid, p] : table_.processes()) {
-        p->called_off = false;
-        if (p->away)
+        p->state.call_off_return(false);
+        if (p->state.is_remote())
             evictions_.add_for_good(*p, balancer_->memory_of(pid), why);
         else if (p->departure)
-            incoming_.ask_home(*p, why);
+            p->state.want_home(why);
     }
 }
 
@@ -111,14 +110,22 @@ void JobBalancing::unpin(uint64_t client, const AskFrame& ask) {
     if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
     auto* asked = table_.process(ask.pid);
     if (!asked || detacher_.is_asked_to_end()) return control_.refuse(client, "it is about to end");
-    if (asked->to_be_let_go) return control_.refuse(client, "it is being let go; try again");
-    for (auto pid : asked->away ? std::vector{ask.pid} : outgoing_.who_leaves_with(ask.pid)) {
+    if (asked->state.is_to_detach()) return control_.refuse(client, "it is being let go; try again");
+    for (auto pid : asked->state.is_remote() ? std::vector{ask.pid} : outgoing_.who_leaves_with(ask.pid)) {
         table_.process(pid)->balanced = true;
         detacher_.cancel_settling(pid);
     }
     start_balancing(ask.place);
-    control_.send(client, FrameType::moved,
-                  MovedFrame{.step = MovedFrame::Step::done, .text = asked->away ? node_as_numbers() : ""});
+    control_.send(
+        client, FrameType::moved,
+        MovedFrame{.step = MovedFrame::Step::done, .text = asked->state.is_remote() ? node_as_numbers() : ""});
+}
+
+void JobBalancing::join(MigrationRegistry& registry) {
+    auto load = [this](DeputyProcess& p, Parcel& parcel) {
+        if (auto daemon = parcel.take<std::string>(); p.balanced) start_balancing(daemon);
+    };
+    registry.add({.save = [this](DeputyProcess&, Parcel& parcel) { parcel.put(setup_.daemon); }, .load = load});
 }
 
 }  // namespace omx

@@ -12,23 +12,22 @@ class Detacher;
 class Dispatcher;
 class Evictions;
 class GroupRole;
-class IncomingMigration;
 struct JobSetup;
 struct JobStats;
+class MigrationRegistry;
 class MoveOrders;
 class NodeSession;
 class OutgoingMigration;
 class JobPolicy;
 class ProcessTable;
-class RelayMigration;
 class Tasks;
 
 class JobBalancing {
 public:
     JobBalancing(JobSetup& setup, Loop& loop, Link& link, Control& control, JobStats& stats, Tasks& tasks,
                  ProcessTable& table, JobPolicy& policy, NodeSession& session, Detacher& detacher,
-                 OutgoingMigration& outgoing, IncomingMigration& incoming, RelayMigration& relay, Evictions& evictions,
-                 GroupRole& role, MoveOrders& orders, Dispatcher& dispatcher)
+                 OutgoingMigration& outgoing, Evictions& evictions, GroupRole& role, MoveOrders& orders,
+                 Dispatcher& dispatcher)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -40,13 +39,12 @@ public:
           session_(session),
           detacher_(detacher),
           outgoing_(outgoing),
-          incoming_(incoming),
-          relay_(relay),
           evictions_(evictions),
           role_(role),
           orders_(orders),
           dispatcher_(dispatcher) {}
 
+    void join(MigrationRegistry&);
     // It does nothing the second time.
     void start_balancing(const std::string& daemon);
     void on_program_ending(const DeputyProcess&);
@@ -80,8 +78,6 @@ private:
     NodeSession& session_;
     Detacher& detacher_;
     OutgoingMigration& outgoing_;
-    IncomingMigration& incoming_;
-    RelayMigration& relay_;
     Evictions& evictions_;
     GroupRole& role_;
     MoveOrders& orders_;

@@ -1,6 +1,8 @@
 #include "supervisor/cluster/move_orders.h"
 
 #include "loader/image/hard_limits.h"
+#include "loader/os/task_status.h"
+#include "protocol/security/hex.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/cluster/group_role.h"
@@ -10,9 +12,7 @@
 #include "supervisor/lifecycle/handovers.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/process/process_table.h"
-#include "supervisor/session/greeting.h"
 #include "supervisor/session/node_session.h"
 
 namespace omx {
@@ -41,8 +41,9 @@ bool MoveOrders::call_off(HomePid pid, uint64_t command) {
     if (order == orders_.end() || order->second.command != command) return false;
     auto step = order->second.step;
     if (step != Step::begin && step != Step::finding && step != Step::gathering) return false;
-    if (auto* p = table_.process(pid); p && p->away && order->second.has_asked_home) p->called_off = true;
-    finish(orders_.extract(order).mapped(), outcome_of(std::string(kCalledOff)));
+    if (auto* p = table_.process(pid); p && p->state.is_remote() && order->second.has_asked_home)
+        p->state.call_off_return();
+    finish(orders_.extract(order).mapped(), outcome_of(Reason(Cause::called_off).text));
     return true;
 }
 
@@ -70,7 +71,7 @@ bool MoveOrders::advance(Running& order) {
     if (auto outcome = std::exchange(order.outcome, std::nullopt)) {
         bool has_failed = outcome->step != MovedFrame::Step::done;
         // A process that cannot go straight passes through home, unless the node's limits are the reason.
-        if (order.step == Step::relaying && has_failed && p && !outcome->text.contains(kAboveHardLimit))
+        if (order.step == Step::relaying && has_failed && p && p->why.cause != Cause::hard_limit)
             return find(order), false;
         if (order.step == Step::handing_over && !has_failed) return true;
         if (p && order.command) restore(*p, order.purpose);
@@ -78,7 +79,8 @@ bool MoveOrders::advance(Running& order) {
     }
     if (order.step != Step::begin && order.step != Step::finding && order.step != Step::gathering) return false;
     if (order.command && !control_.has(order.command)) return true;
-    if (!p) return finish(order, outcome_of("it has ended")), true;
+    if (!p && TaskStatus(order.pid).has_ended()) return finish(order, outcome_of("it has ended")), true;
+    if (!p) return finish(order, outcome_of(kNotInThisJob)), true;
     if (!order.command && !p->balanced) return finish(order, outcome_of("it has been pinned")), true;
     if (order.step == Step::begin) begin(order, *p);
     if (order.step == Step::gathering) gather(order, *p);
@@ -91,12 +93,13 @@ void MoveOrders::begin(Running& order, Process& p) {
     order.purpose = {.kind = order.command ? Purpose::Kind::await_request : Purpose::Kind::leave,
                      .proposal = order.proposal,
                      .family = order.family,
-                     .was_away = p.away,
-                     .was_wanted_home = p.wanted_home,
+                     .was_away = p.state.is_remote(),
+                     .was_wanted_home = p.state.is_wanted_home(),
                      .was_untraced = detacher_.is_to_settle(p.pid)};
     if (address.empty()) return ask(order, Step::moving, Wish::home);
     if (order.command) {
-        for (auto pid : p.away ? std::vector{p.pid} : outgoing_.who_leaves_with(p.pid)) detacher_.cancel_settling(pid);
+        for (auto pid : p.state.is_remote() ? std::vector{p.pid} : outgoing_.who_leaves_with(p.pid))
+            detacher_.cancel_settling(pid);
         return find(order);
     }
     if (session_.leads_to(address)) {
@@ -104,20 +107,14 @@ void MoveOrders::begin(Running& order, Process& p) {
         order.outcome = outcome_of("");
         return leave_at_once(p, order.family);
     }
-    if (!p.away) return find(order);
-    // A supervisor relays one process at a time.
-    if (relay_.is_relaying()) return;
-    if (auto own = order.node.own_user_only ? reach_node(address, true) : UniqueFd(); !own) {
-        order.outcome = outcome_of(own.error().what), order.is_nodes_fault = true;
-        return;
-    }
-    ask(order, Step::relaying, Wish::next_node, address);
+    if (!p.state.is_remote()) return find(order);
+    ask(order, Step::relaying, Wish::next_node, std::string(kNodeRequest) + to_hex(order.node));
 }
 
 void MoveOrders::find(Running& order) {
     order.step = Step::finding;
     order.node.allows_richer_cpus |= setup_.allows_richer_cpus;
-    group_.send(kLeader, FindNode{order.request = ++last_request_, order.node});
+    order.request = group_.find_node(order.node);
     has_news_ = true;
 }
 
@@ -135,14 +132,14 @@ void MoveOrders::on_found(const NodeFound& found) {
 
 // Only a process that is wholly at home can be handed over.
 void MoveOrders::gather(Running& order, Process& p) {
-    if (p.away && !std::exchange(order.has_asked_home, true)) {
-        p.called_off = false;
-        return incoming_.ask_home(p, kAsked);
+    if (p.state.is_remote() && !std::exchange(order.has_asked_home, true)) {
+        p.state.call_off_return(false);
+        return p.state.want_home(Cause::asked);
     }
-    if (p.away && !p.wanted_home) order.outcome = outcome_of(p.why);
+    if (p.state.is_remote() && !p.state.is_wanted_home()) order.outcome = outcome_of(p.why.text);
     if (!p.is_in_its_own_code() || p.borrowed || incoming_.others_bring_shared_memory(p.pid)) return;
     if (order.target == group_.id()) {
-        order.outcome = outcome_of("its supervisor has changed its node; try again");
+        order.outcome = outcome_of("its supervisor has the link to that node already; try again");
         return;
     }
     if (!group_.rows()[order.target].has_remote_memory) p.steering.keep_with_sharers();
@@ -190,8 +187,8 @@ void MoveOrders::leave_at_once(Process& p, uint64_t family) {
 
 // A move that a command has asked for has been refused, and must change nothing.
 void MoveOrders::restore(Process& p, const Purpose& before) {
-    if (p.away || p.departure) return;
-    p.wanted_home = before.was_wanted_home;
+    if (p.state.is_remote() || p.departure) return;
+    p.state.set_goal(before.was_wanted_home ? Goal::home : Goal::none);
     if (before.was_untraced) detacher_.settle_when_home(p);
     if (before.was_away && !p.balanced) outgoing_.send_away(p);
 }
@@ -225,7 +222,7 @@ void MoveOrders::on_requested(HomePid pid) {
 // Returns true when the process has left, or is on its way back to its former supervisor.
 bool MoveOrders::settle(HomePid pid, const Awaited& awaited) {
     auto* p = table_.process(pid);
-    if (p && !p->away) {
+    if (p && !p->state.is_remote()) {
         bool is_open = monotonic_seconds() < awaited.until || requests_.is_requested(pid, Wish::away);
         if (is_open || !p->is_in_its_own_code()) return false;
         auto back = awaited.purpose;

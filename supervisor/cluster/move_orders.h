@@ -19,7 +19,6 @@ class MigrationRequests;
 class NodeSession;
 class OutgoingMigration;
 class ProcessTable;
-class RelayMigration;
 class SupervisorGroup;
 
 // At most one of `proposal` and `command` is set. An order without either places a task, and nobody hears of its end.
@@ -40,8 +39,7 @@ public:
     };
     MoveOrders(const JobSetup& setup, Loop& loop, Control& control, SupervisorGroup& group, ProcessTable& table,
                NodeSession& session, MigrationRequests& requests, Handovers& handovers, Detacher& detacher,
-               OutgoingMigration& outgoing, IncomingMigration& incoming, RelayMigration& relay, GroupRole& role,
-               Hooks hooks)
+               OutgoingMigration& outgoing, IncomingMigration& incoming, GroupRole& role, Hooks hooks)
         : setup_(setup),
           control_(control),
           group_(group),
@@ -52,7 +50,6 @@ public:
           detacher_(detacher),
           outgoing_(outgoing),
           incoming_(incoming),
-          relay_(relay),
           role_(role),
           hooks_(std::move(hooks)),
           next_look_(loop, [] {}) {}
@@ -109,14 +106,12 @@ private:
     Detacher& detacher_;
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
-    RelayMigration& relay_;
     GroupRole& role_;
     Hooks hooks_;
 
     std::map<HomePid, Running> orders_;
     std::map<HomePid, Awaited> awaited_;
     std::map<HomePid, double> next_return_;  // Of balanced processes that are at home.
-    uint64_t last_request_ = 0;
     bool has_news_ = false;
     Alarm next_look_;  // It only wakes the loop.
 };

@@ -12,9 +12,7 @@
 #include "supervisor/cluster/move_orders.h"
 #include "supervisor/cluster/program_usage.h"
 #include "supervisor/fs/proc_queries.h"
-#include "supervisor/lifecycle/handovers.h"
 #include "supervisor/migration/outgoing_migration.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 
@@ -35,20 +33,15 @@ bool maps_named_semaphore(HomePid pid) {
 
 }  // namespace
 
-// These words are home's own. The node repeats them, also for the processes that come along.
-bool is_about_shared_file(std::string_view reason) {
-    return reason.contains("maps shared") || reason.contains("mapped shared");
-}
-
 void ReturnTrips::join(MigrationRegistry& registry) {
     auto resume = [this](Process& p, Resumption how) {
         if (how != Resumption::came_home) return;
-        if (is_about_shared_file(p.why) && setup_.node_features.has(Feature::remote_memory))
+        if (p.why.cause == Cause::shared_file && setup_.node_features.has(Feature::remote_memory))
             await_work(p.pid);
         else
             trips_.erase(p.pid);
     };
-    registry.add(this, {.resume = resume, .forget = [this](Process& p, ProgramEnd) { trips_.erase(p.pid); }});
+    registry.add({.resume = resume, .forget = [this](Process& p, ProgramEnd) { trips_.erase(p.pid); }});
 }
 
 void ReturnTrips::on_fork_at_home(HomePid parent, const Process& child) {
@@ -62,14 +55,14 @@ void ReturnTrips::await_work(HomePid pid) {
 }
 
 bool ReturnTrips::is_cancelled(const Process* p) const {
-    if (!p || p->wanted_home || p->to_be_let_go) return true;
-    return p->balanced && !p->away && std::chrono::steady_clock::now() - p->since > kPlacementLasts;
+    if (!p || p->state.is_wanted_home() || p->state.is_to_detach()) return true;
+    return p->balanced && !p->state.is_remote() && std::chrono::steady_clock::now() - p->since > kPlacementLasts;
 }
 
 bool ReturnTrips::may_leave_now(HomePid pid) const {
     const auto* p = table_.process(pid);
-    return trips_.contains(pid) && !is_cancelled(p) && p->is_in_its_own_code() && !p->steering.locked &&
-           !orders_.target_of(pid) && !handovers_.is_leaving(pid);
+    return trips_.contains(pid) && !is_cancelled(p) && p->may_begin(Operation::leave) == Permission::yes &&
+           !p->steering.locked && !orders_.target_of(pid);
 }
 
 void ReturnTrips::poll() {
@@ -79,7 +72,7 @@ void ReturnTrips::poll() {
     for (auto pid : pids) {
         auto* p = table_.process(pid);
         if (!p || !trips_.contains(pid) || !role_.is_open()) continue;
-        if (p->away)
+        if (p->state.is_remote())
             sample_if_due(*p);
         else if (may_leave_now(pid))
             send_if_due(*p);
@@ -128,7 +121,7 @@ void ReturnTrips::on_sample(HomePid pid, const std::optional<std::string>& stat)
     auto calls = now.calls - before.calls;
     bool is_hampered = 2 * (now.accesses - before.accesses) > calls &&
                        now.user_s - before.user_s < static_cast<double>(calls) * kRoundTripS;
-    bool is_moving = !p->away || p->homecoming || p->coming_ahead || p->ending || p->guest_gone || relay_.moves_on(pid);
+    bool is_moving = p->is_moving() || p->may_begin(Operation::recall) != Permission::yes;
     if (!is_hampered || is_moving || p->steering.locked) return;
     trip.attempts += kAttemptsPerRecall;
     link_.send(FrameType::come, 0, ComeFrame{pid, std::string(kUsedTooOften)});

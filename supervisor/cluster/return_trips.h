@@ -9,7 +9,6 @@
 namespace omx {
 
 class GroupRole;
-class Handovers;
 struct JobSetup;
 struct JobStats;
 class MigrationRegistry;
@@ -17,26 +16,19 @@ class MoveOrders;
 class OutgoingMigration;
 class ProcessTable;
 class ProcQueries;
-class RelayMigration;
-
-// A process that is at home for such a reason may leave again by itself.
-bool is_about_shared_file(std::string_view reason);
 
 class ReturnTrips {
 public:
     using Process = DeputyProcess;
 
     ReturnTrips(const JobSetup& setup, Loop& loop, Link& link, const JobStats& stats, ProcessTable& table,
-                ProcQueries& queries, Handovers& handovers, OutgoingMigration& outgoing, RelayMigration& relay,
-                GroupRole& role, MoveOrders& orders)
+                ProcQueries& queries, OutgoingMigration& outgoing, GroupRole& role, MoveOrders& orders)
         : setup_(setup),
           link_(link),
           stats_(stats),
           table_(table),
           queries_(queries),
-          handovers_(handovers),
           outgoing_(outgoing),
-          relay_(relay),
           role_(role),
           orders_(orders),
           next_poll_(loop, [this] { poll(); }) {}
@@ -71,9 +63,7 @@ private:
     const JobStats& stats_;
     ProcessTable& table_;
     ProcQueries& queries_;
-    Handovers& handovers_;
     OutgoingMigration& outgoing_;
-    RelayMigration& relay_;
     GroupRole& role_;
     MoveOrders& orders_;
 

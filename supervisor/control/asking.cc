@@ -10,6 +10,7 @@
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/security/hex.h"
+#include "supervisor/base/reasons.h"
 #include "supervisor/control/control.h"
 #include "supervisor/control/control_client.h"
 #include "supervisor/control/control_socket.h"
@@ -207,7 +208,7 @@ static Result<MovedFrame> ask_once(HomePid pid, Wish wish, const std::string& pl
         return missed(moved.error().what);
     if (moved && moved->step == MovedFrame::Step::failed) {
         auto why = fmt::format("process {}: {}", pid.value, moved->text);
-        return moved->text == kNotInThisJob || moved->text == kChangesSupervisor ? missed(why) : fail(why);
+        return Reason::from_peer(moved->text).cause == Cause::other_supervisor ? missed(why) : fail(why);
     }
     // The caller would connect to that address with its own rights, so another user must not choose it.
     bool names_address = moved && moved->step == MovedFrame::Step::other_node && moved->text != place && Address::parse(moved->text);

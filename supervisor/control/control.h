@@ -14,11 +14,9 @@ namespace omx {
 
 // The text of the answer to `whose` if the balancer places that process.
 constexpr const char* kIsBalanced = "balanced";
-// The refusal of a supervisor that does not have that process.
-constexpr const char* kNotInThisJob = "it is no process of this job";
 // The place of a `home` request that pins nothing, like the balancer's, but also moves a locked process.
 constexpr const char* kByOwnerOfHome = "bring";
-// The place of an `away` request may be this and a NodeSpec in hex. The job then opens a link to that node itself. A
+// The place of an `away` or `next_node` request may be this and a NodeSpec in hex. The job then opens a link to that node itself. A
 // supervisor of release 0.2 answers `other_node`.
 constexpr std::string_view kNodeRequest = "node ";
 
@@ -32,6 +30,7 @@ struct Asker {
     std::string place{};                                   // which node
     bool takes_over = false;                               // the asker is the process's next supervisor
     std::vector<LeftAsleep> asleep{};                      // when it has been let go of
+    std::optional<MovedFrame> outcome{};                   // of a relay
     unsigned tries = 0;
     bool waits = false;                                    // to leave, until it is home as a whole; to be let go, for its writers
     bool has_pinned = false;                               // it was balanced, and is so again if the request fails

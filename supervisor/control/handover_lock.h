@@ -10,10 +10,10 @@
 #include "protocol/base/result.h"
 #include "protocol/base/types.h"
 #include "protocol/base/unique_fd.h"
+#include "supervisor/base/reasons.h"
 
 namespace omx {
 
-constexpr const char* kChangesSupervisor = "it is passing to another supervisor; try again";
 constexpr std::chrono::seconds kHandoverPatience{10};
 
 // An error if another supervisor holds the lock. Other failures give no descriptor, so that they prevent no move.

@@ -87,7 +87,8 @@ Result<std::optional<JobInheritance>> ask_for_inheritance(pid_t supervisor, Home
     std::array slots{&all.messages, &all.stats, &all.trace, &all.tie};
     for (;;) {
         pollfd answer{peer->link->fd(), POLLIN, 0};
-        if (poll(&answer, 1, -1) < 0) return fail(fmt::format("process {}: {}", pid.value, kCalledOff));
+        if (poll(&answer, 1, -1) < 0)
+            return fail(fmt::format("process {}: {}", pid.value, Reason(Cause::called_off).text));
         // A stream socket keeps messages with descriptors apart.
         auto message = receive_message(answer.fd);
         if (!message || message->data.size() != 1) return std::nullopt;

@@ -21,12 +21,10 @@ public:
             askers_, [&](auto& a) { return a.pid == pid && a.wish == Wish::detach && !a.place.empty(); });
         return found == askers_.end() ? nullptr : &*found;
     }
-    // Returns their clients, which the caller must answer.
-    std::vector<uint64_t> take_requests(HomePid pid, Wish wish) {
-        std::vector<uint64_t> clients;
-        std::erase_if(askers_,
-                      [&](auto& a) { return a.pid == pid && a.wish == wish && (clients.push_back(a.client), true); });
-        return clients;
+    // The first outcome counts.
+    void end_relay(HomePid pid, const MovedFrame& outcome) {
+        for (auto& a : askers_)
+            if (a.pid == pid && a.wish == Wish::next_node && !a.outcome) a.outcome = outcome;
     }
 
 private:

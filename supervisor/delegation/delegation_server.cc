@@ -83,8 +83,8 @@ DelegationServer::DelegationServer(const JobSetup& setup, Loop& loop, Link& link
 
 // We act with our own rights, and a trace must show every call.
 bool DelegationServer::may_delegate_to(const DeputyProcess& p) const {
-    return direct_ && !setup_.trace_file && p.away && !p.homecoming && !p.ending && !p.image_on_its_way &&
-           !p.exec_in_progress && !p.shares_descriptors && !p.identity_changed;
+    return direct_ && !setup_.trace_file && p.state.is_remote() && !p.homecoming && !p.state.is_exiting() &&
+           !p.state.has_outdated_guest() && !p.state.is_in_exec() && !p.shares_descriptors && !p.identity_changed;
 }
 
 UniqueFd DelegationServer::borrow(FileHolder holder) {

@@ -92,7 +92,7 @@ bool LateWrites::defers(const Frame& frame) {
     auto pid = Reader(frame.body).get<HomePid>();
     auto* p = table_.process(pid);
     deferred_.erase(pid);
-    if (!p || !p->away || p->kill_sent) return false;
+    if (!p || !p->state.is_remote() || p->state.is_kill_sent()) return false;
     if (frame.type != FrameType::lost && output_.holds([&](auto author) { return author.pid == pid; })) {
         deferred_[pid] = {frame.type, {frame.body.begin(), frame.body.end()}};
         check_.ring_in(std::chrono::milliseconds(50));
@@ -105,7 +105,7 @@ bool LateWrites::defers(const Frame& frame) {
 void LateWrites::on_end(DeputyProcess& p, bool has_succeeded) {
     if (has_succeeded &&
         std::ranges::any_of(failures_, [&](auto& each) { return each.pid == p.pid && !each.is_reported; }))
-        p.end_line = fmt::format("{} exited before it could learn that a write had failed", p.program);
+        p.state.doom({fmt::format("{} exited before it could learn that a write had failed", p.program)});
     std::erase_if(failures_, [&](auto& each) { return each.pid == p.pid; });
 }
 
@@ -118,7 +118,8 @@ void LateWrites::go_on() {
         if (t && t->call.is_idle() && !t->process->undo && !t->process->homecoming) hooks_.run_waiting(*t);
     }
     for (const auto& [pid, frame] : std::exchange(deferred_, {}))
-        if (const auto* p = table_.process(pid); p && !p->guest_gone) hooks_.on_frame({frame.first, 0, frame.second});
+        if (const auto* p = table_.process(pid); p && !p->state.is_guest_gone())
+            hooks_.on_frame({frame.first, 0, frame.second});
 }
 
 void LateWrites::join(MigrationRegistry& registry) {
@@ -127,7 +128,7 @@ void LateWrites::join(MigrationRegistry& registry) {
         if (auto why = why_must_stay(p.pid); !why.empty()) return fail(why);
         return {};
     };
-    registry.add(this, {.quiesce = quiesce});
+    registry.add({.quiesce = quiesce});
 }
 
 }  // namespace omx

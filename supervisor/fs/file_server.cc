@@ -26,17 +26,17 @@ constexpr size_t kPieceBytes = 256 << 10;
 constexpr size_t kQueueBytes = 1 << 20;  // so much may wait in the link
 }  // namespace
 
-Result<FileKey> FileServer::register_file(const Process& p, UniqueFd file) {
+Result<FileKey> FileServer::register_file(HomePid pid, UniqueFd file) {
     if (auto served = ServedFile::behind(file.get())) {
         auto key = served->key();
         if (!key) return key;
         key->handle = next_file_++;
-        kept_.keep(p.pid, *key, served->path());
+        kept_.keep(pid, *key, served->path());
         files_[key->handle] = {.fd = std::move(file), .served = std::move(served)};
-        if (kept_.has_many_new(p.pid)) ask_what_is_mapped(p);
+        if (auto p = table_.process(pid); p && kept_.has_many_new(pid)) ask_what_is_mapped(*p);
         return key;
     }
-    if (is_path_only(file.get())) file = OriginalFiles(p.pid, HomeTid(p.pid.value)).readable(file.get(), files_);
+    if (is_path_only(file.get())) file = OriginalFiles(pid, HomeTid(pid.value)).readable(file.get(), files_);
     if (!file) return fail("a file that it maps can't be opened any more");
     auto key = key_of(file.get());
     if (!key) return key;
@@ -45,10 +45,10 @@ Result<FileKey> FileServer::register_file(const Process& p, UniqueFd file) {
     bool has_writer = SharedFiles::may_write(file.get()) ||
                       (SharedFiles::one_page_cache(file.get()) && somebody_has_it_to_write(file.get()));
     key->cacheable = key->cacheable && !has_writer && fstat(file.get(), &facts) == 0 && will_get_new_key(file.get(), facts);
-    auto reader = kept_.keep(p.pid, *key, file.get());
+    auto reader = kept_.keep(pid, *key, file.get());
     if (has_writer) note_writer(file.get());
     files_[key->handle] = {.fd = std::move(file), .reader = std::move(reader)};
-    if (kept_.has_many_new(p.pid)) ask_what_is_mapped(p);
+    if (auto p = table_.process(pid); p && kept_.has_many_new(pid)) ask_what_is_mapped(*p);
     return key;
 }
 
@@ -62,7 +62,9 @@ void FileServer::note_writer(int file) {
 // See kept_files.h.
 void FileServer::ask_what_is_mapped(const Process& p) {
     auto lives = std::ranges::find_if(p.threads, [](auto& t) { return !t.second->call.has_ended(); });
-    if (!p.away || p.homecoming || p.image_on_its_way || !session_.is_up() || session_.is_broken() || lives == p.threads.end()) return;
+    if (!p.state.is_remote() || p.homecoming || p.state.has_outdated_guest() || !session_.is_up() ||
+        session_.is_broken() || lives == p.threads.end())
+        return;
     auto question = session_.new_query_id();                       // of no thread
     kept_.ask(p.pid, question);
     link_.send(FrameType::proc_ask, question, ProcAsk{.pid = p.pid, .task = lives->first,
@@ -72,7 +74,7 @@ void FileServer::ask_what_is_mapped(const Process& p) {
 void FileServer::on_what_is_mapped(uint64_t question, std::string_view text) {
     auto maps = parse_maps(text);
     auto stale = maps ? kept_.sweep(question, *maps, [this](uint64_t handle) { return files_.contains(handle); }) : std::nullopt;
-    if (auto p = stale ? table_.process(*stale) : nullptr) hooks_.ask_home(*p, "a file that it has mapped has been changed");
+    if (auto p = stale ? table_.process(*stale) : nullptr) p->state.want_home("a file that it has mapped has been changed");
 }
 
 void FileServer::on_file_get(uint64_t id, const FileGet& get) {
@@ -103,7 +105,7 @@ FileData FileServer::send_piece(const Transfer& t, uint64_t bytes) {
     if (n < 0) data.error = errno;
     data.last |= n <= 0 || t.at + static_cast<uint64_t>(n) >= t.end;
     data.data = View(piece.data(), static_cast<size_t>(std::max<ssize_t>(n, 0)));
-    hooks_.link_for(t).send(FrameType::file_data, t.id, data, Link::Priority::bulk);
+    link_.send(FrameType::file_data, t.id, data, Link::Priority::bulk);
     return data;
 }
 
@@ -114,7 +116,7 @@ void FileServer::read_served_piece(Transfer& transfer, uint64_t bytes) {
         if (t == transfers_.end() || !session_.is_up()) return;
         FileData data{.handle = t->handle, .offset = t->at, .last = piece.size() < bytes || t->at + bytes >= t->end, .data = piece};
         data.error = error;
-        hooks_.link_for(*t).send(FrameType::file_data, t->id, data, Link::Priority::bulk);
+        link_.send(FrameType::file_data, t->id, data, Link::Priority::bulk);
         stats_.file_bytes_fetched += piece.size();
         t->at += piece.size(), t->read = 0;
         if (data.last) transfers_.erase(t);
@@ -125,7 +127,7 @@ void FileServer::read_served_piece(Transfer& transfer, uint64_t bytes) {
 bool FileServer::send_files() {
     auto next = [&] { return std::ranges::find(transfers_, 0, &Transfer::read); };
     auto more = [&] {
-        return session_.is_up() && next() != transfers_.end() && hooks_.link_for(*next()).queued_bytes() < kQueueBytes;
+        return session_.is_up() && next() != transfers_.end() && link_.queued_bytes() < kQueueBytes;
     };
     while (more()) {
         // In turns: what a guest waits for at a page of one file must not wait until all of another has been sent.
@@ -157,14 +159,7 @@ void FileServer::join(MigrationRegistry& registry) {
     auto forget = [this](Process& p, ProgramEnd end) {
         if (end != ProgramEnd::exec) lookups_.forget(p.pid);
     };
-    registry.add(this, {.resume = resume, .hand_over = [this](Process&, const HandOver& from) {
-        auto& former = from.former<FileServer>();
-        for (auto handle : from.files) files_.insert(former.files_.extract(handle));
-        std::ranges::copy_if(former.transfers_, std::back_inserter(transfers_),
-                             [&](auto& t) { return files_.contains(t.handle); });
-        for (auto& t : transfers_) t.read = 0;
-        next_file_ = former.next_file_;
-    }, .forget = forget});
+    registry.add({.resume = resume, .forget = forget});
 }
 
 }  // namespace omx

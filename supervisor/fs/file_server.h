@@ -1,5 +1,5 @@
 // Sends the node the contents of files that guests map. It owns the handles of those files and the transfers in
-// progress. It calls higher layers only through its hooks.
+// progress.
 #pragma once
 #include <algorithm>
 #include <functional>
@@ -34,16 +34,12 @@ class FileServer {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
-    struct Hooks {
-        std::function<void(Process&, std::string_view reason)> ask_home;
-        std::function<Link&(const Transfer&)> link_for;
-    };
 
-    FileServer(Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session, Hooks hooks)
-        : link_(link), stats_(stats), kept_(kept), table_(table), session_(session), hooks_(std::move(hooks)) {}
+    FileServer(Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session)
+        : link_(link), stats_(stats), kept_(kept), table_(table), session_(session) {}
 
     void join(MigrationRegistry&);
-    Result<FileKey> register_file(const Process&, UniqueFd);
+    Result<FileKey> register_file(HomePid, UniqueFd);
     FileLookups& lookups() { return lookups_; }
     // `file` is open on a file that some process can write. For a served one it has O_PATH.
     void note_writer(int file);
@@ -58,11 +54,7 @@ public:
     // Shared memory takes its names from the same counter as files.
     uint64_t& next_handle() { return next_file_; }
     void release_file(uint64_t handle) { files_.erase(handle); }
-    // Their transfers are dropped, too.
-    void drop_files_if(const std::function<bool(uint64_t handle)>& is_dropped) {
-        std::erase_if(transfers_, [&](auto& t) { return is_dropped(t.handle); });
-        std::erase_if(files_, [&](auto& f) { return is_dropped(f.first); });
-    }
+    void drop_files() { transfers_.clear(), files_.clear(); }
 
 private:
     FileData send_piece(const Transfer&, uint64_t bytes);
@@ -73,7 +65,6 @@ private:
     KeptFiles& kept_;
     ProcessTable& table_;
     NodeSession& session_;
-    Hooks hooks_;
 
     std::unordered_map<uint64_t, NamedFile> files_;  // By handle.
     std::vector<Transfer> transfers_;

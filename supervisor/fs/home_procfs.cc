@@ -3,6 +3,7 @@
 // (loader/dump/proc_view.h). The node is asked each time that a file is read from its beginning; who reads on, reads on in
 // that text.
 #include "supervisor/fs/home_procfs.h"
+#include "loader/os/local_files.h"
 
 #include <fcntl.h>
 #include <linux/kcmp.h>
@@ -20,6 +21,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/parcel/parcel.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
@@ -95,14 +97,26 @@ std::string read_whole(int file) {
 
 // In which a reader who is at that offset finds what the kernel would have gone on with. That is not the whole text from
 // there on: the kernel remembers the mapping that comes next, and those before it may have come or gone since they were read.
-std::string text_to_go_on_in(int file, size_t offset, const std::string& owed) {
-    auto rest = owed + read_all([&](char* to, size_t bytes, off_t) { return read(file, to, bytes); });
+std::string text_to_go_on_in(int file, size_t offset) {
+    auto rest = read_all([&](char* to, size_t bytes, off_t) { return read(file, to, bytes); });
     auto text = read_whole(file);
     text.resize(text.size() - std::min(text.size(), rest.size()));
     if (text.size() > offset) text.erase(0, text.size() - offset);
     text.insert(0, offset - text.size(), '\n');
     lseek(file, static_cast<off_t>(offset), SEEK_SET);
     return text + rest;
+}
+
+// A reader that has got all of a text may yet seek back, as a shell does, but does so at once.
+constexpr uint16_t kCallsBehindText = 256;
+
+// The reader's open file and its offset, which is 0 if it has closed or rewound the descriptor.
+std::pair<UniqueFd, size_t> place_in(const ProcText& read, HomeTid through) {
+    auto file = get_descriptor(through, read.number);
+    struct stat st{};
+    bool is_it = !read.text.empty() && cached_stat(file.get(), st) && st.st_ino == read.inode;
+    auto offset = is_it ? std::max<off_t>(lseek(file.get(), 0, SEEK_CUR), 0) : 0;
+    return {std::move(file), offset};
 }
 
 // A child inherits the file that a thread of its parent is reading, and that thread goes on while the child moves.
@@ -126,26 +140,38 @@ void HomeProcfs::keep_texts(Process& p) {
         if (!file || fstat(file->get(), &st) < 0) continue;
         auto offset = lseek(file->get(), 0, SEEK_CUR);
         if (offset <= 0 || is_shared_with_subject(p, number, path->task)) continue;
-        auto owed = p.owed_lines.take(number, file->get());
-        proc_texts_.keep(p.pid, number, st.st_ino, text_to_go_on_in(file->get(), static_cast<size_t>(offset), owed));
+        if (auto kept = proc_texts_.find(p.pid, number, st.st_ino); p.watch.calls_for_texts && kept && !kept->empty()) continue;
+        proc_texts_.keep(p.pid, number, st.st_ino, text_to_go_on_in(file->get(), static_cast<size_t>(offset)));
     }
-    p.owed_lines = {};
+    p.watch.calls_for_texts = 0;
 }
 
-// Of one that has come home in the middle of it: here the kernel goes on.
+// Of one that has come home in the middle of it. Home's kernel has another text, so its calls are watched, and it goes on in this one.
 void HomeProcfs::go_on_in_texts(Process& p) {
-    auto& lead = *table_.thread(p.homecoming->lead);
-    for (auto& read : proc_texts_.take(p.pid)) {
-        auto file = borrow_descriptor(lead, read.number);
-        struct stat st{};
-        if (!file || fstat(file->get(), &st) < 0 || st.st_ino != read.inode) continue;
-        auto offset = lseek(file->get(), 0, SEEK_CUR);
-        if (offset <= 0) continue;
-        auto [place, owed, replaced] = continuation(read.text, static_cast<uint64_t>(offset), read_whole(file->get()));
+    p.watch.calls_for_texts = kCallsBehindText;
+    follow_reader(*table_.thread(p.homecoming->lead));
+}
+
+void HomeProcfs::follow_reader(Thread& t) {
+    auto& calls = t.process->watch.calls_for_texts;
+    if (!calls) return;
+    uint16_t left = 0;
+    for (auto& read : proc_texts_.all())
+        if (auto offset = read.reader == t.process->pid ? place_in(read, t.tid).second : 0)
+            left = std::max<uint16_t>(left, offset < read.text.size() ? kCallsBehindText : read.is_finished ? 0 : calls - 1);
+    if (left) calls = left;
+    else leave_texts_to_kernel(t);
+}
+
+void HomeProcfs::leave_texts_to_kernel(Thread& t) {
+    if (!std::exchange(t.process->watch.calls_for_texts, 0)) return;
+    for (auto& read : proc_texts_.take(t.process->pid)) {
+        auto [file, offset] = place_in(read, t.tid);
+        if (!offset) continue;
+        auto place = continuation(read.text, offset, read_whole(file.get()));
         // The kernel remembers the mapping that comes next, and looks for it anew only when the offset changes.
-        lseek(file->get(), 0, SEEK_SET);
-        lseek(file->get(), static_cast<off_t>(place), SEEK_SET);
-        p.owed_lines.add(read.number, file->get(), std::move(owed), replaced);
+        lseek(file.get(), 0, SEEK_SET);
+        lseek(file.get(), static_cast<off_t>(place), SEEK_SET);
     }
 }
 
@@ -156,9 +182,9 @@ std::optional<ProcPath> HomeProcfs::proc_file_away(int file) {
     auto of = table_.thread(path->task);
     bool has_figures = path->file == ProcFile::status || path->file == ProcFile::stat || path->file == ProcFile::statm;
     if (!of) return has_figures && hooks_.is_elsewhere(path->task) ? path : std::nullopt;
-    if (of->process->guest_gone) return std::nullopt;
+    if (of->process->state.is_guest_gone()) return std::nullopt;
     // Of what is at home only its tracer would show.
-    if (!of->process->away && path->file != ProcFile::status && path->file != ProcFile::stat) return std::nullopt;
+    if (!of->process->state.is_remote() && path->file != ProcFile::status && path->file != ProcFile::stat) return std::nullopt;
     return path;
 }
 
@@ -167,7 +193,7 @@ bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& 
     bool write = is_write(head.nr);
     bool flagged = head.nr == SYS_preadv2 && head.args[5];         // which no file of /proc takes
     if (head.nr == SYS_lseek || head.nr == SYS_fstat || head.nr == SYS_fcntl || flagged) return false;
-    bool is_dead = t.process->guest_gone;
+    bool is_dead = t.process->state.is_guest_gone();
     auto path = is_dead ? parse_proc_path(link_of_descriptor(file)) : session_.is_up() ? proc_file_away(file) : std::nullopt;
     if (!path || (write && is_text(path->file)) || (!write && path->file == ProcFile::clear_refs)) return false;
     // Natively the reader would wait for that process's lock, and so does its deputy.
@@ -188,7 +214,7 @@ bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& 
     proc.id = session_.new_query_id() | static_cast<uint32_t>(t.tid.value);
     t.call.begin(std::move(active));
     if (is_dead) return restart_proc_call(t), true;
-    if (of && !of->process->away) return read_proc(t, std::nullopt), true;
+    if (of && !of->process->state.is_remote()) return read_proc(t, std::nullopt), true;
     uint64_t offset = t.call.active()->proc->offset.value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
     struct stat st{};
     fstat(file, &st);
@@ -217,9 +243,9 @@ void HomeProcfs::on_proc_told(uint64_t id, const ProcTold& told) {
     if (id && !reader.value) return file_server_.on_what_is_mapped(id, text);
     auto t = table_.thread(reader);
     if (!t || !t->call.active() || !t->call.active()->proc || t->call.active()->proc->id != id) return;        // it has ended meanwhile
-    if (t->process->ending || !t->process->held.empty()) return;
+    if (t->process->state.is_ending()) return;
     auto& proc = *t->call.active()->proc;
-    bool is_dead = t->process->guest_gone || (told.error == EOWNERDEAD && t->process->threads.contains(proc.path.task));
+    bool is_dead = t->process->state.is_guest_gone() || (told.error == EOWNERDEAD && t->process->threads.contains(proc.path.task));
     if (is_dead && told.error) return restart_proc_call(*t);
     if (is_text(proc.path.file)) return read_proc(*t, told.error ? std::nullopt : std::optional(text));
     if (told.error) return finish_proc_call(*t, -told.error);
@@ -240,7 +266,7 @@ std::string HomeProcfs::proc_text(const Thread& of, const ProcPath& path, std::s
                            bool self) {
     auto& p = *of.process;
     // At home libomxsup finds its supervisor as its tracer.
-    HomeView view{.text = home, .path_of = {}, .supervisor = p.away ? getpid() : 0, .self = self,
+    HomeView view{.text = home, .path_of = {}, .supervisor = p.state.is_remote() ? getpid() : 0, .self = self,
                   .in_call = of.call.is_posted() || of.call.has_guest_call(), .stopped = p.stopped,
                   .call = {}};
     view.path_of = [&](uint64_t device, uint64_t inode) { return kept_.path_of(p.pid, device, inode); };
@@ -252,7 +278,7 @@ std::string HomeProcfs::proc_text(const Thread& of, const ProcPath& path, std::s
     auto text = as_at_home(path.file, node, view);
     if (path.of_thread) return text;
     // A node's text has the process's time on all nodes.
-    auto used = node ? CpuTimeUsed() : p.away ? p.used : p.remote_cpu.total().value_or(CpuTimeUsed());
+    auto used = node ? CpuTimeUsed() : p.state.is_remote() ? p.used : p.remote_cpu.total().value_or(CpuTimeUsed());
     return with_remote_usage(path.file, std::move(text), {used.user_us, used.system_us, p.usage.peak_kib()},
                              p.usage.children(is_reaped));
 }
@@ -267,6 +293,7 @@ void HomeProcfs::read_proc(Thread& t, std::optional<std::string_view> node) {
     auto number = static_cast<int>(t.call.active()->call.guest[0]);
     auto kept = offset > 0 ? proc_texts_.find(t.process->pid, number, st.st_ino) : nullptr;
     auto& text = kept ? *kept : proc_texts_.keep(t.process->pid, number, st.st_ino, proc_text(t, proc, node));
+    proc_texts_.note_read(offset);
     auto rest = std::as_bytes(std::span(text)).subspan(std::min<size_t>(offset, text.size()));
     auto room = room_for(t.call.active()->call);
     if (room == 0 && !rest.empty() && t.call.active()->call.guest[2] > 0) return finish_proc_call(t, -EFAULT);
@@ -289,12 +316,8 @@ void HomeProcfs::finish_proc_call(Thread& t, int64_t result) {
     hooks_.run_waiting(t);
 }
 
-void HomeProcfs::take_texts_from(HomeProcfs& former, HomePid pid) {
-    for (auto& text : former.proc_texts_.take(pid)) proc_texts_.keep(pid, text.number, text.inode, std::move(text.text));
-}
-
 void HomeProcfs::join(MigrationRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         .quiesce = [this](Process& p, const MigrationState& state) {
             if (state.kind() == MigrationKind::outgoing) keep_texts(p);
             return Status();
@@ -302,8 +325,15 @@ void HomeProcfs::join(MigrationRegistry& registry) {
         .resume = [this](Process& p, Resumption how) {
             if (how == Resumption::came_home || how == Resumption::stayed_home) go_on_in_texts(p);
         },
-        .hand_over = [this](Process& p, const HandOver& from) { take_texts_from(from.former<HomeProcfs>(), p.pid); },
-        .forget = [this](Process& p, ProgramEnd) { proc_texts_.forget(p.pid); }});
+        .save = [this](Process& p, Parcel& parcel) {
+            std::vector<ProcText> its;
+            std::ranges::copy_if(proc_texts_.all(), std::back_inserter(its), [&](auto& text) { return text.reader == p.pid; });
+            parcel.put(its);
+        },
+        .load = [this](Process&, Parcel& parcel) {
+            for (auto& text : parcel.take<std::vector<ProcText>>()) proc_texts_.keep(std::move(text));
+        },
+        .forget = [this](Process& p, ProgramEnd) { proc_texts_.forget(p.pid), p.watch.calls_for_texts = 0; }});
 }
 
 }  // namespace omx

@@ -47,10 +47,16 @@ public:
     std::string proc_text(const Thread& of, const ProcPath&, std::string_view home,
                           std::optional<std::string_view> node, bool self);
 
+    // For a process at home, which ProcReaders answers from these texts.
+    ProcTexts& texts() { return proc_texts_; }
+    // At the entry of each watched call. The watch ends when no text that it has begun on a node is being read.
+    void follow_reader(Thread&);
+    // Ends that watch, as a detach must.
+    void leave_texts_to_kernel(Thread&);
+
 private:
     void keep_texts(Process&);
     void go_on_in_texts(Process&);
-    void take_texts_from(HomeProcfs& former, HomePid);
     std::optional<ProcPath> proc_file_away(int file);
     void read_proc(Thread&, std::optional<std::string_view> node);
     void restart_proc_call(Thread&);

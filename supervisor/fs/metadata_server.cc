@@ -218,7 +218,8 @@ void MetadataServer::on_frame(View body, bool keeps_pins) {
 PinnedFiles::Pin MetadataServer::file_behind(const cache::FileReference& reference) {
     auto file = pins_.find(reference.pin);
     auto t = reference.pin ? nullptr : table_.thread(reference.tid);
-    if (t && t->process->away) file = std::make_shared<UniqueFd>(get_descriptor(t->process->pidfd.get(), t->tid, reference.fd));
+    if (t && t->process->state.is_remote())
+        file = std::make_shared<UniqueFd>(get_descriptor(t->process->pidfd.get(), t->tid, reference.fd));
     struct stat facts{};
     return file && cached_stat(file->get(), facts) && S_ISREG(facts.st_mode) && (reference.pin || is_ordinary_file(file->get())) ? file : nullptr;
 }
@@ -308,7 +309,7 @@ void MetadataServer::on_looked_up(uint32_t nr, uint64_t number) {
 }
 
 void MetadataServer::join(MigrationRegistry& registry) {
-    registry.add(this, {.forget = [](Process& p, ProgramEnd) { p.names_from.reset(); }});
+    registry.add({.forget = [](Process& p, ProgramEnd) { p.names_from.reset(); }});
 }
 
 }  // namespace omx

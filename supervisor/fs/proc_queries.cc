@@ -30,7 +30,7 @@ bool ProcQueries::ask(const ProcPath& path, bool is_self, OnText on_text) {
         return true;
     }
     const auto& p = *t->process;
-    if (p.away && !p.guest_gone && !p.image_on_its_way && session_.is_up() && !session_.is_broken()) {
+    if (p.state.has_guest() && !p.state.has_outdated_guest() && session_.is_up() && !session_.is_broken()) {
         link_.send(FrameType::proc_ask, remember(path, std::move(on_text)),
                    ProcAsk{.pid = p.pid,
                            .task = path.task,
@@ -39,7 +39,7 @@ bool ProcQueries::ask(const ProcPath& path, bool is_self, OnText on_text) {
                            .data = {}});
         return true;
     }
-    if (!p.away && !p.remote_cpu.total() && p.usage.is_empty()) return false;
+    if (!p.state.is_remote() && !p.remote_cpu.total() && p.usage.is_empty()) return false;
     on_text(compose(path, std::nullopt, is_self));
     return true;
 }

@@ -34,6 +34,12 @@ const std::string& ProcTexts::keep(HomePid reader, int number, ino_t inode, std:
     return kept_.front().text;
 }
 
+const std::string& ProcTexts::keep(ProcText read) {
+    auto& text = keep(read.reader, read.number, read.inode, std::move(read.text));
+    kept_.front().is_finished = read.is_finished;
+    return text;
+}
+
 std::vector<ProcText> ProcTexts::take(HomePid reader) {
     std::vector<ProcText> his;
     std::erase_if(kept_, [&](auto& k) {
@@ -68,10 +74,10 @@ std::vector<Entry> mappings_in(std::string_view text) {
 
 }  // namespace
 
-Continuation continuation(std::string_view text, uint64_t offset, std::string_view now) {
-    if (offset > 0 && offset >= text.size()) return {.offset = now.size()};
+uint64_t continuation(std::string_view text, uint64_t offset, std::string_view now) {
+    if (offset > 0 && offset >= text.size()) return now.size();
     auto before = mappings_in(text), after = mappings_in(now);
-    if (offset == 0 || before.empty() || after.empty()) return {.offset = offset};
+    if (offset == 0 || before.empty() || after.empty()) return offset;
     // Both texts have their end in common at least.
     before.push_back({UINT64_MAX, text.size()}), after.push_back({UINT64_MAX, now.size()});
     auto find = [&](const Entry& e) { return std::ranges::lower_bound(after.begin() + 1, after.end(), e.address, {}, &Entry::address); };
@@ -80,11 +86,10 @@ Continuation continuation(std::string_view text, uint64_t offset, std::string_vi
     auto same = find(*common);
     auto rest = text.substr(offset, common->at - offset);
     auto previous = now.substr((same - 1)->at, same->at - (same - 1)->at);
-    if (previous.ends_with(rest)) return {.offset = same->at - rest.size()};
-    // A reader that is detached gets the replaced bytes after all, so they end its line as well as they can.
+    if (previous.ends_with(rest)) return same->at - rest.size();
+    // Its line is ended as well as that can be done.
     bool is_alike = common == next && next != before.begin() && next->at - (next - 1)->at == previous.size();
-    size_t replaced = is_alike ? rest.size() : text[offset - 1] != '\n';
-    return {same->at - replaced, std::string(rest), replaced};
+    return same->at - (is_alike ? rest.size() : text[offset - 1] != '\n');
 }
 
 }  // namespace omx

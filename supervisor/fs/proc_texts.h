@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "protocol/base/types.h"
+#include "protocol/cluster/codec.h"
 
 namespace omx {
 
@@ -16,6 +17,8 @@ struct ProcText {
     int number;
     ino_t inode;
     std::string text;
+    bool is_finished = false;       // the last read has met its end
+    OMX_FIELDS(reader, number, inode, text, is_finished)
 };
 
 class ProcTexts {
@@ -26,9 +29,13 @@ public:
     // descriptors will do, too (it may be a duplicate). Null: there is none.
     const std::string* find(HomePid reader, int number, ino_t inode);
     const std::string& keep(HomePid reader, int number, ino_t inode, std::string text);
+    const std::string& keep(ProcText);
+    // For the text that has just been found or kept.
+    void note_read(uint64_t offset) { kept_.front().is_finished = offset >= kept_.front().text.size(); }
     void forget(HomePid reader) { take(reader); }
     // All of his, which are kept no longer.
     std::vector<ProcText> take(HomePid reader);
+    const std::list<ProcText>& all() const { return kept_; }
     size_t size() const { return kept_.size(); }
 
 private:
@@ -36,14 +43,8 @@ private:
     size_t bytes_ = 0;
 };
 
-// How a reader goes on in a newer text. It is to get `owed` in place of the `replaced` bytes at `offset`.
-struct Continuation {
-    uint64_t offset = 0;
-    std::string owed;
-    size_t replaced = 0;
-};
-// For a reader that has read `text` up to `offset`, when `now` describes the same memory after a move. It changes over
-// at the next mapping that both have. Texts that do not list mappings by address go on where they were.
-Continuation continuation(std::string_view text, uint64_t offset, std::string_view now);
+// The offset in `now` for a reader that has read `text` up to `offset`, when both describe the same memory around a move. It
+// changes over at the next mapping that both have. Texts that do not list mappings by address go on where they were.
+uint64_t continuation(std::string_view text, uint64_t offset, std::string_view now);
 
 }  // namespace omx

@@ -20,7 +20,7 @@ bool may_share_offset(HomePid pid, const cache::InheritedDescriptor& descriptor,
     std::error_code error;
     auto name = std::filesystem::read_symlink(link, error);
     bool is_held = std::ranges::any_of(table.processes(), [&](const auto& other) {
-        return other.first != pid && other.second->away &&
+        return other.first != pid && other.second->state.is_remote() &&
                descriptors_by_name(HomeTid(other.first.value)).contains(name.native());
     });
     // The file may have been renamed during the search.

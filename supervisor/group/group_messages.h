@@ -3,6 +3,7 @@
 #include "loader/image/cpu_needs.h"
 #include "supervisor/base/call_watch.h"
 #include "supervisor/base/group_setup.h"
+#include "supervisor/base/reasons.h"
 #include "supervisor/base/remote_cpu_time.h"
 #include "supervisor/base/remote_usage.h"
 #include "supervisor/base/stay.h"
@@ -62,14 +63,14 @@ struct HandedProcess {
     };
     HomePid pid;
     std::vector<HandedThread> threads;
-    std::string why;
+    Reason why;
     Facts facts;
     Steering steering;
     CpuNeeds cpu_needs;
     std::vector<UsedFrame> cpu_time;
     RemoteUsage usage;
-    TaskRecord task;
-    OMX_FIELDS(pid, threads, why, facts, steering, cpu_needs, cpu_time, usage, task)
+    Bytes saved;  // By the components, as a Parcel.
+    OMX_FIELDS(pid, threads, why, facts, steering, cpu_needs, cpu_time, usage, saved)
 };
 
 // What the supervisor that takes processes is to do with the first of them.
@@ -92,9 +93,8 @@ struct Purpose {
 struct Handover {
     uint64_t number = 0;
     Purpose purpose;
-    std::string daemon;  // Of the balanced processes.
     std::vector<HandedProcess> processes;
-    OMX_FIELDS(number, purpose, daemon, processes)
+    OMX_FIELDS(number, purpose, processes)
 };
 
 struct HandoverDone {

@@ -21,6 +21,11 @@ Result<std::pair<UniqueFd, UniqueFd>> socket_pair(int type) {
     return std::pair(UniqueFd(ends[0]), UniqueFd(ends[1]));
 }
 
+struct ConnectionLabel {
+    SupervisorId to = kLeader;
+    HomePid pid;
+};
+
 UniqueFd duplicate(int fd) { return UniqueFd(fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1)); }
 
 }  // namespace
@@ -30,18 +35,17 @@ SupervisorGroup::SupervisorGroup(GroupSetup setup, Loop& loop, Hooks hooks)
       hooks_(std::move(hooks)),
       id_(setup.id),
       leader_(is_leader() ? getpid() : setup.leader),
-      is_listed_(setup.is_listed),
-      door_(std::move(setup.door)) {
+      is_listed_(setup.is_listed) {
     if (is_leader()) return;
     // Without the table it goes on like one whose leader has ended.
     auto table = SupervisorTable::open(std::move(setup.table));
     if (!table) return;
     table_ = std::move(*table);
-    open_channel(kLeader, std::move(setup.channel));
+    open_channel(kLeader, std::move(setup.channel), std::move(setup.door));
 }
 
 SupervisorGroup::~SupervisorGroup() {
-    if (behind_door_) loop_.unwatch_readable(behind_door_.get());
+    for (auto& [id, door] : doors_) loop_.unwatch_readable(door.get());
     for (auto& [id, channel] : channels_) {
         std::ignore = channel->flush(kGroupPatienceMs);
         loop_.unwatch_readable(channel->fd());
@@ -50,54 +54,74 @@ SupervisorGroup::~SupervisorGroup() {
 
 Status SupervisorGroup::found() {
     auto table = SupervisorTable::create();
-    auto door = table ? socket_pair(SOCK_SEQPACKET) : std::unexpected(table.error());
-    if (!door) return std::unexpected(door.error());
+    if (!table) return std::unexpected(table.error());
     table_ = std::move(*table);
-    std::tie(door_, behind_door_) = std::move(*door);
-    loop_.watch_readable(behind_door_.get(), [this] { on_door(); });
     // Yama lets the leader's descendants trace a process that has named the leader, so orphans must stay descendants.
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     return {};
 }
 
 Result<GroupSetup> SupervisorGroup::add_member() {
-    if (!leader()) return fail(kLeaderHasEnded);
     if (!table_) OMX_TRY(found());
     if (!table_) return fail(kLeaderHasEnded);
     auto ends = socket_pair(SOCK_STREAM | SOCK_NONBLOCK);
-    if (!ends) return std::unexpected(ends.error());
+    auto door = ends ? socket_pair(SOCK_SEQPACKET) : std::unexpected(ends.error());
+    if (!door) return std::unexpected(door.error());
     GroupSetup setup{.table = duplicate(table_->fd()),
-                     .door = duplicate(door_.get()),
+                     .door = std::move(door->second),
                      .channel = std::move(ends->second),
                      .leader = leader_};
-    if (!setup.table || !setup.door) return fail_errno("there is no descriptor for another supervisor");
+    if (!setup.table) return fail_errno("there is no descriptor for another supervisor");
     auto id = table_->reserve();
     if (!id) return std::unexpected(id.error());
     setup.id = *id;
-    if (is_leader()) {
-        open_channel(*id, std::move(ends->first));
-    } else if (auto sent = send_message(door_.get(), to_bytes(*id), std::array{ends->first.get()}); !sent) {
-        table_->release(*id);
-        return std::unexpected(sent.error());
-    }
+    open_channel(*id, std::move(ends->first), std::move(door->first));
     return setup;
 }
 
-void SupervisorGroup::open_channel(SupervisorId id, UniqueFd socket) {
+void SupervisorGroup::open_channel(SupervisorId id, UniqueFd socket, UniqueFd door) {
+    loop_.watch_readable(door.get(), [this, id] { on_door(id); });
+    doors_[id] = std::move(door);
     auto& channel = channels_[id] = std::make_unique<Link>(plain_channel(std::move(socket)), loop_);
     loop_.watch_readable(channel->fd(), [this, id] { read_channel(id); });
 }
 
-void SupervisorGroup::on_door() {
-    for (pollfd door{behind_door_.get(), POLLIN, 0}; poll(&door, 1, 0) > 0;) {
+Result<PeerConnection> SupervisorGroup::connect(SupervisorId to, HomePid pid) {
+    auto stream = socket_pair(SOCK_STREAM | SOCK_NONBLOCK);
+    auto parcels = stream ? socket_pair(SOCK_SEQPACKET) : std::unexpected(stream.error());
+    if (!parcels) return std::unexpected(parcels.error());
+    OMX_TRY(pass_connection(to, pid, {std::move(stream->second), std::move(parcels->second)}));
+    return PeerConnection{std::move(stream->first), std::move(parcels->first)};
+}
+
+Status SupervisorGroup::pass_connection(SupervisorId to, HomePid pid, PeerConnection ends) {
+    if (to == id_) return hooks_.on_connection(pid, std::move(ends)), Status();
+    auto door = doors_.find(is_leader() ? to : kLeader);
+    if (door == doors_.end()) return fail("a supervisor of its job has ended");
+    return send_message(door->second.get(), to_bytes(ConnectionLabel{to, pid}),
+                        std::array{ends.stream.get(), ends.parcels.get()});
+}
+
+void SupervisorGroup::on_door(SupervisorId id) {
+    for (pollfd door{doors_.at(id).get(), POLLIN, 0}; poll(&door, 1, 0) > 0;) {
         auto message = receive_message(door.fd);
-        auto id = message ? from_bytes<SupervisorId>(message->data) : std::nullopt;
-        if (!id || !table_) return;
-        if (message->descriptors.empty())
-            table_->release(*id);
-        else
-            open_channel(*id, std::move(message->descriptors[0]));
+        auto label = message ? from_bytes<ConnectionLabel>(message->data) : std::nullopt;
+        if (!message || !label) return;
+        if (auto& ends = message->descriptors; ends.size() == 2)
+            std::ignore = pass_connection(label->to, label->pid, {std::move(ends[0]), std::move(ends[1])});
     }
+}
+
+uint64_t SupervisorGroup::find_node(const NodeSpec& node) {
+    send(kLeader, FindNode{++last_find_, node});
+    return last_find_;
+}
+
+void SupervisorGroup::note_transit(HomePid pid, std::optional<SupervisorId> to) {
+    if (to)
+        transits_[pid] = *to;
+    else
+        transits_.erase(pid);
 }
 
 void SupervisorGroup::read_channel(SupervisorId id) {
@@ -117,9 +141,8 @@ void SupervisorGroup::read_channel(SupervisorId id) {
 void SupervisorGroup::on_channel_end(SupervisorId id) {
     loop_.unwatch_readable(channels_.at(id)->fd());
     channels_.erase(id);
+    loop_.unwatch_readable(doors_.extract(id).mapped().get());
     if (is_leader() && table_) {
-        // Processes that it has forked off keep the job alive.
-        on_door();
         if (!rows()[id].is_running()) accept({.from = id, .body = Started{.error = "its supervisor has ended"}});
         table_->release(id);
     }
@@ -133,7 +156,6 @@ void SupervisorGroup::on_channel_end(SupervisorId id) {
 void SupervisorGroup::route(GroupMessage message) {
     if (const auto* done = std::get_if<HandoverDone>(&message.body)) unconfirmed_.erase({message.to, done->number});
     if (message.to == id_) return accept(std::move(message));
-    if (is_leader() && behind_door_ && !channels_.contains(message.to)) on_door();
     auto channel = channels_.find(is_leader() ? message.to : kLeader);
     if (channel == channels_.end()) return bounce(std::move(message));
     channel->second->send(FrameType::daemon, 0, message);
@@ -176,6 +198,7 @@ std::vector<SupervisorId> SupervisorGroup::others() const {
 
 std::optional<SupervisorId> SupervisorGroup::supervisor_of(HomeTid tid) const {
     if (rows().empty()) return std::nullopt;
+    if (auto transit = transits_.find(HomePid(tid.value)); transit != transits_.end()) return transit->second;
     for (const auto& [key, message] : unconfirmed_)
         if (std::ranges::count(std::get<Handover>(message.body).processes, HomePid(tid.value), &HandedProcess::pid))
             return message.to;

@@ -20,13 +20,14 @@ public:
         // nothing if the message has to wait for `on_message`.
         std::function<std::optional<bool>(const GroupMessage&)> on_urgent;
         std::function<void(const GroupMessage&)> on_message;
+        std::function<void(HomePid, PeerConnection)> on_connection;
     };
     SupervisorGroup(GroupSetup, Loop&, Hooks);
     ~SupervisorGroup();
     SupervisorGroup(const SupervisorGroup&) = delete;
     SupervisorGroup& operator=(const SupervisorGroup&) = delete;
 
-    // For a supervisor that is about to be started or forked. Its row is free again when it closes the channel.
+    // In the leader, for a supervisor that is about to be started. Its row is free again when it closes the channel.
     Result<GroupSetup> add_member();
 
     [[nodiscard]] SupervisorId id() const { return id_; }
@@ -38,8 +39,17 @@ public:
     [[nodiscard]] std::span<SupervisorRow> rows() const { return table_ ? table_->rows() : std::span<SupervisorRow>(); }
     // The supervisor that traces a thread, or that it is on its way to. Empty if that is none of this group.
     [[nodiscard]] std::optional<SupervisorId> supervisor_of(HomeTid) const;
-    [[nodiscard]] bool has_unconfirmed() const { return !unconfirmed_.empty() || !inbox_.empty(); }
+    [[nodiscard]] bool has_unconfirmed() const {
+        return !unconfirmed_.empty() || !inbox_.empty() || !transits_.empty();
+    }
     [[nodiscard]] bool has_messages() const { return !inbox_.empty(); }
+
+    // Returns the number that the NodeFound will have.
+    uint64_t find_node(const NodeSpec&);
+    // For the relay of that process. The connection ends at once if that supervisor is gone.
+    Result<PeerConnection> connect(SupervisorId, HomePid);
+    // The deputy of a relayed process is on its way to that supervisor, or no longer is.
+    void note_transit(HomePid, std::optional<SupervisorId>);
 
     void send(SupervisorId to, GroupMessage::Body);
     void send_to_all(const GroupMessage::Body&);
@@ -55,8 +65,9 @@ public:
 
 private:
     Status found();
-    void open_channel(SupervisorId, UniqueFd);
-    void on_door();
+    void open_channel(SupervisorId, UniqueFd channel, UniqueFd door);
+    void on_door(SupervisorId);
+    Status pass_connection(SupervisorId to, HomePid, PeerConnection);
     void read_channel(SupervisorId);
     void on_channel_end(SupervisorId);
     void route(GroupMessage);
@@ -70,11 +81,12 @@ private:
     pid_t leader_;
     bool is_listed_;
     std::optional<SupervisorTable> table_;
-    UniqueFd door_, behind_door_;  // A member sends the leader the channel of a supervisor that it forks.
+    std::map<SupervisorId, UniqueFd> doors_;  // One beside each channel, for passing connections.
     std::map<SupervisorId, std::unique_ptr<Link>> channels_;
     std::map<std::pair<SupervisorId, uint64_t>, GroupMessage> unconfirmed_;
     std::deque<GroupMessage> inbox_;
-    uint64_t question_ = 0;
+    std::map<HomePid, SupervisorId> transits_;
+    uint64_t last_find_ = 0, question_ = 0;
     size_t answers_due_ = 0;
     bool is_all_yes_ = true, has_awaited_members_ = false;
 };

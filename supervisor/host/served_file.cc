@@ -37,16 +37,9 @@ struct ServedFile::Reader {
 
 namespace {
 
-constexpr size_t kDescriptorsInMessage = 253;  // SCM_MAX_FD
-
 // By inode number.
 std::multimap<uint64_t, std::weak_ptr<ServedFile>>& served_files() {
     static std::multimap<uint64_t, std::weak_ptr<ServedFile>> files;
-    return files;
-}
-
-std::vector<std::weak_ptr<ServedFile>>& packed_files() {
-    static std::vector<std::weak_ptr<ServedFile>> files;
     return files;
 }
 
@@ -64,27 +57,6 @@ struct DescriptorRights {
     std::array<int, kDescriptorsInMessage> numbers{};
 };
 static_assert(offsetof(DescriptorRights, numbers) == sizeof(cmsghdr));
-
-bool send_rights(int socket, std::span<const int> files) {
-    DescriptorRights rights{.length = CMSG_LEN(files.size_bytes())};
-    std::ranges::copy(files, rights.numbers.begin());
-    char byte = 0;
-    iovec piece{&byte, 1};
-    const msghdr header{
-        .msg_iov = &piece, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = CMSG_SPACE(files.size_bytes())};
-    return sendmsg(socket, &header, MSG_NOSIGNAL | MSG_DONTWAIT) == 1;
-}
-
-// Appends those of the next message. False if there is none, or if some are missing.
-bool receive_rights(int socket, std::vector<int>& files) {
-    DescriptorRights rights{.length = 0};
-    char byte = 0;
-    iovec piece{&byte, 1};
-    msghdr header{.msg_iov = &piece, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = sizeof rights};
-    if (recvmsg(socket, &header, MSG_DONTWAIT | MSG_CMSG_CLOEXEC) != 1 || rights.length < CMSG_LEN(0)) return false;
-    std::copy_n(rights.numbers.begin(), (rights.length - CMSG_LEN(0)) / sizeof(int), std::back_inserter(files));
-    return !(header.msg_flags & MSG_CTRUNC);
-}
 
 }  // namespace
 
@@ -221,40 +193,42 @@ Status ServedFile::send(int socket, std::span<const int> files) {
     return error ? fail_errno(kFailure, error) : Status();
 }
 
-Result<UniqueFd> ServedFile::pack_for_fork() {
-    std::vector<int> paths;
-    packed_files().clear();
-    for (const auto& [inode, known] : served_files())
-        if (auto file = known.lock()) paths.push_back(file->path_.get()), packed_files().push_back(known);
-    if (paths.empty()) return UniqueFd();
-    std::array<int, 2> ends{};
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) < 0) return fail_errno("socketpair");
-    UniqueFd sender(ends[0]), parcel(ends[1]);
-    for (size_t at = 0; at < paths.size(); at += kDescriptorsInMessage)
-        OMX_TRY(send(sender.get(), std::span(paths).subspan(at, std::min(kDescriptorsInMessage, paths.size() - at))));
-    return parcel;
-}
-
-bool ServedFile::unpack_after_fork(UniqueFd parcel, const std::set<int>& kept) {
-    if (!parcel) return true;
+std::vector<ServedFile::Shared> ServedFile::receive(int socket, std::span<const MountKind> mounts) {
+    if (mounts.empty()) return {};
     auto& threads = FileThreads::of_this_process();
-    std::vector<int> received;
+    std::vector<UniqueFd> received;
     threads.run_now([&] {
-        auto socket = threads.copy_of(parcel.get());
-        while (receive_rights(socket.get(), received)) {
+        auto own = threads.copy_of(socket);
+        while (received.size() < mounts.size() && receive_rights(own.get(), received)) {
         }
     });
-    if (received.size() != packed_files().size()) return false;
-    served_files().clear();
+    std::vector<Shared> files;
     for (size_t i = 0; i < received.size(); i++) {
-        auto file = packed_files()[i].lock();
-        auto open = std::make_shared<ThreadsDescriptor>(threads, file ? file->mount_.device : 0, UniqueFd(received[i]));
-        struct stat facts{};
-        if (!file || !kept.contains(file->path_.get()) || !cached_stat(file->path_.get(), facts)) continue;
-        file->reader_ = std::make_shared<Reader>(std::move(open));
-        served_files().emplace(facts.st_ino, file);
+        auto open = std::make_shared<ThreadsDescriptor>(threads, mounts[i].device, std::move(received[i]));
+        if (auto file = adopt(open, threads.path_of(open->get()), mounts[i])) files.push_back(std::move(file));
     }
-    return true;
+    return files;
+}
+
+bool send_rights(int socket, std::span<const int> files) {
+    DescriptorRights rights{.length = CMSG_LEN(files.size_bytes())};
+    std::ranges::copy(files, rights.numbers.begin());
+    char byte = 0;
+    iovec piece{&byte, 1};
+    const msghdr header{
+        .msg_iov = &piece, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = CMSG_SPACE(files.size_bytes())};
+    return sendmsg(socket, &header, MSG_NOSIGNAL | MSG_DONTWAIT) == 1;
+}
+
+bool receive_rights(int socket, std::vector<UniqueFd>& files) {
+    DescriptorRights rights{.length = 0};
+    char byte = 0;
+    iovec piece{&byte, 1};
+    msghdr header{.msg_iov = &piece, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = sizeof rights};
+    if (recvmsg(socket, &header, MSG_DONTWAIT | MSG_CMSG_CLOEXEC) != 1 || rights.length < CMSG_LEN(0)) return false;
+    for (int file : std::span(rights.numbers).first((rights.length - CMSG_LEN(0)) / sizeof(int)))
+        files.emplace_back(file);
+    return !(header.msg_flags & MSG_CTRUNC);
 }
 
 }  // namespace omx

@@ -55,10 +55,10 @@ public:
     // Sends one byte and these descriptors, each of which is local or stands for a served file.
     static Status send(int socket, std::span<const int> files);
 
-    // A fork leaves the threads behind. The parent packs all files before it, and the child unpacks those whose O_PATH
-    // descriptors it has kept. The parcel is invalid if there are none.
-    static Result<UniqueFd> pack_for_fork();
-    static bool unpack_after_fork(UniqueFd parcel, const std::set<int>& kept);
+    // Takes the served files that another supervisor has sent, which are on these mounts. Some are missing after an
+    // error.
+    static std::vector<Shared> receive(int socket, std::span<const MountKind>);
+    [[nodiscard]] const MountKind& mount() const { return mount_; }
 
     struct Reader;
     ServedFile(std::shared_ptr<Reader> reader, UniqueFd path, const MountKind& mount)
@@ -73,5 +73,11 @@ private:
     MountKind mount_;
     struct statx opened_as_{};
 };
+
+constexpr size_t kDescriptorsInMessage = 253;  // SCM_MAX_FD
+// Sends one byte and these very descriptors.
+bool send_rights(int socket, std::span<const int> files);
+// Appends those of the next message. False if there is none, or if some are missing.
+bool receive_rights(int socket, std::vector<UniqueFd>& files);
 
 }  // namespace omx

@@ -8,7 +8,7 @@ namespace omx {
 
 // A supervisor calls this before it traces a process. Any other process reads the files at each question.
 void read_settings_before_tracing();
-// In the supervisor's loop, also after a fork.
+// In the supervisor's loop.
 void follow_served_settings();
 
 LoadedPolicy current_policy();

@@ -12,12 +12,10 @@
 #include <algorithm>
 
 #include "loader/os/scheduling.h"
-#include "loader/procfs/smaps.h"
 #include "protocol/recorder/flight_log.h"
 #include "supervisor/host/caller_stderr.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/host/job_outputs.h"
-#include "supervisor/host/served_file.h"
 #include "supervisor/host/served_settings.h"
 #include "supervisor/lifecycle/libuv_rings.h"
 #include "supervisor/session/greeting.h"
@@ -27,12 +25,13 @@ namespace omx {
 Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
       control_(loop, [this](uint64_t client, const AskFrame& ask) { control_server_.on_ask(client, ask); },
                std::bind_front(&ControlServer::on_library, &control_server_)),
-      group_(std::move(group), loop, {std::bind_front(&Job::on_urgent_message, this), std::bind_front(&Job::on_message, this)}) {
+      group_(std::move(group), loop, {std::bind_front(&Job::on_urgent_message, this), std::bind_front(&Job::on_message, this),
+                                      std::bind_front(&RelayTarget::on_connection, &arrivals_)}) {
     // The order of their handlers: a migration lets go of what it holds before the services forget that.
-    enlist(registry_, incoming_, outgoing_, deferred_, detacher_, lifecycle_, procfs_, mappings_, late_writes_,
-           metadata_, file_server_, kept_, shared_, old_copies_, session_, injector_, scheduling_, programs_,
+    enlist(registry_, incoming_, outgoing_, deferred_, detacher_, relay_, signals_, procfs_, mappings_, late_writes_,
+           metadata_, file_server_, kept_, shared_, old_copies_, injector_, scheduling_, programs_,
            usage_, dispatcher_, stays_, recovery_, checkpointer_, planner_, first_checkpoints_, protections_,
-           one_way_failures_, return_trips_);
+           one_way_failures_, return_trips_, balancing_, role_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us
@@ -44,7 +43,7 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
     signal(SIGIO, SIG_IGN);     // It reports that a lease is wanted. While it is blocked, it is queued all the same.
     if (auto open = control_.open(); !open) report_.say(open.error().what);     // who starts us may ask for something at once
     for (auto& held : setup_.held) {
-        auto& p = lifecycle_.take_on(held);
+        auto& p = detacher_.take_on(held);
         p.balanced = !setup_.daemon.empty();
         held.handover_lock.reset();
     }
@@ -63,7 +62,7 @@ Status Job::run() {
     follow_served_settings();
     const auto& flight_log = start_flight_log("supervisor");
     CallerStderr caller_stderr(loop_, setup_.messages.get(), setup_.command);
-    OMX_TRY(loop_.watch_children([this] { stops_.on_children(); }));
+    OMX_TRY(loop_.watch_children([this] { driver_.on_children(); }));
     loop_.watch_readable(own_signals_.get(), [this] { on_own_signals(); });
     auto& file_threads = FileThreads::of_this_process();
     if (file_threads.events() < 0) return fail("no descriptor for the threads that read served files");
@@ -84,12 +83,13 @@ Status Job::run() {
     for (auto& [pid, p] : table_.processes())
         if (MountView(HomeTid(pid.value)).may_reach_servers() && descriptors_by_name(HomeTid(pid.value)).contains("/dev/fuse"))
             note_file_server_in_job();
-    stops_.on_children();  // stops from before SIGCHLD was blocked
+    driver_.on_children();  // stops from before SIGCHLD was blocked
     Spinner::Clock::time_point burst_at{};
     for (bool in_burst = false; role_.goes_on() || late_writes_.output().held_bytes();) {
         heard_at_.reset();
+        driver_.run();
         syscalls_.stop_watching_all();
-        signals_.answer_senders();
+        driver_.answer_senders();
         bool more = tend_journeys();
         detacher_.let_debuggers_go_on();
         auto idle_since = Spinner::Clock::now();
@@ -100,6 +100,7 @@ Status Job::run() {
         more |= first_checkpoints_.store_some();
         more |= recovery_.tend();
         restorer_.retry_behind_output();
+        more |= !table_.agenda().empty();
         auto ran = loop_.run_once(more || in_burst ? 0 : -1);
         if (!ran) return std::unexpected(ran.error());
         if (heard_at_) spinner_.slept(*heard_at_ - idle_since), burst_at = *heard_at_;
@@ -109,7 +110,6 @@ Status Job::run() {
         if (!spun) return std::unexpected(spun.error());
         in_burst = *spun;
     }
-    relay_.stay_on_node("its job is over");
     control_server_.tell_askers();
     stays_.write();
     report_.write_stats();  // unless the last one was held for that: it has been let go
@@ -125,13 +125,21 @@ void Job::dispatch(const Frame& f, Component& component, void (Component::*handl
 }
 
 void Job::on_frame(const Frame& f) {
+    if (f.type == FrameType::leave) syscalls_.stop_watching_all();     // In a migration, each deputy reports by a stop.
+    driver_.run();
+    route(f);
+    driver_.run();
+}
+
+void Job::route(const Frame& f) {
     record_frame(f.type);
     if (f.type == FrameType::delegation) return delegations_.on_frame(f.body);
     if (syscalls_.has_told_calls() && f.type != FrameType::call && f.type != FrameType::file_done) syscalls_.see_to_told();
+    if (arrivals_.intercepts(f) || deputy_handovers_.defers(f)) return;
     if (recovery_.intercepts(f) || late_writes_.defers(f)) return;
     if (f.type == FrameType::leave || f.type == FrameType::expect)
         if (auto p = table_.process(Reader(f.body).get<HomePid>())) first_checkpoints_.finish(*p);
-    if (relay_.is_relaying() && relay_.pass_on(f)) return;
+    if (relay_.intercepts(f)) return;
     switch (f.type) {
         case FrameType::call:
             return syscalls_.on_call({f.id}, f.body);
@@ -166,15 +174,15 @@ void Job::on_frame(const Frame& f) {
             return checkpointer_.on_frame(f.body);
         case FrameType::lane_ask:
         case FrameType::seen:                                      // the link has seen to it
-        case FrameType::neighboured:                               // it stays after all: see pass_on
+        case FrameType::neighboured:                               // its relay has seen it, or is over
         case FrameType::passed:
             return;
         case FrameType::leave:
             return dispatch(f, incoming_, &IncomingMigration::on_leave);
         case FrameType::homecoming:
-            return dispatch(f, incoming_, &IncomingMigration::on_homecoming);
+            return dispatch(f, driver_, &ProcessDriver::on_homecoming);
         case FrameType::stays:
-            return dispatch(f, incoming_, &IncomingMigration::on_stays);
+            return dispatch(f, driver_, &ProcessDriver::on_stays);
         case FrameType::pages:
             return dispatch(f, incoming_, &IncomingMigration::on_pages);
         case FrameType::pages_ahead:
@@ -257,7 +265,7 @@ void Job::on_program_ending(Process& p) {
 void Job::close_link() {
     say_job_is_over(link_);
     termination_.end_job("", "");
-    file_server_.drop_files_if([](uint64_t) { return true; });
+    file_server_.drop_files();
     session_.close_link();
     metadata_.forget_names();
 }
@@ -294,77 +302,6 @@ void Job::on_own_signals() {
         group_.send_to_all(Notice::end);
         detacher_.on_asked_to_end();
     }
-}
-
-// A forked supervisor must not keep alive what the other one closes or unmaps: connections, rings, the files of other
-// processes. All descriptors go but `kept` and the standard three, and all shared mappings but those of the file `slots`.
-static void let_go_of_inherited(const std::set<int>& kept, int slots) {
-    struct stat its{};
-    fstat(slots, &its);
-    for (auto& e : maps_of(HomePid(getpid())))
-        if (e.shared && e.id() != FileId{its.st_dev, its.st_ino}) munmap(reinterpret_cast<void*>(e.start), e.end - e.start);
-    int from = STDERR_FILENO + 1;
-    for (int fd : kept) {
-        if (fd > from) close_range(static_cast<unsigned>(from), static_cast<unsigned>(fd - 1), 0);
-        from = std::max(from, fd + 1);
-    }
-    close_range(static_cast<unsigned>(from), ~0u, 0);
-}
-
-// Runs in the fork that a relay makes (supervisor/migration/parts.cc).
-// This job is never used again, nor destroyed: its loop is the other supervisor's.
-void Job::supervise_alone(std::span<ParkedThread> threads, GroupSetup group, UniqueFd word, UniqueFd served_files) {
-    auto& next = relay_.next_node();
-    auto& p = *table_.process(next.pid);
-    std::set<int> kept{word.get(), next.link.fd(), setup_.messages.get(), p.slots->fd(), p.pidfd.get(), setup_.tie.get(),
-                       setup_.stats_file.get(), setup_.trace_file.get(), group.table.get(), group.door.get(), group.channel.get()};
-    if (!packed_file(setup_.timeline_file.get())) setup_.timeline_file.reset();
-    kept.insert(setup_.timeline_file.get());
-    for (int file : kept_.of(p.pid)) kept.insert(file);
-    for (int file : protections_.prepare_for_split(p.pid)) kept.insert(file);
-    for (auto handle : next.files)
-        if (auto file = file_server_.named_files().find(handle); file != file_server_.named_files().end())
-            kept.insert({file->second.fd.get(), file->second.served ? file->second.served->path()->get() : -1});
-    if (!next.rooms.empty()) relay_.note_former_node(p, next, {});
-    for (auto& node : p.former_nodes) kept.insert(node.link.get());
-    p.still_watched.reset();
-    setsid();
-    kept.insert(served_files.get());
-    share_file_server_flag(nullptr);
-    let_go_of_inherited(kept, p.slots->fd());
-    if (!ServedFile::unpack_after_fork(std::move(served_files), kept)) _exit(1);
-    auto loop = Loop::make(loop_.kind() == std::string_view("epoll") ? LoopKind::epoll : LoopKind::automatic);
-    if (!loop) _exit(1);
-    next.link.go_on_in(**loop);
-    JobSetup setup{.node_name = next.hello.host, .node_address = next.address, .stats_file = std::move(setup_.stats_file),
-                   .trace_file = std::move(setup_.trace_file), .messages = std::move(setup_.messages), .grace = setup_.grace,
-                   .hello = setup_.hello, .token = next.hello.token, .node_cpus = next.hello.cpus, .node_cpu = next.hello.cpu,
-                   .node_features = next.hello.features, .node_limits = next.hello.hard_limits,
-                   .daemon = setup_.daemon, .tie = std::move(setup_.tie), .command = setup_.command,
-                   .logs_stays = setup_.logs_stays, .timeline_file = std::move(setup_.timeline_file)};
-    setup.options() = setup_;
-    setup.rules = policy_.rules();
-    Job own(std::move(setup), std::move(group), **loop, next.link);
-    own.take_from(*this, p);
-    own.role_.publish();
-    char none;
-    while (read(word.get(), &none, 1) < 0 && errno == EINTR) {}    // until it has been let go of
-    if (!take_hold(threads)) _exit(1);
-    send(word.get(), "+", 1, MSG_NOSIGNAL);
-    word.reset();
-    auto journey = std::move(p.homecoming);
-    own.relay_.go_on_there(p, next, *journey, threads);
-    bool done = own.run().has_value();
-    say_job_is_over(next.link, FrameType::over, kFarewellMs);
-    close_range(STDERR_FILENO + 1, ~0U, 0);      // Commands must not wait for this supervisor's answer meanwhile.
-    await_own_outputs();
-    _exit(done ? 0 : 1);
-}
-
-// All that a job knows of one of its processes, and has named to the node that it goes to.
-void Job::take_from(Job& former, Process& p) {
-    table_.take_process_from(former.table_, p);
-    registry_.take_over(p, former.registry_, former.relay_.next_node().files);
 }
 
 }  // namespace omx

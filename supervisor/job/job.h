@@ -16,6 +16,7 @@
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/delegation/delegation_server.h"
 #include "supervisor/delegation/late_writes.h"
+#include "supervisor/driver/process_driver.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/fs/proc_queries.h"
@@ -35,7 +36,6 @@
 #include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/mm/copy_guard.h"
 #include "supervisor/mm/deputy_mappings.h"
@@ -50,6 +50,9 @@
 #include "supervisor/recovery/first_checkpoints.h"
 #include "supervisor/recovery/protection_reporter.h"
 #include "supervisor/recovery/recovery.h"
+#include "supervisor/relay/deputy_handovers.h"
+#include "supervisor/relay/relay_source.h"
+#include "supervisor/relay/relay_target.h"
 #include "supervisor/requests/control_server.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/job_report.h"
@@ -78,17 +81,14 @@ private:
     Result<bool> spin();
     bool hear_link();
     void on_frame(const Frame&);
+    void route(const Frame&);
     void check_limits(const Link&);
     void on_own_signals();
     bool hear_children();                     // the same, mostly without a system call if there is none
-    [[noreturn]] void supervise_alone(std::span<ParkedThread>, GroupSetup, UniqueFd word, UniqueFd served_files);
-    void take_from(Job& former, Process&);
     // True: the next turn of the loop must not wait.
     bool tend_journeys();
     std::optional<bool> on_urgent_message(const GroupMessage&);
     void on_message(const GroupMessage&);
-    void complete_handover(Handover&);
-    void adopt_handover(const Handover&);
     void on_handover(const Handover&, const GroupMessage&);
     void on_image_done(const ImageDone&);
     bool on_fork_at_home(HomePid parent, Process& child);
@@ -110,7 +110,7 @@ private:
     JobStats stats_;
     SharedFiles shared_{[this](HomePid pid) {
         auto p = table_.process(pid);
-        return p && p->away && !p->is_leaving_its_node() && !p->staying;
+        return p && p->state.is_remote() && !p->is_leaving_its_node() && !p->state.is_held_at_exec();
     }};
     KeptFiles kept_;
     PageKeeper keeper_{loop_};
@@ -126,11 +126,9 @@ private:
 
     // Components refer to later ones, so no constructor may call another component.
     ProcessTable table_{};
-    DeputyInjector injector_{descriptors_, table_,
-        {.on_stop = std::bind_front(&DeputyStops::on_stop, &stops_),
-         .on_thread_ended = std::bind_front(&Lifecycle::on_thread_ended, &lifecycle_)}};
+    DeputyInjector injector_{descriptors_, table_, {std::bind_front(&ProcessDriver::on_status, &driver_)}};
     JobReport report_{setup_, link_, stats_, group_, table_};
-    JobPolicy policy_{setup_, loop_, table_, injector_, report_, std::bind_front(&IncomingMigration::ask_home, &incoming_)};
+    JobPolicy policy_{setup_, loop_, table_, injector_, report_};
     NodeSession session_{setup_, loop_, link_, spinner_, table_, report_,
         {.end_job = [this](auto& line, auto& line_of_each) { delegations_.clear(), termination_.end_job(line, line_of_each); },
          .hear_link = std::bind_front(&Job::hear_link, this),
@@ -141,9 +139,7 @@ private:
     SchedulingSync scheduling_{loop_, link_, kept_, table_, session_, old_copies_,
         {.ask_what_is_mapped = std::bind_front(&FileServer::ask_what_is_mapped, &file_server_)}};
     MigrationRequests requests_{};
-    FileServer file_server_{link_, stats_, kept_, table_, session_,
-        {.ask_home = std::bind_front(&IncomingMigration::ask_home, &incoming_),
-         .link_for = std::bind_front(&RelayMigration::link_for, &relay_)}};
+    FileServer file_server_{link_, stats_, kept_, table_, session_};
     MetadataServer metadata_{setup_, loop_, link_, stats_, kept_, table_, session_, file_server_};
     HomeProcfs procfs_{setup_, link_, stats_, kept_, table_, session_, file_server_,
         {.reply = std::bind_front(&SyscallServer::reply, &syscalls_),
@@ -151,7 +147,7 @@ private:
          .ask_elsewhere = [this](const ProcPath& path, auto on_text) { return proc_queries_.ask(path, false, std::move(on_text)); },
          .is_elsewhere = [this](HomeTid tid) { return group_.supervisor_of(tid).has_value(); }}};
     ProcQueries proc_queries_{loop_, link_, group_, table_, session_, procfs_};
-    UsageWatch usage_{link_, group_, table_, session_, proc_queries_};
+    UsageWatch usage_{link_, group_, table_, session_, procfs_, proc_queries_};
     LateWrites late_writes_{loop_, table_, report_,
         {.run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
          .on_frame = std::bind_front(&Job::on_frame, this)}};
@@ -178,79 +174,82 @@ private:
          .borrow_for_late_writes = std::bind_front(&DelegationServer::borrow_for_late_writes, &delegations_)}};
     OneWayFailures one_way_failures_{report_};
     SyscallServer syscalls_{setup_, link_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
-        scheduling_, metadata_, procfs_, mappings_, signals_, lifecycle_, termination_, stops_, deferred_, outgoing_,
-        restorer_, delegations_, late_writes_, guard_, one_way_failures_,
+        scheduling_, metadata_, procfs_, mappings_, signals_, delegations_, late_writes_, guard_, one_way_failures_,
         {.hear_children = std::bind_front(&Job::hear_children, this), .hear_group = [this] { group_.hear(); }}};
-    SignalRouter signals_{loop_, link_, table_, injector_, report_, session_, old_copies_, mappings_, protections_,
-        syscalls_, lifecycle_, stops_, detacher_, incoming_};
+    SignalRouter signals_{loop_, link_, table_, injector_, session_, old_copies_, mappings_, protections_,
+        syscalls_};
     Lifecycle lifecycle_{setup_, link_, table_, registry_, injector_, report_, old_copies_, syscalls_, signals_,
-        termination_, stops_, detacher_, outgoing_, incoming_, restorer_,
+        termination_, detacher_, outgoing_, restorer_,
         std::bind_front(&Job::on_fork_at_home, this)};
     ProgramStart programs_{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
         file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_, first_checkpoints_,
         std::bind_front(&Job::on_exec, this)};
     Termination termination_{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,
-        report_, session_, old_copies_, requests_, protections_, signals_, detacher_, outgoing_, incoming_, restorer_,
-        relay_, recovery_,
+        report_, session_, old_copies_, requests_, protections_, signals_, detacher_, outgoing_, restorer_, recovery_,
         {.has_balancer = std::bind_front(&JobBalancing::has_balancer, &balancing_),
          .placed = std::bind_front(&ControlServer::placed, &control_server_),
          .policy = [this]() -> const Policy& { return policy_.rules().policy; },
          .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_),
          .on_guest_ended = std::bind_front(&UsageWatch::on_exit, &usage_)}};
     DeferredStops deferred_stops_{table_, kept_, file_server_.lookups(), policy_,
-        std::bind_front(&DeputyStops::on_stop, &stops_)};
-    DeputyStops stops_{setup_, link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
-        signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, deferred_stops_,
+        std::bind_front(&ProcessDriver::on_status, &driver_)};
+    DeputyStops stops_{link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
+        signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, termination_,
         std::bind_front(&Job::on_program_ending, this)};
     Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
-        lifecycle_, termination_, placement_, outgoing_, incoming_,
+        procfs_, termination_, outgoing_,
         {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_),
          .on_program_at_home = std::bind_front(&Job::on_program_at_home, this),
          .hold_for_shared_files = std::bind_front(&FileRecalls::hold, &recalls_)}};
-    Handovers handovers_{loop_, group_, table_, injector_, report_, termination_, stops_,
-        {.complete = std::bind_front(&Job::complete_handover, this), .adopt = std::bind_front(&Job::adopt_handover, this)}};
+    Handovers handovers_{loop_, group_, table_, registry_, injector_, report_, termination_, usage_};
     ExecPlacement placement_{setup_, loop_, link_, group_, table_, session_, programs_, handovers_, detacher_, outgoing_,
         {.keeps_guest = std::bind_front(&Dispatcher::keeps_guest, &dispatcher_),
          .choose = std::bind_front(&Dispatcher::choose, &dispatcher_)}};
     DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};
     OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, table_, registry_, policy_, injector_, session_,
-        old_copies_, requests_, file_server_, mappings_, syscalls_, signals_, lifecycle_, stops_, detacher_, incoming_,
+        old_copies_, requests_, file_server_, mappings_, syscalls_, signals_, detacher_,
         restorer_, first_checkpoints_};
     IncomingMigration incoming_{setup_, loop_, link_, stats_, shared_, kept_, keeper_, table_, registry_, injector_,
-        report_, session_, old_copies_, file_server_, protections_, syscalls_, signals_, termination_, deferred_,
-        restorer_, relay_, checkpointer_, recovery_};
+        report_, session_, old_copies_, file_server_, protections_, syscalls_, signals_,
+        restorer_, recovery_};
     ThreadRestorer restorer_{recalls_, late_writes_.output(), table_, registry_, injector_, requests_, syscalls_,
-        lifecycle_, stops_, detacher_, incoming_};
-    RelayMigration relay_{setup_, loop_, link_, control_, group_, stats_, residents_, shared_, kept_, table_,
-        registry_, policy_, report_, session_, requests_, file_server_, metadata_, protections_, syscalls_, signals_,
-        lifecycle_, termination_, stops_, incoming_,
-        {.hear_link = std::bind_front(&Job::hear_link, this),
-         .repeat_listing_queries = std::bind_front(&ControlServer::repeat_listing_queries, &control_server_),
-         .supervise_alone = std::bind_front(&Job::supervise_alone, this)}};
-    FirstCheckpoints first_checkpoints_{setup_, link_, kept_, table_, protections_, deferred_};
+        detacher_, incoming_};
+    DeputyHandovers deputy_handovers_{loop_, group_, table_, registry_, injector_, report_, session_, termination_,
+        {.on_frame = std::bind_front(&Job::on_frame, this)}};
+    RelaySource relay_{setup_, loop_, link_, group_, stats_, shared_, kept_, table_, policy_, injector_, session_,
+        requests_, file_server_, protections_, detacher_, incoming_, deputy_handovers_,
+        {.on_pages_retained = std::bind_front(&GroupRole::note_retained_pages, &role_)}};
+    RelayTarget arrivals_{setup_, loop_, link_, kept_, table_, registry_, session_, old_copies_, file_server_,
+        syscalls_, signals_, termination_, deputy_handovers_,
+        {.takes_guests = std::bind_front(&GroupRole::is_open, &role_)}};
+    ProcessDriver driver_{link_, table_, session_, old_copies_, signals_, lifecycle_, termination_, deferred_stops_,
+        stops_, detacher_, placement_, deferred_, outgoing_, incoming_, restorer_, checkpointer_,
+        relay_};
+    FirstCheckpoints first_checkpoints_{setup_, link_, kept_, table_, protections_};
     Checkpointer checkpointer_{link_, control_, kept_, table_, session_, protections_, syscalls_, incoming_};
     CheckpointPlanner planner_{setup_, loop_, link_, table_, report_, session_, protections_, first_checkpoints_,
-        checkpointer_, relay_};
+        checkpointer_};
     Recovery recovery_{setup_, table_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
         termination_, incoming_, std::bind_front(&JobReport::say_for_job, &report_)};
     ProtectionReporter reporter_{setup_, loop_, protections_};
     ControlServer control_server_{setup_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
-        procfs_, protections_, detacher_, handovers_, outgoing_, incoming_, relay_, planner_, balancing_, orders_};
-    Evictions evictions_{loop_, table_, report_, incoming_, relay_};
+        procfs_, protections_, detacher_, outgoing_, incoming_, relay_, planner_, balancing_, orders_};
+    Evictions evictions_{loop_, table_, report_};
     NodeSupervisors supervisors_{setup_, group_, policy_};
     GroupRole role_{setup_, loop_, link_, group_, tasks_, residents_, table_, session_, detacher_,
-        {.is_link_busy = [this] { return relay_.is_relaying() || old_copies_.has_old_copies() || !requests_.requests().empty(); },
+        {.is_link_busy = [this] { return relay_.is_busy() || arrivals_.is_busy() || old_copies_.has_old_copies() ||
+                                         !requests_.requests().empty(); },
          .close_link = std::bind_front(&Job::close_link, this)}};
     MoveOrders orders_{setup_, loop_, control_, group_, table_, session_, requests_, handovers_, detacher_, outgoing_,
-        incoming_, relay_, role_,
+        incoming_, role_,
         {.ask = std::bind_front(&ControlServer::on_ask, &control_server_),
          .tell_balancer = std::bind_front(&JobBalancing::tell_balancer, &balancing_)}};
-    ReturnTrips return_trips_{setup_, loop_, link_, stats_, table_, proc_queries_, handovers_, outgoing_, relay_, role_, orders_};
+    ReturnTrips return_trips_{setup_, loop_, link_, stats_, table_, proc_queries_, outgoing_, role_, orders_};
     StayLog stays_{setup_, loop_, group_, table_, report_, policy_};
-    Dispatcher dispatcher_{setup_, loop_, group_, tasks_, table_, policy_, handovers_, incoming_, supervisors_, role_, orders_,
-        detacher_, stays_};
+    Dispatcher dispatcher_{setup_, loop_, group_, tasks_, table_, policy_, handovers_, supervisors_, role_, orders_,
+        placement_, stays_};
     JobBalancing balancing_{setup_, loop_, link_, control_, stats_, tasks_, table_, policy_, session_, detacher_, outgoing_,
-        incoming_, relay_, evictions_, role_, orders_, dispatcher_};
+        evictions_, role_, orders_, dispatcher_};
 };
 
 }  // namespace omx

@@ -28,7 +28,7 @@ void Job::on_message(const GroupMessage& message) {
     else if (const auto* find = std::get_if<FindNode>(&message.body))
         supervisors_.on_find(message.from, *find);
     else if (const auto* found = std::get_if<NodeFound>(&message.body))
-        orders_.on_found(*found);
+        orders_.on_found(*found), relay_.on_found(*found);
     else if (const auto* started = std::get_if<Started>(&message.body))
         supervisors_.on_started(message.from, *started);
     else if (const auto* settled = std::get_if<MoveSettled>(&message.body))
@@ -43,34 +43,16 @@ void Job::on_message(const GroupMessage& message) {
         detacher_.on_asked_to_end();
 }
 
-void Job::complete_handover(Handover& handover) {
-    handover.daemon = setup_.daemon;
-    auto kind = handover.purpose.kind;
-    for (auto& process : handover.processes) {
-        stays_.end(*table_.process(process.pid));
-        if (const auto* task = tasks_.find(process.pid)) process.task = *task;
-        if (kind != Purpose::Kind::keep && kind != Purpose::Kind::place_program) usage_.on_leaving(process.pid);
-    }
-}
-
-void Job::adopt_handover(const Handover& handover) {
-    for (const auto& process : handover.processes) {
-        auto* p = table_.process(process.pid);
-        if (p && handover.purpose.kind == Purpose::Kind::keep) usage_.on_settling(*p);
-        if (p) stays_.begin(*p);
-        if (!p || !p->balanced) continue;
-        balancing_.start_balancing(handover.daemon);
-        tasks_.adopt(process.pid, process.task);
-    }
-    role_.note_use();
-    role_.publish();
-}
-
 void Job::on_handover(const Handover& handover, const GroupMessage& message) {
     bool is_misdirected = message.to != group_.id();
     auto kind = handover.purpose.kind;
     bool is_program = kind == Purpose::Kind::place_program || kind == Purpose::Kind::start_program;
-    if (handovers_.take(handover, message.from) && is_program)
+    deputy_handovers_.tend();
+    for (const auto& process : handover.processes) arrivals_.forget(process.pid);
+    bool has_first = handovers_.take(handover, message.from);
+    role_.note_use();
+    driver_.run();
+    if (has_first && is_program)
         placement_.begin_arrived(*table_.process(handover.processes.front().pid),
                                  is_misdirected ? Purpose::Kind::place_program : kind);
     if (!is_program) orders_.on_arrived(handover, message.from, is_misdirected);

@@ -9,12 +9,18 @@
 namespace omx {
 
 bool Job::tend_journeys() {
+    // A deputy is taken before the messages that have followed it.
+    deputy_handovers_.tend();
+    arrivals_.tend();
     bool has_news = group_.deliver();
-    relay_.tend_next_node();
     handovers_.tend();
+    driver_.run();
+    relay_.tend();
     control_server_.tell_askers();
     has_news |= orders_.tend();
     detacher_.settle_who_is_home();
+    has_news |= !table_.agenda().empty();
+    driver_.run();
     return has_news || group_.has_messages();
 }
 
@@ -32,8 +38,9 @@ Result<bool> Job::spin() {
     };
     auto news = [&] {
         if (syscalls_.collect_watched()) return true;
-        if (relay_.is_relaying() && ++looks_ % kLooksPerTurn == 0 && take_turn()) return true;
-        signals_.answer_senders();
+        if ((relay_.is_busy() || arrivals_.is_busy()) && ++looks_ % kLooksPerTurn == 0 && take_turn()) return true;
+        driver_.answer_senders();
+        driver_.run();
         auto bytes = link_.counters().bytes_in;
         if (!hear_link()) return hear_children();
         if (link_.counters().bytes_in - bytes >= kMuch) take_turn();
@@ -60,7 +67,7 @@ bool Job::hear_children() {
     if (!children_bell_ && (stats_.round_trips > kManyCalls || table_.threads().size() > kMany) && std::exchange(may_have_bell_, false))
         children_bell_ = Bell::of_children();
     if (children_bell_ && !children_bell_->rang()) return false;
-    bool news = stops_.on_children();
+    bool news = driver_.on_children();
     if (children_bell_) children_bell_->listen();
     return news;
 }

@@ -13,7 +13,6 @@
 
 #include "loader/image/hard_limits.h"
 #include "loader/tracing/bare_call.h"
-#include "policy/rules/node_rules.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/tunnel_address.h"
@@ -141,7 +140,7 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
     auto tell = [&](const std::string& sentence, bool is_nodes_fault = false) {
         auto text = is_waited_for ? (is_nodes_fault ? kBlamesNode + sentence : sentence) : fmt::format("omxsup: {}{}\n", sentence, kWithoutThatNode);
         if (is_waited_for || group.is_listed) write_message((is_waited_for ? d.word_write : d.messages).get(), text);
-        if (!is_waited_for) tell_leader(group, {sentence, is_nodes_fault && !sentence.contains(kNotAdmitted)});
+        if (!is_waited_for) tell_leader(group, {sentence, is_nodes_fault && Reason::from_peer(sentence).cause != Cause::not_admitted});
     };
 
     LoopKind kind = o.link == "epoll"      ? LoopKind::epoll
@@ -360,7 +359,7 @@ Result<HomePid> start_supervisor(const RunOptions& o, const TakeHold& hold, Supe
     if (!stack.valid()) return fail_errno("no memory for a stack");
     Start start{o, hold, d.numbers(), stack.top()};
     // Else our exec would clear the C library's note of our number, which is the supervisor's too (set_tid_address(2)). Its locks take
-    // a 0 there for their own, and are broken for a copy of it that has another (parts.cc).
+    // a 0 there for their own, and are broken for a fork of it, which has another.
     if (memory == SupervisorMemory::ours) bare_call(SYS_set_tid_address, 0);
     OMX_TRY(make_supervisor(start, memory));
     d.go_read.reset();

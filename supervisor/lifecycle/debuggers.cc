@@ -7,9 +7,9 @@
 
 #include "loader/os/task_status.h"
 #include "supervisor/lifecycle/detacher.h"
-#include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/syscalls/left_calls.h"
 
 namespace omx {
 
@@ -30,13 +30,13 @@ bool is_under_way(const DeputyProcess& p) {
 }
 }  // namespace
 
-void Detacher::let_go_for_debugger(HomePid pid, const std::string& reason) {
+void Detacher::let_go_for_debugger(HomePid pid, const Reason& reason) {
     auto p = table_.process(pid);
     if (!p) return;
-    p->to_be_let_go = true;
-    incoming_.ask_home(*p, reason);
+    p->state.set_detach(ProcessState::Detach::for_good);
+    p->state.want_home(reason);
     if (p->departure) outgoing_.stay(*p, reason);
-    if (p->homecoming && !p->away) leave_calls(*p);
+    if (p->homecoming && !p->state.is_remote()) leave_calls(*p);
     detach_at_home(*p);
 }
 
@@ -45,7 +45,7 @@ void Detacher::let_go_for_debugger(HomePid pid, const std::string& reason) {
 // takes hold of one. Gives those, all of whom it can debug only once we have let go of them.
 std::vector<HomePid> Detacher::let_go_of_debugging_family(const Process& p, bool is_debugged) {
     auto debugger = is_debugged ? parent_of(p.pid) : p.pid;
-    auto is_here = [](const Process& other) { return !other.away || other.homecoming; };
+    auto is_here = [](const Process& other) { return !other.state.is_remote() || other.homecoming; };
     auto known = table_.process(debugger);
     bool goes_free = known && is_here(*known);
     std::vector<HomePid> family, started;
@@ -84,7 +84,7 @@ void Detacher::let_debuggers_go_on() {
     auto now = std::chrono::steady_clock::now();
     auto holds_up = [&](const Debugger& d, HomePid other) {
         auto p = table_.process(other);
-        return p && p->to_be_let_go && std::ranges::find(debuggers_, other, &Debugger::pid) == debuggers_.end() &&
+        return p && p->state.is_to_detach() && std::ranges::find(debuggers_, other, &Debugger::pid) == debuggers_.end() &&
                (is_under_way(*p) || now - d.since < kPatience);
     };
     auto waits = [&](const Debugger& d) {

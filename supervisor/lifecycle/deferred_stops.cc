@@ -35,7 +35,7 @@ ServedProgram read_served_program(HomePid pid) {
 
 // A main thread may also exit alone, or for another thread's exec.
 bool ends_with_main_thread(const DeputyProcess& p, const DeputyThread& main) {
-    return p.ending || (p.away && !main.exit_expected && !p.exec_in_progress);
+    return p.state.is_exiting() || (p.state.is_remote() && !main.exit_expected && !p.state.is_in_exec());
 }
 
 }  // namespace

@@ -13,9 +13,8 @@
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/calls/descriptors.h"
-#include "supervisor/host/job_outputs.h"
 #include "supervisor/host/tracee_memory.h"
-#include "supervisor/lifecycle/deferred_stops.h"
+#include "supervisor/lifecycle/termination.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/handovers.h"
 #include "supervisor/lifecycle/libuv_rings.h"
@@ -30,26 +29,14 @@
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
+#include "supervisor/signals/home_threads.h"
 #include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/left_calls.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
 static bool works_for_journey(const DeputyThread&);
-
-bool DeputyStops::on_children() {
-    int status = 0;
-    bool news = false;
-    for (pid_t tid; (tid = waitpid(-1, &status, __WALL | WNOHANG)) > 0;) {
-        if (deferred_stops_.defers(HomeTid(tid), status)) continue;
-        if (WIFSTOPPED(status))
-            on_stop(HomeTid(tid), status);
-        else
-            lifecycle_.on_thread_ended(HomeTid(tid), status);
-        news = true;
-    }
-    return news;
-}
 
 namespace {
 // And not a SIGTRAP that somebody has sent while it stood at one.
@@ -95,7 +82,7 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
     // more. It stands at its exit by now, or will, and we shall be told of that.
     siginfo_t info{};
     if (!tracee::signal_info(tid, info) || is_at_its_exit(info)) return;
-    bool in_blob = t->process->away || t->process->homecoming || t->process->departure;
+    bool in_blob = t->process->state.is_remote() || t->process->homecoming || t->process->departure;
     if (in_blob && is_int3(info) && lifecycle_.on_blob_trap(*t)) return;
     if (in_blob && waits_for_its_guest(*t, info)) return;
     if (signal == tracee::kSyscallStop) {
@@ -142,10 +129,11 @@ void DeputyStops::on_event_stop(HomeTid tid, int status) {
     auto& p = *t->process;
     bool works = group_stop && works_for_journey(*t), comes_home = p.homecoming != nullptr;
     bool news = std::exchange(p.stopped, group_stop) != group_stop;
-    if (news && p.away && session_.is_up() && !(works && comes_home)) link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, group_stop});
+    if (news && p.state.is_remote() && session_.is_up() && !(works && comes_home))
+        link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, group_stop});
     if (works) {
         t->stands = false;
-        t->stops_when_ready = p.away && !comes_home;
+        t->stops_when_ready = p.state.is_remote() && !comes_home;
         tracee::resume(tid);
         return;
     }
@@ -163,7 +151,7 @@ void DeputyStops::on_event_stop(HomeTid tid, int status) {
         signals_.deputy_writes_on(*t);
     }
     go_on_at_home(*t->process, tid);
-    if (was_to_leave && t->call.active() && t->call.active()->written) incoming_.goes_on_after_all(p);
+    if (was_to_leave && t->call.active() && t->call.active()->written) p.state.ask(Next::continue_migration);
 }
 
 // What a deputy does for the way of its process, there or back, doesn't wait for SIGCONT, nor does a call that keeps it from
@@ -179,10 +167,10 @@ static bool works_for_journey(const DeputyThread& t) {
 // not last until SIGCONT, which perhaps one of them is to send. It is finished first, and the stop comes again. But a child
 // that isn't made yet would escape it: that one is asked for anew when the guest goes on.
 bool DeputyStops::finishes_its_call(Thread& t) {
-    if (!t.call.runs_guest_call() || !t.process->away) return false;
+    if (!t.call.runs_guest_call() || !t.process->state.is_remote()) return false;
     auto& call = t.call.active()->call;
     bool leaves_futex = call.nr == SYS_futex && (t.call.active()->restart || t.process->slots->slot(t.slot).cancel);
-    if ((!has_two_halves(call.nr, call.guest) && !leaves_futex) || t.process->exec_in_progress) return false;
+    if ((!has_two_halves(call.nr, call.guest) && !leaves_futex) || t.process->state.is_in_exec()) return false;
     if (call.nr == SYS_clone && !t.call.active()->child_slot && !t.call.active()->has_made) return take_back_clone(t), false;
     t.stops_when_ready = true;
     tracee::resume(t.tid);
@@ -200,30 +188,6 @@ void DeputyStops::take_back_clone(Thread& t) {
     t.process->slots->slot(t.slot).state = OMX_IDLE;
     t.call.finish();
     syscalls_.reply(t, {-EINTR, abi::kErestartNoIntr});
-}
-
-// Who was in a call of its own, and is let go on by us, must not hear of it.
-void wait_on_at_home(DeputyThread& t) {
-    user_regs_struct regs;
-    if (!t.call.is_at_home() || !tracee::registers(t.tid, regs)) return;
-    auto waited = [&] { return slept(t); };
-    bool in_call = static_cast<int64_t>(regs.orig_rax) >= 0;       // else it may stand in front of that one still
-    TraceeMemory memory(t.tid);
-    if (in_call) {
-        auto stood = regs;
-        put_back_in_call(stood, memory);
-        t.interrupted_at = {stood.rip, stood.rax, stood.orig_rax};
-    }
-    if (writes_on_at_home(t, regs)) return;
-    note_futex_wait(regs, memory, waited, t.sleeps_here);
-    if (shorten_woken_wait(t, regs, memory, waited) || go_on_waiting(t.tid, regs, memory, waited, t.waits_on))
-        tracee::set_registers(t.tid, regs);
-}
-
-// Of the call that it was in when it was told to stop.
-std::optional<std::chrono::nanoseconds> slept(const DeputyThread& t) {
-    if (!t.asleep || !was_still_asleep(t.tid, *t.asleep)) return std::nullopt;
-    return t.asleep->since;
 }
 
 // Points a stopped thread at operations of ours, whatever it was doing; what it did is lost, so this is for its end.
@@ -260,70 +224,19 @@ void DeputyStops::on_exit_event(HomeTid tid) {
     bool to_stop = p.departure && (p.departure->state.phase() == MigrationPhase::freezing ||
                                    p.departure->precopy == Departure::Precopying::starts);
     if (to_stop && tid.value == p.pid.value) outgoing_.stay(p, kLeaderless);
-    bool ours = t->exit_expected || p.ending || p.exec_in_progress || !p.away || p.guest_gone || !session_.is_up();
+    bool ours = t->exit_expected || p.state.is_exiting() || p.state.is_in_exec() || !p.state.has_guest() || !session_.is_up();
     if (!ours) {                                  // killed from outside: its guest must be gone first (F11)
         signals_.kill_guest_first(p, tid, 0);
         return;
     }
     if (tid.value == p.pid.value) on_program_ending_(p);
-    if (tid.value == p.pid.value && !p.away && !p.exec_in_progress) usage_.on_exit(p);
+    if (tid.value == p.pid.value && !p.state.is_remote() && !p.state.is_in_exec()) usage_.on_exit(p);
     report_.write_stats_at_end_of(*t);
     t->call.end();
     if (auto parent = lifecycle_.undoer_of(tid)) lifecycle_.hold_waiting_threads(*parent);
-    resume_exit(*t);
-    if (p.homecoming) incoming_.make_room(p);               // which may have waited for that
-    if (p.to_be_let_go && tid.value == p.pid.value) detacher_.look_for_taken_over();
-}
-
-void DeputyStops::resume_exit(const Thread& t) {
-    auto has_ended = [](const auto& each) { return each.second->call.has_ended(); };
-    if (t.process->pid != setup_.command || !std::ranges::all_of(t.process->threads, has_ended))
-        return void(tracee::resume(t.tid));
-    // SIGKILL ends a command even if the server never answers.
-    unsigned long status = 0;
-    bool is_killed = tracee::event_message(t.tid, status) && WTERMSIG(static_cast<int>(status)) == SIGKILL;
-    auto patience = is_killed ? std::optional(std::chrono::seconds(1)) : std::nullopt;
-    auto resume = [this] { tracee::resume(std::exchange(delayed_exit_, HomeTid())); };
-    delayed_exit_ = t.tid;
-    const std::array outputs{setup_.messages.get(), setup_.stats_file.get(), setup_.trace_file.get(),
-                             setup_.timeline_file.get()};
-    if (!after_outputs(outputs, patience, resume)) resume();
-}
-
-// Whoever made it gets its number all the same: a child may be killed at any time.
-void DeputyStops::died_before_it_was_ready(Thread& t) {
-    t.call.end();
-    if (auto maker = table_.thread(t.made_by)) lifecycle_.finish_clone_if_ready(*maker);
-}
-
-void DeputyStops::start_thread_exit(Thread& t, const CallHead& head, const CallOrigin& from) {
-    if (setup_.trace_file) report_.trace(t.tid, fmt::format("exit({})", head.args[0]), head.nr, 0, "deputy");
-    t.call.begin(call_without_buffers(head, from));
-    t.exit_expected = true;
-    auto tid = t.tid;
-    injector_.post(t, {op(SYS_exit, {head.args[0]})}, true);
-    see_it_end(tid);
-}
-
-// Its guest doesn't wait for that: what comes next must find it ended (C1), and reaped, or /proc lists it; but a main thread
-// isn't before all others.
-void DeputyStops::see_it_end(HomeTid tid) {
-    wait_for_deputy(tid, [](const Thread& t) {
-        return t.call.is_posted() || (t.call.has_ended() && t.tid.value != t.process->pid.value);
-    });
-}
-
-// Sees to its stops, and to nothing else, while `is_at_it`. Not while its process is stopped or held: that may last.
-void DeputyStops::wait_for_deputy(HomeTid tid, bool (*is_at_it)(const Thread&)) {
-    auto busy = [&](Thread* t) { return t && is_at_it(*t) && !t->process->stopped && t->process->held.empty(); };
-    int status = 0;
-    while (busy(table_.thread(tid)) && tid != delayed_exit_) {
-        auto t = table_.thread(tid);
-        bool is_main = tid.value == t->process->pid.value;
-        if (is_main ? !tracee::wait_stop(tid, status) : waitpid(tid.value, &status, __WALL) != tid.value) return;
-        if (WIFSTOPPED(status)) on_stop(tid, status);
-        else lifecycle_.on_thread_ended(tid, status);
-    }
+    termination_.resume_exit(*t);
+    if (p.homecoming) p.state.ask(Next::continue_migration);     // which may have waited for that
+    if (p.state.is_to_detach() && tid.value == p.pid.value) detacher_.look_for_taken_over();
 }
 
 }  // namespace omx

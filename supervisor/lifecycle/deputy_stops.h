@@ -1,5 +1,5 @@
-// Routes the ptrace stops of the job's threads to the component that waits for them. It owns only the delay of the
-// command's exit. It may call the services and the other core components.
+// Routes the ptrace stops of the job's threads to the component that waits for them. It owns no state.
+// It may call the services and the other core components.
 // A DeputyThread or DeputyProcess may be gone when on_stop returns.
 #pragma once
 #include <optional>
@@ -8,14 +8,12 @@
 
 namespace omx {
 
-class DeferredStops;
 class DeferredWork;
 class DeputyInjector;
 class Detacher;
 class Handovers;
 class IncomingMigration;
 class JobReport;
-struct JobSetup;
 class KnownDescriptors;
 class Lifecycle;
 class NodeSession;
@@ -25,20 +23,20 @@ class ProcessTable;
 class ProgramStart;
 class SignalRouter;
 class SyscallServer;
+class Termination;
 class UsageWatch;
 
 class DeputyStops {
 public:
     using Thread = DeputyThread;
 
-    DeputyStops(const JobSetup& setup, Link& link, KnownDescriptors& descriptors, ProcessTable& table,
-                DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
-                SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, ProgramStart& programs,
-                Detacher& detacher, Handovers& handovers, UsageWatch& usage, DeferredWork& deferred,
-                OutgoingMigration& outgoing, IncomingMigration& incoming, DeferredStops& deferred_stops,
+    DeputyStops(Link& link, KnownDescriptors& descriptors, ProcessTable& table, DeputyInjector& injector,
+                JobReport& report, NodeSession& session, OldCopies& old_copies, SyscallServer& syscalls,
+                SignalRouter& signals, Lifecycle& lifecycle, ProgramStart& programs, Detacher& detacher,
+                Handovers& handovers, UsageWatch& usage, DeferredWork& deferred, OutgoingMigration& outgoing,
+                IncomingMigration& incoming, Termination& termination,
                 std::function<void(DeputyProcess&)> on_program_ending)
-        : setup_(setup),
-          link_(link),
+        : link_(link),
           descriptors_(descriptors),
           table_(table),
           injector_(injector),
@@ -55,20 +53,11 @@ public:
           deferred_(deferred),
           outgoing_(outgoing),
           incoming_(incoming),
-          deferred_stops_(deferred_stops),
+          termination_(termination),
           on_program_ending_(std::move(on_program_ending)) {}
 
-    void see_it_end(HomeTid);
-    void wait_for_deputy(HomeTid, bool (*is_at_it)(const Thread&));
-    void start_thread_exit(Thread&, const CallHead&, const CallOrigin&);
-    // True if there was any news.
-    bool on_children();
     void on_stop(HomeTid, int status);
     void on_event_stop(HomeTid, int status);
-    void died_before_it_was_ready(Thread&);
-    // The thread is in its exit stop, and its call has ended. The last one of the job's command goes on only when the
-    // job's served outputs are written, because the caller may read them next.
-    void resume_exit(const Thread&);
 
 private:
     void ask_to_stop_again(HomeTid, int status);
@@ -77,7 +66,6 @@ private:
     void on_exit_event(HomeTid);
     void run_forced(Thread&);
 
-    const JobSetup& setup_;
     Link& link_;
     KnownDescriptors& descriptors_;
     ProcessTable& table_;
@@ -95,13 +83,8 @@ private:
     DeferredWork& deferred_;
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
-    DeferredStops& deferred_stops_;
+    Termination& termination_;
     std::function<void(DeputyProcess&)> on_program_ending_;
-
-    HomeTid delayed_exit_;
 };
-
-void wait_on_at_home(DeputyThread&);
-std::optional<std::chrono::nanoseconds> slept(const DeputyThread&);
 
 }  // namespace omx

@@ -16,12 +16,10 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/control/migration_requests.h"
-#include "supervisor/lifecycle/deputy_stops.h"
+#include "supervisor/fs/home_procfs.h"
 #include "supervisor/lifecycle/exec_again.h"
-#include "supervisor/lifecycle/exec_placement.h"
 #include "supervisor/lifecycle/residents.h"
 #include "supervisor/lifecycle/termination.h"
-#include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
@@ -30,30 +28,33 @@
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
+#include "supervisor/signals/home_threads.h"
 
 namespace omx {
 
 // In the stop behind a successful execve. Its guest, which the node holds before its own execve, must be gone before
 // anything runs at home.
 void Detacher::stay_home(Process& p, Judgement why) {
-    p.staying = std::move(why);
-    if (!p.away || p.guest_gone || !session_.is_up()) return settle_at_home(p);
-    p.image_on_its_way = true;  // none is, but what its old threads still call gets no answer either
+    p.state.hold_program(std::move(why));
+    if (!p.state.has_guest() || !session_.is_up()) return settle_at_home(p);
+    p.state.outdate_guest();
     old_copies_.send_kill(p);
 }
 
 void Detacher::settle_at_home(Process& p) {
     HomeTid tid(p.pid.value);
     auto retry = [this, pid = p.pid] {
-        if (auto held = table_.process(pid); held && held->staying && held->held.empty()) settle_at_home(*held);
+        if (auto held = table_.process(pid); held && held->state.is_held_at_exec() && !held->state.holds_threads()) settle_at_home(*held);
     };
     if (hooks_.hold_for_shared_files(p.pid, tid, retry)) return;
-    p.ending = p.guest_gone = p.kill_sent = p.image_on_its_way = false;
+    p.state.forget_guest();
+    if (!p.state.holds_threads()) p.state.cancel_exit();
     p.program = program_of(p.pid);
     p.remote_cpu.roll_back();  // a report that no total has followed
-    auto [hold, reason, raises] = *std::exchange(p.staying, std::nullopt);
-    if (hold == Hold::hand_over) return placement_.hand_over(p);
-    p.is_now(false, reason);
+    if (p.state.is_held_for(Hold::hand_over)) return p.is_now(false, Cause::about_to_begin), p.state.ask(Next::place_program);
+    auto [hold, reason, raises, cause] = *p.state.release_program();
+    p.is_now(false, {cause, reason});
+    if (hold != Hold::exec_again) p.state.run_program();
     stats_.processes.push_back({p.pid.value, p.program, "home", reason, 0, 0, 0, 0});
     tracee::die_with_supervisor(tid, false);
     switch (hold) {
@@ -70,10 +71,6 @@ void Detacher::settle_at_home(Process& p) {
             return;                                  // see above
     }
 }
-
-// Who has borrowed its parent's memory has to give it back first, when it executes or ends: else the parent would go on at once,
-// without what the child has yet to write.
-bool may_be_let_go(const DeputyProcess& p) { return p.to_be_let_go && p.is_in_its_own_code() && !p.borrowed; }
 
 void Detacher::let_go(Process& p) { let_go(*table_.thread(HomeTid(p.pid.value))); }
 
@@ -106,6 +103,7 @@ void Detacher::let_go(Thread& t) {
     report_.write_stats_at_end_of(t);
     if (auto sleep = sleep_of(tid, t.sleeps_here, [&] { return slept(t); })) t.process->left_asleep.push_back(*sleep);
     poll_before_rest(t);
+    procfs_.leave_texts_to_kernel(t);
     if (!name_next_tracer(t) || !enter_call_again(tid)) return;
     tracee::detach(tid);
     termination_.forget(tid);
@@ -119,7 +117,7 @@ void Detacher::look_for_taken_over() {
     bool more = !debuggers_.empty();               // each turn of the loop looks whether they may go on
     for (auto& [pid, p] : table_.processes()) {
         auto t = table_.thread(HomeTid(pid.value));
-        if (!t || !t->call.has_ended() || !p->to_be_let_go) continue;
+        if (!t || !t->call.has_ended() || !p->state.is_to_detach()) continue;
         bool ours = tracee::is_ours(t->tid);
         if (!ours) lost.push_back(t->tid);
         more |= ours;
@@ -142,6 +140,7 @@ void Detacher::exec_again(Process& p) {
 void Detacher::on_first_call(Process& p) {
     HomeTid tid(p.pid.value);
     auto fresh = *std::exchange(p.fresh, std::nullopt);
+    p.state.run_program();
     user_regs_struct call{};
     if (!tracee::registers(tid, call) || !replace_by_opening(tid, call)) {
         tracee::resume(tid);
@@ -153,18 +152,6 @@ void Detacher::on_first_call(Process& p) {
     call.rip -= 2;
     tracee::set_registers(tid, call);
     tracee::resume(tid);
-}
-
-// Until its first call a program that was closed to us is watched for that call, whatever else it meets, and who has
-// borrowed its memory until it executes.
-void go_on_at_home(const DeputyProcess& p, HomeTid tid, int signal) {
-    auto t = p.threads.find(tid);
-    bool known = t != p.threads.end();
-    bool reads_time = known && t->second->call.is_at_home() && p.is_watched();
-    if (p.fresh || p.borrowed || reads_time || (known && t->second->long_write))
-        tracee::resume_to_syscall_stop(tid, signal);
-    else
-        tracee::resume(tid, signal);
 }
 
 // ---- a supervisor that is asked to end ----
@@ -186,8 +173,8 @@ void Detacher::end_at_home(std::string_view why, std::string_view warning) {
     for (auto& [pid, p] : table_.processes())
         if (p->departure && p->departure->state.phase() != MigrationPhase::freezing) leaving.push_back(pid);
     for (auto pid : leaving)
-        if (auto p = table_.process(pid); p && p->departure) outgoing_.stay(*p, kCalledOff);
-    for (auto& [pid, p] : table_.processes()) p->called_off = false, incoming_.ask_home(*p, kAsked);
+        if (auto p = table_.process(pid); p && p->departure) outgoing_.stay(*p, Cause::called_off);
+    for (auto& [pid, p] : table_.processes()) p->state.call_off_return(false), p->state.want_home(Cause::asked);
     if (away) report_.say(fmt::format("{}: {} process{} home{}", why, away, away == 1 ? " comes" : "es come", warning));
     else report_.write_stats();
 }
@@ -196,8 +183,8 @@ void Detacher::end_at_home(std::string_view why, std::string_view warning) {
 void Detacher::let_go_who_is_home() {
     residents_.clear();
     for (auto& [pid, p] : table_.processes()) {
-        if (p->away) continue;
-        p->to_be_let_go = true, p->settles = false;
+        if (p->state.is_remote()) continue;
+        p->state.set_detach(ProcessState::Detach::for_good);
         detach_at_home(*p);
     }
 }
@@ -221,8 +208,9 @@ void Detacher::detach_at_home(Process& p) {
 }
 
 void Detacher::join(MigrationRegistry& registry) {
-    registry.add(this, {.resume = [this](Process& p, Resumption how) {
-        if (how == Resumption::stayed_on_node && asked_to_end_) report_.say(fmt::format("{} {}", p.program, p.why));
+    registry.add({.resume = [this](Process& p, Resumption how) {
+        if (how == Resumption::stayed_on_node && asked_to_end_ && !p.state.is_wanted_home())
+            report_.say(fmt::format("{} {}", p.program, p.why.text));
     }});
 }
 

@@ -10,12 +10,11 @@
 namespace omx {
 
 class DeputyInjector;
-class ExecPlacement;
-class IncomingMigration;
+class HomeProcfs;
 class JobReport;
+struct HeldProcess;
 struct JobSetup;
 struct JobStats;
-class Lifecycle;
 class MigrationRegistry;
 class MigrationRequests;
 class NodeSession;
@@ -38,8 +37,8 @@ public:
 
     Detacher(const JobSetup& setup, Loop& loop, JobStats& stats, Residents& residents, ProcessTable& table,
              DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
-             MigrationRequests& requests, Lifecycle& lifecycle, Termination& termination, ExecPlacement& placement,
-             OutgoingMigration& outgoing, IncomingMigration& incoming, Hooks hooks)
+             MigrationRequests& requests, HomeProcfs& procfs, Termination& termination, OutgoingMigration& outgoing,
+             Hooks hooks)
         : setup_(setup),
           loop_(loop),
           stats_(stats),
@@ -50,11 +49,9 @@ public:
           session_(session),
           old_copies_(old_copies),
           requests_(requests),
-          lifecycle_(lifecycle),
+          procfs_(procfs),
           termination_(termination),
-          placement_(placement),
           outgoing_(outgoing),
-          incoming_(incoming),
           hooks_(std::move(hooks)) {}
 
     void join(MigrationRegistry&);
@@ -73,6 +70,7 @@ public:
     void detach_at_home(Process&);
     void settle_when_home(const Process&);
     void settle_who_is_home();
+    Process& take_on(const HeldProcess&);
     Status take_back_residents(HomePid);
     bool is_asked_to_end() const { return asked_to_end_; }
     bool is_to_settle(HomePid pid) const { return to_settle_.contains(pid); }
@@ -81,7 +79,7 @@ public:
 private:
     bool enter_call_again(HomeTid);
     bool name_next_tracer(Thread&);
-    void let_go_for_debugger(HomePid, const std::string& reason);
+    void let_go_for_debugger(HomePid, const Reason& reason);
     std::vector<HomePid> let_go_of_debugging_family(const Process&, bool is_debugged);
     void exec_again(Process&);
 
@@ -95,11 +93,9 @@ private:
     NodeSession& session_;
     OldCopies& old_copies_;
     MigrationRequests& requests_;
-    Lifecycle& lifecycle_;
+    HomeProcfs& procfs_;
     Termination& termination_;
-    ExecPlacement& placement_;
     OutgoingMigration& outgoing_;
-    IncomingMigration& incoming_;
     Hooks hooks_;
 
     std::set<HomePid> to_settle_;  // These are detached as soon as they are at home, and stay in the job.
@@ -109,8 +105,5 @@ private:
     bool asked_to_end_ = false;
     bool privileged_ = may_trace_anybody();
 };
-
-bool may_be_let_go(const DeputyProcess&);
-void go_on_at_home(const DeputyProcess&, HomeTid, int signal = 0);
 
 }  // namespace omx

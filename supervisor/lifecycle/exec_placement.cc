@@ -1,7 +1,6 @@
 #include "supervisor/lifecycle/exec_placement.h"
 
 #include "policy/cluster/planner.h"
-#include "protocol/wire/reasons.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/group/supervisor_group.h"
@@ -33,15 +32,16 @@ void ExecPlacement::watch_load() {
 
 bool ExecPlacement::starts_here(Process& p, bool was_away) {
     bool keeps_its_node = std::exchange(p.keeps_its_node, false);
-    if (p.balanced) return was_away && !p.wanted_home && (p.steering.locked || hooks_.keeps_guest(p));
+    if (p.balanced) return was_away && !p.state.is_wanted_home() && (p.steering.locked || hooks_.keeps_guest(p));
     return keeps_its_node || p.steering.locked || choose_listed() == group_.id();
 }
 
 void ExecPlacement::hand_over(Process& p) {
     auto pid = p.pid;
-    p.is_now(false, std::string(kAboutToBegin));
-    if (detacher_.is_asked_to_end() || p.to_be_let_go)
-        return detacher_.stay_home(p, {Hold::let_go, std::string(kAsked)});
+    p.state.release_program();
+    p.is_now(false, Cause::about_to_begin);
+    if (detacher_.is_asked_to_end() || p.state.is_to_detach())
+        return detacher_.stay_home(p, Judgement::because(Hold::let_go, Cause::asked));
     if (p.balanced) return place_balanced(p);
     auto to = choose_listed();
     if (to == group_.id() || !handovers_.give_stopped(p, to, {Purpose::Kind::start_program})) return start_here(p);
@@ -58,7 +58,7 @@ void ExecPlacement::place_balanced(Process& p) {
     auto [kind, to] = hooks_.choose(p);
     if (kind == Destination::Kind::undecided) {
         p.why = "it waits for memory at home, or for a CPU on a node";
-        p.staying = Judgement{.hold = Hold::hand_over};
+        p.state.hold_program({.hold = Hold::hand_over});
     } else if (kind == Destination::Kind::node && to == group_.id()) {
         start_here(p);
     } else if (kind == Destination::Kind::home || !handovers_.give_stopped(p, to, {Purpose::Kind::start_program})) {
@@ -75,11 +75,11 @@ void ExecPlacement::begin_arrived(Process& p, Purpose::Kind purpose) {
 void ExecPlacement::start_here(Process& p) {
     // The node may remember another process of this number. A total, if there is one, goes with the image.
     if (session_.is_up() && !p.remote_cpu.total()) link_.send(FrameType::used, 0, UsedFrame{p.pid, {}});
-    if (p.balanced) p.wanted_home = false;
+    if (p.balanced) p.state.set_goal(Goal::none);
     programs_.start_on_node(p, HomeTid(p.pid.value), false);
 }
 
-void ExecPlacement::begin_at_home(Process& p) { detacher_.stay_home(p, {Hold::keep, std::string(kBeganHere)}); }
+void ExecPlacement::begin_at_home(Process& p) { detacher_.stay_home(p, Judgement::because(Hold::keep, Cause::began_here)); }
 
 SupervisorId ExecPlacement::choose_listed() {
     auto own = group_.id();
@@ -115,7 +115,7 @@ void ExecPlacement::send_started() {
     constexpr std::chrono::seconds kStart{1};
     std::vector<HomePid> waiting;
     for (const auto& [pid, p] : table_.processes())
-        if ((p->why == kStartsAtHome || p->why.contains(kLoadsCodeAtHome)) && !p->wanted_home && !p->balanced &&
+        if ((p->why.cause == Cause::starts_at_home || p->why.cause == Cause::loads_code) && !p->state.is_wanted_home() && !p->balanced &&
             p->is_in_its_own_code())
             waiting.push_back(pid);
     if ((waiting.empty() && table_.count_away() == 0) || !session_.is_up() || detacher_.is_asked_to_end()) return;

@@ -29,7 +29,7 @@ public:
     struct Hooks {
         // Whether a balanced guest's new program stays on this node.
         std::function<bool(Process&)> keeps_guest;
-        // Only in the leader. An undecided process stays stopped until Detacher::settle_at_home is called again.
+        // Only in the leader. An undecided process stays stopped until `hand_over` is called again.
         std::function<Destination(Process&)> choose;
     };
 

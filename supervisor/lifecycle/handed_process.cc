@@ -2,8 +2,8 @@
 
 #include "loader/os/task_stat.h"
 #include "loader/tracing/tracee.h"
-#include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/signals/home_threads.h"
 
 namespace omx {
 namespace {
@@ -40,28 +40,34 @@ void unpack_thread(const HandedThread& handed, DeputyThread& t) {
 
 }  // namespace
 
+HandedProcess pack_record(const DeputyProcess& p) {
+    auto cpu_time = p.remote_cpu;
+    cpu_time.commit();
+    return {.pid = p.pid,
+            .why = p.why,
+            .facts = {.started = TaskStat(p.pid)[TaskStat::began],
+                      .since = p.since,
+                      .calls = p.calls,
+                      .moves = p.moves,
+                      .with_sharers_until = p.steering.with_sharers_until,
+                      .is_balanced = p.balanced,
+                      .is_wanted_home = p.state.is_wanted_home(),
+                      .was_untraced = p.untraced_before,
+                      .raises_privileges = p.raises_privileges,
+                      .has_read_cpu_time = p.remote_cpu.was_read(),
+                      .is_wide = p.steering.is_wide,
+                      .recover = p.steering.recover,
+                      .recoveries = p.steering.recoveries,
+                      .watch = p.watch},
+            .steering = p.steering,
+            .cpu_needs = p.cpu_needs,
+            .cpu_time = cpu_time.as_reports(p.pid),
+            .usage = p.usage};
+}
+
 HandedProcess pack_and_park(DeputyProcess& p, uint64_t site, bool is_new_program) {
     p.remote_cpu.commit();
-    HandedProcess handed{.pid = p.pid,
-                         .why = p.why,
-                         .facts = {.started = TaskStat(p.pid)[TaskStat::began],
-                                   .since = p.since,
-                                   .calls = p.calls,
-                                   .moves = p.moves,
-                                   .with_sharers_until = p.steering.with_sharers_until,
-                                   .is_balanced = p.balanced,
-                                   .is_wanted_home = p.wanted_home,
-                                   .was_untraced = p.untraced_before,
-                                   .raises_privileges = p.raises_privileges,
-                                   .has_read_cpu_time = p.remote_cpu.was_read(),
-                                   .is_wide = p.steering.is_wide,
-                                   .recover = p.steering.recover,
-                                   .recoveries = p.steering.recoveries,
-                                   .watch = p.watch},
-                         .steering = p.steering,
-                         .cpu_needs = p.cpu_needs,
-                         .cpu_time = p.remote_cpu.as_reports(p.pid),
-                         .usage = p.usage};
+    auto handed = pack_record(p);
     for (auto& [tid, t] : p.threads) handed.threads.push_back(pack_thread(*t, site));
     if (is_new_program) handed.threads.front().parked.registers.orig_rax = ~uint64_t{0};
     return handed;
@@ -71,17 +77,16 @@ bool is_same_process(const HandedProcess& handed) {
     return TaskStat(handed.pid).number(TaskStat::began) == handed.facts.started;
 }
 
-void unpack(const HandedProcess& handed, ProcessTable& table) {
+DeputyProcess& unpack(const HandedProcess& handed, ProcessTable& table) {
     auto& p = table.add_process(handed.pid);
     const auto& facts = handed.facts;
-    p.pid = handed.pid;
     p.program = program_of(p.pid);
     p.is_now(false, handed.why);
     p.since = facts.since;
     p.calls = p.looked_at.calls = facts.calls;
     p.moves = facts.moves;
     p.balanced = facts.is_balanced;
-    p.wanted_home = facts.is_wanted_home;
+    if (facts.is_wanted_home) p.state.set_goal(Goal::home);
     p.untraced_before = facts.was_untraced;
     p.raises_privileges = facts.raises_privileges;
     p.steering = handed.steering;
@@ -97,6 +102,7 @@ void unpack(const HandedProcess& handed, ProcessTable& table) {
     p.usage = handed.usage;
     p.used = p.remote_cpu.total().value_or(CpuTimeUsed());
     for (const auto& thread : handed.threads) unpack_thread(thread, table.add_thread(p, thread.parked.tid, 0));
+    return p;
 }
 
 }  // namespace omx

@@ -11,14 +11,17 @@
 #include "supervisor/calls/divisible_calls.h"
 #include "supervisor/control/handover_lock.h"
 #include "supervisor/group/supervisor_group.h"
-#include "supervisor/lifecycle/deputy_stops.h"
-#include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/handed_process.h"
 #include "supervisor/lifecycle/termination.h"
+#include "supervisor/lifecycle/usage_watch.h"
+#include "supervisor/parcel/parcel.h"
 #include "supervisor/process/deputy_injector.h"
+#include "supervisor/process/dispositions.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/process/seizing.h"
 #include "supervisor/session/job_report.h"
+#include "supervisor/signals/home_threads.h"
 
 namespace omx {
 namespace {
@@ -60,7 +63,8 @@ Result<Handovers::Pending> Handovers::prepare(const std::vector<HomePid>& pids, 
     if (!group_.leader()) return fail("the first supervisor of its job has ended");
     Pending pending{.pids = pids, .to = to, .purpose = purpose};
     for (auto pid : pids) {
-        auto lock = is_leaving(pid) ? fail(kChangesSupervisor) : lock_handover(pid);
+        const auto* p = table_.process(pid);
+        auto lock = p && p->state.is_handing_over() ? fail(kChangesSupervisor) : lock_handover(pid);
         if (!lock) return std::unexpected(lock.error());
         pending.locks.push_back(std::move(*lock));
     }
@@ -73,6 +77,7 @@ Status Handovers::give(const std::vector<HomePid>& pids, SupervisorId to, const 
     OMX_TRY(has_all_stopped(*pending));
     for (auto pid : pids) OMX_TRY(may_interrupt_calls(pid));
     for (auto pid : pids) {
+        table_.process(pid)->state.begin_handover();
         auto& threads = table_.process(pid)->threads;
         for (auto& [tid, t] : threads) t->asleep = asleep(tid);
         for (auto& [tid, t] : threads) interrupt(*t);
@@ -95,10 +100,6 @@ Status Handovers::give_stopped(Process& p, SupervisorId to, const Purpose& purpo
     return {};
 }
 
-bool Handovers::is_leaving(HomePid pid) const {
-    return std::ranges::any_of(pending_, [pid](const auto& each) { return std::ranges::count(each.pids, pid) > 0; });
-}
-
 bool Handovers::on_event_stop(Thread& t, int status) {
     if (pending_.empty() || !t.process->is_in_its_own_code()) return false;
     for (auto& pending : pending_) {
@@ -114,10 +115,10 @@ bool Handovers::on_event_stop(Thread& t, int status) {
 Result<bool> Handovers::has_all_stopped(const Pending& pending) {
     bool has_all = true;
     for (auto pid : pending.pids) {
-        const auto* p = table_.process(pid);
-        if (!p || p->ending || p->dumps_for || p->fresh || p->staying || p->borrowed) return fail(kEndsOrExecutes);
-        if (!p->is_in_its_own_code() || p->slots) return fail("it is moving already");
-        if (p->to_be_let_go) return fail("it is being let go");
+        auto* p = table_.process(pid);
+        if (!p) return fail(kEndsOrExecutes);
+        if (auto answer = may_stop_for(*p, Operation::hand_over); is_refusal(answer))
+            return fail(std::string(explain(answer)));
         const auto* lead = table_.thread(HomeTid(pid.value));
         if (!lead || lead->call.has_ended()) return fail(std::string(kLeaderless));
         auto has_stopped = [](const auto& each) { return each.second->call.state() == Thread::State::resting; };
@@ -153,11 +154,13 @@ void Handovers::tend() {
 }
 
 void Handovers::resume_stopped(const Pending& pending) {
+    for (auto pid : pending.pids)
+        if (auto* p = table_.process(pid)) p->state.end_handover();
     for (auto [tid, status] : pending.stops) {
         auto* t = table_.thread(tid);
         if (!t || t->call.state() != Thread::State::resting) continue;
         t->call.run_at_home();
-        stops_.on_event_stop(tid, status);
+        t->process->state.ask(Next::replay_stop, tid, status);
     }
 }
 
@@ -203,8 +206,12 @@ void Handovers::commit(Pending& pending) {
             if (WSTOPSIG(pending.stops[tid]) == SIGTRAP && !std::exchange(t->stands, false)) wait_on_at_home(*t);
         }
         handover.processes.push_back(pack_and_park(p, pending.sites[pid], starts_program(pending.purpose)));
+        Parcel parcel;
+        registry_.save(p, parcel);
+        handover.processes.back().saved = parcel.values();
+        auto kind = pending.purpose.kind;
+        if (kind != Purpose::Kind::keep && kind != Purpose::Kind::place_program) usage_.on_leaving(pid);
     }
-    hooks_.complete(handover);
     for (const auto& process : handover.processes) {
         record_event(FlightEvent::handover, process.pid.value);
         // A thread that cannot be detached has been killed, and its end is still reported here.
@@ -233,7 +240,8 @@ void Handovers::take_process(const HandedProcess& handed, std::vector<ParkedThre
         return;
     }
     record_event(FlightEvent::handover, handed.pid.value);
-    unpack(handed, table_);
+    Parcel parcel(handed.saved);
+    registry_.load(unpack(handed, table_), parcel);
     std::ranges::copy(threads, std::back_inserter(stopped));
 }
 
@@ -242,7 +250,9 @@ bool Handovers::take(const Handover& handover, SupervisorId from) {
     for (const auto& process : handover.processes) take_process(process, stopped);
     HomeTid first(handover.processes.front().pid.value);
     bool has_first = std::ranges::count(stopped, first, &ParkedThread::tid) > 0;
-    hooks_.adopt(handover);
+    for (const auto& process : handover.processes)
+        if (auto* p = table_.process(process.pid); p && handover.purpose.kind == Purpose::Kind::keep)
+            usage_.on_settling(*p);
     group_.send(from, HandoverDone{handover.number});
     for (const auto& thread : stopped) {
         auto* t = table_.thread(thread.tid);
@@ -250,15 +260,16 @@ bool Handovers::take(const Handover& handover, SupervisorId from) {
         bool is_plain_stop = thread.status >> 8 == (SIGTRAP | PTRACE_EVENT_STOP << 8);
         if (tracee::event_of(thread.status) != PTRACE_EVENT_STOP) {
             has_first &= thread.tid != first;
-            stops_.on_stop(thread.tid, thread.status);
+            t->process->state.ask(Next::replay_stop, thread.tid, thread.status);
         } else if (starts_program(handover.purpose)) {
+            t->process->state.begin_program();
             t->call.prepare();
             // The kernel reports a stop for job control again when it is asked.
             if (!is_plain_stop) interrupt(*t);
         } else if (is_plain_stop) {
             go_on_at_home(*t->process, thread.tid);
         } else {
-            stops_.on_event_stop(thread.tid, thread.status);
+            t->process->state.ask(Next::replay_stop, thread.tid, thread.status);
         }
     }
     return has_first && table_.thread(first);

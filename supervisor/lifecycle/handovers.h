@@ -11,11 +11,12 @@
 namespace omx {
 
 class DeputyInjector;
-class DeputyStops;
 class JobReport;
+class MigrationRegistry;
 class ProcessTable;
 class SupervisorGroup;
 class Termination;
+class UsageWatch;
 
 class Handovers {
 public:
@@ -23,22 +24,16 @@ public:
     using Process = DeputyProcess;
     // The error is empty if the processes have been handed over.
     using OnEnd = std::function<void(const std::string& error)>;
-    struct Hooks {
-        // Adds what higher layers know of the processes.
-        std::function<void(Handover&)> complete;
-        // Their records are here, and their threads have not been resumed yet.
-        std::function<void(const Handover&)> adopt;
-    };
 
-    Handovers(Loop& loop, SupervisorGroup& group, ProcessTable& table, DeputyInjector& injector, JobReport& report,
-              Termination& termination, DeputyStops& stops, Hooks hooks)
+    Handovers(Loop& loop, SupervisorGroup& group, ProcessTable& table, const MigrationRegistry& registry,
+              DeputyInjector& injector, JobReport& report, Termination& termination, UsageWatch& usage)
         : group_(group),
           table_(table),
+          registry_(registry),
           injector_(injector),
           report_(report),
           termination_(termination),
-          stops_(stops),
-          hooks_(std::move(hooks)),
+          usage_(usage),
           patience_(loop, [] {}) {}
 
     // For processes that run. They are stopped first, so `on_end` is called from `tend`.
@@ -49,7 +44,6 @@ public:
     bool on_event_stop(Thread&, int status);
     // In each turn of the loop.
     void tend();
-    [[nodiscard]] bool is_leaving(HomePid) const;
 
     // The threads of a new program stay stopped. Returns false if the first process has ended meanwhile.
     bool take(const Handover&, SupervisorId from);
@@ -76,11 +70,11 @@ private:
 
     SupervisorGroup& group_;
     ProcessTable& table_;
+    const MigrationRegistry& registry_;
     DeputyInjector& injector_;
     JobReport& report_;
     Termination& termination_;
-    DeputyStops& stops_;
-    Hooks hooks_;
+    UsageWatch& usage_;
 
     std::list<Pending> pending_;
     std::map<uint64_t, std::vector<UniqueFd>> locks_;

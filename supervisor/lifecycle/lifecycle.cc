@@ -16,11 +16,9 @@
 #include "loader/procfs/proc_files.h"
 #include "protocol/syscalls/judges.h"
 #include "supervisor/base/reasons.h"
-#include "supervisor/base/spare_descriptors.h"
 #include "supervisor/calls/full_table.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/termination.h"
-#include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/process/deputy_injector.h"
@@ -28,8 +26,10 @@
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/old_copies.h"
+#include "supervisor/signals/home_threads.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
+#include "supervisor/syscalls/task_calls.h"
 
 namespace omx {
 
@@ -46,119 +46,14 @@ void Lifecycle::drop_threads(Process& p) {
     p.threads.clear();
 }
 
-// Maps the blob by one injected mmap and points the process at it. Signals are blocked until it waits in its slot. False:
-// see make_call.
-Result<bool> Lifecycle::place_blob(Thread& t, uint64_t vdso, user_regs_struct regs) {
-    auto offset = tracee::syscall_offset_in_vdso();
-    if (!offset || !vdso) return fail("no vDSO here to make the first call with");
-    uint64_t mask = 0;
-    if (!tracee::signal_mask(t.tid, mask) || !tracee::set_signal_mask(t.tid, ~uint64_t{0}))
-        return fail("the process is gone");
-    t.process->mask_after_exec = mask;
-
-    auto injected = regs;
-    injected.rip = vdso + *offset;
-    injected.rax = SYS_mmap;
-    injected.orig_rax = ~uint64_t{0};
-    injected.rdi = OMX_BLOB_BASE, injected.rsi = OMX_BLOB_BYTES, injected.rdx = PROT_READ | PROT_EXEC;
-    injected.r10 = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, injected.r8 = ~uint64_t{0}, injected.r9 = 0;
-    if (!injector_.make_call(t.tid, injected)) return false;
-    if (!tracee::registers(t.tid, injected)) return fail("the process was killed meanwhile");
-    auto go_back = [&](std::string why) {
-        tracee::set_registers(t.tid, regs);
-        tracee::set_signal_mask(t.tid, mask);
-        t.process->mask_after_exec.reset();
-        return fail(std::move(why));
-    };
-    if (injected.rax != OMX_BLOB_BASE)
-        return go_back(fmt::format("can't map the deputy's code ({})", static_cast<int64_t>(injected.rax)));
-    UniqueFd memory(open(fmt::format("/proc/{}/mem", t.tid.value).c_str(), O_RDWR | O_CLOEXEC));
-    auto size = static_cast<size_t>(omx_blob_end - omx_blob_begin);
-    if (!memory || pwrite(memory.get(), omx_blob_begin, size, OMX_BLOB_BASE) != static_cast<ssize_t>(size))
-        return go_back("can't write the deputy's code");
-    injected.rip = blob_address(omx_blob_process_start);
-    injected.orig_rax = ~uint64_t{0};
-    if (!tracee::set_registers(t.tid, injected)) return fail("the process was killed meanwhile");
-    return true;
-}
-
 // ---- clone ----
-
-// What a clone of a process takes and gives at home. Its descriptor is the deputy's, the number is told with the reply.
-struct ProcessClone {
-    clone_args args{};                           // for flags that clone(2) doesn't have
-    int32_t pidfd = -1;
-};
-
-static SlotOp process_clone_op(DeputyThread& t, uint64_t flags) {
-    // The home half is always forked without shared memory (F9): what the guests share, they share on the node.
-    constexpr uint64_t at_home = CSIGNAL | CLONE_PARENT | CLONE_FS | CLONE_FILES | CLONE_SYSVSEM | CLONE_IO
-                                 | CLONE_SIGHAND | CLONE_PIDFD | CLONE_CLEAR_SIGHAND | kNamespacesOfHome;
-    uint64_t kept = flags & (flags & CLONE_PIDFD ? at_home | CLONE_DETACHED : at_home);     // refused together
-    uint64_t pidfd = own_place(t) + offsetof(ProcessClone, pidfd);
-    ProcessClone data{.args = {.flags = kept & ~uint64_t{CSIGNAL}, .pidfd = pidfd, .exit_signal = kept & CSIGNAL}};
-    uint64_t at = own_data(t, &data, sizeof data);
-    if (kept & CLONE_CLEAR_SIGHAND) return op(SYS_clone3, {at, sizeof data.args}, OMX_OP_NEW_PROCESS);
-    return op(SYS_clone, {kept, 0, pidfd}, OMX_OP_NEW_PROCESS);
-}
-
-// What a clone of a thread takes and gives.
-struct ThreadClone {
-    uint64_t all = ~uint64_t{0}, mask = 0;
-};
-
-// None: there is no room for another one.
-static std::vector<SlotOp> clone_ops(DeputyThread& t, const CallHead& head, ActiveCall& active) {
-    uint64_t flags = head.args[0];
-    if (!(flags & CLONE_THREAD) && !can_spare_descriptor(WantedFor::process)) return {};
-    if (!(flags & CLONE_THREAD)) return {process_clone_op(t, flags)};
-    if (!(flags & CLONE_SIGHAND)) return {op(SYS_clone, {CLONE_THREAD})};      // EINVAL
-    auto& slots = *t.process->slots;
-    active.child_slot = slots.take_slot();
-    if (!active.child_slot) return {};
-    auto ops = slots.growth_for(*active.child_slot);
-    uint64_t flags_at_home = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD | CLONE_SYSVSEM;
-    // Traced from its birth it would stop, and its maker twice. Until it is traced no signal may reach it.
-    active.made_untraced = !t.process->closed_to_us;
-    uint64_t at = own_place(t), mask = at + offsetof(ThreadClone, mask);
-    if (active.made_untraced) {
-        ThreadClone data;
-        own_data(t, &data, sizeof data);
-        flags_at_home |= CLONE_UNTRACED;
-        ops.push_back(op(SYS_rt_sigprocmask, {SIG_BLOCK, at, mask, sizeof data.mask}, OMX_OP_ALWAYS));
-    }
-    active.guest_op = static_cast<unsigned>(ops.size());
-    // A new thread needs neither stack nor TLS at home. Its slot travels in the sixth argument, which clone ignores.
-    ops.push_back(op(SYS_clone, {flags_at_home, 0, 0, 0, 0, SlotMemory::slot_address(*active.child_slot).value},
-                     OMX_OP_NEW_THREAD));
-    if (active.made_untraced) ops.push_back(op(SYS_rt_sigprocmask, {SIG_SETMASK, mask, 0, sizeof mask}, OMX_OP_ALWAYS));
-    return ops;
-}
-
-void Lifecycle::start_clone(Thread& t, const CallHead& head, const CallOrigin& from) {
-    auto active = call_without_buffers(head, from);
-    auto ops = clone_ops(t, head, active);
-    if (ops.empty()) return syscalls_.answer_without_deputy(head, from, {.result = -EAGAIN});
-    if (setup_.trace_file) active.text = fmt::format("clone({:#x})", head.args[0]);
-    bool stops = !active.made_untraced;
-    // A new process takes over what is left of `emptying`: none of that may be under way while the kernel copies its parent.
-    auto lead = active.child_slot ? nullptr : table_.thread(HomeTid(t.process->pid.value));
-    bool is_at_it = lead && lead->call.is_posted() && lead->call.has_errand();
-    uint32_t unwatched = OMX_POSTED_ASYNC;
-    bool is_done = is_at_it && std::atomic_ref(t.process->slots->slot(lead->slot).state).compare_exchange_strong(unwatched, OMX_POSTED_WATCHED) &&
-                   injector_.wait_inline(*lead, 50'000);
-    t.call.begin(std::move(active));
-    injector_.post(t, ops, stops);
-    if (!stops && injector_.wait_inline(t, 300)) syscalls_.collect(t);
-    if (is_done) syscalls_.collect(*lead);
-}
 
 // A deputy has made it untraced, with all signals blocked. False: it is made once more, as it couldn't be traced.
 bool Lifecycle::take_on_thread(Thread& parent, HomeTid tid) {
     auto& p = *parent.process;
     auto index = *parent.call.active()->child_slot;
     if (tracee::seize_deputy(tid)) {
-        unseen_.erase(tid.value);                // another process has the number now
+        signals_.unseen_children().erase(tid.value);                // another process has the number now
         auto& t = table_.add_thread(p, tid, index);
         t.call.become_ready();
         t.scheduling = parent.scheduling;
@@ -175,7 +70,7 @@ bool Lifecycle::take_on_thread(Thread& parent, HomeTid tid) {
     slot.op_count = 1;
     hand_over(slot, OMX_POSTED_WATCHED);
     auto again = parent.call.withdraw();
-    start_clone(parent, {.tid = parent.tid, .nr = SYS_clone, .args = again.call.guest}, again.from);
+    syscalls_.start_clone(parent, {.tid = parent.tid, .nr = SYS_clone, .args = again.call.guest}, again.from);
     if (again.in_vain) parent.call.give_back(again.from.id);
     return false;
 }
@@ -192,9 +87,24 @@ void Lifecycle::on_first_stop(HomeTid tid) {
     else end_nobodys_children();                  // its parent may have ended before it came here
 }
 
+// Of a task that has begun at home: whoever made it may be wanted here, with all that it starts. Returns that one.
+HomePid Lifecycle::stay_like_parent(Process& child) {
+    TaskStatus status(child.pid);
+    auto number = [&](std::string_view field) { return static_cast<pid_t>(status.number(field).value_or(0)); };
+    bool is_thread = number("Tgid") != child.pid.value;
+    auto maker = table_.process(HomePid(number(is_thread ? "Tgid" : "PPid")));
+    // An orphan's maker is not known any more.
+    child.balanced = maker ? maker->balanced : !setup_.daemon.empty() && !setup_.is_bound_to_node;
+    child.steering = maker ? maker->steering.for_child() : setup_.rules.steering;
+    if (maker) child.cpu_needs = maker->cpu_needs;
+    if (maker && !maker->state.is_remote())
+        child.why = maker->why, child.state.set_goal(maker->state.is_wanted_home() ? Goal::home : Goal::none);
+    return maker ? maker->pid : HomePid();
+}
+
 // A process at home has its own life.
 void Lifecycle::adopt_at_home(HomeTid child) {
-    unseen_.erase(child.value);                  // another process has the number now
+    signals_.unseen_children().erase(child.value);                  // another process has the number now
     HomePid owner(static_cast<pid_t>(TaskStatus(child).number("Tgid").value_or(0)));
     if (auto whole = table_.process(owner); whole && owner.value != child.value) {
         auto& t = table_.add_thread(*whole, child, 0);
@@ -207,12 +117,9 @@ void Lifecycle::adopt_at_home(HomeTid child) {
         tracee::detach(child);
         return;
     }
-    auto p = std::make_unique<Process>();
-    p->pid = HomePid(child.value);
-    p->program = program_of(p->pid);
-    auto parent = incoming_.stay_like_parent(*p);
-    auto& added = *p;
-    table_.put_process(std::move(p));
+    auto& added = table_.replace_process(HomePid(child.value));
+    added.program = program_of(added.pid);
+    auto parent = stay_like_parent(added);
     table_.add_thread(added, child, 0).call.run_at_home();
     if (!on_fork_at_home_(parent, added)) go_on_at_home(added, child);
 }
@@ -237,7 +144,7 @@ bool Lifecycle::somebody_clones() const {
 
 // A task that a deputy's clone made has come to its first stop, and we know whose child it is.
 void Lifecycle::on_new_tracee(HomeTid child) {
-    unseen_.erase(child.value);                  // another process has the number now
+    signals_.unseen_children().erase(child.value);                  // another process has the number now
     auto parent = table_.thread(announced_.at(child));
     announced_.erase(child);
     stopped_early_.erase(child);
@@ -251,8 +158,7 @@ void Lifecycle::on_new_tracee(HomeTid child) {
         tracee::resume(child);
         syscalls_.run_waiting(t);
     } else {
-        auto p = std::make_unique<Process>();
-        p->pid = HomePid(child.value);
+        auto p = &table_.replace_process(HomePid(child.value));
         p->program = parent->process->program;
         p->balanced = parent->process->balanced;
         p->steering = parent->process->steering.for_child();
@@ -265,7 +171,6 @@ void Lifecycle::on_new_tracee(HomeTid child) {
         p->is_now(true, "");
         p->unborn_of = parent->tid;
         auto& added = *p;
-        table_.put_process(std::move(p));
         registry_.inherit(*parent->process, added);
         added.emptying = parent->process->emptying;
         added.trap_action = parent->process->trap_action;
@@ -281,9 +186,8 @@ void Lifecycle::on_new_tracee(HomeTid child) {
 }
 
 // While one thread executes a program the kernel lets nobody trace another (cred_guard_mutex): we would wait for the exec, and it
-// for the ends of the others, which stop for us. A thread that was made meanwhile ends with them, or is traced now.
-void Lifecycle::exec_failed(Process& p) {
-    p.exec_in_progress = false;
+// for the ends of the others, which stop for us. A thread that was made meanwhile ends with them, or is traced when the exec has failed.
+void Lifecycle::finish_clones(Process& p) {
     std::vector<HomeTid> tids;
     for (auto& [tid, t] : p.threads) tids.push_back(tid);
     for (auto tid : tids)
@@ -297,7 +201,7 @@ void Lifecycle::finish_clone_if_ready(Thread& parent) {
     int64_t result = slot.ops[parent.call.active()->guest_op].result;
     if (result > 0) {
         HomeTid number(static_cast<pid_t>(result));
-        if (parent.call.active()->made_untraced && parent.process->exec_in_progress) return;      // see exec_failed
+        if (parent.call.active()->made_untraced && parent.process->state.is_in_exec()) return;      // see finish_clones
         if (parent.call.active()->made_untraced && !take_on_thread(parent, number)) return;
         auto child = table_.thread(number);
         if (announced_.contains(number) || (child && child->call.state() == Thread::State::preparing)) return;
@@ -325,12 +229,12 @@ void Lifecycle::finish_clone_if_ready(Thread& parent) {
     end_nobodys_children();                       // which may have been its
     if (in_vain) end_unwanted(HomeTid(static_cast<pid_t>(result)));
     // The migration may be using the parent by now. A call that is waiting begins anew after the move.
-    if (in_vain && parent.process->homecoming) return incoming_.goes_on_after_all(*parent.process);
+    if (in_vain && parent.process->homecoming) return parent.process->state.ask(Next::continue_migration);
     if (parent.call.queued() && !parent.process->undo) syscalls_.run_waiting(parent);
     auto child = table_.process(HomePid(static_cast<pid_t>(result)));
-    if (!parent.process->wanted_home || !child) return;
-    child->to_be_let_go = parent.process->to_be_let_go;
-    incoming_.ask_home(*child, kAsked);
+    if (!parent.process->state.is_wanted_home() || !child) return;
+    if (parent.process->state.is_to_detach()) child->state.set_detach(ProcessState::Detach::for_good);
+    child->state.want_home(Cause::asked);
 }
 
 // ---- the blob's own stops ----
@@ -418,8 +322,7 @@ void Lifecycle::thread_ready(Thread& t) {
     auto& p = *t.process;
     t.call.become_ready();
     if (p.departure) return outgoing_.run_errands(p);
-    if (p.last_status) return termination_.end_like_guest(p, *std::exchange(p.last_status, std::nullopt));
-    if (p.last_words) return termination_.end_with_line(p, *std::exchange(p.last_words, std::nullopt));
+    if (auto fate = p.state.fate(); fate && p.state.is_guest_gone() && !p.state.is_exiting()) return termination_.meet_fate(p, *fate);
     if (!t.forced.empty() || std::exchange(t.stops_when_ready, false)) interrupt(t);
     if (t.call.is_idle()) syscalls_.run_waiting(t);
     if (auto maker = table_.thread(t.made_by)) finish_clone_if_ready(*maker);
@@ -460,30 +363,6 @@ void Lifecycle::on_thread_ended(HomeTid tid, int) {
     end_unborn_of(tid);
     end_nobodys_children();
     if (parent) reap_unseen(*parent);
-}
-
-DeputyProcess& Lifecycle::take_on(const HeldProcess& held) {
-    auto& p = table_.add_process(held.pid);
-    p.pid = held.pid;
-    p.untraced_before = held.runs;
-    if (held.runs) p.program = program_of(p.pid), p.is_now(false, "it was running here");
-    for (auto tid : held.threads)
-        if (auto& t = table_.add_thread(p, tid, 0); held.runs) t.call.run_at_home();
-    for (auto& sleep : held.asleep)
-        if (p.threads.contains(sleep.tid)) table_.thread(sleep.tid)->sleeps_here = if_still_in(sleep);
-    p.remote_cpu = held.remote_cpu;
-    p.cpu_needs = CpuNeeds(held.cpu_suspects);
-    p.steering = held.runs ? held.steering : setup_.rules.steering;
-    if (auto given = setup_.rules.steering.recover; given != RecoverMode::unset) p.steering.recover = given;
-    if (p.remote_cpu.must_be_added_at_home()) {  // its calls can be watched only from a stop on
-        for (auto& [tid, t] : p.threads) t->asleep = asleep(tid);
-        for (auto& [tid, t] : p.threads) interrupt(*t);
-    }
-    return p;
-}
-
-void Lifecycle::join(MigrationRegistry& registry) {
-    registry.add(this, {.hand_over = [this](Process&, const HandOver& from) { unseen_ = from.former<Lifecycle>().unseen_; }});
 }
 
 }  // namespace omx

@@ -10,9 +10,7 @@
 namespace omx {
 
 class DeputyInjector;
-class DeputyStops;
 class Detacher;
-class IncomingMigration;
 class JobReport;
 struct JobSetup;
 class MigrationRegistry;
@@ -33,9 +31,8 @@ public:
 
     Lifecycle(const JobSetup& setup, Link& link, ProcessTable& table, const MigrationRegistry& registry,
               DeputyInjector& injector, JobReport& report, OldCopies& old_copies, SyscallServer& syscalls,
-              SignalRouter& signals, Termination& termination, DeputyStops& stops, Detacher& detacher,
-              OutgoingMigration& outgoing, IncomingMigration& incoming, ThreadRestorer& restorer,
-              OnFork on_fork_at_home)
+              SignalRouter& signals, Termination& termination, Detacher& detacher, OutgoingMigration& outgoing,
+              ThreadRestorer& restorer, OnFork on_fork_at_home)
         : setup_(setup),
           link_(link),
           table_(table),
@@ -46,35 +43,29 @@ public:
           syscalls_(syscalls),
           signals_(signals),
           termination_(termination),
-          stops_(stops),
           detacher_(detacher),
           outgoing_(outgoing),
-          incoming_(incoming),
           restorer_(restorer),
           on_fork_at_home_(std::move(on_fork_at_home)) {}
 
-    void join(MigrationRegistry&);
     void on_undo(const UndoFrame&);
     void drop_threads(Process&);
-    Result<bool> place_blob(Thread&, uint64_t vdso, user_regs_struct);
-    void start_clone(Thread&, const CallHead&, const CallOrigin&);
     void on_first_stop(HomeTid);
     bool on_blob_trap(Thread&);
-    void exec_failed(Process&);
+    void finish_clones(Process&);
     void finish_clone_if_ready(Thread& parent);
     void on_clone_event(HomeTid);
     void on_thread_ended(HomeTid, int status);
     Process* undoer_of(HomeTid child);
     void hold_waiting_threads(Process&);
     void undo_done(Process&);
-    bool is_of_unseen_child(HomeTid, int signal);
-    Process& take_on(const HeldProcess&);
 
 private:
     void take_back_thread(Thread& maker, uint64_t call);
     void end_unwanted(HomeTid made);
     void end_unborn_of(HomeTid parent);
     void on_new_tracee(HomeTid child);
+    HomePid stay_like_parent(Process&);
     void adopt_at_home(HomeTid);
     void end_nobodys_children();
     bool somebody_clones() const;
@@ -93,16 +84,13 @@ private:
     SyscallServer& syscalls_;
     SignalRouter& signals_;
     Termination& termination_;
-    DeputyStops& stops_;
     Detacher& detacher_;
     OutgoingMigration& outgoing_;
-    IncomingMigration& incoming_;
     ThreadRestorer& restorer_;
     OnFork on_fork_at_home_;
 
     std::unordered_map<HomeTid, HomeTid> announced_;           // For a new task, the thread whose clone made it.
     std::unordered_set<HomeTid> stopped_early_, ended_early_;  // New tasks that stopped or exited before that event.
-    std::unordered_set<pid_t> unseen_;  // Children of undone clones, whose SIGCHLD may still come.
 };
 
 }  // namespace omx

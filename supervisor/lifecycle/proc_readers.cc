@@ -6,10 +6,11 @@
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/tracing/tracee.h"
+#include "supervisor/fs/home_procfs.h"
 #include "supervisor/fs/proc_queries.h"
 #include "supervisor/host/tracee_memory.h"
-#include "supervisor/lifecycle/detacher.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/signals/home_threads.h"
 
 namespace omx {
 namespace {
@@ -52,33 +53,12 @@ void answer_read(HomeTid tid, const user_regs_struct& regs, int file, std::strin
     if (regs.orig_rax != SYS_pread64) lseek(file, static_cast<off_t>(bytes), SEEK_CUR);
 }
 
-// The kernel's next lines fill the buffer, because a program may take a short read for the end of the file.
-void answer_with_owed_lines(DeputyThread& t, const user_regs_struct& regs) {
-    auto number = static_cast<int>(regs.rdi);
-    auto file = get_descriptor(t.tid, number);
-    auto text = t.process->owed_lines.take(number, file.get());
-    if (text.empty()) return;
-    TraceeMemory memory(t.tid);
-    size_t room = 0;
-    for (const auto& buffer : buffers_of(regs, memory)) room += std::min<size_t>(buffer.iov_len, kPage);
-    // Where there are file servers, that read could wait for the lock of the process's memory.
-    if (size_t owed = text.size(); owed < room && !has_seen_file_servers()) {
-        text.resize(room);
-        text.resize(owed + static_cast<size_t>(std::max<ssize_t>(read(file.get(), &text[owed], room - owed), 0)));
-    }
-    t.process->owed_lines.add(number, file.get(), text.substr(return_text(t.tid, regs, text)), 0);
-}
-
 }  // namespace
 
 bool ProcReaders::on_call_entry(DeputyThread& t, const user_regs_struct& regs) {
-    t.process->owed_lines.prune(t.tid);
+    procfs_.follow_reader(t);
     if (regs.orig_rax != SYS_read && regs.orig_rax != SYS_pread64 && regs.orig_rax != SYS_readv) return false;
     auto number = static_cast<int>(regs.rdi);
-    if (regs.orig_rax != SYS_pread64 && t.process->owed_lines.has(number)) {
-        answer_with_owed_lines(t, regs);
-        return false;
-    }
     auto path = proc_file_behind(t.tid, number);
     auto file = path ? get_descriptor(t.tid, number) : UniqueFd();
     struct stat about{};
@@ -87,11 +67,12 @@ bool ProcReaders::on_call_entry(DeputyThread& t, const user_regs_struct& regs) {
     auto pid = t.process->pid;
     // As in the kernel, only a read from the beginning makes a new text.
     if (offset != 0) {
-        const auto* text = offset > 0 ? texts_.find(pid, number, about.st_ino) : nullptr;
+        const auto* text = offset > 0 ? procfs_.texts().find(pid, number, about.st_ino) : nullptr;
         if (text && !text->empty()) answer_read(t.tid, regs, file.get(), *text, static_cast<uint64_t>(offset));
+        if (text) procfs_.texts().note_read(static_cast<uint64_t>(offset));
         return false;
     }
-    if (texts_.find(pid, number, about.st_ino)) texts_.keep(pid, number, about.st_ino, "");
+    if (procfs_.texts().find(pid, number, about.st_ino)) procfs_.texts().keep(pid, number, about.st_ino, "");
     auto serial = ++last_;
     reads_[serial] = {pid, regs, std::move(file), about.st_ino};
     if (queries_.ask(*path, path->task == t.tid, std::bind_front(&ProcReaders::on_text, this, t.tid, serial)))
@@ -106,14 +87,14 @@ void ProcReaders::on_text(HomeTid tid, uint64_t serial, std::optional<std::strin
     if (!entry || !t || !t->call.is_at_home()) return;
     const auto& read = entry.mapped();
     if (text) {
-        const auto& kept = texts_.keep(read.pid, static_cast<int>(read.regs.rdi), read.inode, std::move(*text));
+        const auto& kept =
+            procfs_.texts().keep(read.pid, static_cast<int>(read.regs.rdi), read.inode, std::move(*text));
         answer_read(tid, read.regs, read.file.get(), kept, 0);
     }
     go_on_at_home(*t->process, tid);
 }
 
 void ProcReaders::forget(HomePid pid) {
-    texts_.forget(pid);
     std::erase_if(reads_, [pid](const auto& each) { return each.second.pid == pid; });
 }
 

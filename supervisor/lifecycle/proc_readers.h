@@ -1,17 +1,18 @@
-// Answers a process at home that reads the stat, statm or status file of a process of its job. It owns the texts that
-// are being read, and the threads that wait for one. It may call the services.
+// Answers a process at home that reads the stat, statm or status file of a process of its job, or goes on in a text
+// that it has begun on a node. It owns the threads that wait for a text. It may call the services.
 #pragma once
-#include "supervisor/fs/proc_texts.h"
 #include "supervisor/process/deputies.h"
 
 namespace omx {
 
+class HomeProcfs;
 class ProcessTable;
 class ProcQueries;
 
 class ProcReaders {
 public:
-    ProcReaders(ProcessTable& table, ProcQueries& queries) : table_(table), queries_(queries) {}
+    ProcReaders(ProcessTable& table, HomeProcfs& procfs, ProcQueries& queries)
+        : table_(table), procfs_(procfs), queries_(queries) {}
 
     // The thread is stopped at the entry of a call. Returns true if it is resumed from here.
     bool on_call_entry(DeputyThread&, const user_regs_struct&);
@@ -27,9 +28,9 @@ private:
     void on_text(HomeTid, uint64_t serial, std::optional<std::string>);
 
     ProcessTable& table_;
+    HomeProcfs& procfs_;
     ProcQueries& queries_;
 
-    ProcTexts texts_;
     std::map<uint64_t, Read> reads_;
     uint64_t last_ = 0;
 };

@@ -68,8 +68,8 @@ void ProgramStart::on_exec(HomeTid tid) {
         unblock_after_call(*t, tid);
     }
     replace_program(*p, caller);
-    const bool was_away = p->away;    // Not if its guest has died meanwhile.
-    if (caller == HomeTid()) return;  // It has been killed, and its end is reported next.
+    const bool was_away = p->state.is_remote();  // Not if its guest has died meanwhile.
+    if (caller == HomeTid()) return;             // It has been killed, and its end is reported next.
 
     on_exec_(*p);
     auto judged = judge(*p, was_away);
@@ -88,11 +88,11 @@ void ProgramStart::on_exec(HomeTid tid) {
 
 void ProgramStart::replace_program(Process& p, HomeTid caller) {
     if (std::exchange(p.borrowed, nullptr)) old_copies_.end_what_is_left(p);
-    if (!p.away) p.remote_cpu.commit();
+    if (!p.state.is_remote()) p.remote_cpu.commit();
     const auto cpu_time = p.remote_cpu.past_exec(caller);
     lifecycle_.drop_threads(p);
     p.slots.reset();
-    p.staying.reset();
+    p.state.begin_program();
     registry_.forget(p, ProgramEnd::exec);
     termination_.forget(caller);
     p.actions.reset();
@@ -100,7 +100,7 @@ void ProgramStart::replace_program(Process& p, HomeTid caller) {
     p.fresh.reset();
     p.cpu_needs = {};
     p.remote_cpu = RemoteCpuTime(p.pid, cpu_time);
-    p.exec_in_progress = p.shares_descriptors = p.closed_to_us = false;
+    p.shares_descriptors = p.closed_to_us = false;
     table_.add_thread(p, HomeTid(p.pid.value), 0).call.prepare();
     stats_.execs++;
 }
@@ -108,16 +108,17 @@ void ProgramStart::replace_program(Process& p, HomeTid caller) {
 // The judgement has a reason if the program stays at home.
 Judgement ProgramStart::judge(Process& p, bool was_away) {
     // The exec has ended the thread that took a fatal signal, and the guest is being killed.
-    if (auto signal = std::exchange(p.dies_of, std::nullopt)) {
-        p.held.clear();
-        kill(p.pid.value, *signal);
+    if (auto fate = p.state.fate(); fate && WIFSIGNALED(fate->status)) {
+        p.state.cancel_exit();
+        kill(p.pid.value, WTERMSIG(fate->status));
         return {Hold::keep, "it is about to end"};
     }
     auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
     // Tracing harms such a program at home too.
     if (judged.hold == Hold::exec_again || judged.hold == Hold::let_go) return judged;
-    const bool detaches = detacher_.is_asked_to_end() || p.to_be_let_go;
-    if (detaches || (p.wanted_home && !p.balanced)) return {detaches ? Hold::let_go : Hold::keep, std::string(kAsked)};
+    const bool detaches = detacher_.is_asked_to_end() || p.state.is_to_detach();
+    if (detaches || (p.state.is_wanted_home() && !p.balanced))
+        return Judgement::because(detaches ? Hold::let_go : Hold::keep, Cause::asked);
     if (judged.reason.empty() && setup_.node_name.empty() && setup_.daemon.empty())
         judged.reason = why_without_node(setup_.where_defaulted);
     if (judged.reason.empty() && !placement_.starts_here(p, was_away)) judged.hold = Hold::hand_over;
@@ -132,14 +133,14 @@ void ProgramStart::stay_home(Process& p, Judgement why, bool is_at_call_end) {
 bool ProgramStart::waits_for_files(Process& p) {
     auto go_on = [this, pid = p.pid] {
         auto* still = table_.process(pid);
-        if (!still || !still->staying || still->staying->hold != Hold::hand_over || !still->held.empty()) return;
-        if (detacher_.is_asked_to_end() || still->to_be_let_go) return detacher_.settle_at_home(*still);
-        still->staying.reset();
+        if (!still || !still->state.is_held_for(Hold::hand_over) || still->state.holds_threads()) return;
+        if (detacher_.is_asked_to_end() || still->state.is_to_detach()) return detacher_.settle_at_home(*still);
+        still->state.release_program();
         start_on_node(*still, HomeTid(pid.value), false);
     };
     if (!file_server_.lookups().look_up(p.pid, go_on)) return false;
     p.why = "it waits for the server of its files";
-    p.staying = Judgement{.hold = Hold::hand_over};
+    p.state.hold_program({.hold = Hold::hand_over});
     return true;
 }
 
@@ -151,7 +152,8 @@ void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool 
     auto stays = judge_preloaded(p.pid, {image->mm.env_start, image->mm.env_end});
     if (stays.reason.empty() && !features_beyond(setup_.node_cpu, setup_.hello.cpu).empty())
         stays = judge_arguments(p.pid, {image->mm.arg_start, image->mm.arg_end});
-    if (stays.reason.empty() && placement_.starts_at_home()) stays = {Hold::keep, std::string(kStartsAtHome)};
+    if (stays.reason.empty() && placement_.starts_at_home())
+        stays = Judgement::because(Hold::keep, Cause::starts_at_home);
     if (!stays.reason.empty()) return stay_home(p, std::move(stays), is_at_call_end);
 
     const bool leaves = session_.is_up();
@@ -163,7 +165,7 @@ void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool 
         link_.send(FrameType::used, 0, UsedFrame{p.pid, *used});
     if (leaves) send_image(*image, {.pid = p.pid, .tid = caller, .is_exec = is_exec});
     p.is_now(true, "");
-    p.image_on_its_way = leaves;
+    if (leaves) p.state.outdate_guest();
 
     // The node restores the image while the rest happens here. The process may be killed at any step.
     if (!is_at_call_end && !injector_.reach_call_stop(t.tid)) return;
@@ -171,32 +173,34 @@ void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool 
     // Nobody has asked for this node, or the program is to survive it. So it must lose nothing if the node refuses it.
     p.program = program_of(p.pid);
     if (!leaves) return detacher_.stay_home(p, {Hold::keep, "the link is gone"});
-    p.staying = Judgement{Hold::await_node, "its node has not taken it"};
+    p.state.hold_program({Hold::await_node, "its node has not taken it"});
     offered_[p.pid] = std::move(*image);
     session_.silence().expect_answer();
 }
 
 bool ProgramStart::on_image_done(const ImageDone& done) {
     auto* p = table_.process(done.pid);
-    if (!p || !p->staying || p->staying->hold != Hold::await_node || old_copies_.has_old_copy(done.pid)) return false;
+    if (!p || !p->state.is_held_for(Hold::await_node) || old_copies_.has_old_copy(done.pid)) return false;
     auto offered = offered_.extract(done.pid);
-    if (!done.error.empty()) p->staying->reason = fmt::format("node {} can't run it: {}", setup_.node_name, done.error);
-    if (offered && done.error.empty() && p->held.empty() && !p->kill_sent) {
-        p->staying.reset();
+    if (!done.error.empty())
+        p->state.hold_program(
+            {Hold::await_node, fmt::format("node {} can't run it: {}", setup_.node_name, done.error)});
+    if (offered && done.error.empty() && !p->state.holds_threads() && !p->state.is_kill_sent()) {
+        p->state.release_program();
         become_deputy(*p, offered.mapped());
     }
     return !done.error.empty();
 }
 
 void ProgramStart::join(MigrationRegistry& registry) {
-    registry.add(this, {.forget = [this](Process& p, ProgramEnd) { offered_.erase(p.pid); }});
+    registry.add({.forget = [this](Process& p, ProgramEnd) { offered_.erase(p.pid); }});
 }
 
 // The process is stopped at the end of its execve.
 void ProgramStart::become_deputy(Process& p, const Image& image) {
     auto& t = *table_.thread(HomeTid(p.pid.value));
     const auto& leader = image.threads.at(0);
-    const auto placed = lifecycle_.place_blob(t, auxv_value(View(image.auxv), AT_SYSINFO_EHDR), leader.regs);
+    const auto placed = injector_.place_blob(t, auxv_value(View(image.auxv), AT_SYSINFO_EHDR), leader.regs);
     if (!placed) return detacher_.stay_home(p, {Hold::keep, placed.error().what});
     if (!*placed) return;
     p.program = program_of(p.pid);
@@ -209,7 +213,8 @@ void ProgramStart::become_deputy(Process& p, const Image& image) {
     p.trap_action.reset();
     if (const auto& action = image.actions[SIGTRAP - 1]; action.handler) p.trap_action = action;
     if (!session_.is_up()) {  // The link has ended during the execve.
-        p.ending = false;
+        p.state.cancel_exit();
+        p.state.on_guest_gone();
         termination_.end_with_line(p, session_.last_words());
     }
     tracee::resume(t.tid);
@@ -219,7 +224,7 @@ void ProgramStart::become_deputy(Process& p, const Image& image) {
 Result<Image> ProgramStart::dump(Process& p, bool is_exec) {
     if (auto forbidden = policy_.why_not_to(p); !forbidden.empty()) return fail(forbidden);
     if (!session_.is_up() && !is_exec) return fail("the link is gone");
-    auto registrar = [&](UniqueFd file, auto&) { return file_server_.register_file(p, std::move(file)); };
+    auto registrar = [&](UniqueFd file, auto&) { return file_server_.register_file(p.pid, std::move(file)); };
     auto image = capture_exec(p.pid, registrar, file_server_.lookups().found_for(p.pid));
     if (!image) return image;
     OMX_TRY(leave_room_for_deputy(image->regions));

@@ -6,8 +6,9 @@
 #include "loader/tracing/tracee.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/lifecycle/detacher.h"
-#include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/base/job_setup.h"
 #include "supervisor/lifecycle/residents.h"
+#include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/process/seizing.h"
 #include "supervisor/rules/confinement.h"
@@ -24,12 +25,14 @@ void Detacher::settle_when_home(const Process& p) {
 void Detacher::settle_who_is_home() {
     auto done = std::erase_if(to_settle_, [&](HomePid pid) {
         auto p = table_.process(pid);
-        if (!p || p->to_be_let_go || p->steering.must_be_kept() || (p->away && !p->wanted_home)) return true;
+        if (!p || p->state.is_to_detach() || p->steering.must_be_kept() ||
+            (p->state.is_remote() && !p->state.is_wanted_home()))
+            return true;
         bool is_to_leave = requests_.is_requested(pid, Wish::away);
-        if (!p->is_in_its_own_code() || p->borrowed || p->fresh || is_to_leave) return false;
+        if (p->may_begin(Operation::detach) != Permission::yes || p->fresh || is_to_leave) return false;
         auto lead = table_.thread(HomeTid(pid.value));
-        if (!lead || lead->call.has_ended() || tracee::is_closed(lead->tid) || !p->owed_lines.is_empty()) return true;
-        p->to_be_let_go = p->settles = true;
+        if (!lead || lead->call.has_ended() || tracee::is_closed(lead->tid) || p->watch.calls_for_texts) return true;
+        p->state.set_detach(ProcessState::Detach::in_job);
         residents_.announce(pid);
         detach_at_home(*p);
         return true;
@@ -44,7 +47,7 @@ Status Detacher::take_back_residents(HomePid pid) {
     std::vector<HomePid> at_home;
     for (auto& each : residents) at_home.push_back(each.pid);
     for (auto& [other, p] : table_.processes())
-        if (!p->away) at_home.push_back(other);
+        if (!p->state.is_remote()) at_home.push_back(other);
     auto mappings = shared_mappings_of(at_home);
     Status its;
     for (auto each : who_travels_with(pid, mappings)) {
@@ -54,10 +57,10 @@ Status Detacher::take_back_residents(HomePid pid) {
         auto whole = hold_running(held);                           // of another one: it has ended, or keeps them all here
         if (each == pid) its = whole;
         if (held.threads.empty()) continue;
-        auto& p = lifecycle_.take_on(held);
+        auto& p = take_on(held);
         residents_.remove(each);
         p.why = was->why, p.moves = was->moves, p.calls = p.looked_at.calls = was->calls;
-        p.to_be_let_go = p.settles = !whole;
+        if (!whole) p.state.set_detach(ProcessState::Detach::in_job);
         if (whole) settle_when_home(p);
         else if (!TaskStatus(each).number("CoreDumping").value_or(0)) detach_at_home(p);
     }
@@ -66,6 +69,25 @@ Status Detacher::take_back_residents(HomePid pid) {
     for (auto& each : residents)
         if (!table_.process(each.pid) && std::ranges::find(others, each.pid, &PlacedFrame::pid) == others.end()) residents_.add(each, {});
     return its;
+}
+
+DeputyProcess& Detacher::take_on(const HeldProcess& held) {
+    auto& p = table_.add_process(held.pid);
+    p.untraced_before = held.runs;
+    if (held.runs) p.program = program_of(p.pid), p.is_now(false, "it was running here");
+    for (auto tid : held.threads)
+        if (auto& t = table_.add_thread(p, tid, 0); held.runs) t.call.run_at_home();
+    for (auto& sleep : held.asleep)
+        if (p.threads.contains(sleep.tid)) table_.thread(sleep.tid)->sleeps_here = if_still_in(sleep);
+    p.remote_cpu = held.remote_cpu;
+    p.cpu_needs = CpuNeeds(held.cpu_suspects);
+    p.steering = held.runs ? held.steering : setup_.rules.steering;
+    if (auto given = setup_.rules.steering.recover; given != RecoverMode::unset) p.steering.recover = given;
+    if (p.remote_cpu.must_be_added_at_home()) {  // its calls can be watched only from a stop on
+        for (auto& [tid, t] : p.threads) t->asleep = asleep(tid);
+        for (auto& [tid, t] : p.threads) interrupt(*t);
+    }
+    return p;
 }
 
 }  // namespace omx

@@ -17,9 +17,7 @@
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/losses.h"
 #include "supervisor/lifecycle/residents.h"
-#include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
@@ -29,13 +27,14 @@
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
+#include "supervisor/signals/fatal_signals.h"
 #include "supervisor/signals/signal_router.h"
 
 namespace omx {
 
 namespace {
 bool is_no_deputy_yet(const DeputyProcess& p) {
-    return !p.slots && p.away && p.threads.begin()->second->call.state() == DeputyThread::State::preparing;
+    return !p.slots && p.state.is_remote() && p.threads.begin()->second->call.state() == DeputyThread::State::preparing;
 }
 }  // namespace
 
@@ -46,7 +45,7 @@ void Termination::end_job(const std::string& line, const std::string& line_of_ea
     if (!line.empty()) report_.say(line);
     std::vector<Process*> away, travelling;
     for (auto& [pid, p] : table_.processes()) {
-        if (p->away && !p->guest_gone) away.push_back(p.get());
+        if (p->state.has_guest()) away.push_back(p.get());
         if (p->departure || p->homecoming) travelling.push_back(p.get());
     }
     for (auto p : travelling)
@@ -54,38 +53,36 @@ void Termination::end_job(const std::string& line, const std::string& line_of_ea
             outgoing_.stay(*p, "the link to its node is gone");
         else
             restorer_.go_back(*p);  // if all of it is here
-    for (auto p : away) {
-        if (recovery_.begin(*p, fmt::format("node {} is gone", setup_.node_name), line_of_each)) continue;
-        protections_.on_guest_end(*p);
-        p->guest_gone = true;  // as far as home can ever know
-        p->homecoming.reset();
-        if (!p->held.empty())
-            signals_.release_held(*p);
-        else if (p->staying)
-            detacher_.settle_at_home(*p);
-        else
-            end_with_line(*p, line_of_each);
-    }
+    for (auto p : away) lose_guest(*p);
     shared_.forget_all();
+}
+
+void Termination::lose_guest(Process& p) {
+    if (recovery_.begin(p, fmt::format("node {} is gone", setup_.node_name), session_.last_words())) return;
+    protections_.on_guest_end(p);
+    p.state.on_guest_gone();  // as far as home can ever know
+    p.end_homecoming();
+    if (p.state.holds_threads()) return release_held(p);
+    p.state.is_held_at_exec() ? detacher_.settle_at_home(p) : end_with_line(p, session_.last_words());
 }
 
 void Termination::on_silence() {
     std::vector<HomePid> guests;
     for (auto& [pid, p] : table_.processes())
-        if (p->away && !p->guest_gone && !p->ending) guests.push_back(pid);
+        if (p->state.has_guest() && !p->state.is_exiting()) guests.push_back(pid);
     for (auto pid : guests) {
         auto* p = table_.process(pid);
         // Other processes would go on with the part of their shared memory that has arrived with this one.
         if (!p || brings_shared_memory(*p)) continue;
-        if (p->held.empty() && p->staying && p->staying->hold == Hold::await_node) {
+        if (!p->state.holds_threads() && p->state.is_held_for(Hold::await_node)) {
             abandon_guest(*p);
             detacher_.settle_at_home(*p);
-        } else if (!p->held.empty()) {
+        } else if (p->state.holds_threads()) {
             abandon_guest(*p);
-            signals_.release_held(*p);
+            release_held(*p);
         } else if (int signal = signals_.signal_that_ends(*p)) {
             abandon_guest(*p);
-            if (p->staying)
+            if (p->state.is_held_at_exec())
                 detacher_.settle_at_home(*p);
             else
                 end_like_guest(*p, signal);
@@ -105,9 +102,9 @@ void Termination::abandon_guest(Process& p) {
     hooks_.revoke_delegations(p.pid);
     protections_.on_guest_end(p);
     shared_.abandon_user(p.pid);
-    p.guest_gone = true;
-    p.homecoming.reset();
-    if (p.staying && p.staying->hold == Hold::await_node) return;  // It has not begun there.
+    p.state.on_guest_gone();
+    p.end_homecoming();
+    if (p.state.is_held_for(Hold::await_node)) return;  // It has not begun there.
     stats_.processes.push_back({p.pid.value, p.program, "away", "it ended while its node did not answer", 0, 0, 0, 0});
     report_.say(fmt::format("process {} ({}) ends while node {} does not answer; its output files may be incomplete",
                             p.pid.value, command_line_of(p), setup_.node_name));
@@ -123,23 +120,19 @@ void Termination::on_image_done(const ImageDone& done) {
     if (p->departure) {
         if (done.error.empty() && p->departure->state.phase() != MigrationPhase::transferred)
             return session_.link_lost({"the node says that it has a process which it can't have yet"});
-        p->guest_gone = !done.error.empty();
+        if (!done.error.empty()) p->state.on_guest_gone();
         return done.error.empty() ? outgoing_.is_there(*p) : outgoing_.stay(*p, done.error);
     }
-    if (p->staying) {  // see on_exec; it is told to end
+    if (p->state.is_held_at_exec()) {  // see on_exec; it is told to end
         if (done.error.empty()) return;
-        p->guest_gone = true;
-        return p->held.empty() ? detacher_.settle_at_home(*p) : signals_.release_held(*p);
+        p->state.on_guest_gone();
+        return !p->state.holds_threads() ? detacher_.settle_at_home(*p) : release_held(*p);
     }
-    p->image_on_its_way = false;
+    p->state.run_program();
     if (!done.error.empty()) {
-        p->guest_gone = true;
-        if (!p->held.empty()) return signals_.release_held(*p);  // it can't because it was killed
+        p->state.on_guest_gone();
+        if (p->state.holds_threads()) return release_held(*p);  // it can't because it was killed
         end_with_line(*p, fmt::format("node {} can't run {}: {}", setup_.node_name, p->program, done.error));
-    } else if (p->wanted_home) {
-        incoming_.ask_home(*p, kAsked);
-    } else if (relay_.moves_on(p->pid)) {
-        relay_.call_for_next_node(*p);
     }
 }
 
@@ -149,24 +142,23 @@ void Termination::on_gone(const GoneFrame& gone) {
     if (p) p->used = gone.in_all, p->usage.note_peak(gone.max_rss_kib);
     if (old_copies_.forget_old_copy(gone.pid)) {
         auto late = old_copies_.take_late_image(gone.pid);
-        bool to_end = late && p && p->kill_sent;  // before the node has seen its next program
+        bool to_end = late && p && p->state.is_kill_sent();  // before the node has seen its next program
         if (late && !to_end) link_.send(FrameType::image, 0, View(*late));
         if (p && p->departure) outgoing_.have_expected(*p);  // it wants to be there once more
         if (p) restorer_.go_back(*p);
         if (!to_end) return;
     }
     if (!p) return;
-    p->homecoming.reset();
+    p->end_homecoming();
     stats_.processes.push_back(
         {gone.pid.value, p->program, "away", "", gone.wall_us, gone.user_us, gone.system_us, gone.max_rss_kib});
-    p->guest_gone = true;
-    if (p->staying) p->remote_cpu.commit_at_exec(p->pid, gone.in_all);
-    if (p->staying && p->held.empty()) return detacher_.settle_at_home(*p);
+    p->state.on_guest_gone();
+    if (p->state.is_held_at_exec()) p->remote_cpu.commit_at_exec(p->pid, gone.in_all);
+    if (p->state.is_held_at_exec() && !p->state.holds_threads()) return detacher_.settle_at_home(*p);
     hooks_.on_guest_ended(*p);
-    if (!p->held.empty()) return signals_.release_held(*p);
-    if (auto line = std::exchange(p->end_line, std::nullopt)) return end_with_line(*p, *line);
-    if (p->dies_of) return end_like_guest(*p, *p->dies_of);
-    if (p->ending) return;
+    if (p->state.holds_threads()) return release_held(*p);
+    if (auto fate = p->state.fate()) return meet_fate(*p, *fate);
+    if (p->state.is_exiting()) return;
     if (was_killed(gone))
         return end_with_line(
             *p, fmt::format("{} was killed on node {} (out of memory there?)", p->program, setup_.node_name));
@@ -188,20 +180,20 @@ bool was_killed(const GoneFrame& gone) {
 
 void Termination::on_lost(const LostFrame& lost) {
     auto p = table_.process(lost.pid);
-    if ((!p || p->guest_gone) && old_copies_.forget_old_copy(lost.pid)) return;
+    if ((!p || p->state.is_guest_gone()) && old_copies_.forget_old_copy(lost.pid)) return;
     if (!p) return;
-    p->homecoming.reset();
+    p->end_homecoming();
     if (!lost.call.empty()) stats_.not_yet[lost.call]++;
     stats_.processes.push_back({lost.pid.value, p->program, "away", lost.reason, 0, 0, 0, 0});
-    p->guest_gone = true;
-    if (!p->held.empty()) return signals_.release_held(*p);
-    if (p->staying) return detacher_.settle_at_home(*p);
+    p->state.on_guest_gone();
+    if (p->state.holds_threads()) return release_held(*p);
+    if (p->state.is_held_at_exec()) return detacher_.settle_at_home(*p);
     end_with_line(*p, lost.reason);
 }
 
 void Termination::end_like_guest(Process& p, int status) {
-    if (is_no_deputy_yet(p)) return void(p.last_status = status);  // see thread_ready
-    p.ending = true;
+    if (is_no_deputy_yet(p)) return p.state.doom({.status = status});  // see thread_ready
+    p.state.begin_exit();
     if (WIFEXITED(status))
         return injector_.run_now(p, {op(SYS_exit_group, {static_cast<uint64_t>(WEXITSTATUS(status))})});
     // Dying of a signal: its default action in a deputy whose mask lets it through. `ending` lets it pass.
@@ -222,8 +214,8 @@ void Termination::end_like_guest(Process& p, int status) {
 
 // The process's memory is lost or can't go on: its deputy says so on its own stderr, and exits 125 or is killed.
 void Termination::end_with_line(Process& p, const std::string& line) {
-    if (is_no_deputy_yet(p)) return void(p.last_words = line);
-    p.ending = true;
+    if (is_no_deputy_yet(p)) return p.state.doom({line});
+    p.state.begin_exit();
     auto exposure = protections_.status_of(p).exposed_by;
     auto text =
         line.empty()
@@ -245,12 +237,6 @@ void Termination::end_with_line(Process& p, const std::string& line) {
     injector_.run_now(p, std::move(ops));
 }
 
-// Ends a guest because of something only home knows; the rest follows when the node has confirmed.
-void Termination::end_guest_with_line(Process& p, const std::string& line) {
-    p.end_line = line;
-    old_copies_.send_kill(p);
-}
-
 namespace {
 // Who waits for the command may want this CPU, and what we do now is only to tidy up. sched_yield(2) would often come
 // back at once; and whoever wakes up sooner takes the CPU away from a parent that is still in its wait(2), which frees
@@ -267,7 +253,7 @@ void Termination::forget(HomeTid tid) {
     auto p = t->process;
     if (p->slots && t->call.state() != Thread::State::unborn) p->slots->give_back(t->slot);
     table_.remove_thread(*p, tid);
-    if (!p->to_be_let_go) p->remote_cpu.forget_thread(tid);  // else its next supervisor needs it
+    if (!p->state.is_to_detach()) p->remote_cpu.forget_thread(tid);  // else its next supervisor needs it
     if (!p->threads.empty()) return;
     for (auto& a : requests_.requests()) {
         if (a.pid != p->pid || a.wish != Wish::detach) continue;
@@ -276,14 +262,14 @@ void Termination::forget(HomeTid tid) {
         for (auto& report : p->remote_cpu.as_reports(p->pid))
             control_.send(a.client, FrameType::used, report, p->remote_cpu.was_read() ? kCpuTimeWasRead : 0);
     }
-    if (p->settles && (session_.is_up() || hooks_.has_balancer()))
+    if (p->state.is_to_settle() && (session_.is_up() || hooks_.has_balancer()))
         residents_.add(hooks_.placed(*p), std::move(p->left_asleep));
     else if (table_.threads().empty() && p->pid == setup_.command && TaskStatus(p->pid).has_ended())
         let_others_go_first();
     // SIGKILL takes a thread out of any stop, and on to the one at its exit. If that happens just before we let it go
     // on from the first, it is the second that it goes on from, unseen: no request names the stop that it is meant for.
     bool leaving = p->departure && p->departure->state.phase() >= MigrationPhase::mapping;
-    bool left_behind = (p->away && !p->guest_gone && session_.is_up()) || p->borrowed || leaving;
+    bool left_behind = (p->state.has_guest() && session_.is_up()) || p->borrowed || leaving;
     if (left_behind) old_copies_.end_what_is_left(*p);
     registry_.forget(*p, ProgramEnd::exit);
     // Not of one that is only let go of: the node doesn't say when that stub is gone, and might take it for that of its
@@ -292,6 +278,42 @@ void Termination::forget(HomeTid tid) {
         link_.send(FrameType::kill, 0, KillFrame{p->pid});
     if (!setup_.stats_file) stats_.processes.clear();  // a job may make millions
     table_.remove_process(p->pid);
+}
+
+void Termination::release_held(Process& p) {
+    leave_no_core(p);
+    for (auto& held : p.state.release_threads()) {
+        auto t = table_.thread(held.tid);
+        if (t && held.signal == 0) {
+            report_.write_stats_at_end_of(*t);
+            t->call.end();
+            resume_exit(*t);
+        } else {
+            tracee::resume(held.tid, held.signal);
+        }
+    }
+}
+
+void Termination::meet_fate(Process& p, const Fate& fate) {
+    fate.line ? end_with_line(p, *fate.line) : end_like_guest(p, fate.status);
+}
+
+void Termination::resume_exit(Thread& t) {
+    auto has_ended = [](const auto& each) { return each.second->call.has_ended(); };
+    if (t.process->pid != setup_.command || !std::ranges::all_of(t.process->threads, has_ended))
+        return void(tracee::resume(t.tid));
+    // SIGKILL ends a command even if the server never answers.
+    unsigned long status = 0;
+    bool is_killed = tracee::event_message(t.tid, status) && WTERMSIG(static_cast<int>(status)) == SIGKILL;
+    auto patience = is_killed ? std::optional(std::chrono::seconds(1)) : std::nullopt;
+    auto resume = [this, tid = t.tid] {
+        if (auto* still = table_.thread(tid)) still->exit_is_delayed = false;
+        tracee::resume(tid);
+    };
+    t.exit_is_delayed = true;
+    const std::array outputs{setup_.messages.get(), setup_.stats_file.get(), setup_.trace_file.get(),
+                             setup_.timeline_file.get()};
+    if (!after_outputs(outputs, patience, resume)) resume();
 }
 
 }  // namespace omx

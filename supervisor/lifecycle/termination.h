@@ -10,7 +10,6 @@ namespace omx {
 class Control;
 class DeputyInjector;
 class Detacher;
-class IncomingMigration;
 class JobReport;
 struct JobSetup;
 struct JobStats;
@@ -22,7 +21,6 @@ class OutgoingMigration;
 class ProcessTable;
 class Protections;
 class Recovery;
-class RelayMigration;
 struct Policy;
 class Residents;
 class SignalRouter;
@@ -45,8 +43,7 @@ public:
                 SharedFiles& shared, ProcessTable& table, const MigrationRegistry& registry, DeputyInjector& injector,
                 JobReport& report, NodeSession& session, OldCopies& old_copies, MigrationRequests& requests,
                 Protections& protections, SignalRouter& signals, Detacher& detacher, OutgoingMigration& outgoing,
-                IncomingMigration& incoming, ThreadRestorer& restorer, RelayMigration& relay, Recovery& recovery,
-                Hooks hooks)
+                ThreadRestorer& restorer, Recovery& recovery, Hooks hooks)
         : setup_(setup),
           link_(link),
           control_(control),
@@ -64,9 +61,7 @@ public:
           signals_(signals),
           detacher_(detacher),
           outgoing_(outgoing),
-          incoming_(incoming),
           restorer_(restorer),
-          relay_(relay),
           recovery_(recovery),
           hooks_(std::move(hooks)) {}
 
@@ -78,7 +73,14 @@ public:
     void on_lost(const LostFrame&);
     void end_like_guest(Process&, int wait_status);
     void end_with_line(Process&, const std::string& line);
-    void end_guest_with_line(Process&, const std::string& line);
+    void meet_fate(Process&, const Fate&);
+    // The link has ended. The process is recovered if it can be.
+    void lose_guest(Process&);
+    // Nothing of its guest runs any more.
+    void release_held(Process&);
+    // The thread is in its exit stop, and its call has ended. The last one of the job's command goes on only when the
+    // job's served outputs are written, because the caller may read them next.
+    void resume_exit(Thread&);
     void forget(HomeTid);
 
 private:
@@ -101,9 +103,7 @@ private:
     SignalRouter& signals_;
     Detacher& detacher_;
     OutgoingMigration& outgoing_;
-    IncomingMigration& incoming_;
     ThreadRestorer& restorer_;
-    RelayMigration& relay_;
     Recovery& recovery_;
     Hooks hooks_;
 };

@@ -13,7 +13,6 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/syscalls/marshal_sizes.h"
-#include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/lifecycle/termination.h"
 #include "supervisor/process/deputy_injector.h"
@@ -31,15 +30,15 @@ void Lifecycle::on_undo(const UndoFrame& frame) {
     auto child = table_.process(frame.pid);
     auto caller = table_.thread(frame.caller);
     if (caller && caller->process == child) return take_back_thread(*caller, frame.call);
-    if (!child || !child->away || child->ending || child->guest_gone) return;
-    bool can = caller && caller->call.is_idle() && !caller->process->undo && !caller->process->ending &&
-               caller->process->held.empty() && caller->process != child && child->held.empty();
+    if (!child || !child->state.has_guest() || child->state.is_exiting()) return;
+    bool can = caller && caller->call.is_idle() && !caller->process->undo && !caller->process->state.is_ending() &&
+               caller->process != child && !child->state.holds_threads();
     if (!can) {                                // the caller is dying, or somebody has killed the child
-        child->guest_gone = true;
-        return child->held.empty() ? termination_.end_like_guest(*child, 0) : signals_.release_held(*child);
+        child->state.on_guest_gone();
+        return !child->state.holds_threads() ? termination_.end_like_guest(*child, 0) : termination_.release_held(*child);
     }
     caller->process->undo = {.child = child->pid, .caller = caller->tid, .stopped = {}};
-    child->ending = child->guest_gone = true;
+    child->state.on_guest_gone(), child->state.begin_exit();
     child->undone_by = caller->process->pid;
     syscall(SYS_pidfd_send_signal, child->pidfd.get(), SIGKILL, nullptr, 0);
 }
@@ -66,8 +65,8 @@ void Lifecycle::end_unborn_of(HomeTid parent) {
         if (p->unborn_of == parent) unborn.push_back(p.get());
     for (auto p : unborn) {
         p->unborn_of = HomeTid();
-        p->ending = p->guest_gone = true;
-        if (!p->held.empty()) signals_.release_held(*p);
+        p->state.on_guest_gone(), p->state.begin_exit();
+        if (p->state.holds_threads()) termination_.release_held(*p);
         else syscall(SYS_tkill, p->pid.value, SIGKILL);
     }
 }
@@ -80,7 +79,7 @@ DeputyProcess* Lifecycle::undoer_of(HomeTid child) {
 
 // The child is held at its exit: it can't be waited for yet.
 void Lifecycle::hold_waiting_threads(Process& p) {
-    if (!p.held.empty()) return;               // it has been killed: who is held at his own exit never stops again
+    if (p.state.holds_threads()) return;               // it has been killed: who is held at his own exit never stops again
     std::vector<std::pair<HomeTid, int>> ended;
     for (auto& [tid, t] : p.threads) {
         if (!t->call.runs_guest_call()) continue;
@@ -92,7 +91,7 @@ void Lifecycle::hold_waiting_threads(Process& p) {
         into.emplace_back(tid, status);
     }
     for (auto [tid, status] : ended) on_thread_ended(tid, status);
-    if (!sigchld_pending(p.pid)) unseen_.insert(p.undo->child.value);       // else that one stands for both
+    if (!sigchld_pending(p.pid)) signals_.unseen_children().insert(p.undo->child.value);       // else that one stands for both
 }
 
 // It has died, and we have reaped it as its tracer: now it is its parent's.
@@ -108,7 +107,7 @@ void Lifecycle::reap_unseen(Process& p) {
     uint64_t at = own_data(*caller, &data, sizeof data);
     std::vector<SlotOp> ops{op(SYS_wait4, {child, 0, __WALL, 0})};
     if (caller->pidfd_of_child >= 0) ops.push_back(op(SYS_close, {static_cast<uint64_t>(caller->pidfd_of_child)}));
-    if (unseen_.contains(p.undo->child.value))
+    if (signals_.unseen_children().contains(p.undo->child.value))
         ops.push_back(op(SYS_rt_sigtimedwait, {at, 0, at + offsetof(decltype(data), at_once), 8}));
     injector_.post_ours(*caller, ops);
 }
@@ -116,17 +115,11 @@ void Lifecycle::reap_unseen(Process& p) {
 void Lifecycle::undo_done(Process& p) {
     auto stopped = std::move(p.undo->stopped);
     p.undo.reset();
-    for (auto [tid, status] : stopped) stops_.on_stop(tid, status);
+    for (auto [tid, status] : stopped) p.state.ask(Next::replay_stop, tid, status);
     std::vector<HomeTid> all;
     for (auto& [tid, t] : p.threads) all.push_back(tid);
     for (auto tid : all)
         if (auto t = table_.thread(tid); t && t->call.is_idle()) syscalls_.run_waiting(*t);
-}
-
-bool Lifecycle::is_of_unseen_child(HomeTid tid, int signal) {
-    siginfo_t info{};
-    if (signal != SIGCHLD || unseen_.empty() || !tracee::signal_info(tid, info)) return false;
-    return info.si_code > 0 && unseen_.erase(info.si_pid) == 1;
 }
 
 }  // namespace omx

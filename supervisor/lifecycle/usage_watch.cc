@@ -29,7 +29,8 @@ bool has_remote_figures(const DeputyProcess& p) { return p.remote_cpu.total() ||
 
 void UsageWatch::join(MigrationRegistry& registry) {
     auto resume = [this](Process& p, Resumption how) {
-        if (how == Resumption::started_on_node || how == Resumption::left_home) on_leaving(p.pid);
+        if (how == Resumption::started_on_node || how == Resumption::left_home || how == Resumption::moved_on)
+            on_leaving(p.pid);
         if (how == Resumption::left_home || how == Resumption::moved_on)
             for (auto child : p.usage.unwaited_children()) erase_on_node(child);
         // Its time on the node is committed only when its threads go on.
@@ -41,7 +42,7 @@ void UsageWatch::join(MigrationRegistry& registry) {
         if (end == ProgramEnd::exit) parents_.erase(p.pid);
         std::erase_if(arming_, [this](HomeTid tid) { return !table_.thread(tid); });
     };
-    registry.add(this, {.resume = resume, .forget = forget});
+    registry.add({.resume = resume, .forget = forget});
 }
 
 bool UsageWatch::has_remote_processes() {
@@ -49,7 +50,7 @@ bool UsageWatch::has_remote_processes() {
     if (remote_until_ == 0) return false;
     double now = monotonic_seconds();
     if (now < remote_until_) return true;
-    auto is_remote = [](const auto& each) { return each.second->away || each.second->remote_cpu.total(); };
+    auto is_remote = [](const auto& each) { return each.second->state.is_remote() || each.second->remote_cpu.total(); };
     auto is_used = [](const SupervisorRow& row) { return row.processes > 0 && row.pid != getpid(); };
     bool has_any = std::ranges::any_of(table_.processes(), is_remote) || std::ranges::any_of(group_.rows(), is_used);
     remote_until_ = has_any ? now + kWatchLingerS : 0;
@@ -63,7 +64,8 @@ bool UsageWatch::needs_watch(Process& p) {
 
 // A thread's calls can be watched only from a stop on.
 void UsageWatch::watch(Process& p) {
-    if (p.watch.for_usage || p.remote_cpu.must_be_added_at_home() || p.away || p.to_be_let_go || !needs_watch(p))
+    if (p.watch.for_usage || p.remote_cpu.must_be_added_at_home() || p.state.is_remote() || p.state.is_to_detach() ||
+        !needs_watch(p))
         return;
     p.watch.for_usage = true;
     for (auto& [tid, t] : p.threads) {
@@ -84,7 +86,7 @@ void UsageWatch::on_leaving(HomePid pid) {
     if (parent && parents_.insert(parent->pid).second) watch(*parent);
     if (!is_first) return;
     for (const auto& [other, p] : table_.processes())
-        if (other != pid && !p->ending) watch(*p);
+        if (other != pid && !p->state.is_exiting()) watch(*p);
 }
 
 void UsageWatch::on_settling(Process& p, const Process* parent) {
@@ -94,9 +96,9 @@ void UsageWatch::on_settling(Process& p, const Process* parent) {
 }
 
 void UsageWatch::on_exit(Process& p) {
-    if (!p.away && !has_remote_figures(p) && !parents_.contains(p.pid)) return;
+    if (!p.state.is_remote() && !has_remote_figures(p) && !parents_.contains(p.pid)) return;
     if (!group_.rows().empty()) group_.hear();
-    auto own = p.away ? p.used : p.remote_cpu.total().value_or(CpuTimeUsed());
+    auto own = p.state.is_remote() ? p.used : p.remote_cpu.total().value_or(CpuTimeUsed());
     NodeUsage used{own.user_us + own.childrens_user_us, own.system_us + own.childrens_system_us, p.usage.peak_kib()};
     used.add(p.usage.children(is_reaped));
     if (used.is_empty()) return;
@@ -119,7 +121,7 @@ void UsageWatch::pass_on(const ChildEnded& ended) {
 bool UsageWatch::on_child_ended(const ChildEnded& ended) {
     auto* parent = table_.process(ended.parent);
     if (!parent) return false;
-    if (parent->away) erase_on_node(ended.pid);
+    if (parent->state.is_remote()) erase_on_node(ended.pid);
     // The kernel does not count the children of a parent that ignores their ends.
     if (TaskStatus(parent->pid).mask("SigIgn") & bit(SIGCHLD)) return true;
     parent->usage.add_child(ended.pid, ended.used, is_reaped);

@@ -19,8 +19,9 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    UsageWatch(Link& link, SupervisorGroup& group, ProcessTable& table, NodeSession& session, ProcQueries& queries)
-        : link_(link), group_(group), table_(table), session_(session), readers_(table, queries) {}
+    UsageWatch(Link& link, SupervisorGroup& group, ProcessTable& table, NodeSession& session, HomeProcfs& procfs,
+               ProcQueries& queries)
+        : link_(link), group_(group), table_(table), session_(session), readers_(table, procfs, queries) {}
 
     void join(MigrationRegistry&);
     // The process is about to run on a node.

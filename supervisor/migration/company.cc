@@ -54,7 +54,7 @@ std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
     if (its.empty()) return {pid};
     std::vector<HomePid> at_home;
     for (auto& [other, p] : table_.processes())
-        if (!p->away) at_home.push_back(other);
+        if (!p->state.is_remote()) at_home.push_back(other);
     auto mappings = shared_mappings_of(at_home);
     if (!session_.is_up() || setup_.node_features.has(Feature::remote_memory))
         drop_separable(mappings, [this](HomePid each) { return table_.process(each)->steering.stays_with_sharers(); });
@@ -71,21 +71,12 @@ std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
 }
 
 std::string_view OutgoingMigration::why_not_now(Process& p) const {
-    if (p.departure) return "it is leaving already";
-    if (p.homecoming || p.borrowed || p.image_on_its_way) return "it is on its way home";
-    bool killed_on_its_way = !p.away && p.slots;                   // its threads are still in the deputy's code
-    bool dumps = p.dumps_for && disposition(p, p.dumps_for) == Disposition::fatal;       // its threads stop no more
-    if (p.ending || dumps || killed_on_its_way || p.fresh || p.staying || !session_.is_up())
-        return "it is about to end, or to execute another program";
-    auto is_stopped = [](auto& t) { return t.second->call.state() == Thread::State::resting; };
-    if (std::ranges::any_of(p.threads, is_stopped)) return kChangesSupervisor;
-    if (p.to_be_let_go) return "it is being let go";                // some of its threads may be nobody's already
-    return {};
+    return session_.is_up() ? explain(may_stop_for(p, Operation::leave)) : "the link to its node is gone";
 }
 
 // Why it can't, if it is clear at once; else it will go, with all who share memory with it, or stay with the reason.
 std::string OutgoingMigration::send_away(Process& p, uint64_t family) {
-    if (p.away || p.departure) return {};
+    if (p.state.is_remote() || p.departure) return {};
     auto company = std::make_shared<Company>();
     company->family = family;
     company->all = who_leaves_with(p.pid);
@@ -100,14 +91,13 @@ std::string OutgoingMigration::send_away(Process& p, uint64_t family) {
     for (auto pid : company->all)
         if (auto why = policy_.why_not_to(*table_.process(pid)); !why.empty()) return why;
     for (auto& [pid, other] : table_.processes())
-        if (!other->away && std::ranges::find(company->all, pid) == company->all.end()) company->at_home.push_back(pid);
+        if (!other->state.is_remote() && std::ranges::find(company->all, pid) == company->all.end()) company->at_home.push_back(pid);
     for (auto pid : company->all) announce(*table_.process(pid), company);
     return {};
 }
 
 void OutgoingMigration::announce(Process& p, const std::shared_ptr<Company>& company) {
-    p.wanted_home = p.to_be_let_go = false;
-    p.departure = std::make_unique<Departure>(p.pid);
+    p.begin_departure();
     p.departure->company = company;
     p.departure->neighbours = neighbours_of(p.pid);
     if (!old_copies_.has_old_copy(p.pid)) have_expected(p);             // else when nothing of its last visit there is left
@@ -118,7 +108,7 @@ void OutgoingMigration::have_expected(Process& p) {
         if (auto still = table_.process(pid); still && still->departure) have_expected(*still);
     };
     if (file_server_.lookups().look_up(p.pid, go_on)) return;
-    auto registrar = [&](UniqueFd file, const std::string&) { return file_server_.register_file(p, std::move(file)); };
+    auto registrar = [&](UniqueFd file, const std::string&) { return file_server_.register_file(p.pid, std::move(file)); };
     auto all = company_of(p);
     bool others_stand = std::ranges::any_of(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
     auto& other = p.departure->other;
@@ -168,7 +158,7 @@ static void come_to_rest(DeputyProcess& p) {
     p.vdsos = vdsos_of(HomeTid(p.pid.value));                      // while it runs: of many mappings that takes long
     for (auto& [tid, t] : p.threads) {
         t->asleep = asleep(tid);
-        t->call.run_at_home();
+        if (!t->call.has_ended()) t->call.run_at_home();
     }
     p.departure->since = steady_clock::now();
     for (auto& [tid, t] : p.threads) interrupt(*t);
@@ -203,7 +193,7 @@ bool OutgoingMigration::takes_newcomers_along(Process& p) {
     auto company = p.departure->company;
     auto is_new = [&](auto& other) {
         auto knows = [&](auto& pids) { return std::ranges::find(pids, other.first) != pids.end(); };
-        return !other.second->away && !knows(company->all) && !knows(company->at_home);
+        return !other.second->state.is_remote() && !knows(company->all) && !knows(company->at_home);
     };
     if (std::ranges::none_of(table_.processes(), is_new)) return false;
     bool waits = false;
@@ -222,7 +212,7 @@ bool OutgoingMigration::takes_newcomers_along(Process& p) {
 // It has ended, or executes another program, before it left. The others don't need it, unless images have been taken: what they
 // share may have been with its pages.
 void OutgoingMigration::breaks_away(Process& p) {
-    auto d = std::move(p.departure);
+    auto d = p.end_departure();
     if (!d) return;
     if (d->has_rooms && d->state.phase() < MigrationPhase::mapping) old_copies_.end_what_is_left(p);
     std::erase(d->company->all, p.pid);
@@ -253,7 +243,7 @@ std::string_view OutgoingMigration::shares_no_more(const Departure& d) const {
         return "another process is about to use a file that it has mapped shared";
     auto takes_one_home = [&](auto& other) {
         auto& p = *other.second;
-        return p.away && p.is_leaving_its_node() && (!p.homecoming->image || has_in_common(d, *p.homecoming->image));
+        return p.state.is_remote() && p.is_leaving_its_node() && (!p.homecoming->image || has_in_common(d, *p.homecoming->image));
     };
     if (d.shared.empty() || std::ranges::none_of(table_.processes(), takes_one_home)) return {};
     return "a process that has mapped a file shared with it is on its way home";
@@ -279,8 +269,8 @@ void OutgoingMigration::is_there(Process& p) {
 }
 
 // And so do all who were to leave with it.
-void OutgoingMigration::stay(Process& p, std::string_view why) {
-    std::string reason(why), of_others = fmt::format("process {} shares memory with it: {}", p.pid.value, why);
+void OutgoingMigration::stay(Process& p, Reason reason) {
+    auto of_others = reason.with_prefix(fmt::format("process {} shares memory with it: ", p.pid.value));
     auto all = std::exchange(p.departure->company->all, {});
     stay_here(p, reason);
     for (auto pid : all)

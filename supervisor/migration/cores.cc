@@ -13,23 +13,6 @@
 
 namespace omx {
 
-// Then the deadly signal goes where its guest is, which comes home with it; and so do those behind it, or they would
-// overtake it. Who has closed itself (PR_SET_DUMPABLE, 0) comes in vain: nobody but its kernel knows.
-bool IncomingMigration::may_leave_core(Process& p, int signal) const {
-    if (!session_.is_up() || p.image_on_its_way) return false;
-    if (p.told_to_die || !leaves_core(signal)) return p.told_to_die;
-    auto dir = ProcDir::open(p.pid);
-    auto limits = dir ? dir->read_text("limits") : std::unexpected(dir.error());
-    auto core = limits ? core_limit(*limits) : std::unexpected(limits.error());
-    return p.told_to_die = core && core->allows();
-}
-
-// Of a deputy that is held at a deadly signal and can't be asked to close itself.
-void leave_no_core(const DeputyProcess& p) {
-    rlimit never{CoreLimit::kNever, CoreLimit::kNever};
-    prlimit(p.pid.value, RLIMIT_CORE, &never, nullptr);
-}
-
 // The signal must find its default action here too. The node's kernel has made it so where a fault met a thread that
 // ignored it, or a handler that is for once only.
 Status IncomingMigration::plan_death(Process& p) {
@@ -48,19 +31,10 @@ Status IncomingMigration::plan_death(Process& p) {
     return {};
 }
 
-// Some of its threads are still in their deputy's code, which is no program's. Who is in a call that can't be left stays there.
-bool dies_when_all_are_home(DeputyProcess& p, HomeTid tid, int signal) {
-    auto stays_in_call = [](auto& t) { return t.second->call.runs_guest_call() && !may_be_left(*t.second); };
-    if (!p.homecoming || p.homecoming->deadly || !leaves_core(signal) || std::ranges::any_of(p.threads, stays_in_call)) return false;
-    p.homecoming->deadly = {tid, signal};
-    leave_calls(p);
-    return true;
-}
-
 // It can't come home: it has died of that on the node.
 void IncomingMigration::die_without_core(Process& p) {
-    p.dies_of = p.homecoming->image->pending.at(0).info.si_signo;
-    p.homecoming.reset();
+    p.state.doom({.status = p.homecoming->image->pending.at(0).info.si_signo});
+    p.end_homecoming();
     old_copies_.send_kill(p);
 }
 

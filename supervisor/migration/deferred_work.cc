@@ -14,6 +14,7 @@
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/left_calls.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
@@ -41,7 +42,7 @@ void DeferredWork::look_at_errands() {
     bool again = false;
     for (auto pid : half_empty_) {
         auto p = table_.process(pid);
-        if (!p || !p->away || p->homecoming || !session_.is_up()) continue;
+        if (!p || !p->state.is_remote() || p->homecoming || !session_.is_up()) continue;
         auto lead = table_.thread(HomeTid(pid.value));
         bool room_awaited = p->coming_ahead && !p->coming_ahead->told;
         if (p->emptying.empty() && !room_awaited) continue;
@@ -56,7 +57,7 @@ void DeferredWork::look_at_errands() {
 }
 
 static bool may_step_aside(const DeputyThread& t) {
-    if (!t.call.runs_guest_call() || t.process->exec_in_progress) return false;
+    if (!t.call.runs_guest_call() || t.process->state.is_in_exec()) return false;
     auto& active = *t.call.active();
     bool plain = active.arena && active.arena->after.empty() && !active.proc && may_block(active.call.nr, active.call.guest);
     return plain && may_be_left(t) && !has_time_out_in_memory({.tid = t.tid, .nr = active.call.nr, .args = active.call.guest});
@@ -102,7 +103,7 @@ void DeferredWork::end_remote_wait(HomeTid tid) {
 }
 
 void DeferredWork::join(MigrationRegistry& registry) {
-    registry.add(this, {.resume = [this](DeputyProcess& p, Resumption how) {
+    registry.add({.resume = [this](DeputyProcess& p, Resumption how) {
         if (how == Resumption::left_home || how == Resumption::stayed_on_node) has_errands(p.pid);
     }});
 }

@@ -60,7 +60,7 @@ void DeferredWork::go_on_emptying() {
     std::erase_if(half_empty_, [this](HomePid pid) {
         auto p = table_.process(pid);
         auto t = table_.thread(HomeTid(pid.value));
-        if (!p || !t || !p->away || p->homecoming) return true;
+        if (!p || !t || !p->state.is_remote() || p->homecoming) return true;
         if (p->emptying.empty() && (!p->coming_ahead || p->coming_ahead->told)) return true;
         if (t->call.is_idle() && !t->call.active() && !t->call.queued()) go_on_emptying(*t);
         return false;
@@ -70,7 +70,7 @@ void DeferredWork::go_on_emptying() {
 // A deputy's main thread that has nothing else to do takes away what is left of its process's memory.
 void DeferredWork::go_on_emptying(Thread& t) {
     auto& ops = t.process->emptying;
-    if (t.tid.value != t.process->pid.value || !t.process->away) return;
+    if (t.tid.value != t.process->pid.value || !t.process->state.is_remote()) return;
     auto forks = [](auto& each) { return each.second->call.active() && each.second->call.active()->call.nr == SYS_clone && !each.second->call.active()->child_slot; };
     if (!ops.empty() && std::ranges::any_of(t.process->threads, forks)) return;      // see start_clone
     if (ops.empty()) {

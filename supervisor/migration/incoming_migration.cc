@@ -34,17 +34,16 @@
 #include "supervisor/migration/descriptor_inbox.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/locked_files.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/migration/thread_restorer.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/process/remote_window.h"
-#include "supervisor/recovery/checkpointer.h"
 #include "supervisor/recovery/recovery.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
+#include "supervisor/syscalls/left_calls.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
@@ -95,18 +94,18 @@ static Status plan_vdso(DeputyProcess&, const std::vector<MapsEntry>&);
 
 void IncomingMigration::on_leave(const LeaveFrame& leave) {
     auto p = table_.process(leave.pid);
-    if (!p || !p->away || p->homecoming || p->image_on_its_way) return;
+    if (!p || !p->state.is_remote() || p->homecoming || p->state.has_outdated_guest()) return;
     auto kind = asks_for_relay(leave.reason)        ? MigrationKind::relay
                 : asks_for_checkpoint(leave.reason) ? MigrationKind::checkpoint
                                                     : MigrationKind::incoming;
-    p->homecoming = std::make_unique<Homecoming>(MigrationState(kind, p->pid));
-    p->homecoming->reason = leave.reason;
+    p->begin_homecoming(kind).reason = Reason::from_peer(leave.reason);
+    auto cause = p->homecoming->reason.cause;
     p->homecoming->call = leave.call;
     p->homecoming->dies = leave.dies;
     p->homecoming->expected_bytes = leave.memory_bytes;
     if (leave.call == kUnknownInstruction) p->cpu_needs.note_unknown_instruction(setup_.node_cpu, setup_.hello.cpu);
-    p->wanted_home |= leave.reason.contains(kTooManyProcesses);    // else each program that it starts would go there
-    if (leave.reason.contains(remote_memory::kStaysWithSharers)) p->steering.keep_with_sharers();
+    if (cause == Cause::too_many_processes) p->state.set_goal(Goal::home);    // else each program that it starts would go there
+    if (cause == Cause::stays_with_sharers) p->steering.keep_with_sharers();
     if (p->coming_ahead) p->homecoming->bytes = p->coming_ahead->bytes;
     for (auto& [tid, t] : p->threads) {
         if (t->call.is_idle() && t->call.has_guest_call() && !t->call.is_given_back()) keep_result(*t);
@@ -117,22 +116,18 @@ void IncomingMigration::on_leave(const LeaveFrame& leave) {
     link_.send(FrameType::let_come, 0, KillFrame{p->pid});
 }
 
-void IncomingMigration::on_homecoming(const HomecomingFrame& frame) {
-    auto p = table_.process(frame.pid);
-    if (!p || !p->homecoming || p->homecoming->image || p->kill_sent) return;
+void IncomingMigration::on_image(Process& process, const HomecomingFrame& frame, const std::vector<Room>& rooms) {
+    auto p = &process;
     auto& h = *p->homecoming;
-    if (h.is_checkpoint()) return checkpointer_.on_image(*p, frame);
     h.body.assign(frame.image.begin(), frame.image.end());
     h.monotonic = frame.monotonic;
     h.in_place = frame.in_place;
-    if (h.is_relay()) return relay_.on_next_homecoming(*p, frame);
-    bool sound = h.in_place.empty() || (p->coming_ahead && p->coming_ahead->there && lie_in(p->coming_ahead->rooms, h.in_place));
-    if (!sound) return session_.link_lost({"the node says that memory is here which hasn't come"});
+    if (!lie_in(rooms, h.in_place)) return session_.link_lost({"the node says that memory is here which hasn't come"});
     auto image = Image::decode(View(h.body));
     if (!image) return session_.link_lost(image.error());
     h.image = std::move(*image);
     if (h.image->pid != p->pid) return session_.link_lost({"the node sent another process's image home"});
-    kept_.restore_sharing(*h.image);
+    if (!h.is_relay()) kept_.restore_sharing(*h.image);
     if (h.dies.value) {
         if (auto fine = plan_death(*p); !fine) return session_.link_lost(fine.error());
     } else {
@@ -142,7 +137,7 @@ void IncomingMigration::on_homecoming(const HomecomingFrame& frame) {
         if (t->stands) interrupt(*t);                              // see works_for_journey
     leave_calls(*p);         // a thread left in the deputy could not be let go, and would die with the supervisor
     note_borrowed(h);
-    make_room(*p);
+    p->state.ask(Next::continue_migration);
 }
 
 // ---- memory ----
@@ -156,42 +151,48 @@ bool ends_its_thread(const Bytes& call) {
 
 RoomWaits IncomingMigration::room_waits() {
     auto try_again = [this](HomePid pid) {
-        if (auto p = table_.process(pid); p && p->homecoming && !p->kill_sent) make_room(*p);
+        if (auto p = table_.process(pid); p && p->homecoming && !p->state.is_kill_sent()) make_room(*p);
     };
     return {loop_, std::chrono::seconds(setup_.patience_s), {try_again, [this](const std::string& line) { report_.say(line); }}};
 }
 
 // Begins as soon as a thread of the deputy is free; the one that made the call which can only be made here is. Threads
 // that had ended on the node before its process came to rest end here first.
-void IncomingMigration::make_room(Process& p) {
+std::optional<DeputyThread*> IncomingMigration::find_lead(Process& p) {
     auto& h = *p.homecoming;
-    if (h.is_checkpoint()) return checkpointer_.go_on(p);
-    if (h.state.phase() != MigrationPhase::dumping || !h.image || (h.is_recovery && recovery_.waits_its_turn(p.pid))) return;
+    if (h.state.phase() != MigrationPhase::dumping || !h.image || (h.is_recovery && recovery_.waits_its_turn(p.pid))) return std::nullopt;
     const auto* protection = protections_.find(p.pid);
     // A thread that the node has given back is not in the image, and its clone may still be running.
-    if (std::ranges::any_of(p.threads, [](auto& t) { return t.second->call.is_given_back(); })) return;
+    if (std::ranges::any_of(p.threads, [](auto& t) { return t.second->call.is_given_back(); })) return std::nullopt;
     Thread* lead = nullptr;
     size_t threads = 0;
     for (auto& [tid, t] : p.threads) {
         if (t->call.has_ended()) continue;
-        if (t->exit_expected) return;                            // see on_exit_event
+        if (t->exit_expected) return std::nullopt;                            // see on_exit_event
         if (auto queued = t->call.queued(); queued && ends_its_thread(queued->body))   // as soon as it is done with what it is at
-            return t->call.is_idle() ? syscalls_.run_waiting(*t) : void();
+            return (t->call.is_idle() ? syscalls_.run_waiting(*t) : void()), std::nullopt;
         if (protection && protection->defers_exit_of(tid)) continue;
         threads++;
-        if (!h.state_of(tid)) return cannot_come_home(p, fmt::format("thread {} is not in its image", tid.value));
+        if (!h.state_of(tid)) return cannot_come_home(p, fmt::format("thread {} is not in its image", tid.value)), std::nullopt;
         auto readiness = t->call.readiness_to_move();
-        if (readiness == DeputyCall::Readiness::busy) return;    // may be taking old memory away: see go_on_emptying
+        if (readiness == DeputyCall::Readiness::busy) return std::nullopt;    // may be taking old memory away: see go_on_emptying
         if (readiness == DeputyCall::Readiness::in_call) continue;
-        if (!t->told.waiting.empty()) return syscalls_.run_waiting(*t);    // by its guest, when its deputy was at something else
+        if (!t->told.waiting.empty()) return syscalls_.run_waiting(*t), std::nullopt;    // by its guest, when its deputy was at something else
         lead = t.get();
     }
-    if (threads != h.image->threads.size()) return cannot_come_home(p, "its threads are not those of its image");
-    if (auto quiet = registry_.quiesce(p, h.state); !quiet) return cannot_come_home(p, quiet.error().what);
-    if (relay_.moves_on(p.pid)) return relay_.ask_for_next_image(p, lead);
+    if (threads != h.image->threads.size()) return cannot_come_home(p, "its threads are not those of its image"), std::nullopt;
+    if (auto quiet = registry_.quiesce(p, h.state); !quiet) return cannot_come_home(p, quiet.error().what), std::nullopt;
+    return lead;
+}
+
+void IncomingMigration::make_room(Process& p) {
+    auto found = p.homecoming->state.kind() == MigrationKind::incoming ? find_lead(p) : std::nullopt;
+    if (!found) return;
+    auto& h = *p.homecoming;
+    auto lead = *found;
     if (!lead) return leave_calls(p);              // it came with others, and may wait for long
     auto try_again = [this, pid = p.pid] {
-        if (auto still = table_.process(pid); still && still->homecoming && !still->kill_sent) make_room(*still);
+        if (auto still = table_.process(pid); still && still->homecoming && !still->state.is_kill_sent()) make_room(*still);
     };
     if (h.served.awaits_servers(kept_.of(p.pid), try_again)) return;
     auto fits = room_waits_.admits(p);
@@ -457,10 +458,11 @@ void IncomingMigration::lead_on(Process& p) {
     auto posted = injector_.next_errand(*t, h.work);
     if (!posted) return cannot_come_home(p, posted.error().what);
     if (*posted) return;
-    if (relay_.moves_on(p.pid)) return relay_.send_next_image(p);
     if (h.is_recovery) return h.state.advance(MigrationPhase::transferring);
     if (setup_.no_room && h.may_stay()) return cannot_come_home(p, "a test wants it so");
-    if (std::exchange(p.called_off, false) && h.reason == kAsked && h.may_stay()) return cannot_come_home(p, kCalledOff);
+    bool is_called_off = p.state.is_return_called_off();
+    p.state.call_off_return(false);
+    if (is_called_off && h.reason.cause == Cause::asked && h.may_stay()) return cannot_come_home(p, Cause::called_off);
     h.state.advance(MigrationPhase::transferring);
     auto kept = keeper_.take(p.pid);
     if (kept.empty() || !h.in_place.empty()) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
@@ -470,6 +472,9 @@ void IncomingMigration::lead_on(Process& p) {
 
 // It has done a piece.
 void IncomingMigration::lead_done(Process& p) {
+    auto phase = p.homecoming->state.phase();
+    if (phase == MigrationPhase::transferring && p.homecoming->all_here && !p.state.is_kill_sent()) go_on_when_due(p);
+    if (phase != MigrationPhase::mapping) return;
     if (auto fine = errand_done(*table_.thread(p.homecoming->lead)); !fine) return cannot_come_home(p, fine.error().what);
     lead_on(p);
 }
@@ -498,19 +503,19 @@ void IncomingMigration::memory_is_whole(Process& p) {
     if (!table_.process(pid) || !p.homecoming) return;
     if (!h.opened) h.memory.reset();  // else what calls still bring goes this way: it closes itself again
     h.files_to.reset();
-    stats_.came_home[h.is_recovery ? "recovered" : !h.call.empty() ? h.call : p.wanted_home ? "asked" : "shared memory"]++;
-    stats_.processes.push_back({p.pid.value, p.program, "came home", h.reason, 0, 0, 0, 0});
+    stats_.came_home[h.is_recovery ? "recovered" : !h.call.empty() ? h.call : p.state.is_wanted_home() ? "asked" : "shared memory"]++;
+    stats_.processes.push_back({p.pid.value, p.program, "came home", h.reason.text, 0, 0, 0, 0});
     bool shares = std::ranges::find(h.image->regions, RegionKind::shared_file, &Region::kind) != h.image->regions.end();
     if (!shares || p.borrowed || h.is_recovery || !session_.is_up()) restorer_.go_back(p);
 }
 
 void IncomingMigration::join(MigrationRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         .resume = [this](Process&, Resumption how) {
             auto comes = [](auto& other) { return other.second->homecoming != nullptr; };
             if (how == Resumption::runs_at_home && std::ranges::none_of(table_.processes(), comes)) shared_memory_.clear();
         },
-        .forget = [](Process& p, ProgramEnd) { p.homecoming.reset(), p.coming_ahead.reset(), p.former_nodes.clear(); }});
+        .forget = [](Process& p, ProgramEnd) { p.end_homecoming(), p.coming_ahead.reset(); }});
 }
 
 }  // namespace omx

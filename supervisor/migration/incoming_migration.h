@@ -10,8 +10,6 @@
 
 namespace omx {
 
-class Checkpointer;
-class DeferredWork;
 class DeputyInjector;
 class FileServer;
 class JobReport;
@@ -24,10 +22,8 @@ class OldCopies;
 class ProcessTable;
 class Protections;
 class Recovery;
-class RelayMigration;
 class SignalRouter;
 class SyscallServer;
-class Termination;
 class ThreadRestorer;
 
 class IncomingMigration {
@@ -39,8 +35,7 @@ public:
                       KeptFiles& kept, PageKeeper& keeper, ProcessTable& table, const MigrationRegistry& registry,
                       DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
                       FileServer& file_server, Protections& protections, SyscallServer& syscalls, SignalRouter& signals,
-                      Termination& termination, DeferredWork& deferred, ThreadRestorer& restorer, RelayMigration& relay,
-                      Checkpointer& checkpointer, Recovery& recovery)
+                      ThreadRestorer& restorer, Recovery& recovery)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -58,30 +53,23 @@ public:
           protections_(protections),
           syscalls_(syscalls),
           signals_(signals),
-          termination_(termination),
-          deferred_(deferred),
           restorer_(restorer),
-          relay_(relay),
-          checkpointer_(checkpointer),
           recovery_(recovery) {}
 
     void join(MigrationRegistry&);
-    void ask_home(Process&, std::string_view reason);
-    HomePid stay_like_parent(Process&);
-    void goes_on_after_all(Process&);
     void on_leave(const LeaveFrame&);
-    void on_homecoming(const HomecomingFrame&);
+    // `rooms` are those into which memory may have been pre-copied.
+    void on_image(Process&, const HomecomingFrame&, const std::vector<Room>& rooms);
     void on_pages(const PagesFrame&);
     bool others_bring_shared_memory(HomePid) const;
-    void cannot_come_home(Process&, std::string_view why);
+    void cannot_come_home(Process&, const Reason&);
     // Its guest is gone, so what has been done for the migration is undone even if it had to come.
-    void abort(Process&, std::string_view why);
-    void on_stays(const ImageDone&);
+    void abort(Process&, const Reason&);
     void stay_there(Process&);
-    bool may_leave_core(Process&, int signal) const;
+    // Nothing while its deputy is not ready, or if the migration has been aborted. Otherwise a free thread, or null.
+    std::optional<Thread*> find_lead(Process&);
     void make_room(Process&);
     void plan_actions(Process&);
-    void lead_on(Process&);
     void lead_done(Process&);
     void go_on_when_due(Process&);
     void give_back(Process&, HomeTid);
@@ -95,6 +83,7 @@ public:
     bool receives_memory() const { return !filling_.empty(); }
 
 private:
+    void lead_on(Process&);
     bool fills_served_pages(Process&);
     RoomWaits room_waits();
     Status plan_death(Process&);
@@ -126,11 +115,7 @@ private:
     Protections& protections_;
     SyscallServer& syscalls_;
     SignalRouter& signals_;
-    Termination& termination_;
-    DeferredWork& deferred_;
     ThreadRestorer& restorer_;
-    RelayMigration& relay_;
-    Checkpointer& checkpointer_;
     Recovery& recovery_;
 
     Alarm due_{loop_, [this] { go_on_who_is_due(); }};  // Fires when a process in early_ may resume.
@@ -142,14 +127,6 @@ private:
 };
 
 std::vector<SlotOp> moving_vdso(uint64_t from, uint64_t to);
-void leave_calls(DeputyProcess&);
-void leave_call(DeputyThread&);
-bool may_be_left(const DeputyThread&);
-std::optional<TimeLeft> time_left_of(const ActiveCall&, uint16_t restart);
-bool brings_shared_memory(const DeputyProcess&);
-bool goes_on_alone(const DeputyThread&);
-bool dies_when_all_are_home(DeputyProcess&, HomeTid, int signal);
-void leave_no_core(const DeputyProcess&);
 void plan_ops(Homecoming&, std::vector<SlotOp>);
 // Whether each page of the range is in a region that can hold contents.
 bool lies_in_memory(const std::vector<Region>&, uint64_t start, uint64_t end);

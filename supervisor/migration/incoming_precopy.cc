@@ -5,7 +5,6 @@
 #include <algorithm>
 
 #include "remote/process/guest_process_memory.h"
-#include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
@@ -45,10 +44,10 @@ bool has_mapped(HomePid pid, const std::vector<Room>& rooms) {
 // has nothing else to do.
 void IncomingMigration::on_expect(const ExpectFrame& expect) {
     auto p = table_.process(expect.pid);
-    if (!p || !p->away || p->homecoming || p->image_on_its_way)
+    if (!p || !p->state.is_remote() || p->homecoming || p->state.has_outdated_guest())
         return link_.send(FrameType::expected, 0, ExpectedFrame{expect.pid, false});
     p->coming_ahead = std::make_unique<ComingAhead>(expect.rooms, RoomFiller(expect, link_));
-    deferred_.has_errands(p->pid);
+    p->state.ask(Next::watch_errands);
 }
 
 // What has been kept of it goes into them first.
@@ -73,9 +72,9 @@ void IncomingMigration::on_to_come(const ToComeFrame& frame) {
 bool IncomingMigration::fill_rooms() {
     auto fills_ahead = [this](Process& p) {
         auto& ahead = *p.coming_ahead;
-        if (!p.called_off && ahead.filler.step(ending_thread(p).tid)) return true;
-        ahead.fills = false, ahead.there |= !p.called_off;
-        return link_.send(FrameType::expected, 0, ExpectedFrame{p.pid, !p.called_off}), false;
+        if (!p.state.is_return_called_off() && ahead.filler.step(ending_thread(p).tid)) return true;
+        ahead.fills = false, ahead.there |= !p.state.is_return_called_off();
+        return link_.send(FrameType::expected, 0, ExpectedFrame{p.pid, !p.state.is_return_called_off()}), false;
     };
     auto fills_while_it_stands = [this](HomePid pid, Homecoming& h) {
         if (!h.filler || h.state.phase() != MigrationPhase::transferring) return false;
@@ -108,7 +107,7 @@ void IncomingMigration::make_rooms(Thread& t) {
         }
         return injector_.post_ours(t, ops);
     }
-    tell_rooms(p, !p.called_off && has_mapped(p.pid, ahead->rooms));
+    tell_rooms(p, !p.state.is_return_called_off() && has_mapped(p.pid, ahead->rooms));
 }
 
 void IncomingMigration::on_pages_ahead(const PagesFrame& pages) {

@@ -43,7 +43,6 @@
 #include "supervisor/process/kept_files.h"
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/detacher.h"
-#include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/thread_restorer.h"
@@ -57,6 +56,7 @@
 #include "supervisor/process/remote_window.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
+#include "supervisor/signals/home_threads.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
 
@@ -73,6 +73,7 @@ struct Asked {
     stack_t stack{};
     uint64_t exit_word = 0;
 };
+constexpr int kHandlerReadsClock = ETIME;         // the code of that error
 constexpr size_t kQueueBytes = 4 << 20;
 constexpr uint64_t kUnregisterRseq = 1, k64BitCode = 0x33;
 
@@ -96,6 +97,7 @@ Status may_leave(HomePid pid) {
     for (auto space : {"pid", "pid_for_children", "time", "time_for_children"}) {
         std::error_code gone;
         auto its = std::filesystem::read_symlink(fmt::format("/proc/{}/ns/{}", pid.value, space), gone);
+        if (gone == std::errc::permission_denied) return fail("it is non-dumpable");
         if (its != std::filesystem::read_symlink(fmt::format("/proc/self/ns/{}", space), gone))
             return fail(fmt::format("it is in a {} namespace of its own", std::string_view(space).substr(0, 4)));
     }
@@ -113,7 +115,7 @@ Status OutgoingMigration::take_image(Process& p) {
     d.monotonic = home_clocks(0).monotonic;
     steady_clock::time_point moment{nanoseconds(d.monotonic)};     // from which the node counts what is left of sleeps
     auto registrar = [&](UniqueFd file, const std::string&) {
-        auto key = file_server_.register_file(p, std::move(file));
+        auto key = file_server_.register_file(p.pid, std::move(file));
         if (key) d.files.push_back(key->handle);
         return key;
     };
@@ -252,7 +254,7 @@ Status OutgoingMigration::set_out(Process& p) {
         if (!asked) return std::unexpected(asked.error());
         if (!*asked) return {};                                    // killed meanwhile
     }
-    auto placed = lifecycle_.place_blob(lead, d.capture.vdso, d.capture.image.threads.front().regs);
+    auto placed = injector_.place_blob(lead, d.capture.vdso, d.capture.image.threads.front().regs);
     if (!placed) return std::unexpected(placed.error());
     if (!*placed) return {};                                       // killed meanwhile
     d.capture.image.locks_future = locks_future(p.pid);
@@ -322,7 +324,8 @@ static Result<std::vector<SlotOp>> take_actions(DeputyThread& lead) {
     auto& p = *lead.process;
     auto& image = p.departure->capture.image;
     read_actions(lead, image);
-    if (p.untraced_before && has_handler_over(p.pid, image, p.vdsos ? *p.vdsos : vdsos_of(lead.tid))) return fail(std::string(kReadsClock));
+    if (p.untraced_before && has_handler_over(p.pid, image, p.vdsos ? *p.vdsos : vdsos_of(lead.tid)))
+        return std::unexpected(Error{"", kHandlerReadsClock});
     auto ops = asking_for_barriers();
     ops.push_back(op(SYS_brk, {0}));
     std::ranges::move(key_ops(asking_for_keys()), std::back_inserter(ops));
@@ -383,14 +386,14 @@ void OutgoingMigration::collect_leaving(Thread& t) {
     t.call.end_errand();
     if (auto fine = errand_done(t); !fine) return stay(p, fine.error().what);
     // Not before the first errand: the main thread needs its answers to go back.
-    if (auto& why = p.departure->given_up; !why.empty()) return stay(p, std::string(why));
+    if (auto& why = p.departure->given_up) return stay(p, *why);
     run_errands(p);
 }
 
 void OutgoingMigration::run_errands(Process& p) {
     auto& d = *p.departure;
     auto posted = injector_.next_errand(*table_.thread(HomeTid(p.pid.value)), d.errands);
-    if (!posted) return stay(p, posted.error().what);
+    if (!posted) return stay(p, posted.error().code == kHandlerReadsClock ? Reason(Cause::reads_clock) : posted.error().what);
     auto idle = [](auto& t) { return t.second->call.is_idle(); };
     if (*posted || d.state.phase() != MigrationPhase::dumping || !std::ranges::all_of(p.threads, idle)) return;
     if (auto sound = check_image(d.capture.image); !sound) return stay(p, sound.error().what);
@@ -439,10 +442,11 @@ bool OutgoingMigration::send_pages() {
 
 void OutgoingMigration::has_left(Process& p) {
     record_event(FlightEvent::migration_commit, p.pid.value);
-    auto d = std::move(p.departure);
+    p.state.forget_guest();
     p.is_now(true, "");
+    auto d = p.end_departure();
     p.moves++;
-    p.guest_gone = p.kill_sent = p.untraced_before = false;
+    p.untraced_before = false;
     p.actions.reset();                                             // it may have changed them at home
     requests_.tell_how_far(p.pid, d->bytes, steady_clock::now() - d->since);
     stats_.processes.push_back({p.pid.value, p.program, "left", "", 0, 0, 0, 0});
@@ -460,25 +464,25 @@ void OutgoingMigration::has_left(Process& p) {
     syscalls_.run_waiting(lead);
     if (p.stopped)
         for (auto& [tid, t] : p.threads) interrupt(*t);
-    if (p.wanted_home) incoming_.ask_home(p, kAsked);
 }
 
 // Whatever has been done for its journey is undone. Threads that are in the deputy's code come out of it as those of a
 // process that has come home do.
-void OutgoingMigration::stay_here(Process& p, std::string_view why) {
+void OutgoingMigration::stay_here(Process& p, const Reason& why) {
     bool half_way = std::ranges::any_of(p.threads, [](auto& t) { return t.second->call.state() == Thread::State::preparing; });
     if (half_way) {
         p.departure->given_up = why;
         return;
     }
-    auto d = std::move(p.departure);
-    p.why = fmt::format("{}{}", p.wanted_home || why == kCalledOff ? "" : "it can't leave: ", why);
+    auto d = p.abort_departure();
+    p.why = why.with_prefix(p.state.is_wanted_home() || why.cause == Cause::called_off ? "" : "it can't leave: ");
     if (d->state.phase() < MigrationPhase::mapping)
         for (auto handle : d->files) file_server_.release_file(handle);
     // Behind those of its pages that are under way: none of them may be taken for one of its next journey.
-    if ((d->state.phase() >= MigrationPhase::mapping || d->has_rooms) && !p.guest_gone) old_copies_.end_what_is_left(p, Link::Priority::bulk);
-    p.guest_gone = false;
-    auto& h = *(p.homecoming = std::make_unique<Homecoming>(d->state));
+    if ((d->state.phase() >= MigrationPhase::mapping || d->has_rooms) && !p.state.is_guest_gone())
+        old_copies_.end_what_is_left(p, Link::Priority::bulk);
+    p.state.forget_guest();
+    auto& h = *p.homecoming;
     h.reason = p.why;
     h.image = std::move(d->capture.image);
     h.signals = std::move(d->signals);
@@ -503,8 +507,8 @@ void OutgoingMigration::stay_here(Process& p, std::string_view why) {
         for (auto t : in_blob) restorer_.go_back(*t);
         return;
     }
-    p.homecoming.reset();                                          // none of them has got that far
-    if (p.to_be_let_go) detacher_.detach_at_home(p);
+    p.end_homecoming();                                          // none of them has got that far
+    if (p.state.is_to_detach()) detacher_.detach_at_home(p);
 }
 
 // It can't make its slots: it has done nothing else yet.
@@ -527,14 +531,9 @@ void OutgoingMigration::take_back_lead(Thread& t, std::string_view why) {
 }
 
 void OutgoingMigration::join(MigrationRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         .resume = [this](Process& p, Resumption how) {
             if (how == Resumption::came_home) keep_who_shares_files_with(p);
-        },
-        .hand_over = [this](Process& p, const HandOver& from) {
-            auto& former = from.former<OutgoingMigration>().keeper_;
-            keeper_.keep(p.pid, former.take(p.pid));
-            former.take_all();
         },
         .forget = [this](Process& p, ProgramEnd) {
             breaks_away(p);

@@ -9,15 +9,12 @@ namespace omx {
 
 class DeputyInjector;
 class DeputyMappings;
-class DeputyStops;
 class Detacher;
 class FileServer;
 class FirstCheckpoints;
-class IncomingMigration;
 struct JobSetup;
 struct JobStats;
 class KeptFiles;
-class Lifecycle;
 class MigrationRegistry;
 class MigrationRequests;
 class NodeSession;
@@ -37,8 +34,7 @@ public:
                       ProcessTable& table, const MigrationRegistry& registry, JobPolicy& policy,
                       DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
                       MigrationRequests& requests, FileServer& file_server, DeputyMappings& mappings,
-                      SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle, DeputyStops& stops,
-                      Detacher& detacher, IncomingMigration& incoming, ThreadRestorer& restorer,
+                      SyscallServer& syscalls, SignalRouter& signals, Detacher& detacher, ThreadRestorer& restorer,
                       FirstCheckpoints& first_checkpoints)
         : setup_(setup),
           link_(link),
@@ -56,10 +52,7 @@ public:
           mappings_(mappings),
           syscalls_(syscalls),
           signals_(signals),
-          lifecycle_(lifecycle),
-          stops_(stops),
           detacher_(detacher),
-          incoming_(incoming),
           restorer_(restorer),
           first_checkpoints_(first_checkpoints) {}
 
@@ -78,7 +71,7 @@ public:
     void on_held(const HeldFrame&);
     void watch_memory(Thread& lead, int status);
     void is_there(Process&);
-    void stay(Process&, std::string_view why);
+    void stay(Process&, Reason);
     void take_back_lead(Thread&, std::string_view why);
     bool sends_memory() const { return !sending_.empty(); }
 
@@ -99,7 +92,7 @@ private:
     void send_ahead(Process&, Result<Precopy>);
     bool precopy(Process&);
     void has_left(Process&);
-    void stay_here(Process&, std::string_view why);
+    void stay_here(Process&, const Reason&);
     std::string_view shares_no_more(const Departure&) const;
 
     const JobSetup& setup_;
@@ -118,10 +111,7 @@ private:
     DeputyMappings& mappings_;
     SyscallServer& syscalls_;
     SignalRouter& signals_;
-    Lifecycle& lifecycle_;
-    DeputyStops& stops_;
     Detacher& detacher_;
-    IncomingMigration& incoming_;
     ThreadRestorer& restorer_;
     FirstCheckpoints& first_checkpoints_;
 

@@ -5,7 +5,6 @@
 
 #include "loader/dump/common_files.h"
 #include "remote/process/guest_process_memory.h"
-#include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
@@ -29,7 +28,9 @@ bool lies_in_memory(const std::vector<Region>& regions, uint64_t at, uint64_t en
 
 void IncomingMigration::on_pages(const PagesFrame& pages) {
     auto p = table_.process(pages.pid);
-    if (!p || !p->homecoming || !p->homecoming->image || p->homecoming->state.phase() != MigrationPhase::transferring || p->kill_sent || p->guest_gone) return;
+    if (!p || !p->homecoming || !p->homecoming->image || p->homecoming->state.phase() != MigrationPhase::transferring ||
+        p->state.is_kill_sent() || p->state.is_guest_gone())
+        return;
     auto& h = *p->homecoming;
     if (h.filler) return session_.link_lost({"the node sent memory home before it was asked for"});
     if (!pages.data.empty()) {
@@ -42,18 +43,8 @@ void IncomingMigration::on_pages(const PagesFrame& pages) {
     }
     if (!pages.last) return;
     h.all_here = true;
-    if (!p->held.empty()) return old_copies_.send_kill(*p);                    // see brings_shared_memory
+    if (p->state.holds_threads()) return old_copies_.send_kill(*p);                    // see brings_shared_memory
     go_on_when_due(*p);
-}
-
-// Others will go on with it, and it comes with this one alone. Who is killed meanwhile stands at its exit, where it still has
-// its memory, until all of it is there.
-bool brings_shared_memory(const DeputyProcess& p) {
-    if (!p.homecoming || p.homecoming->state.phase() != MigrationPhase::transferring || p.homecoming->all_here) return false;
-    if (p.homecoming->is_relay() || p.homecoming->is_checkpoint()) return false;            // nothing comes here, and it shares with nobody
-    return std::ranges::any_of(p.homecoming->image->regions, [](auto& g) {
-        return g.kind == RegionKind::shared_anonymous;
-    });
 }
 
 // Others have memory, or a file, that it has mapped shared: until they are here, to the last thread, it can't leave again.
@@ -100,7 +91,7 @@ void IncomingMigration::go_on_when_due(Process& p) {
 
 void IncomingMigration::go_on_who_is_due() {
     for (auto pid : std::exchange(early_, {}))
-        if (auto p = table_.process(pid); p && p->homecoming && p->homecoming->all_here && !p->kill_sent)
+        if (auto p = table_.process(pid); p && p->homecoming && p->homecoming->all_here && !p->state.is_kill_sent())
             if (p->homecoming->state.phase() == MigrationPhase::transferring) go_on_when_due(*p);
 }
 

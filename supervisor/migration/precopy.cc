@@ -10,11 +10,11 @@
 #include "loader/os/task_status.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/calls/interrupted_calls.h"
-#include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/migration/outgoing_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/old_copies.h"
+#include "supervisor/signals/home_threads.h"
 
 namespace omx {
 
@@ -23,7 +23,7 @@ Departure* OutgoingMigration::awaits_rooms(HomePid pid, bool node_has_some) {
     auto p = table_.process(pid);
     if (old_copies_.has_old_copy(pid)) return nullptr;
     if (p && p->departure) return p->departure->state.phase() == MigrationPhase::setup ? p->departure.get() : nullptr;
-    if (node_has_some && p && p->is_in_its_own_code() && !p->image_on_its_way) old_copies_.end_what_is_left(*p);
+    if (node_has_some && p && p->is_in_its_own_code() && !p->state.has_outdated_guest()) old_copies_.end_what_is_left(*p);
     if (node_has_some && !p) link_.send(FrameType::kill, 0, KillFrame{pid}), old_copies_.note_old_copy(pid);
     return nullptr;
 }
@@ -68,7 +68,7 @@ void OutgoingMigration::watch_memory(Thread& lead, int status) {
     }
     send_ahead(p, Precopy::begin(p.pid, std::move(userfault), d.other));
     stop_to_leave(p);
-    stops_.on_event_stop(tid, status);
+    p.state.ask(Next::replay_stop, tid, status);
 }
 
 // In every turn of the loop. True: there is more to send at once.

@@ -11,39 +11,31 @@
 #include "loader/vdso/node_vdso.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/base/reasons.h"
-#include "supervisor/lifecycle/termination.h"
 #include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
-#include "supervisor/recovery/checkpointer.h"
 #include "supervisor/recovery/recovery.h"
+#include "supervisor/session/old_copies.h"
 #include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/left_calls.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
-// A call that may last for long, and needs nothing of its guest meanwhile. Others are over in a moment.
-bool goes_on_alone(const DeputyThread& t) {
-    if (!t.call.has_guest_call() || t.call.active()->proc || may_be_left(t)) return false;
-    return t.process->slots->slot(t.slot).ops[t.call.active()->guest_op].flags & OMX_OP_GUEST_CALL;
-}
-
 // It may have been on its way for a call that only home can make: then it ends.
-void IncomingMigration::cannot_come_home(Process& p, std::string_view why) {
+void IncomingMigration::cannot_come_home(Process& p, const Reason& why) {
     auto& h = *p.homecoming;
-    if (relay_.moves_on(p.pid) && !h.is_checkpoint()) return relay_.stay_on_node(std::string(why));
-    if (h.is_recovery) return recovery_.on_failure(p, why);
+    if (h.is_recovery) return recovery_.on_failure(p, why.text);
     if (h.dies.value) return die_without_core(p);
     if (h.may_stay()) return abort(p, why);
-    auto line = fmt::format("{} can't come home ({}): {}", p.program, h.reason, why);
-    p.homecoming.reset();
-    termination_.end_guest_with_line(p, line);
+    p.state.doom({fmt::format("{} can't come home ({}): {}", p.program, h.reason.text, why.text)});
+    p.end_homecoming();
+    old_copies_.send_kill(p);
 }
 
-void IncomingMigration::abort(Process& p, std::string_view why) {
+void IncomingMigration::abort(Process& p, const Reason& why) {
     auto& h = *p.homecoming;
     h.state.advance(MigrationPhase::aborting);
     h.stays = why;
@@ -52,21 +44,10 @@ void IncomingMigration::abort(Process& p, std::string_view why) {
     stay_there(p);
 }
 
-// The node can't send it.
-void IncomingMigration::on_stays(const ImageDone& why) {
-    auto p = table_.process(why.pid);
-    if (p && checkpointer_.is_busy_with(why.pid) && !p->is_leaving_its_node()) {
-        checkpointer_.on_refusal(*p, why.error);
-        if (relay_.moves_on(why.pid) && !p->homecoming) relay_.call_for_next_node(*p);
-        return;
-    }
-    if (relay_.moves_on(why.pid)) relay_.stay_on_node(why.error);
-    if (p && p->homecoming && p->homecoming->state.phase() < MigrationPhase::aborting && !p->kill_sent) cannot_come_home(*p, why.error);
-}
-
 // The vDSO goes back to where it was: where it is now the program may map something of its own, and its maps would show both.
 static std::vector<SlotOp> empty_again(const DeputyProcess& p, const Homecoming& h) {
     auto maps = maps_of(p.pid);
+    if (maps.empty()) return p.emptying;                           // It is non-dumpable still, so nothing has been mapped.
     auto vdso = std::ranges::find(maps, "[vdso]", &MapsEntry::path);
     bool moved = h.vdso_was && vdso != maps.end() && vdso->start == h.vdso_at;
     std::vector<AddressRange> kept;
@@ -93,16 +74,20 @@ void IncomingMigration::stay_there(Process& p) {
     }
     for (auto& [tid, t] : p.threads)
         if (t->call.is_posted()) t->call.outlive_migration();
-    auto h = std::move(p.homecoming);
-    if (h->image) p.emptying = empty_again(p, *h);
+    auto h = p.end_homecoming();
+    if (h->image && !h->is_relay()) p.emptying = empty_again(p, *h);
     if (h->opened) p.emptying.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 0}));
     if (h->files_before) prlimit(p.pid.value, RLIMIT_NOFILE, &*h->files_before, nullptr);
     if (auto lead = table_.thread(h->lead)) stop_cpu_timers_again(*lead, *h);
     p.coming_ahead.reset();
     p.remote_cpu.roll_back();
-    bool moved_on = h->is_relay(), was_migration = !h->is_checkpoint() && !p.guest_gone;
-    if (was_migration && !moved_on) p.wanted_home = p.to_be_let_go = false;
-    if (was_migration) p.why = h->stays == kCalledOff ? h->stays : fmt::format("it can't {}: {}", moved_on ? "go to another node" : "come home", h->stays);
+    bool moved_on = h->is_relay(), was_migration = !h->is_checkpoint() && !p.state.is_guest_gone();
+    if (was_migration && !moved_on) p.state.set_goal(Goal::none), p.state.set_detach(ProcessState::Detach::no);
+    if (moved_on && p.state.goal() == Goal::other_node) p.state.set_goal(Goal::none);
+    if (was_migration)
+        p.why = h->stays.with_prefix(h->stays.cause == Cause::called_off ? ""
+                                     : moved_on                          ? "it can't go to another node: "
+                                                                         : "it can't come home: ");
     registry_.resume(p, Resumption::stayed_on_node);
     for (auto& [tid, t] : p.threads) {
         t->sleeps_until.reset();
@@ -118,8 +103,6 @@ void IncomingMigration::stay_there(Process& p) {
         if (t->call.is_idle()) syscalls_.run_waiting(*t);
     if (p.stopped)                                                 // its deputy has worked for the journey all the same
         for (auto& [tid, t] : p.threads) interrupt(*t);
-    if (p.wanted_home) ask_home(p, kAsked);
-    else if (h->is_checkpoint() && relay_.moves_on(p.pid)) relay_.call_for_next_node(p);
 }
 
 }  // namespace omx

@@ -20,15 +20,15 @@
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/rest_frame.h"
 #include "supervisor/control/migration_requests.h"
-#include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/detacher.h"
-#include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/mm/file_recalls.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/protection/call_classes.h"
+#include "supervisor/signals/home_threads.h"
 #include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/left_calls.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
@@ -74,7 +74,7 @@ static void finish_call_at_home(DeputyThread&, ThreadState&);
 void ThreadRestorer::collect_at_home(Thread& t) {
     auto& p = *t.process;
     auto& h = *p.homecoming;
-    if (t.call.is_given_back()) return lifecycle_.finish_clone_if_ready(t);
+    if (t.call.is_given_back()) return p.state.ask(Next::finish_clone, t.tid);
     bool ours = !t.call.has_guest_call();
     bool half_done = t.call.active()->written && h.state.phase() == MigrationPhase::resuming;
     if (ours) t.call.end_errand();
@@ -86,30 +86,11 @@ void ThreadRestorer::collect_at_home(Thread& t) {
         s.regs.orig_rax = nr;
     }
     if (h.state.phase() == MigrationPhase::resuming) return go_back(t);
-    if (h.state.phase() == MigrationPhase::dumping) return incoming_.make_room(p);
+    if (h.state.phase() == MigrationPhase::dumping) return p.state.ask(Next::continue_migration);
     if (ours && t.tid == h.lead) follow_temporary_descriptors(p);
     if (h.state.phase() == MigrationPhase::aborting) return incoming_.stay_there(p);
     if (!ours || t.tid != h.lead) return;
-    if (h.state.phase() == MigrationPhase::mapping) return incoming_.lead_done(p);
-    if (h.state.phase() == MigrationPhase::transferring && h.all_here && !p.kill_sent) incoming_.go_on_when_due(p);
-}
-
-// What a call has brought, as the node would have got it: its thread is free for other work, and the memory for it may
-// not be here yet.
-void keep_result(DeputyThread& t) {
-    auto& active = *t.call.active();
-    // What was asked of the node about another process's memory is read anew, at home.
-    // So is CPU time, of which this answer lacks the node's part.
-    bool again = active.proc || is_only_checked_at_home(active.call.nr) || reads_cpu_time(active.call.nr, active.call.guest);
-    keep_result(t, active, again ? ReplyHead{-EINTR, 513} : head_of(t, active));
-}
-
-void keep_result(DeputyThread& t, const ActiveCall& active, const ReplyHead& head) {
-    KeptReply kept{.restart = head.restart, .time_left = time_left_of(active, active.restart)};
-    if (head.restart && !t.signals_met) t.interrupted_wait.note(active.call.nr, active.call.guest, active.since);
-    Writer w(kept.body);
-    encode_reply(active.call, head, w);
-    t.call.keep(std::move(kept));
+    p.state.ask(Next::finish_errand);
 }
 
 // What the call of a thread has brought goes where it belongs, and its registers say so.
@@ -317,25 +298,25 @@ void ThreadRestorer::leave_blob(Thread& t) {
     t.interrupted_at = {s.regs.rip, s.regs.rax, s.regs.orig_rax};
     auto dies = h.dies;
     auto deadly = h.deadly;
-    if (dies.value && last) p.dumps_for = std::countr_one(h.state_of(dies)->blocked) + 1;      // the one that plan_death has unblocked
+    if (dies.value && last) p.state.dump_core(std::countr_one(h.state_of(dies)->blocked) + 1);      // the one that plan_death has unblocked
     bool debugs = h.call == "ptrace", now = debugs || h.call == "seccomp";
     auto regs = s.regs;
     if (now && p.borrowed) incoming_.give_back(p, tid);
-    bool goes_free = now || ((detacher_.is_asked_to_end() || p.to_be_let_go) && !p.borrowed);
+    bool goes_free = now || ((detacher_.is_asked_to_end() || p.state.is_to_detach()) && !p.borrowed);
     // Untraced, the rest of a write needs a frame, and would begin behind a handler that is to end it.
     bool may_write_on = !goes_free || (can_finish_in_frame(t, regs) && !handled_signal_waits(t));
     if (may_write_on && !dies.value && !deadly) writes_on_at_home(t, regs);
     tracee::die_with_supervisor(tid, false);
     if (last) {
         requests_.tell_how_far(p.pid, h.bytes, h.stood_still());
-        p.homecoming.reset();
+        p.end_homecoming();
         p.slots.reset();
         registry_.resume(p, Resumption::runs_at_home);
     }
     if (dies.value) return last ? go_on_at_home(p, dies) : void();
-    if (deadly && last) p.dumps_for = deadly->signal;
+    if (deadly && last) p.state.dump_core(deadly->signal);
     if (deadly) return last ? go_on_at_home(p, deadly->tid, deadly->signal) : void();
-    if (!goes_free) return stops_.on_event_stop(tid, *status);  // it goes on, unless its whole process has been stopped
+    if (!goes_free) return p.state.ask(Next::replay_stop, tid, *status);  // it goes on, unless its whole process has been stopped
     if (debugs && detacher_.waits_to_debug(t, regs)) return;
     detacher_.let_go(t);
 }

@@ -8,11 +8,9 @@
 namespace omx {
 
 class DeputyInjector;
-class DeputyStops;
 class Detacher;
 class FileRecalls;
 class IncomingMigration;
-class Lifecycle;
 class MigrationRegistry;
 class MigrationRequests;
 class ProcessTable;
@@ -25,8 +23,8 @@ public:
     using Process = DeputyProcess;
 
     ThreadRestorer(FileRecalls& recalls, StreamOutput& output, ProcessTable& table, const MigrationRegistry& registry,
-                   DeputyInjector& injector, MigrationRequests& requests, SyscallServer& syscalls, Lifecycle& lifecycle,
-                   DeputyStops& stops, Detacher& detacher, IncomingMigration& incoming)
+                   DeputyInjector& injector, MigrationRequests& requests, SyscallServer& syscalls, Detacher& detacher,
+                   IncomingMigration& incoming)
         : recalls_(recalls),
           output_(output),
           table_(table),
@@ -34,8 +32,6 @@ public:
           injector_(injector),
           requests_(requests),
           syscalls_(syscalls),
-          lifecycle_(lifecycle),
-          stops_(stops),
           detacher_(detacher),
           incoming_(incoming) {}
 
@@ -60,16 +56,12 @@ private:
     DeputyInjector& injector_;
     MigrationRequests& requests_;
     SyscallServer& syscalls_;
-    Lifecycle& lifecycle_;
-    DeputyStops& stops_;
     Detacher& detacher_;
     IncomingMigration& incoming_;
 
     std::set<HomePid> behind_output_;
 };
 
-void keep_result(DeputyThread&);
-void keep_result(DeputyThread&, const ActiveCall&, const ReplyHead&);
 bool met_signals(const DeputyThread&);
 
 }  // namespace omx

@@ -139,7 +139,7 @@ void DeputyMappings::answer_served_mmap(Thread& t, int number) {
 
 void DeputyMappings::answer_with_key(Thread& t, UniqueFd file) {
     auto args = t.call.active()->call.guest;
-    auto key = file_server_.register_file(*t.process, std::move(file));
+    auto key = file_server_.register_file(t.process->pid, std::move(file));
     if (!key) return reply(t, {0, kComeHome}, std::as_bytes(std::span(key.error().what)));
     std::string_view why;
     if (args[5] >= key->bytes) why = "what it maps is behind the end of a file that may grow";

@@ -30,7 +30,7 @@ void FileRecalls::retry_waiting() {
     for (auto& [pid, retry] : std::exchange(waiting_, {})) retry();
 }
 
-// A guest that was on its way already ignores a recall, and that move may have been aborted.
+// A node of release 0.3 forgets the recall of a guest that is on its way already, although that move may be aborted.
 void FileRecalls::repeat() {
     if (shared_.repeat_recalls(link_)) repeat_.ring_in(kRepeatEvery);
 }

@@ -38,7 +38,7 @@ Result<bool> RoomWaits::admits(const DeputyProcess& p) {
     auto& wait = waiting_.try_emplace(p.pid, retried_[p.pid]).first->second;
     if (wait.since != h.since) wait = {h.since};
     if (waited > kAnnounceAfter && !std::exchange(wait.is_announced, true))
-        hooks_.say(fmt::format("{} must come home ({}), and waits for {} MiB of memory there", p.program, h.reason,
+        hooks_.say(fmt::format("{} must come home ({}), and waits for {} MiB of memory there", p.program, h.reason.text,
                                bytes >> 20));
     if (!next_try_.is_set()) next_try_.ring_in(kTryEvery);
     return false;

@@ -156,7 +156,7 @@ void DeputyMappings::sync_shared(Thread&, const CallHead& head, const CallOrigin
 }
 
 void DeputyMappings::join(MigrationRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         .quiesce = [this](Process& p, const MigrationState& state) {
             return state.kind() == MigrationKind::outgoing ? share_files(p) : Status();
         },

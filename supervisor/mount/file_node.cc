@@ -5,9 +5,9 @@
 
 #include <random>
 
-#include "policy/rules/node_rules.h"
 #include "protocol/base/stderr.h"
 #include "protocol/transport/hang_up.h"
+#include "supervisor/base/reasons.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/node_channel.h"
 
@@ -53,7 +53,7 @@ Result<FileResponse> exchange(Link& link, const FileRequest& request, const std:
     return response;
 }
 
-bool is_refusal(const std::string& why) { return why.contains(kNoExports) || why.contains(kNotAdmitted); }
+bool is_refusal(const std::string& why) { return Reason::from_peer(why).cause == Cause::not_admitted; }
 
 template <class Id>
 void swap_ids(Id& id, uint32_t one, uint32_t other) {

@@ -13,6 +13,7 @@
 #include "loader/pages/shared_parts.h"
 #include "supervisor/process/shared_files.h"
 #include "protocol/migration/migration_state.h"
+#include "supervisor/base/reasons.h"
 #include "supervisor/calls/slots.h"
 #include "supervisor/process/unfinished_writes.h"
 
@@ -54,7 +55,7 @@ struct Departure {
     std::optional<Precopy> watch;
     std::vector<AddressRange> in_place;  // what needn't go any more
     std::vector<HomePid> neighbours;     // who had its memory or its descriptors, too, when it was asked to leave
-    std::string given_up;                // why it stays, as soon as its main thread can be asked to go back
+    std::optional<Reason> given_up;      // why it stays, as soon as its main thread can be asked to go back
     Errands errands;                     // of the main thread
     std::vector<uint64_t> files;         // that were named for it
     std::vector<SharedFiles::Awaited> shared;  // that the node will have as well, as capture.common

@@ -1,13 +1,13 @@
-// The job's processes and threads at home, as the supervisor keeps them. Plain records: what happens to them is in
-// job_*.cc, one file per kind of event.
+// The job's processes and threads at home, as the supervisor keeps them. The life of a process is in its
+// ProcessState, and that of a thread in its DeputyCall.
 #pragma once
 #include "loader/image/cpu_needs.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "loader/dump/proc_view.h"
 #include "protocol/syscalls/marshal.h"
 #include "protocol/event/loop.h"
+#include "protocol/transport/link.h"
 #include "supervisor/base/call_watch.h"
-#include "supervisor/base/owed_lines.h"
 #include "supervisor/base/steering.h"
 #include "supervisor/process/departure.h"
 #include "supervisor/process/homecoming.h"
@@ -15,7 +15,7 @@
 #include "supervisor/calls/interrupted_calls.h"
 #include "supervisor/calls/long_writes.h"
 #include "supervisor/process/new_program.h"
-#include "supervisor/process/next_node.h"
+#include "supervisor/state/process_state.h"
 #include "supervisor/base/remote_cpu_time.h"
 #include "supervisor/base/remote_usage.h"
 #include "supervisor/calls/slots.h"
@@ -61,6 +61,7 @@ struct DeputyThread {
     uint64_t blocked_for_call = 0;                         // signals that its guest doesn't block: the same
     Scheduling scheduling;                                 // as the node was told
     bool exit_expected = false;                            // its exit is of our making
+    bool exit_is_delayed = false;                          // see Termination::resume_exit
     bool stands = false;                                   // by job control, until SIGCONT
     bool stops_when_ready = false;                         // by job control: asked then, the kernel tells us again
     std::vector<SlotOp> forced;                            // to be run at its next stop, whatever it does now
@@ -83,32 +84,22 @@ struct DeputyThread {
 };
 
 struct DeputyProcess {
+    DeputyProcess(HomePid its_pid, Agenda& agenda) : pid(its_pid), state(its_pid, agenda) {}
     HomePid pid;
+    ProcessState state;
     std::string program;                      // for policy and stats
-    bool away = false;                        // a guest of it exists on the node
-    bool exec_in_progress = false;
-    // It waits behind its execve until its guest is gone, to go on at home: see detacher.cc.
-    std::optional<Judgement> staying;
     std::optional<user_regs_struct> fresh;    // at its exec; it is watched for its first call
     CpuTimeUsed used;                         // on nodes, as of its last program's end there
     RemoteCpuTime remote_cpu;
     RemoteUsage usage;
     // At home it stops at each system call.
     CallWatch watch;
-    OwedLines owed_lines;
-    bool is_watched() const { return remote_cpu.must_be_added_at_home() || watch.is_on() || !owed_lines.is_empty(); }
+    bool is_watched() const { return remote_cpu.must_be_added_at_home() || watch.is_on(); }
     CpuNeeds cpu_needs;
     Steering steering;
     bool keeps_its_node = false;              // its next program: see kKeepsItsNode
-    // Its image is on its way: calls that still come are of threads that the exec has ended, and get no answer.
-    bool image_on_its_way = false;
     unsigned signals_on_their_way = 0;        // sent to the guest; the node hasn't yet said that it has them
     std::chrono::steady_clock::time_point signalled_at;        // last, any thread of it: see was_woken_in_vain
-    bool ending = false;                      // exit or a fatal signal has been let through
-    bool guest_gone = false;
-    bool told_to_die = false;                 // its guest, by a signal that leaves a core: see may_leave_core
-    int dumps_for = 0;                        // such a signal, which it has been let go on with at home: see interrupt
-    bool kill_sent = false;
     bool has_stub = false;              // the node has been told to expect it, and keeps a process for it until it arrives
     bool stopped = false;                     // by job control: nothing is run for it (F5)
     HomeTid unborn_of;                        // whose clone made it, until that one's guest is told: not yet on the node
@@ -129,13 +120,6 @@ struct DeputyProcess {
     std::unique_ptr<SlotMemory> slots;
     UniqueFd pidfd;
     std::unordered_map<HomeTid, std::unique_ptr<DeputyThread>> threads;
-    // Threads held at a fatal signal or at their exit until the node confirms that nothing of the guest runs.
-    struct Held { HomeTid tid; int signal; };
-    std::vector<Held> held;
-    std::optional<int> dies_of;               // a signal, when its guest is gone: one of those, or one that it couldn't come home for
-    std::optional<std::string> end_line;      // what it will say when the node has ended its guest
-    std::optional<std::string> last_words;    // with which it ends as soon as it is a deputy,
-    std::optional<int> last_status;           // or like its guest, which was quicker
     std::optional<uint64_t> mask_after_exec;  // blocked while the blob is put in place
     // A child of it that is being taken back, because the node could not make its half: see undo.cc.
     struct Undo {
@@ -146,34 +130,37 @@ struct DeputyProcess {
     };
     std::optional<Undo> undo;
     HomePid undone_by;                        // it is that child
-    // It is wanted at home for good, and then not to be traced any more: see asked_home.cc.
-    bool wanted_home = false, to_be_let_go = false;
     bool balanced = false;                    // the balancer places it; its children inherit that
-    bool settles = false;                     // … but to be the job's still: see residents.h
     std::vector<LeftAsleep> left_asleep;      // of its threads that have been let go of
     bool untraced_before = false;             // it has run so, and not left since: see has_handler_over
-    bool called_off = false;                  // who has asked for that wants it no more
     // For people who ask where it is: since when, why, and how many calls have been made for it.
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
-    std::string why;
+    Reason why;
     uint64_t calls = 0;
     uint32_t moves = 0;
     struct { std::chrono::steady_clock::time_point at = std::chrono::steady_clock::now(); uint64_t calls = 0; } looked_at;
-    void is_now(bool away_now, std::string reason) {
-        away = away_now;
+    void is_now(bool away_now, Reason reason) {
+        state.relocate(away_now);
         why = std::move(reason);
         since = std::chrono::steady_clock::now();
         actions.reset(), used_up = 0;
         vdsos.reset();
         names_from.reset();
     }
+    // Only these create and drop the records of a migration, so that `state` agrees with them.
+    void begin_departure();
+    std::unique_ptr<Departure> end_departure();
+    std::unique_ptr<Departure> abort_departure();      // A Homecoming takes its place.
+    Homecoming& begin_homecoming(MigrationKind);
+    std::unique_ptr<Homecoming> end_homecoming();
+    Permission may_begin(Operation) const;
     std::unique_ptr<Homecoming> homecoming;
     std::unique_ptr<ComingAhead> coming_ahead;
     std::unique_ptr<Departure> departure;
-    std::vector<FormerNode> former_nodes;     // the last few
     // A checkpoint only passes through the states of a migration.
     bool is_leaving_its_node() const { return homecoming && !homecoming->is_checkpoint(); }
-    bool is_in_its_own_code() const { return !away && !homecoming && !departure; }
+    bool is_moving() const { return departure || is_leaving_its_node() || coming_ahead || (state.is_remote() && state.goal() != Goal::none); }
+    bool is_in_its_own_code() const { return !state.is_remote() && !homecoming && !departure; }
     std::unique_ptr<Borrowed> borrowed;       // it is home, and its parent waits in a vfork on the node
     std::vector<SlotOp> emptying;             // what is left to take away of its memory
     std::optional<Precopy> still_watched;     // that: to stop watching takes long as long as it is there

@@ -9,6 +9,7 @@
 #include <atomic>
 #include <csignal>
 #include <cstring>
+#include <sys/mman.h>
 
 #include "loader/image/thread_state.h"
 #include "protocol/base/masks.h"
@@ -142,7 +143,7 @@ void DeputyInjector::run_now(Process& p, std::vector<SlotOp> ops) {
 // interrupted (seen on Linux 7.3), and who does that ends anyway, unless it has set a handler in the last moment.
 bool interrupt(DeputyThread& t) {
     t.to_stop = true;
-    if (int signal = t.process->dumps_for; signal && disposition(*t.process, signal) == Disposition::fatal) return true;
+    if (is_dumping_core(*t.process)) return true;
     return tracee::interrupt(t.tid);
 }
 
@@ -158,11 +159,11 @@ bool DeputyInjector::reach_call_stop(HomeTid tid) {
     for (int signal = 0;;) {
         int status = 0;
         if (!tracee::resume_to_syscall_stop(tid, signal)) return false;
-        if (!tracee::wait_stop(tid, status)) return hooks_.on_thread_ended(tid, status), false;
+        if (!tracee::wait_stop(tid, status)) return pass_on(tid, status), false;
         if (WSTOPSIG(status) == tracee::kSyscallStop) break;
         bool stops = tracee::event_of(status) == 0 && WSTOPSIG(status) == SIGSTOP;
         if (tracee::event_of(status) == PTRACE_EVENT_STOP) told = true;
-        else if (!stops) return hooks_.on_stop(tid, status), false;
+        else if (!stops) return pass_on(tid, status), false;
         signal = stops ? SIGSTOP : 0;
     }
     if (auto t = table_.thread(tid); t && (told || t->to_stop)) interrupt(*t);
@@ -206,8 +207,8 @@ std::optional<int> DeputyInjector::stop_where_calls_restart(HomeTid tid) {
     for (; stops && tracee::event_of(status) == 0 && WSTOPSIG(status) == SIGSTOP;
          stops = tracee::wait_stop(tid, status))
         tracee::interrupt(tid), tracee::resume(tid, SIGSTOP);  // which nothing blocks: its registers come first
-    if (!stops) return hooks_.on_thread_ended(tid, status), std::nullopt;
-    if (tracee::event_of(status) != PTRACE_EVENT_STOP) return hooks_.on_stop(tid, status), std::nullopt;
+    if (!stops) return pass_on(tid, status), std::nullopt;
+    if (tracee::event_of(status) != PTRACE_EVENT_STOP) return pass_on(tid, status), std::nullopt;
     return status;
 }
 
@@ -240,7 +241,7 @@ uint64_t own_place(const DeputyThread& t) {
 
 void DeputyInjector::join(MigrationRegistry& registry) {
     // What is known of descriptors holds only while every call of the process passes through post.
-    registry.add(this, {
+    registry.add({
         .resume = [this](Process& p, Resumption how) {
             if (how == Resumption::left_home || how == Resumption::came_home) descriptors_.forget(p.pid);
         },
@@ -248,6 +249,56 @@ void DeputyInjector::join(MigrationRegistry& registry) {
             if (child.shares_descriptors) descriptors_.forget(parent.pid);
         },
         .forget = [this](Process& p, ProgramEnd) { descriptors_.forget(p.pid); }});
+}
+
+// Sees to its stops, and to nothing else, while `is_at_it`. Not while its process is stopped or held: that may last.
+void DeputyInjector::wait_for_deputy(HomeTid tid, bool (*is_at_it)(const Thread&)) {
+    auto busy = [&](Thread* t) {
+        return t && is_at_it(*t) && !t->exit_is_delayed && !t->process->stopped && !t->process->state.holds_threads();
+    };
+    int status = 0;
+    while (busy(table_.thread(tid))) {
+        auto t = table_.thread(tid);
+        bool is_main = tid.value == t->process->pid.value;
+        if (is_main ? !tracee::wait_stop(tid, status) : waitpid(tid.value, &status, __WALL) != tid.value) return;
+        pass_on(tid, status);
+    }
+}
+
+// Maps the blob by one injected mmap and points the process at it. Signals are blocked until it waits in its slot. False:
+// see make_call.
+Result<bool> DeputyInjector::place_blob(Thread& t, uint64_t vdso, user_regs_struct regs) {
+    auto offset = tracee::syscall_offset_in_vdso();
+    if (!offset || !vdso) return fail("no vDSO here to make the first call with");
+    uint64_t mask = 0;
+    if (!tracee::signal_mask(t.tid, mask) || !tracee::set_signal_mask(t.tid, ~uint64_t{0}))
+        return fail("the process is gone");
+    t.process->mask_after_exec = mask;
+
+    auto injected = regs;
+    injected.rip = vdso + *offset;
+    injected.rax = SYS_mmap;
+    injected.orig_rax = ~uint64_t{0};
+    injected.rdi = OMX_BLOB_BASE, injected.rsi = OMX_BLOB_BYTES, injected.rdx = PROT_READ | PROT_EXEC;
+    injected.r10 = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, injected.r8 = ~uint64_t{0}, injected.r9 = 0;
+    if (!make_call(t.tid, injected)) return false;
+    if (!tracee::registers(t.tid, injected)) return fail("the process was killed meanwhile");
+    auto go_back = [&](std::string why) {
+        tracee::set_registers(t.tid, regs);
+        tracee::set_signal_mask(t.tid, mask);
+        t.process->mask_after_exec.reset();
+        return fail(std::move(why));
+    };
+    if (injected.rax != OMX_BLOB_BASE)
+        return go_back(fmt::format("can't map the deputy's code ({})", static_cast<int64_t>(injected.rax)));
+    UniqueFd memory(open(fmt::format("/proc/{}/mem", t.tid.value).c_str(), O_RDWR | O_CLOEXEC));
+    auto size = static_cast<size_t>(omx_blob_end - omx_blob_begin);
+    if (!memory || pwrite(memory.get(), omx_blob_begin, size, OMX_BLOB_BASE) != static_cast<ssize_t>(size))
+        return go_back("can't write the deputy's code");
+    injected.rip = blob_address(omx_blob_process_start);
+    injected.orig_rax = ~uint64_t{0};
+    if (!tracee::set_registers(t.tid, injected)) return fail("the process was killed meanwhile");
+    return true;
 }
 
 }  // namespace omx

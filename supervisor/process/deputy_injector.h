@@ -21,8 +21,7 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
     struct Hooks {
-        std::function<void(HomeTid, int status)> on_stop;
-        std::function<void(HomeTid, int status)> on_thread_ended;
+        std::function<void(HomeTid, int status)> on_status;
     };
 
     DeputyInjector(KnownDescriptors& descriptors, ProcessTable& table, Hooks hooks)
@@ -39,6 +38,10 @@ public:
     void run_now(Process&, std::vector<SlotOp>);
     std::optional<int> stop_where_calls_restart(HomeTid);
     Result<bool> next_errand(Thread&, Errands&);
+    Result<bool> place_blob(Thread&, uint64_t vdso, user_regs_struct);
+    void wait_for_deputy(HomeTid, bool (*is_at_it)(const Thread&));
+    // For a status that the caller has waited for itself.
+    void pass_on(HomeTid tid, int status) const { hooks_.on_status(tid, status); }
 
 private:
     KnownDescriptors& descriptors_;

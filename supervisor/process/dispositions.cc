@@ -12,7 +12,7 @@ namespace {
 // all else that a signal needs here. SIGTRAP's is changed by other ways, too (see mend_trap).
 DeputyProcess::Actions actions_of(DeputyProcess& p, int signal) {
     auto sets_them = [](auto& t) { return t.second->call.is_posted() && t.second->sets_actions; };
-    bool known = p.away && signal != SIGTRAP && std::ranges::none_of(p.threads, sets_them);
+    bool known = p.state.is_remote() && signal != SIGTRAP && std::ranges::none_of(p.threads, sets_them);
     if (known && p.actions) return *p.actions;
     TaskStatus status(p.pid);
     DeputyProcess::Actions now{status.mask("SigIgn"), status.mask("SigCgt")};
@@ -28,6 +28,16 @@ Disposition disposition(DeputyProcess& p, int signal) {
     if (actions.handled & bit) return Disposition::handled;
     if (ignored_by_default(signal)) return Disposition::ignored;
     return stops_by_default(signal) ? Disposition::stops : Disposition::fatal;
+}
+
+// Another thread may have set a handler in the last moment.
+bool is_dumping_core(DeputyProcess& p) {
+    return p.state.core_signal() && disposition(p, p.state.core_signal()) == Disposition::fatal;
+}
+
+Permission may_stop_for(DeputyProcess& p, Operation operation) {
+    if (!is_dumping_core(p)) p.state.dump_core(0);
+    return p.may_begin(operation);
 }
 
 }  // namespace omx

@@ -18,6 +18,7 @@
 #include "protocol/migration/migration_state.h"
 #include "protocol/wire/reasons.h"
 #include "protocol/base/unique_fd.h"
+#include "supervisor/base/reasons.h"
 #include "supervisor/calls/served_pages.h"
 #include "supervisor/calls/slots.h"
 
@@ -63,8 +64,9 @@ struct Homecoming {
     explicit Homecoming(MigrationState from) : state(from) {}
 
     MigrationState state;                // an aborted outgoing migration uses this record, too, to resume its threads
-    std::string reason, call;
-    std::string stays;                   // why
+    Reason reason;
+    std::string call;
+    Reason stays;                        // why
     bool is_recovery = false;            // The image is a checkpoint's, and no guest exists any more.
     HomeTid dies;                        // this thread, as soon as all are home; 0: they go on
     // One that is home already has met a signal that ends the process, and it is in its core where all of them are.

@@ -94,17 +94,21 @@ bool KeptFiles::has_copy(uint64_t device, uint64_t inode) const {
     return std::ranges::any_of(copies_, [&](auto& copy) { return copy.is_of(device, inode); });
 }
 
-bool KeptFiles::pass_copies_on(WatchedCopy::Grant grant) {
-    for (auto& [id, file] : files_of(grant.pid)) {
+bool KeptFiles::may_pass_copies_on(HomePid pid) {
+    for (auto& [id, file] : files_of(pid)) {
         auto* copy = file.watched ? copy_of(id) : nullptr;
         if (!copy) continue;
         if (is_export_mount(copy->key().device)) return false;  // The next node would map a copy, not the file.
         // A new key, as after a chmod, would not be watched.
         auto now = key_of(file.fd->get());
         if (copy->is_stale() || copy->needs_lease() || !now || identity(*now) != id) return false;
-        copy->note_grant(grant);
     }
     return true;
+}
+
+KeptFiles::Watch KeptFiles::watch_of(HomePid pid, const FileKey& key) {
+    auto* copy = is_watched(pid, key) ? copy_of(identity(key)) : nullptr;
+    return !copy ? Watch::none : copy->is_shared() ? Watch::shared : Watch::written;
 }
 
 void KeptFiles::restore_sharing(Image& image) const {
@@ -135,12 +139,6 @@ bool KeptFiles::has_changed(HomePid pid) {
 
 void KeptFiles::inherit(HomePid parent, HomePid child) {
     if (auto theirs = of_.find(parent); theirs != of_.end()) of_.insert_or_assign(child, OfProcess{.files = theirs->second.files});
-}
-
-void KeptFiles::take_from(const KeptFiles& others, HomePid pid) {
-    for (auto& [id, file] : of_[pid].own() = others.files_of(pid)) open_[std::get<FileId>(id)] = file.fd;
-    for (auto& copy : others.copies_)
-        if (is_watched(pid, copy.key())) copies_.push_back(copy);
 }
 
 void KeptFiles::forget(HomePid pid) {
@@ -235,11 +233,13 @@ std::string link_of_descriptor(int fd) {
 }
 
 void KeptFiles::join(MigrationRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         .resume = [this](DeputyProcess& p, Resumption how) {
             if (how == Resumption::runs_at_home) forget(p.pid);
+            if (how != Resumption::moved_on) return;
+            for (auto& copy : copies_)
+                if (is_watched(p.pid, copy.key())) copy.note_grant({p.pid, p.calls});
         },
-        .hand_over = [this](DeputyProcess& p, const HandOver& from) { take_from(from.former<KeptFiles>(), p.pid); },
         .inherit = [this](DeputyProcess& parent, DeputyProcess& child) { inherit(parent.pid, child.pid); },
         .forget = [this](DeputyProcess& p, ProgramEnd) { forget(p.pid); }});
 }

@@ -42,12 +42,13 @@ public:
     bool has_copy(uint64_t device, uint64_t inode) const;
     void outdate_copies_of(int fd);
     // For a move to another node. False if a copy of the process is stale, or could not be watched all the way.
-    bool pass_copies_on(WatchedCopy::Grant);
+    bool may_pass_copies_on(HomePid);
+    enum class Watch : uint8_t { none, written, shared };
+    Watch watch_of(HomePid, const FileKey&);
     // A node maps a file privately if it fetches it in pieces, even where the program has mapped it shared.
     void restore_sharing(Image&) const;
     bool is_watched(HomePid pid, const FileKey& key) const { return find(pid, key) >= 0 && files_of(pid).at(identity(key)).watched; }
     void inherit(HomePid parent, HomePid child);
-    void take_from(const KeptFiles& others, HomePid);
     void forget(HomePid);
     std::vector<int> of(HomePid) const;        // all of its
     // -1: not kept.

@@ -8,6 +8,7 @@
 #include "protocol/base/types.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/host/served_programs.h"
+#include "supervisor/state/judgement.h"
 
 namespace omx {
 
@@ -30,21 +31,6 @@ void add_privileges_and_sanitizer(int executable, ServedProgram&);
 
 // The path of a process's executable; its name where that may not be read.
 std::string program_of(HomePid);
-
-// How a new program gets what being traced would take from it.
-enum class Hold {
-    keep,          // nothing is taken
-    let_go,        // it only has to be let go of
-    hand_over,     // nothing, but it begins on another node
-    await_node,    // nothing, and it begins at home only if its node refuses it
-    exec_again,    // it has lost something by this exec already: it executes once more, with nobody tracing
-};
-
-struct Judgement {
-    Hold hold = Hold::keep;
-    std::string reason;      // empty: it may leave
-    bool raises_privileges = false;          // its file gives it other rights than its user has: setuid, setgid, capabilities
-};
 
 // `privileged`: the supervisor may trace anybody, so that the kernel takes nothing from who it traces.
 // `was_away`: then it can't be bound to home, or it would have come home for that.

@@ -24,9 +24,21 @@ DeputyThread& ProcessTable::add_thread(Process& p, HomeTid tid, unsigned slot) {
 
 size_t ProcessTable::count_away() const {
     auto needs_us = [](auto& p) {
-        return p.second->away || p.second->homecoming || p.second->departure || p.second->borrowed;
+        return p.second->state.is_remote() || p.second->homecoming || p.second->departure || p.second->borrowed;
     };
     return static_cast<size_t>(std::ranges::count_if(processes(), needs_us));
+}
+
+std::unique_ptr<DeputyProcess> ProcessTable::withdraw(Process& p) {
+    for (auto& [tid, t] : p.threads) threads_.erase(tid);
+    return std::move(processes_.extract(p.pid).mapped());
+}
+
+DeputyProcess& ProcessTable::put_back(std::unique_ptr<Process> p) {
+    for (auto& [tid, t] : p->threads) threads_[tid] = t.get();
+    agenda_.push_back(p->pid);
+    auto& place = processes_[p->pid];
+    return *(place = std::move(p));
 }
 
 }  // namespace omx

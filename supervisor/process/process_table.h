@@ -21,19 +21,20 @@ public:
     // The caller removes its record from the process.
     void unlist_thread(HomeTid tid) { threads_.erase(tid); }
     // Returns the record that is there already, if any.
-    Process& add_process(HomePid pid) { return *processes_.emplace(pid, std::make_unique<Process>()).first->second; }
-    void put_process(std::unique_ptr<Process> p) {
-        auto& place = processes_[p->pid];
-        place = std::move(p);
+    Process& add_process(HomePid pid) {
+        return *processes_.emplace(pid, std::make_unique<Process>(pid, agenda_)).first->second;
     }
+    // For a task that is new, whatever had its id before.
+    Process& replace_process(HomePid pid) { return remove_process(pid), add_process(pid); }
     // Its threads must have been removed.
     void remove_process(HomePid pid) { processes_.erase(pid); }
-    void take_process_from(ProcessTable& former, Process& p) {
-        processes_.insert(former.processes_.extract(p.pid));
-        for (auto& [tid, t] : p.threads) threads_[tid] = t.get();
-    }
+    // Nobody finds a process or its threads while it is withdrawn.
+    std::unique_ptr<Process> withdraw(Process&);
+    Process& put_back(std::unique_ptr<Process>);
+    Agenda& agenda() { return agenda_; }
 
 private:
+    Agenda agenda_;
     std::unordered_map<HomePid, std::unique_ptr<Process>> processes_;
     std::unordered_map<HomeTid, Thread*> threads_;
 };

@@ -391,7 +391,7 @@ int64_t SharedFiles::sync(uint64_t handle, int flags) const {
 }
 
 void SharedFiles::join(MigrationRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         // Its guest has never run, so the node has no stores. Our mapping and lease must not outlast the program's own.
         .resume = [this](DeputyProcess& p, Resumption how) {
             if (how == Resumption::stayed_home) abandon_user(p.pid);

@@ -155,7 +155,7 @@ void CallGuard::expose_owner_of_memory(const Thread& caller, const ActiveCall& a
     auto task = accessed_by(active);
     const auto* owner = task ? table_.thread(*task) : nullptr;
     auto* guest = owner ? protections_.find(owner->process->pid) : nullptr;
-    if (!guest || guest->is_recovering) return;
+    if (!guest || owner->process->state.is_recovering()) return;
     if (owner->process == caller.process) {
         if (active.proc && active.proc->write) expose_by(*owner->process, active.call.nr);
         return;
@@ -242,7 +242,7 @@ bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) 
     if (!guest) return false;
     guest->sharers.note_call(head);
     if (head.nr == SYS_openat) guest->sharers.note_open(static_cast<int>(head.args[5]));
-    if (!guest->epoch || guest->is_recovering || head.nr == SYS_readlink) return false;
+    if (!guest->epoch || t.process->state.is_recovering() || head.nr == SYS_readlink) return false;
     auto& epoch = *guest->epoch;
     epoch.checkpoint.calls.on_one_way_call(t.tid);
     if (guest->deferred.empty()) {

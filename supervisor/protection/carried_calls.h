@@ -4,6 +4,7 @@
 #include <map>
 
 #include "loader/image/image.h"
+#include "protocol/cluster/codec.h"
 #include "supervisor/calls/active_call.h"
 
 namespace omx {
@@ -28,6 +29,7 @@ public:
     // Whether one is running that may create a descriptor, or meet a file that another thread is using.
     [[nodiscard]] bool has_far_reaching_call() const;
     [[nodiscard]] std::optional<KeptReply> reply_of(HomeTid) const;
+    OMX_FIELDS(calls_, has_met_signal_)
 
 private:
     enum class State : uint8_t { awaited, running, over };
@@ -36,6 +38,7 @@ private:
         uint32_t nr = 0;
         CallArgs args{};
         std::optional<KeptReply> reply;
+        OMX_FIELDS(state, nr, args, reply)
     };
     std::map<HomeTid, Call> calls_;
     bool has_met_signal_ = false;

@@ -178,11 +178,4 @@ Status FileChanges::roll_back(const Borrow& borrow) {
     return check_sharers();  // No lease holds them up.
 }
 
-std::vector<int> FileChanges::descriptors() const {
-    std::vector<int> all;
-    all.reserve(offsets_.size());
-    for (const auto& offset : offsets_) all.push_back(offset->file.get());
-    return all;
-}
-
 }  // namespace omx

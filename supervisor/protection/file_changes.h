@@ -4,6 +4,7 @@
 #pragma once
 #include "loader/procfs/maps.h"
 #include "protocol/base/result.h"
+#include "protocol/cluster/codec.h"
 #include "supervisor/delegation/holder_scan.h"
 #include "supervisor/protection/file_sharers.h"
 #include "supervisor/protection/private_files.h"
@@ -18,6 +19,7 @@ struct TrackedOffset {
 
     [[nodiscard]] int64_t actual() const;
     [[nodiscard]] int64_t seek(int64_t offset, int whence) const;
+    OMX_FIELDS(file, original, expected, served)
 };
 
 struct AppendedFile {
@@ -55,7 +57,9 @@ public:
 
     [[nodiscard]] bool is_empty() const { return offsets_.empty() && appended_.empty(); }
     [[nodiscard]] bool has_appended() const { return !appended_.empty(); }
-    [[nodiscard]] std::vector<int> descriptors() const;
+    [[nodiscard]] const auto& offsets() const { return offsets_; }
+    // Appended files cannot pass to another supervisor, because their watches are this one's.
+    OMX_FIELDS(sharers_, offsets_)
 
 private:
     struct Sharer {
@@ -64,6 +68,7 @@ private:
         bool can_only_write = false;
 
         [[nodiscard]] std::string complaint() const;
+        OMX_FIELDS(process, path, can_only_write)
     };
 
     std::vector<Sharer> sharers_;

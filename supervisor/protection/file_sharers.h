@@ -3,6 +3,7 @@
 #pragma once
 #include <map>
 
+#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
 #include "supervisor/delegation/holder_scan.h"
 
@@ -14,6 +15,7 @@ bool is_mapped_by_others(int file, HomePid owner = {});
 // A process with one thread. It has done nothing for as long as it has not been woken.
 class Sleeper {
 public:
+    Sleeper() = default;
     explicit Sleeper(HomePid);
     [[nodiscard]] HomePid pid() const { return pid_; }
     [[nodiscard]] bool has_run() const;
@@ -41,12 +43,14 @@ public:
     // For every call of the guest, because it may replace a descriptor or pass one on.
     void note_call(const CallHead&);
     void note_fork() { known_.clear(); }
+    OMX_FIELDS(known_)
 
 private:
     enum class State : uint8_t { unknown, unshared, shared };
     struct Record {
         State state = State::unknown;
         std::vector<Sleeper> sleepers;
+        OMX_FIELDS(state, sleepers)
     };
     static Record search(const Question&, HolderScan&);
 

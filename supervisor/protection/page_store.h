@@ -9,6 +9,7 @@
 #include "protocol/base/bytes.h"
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
+#include "protocol/cluster/codec.h"
 
 namespace omx {
 
@@ -21,6 +22,8 @@ public:
         View bytes;
     };
 
+    // It has no file until one is loaded from a parcel, which is never in the middle of an increment.
+    PageStore() = default;
     static Result<PageStore> create(const std::string& directory);
 
     // Makes sure that so many bytes can be written before the next commit.
@@ -39,6 +42,7 @@ public:
     [[nodiscard]] uint64_t committed_bytes() const;
     [[nodiscard]] uint64_t file_bytes() const;
     [[nodiscard]] int fd() const { return file_.get(); }
+    OMX_FIELDS(file_, committed_, free_, slots_, committed_pages_)
 
 private:
     using Slot = uint32_t;  // The number of a page in the file, from 1. 0 stands for none.

@@ -7,6 +7,7 @@
 #include "protocol/base/present.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/delegation/late_writes.h"
+#include "supervisor/parcel/parcel.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
@@ -117,9 +118,11 @@ void Protections::retain(Process& p, HomeTid tid, const siginfo_t& info) {
 bool Protections::covers_all() {
     bool has_any = false;
     for (const auto& [pid, p] : table_.processes()) {
-        if (p->ending || p->guest_gone || (!p->away && !p->departure)) continue;
+        if (p->state.is_exiting() || p->state.is_guest_gone() || (!p->state.is_remote() && !p->departure)) continue;
         const auto* guest = find(pid);
-        if (p->away && !p->staying ? !guest || !guest->epoch : mode_of(*p) == RecoverMode::off) return false;
+        if (p->state.is_remote() && !p->state.is_held_at_exec() ? !guest || !guest->epoch
+                                                                : mode_of(*p) == RecoverMode::off)
+            return false;
         has_any = true;
     }
     return has_any;
@@ -130,15 +133,15 @@ checkpoint::ProtectionStatus Protections::status_of(Process& p) {
     const auto* guest = find(p.pid);
     checkpoint::ProtectionStatus status{.pid = p.pid,
                                         .mode = guest ? guest->mode : mode_of(p),
-                                        .state = p.away && !p.staying ? off : at_home,
+                                        .state = p.state.is_remote() && !p.state.is_held_at_exec() ? off : at_home,
                                         .recoveries = p.steering.recoveries};
-    if (!guest || !p.away) return status;
-    status.state = guest->is_recovering ? recovering : guest->epoch ? is_protected : exposed;
+    if (!guest || !p.state.is_remote()) return status;
+    status.state = p.state.is_recovering() ? recovering : guest->epoch ? is_protected : exposed;
     status.stored_bytes = guest->pages ? guest->pages->file_bytes() : 0;
     if (guest->epoch) {
         status.has_checkpoint = true;
         status.age_ms = static_cast<uint64_t>((monotonic_seconds() - guest->epoch->checkpoint.taken_at) * 1000);
-    } else if (!guest->is_recovering) {
+    } else if (!p.state.is_recovering()) {
         status.exposed_by = guest->exposed_by + (guest->obstacle.empty() ? "" : ", and " + guest->obstacle);
     }
     return status;
@@ -169,21 +172,40 @@ PageStore::MayGrow Protections::disk_budget_of(const Protection& guest) {
     };
 }
 
-// The watch on an appended file belongs to the former supervisor.
-std::vector<int> Protections::prepare_for_split(HomePid pid) {
-    auto* guest = find(pid);
-    if (!guest) return {};
-    if (guest->epoch && guest->epoch->undo.has_appended()) {
-        guest->epoch.reset();
-        guest->exposed_by = "it has moved to another node";
-        guest->schedule.on_exposed(monotonic_seconds());
+// A guest under "always" is never relayed, so nothing is held back.
+void Protections::save(Process& p, Parcel& parcel) {
+    const auto* guest = p.state.is_remote() ? find(p.pid) : nullptr;
+    parcel.put(guest ? guest->mode : RecoverMode::off);
+    if (!guest) return;
+    bool has_epoch = guest->epoch && guest->epoch->undo.can_be_saved();
+    parcel.put(guest->exposed_by, guest->exposing_call, guest->obstacle, guest->pages, guest->schedule, guest->sharers,
+               guest->secrecy, has_epoch);
+    if (!has_epoch) return;
+    const auto& [from, signals, undo, output] = present(guest->epoch);
+    parcel.put(encode_frame(from.image), from.files, from.cpu_time, from.monotonic, from.taken_at, from.has_pages,
+               from.calls, from.waits, signals);
+    undo.save(parcel);
+}
+
+void Protections::load(Process& p, Parcel& parcel) {
+    auto mode = parcel.take<RecoverMode>();
+    if (mode == RecoverMode::off) return;
+    auto& guest = begin_stay(p, mode);
+    parcel.get(guest.exposed_by, guest.exposing_call, guest.obstacle, guest.pages, guest.schedule, guest.sharers,
+               guest.secrecy);
+    if (parcel.take<bool>()) {
+        auto& [from, signals, undo, output] = guest.epoch.emplace(Checkpoint());
+        parcel.get(from.body, from.files, from.cpu_time, from.monotonic, from.taken_at, from.has_pages, from.calls,
+                   from.waits, signals);
+        undo.load(parcel);
+        if (auto image = Image::decode(from.body))
+            from.image = std::move(*image);
+        else
+            guest.epoch.reset();
     }
-    auto kept = guest->epoch ? guest->epoch->undo.descriptors() : std::vector<int>();
-    if (guest->pages) kept.push_back(guest->pages->fd());
-    if (!guest->epoch) return kept;
-    for (const auto& file : guest->epoch->checkpoint.files)
-        if (file) kept.push_back(file->get());
-    return kept;
+    if (!guest.epoch && guest.exposed_by.empty()) expose(p, "it has moved to another node");
+    count_stored_bytes();
+    hooks_.on_schedule_change();
 }
 
 void Protections::join(MigrationRegistry& registry) {
@@ -195,14 +217,8 @@ void Protections::join(MigrationRegistry& registry) {
     auto resume = [this](Process& p, Resumption how) {
         auto* guest = find(p.pid);
         if (!guest) return;
-        if (how == Resumption::moved_on) guest->base = 0;
         if (how == Resumption::stayed_on_node && guest->epoch) guest->epoch->signals.expect_again({});
         if (how == Resumption::stayed_home) end_stay(p.pid);
-    };
-    auto hand_over = [this](Process& p, const HandOver& from) {
-        guests_.insert(from.former<Protections>().guests_.extract(p.pid));
-        count_stored_bytes();
-        hooks_.on_schedule_change();
     };
     auto inherit = [this](Process& parent, Process& child) {
         auto* guest = find(parent.pid);
@@ -210,11 +226,12 @@ void Protections::join(MigrationRegistry& registry) {
         guest->sharers.note_fork();
         begin_stay(child, guest->mode).schedule.on_exposed(monotonic_seconds());
     };
-    registry.add(this, {.quiesce = quiesce,
-                        .resume = resume,
-                        .hand_over = hand_over,
-                        .inherit = inherit,
-                        .forget = [this](Process& p, ProgramEnd) { end_stay(p.pid); }});
+    registry.add({.quiesce = quiesce,
+                  .resume = resume,
+                  .save = std::bind_front(&Protections::save, this),
+                  .load = std::bind_front(&Protections::load, this),
+                  .inherit = inherit,
+                  .forget = [this](Process& p, ProgramEnd) { end_stay(p.pid); }});
 }
 
 }  // namespace omx

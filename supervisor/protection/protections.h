@@ -37,8 +37,7 @@ struct Protection {
     SecrecyWatch secrecy;
     // One-way calls that wait for the next checkpoint, under "always".
     std::deque<Bytes> deferred;
-    unsigned misses = 0;  // Checkpoints that were taken for a call, and in which that call did not run.
-    bool is_recovering = false;
+    unsigned misses = 0;        // Checkpoints that were taken for a call, and in which that call did not run.
     bool was_accessed = false;  // Another process has used its memory since the last checkpoint began.
 
     [[nodiscard]] bool defers_exit_of(HomeTid) const;
@@ -97,11 +96,10 @@ public:
     MachineLedger& ledger() { return ledger_; }
     PausePool& pool() { return pool_; }
 
-    // In the fork that will supervise this process alone. Returns the descriptors that it must keep.
-    std::vector<int> prepare_for_split(HomePid);
-
 private:
     void end_stay(HomePid);
+    void save(Process&, Parcel&);
+    void load(Process&, Parcel&);
     void count_stored_bytes();
 
     const JobSetup& setup_;

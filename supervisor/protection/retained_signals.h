@@ -7,6 +7,7 @@
 
 #include "loader/image/image.h"
 #include "protocol/base/masks.h"
+#include "protocol/cluster/codec.h"
 
 namespace omx {
 
@@ -38,6 +39,7 @@ public:
     void expect_again(std::vector<PendingSignal> signals) { resent_ = std::move(signals); }
 
     [[nodiscard]] const std::vector<PendingSignal>& all() const { return signals_; }
+    OMX_FIELDS(signals_, resent_, cpu_timers_)
 
 private:
     static bool erase_one(std::vector<PendingSignal>& from, const siginfo_t& info) {

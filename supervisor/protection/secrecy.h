@@ -4,6 +4,7 @@
 
 #include "protocol/base/result.h"
 #include "protocol/base/types.h"
+#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/table.h"
 
 namespace omx {
@@ -22,6 +23,7 @@ public:
     // Why what is stored of the guest must be deleted, or empty.
     const std::string& reason(HomeTid);
     void reset() { *this = {}; }
+    OMX_FIELDS(may_have_changed_, reason_)
 
 private:
     bool may_have_changed_ = false;

@@ -14,6 +14,7 @@
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/direct.h"
 #include "supervisor/host/file_lease.h"
+#include "supervisor/parcel/parcel.h"
 #include "supervisor/process/kept_files.h"
 
 namespace omx {
@@ -300,11 +301,17 @@ Result<std::map<int, UndoLog::Original>> UndoLog::roll_back(const Context& conte
     return std::move(originals_);
 }
 
-std::vector<int> UndoLog::descriptors() const {
-    auto all = changes_.descriptors();
-    for (const auto& [number, original] : originals_)
-        if (original.file) all.push_back(original.file.get());
-    return all;
+// The former address of each tracked offset tells the next supervisor which descriptors refer to it.
+void UndoLog::save(Parcel& parcel) const {
+    parcel.put(known_, originals_, changes_, kept_files_);
+    for (const auto& offset : changes_.offsets()) parcel.put(std::bit_cast<uintptr_t>(offset.get()));
+}
+
+void UndoLog::load(Parcel& parcel) {
+    parcel.get(known_, originals_, changes_, kept_files_);
+    std::map<uintptr_t, TrackedOffset*> moved;
+    for (const auto& offset : changes_.offsets()) moved[parcel.take<uintptr_t>()] = offset.get();
+    for (auto& [number, descriptor] : known_) descriptor.offset = moved[std::bit_cast<uintptr_t>(descriptor.offset)];
 }
 
 }  // namespace omx

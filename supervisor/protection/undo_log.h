@@ -1,11 +1,14 @@
 // What a guest has done at home since its checkpoint, as far as that can be taken back: descriptors that it has opened
 // or closed, and changes to regular files. Each call is put to admit() before it runs, and to complete() afterwards.
 #pragma once
+#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
 #include "supervisor/protection/call_classes.h"
 #include "supervisor/protection/file_changes.h"
 
 namespace omx {
+
+class Parcel;
 
 class UndoLog {
 public:
@@ -21,6 +24,7 @@ public:
     struct Original {
         UniqueFd file;  // Invalid if the descriptor was not open.
         bool closes_on_exec = false;
+        OMX_FIELDS(file, closes_on_exec)
     };
 
     // False if the call has an effect that cannot be taken back. The caller has judged the path of an open.
@@ -45,7 +49,10 @@ public:
 
     // Restores the files, and returns the descriptors that the deputy has to restore.
     Result<std::map<int, Original>> roll_back(const Context&);
-    [[nodiscard]] std::vector<int> descriptors() const;
+    // Whether another supervisor could go on with it.
+    [[nodiscard]] bool can_be_saved() const { return !has_appended() && pending_.empty(); }
+    void save(Parcel&) const;
+    void load(Parcel&);
 
 private:
     struct Descriptor {

@@ -2,7 +2,6 @@
 
 #include "protocol/base/monotonic.h"
 #include "supervisor/base/job_setup.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/recovery/checkpointer.h"
@@ -40,7 +39,8 @@ void CheckpointPlanner::tick() {
     std::vector<HomePid> pids;
     for (const auto& [pid, guest] : protections_.all()) pids.push_back(pid);
     for (auto pid : pids)
-        if (auto* guest = protections_.find(pid)) next = std::min(next, tend(*table_.process(pid), *guest, now));
+        if (auto* guest = protections_.find(pid); guest && table_.process(pid))
+            next = std::min(next, tend(*table_.process(pid), *guest, now));
     ring_at(next, now);
 }
 
@@ -65,7 +65,7 @@ double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
 
 // True if it has acted, after which the process may be gone.
 bool CheckpointPlanner::removes_secrets(Process& p, Protection& guest) {
-    if (!guest.pages || guest.is_recovering || !can_be_asked(p)) return false;
+    if (!guest.pages || !can_be_asked(p)) return false;
     auto live = std::ranges::find_if(p.threads, [](const auto& each) { return !each.second->call.has_ended(); });
     auto why = live == p.threads.end() ? "" : guest.secrecy.reason(live->first);
     if (why.empty()) return false;
@@ -77,13 +77,9 @@ bool CheckpointPlanner::removes_secrets(Process& p, Protection& guest) {
 }
 
 bool CheckpointPlanner::can_be_asked(const Process& p) const {
-    bool is_moving = p.homecoming || p.coming_ahead || p.wanted_home || p.image_on_its_way || p.exec_in_progress ||
-                     relay_.moves_on(p.pid);
-    bool is_ending = p.ending || p.guest_gone || p.kill_sent || p.told_to_die || !p.held.empty();
     auto recall = recalls_.find(p.pid);
-    return p.away && !is_moving && !is_ending && !p.staying && !p.unborn_of.value && !p.undo && session_.is_up() &&
-           !session_.is_broken() && !checkpointer_.is_busy_with(p.pid) &&
-           (recall == recalls_.end() || !recall->second.is_pending);
+    return p.may_begin(Operation::checkpoint) == Permission::yes && session_.is_up() && !session_.is_broken() &&
+           !checkpointer_.is_busy_with(p.pid) && (recall == recalls_.end() || !recall->second.is_pending);
 }
 
 bool CheckpointPlanner::start_within_budget(Process& p, Protection& guest, CheckpointPurpose purpose) {
@@ -113,13 +109,13 @@ bool CheckpointPlanner::keep_protected(Process& p, Protection& guest) {
     return true;
 }
 
-// Unlike ask_home, this does not keep the programs that it starts at home.
+// Unlike want_home, this does not keep the programs that it starts at home.
 bool CheckpointPlanner::send_home(Process& p, const std::string& why) {
     auto& recall = recalls_[p.pid];
     if (recall.refusals >= kMostRefusals) {
         if (recall.refusals++ == kMostRefusals)
             report_.say(fmt::format("process {} goes on without protection on node {}: {}, and {}", p.pid.value,
-                                    setup_.node_name, why, p.why));
+                                    setup_.node_name, why, p.why.text));
         return false;
     }
     recall.is_pending = true;
@@ -160,7 +156,7 @@ void CheckpointPlanner::join(MigrationRegistry& registry) {
         if (how != Resumption::stayed_on_node) return void(recalls_.erase(recall));
         recall->second.refusals += std::exchange(recall->second.is_pending, false);
     };
-    registry.add(this, {.resume = resume, .forget = [this](Process& p, ProgramEnd) { recalls_.erase(p.pid); }});
+    registry.add({.resume = resume, .forget = [this](Process& p, ProgramEnd) { recalls_.erase(p.pid); }});
 }
 
 }  // namespace omx

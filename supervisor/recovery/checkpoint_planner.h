@@ -11,14 +11,13 @@ class Checkpointer;
 class FirstCheckpoints;
 class JobReport;
 class NodeSession;
-class RelayMigration;
 
 class CheckpointPlanner {
 public:
     using Process = DeputyProcess;
     CheckpointPlanner(const JobSetup& setup, Loop& loop, Link& link, ProcessTable& table, JobReport& report,
                       NodeSession& session, Protections& protections, FirstCheckpoints& first,
-                      Checkpointer& checkpointer, RelayMigration& relay)
+                      Checkpointer& checkpointer)
         : setup_(setup),
           link_(link),
           table_(table),
@@ -27,7 +26,6 @@ public:
           protections_(protections),
           first_(first),
           checkpointer_(checkpointer),
-          relay_(relay),
           timer_(loop, [this] { tick(); }) {}
 
     void join(MigrationRegistry&);
@@ -60,7 +58,6 @@ private:
     Protections& protections_;
     FirstCheckpoints& first_;
     Checkpointer& checkpointer_;
-    RelayMigration& relay_;
 
     Alarm timer_;
     double rings_at_ = 0;

@@ -12,6 +12,7 @@
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
+#include "supervisor/syscalls/left_calls.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
@@ -117,7 +118,7 @@ Result<bool> Checkpointer::is_settled(Process& p, const Image& image) {
 
 void Checkpointer::go_on(Process& p) {
     auto found = attempts_.find(p.pid);
-    if (found == attempts_.end() || !found->second.made || p.guest_gone ||
+    if (found == attempts_.end() || !found->second.made || p.state.is_guest_gone() ||
         p.homecoming->state.phase() != MigrationPhase::dumping)
         return;
     auto pid = p.pid;
@@ -148,7 +149,7 @@ void Checkpointer::on_frame(View body) {
 Checkpointer::Attempt* Checkpointer::receiving(HomePid pid, Number number) {
     auto found = attempts_.find(pid);
     const auto* p = table_.process(pid);
-    bool is_receiving = found != attempts_.end() && found->second.number == number && p && !p->guest_gone &&
+    bool is_receiving = found != attempts_.end() && found->second.number == number && p && !p->state.is_guest_gone() &&
                         p->homecoming && p->homecoming->is_checkpoint() &&
                         p->homecoming->state.phase() == MigrationPhase::transferring;
     return is_receiving ? &found->second : nullptr;
@@ -243,7 +244,7 @@ void Checkpointer::join(MigrationRegistry& registry) {
         answer(p.pid, {.step = MovedFrame::Step::failed,
                        .text = end == ProgramEnd::exec ? "it has executed another program" : "it has ended"});
     };
-    registry.add(this, {.resume = resume, .forget = forget});
+    registry.add({.resume = resume, .forget = forget});
 }
 
 }  // namespace omx

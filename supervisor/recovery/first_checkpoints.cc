@@ -5,7 +5,6 @@
 #include "protocol/base/masks.h"
 #include "protocol/base/present.h"
 #include "supervisor/base/job_setup.h"
-#include "supervisor/migration/deferred_work.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 
@@ -125,7 +124,7 @@ bool FirstCheckpoints::step(Process& p) {
 
 void FirstCheckpoints::end_storing(Process& p) {
     p.emptying = std::move(storing_.extract(p.pid).mapped()->emptying);
-    deferred_.has_errands(p.pid);
+    p.state.ask(Next::watch_errands);
 }
 
 bool FirstCheckpoints::store_some() {
@@ -147,9 +146,8 @@ void FirstCheckpoints::join(MigrationRegistry& registry) {
     auto quiesce = [this](Process& p, const MigrationState& state) {
         return state.kind() == MigrationKind::outgoing ? may_leave(p, p.departure->capture.image) : Status();
     };
-    registry.add(this, {.quiesce = quiesce, .inherit = inherit, .forget = [this](Process& p, ProgramEnd) {
-                            storing_.erase(p.pid);
-                        }});
+    registry.add(
+        {.quiesce = quiesce, .inherit = inherit, .forget = [this](Process& p, ProgramEnd) { storing_.erase(p.pid); }});
 }
 
 }  // namespace omx

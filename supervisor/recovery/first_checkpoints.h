@@ -7,15 +7,13 @@
 
 namespace omx {
 
-class DeferredWork;
 class KeptFiles;
 
 class FirstCheckpoints {
 public:
     using Process = DeputyProcess;
-    FirstCheckpoints(const JobSetup& setup, Link& link, KeptFiles& kept, ProcessTable& table, Protections& protections,
-                     DeferredWork& deferred)
-        : setup_(setup), link_(link), kept_(kept), table_(table), protections_(protections), deferred_(deferred) {}
+    FirstCheckpoints(const JobSetup& setup, Link& link, KeptFiles& kept, ProcessTable& table, Protections& protections)
+        : setup_(setup), link_(link), kept_(kept), table_(table), protections_(protections) {}
 
     void join(MigrationRegistry&);
     bool is_wanted_for(Process& p) { return protections_.mode_of(p) != RecoverMode::off; }
@@ -51,7 +49,6 @@ private:
     KeptFiles& kept_;
     ProcessTable& table_;
     Protections& protections_;
-    DeferredWork& deferred_;
 
     std::unordered_map<HomePid, std::unique_ptr<Storing>> storing_;
     Bytes body_;

@@ -28,7 +28,7 @@ void ProtectionReporter::report() {
             report.protected_count++;
             report.oldest_s =
                 std::max(report.oldest_s, static_cast<float>(now - present(guest->epoch).checkpoint.taken_at));
-        } else if (!guest->is_recovering) {
+        } else if (!guest->exposed_by.empty()) {  // Otherwise it is being recovered.
             report.exposing_calls.push_back(guest->exposing_call);
         }
     }

@@ -20,6 +20,7 @@
 #include "supervisor/recovery/descriptor_rollback.h"
 #include "supervisor/recovery/first_checkpoints.h"
 #include "supervisor/session/old_copies.h"
+#include "supervisor/syscalls/left_calls.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
@@ -50,13 +51,11 @@ Status copy_unmapped_files(Homecoming& homecoming, const Checkpoint& checkpoint)
 bool Recovery::begin(Process& p, std::string what, std::string loss) {
     first_.finish(p);
     auto* guest = protections_.find(p.pid);
-    if (guest && guest->is_recovering) return true;
-    if (!guest || !guest->epoch || p.ending || p.kill_sent || p.dies_of || p.end_line || p.staying || !p.held.empty())
-        return false;
-    guest->is_recovering = p.guest_gone = true;
+    if (p.state.is_recovering()) return true;
+    if (!guest || !guest->epoch || p.may_begin(Operation::recover) != Permission::yes) return false;
+    p.state.begin_recovery();
     guest->deferred.clear();
     guest->epoch->output = {};
-    p.image_on_its_way = p.told_to_die = false;
     p.signals_on_their_way = 0;
     if (p.homecoming) p.homecoming->all_here = false;  // It must not commit without what has just been dropped.
     for (auto& [tid, t] : p.threads) unpark(*t);
@@ -67,7 +66,7 @@ bool Recovery::begin(Process& p, std::string what, std::string loss) {
 bool Recovery::intercepts(const Frame& frame) {
     if (frame.type != FrameType::gone && frame.type != FrameType::lost) return false;
     auto* p = table_.process(Reader(frame.body).get<HomePid>());
-    if (!p || !p->away || !protections_.find(p->pid) || old_copies_.has_old_copy(p->pid)) return false;
+    if (!p || !p->state.is_remote() || !protections_.find(p->pid) || old_copies_.has_old_copy(p->pid)) return false;
     std::string what;
     if (auto lost = frame.type == FrameType::lost ? LostFrame::decode(frame.body) : fail(""))
         what = fmt::format("node {} has ended a guest: {}", setup_.node_name, lost->reason);
@@ -100,7 +99,7 @@ bool Recovery::tend() {
 
 // True: there is more to do at once. Anything else that it waits for wakes the loop.
 bool Recovery::step(Process& p, Rollback& rollback) {
-    if (p.ending) return false;
+    if (p.state.is_exiting()) return false;
     auto* homecoming = p.homecoming.get();
     if (homecoming && !homecoming->is_recovery) {
         if (homecoming->state.phase() == MigrationPhase::aborting) return false;
@@ -175,8 +174,7 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
     auto originals = epoch.undo.roll_back(protections_.context_of(p, guest));
     if (!originals) return on_failure(p, originals.error().what);
     auto& checkpoint = rollback.checkpoint.emplace(std::move(epoch.checkpoint));
-    p.homecoming = std::make_unique<Homecoming>(MigrationState(MigrationKind::incoming, p.pid));
-    auto& homecoming = *p.homecoming;
+    auto& homecoming = p.begin_homecoming(MigrationKind::incoming);
     homecoming.is_recovery = true;
     homecoming.reason = rollback.what;
     homecoming.monotonic = checkpoint.monotonic;
@@ -185,7 +183,7 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
     auto& image = homecoming.image.emplace(checkpoint.image);
     guest.epoch.reset();
     p.remote_cpu = checkpoint.cpu_time;
-    p.exec_in_progress = false;
+    p.state.cancel_exec();
     for (auto& state : image.threads) {
         auto* t = table_.thread(state.tid);
         if (!t || t->process != &p || t->call.has_ended()) return on_failure(p, "one of its threads has ended");
@@ -243,11 +241,11 @@ Result<bool> Recovery::fill(Process& p, Rollback& rollback) {
 void Recovery::on_failure(Process& p, std::string_view why) {
     auto rollback = rollbacks_.extract(p.pid);
     auto& guest = *protections_.find(p.pid);
-    guest.is_recovering = false;
     guest.epoch.reset();
     guest.exposed_by = why;
     guest.obstacle.clear();
-    p.homecoming.reset();
+    p.end_homecoming();
+    p.state.end_recovery();
     // Its threads end under the rollback if somebody kills it meanwhile, and then nothing has been lost.
     bool is_killed = TaskStatus(p.pid).pending() & bit(SIGKILL);
     termination_.end_with_line(p, is_killed ? "" : rollback.mapped().loss);
@@ -265,7 +263,7 @@ void Recovery::announce(Process& p, const Rollback& rollback) {
                     .program = p.program,
                     .from = setup_.node_name,
                     .to = MoveEvent::kRecovered,
-                    .reason = p.why};
+                    .reason = p.why.text};
     std::ignore = tell_daemon({event}, setup_.daemon.empty() ? daemon_socket_name() : setup_.daemon);
 }
 
@@ -273,7 +271,7 @@ void Recovery::join(MigrationRegistry& registry) {
     auto resume = [this](Process& p, Resumption how) {
         if (auto rollback =
                 how == Resumption::came_home ? rollbacks_.extract(p.pid) : decltype(rollbacks_)::node_type()) {
-            p.guest_gone = false;
+            p.state.end_recovery();
             announce(p, rollback.mapped());
         }
     };
@@ -281,10 +279,10 @@ void Recovery::join(MigrationRegistry& registry) {
     auto forget = [this](Process& p, ProgramEnd end) {
         auto rollback = rollbacks_.extract(p.pid);
         if (!rollback || end != ProgramEnd::exec) return;
-        p.guest_gone = false;
         p.is_now(false, rollback.mapped().what);
+        p.state.end_recovery();
     };
-    registry.add(this, {.resume = resume, .forget = forget});
+    registry.add({.resume = resume, .forget = forget});
 }
 
 }  // namespace omx

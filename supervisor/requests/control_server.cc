@@ -23,16 +23,16 @@
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/group/supervisor_group.h"
 #include "supervisor/lifecycle/detacher.h"
-#include "supervisor/lifecycle/handovers.h"
 #include "supervisor/lifecycle/residents.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/recovery/checkpoint_planner.h"
+#include "supervisor/relay/relay_source.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/node_session.h"
+#include "supervisor/syscalls/left_calls.h"
 
 namespace omx {
 
@@ -62,6 +62,10 @@ bool interrupt_writers(DeputyProcess& p) {
     return any;
 }
 
+std::optional<NodeSpec> node_in(const AskFrame& ask) {
+    return ask.place.starts_with(kNodeRequest) ? from_hex<NodeSpec>(std::string_view(ask.place).substr(kNodeRequest.size())) : std::nullopt;
+}
+
 bool has_long_write(const DeputyProcess& p) {
     return std::ranges::any_of(p.threads, [](auto& t) { return t.second->long_write && !can_begin_anew(*t.second->long_write); });
 }
@@ -75,7 +79,7 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     auto p = table_.process(ask.pid);
     if (!p && !residents_.find(ask.pid)) return control_.refuse(client, kNotInThisJob);
     // Its next supervisor would not hear of a change.
-    if (p && !p->away && ask.wish != Wish::whose && (requests_.next_tracer_of(ask.pid) || handovers_.is_leaving(ask.pid)))
+    if (p && !p->state.is_remote() && ask.wish != Wish::whose && (requests_.next_tracer_of(ask.pid) || p->state.is_handing_over()))
         return control_.refuse(client, kChangesSupervisor);
     if (ask.wish == Wish::detach && !control_.is_owner(client))
         return control_.refuse(client, "only its owner can let go of it");
@@ -85,7 +89,8 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.by_balancer && ask.place != kByOwnerOfHome && balancing_.is_locked(*p)) return control_.refuse(client, "it is locked");
     if (ask.wish == Wish::away || ask.wish == Wish::next_node) policy_.reread();
     if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
-    if ((p && p->ending) || !(session_.is_up() || balancing_.has_balancer() || !group_.rows().empty())) return control_.refuse(client, "it is about to end");
+    if ((p && p->state.is_exiting()) || !(session_.is_up() || balancing_.has_balancer() || !group_.rows().empty()))
+        return control_.refuse(client, "it is about to end");
     Asker asker{.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place,
                 .takes_over = ask.wish == Wish::detach && !ask.place.empty(), .has_pinned = p && p->balanced && !ask.by_balancer};
     if (ask.wish == Wish::away) {
@@ -93,11 +98,16 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
         orders_.on_requested(ask.pid);
         if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
         if (p = table_.process(ask.pid); !p) return control_.refuse(client, "it has ended");
-        if (auto fits = check_limits(ask.pid, setup_.node_limits); !fits && !p->away) return control_.refuse(client, fits.error().what);
+        if (auto fits = check_limits(ask.pid, setup_.node_limits); !fits && !p->state.is_remote())
+            return control_.refuse(client, fits.error().what);
         asker.waits = may_leave_later(*p);
         if (auto refused = asker.waits ? "" : outgoing_.send_away(*p); !refused.empty()) return control_.refuse(client, refused);
     } else if (ask.wish == Wish::next_node) {
-        auto refused = control_.is_owner(client) ? relay_.send_on(*p, ask.place) : "only its owner can take it to another node";
+        // Only the command knows the name that the user gave, so a bare address never permits a plain link.
+        auto node = node_in(ask).value_or(NodeSpec{ask.place});
+        if (p->state.is_remote() && session_.leads_to(node.address))
+            return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done});
+        auto refused = control_.is_owner(client) ? relay_.begin(*p, node) : "only its owner can take it to another node";
         if (!refused.empty()) return control_.refuse(client, refused);
     } else if (asker.takes_over && !ask.by_balancer) {
         asker.waits = p->is_in_its_own_code() && interrupt_writers(*p);
@@ -112,7 +122,7 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
 // Of a request to go away. False: it has been answered, or has become an order.
 bool ControlServer::leads_to_own_node(uint64_t client, const AskFrame& ask) {
     if (!session_.is_up() && ask.place.empty()) return control_.refuse(client, "the link to its node is gone"), false;
-    auto node = ask.place.starts_with(kNodeRequest) ? from_hex<NodeSpec>(std::string_view(ask.place).substr(kNodeRequest.size())) : std::nullopt;
+    auto node = node_in(ask);
     bool is_own = node ? session_.leads_to(node->address) && (setup_.allows_richer_cpus || !node->allows_richer_cpus)
                        : ask.place.empty() || ask.place == setup_.node_name || ask.place == place_of_address(setup_.node_address);
     if (is_own && session_.is_up()) return true;
@@ -131,12 +141,11 @@ bool ControlServer::leads_to_own_node(uint64_t client, const AskFrame& ask) {
 }
 
 void ControlServer::bring_home(Process& p, Wish wish, bool by_balancer, std::string_view place) {
-    p.to_be_let_go |= wish == Wish::detach;
-    p.settles &= wish != Wish::detach;
-    p.called_off = false;
-    if (!by_balancer && !p.away && balancing_.has_balancer()) p.why = kAsked;
-    incoming_.ask_home(p, by_balancer && place.empty() ? "the balancer moved it" : kAsked);
-    if (p.departure) outgoing_.stay(p, kAsked);
+    if (wish == Wish::detach) p.state.set_detach(ProcessState::Detach::for_good);
+    p.state.call_off_return(false);
+    if (!by_balancer && !p.state.is_remote() && balancing_.has_balancer()) p.why = Cause::asked;
+    p.state.want_home(by_balancer && place.empty() ? Reason("the balancer moved it") : Cause::asked);
+    if (p.departure) outgoing_.stay(p, Cause::asked);
     if (wish == Wish::home && !by_balancer) detacher_.settle_when_home(p);
 }
 
@@ -146,8 +155,8 @@ bool ControlServer::gives_up_handover(Asker& a, Process& p) {
     if (!a.takes_over || p.balanced) return false;
     auto is_awaited = [](auto& t) { return t.second->to_stop && t.second->call.is_at_home(); };
     if (a.waits && std::ranges::any_of(p.threads, is_awaited)) return false;
-    if (!p.away && has_long_write(p) && TaskStatus(p.pid).number("Threads") == p.threads.size()) {
-        p.to_be_let_go = false;
+    if (!p.state.is_remote() && has_long_write(p) && TaskStatus(p.pid).number("Threads") == p.threads.size()) {
+        p.state.set_detach(ProcessState::Detach::no);
         return true;
     }
     if (std::exchange(a.waits, false)) bring_home(p, Wish::detach, false, a.place), detacher_.detach_at_home(p);
@@ -158,7 +167,7 @@ bool ControlServer::gives_up_handover(Asker& a, Process& p) {
 void ControlServer::on_steer(uint64_t client, const AskFrame& ask) {
     if (ask.place == "lock" && !table_.process(ask.pid)) {
         if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
-        if (auto p = table_.process(ask.pid)) p->wanted_home = true;
+        if (auto p = table_.process(ask.pid)) p->state.set_goal(Goal::home);
     }
     Steering of_untraced;
     auto p = table_.process(ask.pid);
@@ -174,8 +183,10 @@ void ControlServer::on_steer(uint64_t client, const AskFrame& ask) {
 
 void ControlServer::order_checkpoint(uint64_t client, Process* p) {
     if (!control_.is_owner(client)) return control_.refuse(client, "only its owner can take a checkpoint of it");
-    if (!p || !p->away) return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = "home"});
-    if (p->staying || p->ending) return control_.refuse(client, "it is about to end, or to execute another program");
+    if (!p || !p->state.is_remote())
+        return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = "home"});
+    auto answer = p->state.is_held_at_exec() ? Permission::starting : p->may_begin(Operation::checkpoint);
+    if (is_refusal(answer)) return control_.refuse(client, std::string(explain(answer)));
     if (auto ordered = planner_.order(*p, client); !ordered) control_.refuse(client, ordered.error().what);
 }
 
@@ -199,12 +210,12 @@ void ControlServer::on_library(int socket, std::string_view request) {
 void ControlServer::send_job_of(HomePid pid, int socket, bool with_descriptors) {
     auto p = table_.process(pid);
     if (!p && !residents_.find(pid)) return send_no_inheritance(socket);
-    JobStanding standing{.options = setup_, .trusts_other_users = trusts_other_users(), .is_away = p && p->away};
+    JobStanding standing{.options = setup_, .trusts_other_users = trusts_other_users(), .is_away = p && p->state.is_remote()};
     standing.options.rules = policy_.rules();
     if (p) standing.cpu_suspects = p->cpu_needs.suspects();
     if (p && p->balanced) {
         standing.daemon = setup_.daemon;
-    } else if (p && !p->wanted_home && session_.is_up()) {
+    } else if (p && !p->state.is_wanted_home() && session_.is_up()) {
         standing.node = place_of_address(setup_.node_address);
         standing.has_embedded_node = setup_.node_address.empty();
     }
@@ -230,25 +241,27 @@ void ControlServer::call_off(uint64_t client, HomePid pid) {
     auto asker = std::ranges::find(requests_.requests(), client, &Asker::client);
     auto p = asker == requests_.requests().end() ? nullptr : table_.process(asker->pid);
     if (!p) return;
-    if (asker->wish == Wish::next_node && relay_.moves_on(p->pid)) relay_.stay_on_node(std::string(kCalledOff));
-    if (asker->wish == Wish::away && p->departure) outgoing_.stay(*p, kCalledOff);
-    if (asker->waits) p->balanced |= asker->has_pinned, control_.refuse(client, std::string(kCalledOff)), requests_.requests().erase(asker);
-    else if (asker->wish != Wish::away && p->away && p->wanted_home && !detacher_.is_asked_to_end()) {
-        p->called_off = true;                                      // see lead_on
+    if (asker->wish == Wish::next_node) relay_.abort(p->pid, Cause::called_off);
+    if (asker->wish == Wish::away && p->departure) outgoing_.stay(*p, Cause::called_off);
+    if (asker->waits)
+        p->balanced |= asker->has_pinned, control_.refuse(client, Reason(Cause::called_off).text),
+            requests_.requests().erase(asker);
+    else if (asker->wish != Wish::away && p->state.is_remote() && p->state.is_wanted_home() && !detacher_.is_asked_to_end()) {
+        p->state.call_off_return();                                      // see lead_on
         if (p->coming_ahead && !p->homecoming) link_.send(FrameType::expected, 0, ExpectedFrame{p->pid, false});
     }
 }
 
 // It is at home, but for threads that are in calls of their deputies' still.
 static bool may_leave_later(DeputyProcess& p) {
-    bool nearly = !p.away && p.homecoming && !p.homecoming->dies.value && !p.to_be_let_go;
+    bool nearly = !p.state.is_remote() && p.homecoming && !p.homecoming->dies.value && !p.state.is_to_detach();
     if (nearly) leave_calls(p);
     return nearly;
 }
 
 // As a whole, but for threads in calls that may last for long, and that their deputies finish.
 static bool runs_at_home(const DeputyProcess& p) {
-    return !p.away && std::ranges::all_of(p.threads, [](auto& entry) {
+    return !p.state.is_remote() && std::ranges::all_of(p.threads, [](auto& entry) {
         auto& t = *entry.second;
         return t.call.is_at_home() || t.call.has_ended() || (t.call.is_posted() && goes_on_alone(t));
     });
@@ -263,7 +276,7 @@ void ControlServer::tell_all(uint64_t client, bool with_protection) {
     for (auto& [pid, p] : table_.processes()) {
         if (!is_leader(pid)) continue;
         auto said = placed(*p);
-        if (!p->away || !session_.is_up() || session_.is_broken()) {
+        if (!p->state.is_remote() || !session_.is_up() || session_.is_broken()) {
             tell_one(client, std::move(said), std::nullopt);
             continue;
         }
@@ -282,22 +295,21 @@ bool ControlServer::completes_listing(uint64_t query, std::string_view text) {
     return !listed.empty();
 }
 
-void ControlServer::repeat_listing_queries() {
-    for (auto& [question, listed] : listed_) {
-        HomePid pid = listed.placed.pid;
-        link_.send(FrameType::proc_ask, question, ProcAsk{.pid = pid, .task = HomeTid(pid.value),
-                                                          .file = static_cast<uint8_t>(ProcFile::stat), .data = {}});
-    }
-}
-
 PlacedFrame ControlServer::placed(Process& p) {
-    bool away = p.away || (p.homecoming && p.homecoming->state.phase() < MigrationPhase::releasing);
+    bool away = p.state.is_remote() || (p.homecoming && p.homecoming->state.phase() < MigrationPhase::releasing);
     auto looked = std::exchange(p.looked_at, {steady_clock::now(), p.calls});
     auto ms = std::max<uint64_t>(passed(looked.at, milliseconds()), 1);
-    return {.pid = p.pid, .program = p.program, .place = away ? setup_.node_name : "home",
-            .why = !p.is_leaving_its_node() || !away ? p.why : relay_.moves_on(p.pid) ? std::string(kMovesOn) : "comes home: " + p.homecoming->reason,
-            .calls = p.calls, .since_ms = passed(p.since, milliseconds()),
-            .calls_s = (p.calls - looked.calls) * 1000 / ms, .moves = p.moves, .locked = p.steering.locked};
+    return {.pid = p.pid,
+            .program = p.program,
+            .place = away ? setup_.node_name : "home",
+            .why = !p.is_leaving_its_node() || !away ? p.why.text
+                   : p.homecoming->is_relay()        ? std::string(kMovesOn)
+                                                     : "comes home: " + p.homecoming->reason.text,
+            .calls = p.calls,
+            .since_ms = passed(p.since, milliseconds()),
+            .calls_s = (p.calls - looked.calls) * 1000 / ms,
+            .moves = p.moves,
+            .locked = p.steering.locked};
 }
 
 // `use_there`: the node's /proc/PID/stat, of one that is away.
@@ -327,28 +339,30 @@ MovedFrame ControlServer::how_far(const Asker& a) {
                                                                        : "its memory goes");
     }
     if (a.wish == Wish::next_node) {
-        bool goes = relay_.moves_on(a.pid), stands = p && p->is_leaving_its_node();
-        if (goes || stands) return is(Step::under_way, stands ? "its memory goes" : "its memory goes, while it runs");
-        if (p && setup_.node_address == a.place) return is(Step::done, "");
-        return is(Step::failed, p ? relay_.why_not_next() : "it has ended");
+        bool stands = p && p->is_leaving_its_node();
+        if (a.outcome && !stands) return *a.outcome;
+        return is(Step::under_way, stands || !p ? "its memory goes" : "its memory goes, while it runs");
     }
+    if (!p && !a.takes_over && group_.supervisor_of(HomeTid(a.pid.value)).value_or(group_.id()) != group_.id())
+        return is(Step::failed, kChangesSupervisor);
     bool runs_here = a.wish == Wish::home && p && runs_at_home(*p);
     if (p && p->is_leaving_its_node() && !runs_here)
-        return is(Step::under_way, p->away ? "its memory comes" : "a call of it is not over yet");
+        return is(Step::under_way, p->state.is_remote() ? "its memory comes" : "a call of it is not over yet");
     if (a.wish == Wish::away) {
-        if (p && p->away) return is(Step::done, "");
+        if (p && p->state.is_remote()) return is(Step::done, "");
         if (TaskStatus(a.pid).has_ended()) return is(Step::failed, "it has ended");
-        return is(Step::failed, p ? p->why : "it has been let go");
+        return is(Step::failed, p ? p->why.text : "it has been let go");
     }
-    if (p && p->away && !p->wanted_home) return is(Step::failed, p->why.empty() ? "it has been asked to leave again" : p->why);
-    if (p && p->away) return is(Step::under_way, p->coming_ahead ? "its memory comes, while it runs" : "it comes to rest");
+    if (p && p->state.is_remote() && !p->state.is_wanted_home())
+        return is(Step::failed, p->why.text.empty() ? "it has been asked to leave again" : p->why.text);
+    if (p && p->state.is_remote()) return is(Step::under_way, p->coming_ahead ? "its memory comes, while it runs" : "it comes to rest");
     // A main thread that has ended before the others stays ours until they have.
     auto ended = [](auto& t) { return t.second->call.has_ended(); };
-    if (p && a.wish == Wish::detach && !(p->to_be_let_go && std::ranges::all_of(p->threads, ended)))
+    if (p && a.wish == Wish::detach && !(p->state.is_to_detach() && std::ranges::all_of(p->threads, ended)))
         return is(Step::under_way, has_long_write(*p) ? kWritesTooMuch : "");
     if (incoming_.others_bring_shared_memory(a.pid)) return is(Step::under_way, "who shares memory with it comes, too");
     auto is_held_up = [](auto& t) { return t.second->long_write || t.second->call.has_ended(); };
-    bool settles = p && p->is_in_its_own_code() && !p->borrowed && (p->settles || detacher_.is_to_settle(a.pid));
+    bool settles = p && p->is_in_its_own_code() && !p->borrowed && (p->state.is_to_settle() || detacher_.is_to_settle(a.pid));
     if (settles && !std::ranges::all_of(p->threads, is_held_up)) return is(Step::under_way, "");
     bool gone = !p && (a.wish == Wish::detach ? !is_leader(a.pid) : !residents_.has(a.pid));
     return gone ? is(Step::failed, "it has ended") : is(Step::done, "");
@@ -364,14 +378,14 @@ void ControlServer::tell_askers() {
         if (p && gives_up_handover(a, *p)) return refuse(fmt::format("it can't leave: {}", kWritesTooMuch));
         constexpr nanoseconds runs{};
         if (p && p->coming_ahead) requests_.tell_how_far(a.pid, p->coming_ahead->bytes, runs);
-        if (p && p->is_leaving_its_node()) requests_.tell_how_far(a.pid, p->homecoming->bytes, p->homecoming->stood_still());
-        if (p && relay_.moves_on(a.pid)) requests_.tell_how_far(a.pid, relay_.next_node().bytes, p->homecoming ? p->homecoming->stood_still() : runs);
+        if (p && p->is_leaving_its_node() && !p->homecoming->is_relay())
+            requests_.tell_how_far(a.pid, p->homecoming->bytes, p->homecoming->stood_still());
         if (p && p->departure) {
             auto& d = *p->departure;
             requests_.tell_how_far(a.pid, d.bytes, d.state.phase() == MigrationPhase::setup ? runs : steady_clock::now() - d.since);
         }
         constexpr unsigned kTries = 10;                            // such a handler is soon over, and none begins now that it is traced
-        if (p && a.wish == Wish::away && p->is_in_its_own_code() && p->why.ends_with(kReadsClock)) a.waits = ++a.tries < kTries;
+        if (p && a.wish == Wish::away && p->is_in_its_own_code() && p->why.cause == Cause::reads_clock) a.waits = ++a.tries < kTries;
         if (p && a.waits && a.wish == Wish::away && !p->homecoming) {
             a.waits = false;
             if (auto refused = outgoing_.send_away(*p); !refused.empty()) return refuse(refused);
@@ -384,7 +398,8 @@ void ControlServer::tell_askers() {
         bool was_to_begin = a.wish == Wish::away && !first.empty() && first.front().runs && first.front().pid == a.pid &&
                             !first.front().was_in_job;
         if (said.step == Step::failed && p) p->balanced |= a.has_pinned;
-        if (said.step == Step::failed && was_to_begin && p && !p->away && p->moves == 0 && !p->balanced) p->to_be_let_go = true;
+        if (said.step == Step::failed && was_to_begin && p && !p->state.is_remote() && p->moves == 0 && !p->balanced)
+            p->state.set_detach(ProcessState::Detach::for_good);
         control_.send(a.client, FrameType::moved, said);
         return said.step != Step::under_way;
     });

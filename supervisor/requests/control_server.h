@@ -11,7 +11,6 @@ namespace omx {
 class CheckpointPlanner;
 class Control;
 class Detacher;
-class Handovers;
 class HomeProcfs;
 class IncomingMigration;
 class JobBalancing;
@@ -23,7 +22,7 @@ class OutgoingMigration;
 class JobPolicy;
 class ProcessTable;
 class Protections;
-class RelayMigration;
+class RelaySource;
 class Residents;
 class SupervisorGroup;
 
@@ -39,9 +38,9 @@ public:
 
     ControlServer(const JobSetup& setup, Link& link, Control& control, SupervisorGroup& group, Residents& residents,
                   ProcessTable& table, JobPolicy& policy, NodeSession& session, MigrationRequests& requests,
-                  HomeProcfs& procfs, Protections& protections, Detacher& detacher, Handovers& handovers,
-                  OutgoingMigration& outgoing, IncomingMigration& incoming, RelayMigration& relay,
-                  CheckpointPlanner& planner, JobBalancing& balancing, MoveOrders& orders)
+                  HomeProcfs& procfs, Protections& protections, Detacher& detacher, OutgoingMigration& outgoing,
+                  IncomingMigration& incoming, RelaySource& relay, CheckpointPlanner& planner, JobBalancing& balancing,
+                  MoveOrders& orders)
         : setup_(setup),
           link_(link),
           control_(control),
@@ -54,7 +53,6 @@ public:
           procfs_(procfs),
           protections_(protections),
           detacher_(detacher),
-          handovers_(handovers),
           outgoing_(outgoing),
           incoming_(incoming),
           relay_(relay),
@@ -68,8 +66,6 @@ public:
     void tell_askers();
     // True if `ps` had asked the node this.
     bool completes_listing(uint64_t query, std::string_view text);
-    // The job has another node now, and the former one will not answer.
-    void repeat_listing_queries();
 
 private:
     void on_steer(uint64_t client, const AskFrame&);
@@ -96,10 +92,9 @@ private:
     HomeProcfs& procfs_;
     Protections& protections_;
     Detacher& detacher_;
-    Handovers& handovers_;
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
-    RelayMigration& relay_;
+    RelaySource& relay_;
     CheckpointPlanner& planner_;
     JobBalancing& balancing_;
     MoveOrders& orders_;

@@ -59,12 +59,11 @@ Status steer(Steering& steering, std::string_view order) {
 }
 
 JobPolicy::JobPolicy(const JobSetup& setup, Loop& loop, ProcessTable& table, DeputyInjector& injector,
-                     JobReport& report, AskHome ask_home)
+                     JobReport& report)
     : setup_(setup),
       table_(table),
       injector_(injector),
       report_(report),
-      ask_home_(std::move(ask_home)),
       rules_(setup.rules),
       read_at_(monotonic_seconds()),
       next_look_(loop, [this] { recall_forbidden(); }) {
@@ -133,7 +132,7 @@ bool JobPolicy::fits_budgets(DeputyProcess& p, const PlacementRules& rules) {
     if (rules.budgets.empty()) return true;
     AwayBudgets budgets;
     for (const auto& [pid, other] : table_.processes())
-        if (pid != p.pid && (other->away || other->departure) && !other->ending)
+        if (pid != p.pid && (other->state.is_remote() || other->departure) && !other->state.is_exiting())
             take(budgets, rules_of(*other).placement);
     return take(budgets, rules, static_cast<double>(TaskStatus(p.pid).number("RssAnon").value_or(0) << 10));
 }
@@ -158,7 +157,8 @@ void JobPolicy::recall_forbidden() {
     next_look_.ring_in(kLookEvery);
     std::set<HomePid> guests;
     for (const auto& [pid, p] : table_.processes())
-        if (p->away && !p->ending && !p->exec_in_progress && !p->staying) guests.insert(pid);
+        if (p->state.is_remote() && !p->state.is_exiting() && !p->state.is_in_exec() && !p->state.is_held_at_exec())
+            guests.insert(pid);
     std::erase_if(recalled_, [&](HomePid pid) { return !guests.contains(pid); });
     AwayBudgets budgets;
     for (auto pid : guests) {
@@ -167,7 +167,7 @@ void JobPolicy::recall_forbidden() {
         auto rules = rules_of(*p).placement;
         auto why = why_not(rules, own_node());
         if (why.empty() && !p->balanced && !take(budgets, rules)) why = kOverAwayBudget;
-        if (!why.empty() && recalled_.insert(pid).second) ask_home_(*p, why);
+        if (!why.empty() && recalled_.insert(pid).second) p->state.want_home(why);
     }
 }
 

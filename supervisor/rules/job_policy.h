@@ -22,8 +22,7 @@ Status steer(Steering&, std::string_view order);
 
 class JobPolicy {
 public:
-    using AskHome = std::function<void(DeputyProcess&, std::string_view reason)>;
-    JobPolicy(const JobSetup&, Loop&, ProcessTable&, DeputyInjector&, JobReport&, AskHome);
+    JobPolicy(const JobSetup&, Loop&, ProcessTable&, DeputyInjector&, JobReport&);
 
     // Otherwise the files are read once a second at most.
     void reread();
@@ -52,7 +51,6 @@ private:
     ProcessTable& table_;
     DeputyInjector& injector_;
     JobReport& report_;
-    AskHome ask_home_;
 
     JobRules rules_;
     double read_at_;

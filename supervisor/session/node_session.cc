@@ -9,7 +9,6 @@
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/base/home_clocks.h"
 #include "supervisor/base/job_setup.h"
-#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
 
@@ -49,12 +48,6 @@ void NodeSession::go_on_over(std::unique_ptr<Channel> channel, uint64_t frames_t
     report_.tell_person(fmt::format("the link to node {} is back", setup_.node_name));
 }
 
-void NodeSession::go_on_with_new_node() {
-    broken_.reset(), reconnection_.reset(), addresses_.reset();
-    prepare_to_rejoin();
-    loop_.watch_readable(link_.fd(), [this] { hooks_.hear_link(); });
-}
-
 void NodeSession::go_down(const std::string& last_words) {
     link_up_ = false;
     line_of_each_ = last_words;
@@ -83,7 +76,9 @@ SilenceWatch::Interest NodeSession::interest_in_node() const {
     if (!link_up_) return none;
     auto is_signalled = [](const auto& each) {
         const auto& p = *each.second;
-        return p.away && !p.guest_gone && (p.staying || p.kill_sent || p.told_to_die || !p.held.empty() || p.signals_on_their_way);
+        return p.state.has_guest() &&
+               (p.state.is_held_at_exec() || p.state.is_kill_sent() || p.state.is_core_signal_sent() ||
+                p.state.holds_threads() || p.signals_on_their_way);
     };
     if (broken_ || std::ranges::any_of(table_.processes(), is_signalled)) return urgent;
     if (hooks_.can_recover()) return occasional;
@@ -103,7 +98,7 @@ void NodeSession::tell_what_waits() {
     constexpr size_t kMostNamed = 3;
     std::map<HomePid, const DeputyProcess*> waiting;
     for (const auto& [pid, p] : table_.processes())
-        if ((p->away || p->departure || p->homecoming) && !p->ending) waiting[pid] = p.get();
+        if ((p->state.is_remote() || p->departure || p->homecoming) && !p->state.is_exiting()) waiting[pid] = p.get();
     if (waiting.empty()) return;
     std::vector<std::string> names;
     for (const auto& [pid, p] : waiting)
@@ -187,12 +182,6 @@ void NodeSession::answer_first_questions(int fd, const std::function<bool()>& he
     pollfd link{fd, POLLIN, 0};
     for (int i = 0; i < questions && Spinner::Clock::now() - since < kLongest; i++)
         if (!spinner_.wait(hear) && (poll(&link, 1, kPatienceMs) != 1 || !hear())) return;
-}
-
-void NodeSession::join(MigrationRegistry& registry) {
-    registry.add(this, {.hand_over = [this](DeputyProcess&, const HandOver& from) {
-        last_query_ = from.former<NodeSession>().last_query_;
-    }});
 }
 
 }  // namespace omx

@@ -16,7 +16,6 @@ namespace omx {
 
 class JobReport;
 struct JobSetup;
-class MigrationRegistry;
 class ProcessTable;
 
 class NodeSession {
@@ -42,7 +41,6 @@ public:
           report_(report),
           hooks_(std::move(hooks)) {}
 
-    void join(MigrationRegistry&);
     void answer_first_questions(int link, const std::function<bool()>& hear, int questions);
     void on_clock_ask(const ClockAsk&);
     void watch_clocks();
@@ -51,8 +49,6 @@ public:
     void link_broke(const Error&);
     void prepare_to_rejoin();
     void too_much(std::string_view limit, uint64_t most, std::string_view what);
-    // The link now leads to another node.
-    void go_on_with_new_node();
     // The link is given up for good. Processes that are on the node end with `last_words`.
     void go_down(const std::string& last_words);
     // Only after go_down.

@@ -7,17 +7,18 @@
 namespace omx {
 
 void OldCopies::send_kill(Process& p, Link::Priority priority) {
-    if (p.kill_sent || p.guest_gone || !session_.is_up()) return;
-    p.kill_sent = true;
-    auto kind = p.away || p.departure ? kKillProcess : kKillOldCopy;
+    if (p.state.is_kill_sent() || p.state.is_guest_gone() || !session_.is_up()) return;
+    p.state.on_kill_sent();
+    auto kind = p.state.is_remote() || p.departure ? kKillProcess : kKillOldCopy;
     if (!has_late_image(p.pid)) link_.send(FrameType::kill, kind, KillFrame{p.pid}, priority);
-    if (p.away) session_.silence().expect_answer();
+    if (p.state.is_remote()) session_.silence().expect_answer();
 }
 
 // On the node: its threads stand still.
 void OldCopies::end_what_is_left(Process& p, Link::Priority priority) {
     send_kill(p, priority);
-    p.kill_sent = p.has_stub = false;  // the next one is for its next program
+    p.state.forget_guest();
+    p.has_stub = false;
     came_home_.insert(p.pid);
 }
 
@@ -27,9 +28,9 @@ void OldCopies::end_guest_of(HomePid pid) {
 }
 
 void OldCopies::join(MigrationRegistry& registry) {
-    registry.add(this, {.forget = [this](Process& p, ProgramEnd end) {
-                     if (end == ProgramEnd::exit) late_images_.erase(p.pid);
-                 }});
+    registry.add({.forget = [this](Process& p, ProgramEnd end) {
+        if (end == ProgramEnd::exit) late_images_.erase(p.pid);
+    }});
 }
 
 }  // namespace omx

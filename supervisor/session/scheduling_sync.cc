@@ -42,7 +42,9 @@ void SchedulingSync::follow_scheduling(Thread& caller, const HomeCall& call) {
 void SchedulingSync::tell_scheduling(Thread& t) {
     auto& p = *t.process;
     bool told = !t.call.is_at_home() && !t.call.has_ended();
-    if (!told || !p.away || p.ending || p.homecoming || old_copies_.has_late_image(p.pid) || !session_.is_up()) return;
+    if (!told || !p.state.is_remote() || p.state.is_exiting() || p.homecoming || old_copies_.has_late_image(p.pid) ||
+        !session_.is_up())
+        return;
     auto now = scheduling_of(t.tid);
     if (!now || *now == t.scheduling) return;
     t.scheduling = std::move(*now);
@@ -62,14 +64,13 @@ void SchedulingSync::look_at_scheduling() {
 }
 
 void SchedulingSync::join(MigrationRegistry& registry) {
-    registry.add(this, {
+    registry.add({
         .resume = [this](Process& p, Resumption how) {
-            bool arrives = how == Resumption::started_on_node || how == Resumption::left_home;
+            bool arrives = how == Resumption::started_on_node || how == Resumption::left_home || how == Resumption::moved_on;
             if (arrives && !scheduling_look_.is_set()) look_at_scheduling();
             if (how != Resumption::moved_on) return;
             for (auto& [tid, t] : p.threads) tell_scheduling(*t);
-        },
-        .hand_over = [this](Process&, const HandOver&) { look_at_scheduling(); }});
+        }});
 }
 
 }  // namespace omx

@@ -16,18 +16,17 @@
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
 #include "supervisor/host/tracee_memory.h"
-#include "supervisor/lifecycle/deputy_stops.h"
-#include "supervisor/lifecycle/detacher.h"
-#include "supervisor/lifecycle/lifecycle.h"
-#include "supervisor/migration/incoming_migration.h"
 #include "supervisor/mm/deputy_mappings.h"
+#include "supervisor/parcel/parcel.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/dispositions.h"
+#include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/protection/protections.h"
-#include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
+#include "supervisor/signals/fatal_signals.h"
+#include "supervisor/signals/home_threads.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
@@ -144,9 +143,9 @@ bool is_to_end_or_stop(const DeputyThread& t) {
 
 int SignalRouter::signal_that_ends(Process& p) {
     // Its deputy stands behind an exec, where it takes no signal.
-    if (auto t = table_.thread(HomeTid(p.pid.value)); t && p.staying) return pending_signal(*t, Disposition::fatal);
+    if (auto t = table_.thread(HomeTid(p.pid.value)); t && p.state.is_held_at_exec()) return pending_signal(*t, Disposition::fatal);
     auto sent = core_signals_.find(p.pid);
-    bool waits = p.told_to_die && sent != core_signals_.end() && disposition(p, sent->second) == Disposition::fatal;
+    bool waits = p.state.is_core_signal_sent() && sent != core_signals_.end() && disposition(p, sent->second) == Disposition::fatal;
     return waits ? sent->second : 0;
 }
 
@@ -176,11 +175,11 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     auto& p = *t.process;
     p.signalled_at = steady_clock::now();
     bool on_the_way = (p.homecoming || p.departure) && !t.call.is_at_home();
-    if (!p.away && !on_the_way) {
+    if (!p.state.is_remote() && !on_the_way) {
         auto meaning = disposition(p, signal);
         if (meaning == Disposition::handled && reads_clock_first(t, signal)) return;
         if (meaning == Disposition::fatal && dies_when_all_are_home(p, tid, signal)) return;
-        if (meaning == Disposition::fatal && leaves_core(signal)) p.dumps_for = signal;
+        if (meaning == Disposition::fatal && leaves_core(signal)) p.state.dump_core(signal);
         if (meaning != Disposition::ignored) end_long_write(t), t.sleeps_here.reset();
         if (signal != SIGCONT && meaning == Disposition::ignored) wait_on_at_home(t);
         else end_what_begins_again(t, info);
@@ -191,14 +190,13 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         tracee::resume(tid);
         return;
     }
-    if (lifecycle_.is_of_unseen_child(tid, signal)) {
+    if (signal == SIGCHLD && info.si_code > 0 && unseen_.erase(info.si_pid)) {
         wait_on(t, signal);
         tracee::resume(tid);
         return;
     }
     auto meaning = disposition(p, signal);
-    const auto* protection = protections_.find(p.pid);
-    if (p.ending || (p.guest_gone && !(protection && protection->is_recovering))) {
+    if (p.state.is_exiting() || (p.state.is_guest_gone() && !p.state.is_recovering())) {
         // The handler's address means nothing in a deputy: only what kills by default may pass.
         tracee::resume(tid, meaning == Disposition::fatal ? signal : 0);
         return;
@@ -213,14 +211,14 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
             tracee::resume(tid, signal);
             return;  // the group stop that follows is another event
         case Disposition::fatal:
-            if (incoming_.may_leave_core(p, signal)) {  // it is as deadly there
+            if (session_.is_up() && may_leave_core(p, signal)) {  // it is as deadly there
                 std::erase_if(core_signals_, [this](auto& each) { return !table_.process(each.first); });
                 core_signals_[p.pid] = signal;
                 session_.silence().expect_answer();
                 break;
             }
-            if (p.away && !p.guest_gone) return kill_guest_first(p, tid, signal);
-            if (p.guest_gone) p.ending = true, leave_no_core(p);
+            if (p.state.has_guest()) return kill_guest_first(p, tid, signal);
+            if (p.state.is_guest_gone()) p.state.begin_exit(), leave_no_core(p);
             tracee::resume(tid, signal);  // its memory is home, nothing of its guest runs any more
             return;
         case Disposition::handled:
@@ -229,7 +227,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     if (on_the_way) {
         // Signals wait here meanwhile. When others of its threads run at home already, it is this one's.
         auto& signals = p.homecoming ? p.homecoming->signals : p.departure->signals;
-        signals.push_back({info.si_code == SI_TKILL || !p.away ? tid : HomeTid(), info});
+        signals.push_back({info.si_code == SI_TKILL || !p.state.is_remote() ? tid : HomeTid(), info});
         if (!returns_with_child(t, info)) interrupt_call(t);
     } else if (t.interrupted) {
         t.met_on_its_way.push_back(info);              // its guest stands in front of that call still
@@ -291,7 +289,7 @@ bool handled_signal_waits(const DeputyThread& t) {
 void SignalRouter::deliver_to_guest(Thread& t, const siginfo_t& info) {
     t.interrupted_wait.forget();                   // the handler ends that wait
     protections_.retain(*t.process, t.tid, info);
-    if (!session_.is_up() || t.process->guest_gone) return;
+    if (!session_.is_up() || t.process->state.is_guest_gone()) return;
     mappings_.tell_shared();
     link_.send(FrameType::signal, 0, SignalFrame{t.process->pid, t.tid, info});
     // Its answer tells that the node has the signal; what the guest calls until then doesn't know of it (see on_call).
@@ -307,7 +305,7 @@ namespace {
 // long in coming: then natively nobody waits for it either.
 bool will_be_delivered(const DeputyThread& t) {
     auto& p = *t.process;
-    if (!p.away || p.ending || p.guest_gone || p.stopped || !p.held.empty()) return false;
+    if (!p.state.has_guest() || p.state.is_ending() || p.stopped) return false;
     if (t.call.has_ended()) return false;
     TaskStatus status(t.tid);
     return status.pending() & ~status.mask("SigBlk") && status.state() != 'D';
@@ -319,7 +317,7 @@ bool will_be_delivered_to_one(const DeputyProcess& p) {
 
 // What is pending for a whole process any of its threads tells: of hundreds not each is asked then.
 bool process_will_get_one(const DeputyProcess& p) {
-    return p.away && TaskStatus(p.pid).mask("ShdPnd") && will_be_delivered_to_one(p);
+    return p.state.is_remote() && TaskStatus(p.pid).mask("ShdPnd") && will_be_delivered_to_one(p);
 }
 }  // namespace
 
@@ -344,21 +342,23 @@ bool SignalRouter::signal_on_its_way(const HomeCall& call) {
 
 // When kill() returns, the signal is pending, and who gets it acts on it before anything that the sender does next. The
 // sender may tell through memory that guests share: so it goes on when the signal is on the link, not before.
-void SignalRouter::answer_senders() {
-    if (senders_.empty()) return;
+std::vector<HomeTid> SignalRouter::senders_to_answer() {
     std::vector<HomeTid> done;
     for (auto tid : senders_) {
         auto t = table_.thread(tid);
         if (!t || !t->call.holds_reply() || !signal_on_its_way(t->call.active()->call)) done.push_back(tid);
     }
-    stops_.on_children();                                // what was on its way no longer may be in a stop that we haven't seen
+    return done;
+}
+
+void SignalRouter::answer_senders(const std::vector<HomeTid>& done) {
     for (auto tid : done) {
         std::erase(senders_, tid);
         auto t = table_.thread(tid);
         if (!t || !t->call.holds_reply()) continue;
         auto head = *t->call.release_reply();
         // Of a process on its way home the reply is no frame: see finish_call_at_home.
-        if (!t->call.is_idle() || t->process->ending || t->process->homecoming) continue;
+        if (!t->call.is_idle() || t->process->state.is_exiting() || t->process->homecoming) continue;
         syscalls_.reply(*t, head);
         syscalls_.run_waiting(*t);
     }
@@ -379,7 +379,7 @@ void SignalRouter::on_signal_arrived(View body) {
 void SignalRouter::on_raise(const SignalFrame& f) {
     auto p = table_.process(f.pid);
     if (f.info.si_code != SI_TIMER) return session_.link_lost({"the node wants to raise a signal that is no timer's"});
-    if (!p || !p->away || p->ending) return;
+    if (!p || !p->state.is_remote() || p->state.is_exiting()) return;
     if (auto* guest = protections_.find(f.pid); guest && guest->epoch) guest->epoch->signals.note_cpu_timer(f.info);
     int signal = f.info.si_signo;
     if (f.tid.value) syscall(SYS_rt_tgsigqueueinfo, f.pid.value, f.tid.value, signal, &f.info);
@@ -420,26 +420,14 @@ void interrupt_call(DeputyThread& t) {
 }
 
 void SignalRouter::kill_guest_first(Process& p, HomeTid tid, int signal) {
-    p.held.push_back({tid, signal});
-    if (signal) p.dies_of = signal;
-    if (!session_.is_up()) return release_held(p);
+    p.state.hold_thread({tid, signal});
+    if (!session_.is_up()) return p.state.ask(Next::release_held);
     if (!brings_shared_memory(p)) old_copies_.send_kill(p);
-    if (auto t = table_.thread(tid); t && t->call.state() == Thread::State::preparing) stops_.died_before_it_was_ready(*t);
-}
-
-void SignalRouter::release_held(Process& p) {
-    p.ending = true;
-    leave_no_core(p);
-    for (auto& h : std::exchange(p.held, {})) {
-        auto t = table_.thread(h.tid);
-        if (t && h.signal == 0) {
-            report_.write_stats_at_end_of(*t);
-            t->call.end();
-            stops_.resume_exit(*t);
-        } else {
-            tracee::resume(h.tid, h.signal);
-        }
-    }
+    auto t = table_.thread(tid);
+    if (!t || t->call.state() != Thread::State::preparing) return;
+    // Its maker gets its id all the same, because a child may be killed at any time.
+    t->call.end();
+    if (auto maker = table_.thread(t->made_by)) maker->process->state.ask(Next::finish_clone, maker->tid);
 }
 
 // ---- SIGTRAP ----
@@ -566,6 +554,11 @@ bool SignalRouter::is_ended_by_signals(Thread& t, const CallHead& head, const Ca
         restart = abi::kErestartNoIntr;
     syscalls_.answer_without_deputy(head, from, {.result = -EINTR, .restart = restart});
     return true;
+}
+
+void SignalRouter::join(MigrationRegistry& registry) {
+    auto save = [this](Process& p, Parcel& parcel) { parcel.put(p.state.is_remote() ? unseen_ : decltype(unseen_)()); };
+    registry.add({.save = save, .load = [this](Process&, Parcel& parcel) { unseen_.merge(parcel.take<decltype(unseen_)>()); }});
 }
 
 }  // namespace omx

@@ -1,6 +1,8 @@
 // Passes a deputy's signals to its guest, interrupts the calls that they end, and hides spurious wake-ups. It owns the
-// replies that wait for a signal to arrive. It may call the services and the other core components.
+// replies that wait for a signal to arrive. It may call the services and SyscallServer, and leaves all else to the
+// ProcessDriver.
 #pragma once
+#include <unordered_set>
 #include <vector>
 
 #include "supervisor/process/deputies.h"
@@ -9,11 +11,7 @@ namespace omx {
 
 class DeputyInjector;
 class DeputyMappings;
-class DeputyStops;
-class Detacher;
-class IncomingMigration;
-class JobReport;
-class Lifecycle;
+class MigrationRegistry;
 class NodeSession;
 class OldCopies;
 class ProcessTable;
@@ -25,25 +23,19 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    SignalRouter(Loop& loop, Link& link, ProcessTable& table, DeputyInjector& injector, JobReport& report,
-                 NodeSession& session, OldCopies& old_copies, DeputyMappings& mappings, Protections& protections,
-                 SyscallServer& syscalls, Lifecycle& lifecycle, DeputyStops& stops, Detacher& detacher,
-                 IncomingMigration& incoming)
+    SignalRouter(Loop& loop, Link& link, ProcessTable& table, DeputyInjector& injector, NodeSession& session,
+                 OldCopies& old_copies, DeputyMappings& mappings, Protections& protections, SyscallServer& syscalls)
         : loop_(loop),
           link_(link),
           table_(table),
           injector_(injector),
-          report_(report),
           session_(session),
           old_copies_(old_copies),
           mappings_(mappings),
           protections_(protections),
-          syscalls_(syscalls),
-          lifecycle_(lifecycle),
-          stops_(stops),
-          detacher_(detacher),
-          incoming_(incoming) {}
+          syscalls_(syscalls) {}
 
+    void join(MigrationRegistry&);
     void on_mask(const MaskFrame&);
     void on_signal(HomeTid, const siginfo_t&);
     void wait_on(Thread&, int signal);
@@ -53,13 +45,17 @@ public:
     void on_part_written(Thread&);
     bool mend_trap(Thread&, const user_regs_struct&, bool all_blocked = false);
     bool put_faults_back(Thread&, const user_regs_struct&);
-    void answer_senders();
+    // The stops of the receivers must be handled between these two.
+    std::vector<HomeTid> senders_to_answer();
+    void answer_senders(const std::vector<HomeTid>&);
+    bool has_senders() const { return !senders_.empty(); }
+    // Children of undone clones, whose SIGCHLD may still come and goes no further.
+    std::unordered_set<pid_t>& unseen_children() { return unseen_; }
     void tell_of_signals(Process&, const std::vector<PendingSignal>&);
     bool is_ended_by_signals(Thread&, const CallHead&, const CallOrigin&);
     void on_signal_arrived(View body);
     void on_raise(const SignalFrame&);
     void kill_guest_first(Process&, HomeTid, int signal);
-    void release_held(Process&);
     // While the node does not answer: the signal that ends a process but has had to wait for the node, or 0.
     int signal_that_ends(Process&);
     void hold_reply_of(HomeTid sender) { senders_.push_back(sender); }
@@ -77,20 +73,16 @@ private:
     Link& link_;
     ProcessTable& table_;
     DeputyInjector& injector_;
-    JobReport& report_;
     NodeSession& session_;
     OldCopies& old_copies_;
     DeputyMappings& mappings_;
     Protections& protections_;
     SyscallServer& syscalls_;
-    Lifecycle& lifecycle_;
-    DeputyStops& stops_;
-    Detacher& detacher_;
-    IncomingMigration& incoming_;
 
     Alarm socket_waits_look_{loop_, [this] { end_socket_waits(); }};
     std::unordered_map<HomePid, int> core_signals_;  // Sent to guests, which are to come home for their core dumps.
-    std::vector<HomeTid> senders_;                   // Threads whose reply waits until their signal has arrived.
+    std::unordered_set<pid_t> unseen_;
+    std::vector<HomeTid> senders_;  // Threads whose reply waits until their signal has arrived.
 };
 
 // Whether a signal that ends or stops the process waits for this thread.

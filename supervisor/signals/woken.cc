@@ -13,11 +13,9 @@
 #include "supervisor/process/rest_frame.h"
 #include "supervisor/calls/guarded_rest.h"
 #include "supervisor/calls/socket_waits.h"
-#include "supervisor/lifecycle/deputy_stops.h"
-#include "supervisor/lifecycle/detacher.h"
-#include "supervisor/migration/incoming_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/signals/home_threads.h"
 #include "supervisor/signals/signal_router.h"
 
 namespace omx {
@@ -158,7 +156,7 @@ bool SignalRouter::was_woken_in_vain(Thread& t) {
     if (regs.rax != op.nr) return op.result = static_cast<int64_t>(regs.rax), false;                       // its time is over
     t.call.repost();
     injector_.post(t, {op}, true);
-    incoming_.goes_on_after_all(p);
+    p.state.ask(Next::continue_migration);
     return true;
 }
 
@@ -266,7 +264,7 @@ void SignalRouter::on_part_written(Thread& t) {
     bool goes_on = w.done < w.total && (result > 0 || woken) && !handled_signal_waits(t);
     if (!goes_on || !begin_rest(t, memory, has_polled)) {
         end_long_write(t);
-        if (may_be_let_go(p)) return detacher_.let_go(t);
+        if (may_be_let_go(p)) return p.state.ask(Next::detach_thread, t.tid);
     }
     go_on_at_home(p, t.tid);
 }

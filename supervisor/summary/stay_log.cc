@@ -41,14 +41,19 @@ void StayLog::join(MigrationRegistry& registry) {
     auto forget = [this](Process& p, ProgramEnd how) {
         if (how == ProgramEnd::exit) end(p);
     };
-    registry.add(this,
-                 {.resume = resume, .inherit = [this](Process&, Process& child) { begin(child); }, .forget = forget});
+    auto load = [this](Process& p, Parcel&) {
+        if (!p.state.is_remote()) begin(p);
+    };
+    registry.add({.resume = resume,
+                  .load = load,
+                  .inherit = [this](Process&, Process& child) { begin(child); },
+                  .forget = forget});
 }
 
 void StayLog::begin_stay(Process& p, bool follows_move) {
     if (!setup_.logs_stays) return;
     std::string program(TaskStatus(p.pid).name());
-    auto node = p.away ? setup_.node_name : "";
+    auto node = p.state.is_remote() ? setup_.node_name : "";
     if (auto open = open_.find(p.pid);
         open != open_.end() && open->second.program == program && open->second.node == node)
         return;
@@ -59,7 +64,7 @@ void StayLog::begin_stay(Process& p, bool follows_move) {
                     .began = monotonic_seconds(),
                     .cpu_s = cpu_seconds_of(p),
                     .follows_move = follows_move};
-    if (!p.away && p.balanced && !next_question_.is_set()) next_question_.ring_in(kQuestionPause);
+    if (!p.state.is_remote() && p.balanced && !next_question_.is_set()) next_question_.ring_in(kQuestionPause);
 }
 
 void StayLog::end(Process& p) {
@@ -73,7 +78,9 @@ void StayLog::end(Process& p) {
 }
 
 std::string StayLog::reason_for(Process& p, const Stay& stay) {
-    if (!p.away && !p.why.empty() && p.why != kBeganHere && p.why != kAboutToBegin) return p.why;
+    if (!p.state.is_remote() && !p.why.text.empty() && p.why.cause != Cause::began_here &&
+        p.why.cause != Cause::about_to_begin)
+        return p.why.text;
     if (p.steering.locked) return "it was locked";
     if (stay.cpu_s < ProgramHistory::kMinCpuS) return "its processes were too short to gain by a move";
     if (auto rules = policy_.for_balancer(p); !rules.stays.empty()) return rules.stays;
@@ -99,7 +106,7 @@ void StayLog::ask_balancer() {
     }
     for (const auto& [pid, stay] : open_) {
         const auto* p = table_.process(pid);
-        if (!p || p->away || !p->balanced) continue;
+        if (!p || p->state.is_remote() || !p->balanced) continue;
         if (!next_question_.is_set()) next_question_.ring_in(kQuestionPause);
         if (!daemon_ || asked_.size() == kMaxQuestions) return;
         if (cpu_seconds_of(*p) - stay.cpu_s < kLeastCpuS) continue;
@@ -115,7 +122,7 @@ void StayLog::flush() {
 
 void StayLog::on_main_thread_ending(Process& p) {
     user_regs_struct regs{};
-    if (!setup_.logs_stays || p.exec_in_progress) return;
+    if (!setup_.logs_stays || p.state.is_in_exec()) return;
     if (p.threads.size() > 1 && tracee::registers(HomeTid(p.pid.value), regs) && regs.orig_rax == SYS_exit) return;
     end(p);
     if (p.pid != setup_.command) return;

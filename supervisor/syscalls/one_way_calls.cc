@@ -10,8 +10,6 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/fs/metadata_server.h"
-#include "supervisor/lifecycle/deputy_stops.h"
-#include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/mm/deputy_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
@@ -30,7 +28,7 @@ bool is_at_told_calls(const DeputyThread* t) {
     if (!t || !t->call.is_posted() || t->told.posted.empty()) return false;
     auto& p = *t->process;
     auto& last = p.slots->slot(t->slot).ops[t->told.posted.size() - 1];
-    return !p.stopped && p.held.empty() && !p.undo && std::atomic_ref(last.result).load() == kNotMade;
+    return !p.stopped && !p.state.holds_threads() && !p.undo && std::atomic_ref(last.result).load() == kNotMade;
 }
 }  // namespace
 
@@ -106,7 +104,7 @@ bool SyscallServer::note_action(Thread& t, const CallHead& head, View body) {
 // also ahead of later ones of its kind that wait for the process.
 void SyscallServer::on_handed_back(const SignalFrame& f) {
     auto t = table_.thread(f.tid);
-    if (!t || t->process->pid != f.pid || !t->process->away) return;
+    if (!t || t->process->pid != f.pid || !t->process->state.is_remote()) return;
     if (t->told.waiting.size() >= kMostTold) return session_.link_lost({"too many signals handed back"});
     guard_.on_handed_back(f.pid, f.info);
     auto number = [](int n) { return static_cast<uint64_t>(n); };
@@ -155,15 +153,14 @@ void SyscallServer::see_to_told(Thread& t) {
 void SyscallServer::see_to_told() {
     auto tid = std::exchange(told_by_, {});
     if (auto t = table_.thread(tid)) see_to_told(*t);
-    stops_.wait_for_deputy(tid, [](const Thread& t) {
+    injector_.wait_for_deputy(tid, [](const Thread& t) {
         return !t.told.all_made() && t.call.is_posted() && !t.call.has_guest_call();
     });
     constexpr unsigned kLooks = 16, kRestUs = 50;
     for (unsigned looks = 0; is_at_told_calls(table_.thread(tid)); looks++) {
         int status = 0;
         if (waitpid(tid.value, &status, __WALL | WNOHANG) != tid.value) looks < kLooks ? sched_yield() : usleep(kRestUs);
-        else if (WIFSTOPPED(status)) stops_.on_stop(tid, status);
-        else lifecycle_.on_thread_ended(tid, status);
+        else injector_.pass_on(tid, status);
     }
 }
 

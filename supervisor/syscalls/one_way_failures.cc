@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "protocol/metadata/messages.h"
+#include "supervisor/parcel/parcel.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/session/job_report.h"
 
@@ -181,11 +182,11 @@ void OneWayFailures::join(MigrationRegistry& registry) {
     auto resume = [this](Process& p, Resumption how) {
         if (how == Resumption::came_home) complain(p), records_.erase(p.pid);
     };
-    auto hand_over = [this](Process& p, const HandOver& from) {
-        records_[p.pid] = from.former<OneWayFailures>().records_[p.pid];
-    };
+    // Only a guest can miss descriptors.
+    auto save = [this](Process& p, Parcel& parcel) { parcel.put(p.state.is_remote() ? records_[p.pid] : Record()); };
+    auto load = [this](Process& p, Parcel& parcel) { parcel.get(records_[p.pid]); };
     auto inherit = [this](Process& parent, Process& child) { records_[child.pid] = records_[parent.pid]; };
-    registry.add(this, {.resume = resume, .hand_over = hand_over, .inherit = inherit, .forget = forget});
+    registry.add({.resume = resume, .save = save, .load = load, .inherit = inherit, .forget = forget});
 }
 
 }  // namespace omx

@@ -4,6 +4,7 @@
 #pragma once
 #include <unordered_map>
 
+#include "protocol/cluster/codec.h"
 #include "supervisor/base/raised_limit.h"
 #include "supervisor/calls/missing_descriptors.h"
 #include "supervisor/process/deputies.h"
@@ -39,6 +40,7 @@ private:
         MissingDescriptors missing;
         bool has_failed = false;
         std::string complaint;  // It is printed when the guest may notice the failure.
+        OMX_FIELDS(limit, missing, has_failed, complaint)
     };
     struct Raised {
         std::unique_ptr<RaisedLimit> descriptors, signals;

@@ -20,6 +20,7 @@
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/trace.h"
+#include "supervisor/base/job_setup.h"
 #include "supervisor/base/output.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
@@ -30,13 +31,6 @@
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/fs/metadata_server.h"
-#include "supervisor/lifecycle/deputy_stops.h"
-#include "supervisor/lifecycle/lifecycle.h"
-#include "supervisor/lifecycle/termination.h"
-#include "supervisor/migration/deferred_work.h"
-#include "supervisor/migration/incoming_migration.h"
-#include "supervisor/migration/outgoing_migration.h"
-#include "supervisor/migration/thread_restorer.h"
 #include "supervisor/mm/deputy_mappings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
@@ -46,6 +40,7 @@
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/scheduling_sync.h"
 #include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/left_calls.h"
 #include "supervisor/syscalls/one_way_failures.h"
 
 namespace omx {
@@ -83,6 +78,14 @@ bool takes_told_along(const DeputyThread& t, uint32_t nr) {
     }
 }
 
+// Its deputy reports by a stop then, so that the migration gets the result before anything else can use the thread.
+bool is_migrating(const DeputyThread& t) { return t.process->homecoming || t.process->departure; }
+
+bool has_slow_work(const DeputyThread& t) {
+    auto& p = *t.process;
+    return !p.emptying.empty() || p.still_watched || p.coming_ahead || t.call.aside();
+}
+
 bool writes(uint32_t nr) {
     return nr == SYS_write || nr == SYS_writev || nr == SYS_pwrite64 || nr == SYS_pwritev;
 }
@@ -116,8 +119,8 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
     if (!head) return session_.link_lost(head.error());
     if (told_by_ != HomeTid() && head->tid != told_by_) see_to_told();
     auto t = table_.thread(head->tid);
-    if (!t || t->call.has_ended() || t->process->ending) return;  // crossed its end on the way
-    if (t->process->image_on_its_way) return;
+    if (!t || t->call.has_ended() || t->process->state.is_exiting()) return;  // crossed its end on the way
+    if (t->process->state.has_outdated_guest()) return;
     if (from.ours() && guard_.defers_one_way_call(*t, *head, body)) return;
     if (from.ours() && head->nr != SYS_exit) return on_told(*t, *head, body);
     if (t->interrupted && signals_.is_ended_by_signals(*t, *head, from)) return;
@@ -144,7 +147,7 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
         case DeputyCall::Admission::queue:
             if (may_keep(body.size())) t->call.queue(from, body);
     }
-    if (head->nr == SYS_exit) stops_.see_it_end(head->tid);               // only something of ours is in its way
+    if (head->nr == SYS_exit) see_it_end(head->tid);               // only something of ours is in its way
 }
 
 bool SyscallServer::may_keep(size_t bytes) {
@@ -188,9 +191,9 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
         case SYS_clone:
             if (auto can = head->args[0] & CLONE_THREAD ? Status() : may_have_descriptor(t.process->pid); !can)
                 return send_caller_home(t, *head, from, can.error().what);
-            return lifecycle_.start_clone(t, *head, from);
+            return start_clone(t, *head, from);
         case SYS_exit:
-            return stops_.start_thread_exit(t, *head, from);
+            return start_thread_exit(t, *head, from);
         case SYS_mmap:
             return mappings_.start_mmap(t, *head, from);
         case SYS_futex:
@@ -279,7 +282,7 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     hooks_.hear_children();                              // a signal that came before the data must leave before it (F4)
     answering_ = false;
     if (table_.thread(head.tid) != &t) return true;      // or an exec of another thread has ended this one
-    if (p.ending || !p.held.empty()) return true;
+    if (p.state.is_ending()) return true;
     active.call = std::move(*call);
     if (setup_.trace_file) active.text = format_call(head, body);
     stats_.run_by_supervisor++;
@@ -298,7 +301,7 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
     if (auto why = mappings_.why_only_at_home(t, active.call); !why.empty()) return send_caller_home(t, head, from, why);
     if (setup_.trace_file) active.text = format_call(head, body);
     if (head.nr == SYS_execve || head.nr == SYS_execveat) {
-        t.process->exec_in_progress = true;
+        t.process->state.begin_exec();
         t.process->keeps_its_node = head.args[5] == kKeepsItsNode;
     }
     delegations_.prepare_for_exports(t, active);
@@ -312,7 +315,7 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
     if (is_marked_as_rest(head.args[0]) && may_wait_at_socket(head.nr))
         ops.back().flags |= flag_to_poll_first(events_before_rest(t.process->pid, head.nr, head.args[0]));
     ops.insert(ops.end(), active.arena->after.begin(), active.arena->after.end());
-    bool stops = stops_its_caller(head.nr);
+    bool stops = stops_its_caller(head.nr) || is_migrating(t);
     bool may_last = head.nr == SYS_rt_sigprocmask || (may_block(head.nr, head.args) && spinner_.worth_it());
     bool waits = !may_last && waited_last_time(t, head);
     auto began = t.interrupted_wait.take(head.nr, head.args);
@@ -346,16 +349,14 @@ void SyscallServer::collect(Thread& t) {
     t.process->slots->note_growth(t.slot);
     if (auto sound = t.told.posted.empty() ? Status() : failures_.check(t); !sound) session_.link_lost(sound.error());
     if (signals_.was_woken_in_vain(t)) return;
-    take_answers(t);
     if (t.call.has_guest_call()) guard_.on_done(t, t.call.active()->call, head_of(t, *t.call.active()));
     if (t.call.has_guest_call()) mappings_.follow_open(t);
-    if (t.process->homecoming) return restorer_.collect_at_home(t);
-    if (t.process->departure) return outgoing_.collect_leaving(t);
+    if (is_migrating(t)) return t.process->state.ask(Next::collect, t.tid);
     auto& active = *t.call.active();
     if (active.made_again) return keep_result(t), run_waiting(t);
     if (active.from.ours()) {
         t.call.end_errand();
-        if (auto& p = *t.process; p.undo && p.undo->reaping && p.undo->caller == t.tid) return lifecycle_.undo_done(p);
+        if (auto& p = *t.process; p.undo && p.undo->reaping && p.undo->caller == t.tid) return p.state.ask(Next::finish_undo);
         return run_waiting(t);
     }
     note_trap(t);
@@ -365,7 +366,7 @@ void SyscallServer::collect(Thread& t) {
     if (head.result >= 0) add_earlier_stays(t, active.call, head.result);
     switch (active.call.nr) {
         case SYS_clone:
-            return lifecycle_.finish_clone_if_ready(t);
+            return t.process->state.ask(Next::finish_clone, t.tid);
         case SYS_mmap:
             return mappings_.finish_mmap(t, head);
         case SYS_futex:
@@ -376,7 +377,8 @@ void SyscallServer::collect(Thread& t) {
             return mappings_.finish_memory_check(t, head);
         case SYS_execve:
         case SYS_execveat:
-            lifecycle_.exec_failed(*t.process);
+            t.process->state.cancel_exec();
+            t.process->state.ask(Next::finish_clone);
             break;
         default:
             break;
@@ -486,21 +488,23 @@ void SyscallServer::send_caller_home(Thread& t, const CallHead& head, const Call
 // The node asks for something that it may not ask for: a bug there, or worse. Nothing is run.
 void SyscallServer::refuse_call(Thread& t, const CallHead& head, std::string_view why) {
     stats_.not_yet[std::string(call_name(head.nr))]++;
-    termination_.end_guest_with_line(*t.process, fmt::format("{} was refused at home: {}", call_name(head.nr), why));
+    t.process->state.doom({fmt::format("{} was refused at home: {}", call_name(head.nr), why)});
+    t.process->state.ask(Next::kill_guest);
+}
+
+void SyscallServer::run_errand(Thread& t, const std::vector<SlotOp>& ops) {
+    injector_.post_ours(t, ops, is_migrating(t));
+    if (!is_migrating(t) && injector_.wait_inline(t, 300)) collect(t);
 }
 
 void SyscallServer::run_waiting(Thread& t) {
     if (t.call.has_guest_call()) return;  // its call isn't over yet
     if (auto mask = std::exchange(t.new_mask, std::nullopt)) {
         t.trap_blocked = *mask >> (SIGTRAP - 1) & 1;
-        injector_.post_ours(t, {op(SYS_rt_sigprocmask, {SIG_SETMASK, own_data(t, &*mask, sizeof *mask), 0, 8})}, false);
-        return injector_.wait_inline(t, 300) ? collect(t) : void();
+        return run_errand(t, {op(SYS_rt_sigprocmask, {SIG_SETMASK, own_data(t, &*mask, sizeof *mask), 0, 8})});
     }
-    if (!t.told.waiting.empty()) {
-        injector_.post_ours(t, take_told(t, failures_.may_lack_numbers(*t.process)), false);
-        return injector_.wait_inline(t, 300) ? collect(t) : void();
-    }
-    if (!t.call.queued()) return deferred_.go_on_emptying(t);
+    if (!t.told.waiting.empty()) return run_errand(t, take_told(t, failures_.may_lack_numbers(*t.process)));
+    if (!t.call.queued()) return has_slow_work(t) ? t.process->state.ask(Next::use_idle_deputy, t.tid) : void();
     if (late_writes_.holds_up(t, t.call.queued()->body)) return;
     auto [from, body] = t.call.take_queued();
     start_call(t, from, body);

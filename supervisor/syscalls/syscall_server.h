@@ -1,5 +1,5 @@
 // Runs the calls that guests forward, in a deputy or in the supervisor, and replies. It owns the buffers of replies and
-// the list of calls that it polls. It may call the services and the other core components.
+// the list of calls that it polls. It may call the services and SignalRouter, and leaves all else to the ProcessDriver.
 #pragma once
 #include <functional>
 #include <vector>
@@ -11,27 +11,21 @@
 namespace omx {
 
 class CallGuard;
-class DeferredWork;
 class DelegationServer;
 class DeputyInjector;
 class DeputyMappings;
-class DeputyStops;
 class HomeProcfs;
 class JobReport;
 struct JobSetup;
 struct JobStats;
 class KnownDescriptors;
 class LateWrites;
-class Lifecycle;
 class MetadataServer;
 class NodeSession;
 class OneWayFailures;
-class OutgoingMigration;
 class ProcessTable;
 class SchedulingSync;
 class SignalRouter;
-class Termination;
-class ThreadRestorer;
 
 using FindOurs = std::function<const std::byte*(uint64_t address)>;  // Finds a call's argument in our memory.
 constexpr unsigned kMostReports = 4;
@@ -45,13 +39,11 @@ public:
         std::function<void()> hear_group;
     };
 
-    SyscallServer(const JobSetup& setup, Link& link, JobStats& stats, KnownDescriptors& descriptors,
-                  Spinner& spinner, ProcessTable& table, DeputyInjector& injector, JobReport& report,
-                  NodeSession& session, SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs,
-                  DeputyMappings& mappings, SignalRouter& signals, Lifecycle& lifecycle, Termination& termination,
-                  DeputyStops& stops, DeferredWork& deferred, OutgoingMigration& outgoing, ThreadRestorer& restorer,
-                  DelegationServer& delegations, LateWrites& late_writes, CallGuard& guard, OneWayFailures& failures,
-                  Hooks hooks)
+    SyscallServer(const JobSetup& setup, Link& link, JobStats& stats, KnownDescriptors& descriptors, Spinner& spinner,
+                  ProcessTable& table, DeputyInjector& injector, JobReport& report, NodeSession& session,
+                  SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs, DeputyMappings& mappings,
+                  SignalRouter& signals, DelegationServer& delegations, LateWrites& late_writes, CallGuard& guard,
+                  OneWayFailures& failures, Hooks hooks)
         : setup_(setup),
           link_(link),
           stats_(stats),
@@ -66,12 +58,6 @@ public:
           procfs_(procfs),
           mappings_(mappings),
           signals_(signals),
-          lifecycle_(lifecycle),
-          termination_(termination),
-          stops_(stops),
-          deferred_(deferred),
-          outgoing_(outgoing),
-          restorer_(restorer),
           delegations_(delegations),
           late_writes_(late_writes),
           guard_(guard),
@@ -83,6 +69,7 @@ public:
     bool stop_watching(HomeTid);
     void run_waiting(Thread&);
     void collect(Thread&);
+    void start_clone(Thread&, const CallHead&, const CallOrigin&);
     void reply(Thread&, ReplyHead, View attachment = {}, std::string_view where = "deputy");
     void answer_without_deputy(const CallHead&, const CallOrigin&, const ReplyHead&, View attachment = {});
     void send_kept_reply(Thread&, const std::vector<PendingSignal>& met);
@@ -97,6 +84,9 @@ public:
     }
 
 private:
+    void start_thread_exit(Thread&, const CallHead&, const CallOrigin&);
+    void see_it_end(HomeTid);
+    void run_errand(Thread&, const std::vector<SlotOp>&);
     bool may_keep(size_t bytes);
     void start_call(Thread&, const CallOrigin&, View body);
     void start_plain_call(Thread&, const CallHead&, const CallOrigin&, View body);
@@ -127,12 +117,6 @@ private:
     HomeProcfs& procfs_;
     DeputyMappings& mappings_;
     SignalRouter& signals_;
-    Lifecycle& lifecycle_;
-    Termination& termination_;
-    DeputyStops& stops_;
-    DeferredWork& deferred_;
-    OutgoingMigration& outgoing_;
-    ThreadRestorer& restorer_;
     DelegationServer& delegations_;
     LateWrites& late_writes_;
     CallGuard& guard_;

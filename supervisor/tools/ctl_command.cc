@@ -5,9 +5,9 @@
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/output.h"
+#include "supervisor/base/reasons.h"
 #include "supervisor/base/run_options.h"
 #include "supervisor/cli/process_rows.h"
-#include "supervisor/cluster/return_trips.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/control/control.h"
 #include "supervisor/tools/member_commands.h"
@@ -46,7 +46,8 @@ Status bring_all(bool is_silent) {
         outcome = {};
         for (const auto& [pid, row] : collect_rows(**loop)) {
             if (row.placed.place == "home") {
-                if (is_about_shared_file(row.placed.why)) std::ignore = bring(pid);  // That cancels its return trip.
+                if (Reason::from_peer(row.placed.why).cause == Cause::shared_file)
+                    std::ignore = bring(pid);  // That cancels its return trip.
                 continue;
             }
             if (row.state == kNotAnswering) failures[pid] = fmt::format("process {} is {}", pid.value, row.placed.why);

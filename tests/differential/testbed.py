@@ -59,7 +59,7 @@ class Testbed:
 
         def are_gone():
             left[:] = [pid for pid in processes.descendants() if processes.parent_of(pid) == os.getpid()
-                       and pid not in known and processes.name_of(pid) != "omxsup-keeper"]
+                       and pid not in known]
             for pid in left:
                 name = processes.name_of(pid)
                 if (status := os.waitpid(pid, os.WNOHANG)[1]) and name == "omxsup":

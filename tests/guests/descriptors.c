@@ -45,6 +45,6 @@ int main(void) {
     TRY(open("/dev/null", O_RDONLY));
     close(2);
     TRY(dup(1));
-    execl("/bin/sh", "sh", "-c", "ls /proc/$$/fd", NULL);
+    execl("/bin/sh", "sh", "-c", "exec ls /proc/$$/fd", NULL);
     return 1;
 }

@@ -195,7 +195,12 @@ class TourOfMain(Tour):
             self._offered.add(tid)
             tracer.hold(OFFER)  # Also for a move that was requested before.
 
+    def _on_commit(self, tracer, pid):
+        super()._on_commit(tracer, pid)
+        if self.moves_before_main is not None and not self.has_called:  # It may have another supervisor now.
+            tracer.set(CALL_FROM_A_NODE, self._on_call)
+
     def _on_call(self, tracer, _):
-        self.has_called = tracer.event != MAIN.at
+        self.has_called |= tracer.event != MAIN.at
         if not self.has_called:
             tracer.set(CALL_FROM_A_NODE, self._on_call)

@@ -1,4 +1,4 @@
-"""A process goes from one node to another, and takes its job along, or parts from it."""
+"""A process goes from one node to another, alone or leaving others behind."""
 import itertools
 import json
 import os
@@ -64,7 +64,7 @@ def case_a_process_goes_straight_to_another_node(ctx):
     said = ask(ctx, "migrate", process.pid, other.address)
     ctx.expect("MiB travelled" in said and float(said.split()[-3]) >= MEBIBYTES, f"migrate said {said!r}")
     ctx.expect(place_of(ctx, process.pid) == "other", "it isn't there")
-    ctx.expect(tracer_of(process.pid) == supervisor, "it has left its job")
+    ctx.expect(processes.parent_of(tracer_of(process.pid)) == supervisor, "it has left its job")
     wait_until(ctx, lambda: guest_of(process.pid) in processes.descendants(other.pid), "its guest is elsewhere")
     through_home = went_by_home(ctx, process, memory)
     ctx.expect(through_home < MEBIBYTES / 2, f"{through_home} MiB went by home")
@@ -81,8 +81,8 @@ def case_a_process_goes_straight_and_leaves_others_behind(ctx):
     ctx.expect((place_of(ctx, process.pid), place_of(ctx, child)) == ("testnode", "other"), "they aren't on two nodes")
     ctx.expect(tracer_of(child) not in (0, supervisor), "it has no supervisor of its own")
     ask(ctx, "detach", process.pid)
-    works_there = lambda: "omxsup-worker" in map(processes.name_of, processes.descendants(first.pid))
-    wait_until(ctx, lambda: not works_there(), "its former node still has the job")
+    ctx.complaints += first.stop()
+    ctx.stage.forget(first)
     through_home = went_by_home(ctx, process, memory)
     ctx.expect(through_home < MEBIBYTES / 2, f"{through_home} MiB went by home")
 

@@ -63,6 +63,21 @@ def case_a_line_of_maps_that_was_begun_on_a_node_ends_at_home(ctx):
         script.ends(job.process, 0)
 
 
+def case_a_reader_that_seeks_back_keeps_its_text_through_moves(ctx):
+    """A shell reads a buffer for each line, and then seeks back to the end of that line."""
+    script = Script(ctx)
+    alpha, beta = script.node("alpha").address, script.node("beta").address
+    job = Evaluator(script, "--on", alpha)
+    job.gives("len(text := os.read(fd := os.open('/proc/self/maps', os.O_RDONLY), 1 << 20)) > 1000", True)
+    for back, place in enumerate(["home", beta, alpha, "home"], 900):
+        script.call("migrate", job.pid, place)
+        job.gives(f"os.lseek(fd, -{back}, os.SEEK_CUR) > 0 and os.read(fd, {back}) == text[-{back}:]", True)
+    job.gives("os.close(fd)", None)
+    script.call("migrate", job.pid, "home")
+    script.is_untraced(job.pid)
+    script.ends(job.process, 0)
+
+
 def case_a_childs_moves_leave_its_parents_place_in_maps_alone(ctx):
     script = Script(ctx)
     job = Evaluator(script, "--home")

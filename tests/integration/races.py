@@ -188,7 +188,8 @@ def case_a_timer_expires_before_its_thread_has_made_a_call(ctx):
 
 def case_a_cpu_timer_that_is_created_during_a_move_between_nodes_rings(ctx):
     comparison = Comparison(ctx.stage, "timers", [ctx.guest("counts_its_cpu_time")])
-    point = Point("call.post:timer_create", until="relay:dumping", patience_ms=LONG_PATIENCE_MS)
+    # The node must not dump it before the timer is known, so the hold ends by its patience.
+    point = Point("call.post:timer_create", until="relay:dumping", patience_ms=1000)
     plan = comparison.run_held("timers", "remote", SingleMove(point, "onward", comparison.nodes_for("onward")))
     ctx.expect(plan.has_made_a_trip(), "it did not move")
     return comparison.complaints

@@ -53,7 +53,7 @@ class Traveller:
 
 
 def keepers(node):
-    return [pid for pid in processes.descendants(node.pid) if processes.name_of(pid) == "omxsup-keeper" and not processes.has_ended(pid)]
+    return [pid for pid in processes.descendants(node.pid) if processes.name_of(pid) == "omxsup-worker" and not processes.has_ended(pid)]
 
 
 def case_only_what_has_changed_travels_between_home_and_a_node(ctx):
@@ -84,7 +84,7 @@ def case_only_what_has_changed_travels_with_who_must_come_home(ctx):
 
 
 def case_only_what_has_changed_travels_back_to_a_former_node(ctx):
-    """Whose session has ended with its job, or goes on with those who stayed behind. Nothing is left of either behind it."""
+    """Its job keeps the link to that node, whether or not others stay behind."""
     first, other = ctx.stage.node(), others_node(ctx)
     for under in (), ("sh", "-c", '"$@"; exit', "sh"):
         it = Traveller(ctx, first, under)
@@ -105,16 +105,13 @@ def case_who_keeps_pages_ends_with_their_process_or_its_node(ctx):
         it.ends()
 
 
-def case_all_travels_where_who_kept_it_is_gone_or_does_not_answer(ctx):
+def case_all_travels_where_who_kept_it_is_gone(ctx):
     first, other = ctx.stage.node(), others_node(ctx)
     it = Traveller(ctx, first)
-    for strike in signal.SIGKILL, signal.SIGSTOP:
-        it.goes(other.address)
-        wait_until(ctx, lambda: keepers(first), "nobody keeps its pages")
-        struck = keepers(first)
-        for pid in struck:
-            os.kill(pid, strike)
-        ctx.expect(it.goes(first.address) >= MEBIBYTES, "its pages have come from nowhere")
-        for pid in struck if strike == signal.SIGSTOP else ():
-            os.kill(pid, signal.SIGCONT)
+    it.goes(other.address)
+    ctx.expect(keepers(first), "nobody keeps its pages")
+    for pid in keepers(first):
+        os.kill(pid, signal.SIGKILL)
+    wait_until(ctx, lambda: not keepers(first), "the worker does not end")
+    ctx.expect(it.goes(first.address) >= MEBIBYTES, "its pages have come from nowhere")
     it.ends()

@@ -134,7 +134,7 @@ def case_a_recovery_waits_for_memory_at_home(ctx):
 
 
 def case_a_process_stays_protected_from_node_to_node(ctx):
-    """The first one moves to a new supervisor, and the second one takes theirs along."""
+    """The first one moves to a new supervisor, and the second one joins it."""
     with mortal_cluster(ctx, lab7=(), lab8=()) as site:
         job = site.run("sh", "-c", f"for i in 1 2; do {ctx.guest('simulates')} log$i 64 10 >sum$i & done; wait")
         pids = await_value(lambda: [pid for pid, row in site.rows().items() if row["program"].endswith("simulates")],

@@ -161,7 +161,7 @@ def case_supervisor_dies_at_every_step_with_who_stays_behind(ctx):
 def case_supervisor_dies_at_every_step(ctx):
     """Who runs at home still goes on. A deputy is nothing without it, and no guest is left."""
     for journey in journeys(ctx, "out", "home", "onward", is_given_up=lambda *_: True):
-        journey.go(lambda: (os.kill(journey.supervisor, signal.SIGKILL), journey.wire.close()))
+        journey.go(lambda: (os.kill(tracer_of(journey.pid) or journey.supervisor, signal.SIGKILL), journey.wire.close()))
         if journey.way == "out" and journey.step in OUT[:2] + SELDOM["out"]:
             journey.is_whole(None)
         else:
@@ -171,29 +171,28 @@ def case_supervisor_dies_at_every_step(ctx):
             journey.expect(ended == (-signal.SIGKILL, b"", b"") or runs_at_home and ended == (0, b"whole\n", b""), f"{ended}")
 
 
-def case_supervisor_or_its_copy_fails_at_every_step_of_their_fork(ctx):
-    """These are no frames but system calls (supervisor/migration/parts.cc), at which strace strikes. Without a copy it goes by way of home."""
-    copy_fails = ["socketpair:error=EMFILE:when=1", "clone:error=EAGAIN:when=1", "setsid:signal=KILL:when=1"]
-    supervisor_dies = ["clone:signal=KILL", "shutdown:signal=KILL"]
-    for fault in copy_fails + supervisor_dies if ctx.user.uid == os.getuid() else ():
+def case_supervisor_fails_at_every_step_of_passing_a_deputy_on(ctx):
+    """These are no frames but system calls, at which strace strikes. If one fails, it goes by way of home."""
+    faults = ["memfd_create:error=EMFILE:when=1", "write:error=ENOSPC:when=1", "memfd_create:signal=KILL"]
+    for fault in faults if ctx.user.uid == os.getuid() else ():
         journey = Journey(ctx, "parting", ("image_done", False), 1)
         tracers = []
         def lie_in_wait():
             call = fault.partition(":")[0]
-            tracers.append(ctx.start(["strace", "-f", "-e", f"trace={call}", "-e", f"inject={fault}", "-p", str(journey.supervisor)]))
+            tracers.append(ctx.start(["strace", "-e", f"trace={call}", "-e", f"inject={fault}", "-p", str(journey.supervisor)]))
             read_line(tracers[0].stderr.fileno(), ctx.stage.timeout_s)             # "attached"
         status = journey.go(lie_in_wait)
         tracers[0].terminate()
         struck = tracers[0].communicate(timeout=ctx.stage.timeout_s)[1]
-        if fault in copy_fails:
-            journey.expect(re.search(rb"INJECTED|killed by SIGKILL", struck), f"{fault} hasn't happened: {struck!r}")
+        if "error" in fault:
+            journey.expect(b"INJECTED" in struck, f"{fault} hasn't happened: {struck!r}")
             journey.expect(status == 0, f"{fault}: migrate has ended with {status}")
             journey.is_whole(journey.node)
         else:
             said = journey.said
             journey.expect(status == 125 and b"its supervisor has ended" in said, f"{fault}: migrate has ended with {status} {said!r}")
             ended = journey.end(b"x")
-            journey.expect(ended == (-signal.SIGKILL, b"whole\n" if fault.startswith("shutdown") else b"", b""), f"{fault}: {ended}")
+            journey.expect(ended == (-signal.SIGKILL, b"", b""), f"{fault}: {ended}")
 
 
 def case_who_arrives_is_first_to_die_while_it_has_another_place(ctx):

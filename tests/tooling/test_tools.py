@@ -146,7 +146,9 @@ class Structure(InDirectory):
         self.replace("supervisor/fs/file_server.h", "private:", "void wider();\nprivate:\nfriend class Job;")
         self.replace("supervisor/session/old_copies.h", "private:", "private:\nDetacher& detacher_;")
         self.write("remote/fs/hub.h", "class Hub {\n    Restorer& restorer_;\n};\n")
-        self.append("supervisor/migration/stays.cc", "void go(DeputyProcess& p) { p.away = true; }\n")
+        self.append("supervisor/migration/stays.cc", "void go(DeputyProcess& p) { p.homecoming.reset(); }\n")
+        self.replace("supervisor/state/process_state.h", "public:", "public:\n    bool is_away = false;")
+        self.append("supervisor/signals/woken.cc", '#include "supervisor/lifecycle/detacher.h"\n')
         self.append("remote/migration/stays.cc", "void reset(Homing& h) { h.state = MigrationState(kind); }\n")
         self.replace("supervisor/mm/large_mappings.h", "private:", "private:\n    std::function<void()> callback_;")
         self.replace("supervisor/calls/deputy_call.h", "public:", "public:\n    bool is_open = false;")
@@ -156,11 +158,12 @@ class Structure(InDirectory):
             self.write(f"remote/time/file{number}.cc", "")
         self.append("docs/design.md", "See supervisor/gone.cc.\n")
         said = self.call(sys.executable, ROOT / "tests/structure/run", "--root", self.directory, status=1)
-        expected = ["result.cc: includes protocol/transport/link.h", "ps.cc: includes supervisor/job/job.h",
+        expected = ["ProcessState lets others", "woken.cc: includes supervisor/lifecycle", "supervisor: a cycle has",
+                    "result.cc: includes protocol/transport/link.h", "ps.cc: includes supervisor/job/job.h",
                     "a.cc no longer includes b.h", "stray.cc: its folder is in no layer", "and may have 40",
                     "Big has 61 methods", "ps.cc: defines a method of FileServer", "JobSetup is also defined",
                     "FileServer has public =", "FileServer has a friend", "OldCopies has references =",
-                    "Hub refers to components", "assigns a process's location", "replaces the state of a migration",
+                    "Hub refers to components", "replaces the record", "replaces the state of a migration",
                     "remote/time: has", "design.md: names supervisor/gone.cc", "LargeMappings has callbacks =",
                     "DeputyCall lets others write", "ForwardedCall lets others write", "must do no I/O"]
         for finding in expected:

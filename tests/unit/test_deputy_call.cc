@@ -5,6 +5,7 @@
 
 #include <array>
 #include <deque>
+#include <map>
 #include <set>
 
 #include "protocol/syscalls/marshal_sizes.h"
@@ -208,6 +209,8 @@ private:
     void commit() {
         call_.drop_queued();
         if (const auto kept = call_.take_kept(); kept && !kept->restart) next_++;
+        call_.begin_errand();  // Its last operations.
+        call_.post(0);
         call_.run_at_home();
     }
 
@@ -250,6 +253,29 @@ TEST_CASE("in every order of events a deputy makes each call once and answers it
     }
     CHECK(taken.size() == std::to_underlying(Step::commit_move) + 1U);
     CHECK(seen.size() > 500);
+}
+
+TEST_CASE("a thread makes only the transitions of its diagram, and an ended one makes none") {
+    using enum DeputyCall::State;
+    const std::map<DeputyCall::State, void (DeputyCall::*)()> events{{preparing, &DeputyCall::prepare},
+                                                                     {idle, &DeputyCall::become_ready},
+                                                                     {home, &DeputyCall::run_at_home},
+                                                                     {resting, &DeputyCall::rest},
+                                                                     {ended, &DeputyCall::end}};
+    const std::set<std::pair<DeputyCall::State, DeputyCall::State>> edges{
+        {preparing, idle}, {preparing, home},    {preparing, resting}, {home, home},   {home, resting},
+        {home, preparing}, {resting, preparing}, {resting, idle},      {resting, home}};
+    for (const auto& [from, reach] : events) {
+        for (const auto& [to, event] : events) {
+            DeputyCall call(kDeputyTid);
+            if (from != preparing) call.prepare();
+            (call.*reach)();
+            const Violations violations;
+            (call.*event)();
+            CHECK((violations.count() == 0) == (to == ended || edges.contains({from, to})));
+            CHECK(call.state() == (from == ended ? ended : to));
+        }
+    }
 }
 
 TEST_CASE("an errand that would displace a guest's call is a violation") {

@@ -44,3 +44,10 @@ TEST_CASE("whatever bytes a crashed worker has left have a label") {
         for (const uint16_t detail : {0, 10, 500, 65535})
             CHECK_FALSE(FlightLabel({.detail = detail, .event = static_cast<FlightEvent>(event)}).text().empty());
 }
+
+TEST_CASE("the first violation outlasts any number of later events") {
+    FlightRecorder recorder;
+    for (int i = 1; i < 2000; i++)
+        recorder.add({.time_ns = i, .event = i % 700 == 0 ? FlightEvent::violation : FlightEvent::handover});
+    CHECK(recorder.old_violation().time_ns == 700);
+}

@@ -1,6 +1,7 @@
 #include <doctest/doctest.h>
 
 #include "protocol/migration/migration_handlers.h"
+#include "supervisor/parcel/parcel.h"
 
 using namespace omx;
 
@@ -18,10 +19,11 @@ struct Component {
             log += name;
             return refuses ? fail(name + " refuses") : Status();
         };
-        const auto hand_over = [this](std::string& log, const HandOver& from) {
-            log += from.former<Component>().name + ">" + name + " ";
+        const auto save = [this](std::string&, Parcel& parcel) { parcel.put(name); };
+        const auto load = [this](std::string& log, Parcel& parcel) {
+            log += parcel.take<std::string>() + ">" + name + " ";
         };
-        registry.add(this, {.quiesce = quiesce, .hand_over = hand_over});
+        registry.add({.quiesce = quiesce, .save = save, .load = load});
     }
 };
 
@@ -39,11 +41,13 @@ TEST_CASE("handlers run in the order of registration, and a refusal ends the qui
     CHECK(log == "ab");
 }
 
-TEST_CASE("at a hand-over each component meets its counterpart") {
+TEST_CASE("at a handover each component loads what its counterpart has saved") {
     Registry former, next;
     Component first{"a"}, second{"b"}, next_first{"A"}, next_second{"B"};
     first.join(former), second.join(former), next_first.join(next), next_second.join(next);
     std::string log;
-    next.take_over(log, former, {});
+    Parcel parcel;
+    former.save(log, parcel);
+    next.load(log, parcel);
     CHECK(log == "a>A b>B ");
 }

@@ -174,20 +174,16 @@ TEST_CASE("who has moved reads on behind the mapping that he read last") {
     std::string before = "1000-2000 r-xp a\n3000-4000 r--p b\n7000-8000 rw-p [stack]\n";
     std::string after = "1000-2000 r-xp a\n2000-3000 r--p ours\n3000-4000 r--p b\n7000-8000 rw-p [stack]\n";
     auto on = [&](std::string_view from, std::string_view read, std::string_view to) {
-        auto next = continuation(from, from.find(read) + read.size(), to);
-        return next.owed + std::string(to.substr(next.offset + next.replaced));
+        return std::string(to.substr(continuation(from, from.find(read) + read.size(), to)));
     };
     CHECK(on(before, "a\n", after) == "3000-4000 r--p b\n7000-8000 rw-p [stack]\n");
     CHECK(on(before, "3000-4", after) == "000 r--p b\n7000-8000 rw-p [stack]\n");
-    CHECK(on(after, "2000-3", before) == "000 r--p ours\n3000-4000 r--p b\n7000-8000 rw-p [stack]\n");
-    std::string merged = "1000-4000 r-xp a\n7000-8000 rw-p [stack]\n";
-    for (auto [from, to] : {std::pair(after, merged), std::pair(merged, after)})
-        for (size_t read = 1; read <= from.size(); read++) CHECK(on(from, from.substr(0, read), to) == from.substr(read));
+    CHECK(on(after, "2000-3", before) == "\n3000-4000 r--p b\n7000-8000 rw-p [stack]\n");
     CHECK(on(before, "[stack]\n", after).empty());
-    CHECK(continuation(before, 0, after).offset == 0);
+    CHECK(continuation(before, 0, after) == 0);
     std::string smaps = "1000-2000 r-xp a\nSize: 4 kB\n3000-4000 r--p b\nSize: 4 kB\n";
     CHECK(on(smaps, "b\nSize", smaps) == ": 4 kB\n");
-    CHECK(continuation("Name: a\nState: R\n", 8, "Name: a\nState: S\n").offset == 8);
+    CHECK(continuation("Name: a\nState: R\n", 8, "Name: a\nState: S\n") == 8);
 }
 
 TEST_CASE("who reads on, reads on in the text that was made for him") {

@@ -23,7 +23,6 @@ constexpr HomePid kPid{100}, kOtherPid{200};
 
 DeputyProcess& add(ProcessTable& table, HomePid pid) {
     auto& p = table.add_process(pid);
-    p.pid = pid;
     table.add_thread(p, HomeTid(pid.value), 0);
     return p;
 }
@@ -45,15 +44,13 @@ struct Services : LinkPair {
                         {.end_job = [this](auto&, auto& last_words) { session.go_down(last_words); },
                          .hear_link = [] { return false; }}};
     OldCopies old_copies{link, session};
-    FileServer files{link,    stats,
-                     kept,    table,
-                     session, {.ask_home = [](auto&, auto) {}, .link_for = [this](auto&) -> Link& { return link; }}};
+    FileServer files{link, stats, kept, table, session};
     DeputyProcess& process = add(table, kPid);
 
     uint64_t serve(std::string_view text) {
         UniqueFd file(memfd_create("served", MFD_CLOEXEC));
         REQUIRE(write(file.get(), text.data(), text.size()) == std::ssize(text));
-        return files.register_file(process, std::move(file)).value().handle;
+        return files.register_file(process.pid, std::move(file)).value().handle;
     }
 };
 
@@ -79,20 +76,20 @@ TEST_CASE("the process table counts a migrating process as away") {
     ProcessTable table;
     auto& p = add(table, kPid);
     CHECK(table.count_away() == 0);
-    p.departure = std::make_unique<Departure>(HomePid(1));
+    p.begin_departure();
     add(table, kOtherPid).is_now(true, "");
     CHECK(table.count_away() == 2);
 }
 
-TEST_CASE("a forked supervisor's table takes one process with its threads") {
-    ProcessTable former, own;
-    auto& p = add(former, kPid);
-    add(former, kOtherPid);
-    own.take_process_from(former, p);
-    CHECK(own.process(kPid) == &p);
-    CHECK(own.thread(HomeTid(kPid.value)) != nullptr);
-    CHECK(own.process(kOtherPid) == nullptr);
-    CHECK(former.process(kPid) == nullptr);
+TEST_CASE("a withdrawn process and its threads are not found until they are put back") {
+    ProcessTable table;
+    auto& p = add(table, kPid);
+    auto withdrawn = table.withdraw(p);
+    CHECK(table.process(kPid) == nullptr);
+    CHECK(table.threads().empty());
+    table.put_back(std::move(withdrawn));
+    CHECK(table.process(kPid) == &p);
+    CHECK(table.thread(HomeTid(kPid.value)) != nullptr);
 }
 
 TEST_CASE("migration requests are told apart by process and kind") {
@@ -106,8 +103,11 @@ TEST_CASE("migration requests are told apart by process and kind") {
     CHECK(pending.requests()[2].bytes == 0);
     CHECK(pending.next_tracer_of(kPid) == nullptr);
     CHECK(pending.next_tracer_of(kOtherPid) == &pending.requests()[2]);
-    CHECK(pending.take_requests(kPid, Wish::next_node) == std::vector<uint64_t>{1});
-    CHECK_FALSE(pending.is_requested(kPid, Wish::next_node));
+    pending.end_relay(kPid, {.text = "first"});
+    pending.end_relay(kPid, {.text = "second"});
+    CHECK(pending.requests()[0].outcome.value_or(MovedFrame()).text == "first");
+    CHECK_FALSE(pending.requests()[1].outcome);
+    CHECK_FALSE(pending.is_requested(kOtherPid, Wish::next_node));
     CHECK(pending.is_requested(kPid, Wish::detach));
 }
 
@@ -145,7 +145,7 @@ TEST_CASE_FIXTURE(Services, "a guest is killed once, but not before the node has
     auto& late = add(table, kOtherPid);
     old_copies.keep_late_image({.pid = kOtherPid});
     old_copies.send_kill(late);
-    CHECK(late.kill_sent);
+    CHECK(late.state.is_kill_sent());
     CHECK(has_sent_nothing());
     CHECK(old_copies.take_late_image(kOtherPid).has_value());
     CHECK_FALSE(old_copies.has_late_image(kOtherPid));
@@ -164,7 +164,7 @@ TEST_CASE_FIXTURE(Services, "the file server sends the range that the node asks 
 
 TEST_CASE_FIXTURE(Services, "a node that asks for a released file is given up") {
     auto released = serve("secret"), other = serve("text");
-    files.drop_files_if([&](uint64_t handle) { return handle == released; });
+    files.release_file(released);
     CHECK(files.named_files().contains(other));
     files.on_file_get(1, {.handle = released, .offset = 0, .bytes = 6});
     CHECK(has_sent_nothing());

@@ -189,14 +189,6 @@ TEST_CASE("a link sends what its cipher still holds without another call") {
     loop->unwatch_readable(receiver.fd());
 }
 
-TEST_CASE("a channel that is left to a forked child sends nothing") {
-    auto pair = TlsPair::with_secrets();
-    REQUIRE(pair.shakes_hands());
-    pair.client->abandon();
-    CHECK(send_text(*pair.client, "again") == -EPIPE);
-    CHECK_FALSE(is_readable(*pair.server));
-}
-
 TEST_CASE("bytes count as sent if the socket fails while they leave") {
     auto pair = TlsPair::with_secrets();
     REQUIRE(pair.shakes_hands());

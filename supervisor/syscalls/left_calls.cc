@@ -1,22 +1,19 @@
-// A guest is wanted at home, whatever it is doing there: its supervisor is to end, or somebody asks for it.
+#include "supervisor/syscalls/left_calls.h"
+
 #include <sys/socket.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
 
 #include "loader/image/thread_state.h"
-#include "loader/os/task_status.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
 #include "supervisor/calls/guarded_rest.h"
-#include "supervisor/base/job_setup.h"
 #include "supervisor/process/rest_frame.h"
-#include "supervisor/migration/incoming_migration.h"
-#include "supervisor/migration/relay_migration.h"
 #include "supervisor/process/deputy_injector.h"
-#include "supervisor/process/process_table.h"
-#include "supervisor/session/node_session.h"
+#include "supervisor/protection/call_classes.h"
 #include "supervisor/signals/signal_router.h"
+#include "supervisor/syscalls/syscall_server.h"
 
 namespace omx {
 
@@ -53,29 +50,6 @@ bool finishes_at_home(const DeputyThread& t) {
 }
 }  // namespace
 
-// Asked again when that wasn't possible: when its image has arrived there (on_image_done).
-void IncomingMigration::ask_home(Process& p, std::string_view reason) {
-    if (relay_.moves_on(p.pid)) relay_.stay_on_node("it is wanted at home");
-    p.wanted_home = true;
-    if (p.homecoming && p.homecoming->image && !p.homecoming->dies.value) leave_calls(p);       // else see on_homecoming
-    if (!p.away || p.homecoming || p.ending || p.kill_sent || p.guest_gone || p.image_on_its_way || !session_.is_up()) return;
-    link_.send(FrameType::come, 0, ComeFrame{p.pid, std::string(reason)});
-}
-
-// Of a task that has begun at home: whoever made it may be wanted here, with all that it starts. Returns that one.
-HomePid IncomingMigration::stay_like_parent(Process& child) {
-    TaskStatus status(child.pid);
-    auto number = [&](std::string_view field) { return static_cast<pid_t>(status.number(field).value_or(0)); };
-    bool is_thread = number("Tgid") != child.pid.value;
-    auto maker = table_.process(HomePid(number(is_thread ? "Tgid" : "PPid")));
-    // An orphan's maker is not known any more.
-    child.balanced = maker ? maker->balanced : !setup_.daemon.empty() && !setup_.is_bound_to_node;
-    child.steering = maker ? maker->steering.for_child() : setup_.rules.steering;
-    if (maker) child.cpu_needs = maker->cpu_needs;
-    if (maker && !maker->away) child.why = maker->why, child.wanted_home = maker->wanted_home;
-    return maker ? maker->pid : HomePid();
-}
-
 // Its memory is on the way: what its threads wait for here they wait for in their own name, and the blob can go.
 void leave_calls(DeputyProcess& p) {
     bool dies = p.homecoming && p.homecoming->dies.value;                         // no call of it is ever made again
@@ -111,14 +85,6 @@ void leave_call(DeputyThread& t) {
     if (says_so && !handled_signal_waits(t)) t.call.interrupt(abi::kErestartNoHand);
 }
 
-// The migration may have waited for a call: one that is half done and cannot be left, or a clone that was given back.
-void IncomingMigration::goes_on_after_all(Process& p) {
-    if (!p.homecoming) return;
-    auto step = p.homecoming->state.phase();
-    if (step == MigrationPhase::dumping) make_room(p);
-    if (step == MigrationPhase::aborting) stay_there(p);
-}
-
 // Its new time-out, if it has one in a register: which one, and what remains.
 std::optional<TimeLeft> time_left_of(const ActiveCall& active, uint16_t restart) {
     auto nr = active.call.nr;
@@ -129,6 +95,30 @@ std::optional<TimeLeft> time_left_of(const ActiveCall& active, uint16_t restart)
     auto spent = std::chrono::steady_clock::now() - active.since;
     auto left = std::chrono::ceil<std::chrono::milliseconds>(timeout - spent);
     return TimeLeft{at, static_cast<uint64_t>(std::max<int64_t>(0, left.count()))};
+}
+
+// A call that may last for long, and needs nothing of its guest meanwhile. Others are over in a moment.
+bool goes_on_alone(const DeputyThread& t) {
+    if (!t.call.has_guest_call() || t.call.active()->proc || may_be_left(t)) return false;
+    return t.process->slots->slot(t.slot).ops[t.call.active()->guest_op].flags & OMX_OP_GUEST_CALL;
+}
+
+// What a call has brought, as the node would have got it: its thread is free for other work, and the memory for it may
+// not be here yet.
+void keep_result(DeputyThread& t) {
+    auto& active = *t.call.active();
+    // What was asked of the node about another process's memory is read anew, at home.
+    // So is CPU time, of which this answer lacks the node's part.
+    bool again = active.proc || is_only_checked_at_home(active.call.nr) || reads_cpu_time(active.call.nr, active.call.guest);
+    keep_result(t, active, again ? ReplyHead{-EINTR, 513} : head_of(t, active));
+}
+
+void keep_result(DeputyThread& t, const ActiveCall& active, const ReplyHead& head) {
+    KeptReply kept{.restart = head.restart, .time_left = time_left_of(active, active.restart)};
+    if (head.restart && !t.signals_met) t.interrupted_wait.note(active.call.nr, active.call.guest, active.since);
+    Writer w(kept.body);
+    encode_reply(active.call, head, w);
+    t.call.keep(std::move(kept));
 }
 
 }  // namespace omx

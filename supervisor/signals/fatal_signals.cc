@@ -1,0 +1,41 @@
+#include "supervisor/signals/fatal_signals.h"
+
+#include "loader/procfs/proc_files.h"
+#include "protocol/base/present.h"
+#include "supervisor/syscalls/left_calls.h"
+
+namespace omx {
+
+// A non-dumpable process comes in vain, because only its kernel knows that it is one.
+bool may_leave_core(DeputyProcess& p, int signal) {
+    if (p.state.has_outdated_guest()) return false;
+    if (p.state.is_core_signal_sent() || !leaves_core(signal)) return p.state.is_core_signal_sent();
+    auto dir = ProcDir::open(p.pid);
+    auto limits = dir ? dir->read_text("limits") : std::unexpected(dir.error());
+    auto core = limits ? core_limit(*limits) : std::unexpected(limits.error());
+    if (core && core->allows()) p.state.on_core_signal_sent();
+    return p.state.is_core_signal_sent();
+}
+
+void leave_no_core(const DeputyProcess& p) {
+    rlimit never{CoreLimit::kNever, CoreLimit::kNever};
+    prlimit(p.pid.value, RLIMIT_CORE, &never, nullptr);
+}
+
+bool dies_when_all_are_home(DeputyProcess& p, HomeTid tid, int signal) {
+    auto stays_in_call = [](auto& t) { return t.second->call.runs_guest_call() && !may_be_left(*t.second); };
+    if (!p.homecoming || p.homecoming->deadly || !leaves_core(signal) || std::ranges::any_of(p.threads, stays_in_call))
+        return false;
+    p.homecoming->deadly = {tid, signal};
+    leave_calls(p);
+    return true;
+}
+
+bool brings_shared_memory(const DeputyProcess& p) {
+    const auto* h = p.homecoming.get();
+    if (!h || h->state.phase() != MigrationPhase::transferring || h->all_here) return false;
+    if (h->is_relay() || h->is_checkpoint()) return false;
+    return std::ranges::count(present(h->image).regions, RegionKind::shared_anonymous, &Region::kind) > 0;
+}
+
+}  // namespace omx
