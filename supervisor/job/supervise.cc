@@ -120,7 +120,7 @@ Status wait_for_leave(const Descriptors& d) {
 class Farewell {
 public:
     explicit Farewell(Link& link) : link_(link) {}
-    ~Farewell() { say_job_is_over(link_, FrameType::over, kFarewellMs); }
+    ~Farewell() { say_job_is_over(link_, kFarewellMs); }
 
 private:
     Link& link_;

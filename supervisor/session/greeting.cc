@@ -7,6 +7,9 @@
 #include "loader/os/scheduling.h"
 #include "protocol/transport/listener_owner.h"
 #include "supervisor/base/node_trust.h"
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <poll.h>
 #include <fstream>
 #include <sys/utsname.h>
 #include <unistd.h>
@@ -85,9 +88,13 @@ Result<Hello> greet(Link& link, const std::string& node, const Hello& ours) {
     return hello;
 }
 
-void say_job_is_over(Link& link, FrameType word, int patience_ms) {
-    link.send(word, 0, View());
-    (void)link.flush(patience_ms);
+void say_job_is_over(Link& link, int patience_ms) {
+    link.send(FrameType::over, 0, View());
+    if (!link.flush(patience_ms)) return;
+    // Closing with unread input resets the connection, and TCP then drops what it has not sent yet.
+    constexpr int kUnsentBytes = 1, kLingerMs = 1000;
+    pollfd all_sent{link.fd(), POLLOUT, 0};
+    if (setsockopt(link.fd(), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &kUnsentBytes, sizeof kUnsentBytes) == 0) poll(&all_sent, 1, kLingerMs);
 }
 
 }  // namespace omx

@@ -26,7 +26,7 @@ Result<Hello> greet(Link&, const std::string& node, const Hello& ours);
 Result<Hello> hello_of_node(const Frame& first, const std::string& node);
 
 // The last word. Without it a node waits for who may join a broken link anew.
-void say_job_is_over(Link&, FrameType word = FrameType::over, int patience_ms = 1000);
+void say_job_is_over(Link&, int patience_ms = 1000);
 // For when we have nothing else to do any more: it may be behind pages, which a busy node takes its time to read.
 constexpr int kFarewellMs = 20'000;
 

@@ -16,7 +16,8 @@ BY_REASON = {
         a_node_reloads_its_rules_and_loses_no_guest ctl_blocks_expels_and_brings
         rules_for_users_ask_the_name_service_and_refuse_in_doubt""",
     "Home gives up a dead Unix socket at once, but waits for a port on loopback, which may be a tunnel's.": """
-        node_killed_in_the_middle a_node_that_fails_takes_only_its_own_processes next_node_that_dies_at_any_moment""",
+        node_killed_in_the_middle a_node_that_fails_takes_only_its_own_processes next_node_that_dies_at_any_moment
+        node_that_dies_while_somebody_leaves""",
     "They test whom a node without keys admits, and how such nodes find each other.": """
         membership node_guards listening_beyond_loopback_needs_a_word""",
 }
