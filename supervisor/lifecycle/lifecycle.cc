@@ -325,6 +325,7 @@ void Lifecycle::thread_ready(Thread& t) {
     if (auto fate = p.state.fate(); fate && p.state.is_guest_gone() && !p.state.is_exiting()) return termination_.meet_fate(p, *fate);
     if (!t.forced.empty() || std::exchange(t.stops_when_ready, false)) interrupt(t);
     if (t.call.is_idle()) syscalls_.run_waiting(t);
+    if (p.homecoming) p.state.ask(Next::continue_migration);     // a new guest may leave before its deputy is ready
     if (auto maker = table_.thread(t.made_by)) finish_clone_if_ready(*maker);
 }
 

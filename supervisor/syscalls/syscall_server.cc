@@ -264,6 +264,8 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
         if (has_seen_file_servers()) return false;     // see loader/os/process_locks.h
     }
     if (!allowed) return false;
+    // The driver runs before the reply. It would take this thread for idle, and give it an errand.
+    if (!table_.agenda().empty() || (t.tid.value == p.pid.value && has_slow_work(t))) return false;
     // Another process may have given it a limit.
     if (kind == DescriptorKind::regular && writes(head.nr) && limit_of(p.pid, RLIMIT_FSIZE).rlim_cur != RLIM_INFINITY) return false;
     ActiveCall active{.from = from, .since = steady_clock::now()};

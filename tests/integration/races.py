@@ -195,6 +195,23 @@ def case_a_cpu_timer_that_is_created_during_a_move_between_nodes_rings(ctx):
     return comparison.complaints
 
 
+class MoveBehindExec(SingleMove):
+    """Counts its point from the second program's start."""
+
+    def begin(self, tracer):
+        if not tracer.is_worker:
+            tracer.set(Point("call.post:execve"), lambda *_: SingleMove.begin(self, tracer))
+
+
+def case_a_new_program_comes_home_before_its_deputy_is_ready(ctx):
+    comparison = Comparison(ctx.stage, "env", ["env", ctx.guest("hello")])
+    point = Point("stop.trap", until="frame:homecoming", patience_ms=LONG_PATIENCE_MS)
+    plan = comparison.run_held("env", "remote", MoveBehindExec(point, "back"))
+    ctx.expect("home: released by frame:homecoming" in plan.log, f"its deputy was not held: {plan.log}")
+    ctx.expect(plan.commits > 0, "it did not move")
+    return comparison.complaints
+
+
 class AwayAtHandOver(Plan):
     """Asks a new program to leave home when its next supervisor has seized it, but has not seen it stop."""
     is_reached = False
