@@ -11,7 +11,7 @@ supervisor_sources = [
   'base/bus_guard.cc', 'base/home_clocks.cc',
   'base/node_trust.cc', 'base/output.cc', 'base/remote_cpu_time.cc', 'base/remote_usage.cc',
   'base/silent_read.cc', 'base/stats.cc', 'base/stats_file.cc',
-  'host/caller_stderr.cc', 'host/job_outputs.cc', 'host/packed_output.cc', 'host/served_settings.cc',
+  'host/caller_stderr.cc', 'host/job_outputs.cc', 'host/packed_output.cc', 'settings/served_settings.cc', 'settings/settings_snapshot.cc',
   'host/directly_used_file.cc',
   'host/cache_directory.cc', 'host/file_lease.cc', 'host/file_threads.cc', 'host/program_traits.cc', 'host/self_spawn.cc',
   'host/report_file.cc', 'host/unnamed_file.cc',

@@ -5,6 +5,7 @@
 #include "supervisor/host/packed_output.h"
 #include "supervisor/host/self_spawn.h"
 #include "supervisor/rules/job_policy.h"
+#include "supervisor/settings/served_settings.h"
 
 namespace omx {
 
@@ -21,7 +22,8 @@ Result<SupervisorId> NodeSupervisors::start(const NodeSpec& node, bool is_listed
                       .is_listed = is_listed,
                       .logs_stays = setup_.logs_stays,
                       .is_wide = setup_.rules.steering.is_wide,
-                      .recover = setup_.rules.steering.recover};
+                      .recover = setup_.rules.steering.recover,
+                      .settings = served_settings_snapshot()};
     order.options.rules = policy_.rules();
     order.options.allows_richer_cpus |= node.allows_richer_cpus;
     order.node.trusts_other_users |= trusts_other_users();

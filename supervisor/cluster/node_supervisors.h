@@ -24,7 +24,9 @@ struct MemberOrder {
     pid_t leader = 0;
     bool is_listed = false, logs_stays = false, is_wide = false;
     RecoverMode recover{};
-    OMX_FIELDS(options, node, command_line, daemon, command, id, leader, is_listed, logs_stays, is_wide, recover)
+    Bytes settings;
+    OMX_FIELDS(options, node, command_line, daemon, command, id, leader, is_listed, logs_stays, is_wide, recover,
+               settings)
 };
 
 class NodeSupervisors {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "policy/files/policy_files.h"
-#include "supervisor/host/served_settings.h"
+#include "supervisor/settings/served_settings.h"
 
 namespace omx {
 

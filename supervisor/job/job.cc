@@ -16,7 +16,7 @@
 #include "supervisor/host/caller_stderr.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/host/job_outputs.h"
-#include "supervisor/host/served_settings.h"
+#include "supervisor/settings/served_settings.h"
 #include "supervisor/lifecycle/libuv_rings.h"
 #include "supervisor/session/greeting.h"
 

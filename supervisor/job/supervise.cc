@@ -25,7 +25,7 @@
 #include "supervisor/host/report_file.h"
 #include "supervisor/host/self_spawn.h"
 #include "supervisor/control/asking.h"
-#include "supervisor/host/served_settings.h"
+#include "supervisor/settings/served_settings.h"
 #include "supervisor/session/greeting.h"
 #include "supervisor/session/node_channel.h"
 
@@ -338,6 +338,7 @@ int member_main() {
                   .tie = take(MemberOrder::tie), .timeline = take(MemberOrder::timeline)};
     GroupSetup group{take(MemberOrder::table), take(MemberOrder::door), take(MemberOrder::channel), order->id, order->leader, order->is_listed};
     become_supervisor({&d.stats, &d.trace, &d.messages, &d.tie, &d.timeline, &group.table, &group.door, &group.channel});
+    inherit_served_settings(order->settings);
     trust_other_users(order->node.trusts_other_users);
     RunOptions o{.where = RunOptions::Where::on, .node = order->node.address, .logs_stays = order->logs_stays,
                  .command = {order->command_line}, .balancing = {.daemon = order->daemon}};

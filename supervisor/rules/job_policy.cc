@@ -5,12 +5,12 @@
 #include "protocol/base/monotonic.h"
 #include "protocol/base/words.h"
 #include "protocol/transport/tunnel_address.h"
-#include "supervisor/host/served_settings.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/confinement.h"
 #include "supervisor/rules/landlock.h"
 #include "supervisor/session/job_report.h"
+#include "supervisor/settings/served_settings.h"
 
 namespace omx {
 namespace {

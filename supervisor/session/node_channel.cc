@@ -8,8 +8,8 @@
 #include "protocol/security/voucher.h"
 #include "protocol/transport/listener_owner.h"
 #include "supervisor/base/node_trust.h"
-#include "supervisor/host/served_settings.h"
 #include "supervisor/session/greeting.h"
+#include "supervisor/settings/served_settings.h"
 
 namespace omx {
 

@@ -2,7 +2,7 @@
 
 #include "protocol/cluster/system_service.h"
 #include "protocol/security/voucher.h"
-#include "supervisor/host/served_settings.h"
+#include "supervisor/settings/served_settings.h"
 
 namespace omx {
 

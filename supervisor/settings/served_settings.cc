@@ -1,4 +1,4 @@
-#include "supervisor/host/served_settings.h"
+#include "supervisor/settings/served_settings.h"
 
 #include <algorithm>
 #include <thread>
@@ -6,6 +6,7 @@
 #include "loader/os/local_files.h"
 #include "protocol/cluster/system_service.h"
 #include "supervisor/host/file_threads.h"
+#include "supervisor/settings/settings_snapshot.h"
 
 namespace omx {
 namespace {
@@ -27,11 +28,18 @@ public:
 
     void read_before_tracing() {
         is_supervisor_ = true;
-        if (!are_served()) return;
-        texts_ = read_policy_texts(own_account_name);
-        has_admin_directory_ = texts_->has_admin_directory;
-        keys_ = read_member_keys();
-        assume_own_member_key(keys_->identity.has_value());
+        if (!is_inherited_ && are_served()) adopt({read_policy_texts(own_account_name), read_member_keys()});
+    }
+
+    void inherit(View bytes) {
+        auto snapshot = SettingsSnapshot::decode(bytes);
+        if (!snapshot) return;
+        is_inherited_ = are_served_ = true;
+        adopt(std::move(*snapshot));
+    }
+
+    [[nodiscard]] Bytes snapshot() const {
+        return texts_ && keys_ ? SettingsSnapshot{*texts_, *keys_}.encode() : Bytes();
     }
 
     // Once they are, they stay so: an automounter may take the mount away, and a lookup would wait for the next one.
@@ -78,13 +86,16 @@ private:
     static constexpr std::string_view kNotReadYet =
         "a file server has been mounted over omxsup's settings since the job began; start the job again";
 
+    void adopt(SettingsSnapshot snapshot) {
+        has_admin_directory_ = snapshot.texts.has_admin_directory;
+        assume_own_member_key(snapshot.keys.identity.has_value());
+        texts_ = std::move(snapshot.texts);
+        keys_ = std::move(snapshot.keys);
+    }
+
     // The thread neither parses a policy nor makes a key, because these fork or take locks that a fork would copy.
     void read_again() {
-        struct Reading {
-            PolicyTexts texts;
-            ClusterKeys keys;
-        };
-        auto reading = std::make_shared<Reading>();
+        auto reading = std::make_shared<SettingsSnapshot>();
         auto name = has_admin_directory_ ? own_account_name() : "";
         auto read = [reading, name] {
             std::this_thread::sleep_for(std::chrono::seconds(1));
@@ -103,7 +114,7 @@ private:
         if (!FileThreads::of_this_process().run(kSettingsReader, read, publish)) follower_ = -1;
     }
 
-    bool is_supervisor_ = false, are_served_ = false, has_admin_directory_ = false;
+    bool is_supervisor_ = false, are_served_ = false, is_inherited_ = false, has_admin_directory_ = false;
     pid_t follower_ = 0;
     std::vector<std::string> local_policy_files_;  // One may be a link to a served file.
     std::optional<PolicyTexts> texts_;
@@ -113,6 +124,10 @@ private:
 }  // namespace
 
 void read_settings_before_tracing() { ServedSettings::of_this_process().read_before_tracing(); }
+
+Bytes served_settings_snapshot() { return ServedSettings::of_this_process().snapshot(); }
+
+void inherit_served_settings(View snapshot) { ServedSettings::of_this_process().inherit(snapshot); }
 
 void follow_served_settings() { ServedSettings::of_this_process().follow(); }
 

@@ -8,6 +8,9 @@ namespace omx {
 
 // A supervisor calls this before it traces a process. Any other process reads the files at each question.
 void read_settings_before_tracing();
+// For a supervisor that this one starts, which then need not wait for the server. Empty if the settings are local.
+Bytes served_settings_snapshot();
+void inherit_served_settings(View snapshot);
 // In the supervisor's loop.
 void follow_served_settings();
 
