@@ -27,7 +27,10 @@ void ProcessDriver::run() {
     for (auto& agenda = table_.agenda(); !agenda.empty();) {
         auto* p = table_.process(agenda.front());
         auto step = p ? p->state.take_step() : std::nullopt;
-        step ? take(*p, *step) : agenda.pop_front();
+        if (p && step)
+            take(*p, *step);
+        else
+            agenda.pop_front();
     }
 }
 

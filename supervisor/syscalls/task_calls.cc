@@ -2,6 +2,8 @@
 #include "supervisor/syscalls/task_calls.h"
 
 #include <sys/syscall.h>
+#include <atomic>
+
 #include "protocol/syscalls/judges.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/spare_descriptors.h"

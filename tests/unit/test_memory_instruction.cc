@@ -13,7 +13,7 @@
 
 using namespace omx;
 using namespace omx::remote_memory;
-using Operation = MemoryInstruction::Operation;
+using MemoryOperation = MemoryInstruction::Operation;
 
 namespace {
 
@@ -99,7 +99,7 @@ Value carry_out(const Access& access, Value& memory) {
     return old;
 }
 
-uint64_t defined_flags(Operation operation) {
+uint64_t defined_flags(MemoryOperation operation) {
     using enum MemoryInstruction::Operation;
     bool is_logical = operation == bit_or || operation == bit_and || operation == bit_xor || operation == test;
     return operation >= test_bit ? kCarryAndZero : kArithmeticFlags & ~(is_logical ? kAdjust : 0);
@@ -115,7 +115,7 @@ TEST_CASE("memory instructions give the CPU's registers, flags and memory") {
     Cpu cpu;
     auto ours = cpu.registers();
     std::mt19937_64 random(1);
-    std::set<std::tuple<Operation, int, int, bool, bool>> forms;
+    std::set<std::tuple<MemoryOperation, int, int, bool, bool>> forms;
     for (unsigned round = 0; round < 512 * 1500; round++) {
         auto& regs = ours.general;
         write_code(pages.code.data(), round % 512, random);
