@@ -27,10 +27,8 @@ void ProcessDriver::run() {
     for (auto& agenda = table_.agenda(); !agenda.empty();) {
         auto* p = table_.process(agenda.front());
         auto step = p ? p->state.take_step() : std::nullopt;
-        if (p && step)
-            take(*p, *step);
-        else
-            agenda.pop_front();
+        // NOLINTNEXTLINE(clang-analyzer-core.NonNullParamChecker): only a process has a step.
+        step ? take(*p, *step) : agenda.pop_front();
     }
 }
 
