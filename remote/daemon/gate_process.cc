@@ -12,6 +12,8 @@
 namespace omx {
 
 Result<GateGreeting> GateProcess::start() {
+    // The timers are made now, since a flood may leave no descriptor for them.
+    if (!restart_.ring_in({}) || !retry_.ring_in({})) return fail_errno("no timer to watch the gate with");
     OMX_TRY(launch());
     return take_greeting();
 }
@@ -69,6 +71,7 @@ void GateProcess::send_backlog() {
 }
 
 void GateProcess::restart() {
+    if (gate_) return;
     if (!keys_are_served_) return on_restarted(start());
     // A new gate reads the key, so its greeting waits for the server.
     if (auto launched = launch(); !launched) return on_restarted(std::unexpected(launched.error()));

@@ -1,11 +1,17 @@
 """A node for tests: `omxsup node` on a unix socket. Its worker makes the empty root and namespaces by itself."""
+import collections
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import time
 
-from .processes import PATIENCE_S, Child
+from .processes import PATIENCE_S, Child, descendants, name_of
+
+
+def _kinds(fds):
+    return collections.Counter(re.sub(r"^/.*", "file", re.sub(r":\[\d+\]", "", fd)) for fd in fds if "memfd:" not in fd)
 
 
 class Node:
@@ -47,14 +53,14 @@ class Node:
 
     def fd_growth(self, patience_s=PATIENCE_S):
         """Descriptors the daemon didn't have before its first job. Cached file contents (sealed memfds) are wanted."""
-        if self.first_fds is None:
-            return []
         end = time.monotonic() + patience_s
         while True:
-            more = [fd for fd in self.fds() if "memfd:" not in fd]
-            before = [fd for fd in self.first_fds if "memfd:" not in fd]
-            if len(more) <= len(before) or time.monotonic() > end:
-                return [fd for fd in more if fd not in before] if len(more) > len(before) else []
+            # A job's session costs fewer descriptors than the spare that follows it, and so could hide a leak.
+            spares = sum(name_of(pid) == "omxsup-spare" for pid in descendants(self.pid))
+            now = self.fds()
+            grown = _kinds(now) - _kinds(self.first_fds)
+            if (not grown and spares >= sum("pidfd" in fd for fd in now)) or time.monotonic() > end:
+                return [f"{count} more of {kind}" for kind, count in grown.items()]
             time.sleep(0.02)
 
     def stop(self):
