@@ -54,6 +54,7 @@ int main(int argc, char **argv) {
     mkdir("deeper", 0755);
     chdir("deeper");
     snprintf(pid, sizeof pid, "%d", getpid());
+    guest_offer_a_move();
     execl(self, "again", "after", pid, NULL);
     return 1;
 }

@@ -17,6 +17,7 @@ int main(int argc, char **argv) {
     words = argv;
     left = argc > 1 ? atoi(argv[1]) : 20;
     int threads = argc > 2 ? atoi(argv[2]) : 4;
+    guest_offer_a_move();
     for (long i = 0; left && i < threads; i++)
         pthread_create(&thread, NULL, i == left % threads ? executes : guest_pause, (void *)(i * 50));
     if (left) guest_pause(NULL);

@@ -22,6 +22,7 @@ int main(int argc, char **argv) {
         SAY("all rounds\n");
         return 0;
     }
+    guest_offer_a_move();
     snprintf(round_text, sizeof round_text, "%d", round + 1);
     struct timespec moment = {0, round % 10 * 100000};
     pthread_t thread;

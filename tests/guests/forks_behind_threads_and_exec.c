@@ -7,6 +7,7 @@ int main(int argc, char **argv) {
     if (argc == 1) {
         pthread_t thread;
         pthread_create(&thread, NULL, returns, NULL), pthread_join(thread, NULL);
+        guest_offer_a_move();
         return execl("/proc/self/exe", argv[0], "again", NULL);
     }
     pid_t child = fork();

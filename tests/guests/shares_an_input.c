@@ -8,6 +8,7 @@ static int start_readers(char* program, char* awaited) {
     if (file >= 0 && (write(file, "1234", 4) != 4 || close(file) != 0)) return 1;
     for (int opens = 0; opens < 50; opens++)
         if (close(0) != 0 || open("records", O_RDONLY) != 0 || pread(0, text, 1, 0) != 1) return 2;
+    guest_offer_a_move();
     struct timespec now = {0};
     clock_gettime(CLOCK_MONOTONIC, &now);
     long ahead_ms = strcmp(awaited, ".") == 0 ? 0 : 1000;

@@ -133,6 +133,9 @@ class Tour(HeldMoves):
     def may_move(self):
         return self.has_made_a_trip()
 
+    def owes_a_move(self):
+        return False
+
     def finish(self):
         if not self.has_started:
             self.complaints.append(f"the hold point {START} was never reached")
@@ -149,7 +152,8 @@ class Tour(HeldMoves):
 
         def reached(_, tid):
             moved = self.may_move() and self.moves_left > 0 and self.move(tracer, tid, point)
-            self.moves_left -= moved
+            # A move may abort, so the last one is repeated until one has counted.
+            self.moves_left -= moved and not (self.moves_left == 1 and self.owes_a_move())
             if self.moves_left > 0:
                 self._set(tracer, kind, span * 4 if moved else span + 1)
         tracer.set(point, reached)
@@ -176,11 +180,11 @@ class TourOfMain(Tour):
             self.complaints.append("main has not begun on a node")
         elif not self.may_move():
             self.complaints.append("no call of main has come from a node")
-        elif self._owes_a_move():
+        elif self.owes_a_move():
             self.complaints.append("it has not moved since main began")
         return super().finish()
 
-    def _owes_a_move(self):
+    def owes_a_move(self):
         return self.moves > 0 and self._moves_so_far() == self.moves_before_main
 
     def _moves_so_far(self):
@@ -190,7 +194,7 @@ class TourOfMain(Tour):
         if self.moves_before_main is None:
             self.moves_before_main = self._moves_so_far()
             tracer.set(CALL_FROM_A_NODE, self._on_call)
-        elif self._owes_a_move():
+        elif self.owes_a_move():
             self.move(tracer, tid, OFFER, through_home=tid in self._offered)
             self._offered.add(tid)
             tracer.hold(OFFER)  # Also for a move that was requested before.
