@@ -95,6 +95,11 @@ std::string read_whole(int file) {
     return read_all([&](char* to, size_t bytes, off_t at) { return pread(file, to, bytes, at); });
 }
 
+std::string text_unless_locked(int file, HomeTid subject) {
+    auto copy = std::make_shared<UniqueFd>(fcntl(file, F_DUPFD_CLOEXEC, 0));
+    return *copy ? ask_unless_locked(subject, [copy] { return read_whole(copy->get()); }).value_or("") : read_whole(file);
+}
+
 // In which a reader who is at that offset finds what the kernel would have gone on with. That is not the whole text from
 // there on: the kernel remembers the mapping that comes next, and those before it may have come or gone since they were read.
 std::string text_to_go_on_in(int file, size_t offset) {
@@ -107,8 +112,8 @@ std::string text_to_go_on_in(int file, size_t offset) {
     return text + rest;
 }
 
-// A reader that has got all of a text may yet seek back, as a shell does, but does so at once.
-constexpr uint16_t kCallsBehindText = 256;
+// The kernel goes on in these where the last read has ended. It cannot do so in a text that we have begun, nor we in its text.
+bool is_read_in_sequence(ProcFile file) { return file <= ProcFile::statm; }
 
 // The reader's open file and its offset, which is 0 if it has closed or rewound the descriptor.
 std::pair<UniqueFd, size_t> place_in(const ProcText& read, HomeTid through) {
@@ -140,7 +145,7 @@ void HomeProcfs::keep_texts(Process& p) {
         if (!file || fstat(file->get(), &st) < 0) continue;
         auto offset = lseek(file->get(), 0, SEEK_CUR);
         if (offset <= 0 || is_shared_with_subject(p, number, path->task)) continue;
-        if (auto kept = proc_texts_.find(p.pid, number, st.st_ino); p.watch.calls_for_texts && kept && !kept->empty()) continue;
+        if (p.watch.is_on() && proc_texts_.find(p.pid, number, st.st_ino)) continue;
         proc_texts_.keep(p.pid, number, st.st_ino, text_to_go_on_in(file->get(), static_cast<size_t>(offset)));
     }
     p.watch.calls_for_texts = 0;
@@ -163,29 +168,31 @@ void HomeProcfs::follow_reader(Thread& t) {
     else leave_texts_to_kernel(t);
 }
 
-void HomeProcfs::leave_texts_to_kernel(Thread& t) {
-    if (!std::exchange(t.process->watch.calls_for_texts, 0)) return;
+std::vector<std::string> HomeProcfs::leave_texts_to_kernel(Thread& t) {
+    std::vector<std::string> changed;
+    if (!t.process->watch.is_on()) return changed;
+    t.process->watch.calls_for_texts = 0;
     for (auto& read : proc_texts_.take(t.process->pid)) {
         auto [file, offset] = place_in(read, t.tid);
         if (!offset) continue;
-        auto place = continuation(read.text, offset, read_whole(file.get()));
+        auto path = link_of_descriptor(file.get());
+        auto subject = parse_proc_path(path);
+        auto now = text_unless_locked(file.get(), subject ? subject->task : t.tid);
+        auto place = continuation(read.text, offset, now);
+        if (offset < read.text.size() && read.text.substr(offset) != now.substr(std::min(place, now.size()))) changed.push_back(path);
+        if (now.empty()) continue;
         // The kernel remembers the mapping that comes next, and looks for it anew only when the offset changes.
         lseek(file.get(), 0, SEEK_SET);
         lseek(file.get(), static_cast<off_t>(place), SEEK_SET);
     }
+    return changed;
 }
 
-// What an open file of /proc is, if it is about a process of the job that this one traces and has something to say of.
-std::optional<ProcPath> HomeProcfs::proc_file_away(int file) {
-    auto path = parse_proc_path(link_of_descriptor(file));
-    if (!path) return std::nullopt;
-    auto of = table_.thread(path->task);
-    bool has_figures = path->file == ProcFile::status || path->file == ProcFile::stat || path->file == ProcFile::statm;
-    if (!of) return has_figures && hooks_.is_elsewhere(path->task) ? path : std::nullopt;
-    if (of->process->state.is_guest_gone()) return std::nullopt;
-    // Of what is at home only its tracer would show.
-    if (!of->process->state.is_remote() && path->file != ProcFile::status && path->file != ProcFile::stat) return std::nullopt;
-    return path;
+// Any process of the job may move while its file is being read, so a text is kept even where the kernel's is right.
+bool HomeProcfs::makes_content_of(const ProcPath& path) {
+    auto of = table_.thread(path.task);
+    if (!of) return is_read_in_sequence(path.file) && hooks_.is_elsewhere(path.task);
+    return !of->process->state.is_guest_gone() && (of->process->state.is_remote() || is_read_in_sequence(path.file));
 }
 
 // False: nothing has happened, it is a call like any other.
@@ -194,8 +201,15 @@ bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& 
     bool flagged = head.nr == SYS_preadv2 && head.args[5];         // which no file of /proc takes
     if (head.nr == SYS_lseek || head.nr == SYS_fstat || head.nr == SYS_fcntl || flagged) return false;
     bool is_dead = t.process->state.is_guest_gone();
-    auto path = is_dead ? parse_proc_path(link_of_descriptor(file)) : session_.is_up() ? proc_file_away(file) : std::nullopt;
+    auto path = is_dead || session_.is_up() ? parse_proc_path(link_of_descriptor(file)) : std::nullopt;
     if (!path || (write && is_text(path->file)) || (!write && path->file == ProcFile::clear_refs)) return false;
+    uint64_t offset = offset_of(head.nr, head.args).value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
+    struct stat st{};
+    fstat(file, &st);
+    auto number = static_cast<int>(head.args[0]);
+    if (offset == 0) proc_texts_.rewind(t.process->pid, number, st.st_ino);
+    bool goes_on = offset > 0 && proc_texts_.find(t.process->pid, number, st.st_ino);
+    if (!is_dead && !(goes_on && is_read_in_sequence(path->file)) && !makes_content_of(*path)) return false;
     // Natively the reader would wait for that process's lock, and so does its deputy.
     if (has_seen_file_servers() && path->file != ProcFile::status && read_unless_locked(path->task, "stat").empty()) return false;
     ActiveCall active{.from = from, .since = std::chrono::steady_clock::now()};
@@ -215,12 +229,7 @@ bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& 
     t.call.begin(std::move(active));
     if (is_dead) return restart_proc_call(t), true;
     if (of && !of->process->state.is_remote()) return read_proc(t, std::nullopt), true;
-    uint64_t offset = t.call.active()->proc->offset.value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
-    struct stat st{};
-    fstat(file, &st);
-    auto number = static_cast<int>(head.args[0]);
-    if (is_text(path->file) && offset > 0 && proc_texts_.find(t.process->pid, number, st.st_ino))
-        return read_proc(t, std::nullopt), true;
+    if (goes_on) return read_proc(t, std::nullopt), true;
     if (!of) {
         auto on_text = [this, id = t.call.active()->proc->id](const std::optional<std::string>& text) {
             on_proc_told(id, {.error = text ? 0 : ESRCH, .data = text ? std::as_bytes(std::span(*text)) : View()});
@@ -255,9 +264,7 @@ void HomeProcfs::on_proc_told(uint64_t id, const ProcTold& told) {
 }
 
 std::string HomeProcfs::proc_text(const Thread& reader, const ProcCall& proc, std::optional<std::string_view> node) {
-    auto file = std::make_shared<UniqueFd>(fcntl(proc.file.get(), F_DUPFD_CLOEXEC, 0));
-    auto home = *file ? ask_unless_locked(proc.path.task, [file] { return read_whole(file->get()); }).value_or("")
-                      : read_whole(proc.file.get());
+    auto home = text_unless_locked(proc.file.get(), proc.path.task);
     auto of = table_.thread(proc.path.task);
     return of ? proc_text(*of, proc.path, home, node, &reader == of) : node ? std::string(*node) : home;
 }

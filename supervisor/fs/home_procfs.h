@@ -26,7 +26,7 @@ public:
         std::function<void(Thread&)> run_waiting;
         // As ProcQueries::ask, for a process that another supervisor has.
         std::function<bool(const ProcPath&, std::function<void(std::optional<std::string>)>)> ask_elsewhere;
-        std::function<bool(HomeTid)> is_elsewhere;
+        std::function<bool(HomeTid)> is_elsewhere;  // In the job, but not traced by this supervisor.
     };
 
     HomeProcfs(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table,
@@ -51,13 +51,13 @@ public:
     ProcTexts& texts() { return proc_texts_; }
     // At the entry of each watched call. The watch ends when no text that it has begun on a node is being read.
     void follow_reader(Thread&);
-    // Ends that watch, as a detach must.
-    void leave_texts_to_kernel(Thread&);
+    // Ends that watch, as a detach must. Returns the files whose unread rest has changed by that.
+    std::vector<std::string> leave_texts_to_kernel(Thread&);
 
 private:
     void keep_texts(Process&);
     void go_on_in_texts(Process&);
-    std::optional<ProcPath> proc_file_away(int file);
+    bool makes_content_of(const ProcPath&);
     void read_proc(Thread&, std::optional<std::string_view> node);
     void restart_proc_call(Thread&);
     void finish_proc_call(Thread&, int64_t result);

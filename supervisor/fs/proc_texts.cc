@@ -10,10 +10,10 @@ const std::string* ProcTexts::find(HomePid reader, int number, ino_t inode) {
     auto best = kept_.end();
     for (auto k = kept_.begin(); k != kept_.end(); ++k) {
         if (k->reader != reader || k->inode != inode) continue;
-        if (best == kept_.end() || k->number == number) best = k;
+        if (best == kept_.end() || best->text.empty() || k->number == number) best = k;
         if (k->number == number) break;
     }
-    if (best == kept_.end()) return nullptr;
+    if (best == kept_.end() || best->text.empty()) return nullptr;
     kept_.splice(kept_.begin(), kept_, best);
     return &kept_.front().text;
 }
@@ -38,6 +38,11 @@ const std::string& ProcTexts::keep(ProcText read) {
     auto& text = keep(read.reader, read.number, read.inode, std::move(read.text));
     kept_.front().is_finished = read.is_finished;
     return text;
+}
+
+// The empty text keeps `find` from taking that of another descriptor.
+void ProcTexts::rewind(HomePid reader, int number, ino_t inode) {
+    if (find(reader, number, inode)) keep(reader, number, inode, "");
 }
 
 std::vector<ProcText> ProcTexts::take(HomePid reader) {

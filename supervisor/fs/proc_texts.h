@@ -12,6 +12,9 @@
 
 namespace omx {
 
+// A reader that has got all of a text may yet seek back, as a shell does, but does so at once.
+constexpr uint16_t kCallsBehindText = 256;
+
 struct ProcText {
     HomePid reader;
     int number;
@@ -30,6 +33,8 @@ public:
     const std::string* find(HomePid reader, int number, ino_t inode);
     const std::string& keep(HomePid reader, int number, ino_t inode, std::string text);
     const std::string& keep(ProcText);
+    // The descriptor is read from its beginning, and has no text until one is kept for it.
+    void rewind(HomePid reader, int number, ino_t inode);
     // For the text that has just been found or kept.
     void note_read(uint64_t offset) { kept_.front().is_finished = offset >= kept_.front().text.size(); }
     void forget(HomePid reader) { take(reader); }

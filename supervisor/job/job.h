@@ -145,7 +145,7 @@ private:
         {.reply = std::bind_front(&SyscallServer::reply, &syscalls_),
          .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
          .ask_elsewhere = [this](const ProcPath& path, auto on_text) { return proc_queries_.ask(path, false, std::move(on_text)); },
-         .is_elsewhere = [this](HomeTid tid) { return group_.supervisor_of(tid).has_value(); }}};
+         .is_elsewhere = [this](HomeTid tid) { return group_.supervisor_of(tid) || residents_.has(HomePid(tid.value)); }}};
     ProcQueries proc_queries_{loop_, link_, group_, table_, session_, procfs_};
     UsageWatch usage_{link_, group_, table_, session_, procfs_, proc_queries_};
     LateWrites late_writes_{loop_, table_, report_,

@@ -103,7 +103,9 @@ void Detacher::let_go(Thread& t) {
     report_.write_stats_at_end_of(t);
     if (auto sleep = sleep_of(tid, t.sleeps_here, [&] { return slept(t); })) t.process->left_asleep.push_back(*sleep);
     poll_before_rest(t);
-    procfs_.leave_texts_to_kernel(t);
+    for (auto& path : procfs_.leave_texts_to_kernel(t))
+        report_.say(fmt::format("process {} is detached while it reads {}, and may get a torn line unless it begins that file again",
+                                t.process->pid.value, path));
     if (!name_next_tracer(t) || !enter_call_again(tid)) return;
     tracee::detach(tid);
     termination_.forget(tid);

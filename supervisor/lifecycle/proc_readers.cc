@@ -68,11 +68,12 @@ bool ProcReaders::on_call_entry(DeputyThread& t, const user_regs_struct& regs) {
     // As in the kernel, only a read from the beginning makes a new text.
     if (offset != 0) {
         const auto* text = offset > 0 ? procfs_.texts().find(pid, number, about.st_ino) : nullptr;
-        if (text && !text->empty()) answer_read(t.tid, regs, file.get(), *text, static_cast<uint64_t>(offset));
-        if (text) procfs_.texts().note_read(static_cast<uint64_t>(offset));
+        if (!text) return false;
+        answer_read(t.tid, regs, file.get(), *text, static_cast<uint64_t>(offset));
+        procfs_.texts().note_read(static_cast<uint64_t>(offset));
         return false;
     }
-    if (procfs_.texts().find(pid, number, about.st_ino)) procfs_.texts().keep(pid, number, about.st_ino, "");
+    procfs_.texts().rewind(pid, number, about.st_ino);
     auto serial = ++last_;
     reads_[serial] = {pid, regs, std::move(file), about.st_ino};
     if (queries_.ask(*path, path->task == t.tid, std::bind_front(&ProcReaders::on_text, this, t.tid, serial)))
@@ -92,6 +93,11 @@ void ProcReaders::on_text(HomeTid tid, uint64_t serial, std::optional<std::strin
         answer_read(tid, read.regs, read.file.get(), kept, 0);
     }
     go_on_at_home(*t->process, tid);
+}
+
+void ProcReaders::finish_texts(DeputyThread& t) {
+    t.process->watch.calls_for_texts = kCallsBehindText;
+    procfs_.follow_reader(t);
 }
 
 void ProcReaders::forget(HomePid pid) {

@@ -16,6 +16,8 @@ public:
 
     // The thread is stopped at the entry of a call. Returns true if it is resumed from here.
     bool on_call_entry(DeputyThread&, const user_regs_struct&);
+    // Keeps the process watched while it is in a text from here, although its usage needs that no longer.
+    void finish_texts(DeputyThread&);
     void forget(HomePid);
 
 private:

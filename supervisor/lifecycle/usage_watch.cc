@@ -143,8 +143,9 @@ bool UsageWatch::on_call_stop(Thread& t) {
     bool is_entry = static_cast<int64_t>(regs.rax) == -ENOSYS;
     if (!is_entry && reads_usage(regs.orig_rax)) group_.hear();
     on_watched_call(t, regs);
-    if (!is_entry && !has_remote_figures(p) && !parents_.contains(p.pid) && !has_remote_processes())
-        p.watch.for_usage = false;
+    if (!is_entry && !has_remote_figures(p) && !parents_.contains(p.pid) && !has_remote_processes() &&
+        std::exchange(p.watch.for_usage, false))
+        readers_.finish_texts(t);
     return is_entry && regs.cs == kCodeSegment64 && !p.fresh && !p.borrowed && !t.long_write &&
            readers_.on_call_entry(t, regs);
 }

@@ -1,4 +1,4 @@
-"""A process moves, or is recovered, between two reads of its own /proc/self/maps."""
+"""A process moves, or is recovered, between two reads of its files in /proc."""
 import os
 import signal
 
@@ -88,6 +88,50 @@ def case_a_childs_moves_leave_its_parents_place_in_maps_alone(ctx):
     job.gives("unmapped.is_whole(), vdso.is_whole()", (True, True))
     os.kill(child, signal.SIGKILL)
     script.ends(job.process, 0)
+
+
+def case_a_guest_keeps_its_text_of_a_process_that_moves(ctx):
+    script = Script(ctx)
+    alpha, beta = script.node("alpha").address, script.node("beta").address
+    job = Evaluator(script, "--on", alpha)
+    child = int(ask(ctx, job.process, "os.fork() or __import__('signal').pause()"))
+    job.gives(f"len(fds := [os.open('/proc/{child}/' + name, os.O_RDONLY) for name in ('smaps', 'status')])", 2)
+    for command, *place in [*(("migrate", place) for place in ("home", alpha, beta, alpha)), ("detach",)]:
+        job.gives("all(texts := [os.pread(fd, 1 << 20, 0) for fd in fds])", True)
+        script.call(command, child, *place)
+        job.gives("[os.lseek(fd, 9, os.SEEK_SET) for fd in fds]", [9, 9])
+        job.gives("[os.read(fd, 1 << 20) == text[9:] for fd, text in zip(fds, texts)]", [True, True])
+    os.kill(child, signal.SIGSTOP)
+    wait_until(ctx, lambda: state_of(child) == "T", "the child does not stop")
+    job.gives("b'T (stopped)' in os.pread(fds[1], 9, 0) + os.pread(fds[1], 4096, 9)", True)
+    os.kill(child, signal.SIGKILL)
+    script.ends(job.process, 0)
+
+
+def case_a_reader_takes_its_text_of_a_guest_away_from_home(ctx):
+    script = Script(ctx)
+    alpha = script.node("alpha").address
+    job = Evaluator(script, "--home")
+    child = int(ask(ctx, job.process, "os.fork() or __import__('signal').pause()"))
+    script.call("migrate", child, alpha)
+    job.gives(f"len(text := os.read(fd := os.open('/proc/{child}/status', os.O_RDONLY), 4096)) > 9", True)
+    job.gives("os.lseek(fd, 9, os.SEEK_SET)", 9)
+    script.call("migrate", job.pid, alpha)
+    job.gives("os.read(fd, 4096) == text[9:]", True)
+    os.kill(child, signal.SIGKILL)
+    script.ends(job.process, 0)
+
+
+def case_a_detach_in_the_middle_of_a_text_is_reported(ctx):
+    script = Script(ctx)
+    alpha = script.node("alpha").address
+    for is_finished in False, True:
+        job = Evaluator(script, "--on", alpha)
+        job.gives(f"exec({PREPARE!r})", None)
+        if is_finished:
+            job.gives("unmapped.is_whole(), vdso.is_whole()", (True, True))
+        script.call("detach", job.pid)
+        script.ends(job.process, 0, err=r"\A\Z" if is_finished else f"detached while it reads /proc/{job.pid}/maps")
 
 
 class KillAtQuery(Plan):
