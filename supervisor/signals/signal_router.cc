@@ -154,6 +154,15 @@ bool is_at_guests_own(const DeputyThread& t, const user_regs_struct& regs) {
     return regs.r14 == SlotMemory::slot_address(t.slot).value + OMX_OPS + t.call.active()->guest_op * sizeof(SlotOp);
 }
 
+// A long write to a file that has not begun may do so in front of the handler: see sink_of_long_write.
+static bool may_write_first(const DeputyThread& t) {
+    if (!t.call.runs_guest_call() || t.call.active()->woken || t.changes_descriptors) return false;
+    auto& call = t.call.active()->call;
+    user_regs_struct regs;
+    return sink_of_long_write(t, call.nr, call.guest, call.in_bytes) == Sink::file && tracee::registers(t.tid, regs) &&
+           !(is_at_guests_own(t, regs) && regs.rip == blob_address(omx_blob_called));
+}
+
 // The handler may return on another machine.
 bool SignalRouter::reads_clock_first(Thread& t, int signal) {
     auto& p = *t.process;
@@ -240,7 +249,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         if (auto aside = t.call.aside(); aside && !waits_for_child(aside->call.nr, aside->call.guest, info))
             syscalls_.reply(t, {-EINTR, aside->restart});
         if (!returns_with_child(t, info)) {
-            interrupt_call(t);
+            if (!may_write_first(t)) interrupt_call(t);
             answer_interrupted(t);
             syscalls_.interrupt_waiting(t);
         }

@@ -1,6 +1,7 @@
 // Calls that have met a signal before their deputy could begin them. For their guests they have begun: home may have been
 // busy, or memory travelling, for longer than it took an alarm to ring.
 #include <fcntl.h>
+#include <algorithm>
 #include <linux/major.h>
 #include <poll.h>
 #include <sys/socket.h>
@@ -84,17 +85,25 @@ bool misses_signals(const CallHead& head) {
 
 // A write may travel for longer than a timer takes to ring again, and would never begin. A file keeps nobody waiting, so it may
 // begin in front of the handler. A stream may take less than it is given if a handler runs (remote/process/overtaken_write.h).
-Sink sink_of_long_write(const DeputyThread& t, const CallHead& head, View body) {
-    if (body.size() <= kLongWriteBytes || waits_for(head.nr, {}) != POLLOUT) return Sink::other;
-    auto file = borrow_descriptor(t, static_cast<int>(head.args[0]));
+Sink sink_of_long_write(const DeputyThread& t, uint32_t nr, const CallArgs& args, size_t bytes) {
+    bool has_offset = nr == SYS_pwrite64 || nr == SYS_pwritev || nr == SYS_pwritev2;
+    if (bytes <= kLongWriteBytes || (!has_offset && waits_for(nr, {}) != POLLOUT)) return Sink::other;
+    auto number = static_cast<int>(args[0]);
     struct stat facts;
+    // A descriptor that is not open for writing keeps nobody waiting either. Its link in /proc has its access mode.
+    auto link = fmt::format("/proc/{}/fd/{}", t.tid.value, number);
+    auto may_change = [](auto& each) { return each.second->told.have_files_to_open(); };
+    bool fails = lstat(link.c_str(), &facts) == 0 ? !(facts.st_mode & S_IWUSR) : errno == ENOENT;
+    if (fails && std::ranges::none_of(t.process->threads, may_change)) return Sink::file;
+    auto file = borrow_descriptor(t, number);
     if (!file && file.error().code == kServed) return Sink::file;
     if (!file || !cached_stat(file->get(), facts)) return Sink::other;
     bool is_null = S_ISCHR(facts.st_mode) && major(facts.st_rdev) == MEM_MAJOR;
     if (S_ISREG(facts.st_mode) || S_ISBLK(facts.st_mode) || is_null) return Sink::file;
+    if (has_offset) return Sink::other;
     int type = 0;
-    socklen_t bytes = sizeof type;
-    if (S_ISSOCK(facts.st_mode)) getsockopt(file->get(), SOL_SOCKET, SO_TYPE, &type, &bytes);
+    socklen_t length = sizeof type;
+    if (S_ISSOCK(facts.st_mode)) getsockopt(file->get(), SOL_SOCKET, SO_TYPE, &type, &length);
     return type == SOCK_STREAM || S_ISFIFO(facts.st_mode) || isatty(file->get()) ? Sink::stream : Sink::other;
 }
 
@@ -107,7 +116,7 @@ void SyscallServer::answer_not_begun(const Thread& t, const CallHead& head, cons
         return at == not_begun_arena_.bad_address().value ? nullptr : reinterpret_cast<const std::byte*>(at);
     };
     static constexpr std::byte kMayBeShorter{1};
-    bool to_stream = is_overtaken && sink_of_long_write(t, head, body) == Sink::stream;
+    bool to_stream = is_overtaken && sink_of_long_write(t, head.nr, head.args, body.size()) == Sink::stream;
     answer_without_deputy(head, from, {.result = -EINTR, .restart = restart_of_not_begun(t, *call, ours)},
                           View(&kMayBeShorter, to_stream ? 1 : 0));
 }

@@ -128,7 +128,8 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
     // The call and a signal have crossed: nothing would interrupt it any more. It begins anew, behind the handler; but a wait
     // is over then, or an alarm that rings as it begins would be lost.
     // Likewise if it would block the signal, which then would be pending where nobody at home sees it.
-    if (t->process->signals_on_their_way && misses_signals(*head) && sink_of_long_write(*t, *head, body) != Sink::file)
+    if (t->process->signals_on_their_way && misses_signals(*head) &&
+        sink_of_long_write(*t, head->nr, head->args, body.size()) != Sink::file)
         return answer_not_begun(*t, *head, from, body);
     bool two_halves = t->process->stopped && has_two_halves(head->nr, head->args);
     if (two_halves && head->nr == SYS_clone)                   // see finishes_its_call

@@ -136,7 +136,7 @@ ReplyHead head_of(DeputyThread&, const ActiveCall&);
 bool misses_signals(const CallHead&);
 uint16_t restart_of_not_begun(const DeputyThread&, const HomeCall&, const FindOurs&);
 uint16_t restart_of_not_begun(DeputyThread&, const HomeCall&);
-Sink sink_of_long_write(const DeputyThread&, const CallHead&, View body);
+Sink sink_of_long_write(const DeputyThread&, uint32_t nr, const CallArgs&, size_t bytes);
 void queue_mask(DeputyThread&, uint64_t mask);
 std::vector<SlotOp> take_told(DeputyThread&, bool ends_at_first_number = false);
 

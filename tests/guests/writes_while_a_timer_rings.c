@@ -1,6 +1,7 @@
 // Who writes much at once gets it all out, though a timer rings more often than that takes: to a file in one call, to a pipe or a
 // socket in as many as the handler makes of it.
 #include "guest.h"
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 
@@ -36,6 +37,11 @@ int main(void) {
     setitimer(ITIMER_REAL, &(struct itimerval){{0, 5000}, {0, 5000}}, NULL);
     TRY(write(open(".", O_TMPFILE | O_RDWR, 0600), data, size));
     TRY(write(open("/dev/null", O_WRONLY), data, size));
+    TRY(write(open(".", O_RDONLY), data, size));
+    TRY(write(99, data, size));
+    setrlimit(RLIMIT_FSIZE, &(struct rlimit){size, size});  // With a limit, only the deputy can write.
+    TRY(write(open(".", O_TMPFILE | O_RDWR, 0600), data, size));
+    TRY(pwrite(open(".", O_TMPFILE | O_RDWR, 0600), data, size, 0));
     int ends[2];
     pipe(ends), write_all(ends, by_write);
     pipe(ends), write_all(ends, by_writev);
