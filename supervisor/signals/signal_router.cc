@@ -156,7 +156,7 @@ bool is_at_guests_own(const DeputyThread& t, const user_regs_struct& regs) {
 
 // A long write to a file that has not begun may do so in front of the handler: see sink_of_long_write.
 static bool may_write_first(const DeputyThread& t) {
-    if (!t.call.runs_guest_call() || t.call.active()->woken || t.changes_descriptors) return false;
+    if (!t.call.runs_guest_call() || t.call.active()->woken || t.told.have_files_to_open()) return false;
     auto& call = t.call.active()->call;
     user_regs_struct regs;
     return sink_of_long_write(t, call.nr, call.guest, call.in_bytes) == Sink::file && tracee::registers(t.tid, regs) &&

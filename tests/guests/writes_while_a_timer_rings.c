@@ -42,6 +42,7 @@ int main(void) {
     setrlimit(RLIMIT_FSIZE, &(struct rlimit){size, size});  // With a limit, only the deputy can write.
     TRY(write(open(".", O_TMPFILE | O_RDWR, 0600), data, size));
     TRY(pwrite(open(".", O_TMPFILE | O_RDWR, 0600), data, size, 0));
+    TRY(pwritev2(open(".", O_TMPFILE | O_RDWR, 0600), &((struct iovec){data, size}), 1, -1, 0));
     int ends[2];
     pipe(ends), write_all(ends, by_write);
     pipe(ends), write_all(ends, by_writev);
