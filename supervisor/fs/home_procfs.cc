@@ -6,7 +6,6 @@
 #include "loader/os/local_files.h"
 
 #include <fcntl.h>
-#include <linux/kcmp.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
@@ -126,8 +125,7 @@ std::pair<UniqueFd, size_t> place_in(const ProcText& read, HomeTid through) {
 
 // A child inherits the file that a thread of its parent is reading, and that thread goes on while the child moves.
 bool is_shared_with_subject(const DeputyProcess& p, int number, HomeTid subject) {
-    auto compare = [=, pid = p.pid] { return syscall(SYS_kcmp, pid.value, subject.value, KCMP_FILE, number, number) == 0 ? "same" : ""; };
-    return !p.threads.contains(subject) && ask_unless_locked(subject, compare) == "same";
+    return !p.threads.contains(subject) && is_same_open_file(p.pid, number, subject, number);
 }
 
 }  // namespace
@@ -154,7 +152,13 @@ void HomeProcfs::keep_texts(Process& p) {
 // Of one that has come home in the middle of it. Home's kernel has another text, so its calls are watched, and it goes on in this one.
 void HomeProcfs::go_on_in_texts(Process& p) {
     p.watch.calls_for_texts = kCallsBehindText;
+    proc_texts_.forget_reads(p.pid);
     follow_reader(*table_.thread(p.homecoming->lead));
+}
+
+bool HomeProcfs::is_in_a_text(const Thread& t) const {
+    auto is_open = [&](auto& read) { return read.reader == t.process->pid && !read.is_finished && place_in(read, t.tid).second; };
+    return t.process->watch.calls_for_texts || std::ranges::any_of(proc_texts_.all(), is_open);
 }
 
 void HomeProcfs::follow_reader(Thread& t) {
@@ -162,7 +166,7 @@ void HomeProcfs::follow_reader(Thread& t) {
     if (!calls) return;
     uint16_t left = 0;
     for (auto& read : proc_texts_.all())
-        if (auto offset = read.reader == t.process->pid ? place_in(read, t.tid).second : 0)
+        if (auto offset = read.reader == t.process->pid && left < kCallsBehindText ? place_in(read, t.tid).second : 0)
             left = std::max<uint16_t>(left, offset < read.text.size() ? kCallsBehindText : read.is_finished ? 0 : calls - 1);
     if (left) calls = left;
     else leave_texts_to_kernel(t);
@@ -203,12 +207,12 @@ bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& 
     bool is_dead = t.process->state.is_guest_gone();
     auto path = is_dead || session_.is_up() ? parse_proc_path(link_of_descriptor(file)) : std::nullopt;
     if (!path || (write && is_text(path->file)) || (!write && path->file == ProcFile::clear_refs)) return false;
+    if (int mode = fcntl(file, F_GETFL); mode & O_PATH || (mode & O_ACCMODE) == (write ? O_RDONLY : O_WRONLY)) return false;
     uint64_t offset = offset_of(head.nr, head.args).value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
     struct stat st{};
     fstat(file, &st);
     auto number = static_cast<int>(head.args[0]);
-    if (offset == 0) proc_texts_.rewind(t.process->pid, number, st.st_ino);
-    bool goes_on = offset > 0 && proc_texts_.find(t.process->pid, number, st.st_ino);
+    bool goes_on = proc_texts_.find_for_read(t.process->pid, number, st.st_ino, offset);
     if (!is_dead && !(goes_on && is_read_in_sequence(path->file)) && !makes_content_of(*path)) return false;
     // Natively the reader would wait for that process's lock, and so does its deputy.
     if (has_seen_file_servers() && path->file != ProcFile::status && read_unless_locked(path->task, "stat").empty()) return false;
@@ -300,10 +304,10 @@ void HomeProcfs::read_proc(Thread& t, std::optional<std::string_view> node) {
     auto number = static_cast<int>(t.call.active()->call.guest[0]);
     auto kept = offset > 0 ? proc_texts_.find(t.process->pid, number, st.st_ino) : nullptr;
     auto& text = kept ? *kept : proc_texts_.keep(t.process->pid, number, st.st_ino, proc_text(t, proc, node));
-    proc_texts_.note_read(offset);
     auto rest = std::as_bytes(std::span(text)).subspan(std::min<size_t>(offset, text.size()));
     auto room = room_for(t.call.active()->call);
     if (room == 0 && !rest.empty() && t.call.active()->call.guest[2] > 0) return finish_proc_call(t, -EFAULT);
+    if (room > 0) proc_texts_.note_read(offset);
     rest = rest.first(std::min(rest.size(), room));
     put(t.call.active()->call, rest);
     finish_proc_call(t, static_cast<int64_t>(rest.size()));

@@ -1,10 +1,28 @@
 #include "supervisor/fs/proc_texts.h"
 
+#include <fmt/format.h>
+#include <linux/kcmp.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
 #include <algorithm>
 #include <charconv>
+#include <filesystem>
 #include <optional>
 
+#include "loader/os/process_locks.h"
+
 namespace omx {
+
+static std::filesystem::path link_of(HomePid pid, int number) {
+    std::error_code closed;
+    return std::filesystem::read_symlink(fmt::format("/proc/{}/fd/{}", pid.value, number), closed);
+}
+
+bool is_same_open_file(HomePid pid, int number, HomeTid other, int its_number) {
+    auto compare = [=] { return syscall(SYS_kcmp, pid.value, other.value, KCMP_FILE, number, its_number) == 0 ? "same" : ""; };
+    return ask_unless_locked(other, compare) == "same";
+}
 
 const std::string* ProcTexts::find(HomePid reader, int number, ino_t inode) {
     auto best = kept_.end();
@@ -40,9 +58,37 @@ const std::string& ProcTexts::keep(ProcText read) {
     return text;
 }
 
-// The empty text keeps `find` from taking that of another descriptor.
-void ProcTexts::rewind(HomePid reader, int number, ino_t inode) {
-    if (find(reader, number, inode)) keep(reader, number, inode, "");
+const std::string* ProcTexts::find_for_read(HomePid reader, int number, ino_t inode, uint64_t offset) {
+    auto has_it_open = [&](const ProcText& k) {
+        return k.inode == inode && is_same_open_file(reader, number, HomeTid(k.reader.value), k.number);
+    };
+    auto text = find(reader, number, inode);
+    if (!text && offset > 0) {
+        auto inherited = std::ranges::find_if(kept_, has_it_open);
+        if (inherited == kept_.end() || inherited->text.empty() || offset < inherited->passed) return nullptr;
+        return &keep(reader, number, inode, inherited->text);
+    }
+    if (!text || (offset > 0 && offset >= kept_.front().passed)) return text;
+    // The number of an outdated text may later become a duplicate of this descriptor.
+    std::erase_if(kept_, [&](const ProcText& k) {
+        if (k.reader != reader || k.inode != inode) return false;
+        bool is_outdated = has_it_open(k) || link_of(reader, k.number) != link_of(reader, number);
+        if (is_outdated) bytes_ -= k.text.size();
+        return is_outdated;
+    });
+    keep(reader, number, inode, "");  // It keeps `find` from taking the text of another descriptor.
+    return nullptr;
+}
+
+void ProcTexts::note_read(uint64_t offset) {
+    auto& read = kept_.front();
+    read.is_finished = offset >= read.text.size();
+    read.passed = std::min(offset + 1, read.text.size());
+}
+
+void ProcTexts::forget_reads(HomePid reader) {
+    for (auto& read : kept_)
+        if (read.reader == reader) read.passed = 0;
 }
 
 std::vector<ProcText> ProcTexts::take(HomePid reader) {

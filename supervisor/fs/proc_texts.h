@@ -21,22 +21,25 @@ struct ProcText {
     ino_t inode;
     std::string text;
     bool is_finished = false;       // the last read has met its end
+    uint64_t passed = 0;            // A read before this offset repeats an earlier one.
     OMX_FIELDS(reader, number, inode, text, is_finished)
 };
 
 class ProcTexts {
 public:
-    static constexpr size_t kMost = 64, kMostBytes = 32 << 20;
+    static constexpr size_t kMost = 1024, kMostBytes = 32 << 20;
 
     // Of the file that `inode` of /proc names, read by this process over that descriptor. The one for another of its
     // descriptors will do, too (it may be a duplicate). Null: there is none.
     const std::string* find(HomePid reader, int number, ino_t inode);
     const std::string& keep(HomePid reader, int number, ino_t inode, std::string text);
     const std::string& keep(ProcText);
-    // The descriptor is read from its beginning, and has no text until one is kept for it.
-    void rewind(HomePid reader, int number, ino_t inode);
+    // The text in which a read at this offset goes on. A read that starts over or repeats one gets none, as in the kernel.
+    const std::string* find_for_read(HomePid reader, int number, ino_t inode, uint64_t offset);
     // For the text that has just been found or kept.
-    void note_read(uint64_t offset) { kept_.front().is_finished = offset >= kept_.front().text.size(); }
+    void note_read(uint64_t offset);
+    // A recovered process repeats reads without knowing it.
+    void forget_reads(HomePid reader);
     void forget(HomePid reader) { take(reader); }
     // All of his, which are kept no longer.
     std::vector<ProcText> take(HomePid reader);
@@ -47,6 +50,8 @@ private:
     std::list<ProcText> kept_;      // used last: in front
     size_t bytes_ = 0;
 };
+
+bool is_same_open_file(HomePid, int number, HomeTid other, int its_number);
 
 // The offset in `now` for a reader that has read `text` up to `offset`, when both describe the same memory around a move. It
 // changes over at the next mapping that both have. Texts that do not list mappings by address go on where they were.

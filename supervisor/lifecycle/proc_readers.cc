@@ -65,15 +65,12 @@ bool ProcReaders::on_call_entry(DeputyThread& t, const user_regs_struct& regs) {
     if (!path || fstat(file.get(), &about) < 0) return false;
     auto offset = regs.orig_rax == SYS_pread64 ? static_cast<off_t>(regs.r10) : lseek(file.get(), 0, SEEK_CUR);
     auto pid = t.process->pid;
-    // As in the kernel, only a read from the beginning makes a new text.
-    if (offset != 0) {
-        const auto* text = offset > 0 ? procfs_.texts().find(pid, number, about.st_ino) : nullptr;
-        if (!text) return false;
+    if (offset < 0 || regs.rdx == 0) return false;
+    if (const auto* text = procfs_.texts().find_for_read(pid, number, about.st_ino, static_cast<uint64_t>(offset))) {
         answer_read(t.tid, regs, file.get(), *text, static_cast<uint64_t>(offset));
         procfs_.texts().note_read(static_cast<uint64_t>(offset));
-        return false;
     }
-    procfs_.texts().rewind(pid, number, about.st_ino);
+    if (offset > 0) return false;
     auto serial = ++last_;
     reads_[serial] = {pid, regs, std::move(file), about.st_ino};
     if (queries_.ask(*path, path->task == t.tid, std::bind_front(&ProcReaders::on_text, this, t.tid, serial)))
@@ -87,7 +84,8 @@ void ProcReaders::on_text(HomeTid tid, uint64_t serial, std::optional<std::strin
     const auto* t = table_.thread(tid);
     if (!entry || !t || !t->call.is_at_home()) return;
     const auto& read = entry.mapped();
-    if (text) {
+    // A process that is being detached could not finish our text.
+    if (text && !t->process->state.is_to_detach()) {
         const auto& kept =
             procfs_.texts().keep(read.pid, static_cast<int>(read.regs.rdi), read.inode, std::move(*text));
         answer_read(tid, read.regs, read.file.get(), kept, 0);

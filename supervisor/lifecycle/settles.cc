@@ -7,6 +7,7 @@
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/base/job_setup.h"
+#include "supervisor/fs/home_procfs.h"
 #include "supervisor/lifecycle/residents.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
@@ -31,7 +32,7 @@ void Detacher::settle_who_is_home() {
         bool is_to_leave = requests_.is_requested(pid, Wish::away);
         if (p->may_begin(Operation::detach) != Permission::yes || p->fresh || is_to_leave) return false;
         auto lead = table_.thread(HomeTid(pid.value));
-        if (!lead || lead->call.has_ended() || tracee::is_closed(lead->tid) || p->watch.calls_for_texts) return true;
+        if (!lead || lead->call.has_ended() || tracee::is_closed(lead->tid) || procfs_.is_in_a_text(*lead)) return true;
         p->state.set_detach(ProcessState::Detach::in_job);
         residents_.announce(pid);
         detach_at_home(*p);

@@ -4,6 +4,7 @@ import signal
 
 from context import guests_of, state_of, wait_until
 from harness.holds import Plan
+from harness.processes import tracer_of
 from interface import Script
 from policy_rules import Evaluator, ask
 
@@ -69,7 +70,7 @@ def case_a_reader_that_seeks_back_keeps_its_text_through_moves(ctx):
     alpha, beta = script.node("alpha").address, script.node("beta").address
     job = Evaluator(script, "--on", alpha)
     job.gives("len(text := os.read(fd := os.open('/proc/self/maps', os.O_RDONLY), 1 << 20)) > 1000", True)
-    for back, place in enumerate(["home", beta, alpha, "home"], 900):
+    for back, place in zip(range(900, 0, -50), ["home", beta, alpha, "home"]):
         script.call("migrate", job.pid, place)
         job.gives(f"os.lseek(fd, -{back}, os.SEEK_CUR) > 0 and os.read(fd, {back}) == text[-{back}:]", True)
     job.gives("os.close(fd)", None)
@@ -111,14 +112,35 @@ def case_a_guest_keeps_its_text_of_a_process_that_moves(ctx):
 def case_a_reader_takes_its_text_of_a_guest_away_from_home(ctx):
     script = Script(ctx)
     alpha = script.node("alpha").address
-    job = Evaluator(script, "--home")
+    job = Evaluator(script, "--on", alpha)
     child = int(ask(ctx, job.process, "os.fork() or __import__('signal').pause()"))
-    script.call("migrate", child, alpha)
+    # A process that comes home in the middle of a text stays traced.
+    job.gives("os.read(fd := os.open('/proc/self/status', os.O_RDONLY), 4)", b"Name")
+    script.call("migrate", job.pid, "home")
+    job.gives("os.close(fd)", None)
     job.gives(f"len(text := os.read(fd := os.open('/proc/{child}/status', os.O_RDONLY), 4096)) > 9", True)
     job.gives("os.lseek(fd, 9, os.SEEK_SET)", 9)
+    script.call("migrate", job.pid, "home")
+    job.gives("os.read(fd, 1) == text[9:10]", True)
+    ctx.expect(tracer_of(job.pid), "it was detached in the middle of a text")
     script.call("migrate", job.pid, alpha)
-    job.gives("os.read(fd, 4096) == text[9:]", True)
+    job.gives("os.read(fd, 4096) == text[10:]", True)
     os.kill(child, signal.SIGKILL)
+    script.ends(job.process, 0)
+
+
+def case_a_text_belongs_to_its_open_file(ctx):
+    script = Script(ctx)
+    job = Evaluator(script, "--on", script.node("alpha").address)
+    job.gives("exec('def name(text): open(\"/proc/self/comm\", \"w\").write(text)')", None)
+    job.gives("len(fds := [os.open('/proc/self/status', os.O_RDONLY) for _ in range(3)])", 3)
+    job.gives("name('one') or os.read(fds[0], 9)", b"Name:\tone")
+    job.gives("os.close(fds[0]) or name('two') or os.read(fds[1], 6)", b"Name:\t")
+    job.gives("os.read(os.dup2(fds[1], fds[0]), 3)", b"two")
+    job.gives("name('new') or os.pread(fds[1], 3, 6)", b"new")
+    job.gives("os.read(fds[2], 7)", b"Name:\tn")
+    job.gives("name('old') or subprocess.check_output(['head', '-c2'], stdin=fds[2])", b"ew")
+    job.gives("os.read(os.open('/proc/self/maps', os.O_PATH), 1)", "EBADF")
     script.ends(job.process, 0)
 
 
