@@ -9,7 +9,7 @@ import signal
 import subprocess
 import time
 
-from .processes import PATIENCE_S, Child, descendants, kill_all
+from .processes import PATIENCE_S, Child, descendants, describe, kill_all
 
 HOME_ADDRESS = "10.98.0.1"
 
@@ -60,7 +60,11 @@ class Daemon:
     def stop(self, number=signal.SIGTERM):
         if self.process.poll() is None:
             os.kill(self.pid, number)
-        return self.process.wait(PATIENCE_S)
+        try:
+            return self.process.wait(PATIENCE_S)
+        except subprocess.TimeoutExpired:
+            left = "\n".join(map(describe, [self.pid, *descendants(self.pid)]))
+            raise RuntimeError(f"the daemon did not stop:\n{self.log()[-3000:]}{left}") from None
 
 
 class Host:

@@ -1,4 +1,5 @@
 """What a rollback must get right: signals, readers of a log, a node that comes back, and a home without room."""
+import functools
 import os
 import pathlib
 import signal
@@ -17,6 +18,9 @@ from harness.mortal_nodes import mortal_cluster
 from harness.ssh import SshHost
 from recovering import expect_native_simulation, finish, in_work
 from ssh_nodes import ECHO, expect_echo, omxsup
+
+# A node that misses the end of a job keeps its guests until TCP next sends something, and then for the grace period.
+OLD_GUEST_ENDS_S = 120
 
 
 def start_logger(ctx, site, *options):
@@ -88,7 +92,7 @@ def case_a_node_that_comes_back_changes_nothing(ctx):
         ctx.expect(RECOVERY_LINE.fullmatch(line), line)
         ctx.expect(node.guest_count() == 1, "the old guest is not there any more")
         node.host.cut(False)
-        await_value(node.guest_count, (0).__eq__, "the old guest to end", 120)
+        await_value(node.guest_count, (0).__eq__, "the old guest to end", OLD_GUEST_ENDS_S)
         in_work(ctx, "stop").touch()
         summary = finish(ctx, job, 0)
         expect_native_simulation(ctx, 64, log.read_bytes(), summary)
@@ -108,16 +112,18 @@ def case_a_node_that_comes_back_changes_nothing_in_an_export(ctx):
                                              ctx.guest("writes_a_chain"), links)
         firsts = {name: read_line(job.stdout.fileno(), ctx.stage.timeout_s) for name, job in jobs.items()}
         # The exporting node stays within reach, and only the worker there falls silent.
-        worker = processes.tracer_of(guest_of(jobs["near"].pid))
-        os.kill(worker, signal.SIGSTOP)
+        workers = {name: processes.tracer_of(guest_of(job.pid)) for name, job in jobs.items()}
+        os.kill(workers["near"], signal.SIGSTOP)
         hosts.beta.host.cut(True)
         for job in jobs.values():
             ctx.expect(RECOVERY_LINE.fullmatch(line := read_line(job.stderr.fileno(), ctx.stage.timeout_s)), line)
             if job is jobs["near"]:
-                os.kill(worker, signal.SIGCONT)
+                os.kill(workers["near"], signal.SIGCONT)
         hosts.beta.host.cut(False)
         for name, job in jobs.items():
             out = firsts[name] + finish(ctx, job, 0)
+            await_value(functools.partial(processes.has_ended, workers[name]), bool, f"the {name} worker to end",
+                        OLD_GUEST_ENDS_S)
             ctx.expect(valid_links(out) == links and (scratch / name / "chain").read_bytes() == out, f"{name}: {out!r}")
 
 
