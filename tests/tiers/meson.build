@@ -37,7 +37,7 @@ busy_cases = '''
   only_what_has_changed_travels_between_home_and_a_node programs_that_look_for_leaks
   shared_memory_is_ahead_of_messages_without_inotify a_chain_is_whole_or_lost_at_every_frame
   a_chain_is_always_whole_at_every_frame a_recovery_waits_for_memory_at_home
-  half_done_calls_leave_a_reset_to_the_next_call
+  half_done_calls_leave_a_reset_to_the_next_call files_that_are_mapped_no_more_are_let_go_of_at_home
 '''.split()
 
 # Cases that spend nearly all of their time waiting for a time-out.
@@ -54,7 +54,6 @@ waiting_cases = '''
   process_with_a_waiting_thread_outlives_its_supervisor a_node_that_dies_keeps_what_was_synced_and_comes_back
   half_done_write_that_is_cut_short_at_home_counts_all_parts link_that_is_cut
   a_half_done_call_keeps_its_time_out_when_it_leaves
-  files_that_are_mapped_no_more_are_let_go_of_at_home
   network_that_comes_back a_node_that_comes_back_changes_nothing a_node_that_comes_back_changes_nothing_in_an_export
 '''.split()
 
