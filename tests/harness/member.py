@@ -40,6 +40,8 @@ class Member:
         return json.loads(self.omxsup(*words, "--json"))
 
     def start_node(self, *options, listen="127.0.0.1:0"):
+        if self.node and self.node.process.poll() is None:
+            raise RuntimeError(f"{self.name} has a daemon already, and a second one would be listed too")
         self.node = Node(self.stage.omxsup, str(self.directory), self.stage.user, self.environment, options,
                          name=self.name, listen=listen)
         self.stage.nodes[self.name, os.urandom(4)] = self.node

@@ -206,7 +206,7 @@ def case_only_members_mount_a_cluster_with_keys(ctx):
         ctx.expect(status != 0 and why in said, f"--export {export} gives {status} {said!r}")
     policy = f'version = 1\n[node]\nexport = ["data={work}/data"]\n'
     (first.keys / "policy.toml").write_text(policy)
-    second.join(first.start_node()).start_node()
+    second.join(first.start_node())
     await_value(second.usable_nodes, ["first", "second"].__eq__, "both nodes")
     second.omxsup("mount", "mfs")
     try:
