@@ -1,5 +1,6 @@
 // Four processes add to one counter in shared memory under a semaphore, and meet at a condition variable now and then.
-// They block or handle the signals of faults, and see none. The argument is how much each adds.
+// They block or handle the signals of faults, and see none. The argument is how much each adds. If it is given,
+// each begins when it has read a byte.
 #define _GNU_SOURCE
 #include <semaphore.h>
 
@@ -57,7 +58,10 @@ int main(int argc, char** argv) {
     pid_t workers[WORKERS];
     for (int i = 0; i < WORKERS; i++) {
         workers[i] = fork();
-        if (workers[i] == 0) return work(i % 2, argc > 1 ? strtol(argv[1], NULL, 10) : 1000);
+        if (workers[i] != 0) continue;
+        char go;
+        if (argc > 1 && read(0, &go, 1) != 1) return 5;
+        return work(i % 2, argc > 1 ? strtol(argv[1], NULL, 10) : 1000);
     }
     for (int status = 0; wait(&status) > 0;) {
         guest_say_status("worker", status);

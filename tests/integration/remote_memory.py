@@ -149,6 +149,10 @@ def case_four_processes_on_three_hosts_count_exactly(ctx, each=2000):
             places.append(f"{host.address}:7117")
         job = cluster.start(ctx.guest("counts_under_shared_locks"), each)
         await_value(lambda: len(processes.descendants(job.pid)), (4).__eq__, "the workers")
+        # At home they might be done before the first random move.
+        for pid, place in zip(processes.descendants(job.pid), 2 * places[1:], strict=True):
+            cluster.omxsup("migrate", pid, place)
+        os.write(job.stdin.fileno(), bytes(4))
         print(moves := move_until_it_ends(cluster, job, places))
         said = job.communicate()
         ctx.expect(said == (b"worker exited with 0\n" * 4 + b"%d\n" % (4 * each), b""), f"it prints {said}")
