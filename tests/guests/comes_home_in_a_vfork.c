@@ -27,6 +27,7 @@ int main(int argc, char **argv) {
     if (child == 0) {
         of_program = 1, on_heap[0] = 2;
         shmat(id, NULL, 0);
+        if (getenv("AWAIT_INPUT") && read(0, &(char){0}, 1) != 1) _exit(2);
         usleep(100000);
         on_heap[50000] = 3, on_stack = 4;
         execl("/proc/self/exe", argv[0], "arguments", NULL);

@@ -21,6 +21,7 @@ int main(int argc, char **argv) {
     for (long i = 0; left && i < threads; i++)
         pthread_create(&thread, NULL, i == left % threads ? executes : guest_pause, (void *)(i * 50));
     if (left) guest_pause(NULL);
+    if (getenv("AWAIT_INPUT")) getchar();
     SAY("executed\n");
     return 0;
 }

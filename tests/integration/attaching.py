@@ -150,14 +150,15 @@ def case_let_go_in_the_midst_of_leaving(ctx):
 def case_let_go_while_it_makes_a_thread(ctx):
     """One that nobody has seen stop yet, and that executes another program later: it is free, too. Two at once, or it would have
     begun before its maker can be let go."""
+    words = ctx.stage.words("remote", [ctx.guest("executes_by_its_threads"), "150", "1"], ["--stats=/dev/null"])
     for _ in range(20):
-        several = [ctx.start(ctx.stage.words("remote", [ctx.guest("executes_by_its_threads"), "150", "1"], ["--stats=/dev/null"]))
-                   for _ in range(2)]
+        several = [ctx.start(["env", "AWAIT_INPUT=1", *words]) for _ in range(2)]
         for process in several:
             wait_until(ctx, lambda: place_of(ctx, process.pid), "it is in no job")
             ask(ctx, "migrate", process.pid, "home")
         for process in several:
             detach_at_once(tracer_of(process.pid), process.pid).close()
+            os.write(process.stdin.fileno(), b"\n")
         for process in several:
             got = ctx.end(process)
             ctx.expect(got == (0, b"executed\n", b""), f"{got}")
@@ -500,13 +501,14 @@ def case_let_go_with_its_parents_memory(ctx):
     """The child of a vfork: only what it executes is on its own. Until then its parent waits, for what it writes."""
     guest = ctx.guest("comes_home_in_a_vfork")
     native = ctx.run([guest])
-    process = ctx.start(ctx.stage.words("remote", [guest]))
+    process = ctx.start(["env", "AWAIT_INPUT=1", *ctx.stage.words("remote", [guest])])
     def children_at_home():
         return [p["pid"] for p in json.loads(ask(ctx, "ps", "--json")) if p["pid"] != process.pid and p["place"] == "home"]
     wait_until(ctx, children_at_home, "no child came home")
-    for child in children_at_home():
-        ctx.run_beside([ctx.stage.omxsup, "detach", str(child)])                       # it may just have ended
-    got = ctx.end(process)
+    [child] = children_at_home()
+    # The request is answered only after the child's exec.
+    with detach_at_once(tracer_of(child), child):
+        got = ctx.end(process, b"\n")
     ctx.expect(got == native, f"{got}, natively {native}")
 
 
