@@ -252,7 +252,9 @@ def wake_in_vain(ctx, pid):
     wait_until_blocked(ctx, pid)
     for tid in blocked_threads(pid, BLOCKING):
         os.kill(tid, signal.SIGWINCH)
-        place_of(ctx, pid)  # The supervisor has seen the signal when it answers.
+        # At home, a thread on its way back to its call could take the next signal: see docs/limits-reference.md.
+        if place_of(ctx, pid) == "home":
+            wait_until_blocked(ctx, pid)
 
 
 def start_in_mode(ctx, mode, words):
