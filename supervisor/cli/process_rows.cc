@@ -40,16 +40,20 @@ void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
             add(name.resident, name.supervisor);
 }
 
-std::vector<HomePid> supervised_by(const std::vector<pid_t>& supervisors) {
-    if (supervisors.empty()) return {};
+std::vector<HomePid> supervised_processes() {
     auto found = processes_in_handover();
     auto add_residents = [&] {
         for (const auto& name : control_names())
             if (name.resident.value) found.push_back(name.resident);
     };
     add_residents();
+    std::map<HomePid, pid_t> tracers;
     for (auto pid : all_processes())
-        if (std::ranges::count(supervisors, TaskStatus(pid).number("TracerPid").value_or(0))) found.push_back(pid);
+        if (auto tracer = TaskStatus(pid).number("TracerPid").value_or(0)) tracers[pid] = static_cast<pid_t>(tracer);
+    // A supervisor may start and end during the search.
+    auto supervisors = find_supervisors();
+    for (auto [pid, tracer] : tracers)
+        if (std::ranges::count(supervisors, tracer) || TaskStatus(HomePid(tracer)).has_ended()) found.push_back(pid);
     std::ranges::copy(processes_in_handover(), std::back_inserter(found));
     add_residents();
     return found;
@@ -93,17 +97,16 @@ PsRows collect_rows(Loop& loop, Listing listing) {
     PsRows rows;
     auto to_ask = find_supervisors();
     std::vector<HomePid> expected;
-    for (int round = 0; round < kRounds && std::chrono::steady_clock::now() < deadline; round++) {
+    for (int round = 0; round < kRounds && !to_ask.empty() && std::chrono::steady_clock::now() < deadline; round++) {
         // A process may leave even a single supervisor for a new one, and be back before that one is asked.
         if (listing == Listing::once || round > 0 || to_ask.size() > 1)
-            std::ranges::copy(supervised_by(to_ask), std::back_inserter(expected));
+            std::ranges::copy(supervised_processes(), std::back_inserter(expected));
         for (auto& job : list_jobs(to_ask, loop, deadline)) {
             for (const auto& placed : job.processes)
                 rows.try_emplace(placed.pid, PsRow{.placed = placed, .protection = job.protection_of(placed.pid)});
             jobs.push_back(std::move(job));
         }
         to_ask = successors(rows, jobs, expected, deadline);
-        if (to_ask.empty()) break;
     }
     add_unanswered(jobs, rows);
     auto accounts = Accounts::users();
