@@ -96,7 +96,8 @@ PsRows collect_rows(Loop& loop, Listing listing) {
     std::vector<JobListing> jobs;
     PsRows rows;
     auto to_ask = find_supervisors();
-    std::vector<HomePid> expected;
+    // A whole handover may fall within one search, so a listing that is not repeated begins with two.
+    auto expected = listing == Listing::once && !to_ask.empty() ? supervised_processes() : std::vector<HomePid>();
     for (int round = 0; round < kRounds && !to_ask.empty() && std::chrono::steady_clock::now() < deadline; round++) {
         // A process may leave even a single supervisor for a new one, and be back before that one is asked.
         if (listing == Listing::once || round > 0 || to_ask.size() > 1)
