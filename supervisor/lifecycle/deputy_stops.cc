@@ -101,7 +101,8 @@ void DeputyStops::on_event_stop(HomeTid tid, int status) {
     if (!t) return lifecycle_.on_first_stop(tid);
     usage_.on_event_stop(*t);
     if (handovers_.on_event_stop(*t, status)) return;
-    if (!t->forced.empty()) return run_forced(*t);
+    // A deputy that is being prepared has not mapped its slots. It is interrupted again when it is ready.
+    if (!t->forced.empty() && t->call.state() != Thread::State::preparing) return run_forced(*t);
     if (may_be_let_go(*t->process)) {
         wait_on_at_home(*t);
         return t->long_write ? go_on_at_home(*t->process, tid) : detacher_.let_go(*t);

@@ -4,6 +4,7 @@ import ctypes
 import os
 import pathlib
 import signal
+import threading
 
 from context import read_line, state_of, wait_until
 from harness import killer, mover, processes
@@ -11,6 +12,7 @@ from harness.comparison import Comparison
 from harness.held_moves import HeldMoves, SingleMove
 from harness.holds import LONG_PATIENCE_MS, Plan, Point
 from harness.memory_holder import MemoryHolder
+from unharmed import built
 
 
 def compare(ctx, guest, plan, mode="remote"):
@@ -143,6 +145,35 @@ def case_a_signal_during_an_aborted_departure_ends_the_call(ctx):
         status, _, err = ctx.run(ctx.stage.words("remote", ["/usr/bin/python3", "-SIc", script]))
     ctx.expect((status, err) == (7, b""), f"{status} {err!r}")
     ctx.expect(plan.has_aborted, "the hold point was never reached")
+    return plan.finish()
+
+
+class StopWhilePreparing(Plan):
+    """Stops a new program's deputy before it has mapped its slots, and holds it there until its guest has exited."""
+
+    def __init__(self):
+        super().__init__()
+        self.has_stopped = threading.Event()
+
+    def begin(self, tracer):
+        if tracer.is_worker:
+            tracer.set(Point("frame:image"), lambda *_: self.has_stopped.wait(processes.PATIENCE_S))
+        else:
+            tracer.set(Point("stop.trap"), lambda _, tid: os.kill(tid, signal.SIGSTOP))
+            tracer.set(Point("stop.interrupt"), self._hold)
+
+    def _hold(self, tracer, _):
+        tracer.hold(Point("", until="exit:exiting", patience_ms=LONG_PATIENCE_MS))
+        self.has_stopped.set()
+
+
+def case_a_guest_exits_while_its_unprepared_deputy_is_stopped(ctx):
+    program = built(ctx, 'void _start(void) { __asm__("syscall" : : "a"(231), "D"(7)); }', "-nostdlib", "-static")
+    with ctx.stage.with_hold_points():
+        plan = ctx.stage.holds.plan = StopWhilePreparing()
+        status, _, err = ctx.run(ctx.stage.words("remote", [program]))
+    ctx.expect((status, err) == (7, b""), f"{status} {err!r}")
+    ctx.expect(plan.has_stopped.is_set(), "the hold point was never reached")
     return plan.finish()
 
 
