@@ -26,6 +26,8 @@ supervisor_sources = [
   'process/new_program.cc', 'process/outsiders.cc', 'process/process_table.cc', 'process/remote_window.cc', 'process/rest_frame.cc',
   'process/file_writers.cc', 'process/parking.cc',
   'process/seizing.cc', 'process/shared_files.cc', 'process/unfinished_writes.cc', 'process/watched_copy.cc',
+  'tripwires/announced_calls.cc', 'tripwires/libc_patch.cc', 'tripwires/loaded_symbols.cc', 'tripwires/prologue.cc',
+  'tripwires/tripwires.cc',
   'group/supervisor_group.cc', 'group/supervisor_table.cc',
   'session/greeting.cc', 'session/job_report.cc', 'session/node_channel.cc',
   'session/node_session.cc', 'session/old_copies.cc', 'session/reconnection.cc', 'session/revocation_watch.cc',
@@ -91,7 +93,8 @@ units = []
 foreach folder, includes : folders
   units += configure_file(input: unity_template, output: 'all_' + folder + '.cc', configuration: {'includes': includes})
 endforeach
-supervisor_lib = static_library('supervisor', units, node_unit, version, 'calls/blob.S', cpp_args: unity_arguments,
+supervisor_lib = static_library('supervisor', units, node_unit, version, 'calls/blob.S', 'tripwires/checks.S',
+  cpp_args: unity_arguments,
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 supervisor_dep = declare_dependency(link_with: supervisor_lib, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 

@@ -19,18 +19,22 @@ struct HandlerFrame {
     }
 
     uint64_t stack_start, stack_flags, stack_bytes;
-    std::array<uint64_t, NGREG> registers;
+    InterruptedRegisters registers;
     uint64_t vectors;
 };
 
 bool has(const AddressRange& range, uint64_t address) { return range.start <= address && address < range.end; }
 
+bool is_main_stack(const Region& region) { return region.kind == RegionKind::stack; }
+bool is_main_stack(const MapsEntry& mapping) { return mapping.path == "[stack]"; }
+
 // Other stacks than the main one may be small parts of a huge mapping.
-uint64_t end_of_stack(const Image& image, uint64_t pointer) {
+template <class Mapping>
+uint64_t end_of_stack(const std::vector<Mapping>& regions, uint64_t pointer) {
     constexpr uint64_t kMostBytes = 8 << 20;
-    auto region = std::ranges::upper_bound(image.regions, pointer, {}, &Region::end);
-    if (region == image.regions.end() || region->start > pointer) return pointer;
-    return region->kind == RegionKind::stack ? region->end : std::min(region->end, pointer + kMostBytes);
+    auto region = std::ranges::upper_bound(regions, pointer, {}, &Mapping::end);
+    if (region == regions.end() || region->start > pointer) return pointer;
+    return is_main_stack(*region) ? region->end : std::min(region->end, pointer + kMostBytes);
 }
 
 // Innermost first.
@@ -51,15 +55,15 @@ std::vector<HandlerFrame> frames_in(HomePid pid, AddressRange stack) {
 }
 
 // Those on the stack in use and, if that is an alternate stack, on the one that the thread has left for it.
-std::vector<HandlerFrame> frames_of(HomePid pid, const Image& image, uint64_t pointer) {
-    auto frames = frames_in(pid, {pointer, end_of_stack(image, pointer)});
+std::vector<HandlerFrame> frames_of(HomePid pid, const auto& regions, uint64_t pointer) {
+    auto frames = frames_in(pid, {pointer, end_of_stack(regions, pointer)});
     auto entry = std::ranges::find_if(frames, [&](const HandlerFrame& frame) {
         return has(frame.alternate_stack(), pointer) && !has(frame.alternate_stack(), frame.registers[REG_RSP]);
     });
     if (entry == frames.end()) return frames;
     uint64_t former = entry->registers[REG_RSP];
     frames.erase(entry + 1, frames.end());
-    std::ranges::copy(frames_in(pid, {former, end_of_stack(image, former)}), std::back_inserter(frames));
+    std::ranges::copy(frames_in(pid, {former, end_of_stack(regions, former)}), std::back_inserter(frames));
     return frames;
 }
 
@@ -71,12 +75,20 @@ bool has_handler_over(HomePid pid, const Image& image, const Vdsos& vdsos) {
     bool masks_tell = std::ranges::none_of(image.actions, [](auto& action) { return action.flags & SA_NODEFER; });
     return std::ranges::any_of(image.threads, [&](const ThreadState& thread) {
         if (masks_tell && !thread.blocked) return false;
-        return std::ranges::any_of(frames_of(pid, image, thread.regs.rsp), [&](const HandlerFrame& frame) {
+        return std::ranges::any_of(frames_of(pid, image.regions, thread.regs.rsp), [&](const HandlerFrame& frame) {
             uint64_t returns_to = frame.registers[REG_RIP];
             bool has_returned = masks_tell && frame.registers[REG_OLDMASK] == thread.blocked;
             return !has_returned && (has(vdsos.machines, returns_to) || has(vdsos.ours, returns_to));
         });
     });
+}
+
+std::vector<InterruptedRegisters> interrupted_by_handlers(HomeTid tid, const std::vector<MapsEntry>& maps,
+                                                          uint64_t stack) {
+    auto frames = frames_of(HomePid(tid.value), maps, stack);
+    std::vector<InterruptedRegisters> saved(frames.size());
+    std::ranges::transform(frames, saved.begin(), &HandlerFrame::registers);
+    return saved;
 }
 
 }  // namespace omx

@@ -1,4 +1,4 @@
-// Why a process stops at each system call that it makes at home.
+// Why the system calls that a process makes at home are watched.
 #pragma once
 #include <cstdint>
 

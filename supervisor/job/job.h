@@ -147,7 +147,7 @@ private:
          .ask_elsewhere = [this](const ProcPath& path, auto on_text) { return proc_queries_.ask(path, false, std::move(on_text)); },
          .is_elsewhere = [this](HomeTid tid) { return group_.supervisor_of(tid) || residents_.has(HomePid(tid.value)); }}};
     ProcQueries proc_queries_{loop_, link_, group_, table_, session_, procfs_};
-    UsageWatch usage_{link_, group_, table_, session_, procfs_, proc_queries_};
+    UsageWatch usage_{link_, group_, table_, injector_, session_, procfs_, proc_queries_};
     LateWrites late_writes_{loop_, table_, report_,
         {.run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
          .on_frame = std::bind_front(&Job::on_frame, this)}};

@@ -87,7 +87,7 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
     if (in_blob && waits_for_its_guest(*t, info)) return;
     if (signal == tracee::kSyscallStop) {
         if (t->process->watch.calls_for_ring) refuse_libuvs_ring(*t);
-        if (t->process->is_watched() && usage_.on_call_stop(*t)) return;
+        if ((t->process->is_watched() || t->process->tripwires) && usage_.on_call_stop(*t)) return;
         if (t->process->fresh) return detacher_.on_first_call(*t->process);
         if (t->process->borrowed) return incoming_.on_borrowers_call(*t);
         if (t->long_write) return signals_.on_part_written(*t);

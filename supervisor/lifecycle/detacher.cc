@@ -29,6 +29,7 @@
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
 #include "supervisor/signals/home_threads.h"
+#include "supervisor/tripwires/tripwires.h"
 
 namespace omx {
 
@@ -103,6 +104,7 @@ void Detacher::let_go(Thread& t) {
     report_.write_stats_at_end_of(t);
     if (auto sleep = sleep_of(tid, t.sleeps_here, [&] { return slept(t); })) t.process->left_asleep.push_back(*sleep);
     poll_before_rest(t);
+    disarm_tripwires(*t.process, tid);
     for (auto& path : procfs_.leave_texts_to_kernel(t))
         report_.say(fmt::format("process {} is detached while it reads {}, and may get a torn line unless it begins that file again",
                                 t.process->pid.value, path));

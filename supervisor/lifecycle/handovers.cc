@@ -22,6 +22,7 @@
 #include "supervisor/process/seizing.h"
 #include "supervisor/session/job_report.h"
 #include "supervisor/signals/home_threads.h"
+#include "supervisor/tripwires/tripwires.h"
 
 namespace omx {
 namespace {
@@ -205,6 +206,7 @@ void Handovers::commit(Pending& pending) {
             t->call.run_at_home();
             if (WSTOPSIG(pending.stops[tid]) == SIGTRAP && !std::exchange(t->stands, false)) wait_on_at_home(*t);
         }
+        disarm_tripwires(p, HomeTid(pid.value));
         handover.processes.push_back(pack_and_park(p, pending.sites[pid], starts_program(pending.purpose)));
         Parcel parcel;
         registry_.save(p, parcel);

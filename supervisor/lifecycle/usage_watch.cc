@@ -1,5 +1,7 @@
 #include "supervisor/lifecycle/usage_watch.h"
 
+#include <sys/syscall.h>
+
 #include <algorithm>
 #include <csignal>
 
@@ -11,6 +13,7 @@
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
+#include "supervisor/tripwires/tripwires.h"
 
 namespace omx {
 namespace {
@@ -24,6 +27,14 @@ HomePid parent_process_of(HomePid pid) {
 }
 
 bool has_remote_figures(const DeputyProcess& p) { return p.remote_cpu.total() || !p.usage.is_empty(); }
+
+// A wait that asks for no usage trips no wire, and a stranger may have got the child's id since then.
+void count_replaced_children(DeputyProcess& p) {
+    p.usage.children([&](HomePid child) {
+        auto parent = is_reaped(child) ? HomePid() : parent_process_of(child);
+        return parent != HomePid() && parent != p.pid;
+    });
+}
 
 }  // namespace
 
@@ -39,6 +50,7 @@ void UsageWatch::join(MigrationRegistry& registry) {
     };
     auto forget = [this](Process& p, ProgramEnd end) {
         readers_.forget(p.pid);
+        p.tripwires.reset();
         if (end == ProgramEnd::exit) parents_.erase(p.pid);
         std::erase_if(arming_, [this](HomeTid tid) { return !table_.thread(tid); });
     };
@@ -68,8 +80,12 @@ void UsageWatch::watch(Process& p) {
         !needs_watch(p))
         return;
     p.watch.for_usage = true;
+    stop_threads(p);
+}
+
+void UsageWatch::stop_threads(Process& p, HomeTid except) {
     for (auto& [tid, t] : p.threads) {
-        if (!t->call.is_at_home()) continue;
+        if (!t->call.is_at_home() || tid == except) continue;
         arming_.insert(tid);
         if (t->to_stop) continue;
         t->asleep = asleep(tid);
@@ -93,6 +109,10 @@ void UsageWatch::on_settling(Process& p, const Process* parent) {
     p.watch.for_usage =
         parent ? parent->watch.for_usage && has_remote_processes() && traits_.may_read_processes(p.pid, p.program)
                : needs_watch(p);
+    if (!parent) return;
+    if (p.watch.for_usage && parent->tripwires) p.tripwires = parent->tripwires->for_child(p);
+    // An earlier child with this id has been waited for unseen.
+    table_.process(parent->pid)->usage.children([&](HomePid child) { return child == p.pid; });
 }
 
 void UsageWatch::on_exit(Process& p) {
@@ -100,6 +120,7 @@ void UsageWatch::on_exit(Process& p) {
     if (!group_.rows().empty()) group_.hear();
     auto own = p.state.is_remote() ? p.used : p.remote_cpu.total().value_or(CpuTimeUsed());
     NodeUsage used{own.user_us + own.childrens_user_us, own.system_us + own.childrens_system_us, p.usage.peak_kib()};
+    count_replaced_children(p);
     used.add(p.usage.children(is_reaped));
     if (used.is_empty()) return;
     ChildEnded ended{p.pid, parent_process_of(p.pid), used};
@@ -142,12 +163,36 @@ bool UsageWatch::on_call_stop(Thread& t) {
     if (!tracee::registers(t.tid, regs)) return false;
     bool is_entry = static_cast<int64_t>(regs.rax) == -ENOSYS;
     if (!is_entry && reads_usage(regs.orig_rax)) group_.hear();
+    if (!is_entry && (regs.orig_rax == SYS_getrusage || regs.orig_rax == SYS_times)) count_replaced_children(p);
     on_watched_call(t, regs);
     if (!is_entry && !has_remote_figures(p) && !parents_.contains(p.pid) && !has_remote_processes() &&
         std::exchange(p.watch.for_usage, false))
         readers_.finish_texts(t);
-    return is_entry && regs.cs == kCodeSegment64 && !p.fresh && !p.borrowed && !t.long_write &&
-           readers_.on_call_entry(t, regs);
+    tell_tripwires(t, regs);
+    const bool is_plain = regs.cs == kCodeSegment64 && !p.fresh && !p.borrowed && !t.long_write;
+    const bool is_held = is_plain && is_entry && readers_.on_call_entry(t, regs);
+    if (!p.is_watched()) disarm_tripwires(p, t.tid);
+    return is_held || (is_plain && !arm_tripwires(t, regs));
+}
+
+void UsageWatch::tell_tripwires(Thread& t, const user_regs_struct& regs) {
+    auto& p = *t.process;
+    if (p.tripwires && p.tripwires->is_armed() && may_install_filter(regs)) {
+        stop_threads(p, t.tid);
+        disarm_tripwires(p, t.tid);
+    }
+    if (!p.tripwires && (p.watch.for_usage || p.remote_cpu.must_be_added_at_home()))
+        p.tripwires = std::make_shared<Tripwires>();
+    if (p.tripwires) p.tripwires->on_call_stop(t.tid, regs);
+}
+
+// Returns false if the thread has left its stop.
+bool UsageWatch::arm_tripwires(Thread& t, const user_regs_struct& regs) {
+    auto& p = *t.process;
+    const auto tripwires = p.tripwires;  // The record may vanish during an injected call.
+    const bool is_undisturbed = p.is_in_its_own_code() && !p.state.is_to_detach() && !t.to_stop;
+    return !tripwires || !is_undisturbed || static_cast<int64_t>(regs.rax) < 0 ||
+           tripwires->arm_if_due(t, regs, table_, injector_);
 }
 
 // A wait that the interrupt has woken may have found its child before the thread stopped.

@@ -10,6 +10,7 @@
 
 namespace omx {
 
+class DeputyInjector;
 class MigrationRegistry;
 class NodeSession;
 class SupervisorGroup;
@@ -19,9 +20,14 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    UsageWatch(Link& link, SupervisorGroup& group, ProcessTable& table, NodeSession& session, HomeProcfs& procfs,
-               ProcQueries& queries)
-        : link_(link), group_(group), table_(table), session_(session), readers_(table, procfs, queries) {}
+    UsageWatch(Link& link, SupervisorGroup& group, ProcessTable& table, DeputyInjector& injector, NodeSession& session,
+               HomeProcfs& procfs, ProcQueries& queries)
+        : link_(link),
+          group_(group),
+          table_(table),
+          injector_(injector),
+          session_(session),
+          readers_(table, procfs, queries) {}
 
     void join(MigrationRegistry&);
     // The process is about to run on a node.
@@ -34,7 +40,7 @@ public:
     bool on_child_ended(const ChildEnded&);
     void pass_on(const ChildEnded&);
 
-    // At the stops of a thread at home. The first returns true if the thread is resumed later.
+    // At the stops of a thread at home. The first returns true if the thread is resumed later, or is gone.
     bool on_call_stop(Thread&);
     void on_event_stop(Thread&);
 
@@ -42,11 +48,15 @@ private:
     bool has_remote_processes();
     bool needs_watch(Process&);
     void watch(Process&);
+    void stop_threads(Process&, HomeTid except = {});
+    void tell_tripwires(Thread&, const user_regs_struct&);
+    bool arm_tripwires(Thread&, const user_regs_struct&);
     void erase_on_node(HomePid child);
 
     Link& link_;
     SupervisorGroup& group_;
     ProcessTable& table_;
+    DeputyInjector& injector_;
     NodeSession& session_;
 
     ProgramTraits traits_;

@@ -59,6 +59,7 @@
 #include "supervisor/signals/home_threads.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
+#include "supervisor/tripwires/tripwires.h"
 
 namespace omx {
 
@@ -125,6 +126,7 @@ Status OutgoingMigration::take_image(Process& p) {
     if (!table_.thread(tids.front())) return fail(std::string(kLeaderless));
     auto unanswered = unanswered_questions();
     auto vdsos = p.vdsos ? *p.vdsos : vdsos_of(tids.front());
+    disarm_tripwires(p, tids.front());
     UnfinishedWrites::rewind(p);
     OMX_TRY(step_out_of_vdsos(tids, vdsos));
     // A node of protocol 30 has no features, and its vDSO has no code for such frames.

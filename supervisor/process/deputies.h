@@ -34,6 +34,7 @@
 namespace omx {
 
 struct DeputyProcess;
+class Tripwires;
 
 struct DeputyThread {
     using State = DeputyCall::State;
@@ -92,8 +93,9 @@ struct DeputyProcess {
     CpuTimeUsed used;                         // on nodes, as of its last program's end there
     RemoteCpuTime remote_cpu;
     RemoteUsage usage;
-    // At home it stops at each system call.
+    // At home it stops at each system call, unless it has tripwires that are armed.
     CallWatch watch;
+    std::shared_ptr<Tripwires> tripwires;
     bool is_watched() const { return remote_cpu.must_be_added_at_home() || watch.is_on(); }
     CpuNeeds cpu_needs;
     Steering steering;

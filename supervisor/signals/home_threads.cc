@@ -4,6 +4,7 @@
 #include "loader/tracing/tracee.h"
 #include "supervisor/host/tracee_memory.h"
 #include "supervisor/signals/signal_router.h"
+#include "supervisor/tripwires/tripwires.h"
 
 namespace omx {
 
@@ -11,7 +12,8 @@ namespace omx {
 void go_on_at_home(const DeputyProcess& p, HomeTid tid, int signal) {
     auto t = p.threads.find(tid);
     bool known = t != p.threads.end();
-    bool reads_time = known && t->second->call.is_at_home() && p.is_watched();
+    bool is_spared = p.tripwires && p.tripwires->spares(tid) && !p.watch.calls_for_ring && !p.watch.calls_for_texts;
+    bool reads_time = known && t->second->call.is_at_home() && p.is_watched() && !is_spared;
     if (p.fresh || p.borrowed || reads_time || (known && t->second->long_write))
         tracee::resume_to_syscall_stop(tid, signal);
     else

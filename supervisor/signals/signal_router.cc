@@ -28,6 +28,7 @@
 #include "supervisor/signals/fatal_signals.h"
 #include "supervisor/signals/home_threads.h"
 #include "supervisor/syscalls/syscall_server.h"
+#include "supervisor/tripwires/tripwires.h"
 
 namespace omx {
 
@@ -182,6 +183,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     int signal = info.si_signo;
     auto& t = *table_.thread(tid);
     auto& p = *t.process;
+    if (auto rest = t.call.is_at_home() ? answer_announcement(t, info) : std::nullopt) return go_on_at_home(p, tid, *rest);
     p.signalled_at = steady_clock::now();
     bool on_the_way = (p.homecoming || p.departure) && !t.call.is_at_home();
     if (!p.state.is_remote() && !on_the_way) {
@@ -204,7 +206,8 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         tracee::resume(tid);
         return;
     }
-    auto meaning = disposition(p, signal);
+    // A thread may have left home in the middle of an announcement.
+    auto meaning = is_announcement(info) ? Disposition::ignored : disposition(p, signal);
     if (p.state.is_exiting() || (p.state.is_guest_gone() && !p.state.is_recovering())) {
         // The handler's address means nothing in a deputy: only what kills by default may pass.
         tracee::resume(tid, meaning == Disposition::fatal ? signal : 0);

@@ -72,6 +72,16 @@ def returned(play):
 
 
 @event
+def count_tripwires(play, name):
+    """A watched process without tripwires sleeps twice for each call."""
+    for actor in chosen(play, [name]):
+        before = processes.sleeps_of(actor.pid)
+        actor.send({0: ["100*stat /"]})
+        actor.receive()
+        play.reached["event: tripwires"] += processes.sleeps_of(actor.pid) - before < 100
+
+
+@event
 def checkpoint(play, *names):
     """A refusal is no wrong result. It leaves the process exposed."""
     for actor, row in rows_of(play).items():

@@ -25,6 +25,7 @@ class Generator:
         self.has_outages = seed % 71 == 70
         self.freezing = random.Random(f"freeze {seed}") if seed % 7 in (1, 4) else None
         self.pooling = random.Random(f"pool {seed}") if seed % 3 == 0 and self.recover != "always" else None
+        self.tripping = random.Random(f"tripwires {seed}") if seed % 4 == 1 else None
         self.prelude = changing_ancestors(random.Random(f"ancestors {seed}")) if self.user != "root" else []
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
@@ -48,6 +49,9 @@ class Generator:
             self.add_freeze(self.freezing)
         if self.pooling:
             self.add_pool(self.pooling)
+        # Without statistics, a process that is moved home is no longer traced.
+        if self.tripping and settings["stats"] == "yes":
+            self.add_tripwires(self.tripping)
         # These come last, because an exposed process that is lost ends the comparison.
         for _ in range(self.chance.randint(4, 8) if self.recover == "auto" else 3):
             self.steps += Phase(self).steps() + self.scene_lines()
@@ -72,6 +76,15 @@ class Generator:
         self.steps += [*(do(name, "compute 50") for name in self.processes), uses(), step("returned"), uses(),
                        step(f"move {chance.choice([*NODES, 'home'])} {chance.choice(self.processes)}"), uses()]
         self.steps += [do(name, "sem close") for name in users]
+
+    def add_tripwires(self, chance):
+        """A process gets tripwires at home, and takes its patched C library along. It has its own numbers too."""
+        name, operations = chance.choice(self.processes), Operations(chance, self.file_system)
+        for _ in range(2):
+            self.steps += [step(f"move {chance.choice(NODES)} {name}"), do(name, "only-libc 1", "compute 100"),
+                           step(f"move home {name}"), do(name, "500*stat a"), step(f"count-tripwires {name}"),
+                           *(do(name, *operations.line(), "has-used 90", "thread has-used 90") for _ in range(3))]
+        self.steps.append(do(name, "only-libc 0"))
 
     def beginning(self):
         self.processes = [FIRST]

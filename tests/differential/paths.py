@@ -25,7 +25,7 @@ SERVED = {
 UNDONE = {"open": "undo: open", "close": "undo: close", "dup": "undo: dup", "read": "undo: read", "seek": "undo: seek",
           "put": "undo: append", "thread": "undo: new thread"}
 EVENTS = ("event: move to a node", "event: move home", "event: checkpoint", "event: cut link", "event: killed node",
-          "event: recovery", "event: return with a semaphore")
+          "event: recovery", "event: return with a semaphore", "event: tripwires")
 FROZEN_SERVER = "event: frozen file server"
 REQUIRED = (*SERVED, *UNDONE.values(), *EVENTS)
 

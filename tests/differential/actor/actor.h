@@ -13,13 +13,16 @@ typedef struct {
 } Operation;
 
 // Each table ends with an empty entry.
-extern const Operation file_operations[], directory_operations[], process_operations[], semaphore_operations[];
+extern const Operation file_operations[], directory_operations[], process_operations[], semaphore_operations[],
+    usage_operations[];
 
 // Jobs name descriptors by slots. An empty slot holds -1.
 extern int slots[kSlots];
 extern const char* own_program;
 // Whether one thread has the process to itself, so that the numbers of new descriptors are predictable.
 extern bool is_alone;
+// Whether all calls go through the C library, as they must for tripwires.
+extern _Atomic bool uses_only_libc;
 // How many operations this thread's line has repeated. It is mixed into written data, so that each write differs.
 extern _Thread_local unsigned repetition;
 
