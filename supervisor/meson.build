@@ -15,7 +15,7 @@ supervisor_sources = [
   'host/directly_used_file.cc',
   'host/cache_directory.cc', 'host/file_lease.cc', 'host/file_threads.cc', 'host/program_traits.cc', 'host/self_spawn.cc',
   'host/report_file.cc', 'host/unnamed_file.cc',
-  'host/inotify.cc',
+  'host/inotify.cc', 'host/task_origins.cc',
   'host/late_messages.cc', 'host/served_file.cc', 'host/served_programs.cc', 'host/tracee_memory.cc', 'calls/served_pages.cc',
   'fs/file_lookups.cc', 'lifecycle/deferred_stops.cc',
   'calls/deputy_area.cc', 'calls/deputy_call.cc', 'calls/descriptors.cc', 'calls/direct.cc', 'calls/divisible_calls.cc',

@@ -17,7 +17,6 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/host/job_outputs.h"
 #include "supervisor/settings/served_settings.h"
-#include "supervisor/lifecycle/libuv_rings.h"
 #include "supervisor/session/greeting.h"
 
 namespace omx {
@@ -253,7 +252,7 @@ void Job::on_exec(Process& p) {
 void Job::on_program_at_home(Process& p) {
     file_server_.lookups().forget(p.pid);
     usage_.on_settling(p);
-    watch_for_libuvs_ring(p);
+    watch_for_libuvs_ring(p, libuv_users_);
     stays_.begin(p);
 }
 

@@ -30,6 +30,7 @@
 #include "supervisor/lifecycle/deputy_stops.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/exec_placement.h"
+#include "supervisor/lifecycle/libuv_rings.h"
 #include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/lifecycle/residents.h"
 #include "supervisor/lifecycle/termination.h"
@@ -147,6 +148,7 @@ private:
          .ask_elsewhere = [this](const ProcPath& path, auto on_text) { return proc_queries_.ask(path, false, std::move(on_text)); },
          .is_elsewhere = [this](HomeTid tid) { return group_.supervisor_of(tid) || residents_.has(HomePid(tid.value)); }}};
     ProcQueries proc_queries_{loop_, link_, group_, table_, session_, procfs_};
+    LibuvUsers libuv_users_;
     UsageWatch usage_{link_, group_, table_, injector_, session_, procfs_, proc_queries_};
     LateWrites late_writes_{loop_, table_, report_,
         {.run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),

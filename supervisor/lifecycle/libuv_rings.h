@@ -9,10 +9,20 @@
 
 namespace omx {
 
+// Remembers which programs name libuv. A compiler has megabytes of names, and is started often.
+class LibuvUsers {
+public:
+    bool includes(HomePid);
+
+private:
+    using Key = std::tuple<uint64_t, uint64_t, int64_t, int64_t, int64_t>;  // Device, inode, size and ctime.
+    std::map<Key, bool> known_;
+};
+
 // For a file thread.
 void add_libuv(int executable, ServedProgram&);
 // The process is stopped behind its exec, and goes on at home.
-void watch_for_libuvs_ring(DeputyProcess&);
+void watch_for_libuvs_ring(DeputyProcess&, LibuvUsers&);
 // The thread is stopped at the entry or the exit of a call.
 void refuse_libuvs_ring(DeputyThread&);
 

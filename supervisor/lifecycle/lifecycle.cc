@@ -88,11 +88,8 @@ void Lifecycle::on_first_stop(HomeTid tid) {
 }
 
 // Of a task that has begun at home: whoever made it may be wanted here, with all that it starts. Returns that one.
-HomePid Lifecycle::stay_like_parent(Process& child) {
-    TaskStatus status(child.pid);
-    auto number = [&](std::string_view field) { return static_cast<pid_t>(status.number(field).value_or(0)); };
-    bool is_thread = number("Tgid") != child.pid.value;
-    auto maker = table_.process(HomePid(number(is_thread ? "Tgid" : "PPid")));
+HomePid Lifecycle::stay_like_parent(Process& child, HomePid parent) {
+    auto maker = table_.process(parent);
     // An orphan's maker is not known any more.
     child.balanced = maker ? maker->balanced : !setup_.daemon.empty() && !setup_.is_bound_to_node;
     child.steering = maker ? maker->steering.for_child() : setup_.rules.steering;
@@ -105,7 +102,7 @@ HomePid Lifecycle::stay_like_parent(Process& child) {
 // A process at home has its own life.
 void Lifecycle::adopt_at_home(HomeTid child) {
     signals_.unseen_children().erase(child.value);                  // another process has the number now
-    HomePid owner(static_cast<pid_t>(TaskStatus(child).number("Tgid").value_or(0)));
+    auto [owner, its_parent] = origins_.of(child);
     if (auto whole = table_.process(owner); whole && owner.value != child.value) {
         auto& t = table_.add_thread(*whole, child, 0);
         t.call.run_at_home();
@@ -119,7 +116,7 @@ void Lifecycle::adopt_at_home(HomeTid child) {
     }
     auto& added = table_.replace_process(HomePid(child.value));
     added.program = program_of(added.pid);
-    auto parent = stay_like_parent(added);
+    auto parent = stay_like_parent(added, its_parent);
     table_.add_thread(added, child, 0).call.run_at_home();
     if (!on_fork_at_home_(parent, added)) go_on_at_home(added, child);
 }

@@ -5,6 +5,7 @@
 #include <unordered_set>
 
 #include "supervisor/base/job_setup.h"
+#include "supervisor/host/task_origins.h"
 #include "supervisor/process/deputies.h"
 
 namespace omx {
@@ -65,7 +66,7 @@ private:
     void end_unwanted(HomeTid made);
     void end_unborn_of(HomeTid parent);
     void on_new_tracee(HomeTid child);
-    HomePid stay_like_parent(Process&);
+    HomePid stay_like_parent(Process&, HomePid parent);
     void adopt_at_home(HomeTid);
     void end_nobodys_children();
     bool somebody_clones() const;
@@ -89,6 +90,7 @@ private:
     ThreadRestorer& restorer_;
     OnFork on_fork_at_home_;
 
+    TaskOrigins origins_;
     std::unordered_map<HomeTid, HomeTid> announced_;           // For a new task, the thread whose clone made it.
     std::unordered_set<HomeTid> stopped_early_, ended_early_;  // New tasks that stopped or exited before that event.
 };

@@ -179,6 +179,19 @@ bool SignalRouter::reads_clock_first(Thread& t, int signal) {
     return true;
 }
 
+// A shell gets most of its SIGCHLDs behind one of these calls. They have ended, so nothing depends on the signal's
+// action, which is slow to read.
+static bool interrupts_nothing(const DeputyThread& t) {
+    auto& vdsos = t.process->vdsos;
+    user_regs_struct regs;
+    if (!t.call.is_at_home() || t.long_write || t.sleeps_here || !vdsos || !tracee::registers(t.tid, regs)) return false;
+    constexpr uint64_t kCodeSegment64 = 0x33;
+    auto result = static_cast<int64_t>(regs.rax);
+    bool has_ended = regs.orig_rax == SYS_wait4 ? result >= 0
+                                                : (regs.orig_rax == SYS_rt_sigprocmask || regs.orig_rax == SYS_read) && result == 0;
+    return has_ended && regs.cs == kCodeSegment64 && (regs.rip < vdsos->ours.start || regs.rip >= vdsos->ours.end);
+}
+
 void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     int signal = info.si_signo;
     auto& t = *table_.thread(tid);
@@ -187,6 +200,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     p.signalled_at = steady_clock::now();
     bool on_the_way = (p.homecoming || p.departure) && !t.call.is_at_home();
     if (!p.state.is_remote() && !on_the_way) {
+        if (signal == SIGCHLD && interrupts_nothing(t)) return t.interrupted_at = {}, go_on_at_home(p, tid, signal);
         auto meaning = disposition(p, signal);
         if (meaning == Disposition::handled && reads_clock_first(t, signal)) return;
         if (meaning == Disposition::fatal && dies_when_all_are_home(p, tid, signal)) return;
