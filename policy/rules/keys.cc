@@ -31,6 +31,8 @@ constexpr PolicyKey kKeys[] = {
     {program, "prefer-nodes", list, R"(["big*"])", "The balancer takes one of these nodes if that is a gain at all."},
     {program, "bound", choice, R"("cpu")", "The balancer takes them as CPU-bound or I/O-bound, whatever it measures.",
      0, 0, "cpu, io"},
+    {program, "memory", size, R"("2G")", "Each of their processes needs so much memory, which is kept free for it.",
+     1 << 20},
     {program, "wide", flag, "true", "Whether they and their descendants see the cluster's CPUs, as with --wide."},
     {program, "max-processes-away", count, "16", "At most so many of them are away at once.", 0, kMostTasks},
     {program, "max-memory-away", size, R"("64G")", "Those that are away have at most so much memory together."},

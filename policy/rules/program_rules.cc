@@ -56,6 +56,7 @@ void apply(const PolicySetting& setting, uint32_t uid, ProgramRules& rules) {
     if (key == "deny-nodes") extend(placement.denied, setting.words);
     if (key == "prefer-nodes") placement.preferred = setting.words;
     if (key == "bound") placement.bound = setting.words.at(0) == "cpu" ? Bound::cpu : Bound::io;
+    if (key == "memory") placement.expected_bytes = static_cast<float>(setting.number);
     if (key == "lost") rules.dies_when_lost = setting.words.at(0) == "kill";
     if (key == "recover") rules.recover = recover_mode_named(setting.words.at(0));
     if (key == "wide") rules.is_wide = setting.number && rules.is_wide != false;

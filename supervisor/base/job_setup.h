@@ -51,6 +51,7 @@ struct JobSetup : JobOptions {
     bool logs_stays = false;         // For --summary or --timeline. Only the leader has the next two.
     bool prints_summary = false;
     UniqueFd timeline_file;
+    uint64_t task_memory_bytes = 0;  // What each task needs, by --memory. Only the leader has it. 0: not given.
 };
 
 }  // namespace omx

@@ -23,6 +23,7 @@ struct RunOptions : JobOptions {
     std::optional<std::string> timeline;  // A file.
     bool prints_summary = false;
     bool logs_stays = false;           // For one of those two, which may be the leader's.
+    uint64_t task_memory_bytes = 0;    // 0: not given.
     std::vector<std::string> command;  // never empty
     BalancingOptions balancing;
     HomePid subject;  // a running process that is to go to the node

@@ -52,6 +52,13 @@ std::string to_bytes(std::string& text) {
     return "";
 }
 
+// Batch systems read a bare number as megabytes, so a tiny size is a slip.
+std::string to_task_memory(std::string& text) {
+    if (auto size = parse_size(text); size && *size < (1 << 20))
+        return fmt::format("'{}' is less than 1M; give a size with its unit, such as 500M or 2G", text);
+    return to_bytes(text);
+}
+
 std::string is_node_name(const std::string& name) {
     if (is_reserved_place(name)) return fmt::format("`omxsup migrate PID {}` means something else; choose another name", name);
     if (name.starts_with('-')) return fmt::format("a name is missing before {}", name);
@@ -118,6 +125,8 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
         ->take_all()->allow_extra_args(false)->type_name("NAME=N");
     auto& steering = p.run.rules.steering;
     run->add_flag("--wide", steering.is_wide, "Show the cluster's CPUs to programs that size a pool of processes");
+    run->add_option("--memory", p.run.task_memory_bytes, "The memory that each task needs; a task waits until a machine has that much")
+        ->transform(CLI::Validator(to_task_memory, ""))->type_name("SIZE")->excludes(on, local, home);
     run->add_flag("--lock", steering.locked, "Let nothing move by itself until `omxsup unlock`");
     run->add_option("--nodes", p.run.rules.nodes, "Let the balancer use only these nodes besides home; wildcards work")
         ->allow_extra_args(false)->type_name("NAME[,NAME...]")->excludes(on, local, home);
@@ -440,7 +449,8 @@ std::string finish_run(const CLI::App& run, Parsed& p) {
         p.run.rules.nodes = items_of(p.run.rules.nodes);
         for (auto& node : p.run.rules.nodes)
             if (auto mistake = mistake_in_node(node); !mistake.empty()) return "run: --nodes " + mistake;
-        const char* on = p.run.rules.nodes.empty() ? std::getenv("OMXSUP_ON") : nullptr;
+        bool asks_for_balancer = !p.run.rules.nodes.empty() || p.run.task_memory_bytes;
+        const char* on = !asks_for_balancer ? std::getenv("OMXSUP_ON") : nullptr;
         p.nodes = split_list(on ? on : "");
         p.run.where_defaulted = p.nodes.empty();
         p.run.where = p.run.where_defaulted ? Where::home : Where::on;

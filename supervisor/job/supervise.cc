@@ -205,7 +205,8 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
                    .command = command,
                    .logs_stays = o.logs_stays,
                    .prints_summary = o.prints_summary,
-                   .timeline_file = std::move(d.timeline)};
+                   .timeline_file = std::move(d.timeline),
+                   .task_memory_bytes = o.task_memory_bytes};
     setup.options() = o;
     Job job(std::move(setup), std::move(group), **loop, link);
     if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more

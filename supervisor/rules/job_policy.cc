@@ -147,7 +147,7 @@ PlacementRules JobPolicy::for_balancer(DeputyProcess& p) {
     if (!rules_.nodes.empty()) rules.allowed.push_back(rules_.nodes);
     if (p.steering.bound != Bound::unknown) rules.bound = p.steering.bound;
     rules.locked = p.steering.locked;
-    rules.expected_bytes = static_cast<float>(p.steering.expected_bytes);
+    if (p.steering.expected_bytes) rules.expected_bytes = static_cast<float>(p.steering.expected_bytes);
     return rules;
 }
 

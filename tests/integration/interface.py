@@ -21,7 +21,7 @@ POLICY_V1 = os.path.join(os.path.dirname(__file__), "..", "samples", "policy-v1.
 
 FLAGS = {
     "run": "--on --to --local-node --home --stats --trace --limit --grace --insecure --allow-richer-cpus "
-           "--lock --nodes --cpu-bound --io-bound --wide --summary --timeline --recover",
+           "--lock --nodes --cpu-bound --io-bound --wide --summary --timeline --recover --memory",
     "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes "
             "--join --discover --export --cpus --max-jobs --max-jobs-per-user --token --system "
             "--max-memory --job-memory --max-processes --job-processes --guest-nice --metrics --log "

@@ -105,3 +105,23 @@ def case_a_process_goes_to_its_preferred_node_under_the_last_good_policy(ctx):
             place = site.await_place(holder.do("grow 150 100"), ["big", "small"])
             ctx.expect(place == preferred, f"it prefers {preferred}, and went to {place}")
             holder.expect_whole(150)
+
+
+def case_a_rule_finds_room_before_a_program_grows(ctx):
+    with tight_home(ctx, 200, there=()) as site:
+        holder = site.holder().do("grow 0")
+        rule(ctx, "memory = '400M'")
+        site.await_place(holder, ["there"])
+        holder.do("grow 350").expect_whole(350)
+
+
+def case_a_memory_need_is_checked(ctx):
+    script = Script(ctx)
+    script.fails("run", "--memory", "true", naming="--memory")
+    script.fails("run", "--memory=lots", "true", naming="not a size")
+    script.fails("run", "--memory=2000", "true", naming="500M or 2G")
+    script.fails("run", "--memory=2G", "--local-node", "true", naming="--memory")
+    script.ends(script.start("run", "--memory", "1.5G", "true", env={"OMXSUP_ON": "unix:/nonexistent"}), 0)
+    rule(ctx, "memory = 2000")
+    status, out, err = ctx.run_beside([ctx.stage.omxsup, "policy", "check"])
+    ctx.expect(status == 1 and b"1M or more" in out + err, f"policy check: {status} {out} {err}")

@@ -93,4 +93,5 @@ soak_alone_cases = '''
   a_pipeline_uses_both_hosts a_burst_of_starts_does_not_exhaust_home ten_thousand_tasks_run_over_sixteen_daemons
   no_task_is_lost_when_its_job_is_disturbed everyday_jobs_survive_a_node_that_is_cut_off an_r_sweep_survives_its_node
   a_pool_survives_in_the_middle_of_its_tasks short_tasks_survive_twenty_kills short_tasks_survive_twenty_cuts
+  a_rule_finds_room_before_a_program_grows
 '''.split()

@@ -92,6 +92,15 @@ TEST_CASE("a user can narrow the administrator's policy, but not widen it") {
     CHECK_FALSE(with_policy({.cpus = "1-2", .given = {"cpus"}}, policy));
 }
 
+TEST_CASE("a rule gives the memory of the programs that it matches") {
+    auto policy =
+        policy_of("[[program]]\nmatch = 'sim*'\nmemory = '2G'\n[[program]]\nmatch = 'sim-lite'\nmemory = '5M'");
+    auto need_of = [&](const char* path) { return rules_for(policy, {path}, 0).placement.expected_bytes; };
+    CHECK(need_of("/opt/sim") == 2.0F * (1 << 30));
+    CHECK(need_of("/opt/sim-lite") == 5.0F * (1 << 20));
+    CHECK(need_of("/bin/xargs") == 0);
+}
+
 TEST_CASE("a node is matched by its name or its address") {
     CHECK(matches_node({"10.0.0.*"}, {"n", "10.0.0.2:7117"}));
     CHECK(matches_node({"::1"}, {"n", "[::1]:7117"}));
