@@ -29,6 +29,7 @@ remote_sources = [
   'migration/old_copies.cc', 'migration/onward.cc', 'migration/precopy.cc', 'migration/rooms.cc', 'migration/stays.cc',
   'worker/worker.cc',
   'limits/cpu_quota.cc', 'limits/guest_throttle.cc',
+  'limits/autogroup_shares.cc', 'limits/other_nodes.cc', 'limits/user_shares.cc',
   'limits/guest_accounts.cc', 'limits/guest_cgroups.cc', 'limits/job_meter.cc',
   'admin/guest_list.cc', 'admin/metrics.cc', 'admin/metrics_server.cc', 'admin/node_admin.cc', 'admin/node_config.cc',
   'admin/log_file.cc', 'admin/owner_watch.cc', 'admin/policy_source.cc', 'admin/service_notifier.cc',

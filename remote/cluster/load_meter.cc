@@ -43,11 +43,9 @@ float measure_speed() {
     return static_cast<float>(std::clamp(kRounds / std::max(best * 1e9, 1.0), double{kLeastSpeed}, 100.0));
 }
 
-// With the children that it has waited for, so that a guest which lives between two samples counts too.
-uint64_t ticks_of(HomePid pid) {
-    constexpr int kChildrensUser = 16, kChildrensSystem = 17;
-    TaskStat stat(pid);
-    return stat[TaskStat::user] + stat[TaskStat::system] + stat[kChildrensUser] + stat[kChildrensSystem];
+// Threads that are seen runnable but get no CPU time have only just woken.
+bool is_notable(float others_cpu, float guests, float capacity) {
+    return others_cpu * (guests + 1) > kCountingError * capacity || others_cpu > kCountingError;
 }
 
 uint64_t number_after(const std::string& text, std::string_view label) {
@@ -104,35 +102,46 @@ NodeState LoadMeter::measure(const std::vector<HomePid>& sessions, double now) {
     std::ranges::copy(children_of(HomePid(getpid())), std::inserter(helpers, helpers.end()));
     for (auto pid : helpers) ours += is_runnable(stat_of(pid, HomeTid(pid.value))) ? 1 : 0;
     tree.merge(helpers);
-    float others_cpu = node.outside = std::min(busy, measure_others_cpu(tree, now));
-    if (busy < kSaturated * capacity) return within_quota(node, guests.runnable, cpus, tree, now);
-    // Threads that are seen runnable but get no CPU time have only just woken.
-    if (others_cpu * (guests.runnable + 1) > kCountingError * capacity || others_cpu > kCountingError)
-        node.outside = std::max(others_cpu, count_others(stat, cpus, ours, tree, now));
+    float others_cpu = measure_others_cpu(tree, now);
+    OtherNodes::Sample foreign;
+    if (is_notable(others_cpu, guests.runnable, capacity))
+        foreign = other_nodes_.measure(now);
+    else
+        other_nodes_.skip();
+    tree.insert(foreign.processes.begin(), foreign.processes.end());
+    others_cpu = node.outside = std::clamp(others_cpu - foreign.cpu, 0.0F, busy);
+    if (busy < kSaturated * capacity) return within_quota(node, guests.runnable, cpus, tree, foreign, now);
+    float all_guests = guests.runnable + foreign.guests;
+    if (is_notable(others_cpu, all_guests, capacity))
+        node.outside =
+            std::max(others_cpu, count_others(stat, cpus, ours + foreign.guests + foreign.helpers, tree, now));
     // In a container the guests' rivals may be invisible. The share that a few guests get still shows them.
     if (node.outside == others_cpu && guests.cpu_each > 0 && guests.runnable <= kFewPerCpu * capacity) {
         float unseen = std::min(others_cpu / guests.cpu_each, kFewPerCpu * capacity);
-        if (unseen > kCountingError * guests.runnable) node.outside = std::max(others_cpu, unseen);
+        if (unseen > kCountingError * all_guests) node.outside = std::max(others_cpu, unseen);
     }
-    node.load = std::max(busy, guests.runnable + node.outside);
-    return within_quota(node, guests.runnable, cpus, tree, now);
+    node.load = std::max(busy, all_guests + node.outside);
+    return within_quota(node, guests.runnable, cpus, tree, foreign, now);
 }
 
 // Under a quota, threads wait while CPUs are idle. Those outside its cgroup count only when the other CPUs are full.
 NodeState LoadMeter::within_quota(NodeState node, float guests, const CpuSet& cpus, const std::set<HomePid>& tree,
-                                  double now) {
+                                  const OtherNodes::Sample& foreign, double now) {
     constexpr double kQuotaLifeS = 5;
     if (now >= next_quota_) quota_ = CpuQuota::find(own_cgroups()), next_quota_ = now + kQuotaLifeS;
     float spare = quota_ ? static_cast<float>(node.cpus) - quota_->cpus : 0;
     if (!quota_ || spare <= 0) return node;
     if (double start = own_cpu_seconds(); now >= next_quota_scan_) {
-        rivals_for_quota_ = scan_runnable(quota_->processes(), cpus, tree);
+        auto pids = quota_->processes();
+        rivals_for_quota_ = scan_runnable(pids, cpus, tree);
+        std::erase_if(pids, [&](HomePid pid) { return !foreign.processes.contains(pid); });
+        foreign_in_quota_ = scan_runnable(pids, cpus, {});
         next_quota_scan_ = now + kRestPerScan * (own_cpu_seconds() - start);
     }
     node.cpus = static_cast<uint16_t>(std::ceil(quota_->cpus));
     node.speed = std::max(node.speed * quota_->cpus / static_cast<float>(node.cpus), kLeastSpeed);
+    node.load = guests + std::max(rivals_for_quota_ + foreign_in_quota_, node.outside + foreign.guests - spare);
     node.outside = std::max(rivals_for_quota_, node.outside - spare);
-    node.load = guests + node.outside;
     return node;
 }
 
@@ -164,8 +173,8 @@ float LoadMeter::measure_busy_cpus(const std::string& stat, const CpuSet& cpus) 
 float LoadMeter::measure_others_cpu(const std::set<HomePid>& tree, double now) {
     constexpr double kMinIntervalS = 0.1;
     if (now - others_measured_ < kMinIntervalS) return others_cpu_;
-    auto others = static_cast<double>(ticks_.of_tasks) - static_cast<double>(ticks_of(HomePid(getpid())));
-    for (auto pid : tree) others -= static_cast<double>(ticks_of(pid));
+    auto others = static_cast<double>(ticks_.of_tasks) - static_cast<double>(ticks_with_children(HomePid(getpid())));
+    for (auto pid : tree) others -= static_cast<double>(ticks_with_children(pid));
     double used_s = (others - std::exchange(others_ticks_, others)) / static_cast<double>(sysconf(_SC_CLK_TCK));
     double since = std::exchange(others_measured_, now);
     others_cpu_ = since > 0 ? static_cast<float>(std::max(0.0, used_s / (now - since))) : 0;

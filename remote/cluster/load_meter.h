@@ -5,13 +5,14 @@
 
 #include "protocol/cluster/datagram.h"
 #include "remote/limits/cpu_quota.h"
+#include "remote/limits/other_nodes.h"
 
 namespace omx {
 
 class LoadMeter {
 public:
     LoadMeter();
-    // `sessions` are the daemon's children. The result's `outside` is the load of processes that are not the daemon's.
+    // `sessions` are the daemon's children. The result's `outside` is the load of processes that belong to no daemon.
     NodeState measure(const std::vector<HomePid>& sessions, double now);
 
 private:
@@ -27,11 +28,13 @@ private:
     float count_others(const std::string& stat, const CpuSet&, float guests, const std::set<HomePid>& tree, double now);
     Guests measure_guests(const std::set<HomePid>& tree, double now);
     void refresh_speed(double now);
-    NodeState within_quota(NodeState, float guests, const CpuSet&, const std::set<HomePid>& tree, double now);
+    NodeState within_quota(NodeState, float guests, const CpuSet&, const std::set<HomePid>& tree,
+                           const OtherNodes::Sample&, double now);
 
+    OtherNodes other_nodes_;
     std::optional<CpuQuota> quota_;
     double next_quota_ = 0, next_quota_scan_ = 0;
-    float rivals_for_quota_ = 0;
+    float rivals_for_quota_ = 0, foreign_in_quota_ = 0;
     CpuTicks ticks_;
     size_t online_cpus_ = 0;
     float busy_cpus_ = 0, others_cpu_ = 0, scanned_ = 0, speed_ = 0;

@@ -105,6 +105,7 @@ private:
     Status prepare_session(Visitor);
     void join_session(UniqueFd, FirstFrame);
     void make_spare();
+    void drop_spare() { spare_ = 0, spare_door_.reset(); }      // It ends with its door.
     bool has_free_cpu() const;
     void refuse(UniqueFd socket, const std::string& why) { refusals_.refuse(std::move(socket), why); }
     void on_news(pid_t);
@@ -163,8 +164,7 @@ NodeAdmin::Hooks Node::admin_hooks() {
         if (std::ranges::any_of(exports_.served(), [this](auto& each) { return !admin_.allows(each.second); })) exports_.stop();
         if (auto done = exports_.configure(options_.exports, options_.patience_s); !done)
             print_to_stderr("omxsup node: nothing is exported: {}\n", done.error().what);
-        spare_ = 0;                            // it was made with the former options, and ends with its door
-        spare_door_.reset();
+        drop_spare();                          // it was made with the former options
     };
     return {jobs, expel, publish, reconfigure, [this] { return try_sandbox(options_); }};
 }
@@ -355,8 +355,12 @@ Status Node::prepare_session(Visitor visitor) {
         return fail(fmt::format("the node is full (--max-jobs {}): try again later, or start it with a higher limit",
                                 options_.max_jobs));
     OMX_TRY(accounts_.has_room());
+    // A uid has one share, from however many homes its jobs come.
+    accounts_.expect_user(visitor.uid.empty() ? "@" + visitor.host : visitor.uid);
+    if (spare_ && !accounts_.suits_expected_user(spare_)) drop_spare();
     if (!spare_) make_spare();
     if (!spare_) return fail("the node can't make another process or descriptor");
+    accounts_.give_to_expected_user(spare_, options_.guest_nice);
     sessions_.at(spare_).job = {HomePid(spare_), std::move(visitor)};
     return {};
 }

@@ -45,6 +45,7 @@ Status GuestAccounts::start(const Settings& settings) {
     cgroups_ = std::make_unique<GuestCgroups>(own, GuestCgroups::Settings{limits_, tasks, settings.lowers_weight});
     lowers_weight_ = settings.lowers_weight;
     if (auto cgroup = cgroups_->under_user_manager()) throttle_.emplace(loop_, *cgroup);
+    if (!cgroups_->divides_cpu_time()) autogroups_.emplace(loop_);
     if (auto controllers = cgroups_->controllers(); !controllers.empty())
         node_log(fmt::format("guests run in cgroups ({})", controllers));
     else if (has_limits)
@@ -67,11 +68,18 @@ void GuestAccounts::reconfigure(const Settings& settings) {
 
 void GuestAccounts::yield_to_owner(float cpus, float owners_load) {
     bool has_jobs = std::ranges::any_of(accounts_, [](auto& each) { return !each.second.job.empty(); });
-    if (throttle_)
-        throttle_->limit(lowers_weight_ && has_jobs ? guests_allowance(cpus, owners_load) : std::nullopt, cpus);
+    bool is_owner_idle = !guests_allowance(cpus, owners_load);
+    if (autogroups_) autogroups_->set_owner_idle(is_owner_idle);
+    if (!throttle_) return;
+    if (is_owner_idle || !lowers_weight_ || !has_jobs) {
+        other_nodes_.skip();
+        return throttle_->limit(std::nullopt, cpus);
+    }
+    throttle_->limit(guests_allowance(cpus, owners_load, other_nodes_.measure(monotonic_seconds()).busy_nodes), cpus);
 }
 
-TaskQuota GuestAccounts::enter_session(size_t slot) const {
+TaskQuota GuestAccounts::enter_session(size_t slot) {
+    cgroups_->add(getpid(), shares_.for_new_session());
     cgroups_->enter(getpid());
     return board_.quota(slot);
 }
@@ -79,6 +87,13 @@ TaskQuota GuestAccounts::enter_session(size_t slot) const {
 void GuestAccounts::add_session(pid_t session, size_t slot) {
     if (session < 0) return board_.release_slot(slot);
     accounts_[session].slot = slot;
+    shares_.add(session);
+    cgroups_->add(session, shares_.of(session));
+}
+
+void GuestAccounts::give_to_expected_user(pid_t session, int guest_nice) {
+    shares_.give_to_expected(session);
+    if (autogroups_) autogroups_->add(session, shares_.of(session), guest_nice);
 }
 
 void GuestAccounts::begin_job(pid_t session, std::string name) {
@@ -89,6 +104,8 @@ void GuestAccounts::begin_job(pid_t session, std::string name) {
 void GuestAccounts::remove_session(pid_t session) {
     auto account = accounts_.extract(session);
     if (!account) return;
+    shares_.remove(session);
+    if (autogroups_) autogroups_->remove(session);
     board_.release_slot(account.mapped().slot);
     log_kills(account.mapped().job, cgroups_->remove(session) - account.mapped().oom_kills);
     next_sample_.ring_in({});

@@ -4,9 +4,11 @@
 #include <functional>
 
 #include "protocol/event/alarm.h"
+#include "remote/limits/autogroup_shares.h"
 #include "remote/limits/guest_cgroups.h"
 #include "remote/limits/guest_throttle.h"
 #include "remote/limits/job_meter.h"
+#include "remote/limits/other_nodes.h"
 
 namespace omx {
 
@@ -31,10 +33,15 @@ public:
 
     // In this order: before a session is forked, in the session, and in the daemon. `session` is -1 if the fork failed.
     size_t prepare_session() { return board_.take_slot(); }
-    [[nodiscard]] TaskQuota enter_session(size_t slot) const;
+    [[nodiscard]] TaskQuota enter_session(size_t slot);
     void add_session(pid_t session, size_t slot);
     void begin_job(pid_t session, std::string name);
     void remove_session(pid_t session);
+
+    // Sessions that are made from now on are in this user's share of the CPU time. An earlier one may not suit.
+    void expect_user(std::string user) { shares_.expect(std::move(user)); }
+    [[nodiscard]] bool suits_expected_user(pid_t session) const { return shares_.suits_expected(session); }
+    void give_to_expected_user(pid_t session, int guest_nice);
 
     // Fails with the reason if a new job would be beyond a limit at once.
     [[nodiscard]] Status has_room() const;
@@ -58,6 +65,9 @@ private:
     std::optional<uint64_t> tasks_left_;  // By the cgroups around the node, at its start.
     std::unique_ptr<GuestCgroups> cgroups_;
     std::optional<GuestThrottle> throttle_;
+    OtherNodes other_nodes_;
+    UserShares shares_;
+    std::optional<AutogroupShares> autogroups_;  // In place of a CPU cgroup.
     bool lowers_weight_ = true;
     TaskBoard board_;
     MemoryLimiter limiter_{{}};

@@ -45,18 +45,15 @@ std::set<std::string> wanted_among(const std::string& list, char separator) {
     return found;
 }
 
-fs::path directory_of(const OwnCgroup& guests, pid_t job) {
-    return job ? guests.directory / fmt::format("job-{}", job) : guests.directory;
-}
-
 const char* memory_limit_file(const OwnCgroup& group) {
     return group.is_unified ? "memory.max" : "memory.limit_in_bytes";
 }
 
-void remove_tree(const fs::path& guests) {
+void remove_tree(const fs::path& cgroup) {
     std::error_code ignored;
-    for (const auto& job : fs::directory_iterator(guests, ignored)) rmdir(job.path().c_str());
-    rmdir(guests.c_str());
+    for (const auto& entry : fs::directory_iterator(cgroup, ignored))
+        if (entry.is_directory(ignored)) remove_tree(entry.path());
+    rmdir(cgroup.c_str());
 }
 
 // Those of daemons that were killed. The kernel removes no cgroup that is in use.
@@ -143,6 +140,14 @@ std::string GuestCgroups::controllers() const {
     return fmt::format("{}", fmt::join(all, ", "));
 }
 
+bool GuestCgroups::divides_cpu_time() const {
+    return std::ranges::any_of(groups_, [](auto& group) { return group.controllers.contains("cpu"); });
+}
+
+fs::path GuestCgroups::directory_of(const OwnCgroup& guests, pid_t job) const {
+    return job ? guests.directory / fmt::format("share-{}/job-{}", shares_.at(job), job) : guests.directory;
+}
+
 std::optional<fs::path> GuestCgroups::under_user_manager() const {
     for (const auto& group : groups_)
         if (group.is_unified && group.directory.native().contains(".slice/user@")) return group.directory;
@@ -170,9 +175,12 @@ void GuestCgroups::limit_tasks(pid_t job) const {
     }
 }
 
+// A share's cgroup stays for its next user, so no session can find it removed.
 void GuestCgroups::enter(pid_t job) const {
-    for (const auto& group : groups_) {
+    for (auto group : groups_) {
         auto directory = directory_of(group, job);
+        mkdir(directory.parent_path().c_str(), 0755);
+        if (group.is_unified) enable_below(directory.parent_path(), group.controllers);
         mkdir(directory.c_str(), 0755);
         if (settings_.memory.job != kUnlimited) set(directory / memory_limit_file(group), settings_.memory.job);
         set(directory / "cgroup.procs", 0);
@@ -183,6 +191,7 @@ void GuestCgroups::enter(pid_t job) const {
 uint64_t GuestCgroups::remove(pid_t job) {
     auto kills = oom_kills(job);
     for (const auto& group : groups_) busy_.push_back(directory_of(group, job));
+    shares_.erase(job);
     std::erase_if(busy_, [](auto& directory) { return rmdir(directory.c_str()) == 0 || errno != EBUSY; });
     return kills;
 }

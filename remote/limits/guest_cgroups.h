@@ -1,5 +1,5 @@
-// The cgroups of a node's guests, one for all of them and one for each job, below the daemon's own (v2 or v1). It owns
-// those directories.
+// The cgroups of a node's guests below the daemon's own (v2 or v1): one for all of them, in it one for each user's
+// share, and in that one for each job. It owns those directories.
 #pragma once
 #include <filesystem>
 #include <optional>
@@ -8,6 +8,7 @@
 
 #include "policy/memory/memory_limiter.h"
 #include "remote/base/task_board.h"
+#include "remote/limits/user_shares.h"
 
 namespace omx {
 
@@ -38,6 +39,7 @@ public:
 
     // As in "memory, pids". Empty: it has none.
     [[nodiscard]] std::string controllers() const;
+    [[nodiscard]] bool divides_cpu_time() const;
 
     // That of all guests, if it lies within a user's systemd instance. Its weight counts only there.
     [[nodiscard]] std::optional<std::filesystem::path> under_user_manager() const;
@@ -47,6 +49,8 @@ public:
     void tighten();
     void limit_tasks(pid_t job) const;
 
+    // Before any other call about that job.
+    void add(pid_t job, Share share) { shares_[job] = share; }
     // Makes a job's cgroups, and puts the calling process into them.
     void enter(pid_t job) const;
     // Returns how many of its processes the kernel has killed for memory.
@@ -59,7 +63,9 @@ public:
 
 private:
     [[nodiscard]] const OwnCgroup* with_memory() const;
+    [[nodiscard]] std::filesystem::path directory_of(const OwnCgroup& guests, pid_t job) const;
 
+    std::map<pid_t, Share> shares_;
     Settings settings_;
     bool is_lifted_ = false;
     std::vector<OwnCgroup> groups_;            // The directories are those of all guests.

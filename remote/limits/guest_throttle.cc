@@ -13,10 +13,11 @@ constexpr int64_t kThrottlePeriodUs = 100'000;
 }  // namespace
 
 // An owner that shares a CPU with guests shows less load than it wants. The headroom lets it grow, sample by sample.
-std::optional<float> guests_allowance(float cpus, float owners_load) {
+std::optional<float> guests_allowance(float cpus, float owners_load, unsigned other_busy_nodes) {
     constexpr float kNoise = 0.2F, kLeastShare = 0.03F, kGrowth = 0.4F, kMostHeadroom = 0.25F;
     if (owners_load < kNoise) return std::nullopt;
-    return std::max(kLeastShare * cpus, cpus - owners_load - std::min(kMostHeadroom, kGrowth * owners_load));
+    float left = cpus - owners_load - std::min(kMostHeadroom, kGrowth * owners_load);
+    return std::max(kLeastShare * cpus, left / static_cast<float>(1 + other_busy_nodes));
 }
 
 void GuestThrottle::limit(std::optional<float> allowance, float cpus) {

@@ -9,7 +9,8 @@
 namespace omx {
 
 // How many CPUs guests may use beside the owner's load. None: all that they get.
-std::optional<float> guests_allowance(float cpus, float owners_load);
+// The busy nodes of one machine divide those among themselves.
+std::optional<float> guests_allowance(float cpus, float owners_load, unsigned other_busy_nodes = 0);
 
 class GuestThrottle {
 public:

@@ -83,6 +83,7 @@ TEST_CASE("guests give way to an owner that shares a CPU with them, and keep the
     for (int sample = 0; sample < 3; sample++) owner = 1 - guests_allowance(1, owner).value_or(1);
     CHECK(owner > 0.9F);
     CHECK(guests_allowance(32, 1) > 30.0F);
+    CHECK(guests_allowance(8, 4, 1) == guests_allowance(8, 4).value_or(0) / 2);
     CHECK(guests_allowance(4, 100) > 0.0F);
 }
 
