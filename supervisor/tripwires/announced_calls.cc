@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "loader/image/thread_state.h"
+#include "supervisor/calls/interrupted_calls.h"
 
 namespace omx {
 

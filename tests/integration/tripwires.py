@@ -2,9 +2,9 @@
 import os
 import signal
 
-from attaching import ask
+from attaching import ask, place_of
 from clocks_and_waits import STAYS_TRACED
-from context import read_line, tracer_of, wait_until
+from context import guests_of, read_line, tracer_of, wait_until
 from harness.processes import sleeps_of
 from interface import Script
 from newer_libraries import TESTS, build
@@ -88,9 +88,20 @@ def expect_few_stops(ctx, job):
     finish(ctx, job)
 
 
+SHELL = ["bash", "-c", "times >/dev/null; while echo; read; do for i in {1..500}; do : </dev/null; done; done"]
+
+
 def case_tripwires_spare_a_shell_that_has_come_home(ctx):
-    script = "times >/dev/null; while echo; read; do for i in {1..500}; do : </dev/null; done; done"
-    expect_few_stops(ctx, brought_home(ctx, "bash", "-c", script))
+    expect_few_stops(ctx, brought_home(ctx, *SHELL))
+
+
+def case_tripwires_spare_a_shell_that_was_recovered(ctx):
+    job = Script(ctx).start("run", "--recover=always", "--on", ctx.stage.node().address, *SHELL)
+    answer(ctx, job, "")
+    for guest in guests_of(job.pid):
+        os.kill(guest, signal.SIGKILL)
+    wait_until(ctx, lambda: place_of(ctx, job.pid) == "home", "it is not recovered")
+    expect_few_stops(ctx, job)
 
 
 POOL = """
