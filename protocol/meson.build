@@ -20,7 +20,7 @@ protocol_sources += [
   'transport/link.cc', 'transport/pass_socket.cc',
   'transport/peer_uid.cc', 'transport/pump.cc', 'transport/unseen_frames.cc',
   'cluster/daemon_messages.cc', 'cluster/daemon_socket.cc', 'cluster/datagram.cc', 'cluster/system_service.cc',
-  'cluster/machine_directory.cc', 'cluster/udp_address.cc',
+  'cluster/greeted_channel.cc', 'cluster/machine_directory.cc', 'cluster/udp_address.cc',
   'security/admin_request.cc', 'security/admission.cc', 'security/gossip_seal.cc', 'security/handshakes.cc', 'security/key_store.cc',
   'security/keys.cc', 'security/private_file.cc', 'security/tls_channel.cc', 'security/tls_context.cc',
   'security/voucher.cc',

@@ -67,7 +67,7 @@ supervisor_sources = [
   'requests/control_server.cc',
   'cluster/balancer_client.cc', 'cluster/evictions.cc', 'cluster/job_balancing.cc', 'cluster/mover.cc',
   'cluster/dispatcher.cc', 'cluster/forecasts.cc', 'cluster/group_role.cc', 'cluster/move_orders.cc',
-  'cluster/node_supervisors.cc', 'cluster/slot_client.cc', 'cluster/start_gate.cc', 'cluster/tasks.cc',
+  'cluster/node_supervisors.cc', 'cluster/queue_client.cc', 'cluster/task_starts.cc', 'cluster/tasks.cc',
   'cluster/program_usage.cc', 'cluster/return_trips.cc', 'cluster/usage_sampler.cc',
   'summary/job_summary.cc', 'summary/stay_log.cc', 'summary/timeline.cc',
   'control/job_inheritance.cc',

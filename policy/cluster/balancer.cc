@@ -10,29 +10,8 @@ namespace {
 // Each move may open a link, and a node lets only so many connections wait.
 constexpr size_t kMaxMovesAtOnce = 48;
 constexpr double kWatchS = 1, kSettleS = 1.5;
-constexpr double kAfterFailureS = 5, kAfterReturnS = 10, kAfterBadMoveS = 60;
+constexpr double kAfterFailureS = 5, kAfterReturnS = 10;
 constexpr float kLeaseS = 30, kLeasePerCost = 20;
-
-// A move was bad if the process gets less done than before, and the node's load does not explain that.
-void judge_last_move(MigrationGroup& group, const Site& site, double now) {
-    constexpr double kTrialS = 4;
-    constexpr float kWorse = 0.7F, kUnexplained = 0.5F;
-    // CPU time comes in ticks, so a process with a small share needs a longer trial.
-    constexpr float kMinExpectedS = 0.3F;
-    auto& first = *group.members.front();
-    auto& trial = first.trial;
-    if (!first.is_away() || trial.before.cpu <= 0) return;
-    auto interval_s = static_cast<float>(trial.judged > 0 ? now - trial.judged : 0);
-    trial.judged = now;
-    trial.done_s += interval_s * group.usage.user_cpu * site.speed;
-    trial.formerly_s += interval_s * trial.before.user_cpu;
-    trial.expected_s +=
-        interval_s * trial.before.demand * share_of(site) * site.speed * trial.before.user_cpu / trial.before.cpu;
-    if (now - first.arrived < kTrialS || trial.expected_s < kMinExpectedS) return;
-    first.recalled = trial.done_s < kWorse * trial.formerly_s && trial.done_s < kUnexplained * trial.expected_s;
-    group.workload.recalled |= first.recalled;
-    trial = {};
-}
 
 // Short commands look like more load than they are, because a shell and its child wait for the CPU together. The share
 // that the computing processes really get shows the true load, once it has settled after the last departure.
@@ -67,6 +46,9 @@ void Balancer::decide(double now) {
     expire_moves(now);
     moves_.repeat_unanswered();
     if (now >= next_watch_) watch_hosts(now);
+    running_.observe(history_, running_.size() > 0 ? view_.sites(now, false) : std::vector<Site>(), now);
+    service_.follow(running_.service(), now);
+    if (running_.size() > 0 || queue_.has_waiting()) serve_tasks(now);
     auto home = ledger_.current();
     bool is_busy = is_overloaded({.cpus = static_cast<float>(home.cpus), .load = ledger_.lasting_load()}) ||
                    history_.has_traffic(now) ||
@@ -74,11 +56,19 @@ void Balancer::decide(double now) {
     memory_.follow_guests(ledger_.memory(), self_, now);
     memory_.update(history_, now);
     if (history_.all().empty() || (!is_busy && !has_away_ && !memory_.may_become_short()) || home.leaving) return;
-    auto snapshot = take_snapshot(view_, moves_, memory_, history_, now);
-    std::erase_if(snapshot.groups, [](auto& group) { return !group.held.empty(); });
-    usher(snapshot, now);
-    std::erase_if(snapshot.groups, [](auto& group) { return !group.unknown.empty() || group.members.front()->moving; });
-    balance(snapshot, now);
+    auto state = snapshot(now);
+    std::erase_if(state.groups, [](auto& group) { return !group.held.empty(); });
+    usher(state, now);
+    std::erase_if(state.groups, [](auto& group) { return !group.unknown.empty() || group.members.front()->moving; });
+    balance(state, now);
+}
+
+Snapshot Balancer::snapshot(double now) {
+    auto state = take_snapshot(view_, moves_, memory_, history_, now);
+    service_.apply(running_.service(), state.sites);
+    running_.reserve_memory(state.sites, now);
+    for (auto& [domain, outlook] : state.home_memory) outlook.growth = running_.unplanned_growth(0, outlook.growth);
+    return state;
 }
 
 void Balancer::usher(Snapshot& snapshot, double now) {
@@ -101,7 +91,6 @@ void Balancer::balance(Snapshot& snapshot, double now) {
     correct_home_load(snapshot, now - last_moving_ > kSettleS);
     std::vector<Workload> workloads;
     for (auto& group : snapshot.groups) {
-        judge_last_move(group, snapshot.sites[group.workload.site], now);
         group.workload.resident |= filling.contains(snapshot.sites[group.workload.site].id);
         workloads.push_back(group.workload);
     }
@@ -109,36 +98,50 @@ void Balancer::balance(Snapshot& snapshot, double now) {
         begin(move, snapshot, now);
 }
 
-SlotGrant Balancer::grant_slots(ClientId client, const SlotRequest& request, double now) {
-    auto sites = view_.sites(now, false);
-    sites[kHomeSite].keeps_processes |= ledger_.current().leaving;
-    std::vector<std::string> addresses(1);
-    for (const auto& peer : membership_.peers()) addresses.push_back(peer.address.text());
-    auto grant = slots_.grant(client, request, sites, addresses, now);
-    // Both lists are in the order of the sites.
-    auto address = addresses.begin();
-    for (const auto& node : grant.nodes) {
-        address = std::find(address, addresses.end(), node.address);
-        probe_if_stale(sites[static_cast<size_t>(address - addresses.begin())].id, now);
-    }
-    return grant;
+void Balancer::on_tasks(ClientId client, uint32_t user, const TaskNews& news, double now) {
+    constexpr double kLeastPauseS = 0.01;
+    std::vector<NodeId> barred;
+    barred.reserve(news.barred.size());
+    for (const auto& address : news.barred) barred.push_back(view_.node_at(address));
+    for (auto pid : news.ended)
+        if (auto* record = running_.is_of(client, pid) ? history_.find(pid) : nullptr) record->service = {};
+    queue_.on_news(client, user, news, std::move(barred), now);
+    // All waiting jobs tell of each change in home's memory.
+    bool is_only_memory = news.ended.empty() && news.asleep.empty() && news.requests.empty();
+    if (queue_.has_waiting() && (!is_only_memory || now - served_ >= kLeastPauseS)) serve_tasks(now);
 }
 
-void Balancer::on_placed(const TaskPlaced& placed, double now) {
-    auto node = view_.node_at(placed.process.node);
-    auto* record = history_.add(placed.process, now);
+void Balancer::serve_tasks(double now) {
+    served_ = now;
+    auto sites = view_.sites(now, false);
+    sites[kHomeSite].keeps_processes |= ledger_.current().leaving || !places_tasks_;
+    service_.apply(running_.service(), sites);
+    for (auto& decision : queue_.serve(sites, now)) {
+        auto target = decision.plan.target;
+        if (target != kHomeSite) decision.verdict.node = membership_.peers()[target - 1].address.text();
+        hooks_.answer(decision.job, decision.verdict);
+        if (target != kHomeSite) note_placed(decision, sites[target].id, now);
+    }
+}
+
+void Balancer::note_placed(const TaskQueue::Decision& decision, NodeId node, double now) {
+    const auto& task = decision.request;
+    probe_if_stale(node, now);
+    auto* record =
+        history_.add({.pid = task.pid, .started = task.started, .group = task.pid, .program = task.program}, now);
     if (!record) return;
     auto name = view_.name_of(node);
-    std::string why(describe(MoveReason::placed));
-    record->arrive(node, placed.process.node, MoveReason::placed, 0, now);
-    record->forecast_until = now + std::min(1 + 4.0 * placed.expected_s, 15.0);
-    record->last_decision = {name, why, placed.gain_s, placed.cost_s};
+    // The gain is infinite if home has no memory for it.
+    bool is_for_speed = std::isfinite(decision.plan.assessment.gain_s);
+    std::string why(is_for_speed ? describe(MoveReason::placed) : "it has just started, and home has no memory for it");
+    record->arrive(node, decision.verdict.node, MoveReason::placed, 0, now);
+    record->account = StayAccount::of_new_program(task.run.cpu_s);
+    record->last_decision = {name, why, is_for_speed ? decision.plan.assessment.gain_s : 0, task.cost_s};
     record->decided = now;
     has_away_ = true;
-    hooks_.log(fmt::format("moved process {} ({}) of {} from home to {}: {} (gain {:.1f} s, cost {:.2f} s)",
-                           placed.process.pid, base_name(placed.process.program), owner_, name, why, placed.gain_s,
-                           placed.cost_s));
-    hooks_.event({placed.process.pid, placed.process.program, "home", name, why});
+    hooks_.log(fmt::format("moved process {} ({}) of {} from home to {}: {} (gain {:.1f} s, cost {:.2f} s)", task.pid,
+                           base_name(task.program), owner_, name, why, record->last_decision.gain_s, task.cost_s));
+    hooks_.event({task.pid, task.program, "home", name, why});
 }
 
 void Balancer::probe_if_stale(NodeId id, double now) {
@@ -168,8 +171,8 @@ void Balancer::begin(const PlannedMove& plan, Snapshot& snapshot, double now) {
     const auto &from = sites[group.workload.site], &to = sites[plan.target];
     const auto& [reason, gain_s, cost_s] = plan.assessment;
     auto& first = *group.members.front();
-    auto why = reason == MoveReason::recalled ? "it got less done there than before its move" : describe(reason);
-    if (reason == MoveReason::recalled && group.is_over_budget) why = kOverAwayBudget;
+    std::string_view why = reason == MoveReason::recalled ? kOverAwayBudget : describe(reason);
+    if (reason == MoveReason::does_io && first.account.is_starved()) why = "it got hardly any CPU time there";
     auto others = group.members.size() > 1 ? fmt::format(" and {} more", group.members.size() - 1) : "";
     auto name = [&](NodeId id) { return view_.name_of(id); };
     Claim claim{.demand = std::min(group.workload.demand, kMaxClaimDemand),
@@ -194,14 +197,13 @@ void Balancer::begin(const PlannedMove& plan, Snapshot& snapshot, double now) {
     for (auto* record : group.members) {
         move.pids.push_back(record->report.pid);
         record->moving = true;
+        record->heading = plan.target == kHomeSite ? 0 : to.id;
         record->last_decision = {name(to.id), std::string(why), gain_s, cost_s};
         record->last_error.clear();
         record->decided = now;
     }
     last_moving_ = now;
-    first.trial = {.before = claim.ignores_load ? ProcessUsage() : group.usage};
-    first.trial.before.user_cpu *= from.speed;
-    first.trial.before.cpu *= from.speed;
+    if (group.workload.site == kHomeSite) first.service = plan.service;
     auto number = moves_.begin(std::move(move), now);
     const auto& work = group.workload;
     float sign = work.site == kHomeSite ? -1 : 1;
@@ -238,7 +240,11 @@ void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
     if (outcome.node_fault) view_.bar(node, outcome.error, now);
     has_away_ |= moved && !went_home;
     float transfer_s = std::min(outcome.seconds, outcome.bytes / Site().bytes_per_s * 10);
-    for (auto* record : release(*move, outcome.error)) {
+    auto records = release(*move, outcome.error);
+    // Both moves of the stay count against it.
+    float total_s = records.empty() ? 0 : -2 * records.front()->last_decision.cost_s;
+    for (const auto* record : records) total_s += record->account.total_s();
+    for (auto* record : records) {
         hooks_.event({record->report.pid, record->report.program, view_.name_of(move->source.node),
                       view_.name_of(move->target.node), record->last_decision.reason, outcome.error});
         if (moved) {
@@ -246,8 +252,11 @@ void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
                            now);
             record->avoided = 0;
             if (is_for_memory(move->reason)) record->fled = move->source.node;
-            if (move->reason == MoveReason::recalled || move->reason == MoveReason::does_io)
-                record->back_off("it was brought home because " + record->last_decision.reason, kAfterBadMoveS, now);
+            if (move->reason == MoveReason::recalled)
+                record->back_off(std::string(kOverAwayBudget), kAfterReturnS, now);
+            if (move->reason != MoveReason::does_io) continue;
+            record->close_account(total_s, now);
+            if (auto kind = running_.kind_of(record->report.pid); kind && total_s < 0) queue_.note_loss(*kind, now);
         } else if (!outcome.node_fault) {
             record->back_off("its last move failed: " + outcome.error, kAfterFailureS, now);
             record->avoided = went_home ? 0 : node;
@@ -265,6 +274,11 @@ void Balancer::on_report(ClientId client, const Report& report, double now) {
         if (peer && !peer->load.leaving && peer->load.closure == Closure::open)
             record->back_off(reason, kAfterReturnS, now);
     }
+}
+
+void Balancer::on_details(ClientId client, const ReportDetails& details) {
+    history_.note_details(client, details);
+    service_.note_spent(details.link_bytes, details.cpu_s);
 }
 
 void Balancer::expire_moves(double now) {
@@ -291,7 +305,6 @@ std::vector<ProcessRecord*> Balancer::release(const Move& move, const std::strin
         auto* record = history_.find(pid);
         if (!record || !std::exchange(record->moving, false)) continue;
         record->last_error = error;
-        if (!error.empty()) record->trial = {};
         records.push_back(record);
     }
     return records;
@@ -305,7 +318,9 @@ DataTraffic Balancer::traffic_of(int32_t pid, double now) {
 }
 
 Explanation Balancer::why(int32_t pid, double now) {
-    return explain(take_snapshot(view_, moves_, memory_, history_, now), view_, membership_, pid, now);
+    if (auto reason = queue_.why_waiting(pid); !reason.empty())
+        return {.known = true, .place = "home", .reason = reason};
+    return explain(snapshot(now), view_, membership_, pid, now);
 }
 
 }  // namespace omx

@@ -22,7 +22,8 @@ void HomeMemory::update(ProcessHistory& history, double now) {
             if (std::exchange(domain.sampled, now) < now) domain.gauge.record(status, now);
         }
         const auto& report = record.report;
-        bool grows_here = !record.is_away() && report.rules.expected_bytes > report.memory_bytes;
+        // A task that waits in the queue is in transit.
+        bool grows_here = !record.is_away() && !report.in_transit && report.rules.expected_bytes > report.memory_bytes;
         domains_[record.domain].awaited_bytes +=
             grows_here ? report.rules.expected_bytes - report.memory_bytes : report.awaited_bytes;
     }

@@ -14,7 +14,7 @@ ClusterMember::ClusterMember(Setup setup, Hooks hooks)
       membership_(setup_.id, setup_.id, std::bind_front(&ClusterMember::send, this), hooks_.judge, setup_.max_peers),
       balancer_(setup_.id, setup_.user + "@" + setup_.description.name, membership_, ledger_,
                 {std::bind_front(&ClusterMember::send, this), hooks_.propose, hooks_.log, hooks_.measure_memory,
-                 hooks_.event}) {}
+                 hooks_.event, hooks_.answer}) {}
 
 double ClusterMember::tick(NodeState measured, const MemoryStatus& for_guests, double now) {
     measured.outside = std::max(0.0F, measured.outside - balancer_.demand_at_home());

@@ -21,6 +21,7 @@ public:
         Membership::Judge judge;
         HomeMemory::Measure measure_memory = [](int32_t) { return MemoryStatus(); };
         std::function<void(const MoveEvent&)> event = [](const MoveEvent&) {};
+        std::function<void(ClientId, const TaskVerdict&)> answer = [](ClientId, const TaskVerdict&) {};
     };
     ClusterMember(Setup, Hooks);
     ClusterMember(const ClusterMember&) = delete;

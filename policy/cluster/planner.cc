@@ -11,8 +11,8 @@ constexpr float kHalfThread = 0.5F;
 constexpr float kMinDemand = 0.5F;
 constexpr float kCallHandlingS = 20e-6F;
 constexpr float kFixedCostS = 0.05F;
-// Seconds of waiting for home in each CPU second. The gap between the two keeps a process from bouncing.
-constexpr float kMaxIoToLeave = 0.5F, kMaxIoToStayAway = 1;
+// Seconds of waiting for home in each CPU second.
+constexpr float kMaxIoToLeave = 0.5F, kIoOfIoBound = 2;
 // A process at home is safe from a node's failure and frees that node. This share of its time is what that is worth.
 constexpr float kValueOfHome = 0.1F;
 // A target must stay clear of a shortage for this long.
@@ -20,15 +20,14 @@ constexpr float kRoomForS = 10;
 constexpr size_t kShortlist = 96;
 
 float io_overhead(const Workload& work, const Site& site) {
-    if (work.rules.bound != Bound::unknown) return work.rules.bound == Bound::cpu ? 0 : 2 * kMaxIoToStayAway;
-    return work.calls_per_cpu_s * (site.round_trip_s + kCallHandlingS) + work.bytes_per_cpu_s / site.bytes_per_s;
+    if (work.rules.bound != Bound::unknown) return work.rules.bound == Bound::cpu ? 0 : kIoOfIoBound;
+    return least_wait_s(work.calls_per_cpu_s, work.bytes_per_cpu_s, site);
 }
 
-// Home's CPU seconds for each of a guest's, with encryption and the network stack.
+// Home's CPU seconds for each of a guest's.
 float work_for_home(const Workload& work) {
-    constexpr float kCallS = 100e-6F, kBytesPerS = 400e6F;
-    if (work.rules.bound != Bound::unknown) return work.rules.bound == Bound::cpu ? 0 : 2 * kMaxIoToStayAway;
-    return work.calls_per_cpu_s * kCallS + work.bytes_per_cpu_s / kBytesPerS;
+    if (work.rules.bound != Bound::unknown) return work.rules.bound == Bound::cpu ? 0 : kIoOfIoBound;
+    return service_s(work.calls_per_cpu_s, work.bytes_per_cpu_s);
 }
 
 // From a third machine the data passes through home, and so crosses two links.
@@ -51,7 +50,7 @@ float slowdown(const Workload& work, std::span<const Site> sites, size_t at, flo
 }
 
 // How many times faster it runs on that node than at home. `is_new`: it is a part of no load yet.
-float speedup_on(const Workload& work, std::span<const Site> sites, size_t node, bool is_new = false) {
+float speedup_on(const Workload& work, std::span<const Site> sites, size_t node, bool is_new) {
     auto time_at = [&](size_t at) {
         return slowdown(work, sites, at, sites[at].load + (at == work.site && !is_new ? 0 : work.demand));
     };
@@ -67,13 +66,28 @@ bool must_yield(const Workload& work, const Site& site) {
     return work.site != kHomeSite && work.demand >= kMinDemand && has_own_users(site.outside) && is_overloaded(site);
 }
 
-bool waits_for_home(const Workload& work, std::span<const Site> sites) {
-    return work.site != kHomeSite && io_overhead(work, sites[work.site]) > kMaxIoToStayAway &&
-           (work_for_home(work) > kMaxIoToStayAway || speedup_on(work, sites, work.site) < 1);
+// The ski-rental rule: whether its calls go on or stop, it loses at most twice what the best choice would have cost.
+bool has_lost_enough(const Workload& work, float cost_s) {
+    return work.rules.bound == Bound::unknown ? work.lost_s > cost_s : work.rules.bound == Bound::io;
 }
 
-bool has_memory(const Workload& work, const MemoryOutlook& memory, Urgency urgency, bool has_fled) {
+// The first guest is always served, and so is one that needs next to nothing.
+std::optional<MoveReason> service_obstacle(const Workload& work, std::span<const Site> sites, size_t target) {
+    constexpr float kUnused = 0.05F, kNothing = 2e-4F;
+    auto exceeds = [](float used, float more, float limit) {
+        return used > kUnused * limit && more > kNothing * limit && used + more > limit;
+    };
+    const auto& home = sites[kHomeSite];
+    auto more = service_for(work, sites, target);
+    if (exceeds(home.served.bytes_per_s, more.bytes_per_s, home.link_limit)) return MoveReason::link_full;
+    if (exceeds(home.served.cpus, more.cpus, kMostServed * home.cpus)) return MoveReason::home_busy;
+    return std::nullopt;
+}
+
+bool has_memory(const Workload& work, MemoryOutlook memory, float promised, Urgency urgency, bool has_fled) {
+    memory.add(promised, 0);
     float bytes = work.memory_bytes + std::min(work.memory_bytes, work.growth * kRoomForS);
+    bytes = std::max(bytes, work.reserved_bytes);
     if (memory.low_bytes < bytes + memory.reserve_bytes) return false;
     if (urgency == Urgency::memory) return memory.spare_in(kRoomForS) >= bytes + memory.reserve_bytes / 2;
     return memory.spare_in(kRoomForS) >= bytes * (has_fled ? 2 : 1.25F) + memory.reserve_bytes;
@@ -89,10 +103,18 @@ std::optional<MoveReason> load_obstacle(const Workload& work, std::span<const Si
     const auto& node = sites[target];
     bool does_much_io = io_overhead(work, node) > kMaxIoToLeave &&
                         (work_for_home(work) > kMaxIoToLeave || speedup_on(work, sites, target, is_new) < kClearGain);
+    // The whole link could feed fewer than two such tasks, and all other guests would wait behind their bytes.
+    float transfer_s = work.rules.bound == Bound::unknown ? least_wait_s(0, work.bytes_per_cpu_s, node) : 0;
+    bool fills_link = is_new && sites[kHomeSite].usable && transfer_s > kMaxIoToLeave;
+    if (fills_link || (does_much_io && 2 * transfer_s > io_overhead(work, node)))
+        return MoveReason::many_bytes;
     if (work.recalled || does_much_io) return MoveReason::io_bound;
     if (has_own_users(node.outside) && !has_room(node, node.load, work.demand)) return MoveReason::in_use;
-    return std::nullopt;
+    return service_obstacle(work, sites, target);
 }
+
+// Such a reason holds for all nodes, and so tells more than that of another node.
+bool is_about_home(MoveReason reason) { return reason == MoveReason::link_full || reason == MoveReason::home_busy; }
 
 bool returns_to_free_home(const Workload& work, std::span<const Site> sites, float here, float cost_s) {
     const auto& home = sites[kHomeSite];
@@ -121,7 +143,7 @@ MoveReason judge(const Workload& work, std::span<const Site> sites, size_t targe
     if (auto why = obstacle_at(work, sites, target, Urgency::cpu_time)) return *why;
     if (goes_home && work.recalled) return MoveReason::recalled;
     if (auto why = work.recalled ? std::nullopt : judge_by_data(work, sites, target, numbers)) return *why;
-    if (goes_home && waits_for_home(work, sites)) return MoveReason::does_io;
+    if (goes_home && has_lost_enough(work, numbers.cost_s)) return MoveReason::does_io;
     if (work.demand < kMinDemand) return MoveReason::idle;
     if (auto why = goes_home ? std::nullopt : load_obstacle(work, sites, target, false)) return *why;
     if (must_yield(work, from)) return MoveReason::yields;
@@ -132,7 +154,8 @@ MoveReason judge(const Workload& work, std::span<const Site> sites, size_t targe
     } else {
         bool has_faster_cpu = is_much_faster(to, from) && has_room(to, to.load, work.demand);
         if (!is_overloaded(from) && !goes_home && !has_faster_cpu) return MoveReason::not_overloaded;
-        float load_there = to.load + work.demand + (has_faster_cpu ? 0 : kHalfThread);
+        // The workers of a pool pause between its rounds.
+        float load_there = std::max(to.load, to.recent_load) + work.demand + (has_faster_cpu ? 0 : kHalfThread);
         if (slowdown(work, sites, target, load_there) >= here) return MoveReason::no_gain;
         // The processes that stay behind gain too, which is the margin for a wrong guess of the remaining time.
         if (numbers.gain_s <= numbers.cost_s) return MoveReason::too_costly;
@@ -207,6 +230,22 @@ void note_assumptions(PlannedMove& move, const Workload& work, const Site& from,
 
 }  // namespace
 
+float least_wait_s(float calls, float bytes, const Site& site) {
+    return calls * (site.round_trip_s + kCallHandlingS) + bytes / site.bytes_per_s;
+}
+
+// With encryption and the network stack.
+float service_s(float calls, float bytes) {
+    constexpr float kCallS = 100e-6F, kBytesPerS = 400e6F;
+    return calls * kCallS + bytes / kBytesPerS;
+}
+
+Service service_for(const Workload& work, std::span<const Site> sites, size_t target) {
+    if (work.site != kHomeSite || target == kHomeSite || work.rules.bound == Bound::cpu) return {};
+    float pace = work.demand / slowdown(work, sites, target, sites[target].load + work.demand);
+    return {pace * work.bytes_per_cpu_s, pace * work_for_home(work)};
+}
+
 const MemoryOutlook& memory_at(const Workload& work, std::span<const Site> sites, size_t site) {
     return site == kHomeSite && work.home_memory ? *work.home_memory : sites[site].memory;
 }
@@ -226,7 +265,8 @@ std::optional<MoveReason> obstacle_at(const Workload& work, std::span<const Site
         if (fit->job_bytes > 0 && work.memory_bytes * 1.25F > fit->job_bytes) return MoveReason::over_job_limit;
     }
     bool has_fled = work.fled != 0 && site.id == work.fled;
-    if (!has_memory(work, memory_at(work, sites, target), urgency, has_fled)) return MoveReason::no_memory;
+    if (!has_memory(work, memory_at(work, sites, target), site.promised_bytes, urgency, has_fled))
+        return MoveReason::no_memory;
     return std::nullopt;
 }
 
@@ -234,10 +274,13 @@ PlannedMove plan_placement(const Workload& work, std::span<const Site> sites, fl
     const auto& here = sites[work.site];
     bool has_cpu = here.usable && has_room(here, here.load, 1);
     float time_here = here.usable ? slowdown(work, sites, work.site, here.load + 1) : INFINITY;
-    PlannedMove best{.target = work.site, .assessment = {has_cpu ? MoveReason::not_overloaded : MoveReason::no_slot}};
+    PlannedMove best{.target = work.site, .assessment = {has_cpu ? MoveReason::not_overloaded : MoveReason::no_node}};
     auto rank = [&](size_t target) {
         const auto& node = sites[target];
-        return std::tuple(!prefers(work, node), slowdown(work, sites, target, node.load + 1), node.load / node.cpus);
+        // Among equal nodes the job's own come first, and then the big ones, so that it needs few links.
+        float tenths = std::round(10 * slowdown(work, sites, target, node.load + 1));
+        return std::tuple(!prefers(work, node), tenths, node.needs_link, node.needs_link ? -node.cpus : 0,
+                          time_per_task(node), node.load / node.cpus, node.age_s);
     };
     for (size_t target = 0; target < sites.size(); target++) {
         const auto& node = sites[target];
@@ -248,13 +291,14 @@ PlannedMove plan_placement(const Workload& work, std::span<const Site> sites, fl
         if (!obstacle && gain_s <= cost_s) obstacle = gain_s > 0 ? MoveReason::too_costly : MoveReason::no_gain;
         if (!obstacle && (best.target == work.site || rank(target) < rank(best.target)))
             best = {.target = target, .assessment = {MoveReason::placed, gain_s, cost_s}};
-        else if (obstacle && best.target == work.site && !has_cpu)
+        else if (obstacle && best.target == work.site && !has_cpu && !is_about_home(best.assessment.reason))
             best.assessment.reason = *obstacle;
     }
     return best;
 }
 
 void apply_move(const Workload& work, std::span<Site> sites, size_t target) {
+    sites[kHomeSite].served += service_for(work, sites, target);
     for (auto [index, sign] : {std::pair(work.site, -1.0F), std::pair(target, 1.0F)}) {
         auto& site = sites[index];
         site.load = std::max(0.0F, site.load + sign * work.demand);
@@ -264,6 +308,8 @@ void apply_move(const Workload& work, std::span<Site> sites, size_t target) {
             memory.low_bytes = std::min(memory.low_bytes, memory.free_bytes) - work.memory_bytes;
         memory.add(sign * work.memory_bytes, sign * work.growth);
     }
+    sites[target].promised_bytes += std::max(0.0F, work.reserved_bytes - work.memory_bytes);
+    sites[target].recent_load += work.demand;
     sites[target].peak_load += work.demand;
 }
 
@@ -324,12 +370,47 @@ std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::sp
         if (has_enough && move->assessment.reason == MoveReason::faster) continue;
         auto& to = sites[move->target];
         move->workload = index;
+        move->service = service_for(work, sites, move->target);
         note_assumptions(*move, work, from, to);
         moves.push_back(*move);
         relieved[work.site] = true;
         apply_move(work, sites, move->target);
     }
     return moves;
+}
+
+Bottleneck bottleneck_of(MoveReason reason, std::span<const Site> sites) {
+    using enum MoveReason;
+    auto has_free_cpu = [](const Site& node) { return node.usable && has_room(node, node.load, 1); };
+    switch (reason) {
+        case not_overloaded:
+        case idle:
+            return std::ranges::any_of(sites.subspan(1), has_free_cpu) ? Bottleneck::processes : Bottleneck::cpus;
+        case no_gain:
+        case no_node:
+        case in_use:
+        case unusable:
+            return Bottleneck::cpus;
+        case link_full:
+        case many_bytes:
+            return Bottleneck::link;
+        case home_busy:
+            return Bottleneck::home_cpu;
+        case no_memory:
+        case over_job_limit:
+            return Bottleneck::memory;
+        case io_bound:
+            return Bottleneck::calls;
+        case too_costly:
+            return Bottleneck::short_tasks;
+        case forbidden:
+        case kept:
+        case richer_cpu:
+        case lacks_instruction:
+            return Bottleneck::rules;
+        default:
+            return Bottleneck::unknown;
+    }
 }
 
 std::string_view describe(MoveReason reason) {
@@ -364,7 +445,17 @@ std::string_view describe(MoveReason reason) {
             return "it needs more memory than the node allows one job";
         case MoveReason::unusable:
             return "the node is unusable";
-        case MoveReason::no_slot:
+        case MoveReason::kept:
+            return "a lock, a policy or its machine's owner keeps it at home";
+        case MoveReason::no_forecast:
+            return "its program was not known to compute for long";
+        case MoveReason::link_full:
+            return "home's link is full";
+        case MoveReason::home_busy:
+            return "home's CPUs are busy with the calls of other guests";
+        case MoveReason::many_bytes:
+            return "it does too much I/O for the link";
+        case MoveReason::no_node:
             return "no node had a CPU for it";
         case MoveReason::avoided:
             return "its last move to this node failed";

@@ -8,6 +8,7 @@
 #include "policy/memory/memory_gauge.h"
 #include "policy/rules/program_rules.h"
 #include "protocol/cluster/datagram.h"
+#include "protocol/cluster/task_messages.h"
 
 namespace omx {
 
@@ -21,6 +22,14 @@ struct NodeFit {
     uint32_t total_mib = 0;
     std::string address;
 };
+
+// What guests take of their home.
+struct Service {
+    float bytes_per_s = 0, cpus = 0;
+    void operator+=(const Service& more) { bytes_per_s += more.bytes_per_s, cpus += more.cpus; }
+};
+// Beyond this share of home's link or CPUs, another guest would mostly slow the others.
+constexpr float kMostServed = 0.8F;
 
 // A machine as one home sees it. The first site of a snapshot is that home.
 struct Site {
@@ -37,6 +46,11 @@ struct Site {
     bool usable = true;
     const NodeFit* fit = nullptr;  // Null: the node has not described itself yet.
     bool keeps_processes = false;  // Its owner wants none moved away.
+    bool needs_link = false;       // The job in question has none to it yet.
+    float recent_load = 0;         // This home's processes there that have computed a moment ago, and may go on.
+    float promised_bytes = 0;      // To tasks that have not taken them yet. They are no room, but no shortage either.
+    Service served;                // This and the next are of home only.
+    float link_limit = INFINITY;
 };
 constexpr size_t kHomeSite = 0;
 
@@ -48,10 +62,12 @@ struct Workload {
     float bytes_per_cpu_s = 0;
     float memory_bytes = 0;
     float remaining_s = 0;
-    bool resident = false;  // It has moved too recently to move for a mere gain.
-    bool recalled = false;  // It has to go home, whatever that costs.
-    NodeId avoided = 0;     // A move to this node has failed.
-    float growth = 0;       // Of its memory, in bytes a second.
+    bool resident = false;     // It has moved too recently to move for a mere gain.
+    bool recalled = false;     // It has to go home, whatever that costs.
+    float reserved_bytes = 0;  // It is expected to grow to this size.
+    float lost_s = 0;          // By being away, less its recent gains.
+    NodeId avoided = 0;        // A move to this node has failed.
+    float growth = 0;          // Of its memory, in bytes a second.
     bool is_evicted = false;
     NodeId fled = 0;  // It has left this place for memory.
     bool allows_richer_cpus = false;
@@ -79,12 +95,17 @@ enum class MoveReason : uint8_t {
     richer_cpu,
     lacks_instruction,
     over_job_limit,
-    no_slot,
+    no_node,
+    kept,
+    no_forecast,
+    link_full,
+    home_busy,
     avoided,
     no_memory,
     in_use,
     idle,
     io_bound,
+    many_bytes,
     not_overloaded,
     no_gain,
     near_data,
@@ -96,6 +117,8 @@ constexpr bool is_for_memory(MoveReason reason) {
     return reason == MoveReason::short_of_memory || reason == MoveReason::evicted;
 }
 std::string_view describe(MoveReason);
+// For a process that stays at home for that reason.
+Bottleneck bottleneck_of(MoveReason, std::span<const Site>);
 
 struct Assessment {
     MoveReason reason = MoveReason::no_gain;
@@ -113,6 +136,7 @@ struct PlannedMove {
     float source_load = 0;   // Both as assumed, after the earlier moves of this plan.
     float target_load = 0;
     float shortage_in_s = 0;  // It is needed only if the source is short of memory by then.
+    Service service;
 };
 // Greedy, and linear in the number of sites. It leaves the sites with the loads that follow from its moves.
 std::vector<PlannedMove> plan_moves(std::span<const Workload>, std::span<Site>, size_t max_moves);
@@ -120,7 +144,13 @@ std::vector<PlannedMove> plan_moves(std::span<const Workload>, std::span<Site>, 
 // For a task that has just begun, and is not a part of any load yet. The target is its own site if it stays.
 PlannedMove plan_placement(const Workload&, std::span<const Site>, float cost_s);
 
-// Updates the loads and outlooks of both ends.
+// How long these calls take from that node at least, and how much of home's CPU time.
+float least_wait_s(float calls, float bytes, const Site&);
+float service_s(float calls, float bytes);
+// For a workload at home, if it went there.
+Service service_for(const Workload&, std::span<const Site>, size_t target);
+
+// Updates the loads and outlooks of both ends, and what home serves.
 void apply_move(const Workload&, std::span<Site>, size_t target);
 
 // A move for memory accepts a fuller target than one for CPU time, so that balancing never causes ushering.

@@ -17,8 +17,10 @@ ProcessUsage smooth(const ProcessUsage& old, const ProcessUsage& now) {
     auto mean = [&](float ProcessUsage::* field) { return (old.*field + now.*field) / 2; };
     // Demand follows at once where a process starts or stops computing, because the plan counts whole threads.
     bool jumps = std::min(old.demand, now.demand) < kMaxSmoothedDemandOfIdle;
+    // So does the end of a phase of I/O.
+    auto falling = [&](float ProcessUsage::* field) { return 8 * now.*field < old.*field ? now.*field : mean(field); };
     return {jumps ? now.demand : mean(&ProcessUsage::demand), mean(&ProcessUsage::cpu), mean(&ProcessUsage::user_cpu),
-            mean(&ProcessUsage::calls), mean(&ProcessUsage::bytes)};
+            falling(&ProcessUsage::calls), falling(&ProcessUsage::bytes)};
 }
 
 // A node counts a process's memory in another way than home, so figures from two places say nothing about growth.
@@ -40,12 +42,27 @@ void keep_suspects(const ProcessReport& old, ProcessReport& report) {
     report.suspects.resize(std::min(report.suspects.size(), kMaxSuspects));
 }
 
+void follow_stay(ProcessRecord& record, const ProcessReport& report, double now) {
+    constexpr double kLongestIntervalS = 2;
+    const auto& usage = report.usage;
+    if (report.measured && std::min(usage.demand, record.report.usage.demand) > 0.9F) record.computed = now;
+    if (report.node.empty() && report.in_transit) return;
+    if (report.node.empty()) return record.account = {}, void(record.service = {});
+    // A guest's child or next program begins on its node.
+    if (report.program != record.report.program) {
+        record.account = StayAccount::of_new_program(0);
+        record.resident_until = std::max(record.resident_until, now + kStartUpS);
+    } else if (report.measured) {
+        record.account.note_usage(usage, static_cast<float>(std::min(now - record.reported, kLongestIntervalS)));
+        record.service = {usage.bytes, service_s(usage.calls, usage.bytes)};
+    }
+}
+
 void take(ProcessRecord& record, ProcessReport report, double now) {
     const auto& old = record.report;
     bool same_program = report.program == old.program, same_place = report.node == old.node;
     follow_growth(record, report, now);
-    // A guest's child or next program begins on its node, with calls that say nothing about the rest of its run.
-    if (!same_program && !report.node.empty()) record.forecast_until = std::max(record.forecast_until, now + kStartUpS);
+    follow_stay(record, report, now);
     if (same_program) keep_suspects(old, report);
     if (!report.measured) {
         report.usage = old.usage;
@@ -58,8 +75,7 @@ void take(ProcessRecord& record, ProcessReport report, double now) {
     float busy = static_cast<float>(now - record.reported) * std::min(1.0F, report.usage.demand);
     if (!old.program.empty()) report.busy_s = same_program ? old.busy_s + busy : 0;
     if (!same_place) record.node = 0;
-    if (!same_program) record.trial = {}, record.fled = 0;
-    if (report.node.empty()) record.recalled = false;
+    if (!same_program) record.fled = 0, record.lost_stays = 0;
     record.report = std::move(report);
 }
 
@@ -78,12 +94,26 @@ void ProcessRecord::arrive(NodeId at, std::string address, MoveReason reason, fl
         quick_moves = std::min(quick_moves + 1, kMaxResidenceDoublings);
     double residence_s = std::max(kMinResidenceS, kResidencePerTransfer * transfer_s);
     resident_until = now + std::ldexp(residence_s, static_cast<int>(quick_moves));
+    // A placement is a guess that has cost next to nothing.
+    if (reason == MoveReason::placed) resident_until = now + kReportLagS;
     arrived = now;
     node = at;
     report.node = std::move(address);
     report.measured = report.is_evicted = false;
     if (is_for_memory(reason)) resident_until = std::max(resident_until, now + kResidenceAfterShortageS);
-    recalled = false;
+    account = {};
+}
+
+// The pause grows fourfold, so that a process which never gains spends ever less of its time on attempts.
+void ProcessRecord::close_account(float total_s, double now) {
+    constexpr double kPausePerLoss = 4, kLongestPauseS = 600;
+    constexpr unsigned kMaxInARow = 8;
+    resident_until = now;
+    quick_moves = 0;
+    lost_stays = total_s < 0 ? std::min(lost_stays + 1, kMaxInARow) : 0;
+    if (total_s >= 0) return;
+    blocked_until = now + std::min(kLongestPauseS, -total_s * std::pow(kPausePerLoss, lost_stays));
+    blocked_reason = "it was brought home because " + last_decision.reason;
 }
 
 std::vector<std::pair<ProcessRecord*, NodeId>> ProcessHistory::update(ClientId client, const Report& report,
@@ -102,12 +132,22 @@ std::vector<std::pair<ProcessRecord*, NodeId>> ProcessHistory::update(ClientId c
         if (!record.moving && !may_be_outdated) {
             // One that was missing from the last report was pinned, so its user has moved it.
             bool is_same = process.program == record.report.program && std::ranges::binary_search(former, process.pid);
-            if (record.is_away() && process.node.empty() && is_same) came_home.emplace_back(&record, record.node);
+            if (record.is_away() && process.node.empty() && is_same && !process.in_transit)
+                came_home.emplace_back(&record, record.node);
             take(record, process, now);
         }
         record.reported = now;
     }
     return came_home;
+}
+
+void ProcessHistory::note_details(ClientId client, const ReportDetails& details) {
+    for (const auto& detail : details.processes) {
+        auto* record = find(detail.pid);
+        if (!record || record->client != client) continue;
+        record->detail = detail;
+        record->account.note_detail(detail);
+    }
 }
 
 ProcessRecord* ProcessHistory::add(const ProcessReport& process, double now) {

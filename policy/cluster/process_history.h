@@ -2,30 +2,22 @@
 #pragma once
 #include <map>
 
-#include "policy/cluster/planner.h"
-#include "protocol/cluster/daemon_messages.h"
+#include "policy/cluster/stay_account.h"
 
 namespace omx {
 
 // One connection of a supervisor to the daemon.
 using ClientId = uint64_t;
 
-// Compares a group's progress after a move with that before. Progress is user CPU time at home's speed.
-struct MoveTrial {
-    ProcessUsage before;  // Zero if no move is on trial.
-    double judged = 0;
-    float done_s = 0;
-    float formerly_s = 0;  // What it would have done at its former rate.
-    float expected_s = 0;  // What the node's load allows.
-};
-
 struct ProcessRecord {
     ProcessReport report;  // The latest, with its usage smoothed.
-    ClientId client = 0;   // 0: no supervisor has it now. It has ended, or is changing its supervisor.
+    ProcessDetail detail;
+    ClientId client = 0;  // 0: no supervisor has it now. It has ended, or is changing its supervisor.
     double reported = 0;
     NodeId node = 0;  // Where `report.node` leads. 0: home, or not found yet.
 
     bool moving = false;
+    NodeId heading = 0;  // Where to. 0: home.
     double arrived = -1e9;
     double resident_until = 0;
     unsigned quick_moves = 0;  // Moves in a row, each soon after the one before.
@@ -34,8 +26,9 @@ struct ProcessRecord {
     unsigned setbacks = 0;
     NodeId avoided = 0;
 
-    float growth = 0;     // Of its memory, in bytes a second.
-    uint64_t domain = 0;  // See HomeMemory.
+    float growth = 0;          // Of its memory, in bytes a second.
+    float reserved_bytes = 0;  // See RunningTasks.
+    uint64_t domain = 0;       // See HomeMemory.
     double domain_until = 0;
     NodeId fled = 0;  // The place that it has last left for memory.
 
@@ -43,9 +36,10 @@ struct ProcessRecord {
     std::map<std::string, float> data;
     double data_since = 0, data_until = 0;
 
-    double forecast_until = 0;  // It was placed by its program's earlier runs, which count until then.
-    MoveTrial trial;
-    bool recalled = false;
+    StayAccount account;
+    unsigned lost_stays = 0;  // In a row.
+    Service service;          // As measured away, or as planned for its move.
+    double computed = -1e9;   // When it last needed a whole CPU.
 
     MoveRow last_decision;
     std::string last_error;
@@ -55,12 +49,15 @@ struct ProcessRecord {
     // Keeps it where it is for `base_s`, which doubles with each setback.
     void back_off(std::string reason, double base_s, double now);
     void arrive(NodeId, std::string address, MoveReason, float transfer_s, double now);
+    // It has come home after a stay with this result. A loss keeps it there for a while.
+    void close_account(float total_s, double now);
 };
 
 class ProcessHistory {
 public:
     // Returns the processes that have come home without the balancer's asking, and the nodes that they were on.
     std::vector<std::pair<ProcessRecord*, NodeId>> update(ClientId, const Report&, double now);
+    void note_details(ClientId, const ReportDetails&);
     // One process, ahead of its supervisor's next report. Null if it is moving.
     ProcessRecord* add(const ProcessReport&, double now);
     void note_traffic(const DataTraffic&, double now);

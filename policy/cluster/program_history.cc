@@ -59,6 +59,14 @@ std::optional<ProgramRun> ProgramHistory::forecast(const std::string& key) const
     return mean;
 }
 
+float ProgramHistory::usual_bytes(const std::string& key) const {
+    auto program = programs_.find(key);
+    if (program == programs_.end()) return 0;
+    float bytes = 0;
+    for (const auto& run : program->second.runs) bytes += run.memory_bytes;
+    return bytes / static_cast<float>(program->second.runs.size());
+}
+
 bool ProgramHistory::is_mostly_long(const std::string& key) const {
     auto program = programs_.find(key);
     if (program == programs_.end()) return false;

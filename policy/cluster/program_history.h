@@ -17,6 +17,8 @@ public:
     void guess(const std::string& key, const ProgramRun&);
     // Empty if nothing is known.
     [[nodiscard]] std::optional<ProgramRun> forecast(const std::string& key) const;
+    // The mean, where the forecast has the largest.
+    [[nodiscard]] float usual_bytes(const std::string& key) const;
     // Whether more than half of its runs were long.
     [[nodiscard]] bool is_mostly_long(const std::string& key) const;
     // Of the programs that have ended at least once.

@@ -11,7 +11,7 @@ constexpr double kReportValidS = 5;
 constexpr double kAvoidS = 2;
 // Most processes end sooner, and start-up says little about what a program does afterwards.
 constexpr float kMinAgeS = 0.8F, kLifeOfCpuBoundS = 60;
-// A process that makes fewer calls than this and uses no CPU is asleep, not waiting for home.
+// A process that makes fewer calls than this and uses no CPU is asleep.
 constexpr float kMinCallsPerS = 50, kMinCpu = 1e-3F;
 
 std::string why_held(const ProcessRecord& record, double now) {
@@ -23,13 +23,16 @@ std::string why_held(const ProcessRecord& record, double now) {
     return {};
 }
 
+float demand_of(const ProcessRecord& record, const Site& site) {
+    const auto& usage = record.report.usage;
+    if (!record.is_away()) return usage.demand;
+    return std::min(static_cast<float>(record.report.threads), std::max(usage.demand, usage.cpu / share_of(site)));
+}
+
 void add(MigrationGroup& group, const ProcessRecord& record, const Site& site, double now) {
     const auto& report = record.report;
     auto& work = group.workload;
-    float demand = report.usage.demand;
-    if (record.is_away())
-        demand = std::min(static_cast<float>(report.threads), std::max(demand, report.usage.cpu / share_of(site)));
-    group.usage.demand += demand;
+    group.usage.demand += demand_of(record, site);
     for (auto field : {&ProcessUsage::cpu, &ProcessUsage::user_cpu, &ProcessUsage::calls, &ProcessUsage::bytes})
         group.usage.*field += report.usage.*field;
     work.memory_bytes += std::max(report.memory_bytes, report.rules.expected_bytes);
@@ -42,7 +45,8 @@ void add(MigrationGroup& group, const ProcessRecord& record, const Site& site, d
     if (record.fled) work.fled = record.fled;
     work.remaining_s = std::max(work.remaining_s, report.busy_s);
     work.resident |= std::max(record.resident_until, record.blocked_until) > now;
-    work.recalled |= record.recalled;
+    work.reserved_bytes += record.reserved_bytes;
+    work.lost_s -= record.account.balance_s();
     if (record.avoided && now < record.blocked_until + kAvoidS) work.avoided = record.avoided;
     if (group.held.empty()) group.held = why_held(record, now);
 }
@@ -58,8 +62,7 @@ std::string why_held_by_order(const Workload& work, const Site& site) {
 void count_budgets(Snapshot& snapshot) {
     auto counts = [](auto& group) { return group.workload.site != kHomeSite || group.members.front()->moving; };
     for (auto& group : snapshot.groups)
-        if (counts(group) && !snapshot.budgets.take(group.shares()))
-            group.workload.recalled = group.is_over_budget = true;
+        if (counts(group) && !snapshot.budgets.take(group.shares())) group.workload.recalled = true;
     for (auto& group : snapshot.groups)
         if (!counts(group) && group.held.empty() && !snapshot.budgets.fits(group.shares()))
             group.held = kOverAwayBudget;
@@ -80,6 +83,7 @@ void add_data(MigrationGroup& group, std::span<const Site> sites, double now) {
             work.remaining_s = std::max(work.remaining_s, static_cast<float>(now - record->data_since));
             if (work.data.back().first != work.site) measured += rate;
         }
+    if (!work.data.empty()) work.lost_s = 0;  // Its files decide.
     float rest = measured > 0 ? 1 - measured / std::max(measured, group.usage.bytes) : 1;
     work.calls_per_cpu_s *= rest;
     work.bytes_per_cpu_s *= rest;
@@ -91,16 +95,17 @@ void complete(MigrationGroup& group, std::span<const Site> sites, const ClusterV
     if (first.is_away() && !view.site_of(first.node)) first.node = view.node_at(first.report.node);
     auto site = first.is_away() ? view.site_of(first.node) : kHomeSite;
     work.site = site.value_or(kHomeSite);
-    for (const auto* record : group.members) add(group, *record, sites[work.site], now);
+    for (auto* record : group.members) {
+        if (work.site != kHomeSite) record->account.settle(sites[kHomeSite], sites[work.site]);
+        add(group, *record, sites[work.site], now);
+    }
     work.demand = group.usage.demand;
-    if (group.usage.cpu >= kMinCpu || group.usage.calls >= kMinCallsPerS) {
+    // A guest's calls count in its account instead.
+    if (!first.is_away() && (group.usage.cpu >= kMinCpu || group.usage.calls >= kMinCallsPerS)) {
         float cpu = std::max(group.usage.cpu, kMinCpu);
-        work.calls_per_cpu_s = first.is_away() && group.usage.calls < kMinCallsPerS ? 0 : group.usage.calls / cpu;
+        work.calls_per_cpu_s = group.usage.calls / cpu;
         work.bytes_per_cpu_s = group.usage.bytes / cpu;
     }
-    // A compiler reads its headers first, which says nothing about the rest of its run.
-    if (first.is_away() && now < first.forecast_until)
-        work.calls_per_cpu_s = work.bytes_per_cpu_s = 0, work.resident = true;
     add_data(group, sites, now);
     if (work.rules.bound == Bound::cpu) work.remaining_s = std::max(work.remaining_s, kLifeOfCpuBoundS);
     if (auto order = why_held_by_order(work, sites[work.site]); !order.empty()) group.held = order;
@@ -114,6 +119,12 @@ void complete(MigrationGroup& group, std::span<const Site> sites, const ClusterV
         group.unknown = "its usage is being measured";
     else if (!first.is_away() && work.remaining_s < kMinAgeS)
         group.unknown = "it has computed for less than a second";
+}
+
+float recent_load(const MigrationGroup& group, double now) {
+    constexpr double kRestS = 4;
+    return static_cast<float>(std::ranges::count_if(
+        group.members, [now](const ProcessRecord* each) { return !each->moving && now - each->computed < kRestS; }));
 }
 
 std::vector<MoveRow> passed_over(const Snapshot& snapshot, const Workload& work, const ClusterView& view,
@@ -169,11 +180,34 @@ Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, const 
     }
     for (auto& group : snapshot.groups) {
         complete(group, snapshot.sites, view, now);
+        snapshot.sites[group.workload.site].recent_load += recent_load(group, now);
         auto domain = snapshot.home_memory.find(group.workload.domain);
         if (domain != snapshot.home_memory.end()) group.workload.home_memory = &domain->second;
     }
     count_budgets(snapshot);
     return snapshot;
+}
+
+HomeReason reason_at_home(const Snapshot& snapshot, int32_t pid) {
+    for (const auto& group : snapshot.groups) {
+        const auto& work = group.workload;
+        const auto& first = *group.members.front();
+        if (!std::ranges::count(group.members, pid, [](auto* each) { return each->report.pid; })) continue;
+        if (work.site != kHomeSite || first.moving || first.report.in_transit || !group.unknown.empty()) break;
+        if (!group.held.empty()) {
+            bool has_lost = first.lost_stays > 0;
+            return {pid, has_lost ? Bottleneck::calls : Bottleneck::rules,
+                    first.blocked_reason.empty() ? group.held : first.blocked_reason};
+        }
+        Assessment best{.reason = MoveReason::no_node, .gain_s = -1};
+        for (size_t node = 1; node < snapshot.sites.size(); node++)
+            if (auto each = assess(work, snapshot.sites, node);
+                snapshot.sites[node].usable && each.gain_s > best.gain_s)
+                best = each;
+        if (is_move(best.reason) || best.reason == MoveReason::resident) break;
+        return {pid, bottleneck_of(best.reason, snapshot.sites), std::string(describe(best.reason))};
+    }
+    return {pid};
 }
 
 Explanation explain(const Snapshot& snapshot, const ClusterView& view, const Membership& membership, int32_t pid,

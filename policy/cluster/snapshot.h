@@ -15,7 +15,6 @@ struct MigrationGroup {
     Workload workload;
     std::string held;     // Why it cannot move at all now. Empty: it is a candidate.
     std::string unknown;  // Why it can move only for memory: too little is known of its use of the CPU.
-    bool is_over_budget = false;
 
     [[nodiscard]] std::vector<AwayBudgets::Share> shares() const;
 };
@@ -28,6 +27,9 @@ struct Snapshot {
 };
 
 Snapshot take_snapshot(const ClusterView&, const MoveTracker&, const HomeMemory&, ProcessHistory&, double now);
+
+// Its reason is empty if nothing lasting keeps that process at home.
+HomeReason reason_at_home(const Snapshot&, int32_t pid);
 
 // What `omxsup why` shows.
 Explanation explain(const Snapshot&, const ClusterView&, const Membership&, int32_t pid, double now);

@@ -10,9 +10,9 @@ constexpr double kWindowS = 2, kLeastSpanS = 1, kForgetS = 120;
 constexpr double kStallingShare = 0.1;
 constexpr float kNoticeableBytes = 4 * kMib;
 
-double reserve_of(double total) { return std::min(total / 4, std::clamp(total / 16, 48.0 * kMib, 1024.0 * kMib)); }
-
 }  // namespace
+
+double reserve_of(double total) { return std::min(total / 4, std::clamp(total / 16, 48.0 * kMib, 1024.0 * kMib)); }
 
 void MemoryGauge::record(const MemoryStatus& status, double now) {
     Sample sample{now, static_cast<double>(status.available), static_cast<double>(status.stalled_us) / 1e6};

@@ -12,6 +12,9 @@ constexpr float kMib = 1 << 20;
 // Of a link whose rate is not known.
 constexpr float kUsualBytesPerS = 1e8F;
 
+// The bytes that stay free of so many.
+double reserve_of(double total);
+
 struct MemoryOutlook {
     float free_bytes = 1e15F;
     float reserve_bytes = 0;

@@ -4,6 +4,7 @@
 #include "protocol/cluster/node_control.h"
 #include "protocol/cluster/placement_rules.h"
 #include "protocol/cluster/slot_messages.h"
+#include "protocol/cluster/task_messages.h"
 #include "protocol/wire/frames.h"
 
 namespace omx {
@@ -53,18 +54,13 @@ struct ProgramStarted {
     OMX_FIELDS(process, key)
 };
 
-struct ProgramRun {
-    float cpu_s = 0, calls = 0, bytes = 0, memory_bytes = 0;
-    OMX_FIELDS(cpu_s, calls, bytes, memory_bytes)
-};
-
 struct ProgramEnded {
     int32_t pid = 0;
     ProgramRun run;
     OMX_FIELDS(pid, run)
 };
 
-// Supervisor to daemon: it has put a new task into one of its slots.
+// Only jobs of release 0.3 send this, for a slot of a former daemon. It is ignored.
 struct TaskPlaced {
     ProcessReport process;
     float expected_s = 0, gain_s = 0, cost_s = 0;
@@ -189,7 +185,8 @@ struct DaemonMessage {
     static constexpr uint16_t kVersion = 2;
     std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation, NodeCommand, NodeStatus,
                  MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded, DataTraffic, TrafficQuery,
-                 SlotRequest, SlotGrant, TaskPlaced, MembersQuery, MemberList, ProtectionReport>
+                 SlotRequest, SlotGrant, TaskPlaced, MembersQuery, MemberList, ProtectionReport, DaemonGreeting,
+                 TaskNews, TaskVerdict, ReportDetails, HomeReason>
         body;
 
     void encode(Writer&) const;

@@ -40,6 +40,7 @@ struct CpuAccount {
     // The process's clock at home when it last said so, and how many calls it had made there by then.
     uint64_t home_ns = 0, home_at_call = 0;
     uint64_t calls = 0;
+    uint32_t traps = 0;              // All calls that have reached the worker. It wraps around.
 };
 
 }  // namespace omx

@@ -24,9 +24,13 @@ DaemonMessage ClientRights::restricted(uid_t user, DaemonMessage message) const 
     if (auto* report = std::get_if<Report>(&message.body)) {
         std::erase_if(report->processes, [&](auto& process) { return is_foreign(process.pid); });
         std::ranges::for_each(report->processes, confine);
-    } else if (auto* placed = std::get_if<TaskPlaced>(&message.body)) {
-        if (is_foreign(placed->process.pid)) return {Proposal{}};
-        confine(placed->process);
+    } else if (auto* news = std::get_if<TaskNews>(&message.body)) {
+        std::erase_if(news->requests, [&](auto& request) { return is_foreign(request.pid); });
+        for (auto& request : news->requests) request.kind ^= user;
+    } else if (auto* details = std::get_if<ReportDetails>(&message.body)) {
+        std::erase_if(details->processes, [&](auto& each) { return each.task != each.pid && is_foreign(each.task); });
+    } else if (auto* question = std::get_if<HomeReason>(&message.body)) {
+        if (is_foreign(question->pid)) question->pid = 0;
     } else if (auto* traffic = std::get_if<DataTraffic>(&message.body)) {
         std::erase_if(traffic->flows, [&](auto& flow) { return is_foreign(flow.pid); });
     } else if (auto* asked = std::get_if<TrafficQuery>(&message.body)) {

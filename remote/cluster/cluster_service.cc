@@ -40,13 +40,18 @@ ClusterMember::Hooks ClusterService::hooks(const NodeDescription& own) {
         proposal.own_user_only = !options_.insecure && !keys_;
         clients_.send(client, {std::move(proposal)});
     };
+    auto answer = [this](ClientId client, TaskVerdict verdict) {
+        verdict.own_user_only = !options_.insecure && !keys_;
+        clients_.send(client, {std::move(verdict)});
+    };
     auto judge = [own](const NodeDescription& node) { return judge_fit(node, own); };
     return {std::bind_front(&GossipSocket::send, &socket_),
             propose,
             node_log,
             judge,
             [](int32_t pid) { return memory_status(HomePid(pid)); },
-            std::bind_front(&ClusterService::note_event, this)};
+            std::bind_front(&ClusterService::note_event, this),
+            answer};
 }
 
 Status ClusterService::use_keys(GossipKeys keys, std::function<void(const PublicKey&)> revoked,
@@ -110,6 +115,7 @@ Status ClusterService::open_sockets(int listener) {
 void ClusterService::activate() {
     raise_limit_of_files();
     meter_.emplace();
+    member_.balancer().place_tasks(!std::ranges::count(options_.without, "exec-placement"));
     if (auto listens = clients_.listen(own_daemon_socket_name()); !listens)
         node_log(fmt::format("{}. This node takes guests but balances no jobs; $OMXSUP_DAEMON names another socket",
                              listens.error().what));
@@ -177,7 +183,6 @@ void ClusterService::on_datagram(const Datagram& datagram, const UdpAddress& fro
 }
 
 void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
-    auto& balancer = member_.balancer();
     auto user = clients_.user_of(client);
     bool is_owner = user == geteuid() || user == 0;
     if (const auto* order = std::get_if<NodeCommand>(&message.body)) {
@@ -189,23 +194,6 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
         protection_[client] = *protection;
     } else if (std::holds_alternative<EventsQuery>(message.body)) {
         events_.follow(client, is_owner ? std::nullopt : std::optional(user));
-    } else if (const auto* report = std::get_if<Report>(&message.body)) {
-        balancer.on_report(client, *report, monotonic_seconds());
-    } else if (const auto* request = std::get_if<SlotRequest>(&message.body)) {
-        auto grant = balancer.grant_slots(client, *request, monotonic_seconds());
-        if (std::ranges::count(options_.without, "exec-placement")) grant.nodes.clear();
-        grant.own_user_only = !options_.insecure && !keys_;
-        clients_.send(client, {std::move(grant)});
-    } else if (const auto* placed = std::get_if<TaskPlaced>(&message.body)) {
-        balancer.on_placed(*placed, monotonic_seconds());
-    } else if (const auto* traffic = std::get_if<DataTraffic>(&message.body)) {
-        balancer.on_traffic(*traffic, monotonic_seconds());
-    } else if (const auto* asked = std::get_if<TrafficQuery>(&message.body)) {
-        clients_.send(client, {balancer.traffic_of(asked->pid, monotonic_seconds())});
-    } else if (const auto* outcome = std::get_if<MoveOutcome>(&message.body)) {
-        balancer.on_outcome(*outcome, monotonic_seconds());
-    } else if (const auto* query = std::get_if<WhyQuery>(&message.body)) {
-        clients_.send(client, {balancer.why(query->pid, monotonic_seconds())});
     } else if (std::holds_alternative<MembersQuery>(message.body)) {
         auto list = keys_ ? keys_->members() : MemberList();
         if (keys_) list.members.front().address = address_.text();
@@ -214,7 +202,33 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
         auto list = member_.nodes(monotonic_seconds());
         list.nodes.front().address = address_.text();
         clients_.send(client, {std::move(list)});
+    } else {
+        tell_balancer(client, message, monotonic_seconds());
     }
+}
+
+void ClusterService::tell_balancer(ClientId client, const DaemonMessage& message, double now) {
+    auto& balancer = member_.balancer();
+    if (const auto* report = std::get_if<Report>(&message.body))
+        balancer.on_report(client, *report, now);
+    else if (const auto* details = std::get_if<ReportDetails>(&message.body))
+        balancer.on_details(client, *details);
+    else if (const auto* news = std::get_if<TaskNews>(&message.body))
+        balancer.on_tasks(client, clients_.user_of(client), *news, now);
+    else if (const auto* traffic = std::get_if<DataTraffic>(&message.body))
+        balancer.on_traffic(*traffic, now);
+    else if (const auto* outcome = std::get_if<MoveOutcome>(&message.body))
+        balancer.on_outcome(*outcome, now);
+    else if (const auto* asked = std::get_if<TrafficQuery>(&message.body))
+        clients_.send(client, {balancer.traffic_of(asked->pid, now)});
+    else if (const auto* query = std::get_if<WhyQuery>(&message.body))
+        clients_.send(client, {balancer.why(query->pid, now)});
+    else if (const auto* question = std::get_if<HomeReason>(&message.body))
+        clients_.send(client, {balancer.why_at_home(question->pid, now)});
+    else if (std::holds_alternative<DaemonGreeting>(message.body))
+        clients_.send(client, message);
+    else if (std::holds_alternative<SlotRequest>(message.body))
+        clients_.send(client, {SlotGrant{}});
 }
 
 }  // namespace omx

@@ -40,6 +40,7 @@ private:
     void note_event(MoveEvent);
     void command(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer);
     void on_datagram(const Datagram&, const UdpAddress& from);
+    void tell_balancer(ClientId, const DaemonMessage&, double now);
     void on_message(ClientId, const DaemonMessage&);
     ClusterMember::Hooks hooks(const NodeDescription& own);
 

@@ -105,7 +105,8 @@ void NodeProcfs::on_proc_ask(uint64_t id, const ProcAsk& ask) {
         if (*file == ProcFile::mem && waits_for_content(id, ask, *p)) return;
         if (is_text(*file)) {
             text = proc_text(*p, ask, *file);
-            if (text) told = {.error = 0, .written = 0, .data = std::as_bytes(std::span(*text))};
+            // A text is never written, so that field carries the count of traps for the balancer.
+            if (text) told = {.error = 0, .written = p->cpu.traps, .data = std::as_bytes(std::span(*text))};
             else told.error = text.error().code;
         } else {
             told = move_bytes(fmt::format("{}/{}", path_of(ask), name(*file)), ask, room);

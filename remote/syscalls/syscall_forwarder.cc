@@ -102,6 +102,7 @@ void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
         return;
     }
     if (t->process->killed) return;                 // it dies without an answer
+    t->process->cpu.traps++;
     journals_.before_call(*t, nr, args);
     if (t->injected) {
         injector_.on_injected_call(*t, n.id, nr);

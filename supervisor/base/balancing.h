@@ -31,6 +31,9 @@ struct BalancedProcess {
     std::vector<CpuFeatures> suspects;
     PlacementRules rules;
     bool stays_with_sharers = false;
+    HomePid task;       // As in ProcessDetail.
+    double link_s = 0;  // As LinkTimes counts it.
+    bool is_in_call = false, is_stopped = false;
 };
 
 }  // namespace omx

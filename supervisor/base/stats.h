@@ -1,6 +1,7 @@
 // What --stats reports: counted where it happens, written as JSON while the last deputy is held at its exit.
 #pragma once
 #include "protocol/transport/link.h"
+#include "supervisor/base/link_times.h"
 #include <array>
 #include <map>
 #include <string>
@@ -29,6 +30,7 @@ struct JobStats {
     uint64_t files_fetched = 0, file_reads = 0, file_bytes_fetched = 0, execs = 0, round_trips = 0;
     uint64_t run_by_supervisor = 0, run_inline = 0, run_async = 0;
     std::vector<ProcessStats> processes;
+    LinkTimes link_times;                                    // Only for the balancer.
 
     std::string json(const LinkCounters&) const;
 };

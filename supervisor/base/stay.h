@@ -1,7 +1,7 @@
 // The time that one program of a process has spent on one machine, for --summary and --timeline.
 #pragma once
 #include "protocol/base/types.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/cluster/task_messages.h"
 
 namespace omx {
 
@@ -13,7 +13,8 @@ struct Stay {
     float cpu_s = 0;
     bool follows_move = false;  // It began with a migration.
     std::string reason;         // Why it was at home.
-    OMX_FIELDS(pid, program, node, began, ended, cpu_s, follows_move, reason)
+    Bottleneck bottleneck = Bottleneck::unknown;
+    OMX_FIELDS(pid, program, node, began, ended, cpu_s, follows_move, reason, bottleneck)
 };
 
 }  // namespace omx

@@ -20,6 +20,7 @@ public:
     void guess(const TaskRecord&, const ProgramRun&);
     // Empty if nothing is known.
     std::optional<ProgramRun> of(const TaskRecord&);
+    float usual_bytes(const TaskRecord& task) { return programs().usual_bytes(task.key); }
     // Whether no such task has ended yet, so that it may still grow.
     [[nodiscard]] bool is_guess(const TaskRecord& task) const { return guessed_.contains(task.key); }
     // Merges what this job has learnt into the file. A failure costs only that knowledge.

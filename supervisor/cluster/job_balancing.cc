@@ -37,7 +37,8 @@ void JobBalancing::start_balancing(const std::string& daemon) {
     balancer_ = std::make_unique<BalancerClient>(
         loop_, daemon,
         BalancerClient::Hooks{[this] { return balanced_processes(); }, [this] { return call_bytes(); }, ask_node,
-                              std::bind_front(&JobBalancing::on_sampled, this),
+                              std::bind_front(&LinkTimes::note_echo, &stats_.link_times),
+                              std::bind_front(&Dispatcher::on_sampled, &dispatcher_),
                               std::bind_front(&JobBalancing::on_proposal, this)});
     if (!setup_.tie) return;
     loop_.watch_readable(setup_.tie.get(), [this] {
@@ -51,10 +52,13 @@ std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
     std::vector<BalancedProcess> all;
     for (const auto& [pid, p] : table_.processes()) {
         if (!p->balanced || p->state.is_exiting() || p->state.is_to_detach() || detacher_.is_asked_to_end()) continue;
-        bool in_transit = p->is_moving() || p->state.activity() == Activity::starting || orders_.target_of(pid);
+        bool in_transit = p->is_moving() || p->state.activity() == Activity::starting || orders_.target_of(pid) ||
+                          dispatcher_.holds(pid);
+        bool is_in_call = std::ranges::any_of(p->threads, [](auto& each) { return each.second->call.is_posted(); });
         all.push_back({pid, p->program, p->state.is_remote() ? node_as_numbers() : "", p->why.text, in_transit,
                        p->moves, p->calls, evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu,
-                       p->cpu_needs.suspects(), policy_.for_balancer(*p), p->steering.stays_with_sharers()});
+                       p->cpu_needs.suspects(), policy_.for_balancer(*p), p->steering.stays_with_sharers(),
+                       tasks_.queued_as(pid), stats_.link_times.seconds_of(pid), is_in_call, p->stopped});
     }
     return all;
 }
@@ -63,13 +67,6 @@ uint64_t JobBalancing::call_bytes() const {
     uint64_t bytes = 0;
     for (const auto& [number, call] : stats_.calls) bytes += call.bytes_in + call.bytes_out;
     return bytes;
-}
-
-void JobBalancing::on_sampled(const Report& report) {
-    double now = monotonic_seconds();
-    for (const auto& process : report.processes)
-        if (process.measured) tasks_.on_measured(HomePid(process.pid), process.usage.demand, now);
-    dispatcher_.tick();
 }
 
 void JobBalancing::on_proposal(const Proposal& proposal) {
@@ -125,7 +122,12 @@ void JobBalancing::join(MigrationRegistry& registry) {
     auto load = [this](DeputyProcess& p, Parcel& parcel) {
         if (auto daemon = parcel.take<std::string>(); p.balanced) start_balancing(daemon);
     };
-    registry.add({.save = [this](DeputyProcess&, Parcel& parcel) { parcel.put(setup_.daemon); }, .load = load});
+    registry.add({.save = [this](DeputyProcess&, Parcel& parcel) { parcel.put(setup_.daemon); },
+                  .load = load,
+                  .forget =
+                      [this](DeputyProcess& p, ProgramEnd end) {
+                          if (end == ProgramEnd::exit) stats_.link_times.forget(p.pid);
+                      }});
 }
 
 }  // namespace omx

@@ -53,8 +53,8 @@ public:
     [[nodiscard]] bool is_locked(const DeputyProcess&) const;
     void unpin(uint64_t client, const AskFrame&);
     [[nodiscard]] bool has_balancer() const { return balancer_ != nullptr; }
-    bool answers_balancer(uint64_t query, std::string_view text) {
-        return balancer_ && balancer_->on_answer(query, text);
+    bool answers_balancer(uint64_t query, std::string_view text, uint32_t traps) {
+        return balancer_ && balancer_->on_answer(query, text, traps);
     }
     void tell_balancer(const MoveOutcome& outcome) {
         if (balancer_) balancer_->tell({outcome});
@@ -64,7 +64,6 @@ private:
     [[nodiscard]] std::vector<BalancedProcess> balanced_processes() const;
     [[nodiscard]] std::string node_as_numbers() const;
     [[nodiscard]] uint64_t call_bytes() const;
-    void on_sampled(const Report&);
     void on_proposal(const Proposal&);
 
     JobSetup& setup_;

@@ -66,37 +66,46 @@ void NodeSupervisors::on_find(SupervisorId from, const FindNode& find) {
     auto waiting = std::ranges::find_if(starting_, is_on_its_way);
     auto id = waiting == starting_.end() ? start(node, false) : waiting->first;
     if (!id) return group_.send(from, NodeFound{.request = find.request, .error = id.error().what});
-    starting_.try_emplace(*id, node).first->second.requests.emplace_back(from, find.request);
+    starting_.try_emplace(*id, node, monotonic_seconds()).first->second.requests.emplace_back(from, find.request);
 }
 
 void NodeSupervisors::on_started(SupervisorId id, const Started& started) {
-    constexpr double kFirstBarS = 5;
-    constexpr int kMaxDoublings = 7;
     auto entry = starting_.extract(id);
     if (!entry) return;
-    auto& [node, requests] = entry.mapped();
-    if (started.error.empty()) {
+    auto& [node, since, requests] = entry.mapped();
+    if (started.error.empty())
         failures_.erase(node.address);
-    } else if (!node.is_named_by_user) {
-        auto& failure = failures_[node.address];
-        failure.barred_until =
-            monotonic_seconds() + std::ldexp(kFirstBarS, std::min(failure.in_a_row++, kMaxDoublings));
-    }
+    else if (!node.is_named_by_user)
+        bar(node.address);
     for (auto [from, request] : requests)
         group_.send(from, NodeFound{request, id, started.error, started.is_nodes_fault});
 }
 
-std::map<std::string, SlotUse> NodeSupervisors::uses(double now) const {
-    std::map<std::string, SlotUse> all;
-    for (const auto& row : group_.rows()) {
-        auto address = row.is_running() ? row.numeric_address.get() : "";
-        if (address.empty()) continue;
-        auto& use = all.try_emplace(address, address).first->second;
-        use.load += row.expected_load();
-        use.is_barred |= row.paused_until > now;
-    }
+void NodeSupervisors::bar(const std::string& address) {
+    constexpr double kFirstBarS = 5;
+    constexpr int kMaxDoublings = 7;
+    auto& failure = failures_[address];
+    failure.barred_until = monotonic_seconds() + std::ldexp(kFirstBarS, std::min(failure.in_a_row++, kMaxDoublings));
+}
+
+bool NodeSupervisors::open_link(const NodeSpec& node, double now) {
+    if (std::ranges::count(barred(now), node.address)) return false;
+    if (std::ranges::any_of(starting_, [&](const auto& each) { return each.second.node.address == node.address; }))
+        return true;
+    auto id = start(node, false);
+    id ? void(starting_.try_emplace(*id, node, now)) : bar(node.address);
+    return id.has_value();
+}
+
+std::vector<std::string> NodeSupervisors::barred(double now) const {
+    constexpr double kSlowLinkS = 2;
+    std::vector<std::string> all;
+    for (const auto& row : group_.rows())
+        if (row.is_running() && row.paused_until > now) all.push_back(row.numeric_address.get());
     for (const auto& [address, failure] : failures_)
-        if (failure.barred_until > now) all.try_emplace(address, address).first->second.is_barred = true;
+        if (failure.barred_until > now) all.push_back(address);
+    for (const auto& [id, starting] : starting_)
+        if (now - starting.since > kSlowLinkS) all.push_back(starting.node.address);
     return all;
 }
 

@@ -44,18 +44,22 @@ public:
 
     // The supervisor that can take a task for that node at once.
     [[nodiscard]] std::optional<SupervisorId> ready_for(const std::string& address, bool needs_richer_cpus) const;
-    // The job's load on each node for which it has a supervisor, or has failed to start one.
-    [[nodiscard]] std::map<std::string, SlotUse> uses(double now) const;
+    // Starts one unless one is on its way. False if the node is barred.
+    bool open_link(const NodeSpec&, double now);
+    // The nodes that have refused a program or a link, or that are slow to answer.
+    [[nodiscard]] std::vector<std::string> barred(double now) const;
 
 private:
     struct Starting {
         NodeSpec node;
+        double since = 0;
         std::vector<std::pair<SupervisorId, uint64_t>> requests;
     };
     struct Failure {
         double barred_until = 0;
         int in_a_row = 0;
     };
+    void bar(const std::string& address);
     Result<SupervisorId> start(const NodeSpec&, bool is_listed);
 
     const JobSetup& setup_;

@@ -71,10 +71,12 @@ float cpu_seconds_of(const DeputyProcess& p) {
     return cpu_seconds_at_home(p.pid) + static_cast<float>(p.used.user_us + p.used.system_us) / 1e6F;
 }
 
+float anonymous_bytes(HomePid pid) { return static_cast<float>(TaskStatus(pid).number("RssAnon").value_or(0) << 10); }
+
 float migration_cost_s(HomePid pid) {
     // A node that has a sibling's pages copies them at about this rate.
     constexpr float kFixedS = 0.02F, kCopyBytesPerS = 1e9F;
-    return kFixedS + static_cast<float>(TaskStatus(pid).number("RssAnon").value_or(0) << 10) / kCopyBytesPerS;
+    return kFixedS + anonymous_bytes(pid) / kCopyBytesPerS;
 }
 
 ProgramRun run_at_home(HomePid pid, float cpu_s) {
@@ -84,11 +86,15 @@ ProgramRun run_at_home(HomePid pid, float cpu_s) {
     double system_s = static_cast<double>(stat[TaskStat::system] + stat[kChildrensSystem]) /
                       static_cast<double>(sysconf(_SC_CLK_TCK));
     auto faults = static_cast<double>(stat[TaskStat::minor_faults] + stat[kChildrensFaults]);
+    // Tasks share the pages of mapped files, which the kernel counts as available.
+    TaskStatus status(pid);
+    auto peak_kib = status.number("VmHWM").value_or(0);
+    peak_kib -= std::min(peak_kib, status.number("RssFile").value_or(0));
     return {.cpu_s = cpu_s,
             .calls = static_cast<float>(
                 std::max(round_trips_for(pid, io.reads, io.writes), calls_in(system_s, cpu_s, faults))),
             .bytes = static_cast<float>(io.bytes),
-            .memory_bytes = static_cast<float>(TaskStatus(pid).number("VmHWM").value_or(0) << 10)};
+            .memory_bytes = static_cast<float>(peak_kib << 10)};
 }
 
 }  // namespace omx

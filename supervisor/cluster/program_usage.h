@@ -23,6 +23,7 @@ double calls_in(double system_s, double cpu_s, double faults);
 float cpu_seconds_at_home(HomePid);
 // At home and on nodes, without its children.
 float cpu_seconds_of(const DeputyProcess&);
+float anonymous_bytes(HomePid);
 // An estimate, for a process at home.
 float migration_cost_s(HomePid);
 

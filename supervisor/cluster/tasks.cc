@@ -28,12 +28,22 @@ float Tasks::load_of(HomePid pid) const {
     return task ? task->demand.value_or(task->has_forked ? 0 : 1) : 0;
 }
 
+HomePid Tasks::queued_as(HomePid pid) const {
+    const auto* task = find(pid);
+    return !task ? HomePid() : task->is_queued ? pid : task->enclosing;
+}
+
+bool Tasks::set_queued(HomePid pid, bool is_queued) {
+    auto found = records_.find(pid);
+    return found != records_.end() && std::exchange(found->second.is_queued, is_queued);
+}
+
 void Tasks::on_fork(HomePid parent, HomePid child, double now) {
     auto& maker = records_[parent];
     maker.has_forked = true;
     maker.is_parallel |= ++maker.children >= kParallelChildren;
     auto key = maker.key.starts_with(kForkPrefix) ? maker.key : std::string(kForkPrefix) + maker.key;
-    records_[child] = {.key = std::move(key), .parent = parent, .began = now};
+    records_[child] = {.key = std::move(key), .parent = parent, .enclosing = queued_as(parent), .began = now};
 }
 
 std::optional<TaskEnded> Tasks::on_exec(HomePid pid, std::string key, float cpu_s, double now) {
@@ -58,7 +68,8 @@ std::optional<TaskEnded> Tasks::on_exit(HomePid pid, const ProgramRun& whole) {
     auto run = process;
     // It would take all its children to one node, so it counts as too short to leave.
     run.cpu_s = task.is_parallel ? 0 : std::max(0.0F, run.cpu_s - task.cpu_before_s);
-    return TaskEnded{std::move(task.key), task.parent, run, process};
+    if (task.is_parallel) run.memory_bytes = whole.memory_bytes;
+    return TaskEnded{std::move(task.key), task.parent, run, process, task.is_queued ? pid : HomePid()};
 }
 
 void Tasks::on_child_ended(const TaskEnded& ended) {

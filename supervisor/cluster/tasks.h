@@ -12,7 +12,11 @@ public:
     [[nodiscard]] const TaskRecord* find(HomePid) const;
     // The runnable threads that it is expected to have.
     [[nodiscard]] float load_of(HomePid) const;
+    // The process as whose part the queue counts it, or 0.
+    [[nodiscard]] HomePid queued_as(HomePid) const;
 
+    // Returns the former value.
+    bool set_queued(HomePid, bool is_queued);
     void on_fork(HomePid parent, HomePid child, double now);
     // `cpu_s` is what the process itself has used in all. Returns the task that this ends, if it tells anything.
     std::optional<TaskEnded> on_exec(HomePid, std::string key, float cpu_s, double now);

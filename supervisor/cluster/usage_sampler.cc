@@ -1,10 +1,13 @@
 #include "supervisor/cluster/usage_sampler.h"
 
+#include <sys/syscall.h>
+
 #include <algorithm>
 
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
+#include "loader/tracing/asleep.h"
 
 namespace omx {
 namespace {
@@ -44,6 +47,17 @@ void UsageSampler::update(std::vector<BalancedProcess> processes, uint64_t call_
     call_bytes_ = call_bytes;
 }
 
+// It matters only for a task that holds memory. One that keeps waking polls for something.
+bool UsageSampler::awaits_clock(const Entry& entry, Counters& last) {
+    constexpr float kSmallBytes = 2 << 20;
+    auto pid = entry.process.pid;
+    if (!entry.process.task.value || entry.report.memory_bytes < kSmallBytes) return false;
+    auto sleeps = static_cast<double>(TaskStatus(pid).number("voluntary_ctxt_switches").value_or(0));
+    if (std::exchange(last.sleeps, sleeps) != sleeps) return false;
+    constexpr std::array kSleeps{SYS_nanosleep, SYS_clock_nanosleep, SYS_restart_syscall};
+    return entry.detail.awaits_clock || std::ranges::count(kSleeps, blocked_call(HomeTid(pid.value)).nr) > 0;
+}
+
 void UsageSampler::sample_at_home(Entry& entry, double now) {
     auto pid = entry.process.pid;
     auto text = read_unless_locked(HomeTid(pid.value), "stat");
@@ -60,8 +74,10 @@ void UsageSampler::sample_at_home(Entry& entry, double now) {
         last->time = now;  // Most processes sleep, and cost one read.
         report.usage = {};
         report.measured = true;
+        entry.detail = {.awaits_clock = awaits_clock(entry, *last), .is_stopped = text.contains(") t ")};
         return;
     }
+    entry.detail = {};
     for (auto tid : tasks_of(pid)) {
         auto times = thread_times(pid, tid).value_or(ThreadTimes());
         counters.running_s += times.running_s;
@@ -101,15 +117,17 @@ ProcessUsage UsageSampler::usage_at_home(const Counters& from, const Counters& t
             .bytes = rate(to.bytes - from.bytes)};
 }
 
-void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now) {
+void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now, uint32_t traps) {
     auto found = entries_.find(pid);
     if (found == entries_.end() || found->second.process.node.empty() || text.empty()) return;
-    auto& [process, last, report, shared, is_grouped] = found->second;
+    auto& [process, last, report, detail, shared, is_grouped] = found->second;
     TaskStat stat{std::string(text)};
     Counters counters{.time = now,
                       .user_s = seconds(stat[TaskStat::user]),
                       .system_s = seconds(stat[TaskStat::system]),
-                      .calls = static_cast<double>(process.calls)};
+                      .calls = static_cast<double>(process.calls),
+                      .link_s = process.link_s,
+                      .traps = traps};
     report.threads = static_cast<uint32_t>(std::max<uint64_t>(1, stat[kThreadsField]));
     report.memory_bytes = static_cast<float>(stat[TaskStat::resident]) * static_cast<float>(sysconf(_SC_PAGESIZE));
     if (last && now - last->time < kMinIntervalS) return;
@@ -119,6 +137,9 @@ void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now
         float user = rate(counters.user_s - last->user_s), cpu = user + rate(counters.system_s - last->system_s);
         float calls = rate(counters.calls - last->calls);
         report.usage = {std::max(cpu, is_runnable(text) ? 1.0F : 0.0F), cpu, user, calls, calls * bytes_per_call_};
+        detail = {.link_share = rate(counters.link_s - last->link_s),
+                  .traps = rate(std::max(0, static_cast<int32_t>(traps - last->traps))),
+                  .awaits_clock = cpu == 0 && calls == 0 && !process.is_in_call};
     }
     last = counters;
 }
@@ -187,6 +208,15 @@ Report UsageSampler::report() const {
         report.allows_richer_cpus = entry.process.allows_richer_cpus;
         report.suspects = entry.process.suspects;
         report.rules = entry.process.rules;
+    }
+    return all;
+}
+
+std::vector<ProcessDetail> UsageSampler::details() const {
+    std::vector<ProcessDetail> all;
+    for (const auto& [pid, entry] : entries_) {
+        auto& detail = all.emplace_back(entry.detail);
+        detail.pid = pid.value, detail.task = entry.process.task.value, detail.is_stopped |= entry.process.is_stopped;
     }
     return all;
 }

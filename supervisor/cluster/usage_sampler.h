@@ -13,13 +13,14 @@ class UsageSampler {
 public:
     // Replaces the set of processes, and samples those at home. `call_bytes` is what all forwarded calls have carried.
     void update(std::vector<BalancedProcess>, uint64_t call_bytes, double now);
-    // The node's /proc/PID/stat and /proc/PID/maps of a remote process.
-    void on_remote_stat(HomePid, std::string_view, double now);
+    // The node's /proc/PID/stat and /proc/PID/maps of a remote process. A node before release 0.4 counts no traps.
+    void on_remote_stat(HomePid, std::string_view, double now, uint32_t traps = 0);
     void on_remote_maps(HomePid, std::string_view);
     // Whether it is time to look again at which processes share memory.
     bool take_regrouping_turn(double now);
 
     [[nodiscard]] Report report() const;
+    [[nodiscard]] std::vector<ProcessDetail> details() const;
     [[nodiscard]] std::vector<HomePid> remote_processes() const;
     [[nodiscard]] uint64_t memory_of(HomePid) const;
 
@@ -27,17 +28,20 @@ private:
     struct Counters {
         double time = 0;
         double user_s = 0, system_s = 0, running_s = 0, runnable_s = 0;
-        double faults = 0, calls = 0, bytes = 0, sleeps = 0;
+        double faults = 0, calls = 0, bytes = 0, sleeps = 0, link_s = 0;
+        uint32_t traps = 0;
         IoCounters io;
     };
     struct Entry {
         BalancedProcess process;
         std::optional<Counters> last;
         ProcessReport report;
+        ProcessDetail detail;
         std::vector<SharedMapping> shared;
         bool is_grouped = false;
     };
     static void sample_at_home(Entry&, double now);
+    static bool awaits_clock(const Entry&, Counters& last);
     static ProcessUsage usage_at_home(const Counters& from, const Counters& to);
     [[nodiscard]] std::map<HomePid, HomePid> groups(bool remote) const;
 

@@ -5,6 +5,7 @@
 #include <thread>
 
 #include "loader/os/local_files.h"
+#include "protocol/base/monotonic.h"
 #include "protocol/files/requests.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/spare_descriptors.h"
@@ -404,7 +405,8 @@ bool DelegationServer::apply(const Fetch& fetch) {
 
 bool DelegationServer::apply(const WaitNotice& notice) {
     const auto* entry = find(notice.id);
-    if (auto* p = entry ? table_.process(entry->pid) : nullptr) p->calls++;
+    if (auto* p = entry ? table_.process(entry->pid) : nullptr)
+        p->calls++, stats_.link_times.note_exchange(p->pid, monotonic_seconds());
     stats_.round_trips++;
     return entry != nullptr;
 }

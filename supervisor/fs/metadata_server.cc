@@ -13,6 +13,7 @@
 #include "loader/dump/original_files.h"
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/monotonic.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
@@ -238,7 +239,8 @@ bool MetadataServer::apply(const cache::FetchContent& fetch) {
     if (file && read_beginning(file->get(), fetch.bytes, content.ctime_ns, data)) content.data = data;
     stats_.round_trips += fetch.is_awaited;
     stats_.calls[SYS_read].bytes_in += content.data.size();
-    if (auto t = fetch.is_awaited ? table_.thread(fetch.source.tid) : nullptr) t->process->calls++;
+    if (auto t = fetch.is_awaited ? table_.thread(fetch.source.tid) : nullptr)
+        t->process->calls++, stats_.link_times.note_exchange(t->process->pid, monotonic_seconds());
     // The node takes a pin's content only with the ctime that it knows.
     sends_old_news_ = fetch.source.pin != 0;
     send(content);

@@ -272,7 +272,7 @@ void Job::close_link() {
 void Job::route_proc_told(uint64_t id, const ProcTold& told) {
     auto text = std::string_view(reinterpret_cast<const char*>(told.data.data()), told.data.size());
     if (proc_queries_.on_told(id, told)) return;
-    if (!control_server_.completes_listing(id, text) && !balancing_.answers_balancer(id, text)) procfs_.on_proc_told(id, told);
+    if (!control_server_.completes_listing(id, text) && !balancing_.answers_balancer(id, text, told.written)) procfs_.on_proc_told(id, told);
 }
 
 // After a frame over this link.

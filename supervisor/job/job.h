@@ -248,8 +248,9 @@ private:
          .tell_balancer = std::bind_front(&JobBalancing::tell_balancer, &balancing_)}};
     ReturnTrips return_trips_{setup_, loop_, link_, stats_, table_, proc_queries_, outgoing_, role_, orders_};
     StayLog stays_{setup_, loop_, group_, table_, report_, policy_};
-    Dispatcher dispatcher_{setup_, loop_, group_, tasks_, table_, policy_, handovers_, supervisors_, role_, orders_,
-        placement_, stays_};
+    TaskStarts starts_{setup_, loop_, group_, tasks_, table_, report_, handovers_, supervisors_, orders_, placement_, stays_,
+        std::bind_front(&Dispatcher::renew_forecasts, &dispatcher_)};
+    Dispatcher dispatcher_{setup_, group_, tasks_, table_, policy_, role_, orders_, starts_};
     JobBalancing balancing_{setup_, loop_, link_, control_, stats_, tasks_, table_, policy_, session_, detacher_, outgoing_,
         evictions_, role_, orders_, dispatcher_};
 };

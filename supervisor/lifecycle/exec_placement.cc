@@ -43,6 +43,8 @@ void ExecPlacement::hand_over(Process& p) {
     if (detacher_.is_asked_to_end() || p.state.is_to_detach())
         return detacher_.stay_home(p, Judgement::because(Hold::let_go, Cause::asked));
     if (p.balanced) return place_balanced(p);
+    // It has been pinned while it waited in the queue.
+    if (setup_.node_name.empty()) return begin_at_home(p);
     auto to = choose_listed();
     if (to == group_.id() || !handovers_.give_stopped(p, to, {Purpose::Kind::start_program})) return start_here(p);
     // This node has made a process for the job's first one.
@@ -57,7 +59,6 @@ void ExecPlacement::place_balanced(Process& p) {
     }
     auto [kind, to] = hooks_.choose(p);
     if (kind == Destination::Kind::undecided) {
-        p.why = "it waits for memory at home, or for a CPU on a node";
         p.state.hold_program({.hold = Hold::hand_over});
     } else if (kind == Destination::Kind::node && to == group_.id()) {
         start_here(p);

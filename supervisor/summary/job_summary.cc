@@ -15,6 +15,30 @@ std::vector<std::pair<std::string, double>> greatest_first(const std::map<std::s
     return all;
 }
 
+std::string_view advice_for(Bottleneck bottleneck) {
+    switch (bottleneck) {
+        case Bottleneck::processes:
+            return "too few processes; run more at once, for example with --wide and -j$(nproc)";
+        case Bottleneck::cpus:
+            return "the cluster's CPUs; add machines, or see in `omxsup nodes` which are busy or unusable";
+        case Bottleneck::link:
+            return "home's link; keep the data on the nodes (`omxsup mount`), or start the job where the link is "
+                   "faster";
+        case Bottleneck::home_cpu:
+            return "home's CPU, which serves all calls; use fewer and longer tasks, or a home with more CPUs";
+        case Bottleneck::memory:
+            return "memory; use smaller tasks, or machines with more of it";
+        case Bottleneck::calls:
+            return "system calls, which go to home; work in larger blocks, and see in --stats which calls they are";
+        case Bottleneck::short_tasks:
+            return "tasks too short to move; give each more work, for example with xargs -n";
+        case Bottleneck::rules:
+            return "processes that may not or cannot leave; `omxsup why PID` tells the reason for each";
+        default:
+            return {};
+    }
+}
+
 }  // namespace
 
 std::string as_duration(double seconds) {
@@ -28,6 +52,7 @@ std::string as_duration(double seconds) {
 void JobSummary::add(const Stay& stay) {
     cpu_s_by_node_[stay.node] += stay.cpu_s;
     if (stay.node.empty()) {
+        if (stay.bottleneck != Bottleneck::unknown) cpu_s_by_bottleneck_[stay.bottleneck] += stay.cpu_s;
         cpu_s_by_reason_[stay.reason] += stay.cpu_s;
         if (cpu_s_by_reason_.size() > kMaxReasons)
             cpu_s_by_reason_.erase(
@@ -47,6 +72,20 @@ void JobSummary::add(const Stay& stay) {
     }
 }
 
+// What tasks have waited for tells more than why others were at home.
+Bottleneck JobSummary::bottleneck(double elapsed_s) const {
+    constexpr double kTellingShare = 0.25;
+    for (const auto* amounts : {&wait_s_, &cpu_s_by_bottleneck_}) {
+        auto most = std::ranges::max_element(*amounts, {}, [](auto& each) { return each.second; });
+        if (most != amounts->end() && most->first != Bottleneck::unknown && most->second >= kTellingShare * elapsed_s)
+            return most->first;
+    }
+    // A job that has kept home busy for no known reason was over before the balancer had measured it.
+    auto home = cpu_s_by_node_.find("");
+    bool was_busy = home != cpu_s_by_node_.end() && home->second >= 2 * kTellingShare * elapsed_s;
+    return was_busy ? Bottleneck::short_tasks : Bottleneck::processes;
+}
+
 std::vector<std::string> JobSummary::lines(double now) const {
     constexpr size_t kNamedNodes = 6;
     double cpu_s = 0, elapsed_s = std::max(now - began_, 1e-3);
@@ -64,6 +103,7 @@ std::vector<std::string> JobSummary::lines(double now) const {
     if (auto reasons = greatest_first(cpu_s_by_reason_); !reasons.empty() && reasons.front().second >= cpu_s / 200)
         lines.push_back(fmt::format("main reason for work at home ({} of the job): {}", percent(reasons.front().second),
                                     reasons.front().first));
+    lines.push_back(fmt::format("bottleneck: {}", advice_for(bottleneck(elapsed_s))));
     return lines;
 }
 

@@ -13,6 +13,8 @@ public:
     JobSummary(double began, bool keeps_stays) : began_(began), keeps_stays_(keeps_stays) {}
 
     void add(const Stay&);
+    // For so long a task has waited in the queue. The waits of several do not add up.
+    void add_wait(Bottleneck what, double seconds) { wait_s_[what] += seconds; }
     // The lines of --summary.
     [[nodiscard]] std::vector<std::string> lines(double now) const;
     // If there were too many, only the longer ones.
@@ -20,9 +22,12 @@ public:
     [[nodiscard]] double began() const { return began_; }
 
 private:
+    [[nodiscard]] Bottleneck bottleneck(double elapsed_s) const;
+
     double began_;
     bool keeps_stays_;
     std::map<std::string, double> cpu_s_by_node_, cpu_s_by_reason_;
+    std::map<Bottleneck, double> cpu_s_by_bottleneck_, wait_s_;
     std::vector<Stay> stays_;
     double shortest_kept_s_ = 0;
 };

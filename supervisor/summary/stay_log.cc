@@ -70,25 +70,36 @@ void StayLog::begin_stay(Process& p, bool follows_move) {
 void StayLog::end(Process& p) {
     auto entry = open_.extract(p.pid);
     if (!entry) return;
+    votes_.erase(p.pid);
     auto& stay = entry.mapped();
     stay.ended = monotonic_seconds();
     stay.cpu_s = std::max(0.0F, cpu_seconds_of(p) - stay.cpu_s);
-    if (stay.node.empty()) stay.reason = reason_for(p, stay);
+    if (stay.node.empty()) std::tie(stay.reason, stay.bottleneck) = reason_for(p, stay);
     group_.is_leader() ? summary_.add(stay) : group_.send(kLeader, std::move(stay));
 }
 
-std::string StayLog::reason_for(Process& p, const Stay& stay) {
-    if (!p.state.is_remote() && !p.why.text.empty() && p.why.cause != Cause::began_here &&
-        p.why.cause != Cause::about_to_begin)
-        return p.why.text;
-    if (p.steering.locked) return "it was locked";
-    if (stay.cpu_s < ProgramHistory::kMinCpuS) return "its processes were too short to gain by a move";
-    if (auto rules = policy_.for_balancer(p); !rules.stays.empty()) return rules.stays;
-    return stay.reason.empty() ? "nothing was known yet of how long its programs run" : stay.reason;
+std::pair<std::string, Bottleneck> StayLog::reason_for(Process& p, const Stay& stay) {
+    bool has_own_reason = !p.state.is_remote() && !p.why.text.empty() && p.why.cause != Cause::began_here &&
+                          p.why.cause != Cause::about_to_begin;
+    // The balancer knows why a process that has come home does not leave again.
+    if (has_own_reason && (!p.balanced || stay.bottleneck == Bottleneck::unknown))
+        return {p.why.text, p.balanced && stay.follows_move ? Bottleneck::calls : Bottleneck::rules};
+    if (p.steering.locked) return {"it was locked", Bottleneck::rules};
+    if (stay.cpu_s < ProgramHistory::kMinCpuS)
+        return {"its processes were too short to gain by a move", Bottleneck::short_tasks};
+    if (auto rules = policy_.for_balancer(p); !rules.stays.empty()) return {rules.stays, Bottleneck::rules};
+    return {stay.reason.empty() ? "nothing was known yet of how long its programs run" : stay.reason, stay.bottleneck};
 }
 
-void StayLog::note_reason(HomePid pid, std::string_view reason) {
-    if (auto stay = open_.find(pid); stay != open_.end()) stay->second.reason = reason;
+// The last process of a crowd has a CPU of its own, which says nothing about most of its stay.
+void StayLog::note_reason(const HomeReason& said) {
+    auto found = open_.find(HomePid(said.pid));
+    if (found == open_.end() || said.reason.empty()) return;
+    auto& stay = found->second;
+    votes_[stay.pid] += said.bottleneck == stay.bottleneck || stay.bottleneck == Bottleneck::unknown ? 1 : -1;
+    if (votes_[stay.pid] > 0 && stay.bottleneck != Bottleneck::unknown) return;
+    votes_[stay.pid] = 1;
+    stay.reason = said.reason, stay.bottleneck = said.bottleneck;
 }
 
 // Only the balancer knows why a running process does not move.
@@ -97,21 +108,18 @@ void StayLog::ask_balancer() {
     constexpr float kLeastCpuS = 0.3F;
     if (auto socket = daemon_ ? UniqueFd() : connect_to_daemon(setup_.daemon).value_or(UniqueFd())) {
         auto on_answer = [this](const DaemonMessage& answer) {
-            const auto* explanation = std::get_if<Explanation>(&answer.body);
-            if (!explanation || asked_.empty()) return;
-            if (explanation->known && !explanation->reason.empty()) note_reason(asked_.front(), explanation->reason);
-            asked_.pop_front();
+            if (const auto* said = std::get_if<HomeReason>(&answer.body)) unanswered_--, note_reason(*said);
         };
-        daemon_.emplace(std::move(socket), loop_, on_answer, [this] { asked_.clear(), daemon_.reset(); });
+        daemon_.emplace(std::move(socket), loop_, on_answer, [this] { unanswered_ = 0, daemon_.reset(); });
     }
     for (const auto& [pid, stay] : open_) {
         const auto* p = table_.process(pid);
         if (!p || p->state.is_remote() || !p->balanced) continue;
         if (!next_question_.is_set()) next_question_.ring_in(kQuestionPause);
-        if (!daemon_ || asked_.size() == kMaxQuestions) return;
+        if (!daemon_ || unanswered_ >= kMaxQuestions) return;
         if (cpu_seconds_of(*p) - stay.cpu_s < kLeastCpuS) continue;
-        asked_.push_back(pid);
-        daemon_->send({WhyQuery{pid.value}});
+        unanswered_++;
+        daemon_->send({HomeReason{pid.value}});
     }
 }
 

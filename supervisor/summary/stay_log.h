@@ -1,7 +1,6 @@
 // Notes where this supervisor's processes are, for --summary and --timeline, and does nothing without those. It owns
 // the stays that have not ended. The leader also owns the job's summary, and writes both. It may call the services.
 #pragma once
-#include <deque>
 #include <unordered_map>
 
 #include "protocol/cluster/daemon_socket.h"
@@ -31,7 +30,8 @@ public:
     // It exits, or goes to another supervisor.
     void end(Process&);
     // What the placement or the balancer has said about a process at home.
-    void note_reason(HomePid, std::string_view);
+    void note_reason(const HomeReason&);
+    void note_wait(Bottleneck what, double seconds) { summary_.add_wait(what, seconds); }
     // Counts the stays that go on, as far as they have come.
     void flush();
     void on_stay(const Stay& stay) { summary_.add(stay); }
@@ -42,7 +42,7 @@ public:
 
 private:
     void begin_stay(Process&, bool follows_move);
-    std::string reason_for(Process&, const Stay&);
+    std::pair<std::string, Bottleneck> reason_for(Process&, const Stay&);
     void ask_balancer();
 
     const JobSetup& setup_;
@@ -53,10 +53,11 @@ private:
     JobPolicy& policy_;
 
     std::unordered_map<HomePid, Stay> open_;  // Until a stay ends, `cpu_s` is what its process had used before.
+    std::unordered_map<HomePid, int> votes_;  // By how many answers the reason of an open stay leads.
     JobSummary summary_;
     bool is_written_ = false;
     std::optional<DaemonChannel> daemon_;
-    std::deque<HomePid> asked_;  // The daemon answers in this order.
+    size_t unanswered_ = 0;
     Alarm next_question_{loop_, [this] { ask_balancer(); }};
 };
 

@@ -18,6 +18,7 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
+#include "protocol/base/monotonic.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/trace.h"
 #include "supervisor/base/job_setup.h"
@@ -166,6 +167,7 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
     auto& count = stats_.calls[head->nr];
     bool told = from.ours();
     (told ? count.told : stats_.round_trips)++;
+    if (!told) stats_.link_times.note_exchange(t.process->pid, monotonic_seconds());
     count.count++, count.forwarded += !told, count.bytes_out += body.size() + sizeof(FrameHeader);
     auto placement = place_of(head->nr, head->args);
     if (head->nr == SYS_shmat) return send_caller_home(t, *head, from, placement.why);  // Nodes of 0.2 forward it.
@@ -430,6 +432,9 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     auto& count = stats_.calls[active.call.nr];
     count.bytes_in += scratch_.size() + tail.size() + sizeof(FrameHeader);
     count.home_us += static_cast<uint64_t>(duration_cast<microseconds>(steady_clock::now() - active.since).count());
+    // The supervisor makes only calls that do not have to wait.
+    if (active.arena && may_block(active.call.nr, active.call.deputy)) stats_.link_times.note_unblocked(t.process->pid, monotonic_seconds());
+    else stats_.link_times.note_exchange(t.process->pid, monotonic_seconds());
     if (setup_.trace_file) report_.trace(t.tid, active.text, active.call.nr, head.result, where);
 }
 

@@ -37,6 +37,7 @@ class Generator:
         settings = {"place": self.file_system, "user": self.user, "recover": self.recover,
                     "stats": self.pick(["yes"] * 7 + ["no"]), "files": self.pick(["new", "old", "mixed"]),
                     "age": str(self.pick([0, 0.03, 0.03, aged]))}
+        settings["queue"] = "yes" if settings["files"] == "mixed" else "no"
         scenes = [getattr(self, name) for name in sorted(dir(self)) if name.startswith("scene_")]
         scenes = self.chance.sample(scenes, len(scenes) // 2) + [self.scene_lines, self.scene_move] * 2
         # Most delegations are only for guests that are not protected.

@@ -13,7 +13,8 @@ from typing import NamedTuple
 FIRST, CHILDREN, OUTSIDER = "A", "BCD", "X"
 THREADS = 3
 NODES = ("one", "two")
-DEFAULTS = {"place": "ext4", "user": "nobody", "recover": "auto", "stats": "yes", "files": "new", "age": "0.03"}
+DEFAULTS = {"place": "ext4", "user": "nobody", "recover": "auto", "stats": "yes", "files": "new", "age": "0.03",
+            "queue": "no"}
 
 
 class Turn(NamedTuple):

@@ -75,6 +75,8 @@ class Play:
         if name == FIRST and not self.is_native:
             options = [f"--recover={self.settings['recover']}"] * (self.settings["recover"] != "auto")
             options += [f"--stats={self.stats}"] * (self.settings["stats"] == "yes")
+            # With these, new programs and forks are held until the queue has answered.
+            options += ["--wide", "--memory=8M"] * (self.settings["queue"] == "yes")
             # An exposed guest of a killed node may be reported lost only when that period ends.
             words = [self.testbed.stage.omxsup, "run", "--grace=20", *options, "--", *words]
         with open(self.errors, "ab") as errors:

@@ -37,7 +37,7 @@ class Shrinker:
 
     def simplify_settings(self):
         """The user stays, because the cluster is that user's."""
-        for name in "age", "files", "stats", "recover", "place":
+        for name in "age", "queue", "files", "stats", "recover", "place":
             if self.job.settings[name] != DEFAULTS[name] and self.has_time():
                 self.keeps(self.job._replace(settings=self.job.settings | {name: DEFAULTS[name]}))
 

@@ -147,12 +147,30 @@ private:
                     .locked = rarely(), .denied = Patterns(rarely(), "*"), .budgets = {{.processes = random_() % 16}}}};
     }
 
+    TaskNews some_news() {
+        TaskRequest request{.pid = some_pid(),
+                            .serial = random_() % 3,
+                            .parent = some_pid(),
+                            .kind = random_() % 2,
+                            .run = {measure(), measure(), measure(), 1e8F * measure()},
+                            .usual_bytes = 1e8F * measure(),
+                            .is_known = coin(),
+                            .is_stated = coin(),
+                            .is_wide = coin(),
+                            .has_begun = rarely()};
+        return {{some_pid()}, {some_pid()}, {request}, {address(some_node()).text()}, {1e9F, 1e8F * measure()}};
+    }
+
     DaemonMessage some_message() {
         Report report{std::vector<ProcessReport>(random_() % kPids)};
         for (auto& process : report.processes) process = some_process();
-        DaemonMessage messages[] = {{report},
-                                    {MoveOutcome{some_move(), coin() ? "" : "error", rarely(), measure(), measure()}},
-                                    {coin() ? DaemonMessage{NodesQuery{}} : DaemonMessage{WhyQuery{some_pid()}}}};
+        DaemonMessage messages[] = {
+            {report},
+            {some_news()},
+            {ReportDetails{{{some_pid(), some_pid(), measure(), measure(), coin()}}, measure(), measure()}},
+            {HomeReason{some_pid()}},
+            {MoveOutcome{some_move(), coin() ? "" : "error", rarely(), measure(), measure()}},
+            {coin() ? DaemonMessage{NodesQuery{}} : DaemonMessage{WhyQuery{some_pid()}}}};
         return messages[random_() % std::size(messages)];
     }
 
@@ -181,6 +199,9 @@ private:
         auto& balancer = member_.balancer();
         const auto* body = &message->body;
         if (const auto* report = std::get_if<Report>(body)) balancer.on_report(some_client(), *report, now_);
+        if (const auto* news = std::get_if<TaskNews>(body)) balancer.on_tasks(some_client(), coin(), *news, now_);
+        if (const auto* details = std::get_if<ReportDetails>(body)) balancer.on_details(some_client(), *details);
+        if (const auto* asked = std::get_if<HomeReason>(body)) check_answer({balancer.why_at_home(asked->pid, now_)});
         if (const auto* outcome = std::get_if<MoveOutcome>(body)) balancer.on_outcome(*outcome, now_);
         if (const auto* query = std::get_if<WhyQuery>(body)) check_answer({balancer.why(query->pid, now_)});
         if (std::holds_alternative<NodesQuery>(*body)) check_answer({member_.nodes(now_)});

@@ -131,6 +131,25 @@ def case_a_process_that_does_io_stays_at_home_or_returns(ctx):
         hosts.finish(job, pids, 2)
 
 
+def case_a_guest_returns_for_its_calls_and_leaves_when_it_computes(ctx):
+    """Its calls first go home, and then to a pipe that its node serves."""
+    program = """$SIG{USR2} = sub { $phase++ }; syswrite STDOUT, qq($$\\n);
+        1 while $phase == 0; mkdir q(.) while $phase == 1;
+        1 while $phase == 2; pipe R, W; syswrite(W, 1), sysread(R, $_, 1) while $phase == 3"""
+    with two_hosts(ctx) as hosts:
+        rival = hosts.cluster.start("sh", "-c", "while :; do :; done")
+        job = hosts.run(f"perl -e '{program}'")
+        (pid,) = hosts.pids_from(job)
+        for away in 1, 0, 1, 0:
+            hosts.await_away([pid], away)
+            if not away:
+                hosts.await_reason(pid, "waits for calls to home")
+            os.kill(pid, signal.SIGUSR2)
+        ctx.expect(job.communicate(timeout=ctx.stage.timeout_s) == (b"", b"") and job.returncode == 0, "it has failed")
+        rival.kill()
+        rival.wait()
+
+
 def case_the_balancer_brings_a_process_back_to_a_free_home(ctx):
     with two_hosts(ctx) as hosts:
         job, pids = hosts.computers(4)

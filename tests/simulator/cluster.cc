@@ -35,7 +35,14 @@ void Cluster::start(size_t node) {
                 },
             .log = [this](const std::string& line) { log(line); },
             .judge = [](const NodeDescription& description) { return NodeFit{.name = description.name}; },
-            .measure_memory = [this, node](int32_t) { return memory_of(node); }});
+            .measure_memory = [this, node](int32_t) { return memory_of(node); },
+            .answer =
+                [this, node](ClientId job, const TaskVerdict& verdict) {
+                    auto target = verdict.node.empty() ? node : by_address_.at(verdict.node);
+                    if (!verdict.waits)
+                        world_.clock.after(0,
+                                           [this, job, pid = verdict.pid, target] { streams_.at(job)(pid, target); });
+                }});
     member(node).membership().add_seed(address_of(0));
     tick(node, id);
 }
@@ -73,20 +80,25 @@ void Cluster::tick(size_t node, NodeId id) {
     world_.clock.after(wait_s + world_.random.uniform(0, kTimerJitterS), [this, node, id] { tick(node, id); });
 }
 
+ClientId Cluster::connect(OnAdmitted on_admitted) {
+    return streams_.emplace(kClient + 1 + streams_.size(), std::move(on_admitted)).first->first;
+}
+
 void Cluster::adopt(Job& job) {
     auto& home = nodes_[job.home];
     home.supervisor.adopt(job);
     if (std::exchange(home.reports, true)) return;
-    double phase_s = world_.random.uniform(0, home.supervisor.report_interval_s());
+    double phase_s = world_.random.uniform(0, Supervisor::kReportS);
     world_.clock.after(phase_s, [this, node = job.home] { report(node); });
 }
 
 void Cluster::report(size_t node) {
     auto& home = nodes_[node];
-    auto processes = home.supervisor.report();
+    auto [processes, details] = home.supervisor.report();
     if (home.member) home.member->balancer().on_report(kClient, processes, world_.clock.now());
+    if (home.member) home.member->balancer().on_details(kClient, details);
     home.reports = home.supervisor.has_jobs();
-    if (home.reports) world_.clock.after(home.supervisor.report_interval_s(), [this, node] { report(node); });
+    if (home.reports) world_.clock.after(Supervisor::kReportS, [this, node] { report(node); });
 }
 
 void Cluster::propose(size_t node, const Proposal& proposal) {

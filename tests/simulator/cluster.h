@@ -17,6 +17,11 @@ public:
     void start(size_t node);
     void crash(size_t node) { nodes_[node].member.reset(); }
 
+    // For a job whose tasks pass the queue.
+    using OnAdmitted = std::function<void(int32_t pid, size_t node)>;
+    ClientId connect(OnAdmitted);
+
+    [[nodiscard]] MemoryStatus memory_of(size_t node) const;
     ClusterMember& member(size_t node) { return *nodes_[node].member; }
     [[nodiscard]] NodeId id_of(size_t node) const { return nodes_[node].id; }
 
@@ -35,7 +40,6 @@ private:
         int spikes_in_a_row = 0;
     };
     NodeState sample(size_t node);
-    [[nodiscard]] MemoryStatus memory_of(size_t node) const;
     void tick(size_t node, NodeId);
     void adopt(Job&);
     void report(size_t node);
@@ -45,6 +49,7 @@ private:
     size_t max_peers_;
     std::deque<Node> nodes_;
     std::unordered_map<std::string, size_t> by_address_;
+    std::map<ClientId, OnAdmitted> streams_;
 };
 
 }  // namespace omx::sim

@@ -1,13 +1,12 @@
-// A job that keeps so many tasks running, as xargs -P does, and places each from its slots as a supervisor does.
+// A wide job that keeps so many tasks going, as xargs -P does. Each passes the queue, with a forecast that is right.
 #pragma once
-#include "policy/cluster/granted_slots.h"
 #include "tests/simulator/scenario.h"
 
 namespace omx::sim {
 
 class TaskStream {
 public:
-    TaskStream(Scenario&, size_t home, size_t width, const Program&);
+    TaskStream(Scenario&, size_t home, size_t width, const Program&, uint32_t user = 0);
     TaskStream(const TaskStream&) = delete;
     TaskStream& operator=(const TaskStream&) = delete;
 
@@ -17,15 +16,17 @@ public:
     double rate_over(double seconds);
 
 private:
-    void renew_slots();
-    void start_task();
-    [[nodiscard]] float load_on(size_t node) const;
+    TaskRequest new_request();
+    void send(TaskNews);
+    void tell_memory();
+    void begin(int32_t pid, size_t node);
 
     Scenario& scenario_;
-    size_t home_, width_;
+    size_t home_;
     Program program_;
-    GrantedSlots slots_;
-    std::map<std::string, size_t> nodes_;  // By address.
+    uint32_t user_;
+    ClientId client_;
+    std::map<int32_t, size_t> numbers_;  // Of its tasks, by their pid.
     Scenario::Counts finished_;
 };
 

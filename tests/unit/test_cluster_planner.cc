@@ -43,7 +43,11 @@ TEST_CASE_FIXTURE(TwoSites, "the planner says why a process stays at home") {
     SUBCASE("in use") { home.load = 9, node.load = node.outside = 1, expected = MoveReason::in_use; }
     SUBCASE("idle") { work.demand = 0.1F, expected = MoveReason::idle; }
     SUBCASE("many calls") { work.calls_per_cpu_s = 5000, expected = MoveReason::io_bound; }
-    SUBCASE("many bytes") { work.bytes_per_cpu_s = node.bytes_per_s, expected = MoveReason::io_bound; }
+    SUBCASE("many bytes") { work.bytes_per_cpu_s = node.bytes_per_s, expected = MoveReason::many_bytes; }
+    SUBCASE("home's link") {
+        work.bytes_per_cpu_s = 1e7F, home.served.bytes_per_s = home.link_limit = 8e7F, expected = MoveReason::link_full;
+    }
+    SUBCASE("home's CPU") { work.calls_per_cpu_s = 500, home.served.cpus = 0.8F, expected = MoveReason::home_busy; }
     SUBCASE("enough CPUs") { home.cpus = 2, node.speed = 1.1F, expected = MoveReason::not_overloaded; }
     SUBCASE("the loads would swap") { node.load = 1, expected = MoveReason::no_gain; }
     SUBCASE("a slow node") { node.speed = 0.4F, expected = MoveReason::no_gain; }
@@ -71,10 +75,10 @@ TEST_CASE_FIXTURE(TwoSites, "the planner brings a guest home for a reason only")
         node.cpus = 2;
         CHECK(!is_move(reason()));
     }
-    SUBCASE("it takes more I/O to bring it home than to keep it there") {
-        work.calls_per_cpu_s = 3000;
+    SUBCASE("it has lost more than its return costs") {
+        work.lost_s = 0.01F;
         CHECK(reason() != MoveReason::does_io);
-        work.calls_per_cpu_s = 5000;
+        work.lost_s = 1;
         CHECK(reason() == MoveReason::does_io);
     }
     SUBCASE("it is recalled") {

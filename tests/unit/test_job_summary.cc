@@ -1,6 +1,5 @@
 #include <doctest/doctest.h>
 
-#include "supervisor/cluster/start_gate.h"
 #include "supervisor/summary/timeline.h"
 #include "supervisor/wide/wide_files.h"
 
@@ -9,12 +8,13 @@ using namespace omx;
 TEST_CASE("a summary names the machines by their shares, and the reason that kept most work at home") {
     JobSummary summary(100, false);
     summary.add({.node = "lab1", .cpu_s = 240});
-    summary.add({.cpu_s = 45, .reason = "it was locked"});
+    summary.add({.cpu_s = 45, .reason = "it was locked", .bottleneck = Bottleneck::rules});
     summary.add({.cpu_s = 15, .reason = "it mostly waits"});
     CHECK(summary.lines(200) ==
-          std::vector<std::string>{"5 min 00 s of CPU time in 100.0 s, which is 3.0 CPUs on average",
-                                   "2 machines: lab1 80 %, home 20 %",
-                                   "main reason for work at home (15 % of the job): it was locked"});
+          std::vector<std::string>{
+              "5 min 00 s of CPU time in 100.0 s, which is 3.0 CPUs on average", "2 machines: lab1 80 %, home 20 %",
+              "main reason for work at home (15 % of the job): it was locked",
+              "bottleneck: processes that may not or cannot leave; `omxsup why PID` tells the reason for each"});
     CHECK(summary.stays().empty());
 }
 
@@ -30,15 +30,15 @@ TEST_CASE("the timeline of a job with very many tasks has a bounded size, and th
     CHECK(timeline_svg(summary, "make", 1001).size() < 8 << 20);
 }
 
-TEST_CASE("a wide job starts another task at home only while all could grow to their size") {
-    constexpr float kGib = 1024.0F * 1024 * 1024;
-    MemoryStatus memory{10ULL << 30, 9ULL << 30};
-    CHECK(has_memory_for_task(memory, 4, 6, {kGib, true}));
-    CHECK(!has_memory_for_task(memory, 4, 8, {kGib, true}));
-    CHECK(has_memory_for_task(memory, 4, 3, {4 * kGib, true}));
-    CHECK(has_memory_for_task(memory, 4, 7, {}));
-    CHECK(!has_memory_for_task(memory, 4, 8, {}));
-    CHECK(!has_memory_for_task({10ULL << 30, 1ULL << 29}, 4, 0, {}));
+TEST_CASE("the bottleneck is what tasks have waited for, or else what has kept most work at home") {
+    JobSummary summary(0, false);
+    CHECK(summary.lines(10).back().starts_with("bottleneck: too few processes"));
+    summary.add({.cpu_s = 3, .bottleneck = Bottleneck::calls});
+    summary.add({.cpu_s = 7, .bottleneck = Bottleneck::link});
+    summary.add_wait(Bottleneck::memory, 1);
+    CHECK(summary.lines(10).back().starts_with("bottleneck: home's link"));
+    summary.add_wait(Bottleneck::memory, 4);
+    CHECK(summary.lines(10).back().starts_with("bottleneck: memory"));
 }
 
 TEST_CASE("a widened cpuinfo repeats the first processor") {

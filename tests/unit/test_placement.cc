@@ -3,8 +3,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "policy/cluster/granted_slots.h"
-#include "policy/cluster/slot_broker.h"
+#include "policy/cluster/planner.h"
 #include "supervisor/cluster/forecasts.h"
 #include "supervisor/cluster/tasks.h"
 
@@ -18,26 +17,6 @@ size_t listed_node_for(const std::vector<std::pair<float, float>>& nodes, size_t
     for (auto [cpus, load] : nodes) sites.push_back({.id = 1, .cpus = cpus, .load = load, .usable = cpus > 0});
     return plan_placement({.site = here + 1, .remaining_s = 1}, sites, 0).target - 1;
 }
-
-struct SmallCluster {
-    std::deque<NodeFit> fits;
-    std::vector<Site> sites{{.id = 1}};
-    std::vector<std::string> addresses{""};
-    SlotBroker broker;
-
-    void add(const std::string& name, Site site) {
-        site.id = sites.size() + 1;
-        site.fit = &fits.emplace_back(NodeFit{.name = name});
-        sites.push_back(site);
-        addresses.push_back(name);
-    }
-    std::map<std::string, uint32_t> slots(ClientId job, const SlotRequest& request, double now = 10) {
-        std::map<std::string, uint32_t> all;
-        for (const auto& node : broker.grant(job, request, sites, addresses, now).nodes) all[node.name] = node.slots;
-        return all;
-    }
-};
-using Slots = std::map<std::string, uint32_t>;
 
 }  // namespace
 
@@ -59,48 +38,6 @@ TEST_CASE("a task leaves a free home only for a much faster node, and never for 
     CHECK(plan_placement({.calls_per_cpu_s = 1e4F, .remaining_s = 1}, sites, 0).assessment.reason ==
           MoveReason::io_bound);
     CHECK(plan_placement({.remaining_s = 0.001F}, sites, 0.01F).assessment.reason == MoveReason::too_costly);
-}
-
-TEST_CASE("a job gets slots on few nodes, and none beyond the free CPUs of a node that its users need") {
-    SmallCluster cluster;
-    cluster.add("small", {.cpus = 2});
-    cluster.add("big", {.cpus = 16});
-    cluster.add("used", {.cpus = 4, .load = 3, .outside = 3});
-    CHECK(cluster.slots(1, {.tasks = 8}) == Slots{{"big", 10}});
-    CHECK(cluster.slots(1, {.tasks = 200}).at("used") == 1);
-    CHECK(cluster.slots(1, {.tasks = 2, .rules = {.allowed = {{"s*"}}}}) == Slots{{"small", 2}});
-    CHECK(cluster.slots(1, {.tasks = 2, .nodes = {{"big", 0, true}}, .rules = {.denied = {"used"}}}) ==
-          Slots{{"small", 2}});
-    CHECK(cluster.slots(1, {}).empty());
-    cluster.sites[kHomeSite].keeps_processes = true;
-    CHECK(cluster.slots(1, {.tasks = 8}).empty());
-}
-
-TEST_CASE("two jobs are promised different nodes, and a job's own load does not drive it away") {
-    SmallCluster cluster;
-    cluster.add("first", {.cpus = 8});
-    cluster.add("second", {.cpus = 8});
-    CHECK(cluster.slots(1, {.tasks = 7}) == Slots{{"first", 8}});
-    CHECK(cluster.slots(2, {.tasks = 6}).at("second") >= 6);
-    cluster.broker.forget(2);
-    cluster.sites[1].load = 6;
-    CHECK(cluster.slots(1, {.tasks = 7, .nodes = {{"first", 6}}}) == Slots{{"first", 8}});
-}
-
-TEST_CASE("tasks alternate between home and a node until its slots or its memory are used up") {
-    GrantedSlots slots;
-    float home = 0, node = 0;
-    auto place = [&](float bytes) {
-        auto choice = slots.choose(workload_of({1, 0, 0, bytes}, {}), 0, home, [&](auto&) { return node; }, 1);
-        (choice.node ? node : home)++;
-        return choice.node ? 'n' : choice.wants_more ? 'H' : 'h';
-    };
-    CHECK(place(0) == 'H');
-    slots.replace({.nodes = {{.address = "a", .slots = 2, .bytes_per_s = 1e8F, .free_bytes = 1e9F}}});
-    home = 0;
-    CHECK(std::string{place(0), place(0), place(0), place(0), place(0), place(0)} == "hnHnHH");
-    node = 0;
-    CHECK(std::string{place(6e8F), place(6e8F)} == "nH");
 }
 
 TEST_CASE("one long run of a short program predicts nothing, and a guess yields to the first real run") {
@@ -130,7 +67,7 @@ TEST_CASE("a driver's run includes its children, unless it has run many at once"
         }
         auto run = tasks.on_exit(driver, {0.5F}).value_or(TaskEnded()).run;
         CHECK(run.cpu_s == (children == 1 ? 1 : 0));
-        CHECK(run.memory_bytes == 7);
+        CHECK(run.memory_bytes == (children == 1 ? 7 : 0));
     }
 }
 

@@ -31,6 +31,10 @@ TEST_CASE("a voucher counts for one user on one connection") {
 
 TEST_CASE("a user of a system service reports and asks about no other user's processes") {
     auto rights = rights_on_a_shared_machine();
+    TaskNews news{.requests = {{.pid = 1001}, {.pid = 1002}}};
+    CHECK(std::get<TaskNews>(rights.restricted(kAnna, {news}).body).requests.size() == 1);
+    CHECK(std::get<ReportDetails>(rights.restricted(kAnna, {ReportDetails{{{1001, 1002}}}}).body).processes.empty());
+    CHECK(std::get<HomeReason>(rights.restricted(kAnna, {HomeReason{1002}}).body).pid == 0);
     Report both{{{.pid = 1001, .group = 1002}, {.pid = 1002, .group = 1002}}};
     auto kept = std::get<Report>(rights.restricted(kAnna, {both}).body).processes;
     REQUIRE(kept.size() == 1);

@@ -1,0 +1,243 @@
+#include "policy/cluster/running_tasks.h"
+
+#include <set>
+
+namespace omx {
+namespace {
+
+constexpr double kForecastCountsS = 2, kUnreportedS = 5, kSampleLagS = 0.3;
+constexpr float kNotableBytes = 8 * kMib;
+
+NodeId key_of(std::span<const Site> sites, const Site& site) { return &site == sites.data() ? 0 : site.id; }
+
+// A process that polls for a file waits as much as one that sleeps. One that is stopped waits for its user.
+bool is_active(const ProcessRecord& record) {
+    constexpr float kBusyShare = 0.1F, kBusyBytesPerS = 1e6F;
+    const auto& usage = record.report.usage;
+    return record.detail.is_stopped || record.moving || usage.bytes > kBusyBytesPerS ||
+           (record.is_away() ? 2 * usage.cpu : usage.demand) >= kBusyShare;
+}
+
+}  // namespace
+
+// Of a task's processes together.
+struct RunningTasks::Usage {
+    float demand = 0, bytes = 0;
+    bool has_unmeasured = false, is_active = false, awaits_clock = false;
+
+    void add(const ProcessRecord& record, bool is_beside_task) {
+        is_active |= omx::is_active(record);
+        awaits_clock |= record.detail.awaits_clock;
+        if (!is_beside_task) return;
+        has_unmeasured |= !record.report.measured;
+        demand += record.report.measured ? record.report.usage.demand : 0;
+        bytes = std::max(bytes, record.report.memory_bytes);  // As in forecasts, since forks share most of theirs.
+    }
+};
+
+void RunningTasks::Task::follow(const Usage& usage, double sampled, double now) {
+    // Earlier figures may be those of its wait, or of the process's former program.
+    constexpr double kOwnFiguresS = 0.9;
+    seen = now;
+    awaits_clock = usage.awaits_clock;
+    if (usage.is_active) active = now;
+    if (now - began >= kOwnFiguresS) load = std::max(usage.demand, usage.has_unmeasured && !is_parent ? 1.0F : 0.0F);
+    if (usage.bytes > peak_bytes * 1.02F + kNotableBytes) grew = now, peak_bytes = usage.bytes;
+    if (sampled >= next_at) shown_bytes = std::exchange(next_bytes, usage.bytes), next_at = now;
+}
+
+// A reservation must lapse, or a wrong forecast would block tasks that spin until their siblings have begun.
+bool RunningTasks::Task::is_settled(double now) const {
+    constexpr double kLearntS = 20, kStatedS = 600;
+    return now - std::max(began, grew) > (is_stated ? kStatedS : kLearntS);
+}
+
+float RunningTasks::Task::unseen_bytes(double now) const {
+    constexpr double kAsleepS = 2;
+    bool waits_for_others = now - active > kAsleepS && !awaits_clock && node == 0;
+    return is_parent || waits_for_others || is_settled(now) ? 0 : std::max(0.0F, reserved_bytes - shown_bytes);
+}
+
+void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeId node, const Service& service,
+                       double now) {
+    float shared = node == 0 ? request.shared_bytes : 0;
+    tasks_[request.pid] = {.owner = owner,
+                           .serial = request.serial,
+                           .kind = request.kind,
+                           .node = node,
+                           .service = service,
+                           .reserved_bytes = request.usual_bytes,
+                           .peak_bytes = shared,
+                           .shown_bytes = shared,
+                           .next_bytes = shared,
+                           .began = now,
+                           .seen = now,
+                           .active = now,
+                           .is_long = request.run.cpu_s > 0,
+                           .is_stated = request.is_stated};
+}
+
+RunningTasks::Task* RunningTasks::find(ClientId job, int32_t pid) {
+    auto found = tasks_.find(pid);
+    return found != tasks_.end() && found->second.owner.job == job ? &found->second : nullptr;
+}
+
+RunningTasks::Task* RunningTasks::task_of(const ProcessRecord& record) {
+    auto found = tasks_.find(record.report.pid);
+    if (found == tasks_.end()) found = tasks_.find(record.detail.task);
+    return found == tasks_.end() ? nullptr : &found->second;
+}
+
+void RunningTasks::remove(ClientId job, int32_t pid) {
+    if (find(job, pid)) tasks_.erase(pid);
+}
+
+void RunningTasks::note_asleep(ClientId job, int32_t pid) {
+    if (auto* task = find(job, pid)) task->load = 0;
+}
+
+bool RunningTasks::pass_to_child(ClientId job, int32_t pid) {
+    auto* task = find(job, pid);
+    if (!task || std::exchange(task->is_parent, true)) return false;
+    task->load = 0;
+    return task->is_long;
+}
+
+void RunningTasks::forget(ClientId job) {
+    std::erase_if(tasks_, [job](const auto& each) { return each.second.owner.job == job; });
+}
+
+void RunningTasks::observe(ProcessHistory& history, std::span<const Site> sites, double now) {
+    std::unordered_map<Task*, Usage> usages;
+    measured_ = {};
+    for (const auto& [pid, record] : history.all()) {
+        if (!record.client && !record.moving) continue;
+        auto* task = task_of(record);
+        bool is_young = task && now - task->began < kForecastCountsS;
+        if (!is_young || task->node == 0) measured_ += record.service;
+        if (!task) continue;
+        if (!is_young) task->service = {};
+        bool is_located = !record.report.in_transit && record.is_away() == (record.node != 0);
+        if (tasks_.contains(pid) && (!is_young || record.is_away()) && is_located) task->node = record.node;
+        usages[task].add(record, record.is_away() == (task->node != 0));
+    }
+    std::unordered_map<NodeId, float> ages;
+    for (const auto& site : sites) ages[key_of(sites, site)] = site.age_s;
+    for (const auto& [task, usage] : usages) task->follow(usage, now - ages[task->node] - kSampleLagS, now);
+    follow_memory(history, now);
+    std::erase_if(tasks_, [now](const auto& each) { return now - each.second.seen > kUnreportedS; });
+}
+
+bool RunningTasks::has(const TaskRequest& request) const {
+    auto found = tasks_.find(request.pid);
+    return found != tasks_.end() && found->second.serial == request.serial && found->second.kind == request.kind;
+}
+
+std::optional<uint64_t> RunningTasks::kind_of(int32_t pid) const {
+    auto found = tasks_.find(pid);
+    return found == tasks_.end() ? std::nullopt : std::optional(found->second.kind);
+}
+
+std::map<uint32_t, size_t> RunningTasks::count_by_user() const {
+    std::map<uint32_t, size_t> counts;
+    for (const auto& [pid, task] : tasks_) counts[task.owner.user] += task.is_parent ? 0 : 1;
+    return counts;
+}
+
+RunningTasks::Rivals RunningTasks::rivals_of(const TaskOwner& owner, const TaskRequest& request, double now) const {
+    constexpr double kJustS = 1;
+    auto is_sibling = [&](const Task& task) { return task.kind == request.kind && task.owner.user == owner.user; };
+    Rivals rivals{.unseen_at_home = homeward_bytes_};
+    std::set<ClientId> jobs{owner.job};
+    for (const auto& [pid, task] : tasks_) {
+        rivals.hold_memory |= std::max(task.shown_bytes, task.unseen_bytes(now)) > kNotableBytes;
+        if (task.node == 0 && task.owner.job == owner.job && (task.is_long || is_sibling(task)))
+            rivals.load_at_home += task.load;
+        if (!is_sibling(task) || pid == request.parent) continue;
+        rivals.siblings++;
+        rivals.sibling_bytes = std::max(rivals.sibling_bytes, task.peak_bytes);
+        rivals.are_settled &= task.is_settled(now);
+        rivals.are_growing |= task.grew > 0 && now - task.grew < kJustS;
+        jobs.insert(task.owner.job);
+    }
+    double active = 0;
+    float usual = rivals.sibling_bytes > request.run.memory_bytes ? rivals.sibling_bytes : request.usual_bytes;
+    for (const auto& [pid, task] : tasks_) {
+        if (rivals.siblings == 0 || jobs.contains(task.owner.job))
+            active = std::max(active, task.active), rivals.await_clock |= task.awaits_clock;
+        if (task.node != 0 || task.owner.domain != owner.domain) continue;
+        // A sibling may have begun before the size was known.
+        bool grows_alike = is_sibling(task) && !task.is_parent && !task.is_settled(now);
+        rivals.unseen_at_home += std::max(task.unseen_bytes(now), grows_alike ? usual - task.shown_bytes : 0);
+    }
+    rivals.idle_s = now - active;
+    return rivals;
+}
+
+Service RunningTasks::service() const {
+    auto sum = measured_;
+    for (const auto& [pid, task] : tasks_) sum += task.service;
+    return sum;
+}
+
+void RunningTasks::reserve_memory(std::span<Site> sites, double now) const {
+    if (tasks_.empty()) return;
+    std::unordered_map<NodeId, float> unseen;
+    for (const auto& [pid, task] : tasks_) {
+        unseen[task.node] += task.unseen_bytes(now);
+        if (task.heading) unseen[*task.heading] += task.unseen_bytes(now);
+    }
+    for (auto& site : sites) {
+        auto found = unseen.find(key_of(sites, site));
+        if (found == unseen.end()) continue;
+        site.promised_bytes = found->second;
+        site.memory.growth = unplanned_growth(found->first, site.memory.growth);
+    }
+}
+
+float RunningTasks::unplanned_growth(NodeId node, float measured) const {
+    auto found = unplanned_growth_.find(node);
+    return found == unplanned_growth_.end() ? measured : std::min(measured, found->second);
+}
+
+void RunningTasks::follow_memory(ProcessHistory& history, double now) {
+    constexpr double kTrendLagS = 5;
+    std::set<NodeId> with_plans;
+    unplanned_growth_.clear();
+    homeward_bytes_ = 0;
+    for (auto& [pid, record] : history.all()) {
+        if (!record.client && !record.moving) continue;
+        auto* task = task_of(record);
+        bool is_planned =
+            task && !task->is_parent && record.report.memory_bytes < 1.1F * task->reserved_bytes + kNotableBytes;
+        if (is_planned && now - task->grew < kTrendLagS) with_plans.insert(record.node);
+        unplanned_growth_[record.node] += is_planned ? 0 : std::max(0.0F, record.growth);
+        bool is_task = task && tasks_.contains(pid);
+        record.reserved_bytes = is_task && task->unseen_bytes(now) > 0 ? task->reserved_bytes : 0;
+        if (is_task) task->heading = record.moving ? std::optional(record.heading) : std::nullopt;
+        if (record.moving && record.heading == 0)
+            homeward_bytes_ += std::max(record.reserved_bytes, record.report.memory_bytes);
+    }
+    std::erase_if(unplanned_growth_, [&](const auto& each) { return !with_plans.contains(each.first); });
+}
+
+void RunningTasks::count_loads(std::span<Site> sites, double now) {
+    constexpr double kPeakLagS = 1.5;
+    if (now - peaks_since_ > 2 * kPeakLagS) peaks_.clear();
+    if (now - peaks_since_ > kPeakLagS) {
+        peaks_since_ = now;
+        std::erase_if(peaks_, [](const auto& each) { return each.second.present == 0; });
+        for (auto& [node, peak] : peaks_) peak = {.former = peak.present};
+    }
+    std::unordered_map<NodeId, float> loads;
+    for (const auto& [pid, task] : tasks_) loads[task.node] += task.load;
+    for (auto [node, load] : loads) peaks_[node].present = std::max(peaks_[node].present, load);
+    for (auto& site : sites) {
+        auto peak = peaks_.find(key_of(sites, site));
+        float recent = peak == peaks_.end() ? 0 : std::max(peak->second.present, peak->second.former);
+        site.load = std::max(site.outside, std::floor(site.load - recent + 0.25F));
+        if (peak != peaks_.end()) site.load += loads[peak->first];
+    }
+}
+
+}  // namespace omx

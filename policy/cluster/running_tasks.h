@@ -1,0 +1,90 @@
+// The tasks that a home's queue has admitted, and what each takes that the measurements of its machine do not show yet.
+#pragma once
+#include <unordered_map>
+
+#include "policy/cluster/process_history.h"
+
+namespace omx {
+
+struct TaskOwner {
+    ClientId job = 0;
+    uint32_t user = 0;
+    uint64_t domain = 0;  // Of its memory at home.
+};
+
+class RunningTasks {
+public:
+    // What the running tasks mean for one that wants to begin.
+    struct Rivals {
+        size_t siblings = 0;       // Of its kind and user.
+        float sibling_bytes = 0;   // The largest of those so far.
+        bool are_settled = true;   // None of those is expected to grow.
+        bool are_growing = false;  // One has just grown.
+        bool hold_memory = false;  // Some task does, of whatever kind.
+        float load_at_home = 0;    // Of its job's long tasks and siblings.
+        float unseen_at_home = 0;  // Reserved bytes.
+        double idle_s = 0;         // For so long all have slept in the jobs that it may be waiting for.
+        bool await_clock = false;  // One of those sleeps for a set time.
+    };
+
+    // A node of 0 is home.
+    void add(const TaskOwner&, const TaskRequest&, NodeId, const Service&, double now);
+    // These do nothing with another job's task.
+    void remove(ClientId job, int32_t pid);
+    void note_asleep(ClientId job, int32_t pid);
+    // Its child takes over its load and its reservation. Returns whether it had a CPU of its own to pass on.
+    bool pass_to_child(ClientId job, int32_t pid);
+    void forget(ClientId job);
+    // Follows the supervisors' reports, and drops the tasks that those no longer show.
+    void observe(ProcessHistory&, std::span<const Site>, double now);
+
+    [[nodiscard]] bool has(const TaskRequest&) const;
+    [[nodiscard]] bool is_of(ClientId job, int32_t pid) { return find(job, pid) != nullptr; }
+    [[nodiscard]] size_t size() const { return tasks_.size(); }
+    [[nodiscard]] std::optional<uint64_t> kind_of(int32_t pid) const;
+    [[nodiscard]] std::map<uint32_t, size_t> count_by_user() const;
+    [[nodiscard]] Rivals rivals_of(const TaskOwner&, const TaskRequest&, double now) const;
+    // What all of home's guests take, tasks or not.
+    [[nodiscard]] Service service() const;
+    // Sets the promised memory. Growth into that is no trend, since its end is known.
+    void reserve_memory(std::span<Site>, double now) const;
+    [[nodiscard]] float unplanned_growth(NodeId, float measured) const;
+    // A sample catches short tasks by chance, so this replaces their part of each load by their count.
+    void count_loads(std::span<Site>, double now);
+
+private:
+    struct Usage;
+    struct Task {
+        TaskOwner owner;
+        uint64_t serial = 0, kind = 0;
+        NodeId node = 0;
+        std::optional<NodeId> heading;  // While it moves.
+        Service service;                // By its forecast, until it has been measured.
+        float load = 1;
+        float reserved_bytes = 0, peak_bytes = 0;
+        float shown_bytes = 0;  // What its machine's last sample includes.
+        float next_bytes = 0;   // What any sample after `next_at` includes.
+        double began = 0, next_at = 0, seen = 0, active = 0, grew = 0;
+        bool is_long = false, is_stated = false, is_parent = false, awaits_clock = false;
+
+        void follow(const Usage&, double sampled, double now);
+        [[nodiscard]] bool is_settled(double now) const;
+        [[nodiscard]] float unseen_bytes(double now) const;
+    };
+    // Measured loads lag, so the highest recent count is kept for a while.
+    struct Peak {
+        float present = 0, former = 0;
+    };
+    void follow_memory(ProcessHistory&, double now);
+    Task* task_of(const ProcessRecord&);
+    Task* find(ClientId job, int32_t pid);
+
+    std::map<int32_t, Task> tasks_;
+    std::unordered_map<NodeId, Peak> peaks_;
+    double peaks_since_ = 0;
+    Service measured_;
+    std::unordered_map<NodeId, float> unplanned_growth_;  // Only of places where tasks grow as planned.
+    float homeward_bytes_ = 0;
+};
+
+}  // namespace omx

@@ -1,0 +1,34 @@
+// What a guest has gained and lost by being away, in CPU seconds of home. docs/cluster.md has the rule.
+#pragma once
+#include "policy/cluster/planner.h"
+#include "protocol/cluster/daemon_messages.h"
+
+namespace omx {
+
+class StayAccount {
+public:
+    // A new program begins with credit, because the calls of its start-up say nothing about the rest of its run.
+    static StayAccount of_new_program(float expected_s);
+
+    // The figures of one report, not smoothed.
+    void note_usage(const ProcessUsage&, float seconds);
+    void note_detail(const ProcessDetail&);
+    // Values what has been noted by the loads of both machines.
+    void settle(const Site& home, const Site& node);
+
+    // Its recent gains less its losses.
+    [[nodiscard]] float balance_s() const { return balance_s_; }
+    // The same over its whole stay.
+    [[nodiscard]] float total_s() const { return total_s_; }
+    // Whether it gets far less CPU time than its node's load allows.
+    [[nodiscard]] bool is_starved() const;
+
+private:
+    struct Amounts {
+        float seconds = 0, cpu_s = 0, runnable_s = 0, link_s = 0, traps = 0, calls = 0, bytes = 0;
+    };
+    Amounts open_;
+    float balance_s_ = 0, total_s_ = 0, starved_s_ = 0, last_interval_s_ = 0;
+};
+
+}  // namespace omx

@@ -1,0 +1,97 @@
+// What a job and its daemon say about tasks (docs/tasks.md). A daemon before release 0.4 knows none of these.
+#pragma once
+#include "protocol/cluster/placement_rules.h"
+#include "protocol/wire/frames.h"
+
+namespace omx {
+
+// What keeps a job from using more CPUs.
+enum class Bottleneck : uint8_t { unknown, processes, cpus, link, home_cpu, memory, calls, short_tasks, rules };
+
+struct ProgramRun {
+    float cpu_s = 0, calls = 0, bytes = 0, memory_bytes = 0;
+    OMX_FIELDS(cpu_s, calls, bytes, memory_bytes)
+};
+
+// The daemon sends it back. An older daemon closes the connection instead.
+struct DaemonGreeting {
+    OMX_FIELDS()
+};
+
+struct TaskRequest {
+    int32_t pid = 0;
+    uint64_t serial = 0;   // A request with the serial of a waiting one only renews its forecast.
+    uint64_t started = 0;  // As in ProcessReport.
+    int32_t parent = 0;    // The task that has started it, or 0.
+    uint64_t kind = 0;     // Tasks of one kind are expected to be alike.
+    std::string program;
+    ProgramRun run;          // Its memory is the most that such a task has used.
+    float usual_bytes = 0;   // The mean of that.
+    float shared_bytes = 0;  // The part that a fork shares with its parent at home.
+    float cost_s = 0;        // Of getting it to a node.
+    bool is_known = false;   // Such a task has ended, so the forecast is whole.
+    bool is_stated = false;  // Its user has given its memory.
+    bool is_wide = false;    // Its job may start more tasks than home has CPUs.
+    bool has_begun = false;  // It runs at home already, and gets no verdict.
+    PlacementRules rules;
+    std::vector<CpuFeatures> suspects;
+    OMX_FIELDS(pid, serial, started, parent, kind, program, run, usual_bytes, shared_bytes, cost_s, is_known, is_stated,
+               is_wide, has_begun, rules, suspects)
+};
+
+// Home's memory as a job sees it, which may be from inside a container.
+struct JobMemory {
+    float total = 0, available = 0, free_swap = 0;  // A total of 0: it has not been measured.
+    uint64_t domain = 0;                            // As in MemoryStatus.
+    OMX_FIELDS(total, available, free_swap, domain)
+};
+
+// Leader to daemon.
+struct TaskNews {
+    std::vector<int32_t> ended;
+    std::vector<int32_t> asleep;  // Tasks at home that are too young for a report to show that.
+    std::vector<TaskRequest> requests;
+    std::vector<std::string> barred;  // The addresses of the nodes that the job cannot use now.
+    JobMemory memory;
+    OMX_FIELDS(ended, asleep, requests, barred, memory)
+};
+
+// Daemon to leader: at once, and again whenever it changes for a waiting task.
+struct TaskVerdict {
+    int32_t pid = 0;
+    uint64_t serial = 0;
+    bool waits = false;
+    std::string node;            // An address. Empty: home.
+    bool own_user_only = false;  // As in Proposal.
+    bool overfills = false;      // It begins without room, because waiting would not end.
+    Bottleneck bottleneck = Bottleneck::unknown;
+    std::string reason;  // Why it waits, or begins at home.
+    OMX_FIELDS(pid, serial, waits, node, own_user_only, overfills, bottleneck, reason)
+};
+
+struct ProcessDetail {
+    int32_t pid = 0;
+    int32_t task = 0;           // The task that it is a part of, or 0.
+    float link_share = 0;       // Of its time, as LinkTimes counts it.
+    float traps = 0;            // Calls a second that its node intercepts, whether or not they go home.
+    bool awaits_clock = false;  // It sleeps for a set time, and so waits for no other process.
+    bool is_stopped = false;
+    OMX_FIELDS(pid, task, link_share, traps, awaits_clock, is_stopped)
+};
+
+// Supervisor to daemon, after each Report.
+struct ReportDetails {
+    std::vector<ProcessDetail> processes;
+    float link_bytes = 0, cpu_s = 0;  // What the supervisor has spent on its guests since the previous one.
+    OMX_FIELDS(processes, link_bytes, cpu_s)
+};
+
+// The question has only the pid of a process at home, and the daemon's answer says what keeps it there.
+struct HomeReason {
+    int32_t pid = 0;
+    Bottleneck bottleneck = Bottleneck::unknown;
+    std::string reason;
+    OMX_FIELDS(pid, bottleneck, reason)
+};
+
+}  // namespace omx

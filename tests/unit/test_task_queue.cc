@@ -1,0 +1,195 @@
+#include <doctest/doctest.h>
+
+#include "policy/cluster/task_queue.h"
+#include "supervisor/base/link_times.h"
+
+using namespace omx;
+
+namespace {
+
+constexpr float kGb = 1e9F;
+constexpr ProcessUsage kComputing{1, 1, 1};
+
+struct QueueBench {
+    std::deque<NodeFit> fits;
+    std::vector<Site> sites{{.id = 1}};
+    JobMemory memory{8 * kGb, 8 * kGb};
+    std::vector<NodeId> barred;
+    ProcessHistory history;
+    RunningTasks running;
+    TaskQueue queue{running};
+    TaskRequest task{.run = {1}, .is_known = true};
+    std::vector<int32_t> begun;
+    double now = 100;
+
+    void add_node(const std::string& name, Site site) {
+        site.id = sites.size() + 1;
+        site.fit = &fits.emplace_back(NodeFit{.name = name});
+        sites.push_back(site);
+    }
+    void need(float bytes) { task.usual_bytes = task.run.memory_bytes = bytes; }
+    // A letter for each verdict: the node's, h for home, w for a wait, and ! for a start without room.
+    std::string tell(TaskNews news, ClientId job = 1) {
+        news.memory = memory;
+        queue.on_news(job, 0, news, barred, now);
+        std::string said;
+        auto measured = sites;
+        measured[kHomeSite].served = running.service();
+        for (const auto& [id, verdict, plan, request] : queue.serve(measured, now)) {
+            if (!verdict.waits) begun.push_back(verdict.pid);
+            said += plan.target ? sites[plan.target].fit->name[0] : verdict.waits ? 'w' : verdict.overfills ? '!' : 'h';
+        }
+        return said;
+    }
+    std::string start(int count, ClientId job = 1) {
+        std::string said;
+        for (; count > 0; count--) task.pid++, said += tell({.requests = {task}}, job);
+        return said;
+    }
+    std::string run_for(int seconds, ProcessUsage usage, float bytes, ProcessDetail detail = {}) {
+        std::string said;
+        for (; seconds > 0; seconds--) {
+            Report report;
+            ReportDetails details;
+            for (auto pid : begun) {
+                report.processes.push_back({.pid = pid, .measured = true, .usage = usage, .memory_bytes = bytes});
+                details.processes.emplace_back(detail).pid = pid;
+            }
+            history.update(9, report, ++now);
+            history.note_details(9, details);
+            running.observe(history, sites, now);
+            memory.available = std::max(0.0F, memory.total - bytes * static_cast<float>(begun.size()));
+            said += tell({});
+        }
+        return said;
+    }
+};
+
+float balance_after(StayAccount& account, int reports, ProcessUsage usage, ProcessDetail detail = {}) {
+    for (; reports > 0; reports--) {
+        account.note_usage(usage, 0.4F);
+        account.note_detail(detail);
+        account.settle({.load = 1}, {.load = 1, .round_trip_s = 1e-4F});
+    }
+    return account.balance_s();
+}
+
+}  // namespace
+
+TEST_CASE_FIXTURE(QueueBench, "tasks go to few nodes, and only to the free CPUs of a node that its users need") {
+    add_node("small", {.cpus = 2});
+    add_node("big", {.cpus = 6});
+    add_node("used", {.cpus = 4, .load = 3, .outside = 3});
+    SUBCASE("any node") {
+        CHECK(start(5) == "hbbbb");
+        CHECK(start(5, 2) == "bbuss");
+        CHECK_FALSE(start(50).contains('u'));
+    }
+    SUBCASE("rules and bars") {
+        task.rules.denied = {"used"};
+        barred = {sites[2].id};
+        CHECK(start(3) == "hss");
+    }
+    SUBCASE("home keeps its processes") {
+        sites[kHomeSite].keeps_processes = true;
+        CHECK(start(3) == "hhh");
+    }
+    SUBCASE("its own load does not drive a job away") {
+        REQUIRE(start(7) == "hbbbbbb");
+        sites[2].load = 6;
+        tell({.ended = {2}});
+        CHECK(start(1) == "b");
+    }
+    SUBCASE("a loss keeps that kind at home for a while") {
+        queue.note_loss(task.kind, now);
+        CHECK(start(2) == "hh");
+        now += 5;
+        CHECK(start(1) == "b");
+    }
+}
+
+TEST_CASE_FIXTURE(QueueBench, "the tasks of all jobs wait until a machine has memory for them") {
+    add_node("node", {.cpus = 8, .memory = {5 * kGb}});
+    need(3 * kGb);
+    CHECK(start(3) == "hnh");
+    CHECK(start(1, 2) == "w");
+    CHECK(queue.why_waiting(4).contains("2861 MiB of memory"));
+    CHECK(tell({.ended = {2}}, 2).empty());
+    CHECK(tell({.ended = {2}}) == "n");
+}
+
+TEST_CASE_FIXTURE(QueueBench, "a task begins without room only if the others may be waiting for it") {
+    need(3 * kGb);
+    REQUIRE(start(3) == "hhw");
+    SUBCASE("they compute") { CHECK(run_for(3600, kComputing, 3 * kGb).empty()); }
+    SUBCASE("they are stopped") { CHECK(run_for(3600, {}, 3 * kGb, {.is_stopped = true}).empty()); }
+    SUBCASE("they are blocked") { CHECK(run_for(6, {}, 3 * kGb) == "!"); }
+    SUBCASE("they sleep for a set time") {
+        CHECK(run_for(50, {}, 3 * kGb, {.awaits_clock = true}).empty());
+        CHECK(run_for(20, {}, 3 * kGb, {.awaits_clock = true}) == "!");
+    }
+    SUBCASE("they spin, and the forecast was too large") { CHECK(run_for(25, kComputing, kGb) == "h"); }
+    SUBCASE("they spin, and would use swap space natively") {
+        memory.free_swap = 2 * kGb;
+        CHECK(run_for(25, kComputing, 3 * kGb) == "h");
+    }
+}
+
+TEST_CASE_FIXTURE(QueueBench, "a running task gives the size of its siblings, and the first of a kind never waits") {
+    REQUIRE(start(1) == "h");
+    run_for(2, kComputing, 5 * kGb);
+    CHECK(start(1) == "w");
+    task.kind++;
+    need(5 * kGb);
+    CHECK(start(1) == "h");
+    task.kind++, task.is_stated = true;
+    CHECK(start(1) == "w");
+}
+
+TEST_CASE_FIXTURE(QueueBench, "a wide job's tasks wait for a CPU only while others keep ending") {
+    task.is_wide = true;
+    CHECK(start(6) == "hhwwww");
+    CHECK(tell({.ended = {1}}) == "h");
+    CHECK(tell({.asleep = {2}}) == "h");
+    CHECK(run_for(2, kComputing, 0) == "hh");
+}
+
+TEST_CASE_FIXTURE(QueueBench, "tasks stop leaving when home's link or CPUs are full") {
+    add_node("node", {.cpus = 64});
+    sites[kHomeSite].link_limit = 8e7F;
+    SUBCASE("link") { task.run.bytes = 3e7F; }
+    SUBCASE("CPUs") { task.run.calls = 2500; }
+    CHECK(start(6) == "hnnnhh");
+}
+
+TEST_CASE("a guest's account holds its recent gains against its waiting") {
+    StayAccount account;
+    float credit = balance_after(account, 1000, kComputing);
+    CHECK((credit > 0.3F && credit < 1));
+    SUBCASE("sleep costs nothing") { CHECK(balance_after(account, 100, {}) >= 0); }
+    SUBCASE("few but slow calls") {
+        CHECK(balance_after(account, 1, {.calls = 20}, {.link_share = 1}) > 0);
+        CHECK(balance_after(account, 4, {.calls = 20}, {.link_share = 1}) < 0);
+        CHECK(account.total_s() > 0);
+    }
+    SUBCASE("calls that its node serves") { CHECK(balance_after(account, 5, {1, 0.5F}, {.traps = 8e4F}) < 0); }
+    SUBCASE("a start-up") {
+        account = StayAccount::of_new_program(5);
+        CHECK(balance_after(account, 1, {.cpu = 0.2F, .calls = 2000}, {.link_share = 1}) > 0);
+    }
+}
+
+TEST_CASE("the time on the link leaves out blocked calls and long pauses, unless the link is that slow") {
+    LinkTimes times;
+    HomePid pid(7);
+    REQUIRE(times.seconds_of(pid) == 0);
+    times.note_unblocked(pid, 10);
+    times.note_exchange(pid, 10.0005);
+    times.note_unblocked(pid, 20);
+    CHECK(times.seconds_of(pid) == doctest::Approx(0.0005));
+    times.note_exchange(pid, 30);
+    CHECK(times.seconds_of(pid) == doctest::Approx(0.0045));
+    for (int i = 0; i < 3; i++) times.note_echo(0.1);
+    times.note_exchange(pid, 30.1);
+    CHECK(times.seconds_of(pid) == doctest::Approx(0.1045));
+}
