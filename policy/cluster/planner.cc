@@ -106,8 +106,7 @@ std::optional<MoveReason> load_obstacle(const Workload& work, std::span<const Si
     // The whole link could feed fewer than two such tasks, and all other guests would wait behind their bytes.
     float transfer_s = work.rules.bound == Bound::unknown ? least_wait_s(0, work.bytes_per_cpu_s, node) : 0;
     bool fills_link = is_new && sites[kHomeSite].usable && transfer_s > kMaxIoToLeave;
-    if (fills_link || (does_much_io && 2 * transfer_s > io_overhead(work, node)))
-        return MoveReason::many_bytes;
+    if (fills_link || (does_much_io && 2 * transfer_s > io_overhead(work, node))) return MoveReason::many_bytes;
     if (work.recalled || does_much_io) return MoveReason::io_bound;
     if (has_own_users(node.outside) && !has_room(node, node.load, work.demand)) return MoveReason::in_use;
     return service_obstacle(work, sites, target);

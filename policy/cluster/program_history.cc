@@ -39,6 +39,11 @@ void ProgramHistory::record(const std::string& key, const ProgramRun& run) {
     program.runs.push_back(run);
 }
 
+void ProgramHistory::forget_memory(const std::string& key) {
+    if (auto program = programs_.find(key); program != programs_.end())
+        for (auto& run : program->second.runs) run.memory_bytes = 0;
+}
+
 void ProgramHistory::guess(const std::string& key, const ProgramRun& run) {
     if (programs_.contains(key)) return;
     auto& program = touch(key);
@@ -62,9 +67,9 @@ std::optional<ProgramRun> ProgramHistory::forecast(const std::string& key) const
 float ProgramHistory::usual_bytes(const std::string& key) const {
     auto program = programs_.find(key);
     if (program == programs_.end()) return 0;
-    float bytes = 0;
-    for (const auto& run : program->second.runs) bytes += run.memory_bytes;
-    return bytes / static_cast<float>(program->second.runs.size());
+    float bytes = 0, count = 0;
+    for (const auto& run : program->second.runs) bytes += run.memory_bytes, count += run.memory_bytes > 0 ? 1 : 0;
+    return bytes / std::max(1.0F, count);
 }
 
 bool ProgramHistory::is_mostly_long(const std::string& key) const {

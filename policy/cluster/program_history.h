@@ -13,6 +13,8 @@ public:
     static constexpr float kMinCpuS = 0.05F;
 
     void record(const std::string& key, const ProgramRun&);
+    // Only later runs say how much memory it needs.
+    void forget_memory(const std::string& key);
     // For a task that still runs. It counts only until one has ended.
     void guess(const std::string& key, const ProgramRun&);
     // Empty if nothing is known.

@@ -1,7 +1,5 @@
 #include "policy/cluster/running_tasks.h"
 
-#include <set>
-
 namespace omx {
 namespace {
 
@@ -10,11 +8,11 @@ constexpr float kNotableBytes = 8 * kMib;
 
 NodeId key_of(std::span<const Site> sites, const Site& site) { return &site == sites.data() ? 0 : site.id; }
 
-// A process that polls for a file waits as much as one that sleeps. One that is stopped waits for its user.
+// A process that polls for a file waits as much as one that sleeps.
 bool is_active(const ProcessRecord& record) {
     constexpr float kBusyShare = 0.1F, kBusyBytesPerS = 1e6F;
     const auto& usage = record.report.usage;
-    return record.detail.is_stopped || record.moving || usage.bytes > kBusyBytesPerS ||
+    return record.moving || usage.bytes > kBusyBytesPerS ||
            (record.is_away() ? 2 * usage.cpu : usage.demand) >= kBusyShare;
 }
 
@@ -23,11 +21,12 @@ bool is_active(const ProcessRecord& record) {
 // Of a task's processes together.
 struct RunningTasks::Usage {
     float demand = 0, bytes = 0;
-    bool has_unmeasured = false, is_active = false, awaits_clock = false;
+    bool has_unmeasured = false, is_active = false, awaits_clock = false, is_stopped = false;
 
     void add(const ProcessRecord& record, bool is_beside_task) {
         is_active |= omx::is_active(record);
         awaits_clock |= record.detail.awaits_clock;
+        is_stopped |= record.detail.is_stopped;
         if (!is_beside_task) return;
         has_unmeasured |= !record.report.measured;
         demand += record.report.measured ? record.report.usage.demand : 0;
@@ -40,22 +39,33 @@ void RunningTasks::Task::follow(const Usage& usage, double sampled, double now) 
     constexpr double kOwnFiguresS = 0.9;
     seen = now;
     awaits_clock = usage.awaits_clock;
+    if (std::exchange(is_stopped, usage.is_stopped) && !is_stopped) active = now;
     if (usage.is_active) active = now;
     if (now - began >= kOwnFiguresS) load = std::max(usage.demand, usage.has_unmeasured && !is_parent ? 1.0F : 0.0F);
     if (usage.bytes > peak_bytes * 1.02F + kNotableBytes) grew = now, peak_bytes = usage.bytes;
     if (sampled >= next_at) shown_bytes = std::exchange(next_bytes, usage.bytes), next_at = now;
 }
 
+// A job that is not wide would not wait at all natively, so an earlier run may delay it only briefly.
+bool RunningTasks::Task::has_final_size(double now) const {
+    constexpr double kSteadyS = 1, kCrowding = 3;
+    if (is_stated || !borrowers.empty() || now - grew < kSteadyS) return false;
+    if (!is_wide) return has_slept || now - began > kSteadyS;
+    return now - began > kSteadyS + kCrowding * expected_s && now - active < kSteadyS;
+}
+
 // A reservation must lapse, or a wrong forecast would block tasks that spin until their siblings have begun.
 bool RunningTasks::Task::is_settled(double now) const {
     constexpr double kLearntS = 20, kStatedS = 600;
-    return now - std::max(began, grew) > (is_stated ? kStatedS : kLearntS);
+    return has_final_size(now) || now - std::max(began, grew) > (is_stated ? kStatedS : kLearntS);
 }
 
 float RunningTasks::Task::unseen_bytes(double now) const {
     constexpr double kAsleepS = 2;
     bool waits_for_others = now - active > kAsleepS && !awaits_clock && node == 0;
-    return is_parent || waits_for_others || is_settled(now) ? 0 : std::max(0.0F, reserved_bytes - shown_bytes);
+    return has_shared || !borrowers.empty() || waits_for_others || is_settled(now)
+               ? 0
+               : std::max(0.0F, reserved_bytes - shown_bytes);
 }
 
 void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeId node, const Service& service,
@@ -64,6 +74,8 @@ void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeI
     tasks_[request.pid] = {.owner = owner,
                            .serial = request.serial,
                            .kind = request.kind,
+                           .shape = request.shape,
+                           .parent = request.parent,
                            .node = node,
                            .service = service,
                            .reserved_bytes = request.usual_bytes,
@@ -73,8 +85,9 @@ void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeI
                            .began = now,
                            .seen = now,
                            .active = now,
-                           .is_long = request.run.cpu_s > 0,
-                           .is_stated = request.is_stated};
+                           .expected_s = request.run.cpu_s,
+                           .is_stated = request.is_stated,
+                           .is_wide = request.is_wide};
 }
 
 RunningTasks::Task* RunningTasks::find(ClientId job, int32_t pid) {
@@ -90,17 +103,27 @@ RunningTasks::Task* RunningTasks::task_of(const ProcessRecord& record) {
 
 void RunningTasks::remove(ClientId job, int32_t pid) {
     if (find(job, pid)) tasks_.erase(pid);
+    for (auto& [other, task] : tasks_)
+        if (task.owner.job == job) task.borrowers.erase(pid);
 }
 
 void RunningTasks::note_asleep(ClientId job, int32_t pid) {
-    if (auto* task = find(job, pid)) task->load = 0;
+    if (auto* task = find(job, pid)) task->load = 0, task->has_slept = true;
 }
 
-bool RunningTasks::pass_to_child(ClientId job, int32_t pid) {
-    auto* task = find(job, pid);
-    if (!task || std::exchange(task->is_parent, true)) return false;
-    task->load = 0;
-    return task->is_long;
+RunningTasks::Heritage RunningTasks::inherit(ClientId job, const TaskRequest& request) {
+    constexpr int kGenerations = 8;
+    Heritage heritage;
+    auto* task = find(job, request.parent);
+    if (task && !std::exchange(task->is_parent, true)) task->load = 0, heritage.has_cpu = task->expected_s > 0;
+    for (int i = 0; task && task->reserved_bytes == 0 && i < kGenerations; i++) task = find(job, task->parent);
+    // A small helper leaves the reservation to its parent, which may still need it.
+    if (!task || task->reserved_bytes == 0 || 2 * request.usual_bytes < task->reserved_bytes) return heritage;
+    heritage.has_memory = task->borrowers.empty() && task->node == 0 && task->is_stated &&
+                          request.run.memory_bytes <= task->reserved_bytes && !task->has_shared;
+    task->borrowers.insert(request.pid);
+    task->has_shared |= task->borrowers.size() > 1;
+    return heritage;
 }
 
 void RunningTasks::forget(ClientId job) {
@@ -151,23 +174,27 @@ RunningTasks::Rivals RunningTasks::rivals_of(const TaskOwner& owner, const TaskR
     std::set<ClientId> jobs{owner.job};
     for (const auto& [pid, task] : tasks_) {
         rivals.hold_memory |= std::max(task.shown_bytes, task.unseen_bytes(now)) > kNotableBytes;
-        if (task.node == 0 && task.owner.job == owner.job && (task.is_long || is_sibling(task)))
-            rivals.load_at_home += task.load;
+        if (task.node == 0 && task.owner.job == owner.job && (task.expected_s > 0 || is_sibling(task)))
+            rivals.load_at_home += task.load, rivals.last_start = std::max(rivals.last_start, task.began);
         if (!is_sibling(task) || pid == request.parent) continue;
         rivals.siblings++;
         rivals.sibling_bytes = std::max(rivals.sibling_bytes, task.peak_bytes);
+        rivals.has_twin |= request.shape != 0 && task.shape == request.shape;
+        rivals.is_size_proven |= task.has_final_size(now) && task.is_wide == request.is_wide && !request.is_stated;
         rivals.are_settled &= task.is_settled(now);
         rivals.are_growing |= task.grew > 0 && now - task.grew < kJustS;
         jobs.insert(task.owner.job);
     }
     double active = 0;
-    float usual = rivals.sibling_bytes > request.run.memory_bytes ? rivals.sibling_bytes : request.usual_bytes;
+    float usual = rivals.is_size_proven || rivals.sibling_bytes > request.run.memory_bytes ? rivals.sibling_bytes
+                                                                                           : request.usual_bytes;
     for (const auto& [pid, task] : tasks_) {
         if (rivals.siblings == 0 || jobs.contains(task.owner.job))
             active = std::max(active, task.active), rivals.await_clock |= task.awaits_clock;
+        if (task.is_stopped && task.owner.job == owner.job) active = now;  // Its user has suspended the job.
         if (task.node != 0 || task.owner.domain != owner.domain) continue;
         // A sibling may have begun before the size was known.
-        bool grows_alike = is_sibling(task) && !task.is_parent && !task.is_settled(now);
+        bool grows_alike = is_sibling(task) && task.borrowers.empty() && !task.is_settled(now);
         rivals.unseen_at_home += std::max(task.unseen_bytes(now), grows_alike ? usual - task.shown_bytes : 0);
     }
     rivals.idle_s = now - active;
@@ -208,8 +235,7 @@ void RunningTasks::follow_memory(ProcessHistory& history, double now) {
     for (auto& [pid, record] : history.all()) {
         if (!record.client && !record.moving) continue;
         auto* task = task_of(record);
-        bool is_planned =
-            task && !task->is_parent && record.report.memory_bytes < 1.1F * task->reserved_bytes + kNotableBytes;
+        bool is_planned = task && record.report.memory_bytes < 1.1F * task->reserved_bytes + kNotableBytes;
         if (is_planned && now - task->grew < kTrendLagS) with_plans.insert(record.node);
         unplanned_growth_[record.node] += is_planned ? 0 : std::max(0.0F, record.growth);
         bool is_task = task && tasks_.contains(pid);

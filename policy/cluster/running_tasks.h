@@ -1,5 +1,6 @@
 // The tasks that a home's queue has admitted, and what each takes that the measurements of its machine do not show yet.
 #pragma once
+#include <set>
 #include <unordered_map>
 
 #include "policy/cluster/process_history.h"
@@ -16,15 +17,18 @@ class RunningTasks {
 public:
     // What the running tasks mean for one that wants to begin.
     struct Rivals {
-        size_t siblings = 0;       // Of its kind and user.
-        float sibling_bytes = 0;   // The largest of those so far.
-        bool are_settled = true;   // None of those is expected to grow.
-        bool are_growing = false;  // One has just grown.
-        bool hold_memory = false;  // Some task does, of whatever kind.
-        float load_at_home = 0;    // Of its job's long tasks and siblings.
-        float unseen_at_home = 0;  // Reserved bytes.
-        double idle_s = 0;         // For so long all have slept in the jobs that it may be waiting for.
-        bool await_clock = false;  // One of those sleeps for a set time.
+        size_t siblings = 0;      // Of its kind and user.
+        float sibling_bytes = 0;  // The largest of those so far.
+        bool are_settled = true;  // None of those is expected to grow.
+        bool has_twin = false;
+        bool is_size_proven = false;  // One has shown that an earlier run says nothing about their size.
+        bool are_growing = false;     // One has just grown.
+        bool hold_memory = false;     // Some task does, of whatever kind.
+        float load_at_home = 0;       // Of its job's long tasks and siblings.
+        double last_start = 0;        // Of those.
+        float unseen_at_home = 0;     // Reserved bytes.
+        double idle_s = 0;            // For so long all have slept in the jobs that it may be waiting for.
+        bool await_clock = false;     // One of those sleeps for a set time.
     };
 
     // A node of 0 is home.
@@ -32,8 +36,11 @@ public:
     // These do nothing with another job's task.
     void remove(ClientId job, int32_t pid);
     void note_asleep(ClientId job, int32_t pid);
-    // Its child takes over its load and its reservation. Returns whether it had a CPU of its own to pass on.
-    bool pass_to_child(ClientId job, int32_t pid);
+    // A new task takes over its parent's CPU, and borrows an ancestor's reservation until it is removed.
+    struct Heritage {
+        bool has_cpu = false, has_memory = false;
+    };
+    Heritage inherit(ClientId job, const TaskRequest&);
     void forget(ClientId job);
     // Follows the supervisors' reports, and drops the tasks that those no longer show.
     void observe(ProcessHistory&, std::span<const Site>, double now);
@@ -56,7 +63,9 @@ private:
     struct Usage;
     struct Task {
         TaskOwner owner;
-        uint64_t serial = 0, kind = 0;
+        uint64_t serial = 0, kind = 0, shape = 0;
+        int32_t parent = 0;
+        std::set<int32_t> borrowers;
         NodeId node = 0;
         std::optional<NodeId> heading;  // While it moves.
         Service service;                // By its forecast, until it has been measured.
@@ -65,9 +74,13 @@ private:
         float shown_bytes = 0;  // What its machine's last sample includes.
         float next_bytes = 0;   // What any sample after `next_at` includes.
         double began = 0, next_at = 0, seen = 0, active = 0, grew = 0;
-        bool is_long = false, is_stated = false, is_parent = false, awaits_clock = false;
+        float expected_s = 0;
+        bool is_stated = false, is_wide = false, is_parent = false, awaits_clock = false, is_stopped = false;
+        bool has_slept = false;
+        bool has_shared = false;  // It has had several borrowers at once, so it only starts tasks.
 
         void follow(const Usage&, double sampled, double now);
+        [[nodiscard]] bool has_final_size(double now) const;
         [[nodiscard]] bool is_settled(double now) const;
         [[nodiscard]] float unseen_bytes(double now) const;
     };

@@ -30,6 +30,8 @@ void StayAccount::note_detail(const ProcessDetail& detail) {
     float seconds = std::exchange(last_interval_s_, 0.0F);
     open_.link_s += detail.link_share * seconds;
     open_.traps += detail.traps * seconds;
+    open_.cpu_s += detail.childrens_cpu * seconds;
+    open_.calls += detail.childrens_calls * seconds;
 }
 
 bool StayAccount::is_starved() const { return starved_s_ >= kStarvationGraceS; }

@@ -28,6 +28,14 @@ bool fits_at_home(const TaskRequest& request, const Rivals& rivals, const JobMem
     return need < kNegligibleBytes || memory.total == 0 || need <= memory.available + margin - rivals.unseen_at_home;
 }
 
+// An earlier run may have had a much larger input, and a lone run with other arguments may be the `stop` command of a
+// server. It waits just long enough to see whether it is the beginning of a burst.
+bool is_size_trusted(const TaskRequest& request, const Rivals& rivals, bool has_company, double waited_s) {
+    constexpr double kBurstS = 0.1, kWideBurstS = 2;
+    if (request.is_stated || rivals.has_twin) return true;
+    return rivals.siblings > 0 && (has_company || waited_s < (request.is_wide ? kWideBurstS : kBurstS));
+}
+
 // Only tasks that sleep can be waiting for one that is held. A sleep for a set time ends by itself, but may be a poll.
 bool may_be_awaited(const Rivals& rivals, bool is_harmless) {
     constexpr double kHarmlessS = 1.5, kBlockedS = 5, kSleepingS = 60;
@@ -83,14 +91,16 @@ void TaskQueue::enqueue(Job& job, const TaskRequest& request, double now) {
     }
     job.withdraw(request.pid);
     running_.remove(job.owner.job, request.pid);
-    bool has_cpu = running_.pass_to_child(job.owner.job, request.parent);
+    auto heritage = running_.inherit(job.owner.job, request);
     if (request.has_begun) {
         if (running_.size() < kMaxRunning) running_.add(job.owner, request, 0, {}, now);
         return;
     }
     job.waiting[request.pid] = request.kind;
     auto& line = job.lines[request.kind];
-    line.insert(has_cpu ? line.begin() : line.end(), {request, now, has_cpu});
+    if (!line.empty()) line.front().has_company = true;
+    line.insert(heritage.has_cpu || heritage.has_memory ? line.begin() : line.end(),
+                {request, now, heritage, !line.empty()});
 }
 
 void TaskQueue::note_loss(uint64_t kind, double now) {
@@ -108,7 +118,7 @@ PlannedMove TaskQueue::place(const Job& job, const TaskRequest& request, std::sp
     if (!rules.stays.empty() || rules.locked || !rules.budgets.empty() || all[kHomeSite].keeps_processes)
         return {.assessment = {MoveReason::kept}};
     if (fits_home && request.run.cpu_s < ProgramHistory::kMinCpuS) return {.assessment = {MoveReason::no_forecast}};
-    if (auto loss = losses_.find(request.kind); loss != losses_.end() && now < loss->second.until)
+    if (auto loss = losses_.find(request.kind); fits_home && loss != losses_.end() && now < loss->second.until)
         return {.assessment = {MoveReason::io_bound}};
     std::vector sites(all.begin(), all.end());
     for (auto& node : std::span(sites).subspan(1)) {
@@ -125,9 +135,9 @@ TaskQueue::Decision TaskQueue::decide(const Job& job, const Waiting& task, std::
         .job = job.owner.job, .verdict = {task.request.pid, task.request.serial}, .request = task.request};
     auto& [id, verdict, plan, request] = decision;
     auto rivals = running_.rivals_of(job.owner, request, now);
-    if (rivals.sibling_bytes > request.run.memory_bytes)
+    if (rivals.is_size_proven || rivals.sibling_bytes > request.run.memory_bytes)
         request.usual_bytes = request.run.memory_bytes = rivals.sibling_bytes;
-    bool fits_home = fits_at_home(request, rivals, job.memory);
+    bool fits_home = task.heritage.has_memory || fits_at_home(request, rivals, job.memory);
     plan = place(job, request, sites, fits_home, now);
     if (plan.target != kHomeSite) return decision;
 
@@ -135,10 +145,9 @@ TaskQueue::Decision TaskQueue::decide(const Job& job, const Waiting& task, std::
     verdict.reason = describe(plan.assessment.reason);
     if (job.waiting.size() > kMaxWaiting) return decision;
     if (fits_home) {
-        verdict.waits =
-            !task.has_cpu && waits_for_cpu(request, rivals, sites[kHomeSite], now - std::max(task.since, job.last_end));
-    } else if (rivals.siblings > 0 || request.is_stated) {
-        // Without either, the size is only that of an earlier run, whose input may have been much larger.
+        double moved = std::max(std::min(task.since, rivals.last_start), job.last_end);
+        verdict.waits = !task.heritage.has_cpu && waits_for_cpu(request, rivals, sites[kHomeSite], now - moved);
+    } else if (is_size_trusted(request, rivals, task.has_company, now - task.since)) {
         float bytes = rivals.siblings > 0 ? rivals.sibling_bytes : request.run.memory_bytes;
         bool is_harmless = bytes - request.shared_bytes <= job.memory.available - reserve_of(job.memory.total);
         verdict.waits = (rivals.siblings > 0 || rivals.hold_memory) && !may_be_awaited(rivals, is_harmless);
@@ -172,13 +181,15 @@ void TaskQueue::tell_line(const Job& job, Line& line, TaskVerdict verdict, std::
     }
 }
 
-// The user with the fewest running tasks comes first. That user's lines take turns, beginning with the oldest.
+// The user with the fewest running tasks comes first. That user's lines take turns, beginning with the oldest,
+// or with one that has just borrowed memory.
 std::vector<TaskQueue::Decision> TaskQueue::serve(std::span<Site> sites, double now) {
     running_.count_loads(sites, now);
     running_.reserve_memory(sites, now);
     std::map<uint32_t, std::deque<std::tuple<double, ClientId, uint64_t>>> turns;
     for (const auto& [id, job] : jobs_)
-        for (const auto& [kind, line] : job.lines) turns[job.owner.user].emplace_back(line.front().since, id, kind);
+        for (const auto& [kind, line] : job.lines)
+            turns[job.owner.user].emplace_back(line.front().heritage.has_memory ? 0 : line.front().since, id, kind);
     for (auto& [user, lines] : turns) std::ranges::sort(lines);
     auto counts = turns.size() > 1 ? running_.count_by_user() : std::map<uint32_t, size_t>();
     std::vector<Decision> decisions;

@@ -36,7 +36,8 @@ private:
     struct Waiting {
         TaskRequest request;
         double since = 0;
-        bool has_cpu = false;  // Its parent has passed one on.
+        RunningTasks::Heritage heritage;
+        bool has_company = false;  // Another of its kind and job has waited with it.
         std::string told;
     };
     using Line = std::deque<Waiting>;

@@ -21,10 +21,23 @@ struct SlotRequest {
     OMX_FIELDS(tasks, load_at_home, nodes, rules)
 };
 
+struct NodeSlots {
+    std::string name, address;
+    uint32_t slots = 0;
+    float cpus = 1, speed = 1;
+    float others = 0;   // Its load without this job's.
+    float outside = 0;  // The part of that which is its own users'.
+    float round_trip_s = 0, bytes_per_s = 0;
+    float free_bytes = 0, reserve_bytes = 0, job_bytes = 0;
+    CpuFeatures cpu{};
+    OMX_FIELDS(name, address, slots, cpus, speed, others, outside, round_trip_s, bytes_per_s, free_bytes, reserve_bytes,
+               job_bytes, cpu)
+};
+
 struct SlotGrant {
     float home_cpus = 1, others_at_home = 0;
     bool own_user_only = false;  // As in Proposal.
-    uint32_t nodes = 0;          // The length of a list.
+    std::vector<NodeSlots> nodes;
     OMX_FIELDS(home_cpus, others_at_home, own_user_only, nodes)
 };
 

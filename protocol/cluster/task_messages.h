@@ -24,6 +24,7 @@ struct TaskRequest {
     uint64_t started = 0;  // As in ProcessReport.
     int32_t parent = 0;    // The task that has started it, or 0.
     uint64_t kind = 0;     // Tasks of one kind are expected to be alike.
+    uint64_t shape = 0;    // Of its arguments. A twin has the same kind and shape. 0: it has no twins.
     std::string program;
     ProgramRun run;          // Its memory is the most that such a task has used.
     float usual_bytes = 0;   // The mean of that.
@@ -35,8 +36,8 @@ struct TaskRequest {
     bool has_begun = false;  // It runs at home already, and gets no verdict.
     PlacementRules rules;
     std::vector<CpuFeatures> suspects;
-    OMX_FIELDS(pid, serial, started, parent, kind, program, run, usual_bytes, shared_bytes, cost_s, is_known, is_stated,
-               is_wide, has_begun, rules, suspects)
+    OMX_FIELDS(pid, serial, started, parent, kind, shape, program, run, usual_bytes, shared_bytes, cost_s, is_known,
+               is_stated, is_wide, has_begun, rules, suspects)
 };
 
 // Home's memory as a job sees it, which may be from inside a container.
@@ -71,12 +72,13 @@ struct TaskVerdict {
 
 struct ProcessDetail {
     int32_t pid = 0;
-    int32_t task = 0;           // The task that it is a part of, or 0.
-    float link_share = 0;       // Of its time, as LinkTimes counts it.
-    float traps = 0;            // Calls a second that its node intercepts, whether or not they go home.
-    bool awaits_clock = false;  // It sleeps for a set time, and so waits for no other process.
+    int32_t task = 0;      // The task that it is a part of, or 0.
+    float link_share = 0;  // Of its time, as LinkTimes counts it.
+    float traps = 0;       // Calls a second that its node intercepts, whether or not they go home.
+    float childrens_cpu = 0, childrens_calls = 0;  // A second, of those that have ended. Most were never measured.
+    bool awaits_clock = false;                     // It sleeps for a set time, and so waits for no other process.
     bool is_stopped = false;
-    OMX_FIELDS(pid, task, link_share, traps, awaits_clock, is_stopped)
+    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped)
 };
 
 // Supervisor to daemon, after each Report.

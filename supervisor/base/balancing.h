@@ -3,7 +3,7 @@
 #include <cstdint>
 #include <string>
 
-#include "protocol/cluster/placement_rules.h"
+#include "protocol/cluster/task_messages.h"
 #include "protocol/wire/frames.h"
 
 namespace omx {
@@ -34,6 +34,7 @@ struct BalancedProcess {
     HomePid task;       // As in ProcessDetail.
     double link_s = 0;  // As LinkTimes counts it.
     bool is_in_call = false, is_stopped = false;
+    ProgramRun descendants;  // Those that have ended.
 };
 
 }  // namespace omx

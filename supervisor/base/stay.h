@@ -14,7 +14,9 @@ struct Stay {
     bool follows_move = false;  // It began with a migration.
     std::string reason;         // Why it was at home.
     Bottleneck bottleneck = Bottleneck::unknown;
-    OMX_FIELDS(pid, program, node, began, ended, cpu_s, follows_move, reason, bottleneck)
+    uint64_t calls = 0;  // Forwarded.
+    uint32_t node_cpus = 0;
+    OMX_FIELDS(pid, program, node, began, ended, cpu_s, follows_move, reason, bottleneck, calls, node_cpus)
 };
 
 }  // namespace omx

@@ -20,6 +20,12 @@ namespace {
 
 constexpr float kExecCostS = 0.005F;
 
+bool is_outdated(const TaskRequest& request, const ProgramRun& run, bool is_guess) {
+    if (!request.is_known) return !is_guess || request.run.cpu_s == 0;
+    float bytes = request.run.memory_bytes;
+    return run.memory_bytes > 1.25F * bytes || (run.memory_bytes < bytes / 2 && !request.is_stated);
+}
+
 }  // namespace
 
 void Dispatcher::join(MigrationRegistry& registry) {
@@ -102,6 +108,8 @@ void Dispatcher::on_task_ended(const TaskEnded& ended) {
     if (!group_.is_leader()) return;
     if (!ended.key.empty()) forecasts_.record(ended), has_new_forecast_ = true;
     if (ended.queued.value) starts_.queue().end(ended.queued), starts_.look_soon();
+    // The command has ended on a node.
+    if (ended.queued.value && ended.queued == setup_.command) forecasts_.save();
 }
 
 void Dispatcher::on_sampled(const Report& report, const ReportDetails& details) {
@@ -132,9 +140,10 @@ void Dispatcher::renew_forecasts() {
     if (double now = monotonic_seconds(); now >= next_guess_) guess_from_running(), next_guess_ = now + kGuessS;
     if (!std::exchange(has_new_forecast_, false)) return;
     for (const auto& [pid, ticket] : starts_.queue().held()) {
-        auto* p = ticket.request.is_known ? nullptr : table_.process(pid);
+        auto* p = table_.process(pid);
         const auto* task = p ? tasks_.find(pid) : nullptr;
-        if (!task || !forecasts_.of(*task) || (ticket.request.run.cpu_s > 0 && forecasts_.is_guess(*task))) continue;
+        auto run = task ? forecasts_.of(*task) : std::nullopt;
+        if (!run || !is_outdated(ticket.request, *run, forecasts_.is_guess(*task))) continue;
         auto request = request_for(*p);
         request ? starts_.queue().renew(std::move(*request)) : starts_.release(pid);
     }
@@ -157,14 +166,16 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
     auto forecast = forecasts_.of(*task);
     auto run = forecast.value_or(ProgramRun());
     bool is_short = forecast && run.cpu_s < ProgramHistory::kMinCpuS;
-    if (task->is_fork && (is_short || (!forecast && !p.steering.is_wide) || have_one(KCMP_VM, task->parent, p.pid)))
+    if (task->is_fork && (is_short || (!forecast && !p.steering.is_wide && !setup_.task_memory_bytes) ||
+                          have_one(KCMP_VM, task->parent, p.pid)))
         return std::nullopt;
     auto rules = policy_.for_balancer(p);
     float stated = rules.expected_bytes;
     if (stated == 0 && is_short && run.memory_bytes < kLargeBytes) return std::nullopt;
-    if (stated == 0) stated = static_cast<float>(setup_.task_memory_bytes);
-    // Most forks only execute a program.
-    if (task->is_fork && !forecast) stated = 0;
+    // The first stage of a pipeline stands for all, and the forks of a tool mostly execute a program.
+    if (stated == 0 && setup_.task_memory_bytes && !is_later_stage(p.pid, task->parent))
+        stated = static_cast<float>(setup_.task_memory_bytes);
+    if (task->is_fork && !forecast && is_system_tool(p.program)) stated = 0;
     if (is_short) run.cpu_s = 0;
     run.memory_bytes = std::max(run.memory_bytes, stated);
     if (auto may = may_leave(p.pid); !may) rules.stays = may.error().what;
@@ -172,9 +183,10 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .started = TaskStat(p.pid)[TaskStat::began],
                        .parent = task->enclosing.value,
                        .kind = std::hash<std::string>()(task->key),
+                       .shape = task->is_fork ? 0 : shape_of_arguments(p.pid),
                        .program = p.program,
                        .run = run,
-                       .usual_bytes = std::max(forecasts_.usual_bytes(*task), stated),
+                       .usual_bytes = std::clamp(forecasts_.usual_bytes(*task), stated, run.memory_bytes),
                        .shared_bytes = task->is_fork ? anonymous_bytes(p.pid) : 0,
                        .cost_s = task->is_fork ? migration_cost_s(p.pid) : kExecCostS,
                        .is_known = forecast && !forecasts_.is_guess(*task),
@@ -196,7 +208,8 @@ bool Dispatcher::enqueue(Process& p) {
         bool is_first = kinds_.insert(request->kind).second;
         const auto* parent = tasks_.find(task.parent);
         bool is_in_burst = !is_first && (!task.is_fork || (parent && parent->is_parallel));
-        bool is_meant = request->is_stated && (request->rules.expected_bytes > 0 || p.pid == setup_.command);
+        bool is_meant = request->is_stated &&
+                        (request->rules.expected_bytes > 0 || p.pid == setup_.command || !is_system_tool(p.program));
         request->has_begun = !is_meant && !(is_in_burst && (request->is_wide || request->is_stated));
     }
     return starts_.request(p, std::move(*request));

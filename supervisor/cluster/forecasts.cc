@@ -35,13 +35,16 @@ ProgramHistory& Forecasts::programs() {
     auto& programs = programs_.emplace();
     stored_ = read_forecasts(path_);
     // Twice, since a forecast leaves out the longest run.
-    for (const auto& [key, run] : stored_) programs.record(key, run), programs.record(key, run);
+    for (const auto& [key, run] : stored_) programs.record(key, run), programs.record(key, run), inherited_.insert(key);
     return programs;
 }
 
 void Forecasts::record(const TaskEnded& ended) {
     siblings_.record(sibling_key(ended.parent, ended.key), ended.run);
-    programs().record(ended.key, ended.run);
+    // The largest run counts, which would otherwise pass from job to job for ever.
+    auto& all = programs();
+    if (ended.run.cpu_s >= ProgramHistory::kMinCpuS && inherited_.erase(ended.key)) all.forget_memory(ended.key);
+    all.record(ended.key, ended.run);
     guessed_.erase(ended.key);
 }
 

@@ -34,6 +34,7 @@ private:
     std::optional<ProgramHistory> programs_;
     std::map<std::string, ProgramRun> stored_;
     std::set<std::string> guessed_;
+    std::set<std::string> inherited_;  // Known only from earlier jobs.
 };
 
 }  // namespace omx

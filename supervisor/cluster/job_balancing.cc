@@ -54,11 +54,13 @@ std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
         if (!p->balanced || p->state.is_exiting() || p->state.is_to_detach() || detacher_.is_asked_to_end()) continue;
         bool in_transit = p->is_moving() || p->state.activity() == Activity::starting || orders_.target_of(pid) ||
                           dispatcher_.holds(pid);
+        const auto* task = tasks_.find(pid);
         bool is_in_call = std::ranges::any_of(p->threads, [](auto& each) { return each.second->call.is_posted(); });
         all.push_back({pid, p->program, p->state.is_remote() ? node_as_numbers() : "", p->why.text, in_transit,
                        p->moves, p->calls, evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu,
                        p->cpu_needs.suspects(), policy_.for_balancer(*p), p->steering.stays_with_sharers(),
-                       tasks_.queued_as(pid), stats_.link_times.seconds_of(pid), is_in_call, p->stopped});
+                       tasks_.queued_as(pid), stats_.link_times.seconds_of(pid), is_in_call, p->stopped,
+                       task ? task->descendants : ProgramRun()});
     }
     return all;
 }

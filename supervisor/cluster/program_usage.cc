@@ -2,6 +2,7 @@
 
 #include <sys/stat.h>
 
+#include <filesystem>
 #include <sstream>
 
 #include "loader/dump/held_files.h"
@@ -27,6 +28,28 @@ std::string program_key(HomePid pid, const std::string& path) {
         return fmt::format("{} {}", path, is_script ? fmt::format("#{:016x}", std::hash<std::string>()(word)) : word);
     }
     return path;
+}
+
+uint64_t shape_of_arguments(HomePid pid) {
+    std::istringstream words(read_unless_locked(HomeTid(pid.value), "cmdline"));
+    std::string shape;
+    for (std::string word; std::getline(words, word, '\0');)
+        shape += word.find_first_of("0123456789./") == std::string::npos ? word + " " : "* ";
+    return std::hash<std::string>()(shape);
+}
+
+bool is_later_stage(HomePid pid, HomePid parent) {
+    auto input_of = [](HomePid each) {
+        std::error_code closed;
+        return std::filesystem::read_symlink(fmt::format("/proc/{}/fd/0", each.value), closed).string();
+    };
+    auto input = input_of(pid);
+    return parent.value && input.starts_with("pipe:") && input != input_of(parent);
+}
+
+bool is_system_tool(const std::string& path) {
+    return (path.starts_with("/usr/bin/") || path.starts_with("/bin/")) &&
+           (path.ends_with("sh") || !is_interpreter(path));
 }
 
 IoCounters IoCounters::of(HomePid pid) {

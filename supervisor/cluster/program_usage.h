@@ -9,6 +9,13 @@ struct DeputyProcess;
 // The path of the program and, for an interpreter, what it interprets.
 std::string program_key(HomePid, const std::string& path);
 
+// A hash of its arguments, in which all that look like numbers or names of files are equal.
+uint64_t shape_of_arguments(HomePid);
+// Whether its input is a pipe that its parent has made for it.
+bool is_later_stage(HomePid, HomePid parent);
+// A shell, or an installed program that is no interpreter.
+bool is_system_tool(const std::string& path);
+
 struct IoCounters {
     double reads = 0, writes = 0, bytes = 0;
     static IoCounters of(HomePid);

@@ -91,7 +91,11 @@ void QueueClient::send(TaskNews news) {
         news.barred = hooks_.barred();
         return channel_.send({std::move(news)});
     }
-    for (auto& decision : stand_in_->serve(news, monotonic_seconds())) verdicts_.push_back(std::move(decision.verdict));
+    for (auto& decision : stand_in_->serve(news, monotonic_seconds())) {
+        auto& verdict = verdicts_.emplace_back(std::move(decision.verdict));
+        if (verdict.bottleneck != Bottleneck::memory) verdict.bottleneck = Bottleneck::rules;
+        if (!verdict.waits) verdict.reason = "home's daemon was gone, silent or of an older release";
+    }
     if (!verdicts_.empty()) passing_.ring_in({});
 }
 

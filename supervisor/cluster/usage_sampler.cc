@@ -127,7 +127,8 @@ void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now
                       .system_s = seconds(stat[TaskStat::system]),
                       .calls = static_cast<double>(process.calls),
                       .link_s = process.link_s,
-                      .traps = traps};
+                      .traps = traps,
+                      .descendants = process.descendants};
     report.threads = static_cast<uint32_t>(std::max<uint64_t>(1, stat[kThreadsField]));
     report.memory_bytes = static_cast<float>(stat[TaskStat::resident]) * static_cast<float>(sysconf(_SC_PAGESIZE));
     if (last && now - last->time < kMinIntervalS) return;
@@ -139,6 +140,8 @@ void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now
         report.usage = {std::max(cpu, is_runnable(text) ? 1.0F : 0.0F), cpu, user, calls, calls * bytes_per_call_};
         detail = {.link_share = rate(counters.link_s - last->link_s),
                   .traps = rate(std::max(0, static_cast<int32_t>(traps - last->traps))),
+                  .childrens_cpu = rate(process.descendants.cpu_s - last->descendants.cpu_s),
+                  .childrens_calls = rate(process.descendants.calls - last->descendants.calls),
                   .awaits_clock = cpu == 0 && calls == 0 && !process.is_in_call};
     }
     last = counters;

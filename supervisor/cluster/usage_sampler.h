@@ -30,6 +30,7 @@ private:
         double user_s = 0, system_s = 0, running_s = 0, runnable_s = 0;
         double faults = 0, calls = 0, bytes = 0, sleeps = 0, link_s = 0;
         uint32_t traps = 0;
+        ProgramRun descendants;
         IoCounters io;
     };
     struct Entry {

@@ -51,6 +51,9 @@ std::string as_duration(double seconds) {
 
 void JobSummary::add(const Stay& stay) {
     cpu_s_by_node_[stay.node] += stay.cpu_s;
+    constexpr double kCallS = 200e-6;
+    calls_s_ += static_cast<double>(stay.calls) * kCallS;
+    if (!stay.node.empty()) cpus_by_node_[stay.node] = stay.node_cpus;
     if (stay.node.empty()) {
         if (stay.bottleneck != Bottleneck::unknown) cpu_s_by_bottleneck_[stay.bottleneck] += stay.cpu_s;
         cpu_s_by_reason_[stay.reason] += stay.cpu_s;
@@ -80,10 +83,10 @@ Bottleneck JobSummary::bottleneck(double elapsed_s) const {
         if (most != amounts->end() && most->first != Bottleneck::unknown && most->second >= kTellingShare * elapsed_s)
             return most->first;
     }
-    // A job that has kept home busy for no known reason was over before the balancer had measured it.
-    auto home = cpu_s_by_node_.find("");
-    bool was_busy = home != cpu_s_by_node_.end() && home->second >= 2 * kTellingShare * elapsed_s;
-    return was_busy ? Bottleneck::short_tasks : Bottleneck::processes;
+    double cpu_s = 0, cpus = 0;
+    for (const auto& [node, count] : cpus_by_node_) cpu_s += cpu_s_by_node_.at(node), cpus += count;
+    if (calls_s_ > std::max(cpu_s / 2, kTellingShare * elapsed_s)) return Bottleneck::calls;
+    return cpu_s > (1 - kTellingShare) * cpus * elapsed_s ? Bottleneck::cpus : Bottleneck::processes;
 }
 
 std::vector<std::string> JobSummary::lines(double now) const {

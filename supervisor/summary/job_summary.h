@@ -28,6 +28,8 @@ private:
     bool keeps_stays_;
     std::map<std::string, double> cpu_s_by_node_, cpu_s_by_reason_;
     std::map<Bottleneck, double> cpu_s_by_bottleneck_, wait_s_;
+    std::map<std::string, double> cpus_by_node_;
+    double calls_s_ = 0;
     std::vector<Stay> stays_;
     double shortest_kept_s_ = 0;
 };

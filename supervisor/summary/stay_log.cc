@@ -63,7 +63,9 @@ void StayLog::begin_stay(Process& p, bool follows_move) {
                     .node = node,
                     .began = monotonic_seconds(),
                     .cpu_s = cpu_seconds_of(p),
-                    .follows_move = follows_move};
+                    .follows_move = follows_move,
+                    .calls = p.calls,
+                    .node_cpus = setup_.node_cpus};
     if (!p.state.is_remote() && p.balanced && !next_question_.is_set()) next_question_.ring_in(kQuestionPause);
 }
 
@@ -74,6 +76,7 @@ void StayLog::end(Process& p) {
     auto& stay = entry.mapped();
     stay.ended = monotonic_seconds();
     stay.cpu_s = std::max(0.0F, cpu_seconds_of(p) - stay.cpu_s);
+    stay.calls = p.calls - std::min(p.calls, stay.calls);
     if (stay.node.empty()) std::tie(stay.reason, stay.bottleneck) = reason_for(p, stay);
     group_.is_leader() ? summary_.add(stay) : group_.send(kLeader, std::move(stay));
 }

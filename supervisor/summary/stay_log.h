@@ -52,7 +52,7 @@ private:
     JobReport& report_;
     JobPolicy& policy_;
 
-    std::unordered_map<HomePid, Stay> open_;  // Until a stay ends, `cpu_s` is what its process had used before.
+    std::unordered_map<HomePid, Stay> open_;  // Until a stay ends, it has the counts from before it.
     std::unordered_map<HomePid, int> votes_;  // By how many answers the reason of an open stay leads.
     JobSummary summary_;
     bool is_written_ = false;

@@ -152,6 +152,7 @@ private:
                             .serial = random_() % 3,
                             .parent = some_pid(),
                             .kind = random_() % 2,
+                            .shape = random_() % 2,
                             .run = {measure(), measure(), measure(), 1e8F * measure()},
                             .usual_bytes = 1e8F * measure(),
                             .is_known = coin(),
@@ -167,7 +168,8 @@ private:
         DaemonMessage messages[] = {
             {report},
             {some_news()},
-            {ReportDetails{{{some_pid(), some_pid(), measure(), measure(), coin()}}, measure(), measure()}},
+            {ReportDetails{
+                {{some_pid(), some_pid(), measure(), measure(), measure(), measure(), coin()}}, measure(), measure()}},
             {HomeReason{some_pid()}},
             {MoveOutcome{some_move(), coin() ? "" : "error", rarely(), measure(), measure()}},
             {coin() ? DaemonMessage{NodesQuery{}} : DaemonMessage{WhyQuery{some_pid()}}}};

@@ -30,6 +30,7 @@ TaskRequest TaskStream::new_request() {
             .serial = number,
             .started = number,
             .kind = user_,
+            .shape = 1,
             .program = "/bin/job",
             .run = {cpu_s, cpu_s * static_cast<float>(program_.calls_per_cpu_s),
                     cpu_s * static_cast<float>(program_.bytes_per_cpu_s), bytes},

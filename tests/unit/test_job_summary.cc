@@ -33,6 +33,10 @@ TEST_CASE("the timeline of a job with very many tasks has a bounded size, and th
 TEST_CASE("the bottleneck is what tasks have waited for, or else what has kept most work at home") {
     JobSummary summary(0, false);
     CHECK(summary.lines(10).back().starts_with("bottleneck: too few processes"));
+    summary.add({.node = "lab1", .cpu_s = 19, .node_cpus = 2});
+    CHECK(summary.lines(10).back().starts_with("bottleneck: the cluster's CPUs"));
+    summary.add({.node = "lab1", .calls = 100'000, .node_cpus = 2});
+    CHECK(summary.lines(10).back().starts_with("bottleneck: system calls"));
     summary.add({.cpu_s = 3, .bottleneck = Bottleneck::calls});
     summary.add({.cpu_s = 7, .bottleneck = Bottleneck::link});
     summary.add_wait(Bottleneck::memory, 1);

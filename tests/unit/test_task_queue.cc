@@ -18,7 +18,7 @@ struct QueueBench {
     ProcessHistory history;
     RunningTasks running;
     TaskQueue queue{running};
-    TaskRequest task{.run = {1}, .is_known = true};
+    TaskRequest task{.shape = 1, .run = {1}, .is_known = true};
     std::vector<int32_t> begun;
     double now = 100;
 
@@ -146,12 +146,41 @@ TEST_CASE_FIXTURE(QueueBench, "a running task gives the size of its siblings, an
     CHECK(start(1) == "w");
 }
 
+TEST_CASE_FIXTURE(QueueBench, "a task with other arguments than its large sibling waits only in a burst") {
+    REQUIRE(start(1) == "h");
+    run_for(2, kComputing, 5 * kGb);
+    task.shape++;
+    REQUIRE(start(1) == "w");
+    SUBCASE("alone") { CHECK(run_for(1, kComputing, 5 * kGb) == "h"); }
+    SUBCASE("with another") {
+        start(1);
+        CHECK(run_for(60, kComputing, 5 * kGb).empty());
+    }
+}
+
+TEST_CASE_FIXTURE(QueueBench, "a large earlier run does not make small ones take turns") {
+    need(5 * kGb);
+    REQUIRE(start(4) == "hwww");
+    CHECK(run_for(2, kComputing, 1e6F) == "hhh");
+}
+
+TEST_CASE_FIXTURE(QueueBench, "a helper borrows its parent's reservation, and gives it back") {
+    need(5 * kGb);
+    task.is_stated = true;
+    REQUIRE(start(2) == "hw");
+    task.kind++, task.parent = 1;
+    CHECK(start(1) == "h");
+    CHECK(tell({.ended = {3}}).empty());
+}
+
 TEST_CASE_FIXTURE(QueueBench, "a wide job's tasks wait for a CPU only while others keep ending") {
     task.is_wide = true;
     CHECK(start(6) == "hhwwww");
     CHECK(tell({.ended = {1}}) == "h");
     CHECK(tell({.asleep = {2}}) == "h");
     CHECK(run_for(2, kComputing, 0) == "hh");
+    run_for(2, kComputing, 0);
+    CHECK(start(1) == "h");
 }
 
 TEST_CASE_FIXTURE(QueueBench, "tasks stop leaving when home's link or CPUs are full") {
@@ -173,6 +202,7 @@ TEST_CASE("a guest's account holds its recent gains against its waiting") {
         CHECK(account.total_s() > 0);
     }
     SUBCASE("calls that its node serves") { CHECK(balance_after(account, 5, {1, 0.5F}, {.traps = 8e4F}) < 0); }
+    SUBCASE("the calls of short children") { CHECK(balance_after(account, 5, {}, {.childrens_calls = 5000}) < 0); }
     SUBCASE("a start-up") {
         account = StayAccount::of_new_program(5);
         CHECK(balance_after(account, 1, {.cpu = 0.2F, .calls = 2000}, {.link_share = 1}) > 0);
