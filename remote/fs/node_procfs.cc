@@ -61,6 +61,7 @@ NodeView NodeProcfs::view_of(Process& p, HomeTid task) {
     auto t = leader ? nullptr : guests_.thread(task);
     auto use = cpu_use(p.pid, leader ? HomeTid() : task, leader || task.value == p.pid.value ? p.cpu.restoring_ns : 0,
                        t ? t->told_cpu_time : p.cpu.told);
+    if (leader) use.add(p.cpu.earlier);
     view.user = ticks(use.user_us), view.system = ticks(use.system_us);
     view.childrens_user = ticks(p.cpu.children.user_us), view.childrens_system = ticks(p.cpu.children.system_us);
     return view;

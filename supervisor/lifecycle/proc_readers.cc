@@ -22,8 +22,15 @@ std::optional<ProcPath> proc_file_behind(HomeTid tid, int number) {
     return text.starts_with("/proc/") ? parse_proc_path(text) : std::nullopt;
 }
 
+bool reads_into_vector(uint64_t nr) { return nr == SYS_readv || nr == SYS_preadv || nr == SYS_preadv2; }
+
+bool has_own_offset(const user_regs_struct& regs) {
+    return regs.orig_rax == SYS_pread64 || regs.orig_rax == SYS_preadv ||
+           (regs.orig_rax == SYS_preadv2 && static_cast<off_t>(regs.r10) != -1);
+}
+
 std::vector<iovec> buffers_of(const user_regs_struct& regs, ProcessMemory& memory) {
-    if (regs.orig_rax != SYS_readv) return {{std::bit_cast<void*>(regs.rsi), regs.rdx}};
+    if (!reads_into_vector(regs.orig_rax)) return {{std::bit_cast<void*>(regs.rsi), regs.rdx}};
     std::vector<iovec> buffers(regs.rdx <= UIO_MAXIOV ? regs.rdx : 0);
     auto bytes = std::as_writable_bytes(std::span(buffers));
     return memory.read(GuestAddr(regs.rsi), bytes) == bytes.size() ? buffers : std::vector<iovec>();
@@ -50,20 +57,21 @@ size_t return_text(HomeTid tid, user_regs_struct regs, std::string_view text) {
 
 void answer_read(HomeTid tid, const user_regs_struct& regs, int file, std::string_view text, uint64_t offset) {
     auto bytes = return_text(tid, regs, text.substr(std::min<size_t>(offset, text.size())));
-    if (regs.orig_rax != SYS_pread64) lseek(file, static_cast<off_t>(bytes), SEEK_CUR);
+    if (!has_own_offset(regs)) lseek(file, static_cast<off_t>(bytes), SEEK_CUR);
 }
 
 }  // namespace
 
 bool ProcReaders::on_call_entry(DeputyThread& t, const user_regs_struct& regs) {
     procfs_.follow_reader(t);
-    if (regs.orig_rax != SYS_read && regs.orig_rax != SYS_pread64 && regs.orig_rax != SYS_readv) return false;
+    if (regs.orig_rax != SYS_read && regs.orig_rax != SYS_pread64 && !reads_into_vector(regs.orig_rax)) return false;
+    if (regs.orig_rax == SYS_preadv2 && static_cast<int>(regs.r9)) return false;  // The kernel judges the flags.
     auto number = static_cast<int>(regs.rdi);
     auto path = proc_file_behind(t.tid, number);
     auto file = path ? get_descriptor(t.tid, number) : UniqueFd();
     struct stat about{};
     if (!path || fstat(file.get(), &about) < 0) return false;
-    auto offset = regs.orig_rax == SYS_pread64 ? static_cast<off_t>(regs.r10) : lseek(file.get(), 0, SEEK_CUR);
+    auto offset = has_own_offset(regs) ? static_cast<off_t>(regs.r10) : lseek(file.get(), 0, SEEK_CUR);
     auto pid = t.process->pid;
     if (offset < 0 || regs.rdx == 0) return false;
     if (const auto* text = procfs_.texts().find_for_read(pid, number, about.st_ino, static_cast<uint64_t>(offset))) {

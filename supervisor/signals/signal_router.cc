@@ -28,6 +28,7 @@
 #include "supervisor/signals/fatal_signals.h"
 #include "supervisor/signals/home_threads.h"
 #include "supervisor/syscalls/syscall_server.h"
+#include "supervisor/tripwires/leave_checks.h"
 #include "supervisor/tripwires/tripwires.h"
 
 namespace omx {
@@ -185,6 +186,7 @@ static bool interrupts_nothing(const DeputyThread& t) {
     auto& vdsos = t.process->vdsos;
     user_regs_struct regs;
     if (!t.call.is_at_home() || t.long_write || t.sleeps_here || !vdsos || !tracee::registers(t.tid, regs)) return false;
+    if (t.process->tripwires && t.process->tripwires->has_check_at(regs.rip)) return false;
     constexpr uint64_t kCodeSegment64 = 0x33;
     auto result = static_cast<int64_t>(regs.rax);
     bool has_ended = regs.orig_rax == SYS_wait4 ? result >= 0
@@ -202,7 +204,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     if (!p.state.is_remote() && !on_the_way) {
         if (signal == SIGCHLD && interrupts_nothing(t)) return t.interrupted_at = {}, go_on_at_home(p, tid, signal);
         auto meaning = disposition(p, signal);
-        if (meaning == Disposition::handled && reads_clock_first(t, signal)) return;
+        if (meaning == Disposition::handled && (!leave_checks_before_handler(t, info) || reads_clock_first(t, signal))) return;
         if (meaning == Disposition::fatal && dies_when_all_are_home(p, tid, signal)) return;
         if (meaning == Disposition::fatal && leaves_core(signal)) p.state.dump_core(signal);
         if (meaning != Disposition::ignored) end_long_write(t), t.sleeps_here.reset();

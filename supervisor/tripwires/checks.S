@@ -40,13 +40,12 @@
 .endm
 
         .section .rodata
-        .globl  omx_tripwire_start, omx_tripwire_asked, omx_tripwire_done, omx_tripwire_end
+        .globl  omx_tripwire_start, omx_tripwire_checks, omx_tripwire_asked, omx_tripwire_done, omx_tripwire_end
 omx_tripwire_start:
 .Lstart:                                        // In the order of kFunctions in libc_patch.cc.
+        .rept   6
         entry   check_read
-        entry   check_read
-        entry   check_read
-        entry   check_read
+        .endr
         entry   check_getrusage
         entry   announce                        // times
         entry   check_wait4
@@ -54,6 +53,8 @@ omx_tripwire_start:
         entry   check_prctl
         entry   check_syscall
 
+// Each system call from here on is made behind `save`, so that the supervisor can skip to omx_tripwire_done.
+omx_tripwire_checks:
 check_getrusage:
         if_equal -1, %edi, announce             // RUSAGE_CHILDREN
 check_own_figures:
@@ -79,17 +80,35 @@ check_raw_clock:
         check_clock_in %esi
 
 // A filter might forbid the calls that are made here.
-check_prctl:
-        if_equal 22, %edi, announce             // PR_SET_SECCOMP
-        if_equal 59, %edi, announce             // PR_SET_SYSCALL_USER_DISPATCH
+.macro check_prctl_in register
+        if_equal 22, \register, announce_filter // PR_SET_SECCOMP
+        if_equal 59, \register, announce_filter // PR_SET_SYSCALL_USER_DISPATCH
         ret
+.endm
+check_prctl:
+        check_prctl_in %edi
+check_raw_prctl:
+        check_prctl_in %esi
+
+// The supervisor cannot reach the switches of a non-dumpable process. Otherwise they are left to it, because it stops
+// the other threads first.
+announce_filter:
+        save
+        mov     $__NR_prctl, %eax
+        mov     $3, %edi                        // PR_GET_DUMPABLE
+        syscall
+        if_equal 1, %eax, announce_saved
+        movl    $0, OWNER
+        jmp     announce_saved
 
 check_syscall:
-        .irp    number, __NR_getrusage, __NR_times, __NR_wait4, __NR_waitid, __NR_prctl, __NR_seccomp
+        .irp    number, __NR_getrusage, __NR_times, __NR_wait4, __NR_waitid
         if_equal \number, %edi, announce
         .endr
+        if_equal __NR_seccomp, %edi, announce_filter
+        if_equal __NR_prctl, %edi, check_raw_prctl
         if_equal __NR_clock_gettime, %edi, check_raw_clock
-        .irp    number, __NR_read, __NR_pread64, __NR_readv
+        .irp    number, __NR_read, __NR_pread64, __NR_readv, __NR_preadv, __NR_preadv2
         if_equal \number, %edi, check_raw_read
         .endr
         ret

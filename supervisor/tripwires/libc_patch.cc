@@ -15,8 +15,8 @@ namespace {
 
 // In the order of the entries in checks.S. The rest of glibc makes these calls through them, and its waitid asks for no
 // usage.
-constexpr std::array kFunctions{"read",  "__read_nocancel", "pread64",       "readv", "getrusage",
-                                "times", "wait4",           "clock_gettime", "prctl", "syscall"};
+constexpr std::array kFunctions{"read",      "__read_nocancel", "pread64", "readv",         "preadv64", "preadv64v2",
+                                "getrusage", "times",           "wait4",   "clock_gettime", "prctl",    "syscall"};
 
 View checks_code() { return {&omx_tripwire_start[0], &omx_tripwire_end[0]}; }
 
@@ -25,18 +25,24 @@ bool memory_holds(ProcessMemory& memory, uint64_t at, View expected) {
     return memory.read(GuestAddr(at), found) == found.size() && std::ranges::equal(found, expected);
 }
 
+std::optional<uint64_t> find_body(ProcessMemory& memory, const LoadedSymbols& symbols, std::string_view name) {
+    constexpr uint32_t kEndbr64 = 0xfa1e0ff3;
+    uint32_t first = 0;
+    auto at = symbols.function(name);
+    if (!at || !read_object(memory, *at, first)) return std::nullopt;
+    return first == kEndbr64 ? *at + sizeof first : *at;
+}
+
 // Gives the places for the jumps, or none.
 std::vector<uint64_t> find_functions(ProcessMemory& memory, uint64_t base) {
-    constexpr uint32_t kEndbr64 = 0xfa1e0ff3;
     const LoadedSymbols symbols(memory, base);
     // Before 2.34, libpthread has a read of its own.
     if (!symbols.function("pthread_create")) return {};
     std::vector<uint64_t> functions;
     for (const auto* name : kFunctions) {
-        uint32_t first = 0;
-        auto at = symbols.function(name);
-        if (!at || !read_object(memory, *at, first)) return {};
-        functions.push_back(first == kEndbr64 ? *at + sizeof first : *at);
+        auto at = find_body(memory, symbols, name);
+        if (!at) return {};
+        functions.push_back(*at);
     }
     return functions;
 }
@@ -56,7 +62,8 @@ std::optional<LibcPatch> LibcPatch::plan(TraceeMemory& memory, const std::vector
     auto functions = find_functions(memory, bases[0]);
     if (functions.empty()) return std::nullopt;
     if (patch.find_applied(memory, functions) ||
-        (patch.find_page(maps, bases[0]) && patch.plan_writes(memory, functions)))
+        (patch.find_page(maps, bases[0]) && patch.plan_writes(memory, functions) &&
+         patch.plan_fortified_read(memory, bases[0], functions[0])))
         return patch;
     return std::nullopt;
 }
@@ -103,6 +110,19 @@ bool LibcPatch::plan_writes(ProcessMemory& memory, const std::vector<uint64_t>& 
         jump->resize(moved->size(), kInt3);
         writes_.push_back({functions[i], std::move(*jump)});
     }
+    return true;
+}
+
+// In glibc 2.34 it makes the call itself. It gets the jump to read that it has in 2.36.
+bool LibcPatch::plan_fortified_read(ProcessMemory& memory, uint64_t libc, uint64_t read) {
+    std::array<std::byte, 16> code{};
+    auto body = find_body(memory, LoadedSymbols(memory, libc), "__read_chk");
+    if (!body || !read_object(memory, *body, code)) return false;
+    auto own = find_own_read(code);
+    if (!own) return true;
+    auto jump = encode_jump(*body + own->at, read);
+    if (!jump || !own->is_tail_call) return false;
+    writes_.push_back({*body + own->at, std::move(*jump)});
     return true;
 }
 

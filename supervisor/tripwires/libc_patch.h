@@ -30,6 +30,7 @@ private:
     bool find_page(const std::vector<MapsEntry>&, uint64_t libc);
     bool find_applied(ProcessMemory&, const std::vector<uint64_t>& functions);
     bool plan_writes(ProcessMemory&, const std::vector<uint64_t>& functions);
+    bool plan_fortified_read(ProcessMemory&, uint64_t libc, uint64_t read);
 
     uint64_t page_ = 0;
     std::vector<AddressRange> library_;

@@ -1,5 +1,7 @@
 #include "supervisor/tripwires/prologue.h"
 
+#include <algorithm>
+#include <array>
 #include <cstring>
 #include <utility>
 
@@ -81,6 +83,15 @@ std::optional<Bytes> move_prologue(View code, uint64_t from, uint64_t to) {
     }
     moved.resize(at);
     return moved;
+}
+
+std::optional<OwnRead> find_own_read(View code) {
+    constexpr std::array<uint8_t, 4> kRead{0x31, 0xc0, 0x0f, 0x05};  // xor %eax, %eax; syscall
+    auto found = std::ranges::search(code, std::as_bytes(std::span(kRead)));
+    if (found.empty()) return std::nullopt;
+    const auto at = static_cast<size_t>(found.begin() - code.begin());
+    const bool compares = byte_at(code, 0) == 0x48 && byte_at(code, 1) == 0x39, branches = byte_at(code, 3) >> 4 == 7;
+    return OwnRead{at, at == 5 && compares && branches};
 }
 
 }  // namespace omx

@@ -97,6 +97,8 @@ std::optional<bool> map_pages(HomeTid tid, const user_regs_struct& regs, uint64_
 
 }  // namespace
 
+bool Tripwires::has_check_at(uint64_t address) const { return is_armed() && address - page_ < kPage; }
+
 void Tripwires::on_call_stop(HomeTid tid, const user_regs_struct& regs) {
     auto entry = in_call_.extract(tid);
     if (!is_at_call_entry(tid, regs)) {

@@ -16,6 +16,7 @@ struct MapsEntry;
 class Tripwires {
 public:
     [[nodiscard]] bool is_armed() const { return page_ != 0; }
+    [[nodiscard]] bool has_check_at(uint64_t address) const;
     // Whether this thread may run without stopping at its calls.
     [[nodiscard]] bool spares(HomeTid tid) const { return is_armed() && !announced_.has(tid); }
 

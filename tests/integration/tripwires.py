@@ -4,7 +4,7 @@ import signal
 
 from attaching import ask, place_of
 from clocks_and_waits import STAYS_TRACED
-from context import guests_of, read_line, tracer_of, wait_until
+from context import guests_of, read_line, state_of, tracer_of, wait_until
 from harness.processes import sleeps_of
 from interface import Script
 from newer_libraries import TESTS, build
@@ -50,7 +50,7 @@ def case_tripwires_survive_moves_in_the_middle_of_a_check(ctx):
     take(ctx, job, "w+(")
     for node in [ctx.stage.node(), ctx.stage.node(name="other")] * 5:
         ask(ctx, "migrate", job.pid, node.address)
-        take(ctx, job, "t")
+        take(ctx, job, "to")
         ask(ctx, "migrate", job.pid, "home")
         take(ctx, job, ")+(f")
     take(ctx, job, ")")
@@ -77,6 +77,35 @@ def case_tripwires_leave_unusual_programs_stopping_at_each_call(ctx):
         job = asker(ctx, *flags)
         take(ctx, job, steps)
         finish(ctx, job)
+
+
+def case_tripwires_let_a_non_dumpable_process_install_a_filter(ctx):
+    job = asker(ctx)
+    take(ctx, job, "w+ds")
+    finish(ctx, job)
+
+
+def case_tripwires_let_a_handler_unwind(ctx):
+    job = asker(ctx)
+    take(ctx, job, "+bf+")
+    finish(ctx, job)
+
+
+def case_tripwires_let_a_signal_interrupt_the_announced_call(ctx):
+    job = asker(ctx)
+    take(ctx, job, "h+")
+    supervisor = tracer_of(job.pid)
+    os.kill(supervisor, signal.SIGSTOP)
+    try:
+        wait_until(ctx, lambda: state_of(supervisor) == "T", "the supervisor does not stop")
+        os.write(job.stdin.fileno(), b"i")
+        wait_until(ctx, lambda: state_of(job.pid) == "t", "it announces no call")
+        os.kill(job.pid, signal.SIGCHLD)
+    finally:
+        os.kill(supervisor, signal.SIGCONT)
+    ctx.expect((line := answer(ctx, job, "")) == "done\n", f"the wait gives {line!r}")
+    take(ctx, job, "f+")
+    finish(ctx, job)
 
 
 def expect_few_stops(ctx, job):

@@ -1,6 +1,7 @@
 // It computes, and so does a child. Then it takes a step for each byte of input, and answers each with a line.
 #define _GNU_SOURCE
 #include <errno.h>
+#include <execinfo.h>
 #include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
@@ -19,6 +20,8 @@
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
+
+ssize_t __read_chk(int file, void* buffer, size_t bytes, size_t room);
 
 enum { kComputedMs = 400, kLeastMs = 360, kCalls = 1000, kTickMs = 10 };
 static pid_t child;
@@ -42,6 +45,9 @@ static long ms_in_stat(pid_t pid, int way) {
     if (way == 2) EXPECT(pread(fileno(file), text, buffer.iov_len, 0) > 0);
     if (way == 3) EXPECT(readv(fileno(file), &buffer, 1) > 0);
     if (way == 4) EXPECT(syscall(SYS_read, fileno(file), text, buffer.iov_len) > 0);
+    if (way == 5) EXPECT(preadv(fileno(file), &buffer, 1, 0) > 0 && lseek(fileno(file), 0, SEEK_CUR) == 0);
+    if (way == 6) EXPECT(preadv2(fileno(file), &buffer, 1, -1, 0) > 0 && lseek(fileno(file), 0, SEEK_CUR) > 0);
+    if (way == 7) EXPECT(__read_chk(fileno(file), text, buffer.iov_len, sizeof text) > 0);
     fclose(file);
     char* field = strrchr(text, ')');
     for (int i = 0; i < 12; i++) field = strchr(field + 1, ' ');
@@ -64,7 +70,7 @@ static void check_clocks(void) {
 
 static void check_figures(void) {
     check_clocks();
-    for (int way = 0; way < 5; way++) EXPECT(ms_in_stat(child ? child : getpid(), way) >= kLeastMs);
+    for (int way = 0; way < 8; way++) EXPECT(ms_in_stat(child ? child : getpid(), way) >= kLeastMs);
 }
 
 static void* check_when_asked(void* unused) {
@@ -149,6 +155,47 @@ static void check_restarted_wait(void) {
     child = 0;
 }
 
+static void* outermost_frame(void) {
+    void* frames[32];
+    return frames[backtrace(frames, 32) - 1];
+}
+
+static void* first_frame;
+static _Atomic int unwound, cut_short;
+
+static void unwind(int number) {
+    (void)number;
+    cut_short += outermost_frame() != first_frame;
+    unwound++;
+}
+
+static void unwind_at(int number) {
+    first_frame = outermost_frame();
+    unwound = 0;
+    sigaction(number, &(struct sigaction){.sa_handler = unwind}, NULL);
+}
+
+static void check_unwinding(int number) {
+    timer_t timer;
+    struct tms ticks;
+    char byte;
+    int zero = open("/dev/zero", O_RDONLY);
+    unwind_at(number);
+    EXPECT(!timer_create(CLOCK_MONOTONIC, &(struct sigevent){.sigev_signo = number}, &timer));
+    for (int i = 0; i < 200; i++) {
+        timer_settime(timer, 0, &(struct itimerspec){.it_value.tv_nsec = 200000}, NULL);
+        while (unwound == i) EXPECT(i % 2 ? read(zero, &byte, 1) == 1 : times(&ticks) != -1);
+    }
+    EXPECT(cut_short == 0);
+    timer_delete(timer);
+    close(zero);
+}
+
+static void check_interrupted_wait(void) {
+    struct rusage used;
+    EXPECT(wait3(NULL, 0, &used) < 0 && errno == EINTR && unwound == 1 && cut_short == 0);
+}
+
 static void forbid_statx(void) {
     struct sock_filter rules[] = {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, 0), BPF_JUMP(BPF_JMP | BPF_JEQ, SYS_statx, 0, 1),
                                   BPF_STMT(BPF_RET, SECCOMP_RET_KILL_PROCESS), BPF_STMT(BPF_RET, SECCOMP_RET_ALLOW)};
@@ -169,9 +216,14 @@ static void take_step(char step) {
     if (step == '-') EXPECT(!becomes_spared());
     if (step == 'f') check_figures(), sem_post(&asked), sem_wait(&answered);
     if (step == 't') check_clocks();
+    if (step == 'o') EXPECT(ms_in_stat(getpid(), 1) >= kLeastMs);
     if (step == 'c') check_in_forked_child();
     if (step == 'p') check_with_pending_signals();
     if (step == 'w') check_restarted_wait();
+    if (step == 'b') check_unwinding(SIGALRM), check_unwinding(SIGRTMIN);
+    if (step == 'h') unwind_at(SIGCHLD);
+    if (step == 'i') check_interrupted_wait();
+    if (step == 'd') EXPECT(!prctl(PR_SET_DUMPABLE, 0));
     if (step == 's') forbid_statx();
     if (step == 'r') check_without_libc();
     if (step == 'u') signal(SIGURG, _exit);

@@ -30,6 +30,15 @@ TEST_CASE("a prologue stays if it has a jump or a breakpoint, is cut off, or wou
     CHECK(moved_by(uint64_t{3} << 30, {0x80, 0x3d, 0, 0, 0, 0, 0}).empty());
 }
 
+TEST_CASE("a fortified read with a call of its own is found, and can jump to read only without a frame") {
+    auto find = [](const std::vector<uint8_t>& code) { return find_own_read(std::as_bytes(std::span(code))); };
+    const auto plain = find({0x48, 0x39, 0xca, 0x77, 0x2b, 0x31, 0xc0, 0x0f, 0x05}).value_or(OwnRead());
+    CHECK((plain.at == 5 && plain.is_tail_call));
+    const auto framed = find({0x55, 0x48, 0x39, 0xca, 0x77, 0x2b, 0x31, 0xc0, 0x0f, 0x05}).value_or(OwnRead());
+    CHECK((framed.at == 6 && !framed.is_tail_call));
+    CHECK_FALSE(find({0x48, 0x39, 0xd1, 0x72, 0x05, 0xe9, 0x86, 0x11, 0xfe, 0xff}).has_value());
+}
+
 TEST_CASE("an announced call outlasts the calls of a handler") {
     constexpr uint64_t kStack = 0x9000, kInHandler = kStack - 1100;
     const HomeTid tid(7);
