@@ -383,7 +383,6 @@ Bottleneck bottleneck_of(MoveReason reason, std::span<const Site> sites) {
     auto has_free_cpu = [](const Site& node) { return node.usable && has_room(node, node.load, 1); };
     switch (reason) {
         case not_overloaded:
-        case idle:
             return std::ranges::any_of(sites.subspan(1), has_free_cpu) ? Bottleneck::processes : Bottleneck::cpus;
         case no_gain:
         case no_node:

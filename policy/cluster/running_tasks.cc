@@ -87,7 +87,8 @@ void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeI
                            .active = now,
                            .expected_s = request.run.cpu_s,
                            .is_stated = request.is_stated,
-                           .is_wide = request.is_wide};
+                           .is_wide = request.is_wide,
+                           .had_room = !request.has_begun};
 }
 
 RunningTasks::Task* RunningTasks::find(ClientId job, int32_t pid) {
@@ -119,7 +120,7 @@ RunningTasks::Heritage RunningTasks::inherit(ClientId job, const TaskRequest& re
     for (int i = 0; task && task->reserved_bytes == 0 && i < kGenerations; i++) task = find(job, task->parent);
     // A small helper leaves the reservation to its parent, which may still need it.
     if (!task || task->reserved_bytes == 0 || 2 * request.usual_bytes < task->reserved_bytes) return heritage;
-    heritage.has_memory = task->borrowers.empty() && task->node == 0 && task->is_stated &&
+    heritage.has_memory = task->borrowers.empty() && task->node == 0 && task->had_room && task->is_stated &&
                           request.run.memory_bytes <= task->reserved_bytes && !task->has_shared;
     task->borrowers.insert(request.pid);
     task->has_shared |= task->borrowers.size() > 1;
@@ -195,6 +196,7 @@ RunningTasks::Rivals RunningTasks::rivals_of(const TaskOwner& owner, const TaskR
         if (task.node != 0 || task.owner.domain != owner.domain) continue;
         // A sibling may have begun before the size was known.
         bool grows_alike = is_sibling(task) && task.borrowers.empty() && !task.is_settled(now);
+        if (grows_alike && task.is_stated) rivals.stated_at_home += task.reserved_bytes - request.shared_bytes;
         rivals.unseen_at_home += std::max(task.unseen_bytes(now), grows_alike ? usual - task.shown_bytes : 0);
     }
     rivals.idle_s = now - active;

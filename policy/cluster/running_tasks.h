@@ -27,8 +27,10 @@ public:
         float load_at_home = 0;       // Of its job's long tasks and siblings.
         double last_start = 0;        // Of those.
         float unseen_at_home = 0;     // Reserved bytes.
-        double idle_s = 0;            // For so long all have slept in the jobs that it may be waiting for.
-        bool await_clock = false;     // One of those sleeps for a set time.
+        float stated_at_home =
+            0;              // The needs that were given for its siblings, which may free memory and take it again.
+        double idle_s = 0;  // For so long all have slept in the jobs that it may be waiting for.
+        bool await_clock = false;  // One of those sleeps for a set time.
     };
 
     // A node of 0 is home.
@@ -76,7 +78,7 @@ private:
         double began = 0, next_at = 0, seen = 0, active = 0, grew = 0;
         float expected_s = 0;
         bool is_stated = false, is_wide = false, is_parent = false, awaits_clock = false, is_stopped = false;
-        bool has_slept = false;
+        bool had_room = false, has_slept = false;
         bool has_shared = false;  // It has had several borrowers at once, so it only starts tasks.
 
         void follow(const Usage&, double sampled, double now);

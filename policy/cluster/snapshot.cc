@@ -204,7 +204,7 @@ HomeReason reason_at_home(const Snapshot& snapshot, int32_t pid) {
             if (auto each = assess(work, snapshot.sites, node);
                 snapshot.sites[node].usable && each.gain_s > best.gain_s)
                 best = each;
-        if (is_move(best.reason) || best.reason == MoveReason::resident) break;
+        if (is_move(best.reason) || best.reason == MoveReason::resident || best.reason == MoveReason::idle) break;
         return {pid, bottleneck_of(best.reason, snapshot.sites), std::string(describe(best.reason))};
     }
     return {pid};

@@ -25,7 +25,8 @@ bool fits_at_home(const TaskRequest& request, const Rivals& rivals, const JobMem
     bool is_final = rivals.siblings > 0 && rivals.are_settled;
     float need = (is_final ? rivals.sibling_bytes : request.run.memory_bytes) - request.shared_bytes;
     float margin = is_final && !request.is_wide ? memory.free_swap : -static_cast<float>(reserve_of(memory.total));
-    return need < kNegligibleBytes || memory.total == 0 || need <= memory.available + margin - rivals.unseen_at_home;
+    float room = std::min(memory.available - rivals.unseen_at_home, memory.total - rivals.stated_at_home);
+    return need < kNegligibleBytes || memory.total == 0 || need <= room + margin;
 }
 
 // An earlier run may have had a much larger input, and a lone run with other arguments may be the `stop` command of a

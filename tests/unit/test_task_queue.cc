@@ -173,6 +173,19 @@ TEST_CASE_FIXTURE(QueueBench, "a helper borrows its parent's reservation, and gi
     CHECK(tell({.ended = {3}}).empty());
 }
 
+TEST_CASE_FIXTURE(QueueBench, "a given need holds while its task frees memory, and for the child of a wrapper") {
+    need(5 * kGb);
+    task.is_stated = true;
+    REQUIRE(start(2) == "hw");
+    run_for(5, kComputing, 5 * kGb);
+    memory.available = memory.total;
+    CHECK(tell({}).empty());
+    auto wrapper = task;
+    wrapper.pid = task.parent = 50, wrapper.kind++, wrapper.has_begun = true;
+    tell({.requests = {wrapper}});
+    CHECK(start(1) == "w");
+}
+
 TEST_CASE_FIXTURE(QueueBench, "a wide job's tasks wait for a CPU only while others keep ending") {
     task.is_wide = true;
     CHECK(start(6) == "hhwwww");
