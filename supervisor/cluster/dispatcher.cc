@@ -143,7 +143,7 @@ void Dispatcher::renew_forecasts() {
         auto* p = table_.process(pid);
         const auto* task = p ? tasks_.find(pid) : nullptr;
         auto run = task ? forecasts_.of(*task) : std::nullopt;
-        if (!run || !is_outdated(ticket.request, *run, forecasts_.is_guess(*task))) continue;
+        if (!task || !run || !is_outdated(ticket.request, *run, forecasts_.is_guess(*task))) continue;
         auto request = request_for(*p);
         request ? starts_.queue().renew(std::move(*request)) : starts_.release(pid);
     }

@@ -41,6 +41,7 @@ static long ms_in_stat(pid_t pid, int way) {
     struct iovec buffer = {text, sizeof text - 1};
     snprintf(path, sizeof path, "/proc/%d/stat", pid);
     FILE* file = fopen(path, way == 0 ? "rc" : "r");
+    if (!file) abort();
     if (way <= 1) EXPECT(fgets(text, sizeof text, file));
     if (way == 2) EXPECT(pread(fileno(file), text, buffer.iov_len, 0) > 0);
     if (way == 3) EXPECT(readv(fileno(file), &buffer, 1) > 0);
