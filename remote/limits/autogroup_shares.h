@@ -23,7 +23,8 @@ std::vector<int> fair_nice_values(std::span<const Autogroup>, bool may_favour);
 
 class AutogroupShares {
 public:
-    explicit AutogroupShares(Loop& loop) : next_look_(loop, [this] { look(); }) {}
+    // The timer takes its descriptor now, because none may be left when a second user comes.
+    explicit AutogroupShares(Loop& loop) : next_look_(loop, [this] { look(); }) { next_look_.ring_in({}); }
 
     void add(pid_t session, Share, int guest_nice);
     void remove(pid_t session) { jobs_.erase(session); }
