@@ -38,7 +38,8 @@ def case_separate_jobs_wait_for_memory_and_say_so(ctx):
     ctx.user.give(os.ttyname(terminal))
     with tight_home(ctx, 220, there=["--max-memory=280M"]) as site:
         running = [await_start(ctx, start_large(ctx, site)) for _ in range(2)]
-        ctx.expect(sorted(site.cluster.places([job.pid for job in running])) == ["home", "there"], site.home.log())
+        places = site.cluster.places([job.pid for job in running])
+        ctx.expect(sorted(places) == ["home", "there"], site.home.log())
         third = await_wait(site, start_large(ctx, site, f"2>{os.ttyname(terminal)}"))
         ctx.expect("waits for 110 MiB" in site.cluster.omxsup("why", third.pid), "why does not tell of the wait")
         ctx.expect(b"has not begun: it waits for 110 MiB" in read_line(screen, ctx.stage.timeout_s), "no notice")
@@ -47,7 +48,8 @@ def case_separate_jobs_wait_for_memory_and_say_so(ctx):
             job.send_signal(number)
             ctx.expect(job.communicate(timeout=ctx.stage.timeout_s) == (b"", b"") and job.returncode == -number,
                        f"a waiting task has ended with {job.returncode}")
-        end_large(ctx, running.pop())
+        # Other load on this machine may have closed the node meanwhile.
+        end_large(ctx, running.pop(places.index("home")))
         for job in await_start(ctx, third), *running:
             end_large(ctx, job)
 
