@@ -56,7 +56,7 @@ std::optional<LibcPatch> LibcPatch::plan(TraceeMemory& memory, const std::vector
         const bool is_libc = mapping.path.contains("/libc.so.6");
         if (is_libc && mapping.offset == 0) bases.push_back(mapping.start);
         if (is_libc || mapping.path.contains("/ld-linux-x86-64.so"))
-            patch.library_.push_back({mapping.start, mapping.end});
+            patch.libc_ranges_.push_back({mapping.start, mapping.end});
     }
     if (bases.size() != 1 || memory.is_served(GuestAddr(bases[0]), 1)) return std::nullopt;
     auto functions = find_functions(memory, bases[0]);
@@ -77,7 +77,7 @@ bool LibcPatch::has_checks_at(ProcessMemory& memory, uint64_t page) {
 // program that has started on a node has its libraries far from there.
 bool LibcPatch::find_page(const std::vector<MapsEntry>& maps, uint64_t libc) {
     constexpr uint64_t kNear = 1 << 30;
-    const uint64_t top = library_.back().end;
+    const uint64_t top = libc_ranges_.back().end;
     AddressGaps gaps;
     for (const auto& mapping : maps) gaps.take(mapping.start, mapping.end);
     page_ = gaps.lowest(top - libc < kNear ? top : libc, kUserEnd, 2 * kPage).value_or(0);
@@ -133,7 +133,7 @@ bool LibcPatch::is_in_the_way(uint64_t address) const {
 
 bool LibcPatch::covers(uint64_t address) const {
     auto is_inside = [&](const AddressRange& each) { return each.start <= address && address < each.end; };
-    return address - page_ < kPage || std::ranges::any_of(library_, is_inside);
+    return address - page_ < kPage || std::ranges::any_of(libc_ranges_, is_inside);
 }
 
 bool LibcPatch::apply(ProcessMemory& memory) const {

@@ -33,7 +33,7 @@ private:
     bool plan_fortified_read(ProcessMemory&, uint64_t libc, uint64_t read);
 
     uint64_t page_ = 0;
-    std::vector<AddressRange> library_;
+    std::vector<AddressRange> libc_ranges_;
     std::vector<Write> writes_;  // The page comes first.
 };
 
