@@ -17,6 +17,16 @@ DEMO = os.path.join(os.path.dirname(__file__), "..", "..", "examples", "cluster-
 STILL_S = 7
 
 
+def burn(seconds):
+    """Perl that computes until it has used so much CPU time.
+
+    It reads CLOCK_PROCESS_CPUTIME_ID, which a node answers. Each `times` would go home, and the balancer would recall
+    the task for those calls. Time::HiRes would add the calls of loading a module.
+    """
+    return ("$t = q( ) x 16; do { $x++ for 1..50_000; syscall 228, 2, $t; @t = unpack q(q2), $t } "
+            f"until $t[0] + $t[1] / 1e9 >= {seconds};")
+
+
 class TwoHosts:
     def __init__(self, ctx, cluster, cpu, options):
         self.ctx, self.cluster, self.there = ctx, cluster, cluster.host("there", cpu)
@@ -309,12 +319,12 @@ def case_the_demo_shows_a_job_spread(ctx):
 
 def case_programs_are_placed_when_they_start(ctx):
     """Each run is over before the balancer would consider it."""
-    burn = "perl -e '$x++ until $x % 9999 == 0 && (times)[0] > 0.2; print qq(@ARGV\\n)'"
-    script = f"for i in $(seq 6); do {burn} $i & {burn} $i & /bin/true; wait; done"
+    task = f"perl -e '{burn(0.2)} print qq(@ARGV\\n)'"
+    script = f"for i in $(seq 6); do {task} $i & {task} $i & /bin/true; wait; done"
     with two_hosts(ctx) as hosts:
         # A task is placed if its program is known to compute, and if the daemon has seen that home has no free CPU.
         rival = hosts.cluster.start("sh", "-c", "while :; do :; done")
-        hosts.run(f"{burn}; {burn}; /bin/true; exit").communicate(timeout=ctx.stage.timeout_s)
+        hosts.run(f"{task}; {task}; /bin/true; exit").communicate(timeout=ctx.stage.timeout_s)
         hosts.await_busy_home()
         known = len(hosts.home.log())
         out, err = hosts.run(script).communicate(timeout=ctx.stage.timeout_s)

@@ -7,7 +7,7 @@ import shutil
 import signal
 import subprocess
 
-from balancing import two_hosts
+from balancing import burn, two_hosts
 from context import read_line
 from harness import isolation, processes
 from harness.cluster import Cluster, await_value
@@ -15,8 +15,6 @@ from ushering import tight_home
 
 PLACED = r"moved process \d+ \(([^)]+)\).* to (\S+): it has just started"
 LONG_S = 1500
-# Computes for so many seconds.
-BURN = "$x++ until $x % 9999 == 0 && (times)[0] >= {};"
 
 
 def links_to(daemon):
@@ -97,7 +95,7 @@ def case_a_pipeline_uses_both_hosts(ctx):
 
 
 def case_no_task_is_lost_when_its_job_is_disturbed(ctx):
-    task = BURN.format(0.08) + "print qq(@ARGV\\n)"
+    task = burn(0.08) + "print qq(@ARGV\\n)"
     numbers = "n=0; until [ -e stop ]; do for i in 1 2 3 4 5 6 7 8; do echo $((++n)); done; read -u 3; done"
     with two_hosts(ctx) as hosts:
         job = hosts.cluster.start(ctx.stage.omxsup, "run", "--wide", "--summary", "bash", "-c",
@@ -147,7 +145,7 @@ def case_no_task_is_lost_when_its_job_is_disturbed(ctx):
 
 def case_a_burst_of_starts_does_not_exhaust_home(ctx):
     """Natively these would need 10 GiB at once."""
-    task = "$size = 20 << 20; $memory = q(x) x $size;" + BURN.format(0.06) + "print qq(@ARGV\\n)"
+    task = "$size = 20 << 20; $memory = q(x) x $size;" + burn(0.06) + "print qq(@ARGV\\n)"
     with tight_home(ctx, 700, there=()) as site:
         script = f"for i in $(seq 500); do perl -e '{task}' $i & done; wait"
         out = output_of(ctx, site.cluster.start(ctx.stage.omxsup, "run", "--wide", "bash", "-c", script))
@@ -168,7 +166,7 @@ def case_ten_thousand_tasks_run_over_sixteen_daemons(ctx):
     cpus = sorted(os.sched_getaffinity(0))
     if not isolation.is_private() or len(cpus) < 2:
         ctx.skip("hosts need root and two CPUs")
-    task = BURN.format(0.06) + "print $ARGV[0] ** 2, qq(\\n)"
+    task = burn(0.06) + "print $ARGV[0] ** 2, qq(\\n)"
     batch = f"seq $first $((first + 1999)) | xargs -P 32 -n 1 perl -e '{task}' >>squares"
     script = f"for first in $(seq 1 2000 10000); do {batch}; echo done; read line; done"
     with Cluster(ctx.stage, home_cpu=cpus[0]) as cluster:
