@@ -230,7 +230,8 @@ def case_a_recovered_process_is_balanced_again(ctx):
         site.cluster.environment["OMP_NUM_THREADS"] = "1"
         site.nodes["lab8"].kill()
         await_value(site.cluster.usable_nodes, ["head", "lab7"].__eq__, "lab8 to be missed")
-        job = site.run("sh", "-c", f"for i in 1 2; do {ctx.guest('simulates')} none 512 0 & done; wait")
+        # Even a pause of zero sleeps for the timer slack. With short steps, one CPU would be enough for both.
+        job = site.run("sh", "-c", f"for i in 1 2; do {ctx.guest('simulates')} none 16384 0 & done; wait")
         pid = await_value(lambda: away_on(site, "lab7"), bool, "a move")[0]["pid"]
         site.await_row(pid, "its protection", protection="protected")
         site.nodes["lab7"].kill()
