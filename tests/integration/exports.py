@@ -192,7 +192,9 @@ def case_a_reader_moves_to_its_data(ctx):
         job.gives(half, 1024 * MIB)
         why = hosts.cluster.json("why", job.process.pid)
         ctx.expect(why["place"] == "alpha" and [row["node"] for row in why["files_on"]] == ["alpha"], f"{why}")
-        ctx.expect(before < 1024 * MIB and hosts.alpha.bytes_on_link() - before < MIB, hosts.home.log())
+        # A checkpoint sends the pages that have changed, such as its buffer.
+        crossed = hosts.alpha.bytes_on_link() - before
+        ctx.expect(before < 1024 * MIB and crossed < 10 * MIB, f"{before} and {crossed} bytes\n{hosts.home.log()}")
 
 
 def case_only_members_mount_a_cluster_with_keys(ctx):
