@@ -38,10 +38,11 @@ class Wiretap:
                 if direction == 0 and not record:
                     data = self.rewrite_first(data)
                 record += data
-                sink.sendall(data)
-        for end in source, sink:
-            with contextlib.suppress(OSError):
-                end.shutdown(socket.SHUT_RDWR)
+                with contextlib.suppress(OSError):
+                    sink.sendall(data)
+        # Only this direction ends: the other one may still hold the last frames of an end that has closed.
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_WR)
 
     def rewrite_first(self, data):
         """For subclasses: what the node gets instead of home's first bytes on a connection."""
