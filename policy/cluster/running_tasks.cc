@@ -88,7 +88,22 @@ void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeI
                            .expected_s = request.run.cpu_s,
                            .is_stated = request.is_stated,
                            .is_wide = request.is_wide,
-                           .had_room = !request.has_begun};
+                           .had_room = !request.has_begun,
+                           .pipes = request.pipes};
+}
+
+std::shared_ptr<PipelineLayout> RunningTasks::layout_around(const StagePipes& pipes,
+                                                            std::span<const Site> sites) const {
+    if (!pipes.input && !pipes.output) return nullptr;
+    std::shared_ptr<PipelineLayout> layout;
+    for (const auto& [pid, task] : tasks_) {
+        bool is_before = task.pipes.feeds(pipes);
+        if (!is_before && !pipes.feeds(task.pipes)) continue;
+        if (!layout) layout = std::make_shared<PipelineLayout>(std::vector(3, kHomeSite));
+        if (auto site = std::ranges::find(sites, task.node, &Site::id); site != sites.end())
+            layout->move(is_before ? 0 : 2, static_cast<size_t>(site - sites.begin()));
+    }
+    return layout;
 }
 
 RunningTasks::Task* RunningTasks::find(ClientId job, int32_t pid) {

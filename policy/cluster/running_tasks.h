@@ -53,6 +53,8 @@ public:
     [[nodiscard]] std::optional<uint64_t> kind_of(int32_t pid) const;
     [[nodiscard]] std::map<uint32_t, size_t> count_by_user() const;
     [[nodiscard]] Rivals rivals_of(const TaskOwner&, const TaskRequest&, double now) const;
+    // The places of the stage before a new task, of that task, and of the stage after it. Null if it has neither.
+    [[nodiscard]] std::shared_ptr<PipelineLayout> layout_around(const StagePipes&, std::span<const Site>) const;
     // What all of home's guests take, tasks or not.
     [[nodiscard]] Service service() const;
     // Sets the promised memory. Growth into that is no trend, since its end is known.
@@ -80,6 +82,7 @@ private:
         bool is_stated = false, is_wide = false, is_parent = false, awaits_clock = false, is_stopped = false;
         bool had_room = false, has_slept = false;
         bool has_shared = false;  // It has had several borrowers at once, so it only starts tasks.
+        StagePipes pipes;
 
         void follow(const Usage&, double sampled, double now);
         [[nodiscard]] bool has_final_size(double now) const;

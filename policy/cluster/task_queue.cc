@@ -127,7 +127,10 @@ PlannedMove TaskQueue::place(const Job& job, const TaskRequest& request, std::sp
         node.needs_link = !job.linked.contains(node.id);
     }
     sites[kHomeSite].usable = fits_home;
-    return plan_placement(workload_of(request), sites, request.cost_s);
+    auto work = workload_of(request);
+    work.pipeline = running_.layout_around(request.pipes, sites);
+    work.stage = 1;
+    return plan_placement(work, sites, request.cost_s);
 }
 
 TaskQueue::Decision TaskQueue::decide(const Job& job, const Waiting& task, std::span<const Site> sites,

@@ -13,6 +13,13 @@ struct ProgramRun {
     OMX_FIELDS(cpu_s, calls, bytes, memory_bytes)
 };
 
+// The pipes that a process's parent has made its standard input and output, by inode. 0: there is no such pipe.
+struct StagePipes {
+    uint64_t input = 0, output = 0;
+    [[nodiscard]] bool feeds(const StagePipes& next) const { return output != 0 && output == next.input; }
+    OMX_FIELDS(input, output)
+};
+
 // The daemon sends it back. An older daemon closes the connection instead.
 struct DaemonGreeting {
     OMX_FIELDS()
@@ -36,8 +43,9 @@ struct TaskRequest {
     bool has_begun = false;  // It runs at home already, and gets no verdict.
     PlacementRules rules;
     std::vector<CpuFeatures> suspects;
+    StagePipes pipes;
     OMX_FIELDS(pid, serial, started, parent, kind, shape, program, run, usual_bytes, shared_bytes, cost_s, is_known,
-               is_stated, is_wide, has_begun, rules, suspects)
+               is_stated, is_wide, has_begun, rules, suspects, pipes)
 };
 
 // Home's memory as a job sees it, which may be from inside a container.
@@ -78,7 +86,8 @@ struct ProcessDetail {
     float childrens_cpu = 0, childrens_calls = 0;  // A second, of those that have ended. Most were never measured.
     bool awaits_clock = false;                     // It sleeps for a set time, and so waits for no other process.
     bool is_stopped = false;
-    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped)
+    StagePipes pipes;
+    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped, pipes)
 };
 
 // Supervisor to daemon, after each Report.

@@ -172,9 +172,9 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
     auto rules = policy_.for_balancer(p);
     float stated = rules.expected_bytes;
     if (stated == 0 && is_short && run.memory_bytes < kLargeBytes) return std::nullopt;
+    auto pipes = stage_pipes_of(p.pid, task->parent);
     // The first stage of a pipeline stands for all, and the forks of a tool mostly execute a program.
-    if (stated == 0 && setup_.task_memory_bytes && !is_later_stage(p.pid, task->parent))
-        stated = static_cast<float>(setup_.task_memory_bytes);
+    if (stated == 0 && setup_.task_memory_bytes && !pipes.input) stated = static_cast<float>(setup_.task_memory_bytes);
     if (task->is_fork && !forecast && is_system_tool(p.program)) stated = 0;
     if (is_short) run.cpu_s = 0;
     run.memory_bytes = std::max(run.memory_bytes, stated);
@@ -193,7 +193,8 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .is_stated = stated > 0,
                        .is_wide = p.steering.is_wide,
                        .rules = std::move(rules),
-                       .suspects = p.cpu_needs.suspects()};
+                       .suspects = p.cpu_needs.suspects(),
+                       .pipes = pipes};
 }
 
 // Returns whether it is held.

@@ -38,13 +38,19 @@ uint64_t shape_of_arguments(HomePid pid) {
     return std::hash<std::string>()(shape);
 }
 
-bool is_later_stage(HomePid pid, HomePid parent) {
-    auto input_of = [](HomePid each) {
+// An inherited pipe, such as the output of all tasks of xargs, makes no process a stage.
+StagePipes stage_pipes_of(HomePid pid, HomePid parent) {
+    auto pipe_at = [](HomePid each, int fd) -> uint64_t {
+        constexpr std::string_view kPrefix = "pipe:[";
         std::error_code closed;
-        return std::filesystem::read_symlink(fmt::format("/proc/{}/fd/0", each.value), closed).string();
+        auto name = std::filesystem::read_symlink(fmt::format("/proc/{}/fd/{}", each.value, fd), closed).string();
+        return name.starts_with(kPrefix) ? std::strtoull(&name[kPrefix.size()], nullptr, 10) : 0;
     };
-    auto input = input_of(pid);
-    return parent.value && input.starts_with("pipe:") && input != input_of(parent);
+    auto own_pipe_at = [&](int fd) {
+        auto pipe = parent.value ? pipe_at(pid, fd) : 0;
+        return pipe && pipe != pipe_at(parent, fd) ? pipe : 0;
+    };
+    return {own_pipe_at(STDIN_FILENO), own_pipe_at(STDOUT_FILENO)};
 }
 
 bool is_system_tool(const std::string& path) {
