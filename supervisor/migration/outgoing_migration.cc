@@ -86,15 +86,16 @@ uint64_t lockable_bytes_of(HomePid pid) {
 }
 }  // namespace
 
-Status may_leave(HomePid pid) {
+Status may_leave(HomePid pid, bool is_deputy) {
     OMX_TRY(may_make_slots());
     TaskStatus status(pid);
     if (status.has_filter_of_its_own()) return fail("it has a system call filter");
     if (int* word = nullptr; prctl(PR_GET_TID_ADDRESS, &word) < 0) return fail("this kernel lacks CONFIG_CHECKPOINT_RESTORE");
     if (auto locked = status.number("VmLck").value_or(0) << 10; locked && locked > lockable_bytes_of(pid))
         return fail("it has more locked memory than it may lock again");
-    // The int3s of a new deputy would unblock it and let it through.
-    if (status.pending() >> (SIGTRAP - 1) & 1) return fail("a SIGTRAP is pending");
+    // The int3s of a new deputy would unblock it and let it through. A deputy's own int3 is pending for a moment, and never blocked.
+    auto pending = status.mask("ShdPnd") | (status.mask("SigPnd") & (is_deputy ? status.mask("SigBlk") : ~uint64_t{0}));
+    if (pending >> (SIGTRAP - 1) & 1) return fail("a SIGTRAP is pending");
     for (auto space : {"pid", "pid_for_children", "time", "time_for_children"}) {
         std::error_code gone;
         auto its = std::filesystem::read_symlink(fmt::format("/proc/{}/ns/{}", pid.value, space), gone);

@@ -38,7 +38,7 @@ bool have_one(int what, HomePid one, HomePid other);
 std::vector<HomePid> neighbours_of(HomePid);
 
 // Why the kernel's view of a process would not be a node's.
-Status may_leave(HomePid);
+Status may_leave(HomePid, bool is_deputy = false);
 
 struct Departure {
     explicit Departure(HomePid pid) : state(MigrationKind::outgoing, pid) {}

@@ -61,7 +61,7 @@ std::string RelaySource::begin(Process& p, NodeSpec node) {
     // It gets a new checkpoint when it leaves home again, and is protected all the way.
     if (const auto* guest = protections_.find(p.pid); guest && guest->mode == RecoverMode::always)
         return "it must always be recoverable";
-    if (auto may = may_leave(p.pid); !may) return may.error().what;
+    if (auto may = may_leave(p.pid, true); !may) return may.error().what;
     node.allows_richer_cpus |= setup_.allows_richer_cpus;
     p.state.set_goal(Goal::other_node);
     relays_[p.pid] = {.pid = p.pid, .request = group_.find_node(node)};

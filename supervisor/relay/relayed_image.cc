@@ -60,7 +60,7 @@ Status may_pass_deputy(const DeputyProcess& p, bool has_company) {
     if (std::ranges::any_of(p.threads, is_in_call))
         return fail("a thread of it is in a call that can't be interrupted");
     if (tracee::is_closed(HomeTid(p.pid.value))) return fail("no other supervisor could trace it");
-    return may_leave(p.pid);
+    return may_leave(p.pid, true);
 }
 
 Result<Image> image_for_next_node(DeputyProcess& p, RelayedState& state) {
