@@ -65,21 +65,23 @@ float RunningTasks::Task::unseen_bytes(double now) const {
     bool waits_for_others = now - active > kAsleepS && !awaits_clock && node == 0;
     return has_shared || !borrowers.empty() || waits_for_others || is_settled(now)
                ? 0
-               : std::max(0.0F, reserved_bytes - shown_bytes);
+               : std::max(0.0F, reserved_bytes - std::max(shown_bytes, common_bytes));
 }
 
 void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeId node, const Service& service,
-                       double now) {
-    float shared = node == 0 ? request.shared_bytes : 0;
+                       double now, bool has_base) {
+    float shared = node == 0 || has_base ? request.shared_bytes : 0;
     tasks_[request.pid] = {.owner = owner,
                            .serial = request.serial,
                            .kind = request.kind,
                            .shape = request.shape,
+                           .lineage = request.lineage,
                            .parent = request.parent,
                            .node = node,
                            .service = service,
                            .reserved_bytes = request.usual_bytes,
                            .peak_bytes = shared,
+                           .common_bytes = shared,
                            .shown_bytes = shared,
                            .next_bytes = shared,
                            .began = now,
@@ -212,7 +214,9 @@ Service RunningTasks::service() const {
 void RunningTasks::reserve_memory(std::span<Site> sites, double now) const {
     if (tasks_.empty()) return;
     std::unordered_map<NodeId, float> unseen;
+    std::unordered_map<NodeId, std::map<uint64_t, int>> families;
     for (const auto& [pid, task] : tasks_) {
+        if (task.lineage && task.node != 0) families[task.node][task.lineage] = 1;
         unseen[task.node] += task.unseen_bytes(now);
         if (task.heading) unseen[*task.heading] += task.unseen_bytes(now);
     }
@@ -220,6 +224,7 @@ void RunningTasks::reserve_memory(std::span<Site> sites, double now) const {
         auto found = unseen.find(key_of(sites, site));
         if (found == unseen.end()) continue;
         site.promised_bytes = found->second;
+        site.families.merge(families[found->first]);
         site.memory.growth = unplanned_growth(found->first, site.memory.growth);
     }
 }

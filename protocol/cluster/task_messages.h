@@ -29,6 +29,7 @@ struct TaskRequest {
     ProgramRun run;          // Its memory is the most that such a task has used.
     float usual_bytes = 0;   // The mean of that.
     float shared_bytes = 0;  // The part that a fork shares with its parent at home.
+    uint64_t lineage = 0;    // As in ProcessDetail.
     float cost_s = 0;        // Of getting it to a node.
     bool is_known = false;   // Such a task has ended, so the forecast is whole.
     bool is_stated = false;  // Its user has given its memory.
@@ -36,7 +37,7 @@ struct TaskRequest {
     bool has_begun = false;  // It runs at home already, and gets no verdict.
     PlacementRules rules;
     std::vector<CpuFeatures> suspects;
-    OMX_FIELDS(pid, serial, started, parent, kind, shape, program, run, usual_bytes, shared_bytes, cost_s, is_known,
+    OMX_FIELDS(pid, serial, started, parent, kind, shape, program, run, usual_bytes, shared_bytes, lineage, cost_s, is_known,
                is_stated, is_wide, has_begun, rules, suspects)
 };
 
@@ -78,7 +79,9 @@ struct ProcessDetail {
     float childrens_cpu = 0, childrens_calls = 0;  // A second, of those that have ended. Most were never measured.
     bool awaits_clock = false;                     // It sleeps for a set time, and so waits for no other process.
     bool is_stopped = false;
-    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped)
+    uint64_t lineage = 0;    // Equal for forks of one parent.
+    float shared_bytes = 0;  // The part of its memory that it shares with them.
+    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped, lineage, shared_bytes)
 };
 
 // Supervisor to daemon, after each Report.

@@ -23,6 +23,7 @@ enum class Feature : uint32_t {
     file_cache = 256,
     statx_extras = 512,
     pacing = 1024,
+    families = 2048,
     // These two are not in all(), because each end sets only its own.
     asks_for_limits = 1 << 16,  // Home understands `has_limits`.
     has_limits = 1 << 17,       // The node's hello ends with its hard limits.
@@ -30,7 +31,7 @@ enum class Feature : uint32_t {
 
 struct Features {
     uint32_t bits = 0;
-    static constexpr Features all() { return {2047}; }
+    static constexpr Features all() { return {4095}; }
     [[nodiscard]] constexpr bool has(Feature one) const { return bits & static_cast<uint32_t>(one); }
     constexpr void add(Feature one) { bits |= static_cast<uint32_t>(one); }
     constexpr void remove(Feature one) { bits &= ~static_cast<uint32_t>(one); }

@@ -2,6 +2,7 @@
 import random
 
 from .ancestors import changing_ancestors
+from .families import family_steps
 from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
 from .operations import Operations
 from .phases import Phase
@@ -26,6 +27,7 @@ class Generator:
         self.freezing = random.Random(f"freeze {seed}") if seed % 7 in (1, 4) else None
         self.pooling = random.Random(f"pool {seed}") if seed % 3 == 0 and self.recover != "always" else None
         self.tripping = random.Random(f"tripwires {seed}") if seed % 4 == 1 else None
+        self.forking = random.Random(f"family {seed}") if seed % 11 in (2, 5, 8) else None
         self.prelude = changing_ancestors(random.Random(f"ancestors {seed}")) if self.user != "root" else []
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
@@ -53,6 +55,10 @@ class Generator:
         # Without statistics, a process that is moved home is no longer traced.
         if self.tripping and settings["stats"] == "yes":
             self.add_tripwires(self.tripping)
+        if self.forking:
+            self.steps += [step(f"exit {name}") for name in self.processes[1:]]
+            self.steps += family_steps(self.forking, self.recover)
+            self.steps += [step(f"exit {name}") for name in CHILDREN if name not in self.processes]
         # These come last, because an exposed process that is lost ends the comparison.
         for _ in range(self.chance.randint(4, 8) if self.recover == "auto" else 3):
             self.steps += Phase(self).steps() + self.scene_lines()

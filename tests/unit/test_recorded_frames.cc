@@ -136,6 +136,7 @@ TEST_CASE("what version 31 has added is as it was recorded") {
     frames.check_bytes("mapping-from-home",
                        body_of<mapping::FromHome>({mapping::Filling{1, 2, 3, kData}, mapping::Stale{1, 2, 3}}));
     frames.check_bytes("direct-bytes", body_of<FromNode>({DirectBytes{1, 2}}));
+    frames.check("expect-family", ExpectFrame{kRecordedPid, {}, {{{4096, 8192}, true}}, {}, {}, {1, {2}, {{4096, 8192}}}});
     frames.check_bytes("end-wait", body_of<mapping::FromNode>({mapping::EndWait{1}}));
     frames.check_bytes("file-request",
                        to_bytes(files::FileRequest{files::Op::rename, {1, kData, 2, 3}, {4}, kData, {5, 6}, kData}));
