@@ -7,13 +7,16 @@
 #include "loader/tracing/next_stop.h"
 #include "loader/vdso/our_vdso.h"
 #include <algorithm>
+#include <bit>
 #include <chrono>
 #include <cstring>
 #include <sys/ptrace.h>
+#include <sys/syscall.h>
 #include <sys/ucontext.h>
 #include <sys/uio.h>
 #include <sys/wait.h>
 #include <thread>
+#include <unistd.h>
 #include <utility>
 #include <vector>
 
@@ -169,6 +172,42 @@ Result<bool> step_out(HomeTid tid, const Vdsos& vdsos) {
     return fail("a thread doesn't come out of the kernel's vDSO");
 }
 
+struct RunEnd {
+    int signal = 0;          // The one at whose delivery the thread stands, or kEnds.
+    bool owes_stop = false;  // A stop for job control or for an interrupt may have been taken, and has to be reported again.
+};
+
+// It ends early at job control and at a signal. The first step passes `signal` on.
+RunEnd run_out(HomeTid tid, int signal, const Vdsos& vdsos) {
+    std::chrono::microseconds time{20};
+    int next_run = kStepsAtOnce;
+    bool has_run = false;
+    user_regs_struct regs;
+    for (int steps = 1; steps < kMostSteps && registers(tid, regs) && vdsos.hold(regs); steps++) {
+        bool runs = steps == next_run;
+        Breakpoint breakpoint(tid, runs ? return_address(tid, regs, vdsos) : 0);
+        auto status = runs ? run_without_calls(tid, time, breakpoint) : step(tid, std::exchange(signal, 0));
+        if (runs) has_run = true, time = std::min(2 * time, kLongestSlice), next_run += breakpoint.is_set() ? 2 : kStepsAtOnce;
+        siginfo_t stop{};
+        if (!status || !signal_info(tid, stop)) return {kEnds};
+        if (runs && *status >> 8 == (SIGTRAP | PTRACE_EVENT_STOP << 8)) continue;          // ours
+        if (*status >> 16 == PTRACE_EVENT_STOP) return {0, true};
+        if (runs || WSTOPSIG(*status) != SIGTRAP || stop.si_code <= 0) return {WSTOPSIG(*status)};
+    }
+    return {0, has_run};
+}
+
+// A tracer can pass a signal on only at the delivery of one. This SIGTRAP is delivered before the thread runs again.
+bool stop_at_delivery(HomeTid tid, long passed, bool& owes_stop) {
+    uint64_t others = ~bit(SIGTRAP);
+    if (!request(PTRACE_SETSIGMASK, tid, &others, sizeof others) || syscall(SYS_tkill, tid.value, SIGTRAP) < 0) return false;
+    while (auto status = request(PTRACE_CONT, tid, std::exchange(passed, 0)) ? next_stop(tid) : std::nullopt) {
+        if (*status >> 16 != PTRACE_EVENT_STOP) return true;
+        owes_stop = true;
+    }
+    return false;
+}
+
 }  // namespace
 
 bool Vdsos::hold(const user_regs_struct& regs) const {
@@ -206,25 +245,33 @@ std::optional<int> step_out_before_handler(HomeTid tid, int signal, user_regs_st
     if (!held) return std::nullopt;
     // Blocked by now, it is put back among those that wait, with all that is known of it (ptrace_signal() in the kernel's
     // signal.c).
-    std::chrono::microseconds time{20};
-    int next_run = kStepsAtOnce;
-    bool has_run = false;
-    for (int steps = 1; steps < kMostSteps && registers(tid, regs) && vdsos.hold(regs); steps++) {
-        bool runs = steps == next_run;
-        Breakpoint breakpoint(tid, runs ? return_address(tid, regs, vdsos) : 0);
-        auto status = runs ? run_without_calls(tid, time, breakpoint) : step(tid, std::exchange(signal, 0));
-        if (runs) has_run = true, time = std::min(2 * time, kLongestSlice), next_run += breakpoint.is_set() ? 2 : kStepsAtOnce;
-        siginfo_t stop{};
-        if (!status || !signal_info(tid, stop)) return kEnds;
-        if (runs && *status >> 8 == (SIGTRAP | PTRACE_EVENT_STOP << 8)) continue;          // ours
-        if (*status >> 16 == PTRACE_EVENT_STOP) {          // of job control: it is told again
-            request(PTRACE_INTERRUPT, tid, 0L);
-            return 0;
-        }
-        if (runs || WSTOPSIG(*status) != SIGTRAP || stop.si_code <= 0) return WSTOPSIG(*status);
+    auto end = run_out(tid, signal, vdsos);
+    if (end.owes_stop) request(PTRACE_INTERRUPT, tid, 0L);
+    return end.signal;
+}
+
+bool step_out_keeping_signal(HomeTid tid, user_regs_struct regs, const Vdsos& vdsos) {
+    constexpr int kMostRuns = 100;
+    siginfo_t kept{}, met{};
+    if (!vdsos.hold(regs) || !signal_info(tid, kept)) return true;
+    HeldSignals held(tid, kOfTheStep);
+    if (!held) return true;
+    bool owes_stop = false;
+    int passed = 0;
+    uint64_t to_send = 0;
+    for (int run = 0; run < kMostRuns && registers(tid, regs) && vdsos.hold(regs); run++) {
+        auto end = run_out(tid, passed, vdsos);
+        if (end.signal == kEnds || !signal_info(tid, met)) return false;
+        owes_stop |= end.owes_stop;
+        passed = end.signal == SIGSTOP ? SIGSTOP : 0;
+        if (end.signal == 0 || passed) continue;
+        if (met.si_code > 0) break;  // A fault comes again by itself.
+        to_send |= bit(end.signal);
     }
-    if (has_run) request(PTRACE_INTERRUPT, tid, 0L);       // ours may have taken along another one that was still to come
-    return 0;
+    if (!stop_at_delivery(tid, passed, owes_stop) || !request(PTRACE_SETSIGINFO, tid, &kept)) return false;
+    for (; to_send; to_send &= to_send - 1) syscall(SYS_tkill, tid.value, std::countr_zero(to_send) + 1);
+    if (owes_stop) request(PTRACE_INTERRUPT, tid, 0L);
+    return true;
 }
 
 }  // namespace omx

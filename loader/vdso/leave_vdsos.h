@@ -30,4 +30,8 @@ Result<bool> step_out_of_vdsos(std::span<const HomeTid>, const Vdsos&);
 constexpr int kEnds = -1;
 std::optional<int> step_out_before_handler(HomeTid, int signal, user_regs_struct, const Vdsos&);
 
+// The same for a real-time signal, which would fall behind later ones if it were queued again. Afterwards the thread still
+// stands at that signal's delivery. False: it is being killed.
+bool step_out_keeping_signal(HomeTid, user_regs_struct, const Vdsos&);
+
 }  // namespace omx

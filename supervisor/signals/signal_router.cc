@@ -171,6 +171,11 @@ bool SignalRouter::reads_clock_first(Thread& t, int signal) {
     user_regs_struct regs;
     if (!t.call.is_at_home() || p.fresh || p.borrowed || !tracee::registers(t.tid, regs)) return false;
     if (!p.vdsos) p.vdsos = vdsos_of(t.tid);
+    if (signal >= kFirstRealTime && p.vdsos->hold(regs)) {
+        bool lives = step_out_keeping_signal(t.tid, regs, *p.vdsos);
+        if (lives && t.to_stop) tracee::interrupt(t.tid);
+        return !lives;
+    }
     auto before = step_out_before_handler(t.tid, signal, regs, *p.vdsos);
     if (!before || *before == kEnds) return before.has_value();
     if (t.to_stop) tracee::interrupt(t.tid);           // a step has taken it along: see ask_to_stop_again

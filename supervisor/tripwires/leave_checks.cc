@@ -104,7 +104,7 @@ void WayOut::enter_call() {
 }
 
 bool WayOut::take() {
-    constexpr int kMostSteps = 150, kFirstRealTime = 32;
+    constexpr int kMostSteps = 150;
     uint64_t mask = 0;
     if (!tracee::signal_mask(tid_, mask) || !tracee::set_signal_mask(tid_, ~kOfSteps | (mask & kFaults))) return true;
     const bool may_wait = info_.si_signo < kFirstRealTime;

@@ -155,3 +155,11 @@ def case_watched_cpu_time_leaves_nothing_behind(ctx):
     compute(ctx, process)
     status, _, err = ctx.end(process, b"")
     ctx.expect((status, err) == (0, b""), f"status {status}, stderr {err!r}")
+
+
+def case_queued_signals_keep_their_order_in_a_clock_at_home(ctx):
+    command = ["sh", "-c", 'echo; read line; exec "$0"', ctx.guest("queued_signals_interrupt_clocks")]
+    process = ctx.start(ctx.stage.words("remote", command, STAYS_TRACED))
+    read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+    ask(ctx, "migrate", process.pid, "home")
+    expect_lines(ctx, process, ["pipe(turns): 0", "the sender exited with 0", "60 signals, 0 out of order"], b"\n")
