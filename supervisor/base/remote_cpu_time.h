@@ -41,6 +41,7 @@ public:
     std::vector<UsedFrame> as_reports(HomePid) const;
     void forget_thread(HomeTid tid) { threads_.erase(tid); }
     const std::optional<CpuTimeUsed>& total() const { return total_; }
+    CpuTimeUsed of_thread(HomeTid tid) const { return threads_.contains(tid) ? threads_.at(tid) : CpuTimeUsed{}; }
 
     // Only a process that has seen a node's part can miss it, so the calls of others are not watched at home. Its next
     // programs count as well, because it may pass them what it has read.
@@ -55,8 +56,6 @@ public:
     OMX_FIELDS(total_, reported_total_, threads_, reported_threads_, was_read_)
 
 private:
-    CpuTimeUsed of_thread(HomeTid tid) const { return threads_.contains(tid) ? threads_.at(tid) : CpuTimeUsed{}; }
-
     std::optional<CpuTimeUsed> total_, reported_total_;
     std::unordered_map<HomeTid, CpuTimeUsed> threads_, reported_threads_;
     bool was_read_ = false;

@@ -287,8 +287,11 @@ std::string HomeProcfs::proc_text(const Thread& of, const ProcPath& path, std::s
         for (auto arg : call.guest) view.call += fmt::format(" {:#x}", arg);
     }
     auto text = as_at_home(path.file, node, view);
-    if (path.of_thread) return text;
-    // A node's text has the process's time on all nodes.
+    // A node's text has the process's time on all nodes, but only the present stay of a thread.
+    if (path.of_thread) {
+        auto earlier = p.remote_cpu.of_thread(of.tid);
+        return with_remote_usage(path.file, std::move(text), {earlier.user_us, earlier.system_us, 0}, {});
+    }
     auto used = node ? CpuTimeUsed() : p.state.is_remote() ? p.used : p.remote_cpu.total().value_or(CpuTimeUsed());
     return with_remote_usage(path.file, std::move(text), {used.user_us, used.system_us, p.usage.peak_kib()},
                              p.usage.children(is_reaped));

@@ -45,6 +45,23 @@ def case_tripwires_catch_each_way_to_ask_for_usage(ctx):
     finish(ctx, job)
 
 
+def case_a_threads_stat_counts_its_earlier_stays(ctx):
+    program = """if True:
+        import sys, time
+        while True:
+            end = time.thread_time() + 0.2
+            while time.thread_time() < end: sum(range(100000))
+            fields = open("/proc/thread-self/stat").read().rpartition(")")[2].split()
+            print((int(fields[11]) + int(fields[12])) / 100 - time.thread_time(), flush=True)
+            sys.stdin.read(1) or sys.exit()"""
+    job = brought_home(ctx, "/usr/bin/python3", "-c", program)
+    errors = [float(answer(ctx, job, "."))]
+    ask(ctx, "migrate", job.pid, ctx.stage.node(name="other").address)
+    errors.append(float(answer(ctx, job, ".")))
+    ctx.expect(all(abs(error) < 0.1 for error in errors), f"its stat differs from its clock by {errors} s")
+    finish(ctx, job)
+
+
 def case_tripwires_survive_moves_in_the_middle_of_a_check(ctx):
     job = asker(ctx)
     take(ctx, job, "w+(")
