@@ -60,22 +60,59 @@ bool RunningTasks::Task::is_settled(double now) const {
     return has_final_size(now) || now - std::max(began, grew) > (is_stated ? kStatedS : kLearntS);
 }
 
-float RunningTasks::Task::unseen_bytes(double now) const {
+bool RunningTasks::Task::waits_for_others(double now) const {
     constexpr double kAsleepS = 2;
-    bool waits_for_others = now - active > kAsleepS && !awaits_clock && node == 0;
-    return has_shared || !borrowers.empty() || waits_for_others || is_settled(now)
-               ? 0
-               : std::max(0.0F, reserved_bytes - shown_bytes);
+    return now - active > kAsleepS && !awaits_clock && node == 0;
+}
+
+// Whether that other task keeps a reservation on the same machine alive.
+bool RunningTasks::is_held_by(const Task& task, int32_t other, double now) const {
+    auto found = tasks_.find(other);
+    return found != tasks_.end() && found->second.node == task.node && !found->second.waits_for_others(now);
+}
+
+// A given need falls back to the task while its helpers sleep, since it may then be the one that grows.
+float RunningTasks::unseen_bytes(const Task& task, double now) const {
+    auto uses_loan = [&](int32_t pid) {
+        return !task.is_stated || !tasks_.contains(pid) || is_held_by(task, pid, now);
+    };
+    if (task.has_shared || task.waits_for_others(now) || task.is_settled(now)) return 0;
+    if (std::ranges::any_of(task.borrowers, uses_loan) || is_held_by(task, task.partner, now)) return 0;
+    return std::max(0.0F, task.reserved_bytes - task.shown_bytes);
+}
+
+// A pipe that several tasks have at the same end makes no pipeline, as when a whole build writes to one tee.
+int32_t RunningTasks::partner_for(ClientId job, const TaskPipes& pipes) const {
+    if (!pipes.input && !pipes.output) return 0;
+    int32_t before = 0, after = 0;
+    bool shares_input = false, shares_output = false;
+    for (const auto& [pid, task] : tasks_) {
+        if (task.owner.job != job) continue;
+        shares_input |= task.pipes.input == pipes.input;
+        shares_output |= task.pipes.output == pipes.output;
+        if (task.had_room && task.pipes.feeds(pipes)) before = pid;
+        if (task.had_room && pipes.feeds(task.pipes)) after = pid;
+    }
+    return before && !shares_input ? before : shares_output ? 0 : after;
+}
+
+std::set<int32_t> RunningTasks::ancestors_of(const TaskRequest& request) const {
+    std::set<int32_t> ancestors;
+    auto task = tasks_.find(request.parent);
+    while (task != tasks_.end() && ancestors.insert(task->first).second) task = tasks_.find(task->second.parent);
+    return ancestors;
 }
 
 void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeId node, const Service& service,
-                       double now) {
+                       bool has_room, double now) {
     float shared = node == 0 ? request.shared_bytes : 0;
     tasks_[request.pid] = {.owner = owner,
                            .serial = request.serial,
                            .kind = request.kind,
                            .shape = request.shape,
                            .parent = request.parent,
+                           .pipes = request.pipes,
+                           .partner = partner_for(owner.job, request.pipes),
                            .node = node,
                            .service = service,
                            .reserved_bytes = request.usual_bytes,
@@ -88,7 +125,7 @@ void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeI
                            .expected_s = request.run.cpu_s,
                            .is_stated = request.is_stated,
                            .is_wide = request.is_wide,
-                           .had_room = !request.has_begun};
+                           .had_room = has_room};
 }
 
 RunningTasks::Task* RunningTasks::find(ClientId job, int32_t pid) {
@@ -104,8 +141,11 @@ RunningTasks::Task* RunningTasks::task_of(const ProcessRecord& record) {
 
 void RunningTasks::remove(ClientId job, int32_t pid) {
     if (find(job, pid)) tasks_.erase(pid);
-    for (auto& [other, task] : tasks_)
-        if (task.owner.job == job) task.borrowers.erase(pid);
+    for (auto& [other, task] : tasks_) {
+        if (task.owner.job != job) continue;
+        task.borrowers.erase(pid);
+        if (task.partner == pid) task.partner = 0;
+    }
 }
 
 void RunningTasks::note_asleep(ClientId job, int32_t pid) {
@@ -172,9 +212,10 @@ RunningTasks::Rivals RunningTasks::rivals_of(const TaskOwner& owner, const TaskR
     constexpr double kJustS = 1;
     auto is_sibling = [&](const Task& task) { return task.kind == request.kind && task.owner.user == owner.user; };
     Rivals rivals{.unseen_at_home = homeward_bytes_};
+    if (auto partner = partner_for(owner.job, request.pipes)) rivals.pipeline_place = tasks_.at(partner).node;
     std::set<ClientId> jobs{owner.job};
     for (const auto& [pid, task] : tasks_) {
-        rivals.hold_memory |= std::max(task.shown_bytes, task.unseen_bytes(now)) > kNotableBytes;
+        rivals.hold_memory |= std::max(task.shown_bytes, unseen_bytes(task, now)) > kNotableBytes;
         if (task.node == 0 && task.owner.job == owner.job && (task.expected_s > 0 || is_sibling(task)))
             rivals.load_at_home += task.load, rivals.last_start = std::max(rivals.last_start, task.began);
         if (!is_sibling(task) || pid == request.parent) continue;
@@ -187,17 +228,22 @@ RunningTasks::Rivals RunningTasks::rivals_of(const TaskOwner& owner, const TaskR
         jobs.insert(task.owner.job);
     }
     double active = 0;
+    auto ancestors = ancestors_of(request);
     float usual = rivals.is_size_proven || rivals.sibling_bytes > request.run.memory_bytes ? rivals.sibling_bytes
                                                                                            : request.usual_bytes;
     for (const auto& [pid, task] : tasks_) {
         if (rivals.siblings == 0 || jobs.contains(task.owner.job))
             active = std::max(active, task.active), rivals.await_clock |= task.awaits_clock;
-        if (task.is_stopped && task.owner.job == owner.job) active = now;  // Its user has suspended the job.
+        // A stopped sibling waits for its user, and keeps its memory meanwhile.
+        if (task.is_stopped && task.owner.job == owner.job && is_sibling(task) && !ancestors.contains(pid))
+            active = now;
         if (task.node != 0 || task.owner.domain != owner.domain) continue;
         // A sibling may have begun before the size was known.
-        bool grows_alike = is_sibling(task) && task.borrowers.empty() && !task.is_settled(now);
-        if (grows_alike && task.is_stated) rivals.stated_at_home += task.reserved_bytes - request.shared_bytes;
-        rivals.unseen_at_home += std::max(task.unseen_bytes(now), grows_alike ? usual - task.shown_bytes : 0);
+        bool may_grow = is_sibling(task) && !task.is_settled(now);
+        bool grows_alike = may_grow && task.borrowers.empty();
+        if (may_grow && task.is_stated && !ancestors.contains(pid))
+            rivals.stated_at_home += task.reserved_bytes - request.shared_bytes;
+        rivals.unseen_at_home += std::max(unseen_bytes(task, now), grows_alike ? usual - task.shown_bytes : 0);
     }
     rivals.idle_s = now - active;
     return rivals;
@@ -213,8 +259,8 @@ void RunningTasks::reserve_memory(std::span<Site> sites, double now) const {
     if (tasks_.empty()) return;
     std::unordered_map<NodeId, float> unseen;
     for (const auto& [pid, task] : tasks_) {
-        unseen[task.node] += task.unseen_bytes(now);
-        if (task.heading) unseen[*task.heading] += task.unseen_bytes(now);
+        unseen[task.node] += unseen_bytes(task, now);
+        if (task.heading) unseen[*task.heading] += unseen_bytes(task, now);
     }
     for (auto& site : sites) {
         auto found = unseen.find(key_of(sites, site));
@@ -241,7 +287,7 @@ void RunningTasks::follow_memory(ProcessHistory& history, double now) {
         if (is_planned && now - task->grew < kTrendLagS) with_plans.insert(record.node);
         unplanned_growth_[record.node] += is_planned ? 0 : std::max(0.0F, record.growth);
         bool is_task = task && tasks_.contains(pid);
-        record.reserved_bytes = is_task && task->unseen_bytes(now) > 0 ? task->reserved_bytes : 0;
+        record.reserved_bytes = is_task && unseen_bytes(*task, now) > 0 ? task->reserved_bytes : 0;
         if (is_task) task->heading = record.moving ? std::optional(record.heading) : std::nullopt;
         if (record.moving && record.heading == 0)
             homeward_bytes_ += std::max(record.reserved_bytes, record.report.memory_bytes);

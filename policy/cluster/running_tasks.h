@@ -30,11 +30,12 @@ public:
         float stated_at_home =
             0;              // The needs that were given for its siblings, which may free memory and take it again.
         double idle_s = 0;  // For so long all have slept in the jobs that it may be waiting for.
-        bool await_clock = false;  // One of those sleeps for a set time.
+        bool await_clock = false;              // One of those sleeps for a set time.
+        std::optional<NodeId> pipeline_place;  // Where an adjoining stage has room for the whole pipeline.
     };
 
-    // A node of 0 is home.
-    void add(const TaskOwner&, const TaskRequest&, NodeId, const Service&, double now);
+    // A node of 0 is home. `has_room`: the task has waited for its memory, or has borrowed it.
+    void add(const TaskOwner&, const TaskRequest&, NodeId, const Service&, bool has_room, double now);
     // These do nothing with another job's task.
     void remove(ClientId job, int32_t pid);
     void note_asleep(ClientId job, int32_t pid);
@@ -52,6 +53,8 @@ public:
     [[nodiscard]] size_t size() const { return tasks_.size(); }
     [[nodiscard]] std::optional<uint64_t> kind_of(int32_t pid) const;
     [[nodiscard]] std::map<uint32_t, size_t> count_by_user() const;
+    // The adjoining stage of its pipeline that has room for both, or 0.
+    [[nodiscard]] int32_t partner_for(ClientId job, const TaskPipes&) const;
     [[nodiscard]] Rivals rivals_of(const TaskOwner&, const TaskRequest&, double now) const;
     // What all of home's guests take, tasks or not.
     [[nodiscard]] Service service() const;
@@ -68,6 +71,8 @@ private:
         uint64_t serial = 0, kind = 0, shape = 0;
         int32_t parent = 0;
         std::set<int32_t> borrowers;
+        TaskPipes pipes;
+        int32_t partner = 0;  // The stage of its pipeline whose reservation it shares.
         NodeId node = 0;
         std::optional<NodeId> heading;  // While it moves.
         Service service;                // By its forecast, until it has been measured.
@@ -84,12 +89,15 @@ private:
         void follow(const Usage&, double sampled, double now);
         [[nodiscard]] bool has_final_size(double now) const;
         [[nodiscard]] bool is_settled(double now) const;
-        [[nodiscard]] float unseen_bytes(double now) const;
+        [[nodiscard]] bool waits_for_others(double now) const;
     };
     // Measured loads lag, so the highest recent count is kept for a while.
     struct Peak {
         float present = 0, former = 0;
     };
+    [[nodiscard]] float unseen_bytes(const Task&, double now) const;
+    [[nodiscard]] bool is_held_by(const Task&, int32_t other, double now) const;
+    [[nodiscard]] std::set<int32_t> ancestors_of(const TaskRequest&) const;
     void follow_memory(ProcessHistory&, double now);
     Task* task_of(const ProcessRecord&);
     Task* find(ClientId job, int32_t pid);

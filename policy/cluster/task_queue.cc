@@ -69,6 +69,15 @@ void TaskQueue::Job::withdraw(int32_t pid) {
     if (line.empty()) lines.erase(entry.mapped());
 }
 
+// The stages of a pipeline need each other, so they must not wait behind those of other pipelines.
+void TaskQueue::Job::advance_stages(const TaskPipes& begun) {
+    if (!begun.input && !begun.output) return;
+    auto adjoins = [&](const Waiting& each) { return begun.adjoins(each.request.pipes); };
+    for (auto& [kind, line] : lines)
+        if (auto stage = std::ranges::find_if(line, adjoins); stage != line.end())
+            std::rotate(line.begin(), stage, stage + 1);
+}
+
 void TaskQueue::on_news(ClientId id, uint32_t user, const TaskNews& news, std::vector<NodeId> barred, double now) {
     auto& job = jobs_[id];
     if (news.memory.total > 0) job.memory = news.memory;
@@ -88,20 +97,21 @@ void TaskQueue::enqueue(Job& job, const TaskRequest& request, double now) {
     if (auto known = job.waiting.find(request.pid); known != job.waiting.end() && known->second == request.kind) {
         auto& old = *std::ranges::find(job.lines.at(request.kind), request.pid,
                                        [](const Waiting& each) { return each.request.pid; });
+        if (old.request.is_suspended) old.resumed = now;
         if (old.request.serial == request.serial) return void(old.request = request);
     }
     job.withdraw(request.pid);
     running_.remove(job.owner.job, request.pid);
     auto heritage = running_.inherit(job.owner.job, request);
     if (request.has_begun) {
-        if (running_.size() < kMaxRunning) running_.add(job.owner, request, 0, {}, now);
+        if (running_.size() < kMaxRunning) running_.add(job.owner, request, 0, {}, heritage.has_memory, now);
         return;
     }
     job.waiting[request.pid] = request.kind;
     auto& line = job.lines[request.kind];
     if (!line.empty()) line.front().has_company = true;
-    line.insert(heritage.has_cpu || heritage.has_memory ? line.begin() : line.end(),
-                {request, now, heritage, !line.empty()});
+    bool goes_first = heritage.has_cpu || heritage.has_memory || running_.partner_for(job.owner.job, request.pipes);
+    line.insert(goes_first ? line.begin() : line.end(), {request, now, heritage, !line.empty()});
 }
 
 void TaskQueue::note_loss(uint64_t kind, double now) {
@@ -113,7 +123,7 @@ void TaskQueue::note_loss(uint64_t kind, double now) {
 }
 
 PlannedMove TaskQueue::place(const Job& job, const TaskRequest& request, std::span<const Site> all, bool fits_home,
-                             double now) const {
+                             std::optional<NodeId> pipeline_place, double now) const {
     const auto& rules = request.rules;
     // Only the balancer counts the budgets.
     if (!rules.stays.empty() || rules.locked || !rules.budgets.empty() || all[kHomeSite].keeps_processes)
@@ -125,6 +135,7 @@ PlannedMove TaskQueue::place(const Job& job, const TaskRequest& request, std::sp
     for (auto& node : std::span(sites).subspan(1)) {
         node.usable &= node.fit && !std::ranges::count(job.barred, node.id);
         node.needs_link = !job.linked.contains(node.id);
+        if (node.id == pipeline_place) node.promised_bytes -= request.usual_bytes;
     }
     sites[kHomeSite].usable = fits_home;
     return plan_placement(workload_of(request), sites, request.cost_s);
@@ -138,8 +149,10 @@ TaskQueue::Decision TaskQueue::decide(const Job& job, const Waiting& task, std::
     auto rivals = running_.rivals_of(job.owner, request, now);
     if (rivals.is_size_proven || rivals.sibling_bytes > request.run.memory_bytes)
         request.usual_bytes = request.run.memory_bytes = rivals.sibling_bytes;
-    bool fits_home = task.heritage.has_memory || fits_at_home(request, rivals, job.memory);
-    plan = place(job, request, sites, fits_home, now);
+    rivals.idle_s = request.is_suspended ? 0 : std::min(rivals.idle_s, now - task.resumed);
+    bool has_memory = task.heritage.has_memory || rivals.pipeline_place == NodeId{0};
+    bool fits_home = has_memory || fits_at_home(request, rivals, job.memory);
+    plan = place(job, request, sites, fits_home, rivals.pipeline_place, now);
     if (plan.target != kHomeSite) return decision;
 
     verdict.bottleneck = fits_home ? bottleneck_of(plan.assessment.reason, sites) : Bottleneck::memory;
@@ -163,8 +176,9 @@ void TaskQueue::admit(Job& job, const Decision& decision, std::span<Site> sites,
     auto& site = sites[target];
     auto service = service_for(workload_of(decision.request), sites, target);
     if (running_.size() < kMaxRunning)
-        running_.add(job.owner, decision.request, target == kHomeSite ? 0 : site.id, service, now);
+        running_.add(job.owner, decision.request, target == kHomeSite ? 0 : site.id, service, true, now);
     job.withdraw(decision.request.pid);
+    job.advance_stages(decision.request.pipes);
     site.load++;
     if (target == kHomeSite) return;
     job.linked.insert(site.id);

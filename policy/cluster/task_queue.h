@@ -39,6 +39,7 @@ private:
         RunningTasks::Heritage heritage;
         bool has_company = false;  // Another of its kind and job has waited with it.
         std::string told;
+        double resumed = 0;  // When it last stopped being suspended.
     };
     using Line = std::deque<Waiting>;
     struct Job {
@@ -51,6 +52,7 @@ private:
         double last_end = 0;
 
         void withdraw(int32_t pid);
+        void advance_stages(const TaskPipes& begun);
     };
     struct Loss {
         double until = 0;
@@ -59,7 +61,7 @@ private:
     void enqueue(Job&, const TaskRequest&, double now);
     [[nodiscard]] Decision decide(const Job&, const Waiting&, std::span<const Site>, double now) const;
     [[nodiscard]] PlannedMove place(const Job&, const TaskRequest&, std::span<const Site>, bool fits_home,
-                                    double now) const;
+                                    std::optional<NodeId> pipeline_place, double now) const;
     void admit(Job&, const Decision&, std::span<Site>, double now);
     static void tell_line(const Job&, Line&, TaskVerdict, std::vector<Decision>&);
 

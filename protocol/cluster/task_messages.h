@@ -18,6 +18,15 @@ struct DaemonGreeting {
     OMX_FIELDS()
 };
 
+// The inodes of the pipes that are a task's standard input and output, or 0.
+struct TaskPipes {
+    uint64_t input = 0, output = 0;
+    OMX_FIELDS(input, output)
+
+    [[nodiscard]] bool feeds(const TaskPipes& next) const { return output != 0 && output == next.input; }
+    [[nodiscard]] bool adjoins(const TaskPipes& other) const { return feeds(other) || other.feeds(*this); }
+};
+
 struct TaskRequest {
     int32_t pid = 0;
     uint64_t serial = 0;   // A request with the serial of a waiting one only renews its forecast.
@@ -26,18 +35,20 @@ struct TaskRequest {
     uint64_t kind = 0;     // Tasks of one kind are expected to be alike.
     uint64_t shape = 0;    // Of its arguments. A twin has the same kind and shape. 0: it has no twins.
     std::string program;
-    ProgramRun run;          // Its memory is the most that such a task has used.
-    float usual_bytes = 0;   // The mean of that.
-    float shared_bytes = 0;  // The part that a fork shares with its parent at home.
-    float cost_s = 0;        // Of getting it to a node.
-    bool is_known = false;   // Such a task has ended, so the forecast is whole.
-    bool is_stated = false;  // Its user has given its memory.
-    bool is_wide = false;    // Its job may start more tasks than home has CPUs.
-    bool has_begun = false;  // It runs at home already, and gets no verdict.
+    ProgramRun run;             // Its memory is the most that such a task has used.
+    float usual_bytes = 0;      // The mean of that.
+    float shared_bytes = 0;     // The part that a fork shares with its parent at home.
+    float cost_s = 0;           // Of getting it to a node.
+    bool is_known = false;      // Such a task has ended, so the forecast is whole.
+    bool is_stated = false;     // Its user has given its memory.
+    bool is_wide = false;       // Its job may start more tasks than home has CPUs.
+    bool has_begun = false;     // It runs at home already, and gets no verdict.
+    bool is_suspended = false;  // A stop signal is pending for it, as after ^Z.
+    TaskPipes pipes;            // Only if its need is that of its whole pipeline.
     PlacementRules rules;
     std::vector<CpuFeatures> suspects;
     OMX_FIELDS(pid, serial, started, parent, kind, shape, program, run, usual_bytes, shared_bytes, cost_s, is_known,
-               is_stated, is_wide, has_begun, rules, suspects)
+               is_stated, is_wide, has_begun, is_suspended, pipes, rules, suspects)
 };
 
 // Home's memory as a job sees it, which may be from inside a container.

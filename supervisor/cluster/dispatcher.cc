@@ -48,6 +48,7 @@ void Dispatcher::join(MigrationRegistry& registry) {
                       [this](Process& p, ProgramEnd end) {
                           if (end == ProgramEnd::exit) tasks_.forget(p.pid);
                           starts_.forget(p.pid);
+                          if (exiting_.erase(p.pid)) free_place_of(p.pid);
                       }});
 }
 
@@ -107,9 +108,17 @@ void Dispatcher::on_task_ended(const TaskEnded& ended) {
     tasks_.on_child_ended(ended);
     if (!group_.is_leader()) return;
     if (!ended.key.empty()) forecasts_.record(ended), has_new_forecast_ = true;
-    if (ended.queued.value) starts_.queue().end(ended.queued), starts_.look_soon();
+    if (const auto* p = table_.process(ended.queued); p && !p->state.is_remote())
+        exiting_.insert(p->pid);
+    else if (ended.queued.value)
+        free_place_of(ended.queued);
     // The command has ended on a node.
     if (ended.queued.value && ended.queued == setup_.command) forecasts_.save();
+}
+
+void Dispatcher::free_place_of(HomePid pid) {
+    starts_.queue().end(pid);
+    starts_.look_soon();
 }
 
 void Dispatcher::on_sampled(const Report& report, const ReportDetails& details) {
@@ -172,9 +181,9 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
     auto rules = policy_.for_balancer(p);
     float stated = rules.expected_bytes;
     if (stated == 0 && is_short && run.memory_bytes < kLargeBytes) return std::nullopt;
-    // The first stage of a pipeline stands for all, and the forks of a tool mostly execute a program.
-    if (stated == 0 && setup_.task_memory_bytes && !is_later_stage(p.pid, task->parent))
-        stated = static_cast<float>(setup_.task_memory_bytes);
+    bool has_jobs_need = stated == 0 && setup_.task_memory_bytes;
+    if (has_jobs_need) stated = static_cast<float>(setup_.task_memory_bytes);
+    // The forks of a tool mostly execute a program.
     if (task->is_fork && !forecast && is_system_tool(p.program)) stated = 0;
     if (is_short) run.cpu_s = 0;
     run.memory_bytes = std::max(run.memory_bytes, stated);
@@ -192,6 +201,7 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .is_known = forecast && !forecasts_.is_guess(*task),
                        .is_stated = stated > 0,
                        .is_wide = p.steering.is_wide,
+                       .pipes = has_jobs_need && !task->is_fork ? pipes_of(p.pid) : TaskPipes(),
                        .rules = std::move(rules),
                        .suspects = p.cpu_needs.suspects()};
 }

@@ -42,6 +42,7 @@ public:
 
 private:
     void report(const std::optional<TaskEnded>&);
+    void free_place_of(HomePid);
     void recall_dispatcher(HomePid);
     void guess_from_running();
     // Empty if the task is known to be too small for the queue.
@@ -58,7 +59,8 @@ private:
     TaskStarts& starts_;
 
     Forecasts forecasts_{forecast_file()};
-    std::set<uint64_t> kinds_;  // Of the unknown tasks that have begun.
+    std::set<uint64_t> kinds_;   // Of the unknown tasks that have begun.
+    std::set<HomePid> exiting_;  // Tasks at home, which hold their memory until they are gone.
     bool has_new_forecast_ = false;
     double next_save_ = 0, next_guess_ = 0;
 };

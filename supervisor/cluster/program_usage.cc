@@ -38,13 +38,14 @@ uint64_t shape_of_arguments(HomePid pid) {
     return std::hash<std::string>()(shape);
 }
 
-bool is_later_stage(HomePid pid, HomePid parent) {
-    auto input_of = [](HomePid each) {
+TaskPipes pipes_of(HomePid pid) {
+    auto pipe_at = [pid](int fd) -> uint64_t {
+        constexpr std::string_view kPipe = "pipe:[";
         std::error_code closed;
-        return std::filesystem::read_symlink(fmt::format("/proc/{}/fd/0", each.value), closed).string();
+        auto name = std::filesystem::read_symlink(fmt::format("/proc/{}/fd/{}", pid.value, fd), closed).string();
+        return name.starts_with(kPipe) ? std::strtoull(name.c_str() + kPipe.size(), nullptr, 10) : 0;
     };
-    auto input = input_of(pid);
-    return parent.value && input.starts_with("pipe:") && input != input_of(parent);
+    return {pipe_at(STDIN_FILENO), pipe_at(STDOUT_FILENO)};
 }
 
 bool is_system_tool(const std::string& path) {

@@ -11,8 +11,7 @@ std::string program_key(HomePid, const std::string& path);
 
 // A hash of its arguments, in which all that look like numbers or names of files are equal.
 uint64_t shape_of_arguments(HomePid);
-// Whether its input is a pipe that its parent has made for it.
-bool is_later_stage(HomePid, HomePid parent);
+TaskPipes pipes_of(HomePid);
 // A shell, or an installed program that is no interpreter.
 bool is_system_tool(const std::string& path);
 

@@ -18,14 +18,18 @@ namespace omx {
 namespace {
 
 constexpr double kNoticeAgainS = 600;
+constexpr uint64_t kStopSignals = bit(SIGSTOP) | bit(SIGTSTP) | bit(SIGTTIN) | bit(SIGTTOU);
 
 // A held process takes no signal. ^Z must not empty the queue, but a shell waits for its own command to stop.
-bool has_urgent_signal(HomePid pid) {
-    TaskStatus status(pid);
+bool has_urgent_signal(HomePid pid, const TaskStatus& status) {
     auto can_wait =
         status.mask("SigBlk") | status.mask("SigIgn") | bit(SIGCONT) | bit(SIGCHLD) | bit(SIGWINCH) | bit(SIGURG);
-    if (getpgid(pid.value) != pid.value) can_wait |= bit(SIGSTOP) | bit(SIGTSTP) | bit(SIGTTIN) | bit(SIGTTOU);
+    if (getpgid(pid.value) != pid.value) can_wait |= kStopSignals;
     return (status.pending() & ~can_wait) != 0;
+}
+
+bool is_suspended(const TaskStatus& status) {
+    return (status.pending() & kStopSignals & ~status.mask("SigBlk") & ~status.mask("SigIgn")) != 0;
 }
 
 // A user wants something of it, or it has to move with others.
@@ -140,17 +144,28 @@ void TaskStarts::look() {
     on_look_();
     note_waiting(now);
     queue_.look(newly_asleep(now));
-    bool looks_for_signals = now >= next_signal_look_;
-    if (looks_for_signals)
+    if (now >= next_signal_look_) {
         next_signal_look_ = now + kSignalLookS + kSignalLookPerTaskS * static_cast<double>(queue_.held().size());
+        look_for_signals();
+    }
     std::vector<HomePid> due;
     for (const auto& [pid, ticket] : queue_.held()) {
-        if (looks_for_signals && has_urgent_signal(pid)) released_.insert(pid);
         const auto* p = table_.process(pid);
         if (!p || is_claimed(*p) || released_.contains(pid) || (ticket.verdict && !ticket.verdict->waits))
             due.push_back(pid);
     }
     for (auto pid : due) go_on(pid);
+}
+
+void TaskStarts::look_for_signals() {
+    for (const auto& [pid, ticket] : queue_.held()) {
+        TaskStatus status(pid);
+        if (has_urgent_signal(pid, status)) released_.insert(pid);
+        if (is_suspended(status) == ticket.request.is_suspended) continue;
+        auto request = ticket.request;
+        request.is_suspended = !request.is_suspended;
+        queue_.renew(std::move(request));
+    }
 }
 
 // A task that sleeps at once, as most stages of a pipeline do, leaves its CPU to the next.

@@ -33,6 +33,7 @@ public:
 
 private:
     void look();
+    void look_for_signals();
     void go_on(HomePid);
     void go_on_with_fork(Process&);
     std::vector<int32_t> newly_asleep(double now);

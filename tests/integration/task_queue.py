@@ -1,5 +1,6 @@
 """Tasks that wait until a machine has room for them. Home's cgroup kills those that begin too soon."""
 import os
+import pathlib
 import pty
 import signal
 
@@ -68,10 +69,23 @@ def case_a_job_keeps_its_queue_while_the_daemon_is_gone(ctx):
 
 def case_tasks_that_wait_for_each_other_all_begin(ctx):
     task = "open F, q(>), qq(here$$); select undef, undef, undef, 0.05 until (() = glob q(here*)) == 3; print 1"
+    # A stopped bystander must not make the job look suspended.
+    script = 'sleep 1000 & kill -STOP $!; seq 3 | xargs -P3 -n1 perl -e "$0"; kill -KILL $!'
     with tight_home(ctx, 300) as site:
-        job = site.cluster.start(ctx.stage.omxsup, "run", "--wide", "--memory=200M", "sh", "-c",
-                                 'seq 3 | xargs -P3 -n1 perl -e "$0"', task)
+        job = site.cluster.start(ctx.stage.omxsup, "run", "--wide", "--memory=200M", "sh", "-c", script, task)
         ctx.expect(output_of(ctx, job) == b"111", "they have not met")
+
+
+def case_tasks_that_read_pipes_wait_for_memory(ctx):
+    work = pathlib.Path(ctx.stage.work)
+    (work / "task").write_text("vec($memory, 100 << 20, 8) = 1; 1 until (times)[0] > 0.2; print 1")
+    # make gives a pipe to all its jobs but one.
+    (work / "Makefile").write_text("all: 1 2 3\n1 2 3:\n\t@perl task\n")
+    pipelines = "for i in 1 2 3; do cat Makefile | perl task | perl -pe1 & done; wait"
+    with tight_home(ctx, 190) as site:
+        for command in ["make", "-j3"], ["sh", "-c", pipelines]:
+            job = site.cluster.start(ctx.stage.omxsup, "run", "--memory=110M", *command)
+            ctx.expect(output_of(ctx, job) == b"111", f"the kernel has killed tasks of {command}")
 
 
 def case_forks_wait_for_memory(ctx):

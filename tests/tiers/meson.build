@@ -76,6 +76,7 @@ alone_cases = '''
   short_tasks_always_survive a_recovered_process_is_balanced_again the_balancer_brings_a_process_back_to_a_free_home
   separate_jobs_wait_for_memory_and_say_so a_job_keeps_its_queue_while_the_daemon_is_gone forks_wait_for_memory
   tasks_that_wait_for_each_other_all_begin a_guest_returns_for_its_calls_and_leaves_when_it_computes
+  tasks_that_read_pipes_wait_for_memory
 '''.split()
 
 # Likewise, but only the soak runs them.

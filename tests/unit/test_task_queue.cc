@@ -135,6 +135,73 @@ TEST_CASE_FIXTURE(QueueBench, "a task begins without room only if the others may
     }
 }
 
+TEST_CASE_FIXTURE(QueueBench, "a stopped process holds up only its siblings, and a suspended task stays in the queue") {
+    need(5 * kGb);
+    task.is_stated = true;
+    REQUIRE(start(1) == "h");
+    task.kind++;
+    REQUIRE(start(1) == "w");
+    SUBCASE("another program is stopped") { CHECK(run_for(6, {}, 5 * kGb, {.is_stopped = true}) == "!"); }
+    SUBCASE("the whole job is suspended") {
+        task.is_suspended = true;
+        tell({.requests = {task}});
+        CHECK(run_for(3600, {}, 5 * kGb, {.is_stopped = true}).empty());
+        task.is_suspended = false;
+        CHECK(tell({.requests = {task}}).empty());
+        CHECK(run_for(60, kComputing, 5 * kGb).empty());
+    }
+}
+
+TEST_CASE_FIXTURE(QueueBench, "the stages of a pipeline share one given need") {
+    need(5 * kGb);
+    task.is_stated = true;
+    struct Stage {
+        uint64_t kind, input, output;
+    };
+    auto start_all = [&](std::initializer_list<Stage> stages) {
+        std::string said;
+        for (auto [kind, input, output] : stages) task.kind = kind, task.pipes = {input, output}, said += start(1);
+        return said;
+    };
+    SUBCASE("in any order, for as long as one of them runs") {
+        CHECK(start_all({{2, 10, 11}, {1, 0, 10}, {3, 11, 0}}) == "hhh");
+        CHECK(start_all({{2, 30, 0}, {2, 20, 0}}) == "ww");
+        CHECK(tell({.ended = {1, 2}}).empty());
+        CHECK(tell({.ended = {3}}) == "h");
+    }
+    SUBCASE("a stage does not wait behind that of another pipeline") {
+        CHECK(start_all({{0, 0, 0}, {1, 0, 10}, {2, 20, 0}, {2, 10, 0}}) == "hwww");
+        CHECK(tell({.ended = {1}}) == "hh");
+        CHECK(begun == std::vector{1, 2, 4});
+    }
+    SUBCASE("on a node") {
+        add_node("node", {.cpus = 8, .memory = {7 * kGb}});
+        CHECK(start_all({{0, 0, 0}, {1, 0, 10}, {2, 10, 0}, {2, 20, 0}}) == "hnnw");
+    }
+    SUBCASE("a pipe without a task at its other end, as make gives to its jobs") {
+        CHECK(start_all({{1, 10, 0}, {1, 10, 0}, {1, 20, 0}}) == "hww");
+    }
+    SUBCASE("many tasks write to one reader") { CHECK(start_all({{1, 10, 0}, {2, 0, 10}, {2, 0, 10}}) == "hhw"); }
+}
+
+TEST_CASE_FIXTURE(QueueBench, "a task keeps its given need beside its helpers") {
+    need(5 * kGb);
+    task.is_stated = true;
+    REQUIRE(start(1) == "h");
+    auto sibling = task;
+    task.kind++, task.parent = 1;
+    REQUIRE(start(1) == "h");
+    begun = {1};
+    SUBCASE("one sleeps") { sibling.kind = 7; }
+    SUBCASE("it has had two at once") {
+        REQUIRE(start(1) == "w");
+        tell({.ended = {3}});
+    }
+    CHECK(run_for(3, kComputing, 1e6F).empty());
+    sibling.pid = 50;
+    CHECK(tell({.requests = {sibling}}) == "w");
+}
+
 TEST_CASE_FIXTURE(QueueBench, "a running task gives the size of its siblings, and the first of a kind never waits") {
     REQUIRE(start(1) == "h");
     run_for(2, kComputing, 5 * kGb);
