@@ -116,7 +116,8 @@ bool RemoteAccesses::on_held_call(GuestThread& t) {
     memory.through(t.tid);
     auto offset = memory.remote_offset(t.at_stop.rdi);
     if (has_address ? !offset : !memory.remote_file)
-        return !waits_by_homes_clock(t.at_stop) && (injector_.resume(t), true);
+        return !waits_by_homes_clock(t.at_stop) &&
+               (t.process->frozen ? injector_.rerun_held_call(t) : injector_.resume(t), true);
     if (has_signal_to_handle(t) || !forward_futex(t, nr == SYS_futex ? offset : 0)) injector_.rerun_held_call(t);
     return true;
 }

@@ -60,7 +60,7 @@ void Timekeeper::begin_timed_call(Thread& t) {
     bool has_moment =
         !at.null() && p.clocks && p.memory.read(at, std::as_writable_bytes(std::span(&until, 1))) == sizeof until;
     auto moment = has_moment ? for_this_kernel(t, wait->clock, until) : std::nullopt;
-    if (!moment) return injector_.resume(t);
+    if (!moment) return p.frozen ? injector_.rerun_held_call(t) : injector_.resume(t);
     auto lent = clocks_.lend(*moment);
     if (!lent) return injector_.rerun_held_call(t);                    // hundreds wait so: it tries again
     regs.*wait->until = p.clocks + lent->offset();

@@ -2,7 +2,7 @@
 import os
 import signal
 
-from attaching import attach, end_of_attach, refused
+from attaching import ask, attach, end_of_attach, refused
 from context import read_line, state_of, supervisor_of, wait_until
 from harness import processes
 from programs import compiled
@@ -42,6 +42,21 @@ int main(int argc, char **argv) {
     how = "";
     wait_for_byte(0);
 }"""
+# It keeps returning from a handler that has made a call, and answers each byte of its input.
+KEEPS_RETURNING_FROM_A_HANDLER = r"""
+#include <poll.h>
+#include <signal.h>
+#include <unistd.h>
+static void handler(int number) { write(-1, 0, 10); }
+int main(void) {
+    signal(SIGUSR1, handler);
+    for (char byte;;) {
+        while (poll(&(struct pollfd){0, POLLIN}, 1, 0) == 0)
+            for (int i = 0; i < 20; i++) raise(SIGUSR1);
+        if (read(0, &byte, 1) != 1) return 0;
+        write(1, "\n", 1);
+    }
+}"""
 WRITES_MUCH = "import os; os.write(2, b'ready\\n'); os.write(2, b'%d' % os.write(1, bytes(200000))); os.read(0, 1)"
 
 
@@ -61,6 +76,25 @@ def case_process_in_a_handler_over_the_vdso_leaves_only_when_that_has_returned(c
         ended = process.communicate(b"x", timeout=ctx.stage.timeout_s)
         ctx.expect((process.returncode, *ended) == (0, b"", b""), f"{how}: {process.returncode} {ended}")
         end_of_attach(ctx, attached)
+
+
+def case_process_that_is_stopped_as_a_handler_returns_comes_home(ctx):
+    process = ctx.start([compiled(ctx, KEEPS_RETURNING_FROM_A_HANDLER, "-w")])
+    node = ctx.stage.node().address
+
+    def answers():
+        os.write(process.stdin.fileno(), b"x")
+        return read_line(process.stdout.fileno(), ctx.stage.timeout_s) == b"\n"
+    for _ in range(20):
+        ctx.expect(answers(), "it has died at home")
+        ask(ctx, "migrate", process.pid, node)
+        ctx.expect(answers(), "it has died on the node")
+        os.kill(process.pid, signal.SIGSTOP)
+        os.waitpid(process.pid, os.WUNTRACED)
+        ask(ctx, "migrate", process.pid, "home")
+        os.kill(process.pid, signal.SIGCONT)
+    ended = process.communicate(b"", timeout=ctx.stage.timeout_s)
+    ctx.expect((process.returncode, *ended) == (0, b"", b""), f"{process.returncode} {ended}")
 
 
 def case_killed_supervisor_leaves_no_write_with_a_wrong_count(ctx):
