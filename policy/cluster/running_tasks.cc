@@ -81,17 +81,30 @@ float RunningTasks::unseen_bytes(const Task& task, double now) const {
     return std::max(0.0F, task.reserved_bytes - task.shown_bytes);
 }
 
+TaskPipes RunningTasks::reach_of(ClientId job, TaskPipes pipes) const {
+    constexpr int kMostFilters = 16;
+    bool has_grown = pipes.input || pipes.output;
+    for (int round = 0; round < kMostFilters && std::exchange(has_grown, false); round++)
+        for (const auto& [pid, task] : tasks_) {
+            if (task.owner.job != job || task.had_room || !task.pipes.input || !task.pipes.output) continue;
+            if (task.pipes.feeds(pipes)) pipes.input = task.pipes.input, has_grown = true;
+            if (pipes.feeds(task.pipes)) pipes.output = task.pipes.output, has_grown = true;
+        }
+    return pipes;
+}
+
 // A pipe that several tasks have at the same end makes no pipeline, as when a whole build writes to one tee.
 int32_t RunningTasks::partner_for(ClientId job, const TaskPipes& pipes) const {
     if (!pipes.input && !pipes.output) return 0;
+    auto reach = reach_of(job, pipes);
     int32_t before = 0, after = 0;
     bool shares_input = false, shares_output = false;
     for (const auto& [pid, task] : tasks_) {
         if (task.owner.job != job) continue;
         shares_input |= task.pipes.input == pipes.input;
         shares_output |= task.pipes.output == pipes.output;
-        if (task.had_room && task.pipes.feeds(pipes)) before = pid;
-        if (task.had_room && pipes.feeds(task.pipes)) after = pid;
+        if (task.had_room && task.pipes.feeds(reach)) before = pid;
+        if (task.had_room && reach.feeds(task.pipes)) after = pid;
     }
     return before && !shares_input ? before : shares_output ? 0 : after;
 }
@@ -229,14 +242,16 @@ RunningTasks::Rivals RunningTasks::rivals_of(const TaskOwner& owner, const TaskR
     }
     double active = 0;
     auto ancestors = ancestors_of(request);
+    auto is_waiting = [this](int32_t pid) { return !tasks_.contains(pid); };
     float usual = rivals.is_size_proven || rivals.sibling_bytes > request.run.memory_bytes ? rivals.sibling_bytes
                                                                                            : request.usual_bytes;
     for (const auto& [pid, task] : tasks_) {
         if (rivals.siblings == 0 || jobs.contains(task.owner.job))
             active = std::max(active, task.active), rivals.await_clock |= task.awaits_clock;
-        // A stopped sibling waits for its user, and keeps its memory meanwhile.
-        if (task.is_stopped && task.owner.job == owner.job && is_sibling(task) && !ancestors.contains(pid))
-            active = now;
+        bool is_peer = is_sibling(task) && task.owner.job == owner.job && !ancestors.contains(pid);
+        rivals.await_clock |= is_peer && task.is_stopped;
+        // A sibling whose helper is held waits for that, and the helper has to begin first.
+        if (is_peer && task.parent == request.parent && std::ranges::any_of(task.borrowers, is_waiting)) active = now;
         if (task.node != 0 || task.owner.domain != owner.domain) continue;
         // A sibling may have begun before the size was known.
         bool may_grow = is_sibling(task) && !task.is_settled(now);

@@ -30,7 +30,7 @@ public:
         float stated_at_home =
             0;              // The needs that were given for its siblings, which may free memory and take it again.
         double idle_s = 0;  // For so long all have slept in the jobs that it may be waiting for.
-        bool await_clock = false;              // One of those sleeps for a set time.
+        bool await_clock = false;              // One of those sleeps for a set time, or is a stopped sibling.
         std::optional<NodeId> pipeline_place;  // Where an adjoining stage has room for the whole pipeline.
     };
 
@@ -53,6 +53,8 @@ public:
     [[nodiscard]] size_t size() const { return tasks_.size(); }
     [[nodiscard]] std::optional<uint64_t> kind_of(int32_t pid) const;
     [[nodiscard]] std::map<uint32_t, size_t> count_by_user() const;
+    // These pipes, extended through the stages that have no room of their own, such as small filters.
+    [[nodiscard]] TaskPipes reach_of(ClientId job, TaskPipes) const;
     // The adjoining stage of its pipeline that has room for both, or 0.
     [[nodiscard]] int32_t partner_for(ClientId job, const TaskPipes&) const;
     [[nodiscard]] Rivals rivals_of(const TaskOwner&, const TaskRequest&, double now) const;

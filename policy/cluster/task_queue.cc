@@ -104,7 +104,8 @@ void TaskQueue::enqueue(Job& job, const TaskRequest& request, double now) {
     running_.remove(job.owner.job, request.pid);
     auto heritage = running_.inherit(job.owner.job, request);
     if (request.has_begun) {
-        if (running_.size() < kMaxRunning) running_.add(job.owner, request, 0, {}, heritage.has_memory, now);
+        bool has_room = heritage.has_memory && request.is_stated;
+        if (running_.size() < kMaxRunning) running_.add(job.owner, request, 0, {}, has_room, now);
         return;
     }
     job.waiting[request.pid] = request.kind;
@@ -178,7 +179,7 @@ void TaskQueue::admit(Job& job, const Decision& decision, std::span<Site> sites,
     if (running_.size() < kMaxRunning)
         running_.add(job.owner, decision.request, target == kHomeSite ? 0 : site.id, service, true, now);
     job.withdraw(decision.request.pid);
-    job.advance_stages(decision.request.pipes);
+    job.advance_stages(running_.reach_of(job.owner.job, decision.request.pipes));
     site.load++;
     if (target == kHomeSite) return;
     job.linked.insert(site.id);

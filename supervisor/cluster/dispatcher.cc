@@ -154,7 +154,7 @@ void Dispatcher::renew_forecasts() {
         auto run = task ? forecasts_.of(*task) : std::nullopt;
         if (!task || !run || !is_outdated(ticket.request, *run, forecasts_.is_guess(*task))) continue;
         auto request = request_for(*p);
-        request ? starts_.queue().renew(std::move(*request)) : starts_.release(pid);
+        request && !request->has_begun ? starts_.queue().renew(std::move(*request)) : starts_.release(pid);
     }
 }
 
@@ -180,9 +180,12 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
         return std::nullopt;
     auto rules = policy_.for_balancer(p);
     float stated = rules.expected_bytes;
-    if (stated == 0 && is_short && run.memory_bytes < kLargeBytes) return std::nullopt;
     bool has_jobs_need = stated == 0 && setup_.task_memory_bytes;
-    if (has_jobs_need) stated = static_cast<float>(setup_.task_memory_bytes);
+    auto pipes = has_jobs_need && !task->is_fork ? pipes_of(p.pid) : TaskPipes();
+    bool is_small = stated == 0 && is_short && run.memory_bytes < kLargeBytes;
+    // A small filter does not wait, but the queue has to know which stages it connects.
+    if (is_small && !(pipes.input && pipes.output)) return std::nullopt;
+    if (has_jobs_need && !is_small) stated = static_cast<float>(setup_.task_memory_bytes);
     // The forks of a tool mostly execute a program.
     if (task->is_fork && !forecast && is_system_tool(p.program)) stated = 0;
     if (is_short) run.cpu_s = 0;
@@ -201,7 +204,8 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .is_known = forecast && !forecasts_.is_guess(*task),
                        .is_stated = stated > 0,
                        .is_wide = p.steering.is_wide,
-                       .pipes = has_jobs_need && !task->is_fork ? pipes_of(p.pid) : TaskPipes(),
+                       .has_begun = is_small,
+                       .pipes = pipes,
                        .rules = std::move(rules),
                        .suspects = p.cpu_needs.suspects()};
 }

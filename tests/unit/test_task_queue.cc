@@ -122,7 +122,10 @@ TEST_CASE_FIXTURE(QueueBench, "a task begins without room only if the others may
     need(3 * kGb);
     REQUIRE(start(3) == "hhw");
     SUBCASE("they compute") { CHECK(run_for(3600, kComputing, 3 * kGb).empty()); }
-    SUBCASE("they are stopped") { CHECK(run_for(3600, {}, 3 * kGb, {.is_stopped = true}).empty()); }
+    SUBCASE("they are stopped") {
+        CHECK(run_for(50, {}, 3 * kGb, {.is_stopped = true}).empty());
+        CHECK(run_for(20, {}, 3 * kGb, {.is_stopped = true}) == "!");
+    }
     SUBCASE("they are blocked") { CHECK(run_for(6, {}, 3 * kGb) == "!"); }
     SUBCASE("they sleep for a set time") {
         CHECK(run_for(50, {}, 3 * kGb, {.awaits_clock = true}).empty());
@@ -135,7 +138,7 @@ TEST_CASE_FIXTURE(QueueBench, "a task begins without room only if the others may
     }
 }
 
-TEST_CASE_FIXTURE(QueueBench, "a stopped process holds up only its siblings, and a suspended task stays in the queue") {
+TEST_CASE_FIXTURE(QueueBench, "a stopped bystander holds up no task, and a suspended task stays in the queue") {
     need(5 * kGb);
     task.is_stated = true;
     REQUIRE(start(1) == "h");
@@ -174,6 +177,12 @@ TEST_CASE_FIXTURE(QueueBench, "the stages of a pipeline share one given need") {
         CHECK(tell({.ended = {1}}) == "hh");
         CHECK(begun == std::vector{1, 2, 4});
     }
+    SUBCASE("across small filters") {
+        CHECK(start_all({{1, 0, 10}}) == "h");
+        tell({.requests = {{.pid = 50, .has_begun = true, .pipes = {11, 12}},
+                           {.pid = 51, .has_begun = true, .pipes = {10, 11}}}});
+        CHECK(start_all({{2, 12, 0}, {2, 20, 0}}) == "hw");
+    }
     SUBCASE("on a node") {
         add_node("node", {.cpus = 8, .memory = {7 * kGb}});
         CHECK(start_all({{0, 0, 0}, {1, 0, 10}, {2, 10, 0}, {2, 20, 0}}) == "hnnw");
@@ -200,6 +209,16 @@ TEST_CASE_FIXTURE(QueueBench, "a task keeps its given need beside its helpers") 
     CHECK(run_for(3, kComputing, 1e6F).empty());
     sibling.pid = 50;
     CHECK(tell({.requests = {sibling}}) == "w");
+}
+
+TEST_CASE_FIXTURE(QueueBench, "a held helper begins before the siblings of the task that waits for it") {
+    need(5 * kGb);
+    task.is_stated = true;
+    REQUIRE(start(2) == "hw");
+    task.kind++, task.parent = 1;
+    REQUIRE(start(2) == "hw");
+    CHECK(run_for(2, {}, 1e6F) == "h");
+    CHECK(begun == std::vector{1, 3, 4});
 }
 
 TEST_CASE_FIXTURE(QueueBench, "a running task gives the size of its siblings, and the first of a kind never waits") {
