@@ -44,7 +44,7 @@ volatile sig_atomic_t order = 0;
 
 // It exits with the values of its two signals as decimal digits. Its handler returns into make_call_and_exit.
 [[noreturn]] void take_two_signals(int ready) {
-    struct sigaction action {};
+    struct sigaction action{};
     action.sa_flags = SA_SIGINFO;
     action.sa_sigaction = [](int, siginfo_t* info, void*) {
         order = 10 * order + info->si_value.sival_int;
