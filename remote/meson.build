@@ -4,7 +4,7 @@ remote_sources = [
   'cache/file_cache.cc', 'cache/lazy_files.cc', 'cache/lazy_space.cc', 'cache/new_contents.cc',
   'cache/large_twin.cc', 'cache/shared_copies.cc', 'cache/small_files.cc',
   'calls/call_stops.cc', 'calls/forwarded_call.cc', 'calls/reliable_notifications.cc',
-  'peers/family_pages.cc', 'peers/neighbours.cc',
+  'peers/family_pages.cc', 'peers/dialer.cc', 'peers/peer_links.cc',
   'process/filter.cc', 'process/guest.cc', 'process/guest_injector.cc', 'process/guest_process_memory.cc',
   'process/island_state.cc', 'process/listener.cc', 'process/mask_gates.cc', 'process/stop_signals.cc',
   'process/stub.cc', 'process/cpu_difference.cc', 'process/cpu_numbering.cc', 'process/guest_priority.cc',

@@ -194,6 +194,9 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::neighbour: return "neighbour";
         case FrameType::neighboured: return "neighboured";
         case FrameType::join_pages: return "join_pages";
+        case FrameType::join_peer: return "join_peer";
+        case FrameType::route: return "route";
+        case FrameType::compressed: return "compressed";
         case FrameType::passed: return "passed";
         case FrameType::ending: return "ending";
         case FrameType::pace: return "pace";

@@ -65,10 +65,10 @@ enum class FrameType : uint16_t {
     pages_ahead = 57, // both ways, bulk: as pages, while it still runs where it comes from
     stays = 59,       // home -> node: who was to come home can't, and goes on there (body as of kill)
     used = 58,        // both ways: CPU time that a process, or a child of one, has used on nodes
-    neighbour = 60,   // home -> node: a guest is to go to that other node: connect to it, for the pages of its memory
-    neighboured = 61, // node -> home: there is that connection, or can't be (body as of expected)
-    join_pages = 62,  // node -> node, first on such a connection, instead of hello
-    passed = 63,      // node -> home: so many bytes have gone over it
+    neighbour = 60,   // home -> node: an older home asks for a plain connection between nodes, and gets none
+    neighboured = 61, // node -> home: there is a peer link for the guest's pages, or can't be (body as of expected)
+    join_pages = 62,  // node -> node: an older node begins a plain connection so, and is turned away
+    passed = 63,      // node -> home: so many bytes have gone over the peer link
     ending = 64,      // node -> home: it is to end, and waits until this job has left it
     held = 65,        // both ways, to where it comes from: these pages of it are here already, from an earlier journey
     to_come = 66,     // both ways: for these pages it is going to stand still: make them now; answered by expected
@@ -81,6 +81,9 @@ enum class FrameType : uint16_t {
     cache = 75,       // both ways: messages of the file cache (protocol/metadata/messages.h)
     names = 76,       // home -> node: directory entries and attributes, and their invalidations (protocol/metadata/names.h)
     pace = 77,        // home -> node: with id 1 it holds back this guest's pages, and with 0 it goes on
+    join_peer = 81,   // node -> node: opens a peer link (remote/peers/peer_links.h)
+    route = 82,       // home -> node: a peer link for a guest's pages (protocol/security/route_messages.h)
+    compressed = 83,  // both ways: another frame, which the link unpacks
     // Between a supervisor and the commands that ask it for something (supervisor/control/control.h), on one machine:
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is
@@ -241,13 +244,13 @@ struct SchedulingFrame {
     static Result<SchedulingFrame> decode(View);
 };
 
-// The first frame, `rejoin` or `join_pages`, of a connection that belongs to a session. As with hello, of a
+// The first frame, `rejoin` or `join_peer`, of a connection that belongs to a session. As with hello, of a
 // version that we don't speak the number alone is decoded.
 struct JoinHello {
     static constexpr size_t kBytes = 28;
     uint32_t version = kProtocolVersion;
     SessionToken token{};
-    uint64_t number = 0;            // how many frames of the link home has received; whose pages will come
+    uint64_t number = 0;            // how many frames of the link home has received; the id of a ticket
     void encode(Writer&) const;
     static Result<JoinHello> decode(View);
 };

@@ -18,6 +18,12 @@ FirstFrame state_of_hello(int socket, size_t length) {
     return static_cast<size_t>(arrived) < sizeof(FrameHeader) + length ? FirstFrame::part : FirstFrame::hello;
 }
 
+bool answer_knock(int socket) {
+    FrameHeader knock{}, answer{0, static_cast<uint16_t>(FrameType::pong), 0, 0};
+    return recv(socket, &knock, sizeof knock, MSG_DONTWAIT) == sizeof knock &&
+           send(socket, &answer, sizeof answer, MSG_NOSIGNAL | MSG_DONTWAIT) == sizeof answer;
+}
+
 }  // namespace
 
 FirstFrame peek_first_frame(int socket) {
@@ -35,10 +41,11 @@ FirstFrame peek_first_frame(int socket) {
     auto type = static_cast<FrameType>(header.type);
     if (type == FrameType::hello) return state_of_hello(socket, header.length);
     if (type == FrameType::files && header.length == 0) return FirstFrame::files;
-    bool joins = type == FrameType::rejoin || type == FrameType::join_pages;
+    if (type == FrameType::join_peer && header.length == 0) return FirstFrame::knock;
+    bool joins = type == FrameType::rejoin || type == FrameType::join_peer;
     if (!joins || header.length != JoinHello::kBytes) return FirstFrame::nonsense;
     if (static_cast<size_t>(n) < kJoinFrameBytes) return FirstFrame::part;
-    return type == FrameType::rejoin ? FirstFrame::rejoin : FirstFrame::join_pages;
+    return type == FrameType::rejoin ? FirstFrame::rejoin : FirstFrame::join_peer;
 }
 
 Hello peek_hello(int socket) {
@@ -58,6 +65,7 @@ Result<JoinHello> read_join_hello(int socket) {
 void Newcomers::add(UniqueFd socket) {
     auto first = peek_first_frame(socket.get());
     if (first == FirstFrame::nonsense) return;
+    if (first == FirstFrame::knock) first = FirstFrame::nothing;  // look() answers it.
     if (first != FirstFrame::nothing && first != FirstFrame::part) return ready_(std::move(socket), first);
     if (waiting_.size() >= kMost) leave(first_to_drop(waiting_));
     int fd = socket.get();
@@ -73,6 +81,9 @@ void Newcomers::look(int fd) {
     if (first == FirstFrame::part && is_closed) first = FirstFrame::nonsense;
     switch (first) {
         case FirstFrame::nothing: return;
+        case FirstFrame::knock:
+            if (!answer_knock(fd)) leave(place);
+            return;
         case FirstFrame::part:
             place->in_part = true;
             return loop_.unwatch_readable(fd);
@@ -81,7 +92,7 @@ void Newcomers::look(int fd) {
         case FirstFrame::tls:
         case FirstFrame::long_hello:
         case FirstFrame::rejoin:
-        case FirstFrame::join_pages: return ready_(leave(place), first);
+        case FirstFrame::join_peer: return ready_(leave(place), first);
         case FirstFrame::nonsense: leave(place);
     }
 }

@@ -20,7 +20,8 @@ enum class FirstFrame {
     part,         // of something that may become one of the next three
     hello,        // all of it is there
     rejoin,       // likewise
-    join_pages,   // likewise
+    join_peer,    // likewise
+    knock,        // an empty join_peer, by which another node asks whether this is a node
     files,        // the preface of a mount's connection
     tls,          // the beginning of a handshake
     long_hello,   // its header announces more than kMaxHelloBytes

@@ -22,7 +22,7 @@
 #include "remote/daemon/gate_process.h"
 #include "remote/daemon/listening.h"
 #include "remote/limits/guest_accounts.h"
-#include "remote/peers/neighbours.h"
+#include "remote/peers/dialer.h"
 #include "remote/daemon/newcomers.h"
 #include "protocol/transport/pass_socket.h"
 #include "remote/daemon/refusals.h"
@@ -417,10 +417,10 @@ void Node::join_session(UniqueFd socket, FirstFrame first) {
     auto hello = read_join_hello(socket.get());
     if (!hello || !agreed_version(hello->version)) return;
     bool is_link = first == FirstFrame::rejoin;
-    auto as = is_link ? Joins::link : Joins::pages_in;
+    auto as = is_link ? Joins::link : Joins::peer_in;
     auto s = session_with(hello->token);
-    // An encrypted link's token is no secret. Its worker checks a rejoin itself, and takes no plain connection.
-    if (s && (s->member ? !is_link : gate_ && refuses_plain(socket))) return;
+    // An encrypted link's token is no secret. Its worker checks a rejoin itself, as any worker does a peer link.
+    if (s && is_link && !s->member && gate_ && refuses_plain(socket)) return;
     if (s) (void)pass_socket(s->side_door.get(), socket.get(), hello->number, as);
     else if (is_link) refuse(std::move(socket), "the job has ended here");
 }
@@ -489,17 +489,15 @@ void Node::on_cache_request(pid_t pid) {
     if (!cache_.serve(s.cache.get(), s.owner)) drop_cache(s);
 }
 
-// A guest of it goes to another node, which may take its time to answer.
+// Its worker wants a link to another node, which may take its time to answer.
 void Node::on_wish(pid_t pid) {
     int side_door = sessions_.at(pid).side_door.get();
-    auto wish = take_wish(side_door);
+    auto wish = take_dial_request(side_door);
     if (!wish) return loop_.unwatch_readable(side_door);
-    // The connection would be plain.
-    if (sessions_.at(pid).member) return void(pass_socket(side_door, -1, static_cast<uint64_t>(wish->pid.value), Joins::pages_out));
     pid_t daemon = getpid(), child = fork();
     if (child == 0)
-        _exit(die_with_parent(daemon) && keep_descriptors_only({&side_door, 1}) ? introduce(*wish, side_door) : 1);
-    if (child < 0) (void)pass_socket(side_door, -1, static_cast<uint64_t>(wish->pid.value), Joins::pages_out);
+        _exit(die_with_parent(daemon) && keep_descriptors_only({&side_door, 1}) && dial(*wish, side_door) ? 0 : 1);
+    if (child < 0) (void)pass_socket(side_door, -1, wish->ticket, Joins::peer_out);
 }
 
 void Node::drop_cache(Session& s) {

@@ -15,6 +15,7 @@ inline const std::vector<std::string> kForegone{"killable-recv", "procmap-query"
                                                  "big-pages", "lent-memory", "precopy", "rooms", "write-tracking", "load",
                                                  "quiet-clones", "cgroups", "cpu-numbers", "write-behind", "read-ahead",
                                                  "local-pipes", "user-files", "large-mappings", "exec-placement", "direct-access", "remote-memory",
+                                                 "peer-links", "compression",
                                                  "checkpoints"};
 
 // `omxsup migrate` gives these words a meaning of their own, so no node may have them as its name.

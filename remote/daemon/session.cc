@@ -150,7 +150,8 @@ Hello our_hello(const NodeOptions& options) {
     for (auto [name, feature] : {std::pair("write-behind", Feature::write_behind), {"read-ahead", Feature::read_ahead},
                                  {"local-pipes", Feature::local_pipes}, {"user-files", Feature::user_files},
                                  {"large-mappings", Feature::large_mappings}, {"direct-access", Feature::exports},
-        {"remote-memory", Feature::remote_memory}, {"checkpoints", Feature::checkpoints}})
+        {"remote-memory", Feature::remote_memory}, {"checkpoints", Feature::checkpoints},
+        {"peer-links", Feature::peer_links}, {"compression", Feature::compression}})
         if (foregoes(options, name)) h.features.remove(feature);
     return h;
 }

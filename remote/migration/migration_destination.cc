@@ -222,6 +222,7 @@ void MigrationDestination::on_go_on(const KillFrame& frame) {
     auto p = guests_.process(frame.pid);
     if (!p || p->killed || !p->arrival) return;
     auto arrival = std::move(p->arrival);
+    p->route = {};
     OMX_DEBUG("{}: goes on", p->pid.value);
     if (!setup_.owner.empty()) node_log(fmt::format("process {} of {} arrives", p->pid.value, setup_.owner));
     families_.keep(p->pid);
@@ -314,38 +315,6 @@ bool MigrationDestination::sleep_broken_off(Thread& t, user_regs_struct& regs) {
     s.regs.rax = std::exchange(s.regs.orig_rax, ~uint64_t{0});
     s.regs.rip -= 2;
     return sleeps_on(t, s, clocks_.monotonic());
-}
-
-void MigrationDestination::take_way_in(UniqueFd socket, HomePid pid) {
-    auto p = guests_.process(pid);
-    if (!p || !p->awaited) return;
-    p->neighbour = std::make_unique<Neighbour>(std::move(socket), setup_.patience_s, loop_, [this, pid] { on_way_in(pid); });
-    p->neighbour->link.send(FrameType::rejoined, 0, Rejoined{});
-}
-
-void MigrationDestination::on_way_in(HomePid pid) {
-    for (bool more = true; more;) {
-        auto p = guests_.process(pid);
-        if (!p || !p->neighbour) return;
-        auto& link = p->neighbour->link;
-        auto frame = link.receive();
-        if (frame && !*frame) return;
-        auto type = frame ? (*frame)->type : FrameType::refuse;
-        auto pages = frame && type != FrameType::ping ? PagesFrame::decode((*frame)->body) : fail("none");
-        if (type == FrameType::ping) link.send(FrameType::pong, 0, View());
-        else if (type == FrameType::pages_ahead && pages && pages->pid == pid) on_pages_ahead(*pages);
-        else if (type == FrameType::pages && pages && pages->pid == pid) on_pages(*pages);
-        else return way_in_ended(*p);
-        bool all = pages && type == FrameType::pages && pages->last;
-        if (p = guests_.process(pid); p && all) p->neighbour.reset();
-        more = p && p->neighbour && p->neighbour->link.has_buffered_frame();
-    }
-}
-
-void MigrationDestination::way_in_ended(Process& p) {
-    p.neighbour.reset();
-    p.awaited = false;                         // home is told
-    restorer_.image_failed(p.pid, "the connection from the node that it was on has ended");
 }
 
 void MigrationDestination::join(GuestRegistry& registry) {

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "loader/restore/restore.h"
+#include "protocol/security/route_messages.h"
 #include "remote/cache/shared_copies.h"
 #include "remote/peers/family_pages.h"
 #include "remote/process/guest.h"
@@ -14,6 +15,7 @@ class GuestInjector;
 class GuestMappings;
 class GuestRegistry;
 class HomeSession;
+class PeerLinks;
 class Restorer;
 class SignalDelivery;
 class SignalMasks;
@@ -46,7 +48,7 @@ public:
           restorer_(restorer) {}
 
     void join(GuestRegistry&);
-    void take_way_in(UniqueFd, HomePid);
+    void open_route(PeerLinks&, const route::Accept&);
     void on_expect(uint64_t family, const ExpectFrame&);
     void give_rooms(Process&, uint64_t notification);
     void rooms_decided(Process&, bool there);
@@ -66,8 +68,8 @@ public:
 
 private:
     void prepare_for(const ExpectFrame&);
-    void on_way_in(HomePid);
-    void way_in_ended(Process&);
+    void on_peer_frame(Process&, const Frame&);
+    void on_route_end(Process&);
     bool has_rooms_for(HomePid, std::span<const AddressRange>);
     void refuse_awaited(HomePid);
     Status make_thread(Thread& leader, const ThreadState&);

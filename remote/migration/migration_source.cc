@@ -580,7 +580,7 @@ void MigrationSource::send_pages() {
                 return sent ? Result<bool>(sent->last) : std::unexpected(sent.error());
             }();
             if (!was_last) cannot_go_home(*p, was_last.error().what);
-            else if (!*was_last) return;
+            else if (!*was_last) return tell_what_passed(*p, 1 << 20);
             else has_sent_all(*p);
         }
         std::erase(sending_, pid);

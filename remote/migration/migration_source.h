@@ -3,6 +3,7 @@
 #pragma once
 #include <vector>
 
+#include "protocol/security/route_messages.h"
 #include "remote/process/guest.h"
 
 namespace omx {
@@ -12,6 +13,7 @@ class CloneQueue;
 class GuestInjector;
 class GuestMappings;
 class GuestRegistry;
+class PeerLinks;
 class Restorer;
 class SignalDelivery;
 class SignalMasks;
@@ -62,8 +64,8 @@ public:
     void on_ready(const ReadyFrame&);
     void on_written(const PagesFrame&);
     void on_stays(const KillFrame&);
-    void on_neighbour(const NeighbourFrame&);
-    void take_way_out(UniqueFd, HomePid);
+    void open_route(PeerLinks&, const route::Connect&);
+    void close_route(HomePid);
     void send_pages();
     void on_held(const HeldFrame&);
     void on_expected(const ExpectedFrame&);
@@ -86,8 +88,8 @@ private:
     bool is_held_back(const Process&);
     Link& way_of_pages(const Process&);
     void stop_when_all_is_there(Process&);
-    void tell_what_passed(const Process&, uint64_t least = 0);
-    void on_way_out(HomePid);
+    void tell_what_passed(Process&, uint64_t least = 0);
+    void end_precopy_to_peer(Process&, bool has_all_arrived);
     void collect_pending(Process&, Image&);
     Status ask_the_kernel(Process&, GuestCapture&);
     void has_sent_all(Process&);

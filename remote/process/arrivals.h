@@ -6,7 +6,6 @@
 #include "protocol/wire/frames.h"
 #include "remote/cache/contents.h"
 #include "loader/pages/room_filler.h"
-#include "remote/peers/neighbours.h"
 #include "remote/cache/lazy_files.h"
 #include <chrono>
 #include <functional>

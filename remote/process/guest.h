@@ -17,7 +17,7 @@
 #include "remote/cache/contents.h"
 #include "remote/process/guest_island.h"
 #include "remote/process/long_transfers.h"
-#include "remote/peers/neighbours.h"
+#include "remote/peers/page_route.h"
 #include "remote/process/overtaken_write.h"
 #include "remote/process/homing.h"
 #include "remote/process/listener.h"
@@ -169,7 +169,7 @@ struct GuestProcess {
     std::unique_ptr<Arrival> arrival;            // it comes from there, and doesn't run yet
     UniqueFd userfault;                           // can watch its memory, and doesn't yet; invalid: none
     std::unique_ptr<GoingAhead> going_ahead;     // it is wanted there, and still runs
-    std::unique_ptr<Neighbour> neighbour;        // to which it goes, or from which it comes: the way of its memory
+    PageRoute route;
     // Its image has been built up; its thread may still be on the way into its own code. `come`: home wants it then.
     struct Landing {
         std::array<AddressRange, 2> way_in;

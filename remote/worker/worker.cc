@@ -113,7 +113,8 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::expected: return dispatch(f, source_, &MigrationSource::on_expected);
         case FrameType::held: return dispatch(f, source_, &MigrationSource::on_held);
         case FrameType::to_come: return dispatch(f, destination_, &MigrationDestination::on_to_come);
-        case FrameType::neighbour: return dispatch(f, source_, &MigrationSource::on_neighbour);
+        case FrameType::neighbour: return link_.send(FrameType::neighboured, 0, ExpectedFrame{Reader(f.body).get<HomePid>(), false});
+        case FrameType::route: return on_route(f.body);
         case FrameType::pace:
             if (auto p = guests_.process(Reader(f.body).get<HomePid>())) p->holds_pages_back = f.id != 0;
             return;
@@ -154,6 +155,16 @@ void Worker::on_cache(View body) {
     if (!codec::for_each<cache::FromHome>(body, take)) session_.link_ended({"home sent a cache frame that makes no sense", EPROTO});
 }
 
+void Worker::on_route(View body) {
+    auto take = [this]<class Message>(const Message& message) {
+        if constexpr (std::is_same_v<Message, route::Accept>) destination_.open_route(peers_, message);
+        else if constexpr (std::is_same_v<Message, route::Connect>) source_.open_route(peers_, message);
+        else source_.close_route(message.pid);
+        return true;
+    };
+    if (!codec::for_each<route::Message>(body, take)) session_.link_ended({"home sent a route frame that makes no sense", EPROTO});
+}
+
 // An answer, or home's word that the clocks have been set, or that it is time to ask again. Until the first guest,
 // whose CLOCK_MONOTONIC stays as it is set then, some more questions go the way.
 void Worker::on_clock(const ClockFrame& frame) {
@@ -188,15 +199,14 @@ void Worker::end_everything() {
 void Worker::on_side_door() {
     auto taken = take_socket(setup_.side_door.get());
     if (taken.gone) loop_.unwatch_readable(setup_.side_door.get());      // the daemon has ended
-    HomePid pid(static_cast<pid_t>(taken.number));
-    if (!taken.gone && taken.as == Joins::pages_out) return source_.take_way_out(std::move(taken.socket), pid);
+    if (!taken.gone && taken.as == Joins::peer_out) return peers_.on_dialed(std::move(taken.socket), taken.number);
     if (!taken.gone && taken.as == Joins::no_more) return session_.say_ending(taken.number);
     if (!taken.gone && taken.as == Joins::memory_verdict) return limits_.on_verdict(MemoryVerdict::unpacked(taken.number));
     if (!taken.socket) return;
     switch (taken.as) {
         case Joins::link: return session_.go_on_over(std::move(taken.socket), taken.number);
-        case Joins::pages_in: return destination_.take_way_in(std::move(taken.socket), pid);
-        case Joins::other: case Joins::pages_out: case Joins::no_more: case Joins::memory_verdict: return;
+        case Joins::peer_in: return peers_.on_incoming(std::move(taken.socket), taken.number);
+        case Joins::other: case Joins::peer_out: case Joins::no_more: case Joins::memory_verdict: return;
     }
 }
 

@@ -21,6 +21,7 @@
 #include "remote/mm/guest_limits.h"
 #include "remote/mm/guest_mappings.h"
 #include "remote/mm/remote_accesses.h"
+#include "remote/peers/peer_links.h"
 #include "remote/process/guest_injector.h"
 #include "remote/process/guest_registry.h"
 #include "remote/process/worker_setup.h"
@@ -45,6 +46,7 @@ private:
     void on_link();
     void on_frame(const Frame&);
     void on_cache(View body);
+    void on_route(View body);
     void on_clock(const ClockFrame&);
     void end_everything();
     void on_side_door();
@@ -56,6 +58,7 @@ private:
     Loop& loop_;
     Link& link_;
     GuestClocks clocks_;
+    PeerLinks peers_{loop_, setup_.has_daemon ? setup_.side_door.get() : -1, setup_.features};
     Contents contents_;
     LazyFiles lazy_files_;                    // outlives all who have one
     SharedCopies shared_copies_;

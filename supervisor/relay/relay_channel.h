@@ -15,8 +15,7 @@ struct RelayNode {
     Features features;
     HardLimits limits{};
     SessionToken token{};
-    bool is_plain = false;
-    OMX_FIELDS(name, address, cpu, features, limits, token, is_plain)
+    OMX_FIELDS(name, address, cpu, features, limits, token)
 };
 
 // Each `expect` and `arrival` has a parcel with a list of these. The target gives them keys of its own.

@@ -9,6 +9,7 @@
 #include "loader/image/remote_regions.h"
 #include "loader/os/mount_kinds.h"
 #include "protocol/base/present.h"
+#include "protocol/security/route_messages.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/job_setup.h"
@@ -45,6 +46,12 @@ Status send_with_files(RelayChannel& channel, const std::vector<RelayedFile>& fi
     OMX_TRY(parcel.send(channel.parcels()));
     channel.link().send(type, 0, body);
     return {};
+}
+
+void send_route(Link& link, const route::Message& message) {
+    Bytes body;
+    codec::append(body, message);
+    link.send(FrameType::route, 0, View(body));
 }
 
 }  // namespace
@@ -97,6 +104,7 @@ void RelaySource::report_failure(HomePid pid, const Reason& why) {
     requests_.end_relay(pid, {.step = MovedFrame::Step::failed, .text = why.text});
     auto* p = table_.process(pid);
     if (!p) return;
+    if (setup_.node_features.has(Feature::peer_links)) send_route(link_, route::Close{pid});
     if (p->state.goal() == Goal::other_node) p->state.set_goal(Goal::none);
     if (why.cause == Cause::hard_limit) p->why = why.with_prefix("it can't go to another node: ");
     const auto* h = p->homecoming.get();
@@ -142,10 +150,8 @@ Status RelaySource::on_target_frame(Relay& relay, Process& p, const Frame& frame
         relay.stage = Relay::Stage::arrived;
     } else if (relay.stage != Relay::Stage::preparing) {
         link_.send(frame.type, 0, frame.body);
-    } else if (!link_.key() && relay.node.is_plain) {
-        link_.send(FrameType::neighbour, 0, NeighbourFrame{p.pid, relay.node.token, relay.node.address});
-    } else {
-        on_prepared(relay);  // A connection between the nodes would be plain, so the pages pass through home.
+    } else if (!relay.ticket) {
+        open_route(relay);
     }
     return {};
 }
@@ -175,6 +181,16 @@ Parcel::SharedFile RelaySource::readable(HomePid pid, int kept_file) {
     return file ? std::make_shared<UniqueFd>(std::move(file)) : nullptr;
 }
 
+// Without a peer link the pages pass through home.
+void RelaySource::open_route(Relay& relay) {
+    bool is_possible = setup_.node_features.has(Feature::peer_links) && relay.node.features.has(Feature::peer_links);
+    auto ticket = is_possible ? PeerTicket::make() : fail("");
+    if (!ticket) return on_prepared(relay);
+    relay.ticket = ticket->id;
+    send_route(relay.channel->link(), route::Accept{relay.pid, *ticket});
+    send_route(link_, route::Connect{relay.pid, *ticket, {relay.node.address, relay.node.token}});
+}
+
 void RelaySource::on_prepared(Relay& relay) {
     relay.stage = Relay::Stage::moving;
     table_.process(relay.pid)->state.ask(Next::pursue_goal);
@@ -199,13 +215,12 @@ bool RelaySource::intercepts(const Frame& frame) {
         if (auto why = LeaveFrame::decode(frame.body); why && !leaves_alone(why->reason)) abort(pid, why->reason);
         return false;
     }
-    if (frame.type == neighboured && relay->stage == Relay::Stage::preparing && !relay->node.name.empty()) {
-        relay->is_direct = ExpectedFrame::decode(frame.body).value_or(ExpectedFrame()).has_rooms;
+    if (frame.type == neighboured && relay->stage == Relay::Stage::preparing && relay->ticket == frame.id)
         on_prepared(*relay);
-    }
     if (frame.type == neighboured || relay->stage < Relay::Stage::moving) return false;
     if (frame.type == passed) {
         relay->bytes = PassedFrame::decode(frame.body).value_or(PassedFrame()).bytes;
+        relay->progress_at = monotonic_seconds();
     } else if (frame.type == expect) {
         relay->rooms = ExpectFrame::decode(frame.body).value_or(ExpectFrame()).rooms;
         if (auto sent = send_with_files(*relay->channel, {}, expect, frame.body); !sent) abort(pid, sent.error().what);
@@ -323,7 +338,7 @@ void RelaySource::tend() {
         requests_.tell_how_far(pid, relay->bytes,
                                p.homecoming ? p.homecoming->stood_still() : std::chrono::nanoseconds());
         if (relay->is_paused && relay->channel->link().queued_bytes() < kResumeBelowBytes) pause(*relay, false);
-        bool awaits_target = relay->is_paused || (!relay->state.threads.empty() && !relay->is_direct);
+        bool awaits_target = relay->is_paused || !relay->state.threads.empty();
         if (awaits_target && !stall_timer_.is_set()) stall_timer_.ring_in(std::chrono::seconds(1));
         auto is_idle = [](auto& t) { return t.second->call.is_idle() && t.second->told.waiting.empty(); };
         if (!p.state.has_guest() || p.state.is_ending())

@@ -85,13 +85,14 @@ private:
         RelayedState state;
         uint64_t bytes = 0;
         bool is_paused = false;  // The node holds back its pages.
-        bool is_direct = false;  // They go straight to the next node, so home does not see them flow.
+        std::optional<uint64_t> ticket;  // Of the peer link that the nodes have been told to open.
         double progress_at = 0;
     };
     Relay* find(HomePid);
     void hear_target(HomePid);
     Status on_target_frame(Relay&, Process&, const Frame&);
     void on_hello(Relay&, Process&, View);
+    void open_route(Relay&);
     void on_prepared(Relay&);
     void pass_pages(Relay&, const Frame&);
     void pause(Relay&, bool is_paused);

@@ -40,7 +40,7 @@ void RelayTarget::begin(HomePid pid, PeerConnection connection) {
     auto& arrival = arrivals_[pid] = {pid, std::make_unique<RelayChannel>(std::move(connection), loop_, [] {})};
     Parcel hello;
     hello.put(RelayNode{setup_.node_name, setup_.node_address, setup_.node_cpu, setup_.node_features,
-                        setup_.node_limits, setup_.token, !link_.key()});
+                        setup_.node_limits, setup_.token});
     arrival.channel->link().send(FrameType::hello, 0, View(hello.values()));
 }
 

@@ -1,10 +1,11 @@
-// Damaged bodies of `delegation`, `mapping` and `checkpoint` frames are refused, or decode to what encodes again.
+// Damaged bodies of `delegation`, `mapping`, `checkpoint` and `route` frames are refused, or encode again.
 #include <chrono>
 #include <cstdio>
 
 #include "protocol/delegation/mapping_messages.h"
 #include "protocol/delegation/messages.h"
 #include "protocol/recovery/messages.h"
+#include "protocol/security/route_messages.h"
 #include "tests/fuzz/mutate.h"
 
 using namespace omx;
@@ -51,6 +52,7 @@ int main(int argc, char** argv) try {
         try_damaged<mapping::FromHome>(random);
         try_damaged<checkpoint::FromNode>(random);
         try_damaged<checkpoint::FromHome>(random);
+        try_damaged<route::Message>(random);
         try_damaged<std::variant<checkpoint::ProtectionStatus>>(random);
     }
 } catch (const std::exception& error) {

@@ -4,7 +4,10 @@ import socket
 import struct
 import threading
 
+from . import frames
+
 HEADER = struct.Struct("<IHHQ")
+TLS_HEADER = struct.Struct(">3xH")
 
 
 class Tripwire:
@@ -15,6 +18,7 @@ class Tripwire:
         self.listener.bind(path)
         self.listener.listen(16)
         self.lock, self.sockets, self.armed = threading.Lock(), [], None
+        self.page_frames = frames.PAGES_AHEAD                      # what a peer link carries now
         self.tripped = threading.Event()
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -50,14 +54,26 @@ class Tripwire:
                 for source, target in (near, far), (far, near):
                     threading.Thread(target=self.pass_on, args=(source, target, target is far), daemon=True).start()
 
+    def units(self, stream):
+        """Yields the kind and bytes of each frame. A peer link goes on under TLS, where a long record stands for pages."""
+        is_first = True
+        while len(header := stream.read(HEADER.size)) == HEADER.size:
+            length, kind, _, _ = HEADER.unpack(header)
+            self.page_frames = {frames.EXPECT: frames.PAGES_AHEAD, frames.READY: frames.PAGES}.get(kind, self.page_frames)
+            yield kind, header + stream.read(length)
+            if kind == frames.JOIN_PEER and length or kind == frames.PONG and is_first:
+                break
+            is_first = False
+        while len(header := stream.read(TLS_HEADER.size)) == TLS_HEADER.size:
+            length, = TLS_HEADER.unpack(header)
+            yield self.page_frames if length > 4096 else None, header + stream.read(length)
+
     def pass_on(self, source, target, to_node):
         with contextlib.suppress(OSError), source.makefile("rb") as stream:
-            while len(header := stream.read(HEADER.size)) == HEADER.size:
-                length, kind, _, _ = HEADER.unpack(header)
-                body = stream.read(length)
+            for kind, data in self.units(stream):
                 if self.armed and self.armed[:2] == (kind, to_node):
                     act, self.armed = self.armed[2], None
                     act()
                     self.tripped.set()
-                target.sendall(header + body)
+                target.sendall(data)
         self.end(target)

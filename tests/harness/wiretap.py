@@ -38,6 +38,7 @@ class Wiretap:
                 if direction == 0 and not record:
                     data = self.rewrite_first(data)
                 record += data
+                self.inspect(record, data)
                 with contextlib.suppress(OSError):
                     sink.sendall(data)
         # Only this direction ends: the other one may still hold the last frames of an end that has closed.
@@ -47,6 +48,9 @@ class Wiretap:
     def rewrite_first(self, data):
         """For subclasses: what the node gets instead of home's first bytes on a connection."""
         return data
+
+    def inspect(self, record, data):
+        """For subclasses: `data` is the end of `record`, and is about to be passed on."""
 
     def has_seen(self, marker):
         return any(marker in record for connection in self.connections for record in connection)

@@ -6,8 +6,7 @@ BY_REASON = {
     "They read or write the frames of a link.": """
         exactly_once steps versions wire a_node_that_is_slow_to_answer_is_reconnected
         next_node_that_fails_at_any_step the_options_of_a_job_follow_its_processes""",
-    "Only nodes without keys send pages straight to each other.": """
-        a_process_goes_straight_to_another_node a_process_goes_straight_and_leaves_others_behind
+    "Its node has no network, and so listens on a Unix socket.": """
         memory_goes_by_home_where_nodes_do_not_reach_each_other""",
     "They test what a user without a cluster or $XDG_CONFIG_HOME gets.": """
         interface_of_node interface_of_where_a_job_runs interface_of_the_policy_file interface_between_users

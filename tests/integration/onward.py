@@ -109,7 +109,6 @@ def case_next_node_that_fails_at_any_step(ctx):
     def up_to_arrival(node):
         first_words(node)
         node.link.send(EXPECTED, struct.pack("<ibb", process.pid, 0, 0))
-        node.accept().socket.close()                               # the other node's, for the memory: that comes by home now
         node.expect(USED), node.expect(ARRIVAL)
 
     def up_to_pages(node):

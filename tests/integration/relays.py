@@ -41,9 +41,9 @@ class AtEvent(Plan):
 class TwoNodes:
     """A job on alpha that has a supervisor for beta too, because a child of it waits there."""
 
-    def __init__(self, ctx):
+    def __init__(self, ctx, *options):
         self.ctx, self.script = ctx, Script(ctx)
-        self.alpha, self.beta = (ctx.stage.node(name=name) for name in ("alpha", "beta"))
+        self.alpha, self.beta = (ctx.stage.node(options, name=name) for name in ("alpha", "beta"))
         self.job = Evaluator(self.script, "--on", self.alpha.address, "--grace=1")
         self.children = []
         self.relay(self.fork(), self.beta)
@@ -102,7 +102,7 @@ class StallAtFirstPages(Plan):
 def case_a_stalled_next_node_holds_up_only_the_process_that_moves(ctx):
     with ctx.stage.with_hold_points():
         plan = ctx.stage.holds.plan = StallAtFirstPages()
-        site = TwoNodes(ctx)
+        site = TwoNodes(ctx, "--without=peer-links")
         pid, digest = site.start_keeper()
         plan.worker = tracer_of(guests_of(site.children[0])[0])
         with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -152,11 +152,19 @@ def case_a_stalled_next_supervisor_holds_up_only_the_deputy_in_transit(ctx):
 
 
 def case_an_aborted_relay_leaves_the_next_nodes_link_fit_for_another(ctx):
+    return abort_at_each_stage(ctx)
+
+
+def case_a_relay_without_a_peer_link_can_be_aborted_at_each_stage(ctx):
+    return abort_at_each_stage(ctx, "--without=peer-links")
+
+
+def abort_at_each_stage(ctx, *options):
     """The process is called home at each stage, so the node has a stub, pre-copied memory, or all of the process."""
     stages = ["frame:expected", "frame:expect", "relay:dumping", "relay:transferring", "frame:image_done"]
     with ctx.stage.with_hold_points():
         plan = ctx.stage.holds.plan = AtEvent("|".join(stages))
-        site = TwoNodes(ctx)
+        site = TwoNodes(ctx, *options)
         pid, digest = site.start_keeper()
 
         def call_home(tracer):

@@ -66,7 +66,7 @@ TEST_CASE("newcomers: the first frame is seen without being read") {
     CHECK(seen(frame(FrameType::hello, Bytes(kMaxHelloBytes))) == FirstFrame::hello);
     CHECK(seen(frame(FrameType::hello, Bytes(kMaxHelloBytes + 1))) == FirstFrame::long_hello);
     CHECK(seen({hello.begin(), hello.begin() + 15}) == FirstFrame::part);
-    CHECK(seen(frame(FrameType::join_pages, encode_frame(JoinHello{}))) == FirstFrame::join_pages);
+    CHECK(seen(frame(FrameType::join_peer, encode_frame(JoinHello{}))) == FirstFrame::join_peer);
     CHECK(seen(frame(FrameType::call, {})) == FirstFrame::nonsense);
     CHECK(seen(frame(FrameType::rejoin, Bytes(27))) == FirstFrame::nonsense);
     CHECK(seen(frame(FrameType::hello, {}, 1)) == FirstFrame::nonsense);
@@ -166,12 +166,12 @@ TEST_CASE("a passed socket takes its number along") {
     write(passed.b, View(Bytes(1)));
     char byte;
     CHECK(recv(first.socket.get(), &byte, 1, 0) == 1);
-    REQUIRE(pass_socket(door.a.get(), -1, 7, Joins::pages_out));
+    REQUIRE(pass_socket(door.a.get(), -1, 7, Joins::peer_out));
     auto none = take_socket(door.b.get());
     CHECK_FALSE(none.socket);
     CHECK_FALSE(none.gone);
     CHECK(none.number == 7);
-    CHECK(none.as == Joins::pages_out);
+    CHECK(none.as == Joins::peer_out);
     bool full = false;      // never waits for a receiver that takes nothing
     for (int i = 0; i < 100'000 && !full; ++i) full = !pass_socket(door.a.get(), passed.a.get(), 1);
     CHECK(full);

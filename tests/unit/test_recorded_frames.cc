@@ -10,6 +10,7 @@
 #include "protocol/files/requests.h"
 #include "protocol/metadata/names.h"
 #include "protocol/security/hex.h"
+#include "protocol/security/route_messages.h"
 #include "protocol/syscalls/marshal.h"
 #include "protocol/syscalls/remote_memory.h"
 #include "tests/unit/recording.h"
@@ -135,6 +136,9 @@ TEST_CASE("what version 31 has added is as it was recorded") {
                        body_of<mapping::FromNode>({mapping::Fill{1, 2}, mapping::Stores{1, 2, kData.first(1), kData}}));
     frames.check_bytes("mapping-from-home",
                        body_of<mapping::FromHome>({mapping::Filling{1, 2, 3, kData}, mapping::Stale{1, 2, 3}}));
+    frames.check_bytes("route", body_of<route::Message>({route::Accept{kRecordedPid, {1, {2}}},
+                                                         route::Connect{kRecordedPid, {1, {2}}, {"node:7", {3}}},
+                                                         route::Close{kRecordedPid}}));
     frames.check_bytes("direct-bytes", body_of<FromNode>({DirectBytes{1, 2}}));
     frames.check_bytes("end-wait", body_of<mapping::FromNode>({mapping::EndWait{1}}));
     frames.check_bytes("file-request",

@@ -1,0 +1,30 @@
+// The messages of a `route` frame, by which home sets up a peer link for the pages of a guest that changes nodes.
+#pragma once
+#include "protocol/security/peer_ticket.h"
+
+namespace omx::route {
+
+// To the destination.
+struct Accept {
+    HomePid pid;
+    PeerTicket ticket;
+    OMX_FIELDS(pid, ticket)
+};
+
+// To the source, which answers with a `neighboured` frame that has the ticket's id.
+struct Connect {
+    HomePid pid;
+    PeerTicket ticket;
+    PeerAddress destination;
+    OMX_FIELDS(pid, ticket, destination)
+};
+
+// To the source, when the migration has failed.
+struct Close {
+    HomePid pid;
+    OMX_FIELDS(pid)
+};
+
+using Message = std::variant<Accept, Connect, Close>;
+
+}  // namespace omx::route
