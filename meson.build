@@ -36,6 +36,7 @@ uring_dep = dependency('liburing', static: true)
 json_dep = dependency('jansson', version: '>=2.14', static: true)
 tls_dep = [dependency('libssl', static: true), dependency('libcrypto', static: true),
            declare_dependency(link_args: '-Wl,--wrap=dlopen,--wrap=gethostbyname,--wrap=getaddrinfo')]  # see keys.cc
+lz4_dep = dependency('liblz4', static: true)
 digest_dep = dependency('libxxhash').partial_dependency(includes: true)      # all of it is in its header
 sanitized = get_option('b_sanitize') != 'none'
 add_project_link_arguments(sanitized ? [] : ['-static'], '-no-pie', language: 'cpp')

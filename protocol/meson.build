@@ -14,6 +14,7 @@ syscall_sources = [
   'syscalls/trace_names.cc',
 ]
 protocol_sources += [
+  'compression/compression_policy.cc', 'compression/frame_codec.cc', 'compression/link_compression.cc',
   'recorder/flight_log.cc', 'recorder/flight_recorder.cc',
   'metadata/name_tree.cc', 'metadata/names.cc', 'metadata/statx_extras.cc',
   'transport/address.cc', 'transport/channel.cc', 'transport/descriptor_message.cc', 'transport/hosts.cc',
@@ -36,5 +37,5 @@ foreach folder, includes : folders
   units += configure_file(input: unity_template, output: 'all_' + folder + '.cc', configuration: {'includes': includes})
 endforeach
 protocol_lib = static_library('protocol', units, syscall_sources, 'base/fmt_library.cc', cpp_args: unity_arguments,
-  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [fmt_dep, uring_dep, tls_dep, json_dep])
-protocol_dep = declare_dependency(link_with: protocol_lib, include_directories: root_include, dependencies: [fmt_dep, uring_dep, tls_dep, json_dep])
+  cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [fmt_dep, uring_dep, tls_dep, json_dep, lz4_dep])
+protocol_dep = declare_dependency(link_with: protocol_lib, include_directories: root_include, dependencies: [fmt_dep, uring_dep, tls_dep, json_dep, lz4_dep])

@@ -1,4 +1,5 @@
 #include "protocol/transport/link.h"
+#include "protocol/compression/link_compression.h"
 #include "protocol/transport/frames_in_place.h"
 #include "protocol/transport/receive_buffer.h"
 #include "protocol/transport/send_queue.h"
@@ -63,6 +64,7 @@ struct Link::Impl {
     std::optional<Error> send_error;    // frames that have arrived are still delivered
     std::optional<Error> receive_error;
     std::optional<UnseenFrames> unseen; // kept for another connection
+    std::optional<LinkCompression> compression;
     uint64_t said_frames = 0, said_bytes = 0;      // that we have received, as far as the other end knows
 
     uint16_t seen();
@@ -91,6 +93,9 @@ struct Link::Impl {
 size_t Link::Impl::hand_over(const iovec* pieces, size_t count) {
     auto taken = noted(channel->send(pieces, static_cast<int>(count)));
     if (channel->holds_unsent()) watch();
+    size_t offered = 0;
+    for (auto& piece : std::span(pieces, count)) offered += piece.iov_len;
+    if (compression) compression->note_sent(taken, !send_error && (taken < offered || channel->holds_unsent()));
     return taken;
 }
 
@@ -160,6 +165,7 @@ size_t Link::Impl::hand_over_big(std::span<const iovec> pieces, size_t total) {
 
 void Link::Impl::send_queued() {
     if (channel->holds_unsent() && !send_error) noted(channel->send_held());
+    if (compression && !has_output()) compression->note_sent(0, false);
     while (!queue.empty() && !send_error) {
         std::array<iovec, SendQueue::kMaxPieces> pieces;
         auto count = queue.pieces(pieces, seen());
@@ -198,7 +204,11 @@ Result<std::optional<Frame>> Link::Impl::counted(const FrameHeader& header, Fram
     if (unseen && !unseen->seen(header.seen))
         return broken({"the link's peer has received frames that never were sent", EPROTO});
     ++counters.frames_in;
-    return frame;
+    if (frame.type != FrameType::compressed) return frame;
+    auto inner = compression ? compression->unpack(frame.body) : std::nullopt;
+    if (!inner) return broken({"the link's peer sends a compressed frame that makes no sense", EPROTO});
+    counters.saved_in += inner->body.size() - frame.body.size();
+    return Frame{inner->type, frame.id, inner->body};
 }
 
 Result<std::optional<Frame>> Link::Impl::parse() {
@@ -273,6 +283,11 @@ void Link::lead(std::optional<Together>& together) {
 void Link::send(FrameType type, uint64_t id, View body, Priority priority, View body_tail) {
     std::optional<Together> together;
     lead(together);
+    bool may_compress = priority == Priority::bulk && impl_->compression && !impl_->over();
+    if (auto packed = may_compress ? impl_->compression->pack(type, body, body_tail) : View(); !packed.empty()) {
+        impl_->counters.saved_out += body.size() + body_tail.size() - packed.size();
+        type = FrameType::compressed, body = packed, body_tail = {};
+    }
     size_t length = body.size() + body_tail.size();
     OMX_CHECK(length <= kMaxFrameBytes, fmt::format("sending a {} frame of {} bytes", name(type), length));
     FrameHeader header{static_cast<uint32_t>(length), static_cast<uint16_t>(type), impl_->seen(), id};
@@ -357,6 +372,8 @@ bool Link::has_buffered_frame() const {
     bool whole = header && impl_->buffer.unread() >= sizeof *header + header->length;
     return whole || (header && complaint(*header, impl_->unseen.has_value()));
 }
+
+void Link::allow_compression() { impl_->compression.emplace(); }
 
 void Link::keep_unseen() { impl_->unseen.emplace(); }
 

@@ -80,9 +80,10 @@ struct Frame {
 // sends, receives: system calls that moved something.
 struct LinkCounters {
     uint64_t bytes_out = 0, bytes_in = 0, frames_out = 0, frames_in = 0, sends = 0, receives = 0;
+    uint64_t saved_out = 0, saved_in = 0;      // by compression, without which the bytes would be so many more
     LinkCounters& operator+=(const LinkCounters& o) {
         bytes_out += o.bytes_out, bytes_in += o.bytes_in, frames_out += o.frames_out, frames_in += o.frames_in;
-        sends += o.sends, receives += o.receives;
+        sends += o.sends, receives += o.receives, saved_out += o.saved_out, saved_in += o.saved_in;
         return *this;
     }
 };
@@ -145,6 +146,9 @@ public:
     int fd() const;
     const LinkKey* key() const;          // null: it is plain
     const LinkCounters& counters() const;
+
+    // When both ends have Feature::compression. Each bulk frame must then hold data of one process or one file only.
+    void allow_compression();
 
     // To be said before anything is sent: from now on a frame is kept until the other end has received it, which each
     // header says, so that the link can outlive its connection. While that is broken, frames are queued.

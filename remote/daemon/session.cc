@@ -198,6 +198,7 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready) {
     ours.asked = worker_setup.clocks.now();
     ours.token = setup.token;
     if (home->grace_s) link.keep_unseen();
+    if (ours.features.has(Feature::compression)) link.allow_compression();
     link.send(FrameType::hello, 0, ours);
     tell(setup.news, fmt::format("job {} of {}\n{}\n{}", home->job, owner, printable(home->command.substr(0, 400)), home->boot_id));  // home waits for the hello, and the daemon for nothing
     setup.news.reset();

@@ -39,7 +39,7 @@ Link& MigrationSource::way_of_pages(const Process& p) {
 void MigrationSource::tell_what_passed(Process& p, uint64_t least) {
     auto& way = way_of_pages(p);
     if (&way == &link_) return;
-    auto bytes = way.counters().bytes_out + way.queued_bytes();
+    auto bytes = way.counters().bytes_out + way.counters().saved_out + way.queued_bytes();
     if (bytes - p.route.reported_bytes < least) return;
     p.route.reported_bytes = bytes;
     link_.send(FrameType::passed, 0, PassedFrame{p.pid, bytes});

@@ -66,6 +66,8 @@ private:
     bool open(const Frame& greeting) {
         if (greeting.type != FrameType::join_peer) return false;
         if (side_ == TlsSide::server) greet();
+        Features common{owner_.features_.bits & static_cast<uint32_t>(greeting.id)};
+        if (common.has(Feature::compression)) link_->allow_compression();
         std::erase(owner_.opening_, this);
         return is_open_ = true;
     }

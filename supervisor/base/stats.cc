@@ -18,7 +18,8 @@ Json process_json(const ProcessStats& p) {
 
 Json link_json(const LinkCounters& link) {
     return Json::object({{"bytes_to_node", link.bytes_out}, {"bytes_to_home", link.bytes_in}, {"frames_to_node", link.frames_out},
-                         {"frames_to_home", link.frames_in}, {"sends", link.sends}, {"receives", link.receives}});
+                         {"frames_to_home", link.frames_in}, {"sends", link.sends}, {"receives", link.receives},
+                         {"bytes_saved_to_node", link.saved_out}, {"bytes_saved_to_home", link.saved_in}});
 }
 
 Json counts_json(const std::map<std::string, uint64_t>& counts) {

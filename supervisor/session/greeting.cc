@@ -84,6 +84,7 @@ Result<Hello> greet(Link& link, const std::string& node, const Hello& ours) {
     auto frame = link.receive_wait(kHelloMs);
     if (!frame) return fail(fmt::format("node {} did not answer: {}", place_of_address(node), frame.error().what));
     auto hello = hello_of_node(*frame, node);
+    if (hello && hello->features.has(Feature::compression)) link.allow_compression();
     if (hello) link.send(FrameType::clock, 0, home_clocks(hello->asked));
     return hello;
 }

@@ -67,7 +67,8 @@ STATS = (typed(int, "round_trips execs run_by_supervisor run_inline run_async la
                     "file_reads file_bytes_fetched")
          | typed(dict, "link calls not_yet came_home") | typed(bool, "where_defaulted complete")
          | {"node": str, "processes": list})
-STATS_LINK = typed(int, "bytes_to_node bytes_to_home frames_to_node frames_to_home sends receives")
+STATS_LINK = typed(int, "bytes_to_node bytes_to_home frames_to_node frames_to_home sends receives "
+                        "bytes_saved_to_node bytes_saved_to_home")
 STATS_CALL = typed(int, "count forwarded served_on_node told bytes_to_home bytes_to_node home_us")
 STATS_PROCESS = typed(int, "pid wall_us user_us system_us max_rss_kib") | typed(str, "program where reason")
 

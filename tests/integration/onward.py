@@ -53,7 +53,7 @@ def went_by_home(ctx, process, before):
         told = json.loads("[" + re.sub(r"(?m)^}\s*{", "},{", file.read()) + "]")      # one object for each supervisor
     stays = [p for each in told for p in each["processes"]]
     ctx.expect([p["reason"] for p in stays if p["where"] == "moved on"] == ["other"], f"{stays}")
-    return sum(each["link"]["bytes_to_home"] + each["link"]["bytes_to_node"] - each["file_bytes_fetched"]
+    return sum(sum(count for name, count in each["link"].items() if name.startswith("bytes_")) - each["file_bytes_fetched"]
                for each in told) >> 20
 
 

@@ -8,7 +8,7 @@
 build_requirements=(
     g++:program:c++ meson:program:meson ninja-build:program:ninja pkg-config:program:pkg-config python3:program:python3
     g++:library:libstdc++.a libc6-dev:library:libc.a libseccomp-dev:library:libseccomp.a
-    libfuse3-dev:library:libfuse3.a
+    libfuse3-dev:library:libfuse3.a liblz4-dev:library:liblz4.a
     liburing-dev:library:liburing.a libjansson-dev:library:libjansson.a libfmt-dev:header:fmt/core.h
     libcli11-dev:header:CLI/CLI.hpp doctest-dev:header:doctest/doctest.h libtomlplusplus-dev:header:toml++/toml.h
     libxxhash-dev:header:xxhash.h libssl-dev:library:libssl.a libncurses-dev:library:libncursesw.a
