@@ -6,6 +6,7 @@ from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
 from .operations import Operations
 from .phases import Phase
 from .places import DIRECTORIES, PLACES, PROGRAMS, SIZES
+from .transfers import slow_transfers
 
 USERS = ("nobody", "root")
 MODES = ("auto", "off", "auto", "always", "auto")
@@ -27,6 +28,8 @@ class Generator:
         self.pooling = random.Random(f"pool {seed}") if seed % 3 == 0 and self.recover != "always" else None
         self.tripping = random.Random(f"tripwires {seed}") if seed % 4 == 1 else None
         self.prelude = changing_ancestors(random.Random(f"ancestors {seed}")) if self.user != "root" else []
+        if victim := {2: "source", 4: "destination"}.get(seed % 15):
+            self.prelude[:0] = slow_transfers(random.Random(f"transfers {seed}"), victim)
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
         self.processes, self.steps = [FIRST], []

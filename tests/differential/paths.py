@@ -26,8 +26,9 @@ UNDONE = {"open": "undo: open", "close": "undo: close", "dup": "undo: dup", "rea
           "put": "undo: append", "thread": "undo: new thread"}
 EVENTS = ("event: move to a node", "event: move home", "event: checkpoint", "event: cut link", "event: killed node",
           "event: recovery", "event: return with a semaphore", "event: tripwires")
+TRANSFERS = ("event: killed source of pages", "event: killed destination of pages", "link: compression")
 FROZEN_SERVER = "event: frozen file server"
-REQUIRED = (*SERVED, *UNDONE.values(), *EVENTS)
+REQUIRED = (*SERVED, *UNDONE.values(), *EVENTS, *TRANSFERS)
 
 
 def count_served_calls(path, reached):
@@ -37,6 +38,7 @@ def count_served_calls(path, reached):
     while text := text.lstrip():
         report, end = json.JSONDecoder().raw_decode(text)
         text = text[end:]
+        reached["link: compression"] += report["link"].get("bytes_saved_to_node", 0)
         for name, (call, field) in SERVED.items():
             reached[name] += report["calls"].get(call, {}).get(field, 0)
 
