@@ -16,13 +16,16 @@ constexpr unsigned kLongestPauseFrames = 32;
 
 }  // namespace
 
-// A receiver that is held up once makes one window slow, and a slow link all of them.
-void CompressionPolicy::note_sent(size_t bytes, double waited) {
+bool CompressionPolicy::note_sent(size_t bytes, double waited) {
     window_bytes_ += bytes;
     window_wait_ += waited;
-    if (window_bytes_ < kWindowBytes) return;
+    return window_bytes_ >= kWindowBytes;
+}
+
+// A stall makes one window slow, and a slow link all of them.
+void CompressionPolicy::end_window(double network_time) {
     std::shift_left(recent_waits_.begin(), recent_waits_.end(), 1);
-    recent_waits_.back() = window_wait_ / static_cast<double>(window_bytes_);
+    recent_waits_.back() = std::clamp(network_time, 0.0, window_wait_) / static_cast<double>(window_bytes_);
     window_bytes_ = 0;
     window_wait_ = 0;
     double wait = std::ranges::min(recent_waits_);

@@ -8,8 +8,10 @@ namespace omx {
 
 class CompressionPolicy {
 public:
-    // The socket has taken these bytes, after it had been full for so long.
-    void note_sent(size_t bytes, double waited);
+    // The socket has taken these bytes, after it had been full for so long. True: a window is to be ended.
+    bool note_sent(size_t bytes, double waited);
+    // The network has caused at most this much of the window's waits.
+    void end_window(double network_time);
     // Is asked once for each frame that could be compressed.
     bool should_try(size_t bytes);
     void note_try(size_t saved_bytes, double cpu_time);

@@ -8,7 +8,7 @@ namespace omx {
 class LinkCompression {
 public:
     // After each attempt to send. `is_full`: the socket has not taken all.
-    void note_sent(size_t bytes, bool is_full);
+    void note_sent(int socket, size_t bytes, bool is_full);
     // The body of a `compressed` frame, or nothing if the frame is to be sent as it is.
     View pack(FrameType, View head, View tail);
     std::optional<FrameCodec::Unpacked> unpack(View body) { return codec_.unpack(body); }
@@ -17,6 +17,7 @@ private:
     FrameCodec codec_;
     CompressionPolicy policy_;
     std::optional<double> full_since_;
+    double network_time_ = 0;  // At the end of the last window.
 };
 
 }  // namespace omx

@@ -95,7 +95,7 @@ size_t Link::Impl::hand_over(const iovec* pieces, size_t count) {
     if (channel->holds_unsent()) watch();
     size_t offered = 0;
     for (auto& piece : std::span(pieces, count)) offered += piece.iov_len;
-    if (compression) compression->note_sent(taken, !send_error && (taken < offered || channel->holds_unsent()));
+    if (compression) compression->note_sent(channel->fd(), taken, !send_error && (taken < offered || channel->holds_unsent()));
     return taken;
 }
 
@@ -165,7 +165,7 @@ size_t Link::Impl::hand_over_big(std::span<const iovec> pieces, size_t total) {
 
 void Link::Impl::send_queued() {
     if (channel->holds_unsent() && !send_error) noted(channel->send_held());
-    if (compression && !has_output()) compression->note_sent(0, false);
+    if (compression && !has_output()) compression->note_sent(channel->fd(), 0, false);
     while (!queue.empty() && !send_error) {
         std::array<iovec, SendQueue::kMaxPieces> pieces;
         auto count = queue.pieces(pieces, seen());

@@ -79,7 +79,7 @@ def case_only_what_has_changed_travels_with_who_must_come_home(ctx):
         with open(os.path.join(ctx.stage.work, "stats")) as file:
             told = json.load(file)
         ctx.expect("io_destroy" in told["came_home"], f"it came home for {told['came_home']}")
-        seen.append(told["link"]["bytes_to_home"] / 2**20 - first)
+        seen.append((told["link"]["bytes_to_home"] + told["link"]["bytes_saved_to_home"]) / 2**20 - first)
     ctx.expect(CHANGED <= seen[-1] < MEBIBYTES / 4, f"{seen} MiB have travelled")
 
 

@@ -15,6 +15,7 @@ constexpr double kGigabit = 118e6;
 // The sender waits for the link as long as it is not compressing.
 struct ModelLink {
     double bytes_per_second = kGigabit, ratio = 2.5, packed_per_second = 500e6;
+    double network_time = 100;  // In each window.
     CompressionPolicy policy;
 
     // Returns the share of the frames that it has tried to compress.
@@ -28,7 +29,8 @@ struct ModelLink {
                 bytes /= ratio;
                 policy.note_try(kTestFrameBytes - static_cast<size_t>(bytes), cpu_time);
             }
-            policy.note_sent(static_cast<size_t>(bytes), std::max(0.0, bytes / bytes_per_second - cpu_time));
+            if (policy.note_sent(static_cast<size_t>(bytes), std::max(0.0, bytes / bytes_per_second - cpu_time)))
+                policy.end_window(network_time);
         }
         return static_cast<double>(tried) / frames;
     }
@@ -52,6 +54,7 @@ TEST_CASE("compression: it is used only where it saves time") {
     CHECK(ModelLink{}.send() > 0.95);
     CHECK(ModelLink{.ratio = 8}.send() > 0.95);
     CHECK(ModelLink{.bytes_per_second = 10 * kGigabit}.send() == 0);
+    CHECK(ModelLink{.network_time = 0}.send() == 0);
     CHECK(ModelLink{.ratio = 1}.send() < 0.04);
     CHECK(ModelLink{.packed_per_second = 50e6}.send() < 0.04);
 }
