@@ -7,11 +7,11 @@
 
 namespace omx {
 
-constexpr size_t kLeastCompressedBytes = 4 << 10, kMostCompressedBytes = 2 << 20;
+constexpr size_t kLeastCompressedBytes = 4 << 10, kMostCompressedBytes = 5 << 20;
 // A body is padded to keep this ratio. That bounds the work that full socket buffers hold in front of an urgent frame.
 constexpr size_t kMostCompressionRatio = 8;
 
-// Whether a bulk frame of this type and size may be compressed. Each holds data of one process or one file.
+// Whether a frame of this type and size may be compressed, if it holds data of one process or one file.
 bool is_compressible(FrameType, size_t bytes);
 
 // A result is valid until the next call of the same method.

@@ -4,9 +4,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
-#include <cmath>
 #include <ctime>
-#include <utility>
 
 #include "protocol/base/monotonic.h"
 
@@ -19,23 +17,19 @@ double thread_cpu_seconds() {
     return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_nsec) / 1e9;
 }
 
-// How long TCP has had data under way, other than while the receiver had no room. A socket is also full when either end
-// lacks CPU time, and compressing would make that worse. None for a Unix socket, such as that of an ssh tunnel.
-std::optional<double> network_seconds(int socket) {
+std::optional<NetworkSample> sample_network(int socket) {
     tcp_info info{};
     socklen_t size = sizeof info;
     if (getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size) != 0) return std::nullopt;
-    return static_cast<double>(info.tcpi_busy_time - info.tcpi_rwnd_limited) / 1e6;
+    return NetworkSample{static_cast<double>(info.tcpi_busy_time - info.tcpi_rwnd_limited) / 1e6,
+                         info.tcpi_min_rtt / 1e6, static_cast<double>(info.tcpi_delivery_rate)};
 }
 
 }  // namespace
 
 void LinkCompression::note_sent(int socket, size_t bytes, bool is_full) {
     double now = full_since_ || is_full ? monotonic_seconds() : 0;
-    if (policy_.note_sent(bytes, now - full_since_.value_or(now))) {
-        auto total = network_seconds(socket);
-        policy_.end_window(total ? *total - std::exchange(network_time_, *total) : HUGE_VAL);
-    }
+    if (policy_.note_sent(bytes, now - full_since_.value_or(now))) policy_.end_window(sample_network(socket));
     full_since_ = is_full ? std::optional(now) : std::nullopt;
 }
 

@@ -17,7 +17,6 @@ private:
     FrameCodec codec_;
     CompressionPolicy policy_;
     std::optional<double> full_since_;
-    double network_time_ = 0;  // At the end of the last window.
 };
 
 }  // namespace omx

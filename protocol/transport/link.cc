@@ -129,7 +129,7 @@ bool Link::Impl::much_is_unsaid() const {
 void Link::Impl::send(std::span<const iovec> pieces, size_t total, Priority priority, bool waits) {
     if (over()) return;          // receive() tells
     ++counters.frames_out;
-    bool urgent = priority == Priority::urgent;
+    bool urgent = priority != Priority::bulk;
     if (held || !queue.empty() || send_error) {
         queue.push(pieces, 0, urgent);
         if (urgent && !held) send_queued();
@@ -283,7 +283,7 @@ void Link::lead(std::optional<Together>& together) {
 void Link::send(FrameType type, uint64_t id, View body, Priority priority, View body_tail) {
     std::optional<Together> together;
     lead(together);
-    bool may_compress = priority == Priority::bulk && impl_->compression && !impl_->over();
+    bool may_compress = priority != Priority::urgent && impl_->compression && !impl_->over();
     if (auto packed = may_compress ? impl_->compression->pack(type, body, body_tail) : View(); !packed.empty()) {
         impl_->counters.saved_out += body.size() + body_tail.size() - packed.size();
         type = FrameType::compressed, body = packed, body_tail = {};
@@ -303,7 +303,7 @@ void Link::send(FrameType type, uint64_t id, View body, Priority priority, View 
                           {const_cast<std::byte*>(body.data()), body.size()},
                           {const_cast<std::byte*>(body_tail.data()), body_tail.size()}};
         // What moves with a process is much, and the process stands still meanwhile.
-        bool waits = type == FrameType::pages || (priority == Priority::urgent && length >= kBigFrameBytes);
+        bool waits = type == FrameType::pages || (priority != Priority::bulk && length >= kBigFrameBytes);
         impl_->send(pieces, sizeof header + length, priority, waits);
     }
     if (!leading_ && scratch_.capacity() > kKeepScratchBytes) scratch_ = {};        // else the frame behind it is in there

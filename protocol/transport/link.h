@@ -90,7 +90,8 @@ struct LinkCounters {
 
 class Link {
 public:
-    enum class Priority { urgent, bulk };
+    // `urgent_content` is urgent, and may be compressed because its data is one file's.
+    enum class Priority { urgent, bulk, urgent_content };
     Link(std::unique_ptr<Channel>, Loop&);
     ~Link();
 

@@ -120,8 +120,9 @@ DelegationServer::Entry* DelegationServer::find(Id id) {
 void DelegationServer::send(const FromHome& message) {
     body_.clear();
     codec::append(body_, message);
+    auto urgent = std::holds_alternative<Grant>(message) ? Link::Priority::urgent_content : Link::Priority::urgent;
     link_.send(FrameType::delegation, 0, View(body_),
-               std::holds_alternative<Data>(message) ? Link::Priority::bulk : Link::Priority::urgent);
+               std::holds_alternative<Data>(message) ? Link::Priority::bulk : urgent);
 }
 
 // ---- granting ----

@@ -428,7 +428,9 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
         tail = encode_reply_but_tail(active.call, head, w);
     else
         encode_reply(active.call, head, w, attachment);
-    send_reply(active.from, tail);
+    bool reads_file = (active.call.nr == SYS_read || active.call.nr == SYS_pread64) &&
+                      descriptors_.kind(t.process->pid, static_cast<int>(active.call.guest[0])) == DescriptorKind::regular;
+    send_reply(active.from, tail, reads_file ? Link::Priority::urgent_content : Link::Priority::urgent);
     auto& count = stats_.calls[active.call.nr];
     count.bytes_in += scratch_.size() + tail.size() + sizeof(FrameHeader);
     count.home_us += static_cast<uint64_t>(duration_cast<microseconds>(steady_clock::now() - active.since).count());
@@ -462,9 +464,9 @@ Writer SyscallServer::begin_reply() {
     return Writer(scratch_);
 }
 
-void SyscallServer::send_reply(const CallOrigin& to, View tail) {
+void SyscallServer::send_reply(const CallOrigin& to, View tail, Link::Priority priority) {
     if (!session_.is_up()) return;
-    link_.send(FrameType::reply, to.id, View(scratch_), Link::Priority::urgent, tail);
+    link_.send(FrameType::reply, to.id, View(scratch_), priority, tail);
 }
 
 // An answer that no deputy had to be asked for.

@@ -92,7 +92,7 @@ private:
     void start_plain_call(Thread&, const CallHead&, const CallOrigin&, View body);
     bool run_by_supervisor(Thread&, const CallHead&, const CallOrigin&, View body, bool is_allowed);
     Writer begin_reply();
-    void send_reply(const CallOrigin&, View tail = {});
+    void send_reply(const CallOrigin&, View tail = {}, Link::Priority = Link::Priority::urgent);
     void refuse_call(Thread&, const CallHead&, std::string_view why);
     void send_caller_home(Thread&, const CallHead&, const CallOrigin&, std::string_view why);
     void answer_not_begun(const Thread&, const CallHead&, const CallOrigin&, View body, bool is_overtaken = true);

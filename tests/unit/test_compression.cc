@@ -15,7 +15,6 @@ constexpr double kGigabit = 118e6;
 // The sender waits for the link as long as it is not compressing.
 struct ModelLink {
     double bytes_per_second = kGigabit, ratio = 2.5, packed_per_second = 500e6;
-    double network_time = 100;  // In each window.
     CompressionPolicy policy;
 
     // Returns the share of the frames that it has tried to compress.
@@ -30,7 +29,7 @@ struct ModelLink {
                 policy.note_try(kTestFrameBytes - static_cast<size_t>(bytes), cpu_time);
             }
             if (policy.note_sent(static_cast<size_t>(bytes), std::max(0.0, bytes / bytes_per_second - cpu_time)))
-                policy.end_window(network_time);
+                policy.end_window(std::nullopt);
         }
         return static_cast<double>(tried) / frames;
     }
@@ -54,9 +53,22 @@ TEST_CASE("compression: it is used only where it saves time") {
     CHECK(ModelLink{}.send() > 0.95);
     CHECK(ModelLink{.ratio = 8}.send() > 0.95);
     CHECK(ModelLink{.bytes_per_second = 10 * kGigabit}.send() == 0);
-    CHECK(ModelLink{.network_time = 0}.send() == 0);
     CHECK(ModelLink{.ratio = 1}.send() < 0.04);
     CHECK(ModelLink{.packed_per_second = 50e6}.send() < 0.04);
+}
+
+TEST_CASE("compression: over TCP, a slow network counts, but neither a busy receiver nor a long way") {
+    auto starts = [](double waited, double busy, double round_trip) {
+        CompressionPolicy policy;
+        for (int frame = 1; frame < 100; frame++)
+            if (policy.note_sent(kTestFrameBytes, waited))
+                policy.end_window(NetworkSample{frame * busy, round_trip, kTestFrameBytes / busy});
+        return policy.should_try(kTestFrameBytes);
+    };
+    CHECK(starts(1e-3, 1e-3, 1e-2));
+    CHECK(starts(0, 1e-3, 1e-4));
+    CHECK_FALSE(starts(1e-3, 1e-4, 1e-5));
+    CHECK_FALSE(starts(0, 1e-3, 9e-4));
 }
 
 TEST_CASE("compression: it follows changes of the link and the data, but not one stall") {
@@ -80,7 +92,7 @@ TEST_CASE("compression: a frame does not depend on those before it") {
     CHECK((packed_copy(codec, half_random()) == first));
     CHECK((packed_copy(codec, zeroes) == padded));
     CHECK(packed_copy(codec, half_random(kTestFrameBytes)).empty());
-    CHECK(codec.pack(FrameType::reply, zeroes, {}).empty());
+    CHECK(codec.pack(FrameType::call, zeroes, {}).empty());
 }
 
 TEST_CASE("compression: a recorded body is read, and one beyond the bounds is refused") {
