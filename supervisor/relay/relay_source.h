@@ -84,7 +84,7 @@ private:
         std::vector<Room> rooms;
         RelayedState state;
         uint64_t bytes = 0;
-        bool is_paused = false;  // The node holds back its pages.
+        bool is_paused = false;          // The node holds back its pages.
         std::optional<uint64_t> ticket;  // Of the peer link that the nodes have been told to open.
         double progress_at = 0;
     };

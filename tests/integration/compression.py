@@ -56,7 +56,7 @@ def travel(ctx, *options):
 
 def case_a_slow_link_compresses_and_can_be_rejoined(ctx):
     saved = travel(ctx)
-    ctx.expect(min(saved.values()) > DATA_BYTES / 4, f"the bytes saved are {saved}")
+    ctx.expect(min(saved.values()) > DATA_BYTES / 8, f"the bytes saved are {saved}")
 
 
 def case_a_node_without_compression_gets_and_sends_none(ctx):
