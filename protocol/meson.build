@@ -15,6 +15,7 @@ syscall_sources = [
 ]
 protocol_sources += [
   'compression/compression_policy.cc', 'compression/frame_codec.cc', 'compression/link_compression.cc',
+  'pieces/messages.cc',
   'recorder/flight_log.cc', 'recorder/flight_recorder.cc',
   'metadata/name_tree.cc', 'metadata/names.cc', 'metadata/statx_extras.cc',
   'transport/address.cc', 'transport/channel.cc', 'transport/descriptor_message.cc', 'transport/hosts.cc',

@@ -9,6 +9,8 @@ remote_sources = [
   'process/island_state.cc', 'process/listener.cc', 'process/mask_gates.cc', 'process/stop_signals.cc',
   'process/stub.cc', 'process/cpu_difference.cc', 'process/cpu_numbering.cc', 'process/guest_priority.cc',
   'session/absent_home.cc', 'session/home_session.cc', 'session/one_way_calls.cc', 'session/secure_rejoins.cc',
+  'pieces/piece_cache.cc', 'pieces/piece_memory.cc', 'pieces/piece_reader.cc', 'pieces/piece_store.cc',
+  'pieces/piece_server.cc', 'pieces/source_links.cc',
   'time/cpu_accounts.cc', 'time/cpu_timers.cc', 'time/sleeps.cc', 'time/timekeeper.cc',
   'delegation/delegations.cc', 'delegation/descriptor_use.cc', 'delegation/file_reader.cc', 'delegation/local_pipes.cc',
   'delegation/direct_access.cc',
@@ -40,7 +42,7 @@ remote_sources = [
   'exports/client_files.cc', 'exports/export_server.cc', 'exports/export_tree.cc', 'exports/file_requests.cc',
   'exports/client_leases.cc', 'exports/file_sharing.cc', 'exports/record_locks.cc',
   'daemon/admin_desk.cc', 'daemon/export_process.cc', 'daemon/file_helper.cc',
-  'daemon/listening.cc', 'daemon/start_conditions.cc',
+  'daemon/listening.cc', 'daemon/piece_process.cc', 'daemon/start_conditions.cc',
   'daemon/gate.cc', 'daemon/gate_process.cc', 'daemon/newcomers.cc', 'daemon/node.cc', 'daemon/refusals.cc',
   'daemon/sandbox.cc', 'daemon/session.cc', 'daemon/ssh_node.cc', 'daemon/voucher_desk.cc']
 # Each folder is compiled as one unit (docs/architecture.md).

@@ -41,6 +41,7 @@ supervisor_sources = [
   'fs/pinned_files.cc', 'fs/shared_offsets.cc', 'fs/snapshots.cc', 'fs/watched_files.cc',
   'delegation/delegated_file.cc', 'delegation/delegated_pipes.cc', 'delegation/delegation_server.cc',
   'delegation/holder_scan.cc', 'delegation/late_writes.cc', 'delegation/stream_output.cc',
+  'pieces/piece_sender.cc', 'pieces/source_directory.cc',
   'mm/copy_guard.cc', 'mm/deputy_mappings.cc', 'mm/file_recalls.cc', 'mm/large_mappings.cc', 'mm/memory_checks.cc',
   'mm/remap.cc', 'mm/room_waits.cc', 'mm/shared_mappings.cc',
   'wide/initial_stack.cc', 'wide/wide_files.cc', 'wide/wide_programs.cc',

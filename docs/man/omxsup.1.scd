@@ -55,7 +55,8 @@ _~/.config/omxsup/_, _/etc/omxsup/_
 	Keys and policy files.
 
 _~/.cache/omxsup/_
-	What jobs have learnt about programs, and the files of *--wide*. It may be
+	What jobs have learnt about programs, which nodes hold pieces of big files,
+	and the files of *--wide*. It may be
 	deleted. If it is on a file server, _/var/tmp/omxsup-UID/_ is used instead.
 
 _/var/tmp/_

@@ -66,6 +66,7 @@ constexpr PolicyKey kKeys[] = {
     {node, "lazy-above", size, R"("128M")", "Fetches mapped files above this size as they are touched."},
     {node, "lazy-bytes", size, R"("1G")", "Keeps so much of those files for each job."},
     {node, "cache-bytes", size, R"("1G")", "Keeps so much of programs and libraries for later jobs."},
+    {node, "piece-bytes", size, R"("4G")", "Keeps so much of big files for other processes and nodes."},
     {node, "cpus", text, R"("0-3,8")", "Lends only these CPUs."},
     {node, "name", text, R"("lab1")", "The name that commands show."},
     {node, "listen", text, R"("0.0.0.0:7117")", "The address to listen on."},

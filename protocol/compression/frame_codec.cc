@@ -18,7 +18,7 @@ char* room_in(Bytes& buffer, size_t bytes) {
 
 bool is_compressible(FrameType type, size_t bytes) {
     using enum FrameType;
-    constexpr std::array kTypes{reply, pages, pages_ahead, checkpoint, file_data, cache, delegation, mapping};
+    constexpr std::array kTypes{reply, pages, pages_ahead, checkpoint, file_data, cache, delegation, mapping, pieces};
     return bytes >= kLeastCompressedBytes && bytes <= kMostCompressedBytes && std::ranges::count(kTypes, type);
 }
 

@@ -199,6 +199,7 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::compressed: return "compressed";
         case FrameType::passed: return "passed";
         case FrameType::ending: return "ending";
+        case FrameType::pieces: return "pieces";
         case FrameType::pace: return "pace";
         case FrameType::evict: return "evict";
         case FrameType::delegation: return "delegation";

@@ -81,6 +81,7 @@ enum class FrameType : uint16_t {
     cache = 75,       // both ways: messages of the file cache (protocol/metadata/messages.h)
     names = 76,       // home -> node: directory entries and attributes, and their invalidations (protocol/metadata/names.h)
     pace = 77,        // home -> node: with id 1 it holds back this guest's pages, and with 0 it goes on
+    pieces = 79,      // both ways, and to a piece cache: messages about pieces of big files (protocol/pieces/messages.h)
     join_peer = 81,   // node -> node: opens a peer link (remote/peers/peer_links.h)
     route = 82,       // home -> node: a peer link for a guest's pages (protocol/security/route_messages.h)
     compressed = 83,  // both ways: another frame, which the link unpacks

@@ -23,6 +23,7 @@ enum class Feature : uint32_t {
     file_cache = 256,
     statx_extras = 512,
     pacing = 1024,
+    pieces = 1 << 12,
     peer_links = 1 << 14,
     compression = 1 << 15,
     // These two are not in all(), because each end sets only its own.
@@ -32,7 +33,7 @@ enum class Feature : uint32_t {
 
 struct Features {
     uint32_t bits = 0;
-    static constexpr Features all() { return {2047 | 3 << 14}; }
+    static constexpr Features all() { return {2047 | 1 << 12 | 3 << 14}; }
     [[nodiscard]] constexpr bool has(Feature one) const { return bits & static_cast<uint32_t>(one); }
     constexpr void add(Feature one) { bits |= static_cast<uint32_t>(one); }
     constexpr void remove(Feature one) { bits &= ~static_cast<uint32_t>(one); }

@@ -16,6 +16,7 @@ void each_limit(NodeOptions& o, auto visit) {
     visit("max-jobs", o.max_jobs);
     visit("max-jobs-per-user", o.max_jobs_per_user);
     visit("cache-bytes", o.cache_bytes);
+    visit("piece-bytes", o.piece_bytes);
     visit("lazy-bytes", o.lazy_bytes);
 }
 
@@ -86,6 +87,11 @@ Status check_word(const std::string& key, const std::string& word) {
 NodeOptions within_memory(NodeOptions options) {
     auto status = memory_status(HomePid(getpid()));
     auto most = std::min<uint64_t>(options.max_memory, status.domain ? status.total : kUnlimited);
+    if (options.piece_bytes == UINT64_MAX) {
+        options.piece_bytes = std::min(most, status.total) / 4;
+        if (options.cache_bytes < NodeOptions().cache_bytes)
+            options.piece_bytes = std::min(options.piece_bytes, options.cache_bytes);
+    }
     options.cache_bytes = std::min(options.cache_bytes, most / 4);
     if (most = std::min(most, options.job_memory); most != kUnlimited)
         options.lazy_bytes = std::min(options.lazy_bytes, most / 4);

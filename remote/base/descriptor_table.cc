@@ -1,5 +1,7 @@
 #include "remote/base/descriptor_table.h"
 
+#include <fcntl.h>
+
 #include <algorithm>
 
 #include "protocol/metadata/messages.h"
@@ -24,6 +26,17 @@ OpenFile* DescriptorTable::file(int fd) {
 bool DescriptorTable::is_sole(int fd) {
     const auto* descriptor = find(fd);
     return descriptor && descriptor->file.use_count() == 1 && descriptor->file->is_confined;
+}
+
+std::vector<int> DescriptorTable::descriptors_of_input(int fd) {
+    const auto* given = find(fd);
+    if (!given || !given->file || !given->file->is_confined) return {};
+    if (given->file->type != S_IFREG || (given->file->flags.value_or(O_RDWR) & O_ACCMODE) != O_RDONLY) return {};
+    if (is_sole(fd)) return {fd};
+    std::vector<int> all;
+    for (const auto& [number, descriptor] : used_)
+        if (descriptor.file == given->file) all.push_back(number);
+    return std::ssize(all) == given->file.use_count() ? all : std::vector<int>();
 }
 
 int DescriptorTable::first_unused(int from) const {
@@ -65,6 +78,21 @@ void DescriptorTable::forget(int first, int last) {
     doubt_from(first);
     for (auto at = used_.lower_bound(first); at != used_.end() && at->first <= last; at = used_.erase(at))
         if (at->second.file) at->second.file->escape();
+}
+
+void DescriptorTable::forget_all_but_inputs() {
+    std::vector<int> numbers;
+    for (const auto& [fd, descriptor] : used_)
+        if (!descriptors_of_input(fd).empty()) numbers.push_back(fd);
+    std::map<int, Descriptor> inputs;
+    for (int fd : numbers) inputs[fd].file = std::move(used_[fd].file);
+    forget_all();
+    used_ = std::move(inputs);
+    for (const auto& [fd, input] : used_) {
+        input.file->offset.reset();
+        input.file->cached.reset();
+        input.file->is_pinned = false;
+    }
 }
 
 void DescriptorTable::let_all_escape() {

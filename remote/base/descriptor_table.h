@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "protocol/base/unique_fd.h"
 
@@ -58,6 +59,8 @@ public:
     OpenFile* file(int fd);
     // No other descriptor refers to its open file.
     bool is_sole(int fd);
+    // All descriptors of its open file, if that is regular and read-only, and has none outside this table.
+    std::vector<int> descriptors_of_input(int fd);
     [[nodiscard]] bool is_free(int fd) const { return fd >= 0 && fd < known_below_ && !used_.contains(fd); }
     // Lower numbers are free unless the table has them.
     [[nodiscard]] int known_below() const { return known_below_; }
@@ -75,6 +78,9 @@ public:
     // The descriptors in this range may or may not stay open.
     void forget(int first, int last);
     void forget_all() { forget(0, INT32_MAX); }
+    // For a guest that is frozen to be dumped. Read-only files that no other table has stay confined, without what the
+    // node has cached for them: either the guest goes on here, as after a checkpoint, or nobody here uses them again.
+    void forget_all_but_inputs();
     void let_all_escape();
 
     // Call this before the table is adjusted for a forwarded call, and `resume` when its reply has come.

@@ -56,4 +56,12 @@ Status CacheClient::store_small(const FileBatch& batch) {
     return file ? send_packet(socket_.get(), CacheRequest{CacheOperation::store_small, {}}.encode(), file.get(), 0) : Status();
 }
 
+UniqueFd CacheClient::connect_to_pieces() {
+    int ends[2];
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends) != 0) return {};
+    UniqueFd ours(ends[0]), theirs(ends[1]);
+    auto sent = send_packet(socket_.get(), CacheRequest{CacheOperation::connect_to_pieces, {}}.encode(), theirs.get(), 0);
+    return sent ? std::move(ours) : UniqueFd();
+}
+
 }  // namespace omx

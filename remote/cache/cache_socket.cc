@@ -43,7 +43,7 @@ Result<CacheRequest> CacheRequest::decode(View data) {
     CacheRequest r;
     r.operation = in.get<CacheOperation>();
     r.key = FileKey::read(in);
-    if (r.operation < CacheOperation::find || r.operation > CacheOperation::store_small) in.refuse();
+    if (r.operation < CacheOperation::find || r.operation > CacheOperation::connect_to_pieces) in.refuse();
     return whole(in, r, "request");
 }
 

@@ -6,7 +6,8 @@
 
 namespace omx {
 
-enum class CacheOperation : uint8_t { find = 1, store = 2, find_small = 3, store_small = 4 };      // the last two come with a FileBatch
+// find_small and store_small come with a FileBatch, and connect_to_pieces with a socket for the piece cache.
+enum class CacheOperation : uint8_t { find = 1, store = 2, find_small = 3, store_small = 4, connect_to_pieces = 5 };
 
 struct CacheRequest {
     CacheOperation operation = CacheOperation::find;

@@ -28,8 +28,8 @@ Result<UniqueFd> seal(UniqueFd file) {
 
 }  // namespace
 
-Contents::Contents(Link& link, std::optional<CacheClient> cache, std::optional<BigPageFiles> big_pages)
-    : link_(link), cache_(std::move(cache)), big_pages_(std::move(big_pages)) {
+Contents::Contents(Link& link, std::optional<CacheClient> cache, std::optional<BigPageFiles> big_pages, ReadFromPieces from_pieces)
+    : link_(link), cache_(std::move(cache)), big_pages_(std::move(big_pages)), from_pieces_(std::move(from_pieces)) {
     link_.receive_in_place(FrameType::file_data, FileData::kHeadBytes,
                            [this](uint64_t id, View, size_t bytes) { return place_for(id, bytes); });
 }
@@ -119,7 +119,8 @@ void Contents::want(const FileKey& key, Done done) {
     auto id = next_request_++;
     OMX_DEBUG("fetching {} bytes of inode {} as request {}", key.bytes, key.inode, id);
     fetches_.emplace(id, std::move(fetch));
-    link_.send(FrameType::file_get, id, FileGet{key.handle, 0, key.bytes});
+    FileGet get{key.handle, 0, key.bytes};
+    if (!from_pieces_ || !from_pieces_(id, key, get)) link_.send(FrameType::file_get, id, get);
 }
 
 void Contents::tell() {

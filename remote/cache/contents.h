@@ -3,6 +3,7 @@
 #include "loader/dump/capture.h"
 #include "remote/cache/file_cache.h"
 #include "protocol/transport/link.h"
+#include "remote/cache/read_from_pieces.h"
 #include <functional>
 #include <map>
 #include <memory>
@@ -18,7 +19,7 @@ public:
     // A whole file is fetched before it is mapped: so there is an end to it (bigger ones: lazy_files.h).
     static constexpr uint64_t kMaxFileBytes = 2ull << 30;
     using Done = std::function<void(Result<SharedFd>)>;
-    Contents(Link&, std::optional<CacheClient>, std::optional<BigPageFiles> = {});
+    Contents(Link&, std::optional<CacheClient>, std::optional<BigPageFiles> = {}, ReadFromPieces = {});
     Contents(const Contents&) = delete;                   // the link asks it where pieces go
     ~Contents() { link_.receive_in_place(FrameType::file_data, 0, {}); }
 
@@ -34,6 +35,7 @@ public:
     // In the daemon's cache, if there is one.
     FileBatch find_small(const FileBatch& wanted);
     void store_small(const FileBatch&);
+    UniqueFd connect_to_pieces() { return cache_ ? cache_->connect_to_pieces() : UniqueFd(); }
     // Which file's content is in this one; nullptr: it came from nowhere here.
     const FileKey* file_of(FileId) const;
 
@@ -61,6 +63,7 @@ private:
     Link& link_;
     std::optional<CacheClient> cache_;
     std::optional<BigPageFiles> big_pages_;
+    ReadFromPieces from_pieces_;
     std::vector<std::pair<FileKey, SharedFd>> memo_;       // contents used last are at the end
     std::unordered_map<uint64_t, Fetch> fetches_;
     std::map<FileId, FileKey> by_file_;                    // of every content that was given out

@@ -166,13 +166,17 @@ void FileCache::offer(int socket, const std::string& owner) {
     }
 }
 
-Status FileCache::serve(int socket, const std::string& owner) {
+Status FileCache::serve(int socket, const std::string& owner, const std::function<void(UniqueFd)>& to_pieces) {
     auto packet = receive_packet(socket, MSG_DONTWAIT);
     if (!packet) return std::unexpected(packet.error());
     if (!*packet) return {};
     auto& [data, file, files_lost] = **packet;
     auto request = CacheRequest::decode(data);
     if (!request) return std::unexpected(request.error());
+    if (request->operation == CacheOperation::connect_to_pieces) {
+        if (file && to_pieces) to_pieces(std::move(file));
+        return {};
+    }
     if (request->operation == CacheOperation::store) {
         if (file && !files_lost && request->key.cacheable) impl_->add(owner, request->key, std::move(file));
         return {};

@@ -6,6 +6,7 @@
 #include "protocol/wire/frames.h"
 #include "protocol/base/unique_fd.h"
 #include "remote/cache/small_files.h"
+#include <functional>
 #include <memory>
 #include <optional>
 
@@ -17,8 +18,8 @@ public:
     ~FileCache();
     // Serves one request that waits on `socket` (the daemon's end of a worker's socketpair). Requests of a socket act
     // for `owner`, a text naming user and home ("uid@boot_id"). An error: the worker is gone or talks nonsense: drop
-    // it. Never blocks.
-    Status serve(int socket, const std::string& owner);
+    // it. Never blocks. `to_pieces` gets a worker's connection for the piece cache.
+    Status serve(int socket, const std::string& owner, const std::function<void(UniqueFd)>& to_pieces = {});
     // Sends a worker whose home is known by now what that home's jobs have used last: they begin with the same programs and
     // libraries, and to look for each takes longer than to run some. Never blocks.
     void offer(int socket, const std::string& owner);
@@ -48,6 +49,8 @@ public:
     // Those of the small files that the cache holds.
     Result<FileBatch> find_small(const FileBatch&);
     Status store_small(const FileBatch&);
+    // A stream socket that leads to the piece cache. Invalid after an error.
+    UniqueFd connect_to_pieces();
 private:
     Result<std::optional<CacheAnswer>> receive(UniqueFd& file, int flags);
     UniqueFd socket_;

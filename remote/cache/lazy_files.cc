@@ -74,7 +74,8 @@ void LazyFile::ask(uint64_t from, uint64_t end) {
         OMX_DEBUG("fetching {} bytes at {:#x} of inode {}", stop - begin, begin, key_.inode);
         requests_.emplace(id, Request{.at = begin, .end = stop, .rest = {}});
         files_.requests_.emplace(id, this);
-        files_.link_.send(FrameType::file_get, id, FileGet{key_.handle, begin, stop - begin});
+        FileGet get{key_.handle, begin, stop - begin};
+        if (!files_.from_pieces_ || !files_.from_pieces_(id, key_, get)) files_.link_.send(FrameType::file_get, id, get);
         at = stop;
     }
 }

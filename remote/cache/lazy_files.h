@@ -5,6 +5,7 @@
 // that. So what came first is made a hole again when memory gets short.
 #pragma once
 #include "protocol/transport/link.h"
+#include "remote/cache/read_from_pieces.h"
 #include <deque>
 #include <functional>
 #include <memory>
@@ -65,7 +66,8 @@ private:
 class LazyFiles {
 public:
     // `most_bytes`: of all of them that are here at once, however much memory is free.
-    explicit LazyFiles(Link& link, uint64_t most_bytes = UINT64_MAX) : link_(link), most_bytes_(most_bytes) {}
+    explicit LazyFiles(Link& link, uint64_t most_bytes = UINT64_MAX, ReadFromPieces from_pieces = {})
+        : link_(link), from_pieces_(std::move(from_pieces)), most_bytes_(most_bytes) {}
 
     // One for all guests of the job here, if its content is the same.
     Result<std::shared_ptr<LazyFile>> open(const FileKey&);
@@ -84,6 +86,7 @@ private:
     void drop_down_to(uint64_t bytes);
 
     Link& link_;
+    ReadFromPieces from_pieces_;
     uint64_t most_bytes_, bytes_ = 0, bytes_since_look_ = 0;
     std::deque<Piece> pieces_;                            // that are here, the oldest first
     std::vector<std::weak_ptr<LazyFile>> files_;

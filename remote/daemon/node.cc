@@ -1,6 +1,7 @@
 #include "remote/daemon/node.h"
 #include "loader/os/cpu_usage.h"
 #include "protocol/cluster/system_service.h"
+#include "protocol/pieces/messages.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/listener_owner.h"
 #include "remote/admin/log_file.h"
@@ -21,6 +22,7 @@
 #include "remote/daemon/export_process.h"
 #include "remote/daemon/gate_process.h"
 #include "remote/daemon/listening.h"
+#include "remote/daemon/piece_process.h"
 #include "remote/limits/guest_accounts.h"
 #include "remote/peers/dialer.h"
 #include "remote/daemon/newcomers.h"
@@ -113,7 +115,7 @@ private:
         return pass_socket(sessions_.at(session).side_door.get(), -1, verdict.packed(), Joins::memory_verdict).has_value();
     }
     void on_cache_request(pid_t);
-    void on_wish(pid_t);
+    void on_wish(int side_door);
     const Session* session_with(const SessionToken&) const;
     void drop_cache(Session&);
     void reap();
@@ -128,6 +130,7 @@ private:
     NodeAdmin admin_;
     ServiceNotifier notifier_;
     ExportProcess exports_;
+    PieceProcess pieces_{loop_, options_, std::bind_front(&Node::on_wish, this)};
     std::optional<MetricsServer> metrics_;
     std::optional<GateProcess> gate_;          // of a member of a cluster with keys
     UniqueFd listener_, signals_, latency_;
@@ -161,6 +164,7 @@ NodeAdmin::Hooks Node::admin_hooks() {
     auto reconfigure = [this] {
         accounts_.reconfigure(limits_of(options_));
         cluster_.reconfigure();
+        pieces_.reconfigure();
         if (std::ranges::any_of(exports_.served(), [this](auto& each) { return !admin_.allows(each.second); })) exports_.stop();
         if (auto done = exports_.configure(options_.exports, options_.patience_s); !done)
             print_to_stderr("omxsup node: nothing is exported: {}\n", done.error().what);
@@ -196,6 +200,7 @@ Status Node::start() {
     if (!signals_) return fail_errno("signalfd");
     OMX_TRY(accounts_.start(limits_of(options_)));
     OMX_TRY(exports_.configure(options_.exports, options_.patience_s));
+    pieces_.start();
     if (has_key && !address->is_unix) OMX_TRY(open_gate());
     make_spare();                              // before anybody can see that we listen
     auto listener = has_key && options_.listen.empty() ? listen_on_free_port(*address, KeyStore::of_user()) : listen_when_free(*address);
@@ -239,6 +244,7 @@ Status Node::open_gate() {
 
 void Node::end_jobs_of(const PublicKey& member) {
     exports_.stop();
+    pieces_.void_tickets();
     for (auto& [pid, s] : sessions_)
         if (s.member && s.member->member == member) syscall(SYS_pidfd_send_signal, s.pidfd.get(), kEndSession, nullptr, 0);
 }
@@ -417,6 +423,7 @@ void Node::join_session(UniqueFd socket, FirstFrame first) {
     auto hello = read_join_hello(socket.get());
     if (!hello || !agreed_version(hello->version)) return;
     bool is_link = first == FirstFrame::rejoin;
+    if (!is_link && hello->token == pieces::kPieceCacheSession) return pieces_.add_peer(std::move(socket), hello->number);
     auto as = is_link ? Joins::link : Joins::peer_in;
     auto s = session_with(hello->token);
     // An encrypted link's token is no secret. Its worker checks a rejoin itself, as any worker does a peer link.
@@ -461,7 +468,7 @@ void Node::make_spare() {
     s.token = token;
     s.news = std::move(news_reader);
     loop_.watch_readable(s.news.get(), [this, pid] { on_news(pid); });
-    loop_.watch_readable(s.side_door.get(), [this, pid] { on_wish(pid); });
+    loop_.watch_readable(s.side_door.get(), [this, door = s.side_door.get()] { on_wish(door); });
     spare_ = pid;
     spare_door_ = std::move(our_door);
 }
@@ -486,12 +493,12 @@ void Node::on_news(pid_t pid) {
 
 void Node::on_cache_request(pid_t pid) {
     auto& s = sessions_.at(pid);
-    if (!cache_.serve(s.cache.get(), s.owner)) drop_cache(s);
+    auto to_pieces = [&](UniqueFd socket) { pieces_.add_worker({s.owner, s.member.has_value()}, std::move(socket)); };
+    if (!cache_.serve(s.cache.get(), s.owner, to_pieces)) drop_cache(s);
 }
 
-// Its worker wants a link to another node, which may take its time to answer.
-void Node::on_wish(pid_t pid) {
-    int side_door = sessions_.at(pid).side_door.get();
+// A worker or the piece server wants a link to another node, which may take its time to answer.
+void Node::on_wish(int side_door) {
     auto wish = take_dial_request(side_door);
     if (!wish) return loop_.unwatch_readable(side_door);
     pid_t daemon = getpid(), child = fork();

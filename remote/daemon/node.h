@@ -15,7 +15,7 @@ inline const std::vector<std::string> kForegone{"killable-recv", "procmap-query"
                                                  "big-pages", "lent-memory", "precopy", "rooms", "write-tracking", "load",
                                                  "quiet-clones", "cgroups", "cpu-numbers", "write-behind", "read-ahead",
                                                  "local-pipes", "user-files", "large-mappings", "exec-placement", "direct-access", "remote-memory",
-                                                 "peer-links", "compression",
+                                                 "peer-links", "compression", "pieces",
                                                  "checkpoints"};
 
 // `omxsup migrate` gives these words a meaning of their own, so no node may have them as its name.
@@ -32,6 +32,7 @@ struct NodeOptions {
     bool insecure = false;                     // serve whoever connects, not only processes of our own user
     std::string link = "auto";                 // auto, io_uring or epoll: how event loops wait
     uint64_t cache_bytes = 1024ull << 20;      // file contents kept for further guests
+    uint64_t piece_bytes = UINT64_MAX;         // of the piece cache; NodeConfig replaces this default
     uint64_t lazy_above = 128ull << 20;        // files bigger than that are mapped without being fetched (docs/design.md)
     uint64_t lazy_bytes = UINT64_MAX;          // of those, that one job may have here at once
     unsigned max_jobs = 256;                   // further ones are refused

@@ -1,6 +1,7 @@
 // What the node knows of one delegated descriptor, and what the components that serve calls on it have in common.
 #pragma once
 #include "loader/island/journal.h"
+#include "protocol/pieces/piece.h"
 #include "remote/base/snapshot.h"
 #include "remote/cache/contents.h"
 #include "remote/delegation/descriptor_use.h"
@@ -9,10 +10,17 @@
 
 namespace omx {
 
+// How far a read has come that is longer than the node's buffer.
+struct ReadProgress {
+    int64_t from = -1;
+    uint32_t bytes = 0;
+};
+
 // A call that waits on the node, for data from home or for the other end of a pipe.
 struct ParkedCall {
     HomeTid tid;
     GuestCall call;
+    ReadProgress progress{};
 };
 
 struct CallOutcome {
@@ -40,6 +48,8 @@ struct Delegation {
     int fd = -1;
     delegation::Terms terms;  // The node keeps `offset` current, and may withdraw `reads`.
     ReadBuffer buffer;
+    std::optional<pieces::ContentId> content;  // Of a file whose pieces the node may cache.
+    bool was_read_at_home = false;
     // Content that is not guarded holds until home's next news, and for a short time.
     uint64_t valid_at_news = 0;
     std::chrono::steady_clock::time_point granted;

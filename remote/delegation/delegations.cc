@@ -4,6 +4,7 @@
 #include <sys/syscall.h>
 
 #include "remote/base/debug.h"
+#include "remote/pieces/piece_reader.h"
 #include "remote/process/guest_registry.h"
 #include "remote/process/worker_setup.h"
 #include "remote/session/one_way_calls.h"
@@ -45,10 +46,11 @@ bool is_sound(const Grant& grant) {
 }  // namespace
 
 Delegations::Delegations(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, OneWayCalls& one_way,
-                         Hooks hooks)
+                         PieceReader& pieces, Hooks hooks)
     : setup_(setup),
       guests_(guests),
       one_way_(one_way),
+      pieces_(pieces),
       hooks_(std::move(hooks)),
       outbox_(loop, [&link] { link.send_leader(); }),
       pipes_(loop, guests, outbox_,
@@ -78,7 +80,9 @@ Delegation* Delegations::find(HomePid pid, int fd) {
 // ---- calls ----
 
 bool Delegations::serves(Thread& t, const GuestCall& call) {
-    if (!t.mask_changes.is_unconfirmed() && (serve_exported(t, call) || try_to_serve(t, call))) return true;
+    if (!t.mask_changes.is_unconfirmed() &&
+        (serve_exported(t, call) || try_to_serve(t, call) || prepare_long_read(t, call)))
+        return true;
     before_call(*t.process, call.nr, call.args);
     return false;
 }
@@ -91,13 +95,36 @@ bool Delegations::try_to_serve(Thread& t, const GuestCall& call) {
     if (held ? held->direct != nullptr : !pipes_.has(p.pid, descriptor_of(call))) return false;
     if (use.kind == Use::writes || sets_attributes(call.nr)) keep_order(p);
     if (!held) return pipes_.serve(t, call);
-    auto outcome = attempt(*held, t, call);
+    ParkedCall parked{t.tid, call};
+    auto outcome = attempt(*held, t, parked);
     if (outcome.kind == CallOutcome::Kind::done) answer(t, call, outcome.result);
     if (outcome.kind == CallOutcome::Kind::wait) {
-        held->parked.push_back({t.tid, call});
-        outbox_.add(WaitNotice{held->id});
+        held->parked.push_back(parked);
+        if (!held->buffer.awaits_only_cache() || pieces_.awaits_home()) outbox_.add(WaitNotice{held->id});
     }
     return outcome.kind != CallOutcome::Kind::forward;
+}
+
+// A forwarded read would bring all its data along with the grant, so an lseek asks for that first. Each checkpoint
+// makes a long read start again, and after a few it is left to home. Duplicates are allowed for, because numpy loads
+// arrays through one.
+bool Delegations::prepare_long_read(Thread& t, const GuestCall& call) {
+    constexpr unsigned kMaxRestarts = 3;
+    auto& p = *t.process;
+    int fd = descriptor_of(call);
+    if (!is_long_read(call) || !setup_.features.has(Feature::read_ahead) || !may_delegate_to(p) || find(p.pid, fd))
+        return false;
+    if (p.descriptors->descriptors_of_input(fd).empty() || !pieces_.has_cache()) return false;
+    auto& table = tables_[p.pid];
+    if (std::exchange(table.descriptors[fd].had_long_read, true) || table.restarts >= kMaxRestarts) {
+        table.restarts = 0;
+        return false;
+    }
+    give_back_duplicate(p, fd);
+    auto* file = p.descriptors->file(fd);
+    file->cached.reset(), file->is_pinned = false;  // As for a forwarded read.
+    begin_detour(t, {.call = call});
+    return true;
 }
 
 void Delegations::keep_order(Process& p) {
@@ -105,7 +132,9 @@ void Delegations::keep_order(Process& p) {
     hooks_.tell_stores(p);
 }
 
-CallOutcome Delegations::attempt(Delegation& held, Thread& t, const GuestCall& call) {
+CallOutcome Delegations::attempt(Delegation& held, Thread& t, ParkedCall& parked) {
+    const auto& call = parked.call;
+    if (is_long_read(call)) return reader_.read_long(held, t, parked);
     if (call.nr == SYS_lseek) return reader_.seek(held, static_cast<int64_t>(call.args[1]), call.args[2]);
     if (held.terms.writes) guests_.late_changes().note(held.terms.inode);
     if (sets_attributes(call.nr)) return writer_.set_attributes(held, t, call);
@@ -117,6 +146,7 @@ CallOutcome Delegations::attempt(Delegation& held, Thread& t, const GuestCall& c
 void Delegations::note_served(Process& p, const GuestCall& call, int64_t result) {
     auto& history = tables_[p.pid].descriptors[descriptor_of(call)];
     history.asks = Backoff(1);
+    if (is_long_read(call)) history.had_long_read = false, tables_[p.pid].restarts = 0;
     if (DescriptorUse::of(call.nr, call.args).kind == Use::reads) history.served_bytes += static_cast<uint64_t>(result);
     if (call.nr == SYS_pread64) history.next_offset = call.args[3] + call.args[2];
     p.knows = guests_.moments().advance();
@@ -133,17 +163,20 @@ void Delegations::answer(Thread& t, const GuestCall& call, int64_t result) {
 
 void Delegations::forward(const ParkedCall& parked) {
     auto* t = guests_.thread(parked.tid);
-    if (t && t->process->listener->valid(parked.call.notification)) hooks_.forward(*t, parked.call);
+    if (!t || !t->process->listener->valid(parked.call.notification)) return;
+    if (parked.progress.from < 0) return hooks_.forward(*t, parked.call);
+    tables_[t->process->pid].restarts++;
+    hooks_.restart(*t, parked.call);  // It may be too long for one frame.
 }
 
 void Delegations::retry(Id id) {
     auto* held = find(id);
     if (!held) return;
     bool needs_home = false;
-    for (const auto& parked : std::exchange(held->parked, {})) {
+    for (auto& parked : std::exchange(held->parked, {})) {
         auto* t = guests_.thread(parked.tid);
         if (!t) continue;
-        auto outcome = attempt(*held, *t, parked.call);
+        auto outcome = attempt(*held, *t, parked);
         needs_home |= outcome.kind == CallOutcome::Kind::forward;
         outcome.kind == CallOutcome::Kind::done ? answer(*t, parked.call, outcome.result)
                                                 : held->parked.push_back(parked);
@@ -274,6 +307,17 @@ void Delegations::give_back(Id id) {
     for (const auto& parked : entry.mapped().parked) forward(parked);
 }
 
+// Returns the one that holds the offset of this descriptor's open file.
+void Delegations::give_back_duplicate(Process& p, int fd) {
+    const auto* file = p.descriptors->file(fd);
+    if (!file || !file->was_duplicated || file->type != S_IFREG) return;
+    auto holder = std::ranges::find_if(delegations_, [&](const auto& each) {
+        const auto& held = each.second;
+        return held.pid == p.pid && held.fd != fd && held.has_offset() && p.descriptors->file(held.fd) == file;
+    });
+    if (holder != delegations_.end()) give_back(holder->first);
+}
+
 void Delegations::before_call(Process& p, uint32_t nr, const CallArgs& args) {
     if (nr == SYS_inotify_add_watch) tables_[p.pid].watches_files = true, release(p);
     auto use = DescriptorUse::of(nr, args);
@@ -285,6 +329,7 @@ void Delegations::before_call(Process& p, uint32_t nr, const CallArgs& args) {
     }
     pipes_.give_back(p.pid, use);
     for (int fd : use.fds) {
+        give_back_duplicate(p, fd);
         const auto* held = find(p.pid, fd);
         if (held && !(use.transfers() && held->direct && !held->has_offset())) give_back(held->id);
     }
@@ -334,6 +379,8 @@ void Delegations::ask(Thread& t) {
     int fd = descriptor_of(call);
     bool is_detour = call.nr == SYS_lseek && call.both;
     if (is_detour && (call.args[1] || find(p.pid, fd))) return;
+    if (is_detour && tables_[p.pid].descriptors[fd].had_long_read && !p.descriptors->descriptors_of_input(fd).empty())
+        return outbox_.add(Want{.tid = t.tid, .call = call.id, .reads = true, .is_exclusive = true});
     if (is_detour || (opens(call.nr) && features.has(Feature::exports)))
         return outbox_.add(
             Want{.tid = t.tid, .call = call.id, .is_exclusive = !is_detour || p.descriptors->is_sole(fd)});
@@ -381,6 +428,15 @@ bool Delegations::on_frame(const Frame& frame) {
            codec::for_each<FromHome>(frame.body, [this](const auto& message) { return take(message), true; });
 }
 
+void Delegations::name_content(Id id, const pieces::ContentId& content) {
+    auto* held = find(id);
+    if (!held || !held->terms.is_guarded || held->terms.writes ||
+        std::cmp_not_equal(content.bytes, held->buffer.file_bytes()) || !pieces_.has_cache())
+        return;
+    held->content = content;
+    held->buffer.prefer_whole_pieces();
+}
+
 void Delegations::take(const Grant& grant) {
     if (accept(grant)) return trim_buffers();
     outbox_.add_return(grant.id);
@@ -396,6 +452,9 @@ bool Delegations::accept(const Grant& grant) {
     auto& table = tables_[p.pid];
     CallsInFlight crossing;
     crossing.add(guests_, p, grant.fd, t);
+    bool is_for_long_read = t->call.current().both && grant.terms.kind == Kind::file;
+    auto sharers = is_for_long_read ? p.descriptors->descriptors_of_input(grant.fd) : std::vector<int>();
+    for (int fd : sharers) crossing.add(guests_, p, fd, t);
     if (crossing.others || table.changed > t->call.current().since || find(p.pid, grant.fd) ||
         pipes_.has(p.pid, grant.fd))
         return false;
@@ -403,6 +462,7 @@ bool Delegations::accept(const Grant& grant) {
                     .pid = p.pid,
                     .fd = grant.fd,
                     .terms = grant.terms,
+                    .was_read_at_home = t->call.current().nr != SYS_lseek,
                     .valid_at_news = freshness_.news() + 1,
                     .granted = Clock::now()};
     if (held.terms.kind == Kind::exported) {
@@ -413,8 +473,8 @@ bool Delegations::accept(const Grant& grant) {
     history.may_be_exported = held.direct != nullptr;
     history.delegation = held.id;
     // An older home grants an offset also if it has found no other user.
-    if (crossing.reads || crossing.writes || (!opens(t->call.current().nr) && !p.descriptors->is_sole(grant.fd)))
-        held.terms.offset = -1;
+    bool owns_offset = opens(t->call.current().nr) || p.descriptors->is_sole(grant.fd) || !sharers.empty();
+    if (crossing.reads || crossing.writes || !owns_offset) held.terms.offset = -1;
     if (held.terms.kind == Kind::stream) held.limit = static_cast<uint64_t>(held.terms.bytes);
     if (held.terms.kind == Kind::file) held.buffer = ReadBuffer(held.terms.bytes, grant.data_offset, grant.data);
     if (auto* file = p.descriptors->file(grant.fd);
@@ -467,7 +527,9 @@ void Delegations::take(const PipeOffer& offer) {
 
 void Delegations::join(GuestRegistry& registry) {
     const auto quiesce = [this](Process& p, const MigrationState& state) {
-        if (state.phase() == MigrationPhase::freezing) release(p);
+        if (state.phase() != MigrationPhase::freezing) return Status();
+        hooks_.end_loans(p.pid);
+        give_back_all(p);
         return Status();
     };
     const auto forget = [this](Process& p, ProgramEnd end) {

@@ -24,7 +24,7 @@ public:
         std::function<void(Thread&, const GuestCall&)> before_answer;
         std::function<void(HomePid)> end_loans;  // Has the calls of its island replayed.
     };
-    Delegations(const WorkerSetup&, Loop&, Link&, Guests&, OneWayCalls&, Hooks);
+    Delegations(const WorkerSetup&, Loop&, Link&, Guests&, OneWayCalls&, PieceReader&, Hooks);
 
     // False if the call has to take the usual way. The delegations that it concerns have then been returned.
     bool serves(Thread&, const GuestCall&);
@@ -42,6 +42,8 @@ public:
     [[nodiscard]] const FileKey* mapped_file(FileId id) const { return direct_.mapped_file(id); }
     // Sees every frame from home. False if a `delegation` frame is malformed.
     bool on_frame(const Frame&);
+    // The file's pieces may come from the piece cache.
+    void name_content(delegation::Id, const pieces::ContentId&);
 
     // What the guest's island may do with the descriptor until end_loans(). A file gets at most that credit.
     Loan lend(Process&, int fd, uint64_t credit);
@@ -59,6 +61,7 @@ private:
         std::map<int, DescriptorHistory> descriptors;
         Clock::time_point changed;   // An answer to an older question may be about another file.
         bool watches_files = false;  // By inotify, which would show that its reads and writes are merged.
+        unsigned restarts = 0;       // Of long reads, since the last one has ended.
     };
     // An lseek that is forwarded in place of a guest's call. It renews the lease for direct writes, and may bring a
     // grant or reserve bytes at a shared offset.
@@ -70,15 +73,17 @@ private:
         WriteLease::Time sent{};
     };
     bool serve_exported(Thread&, const GuestCall&);
+    bool prepare_long_read(Thread&, const GuestCall&);
     void begin_detour(Thread&, Detour);
     void end_detour(Thread&, Detour, const ReplyHead&);
     void end_direct_access(HomePid, int fd);
+    void give_back_duplicate(Process&, int fd);
     void give_back_all(Process&);
     [[nodiscard]] bool may_delegate_to(const Process&) const;
     Delegation* find(delegation::Id);
     Delegation* find(HomePid, int fd);
     bool try_to_serve(Thread&, const GuestCall&);
-    CallOutcome attempt(Delegation&, Thread&, const GuestCall&);
+    CallOutcome attempt(Delegation&, Thread&, ParkedCall&);
     void keep_order(Process&);
     void answer(Thread&, const GuestCall&, int64_t result);
     void note_served(Process&, const GuestCall&, int64_t result);
@@ -101,11 +106,12 @@ private:
     const WorkerSetup& setup_;
     Guests& guests_;
     OneWayCalls& one_way_;
+    PieceReader& pieces_;
     Hooks hooks_;
 
     DelegationOutbox outbox_;
     Freshness freshness_{outbox_};
-    FileReader reader_{outbox_, freshness_};
+    FileReader reader_{outbox_, freshness_, pieces_, [this](const delegation::Data& data) { take(data); }};
     WriteBehind writer_{outbox_, freshness_};
     LocalPipes pipes_;
     DirectAccess direct_;

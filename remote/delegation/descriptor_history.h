@@ -30,6 +30,7 @@ struct DescriptorHistory {
 
     delegation::Id delegation = 0;
     bool may_be_exported = true;  // By this node.
+    bool had_long_read = false;
     uint64_t forwarded = 0;
     Backoff asks{1}, scans{kCallsBeforeScan};
     uint32_t ahead_bytes = kFirstAheadBytes;

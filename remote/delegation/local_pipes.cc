@@ -82,7 +82,7 @@ bool LocalPipes::serve(GuestThread& thread, const GuestCall& call) {
 void LocalPipes::advance(Pipe& pipe) {
     drain(pipe);
     for (size_t i = 0; i < pipe.parked.size();) {
-        auto [tid, call] = pipe.parked[i];
+        auto [tid, call, progress] = pipe.parked[i];
         auto* thread = guests_.thread(tid);
         auto outcome = thread ? attempt(pipe, *thread, call) : CallOutcome();
         if (outcome.kind == CallOutcome::Kind::forward) return give_back(pipe.offer.id);

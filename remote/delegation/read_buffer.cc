@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include "protocol/delegation/messages.h"
+#include "protocol/pieces/piece.h"
 
 namespace omx {
 namespace {
@@ -23,6 +24,15 @@ ReadBuffer::Pieces::const_iterator ReadBuffer::piece_at(int64_t offset) const {
     if (piece == pieces_.begin()) return pieces_.end();
     --piece;
     return offset < piece->first + piece->second.bytes ? piece : pieces_.end();
+}
+
+bool ReadBuffer::awaits_only_cache() const {
+    bool awaits = false;
+    for (const auto& [offset, piece] : pieces_) {
+        if (piece.data.empty() && !piece.is_for_cache) return false;
+        awaits |= piece.data.empty();
+    }
+    return awaits;
 }
 
 std::vector<View> ReadBuffer::find_front(Range range) const {
@@ -68,13 +78,17 @@ ReadBuffer::Range ReadBuffer::add_piece(int64_t offset, int64_t needed_end) {
     bool continues = before != pieces_.end() && free_from == offset;
     int64_t run = continues ? std::min<int64_t>(before->second.run_bytes + before->second.bytes, kMaxAheadBytes) : 0;
     int64_t unit = file_bytes_ <= kSmallFileBytes ? kNeighbourhoodBytes : kPageBytes;
+    bool is_for_cache = prefers_whole_pieces_ && std::max({unit, run, needed_end - offset}) >= kNeighbourhoodBytes;
+    if (is_for_cache) unit = pieces::kPieceBytes;
     int64_t from = std::max(free_from, offset / unit * unit);
     int64_t end = (std::max(needed_end, offset + run) + unit - 1) / unit * unit;
-    end = std::min({end, from + delegation::kMaxPieceBytes, next == pieces_.end() ? file_bytes_ : next->first});
+    int64_t farthest = (is_for_cache ? from / unit * unit : from) + delegation::kMaxPieceBytes;
+    end = std::min({end, farthest, next == pieces_.end() ? file_bytes_ : next->first});
     auto bytes = static_cast<uint32_t>(end - from);
-    pieces_[from] = {.bytes = bytes, .run_bytes = static_cast<uint32_t>(run), .age = ++last_age_};
+    pieces_[from] = {
+        .bytes = bytes, .run_bytes = static_cast<uint32_t>(run), .is_for_cache = is_for_cache, .age = ++last_age_};
     held_bytes_ += bytes;
-    return {from, bytes};
+    return {from, bytes, is_for_cache};
 }
 
 void ReadBuffer::evict(int64_t kept_from, int64_t kept_end) {

@@ -13,6 +13,7 @@ public:
     struct Range {
         int64_t offset = 0;
         uint32_t bytes = 0;
+        bool is_for_cache = false;  // Of a request: the piece cache should answer it.
     };
 
     ReadBuffer() = default;
@@ -20,6 +21,10 @@ public:
 
     [[nodiscard]] int64_t file_bytes() const { return file_bytes_; }
     [[nodiscard]] int64_t held_bytes() const { return held_bytes_; }
+    // From now on it requests whole pieces of the piece cache, except for short scattered reads.
+    void prefer_whole_pieces() { prefers_whole_pieces_ = true; }
+    // Whether something is on its way, and all of it through the piece cache.
+    [[nodiscard]] bool awaits_only_cache() const;
     // All that a read of this range gives, or nothing if a part is missing.
     [[nodiscard]] std::optional<std::vector<View>> find(Range) const;
     // As much of its beginning as is here.
@@ -35,6 +40,7 @@ private:
     struct Piece {
         uint32_t bytes = 0;
         uint32_t run_bytes = 0;  // How much has been fetched in sequence before it.
+        bool is_for_cache = false;
         uint64_t age = 0;
         Bytes data;  // Empty while it is on its way.
     };
@@ -46,6 +52,7 @@ private:
     Pieces pieces_;
     int64_t file_bytes_ = 0, held_bytes_ = 0;
     uint64_t last_age_ = 0;
+    bool prefers_whole_pieces_ = false;
 };
 
 }  // namespace omx

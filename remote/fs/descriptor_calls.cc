@@ -301,7 +301,7 @@ void DescriptorCalls::on_fork(Process& parent, Process& child, uint64_t clone_fl
 
 void DescriptorCalls::join(GuestRegistry& registry) {
     const auto quiesce = [](Process& p, const MigrationState&) {
-        p.descriptors->forget_all();
+        p.descriptors->forget_all_but_inputs();
         return Status();
     };
     const auto forget = [this](Process& p, ProgramEnd end) {

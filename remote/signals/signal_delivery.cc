@@ -139,7 +139,7 @@ void SignalDelivery::on_signal(const SignalFrame& from_home) {
         frame.tid.value ? syscall(SYS_tgkill, p->pid.value, frame.tid.value, signal) : kill(p->pid.value, signal);
     if (sent < 0 && !merges) p->signals.pop_back();
     if (!frame.tid.value && p->threads.size() > 1) let_others_take(*p, signal);
-    for (auto& [tid, call] : delegations_.take_interruptible_calls(p->pid)) interrupt_call(*guests_.thread(tid), call, abi::kErestartSys);
+    for (auto& [tid, call, progress] : delegations_.take_interruptible_calls(p->pid)) interrupt_call(*guests_.thread(tid), call, abi::kErestartSys);
 }
 
 namespace {

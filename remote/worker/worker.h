@@ -22,6 +22,7 @@
 #include "remote/mm/guest_mappings.h"
 #include "remote/mm/remote_accesses.h"
 #include "remote/peers/peer_links.h"
+#include "remote/pieces/piece_reader.h"
 #include "remote/process/guest_injector.h"
 #include "remote/process/guest_registry.h"
 #include "remote/process/worker_setup.h"
@@ -47,6 +48,7 @@ private:
     void on_frame(const Frame&);
     void on_cache(View body);
     void on_route(View body);
+    void on_file_data(uint64_t request, const FileData&);
     void on_clock(const ClockFrame&);
     void end_everything();
     void on_side_door();
@@ -87,7 +89,11 @@ private:
         {.tell_shared = std::bind_front(&GuestMappings::tell_shared, &mappings_)}};
     Timekeeper timekeeper_{loop_, link_, guests_, clocks_, injector_,
         {.sleep_broken_off = std::bind_front(&MigrationDestination::sleep_broken_off, &destination_)}};
-    Delegations delegations_{setup_, loop_, link_, guests_, one_way_,
+    PieceReader pieces_{loop_, link_, setup_.features,
+        {.connect_to_cache = std::bind_front(&Contents::connect_to_pieces, &contents_),
+         .on_mapped_data = std::bind_front(&Worker::on_file_data, this),
+         .before_cached_data = std::bind_front(&Journals::before_frame, &journals_)}};
+    Delegations delegations_{setup_, loop_, link_, guests_, one_way_, pieces_,
         {.forward = [this](auto& t, auto& call) { masks_.tell_mask(t), forwarder_.forward(t, call.notification, call.nr, call.args, call.both); },
          .tell_stores = [this](auto& p) { mappings_.tell_stores(p, SYS_write, {}); },
          .restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); },

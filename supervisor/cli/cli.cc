@@ -215,6 +215,7 @@ CLI::App* add_node(CLI::App& app, Parsed& p) {
         ->check(CLI::Range(0, 30 * 86400).description(""))->type_name("SECONDS");
     add_guest_limits(*node, p.node);
     add_size_option(*node, "--cache-bytes", p.node.cache_bytes, "File contents kept for later guests");
+    add_size_option(*node, "--piece-bytes", p.node.piece_bytes, "Pieces of big files kept for other processes and nodes (default: a quarter of the memory)");
     add_size_option(*node, "--lazy-above", p.node.lazy_above, "Mapped files bigger than that are fetched as they are touched");
     add_size_option(*node, "--lazy-bytes", p.node.lazy_bytes, "Of those a job keeps so much here (default: until memory gets short)");
     node->add_option("--without", p.node.without)->delimiter(',')->check(CLI::IsMember(kForegone))->group("");

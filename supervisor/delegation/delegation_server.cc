@@ -4,9 +4,11 @@
 
 #include <thread>
 
+#include "loader/dump/capture.h"
 #include "loader/os/local_files.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/files/requests.h"
+#include "protocol/pieces/messages.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/spare_descriptors.h"
 #include "supervisor/base/stats.h"
@@ -196,7 +198,26 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
         if (grant.terms.bytes < result) return;
     }
     send(grant);  // First, so that its recall cannot precede it.
-    entries_.emplace(grant.id, std::move(entry));
+    const auto& file_of_grant = entries_.emplace(grant.id, std::move(entry)).first->second.file;
+    if (file_of_grant) name_content(grant.id, *file_of_grant);
+}
+
+// Every change of a guarded file alters its key, so the node may keep its pieces under that key.
+void DelegationServer::name_content(Id id, const DelegatedFile& file) {
+    const auto& terms = file.terms();
+    if (!setup_.node_features.has(Feature::pieces) || !terms.is_guarded || !terms.is_read_only ||
+        terms.bytes <= cache::kMaxContentBytes)
+        return;
+    auto key = key_of(file.fd());
+    if (!key || !key->cacheable || !file.is_unchanged()) return;
+    body_.clear();
+    codec::append<pieces::FromHome>(body_, pieces::GuardedContent{id, pieces::ContentId::of(*key)});
+    link_.send(FrameType::pieces, 0, View(body_));
+}
+
+int DelegationServer::guarded_file(Id id) {
+    const auto* entry = find(id);
+    return entry && !entry->is_recalled && entry->file && entry->file->terms().is_guarded ? entry->file->fd() : -1;
 }
 
 bool DelegationServer::grant_file(Grant& grant, Entry& entry, const Want& want, const HomeCall& call, int64_t result) {

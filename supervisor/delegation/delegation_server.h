@@ -39,6 +39,8 @@ public:
     void before_reply(Thread&, const ActiveCall&, const ReplyHead&);
     // A copy of the descriptor, if a write to it may return before it is made, and the node has no content of its file.
     UniqueFd borrow_for_late_writes(HomePid, int number);
+    // Our copy of a guarded descriptor that has not been recalled, or -1.
+    int guarded_file(delegation::Id);
     // Closes the copies for a process that ends without its node. What its guest still sends is dropped.
     void revoke(HomePid);
     // The node is gone. This waits until its guests can no longer write to its exports, which takes a second at most.
@@ -62,6 +64,7 @@ private:
     void recall(delegation::Id);
     void grant(const delegation::Want&, FileHolder, const HomeCall&, int64_t result);
     bool grant_file(delegation::Grant&, Entry&, const delegation::Want&, const HomeCall&, int64_t result);
+    void name_content(delegation::Id, const DelegatedFile&);
     void grant_exported(const delegation::Want&, FileHolder, uint64_t handle);
     void recall_files_without_room();
     void confirm_writes();

@@ -77,12 +77,17 @@ void FileServer::on_what_is_mapped(uint64_t question, std::string_view text) {
     if (auto p = stale ? table_.process(*stale) : nullptr) p->state.want_home("a file that it has mapped has been changed");
 }
 
-void FileServer::on_file_get(uint64_t id, const FileGet& get) {
-    auto file = files_.find(get.handle);
-    if (file == files_.end())
-        return session_.link_lost({fmt::format("the node asked for a file by the unknown handle {}", get.handle)});
+const NamedFile* FileServer::begin_read(uint64_t handle) {
+    auto file = files_.find(handle);
+    if (file == files_.end()) return nullptr;
     stats_.file_reads++;
     if (!std::exchange(file->second.fetched, true)) stats_.files_fetched++;
+    return &file->second;
+}
+
+void FileServer::on_file_get(uint64_t id, const FileGet& get) {
+    if (!begin_read(get.handle))
+        return session_.link_lost({fmt::format("the node asked for a file by the unknown handle {}", get.handle)});
     transfers_.push_back(
         {id, get.handle, get.offset, get.offset + std::min<uint64_t>(get.bytes, ~uint64_t{0} - get.offset)});
     send_files();
@@ -93,15 +98,18 @@ void FileServer::on_file_done(const FileDone& done) {
     std::erase_if(transfers_, [&](auto& t) { return t.handle == done.handle; });
 }
 
+ssize_t NamedFile::read(uint64_t offset, Bytes& to) const {
+    auto own = reader.lock();                   // reading by the program's own open file would count as an access
+    bool silently = own && is_path_only(own->get());
+    int file = own && !silently ? own->get() : fd.get();
+    MappedPiece mapped(file, offset, silently ? to.size() : 0);
+    return read_silently(file, offset, mapped.bytes(), to);
+}
+
 FileData FileServer::send_piece(const Transfer& t, uint64_t bytes) {
-    auto& named = files_.at(t.handle);
-    auto reader = named.reader.lock();                   // reading by the program's own open file would count as an access
-    bool silently = reader && is_path_only(reader->get());
-    int file = reader && !silently ? reader->get() : named.fd.get();
-    MappedPiece mapped(file, t.at, silently ? bytes : 0);
     FileData data{.handle = t.handle, .offset = t.at, .last = t.at + bytes >= t.end, .data = {}};
     Bytes piece(bytes);
-    auto n = read_silently(file, t.at, mapped.bytes(), piece);
+    auto n = files_.at(t.handle).read(t.at, piece);
     if (n < 0) data.error = errno;
     data.last |= n <= 0 || t.at + static_cast<uint64_t>(n) >= t.end;
     data.data = View(piece.data(), static_cast<size_t>(std::max<ssize_t>(n, 0)));

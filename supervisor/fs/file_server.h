@@ -28,6 +28,9 @@ struct NamedFile {
     std::weak_ptr<UniqueFd> reader;
     std::shared_ptr<ServedFile> served;
     bool fetched = false;  // It has been counted in the statistics.
+
+    // As pread, for a file that is not served.
+    ssize_t read(uint64_t offset, Bytes& to) const;
 };
 
 class FileServer {
@@ -45,6 +48,8 @@ public:
     void note_writer(int file);
     void ask_what_is_mapped(const Process&);
     void on_what_is_mapped(uint64_t question, std::string_view maps);
+    // Counts a read by the node. Null if the handle is unknown.
+    const NamedFile* begin_read(uint64_t handle);
     void on_file_get(uint64_t id, const FileGet&);
     void on_file_done(const FileDone&);
     // True: there is more to send at once.

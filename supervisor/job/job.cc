@@ -94,6 +94,7 @@ Status Job::run() {
         auto idle_since = Spinner::Clock::now();
         deferred_.go_on_emptying();
         more |= file_server_.send_files();
+        more |= pieces_.send_some();
         more |= outgoing_.send_pages();
         more |= incoming_.fill_rooms();
         more |= first_checkpoints_.store_some();
@@ -167,6 +168,8 @@ void Job::route(const Frame& f) {
             return dispatch(f, signals_, &SignalRouter::on_raise);
         case FrameType::file_done:
             return dispatch(f, file_server_, &FileServer::on_file_done);
+        case FrameType::pieces:
+            return pieces_.on_frame(f.body);
         case FrameType::cache:
             return metadata_.on_frame(f.body, guard_.has_deferred_calls());
         case FrameType::checkpoint:
@@ -265,6 +268,7 @@ void Job::close_link() {
     say_job_is_over(link_);
     termination_.end_job("", "");
     file_server_.drop_files();
+    pieces_.clear();
     session_.close_link();
     metadata_.forget_names();
 }

@@ -25,6 +25,7 @@
 #include "supervisor/lifecycle/handovers.h"
 #include "supervisor/lifecycle/program_start.h"
 #include "supervisor/lifecycle/usage_watch.h"
+#include "supervisor/pieces/piece_sender.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/metadata_server.h"
 #include "supervisor/lifecycle/deputy_stops.h"
@@ -174,6 +175,7 @@ private:
         {.checkpoint_first = std::bind_front(&CheckpointPlanner::checkpoint_first, &planner_),
          .on_schedule_change = std::bind_front(&CheckpointPlanner::on_schedule_change, &planner_),
          .borrow_for_late_writes = std::bind_front(&DelegationServer::borrow_for_late_writes, &delegations_)}};
+    PieceSender pieces_{link_, stats_, session_, file_server_, delegations_};
     OneWayFailures one_way_failures_{report_};
     SyscallServer syscalls_{setup_, link_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
         scheduling_, metadata_, procfs_, mappings_, signals_, delegations_, late_writes_, guard_, one_way_failures_,

@@ -52,6 +52,7 @@ Result<bool> Job::spin() {
         tend_journeys();
         deferred_.go_on_emptying();
         file_server_.send_files();
+        pieces_.send_some();
         if (fine && Spinner::Clock::now() > until) return true;
     }
     OMX_TRY(fine);

@@ -66,14 +66,15 @@ class Actor:
         begun, *parts = self._read_line().split("|")
         return float(begun), [part.split(";")[:-1] for part in parts]
 
-    def await_gate(self, gate):
+    def is_at_gate(self, gate):
         """A guest's deputy makes its poll call, so this works wherever the process is."""
-        def is_there():
-            if self.has_ended():
-                raise Fault("death", f"{self.name} has ended")
-            words = pathlib.Path(f"/proc/{self.pid}/syscall").read_text().split()
-            return words[0] in POLLING_CALLS and int(words[2], 16) == GATES[gate]
-        await_true(is_there, f"{self.name} to reach its {gate} gate", 0.004)
+        if self.has_ended():
+            raise Fault("death", f"{self.name} has ended")
+        words = pathlib.Path(f"/proc/{self.pid}/syscall").read_text().split()
+        return words[0] in POLLING_CALLS and int(words[2], 16) == GATES[gate]
+
+    def await_gate(self, gate):
+        await_true(lambda: self.is_at_gate(gate), f"{self.name} to reach its {gate} gate", 0.004)
 
     def open_gate(self, gate):
         """It stays open, so that a process which is rolled back passes it again."""

@@ -3,7 +3,9 @@
 An event is a function with @event. A job names it in a step of its own or in the head of an unordered step, with the
 function's further arguments as words. generator.py says when.
 """
+import os
 import re
+import signal
 import subprocess
 import time
 
@@ -132,6 +134,31 @@ def kill(play, node):
             mortal.start()
             play.testbed.site.await_nodes()
     play.reached["event: killed node"] += 1
+
+
+@event
+def stall_source(play, node):
+    """The node's piece server stands still until `kill-source`, or until the job ends."""
+    below = processes.descendants(play.testbed.site.nodes[node].daemon.pid)
+    for pid in (pid for pid in below if processes.name_of(pid) == "omxsup-pieces"):
+        os.kill(pid, signal.SIGSTOP)
+        play.stalled.append(pid)
+
+
+@event
+def kill_source(play, node):
+    """The node loses its power as soon as the other one waits for pieces from it. Not all files have pieces."""
+    nodes = play.testbed.site.nodes
+    other = next(each.host.address for name, each in nodes.items() if name != node)
+
+    def is_asked():
+        lines = subprocess.check_output(["nsenter", f"--target={nodes[node].host.pid}", "--net", "ss", "--tcp",
+                                         "--numeric", "--no-header", "dst", other], text=True).splitlines()
+        return any(int(line.split()[1]) for line in lines)
+    await_true(lambda: is_asked() or play.actors[FIRST].is_at_gate("second"), "the reader to need its source", 0.02)
+    play.reached["event: source killed during a transfer"] += is_asked()
+    play.stalled.clear()
+    kill(play, node)
 
 
 @event

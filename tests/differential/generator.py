@@ -2,6 +2,7 @@
 import random
 
 from .ancestors import changing_ancestors
+from .big_inputs import big_input
 from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
 from .operations import Operations
 from .phases import Phase
@@ -27,6 +28,7 @@ class Generator:
         self.freezing = random.Random(f"freeze {seed}") if seed % 7 in (1, 4) else None
         self.pooling = random.Random(f"pool {seed}") if seed % 3 == 0 and self.recover != "always" else None
         self.tripping = random.Random(f"tripwires {seed}") if seed % 4 == 1 else None
+        self.reading = random.Random(f"big input {seed}") if seed % 12 == 0 or seed % 13 == 5 else None
         self.prelude = changing_ancestors(random.Random(f"ancestors {seed}")) if self.user != "root" else []
         if victim := {2: "source", 4: "destination"}.get(seed % 15):
             self.prelude[:0] = slow_transfers(random.Random(f"transfers {seed}"), victim)
@@ -51,6 +53,8 @@ class Generator:
                 self.steps.extend(scene())
         if self.freezing:
             self.add_freeze(self.freezing)
+        if self.reading:
+            self.steps += big_input(self.reading, self.processes, self.recover != "off")
         if self.pooling:
             self.add_pool(self.pooling)
         # Without statistics, a process that is moved home is no longer traced.

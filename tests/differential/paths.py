@@ -25,7 +25,8 @@ SERVED = {
 UNDONE = {"open": "undo: open", "close": "undo: close", "dup": "undo: dup", "read": "undo: read", "seek": "undo: seek",
           "put": "undo: append", "thread": "undo: new thread"}
 EVENTS = ("event: move to a node", "event: move home", "event: checkpoint", "event: cut link", "event: killed node",
-          "event: recovery", "event: return with a semaphore", "event: tripwires")
+          "event: recovery", "event: return with a semaphore", "event: tripwires",
+          "event: source killed during a transfer")
 TRANSFERS = ("event: killed source of pages", "event: killed destination of pages", "link: compression")
 FROZEN_SERVER = "event: frozen file server"
 REQUIRED = (*SERVED, *UNDONE.values(), *EVENTS, *TRANSFERS)

@@ -6,6 +6,7 @@ import pathlib
 import re
 import subprocess
 
+from harness import processes
 from harness.outcome import files_below
 
 from . import events
@@ -34,6 +35,7 @@ class Play:
         self.actors, self.processes = {}, {}
         self.reached = collections.Counter()
         self.last_kill, self.frozen_mount = None, None
+        self.stalled = []
 
     def results(self, steps):
         """Yields the results of each step, and at last the exit status and the files that are left."""
@@ -56,6 +58,7 @@ class Play:
             mount.close()
 
     def close(self):
+        processes.kill_all(self.stalled)
         self.close_mount()
         for actor in self.actors.values():
             actor.close()

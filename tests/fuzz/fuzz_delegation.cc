@@ -4,6 +4,7 @@
 
 #include "protocol/delegation/mapping_messages.h"
 #include "protocol/delegation/messages.h"
+#include "protocol/pieces/messages.h"
 #include "protocol/recovery/messages.h"
 #include "protocol/security/route_messages.h"
 #include "tests/fuzz/mutate.h"
@@ -48,6 +49,10 @@ int main(int argc, char** argv) try {
     for (auto end = std::chrono::steady_clock::now() + time; std::chrono::steady_clock::now() < end;) {
         try_damaged<delegation::FromNode>(random);
         try_damaged<delegation::FromHome>(random);
+        try_damaged<pieces::ToHome>(random);
+        try_damaged<pieces::FromHome>(random);
+        try_damaged<pieces::ToCache>(random);
+        try_damaged<pieces::FromCache>(random);
         try_damaged<mapping::FromNode>(random);
         try_damaged<mapping::FromHome>(random);
         try_damaged<checkpoint::FromNode>(random);

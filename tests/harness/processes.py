@@ -153,7 +153,7 @@ def leftovers(expected, patience_s=PATIENCE_S):
     """Who is still there although nobody but `expected` should be. Ends take a moment: asks until it runs out."""
     end = time.monotonic() + patience_s
     # Made in advance, they belong to the node. A job's worker has another name, and its session lives no longer than it.
-    kept, pause_s = ("omxsup-spare", "omxsup-session", "omxsup-gate"), 0.002
+    kept, pause_s = ("omxsup-spare", "omxsup-session", "omxsup-gate", "omxsup-pieces"), 0.002
     while True:
         reap(keep=expected)
         left = [pid for pid in descendants() if pid not in expected and _read(pid, "comm") not in kept]

@@ -25,7 +25,7 @@ FLAGS = {
     "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes "
             "--join --discover --export --cpus --max-jobs --max-jobs-per-user --token --system "
             "--max-memory --job-memory --max-processes --job-processes --guest-nice --metrics --log "
-            "--orphan-seconds",
+            "--orphan-seconds --piece-bytes",
     "cluster": "",
     "nodes": "--json --cpus --allow-richer-cpus",
     "why": "--json",

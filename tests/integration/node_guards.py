@@ -261,7 +261,7 @@ def hello_header(length):
 def case_refused_connections_cost_a_node_no_process(ctx):
     script = Script(ctx)
     node = script.node("alpha", "--insecure", listen=None)
-    wait_until(ctx, lambda: len(processes.descendants(node.pid)) == 2, "the node makes no spare session")
+    wait_until(ctx, lambda: len(processes.descendants(node.pid)) == 3, "the node makes no spare session")
     before, held = set(processes.descendants(node.pid)), []
     for length in [16385, 64 << 20] * 100:
         connection, reason = refusal_of(node, hello_header(length))
