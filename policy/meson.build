@@ -2,6 +2,7 @@ policy_sources = [
   'cluster/balancer.cc', 'cluster/cluster_view.cc', 'cluster/load_ledger.cc', 'cluster/member.cc', 'cluster/membership.cc',
   'cluster/move_tracker.cc', 'cluster/planner.cc', 'cluster/process_history.cc', 'cluster/program_history.cc', 'cluster/snapshot.cc',
   'cluster/home_service.cc', 'cluster/running_tasks.cc', 'cluster/stay_account.cc', 'cluster/task_queue.cc',
+  'pipelines/pipeline.cc',
   'cluster/home_memory.cc', 'cluster/usher.cc', 'memory/memory_gauge.cc', 'memory/memory_limiter.cc',
   'rules/exports.cc', 'rules/hours.cc', 'rules/keys.cc', 'rules/node_rules.cc', 'rules/policy.cc', 'rules/program_rules.cc', 'rules/toml_reader.cc',
   'cluster/away_budgets.cc', 'files/policy_files.cc', 'files/accounts.cc', 'files/home_paths.cc', 'files/name_service.cc', 'files/policy_parser.cc',

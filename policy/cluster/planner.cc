@@ -18,6 +18,8 @@ constexpr float kValueOfHome = 0.1F;
 // A target must stay clear of a shortage for this long.
 constexpr float kRoomForS = 10;
 constexpr size_t kShortlist = 96;
+// In seconds for each CPU second. It only decides between places that are about equally fast.
+constexpr float kCostOfCrossing = 0.05F;
 
 float io_overhead(const Workload& work, const Site& site) {
     if (work.rules.bound != Bound::unknown) return work.rules.bound == Bound::cpu ? 0 : kIoOfIoBound;
@@ -189,6 +191,10 @@ float mean_pressure(std::span<const Site> sites) {
     return load / capacity;
 }
 
+int added_crossings(const Workload& work, size_t target) {
+    return work.pipeline ? work.pipeline->added_crossings(work.stage, target) : 0;
+}
+
 std::optional<PlannedMove> best_move(const Workload& work, std::span<const Site> sites, std::span<size_t> targets) {
     std::optional<PlannedMove> best;
     const auto& from = sites[work.site];
@@ -196,7 +202,8 @@ std::optional<PlannedMove> best_move(const Workload& work, std::span<const Site>
     float least = must_yield(work, from) ? INFINITY : slowdown(work, sites, work.site, from.load);
     for (auto target : targets) {
         if (target == work.site) continue;
-        float time = slowdown(work, sites, target, sites[target].load + work.demand);
+        float time = slowdown(work, sites, target, sites[target].load + work.demand) +
+                     kCostOfCrossing * static_cast<float>(added_crossings(work, target));
         if (target != kHomeSite && time >= least) continue;
         auto assessment = assess(work, sites, target);
         if (!is_move(assessment.reason)) continue;
@@ -214,6 +221,28 @@ std::optional<PlannedMove> best_move_by_rules(const Workload& work, std::span<co
                          [&](size_t i) { return i == kHomeSite || prefers(work, sites[i]); });
     auto move = best_move(work, sites, preferred);
     return move ? move : best_move(work, sites, all);
+}
+
+// Any busy stage of a pipeline relieves its machine, so the one goes that leaves the fewest pipes across links.
+void choose_stage(PlannedMove& move, std::span<const Workload> workloads, std::span<const Site> sites,
+                  const std::vector<bool>& has_moved) {
+    const auto& first = workloads[move.workload];
+    auto reason = move.assessment.reason;
+    if (!first.pipeline || (reason != MoveReason::faster && reason != MoveReason::home_is_free)) return;
+    for (size_t i = 0; i < workloads.size(); i++) {
+        const auto& other = workloads[i];
+        if (other.pipeline != first.pipeline || other.site != first.site || has_moved[i] ||
+            added_crossings(other, move.target) >= added_crossings(workloads[move.workload], move.target))
+            continue;
+        if (auto assessment = assess(other, sites, move.target); assessment.reason == reason)
+            move.workload = i, move.assessment = assessment;
+    }
+}
+
+// The later stages are not known yet. To take turns between full machines would put every pipe across a link.
+bool splits_pipeline(const Workload& work, std::span<const Site> sites, size_t target) {
+    return added_crossings(work, target) > 0 && sites[work.site].usable &&
+           !has_room(sites[target], sites[target].load, 1);
 }
 
 void note_assumptions(PlannedMove& move, const Workload& work, const Site& from, const Site& to) {
@@ -278,8 +307,8 @@ PlannedMove plan_placement(const Workload& work, std::span<const Site> sites, fl
         const auto& node = sites[target];
         // Among equal nodes the job's own come first, and then the big ones, so that it needs few links.
         float tenths = std::round(10 * slowdown(work, sites, target, node.load + 1));
-        return std::tuple(!prefers(work, node), tenths, node.needs_link, node.needs_link ? -node.cpus : 0,
-                          time_per_task(node), node.load / node.cpus, node.age_s);
+        return std::tuple(!prefers(work, node), tenths, added_crossings(work, target), node.needs_link,
+                          node.needs_link ? -node.cpus : 0, time_per_task(node), node.load / node.cpus, node.age_s);
     };
     for (size_t target = 0; target < sites.size(); target++) {
         const auto& node = sites[target];
@@ -287,6 +316,7 @@ PlannedMove plan_placement(const Workload& work, std::span<const Site> sites, fl
         float gain_s = work.remaining_s * (time_here - slowdown(work, sites, target, node.load + 1));
         auto obstacle = obstacle_at(work, sites, target, Urgency::cpu_time);
         if (!obstacle) obstacle = load_obstacle(work, sites, target, true);
+        if (!obstacle && splits_pipeline(work, sites, target)) obstacle = MoveReason::no_node;
         if (!obstacle && gain_s <= cost_s) obstacle = gain_s > 0 ? MoveReason::too_costly : MoveReason::no_gain;
         if (!obstacle && (best.target == work.site || rank(target) < rank(best.target)))
             best = {.target = target, .assessment = {MoveReason::placed, gain_s, cost_s}};
@@ -310,6 +340,7 @@ void apply_move(const Workload& work, std::span<Site> sites, size_t target) {
     sites[target].promised_bytes += std::max(0.0F, work.reserved_bytes - work.memory_bytes);
     sites[target].recent_load += work.demand;
     sites[target].peak_load += work.demand;
+    if (work.pipeline) work.pipeline->move(work.stage, target);
 }
 
 bool prefers(const Workload& work, const Site& site) {
@@ -354,10 +385,11 @@ std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::sp
     auto targets = shortlist(sites);
     float mean = mean_pressure(sites);
     bool has_faster_node = has_idle_faster_node(sites);
-    std::vector<bool> relieved(sites.size());
+    std::vector<bool> relieved(sites.size()), has_moved(workloads.size());
     std::vector<PlannedMove> moves;
     for (auto index : order) {
         if (moves.size() == max_moves) break;
+        if (has_moved[index]) continue;
         const auto& work = workloads[index];
         auto& from = sites[work.site];
         if (work.site == kHomeSite && !is_overloaded(from) && work.data.empty() && !has_faster_node) continue;
@@ -369,11 +401,13 @@ std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::sp
         if (has_enough && move->assessment.reason == MoveReason::faster) continue;
         auto& to = sites[move->target];
         move->workload = index;
-        move->service = service_for(work, sites, move->target);
-        note_assumptions(*move, work, from, to);
+        choose_stage(*move, workloads, sites, has_moved);
+        const auto& chosen = workloads[move->workload];
+        move->service = service_for(chosen, sites, move->target);
+        note_assumptions(*move, chosen, from, to);
         moves.push_back(*move);
-        relieved[work.site] = true;
-        apply_move(work, sites, move->target);
+        relieved[work.site] = has_moved[move->workload] = true;
+        apply_move(chosen, sites, move->target);
     }
     return moves;
 }

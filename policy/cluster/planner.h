@@ -1,11 +1,13 @@
 // Which process should move where. Pure functions of a snapshot; docs/cluster.md gives the reasons for the rules.
 #pragma once
+#include <memory>
 #include <optional>
 #include <span>
 #include <string_view>
 #include <vector>
 
 #include "policy/memory/memory_gauge.h"
+#include "policy/pipelines/pipeline.h"
 #include "policy/rules/program_rules.h"
 #include "protocol/cluster/datagram.h"
 #include "protocol/cluster/task_messages.h"
@@ -76,6 +78,8 @@ struct Workload {
     MemoryOutlook* home_memory = nullptr;  // Shared by the workloads of that domain. Null: not known.
     PlacementRules rules;
     std::vector<std::pair<size_t, float>> data;  // Sites with files that it uses, and bytes for each CPU second.
+    std::shared_ptr<PipelineLayout> pipeline;    // Shared by its stages. Null: it is none.
+    size_t stage = 0;
 };
 
 enum class MoveReason : uint8_t {
@@ -150,7 +154,7 @@ float service_s(float calls, float bytes);
 // For a workload at home, if it went there.
 Service service_for(const Workload&, std::span<const Site>, size_t target);
 
-// Updates the loads and outlooks of both ends, and what home serves.
+// Updates the loads and outlooks of both ends, what home serves, and the layout of its pipeline.
 void apply_move(const Workload&, std::span<Site>, size_t target);
 
 // A move for memory accepts a fuller target than one for CPU time, so that balancing never causes ushering.

@@ -81,7 +81,7 @@ float RunningTasks::unseen_bytes(const Task& task, double now) const {
     return std::max(0.0F, task.reserved_bytes - task.shown_bytes);
 }
 
-TaskPipes RunningTasks::reach_of(ClientId job, TaskPipes pipes) const {
+StagePipes RunningTasks::reach_of(ClientId job, StagePipes pipes) const {
     constexpr int kMostFilters = 16;
     bool has_grown = pipes.input || pipes.output;
     for (int round = 0; round < kMostFilters && std::exchange(has_grown, false); round++)
@@ -94,7 +94,7 @@ TaskPipes RunningTasks::reach_of(ClientId job, TaskPipes pipes) const {
 }
 
 // A pipe that several tasks have at the same end makes no pipeline, as when a whole build writes to one tee.
-int32_t RunningTasks::partner_for(ClientId job, const TaskPipes& pipes) const {
+int32_t RunningTasks::partner_for(ClientId job, const StagePipes& pipes) const {
     if (!pipes.input && !pipes.output) return 0;
     auto reach = reach_of(job, pipes);
     int32_t before = 0, after = 0;
@@ -138,7 +138,22 @@ void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeI
                            .expected_s = request.run.cpu_s,
                            .is_stated = request.is_stated,
                            .is_wide = request.is_wide,
-                           .had_room = has_room};
+                           .had_room = has_room,
+                           .own_pipes = request.own_pipes};
+}
+
+std::shared_ptr<PipelineLayout> RunningTasks::layout_around(const StagePipes& pipes,
+                                                            std::span<const Site> sites) const {
+    if (!pipes.input && !pipes.output) return nullptr;
+    std::shared_ptr<PipelineLayout> layout;
+    for (const auto& [pid, task] : tasks_) {
+        bool is_before = task.own_pipes.feeds(pipes);
+        if (!is_before && !pipes.feeds(task.own_pipes)) continue;
+        if (!layout) layout = std::make_shared<PipelineLayout>(std::vector(3, kHomeSite));
+        if (auto site = std::ranges::find(sites, task.node, &Site::id); site != sites.end())
+            layout->move(is_before ? 0 : 2, static_cast<size_t>(site - sites.begin()));
+    }
+    return layout;
 }
 
 RunningTasks::Task* RunningTasks::find(ClientId job, int32_t pid) {

@@ -54,10 +54,12 @@ public:
     [[nodiscard]] std::optional<uint64_t> kind_of(int32_t pid) const;
     [[nodiscard]] std::map<uint32_t, size_t> count_by_user() const;
     // These pipes, extended through the stages that have no room of their own, such as small filters.
-    [[nodiscard]] TaskPipes reach_of(ClientId job, TaskPipes) const;
+    [[nodiscard]] StagePipes reach_of(ClientId job, StagePipes) const;
     // The adjoining stage of its pipeline that has room for both, or 0.
-    [[nodiscard]] int32_t partner_for(ClientId job, const TaskPipes&) const;
+    [[nodiscard]] int32_t partner_for(ClientId job, const StagePipes&) const;
     [[nodiscard]] Rivals rivals_of(const TaskOwner&, const TaskRequest&, double now) const;
+    // The places of the stage before a new task, of that task, and of the stage after it. Null if it has neither.
+    [[nodiscard]] std::shared_ptr<PipelineLayout> layout_around(const StagePipes&, std::span<const Site>) const;
     // What all of home's guests take, tasks or not.
     [[nodiscard]] Service service() const;
     // Sets the promised memory. Growth into that is no trend, since its end is known.
@@ -73,7 +75,7 @@ private:
         uint64_t serial = 0, kind = 0, shape = 0;
         int32_t parent = 0;
         std::set<int32_t> borrowers;
-        TaskPipes pipes;
+        StagePipes pipes;
         int32_t partner = 0;  // The stage of its pipeline whose reservation it shares.
         NodeId node = 0;
         std::optional<NodeId> heading;  // While it moves.
@@ -87,6 +89,7 @@ private:
         bool is_stated = false, is_wide = false, is_parent = false, awaits_clock = false, is_stopped = false;
         bool had_room = false, has_slept = false;
         bool has_shared = false;  // It has had several borrowers at once, so it only starts tasks.
+        StagePipes own_pipes;
 
         void follow(const Usage&, double sampled, double now);
         [[nodiscard]] bool has_final_size(double now) const;

@@ -117,7 +117,71 @@ void complete(MigrationGroup& group, std::span<const Site> sites, const ClusterV
         group.held = first.blocked_reason;
     else if (std::ranges::none_of(group.members, [](auto* each) { return each->report.measured; }))
         group.unknown = "its usage is being measured";
-    else if (!first.is_away() && work.remaining_s < kMinAgeS)
+}
+
+// A stage waits for its neighbours wherever it is, so only the work of all stages shows whether being away pays.
+bool gains_by_nodes(std::span<MigrationGroup* const> stages, std::span<const Site> sites, double now) {
+    // Just after a move the figures include its pause, and the next stage has yet to follow.
+    constexpr float kClearGain = 1.1F, kGainAtFirst = 0.7F, kSettlesS = 2;
+    bool is_settling = std::ranges::any_of(stages, [now](const MigrationGroup* stage) {
+        return stage->workload.site != kHomeSite && now - stage->members.front()->arrived < kSettlesS;
+    });
+    const auto& home = sites[kHomeSite];
+    float work = 0, heaviest = kMinCpu, rivals = home.load;
+    for (const auto* stage : stages) {
+        auto site = stage->workload.site;
+        float own = site == kHomeSite ? stage->usage.cpu : stage->usage.user_cpu * sites[site].speed;
+        work += own;
+        heaviest = std::max(heaviest, own);
+        if (site == kHomeSite) rivals -= stage->usage.demand;
+    }
+    float threads = std::max(1.0F, work / heaviest);
+    float work_at_home = threads * share_of({.cpus = home.cpus, .load = threads + std::max(0.0F, rivals)});
+    return work > (is_settling ? kGainAtFirst : kClearGain) * work_at_home;
+}
+
+// Stages end together, and which of them is found waiting for a CPU is chance. So they share their age and demand.
+void join_stages(std::span<MigrationGroup* const> stages, std::span<const Site> sites, const ClusterView& view,
+                 double now) {
+    std::vector<size_t> places;
+    std::map<size_t, ProcessUsage> sums;
+    float remaining_s = 0;
+    for (const auto* stage : stages) {
+        const auto& first = *stage->members.front();
+        auto site = stage->workload.site;
+        places.push_back(first.moving ? view.site_of(first.heading).value_or(kHomeSite) : site);
+        sums[site].cpu += stage->usage.cpu;
+        sums[site].demand += stage->usage.demand;
+        remaining_s = std::max(remaining_s, stage->workload.remaining_s);
+    }
+    auto layout = std::make_shared<PipelineLayout>(std::move(places));
+    bool gains = gains_by_nodes(stages, sites, now);
+    for (size_t index = 0; auto* stage : stages) {
+        auto& work = stage->workload;
+        work.pipeline = layout;
+        work.stage = index++;
+        work.remaining_s = remaining_s;
+        if (const auto& sum = sums[work.site]; sum.cpu >= kMinCpu)
+            work.demand = std::min(std::max(1.0F, work.demand), sum.demand * stage->usage.cpu / sum.cpu);
+        if (!gains || stage->members.front()->account.is_starved()) continue;
+        work.lost_s = 0;
+        for (auto* record : stage->members) record->account.forgive_debt();
+    }
+}
+
+void join_pipelines(Snapshot& snapshot, const ClusterView& view, double now) {
+    std::vector<StagePipes> pipes(snapshot.groups.size());
+    std::ranges::transform(snapshot.groups, pipes.begin(), [](auto& each) { return each.members[0]->detail.pipes; });
+    for (const auto& indices : find_pipelines(pipes)) {
+        std::vector<MigrationGroup*> stages(indices.size());
+        std::ranges::transform(indices, stages.begin(), [&](size_t i) { return &snapshot.groups[i]; });
+        join_stages(stages, snapshot.sites, view, now);
+    }
+}
+
+void wait_for_age(MigrationGroup& group) {
+    const auto& work = group.workload;
+    if (group.held.empty() && group.unknown.empty() && work.site == kHomeSite && work.remaining_s < kMinAgeS)
         group.unknown = "it has computed for less than a second";
 }
 
@@ -184,6 +248,8 @@ Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, const 
         auto domain = snapshot.home_memory.find(group.workload.domain);
         if (domain != snapshot.home_memory.end()) group.workload.home_memory = &domain->second;
     }
+    join_pipelines(snapshot, view, now);
+    std::ranges::for_each(snapshot.groups, wait_for_age);
     count_budgets(snapshot);
     return snapshot;
 }

@@ -15,6 +15,8 @@ public:
     void note_detail(const ProcessDetail&);
     // Values what has been noted by the loads of both machines.
     void settle(const Site& home, const Site& node);
+    // Its waiting has turned out to cost nothing.
+    void forgive_debt() { total_s_ -= std::min(balance_s_, 0.0F), balance_s_ = std::max(balance_s_, 0.0F); }
 
     // Its recent gains less its losses.
     [[nodiscard]] float balance_s() const { return balance_s_; }

@@ -70,7 +70,7 @@ void TaskQueue::Job::withdraw(int32_t pid) {
 }
 
 // The stages of a pipeline need each other, so they must not wait behind those of other pipelines.
-void TaskQueue::Job::advance_stages(const TaskPipes& begun) {
+void TaskQueue::Job::advance_stages(const StagePipes& begun) {
     if (!begun.input && !begun.output) return;
     auto adjoins = [&](const Waiting& each) { return begun.adjoins(each.request.pipes); };
     for (auto& [kind, line] : lines)
@@ -139,7 +139,10 @@ PlannedMove TaskQueue::place(const Job& job, const TaskRequest& request, std::sp
         if (node.id == pipeline_place) node.promised_bytes -= request.usual_bytes;
     }
     sites[kHomeSite].usable = fits_home;
-    return plan_placement(workload_of(request), sites, request.cost_s);
+    auto work = workload_of(request);
+    work.pipeline = running_.layout_around(request.own_pipes, sites);
+    work.stage = 1;
+    return plan_placement(work, sites, request.cost_s);
 }
 
 TaskQueue::Decision TaskQueue::decide(const Job& job, const Waiting& task, std::span<const Site> sites,

@@ -52,7 +52,7 @@ private:
         double last_end = 0;
 
         void withdraw(int32_t pid);
-        void advance_stages(const TaskPipes& begun);
+        void advance_stages(const StagePipes& begun);
     };
     struct Loss {
         double until = 0;

@@ -18,13 +18,13 @@ struct DaemonGreeting {
     OMX_FIELDS()
 };
 
-// The inodes of the pipes that are a task's standard input and output, or 0.
-struct TaskPipes {
+// The inodes of the pipes that are a process's standard input and output, or 0.
+struct StagePipes {
     uint64_t input = 0, output = 0;
     OMX_FIELDS(input, output)
 
-    [[nodiscard]] bool feeds(const TaskPipes& next) const { return output != 0 && output == next.input; }
-    [[nodiscard]] bool adjoins(const TaskPipes& other) const { return feeds(other) || other.feeds(*this); }
+    [[nodiscard]] bool feeds(const StagePipes& next) const { return output != 0 && output == next.input; }
+    [[nodiscard]] bool adjoins(const StagePipes& other) const { return feeds(other) || other.feeds(*this); }
 };
 
 struct TaskRequest {
@@ -44,11 +44,12 @@ struct TaskRequest {
     bool is_wide = false;       // Its job may start more tasks than home has CPUs.
     bool has_begun = false;     // It runs at home already, and gets no verdict.
     bool is_suspended = false;  // A stop signal is pending for it, as after ^Z.
-    TaskPipes pipes;            // Only if its need is that of its whole pipeline.
+    StagePipes pipes;            // Only if its need is that of its whole pipeline.
     PlacementRules rules;
     std::vector<CpuFeatures> suspects;
+    StagePipes own_pipes;  // Those that it has not inherited.
     OMX_FIELDS(pid, serial, started, parent, kind, shape, program, run, usual_bytes, shared_bytes, cost_s, is_known,
-               is_stated, is_wide, has_begun, is_suspended, pipes, rules, suspects)
+               is_stated, is_wide, has_begun, is_suspended, pipes, rules, suspects, own_pipes)
 };
 
 // Home's memory as a job sees it, which may be from inside a container.
@@ -89,7 +90,8 @@ struct ProcessDetail {
     float childrens_cpu = 0, childrens_calls = 0;  // A second, of those that have ended. Most were never measured.
     bool awaits_clock = false;                     // It sleeps for a set time, and so waits for no other process.
     bool is_stopped = false;
-    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped)
+    StagePipes pipes;
+    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped, pipes)
 };
 
 // Supervisor to daemon, after each Report.

@@ -21,14 +21,18 @@ DaemonMessage ClientRights::restricted(uid_t user, DaemonMessage message) const 
         if (process.group != process.pid && is_foreign(process.group)) process.group = process.pid;
         for (auto& budget : process.rules.budgets) budget.id = budget.id << 32 | user;
     };
+    auto confine_pipes = [user](StagePipes& pipes) {
+        for (auto* pipe : {&pipes.input, &pipes.output}) *pipe = *pipe ? *pipe << 32 | user : 0;
+    };
     if (auto* report = std::get_if<Report>(&message.body)) {
         std::erase_if(report->processes, [&](auto& process) { return is_foreign(process.pid); });
         std::ranges::for_each(report->processes, confine);
     } else if (auto* news = std::get_if<TaskNews>(&message.body)) {
         std::erase_if(news->requests, [&](auto& request) { return is_foreign(request.pid); });
-        for (auto& request : news->requests) request.kind ^= user;
+        for (auto& request : news->requests) request.kind ^= user, confine_pipes(request.pipes);
     } else if (auto* details = std::get_if<ReportDetails>(&message.body)) {
         std::erase_if(details->processes, [&](auto& each) { return each.task != each.pid && is_foreign(each.task); });
+        for (auto& process : details->processes) confine_pipes(process.pipes);
     } else if (auto* question = std::get_if<HomeReason>(&message.body)) {
         if (is_foreign(question->pid)) question->pid = 0;
     } else if (auto* traffic = std::get_if<DataTraffic>(&message.body)) {

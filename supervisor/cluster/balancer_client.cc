@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
 
 namespace omx {
@@ -42,8 +43,22 @@ void BalancerClient::send_report() {
     float cpu_s = cpu_seconds_at_home(HomePid(getpid()));
     ReportDetails details{sampler_.details(), static_cast<float>(bytes - std::exchange(told_bytes_, bytes)),
                           cpu_s - std::exchange(told_cpu_s_, cpu_s)};
+    add_pipes(report, details);
     if (channel_.state() == GreetedChannel::State::current) tell({details});
     hooks_.on_sampled(report, details);
+}
+
+// Both list the same processes in the same order. Each program is looked at once.
+void BalancerClient::add_pipes(const Report& report, ReportDetails& details) {
+    auto known = std::exchange(pipes_, {});
+    for (size_t i = 0; i < report.processes.size(); i++) {
+        HomePid pid(report.processes[i].pid);
+        auto parent = [pid] { return HomePid(static_cast<pid_t>(TaskStatus(pid).number("PPid").value_or(0))); };
+        std::pair key(pid.value, report.processes[i].program);
+        auto found = known.find(key);
+        details.processes.at(i).pipes = pipes_[key] =
+            found == known.end() ? stage_pipes_of(pid, parent()) : found->second;
+    }
 }
 
 void BalancerClient::ask_node(ProcFile file) {

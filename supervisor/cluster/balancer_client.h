@@ -32,6 +32,7 @@ public:
 private:
     void tick();
     void send_report();
+    void add_pipes(const Report&, ReportDetails&);
     void ask_node(ProcFile);
     void on_message(const DaemonMessage&);
 
@@ -39,6 +40,7 @@ private:
     std::string daemon_;
     Hooks hooks_;
     UsageSampler sampler_;
+    std::map<std::pair<int32_t, std::string>, StagePipes> pipes_;  // By pid and program.
     GreetedChannel channel_{loop_, std::bind_front(&BalancerClient::on_message, this), [] {}};
     std::optional<double> asked_;  // Until the first answer.
     uint64_t told_bytes_ = 0;

@@ -181,7 +181,7 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
     auto rules = policy_.for_balancer(p);
     float stated = rules.expected_bytes;
     bool has_jobs_need = stated == 0 && setup_.task_memory_bytes;
-    auto pipes = has_jobs_need && !task->is_fork ? pipes_of(p.pid) : TaskPipes();
+    auto pipes = has_jobs_need && !task->is_fork ? pipes_of(p.pid) : StagePipes();
     bool is_small = stated == 0 && is_short && run.memory_bytes < kLargeBytes;
     // A small filter does not wait, but the queue has to know which stages it connects.
     if (is_small && !(pipes.input && pipes.output)) return std::nullopt;
@@ -207,7 +207,8 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .has_begun = is_small,
                        .pipes = pipes,
                        .rules = std::move(rules),
-                       .suspects = p.cpu_needs.suspects()};
+                       .suspects = p.cpu_needs.suspects(),
+                       .own_pipes = stage_pipes_of(p.pid, task->parent)};
 }
 
 // Returns whether it is held.

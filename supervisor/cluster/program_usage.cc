@@ -38,7 +38,7 @@ uint64_t shape_of_arguments(HomePid pid) {
     return std::hash<std::string>()(shape);
 }
 
-TaskPipes pipes_of(HomePid pid) {
+StagePipes pipes_of(HomePid pid) {
     auto pipe_at = [pid](int fd) -> uint64_t {
         constexpr std::string_view kPipe = "pipe:[";
         std::error_code closed;
@@ -46,6 +46,14 @@ TaskPipes pipes_of(HomePid pid) {
         return name.starts_with(kPipe) ? std::strtoull(name.c_str() + kPipe.size(), nullptr, 10) : 0;
     };
     return {pipe_at(STDIN_FILENO), pipe_at(STDOUT_FILENO)};
+}
+
+// An inherited pipe, such as the output of all tasks of xargs, makes no process a stage.
+StagePipes stage_pipes_of(HomePid pid, HomePid parent) {
+    auto pipes = parent.value ? pipes_of(pid) : StagePipes();
+    if (!pipes.input && !pipes.output) return pipes;
+    auto inherited = pipes_of(parent);
+    return {pipes.input == inherited.input ? 0 : pipes.input, pipes.output == inherited.output ? 0 : pipes.output};
 }
 
 bool is_system_tool(const std::string& path) {

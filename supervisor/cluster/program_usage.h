@@ -11,7 +11,8 @@ std::string program_key(HomePid, const std::string& path);
 
 // A hash of its arguments, in which all that look like numbers or names of files are equal.
 uint64_t shape_of_arguments(HomePid);
-TaskPipes pipes_of(HomePid);
+StagePipes pipes_of(HomePid);
+StagePipes stage_pipes_of(HomePid, HomePid parent);
 // A shell, or an installed program that is no interpreter.
 bool is_system_tool(const std::string& path);
 

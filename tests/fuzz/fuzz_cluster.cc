@@ -147,6 +147,12 @@ private:
                     .locked = rarely(), .denied = Patterns(rarely(), "*"), .budgets = {{.processes = random_() % 16}}}};
     }
 
+    StagePipes some_pipes() { return {random_() % 4, random_() % 4}; }
+
+    ProcessDetail some_detail() {
+        return {some_pid(), some_pid(), measure(), measure(), measure(), measure(), coin(), false, some_pipes()};
+    }
+
     TaskNews some_news() {
         TaskRequest request{.pid = some_pid(),
                             .serial = random_() % 3,
@@ -158,21 +164,20 @@ private:
                             .is_known = coin(),
                             .is_stated = coin(),
                             .is_wide = coin(),
-                            .has_begun = rarely()};
+                            .has_begun = rarely(),
+                            .pipes = some_pipes()};
         return {{some_pid()}, {some_pid()}, {request}, {address(some_node()).text()}, {1e9F, 1e8F * measure()}};
     }
 
     DaemonMessage some_message() {
         Report report{std::vector<ProcessReport>(random_() % kPids)};
         for (auto& process : report.processes) process = some_process();
-        DaemonMessage messages[] = {
-            {report},
-            {some_news()},
-            {ReportDetails{
-                {{some_pid(), some_pid(), measure(), measure(), measure(), measure(), coin()}}, measure(), measure()}},
-            {HomeReason{some_pid()}},
-            {MoveOutcome{some_move(), coin() ? "" : "error", rarely(), measure(), measure()}},
-            {coin() ? DaemonMessage{NodesQuery{}} : DaemonMessage{WhyQuery{some_pid()}}}};
+        DaemonMessage messages[] = {{report},
+                                    {some_news()},
+                                    {ReportDetails{{some_detail(), some_detail()}, measure(), measure()}},
+                                    {HomeReason{some_pid()}},
+                                    {MoveOutcome{some_move(), coin() ? "" : "error", rarely(), measure(), measure()}},
+                                    {coin() ? DaemonMessage{NodesQuery{}} : DaemonMessage{WhyQuery{some_pid()}}}};
         return messages[random_() % std::size(messages)];
     }
 

@@ -121,3 +121,32 @@ TEST_CASE("a plan finds the one idle node among a thousand, and none where there
     REQUIRE(moves.size() == 1);
     CHECK(moves[0].target == 777);
 }
+
+TEST_CASE("pipelines: they are found in any order, and rings and second writers make none") {
+    const std::vector<StagePipes> pipes{{2, 0}, {}, {9, 1}, {1, 2}, {5, 6}, {6, 5}, {0, 1}, {7, 7}, {0, 8}};
+    CHECK(find_pipelines(pipes) == std::vector<std::vector<size_t>>{{2, 3, 0}});
+}
+
+TEST_CASE("pipelines: the stages that move are neighbours, in whatever order they are considered") {
+    std::array<size_t, 4> stages{0, 1, 2, 3};
+    for (bool has_more = true; has_more; has_more = std::ranges::next_permutation(stages).found) {
+        auto sites = sites_with({4, 0});
+        auto layout = std::make_shared<PipelineLayout>(std::vector(4, kHomeSite));
+        std::vector workloads(4, kLongJob);
+        for (size_t i = 0; i < 4; i++) workloads[i].pipeline = layout, workloads[i].stage = stages.at(i);
+        auto moves = plan_moves(workloads, sites, 9);
+        REQUIRE(moves.size() == 2);
+        auto [first, second] = std::minmax(stages.at(moves[0].workload), stages.at(moves[1].workload));
+        CHECK(second == first + 1);
+    }
+}
+
+TEST_CASE("pipelines: a stage joins its neighbour's node only while that is as fast as another") {
+    for (float cpus : {1.0F, 2.0F}) {
+        auto sites = sites_with({4, 0, 1});
+        sites[2].cpus = cpus;
+        auto work = kLongJob;
+        work.pipeline = std::make_shared<PipelineLayout>(std::vector<size_t>{0, 2});
+        CHECK(plan_moves(std::span(&work, 1), sites, 9).at(0).target == (cpus > 1 ? 2 : 1));
+    }
+}

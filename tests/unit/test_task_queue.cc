@@ -322,3 +322,16 @@ TEST_CASE("the time on the link leaves out blocked calls and long pauses, unless
     times.note_exchange(pid, 30.1);
     CHECK(times.seconds_of(pid) == doctest::Approx(0.1045));
 }
+
+TEST_CASE_FIXTURE(QueueBench, "pipelines: stages begin beside their neighbours") {
+    std::string expected, places;
+    SUBCASE("they fill one node after the other") {
+        add_node("a", {.cpus = 2}), add_node("b", {.cpus = 2});
+        REQUIRE(start(5).size() == 5);  // The job gets links to both.
+        tell({.ended = begun});
+        expected = "haabb";
+    }
+    SUBCASE("they do not take turns between full machines") { add_node("a", {}), expected = "hahh"; }
+    for (uint64_t stage = 0; stage < expected.size(); stage++) task.own_pipes = {stage, stage + 1}, places += start(1);
+    CHECK(places == expected);
+}
