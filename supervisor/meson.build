@@ -69,7 +69,7 @@ supervisor_sources = [
   'cluster/balancer_client.cc', 'cluster/evictions.cc', 'cluster/job_balancing.cc', 'cluster/mover.cc',
   'cluster/dispatcher.cc', 'cluster/forecasts.cc', 'cluster/group_role.cc', 'cluster/move_orders.cc',
   'cluster/node_supervisors.cc', 'cluster/queue_client.cc', 'cluster/task_starts.cc', 'cluster/tasks.cc',
-  'cluster/program_usage.cc', 'cluster/return_trips.cc', 'cluster/usage_sampler.cc',
+  'cluster/link_load.cc', 'cluster/program_usage.cc', 'cluster/return_trips.cc', 'cluster/usage_sampler.cc',
   'summary/job_summary.cc', 'summary/stay_log.cc', 'summary/timeline.cc',
   'control/job_inheritance.cc',
   'job/job.cc', 'job/job_group.cc', 'job/job_listens.cc', 'job/supervise.cc',

@@ -8,6 +8,7 @@
 #include <csignal>
 
 #include "loader/os/scheduling.h"
+#include "protocol/base/thread_time.h"
 #include "protocol/transport/pass_socket.h"
 #include "protocol/wire/kill_kind.h"
 #include "remote/base/debug.h"
@@ -181,7 +182,7 @@ void Worker::on_clock(const ClockFrame& frame) {
     clock_asked_ = false;
     bool more = !clocks_.settled() && (clocks_.gap().samples() < kQuestionsAtFirst || !clocks_.may_settle());
     unsigned at_work = setup_.load ? std::max(1u, load_.runnable()) - 1 : 0;                  // but for us
-    if (more || !frame.asked) link_.send(FrameType::clock_ask, 0, ClockAsk{clocks_.now(), at_work}), clock_asked_ = more;
+    if (more || !frame.asked) link_.send(FrameType::clock_ask, thread_cpu_microseconds(), ClockAsk{clocks_.now(), at_work}), clock_asked_ = more;
     OMX_DEBUG("home's clock is {} ns ahead, within {} ns", clocks_.gap().ahead(), clocks_.gap().uncertainty());
     if (clocks_.settled() || !clocks_.may_settle()) return;
     destination_.take_early_expects();

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "protocol/base/thread_time.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/cluster/tasks.h"
 #include "supervisor/lifecycle/detacher.h"
@@ -14,6 +15,8 @@ namespace omx {
 namespace {
 
 constexpr double kIdleLinkS = 60, kFirstProcessS = 15, kRefusalPauseS = 5;
+constexpr double kMeasureEveryS = 0.3;
+constexpr uint64_t kBulkBytes = 16 << 20;
 
 // Without a balancer nothing is measured, so a thread counts while it is in no call.
 float threads_at_work(const DeputyProcess& p) {
@@ -105,11 +108,29 @@ void GroupRole::describe_node(SupervisorRow& row) {
     row.allows_richer_cpus = setup_.hello.allows_richer_cpu;
 }
 
+// Bulk data keeps both loops busy too, but a further link would only share the same wire.
+void GroupRole::measure_link(SupervisorRow& row) {
+    if (setup_.node_cpus < 2 * LinkLoad::kLeastCpus || !is_open()) return;
+    double now = monotonic_seconds();
+    if (now < next_measurement_) return;
+    next_measurement_ = now + kMeasureEveryS;
+    auto sent = link_.counters().bytes_out;
+    if (sent - std::exchange(sent_bytes_, sent) > kBulkBytes) own_share_.skip(), worker_share_.skip();
+    own_share_.sample(now, static_cast<double>(thread_cpu_microseconds()) / 1e6);
+    row.busy = std::max(own_share_.at(now), worker_share_.at(now));
+    if (row.load >= LinkLoad::kLeastLoad) session_.tell_clocks();  // The node answers with its worker's time.
+}
+
+void GroupRole::on_worker_time(uint64_t microseconds) {
+    worker_share_.sample(monotonic_seconds(), static_cast<double>(microseconds) / 1e6);
+}
+
 void GroupRole::publish() {
     if (group_.rows().empty()) return;
     auto& row = group_.rows()[group_.id()];
     if (!std::exchange(has_described_node_, true)) describe_node(row);
     row.load = load();
+    measure_link(row);
     if (session_.is_up() && (session_.is_broken() || session_.silence().is_silent())) pause();
     row.state = is_open() ? SupervisorRow::State::open : SupervisorRow::State::closed;
     uint32_t processes = has_work() ? 1 : 0;

@@ -4,6 +4,7 @@
 #include <map>
 
 #include "protocol/event/alarm.h"
+#include "supervisor/cluster/link_load.h"
 #include "supervisor/group/supervisor_group.h"
 #include "supervisor/process/deputies.h"
 
@@ -48,6 +49,8 @@ public:
 
     // Both figures are of a moment, so only half of what is new in them counts.
     void on_node_load(unsigned runnable);
+    // The CPU time of the worker's loop so far. A node before release 0.4 always says 0.
+    void on_worker_time(uint64_t microseconds);
     void note_use();
     // A guest that has gone to another node may come back to the pages that this one retains.
     void note_retained_pages() { retains_pages_ = true; }
@@ -63,6 +66,7 @@ private:
     [[nodiscard]] bool has_work() const;
     [[nodiscard]] float load() const;
     void describe_node(SupervisorRow&);
+    void measure_link(SupervisorRow&);
     void close_idle_link();
 
     const JobSetup& setup_;
@@ -79,6 +83,9 @@ private:
     std::map<HomePid, double> lent_;
     double used_at_ = monotonic_seconds();
     bool has_had_process_ = false, is_winding_down_ = false, has_let_go_ = false;
+    BusyShare own_share_, worker_share_;
+    double next_measurement_ = 0;
+    uint64_t sent_bytes_ = 0;
     Alarm next_look_;  // It only wakes the loop.
 };
 

@@ -2,6 +2,7 @@
 
 #include "protocol/security/hex.h"
 #include "supervisor/base/node_trust.h"
+#include "supervisor/host/inotify.h"
 #include "supervisor/host/packed_output.h"
 #include "supervisor/host/self_spawn.h"
 #include "supervisor/rules/job_policy.h"
@@ -44,21 +45,39 @@ std::vector<std::string> NodeSupervisors::start_listed() {
     return errors;
 }
 
-std::optional<SupervisorId> NodeSupervisors::ready_for(const std::string& address, bool needs_richer_cpus) const {
+std::optional<SupervisorId> NodeSupervisors::ready_for(const NodeSpec& node, Newcomer newcomer) {
+    constexpr double kRetryS = 30;
     auto rows = group_.rows();
+    std::erase_if(further_, [&](const auto& each) {
+        return rows[each.first].state == SupervisorRow::State::free &&
+               monotonic_seconds() - each.second.since > kRetryS;
+    });
+    std::vector<LinkLoad> links;
     for (SupervisorId id = 0; id < rows.size(); id++) {
         const auto& row = rows[id];
-        if (row.state != SupervisorRow::State::open || !row.leads_to(address)) continue;
-        bool is_full = row.expected_load() >= kLoadPerLink && static_cast<float>(row.cpus) > kLoadPerLink;
-        if (!is_full && (row.allows_richer_cpus || !needs_richer_cpus)) return id;
+        if (row.state == SupervisorRow::State::open && row.leads_to(node.address) &&
+            (row.allows_richer_cpus || !node.allows_richer_cpus))
+            links.push_back({id, row.cpus, row.expected_load(), row.busy});
     }
-    return std::nullopt;
+    if (needs_further_link(links)) add_link(node);
+    return choose_link(links, newcomer);
+}
+
+// Each link takes inotify instances, and the first links to other nodes need theirs more.
+void NodeSupervisors::add_link(const NodeSpec& node) {
+    constexpr uint64_t kInstancesPerLink = 8;
+    auto is_starting_or_failed = [&](const auto& each) {
+        return each.second.address == node.address && group_.rows()[each.first].state != SupervisorRow::State::open;
+    };
+    if (std::ranges::any_of(further_, is_starting_or_failed)) return;
+    auto ticket = Allowance("further-links", InotifyLimits::of_user().instances / kInstancesPerLink).take();
+    if (!ticket) return;
+    if (auto id = start(node, false)) further_[*id] = {node.address, monotonic_seconds(), std::move(*ticket)};
 }
 
 void NodeSupervisors::on_find(SupervisorId from, const FindNode& find) {
     const auto& node = find.node;
-    if (auto ready = ready_for(node.address, node.allows_richer_cpus))
-        return group_.send(from, NodeFound{find.request, *ready});
+    if (auto ready = ready_for(node, Newcomer::migrant)) return group_.send(from, NodeFound{find.request, *ready});
     auto is_on_its_way = [&](const auto& each) {
         const auto& other = each.second.node;
         return other.address == node.address && (other.allows_richer_cpus || !node.allows_richer_cpus);

@@ -1,9 +1,10 @@
-// The leader's view of the job's supervisors by node. It starts one for a node that has none, and owns the requests
-// that wait for that.
+// The leader's view of the job's supervisors by node. It starts one for a node that has none or whose links are full,
+// and owns the requests that wait for that.
 #pragma once
 #include <map>
 
 #include "supervisor/base/job_setup.h"
+#include "supervisor/cluster/link_load.h"
 #include "supervisor/group/supervisor_group.h"
 
 namespace omx {
@@ -31,9 +32,6 @@ struct MemberOrder {
 
 class NodeSupervisors {
 public:
-    // A worker has one thread, so a link serves this much load.
-    static constexpr float kLoadPerLink = 32;
-
     NodeSupervisors(const JobSetup& setup, SupervisorGroup& group, JobPolicy& policy)
         : setup_(setup), group_(group), policy_(policy) {}
 
@@ -42,8 +40,8 @@ public:
     void on_find(SupervisorId from, const FindNode&);
     void on_started(SupervisorId, const Started&);
 
-    // The supervisor that can take a task for that node at once.
-    [[nodiscard]] std::optional<SupervisorId> ready_for(const std::string& address, bool needs_richer_cpus) const;
+    // The supervisor that can take a task for that node at once. If all are full, it starts one for later tasks.
+    std::optional<SupervisorId> ready_for(const NodeSpec&, Newcomer);
     // Starts one unless one is on its way. False if the node is barred.
     bool open_link(const NodeSpec&, double now);
     // The nodes that have refused a program or a link, or that are slow to answer.
@@ -59,6 +57,13 @@ private:
         double barred_until = 0;
         int in_a_row = 0;
     };
+    // Nobody waits for it, and its failure does not bar its node.
+    struct FurtherLink {
+        std::string address;
+        double since = 0;
+        UniqueFd ticket;
+    };
+    void add_link(const NodeSpec&);
     void bar(const std::string& address);
     Result<SupervisorId> start(const NodeSpec&, bool is_listed);
 
@@ -68,6 +73,7 @@ private:
 
     std::map<SupervisorId, Starting> starting_;
     std::map<std::string, Failure> failures_;
+    std::map<SupervisorId, FurtherLink> further_;
 };
 
 }  // namespace omx

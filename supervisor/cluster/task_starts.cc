@@ -92,11 +92,11 @@ Destination TaskStarts::destination_of(Process& p) {
         young_[p.pid] = now;
         return queue_.follow_verdict(p.pid), look_soon(), Destination();
     }
-    if (auto to = supervisors_.ready_for(verdict->node, false))
+    NodeSpec node{.address = verdict->node, .own_user_only = verdict->own_user_only};
+    if (auto to = supervisors_.ready_for(node, forks_.contains(p.pid) ? Newcomer::migrant : Newcomer::new_program))
         return queue_.follow_verdict(p.pid), Destination{Destination::Kind::node, *to};
     p.why = "it waits for the link to " + verdict->node;
-    if (!supervisors_.open_link({.address = verdict->node, .own_user_only = verdict->own_user_only}, now))
-        queue_.ask(std::move(request));
+    if (!supervisors_.open_link(node, now)) queue_.ask(std::move(request));
     return kHeld;
 }
 

@@ -29,6 +29,7 @@ struct SupervisorRow {
     std::atomic<uint32_t> cpus;
     std::atomic<float> load;    // Of its processes on its node.
     std::atomic<float> others;  // The rest of that node's load. Only listed nodes tell it.
+    std::atomic<float> busy;    // As in LinkLoad.
     std::atomic<bool> is_listed, has_remote_memory, allows_richer_cpus;
     std::atomic<double> paused_until;  // Its node has refused a program, and gets none until then.
     SharedText name, address, numeric_address;

@@ -221,6 +221,7 @@ void Job::route(const Frame& f) {
             return m ? route_proc_told(f.id, *m) : session_.link_lost(m.error());
         }
         case FrameType::clock_ask:
+            role_.on_worker_time(f.id);
             return dispatch(f, session_, &NodeSession::on_clock_ask);
         case FrameType::ping:
             return link_.send(FrameType::pong, f.id, f.body);

@@ -1,0 +1,44 @@
+// How busy a job's links to one node are, and which of them gets the next process (docs/cluster.md#links). It does no
+// I/O.
+#pragma once
+#include <optional>
+#include <span>
+
+#include "supervisor/base/group_setup.h"
+
+namespace omx {
+
+// The share of its time in which the thread at one end of a link has lately used a CPU.
+class BusyShare {
+public:
+    static constexpr double kShortestS = 0.25, kValidS = 2;
+
+    // `cpu_s` is all that the thread has used so far. It may come from a node, so any value is harmless.
+    void sample(double now, double cpu_s);
+    // The time since the last sample is not to count.
+    void skip() { last_cpu_s_.reset(); }
+    [[nodiscard]] float at(double now) const { return now - measured_ < kValidS ? share_ : 0; }
+
+private:
+    std::optional<double> last_cpu_s_;
+    double sampled_ = 0, measured_ = 0;
+    float share_ = 0;
+};
+
+struct LinkLoad {
+    // A single process cannot be divided among links, and a few CPUs cannot outrun one link.
+    static constexpr float kLeastLoad = 2;
+    static constexpr uint32_t kLeastCpus = 4;
+
+    SupervisorId id = kLeader;
+    uint32_t node_cpus = 0;
+    float load = 0;
+    float busy = 0;  // The larger BusyShare of its two ends.
+};
+
+enum class Newcomer : uint8_t { new_program, migrant };
+
+std::optional<SupervisorId> choose_link(std::span<const LinkLoad>, Newcomer);
+bool needs_further_link(std::span<const LinkLoad>);
+
+}  // namespace omx
