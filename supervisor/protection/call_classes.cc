@@ -77,7 +77,11 @@ CallClass of_prctl(uint64_t option) {
     return option == PR_GET_NAME || option == PR_GET_DUMPABLE || option == PR_CAPBSET_READ ? unrelated : barrier;
 }
 
-CallClass of_open(uint64_t flags) { return flags & (O_TRUNC | O_EXCL | (O_TMPFILE & ~O_DIRECTORY)) ? barrier : opens; }
+// With O_CREAT the file is looked at first, and to truncate an empty one changes nothing.
+CallClass of_open(uint64_t flags) {
+    bool truncates_unseen_file = (flags & O_TRUNC) && !(flags & O_CREAT);
+    return truncates_unseen_file || (flags & (O_EXCL | (O_TMPFILE & ~O_DIRECTORY))) ? barrier : opens;
+}
 
 CallClass by_arguments(uint32_t nr, const CallArgs& args) {
     switch (nr) {

@@ -26,6 +26,11 @@ std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs& args) {
     return nr == SYS_open || nr == SYS_openat ? std::optional(args[nr == SYS_openat ? 2 : 1]) : std::nullopt;
 }
 
+bool sets_restorable_action(const Checkpoint& checkpoint, const CallHead& call) {
+    return call.nr == SYS_rt_sigaction && call.args[0] >= 1 && call.args[0] <= checkpoint.image.actions.size() &&
+           (checkpoint.restorable_actions() & bit(static_cast<int>(call.args[0])));
+}
+
 // The supervisor would find its own descriptors there.
 bool names_descriptor(std::string_view path) { return path.starts_with("/dev/std") || path.contains("/fd/"); }
 
@@ -54,7 +59,9 @@ std::optional<HomeTid> accessed_by(const ActiveCall& active) {
 
 // Opening a FIFO or a device is an effect, and so is creating a file. Under "auto" the result shows the former in time.
 bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const CallHead& head, View body) {
-    bool may_create = open_flags_of(head.nr, head.args).value_or(0) & O_CREAT;
+    auto flags = open_flags_of(head.nr, head.args).value_or(0);
+    if ((flags & O_TRUNC) && guest.mode == RecoverMode::always) return false;
+    bool may_create = flags & O_CREAT;
     if (!may_create && guest.mode != RecoverMode::always) return true;
     arena_.reset();
     auto call = decode_call(body, arena_);
@@ -73,7 +80,9 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     // A served path cannot be looked up, so there too only the result shows a FIFO or a device.
     if (!is_stated_locally(seen, facts, mounts)) return !may_create;
     if (!S_ISREG(facts.st_mode) && !S_ISDIR(facts.st_mode)) return false;
-    return !may_create || present(guest.epoch).undo.expect_existing(head.tid, seen, facts);
+    auto& undo = present(guest.epoch).undo;
+    if (may_create && !undo.expect_existing(head.tid, seen, facts)) return false;
+    return !(flags & O_TRUNC) || undo.expect_empty(protections_.context_of(p, guest), head.tid);
 }
 
 bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHead& head, CallClass kind) {
@@ -91,6 +100,7 @@ bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head,
     if (kind == CallClass::unrelated || kind == CallClass::repeatable || kind == CallClass::makes_thread) return true;
     if (kind == CallClass::waits) return guest.mode != RecoverMode::always;
     auto& epoch = *guest.epoch;
+    if (sets_restorable_action(epoch.checkpoint, head)) return guest.mode != RecoverMode::always;
     if (kind == CallClass::barrier || p.shares_descriptors || epoch.checkpoint.calls.has_far_reaching_call())
         return false;
     if (kind == CallClass::opens && !opens_plain_file(p, guest, head, body)) return false;
@@ -171,7 +181,8 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     auto kind = class_of(head.nr, head.args);
     guest->sharers.note_call(head);
     if (!guest->epoch) {
-        if (kind == CallClass::barrier) guest->schedule.on_effect(monotonic_seconds());
+        if (kind == CallClass::barrier || (open_flags_of(head.nr, head.args).value_or(0) & O_TRUNC))
+            guest->schedule.on_effect(monotonic_seconds());
         return {};
     }
     auto& checkpoint = guest->epoch->checkpoint;

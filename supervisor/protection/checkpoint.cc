@@ -1,6 +1,7 @@
 #include "supervisor/protection/checkpoint.h"
 
 #include "loader/image/remote_regions.h"
+#include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
 #include "supervisor/calls/slots.h"
 #include "supervisor/process/kept_files.h"
@@ -37,6 +38,17 @@ std::vector<uint32_t> Checkpoint::unmappable_files() const {
     for (uint32_t i = 0; i < files.size(); i++)
         if (!files[i] && !is_remote(image.files[i])) indices.push_back(i);
     return indices;
+}
+
+// After a rollback a signal can meet the former action. So these are only the signals that a program causes itself, and
+// SIGINT, which is meant to end it. An inherited blocked signal may be pending, and ignoring it would discard it.
+uint64_t Checkpoint::restorable_actions() const {
+    constexpr int kCancelThread = 32, kSetIds = 33;  // glibc handles these from its first thread on.
+    if (has_pages || image.threads.empty()) return 0;
+    uint64_t signals = 0;
+    for (int signal : {SIGINT, SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV, SIGPIPE, SIGXFSZ, kCancelThread, kSetIds})
+        signals |= bit(signal);
+    return signals & ~image.threads.front().blocked;
 }
 
 Status Checkpoint::note_threads(const DeputyProcess& p) {

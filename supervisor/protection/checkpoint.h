@@ -29,6 +29,8 @@ struct Checkpoint {
     Status note_threads(const DeputyProcess&);
     // The files whose mappings are stored as pages.
     [[nodiscard]] std::vector<uint32_t> unmappable_files() const;
+    // The signals whose actions a rollback restores, so that the guest may change them and stay protected.
+    [[nodiscard]] uint64_t restorable_actions() const;
 };
 
 Status may_be_checkpointed(const Image&, const KeptFiles&);

@@ -1,5 +1,7 @@
 #include "supervisor/recovery/checkpoint_planner.h"
 
+#include <sys/syscall.h>
+
 #include "protocol/base/monotonic.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/process/migration_registry.h"
@@ -16,6 +18,14 @@ constexpr double kLongestRest = 1, kRetry = 0.1;
 // A checkpoint this short sends too little to matter for the link.
 constexpr double kSmallPause = 0.025;
 constexpr unsigned kMostMisses = 5, kMostRefusals = 3;
+
+// A young task's first effect and its removal of a file mostly come just before its exit, and a pipe just before a
+// fork. If the task goes on, it gets a checkpoint when its calls pause.
+bool would_be_wasted(const Protection& guest, uint32_t nr) {
+    constexpr double kYoungS = 2;
+    if (monotonic_seconds() - guest.schedule.budget().since() > kYoungS) return false;
+    return (guest.epoch && !guest.epoch->checkpoint.has_pages) || nr == SYS_pipe || nr == SYS_pipe2 || nr == SYS_unlink;
+}
 
 }  // namespace
 
@@ -131,6 +141,7 @@ bool CheckpointPlanner::checkpoint_first(Process& p, uint32_t nr, bool is_carria
     }
     if (!is_carriable || guest.misses >= 2) return false;
     if (checkpointer_.is_busy_with(p.pid)) return true;
+    if (p.balanced && would_be_wasted(guest, nr)) return false;
     if (!start_within_budget(p, guest, CheckpointPurpose::before_call)) return false;
     guest.misses++;
     return true;

@@ -46,6 +46,19 @@ Status copy_unmapped_files(Homecoming& homecoming, const Checkpoint& checkpoint)
     return {};
 }
 
+void plan_action_rollback(DeputyProcess& p, uint64_t signals) {
+    auto& homecoming = *p.homecoming;
+    auto& image = present(homecoming.image);
+    image.handled |= signals;  // Otherwise a present handler would count as used up, and be reset afterwards.
+    for (uint64_t signal = 1; signal <= image.actions.size(); signal++) {
+        if (!(signals & bit(static_cast<int>(signal)))) continue;
+        homecoming.work.emplace_back([&p, signal, action = image.actions.at(signal - 1)] {
+            auto address = own_data(*p.threads.at(p.homecoming->lead), &action, sizeof action);
+            return std::vector{op(SYS_rt_sigaction, {signal, address, 0, sizeof action.mask})};
+        });
+    }
+}
+
 }  // namespace
 
 bool Recovery::begin(Process& p, std::string what, std::string loss) {
@@ -203,6 +216,7 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
     }
     for (auto& signal : homecoming.signals)
         if (!homecoming.state_of(signal.tid)) signal.tid = HomeTid();
+    plan_action_rollback(p, checkpoint.restorable_actions());
     plan_descriptor_rollback(p, std::move(*originals));
     incoming_.make_room(p);
 }
