@@ -6,6 +6,7 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/dirents.h"
+#include "protocol/metadata/process_facts.h"
 #include "protocol/syscalls/judges.h"
 #include "remote/base/debug.h"
 #include "remote/fs/descriptor_calls.h"
@@ -30,6 +31,8 @@ bool is_plain_mapping(const CallArgs& args, const CachedFile& file) {
     return (args[3] & MAP_TYPE) == MAP_PRIVATE && !(args[3] & kUnusual) && args[5] < file.size() &&
            (file.traits.may_execute || !(args[2] & PROT_EXEC));
 }
+
+bool is_dev_null(const OpenFile& file) { return file.cached && cache::is_dev_null(file.cached->facts); }
 
 bool is_empty_path(GuestThread& t, uint64_t address) {
     char first = 1;
@@ -67,7 +70,8 @@ void FileCalls::add_open_file(Thread& t, CachedFiles::File cached, int fd, int f
     one_way_.tell_later({.tid = t.tid,
                          .nr = SYS_openat,
                          .args = {file->cached->pin, 0, static_cast<uint64_t>(flags), 0, 0, static_cast<uint64_t>(fd)},
-                         .subject = file->serial});
+                         .subject = file->serial,
+                         .patience = OneWayCall::kPatienceOfOpens});
     t.told++;
     t.process->descriptors->put(fd, {.file = std::move(file), .closes_on_exec = (flags & O_CLOEXEC) != 0});
 }
@@ -152,6 +156,7 @@ CallOutcome FileCalls::seek(Thread& t, const GuestCall& call, OpenFile& file) {
     auto distance = static_cast<int64_t>(call.args[1]);
     auto whence = static_cast<uint32_t>(call.args[2]);
     if (file.type == S_IFIFO && whence <= SEEK_END) return CallOutcome::done(-ESPIPE);
+    if (is_dev_null(file) && whence <= SEEK_END) return CallOutcome::done(0);
     if (!file.offset || !file.cached || whence > SEEK_END) return {};
     if (file.type == S_IFDIR && (distance != 0 || whence != SEEK_SET)) return {};
     if (whence == SEEK_END && !is_current(t, file)) return {};
@@ -185,7 +190,8 @@ CallOutcome FileCalls::on_descriptor(Thread& t, const GuestCall& call) {
         case SYS_lseek:
             return seek(t, call, *file);
         case SYS_ioctl:
-            return effect_of_ioctl(args) == Effect::asks_terminal && (file->is_plain || file->type == S_IFIFO)
+            return effect_of_ioctl(args) == Effect::asks_terminal &&
+                           (file->is_plain || file->type == S_IFIFO || is_dev_null(*file))
                        ? CallOutcome::done(-ENOTTY)
                        : CallOutcome();
         case SYS_fadvise64:

@@ -2,6 +2,7 @@
 
 #include <sys/syscall.h>
 
+#include "protocol/metadata/process_facts.h"
 #include "remote/fs/cached_files.h"
 #include "remote/fs/metadata_cache.h"
 
@@ -12,7 +13,6 @@ bool gives(const GuestProcess::StartFacts& facts, const GuestCall& call, Process
     const auto& args = call.args;
     const auto& memory = facts.memory;
     if (call.nr == SYS_sysinfo) return memory.is_known && write_object(guest, args[0], memory.machine);
-    if (args[0] != 0 || args[2]) return false;
     if (args[1] == RLIMIT_STACK) return write_object(guest, args[3], facts.stack);
     const auto* limit = args[1] == RLIMIT_AS     ? &memory.address_space
                         : args[1] == RLIMIT_DATA ? &memory.data
@@ -38,7 +38,7 @@ void ProgramStates::take_descriptors(GuestProcess& p, const State& state, bool i
         auto file = std::make_shared<OpenFile>();
         file->type = facts.st_mode & S_IFMT;
         file->closes_safely = closes_safely;
-        if (S_ISFIFO(facts.st_mode) && facts.st_ino)
+        if ((S_ISFIFO(facts.st_mode) && facts.st_ino) || cache::is_dev_null(facts))
             file->cached = std::make_shared<CachedFile>(CachedFile{.snapshot = state.snapshot, .facts = facts});
         may_read_file |= S_ISREG(facts.st_mode) && fd != STDOUT_FILENO && fd != STDERR_FILENO;
         open[fd] = {.file = std::move(file), .closes_on_exec = false};
@@ -67,10 +67,20 @@ void ProgramStates::on_start(GuestProcess& p, const Image& image, bool is_exec, 
         p.start_facts = {state.snapshot, {image.limits.stack_soft, image.limits.stack_hard}, state.told.memory};
 }
 
+bool ProgramStates::on_reply(GuestProcess& p, const GuestCall& call, View attachment) {
+    if (attachment.empty() || !cache::is_memory_query(call.nr, call.args)) return true;
+    Reader in(attachment);
+    cache::MemorySnapshot told;
+    codec::get(in, told);
+    if (!in.finished()) return false;
+    p.start_facts = {SnapshotTime{p.knows}, told.stack, told.memory};
+    return true;
+}
+
 std::optional<int64_t> ProgramStates::answer(GuestThread& t, const GuestCall& call) {
     auto& p = *t.process;
     if (!p.may_tell || p.frozen) return std::nullopt;
-    if (call.nr == SYS_prlimit64 || call.nr == SYS_sysinfo) {
+    if (cache::is_memory_query(call.nr, call.args)) {
         p.memory.through(t.tid);
         bool is_given =
             p.start_facts && guests_.may_use(p, p.start_facts->snapshot) && gives(*p.start_facts, call, p.memory);

@@ -21,6 +21,18 @@ void OneWayCalls::tell_in_time() {
     if (is_due && !time_to_tell_.is_set() && !time_to_tell_.ring_in(kTellLater)) tell_the_rest();
 }
 
+// The calls behind the last one that is due go on waiting.
+void OneWayCalls::on_tick() {
+    auto is_due = [](const OneWayCall& call) { return call.patience == 0; };
+    auto first = contents_.has_to_tell() ? calls_to_tell_.end()
+                                         : std::find_if(calls_to_tell_.rbegin(), calls_to_tell_.rend(), is_due).base();
+    std::vector waiting(std::make_move_iterator(first), std::make_move_iterator(calls_to_tell_.end()));
+    calls_to_tell_.erase(first, calls_to_tell_.end());
+    tell_the_rest();
+    for (auto& call : waiting) call.patience--;
+    calls_to_tell_.insert(calls_to_tell_.begin(), waiting.begin(), waiting.end());
+}
+
 // What home is to know before anything else that it is told, and nobody waits for: it leaves with that, or when there
 // is nothing else to do. A frame of its own would cost as much as all the rest of a thread's end.
 void OneWayCalls::tell_the_rest() {
@@ -44,6 +56,8 @@ void OneWayCalls::tell(const OneWayCall& call) {
 }
 
 void OneWayCalls::tell_latest(OneWayCall call) {
+    auto earliest = std::ranges::find(calls_to_tell_, call.subject, &OneWayCall::subject);
+    if (earliest != calls_to_tell_.end()) call.patience = earliest->patience;
     std::erase_if(calls_to_tell_, [&](auto& each) { return each.subject == call.subject && each.nr == call.nr; });
     tell_later(std::move(call));
 }
@@ -59,7 +73,8 @@ bool OneWayCalls::tell_mask(HomeTid tid, uint64_t mask) {
 
 void OneWayCalls::tell_message(const cache::FromNode& message) {
     if (calls_to_tell_.empty() || calls_to_tell_.back().nr != kCacheMessages)
-        tell_later({HomeTid(), kCacheMessages, {}});
+        tell_later({.nr = kCacheMessages, .args = {}, .patience = OneWayCall::kPatienceOfOpens});
+    if (!std::holds_alternative<cache::NoteMapped>(message)) calls_to_tell_.back().patience = 0;
     codec::append(calls_to_tell_.back().body, message);
 }
 

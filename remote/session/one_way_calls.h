@@ -18,6 +18,10 @@ struct OneWayCall {
     CallArgs args;
     Bytes body{};          // The encoded frame, if the call has buffers.
     uint64_t subject = 0;  // The serial number of the open file that it makes or changes.
+    uint8_t patience = 0;  // For how many more ticks of a millisecond it may wait if no other call takes it along.
+
+    // Most cached files are closed again within this time, and then home need not hear of them.
+    static constexpr uint8_t kPatienceOfOpens = 4;
 };
 
 class OneWayCalls {
@@ -52,6 +56,8 @@ public:
     }
 
 private:
+    void on_tick();
+
     Loop& loop_;
     Link& link_;
     Guests& guests_;
@@ -59,7 +65,7 @@ private:
     Hooks hooks_;
 
     std::map<uint32_t, uint64_t> looked_up_;  // Counts by system call number.
-    Alarm time_to_tell_{loop_, [this] { tell_the_rest(); }};
+    Alarm time_to_tell_{loop_, [this] { on_tick(); }};
     std::vector<HomePid> about_to_stop_;  // Processes with signals whose arrival home has not been told.
     std::vector<OneWayCall> calls_to_tell_;
     Bytes scratch_;

@@ -291,6 +291,8 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     if (is_older_home && !reply->head.restart) release_offered_library(contents_, call.nr, reply->attachment);
     if (!files_.on_reply(*t, call, is_older_home ? Reply{reply->head, {}} : *reply))
         return session_.link_ended({"what home sent about a file makes no sense", EPROTO});
+    if (!reply->head.restart && !ProgramStates::on_reply(*t->process, call, reply->attachment))
+        return session_.link_ended({"what home sent about memory limits makes no sense", EPROTO});
     if (reply->head.restart == kComeHome && call.nr != SYS_futex) return come_home(*t, call, reply->attachment);
     if (t->call.was_left()) return source_.answer_at_rest(*t, call, reply->head);
     bool refused = reply->head.result < 0 || reply->head.restart;

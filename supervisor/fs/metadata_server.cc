@@ -14,6 +14,7 @@
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
+#include "protocol/metadata/process_facts.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
@@ -62,6 +63,13 @@ bool has_our_label(HomePid pid) {
     };
     static const auto ours = label_of("self");
     return ours.empty() || label_of(std::to_string(pid.value)) == ours;
+}
+
+Bytes memory_snapshot_of(HomePid pid) {
+    cache::MemorySnapshot snapshot{.memory = memory_facts_of(pid)};
+    Bytes attachment;
+    if (prlimit(pid.value, RLIMIT_STACK, nullptr, &snapshot.stack) == 0) codec::append(attachment, snapshot);
+    return attachment;
 }
 }  // namespace
 
@@ -145,6 +153,7 @@ Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected)
     // Older kernels raise no event for chattr.
     if (call.nr == SYS_ioctl && result == 0 && effect_of_ioctl(call.guest) == Effect::sets_file_attributes) forget_names();
     if (!may_tell_ahead(p)) return {};
+    if (direct_ && result == 0 && cache::is_memory_query(call.nr, call.guest)) return memory_snapshot_of(p.pid);
     bool opens = (call.nr == SYS_openat || call.nr == SYS_open) && result >= 0;
     auto flags = call.guest[call.nr == SYS_openat ? 2 : 1];
     auto copy = opens && !(flags & O_PATH) ? get_descriptor(p.pidfd.get(), t.tid, static_cast<int>(result)) : UniqueFd();

@@ -137,10 +137,11 @@ void add_descriptors(cache::ProgramState& state, const std::function<bool(uint64
             continue;
         if (has_seen_file_servers() && mounts.of_file(file).is_served) continue;
         mode_t type = descriptor.facts.st_mode = file.stx_mode & S_IFMT;
-        descriptor.closes_safely = type == S_IFIFO || (type == S_IFREG && is_local(file.stx_mnt_id)) ||
-                                   is_null_device(type, file.stx_rdev_major, file.stx_rdev_minor);
+        bool is_null = is_null_device(type, file.stx_rdev_major, file.stx_rdev_minor);
+        descriptor.closes_safely = type == S_IFIFO || (type == S_IFREG && is_local(file.stx_mnt_id)) || is_null;
         std::array<char, 1> target{};  // The link of a named pipe begins with a slash.
-        if (type == S_IFIFO && readlinkat(directory.get(), name.c_str(), target.data(), 1) == 1 && target[0] != '/')
+        if (is_null ||
+            (type == S_IFIFO && readlinkat(directory.get(), name.c_str(), target.data(), 1) == 1 && target[0] != '/'))
             fstatat(directory.get(), name.c_str(), &descriptor.facts, 0);
     }
 }

@@ -1,5 +1,6 @@
 """Makes a job from a seed. Seeds in a row go through the places, the users and the modes of recovery."""
 import random
+import signal
 
 from .ancestors import changing_ancestors
 from .big_inputs import big_input
@@ -29,6 +30,7 @@ class Generator:
         self.pooling = random.Random(f"pool {seed}") if seed % 3 == 0 and self.recover != "always" else None
         self.tripping = random.Random(f"tripwires {seed}") if seed % 4 == 1 else None
         self.reading = random.Random(f"big input {seed}") if seed % 12 == 0 or seed % 13 == 5 else None
+        self.starting = random.Random(f"short task {seed}") if seed % 5 in (0, 2) else None
         self.prelude = changing_ancestors(random.Random(f"ancestors {seed}")) if self.user != "root" else []
         if victim := {2: "source", 4: "destination"}.get(seed % 15):
             self.prelude[:0] = slow_transfers(random.Random(f"transfers {seed}"), victim)
@@ -60,6 +62,8 @@ class Generator:
         # Without statistics, a process that is moved home is no longer traced.
         if self.tripping and settings["stats"] == "yes":
             self.add_tripwires(self.tripping)
+        if self.starting:
+            self.add_short_task(self.starting)
         # These come last, because an exposed process that is lost ends the comparison.
         for _ in range(self.chance.randint(4, 8) if self.recover == "auto" else 3):
             self.steps += Phase(self).steps() + self.scene_lines()
@@ -93,6 +97,21 @@ class Generator:
                            step(f"move home {name}"), do(name, "500*stat a"), step(f"count-tripwires {name}"),
                            *(do(name, *operations.line(), "has-used 90", "thread has-used 90") for _ in range(3))]
         self.steps.append(do(name, "only-libc 0"))
+
+    def add_short_task(self, chance):
+        """A new program begins as a compiler does, and is restarted from its image. It has its own numbers too."""
+        name, node = chance.choice(self.processes), chance.choice(NODES)
+
+        def actions():
+            return [f"action {number:d} {chance.choice(['default', 'ignore', 'handle'])}"
+                    for number in (signal.SIGFPE, signal.SIGILL)]
+        self.steps += [step(f"move {node} {name}"), do(name, *actions(), "3*limit 0")]
+        for setter in name, OUTSIDER:
+            self.steps += [do(setter, f"limit @{name} {chance.randrange(999999)}"), do(name, "3*limit 0")]
+        start = [*actions(), "3*limit 0", "open 7 u/result wct", *["put 7 r 50"] * chance.randrange(3), *actions()]
+        self.steps += [do(name, "close 7"), do(OUTSIDER, f"write u/result a {chance.choice([0, 0, 100])} wct"),
+                       step(f"unordered exec at-once protect, kill-guests {node}", (name, start)),
+                       do(name, *actions(), "tell 7", "close 7"), do(OUTSIDER, "cat u/result")]
 
     def beginning(self):
         self.processes = [FIRST]

@@ -165,7 +165,8 @@ private:
                             .is_stated = coin(),
                             .is_wide = coin(),
                             .has_begun = rarely(),
-                            .pipes = some_pipes()};
+                            .pipes = some_pipes(),
+                            .own_pipes = some_pipes()};
         return {{some_pid()}, {some_pid()}, {request}, {address(some_node()).text()}, {1e9F, 1e8F * measure()}};
     }
 

@@ -78,6 +78,21 @@ TEST_CASE_FIXTURE(WorkerServices, "a one-way call leaves by itself if no call fo
     CHECK(sent_call().args[0] == 3);
 }
 
+TEST_CASE_FIXTURE(WorkerServices, "an open outwaits earlier one-way calls, and then leaves with its last offset") {
+    one_way.tell_later({HomeTid(5), SYS_close, {3}});
+    one_way.tell_later({.tid = HomeTid(5), .nr = SYS_openat, .args = {}, .subject = 1, .patience = 2});
+    for (uint64_t tick = 1; tick <= 3; tick++) {
+        REQUIRE(one_way.has_more_to_tell());
+        one_way.tell_latest({.tid = HomeTid(5), .nr = SYS_lseek, .args = {3, tick}, .subject = 1});
+        one_way.tell_in_time();
+        while (!loop->run_once().value()) continue;
+        CHECK(shared_told == (tick < 3 ? 1 : 3));
+    }
+    CHECK(sent_call().nr == SYS_close);
+    CHECK(sent_call().nr == SYS_openat);
+    CHECK(sent_call().args[1] == 3);
+}
+
 TEST_CASE_FIXTURE(WorkerServices, "lookups that the node has answered are reported once, as a sum") {
     one_way.count_lookups(SYS_access);
     one_way.count_lookups(SYS_access, 4);

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <sys/wait.h>
@@ -151,6 +152,24 @@ static long do_signals(char** w) {
     return signal_sum;
 }
 
+// SIGNAL default|ignore|handle. It gives the former action as 0, 1 or 2.
+static long do_action(char** w) {
+    struct sigaction former, action = {.sa_handler = strcmp(w[1], "ignore") ? SIG_DFL : SIG_IGN};
+    if (!strcmp(w[1], "handle")) action = (struct sigaction){.sa_sigaction = add_signal, .sa_flags = SA_SIGINFO};
+    if (sigaction((int)number(w[0]), &action, &former) < 0) return -1;
+    return former.sa_handler == SIG_DFL ? 0 : former.sa_handler == SIG_IGN ? 1 : 2;
+}
+
+// PID [BYTES]. It sets or gives the soft limit of the resident size, which Linux does not enforce.
+static long do_limit(char** w) {
+    struct rlimit limit;
+    pid_t pid = (pid_t)number(w[0]);
+    if (prlimit(pid, RLIMIT_RSS, NULL, &limit) < 0) return -1;
+    if (!*w[1]) return (long)(limit.rlim_cur % 1000000);
+    limit.rlim_cur = (rlim_t)number(w[1]);
+    return prlimit(pid, RLIMIT_RSS, &limit, NULL);
+}
+
 // The test adds the remaining operations, to order those of a job.
 
 static long do_meet(char** w) {
@@ -211,4 +230,4 @@ const Operation process_operations[] = {
     {"child", do_child},   {"program", do_program}, {"run", do_run},       {"spawn", do_spawn},     {"copy", do_copy},
     {"thread", do_thread}, {"fork", do_fork},       {"wait", do_wait},     {"exit", do_exit},       {"sleep", do_sleep},
     {"poke", do_poke},     {"mailbox", do_mailbox}, {"signal", do_signal}, {"signals", do_signals}, {"meet", do_meet},
-    {"post", do_post},     {"await", do_await},     {NULL, NULL}};
+    {"post", do_post},     {"await", do_await},     {"action", do_action}, {"limit", do_limit},     {NULL, NULL}};

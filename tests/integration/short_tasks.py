@@ -1,0 +1,78 @@
+"""A new program is protected by its image alone, and its first queries cost few round trips."""
+import pathlib
+import signal
+
+from context import wait_until
+from delegations import stats_of, users_file
+from harness.mortal_nodes import mortal_cluster
+from recovering import finish, in_work
+
+# Its last act before it waits is to handle SIGBUS, which a test can see without touching its file.
+TASK = """
+import os, signal, sys, time
+former = [signal.signal(signal.SIGFPE, signal.SIG_IGN), signal.signal(signal.SIGILL, print)]
+result = os.open("result", os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
+for text in sys.argv[1:]:
+    os.write(result, text.encode())
+former.append(signal.signal(signal.SIGBUS, print))
+while not os.path.exists("go"):
+    time.sleep(0.01)
+print(*map(int, former))"""
+
+
+def start_task(ctx, site, content, *texts):
+    """It inherits that SIGILL is ignored."""
+    users_file(ctx, "result", content)
+    job = site.cluster.start("env", "--ignore-signal=ILL", ctx.stage.omxsup, "run", "--on=lab7", "--recover=auto",
+                             "--grace=0", "/usr/bin/python3", "-BSc", TASK, *texts)
+
+    def is_waiting():
+        lines = pathlib.Path(f"/proc/{job.pid}/status").read_text().splitlines()
+        status = dict(line.split(":", 1) for line in lines)
+        return "python" in status["Name"] and int(status["SigCgt"], 16) >> (signal.SIGBUS - 1) & 1
+    wait_until(ctx, is_waiting, "the task does not begin")
+    return job, site.await_row(job.pid, "its protection", protection="protected")["checkpoint_bytes"]
+
+
+def expect_recovery(ctx, site, job, result):
+    site.nodes["lab7"].kill()
+    in_work(ctx, "go").touch()
+    ctx.expect((out := finish(ctx, job)) == b"0 1 0\n", f"its former actions were {out!r}")
+    ctx.expect((got := in_work(ctx, "result").read_bytes()) == result, f"it has written {got!r}")
+
+
+def case_a_task_that_sets_handlers_and_fills_an_empty_file_needs_no_checkpoint(ctx):
+    with mortal_cluster(ctx, lab7=()) as site:
+        job, stored = start_task(ctx, site, b"", "one", "two")
+        ctx.expect(not stored, f"it has a checkpoint of {stored} bytes")
+        expect_recovery(ctx, site, job, b"onetwo")
+
+
+def case_a_task_that_truncates_data_gets_a_checkpoint(ctx):
+    with mortal_cluster(ctx, lab7=()) as site:
+        job, stored = start_task(ctx, site, b"former", "new")
+        ctx.expect(stored, "it counts as protected by its image")
+        expect_recovery(ctx, site, job, b"new")
+
+
+def case_a_truncation_is_not_repeated_over_what_another_process_has_written(ctx):
+    with mortal_cluster(ctx, lab7=()) as site:
+        job, _ = start_task(ctx, site, b"")
+        site.nodes["lab7"].freeze()
+        in_work(ctx, "result").write_bytes(b"other")
+        site.nodes["lab7"].kill()
+        in_work(ctx, "go").touch()
+        err = job.communicate(timeout=ctx.stage.timeout_s)[1]
+        ctx.expect(in_work(ctx, "result").read_bytes() == b"other", f"the other data is gone: {err!r}")
+
+
+def case_the_node_answers_queries_about_limits_and_dev_null(ctx):
+    code = """
+from os import fstat, isatty, lseek
+from resource import RLIMIT_STACK, getrlimit, setrlimit
+for size in 1 << 20, 2 << 20:
+    setrlimit(RLIMIT_STACK, (size, 4 << 20))
+    print({(getrlimit(RLIMIT_STACK), isatty(0), lseek(0, 5, 0)) for _ in range(500)}, fstat(0).st_rdev)"""
+    calls = stats_of(ctx, ["sh", "-c", 'exec python3 -Sc "$0" </dev/null', code])["calls"]
+    for name in "prlimit64", "ioctl", "lseek":
+        ctx.expect(calls[name]["forwarded"] < 500, f"{name}: {calls[name]}")
