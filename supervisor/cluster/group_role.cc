@@ -111,6 +111,7 @@ void GroupRole::describe_node(SupervisorRow& row) {
 // Bulk data keeps both loops busy too, but a further link would only share the same wire.
 void GroupRole::measure_link(SupervisorRow& row) {
     if (setup_.node_cpus < 2 * LinkLoad::kLeastCpus || !is_open()) return;
+    row.guests = static_cast<uint32_t>(group_.is_leader() ? table_.count_away() : table_.processes().size());
     double now = monotonic_seconds();
     if (now < next_measurement_) return;
     next_measurement_ = now + kMeasureEveryS;
@@ -118,7 +119,7 @@ void GroupRole::measure_link(SupervisorRow& row) {
     if (sent - std::exchange(sent_bytes_, sent) > kBulkBytes) own_share_.skip(), worker_share_.skip();
     own_share_.sample(now, static_cast<double>(thread_cpu_microseconds()) / 1e6);
     row.busy = std::max(own_share_.at(now), worker_share_.at(now));
-    if (row.load >= LinkLoad::kLeastLoad) session_.tell_clocks();  // The node answers with its worker's time.
+    if (row.guests >= LinkLoad::kLeastGuests) session_.tell_clocks();  // The node answers with its worker's time.
 }
 
 void GroupRole::on_worker_time(uint64_t microseconds) {

@@ -8,7 +8,7 @@ namespace {
 // Beyond this share, a call waits longer for the loop than the loop works on it.
 constexpr float kFullShare = 0.6F;
 
-bool is_full(const LinkLoad& link) { return link.busy > kFullShare && link.load >= LinkLoad::kLeastLoad; }
+bool is_full(const LinkLoad& link) { return link.busy > kFullShare && link.guests >= LinkLoad::kLeastGuests; }
 
 }  // namespace
 
@@ -26,7 +26,7 @@ void BusyShare::sample(double now, double cpu_s) {
 // having one worker, so they fill one link after the other.
 std::optional<SupervisorId> choose_link(std::span<const LinkLoad> links, Newcomer newcomer) {
     auto best = newcomer == Newcomer::migrant ? std::ranges::find_if_not(links, is_full) : links.end();
-    if (best == links.end()) best = std::ranges::min_element(links, {}, &LinkLoad::load);
+    if (best == links.end()) best = std::ranges::min_element(links, {}, &LinkLoad::guests);
     return best == links.end() ? std::nullopt : std::optional(best->id);
 }
 

@@ -27,13 +27,12 @@ private:
 
 struct LinkLoad {
     // A single process cannot be divided among links, and a few CPUs cannot outrun one link.
-    static constexpr float kLeastLoad = 2;
-    static constexpr uint32_t kLeastCpus = 4;
+    static constexpr uint32_t kLeastGuests = 2, kLeastCpus = 4;
 
     SupervisorId id = kLeader;
     uint32_t node_cpus = 0;
-    float load = 0;
-    float busy = 0;  // The larger BusyShare of its two ends.
+    uint32_t guests = 0;  // Not only the runnable ones, since those of a full link mostly wait for it.
+    float busy = 0;       // The larger BusyShare of its two ends.
 };
 
 enum class Newcomer : uint8_t { new_program, migrant };

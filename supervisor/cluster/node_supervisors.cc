@@ -57,7 +57,7 @@ std::optional<SupervisorId> NodeSupervisors::ready_for(const NodeSpec& node, New
         const auto& row = rows[id];
         if (row.state == SupervisorRow::State::open && row.leads_to(node.address) &&
             (row.allows_richer_cpus || !node.allows_richer_cpus))
-            links.push_back({id, row.cpus, row.expected_load(), row.busy});
+            links.push_back({id, row.cpus, row.guests + row.arriving, row.busy});
     }
     if (needs_further_link(links)) add_link(node);
     return choose_link(links, newcomer);

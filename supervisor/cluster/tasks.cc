@@ -8,7 +8,7 @@ namespace {
 // Two children may be a compiler and its assembler.
 constexpr uint32_t kParallelChildren = 3;
 // What it costs a guest to start a child, in round trips.
-constexpr float kCallsPerChild = 100;
+constexpr float kCallsPerChild = 150;
 constexpr std::string_view kForkPrefix = "a fork of ";
 
 void add_run(ProgramRun& sum, const ProgramRun& part) {

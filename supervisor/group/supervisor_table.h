@@ -26,7 +26,7 @@ struct SupervisorRow {
     std::atomic<pid_t> pid;
     std::atomic<uint32_t> processes;
     std::atomic<uint32_t> arriving;  // Handovers that are on their way to it.
-    std::atomic<uint32_t> cpus;
+    std::atomic<uint32_t> cpus, guests;
     std::atomic<float> load;    // Of its processes on its node.
     std::atomic<float> others;  // The rest of that node's load. Only listed nodes tell it.
     std::atomic<float> busy;    // As in LinkLoad.

@@ -32,8 +32,8 @@ TEST_CASE("links: a node's wrong times give a share between 0 and 1") {
 TEST_CASE("links: a further one is needed only when all are full and the node has CPUs for it") {
     std::vector<LinkLoad> links{{1, 12, 5, 0.7F}, {2, 12, 5, 0.9F}};
     REQUIRE(needs_further_link(links));
-    SUBCASE("many processes that only compute") { links[0].load = 100, links[0].busy = 0.1F; }
-    SUBCASE("one process that only calls") { links[1].load = 1; }
+    SUBCASE("many processes that only compute") { links[0].guests = 100, links[0].busy = 0.1F; }
+    SUBCASE("one process that only calls") { links[1].guests = 1; }
     SUBCASE("too few CPUs") { links.push_back(links[0]); }
     SUBCASE("no link") { links.clear(); }
     CHECK_FALSE(needs_further_link(links));
