@@ -45,6 +45,7 @@ supervisor_sources = [
   'mm/copy_guard.cc', 'mm/deputy_mappings.cc', 'mm/file_recalls.cc', 'mm/large_mappings.cc', 'mm/memory_checks.cc',
   'mm/remap.cc', 'mm/room_waits.cc', 'mm/shared_mappings.cc',
   'wide/initial_stack.cc', 'wide/wide_files.cc', 'wide/wide_programs.cc',
+  'families/family_store.cc', 'families/family_stores.cc', 'families/inherited_pages.cc',
   'protection/call_classes.cc', 'protection/call_guard.cc', 'protection/carried_calls.cc', 'protection/checkpoint.cc',
   'protection/file_changes.cc', 'protection/held_output.cc', 'protection/machine_ledger.cc', 'protection/page_store.cc',
   'protection/file_sharers.cc', 'protection/private_files.cc', 'protection/protections.cc', 'protection/secrecy.cc', 'protection/undo_log.cc',

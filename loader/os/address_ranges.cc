@@ -36,6 +36,11 @@ Ranges without(const Ranges& a, const Ranges& b, AddressRange within) {
     return out;
 }
 
+bool overlaps(const Ranges& ranges, AddressRange range) {
+    auto first = std::ranges::upper_bound(ranges, range.start, {}, &AddressRange::end);
+    return first != ranges.end() && first->start < range.end;
+}
+
 void append(Ranges& ranges, AddressRange r) {
     if (!ranges.empty() && ranges.back().end == r.start) ranges.back().end = r.end;
     else ranges.push_back(r);

@@ -12,6 +12,7 @@ uint64_t bytes_of(const Ranges&);
 Ranges united(const Ranges& a, Ranges b);
 // The part of `a` that is `within` and not in `b`.
 Ranges without(const Ranges& a, const Ranges& b, AddressRange within = {0, UINT64_MAX});
+bool overlaps(const Ranges&, AddressRange);
 // Joined with the last one, if it goes on from there.
 void append(Ranges&, AddressRange);
 

@@ -70,18 +70,6 @@ PageSource::Run KeptPages::take() {
     return taken;
 }
 
-std::optional<PageSource::Run> KeptPages::read(Cursor& at) const {
-    if (at.run == runs_.size()) return std::nullopt;
-    uint64_t start = runs_[at.run].start + at.in_run, end = runs_[at.run].end;
-    auto pages = room_.subspan(at.offset, std::min(end - start, kPiece));
-    at.buffer.assign(pages.begin(), pages.end());
-    at.offset += pages.size(), at.in_run += pages.size();
-    if (start + pages.size() == end) at.run++, at.in_run = 0;
-    PageSource::Run run{start, View(at.buffer)};
-    run.trim();
-    return run;
-}
-
 void PageKeeper::keep(HomePid pid, KeptPages pages) {
     if (pages.empty()) return;
     auto until = steady_clock::now() + std::max(least_, std::min<nanoseconds>(100 * pages.took(), hours(1)));

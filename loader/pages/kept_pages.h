@@ -21,13 +21,6 @@ public:
     bool empty() const { return runs_.empty(); }
     // The oldest of what is left, which is given back. A copy: it doesn't change any more. Valid until the next one; may be empty.
     PageSource::Run take();
-    // For several readers, which take nothing. The run lies in the reader's buffer.
-    struct Cursor {
-        size_t run = 0;
-        uint64_t in_run = 0, offset = 0;
-        Bytes buffer;
-    };
-    std::optional<PageSource::Run> read(Cursor&) const;
     // From the first to the last that were added.
     std::chrono::nanoseconds took() const { return last_added_ - since_; }
 

@@ -128,12 +128,13 @@ Result<bool> PageSource::scan() {
     return true;
 }
 
-// Its page, and no child's since a fork.
-bool PageSource::has_alone(uint64_t address) const {
+// None of these pages is shared with another process since a fork.
+bool PageSource::has_alone(uint64_t address, size_t bytes) const {
     constexpr uint64_t alone = 1ull << 56;
-    uint64_t word = 0;
-    auto at = static_cast<off_t>(address / kPage * sizeof word);
-    return ::pread(pagemap_.get(), &word, sizeof word, at) == sizeof word && (word & alone);
+    std::vector<uint64_t> words((bytes + kPage - 1) / kPage);
+    auto size = words.size() * sizeof(uint64_t);
+    return ::pread(pagemap_.get(), words.data(), size, static_cast<off_t>(address / kPage * sizeof(uint64_t))) == static_cast<ssize_t>(size) &&
+           std::ranges::all_of(words, [](uint64_t word) { return word & alone; });
 }
 
 // In one go: each read costs as much again as a page or two. process_vm_readv copies once and a file of /proc twice; but the
@@ -141,7 +142,7 @@ bool PageSource::has_alone(uint64_t address) const {
 Result<size_t> PageSource::read(uint64_t address, size_t bytes) {
     if (buffer_.size() * kPage < bytes) buffer_.resize((bytes + kPage - 1) / kPage);
     iovec into{buffer_.data(), bytes}, from{reinterpret_cast<void*>(address), bytes};
-    bool all = has_alone(address) &&
+    bool all = has_alone(address, bytes) &&
                process_vm_readv(tid_.value, &into, 1, &from, 1, 0) == static_cast<ssize_t>(bytes);
     if (all) return bytes;
     auto got = ::pread(memory_.get(), into.iov_base, bytes, static_cast<off_t>(address));

@@ -59,7 +59,7 @@ private:
     Result<bool> scan();
     Result<size_t> read(uint64_t address, size_t bytes);
     Run next_news();
-    bool has_alone(uint64_t address) const;
+    bool has_alone(uint64_t address, size_t bytes) const;
 
     HomeTid tid_;
     UniqueFd memory_, pagemap_;

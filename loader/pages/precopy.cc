@@ -1,6 +1,7 @@
 #include "loader/pages/precopy.h"
 #include "loader/image/image_check.h"
 #include "loader/os/page_scan.h"
+#include "loader/pages/family.h"
 #include "loader/pages/send_pages.h"
 #include "loader/procfs/smaps.h"
 #include "loader/os/task_status.h"
@@ -59,7 +60,7 @@ bool watches(int userfault, const std::vector<Room>& rooms) {
 
 }  // namespace
 
-std::vector<Room> rooms_for(HomePid pid) {
+std::vector<Room> rooms_for(HomePid pid, size_t most) {
     if (anonymous_bytes(pid) < kWorthIt) return {};
     auto process = ProcDir::open(pid);
     auto pagemap = process ? process->open_file("pagemap", O_RDONLY) : std::unexpected(process.error());
@@ -68,7 +69,7 @@ std::vector<Room> rooms_for(HomePid pid) {
     std::vector<Room> rooms;
     uint64_t all = 0;
     for (auto& e : *maps) {
-        if (!may_have_room(e) || rooms.size() == kMostRooms) continue;
+        if (!may_have_room(e) || rooms.size() == most) continue;
         if (!rooms.empty() && e.start < rooms.back().range.end) continue;      // it runs, and joins mappings while we read of them
         auto there = pages_in(pagemap->get(), {e.start, e.end});
         if (!there) return {};
@@ -96,10 +97,18 @@ bool lie_in(std::span<const Room> rooms, std::span<const AddressRange> pieces) {
     });
 }
 
+OtherSide OtherSide::of(HomePid pid, bool knows_families) {
+    OtherSide other{rooms_for(pid, knows_families ? kMostRoomsWithFamily : kMostRooms)};
+    if (knows_families) other.family = family_of(pid, other.rooms);
+    size_t others = 0;
+    std::erase_if(other.rooms, [&](auto& room) { return !overlaps(other.family.rooms, room.range) && ++others > kMostRooms; });
+    return other;
+}
+
 void OtherSide::holds(const HeldFrame& frame) {
     AddressRange pages{frame.address, frame.address + frame.digests.size() * kPage};
     if (frame.seed != seed || pages.start >= pages.end || !lie_in(rooms, {&pages, 1})) return;
-    if (!digests) digests = std::make_shared<PageDigests>(seed);
+    if (!digests) digests = std::make_shared<PageDigests>(family ? family.seed : seed);
     for (size_t i = 0; i < frame.digests.size(); i++) digests->there(pages.start + i * kPage) = frame.digests[i];
     append(held, pages);
 }
@@ -115,7 +124,10 @@ void OtherSide::compare_held(std::vector<PageRange>& own) const {
 
 Precopy::Precopy(HomePid pid, UniqueFd pagemap, OtherSide other)
     : pid_(pid), pagemap_(std::move(pagemap)), digests_(std::move(other.digests)), rooms_(std::move(other.rooms)),
-      sent_(united({}, std::move(other.held))), made_(sent_) {}
+      sent_(united({}, std::move(other.held))), made_(sent_), family_rooms_(std::move(other.family.rooms)) {
+    for (auto& room : rooms_)
+        if (overlaps(sent_, room.range) || overlaps(family_rooms_, room.range)) maybe_staged_.push_back(room.range);
+}
 
 Result<Precopy> Precopy::stop_and_copy(HomePid pid, OtherSide other) {
     auto process = ProcDir::open(pid);
@@ -201,7 +213,7 @@ void Precopy::has_read(PageSource::Run run) {
     if (rounds_ > 1 && !userfault_) return;
     append(made_, {run.address, reached_});
     if (rounds_ == 1) run.trim();
-    kept_.add(run.address, run.bytes);
+    if (!overlaps(family_rooms_, {run.address, reached_})) kept_.add(run.address, run.bytes);
 }
 
 // Another round, of so many bytes.
@@ -248,6 +260,33 @@ bool Precopy::fits_its_rooms(const PageRange& r, std::span<const Region> regions
     return first != last && std::all_of(first, last, is_alike) && !(g->traits & trait::grows_down);
 }
 
+// A staged room cannot be joined with other memory, so a mapping can use one only if it begins there and overlaps no other room.
+bool Precopy::can_be_unstaged(const PageRange& r) const {
+    if (!overlaps(maybe_staged_, {r.start, r.end})) return true;
+    auto first = std::ranges::upper_bound(rooms_, r.start, {}, [](auto& room) { return room.range.end; });
+    return first->range.start <= r.start && (first + 1 == rooms_.end() || first[1].range.start >= r.end);
+}
+
+bool Precopy::send_family_first(std::vector<PageRange>& own, const Ranges& in_place) {
+    if (has_rounds_ || family_rooms_.empty() || rounds_++ > 0) return false;
+    auto elsewhere = without({{0, UINT64_MAX}}, family_rooms_), common = without(in_place, elsewhere);
+    std::vector<PageRange> first, rest;
+    for (auto r : own) {
+        AddressRange whole{r.start, r.end};
+        auto inside = without(common, {}, whole);
+        for (auto [start, end] : inside) r.start = start, r.end = end, first.push_back(r);
+        for (auto [start, end] : without({whole}, inside)) r.start = start, r.end = end, rest.push_back(r);
+    }
+    auto source = PageSource::open(HomeTid(pid_.value), std::move(first));
+    if (source) round_ = std::make_unique<PageSource>(std::move(*source)), own = std::move(rest);
+    return source.has_value();
+}
+
+void Precopy::unwatch_family() const {
+    for (auto [start, end] : family_rooms_)
+        if (uffdio_range range{.start = start, .len = end - start}; userfault_) ioctl(userfault_.get(), UFFDIO_UNREGISTER, &range);
+}
+
 // Of what a room and a mapping have in `common`. What was sent and isn't `there` any more is mapped anew, or made zeroes.
 void Precopy::note_in_place(AddressRange common, const Ranges& there, Ranges& in_place, std::vector<PageRange>& zeroes) const {
     for (auto& given_back : without(sent_, there, common)) {
@@ -266,7 +305,8 @@ Result<Ranges> Precopy::settle(std::vector<PageRange>& own, std::span<const Addr
     Ranges in_place;
     std::vector<PageRange> zeroes, rest;
     for (auto r : own) {
-        if (!(userfault_ ? std::ranges::binary_search(watched, r.start, {}, &AddressRange::start) : fits_its_rooms(r, regions))) {
+        bool is_unchanged = userfault_ ? std::ranges::binary_search(watched, r.start, {}, &AddressRange::start) : fits_its_rooms(r, regions);
+        if (!is_unchanged || !can_be_unstaged(r)) {
             rest.push_back(r);
             continue;
         }

@@ -19,7 +19,7 @@
 namespace omx {
 
 // Its big private mappings. None if all it has is little.
-std::vector<Room> rooms_for(HomePid);
+std::vector<Room> rooms_for(HomePid, size_t most = kMostRooms);
 // Of one that stands still, and has been mapped anew on the other side.
 std::vector<Room> rooms_in(std::span<const Region>);
 // Ascending ranges, each of which may lie in several rooms side by side.
@@ -31,6 +31,9 @@ struct OtherSide {
     DigestSeed seed = rooms.empty() ? DigestSeed() : new_digest_seed();
     std::shared_ptr<PageDigests> digests{};        // none: it holds nothing
     Ranges held{};                                 // in any order
+    Family family{};
+    static OtherSide of(HomePid, bool knows_families);
+    ExpectFrame expect(HomePid pid, std::vector<FileKey> files) const { return {pid, std::move(files), rooms, seed, {}, family}; }
     // What belongs to another journey is ignored.
     void holds(const HeldFrame&);
     // For who stands still without a Precopy: of its `own` pages those that are held are sent only if they differ.
@@ -56,6 +59,12 @@ public:
     // It stands still. Of its `own` pages those stay that the other side lacks; the result is where that one has the rest.
     // `watched`: its mappings that are still those which are watched, as /proc/PID/smaps says.
     Result<Ranges> settle(std::vector<PageRange>& own, std::span<const AddressRange> watched, std::span<const Region>) const;
+    // After `settle`. A family's pages must precede the image, to become a base. If there has been no round, they are taken out of
+    // `own`, and the result is true: `send_some` sends them then, and `has_failed` must be false afterwards.
+    bool send_family_first(std::vector<PageRange>& own, const Ranges& in_place);
+    bool has_failed() const { return missed_some_; }
+    // Older kernels leave pages marked if their mapping is moved while it is watched.
+    void unwatch_family() const;
 
 private:
     Precopy(HomePid, UniqueFd pagemap, OtherSide);
@@ -68,6 +77,7 @@ private:
     Result<Ranges> written(uint64_t flags) const;
     Result<Ranges> all_pages() const;
     bool fits_its_rooms(const PageRange&, std::span<const Region>) const;
+    bool can_be_unstaged(const PageRange&) const;
     void note_in_place(AddressRange common, const Ranges& there, Ranges& in_place, std::vector<PageRange>& zeroes) const;
 
     HomePid pid_;
@@ -80,6 +90,7 @@ private:
     uint64_t read_ = 0, next_look_ = 0;        // so many bytes; then we look what has been written again
     Ranges sent_;                              // where the other side may have something else than zeroes
     Ranges made_;                              // where it has pages; in any order
+    Ranges family_rooms_, maybe_staged_;
     KeptPages kept_;
     int rounds_ = 0;
     bool has_rounds_ = false;

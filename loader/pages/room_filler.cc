@@ -5,14 +5,26 @@
 
 namespace omx {
 
+void RoomFiller::offer(HomeTid tid, Staging staging, std::shared_ptr<PageDigests> known) {
+    staging_ = std::move(staging);
+    std::erase_if(rooms_, [this](const Room& room) { return find_staged(staging_, room.range); });
+    if (!staging_.empty()) offered_.emplace(tid, staging_, known ? std::move(known) : std::make_shared<PageDigests>(digests_));
+}
+
+void RoomFiller::make(const Ranges& pages) {
+    auto unstaged = without(pages, ranges_of(staging_));
+    to_make_.assign(unstaged.begin(), unstaged.end());
+}
+
 bool RoomFiller::step(HomeTid tid) {
     constexpr int kPiecesAtOnce = 16;
-    if (kept_.empty() && !siblings_ && to_make_.empty()) return put_back({}), false;
+    if (kept_.empty() && !offered_ && to_make_.empty()) return put_back({}), false;
     Link::Together together(link_);
     for (int i = 0; i < kPiecesAtOnce && !kept_.empty(); i++) put(tid, kept_.take());
-    for (int i = 0; i < kPiecesAtOnce && siblings_; i++) {
-        auto run = siblings_->read(cursor_);
-        run ? put(tid, *run) : siblings_.reset();
+    for (int i = 0; i < kPiecesAtOnce && offered_; i++) {
+        HeldFrame held{.pid = pid_, .seed = seed_};
+        if (offered_->next(held)) link_.send(FrameType::held, 0, held);
+        else offered_.reset();
     }
     make_some(tid);
     say_so();

@@ -5,6 +5,7 @@
 #include "loader/pages/kept_pages.h"
 #include "loader/os/memory_left.h"
 #include "loader/pages/page_digests.h"
+#include "loader/pages/staged_digests.h"
 #include "protocol/transport/link.h"
 
 namespace omx {
@@ -14,12 +15,14 @@ class RoomFiller {
 public:
     // `link` leads to that side, which hears of each step by a `held` frame.
     RoomFiller(const ExpectFrame& expect, Link& link)
-        : pid_(expect.pid), rooms_(expect.rooms), seed_(expect.seed), digests_(expect.seed), link_(link) {}
-    void put_back(KeptPages kept) { kept_ = std::move(kept), siblings_.reset(); }
-    // What a process like it has had.
-    void put_in(std::shared_ptr<const KeptPages> siblings) { siblings_ = std::move(siblings); }
+        : pid_(expect.pid), rooms_(expect.rooms), seed_(expect.seed),
+          digests_(expect.family ? expect.family.seed : expect.seed), link_(link) {}
+    void put_back(KeptPages kept) { kept_ = std::move(kept); }
+    // These rooms hold pages of its family. The other side is told which, and the filler writes nothing into them.
+    void offer(HomeTid, Staging, std::shared_ptr<PageDigests> known = {});
+    const Staging& staging() const { return staging_; }
     // Pages that have never had contents.
-    void make(Ranges pages) { to_make_.assign(pages.begin(), pages.end()); }
+    void make(const Ranges& pages);
     // About a millisecond's work in the memory of this thread. False: there is none left.
     bool step(HomeTid);
     // Kept pages that come from elsewhere, as far as they lie in a room.
@@ -36,8 +39,8 @@ private:
     PageDigests digests_;
     Link& link_;
     KeptPages kept_;
-    std::shared_ptr<const KeptPages> siblings_;
-    KeptPages::Cursor cursor_;
+    Staging staging_;
+    std::optional<StagedDigests> offered_;
     std::deque<AddressRange> to_make_;
     MemoryBudget budget_;
 };

@@ -127,22 +127,25 @@ Status place_plan(AddressGaps& taken, Places& p) {
 
 class Planner {
 public:
-    Planner(const Image& image, const Places& places, std::span<const AddressRange> in_place)
-        : image_(image), places_(places), in_place_(in_place), clock_(node_vdso().functions),
+    Planner(const Image& image, const Places& places, std::span<const AddressRange> in_place, const Unstaging& staged)
+        : image_(image), places_(places), in_place_(in_place.begin(), in_place.end()), staged_(staged), clock_(node_vdso().functions),
           plan_(places.plan, image.regions.size() + image.contents.size() * 2 + kOtherOperations) {
         for (auto& piece : in_place) there_.take(piece.start, piece.end);
+        for (auto& piece : staged.regions) there_.take(piece.start, piece.end);
+        if (!staged.calls.empty()) in_place_ = united(in_place_, {kStagingArea});
     }
 
     Result<Plan> make(std::span<const int> files, NodeFiles node) {
         std::vector<int>& all = files_;
         all.assign(files.begin(), files.end());
         if (!in_place_.empty()) {
-            plan_.header().in_place = plan_.data(std::as_bytes(in_place_));
+            plan_.header().in_place = plan_.data(std::as_bytes(std::span(in_place_)));
             plan_.header().in_place_count = in_place_.size();
         }
         plan_.operation({.kind = OMX_CLEAR_OUT}, "unmapping the stub");
         OMX_TRY(allow_locks());
         move_vdso();
+        for (auto& call : staged_.calls) plan_.call("moving the pages of its family", static_cast<long>(call.number), call.args);
         if (node.clocks >= 0) add_clocks(all, node.clocks);
         add_keys("taking a protection key", taking_all_keys);
         OMX_TRY(add_regions());
@@ -375,7 +378,8 @@ private:
 
     const Image& image_;
     const Places& places_;
-    std::span<const AddressRange> in_place_;
+    Ranges in_place_;
+    const Unstaging& staged_;
     AddressGaps there_;
     omx_clock clock_;
     std::vector<int> files_;
@@ -429,20 +433,21 @@ bool fit(const Image& image, std::span<const AddressRange> in_place) {
 }  // namespace
 
 Result<Plan> plan_restore(const Image& image, std::span<const int> files, NodeFiles node,
-                          std::span<const AddressRange> in_place) {
+                          std::span<const AddressRange> in_place, const Unstaging& staged) {
     if (image.threads[0].tid.value != image.pid.value) return fail("restore: the leader has ended");
     if (files.size() != image.files.size()) return fail("restore: a file's content is missing");
-    if (!fit(image, in_place)) return fail("restore: memory has come for what isn't the process's own");
+    if (!fit(image, in_place) || !fit(image, staged.regions)) return fail("restore: memory has come for what isn't the process's own");
     Places places;
     places.landing_bytes = page_up(kFrameAt + signal_frame(image.threads[0], 0).size());
-    places.plan_bytes = plan_bytes(image, in_place.size());
+    places.plan_bytes = plan_bytes(image, in_place.size() + staged.calls.size());
     AddressGaps taken = taken_by(image);
     constexpr uint64_t kIslandEnd = OMX_ISLAND_BASE + OMX_ISLAND_BYTES;
     if (!taken.lowest(OMX_ISLAND_BASE, kIslandEnd, OMX_ISLAND_BYTES)) node.island_code = -1;
     taken.take(OMX_ISLAND_BASE, kIslandEnd);
+    if (!staged.calls.empty()) taken.take(kStagingArea.start, kStagingArea.end);
     OMX_TRY(place_what_stays(image, taken, places));
     OMX_TRY(place_plan(taken, places));
-    return Planner(image, places, in_place).make(files, node);
+    return Planner(image, places, in_place, staged).make(files, node);
 }
 
 }  // namespace omx

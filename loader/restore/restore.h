@@ -6,6 +6,7 @@
 // guest had it before an exec) and, because the kernel lays out memory by it, with the image's RLIMIT_STACK.
 #pragma once
 #include "loader/image/image.h"
+#include "loader/pages/staging.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "loader/dump/proc_view.h"
 #include "loader/stub/plan.h"
@@ -63,9 +64,9 @@ struct Plan {
 struct NodeFiles { int island_code = -1, island_news = -1, clocks = -1; bool traps_cpuid = false; };
 // `files[i]` holds the content of image.files[i]. Of the threads the first is set up. Uses this kernel's vDSO as the
 // clock behind ours (see loader/vdso/).
-// `in_place`: parts of the image's private anonymous memory that the stub has already, with their contents.
+// `in_place`: parts of the image's private anonymous memory that the stub has already, with their contents. `staged` adds more.
 Result<Plan> plan_restore(const Image& image, std::span<const int> files, NodeFiles = {},
-                          std::span<const AddressRange> in_place = {});
+                          std::span<const AddressRange> in_place = {}, const Unstaging& staged = {});
 
 // Our vDSO with a clock filled in: pointers to the functions of the machine's own vDSO, wherever that lies. A guest that
 // has come home has it too, in the place where it has always seen one.

@@ -29,13 +29,13 @@
 #define OMX_STUB_READY 0x2f6d7802
 #define OMX_PLAN_FD 3
 
-/* What the worker answers to the first, if memory is to be filled before there is a plan: in place of that the descriptor is a
- * struct omx_rooms. The stub makes them and asks again, with how many it couldn't. */
-#define OMX_ROOMS_FIRST 1
-#define OMX_MOST_ROOMS 160
-struct omx_rooms {
-    uint64_t count;
-    struct { uint64_t start, bytes, flags; } room[OMX_MOST_ROOMS]; /* flags: mmap's */
+/* Other answers to the first, after each of which the stub asks again. */
+#define OMX_ROOMS_FIRST 1 /* The descriptor holds omx_stub_calls, up to one with the number 0. The stub tells if one fails. */
+#define OMX_FORK_BASE 2 /* It forks a base (remote/families/base_stub.h). */
+#define OMX_ASK_AGAIN 3
+#define OMX_STUB_CALLS_BYTES 0x100000ull
+struct omx_stub_call {
+    uint64_t number, args[6];
 };
 
 /* One contiguous run of the node's own vDSO mappings ([vvar], [vvar_vclock], [vdso]) relative to the vDSO's start. */

@@ -8,7 +8,7 @@
 #include "plan.h"
 #include "calls.h"
 
-enum { prot_read = 1, prot_write = 2, prot_exec = 4, map_private = 2, map_anonymous = 0x20, map_fixed_noreplace = 0x100000 };
+enum { prot_read = 1, prot_write = 2, prot_exec = 4, map_private = 2, map_fixed_noreplace = 0x100000 };
 
 /* Operation 0 of every plan stands for what happens here. */
 _Noreturn static void give_up(long error) {
@@ -25,19 +25,36 @@ static uint64_t vdso_of(const uint64_t* stack) {
     return 0;
 }
 
-/* How many there is no room for. The list lies where the plan will, so that it is in nobody's way. */
+/* Not 0 if a call has failed. The list lies where the plan will, so that it is in nobody's way. */
 static uint64_t make_rooms(void) {
-    const struct omx_rooms* rooms = (const struct omx_rooms*)OMX_PLAN_PLACE;
-    uint64_t missing = 0;
-    long at = omx_call6(__NR_mmap, OMX_PLAN_PLACE, sizeof *rooms, prot_read, map_private | map_fixed_noreplace, OMX_PLAN_FD, 0);
-    if (omx_failed(at)) return OMX_MOST_ROOMS;
-    for (uint64_t i = 0; i < rooms->count; i++) {
-        uint64_t flags = rooms->room[i].flags | map_private | map_anonymous | map_fixed_noreplace;
-        at = omx_call6(__NR_mmap, rooms->room[i].start, rooms->room[i].bytes, prot_read | prot_write, flags, ~0ull, 0);
-        missing += (uint64_t)at != rooms->room[i].start;
+    long result = omx_call6(__NR_mmap, OMX_PLAN_PLACE, OMX_STUB_CALLS_BYTES, prot_read, map_private | map_fixed_noreplace, OMX_PLAN_FD, 0);
+    for (const struct omx_stub_call* c = (const struct omx_stub_call*)OMX_PLAN_PLACE; !omx_failed(result) && c->number; c++)
+        result = omx_call6((long)c->number, c->args[0], c->args[1], c->args[2], c->args[3], c->args[4], c->args[5]);
+    omx_call2(__NR_munmap, OMX_PLAN_PLACE, OMX_STUB_CALLS_BYTES);
+    return (uint64_t)omx_failed(result);
+}
+
+/* Returns 0 in this stub, and 1 in each fork of the base. The base never returns: the worker holds it at its next clone. */
+static int fork_base(void) {
+    enum { as_sibling = 0x8000 | 17 }; /* CLONE_PARENT | SIGCHLD */
+    if (omx_call2(__NR_clone, as_sibling, 0) != 0) return 0;
+    while (omx_call2(__NR_clone, as_sibling, 0) != 0) {
     }
-    omx_call2(__NR_munmap, OMX_PLAN_PLACE, sizeof *rooms);
-    return missing;
+    return 1;
+}
+
+/* Only a thread of this process can make it, and later that may be in a call for long. */
+static long new_watch(void) { return omx_call2(__NR_userfaultfd, O_CLOEXEC | UFFD_USER_MODE_ONLY, 0); }
+
+static long await_plan(void) {
+    uint64_t has_failed = 0;
+    for (long watch = new_watch();;) {
+        long answer = omx_call2(OMX_STUB_WANTS_PLAN, has_failed, (uint64_t)watch);
+        if (answer <= 0) return answer;
+        if (watch >= 0) omx_call2(__NR_close, (uint64_t)watch, 0); /* The worker has a copy, and a base must have none. */
+        watch = answer == OMX_FORK_BASE && fork_base() ? new_watch() : -1;
+        if (answer == OMX_ROOMS_FIRST) has_failed = make_rooms();
+    }
 }
 
 _Noreturn static void enter(const struct omx_plan_header* plan, uint64_t vdso) {
@@ -52,11 +69,9 @@ _Noreturn static void enter(const struct omx_plan_header* plan, uint64_t vdso) {
 }
 
 _Noreturn __attribute__((used)) void omx_stub_main(const uint64_t* stack) {
-    /* Only who lives in this memory can make it, and later he may be in a call for long. The plan closes it. */
-    uint64_t watch = (uint64_t)omx_call2(__NR_userfaultfd, O_CLOEXEC | UFFD_USER_MODE_ONLY, 0);
-    long error = omx_call2(OMX_STUB_WANTS_PLAN, 0, watch);
-    while (error == OMX_ROOMS_FIRST) error = omx_call2(OMX_STUB_WANTS_PLAN, make_rooms(), watch);
-    if (error) give_up(error < 0 ? error : -8);
+    long error = await_plan();
+    if (error) give_up(error);
+
     long at = omx_call6(__NR_mmap, 0, OMX_PLAN_PAGE, prot_read, map_private, OMX_PLAN_FD, 0);
     if (omx_failed(at)) give_up(at);
     const struct omx_plan_header* seen = (const struct omx_plan_header*)at;

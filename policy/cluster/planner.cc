@@ -86,10 +86,10 @@ std::optional<MoveReason> service_obstacle(const Workload& work, std::span<const
     return std::nullopt;
 }
 
-bool has_memory(const Workload& work, MemoryOutlook memory, float promised, Urgency urgency, bool has_fled) {
+bool has_memory(const Workload& work, float taken, MemoryOutlook memory, float promised, Urgency urgency, bool has_fled) {
     memory.add(promised, 0);
     float bytes = work.memory_bytes + std::min(work.memory_bytes, work.growth * kRoomForS);
-    bytes = std::max(bytes, work.reserved_bytes);
+    bytes = std::max(bytes, work.reserved_bytes) - (work.memory_bytes - taken);
     if (memory.low_bytes < bytes + memory.reserve_bytes) return false;
     if (urgency == Urgency::memory) return memory.spare_in(kRoomForS) >= bytes + memory.reserve_bytes / 2;
     return memory.spare_in(kRoomForS) >= bytes * (has_fled ? 2 : 1.25F) + memory.reserve_bytes;
@@ -293,7 +293,7 @@ std::optional<MoveReason> obstacle_at(const Workload& work, std::span<const Site
         if (fit->job_bytes > 0 && work.memory_bytes * 1.25F > fit->job_bytes) return MoveReason::over_job_limit;
     }
     bool has_fled = work.fled != 0 && site.id == work.fled;
-    if (!has_memory(work, memory_at(work, sites, target), site.promised_bytes, urgency, has_fled))
+    if (!has_memory(work, bytes_taken(work, sites, target), memory_at(work, sites, target), site.promised_bytes, urgency, has_fled))
         return MoveReason::no_memory;
     return std::nullopt;
 }
@@ -326,16 +326,28 @@ PlannedMove plan_placement(const Workload& work, std::span<const Site> sites, fl
     return best;
 }
 
+// A guest's shared bytes are those that its deputy has kept at home.
+float bytes_taken(const Workload& work, std::span<const Site> sites, size_t target) {
+    bool has_base = target == kHomeSite || sites[target].members_of(work.lineage) > 0;
+    return std::max(0.0F, work.memory_bytes - (has_base ? work.shared_bytes : 0));
+}
+
+float bytes_freed(const Workload& work, std::span<const Site> sites) {
+    return std::max(0.0F, work.memory_bytes - (sites[work.site].members_of(work.lineage) > 1 ? work.shared_bytes : 0));
+}
+
 void apply_move(const Workload& work, std::span<Site> sites, size_t target) {
     sites[kHomeSite].served += service_for(work, sites, target);
     for (auto [index, sign] : {std::pair(work.site, -1.0F), std::pair(target, 1.0F)}) {
         auto& site = sites[index];
         site.load = std::max(0.0F, site.load + sign * work.demand);
         auto& memory = index == kHomeSite && work.home_memory ? *work.home_memory : site.memory;
+        float bytes = sign < 0 ? bytes_freed(work, sites) : bytes_taken(work, sites, target);
+        if (work.lineage) site.families[work.lineage] += static_cast<int>(sign);
         // What it frees is no room for another process before it has left.
         if (sign < 0 && memory.low_in_s == 0)
-            memory.low_bytes = std::min(memory.low_bytes, memory.free_bytes) - work.memory_bytes;
-        memory.add(sign * work.memory_bytes, sign * work.growth);
+            memory.low_bytes = std::min(memory.low_bytes, memory.free_bytes) - bytes;
+        memory.add(sign * bytes, sign * work.growth);
     }
     sites[target].promised_bytes += std::max(0.0F, work.reserved_bytes - work.memory_bytes);
     sites[target].recent_load += work.demand;
@@ -369,8 +381,13 @@ Assessment assess(const Workload& work, std::span<const Site> sites, size_t targ
     float here = slowdown(work, sites, work.site, from.load);
     float there = slowdown(work, sites, target, to.load + work.demand);
     float rate = target == kHomeSite ? from.bytes_per_s : to.bytes_per_s;
+    // The first fork on a node brings the pages that its relatives will find there, and these only compare them.
+    constexpr float kComparedBytesPerS = 1e9F;
+    float own = std::max(0.0F, work.memory_bytes - work.shared_bytes);
+    float users = std::max(1.0F, std::min(to.cpus - to.load, static_cast<float>(from.members_of(work.lineage)) / 2));
+    float sent = own + (bytes_taken(work, sites, target) - own) / users;
     Assessment result{.gain_s = std::max(0.0F, work.remaining_s * (1 - there / here)),
-                      .cost_s = kFixedCostS + work.memory_bytes / rate};
+                      .cost_s = kFixedCostS + std::max(sent / rate, work.shared_bytes / kComparedBytesPerS)};
     result.reason = judge(work, sites, target, result);
     return result;
 }

@@ -1,5 +1,6 @@
 // Which process should move where. Pure functions of a snapshot; docs/cluster.md gives the reasons for the rules.
 #pragma once
+#include <map>
 #include <memory>
 #include <optional>
 #include <span>
@@ -53,6 +54,9 @@ struct Site {
     float promised_bytes = 0;      // To tasks that have not taken them yet. They are no room, but no shortage either.
     Service served;                // This and the next are of home only.
     float link_limit = INFINITY;
+    std::map<uint64_t, int> families;  // How many processes of each lineage share memory there.
+
+    [[nodiscard]] int members_of(uint64_t lineage) const { return families.contains(lineage) ? families.at(lineage) : 0; }
 };
 constexpr size_t kHomeSite = 0;
 
@@ -80,7 +84,13 @@ struct Workload {
     std::vector<std::pair<size_t, float>> data;  // Sites with files that it uses, and bytes for each CPU second.
     std::shared_ptr<PipelineLayout> pipeline;    // Shared by its stages. Null: it is none.
     size_t stage = 0;
+    uint64_t lineage = 0;
+    float shared_bytes = 0;  // The part of its memory that it has in common with the others of that lineage.
 };
+
+// A family's common pages are on each machine once. So a fork may take and free less memory than it has.
+float bytes_taken(const Workload&, std::span<const Site>, size_t target);
+float bytes_freed(const Workload&, std::span<const Site>);
 
 enum class MoveReason : uint8_t {
     // These move a process.

@@ -78,7 +78,7 @@ float RunningTasks::unseen_bytes(const Task& task, double now) const {
     };
     if (task.has_shared || task.waits_for_others(now) || task.is_settled(now)) return 0;
     if (std::ranges::any_of(task.borrowers, uses_loan) || is_held_by(task, task.partner, now)) return 0;
-    return std::max(0.0F, task.reserved_bytes - task.shown_bytes);
+    return std::max(0.0F, task.reserved_bytes - std::max(task.shown_bytes, task.common_bytes));
 }
 
 StagePipes RunningTasks::reach_of(ClientId job, StagePipes pipes) const {
@@ -117,12 +117,13 @@ std::set<int32_t> RunningTasks::ancestors_of(const TaskRequest& request) const {
 }
 
 void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeId node, const Service& service,
-                       bool has_room, double now) {
-    float shared = node == 0 ? request.shared_bytes : 0;
+                       bool has_room, double now, bool has_base) {
+    float shared = node == 0 || has_base ? request.shared_bytes : 0;
     tasks_[request.pid] = {.owner = owner,
                            .serial = request.serial,
                            .kind = request.kind,
                            .shape = request.shape,
+                           .lineage = request.lineage,
                            .parent = request.parent,
                            .pipes = request.pipes,
                            .partner = partner_for(owner.job, request.pipes),
@@ -130,6 +131,7 @@ void RunningTasks::add(const TaskOwner& owner, const TaskRequest& request, NodeI
                            .service = service,
                            .reserved_bytes = request.usual_bytes,
                            .peak_bytes = shared,
+                           .common_bytes = shared,
                            .shown_bytes = shared,
                            .next_bytes = shared,
                            .began = now,
@@ -288,7 +290,9 @@ Service RunningTasks::service() const {
 void RunningTasks::reserve_memory(std::span<Site> sites, double now) const {
     if (tasks_.empty()) return;
     std::unordered_map<NodeId, float> unseen;
+    std::unordered_map<NodeId, std::map<uint64_t, int>> families;
     for (const auto& [pid, task] : tasks_) {
+        if (task.lineage && task.node != 0) families[task.node][task.lineage] = 1;
         unseen[task.node] += unseen_bytes(task, now);
         if (task.heading) unseen[*task.heading] += unseen_bytes(task, now);
     }
@@ -296,6 +300,7 @@ void RunningTasks::reserve_memory(std::span<Site> sites, double now) const {
         auto found = unseen.find(key_of(sites, site));
         if (found == unseen.end()) continue;
         site.promised_bytes = found->second;
+        site.families.merge(families[found->first]);
         site.memory.growth = unplanned_growth(found->first, site.memory.growth);
     }
 }

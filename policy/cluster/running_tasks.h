@@ -35,7 +35,7 @@ public:
     };
 
     // A node of 0 is home. `has_room`: the task has waited for its memory, or has borrowed it.
-    void add(const TaskOwner&, const TaskRequest&, NodeId, const Service&, bool has_room, double now);
+    void add(const TaskOwner&, const TaskRequest&, NodeId, const Service&, bool has_room, double now, bool has_base = false);
     // These do nothing with another job's task.
     void remove(ClientId job, int32_t pid);
     void note_asleep(ClientId job, int32_t pid);
@@ -72,7 +72,7 @@ private:
     struct Usage;
     struct Task {
         TaskOwner owner;
-        uint64_t serial = 0, kind = 0, shape = 0;
+        uint64_t serial = 0, kind = 0, shape = 0, lineage = 0;
         int32_t parent = 0;
         std::set<int32_t> borrowers;
         StagePipes pipes;
@@ -82,6 +82,7 @@ private:
         Service service;                // By its forecast, until it has been measured.
         float load = 1;
         float reserved_bytes = 0, peak_bytes = 0;
+        float common_bytes = 0;  // What its family had on its machine before it.
         float shown_bytes = 0;  // What its machine's last sample includes.
         float next_bytes = 0;   // What any sample after `next_at` includes.
         double began = 0, next_at = 0, seen = 0, active = 0, grew = 0;

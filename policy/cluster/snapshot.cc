@@ -36,6 +36,8 @@ void add(MigrationGroup& group, const ProcessRecord& record, const Site& site, d
     for (auto field : {&ProcessUsage::cpu, &ProcessUsage::user_cpu, &ProcessUsage::calls, &ProcessUsage::bytes})
         group.usage.*field += report.usage.*field;
     work.memory_bytes += std::max(report.memory_bytes, report.rules.expected_bytes);
+    if (record.detail.shared_bytes > work.shared_bytes)
+        work.lineage = record.detail.lineage, work.shared_bytes = record.detail.shared_bytes;
     merge_rules(work.rules, report.rules);
     work.growth += std::max(0.0F, record.growth);
     work.is_evicted |= report.is_evicted;
@@ -245,6 +247,7 @@ Snapshot take_snapshot(const ClusterView& view, const MoveTracker& moves, const 
     for (auto& group : snapshot.groups) {
         complete(group, snapshot.sites, view, now);
         snapshot.sites[group.workload.site].recent_load += recent_load(group, now);
+        if (group.workload.lineage) snapshot.sites[group.workload.site].families[group.workload.lineage]++;
         auto domain = snapshot.home_memory.find(group.workload.domain);
         if (domain != snapshot.home_memory.end()) group.workload.home_memory = &domain->second;
     }

@@ -15,7 +15,9 @@ Workload workload_of(const TaskRequest& request) {
             .memory_bytes = run.memory_bytes,
             .remaining_s = cpu_s,
             .suspects = request.suspects,
-            .rules = request.rules};
+            .rules = request.rules,
+            .lineage = request.lineage,
+            .shared_bytes = request.shared_bytes};
 }
 
 // Natively a job that is not wide would use the reserve and the swap space too, and its tasks may be spinning for this
@@ -179,14 +181,16 @@ void TaskQueue::admit(Job& job, const Decision& decision, std::span<Site> sites,
     auto target = decision.plan.target;
     auto& site = sites[target];
     auto service = service_for(workload_of(decision.request), sites, target);
+    bool has_base = site.members_of(decision.request.lineage) > 0;
     if (running_.size() < kMaxRunning)
-        running_.add(job.owner, decision.request, target == kHomeSite ? 0 : site.id, service, true, now);
+        running_.add(job.owner, decision.request, target == kHomeSite ? 0 : site.id, service, true, now, has_base);
     job.withdraw(decision.request.pid);
     job.advance_stages(running_.reach_of(job.owner.job, decision.request.pipes));
     site.load++;
     if (target == kHomeSite) return;
     job.linked.insert(site.id);
-    site.promised_bytes += decision.request.usual_bytes;
+    site.promised_bytes += std::max(0.0F, decision.request.usual_bytes - (has_base ? decision.request.shared_bytes : 0));
+    if (decision.request.lineage) site.families[decision.request.lineage]++;
     sites[kHomeSite].served += service;
 }
 

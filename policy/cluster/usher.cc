@@ -16,15 +16,15 @@ constexpr float kCalmS = 4;
 constexpr float kMaxLeadS = 240;
 
 float travel_s(const Workload& work, std::span<const Site> sites, size_t target) {
-    return work.memory_bytes / sites[target == kHomeSite ? work.site : target].bytes_per_s;
+    return bytes_taken(work, sites, target) / sites[target == kHomeSite ? work.site : target].bytes_per_s;
 }
 
 // Twice the transfer, since a process that runs changes pages that have been sent.
 float lead_s(float travel) { return std::min(kMaxLeadS, kReactionS + 2 * travel); }
 
-bool cures(const Workload& work, const MemoryOutlook& memory, float lead) {
+bool cures(const Workload& work, float freed, const MemoryOutlook& memory, float lead) {
     auto after = memory;
-    after.add(-work.memory_bytes, -work.growth);
+    after.add(-freed, -work.growth);
     return after.spare_in(lead + kCalmS) >= memory.reserve_bytes / 2;
 }
 
@@ -56,7 +56,7 @@ std::optional<std::pair<size_t, size_t>> choose_victim(std::span<const size_t> a
         has_timely = !is_late;
         chosen = {index, *target};
         is_due = memory.spare_in(lead) < 0;
-        if (cures(work, memory, lead)) break;
+        if (cures(work, bytes_freed(work, sites), memory, lead)) break;
     }
     return is_due ? chosen : std::nullopt;
 }
@@ -72,7 +72,7 @@ std::optional<std::pair<size_t, size_t>> choose_stopgap(std::span<const size_t> 
         const auto& memory = memory_at(work, sites, work.site);
         if (memory.low_bytes >= memory.reserve_bytes / 2) break;
         auto target = place_with_room(work, sites);
-        float relief = work.memory_bytes + work.growth * memory.low_in_s;
+        float relief = bytes_freed(work, sites) + work.growth * memory.low_in_s;
         if (!target || work.growth < kMib || relief <= most || travel_s(work, sites, *target) > memory.low_in_s / 2)
             continue;
         chosen = {index, *target};
@@ -113,11 +113,11 @@ std::vector<PlannedMove> plan_ushering(std::span<const Workload> workloads, std:
         const auto& work = workloads[i];
         if (auto target = work.is_evicted ? place_with_room(work, sites) : std::nullopt)
             moves.push_back(move_of(i, workloads, sites, *target, MoveReason::evicted));
-        else if (work.memory_bytes >= kLeastVictimBytes && may_run_short(memory_at(work, sites, work.site)))
+        else if (bytes_freed(work, sites) >= kLeastVictimBytes && may_run_short(memory_at(work, sites, work.site)))
             candidates[{work.site, work.site == kHomeSite ? work.domain : 0}].push_back(i);
     }
     for (auto& [place, indices] : candidates) {
-        std::ranges::stable_sort(indices, {}, [&](size_t i) { return workloads[i].memory_bytes; });
+        std::ranges::stable_sort(indices, {}, [&](size_t i) { return bytes_freed(workloads[i], sites); });
         while (moves.size() < max_moves) {
             auto victim = choose_stopgap(indices, workloads, sites);
             if (!victim) victim = choose_victim(indices, workloads, sites);

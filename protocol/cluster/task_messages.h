@@ -48,8 +48,9 @@ struct TaskRequest {
     PlacementRules rules;
     std::vector<CpuFeatures> suspects;
     StagePipes own_pipes;  // Those that it has not inherited.
+    uint64_t lineage = 0;  // As in ProcessDetail.
     OMX_FIELDS(pid, serial, started, parent, kind, shape, program, run, usual_bytes, shared_bytes, cost_s, is_known,
-               is_stated, is_wide, has_begun, is_suspended, pipes, rules, suspects, own_pipes)
+               is_stated, is_wide, has_begun, is_suspended, pipes, rules, suspects, own_pipes, lineage)
 };
 
 // Home's memory as a job sees it, which may be from inside a container.
@@ -91,7 +92,9 @@ struct ProcessDetail {
     bool awaits_clock = false;                     // It sleeps for a set time, and so waits for no other process.
     bool is_stopped = false;
     StagePipes pipes;
-    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped, pipes)
+    uint64_t lineage = 0;    // Equal for forks of one parent.
+    float shared_bytes = 0;  // The part of its memory that it shares with them.
+    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped, pipes, lineage, shared_bytes)
 };
 
 // Supervisor to daemon, after each Report.

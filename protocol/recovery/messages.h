@@ -68,7 +68,20 @@ struct End {
     OMX_FIELDS(pid, number, base)
 };
 
-using FromNode = std::variant<Declined, Pages, Dropped, End>;
+// Ahead of the pages, with Feature::families: the guest shares these with other forks of its parent. It is bulk too.
+struct Shared {
+    static constexpr size_t kMaxRanges = 1 << 18;
+    struct Range {
+        uint64_t start = 0, end = 0;
+        OMX_FIELDS(start, end)
+    };
+    HomePid pid;
+    Number number = 0;
+    std::vector<Range> pages;
+    OMX_FIELDS(pid, number, pages)
+};
+
+using FromNode = std::variant<Declined, Pages, Dropped, End, Shared>;
 
 // ---- from a supervisor to a command ----
 

@@ -50,6 +50,7 @@ public:
         for (auto& each : v) one(each);
     }
     void require(bool, const char*, const char*) {}
+    static bool has_optional_end(bool is_set) { return is_set; }
 
 private:
     Writer& w_;
@@ -110,6 +111,7 @@ public:
         require(count <= most, field, "is more than can be");
         for (uint32_t i = 0; i < count && in_.ok() && complaint_.empty(); i++) one(v.emplace_back());
     }
+    bool has_optional_end(bool) const { return in_.left() >= sizeof(uint64_t); }
     void require(bool holds, const char* field, const char* what) {
         if (!holds && in_.ok() && complaint_.empty()) complaint_ = fmt::format("{} {}", field, what);
     }
@@ -331,10 +333,14 @@ void fields(auto& a, Of<ExpectFrame> auto& f) {
     a.pid(f.pid);
     a.list("files", f.files, kMostExpected, [&](auto& key) { a.file(key); });
     uint64_t end = 0;
-    a.list("rooms", f.rooms, kMostRooms, [&](auto& room) {
+    a.list("rooms", f.rooms, kMostRoomsWithFamily, [&](auto& room) {
         range(a, "rooms", room.range, end), a.flag("no_reserve", room.no_reserve);
     });
     a(f.seed), a(f.former);
+    if (!a.has_optional_end(static_cast<bool>(f.family))) return a.require(f.rooms.size() <= kMostRooms, "rooms", "is more than can be");
+    a(f.family.lineage), a.require(f.family.lineage != 0, "lineage", "is 0"), a(f.family.seed);
+    end = 0;
+    a.list("family", f.family.rooms, f.rooms.size(), [&](auto& room) { range(a, "family", room, end); });
 }
 void fields(auto& a, Of<HeldFrame> auto& f) {
     a.pid(f.pid), a(f.seed), a(f.address), a.require(f.address % kPage == 0, "address", "is no page's");

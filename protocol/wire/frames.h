@@ -437,12 +437,21 @@ struct Room {
 constexpr size_t kMostRooms = 160, kMostInPlace = 1 << 14;
 using DigestSeed = std::array<uint8_t, 16>;
 using PageDigest = std::array<uint64_t, 2>;    // see loader/pages/page_digests.h
+// What a process shares with other forks of its parent (docs/families.md).
+struct Family {
+    uint64_t lineage = 0;
+    DigestSeed seed{};                  // for all digests of this migration; it lasts, so that a base is hashed once
+    std::vector<AddressRange> rooms{};  // those that have shared pages
+    explicit operator bool() const { return lineage != 0; }
+};
+constexpr size_t kMostRoomsWithFamily = 4096;
 struct ExpectFrame {
     HomePid pid;
     std::vector<FileKey> files;
     std::vector<Room> rooms;
     DigestSeed seed{};
     SessionToken former{};      // of its last session on this node; zeroes: none
+    Family family{};            // only with Feature::families
     void encode(Writer&) const;
     static Result<ExpectFrame> decode(View);
 };

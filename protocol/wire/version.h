@@ -23,6 +23,7 @@ enum class Feature : uint32_t {
     file_cache = 256,
     statx_extras = 512,
     pacing = 1024,
+    families = 1 << 11,
     pieces = 1 << 12,
     peer_links = 1 << 14,
     compression = 1 << 15,
@@ -33,7 +34,7 @@ enum class Feature : uint32_t {
 
 struct Features {
     uint32_t bits = 0;
-    static constexpr Features all() { return {2047 | 1 << 12 | 3 << 14}; }
+    static constexpr Features all() { return {8191 | 3 << 14}; }
     [[nodiscard]] constexpr bool has(Feature one) const { return bits & static_cast<uint32_t>(one); }
     constexpr void add(Feature one) { bits |= static_cast<uint32_t>(one); }
     constexpr void remove(Feature one) { bits &= ~static_cast<uint32_t>(one); }

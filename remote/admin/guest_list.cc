@@ -8,6 +8,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "remote/families/base_stub.h"
 
 namespace omx {
 namespace {
@@ -25,6 +26,7 @@ int32_t pid_at_home(HomePid guest) {
 std::vector<HomePid> guests_of(const HostedJob& job) {
     std::vector<HomePid> guests;
     for (auto worker : children_of(job.session)) std::ranges::copy(children_of(worker), std::back_inserter(guests));
+    std::erase_if(guests, is_base_stub);
     return guests;
 }
 

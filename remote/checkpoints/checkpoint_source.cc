@@ -3,6 +3,7 @@
 #include "loader/image/image_check.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "loader/pages/family.h"
 #include "protocol/base/present.h"
 #include "protocol/wire/reasons.h"
 #include "remote/process/guest_registry.h"
@@ -79,9 +80,18 @@ bool CheckpointSource::take(const Request& request) {
         if (auto us = expected_pause_us(*p, record.digests, request.bytes_per_s); us > request.longest_us)
             return decline(us);
     record.request = request;
+    record.has_pass_begun = false;
     record.request.base = record.number;
     freeze_({request.pid, std::string(kTakesCheckpoint)});
     return true;
+}
+
+void CheckpointSource::send_shared(const Request& request) {
+    if (estimate_shared_bytes(request.pid) == 0) return;
+    Shared message{request.pid, request.number, {}};
+    for (auto [start, end] : shared_pages(request.pid, OtherSide::of(request.pid, true).family.rooms))
+        if (message.pages.size() < Shared::kMaxRanges) message.pages.push_back({start, end});
+    if (!message.pages.empty()) send(message, Link::Priority::bulk);
 }
 
 void CheckpointSource::send_changed(Record& record, PageSource::Run run) {
@@ -104,6 +114,7 @@ Result<bool> CheckpointSource::send_some(const Process& p, PageSource& source) {
     record.number = 0;
     if (!record.digests) record.digests.emplace(new_digest_seed());
     Link::Together together(link_);
+    if (!std::exchange(record.has_pass_begun, true) && features_.has(Feature::families)) send_shared(request);
     for (size_t bytes = 0; bytes < kBytesPerTurn;) {
         auto run = source.next(kRunBytes);
         if (!run) return std::unexpected(run.error());

@@ -13,8 +13,8 @@ class GuestRegistry;
 class CheckpointSource {
 public:
     using Process = GuestProcess;
-    CheckpointSource(Link& link, Guests& guests, std::function<void(const ComeFrame&)> freeze)
-        : link_(link), guests_(guests), freeze_(std::move(freeze)) {}
+    CheckpointSource(Link& link, Guests& guests, Features features, std::function<void(const ComeFrame&)> freeze)
+        : link_(link), guests_(guests), features_(features), freeze_(std::move(freeze)) {}
 
     void join(GuestRegistry&);
     // False if the body makes no sense.
@@ -27,15 +27,18 @@ private:
         checkpoint::Number number = 0;  // The checkpoint that the digests describe. 0 during a pass.
         std::optional<CheckpointDigests> digests;
         uint64_t cpu_ticks = 0;
+        bool has_pass_begun = false;
         checkpoint::Request request;
     };
     bool take(const checkpoint::Request&);
     bool take(const checkpoint::Digests&);
     void send(const checkpoint::FromNode&, Link::Priority);
+    void send_shared(const checkpoint::Request&);
     void send_changed(Record&, PageSource::Run);
 
     Link& link_;
     Guests& guests_;
+    Features features_;
     std::function<void(const ComeFrame&)> freeze_;
     std::unordered_map<HomePid, Record> records_;
     Bytes body_;

@@ -151,7 +151,7 @@ Hello our_hello(const NodeOptions& options) {
                                  {"local-pipes", Feature::local_pipes}, {"user-files", Feature::user_files}, {"pieces", Feature::pieces},
                                  {"large-mappings", Feature::large_mappings}, {"direct-access", Feature::exports},
         {"remote-memory", Feature::remote_memory}, {"checkpoints", Feature::checkpoints},
-        {"peer-links", Feature::peer_links}, {"compression", Feature::compression}})
+        {"peer-links", Feature::peer_links}, {"compression", Feature::compression}, {"families", Feature::families}})
         if (foregoes(options, name)) h.features.remove(feature);
     return h;
 }

@@ -20,6 +20,7 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
+#include "remote/families/families.h"
 #include "remote/fs/descriptor_calls.h"
 #include "remote/lifecycle/guest_stops.h"
 #include "remote/lifecycle/restorer.h"
@@ -183,6 +184,7 @@ void CloneQueue::run_clone(Thread& t) {
         if (c.blocks_all) t.mask = c.mask;
         masks_.weigh_gates(*t.process);                         // closes them: see there
     }
+    families_.vacate(c.number.value);
     if (auto chosen = choose_next_id(setup_.ns_last_pid.get(), c.number.value); !chosen)
         return forwarder_.lose(*t.process, SYS_clone, {c.flags}, chosen.error().what);
     c.running = true;

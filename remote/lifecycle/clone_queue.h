@@ -11,6 +11,7 @@
 namespace omx {
 
 class DescriptorCalls;
+class Families;
 class GuestInjector;
 class GuestMappings;
 class GuestRegistry;
@@ -59,7 +60,7 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    CloneQueue(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, GuestInjector& injector,
+    CloneQueue(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families, GuestInjector& injector,
                HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper, DescriptorCalls& descriptors,
 
                GuestMappings& mappings, SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals,
@@ -68,6 +69,7 @@ public:
           loop_(loop),
           link_(link),
           guests_(guests),
+          families_(families),
           injector_(injector),
           session_(session),
           one_way_(one_way),
@@ -124,6 +126,7 @@ private:
     Loop& loop_;
     Link& link_;
     Guests& guests_;
+    Families& families_;
     GuestInjector& injector_;
     HomeSession& session_;
     OneWayCalls& one_way_;

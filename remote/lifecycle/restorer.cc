@@ -14,6 +14,7 @@
 #include "loader/procfs/proc_files.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
+#include "remote/families/families.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/fs/program_states.h"
 #include "remote/lifecycle/clone_queue.h"
@@ -28,8 +29,6 @@
 #include "remote/signals/signal_masks.h"
 #include "remote/syscalls/syscall_forwarder.h"
 #include "remote/time/timekeeper.h"
-
-static_assert(omx::kMostRooms == OMX_MOST_ROOMS);
 
 namespace omx {
 
@@ -185,7 +184,7 @@ void Restorer::image_complete(Restore& r) {
         return;
     }
     if (auto p = guests_.process(r.pid)) {
-        if (p->wants_plan) hand_plan(*p, *p->wants_plan);
+        if (p->wants_plan && !families_.holds_stub(*p)) hand_plan(*p, *p->wants_plan);
         return;
     }
     stubs_waiting_.push_back(r.pid);
@@ -224,10 +223,12 @@ void Restorer::send_home_if_unwelcome(Process& p, bool is_exec) {
 }
 
 // To make a process takes about as long as to take an image. If this fails, it will be tried, and told, with the image.
-void Restorer::make_room_for(HomePid pid) {
-    if (restores_.contains(pid) || guests_.process(pid) || clones_.is_cloning() || !setup_.tasks.allows(guests_.thread_count())) return;
+bool Restorer::make_room_for(HomePid pid) {
+    if (restores_.contains(pid) || guests_.process(pid) || !setup_.tasks.allows(guests_.thread_count())) return true;
+    if (clones_.kernel_is_cloning()) return false;
     if (auto started = start_stub(pid); !started) OMX_DEBUG("{}: no room yet: {}", pid.value, started.error().what);
     else guests_.process(pid)->awaited = true;
+    return true;
 }
 
 Status Restorer::start_stub(HomePid pid) {
@@ -235,6 +236,7 @@ Status Restorer::start_stub(HomePid pid) {
     OMX_TRY(clocks_.settle());
     if (!setup_.tasks.allows(guests_.thread_count())) surplus_ = pid;
     else if (surplus_ == pid) surplus_ = HomePid();
+    families_.vacate(pid.value);
     auto birth = fork_stub(pid, setup_.ns_last_pid.get(), setup_.filter, setup_.uses_stops, setup_.lends_memory, setup_.guest_nice != 0);
     if (!birth) return std::unexpected(birth.error());
     auto& p = guests_.add_process(pid);
@@ -278,8 +280,9 @@ void Restorer::on_stub_call(Thread& t, uint64_t notification, uint32_t nr, const
     if (nr != kStubWantsPlan) { p.listener->proceed(notification); return; }
     if (auto watch = static_cast<int64_t>(args[1]); setup_.precopy && setup_.write_tracking && watch >= 0)
         p.userfault = take_descriptor(t.tid, static_cast<int>(watch)).value_or(UniqueFd());
+    if (families_.holds_stub(p)) return void(p.wants_plan = notification);
     if (p.rooms && p.awaited && p.rooms->filler && !p.rooms->given) return destination_.give_rooms(p, notification);
-    if (p.rooms && p.rooms->decided) destination_.rooms_decided(p, args[0] == 0);
+    if (p.rooms && p.rooms->decided && !p.rooms->there) destination_.rooms_decided(p, args[0] == 0);
     auto it = restores_.find(p.pid);
     if (it == restores_.end() || !it->second->complete) p.wants_plan = notification;
     else hand_plan(p, notification);
@@ -298,9 +301,12 @@ Status Restorer::hand_plan(Process& p, Restore& r, uint64_t notification) {
     p.folds_cpus = setup_.numbering && !setup_.numbering->needs_real_numbers(r.image, files);
     if (r.arrives && !p.folds_cpus && !setup_.scheduling->can_confine()) return fail(std::string(kNeedsRealCpuNumbers));
     own.island_code = fast_path_.island_code();
+    auto staged = families_.unstaging(p, r.image, r.in_place);
+    if (!staged) return std::unexpected(staged.error());
+    families_.forget(p.pid);
     auto& rseq = r.image.threads.front().rseq;
     auto its = std::exchange(rseq, p.folds_cpus ? 0 : rseq);
-    auto plan = plan_restore(r.image, files, own, r.in_place);
+    auto plan = plan_restore(r.image, files, own, r.in_place, *staged);
     rseq = its;
     if (!plan) return std::unexpected(plan.error());
     OMX_TRY(p.listener->install(notification, plan->memfd.get(), kPlanFd));

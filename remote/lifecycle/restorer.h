@@ -14,6 +14,7 @@
 namespace omx {
 
 class CloneQueue;
+class Families;
 class FastPath;
 class GuestInjector;
 class GuestMappings;
@@ -33,7 +34,7 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    Restorer(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry,
+    Restorer(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families, const GuestRegistry& registry,
              GuestClocks& clocks, Contents& contents, LazyFiles& lazy_files, SharedCopies& shared_copies,
              GuestInjector& injector, HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper,
              MetadataCache& metadata, ProgramStates& programs, GuestMappings& mappings, FastPath& fast_path,
@@ -43,6 +44,7 @@ public:
           loop_(loop),
           link_(link),
           guests_(guests),
+          families_(families),
           registry_(registry),
           clocks_(clocks),
           contents_(contents),
@@ -68,7 +70,8 @@ public:
     void on_image(const ImageFrame&);
     void take_in(std::unique_ptr<Restore>);
     void start_waiting_stubs();
-    void make_room_for(HomePid);
+    // False: it is worth trying again in a moment.
+    bool make_room_for(HomePid);
     bool is_here(HomePid);
     void image_failed(HomePid, const std::string& why);
     void on_stub_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
@@ -101,6 +104,7 @@ private:
     Loop& loop_;
     Link& link_;
     Guests& guests_;
+    Families& families_;
     const GuestRegistry& registry_;
     GuestClocks& clocks_;
     Contents& contents_;

@@ -27,6 +27,7 @@
 #include "protocol/syscalls/judges.h"
 #include "remote/base/debug.h"
 #include "remote/base/node_log.h"
+#include "remote/families/families.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/mm/guest_mappings.h"
 #include "remote/process/arrivals.h"
@@ -50,17 +51,13 @@ void be_first_to_die(HomePid pid, bool is_first) {
 
 static Status set_up_thread(GuestThread&, const ThreadState&);
 
-void MigrationDestination::on_expect(uint64_t family, const ExpectFrame& frame) {
-    families_.expect(family, frame);
-    prepare_for(frame);
-}
-
 // What can't be fetched is asked for once more by its image, which says so then.
-void MigrationDestination::prepare_for(const ExpectFrame& frame) {
-    if (!clocks_.may_settle()) return expected_early_.push_back(frame);
+void MigrationDestination::on_expect(const ExpectFrame& frame) {
+    if (!clocks_.may_settle() || (frame.family && !restorer_.make_room_for(frame.pid))) return expected_early_.push_back(frame);
     auto missing = std::make_shared<size_t>(frame.files.size() + 2);
     auto one_more = [this, missing, pid = frame.pid] {
-        if (--*missing > 0) return;
+        if (--*missing == 1) families_.on_files_present(pid);
+        if (*missing > 0) return;
         link_.send(FrameType::expected, 0, ExpectedFrame{pid, has_rooms_for(pid, {}), !setup_.precopy});
     };
     for (auto& file : frame.files) contents_.want(file, [one_more](auto) { one_more(); });
@@ -73,11 +70,13 @@ void MigrationDestination::prepare_for(const ExpectFrame& frame) {
         return one_more();
     }
     p->rooms = std::make_unique<RoomsAhead>(frame, link_, one_more);
-    if (p->wants_plan) give_rooms(*p, *std::exchange(p->wants_plan, std::nullopt));
+    if (frame.family) families_.expect(p->pid, frame.family);
+    if (*missing == 1) families_.on_files_present(p->pid);
+    if (p->wants_plan && !frame.family) give_rooms(*p, *std::exchange(p->wants_plan, std::nullopt));
 }
 
 void MigrationDestination::take_early_expects() {
-    for (auto& early : std::exchange(expected_early_, {})) prepare_for(early);
+    for (auto& early : std::exchange(expected_early_, {})) on_expect(early);
 }
 
 void MigrationDestination::forget_early_expect(HomePid pid) {
@@ -176,6 +175,7 @@ Status MigrationDestination::make_thread(Thread& leader, const ThreadState& s) {
                                CLONE_SETTLS | CLONE_PTRACE;
     auto& p = *leader.process;
     if (guests_.thread(s.tid)) return fail(fmt::format("the number {} is taken on this node", s.tid.value));
+    families_.vacate(s.tid.value);
     OMX_TRY(choose_next_id(setup_.ns_last_pid.get(), s.tid.value));
     user_regs_struct regs{};
     bool made = tracee::registers(leader.tid, regs);
@@ -225,7 +225,6 @@ void MigrationDestination::on_go_on(const KillFrame& frame) {
     p->route = {};
     OMX_DEBUG("{}: goes on", p->pid.value);
     if (!setup_.owner.empty()) node_log(fmt::format("process {} of {} arrives", p->pid.value, setup_.owner));
-    families_.keep(p->pid);
     mappings_.look_at_shared();
     timekeeper_.take_up_cpu_timers(*p, arrival->cpu_timers);
     std::vector<Thread*> awake;

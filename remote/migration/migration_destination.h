@@ -6,11 +6,11 @@
 #include "loader/restore/restore.h"
 #include "protocol/security/route_messages.h"
 #include "remote/cache/shared_copies.h"
-#include "remote/peers/family_pages.h"
 #include "remote/process/guest.h"
 
 namespace omx {
 
+class Families;
 class GuestInjector;
 class GuestMappings;
 class GuestRegistry;
@@ -27,7 +27,7 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    MigrationDestination(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, GuestClocks& clocks,
+    MigrationDestination(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families, GuestClocks& clocks,
                          Contents& contents, SharedCopies& shared_copies, PageKeeper& keeper, GuestInjector& injector,
                          HomeSession& session, Timekeeper& timekeeper, GuestMappings& mappings, SignalMasks& masks,
                          SignalDelivery& signals, Restorer& restorer)
@@ -35,6 +35,7 @@ public:
           loop_(loop),
           link_(link),
           guests_(guests),
+          families_(families),
           clocks_(clocks),
           contents_(contents),
           shared_copies_(shared_copies),
@@ -49,7 +50,7 @@ public:
 
     void join(GuestRegistry&);
     void open_route(PeerLinks&, const route::Accept&);
-    void on_expect(uint64_t family, const ExpectFrame&);
+    void on_expect(const ExpectFrame&);
     void give_rooms(Process&, uint64_t notification);
     void rooms_decided(Process&, bool there);
     void on_to_come(const ToComeFrame&);
@@ -61,13 +62,11 @@ public:
     Status make_threads(Thread& leader, std::span<const ThreadState>);
     void on_go_on(const KillFrame&);
     bool sleep_broken_off(Thread&, user_regs_struct&);
-    // Home's clocks are known now.
     void take_early_expects();
     void forget_early_expect(HomePid);
     bool receives_memory() const { return !filling_.empty(); }
 
 private:
-    void prepare_for(const ExpectFrame&);
     void on_peer_frame(Process&, const Frame&);
     void on_route_end(Process&);
     bool has_rooms_for(HomePid, std::span<const AddressRange>);
@@ -79,6 +78,7 @@ private:
     Loop& loop_;
     Link& link_;
     Guests& guests_;
+    Families& families_;
     GuestClocks& clocks_;
     Contents& contents_;
     SharedCopies& shared_copies_;
@@ -91,10 +91,9 @@ private:
     SignalDelivery& signals_;
     Restorer& restorer_;
 
-    std::vector<ExpectFrame> expected_early_;  // These came before home's clocks were known.
+    std::vector<ExpectFrame> expected_early_;  // These came before a stub could be made.
     // Processes whose memory is being pre-copied to this node.
     std::vector<HomePid> filling_;
-    FamilyPages families_{loop_};
 };
 
 bool fill(GuestProcess&, uint64_t address, View);

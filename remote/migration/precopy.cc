@@ -28,10 +28,10 @@ void MigrationSource::begin_way_home(Process& p, const std::string& reason) {
     auto lends = [&](auto& other) { return other.second->lender == p.pid; };
     bool may = setup_.rooms && !asks_for_checkpoint(reason) && !p.homing && !p.frozen && !p.lender.value && !shares_all_memory(p) &&
                std::ranges::none_of(guests_.processes(), lends);
-    auto rooms = may ? rooms_for(p.pid) : std::vector<Room>();
-    if (rooms.empty()) return bring_home(p, reason, "");
-    p.going_ahead = std::make_unique<GoingAhead>(reason, OtherSide{rooms});
-    link_.send(FrameType::expect, 0, ExpectFrame{p.pid, {}, std::move(rooms), p.going_ahead->other.seed});
+    auto other = may ? OtherSide::of(p.pid, setup_.features.has(Feature::families)) : OtherSide();
+    if (other.rooms.empty()) return bring_home(p, reason, "");
+    p.going_ahead = std::make_unique<GoingAhead>(reason, std::move(other));
+    link_.send(FrameType::expect, 0, p.going_ahead->other.expect(p.pid, {}));
     look_who_goes_ahead();
 }
 

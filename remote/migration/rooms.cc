@@ -2,6 +2,7 @@
 // to be filled, before it has a plan (loader/stub/stub.c); the plan leaves them where they are.
 #include <sys/mman.h>
 
+#include "remote/families/families.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_destination.h"
 #include "remote/process/worker_setup.h"
@@ -10,13 +11,14 @@ namespace omx {
 
 // In place of its plan, which it asks for anew then.
 void MigrationDestination::give_rooms(Process& p, uint64_t notification) {
-    omx_rooms list{};
-    for (auto& [range, no_reserve] : p.rooms->rooms)
-        list.room[list.count++] = {range.start, range.end - range.start, no_reserve ? uint64_t{MAP_NORESERVE} : 0};
+    static_assert(sizeof(MemoryCall) == sizeof(omx_stub_call));
+    auto calls = families_.calls_for_rooms(p);
+    calls.emplace_back();
+    auto list = std::as_bytes(std::span(calls));
     UniqueFd file(memfd_create("rooms", MFD_CLOEXEC));
-    bool given = write(file.get(), &list, sizeof list) == sizeof list &&
+    bool given = list.size() <= OMX_STUB_CALLS_BYTES && write(file.get(), list.data(), list.size()) == std::ssize(list) &&
                  p.listener->install(notification, file.get(), kPlanFd);
-    if (!given) return rooms_decided(p, false);
+    if (!given) return p.wants_plan = notification, p.rooms->filler.reset(), rooms_decided(p, false);
     p.rooms->given = true;
     be_first_to_die(p.pid, true);
     p.listener->answer(notification, OMX_ROOMS_FIRST);
@@ -27,7 +29,7 @@ void MigrationDestination::rooms_decided(Process& p, bool there) {
     auto& rooms = *p.rooms;
     if (!there) return rooms.tell(false);
     rooms.filler->put_back(keeper_.take(p.pid));
-    rooms.filler->put_in(families_.of(p.pid));
+    families_.offer_pages(p);
     filling_.push_back(p.pid);
 }
 
@@ -61,9 +63,9 @@ bool MigrationDestination::has_rooms_for(HomePid pid, std::span<const AddressRan
 
 void MigrationDestination::on_pages_ahead(const PagesFrame& pages) {
     auto p = guests_.process(pages.pid);
-    if (!p || p->killed || !p->awaited || pages.data.empty()) return;
+    if (!p || p->killed || !p->awaited || (pages.data.empty() && !has_rooms_for(p->pid, {}))) return;
     AddressRange range{pages.address, pages.address + pages.data.size()};
-    if (!has_rooms_for(p->pid, {&range, 1}) || !p->memory.fill(GuestAddr(pages.address), pages.data)) refuse_awaited(p->pid);
+    if (!has_rooms_for(p->pid, {&range, 1}) || !families_.write_ahead(*p, pages)) refuse_awaited(p->pid);
 }
 
 // What has come of it is of no use: it goes on at home.

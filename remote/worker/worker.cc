@@ -44,7 +44,9 @@ Status Worker::run() {
         auto frames = link_.counters().frames_in;
         auto idle_since = Spinner::Clock::now();
         bool more = source_.send_ahead();
+        destination_.take_early_expects();
         more |= destination_.fill_rooms();
+        families_.tend();
         more |= source_.can_send_pages();
         one_way_.tell_in_time();
         setup_.tasks.publish(guests_.thread_count());
@@ -104,10 +106,7 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::let_come: return dispatch(f, source_, &MigrationSource::on_let_come);
         case FrameType::stays: return dispatch(f, source_, &MigrationSource::on_stays);
         case FrameType::ready: return dispatch(f, source_, &MigrationSource::on_ready);
-        case FrameType::expect: {
-            auto m = ExpectFrame::decode(f.body);
-            return m ? destination_.on_expect(f.id, *m) : session_.link_ended(m.error());
-        }
+        case FrameType::expect: return dispatch(f, destination_, &MigrationDestination::on_expect);
         case FrameType::arrival: return dispatch(f, destination_, &MigrationDestination::on_arrival);
         case FrameType::pages: return dispatch(f, destination_, &MigrationDestination::on_pages);
         case FrameType::pages_ahead: return dispatch(f, destination_, &MigrationDestination::on_pages_ahead);
@@ -192,6 +191,7 @@ void Worker::on_clock(const ClockFrame& frame) {
 // Guests without a home must not go on, and none may be left when the worker has gone. In our own pid namespace -1
 // means exactly our guests. Stopped and traced ones die of SIGKILL like all others.
 void Worker::end_everything() {
+    families_.drop_bases();
     if (getpid() == 1) {
         kill(-1, SIGKILL);
         while (waitpid(-1, nullptr, __WALL) > 0 || errno == EINTR) {}
@@ -208,7 +208,11 @@ void Worker::on_side_door() {
     if (taken.gone) loop_.unwatch_readable(setup_.side_door.get());      // the daemon has ended
     if (!taken.gone && taken.as == Joins::peer_out) return peers_.on_dialed(std::move(taken.socket), taken.number);
     if (!taken.gone && taken.as == Joins::no_more) return session_.say_ending(taken.number);
-    if (!taken.gone && taken.as == Joins::memory_verdict) return limits_.on_verdict(MemoryVerdict::unpacked(taken.number));
+    if (!taken.gone && taken.as == Joins::memory_verdict) {
+        auto verdict = MemoryVerdict::unpacked(taken.number);
+        // Bases go first. The verdict is repeated if that is not enough.
+        return verdict.excess_bytes > 0 && families_.drop_bases() ? void() : limits_.on_verdict(verdict);
+    }
     if (!taken.socket) return;
     switch (taken.as) {
         case Joins::link: return session_.go_on_over(std::move(taken.socket), taken.number);
@@ -223,7 +227,8 @@ void Worker::on_side_door() {
 Status Worker::spin_for_reply() {
     const unsigned looks_per_turn = guests_.several() ? 3 : 16;      // others may call meanwhile
     Status fine;
-    while (fine && !session_.is_over() && !source_.sends_memory() && !destination_.receives_memory() && (clock_asked_ || forwarder_.awaits_one_short_reply())) {
+    while (fine && !session_.is_over() && !source_.sends_memory() && !destination_.receives_memory() && !families_.is_busy() &&
+           (clock_asked_ || forwarder_.awaits_one_short_reply())) {
         auto frames = link_.counters().frames_in;
         auto news = [&] {
             if (spinner_.somebody_ran() || ++looks_ % looks_per_turn == 0) {

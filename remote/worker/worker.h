@@ -6,6 +6,7 @@
 #include "protocol/event/spin.h"
 #include "remote/checkpoints/checkpoint_source.h"
 #include "remote/delegation/delegations.h"
+#include "remote/families/families.h"
 #include "remote/fastpath/fast_path.h"
 #include "remote/fastpath/journals.h"
 #include "remote/fs/descriptor_calls.h"
@@ -99,7 +100,10 @@ private:
          .restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); },
          .before_answer = std::bind_front(&Journals::before_answer, &journals_),
          .end_loans = std::bind_front(&Journals::end_loans, &journals_)}};
-    CheckpointSource checkpoints_{link_, guests_, std::bind_front(&MigrationSource::on_come, &source_)};
+    Families families_{setup_, loop_, guests_,
+        {.is_kernel_cloning = std::bind_front(&CloneQueue::kernel_is_cloning, &clones_),
+         .on_stub_lost = [this](HomePid pid) { stops_.on_wait(HomeTid(pid.value), SIGKILL, {}); }}};
+    CheckpointSource checkpoints_{link_, guests_, setup_.features, std::bind_front(&MigrationSource::on_come, &source_)};
     NodeProcfs procfs_{link_, guests_, session_,
         {.file_of = std::bind_front(&GuestMappings::file_of, &mappings_)}};
     CachedFiles cached_files_{contents_, std::bind_front(&OneWayCalls::tell_message, &one_way_)};
@@ -123,16 +127,16 @@ private:
     SignalMasks masks_{setup_, link_, guests_, injector_, one_way_, forwarder_, clones_};
     SignalDelivery signals_{setup_, link_, guests_, injector_, session_, one_way_, delegations_, mappings_,
         remote_accesses_, fast_path_, forwarder_, masks_, clones_, restorer_, source_, destination_};
-    CloneQueue clones_{setup_, loop_, link_, guests_, injector_, session_, one_way_, timekeeper_, descriptors_, mappings_,
+    CloneQueue clones_{setup_, loop_, link_, guests_, families_, injector_, session_, one_way_, timekeeper_, descriptors_, mappings_,
         forwarder_, masks_, signals_, restorer_, stops_, source_};
-    Restorer restorer_{setup_, loop_, link_, guests_, registry_, clocks_, contents_, lazy_files_, shared_copies_,
+    Restorer restorer_{setup_, loop_, link_, guests_, families_, registry_, clocks_, contents_, lazy_files_, shared_copies_,
         injector_, session_, one_way_, timekeeper_, metadata_, programs_, mappings_, fast_path_, forwarder_, masks_, clones_,
         source_, destination_};
     GuestStops stops_{loop_, link_, guests_, registry_, injector_, timekeeper_, remote_accesses_, journals_,
         forwarder_, masks_, signals_, clones_, restorer_, source_};
     MigrationSource source_{setup_, loop_, link_, guests_, registry_, clocks_, keeper_, injector_, timekeeper_,
         checkpoints_, mappings_, forwarder_, masks_, signals_, clones_, restorer_};
-    MigrationDestination destination_{setup_, loop_, link_, guests_, clocks_, contents_, shared_copies_, keeper_,
+    MigrationDestination destination_{setup_, loop_, link_, guests_, families_, clocks_, contents_, shared_copies_, keeper_,
         injector_, session_, timekeeper_, mappings_, masks_, signals_, restorer_};
     GuestLimits limits_{setup_, link_, guests_, signals_, restorer_};
 };

@@ -1,4 +1,5 @@
 #include "supervisor/calls/slots.h"
+#include "loader/pages/staging.h"
 #include "supervisor/parcel/parcel.h"
 
 #include <fcntl.h>
@@ -22,7 +23,7 @@ SlotOp op(uint32_t nr, std::array<uint64_t, 6> args, uint32_t flags) { return Sl
 Status leave_room_for_deputy(const std::vector<Region>& regions) {
     constexpr std::pair<uint64_t, uint64_t> places[] = {
         {OMX_BLOB_BASE, OMX_BLOB_BYTES}, {OMX_SLOTS_BASE, OMX_SLOTS_SPAN + OMX_WINDOW_SPAN},
-        {OMX_BIG_BASE, OMX_BIG_SPAN}};
+        {kStagingArea.start, kStagingArea.end - kStagingArea.start}, {OMX_BIG_BASE, OMX_BIG_SPAN}};
     for (auto& g : regions)
         for (auto [start, bytes] : places)
             if (g.start < start + bytes && start < g.end)

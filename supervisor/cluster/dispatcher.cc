@@ -4,6 +4,7 @@
 
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "loader/pages/family.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/cluster/group_role.h"
 #include "supervisor/cluster/move_orders.h"
@@ -200,6 +201,7 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .run = run,
                        .usual_bytes = std::clamp(forecasts_.usual_bytes(*task), stated, run.memory_bytes),
                        .shared_bytes = task->is_fork ? anonymous_bytes(p.pid) : 0,
+                       .lineage = task->is_fork ? lineage_of(p.pid) : 0,
                        .cost_s = task->is_fork ? migration_cost_s(p.pid) : kExecCostS,
                        .is_known = forecast && !forecasts_.is_guess(*task),
                        .is_stated = stated > 0,

@@ -1,5 +1,6 @@
 #include "supervisor/cluster/evictions.h"
 
+#include "loader/pages/family.h"
 #include "supervisor/mm/room_waits.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
@@ -51,7 +52,8 @@ void Evictions::look() {
 
 void Evictions::try_home(DeputyProcess& p, Request& request) {
     if (p.is_moving()) return;
-    bool has_room = home_has_room(p.pid, request.bytes);
+    // Its deputy may have kept the pages of its family.
+    bool has_room = home_has_room(p.pid, request.bytes - std::min(request.bytes, estimate_shared_bytes(p.pid)));
     if (!has_room) p.why = fmt::format("it can't come home: {}", kNoMemoryLeft);
     if (Clock::now() - request.since > kAnnounceAfter && !p.why.text.empty() &&
         !std::exchange(request.is_announced, true))

@@ -92,7 +92,7 @@ void MoveOrders::begin(Running& order, Process& p) {
     const auto& address = order.node.address;
     order.purpose = {.kind = order.command ? Purpose::Kind::await_request : Purpose::Kind::leave,
                      .proposal = order.proposal,
-                     .family = order.family,
+                     .is_new_fork = order.is_new_fork,
                      .was_away = p.state.is_remote(),
                      .was_wanted_home = p.state.is_wanted_home(),
                      .was_untraced = detacher_.is_to_settle(p.pid)};
@@ -105,7 +105,7 @@ void MoveOrders::begin(Running& order, Process& p) {
     if (session_.leads_to(address)) {
         if (order.proposal) return ask(order, Step::moving, Wish::away);
         order.outcome = outcome_of("");
-        return leave_at_once(p, order.family);
+        return leave_at_once(p, order.is_new_fork);
     }
     if (!p.state.is_remote()) return find(order);
     ask(order, Step::relaying, Wish::next_node, std::string(kNodeRequest) + to_hex(order.node));
@@ -179,9 +179,9 @@ void MoveOrders::finish(const Running& order, const MovedFrame& outcome) {
                           .seconds = static_cast<float>(monotonic_seconds() - order.since)});
 }
 
-void MoveOrders::leave_at_once(Process& p, uint64_t family) {
+void MoveOrders::leave_at_once(Process& p, bool is_new_fork) {
     auto fits = check_limits(p.pid, setup_.node_limits);
-    auto refusal = fits ? outgoing_.send_away(p, family) : fits.error().what;
+    auto refusal = fits ? outgoing_.send_away(p, is_new_fork) : fits.error().what;
     if (!refusal.empty()) p.why = "it can't leave: " + refusal;
 }
 
@@ -208,7 +208,7 @@ void MoveOrders::on_arrived(const Handover& handover, SupervisorId from, bool is
     } else if (p && purpose.kind == Purpose::Kind::keep) {
         if (purpose.was_away || purpose.was_wanted_home || purpose.was_untraced) restore(*p, purpose);
     } else if (p && purpose.kind == Purpose::Kind::leave && !is_misdirected) {
-        if (!purpose.proposal) return leave_at_once(*p, purpose.family);
+        if (!purpose.proposal) return leave_at_once(*p, purpose.is_new_fork);
         auto& order = orders_[pid] = {};
         order.pid = pid, order.proposal = purpose.proposal, order.since = monotonic_seconds();
         ask(order, Step::moving, Wish::away);

@@ -27,7 +27,7 @@ struct MoveOrder {
     NodeSpec node;          // An empty address is home.
     uint64_t proposal = 0;  // The balancer's number of the move.
     uint64_t command = 0;   // The client of the control socket, which asks the next supervisor for the move itself.
-    uint64_t family = 0;    // As in Company.
+    bool is_new_fork = false;  // As in Company.
 };
 
 class MoveOrders {
@@ -91,7 +91,7 @@ private:
     void gather(Running&, Process&);
     void ask(Running&, Step, Wish, const std::string& place = {});
     void finish(const Running&, const MovedFrame&);
-    void leave_at_once(Process&, uint64_t family);
+    void leave_at_once(Process&, bool is_new_fork);
     void restore(Process&, const Purpose&);
     bool settle(HomePid, const Awaited&);
     void return_to_leader();

@@ -106,9 +106,9 @@ float cpu_seconds_of(const DeputyProcess& p) {
 float anonymous_bytes(HomePid pid) { return static_cast<float>(TaskStatus(pid).number("RssAnon").value_or(0) << 10); }
 
 float migration_cost_s(HomePid pid) {
-    // A node that has a sibling's pages copies them at about this rate.
-    constexpr float kFixedS = 0.02F, kCopyBytesPerS = 1e9F;
-    return kFixedS + anonymous_bytes(pid) / kCopyBytesPerS;
+    // Its pages are compared with a sibling's on the node at about this rate.
+    constexpr float kFixedS = 0.02F, kComparedBytesPerS = 1e9F;
+    return kFixedS + anonymous_bytes(pid) / kComparedBytesPerS;
 }
 
 ProgramRun run_at_home(HomePid pid, float cpu_s) {

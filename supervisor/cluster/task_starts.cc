@@ -119,11 +119,10 @@ void TaskStarts::go_on_with_fork(Process& p) {
     auto [kind, to] = destination_of(p);
     if (kind == Destination::Kind::undecided) return;
     p.why = std::move(forks_.extract(pid).mapped());
-    auto family = static_cast<uint64_t>(task->parent.value);
     if (kind == Destination::Kind::node && to == group_.id())
-        orders_.start({.pid = pid, .node = {.address = verdict.node}, .family = family});
+        orders_.start({.pid = pid, .node = {.address = verdict.node}, .is_new_fork = true});
     else if (kind == Destination::Kind::node &&
-             handovers_.give_stopped(p, to, {.kind = Purpose::Kind::leave, .family = family}))
+             handovers_.give_stopped(p, to, {.kind = Purpose::Kind::leave, .is_new_fork = true}))
         return;
     go_on_at_home(p, HomeTid(pid.value));
 }

@@ -7,6 +7,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
+#include "loader/pages/family.h"
 #include "loader/tracing/asleep.h"
 
 namespace omx {
@@ -38,6 +39,7 @@ void UsageSampler::update(std::vector<BalancedProcess> processes, uint64_t call_
         entry.process = std::move(process);
         if (!entry.report.started) entry.report.started = TaskStat(entry.process.pid)[TaskStat::began];
         if (entry.process.node.empty() && !entry.process.in_transit) sample_at_home(entry, now);
+        if (processes.size() > 1 || !entry.process.node.empty() || entry.kinship.lineage) sample_kinship(entry, now);
     }
     entries_ = std::move(entries);
     // Bytes are counted for the job, so each call gets the average.
@@ -45,6 +47,15 @@ void UsageSampler::update(std::vector<BalancedProcess> processes, uint64_t call_
         bytes_per_call_ = static_cast<float>(call_bytes - call_bytes_) / static_cast<float>(calls - calls_);
     calls_ = calls;
     call_bytes_ = call_bytes;
+}
+
+// For a guest this finds what its deputy has kept.
+void UsageSampler::sample_kinship(Entry& entry, double now) {
+    constexpr double kAgainS = 2;
+    if (entry.process.in_transit || now < entry.kinship.next_look) return;
+    auto pid = entry.process.pid;
+    auto bytes = entry.report.memory_bytes < kBigBytes ? 0 : estimate_shared_bytes(pid);
+    entry.kinship = {bytes ? lineage_of(pid) : 0, static_cast<float>(bytes), now + kAgainS};
 }
 
 // It matters only for a task that holds memory. One that keeps waking polls for something.
@@ -120,7 +131,7 @@ ProcessUsage UsageSampler::usage_at_home(const Counters& from, const Counters& t
 void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now, uint32_t traps) {
     auto found = entries_.find(pid);
     if (found == entries_.end() || found->second.process.node.empty() || text.empty()) return;
-    auto& [process, last, report, detail, shared, is_grouped] = found->second;
+    auto& [process, last, report, detail, shared, is_grouped, kinship] = found->second;
     TaskStat stat{std::string(text)};
     Counters counters{.time = now,
                       .user_s = seconds(stat[TaskStat::user]),
@@ -220,6 +231,7 @@ std::vector<ProcessDetail> UsageSampler::details() const {
     for (const auto& [pid, entry] : entries_) {
         auto& detail = all.emplace_back(entry.detail);
         detail.pid = pid.value, detail.task = entry.process.task.value, detail.is_stopped |= entry.process.is_stopped;
+        detail.lineage = entry.kinship.lineage, detail.shared_bytes = entry.kinship.shared_bytes;
     }
     return all;
 }

@@ -33,6 +33,11 @@ private:
         ProgramRun descendants;
         IoCounters io;
     };
+    struct Kinship {
+        uint64_t lineage = 0;
+        float shared_bytes = 0;
+        double next_look = 0;
+    };
     struct Entry {
         BalancedProcess process;
         std::optional<Counters> last;
@@ -40,7 +45,9 @@ private:
         ProcessDetail detail;
         std::vector<SharedMapping> shared;
         bool is_grouped = false;
+        Kinship kinship;
     };
+    static void sample_kinship(Entry&, double now);
     static void sample_at_home(Entry&, double now);
     static bool awaits_clock(const Entry&, Counters& last);
     static ProcessUsage usage_at_home(const Counters& from, const Counters& to);

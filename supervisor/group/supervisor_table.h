@@ -33,6 +33,7 @@ struct SupervisorRow {
     std::atomic<bool> is_listed, has_remote_memory, allows_richer_cpus;
     std::atomic<double> paused_until;  // Its node has refused a program, and gets none until then.
     SharedText name, address, numeric_address;
+    SharedText family_stores;  // See FamilyStores.
 
     [[nodiscard]] bool is_running() const { return state == State::open || state == State::closed; }
     [[nodiscard]] bool leads_to(std::string_view node) const {

@@ -30,7 +30,7 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
     enlist(registry_, incoming_, outgoing_, deferred_, detacher_, relay_, signals_, procfs_, mappings_, late_writes_,
            metadata_, file_server_, kept_, shared_, old_copies_, injector_, scheduling_, programs_,
            usage_, dispatcher_, stays_, recovery_, checkpointer_, planner_, first_checkpoints_, protections_,
-           one_way_failures_, return_trips_, balancing_, role_);
+           one_way_failures_, return_trips_, balancing_, role_, inherited_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us
@@ -93,6 +93,7 @@ Status Job::run() {
         detacher_.let_debuggers_go_on();
         auto idle_since = Spinner::Clock::now();
         deferred_.go_on_emptying();
+        family_stores_.publish();
         more |= file_server_.send_files();
         more |= pieces_.send_some();
         more |= outgoing_.send_pages();

@@ -17,6 +17,8 @@
 #include "supervisor/delegation/delegation_server.h"
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/driver/process_driver.h"
+#include "supervisor/families/family_stores.h"
+#include "supervisor/families/inherited_pages.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/fs/proc_queries.h"
@@ -168,7 +170,9 @@ private:
          .reply = std::bind_front(&SyscallServer::reply, &syscalls_),
          .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_)}};
     WidePrograms wide_{setup_, group_, report_, policy_};
-    Protections protections_{setup_, loop_, table_, policy_, late_writes_,
+    InheritedPages inherited_{loop_, table_};
+    FamilyStores family_stores_{group_};
+    Protections protections_{setup_, loop_, table_, family_stores_, policy_, late_writes_,
         {.on_schedule_change = [this] { planner_.on_schedule_change(), reporter_.wake(); },
          .run_one_way_call = [this](View call) { syscalls_.on_call({}, call); }}};
     CallGuard guard_{table_, protections_,
@@ -210,10 +214,10 @@ private:
         {.keeps_guest = std::bind_front(&Dispatcher::keeps_guest, &dispatcher_),
          .choose = std::bind_front(&Dispatcher::choose, &dispatcher_)}};
     DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};
-    OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, table_, registry_, policy_, injector_, session_,
+    OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, table_, inherited_, registry_, policy_, injector_, session_,
         old_copies_, requests_, file_server_, mappings_, syscalls_, signals_, detacher_,
         restorer_, first_checkpoints_};
-    IncomingMigration incoming_{setup_, loop_, link_, stats_, shared_, kept_, keeper_, table_, registry_, injector_,
+    IncomingMigration incoming_{setup_, loop_, link_, stats_, shared_, kept_, keeper_, table_, inherited_, registry_, injector_,
         report_, session_, old_copies_, file_server_, protections_, syscalls_, signals_,
         restorer_, recovery_};
     ThreadRestorer restorer_{recalls_, late_writes_.output(), table_, registry_, injector_, requests_, syscalls_,
@@ -233,7 +237,7 @@ private:
     Checkpointer checkpointer_{link_, control_, kept_, table_, session_, protections_, syscalls_, incoming_};
     CheckpointPlanner planner_{setup_, loop_, link_, table_, report_, session_, protections_, first_checkpoints_,
         checkpointer_};
-    Recovery recovery_{setup_, table_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
+    Recovery recovery_{setup_, table_, inherited_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
         termination_, incoming_, std::bind_front(&JobReport::say_for_job, &report_)};
     ProtectionReporter reporter_{setup_, loop_, protections_};
     ControlServer control_server_{setup_, link_, control_, group_, residents_, table_, policy_, session_, requests_,

@@ -175,7 +175,7 @@ void Detacher::end_at_home(std::string_view why, std::string_view warning) {
     asked_to_end_ = true;
     std::vector<HomePid> leaving;                  // they need not go all the way only to come back
     for (auto& [pid, p] : table_.processes())
-        if (p->departure && p->departure->state.phase() != MigrationPhase::freezing) leaving.push_back(pid);
+        if (p->departure && (p->departure->state.phase() != MigrationPhase::freezing || !p->departure->expected_there)) leaving.push_back(pid);
     for (auto pid : leaving)
         if (auto p = table_.process(pid); p && p->departure) outgoing_.stay(*p, Cause::called_off);
     for (auto& [pid, p] : table_.processes()) p->state.call_off_return(false), p->state.want_home(Cause::asked);

@@ -75,10 +75,10 @@ std::string_view OutgoingMigration::why_not_now(Process& p) const {
 }
 
 // Why it can't, if it is clear at once; else it will go, with all who share memory with it, or stay with the reason.
-std::string OutgoingMigration::send_away(Process& p, uint64_t family) {
+std::string OutgoingMigration::send_away(Process& p, bool is_new_fork) {
     if (p.state.is_remote() || p.departure) return {};
     auto company = std::make_shared<Company>();
-    company->family = family;
+    company->is_new_fork = is_new_fork;
     company->all = who_leaves_with(p.pid);
     if (company->all.size() > 1 && !setup_.node_features.has(Feature::remote_memory)) p.steering.keep_with_sharers();
     for (auto pid : company->all)
@@ -112,9 +112,9 @@ void OutgoingMigration::have_expected(Process& p) {
     auto all = company_of(p);
     bool others_stand = std::ranges::any_of(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
     auto& other = p.departure->other;
-    if (!others_stand) other = OtherSide{rooms_for(p.pid)};
+    if (!others_stand) other = OtherSide::of(p.pid, setup_.node_features.has(Feature::families));
     p.has_stub = true;
-    link_.send(FrameType::expect, p.departure->company->family, ExpectFrame{p.pid, files_mapped_by(p.pid, registrar, file_server_.lookups().found_for(p.pid)), other.rooms, other.seed});
+    link_.send(FrameType::expect, 0, other.expect(p.pid, files_mapped_by(p.pid, registrar, file_server_.lookups().found_for(p.pid))));
 }
 
 // Who leaves with it, itself included, and hasn't ended meanwhile.
@@ -133,6 +133,18 @@ void OutgoingMigration::on_expected(const ExpectedFrame& expected) {
     if (d->precopy == Departure::Precopying::waits_for_pages) d->precopy = Departure::Precopying::no;
     if (!std::exchange(d->expected_there, true) && expected.has_rooms) start_precopy(p, expected.stop_and_copy);
     stop_to_leave(p);
+    leave_if_all_rest(p);
+}
+
+// The node takes the members of a family one by one, and says twice a second that it is not ready. A stopped process takes no signal.
+void OutgoingMigration::wait_for_turn(Process& p) {
+    auto& d = *p.departure;
+    if (!d.company->is_new_fork || !d.other.family || d.company->all.size() > 1) return;
+    d.has_rooms = true;
+    TaskStatus status(p.pid);
+    if (status.pending() & ~status.mask("SigBlk") & ~status.mask("SigIgn") & ~(uint64_t{1} << (SIGWINCH - 1))) return stay(p, "it has got a signal");
+    bool can_stop = d.state.phase() == MigrationPhase::setup && table_.thread(HomeTid(p.pid.value)) && !status.has_ended();
+    if (can_stop && may_interrupt_calls(p.pid)) come_to_rest(p);
 }
 
 // When the node has what all of them map, and nearly all of their memory.
@@ -178,7 +190,7 @@ void OutgoingMigration::leave_if_all_rest(Process& p) {
     if (more && has_kernels_threads(p.pid)) return stay(p, kHasRing);
     auto all_rest = [&](Process* each) {
         return each->departure->state.phase() == MigrationPhase::freezing && std::ranges::all_of(each->threads, rests) &&
-               count(*each) == each->threads.size();
+               count(*each) == each->threads.size() && each->departure->expected_there;
     };
     if (!std::ranges::all_of(company_of(p), all_rest) || takes_newcomers_along(p)) return;
     p.departure->company->others.emplace(p.departure->company->all);

@@ -18,6 +18,7 @@ std::vector<SlotOp> emptying(std::vector<AddressRange> keep, const Image& image)
     constexpr uint64_t page = OMX_PAGE, top = 0x7ffffffff000;
     keep.push_back({OMX_BLOB_BASE, OMX_BLOB_BASE + OMX_BLOB_BYTES});
     keep.push_back({OMX_SLOTS_BASE, OMX_WINDOW_BASE + OMX_WINDOW_SPAN});
+    keep.push_back(kStagingArea);
     keep.push_back({OMX_BIG_BASE, OMX_BIG_BASE + OMX_BIG_SPAN});
     std::vector<SlotOp> ops;
     auto locked = [](auto& r) { return (r.traits & trait::locked) != 0; };
@@ -79,7 +80,7 @@ void DeferredWork::go_on_emptying(Thread& t) {
         if (t.call.aside() && t.call.is_idle()) takes_up_call(t);
         return;
     }
-    constexpr size_t kAtOnce = 12;                       // of a new program that is all, and takes no time
+    constexpr size_t kAtOnce = 13;                       // of a new program that is all, and takes no time
     auto some = ops.begin() + (ops.size() > kAtOnce ? 1 : static_cast<ptrdiff_t>(ops.size()));
     std::vector<SlotOp> now(ops.begin(), some);
     ops.erase(ops.begin(), some);

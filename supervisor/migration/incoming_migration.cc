@@ -29,6 +29,7 @@
 #include "supervisor/base/silent_read.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/key_ops.h"
+#include "supervisor/families/inherited_pages.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/host/served_file.h"
 #include "supervisor/migration/descriptor_inbox.h"
@@ -102,7 +103,11 @@ void IncomingMigration::on_leave(const LeaveFrame& leave) {
     auto cause = p->homecoming->reason.cause;
     p->homecoming->call = leave.call;
     p->homecoming->dies = leave.dies;
-    p->homecoming->expected_bytes = leave.memory_bytes;
+    // What its deputy has kept needs no room, unless the last checkpoint shows that the guest has changed it.
+    auto inherited = kind == MigrationKind::incoming ? inherited_.bytes_of(p->pid) : 0;
+    if (auto* guest = protections_.find(p->pid); guest && guest->pages && guest->pages->committed_bytes())
+        inherited = std::min(inherited, guest->pages->shared_bytes());
+    p->homecoming->expected_bytes = leave.memory_bytes - std::min(leave.memory_bytes, inherited);
     if (leave.call == kUnknownInstruction) p->cpu_needs.note_unknown_instruction(setup_.node_cpu, setup_.hello.cpu);
     if (cause == Cause::too_many_processes) p->state.set_goal(Goal::home);    // else each program that it starts would go there
     if (cause == Cause::stays_with_sharers) p->steering.keep_with_sharers();
@@ -223,11 +228,13 @@ Status IncomingMigration::plan_mapping(Process& p) {
     if (!text) return std::unexpected(text.error());
     auto maps = parse_maps(*text);
     if (!maps) return std::unexpected(maps.error());
-    OMX_TRY(plan_rooms(p, *maps));
+    auto staged = plan_rooms(p, *maps);
+    if (!staged) return std::unexpected(staged.error());
     OMX_TRY(plan_vdso(p, *maps));
     AddressGaps there;
     for (auto& piece : h.in_place) there.take(piece.start, piece.end);
-    Ops plain, stack;
+    for (auto& region : staged->regions) there.take(region.start, region.end);
+    Ops plain = slot_ops(staged->calls), stack;
     auto here = std::ranges::find(*maps, "[stack]", &MapsEntry::path);
     if (here == maps->end()) return fail("it has no stack");
     for (auto& g : regions) {
@@ -465,8 +472,10 @@ void IncomingMigration::lead_on(Process& p) {
     if (is_called_off && h.reason.cause == Cause::asked && h.may_stay()) return cannot_come_home(p, Cause::called_off);
     h.state.advance(MigrationPhase::transferring);
     auto kept = keeper_.take(p.pid);
-    if (kept.empty() || !h.in_place.empty()) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
+    auto inherited = inherited_.restored(p.pid);
+    if ((kept.empty() && inherited.empty()) || !h.in_place.empty()) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
     h.filler.emplace(ExpectFrame{p.pid, {}, rooms_in(h.image->regions), new_digest_seed()}, link_).put_back(std::move(kept));
+    h.filler->offer(h.lead, std::move(inherited));
     filling_.push_back(p.pid);
 }
 

@@ -12,6 +12,7 @@ namespace omx {
 
 class DeputyInjector;
 class FileServer;
+class InheritedPages;
 class JobReport;
 struct JobSetup;
 struct JobStats;
@@ -32,7 +33,7 @@ public:
     using Process = DeputyProcess;
 
     IncomingMigration(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
-                      KeptFiles& kept, PageKeeper& keeper, ProcessTable& table, const MigrationRegistry& registry,
+                      KeptFiles& kept, PageKeeper& keeper, ProcessTable& table, InheritedPages& inherited, const MigrationRegistry& registry,
                       DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
                       FileServer& file_server, Protections& protections, SyscallServer& syscalls, SignalRouter& signals,
                       ThreadRestorer& restorer, Recovery& recovery)
@@ -44,6 +45,7 @@ public:
           kept_(kept),
           keeper_(keeper),
           table_(table),
+          inherited_(inherited),
           registry_(registry),
           injector_(injector),
           report_(report),
@@ -89,6 +91,7 @@ private:
     Status plan_death(Process&);
     void die_without_core(Process&);
     Status plan_mapping(Process&);
+    Result<Unstaging> plan_rooms(Process&, const std::vector<MapsEntry>&);
     Status plan_files(Process&);
     Status plan_layout(Process&, const ProcDir&);
     void plan_cpu_timers(Process&);
@@ -106,6 +109,7 @@ private:
     KeptFiles& kept_;
     PageKeeper& keeper_;
     ProcessTable& table_;
+    InheritedPages& inherited_;
     const MigrationRegistry& registry_;
     DeputyInjector& injector_;
     JobReport& report_;
@@ -135,6 +139,5 @@ void note_borrowed(Homecoming&);
 void note_pages(Borrowed&, const PagesFrame&);
 std::vector<SlotOp> stop_cpu_timers(DeputyThread& lead);
 void note_stopped_timers(DeputyThread& lead, Image&);
-Status plan_rooms(DeputyProcess&, const std::vector<MapsEntry>&);
 
 }  // namespace omx

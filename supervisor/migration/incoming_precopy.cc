@@ -5,9 +5,11 @@
 #include <algorithm>
 
 #include "remote/process/guest_process_memory.h"
+#include "supervisor/families/inherited_pages.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/protection/protections.h"
 #include "supervisor/session/node_session.h"
 
 namespace omx {
@@ -96,18 +98,21 @@ void IncomingMigration::make_rooms(Thread& t) {
     auto& p = *t.process;
     auto& ahead = p.coming_ahead;
     if (!ahead || ahead->told || !session_.is_up()) return;
+    if (!ahead->made && setup_.node_features.has(Feature::families)) ahead->filler.offer(t.tid, inherited_.staging_for(p.pid, ahead->rooms));
+    auto rooms = ahead->rooms;
+    std::erase_if(rooms, [&](const Room& room) { return find_staged(ahead->filler.staging(), room.range); });
     if (!std::exchange(ahead->made, true)) {
         auto ops = unmapping_all_but({}, maps_of(p.pid));
-        if (ops.size() + 2 * ahead->rooms.size() > OMX_MAX_OWN_OPS) return tell_rooms(p, false);
-        for (auto& [range, no_reserve] : ahead->rooms) {
+        if (ops.size() + 2 * rooms.size() > OMX_MAX_OWN_OPS) return tell_rooms(p, false);
+        for (auto& [range, no_reserve] : rooms) {
             uint64_t flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE | (no_reserve ? MAP_NORESERVE : 0);
             uint64_t bytes = range.end - range.start;
             ops.push_back(op(SYS_mmap, {range.start, bytes, PROT_READ | PROT_WRITE, flags, ~0ull, 0}));
             ops.push_back(op(SYS_madvise, {range.start, bytes, MADV_DONTFORK}));
         }
-        return injector_.post_ours(t, ops);
+        if (!ops.empty()) return injector_.post_ours(t, ops);
     }
-    tell_rooms(p, !p.state.is_return_called_off() && has_mapped(p.pid, ahead->rooms));
+    tell_rooms(p, !p.state.is_return_called_off() && has_mapped(p.pid, rooms));
 }
 
 void IncomingMigration::on_pages_ahead(const PagesFrame& pages) {
@@ -123,21 +128,30 @@ void IncomingMigration::on_pages_ahead(const PagesFrame& pages) {
     memory.through(ending_thread(*p).tid);  // its main one may have ended
     if (!ahead.budget.allows(p->pid, pages.data.size()))
         ahead.trouble = kNoMemoryLeft;
-    else if (!memory.fill(GuestAddr(pages.address), pages.data))
+    else if (!write_staged(ahead.filler.staging(), pages.address, pages.data, [&](uint64_t at, View data) { return memory.fill(GuestAddr(at), data); }))
         ahead.trouble = "its memory can't be written";
 }
 
 // Rooms in which nothing has come go, and their regions are mapped as all others are. Who was made just when his
 // parent's deputy mapped some may have copies of them.
-Status plan_rooms(DeputyProcess& p, const std::vector<MapsEntry>& maps) {
+Result<Unstaging> IncomingMigration::plan_rooms(Process& p, const std::vector<MapsEntry>& maps) {
     auto& h = *p.homecoming;
     auto ahead = std::move(p.coming_ahead);
     p.still_watched.reset();
     if (!h.in_place.empty() && !ahead->trouble.empty()) return fail(std::string(ahead->trouble));
-    auto ops = unmapping_all_but(h.in_place, maps);
-    for (auto& piece : h.in_place) ops.push_back(op(SYS_madvise, {piece.start, piece.end - piece.start, MADV_DOFORK}));
+    // What may be outdated is compared afterwards: with the checkpoint, or by the node, which does that only for big regions.
+    Ranges compared;
+    if (auto* guest = h.is_recovery ? protections_.find(p.pid) : nullptr; guest && guest->pages) compared = guest->pages->ranges();
+    if (!h.is_recovery && !h.borrowed)
+        for (auto& room : rooms_in(h.image->regions)) compared.push_back(room.range);
+    auto staged = h.in_place.empty() ? inherited_.restore(p.pid, h.image->regions, compared)
+                                     : unstage(ahead->filler.staging(), h.image->regions, h.in_place);
+    if (!staged) return staged;
+    auto unstaged = without(h.in_place, staged->regions);
+    auto ops = unmapping_all_but(unstaged, maps);
+    for (auto& piece : unstaged) ops.push_back(op(SYS_madvise, {piece.start, piece.end - piece.start, MADV_DOFORK}));
     plan_ops(h, std::move(ops));
-    return {};
+    return staged;
 }
 
 }  // namespace omx

@@ -35,6 +35,7 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/barriers.h"
+#include "supervisor/families/inherited_pages.h"
 #include "supervisor/host/tracee_memory.h"
 #include "supervisor/calls/interrupted_calls.h"
 #include "supervisor/calls/key_ops.h"
@@ -400,6 +401,8 @@ void OutgoingMigration::run_errands(Process& p) {
     auto idle = [](auto& t) { return t.second->call.is_idle(); };
     if (*posted || d.state.phase() != MigrationPhase::dumping || !std::ranges::all_of(p.threads, idle)) return;
     if (auto sound = check_image(d.capture.image); !sound) return stay(p, sound.error().what);
+    if (d.watch && d.watch->send_family_first(d.capture.own, d.in_place)) d.precopy = Departure::Precopying::goes_on, sending_.push_back(p.pid);
+    if (d.precopy == Departure::Precopying::goes_on) return;
     Bytes body = d.writes.encode(d.capture.image);
     if (body.size() > kMaxFrameBytes / 2) return stay(p, "its memory has too many pieces");
     if (auto why = shares_no_more(d); !why.empty()) return stay(p, why);
@@ -456,8 +459,9 @@ void OutgoingMigration::has_left(Process& p) {
     for (auto& s : d->capture.image.threads)
         if (auto t = table_.thread(s.tid)) t->scheduling = s.scheduling;
     auto& lead = *table_.thread(HomeTid(p.pid.value));
-    p.emptying = emptying(d->capture.kept, d->capture.image);
-    if (d->watch) keeper_.keep(p.pid, d->watch->take_kept());
+    p.emptying = inherited_.keep(p.pid, d->capture.image, d->other.family);
+    std::ranges::move(emptying(d->capture.kept, d->capture.image), std::back_inserter(p.emptying));
+    if (d->watch) d->watch->unwatch_family(), keeper_.keep(p.pid, d->watch->take_kept());
     p.still_watched = std::move(d->watch);
     registry_.resume(p, Resumption::left_home);
     first_checkpoints_.on_departure(p, *d);

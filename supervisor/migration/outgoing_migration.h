@@ -12,6 +12,7 @@ class DeputyMappings;
 class Detacher;
 class FileServer;
 class FirstCheckpoints;
+class InheritedPages;
 struct JobSetup;
 struct JobStats;
 class KeptFiles;
@@ -31,7 +32,7 @@ public:
     using Process = DeputyProcess;
 
     OutgoingMigration(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, PageKeeper& keeper,
-                      ProcessTable& table, const MigrationRegistry& registry, JobPolicy& policy,
+                      ProcessTable& table, InheritedPages& inherited, const MigrationRegistry& registry, JobPolicy& policy,
                       DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
                       MigrationRequests& requests, FileServer& file_server, DeputyMappings& mappings,
                       SyscallServer& syscalls, SignalRouter& signals, Detacher& detacher, ThreadRestorer& restorer,
@@ -42,6 +43,7 @@ public:
           kept_(kept),
           keeper_(keeper),
           table_(table),
+          inherited_(inherited),
           registry_(registry),
           policy_(policy),
           injector_(injector),
@@ -58,7 +60,7 @@ public:
 
     void join(MigrationRegistry&);
     std::vector<HomePid> who_leaves_with(HomePid) const;
-    std::string send_away(Process&, uint64_t family = 0);
+    std::string send_away(Process&, bool is_new_fork = false);
     void have_expected(Process&);
     void rest_to_leave(Thread&);
     void leave_if_all_rest(Process&);
@@ -91,6 +93,7 @@ private:
     void start_precopy(Process&, bool stop_and_copy);
     void send_ahead(Process&, Result<Precopy>);
     bool precopy(Process&);
+    void wait_for_turn(Process&);
     void has_left(Process&);
     void stay_here(Process&, const Reason&);
     std::string_view shares_no_more(const Departure&) const;
@@ -101,6 +104,7 @@ private:
     KeptFiles& kept_;
     PageKeeper& keeper_;
     ProcessTable& table_;
+    InheritedPages& inherited_;
     const MigrationRegistry& registry_;
     JobPolicy& policy_;
     DeputyInjector& injector_;

@@ -22,23 +22,31 @@ namespace omx {
 Departure* OutgoingMigration::awaits_rooms(HomePid pid, bool node_has_some) {
     auto p = table_.process(pid);
     if (old_copies_.has_old_copy(pid)) return nullptr;
-    if (p && p->departure) return p->departure->state.phase() == MigrationPhase::setup ? p->departure.get() : nullptr;
+    if (p && p->departure) return p->departure->state.phase() == MigrationPhase::setup || !p->departure->expected_there ? p->departure.get() : nullptr;
     if (node_has_some && p && p->is_in_its_own_code() && !p->state.has_outdated_guest()) old_copies_.end_what_is_left(*p);
     if (node_has_some && !p) link_.send(FrameType::kill, 0, KillFrame{pid}), old_copies_.note_old_copy(pid);
     return nullptr;
 }
 
 void OutgoingMigration::on_held(const HeldFrame& held) {
-    if (auto d = awaits_rooms(held.pid, true); d && !d->expected_there) d->other.holds(held);
+    auto d = awaits_rooms(held.pid, true);
+    if (!d || d->expected_there) return;
+    d->other.holds(held);
+    if (d->other.held.empty() && held.seed == d->other.seed) wait_for_turn(*table_.process(held.pid));
 }
 
 // The node has room for it. Only a thread of its own can make what watches its memory: at the next stop of the main one.
 void OutgoingMigration::start_precopy(Process& p, bool stop_and_copy) {
     p.departure->has_rooms = true;
-    // A new fork has done nothing yet that it could go on with, and its family may be too short-lived for rounds.
-    if (stop_and_copy || p.departure->company->family) return send_ahead(p, Precopy::stop_and_copy(p.pid, p.departure->other));
+    auto& d = *p.departure;
+    // A member of a group sends a round even so, because its relatives in that group wait for the end of its turn.
+    stop_and_copy |= d.company->is_new_fork && (!d.other.family || d.company->all.size() == 1);
+    if (stop_and_copy && !d.other.family) return send_ahead(p, Precopy::stop_and_copy(p.pid, d.other));
     auto lead = table_.thread(HomeTid(p.pid.value));
-    if (!lead || p.stopped || lead->long_write || !lead->call.is_at_home() || TaskStatus(p.pid).has_ended()) return;
+    if (stop_and_copy || !lead || p.stopped || lead->long_write || !lead->call.is_at_home() || TaskStatus(p.pid).has_ended()) {
+        if (auto copy = d.other.family ? Precopy::stop_and_copy(p.pid, d.other) : fail("")) d.watch = std::move(*copy);
+        return;
+    }
     p.departure->precopy = Departure::Precopying::starts;
     lead->asleep = asleep(lead->tid);
     interrupt(*lead);
@@ -77,6 +85,11 @@ bool OutgoingMigration::precopy(Process& p) {
     auto next = d.watch->send_some(link_);
     d.bytes = d.watch->bytes();
     if (next != Precopy::Next::done) return next == Precopy::Next::at_once;
+    if (d.state.phase() == MigrationPhase::dumping) {
+        d.precopy = Departure::Precopying::no;
+        d.watch->has_failed() ? stay(p, "its memory can't be read") : run_errands(p);
+        return false;
+    }
     auto to_come = d.watch->to_come();
     d.precopy = to_come.empty() ? Departure::Precopying::no : Departure::Precopying::waits_for_pages;
     if (!to_come.empty()) link_.send(FrameType::to_come, 0, ToComeFrame{p.pid, std::move(to_come)});

@@ -22,8 +22,8 @@ namespace omx {
 // Who leave home together, because they share memory: all of them, or nobody.
 struct Company {
     std::vector<HomePid> all;
-    // The same for forks of one parent, whose memories are much alike: the node keeps one for the next. 0: none.
-    uint64_t family = 0;
+    // It has done nothing yet that it could go on with, so it needs no pre-copy, and waits without taking home's CPUs.
+    bool is_new_fork = false;
     std::vector<HomePid> at_home;        // who was there when they were asked, and shares nothing with them
     std::map<FileId, uint64_t> memory;   // what they share that has no file: how they name it on their way
     SentMemory sent;                     // … and what of it is in the pages of one of them

@@ -10,6 +10,7 @@
 
 #include "loader/image/image_check.h"
 #include "loader/os/local_files.h"
+#include "loader/pages/shared_parts.h"
 #include "supervisor/host/unnamed_file.h"
 
 namespace omx {
@@ -19,15 +20,16 @@ off_t offset_of_slot(uint32_t slot) { return static_cast<off_t>((slot - uint64_t
 
 }  // namespace
 
-Result<PageStore> PageStore::create(const std::string& directory) {
+Result<UniqueFd> create_checkpoint_file(const std::string& directory) {
     if (!is_local_path(std::filesystem::absolute(directory)))
         return fail(fmt::format("no checkpoint can be stored in {}, which is on a file server", directory));
     auto file = create_without_name(directory);
     if (!file) return fail_errno(fmt::format("no checkpoint can be stored in {}", directory));
-    return PageStore(std::move(file));
+    return file;
 }
 
 uint64_t PageStore::committed_bytes() const { return committed_pages_ * kPage; }
+uint64_t PageStore::shared_bytes() const { return shared_pages_ * kPage; }
 uint64_t PageStore::file_bytes() const { return uint64_t{slots_} * kPage; }
 
 Status PageStore::reserve(uint64_t bytes, const MayGrow& may_grow) {
@@ -38,7 +40,7 @@ Status PageStore::reserve(uint64_t bytes, const MayGrow& may_grow) {
         std::max(pages - free_.size(), std::clamp<uint64_t>(slots_ / 8, kLeastGrowthPages, kMostGrowthPages));
     rlimit limit{};
     // Beyond this limit the supervisor would get SIGXFSZ.
-    if (slots_ + more > UINT32_MAX || getrlimit(RLIMIT_FSIZE, &limit) < 0 || (slots_ + more) * kPage > limit.rlim_cur)
+    if (slots_ + more >= kOfFamily || getrlimit(RLIMIT_FSIZE, &limit) < 0 || (slots_ + more) * kPage > limit.rlim_cur)
         return fail("its checkpoint would exceed the limit of file size (ulimit -f)");
     OMX_TRY(may_grow(fd(), more * kPage));
     if (fallocate(fd(), 0, static_cast<off_t>(file_bytes()), static_cast<off_t>(more * kPage)) < 0 &&
@@ -53,7 +55,66 @@ Status PageStore::reserve(uint64_t bytes, const MayGrow& may_grow) {
     return {};
 }
 
+void PageStore::share(std::shared_ptr<FamilyStore> family, Ranges pages) {
+    if (!family_) family_ = std::move(family);
+    if (family_) to_share_ = std::move(pages);
+}
+
+void PageStore::for_each_committed(const auto& visit) const {
+    for (const auto& [number, chunk] : committed_)
+        for (uint64_t i = 0; i < kChunkPages; i++)
+            if (chunk.at(i)) visit((number * kChunkPages + i) * kPage, chunk.at(i));
+}
+
+void PageStore::start_from(const PageStore& relative) {
+    family_ = relative.family_;
+    relative.for_each_committed([this](uint64_t address, Slot slot) {
+        if (slot & kOfFamily) set_written(address, slot);
+    });
+    commit(false);
+}
+
+Ranges PageStore::ranges() const {
+    Ranges all;
+    for_each_committed([&](uint64_t address, Slot) { append(all, {address, address + kPage}); });
+    return all;
+}
+
+std::vector<PageDigest> PageStore::digests(AddressRange range) const {
+    std::vector<PageDigest> all;
+    for (auto page = range.start / kPage; page < range.end / kPage; page++) {
+        Slot slot = committed_.at(page / kChunkPages).at(page % kChunkPages);
+        all.push_back(slot & kOfFamily ? family_->digest_at(slot & ~kOfFamily) : PageDigest());
+    }
+    return all;
+}
+
+void PageStore::set_written(uint64_t address, Slot slot) {
+    auto& place = written_[address / kPage / kChunkPages].at(address / kPage % kChunkPages);
+    release(place);
+    place = slot;
+}
+
 Status PageStore::write(uint64_t address, View pages, const MayGrow& may_grow) {
+    Status written;
+    auto shared = [&](AddressRange, uint64_t at, View part) { return (written = write_shared(at, part, may_grow)).has_value(); };
+    auto own = [&](uint64_t at, View part) { return (written = write_own(at, part, may_grow)).has_value(); };
+    fill_parts(to_share_, address, pages, shared, own);
+    return written;
+}
+
+Status PageStore::write_shared(uint64_t address, View pages, const MayGrow& may_grow) {
+    Ranges refused;
+    uint64_t offset = 0;
+    for (auto slot : family_->add(pages, may_grow)) {
+        slot ? set_written(address + offset, slot | kOfFamily) : append(refused, {offset, offset + kPage});
+        offset += kPage;
+    }
+    for (auto [from, to] : refused) OMX_TRY(write_own(address + from, pages.subspan(from, to - from), may_grow));
+    return {};
+}
+
+Status PageStore::write_own(uint64_t address, View pages, const MayGrow& may_grow) {
     OMX_TRY(reserve(pages.size(), may_grow));
     while (pages.size() >= kPage) {
         Slot first = free_.back();
@@ -63,11 +124,7 @@ Status PageStore::write(uint64_t address, View pages, const MayGrow& may_grow) {
         if (std::cmp_not_equal(bytes, count * kPage))
             return fail_errno("its checkpoint cannot be stored", bytes < 0 ? errno : ENOSPC);
         free_.resize(free_.size() - count);
-        for (Slot slot = first; slot < first + count; slot++, address += kPage) {
-            auto& place = written_[address / kPage / kChunkPages].at(address / kPage % kChunkPages);
-            release(place);
-            place = slot;
-        }
+        for (Slot slot = first; slot < first + count; slot++, address += kPage) set_written(address, slot);
         pages = pages.subspan(count * kPage);
     }
     return {};
@@ -79,7 +136,8 @@ bool PageStore::drop(AddressRange range) {
 }
 
 void PageStore::release(Slot& slot) {
-    if (slot) free_.push_back(std::exchange(slot, 0));
+    if (slot && !(slot & kOfFamily)) free_.push_back(slot);
+    slot = 0;
 }
 
 void PageStore::release_all(Index& index) {
@@ -107,13 +165,30 @@ void PageStore::commit(bool keeps_others) {
     }
     if (!dropped_.empty())
         std::erase_if(committed_, [](const auto& each) { return each.second == Index::mapped_type{}; });
+    count_pages();
     abort();
-    committed_pages_ = slots_ - free_.size();
+    if (family_) shrink_file();
+}
+
+void PageStore::count_pages() {
+    shared_pages_ = 0;
+    if (family_) for_each_committed([this](uint64_t, Slot slot) { shared_pages_ += slot / kOfFamily; });
+    committed_pages_ = slots_ - free_.size() + shared_pages_;
+}
+
+// Room may have been reserved for pages that have gone to the family's store.
+void PageStore::shrink_file() {
+    auto unused = free_.begin();
+    while (unused != free_.end() && *unused == slots_) ++unused, slots_--;
+    free_.erase(free_.begin(), unused);
+    std::ignore = ftruncate(fd(), static_cast<off_t>(file_bytes()));
 }
 
 void PageStore::abort() {
     release_all(written_);
     dropped_.clear();
+    to_share_.clear();
+    if (!shared_pages_) family_.reset();
     if (!std::ranges::is_sorted(free_, std::greater())) std::ranges::sort(free_, std::greater());
 }
 
@@ -126,7 +201,8 @@ Result<std::optional<PageStore::Run>> PageStore::read(uint64_t from) {
         uint64_t count = 1;
         while (first + count < kChunkPages && slots.at(first + count) == slots.at(first) + count) count++;
         buffer_.resize(count * kPage);
-        auto bytes = pread(fd(), buffer_.data(), buffer_.size(), offset_of_slot(slots.at(first)));
+        int file = slots.at(first) & kOfFamily ? family_->pages_fd() : fd();
+        auto bytes = pread(file, buffer_.data(), buffer_.size(), offset_of_slot(slots.at(first) & ~kOfFamily));
         if (bytes != std::ssize(buffer_)) return fail_errno("its checkpoint cannot be read", bytes < 0 ? errno : EIO);
         return Run{base + first * kPage, buffer_};
     }

@@ -3,10 +3,12 @@
 #include <sys/syscall.h>
 
 #include "loader/os/local_files.h"
+#include "loader/pages/family.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/delegation/late_writes.h"
+#include "supervisor/families/family_stores.h"
 #include "supervisor/parcel/parcel.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/migration_registry.h"
@@ -40,7 +42,7 @@ void Protections::end_stay(HomePid pid) {
     auto node = guests_.extract(pid);
     if (!node) return;
     pool_.give(node.mapped()->schedule.budget().credit(monotonic_seconds()));
-    if (node.mapped()->pages) count_stored_bytes();
+    if (node.mapped()->pages) node.mapped()->pages.reset(), count_stored_bytes();
 }
 
 Protection* Protections::find(HomePid pid) {
@@ -144,7 +146,7 @@ checkpoint::ProtectionStatus Protections::status_of(Process& p) {
                                         .recoveries = p.steering.recoveries};
     if (!guest || !p.state.is_remote()) return status;
     status.state = p.state.is_recovering() ? recovering : guest->epoch ? is_protected : exposed;
-    status.stored_bytes = guest->pages ? guest->pages->file_bytes() : 0;
+    status.stored_bytes = guest->pages ? guest->pages->file_bytes() + guest->pages->shared_bytes() : 0;
     if (guest->epoch) {
         status.has_checkpoint = true;
         status.age_ms = static_cast<uint64_t>((monotonic_seconds() - guest->epoch->checkpoint.taken_at) * 1000);
@@ -154,20 +156,34 @@ checkpoint::ProtectionStatus Protections::status_of(Process& p) {
     return status;
 }
 
-Result<PageStore*> Protections::store_of(Protection& guest) {
-    if (guest.pages) return &*guest.pages;
+Result<UniqueFd> Protections::create_file() {
     std::vector<std::string> directories;
     for (const auto* layer : policy_.rules().policy.layers())
         if (auto words = layer->top.words("checkpoint-directory"); !words.empty()) directories = words;
     if (directories.empty() || !is_local_path("/" + directories.front())) directories = {"/var/tmp", "/tmp"};
-    auto store = PageStore::create(directories.front());
-    if (!store && directories.size() > 1) store = PageStore::create(directories.back());
-    if (!store) return std::unexpected(store.error());
-    return &guest.pages.emplace(std::move(*store));
+    auto file = create_checkpoint_file(directories.front());
+    return !file && directories.size() > 1 ? create_checkpoint_file(directories.back()) : std::move(file);
+}
+
+Result<PageStore*> Protections::store_of(Protection& guest) {
+    if (guest.pages) return &*guest.pages;
+    auto file = create_file();
+    if (!file) return std::unexpected(file.error());
+    return &guest.pages.emplace(std::move(*file));
+}
+
+void Protections::share_pages(HomePid pid, PageStore& store, Ranges pages) {
+    auto lineage = pages.empty() ? 0 : lineage_of(pid);
+    if (!lineage) return;
+    auto family = store.family() ? store.family() : families_.find(lineage, bytes_of(pages));
+    if (auto file = family ? fail("") : create_file())
+        if (auto made = FamilyStore::create(std::move(*file), lineage, bytes_of(pages)))
+            families_.add(family = std::make_shared<FamilyStore>(std::move(*made)));
+    store.share(std::move(family), std::move(pages));
 }
 
 void Protections::count_stored_bytes() {
-    uint64_t bytes = 0;
+    uint64_t bytes = families_.added_bytes();
     for (const auto& [pid, guest] : guests_) bytes += guest->pages ? present(guest->pages).file_bytes() : 0;
     ledger_.set_stored_bytes(bytes);
 }
@@ -200,6 +216,7 @@ void Protections::load(Process& p, Parcel& parcel) {
     auto& guest = begin_stay(p, mode);
     parcel.get(guest.exposed_by, guest.exposing_call, guest.obstacle, guest.pages, guest.schedule, guest.sharers,
                guest.secrecy);
+    if (auto family = guest.pages ? guest.pages->family() : nullptr; family && family->map_index()) families_.add(family);
     if (parcel.take<bool>()) {
         auto& [from, signals, undo, output] = guest.epoch.emplace(Checkpoint());
         parcel.get(from.body, from.files, from.cpu_time, from.monotonic, from.taken_at, from.has_pages, from.calls,

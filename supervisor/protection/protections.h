@@ -17,6 +17,7 @@ namespace omx {
 constexpr std::string_view kNoCheckpointYet = "it has no checkpoint yet";
 constexpr std::string_view kMemoryWasAccessed = "another process has accessed its memory";
 
+class FamilyStores;
 class JobPolicy;
 struct JobSetup;
 class LateWrites;
@@ -55,10 +56,11 @@ public:
         std::function<void()> on_schedule_change;
         std::function<void(View call)> run_one_way_call;
     };
-    Protections(const JobSetup& setup, Loop& loop, ProcessTable& table, JobPolicy& policy, LateWrites& late_writes,
+    Protections(const JobSetup& setup, Loop& loop, ProcessTable& table, FamilyStores& families, JobPolicy& policy, LateWrites& late_writes,
                 Hooks hooks)
         : setup_(setup),
           table_(table),
+          families_(families),
           policy_(policy),
           late_writes_(late_writes),
           hooks_(std::move(hooks)),
@@ -92,6 +94,8 @@ public:
 
     // Creates the guest's file at the first use.
     Result<PageStore*> store_of(Protection&);
+    // These pages of the guest's next checkpoint go to its family's store, if there can be one.
+    void share_pages(HomePid, PageStore&, Ranges);
     PageStore::MayGrow disk_budget_of(const Protection&);
     MachineLedger& ledger() { return ledger_; }
     PausePool& pool() { return pool_; }
@@ -101,9 +105,11 @@ private:
     void save(Process&, Parcel&);
     void load(Process&, Parcel&);
     void count_stored_bytes();
+    Result<UniqueFd> create_file();
 
     const JobSetup& setup_;
     ProcessTable& table_;
+    FamilyStores& families_;
     JobPolicy& policy_;
     LateWrites& late_writes_;
     Hooks hooks_;

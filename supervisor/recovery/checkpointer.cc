@@ -3,6 +3,7 @@
 #include <sys/syscall.h>
 
 #include "loader/image/image_check.h"
+#include "loader/pages/family.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
 #include "supervisor/control/control.h"
@@ -23,9 +24,38 @@ namespace {
 constexpr double kLeastBookedPause = 0.025;
 }
 
+// The node knows no checkpoint of a guest that was forked there, or has come from another node. It need not send what
+// the family's store has.
+void Checkpointer::offer_family_pages(HomePid pid, Protection& guest) {
+    constexpr uint64_t kBytesPerFrame = 16 << 20;
+    auto lineage_in = [](const Protection& each) {
+        return each.pages && each.pages->shared_bytes() ? each.pages->family()->lineage() : 0;
+    };
+    uint64_t lineage = 0;
+    for (const auto& [other, relative] : protections_.all()) {
+        if (guest.pages || guest.epoch || !lineage_in(*relative)) continue;
+        if (!lineage) lineage = lineage_of(pid);
+        if (lineage == lineage_in(*relative) && protections_.store_of(guest))
+            present(guest.pages).start_from(present(relative->pages));
+    }
+    if (!lineage_in(guest)) return;
+    const auto& pages = present(guest.pages);
+    guest.base = ++last_number_;
+    Link::Together together(link_);
+    for (auto [start, end] : pages.ranges()) {
+        for (auto at = start; at < end; at += kBytesPerFrame) {
+            Bytes body;
+            codec::append<FromHome>(body, Digests{pid, guest.base, pages.family()->seed(), at,
+                                                  pages.digests({at, std::min(end, at + kBytesPerFrame)})});
+            link_.send(FrameType::checkpoint, 0, View(body));
+        }
+    }
+}
+
 void Checkpointer::start(Process& p, CheckpointPurpose purpose, std::optional<double> longest_s) {
     auto& guest = *protections_.find(p.pid);
     guest.was_accessed = false;
+    if (!guest.base) offer_family_pages(p.pid, guest);
     auto& attempt = attempts_[p.pid] = {.number = ++last_number_, .purpose = purpose, .began = monotonic_seconds()};
     if (longest_s && guest.schedule.expected_pause() > kLeastBookedPause) {
         attempt.booked_s = guest.schedule.expected_pause();
@@ -183,6 +213,19 @@ bool Checkpointer::take(const Pages& pages) {
 bool Checkpointer::take(const Dropped& dropped) {
     return !receiving(dropped.pid, dropped.number) ||
            present(protections_.find(dropped.pid)->pages).drop({dropped.start, dropped.end});
+}
+
+bool Checkpointer::take(const Shared& shared) {
+    if (!receiving(shared.pid, shared.number)) return true;
+    Ranges pages;
+    for (auto [start, end] : shared.pages) {
+        if (start % kPage || end % kPage || start >= end || (!pages.empty() && start < pages.back().end)) return false;
+        pages.push_back({start, end});
+    }
+    // The size of the family's index follows from this claim, and room for so much has been found on the disk.
+    if (bytes_of(pages) / 2 <= table_.process(shared.pid)->homecoming->expected_bytes)
+        protections_.share_pages(shared.pid, present(protections_.find(shared.pid)->pages), std::move(pages));
+    return true;
 }
 
 bool Checkpointer::take(const End& end) {

@@ -54,6 +54,8 @@ private:
     bool take(const checkpoint::Pages&);
     bool take(const checkpoint::Dropped&);
     bool take(const checkpoint::End&);
+    bool take(const checkpoint::Shared&);
+    void offer_family_pages(HomePid, Protection&);
     Result<bool> is_settled(Process&, const Image&);
     void commit(Process&, bool keeps_base);
     void give_up(Process&, const std::string& why);

@@ -2,6 +2,7 @@
 
 #include "loader/image/image_check.h"
 #include "loader/os/task_status.h"
+#include "loader/pages/family.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/present.h"
 #include "supervisor/base/job_setup.h"
@@ -21,9 +22,10 @@ void turn_homewards(Image& image) {
 
 }  // namespace
 
-Status FirstCheckpoints::reserve(Process& p, Protection& guest) {
+Status FirstCheckpoints::reserve(Process& p, Protection& guest, uint64_t shared_bytes) {
     TaskStatus status(p.pid);
     uint64_t bytes = (status.number("RssAnon").value_or(0) + status.number("VmSwap").value_or(0)) << 10;
+    bytes -= std::min(bytes, shared_bytes);
     auto store = protections_.store_of(guest);
     return store ? (*store)->reserve(bytes, protections_.disk_budget_of(guest)) : std::unexpected(store.error());
 }
@@ -69,7 +71,9 @@ void FirstCheckpoints::on_departure(Process& p, Departure& departure) {
     auto* guest = begin(p, Checkpoint::of(std::move(departure.capture.image), {}, kept_));
     if (!guest) return;
     present(guest->epoch).checkpoint.monotonic = departure.monotonic;
-    auto room = reserve(p, *guest);
+    auto shared = shared_pages(p.pid, departure.other.family.rooms);
+    auto room = reserve(p, *guest, bytes_of(shared));
+    if (room) protections_.share_pages(p.pid, present(guest->pages), std::move(shared));
     auto source =
         room ? PageSource::open(HomeTid(p.pid.value), std::move(departure.all_own)) : std::unexpected(room.error());
     if (source) {

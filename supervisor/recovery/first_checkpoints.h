@@ -37,7 +37,7 @@ private:
         PageDigests hash{seed};
     };
     Protection* begin(Process&, Result<Checkpoint>);
-    Status reserve(Process&, Protection&);
+    Status reserve(Process&, Protection&, uint64_t shared_bytes = 0);
     Result<bool> store(Protection&, HomePid, Storing&);
     // True: there is more to do.
     bool step(Process&);

@@ -12,6 +12,7 @@
 #include "protocol/syscalls/marshal_sizes.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/delegation/late_writes.h"
+#include "supervisor/families/inherited_pages.h"
 #include "supervisor/lifecycle/termination.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/process/deputy_injector.h"
@@ -191,7 +192,10 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
     homecoming.is_recovery = true;
     homecoming.reason = rollback.what;
     homecoming.monotonic = checkpoint.monotonic;
-    homecoming.expected_bytes = checkpoint.has_pages ? present(guest.pages).committed_bytes() : 0;
+    if (checkpoint.has_pages) {
+        const auto& pages = present(guest.pages);
+        homecoming.expected_bytes = pages.committed_bytes() - std::min(pages.shared_bytes(), inherited_.bytes_of(p.pid));
+    }
     homecoming.signals = epoch.signals.all();
     auto& image = homecoming.image.emplace(checkpoint.image);
     guest.epoch.reset();
@@ -233,7 +237,7 @@ Result<bool> Recovery::fill(Process& p, Rollback& rollback) {
     const auto& checkpoint = present(rollback.checkpoint);
     auto write = [&](uint64_t address, View data) -> Status {
         if (!lies_in_memory(checkpoint.image.regions, address, address + data.size()) ||
-            !homecoming.fill(address, data))
+            !inherited_.fill(p, address, data))
             return fail("its memory cannot be written");
         homecoming.bytes += data.size();
         return {};

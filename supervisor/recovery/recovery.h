@@ -7,6 +7,7 @@ namespace omx {
 
 class FirstCheckpoints;
 class IncomingMigration;
+class InheritedPages;
 class OldCopies;
 class SyscallServer;
 class Termination;
@@ -14,11 +15,12 @@ class Termination;
 class Recovery {
 public:
     using Process = DeputyProcess;
-    Recovery(const JobSetup& setup, ProcessTable& table, OldCopies& old_copies, LateWrites& late_writes,
+    Recovery(const JobSetup& setup, ProcessTable& table, InheritedPages& inherited, OldCopies& old_copies, LateWrites& late_writes,
              Protections& protections, FirstCheckpoints& first, SyscallServer& syscalls, Termination& termination,
              IncomingMigration& incoming, std::function<void(const std::string&)> say)
         : setup_(setup),
           table_(table),
+          inherited_(inherited),
           old_copies_(old_copies),
           late_writes_(late_writes),
           protections_(protections),
@@ -62,6 +64,7 @@ private:
 
     const JobSetup& setup_;
     ProcessTable& table_;
+    InheritedPages& inherited_;
     OldCopies& old_copies_;
     LateWrites& late_writes_;
     Protections& protections_;

@@ -106,6 +106,8 @@ Status RelayTarget::pass_expect(Arrival& arrival, View body, const std::vector<R
     auto expect = ExpectFrame::decode(body);
     if (!expect) return std::unexpected(expect.error());
     expect->files.clear();
+    if (!setup_.node_features.has(Feature::families)) expect->family = {};
+    if (!expect->family && expect->rooms.size() > kMostRooms) expect->rooms.clear();
     for (const auto& relayed : files)
         if (auto key = relayed.file ? register_file(arrival.pid, relayed) : fail("")) expect->files.push_back(*key);
     arrival.answers_due++;

@@ -84,6 +84,12 @@ def count_tripwires(play, name):
 
 
 @event
+def count_bases(play, node):
+    below = processes.descendants(play.testbed.site.nodes[node].daemon.pid)
+    play.reached["event: base of a family"] += any(processes.name_of(pid) == "stub" for pid in below)
+
+
+@event
 def checkpoint(play, *names):
     """A refusal is no wrong result. It leaves the process exposed."""
     for actor, row in rows_of(play).items():

@@ -4,6 +4,7 @@ import signal
 
 from .ancestors import changing_ancestors
 from .big_inputs import big_input
+from .families import family_steps
 from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
 from .operations import Operations
 from .phases import Phase
@@ -31,6 +32,7 @@ class Generator:
         self.tripping = random.Random(f"tripwires {seed}") if seed % 4 == 1 else None
         self.reading = random.Random(f"big input {seed}") if seed % 12 == 0 or seed % 13 == 5 else None
         self.starting = random.Random(f"short task {seed}") if seed % 5 in (0, 2) else None
+        self.forking = random.Random(f"family {seed}") if seed % 11 in (2, 5, 8) else None
         self.prelude = changing_ancestors(random.Random(f"ancestors {seed}")) if self.user != "root" else []
         if victim := {2: "source", 4: "destination"}.get(seed % 15):
             self.prelude[:0] = slow_transfers(random.Random(f"transfers {seed}"), victim)
@@ -64,6 +66,10 @@ class Generator:
             self.add_tripwires(self.tripping)
         if self.starting:
             self.add_short_task(self.starting)
+        if self.forking:
+            self.steps += [step(f"exit {name}") for name in self.processes[1:]]
+            self.steps += family_steps(self.forking, self.recover)
+            self.steps += [step(f"exit {name}") for name in CHILDREN if name not in self.processes]
         # These come last, because an exposed process that is lost ends the comparison.
         for _ in range(self.chance.randint(4, 8) if self.recover == "auto" else 3):
             self.steps += Phase(self).steps() + self.scene_lines()

@@ -26,7 +26,7 @@ UNDONE = {"open": "undo: open", "close": "undo: close", "dup": "undo: dup", "rea
           "put": "undo: append", "thread": "undo: new thread"}
 EVENTS = ("event: move to a node", "event: move home", "event: checkpoint", "event: cut link", "event: killed node",
           "event: recovery", "event: return with a semaphore", "event: tripwires",
-          "event: source killed during a transfer")
+          "event: source killed during a transfer", "event: base of a family")
 TRANSFERS = ("event: killed source of pages", "event: killed destination of pages", "link: compression")
 FROZEN_SERVER = "event: frozen file server"
 REQUIRED = (*SERVED, *UNDONE.values(), *EVENTS, *TRANSFERS)

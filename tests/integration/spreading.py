@@ -83,7 +83,7 @@ with multiprocessing.get_context("fork").Pool(4, maxtasksperchild=1) as pool:
         ctx.expect(arrivals >= 5 and re.search(PLACED, hosts.home.log()), hosts.home.log())
     stats = pathlib.Path(ctx.stage.work, "stats").read_text()
     sent_mib = sum(map(int, re.findall(r'"link": \{"bytes_to_node": (\d+)', stats))) >> 20
-    ctx.expect(0 < sent_mib < mib * (arrivals - 1), f"{sent_mib} MiB were sent for {arrivals} children of {mib} MiB")
+    ctx.expect(0 < sent_mib < 2 * mib + 8 * arrivals, f"{sent_mib} MiB were sent for {arrivals} children of {mib} MiB")
 
 
 def case_a_pipeline_uses_both_hosts(ctx):

@@ -16,7 +16,7 @@ using Memory = std::map<uint64_t, std::byte>;  // Each page is filled with one b
 
 Status may_grow(int, uint64_t) { return {}; }
 Bytes page_of(std::byte filler) { return Bytes(kPage, filler); }
-PageStore new_store() { return PageStore::create(std::filesystem::temp_directory_path()).value(); }
+PageStore new_store() { return PageStore(create_checkpoint_file(std::filesystem::temp_directory_path()).value()); }
 
 Memory content_of(PageStore& store) {
     Memory memory;

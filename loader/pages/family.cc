@@ -1,0 +1,127 @@
+#include "loader/pages/family.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <random>
+
+#include "loader/image/image_check.h"
+#include "loader/os/process_locks.h"
+#include "loader/os/task_status.h"
+#include "loader/pages/page_digests.h"
+#include "loader/pages/page_source.h"
+#include "loader/procfs/maps.h"
+#include "loader/procfs/proc_files.h"
+
+namespace omx {
+namespace {
+
+constexpr uint64_t kLeastFamilyBytes = 8 << 20;
+
+UniqueFd pagemap_of(HomePid pid) {
+    auto process = ProcDir::open(pid);
+    return process ? process->open_file("pagemap", O_RDONLY).value_or(UniqueFd()) : UniqueFd();
+}
+
+bool is_shared_page(uint64_t word) {
+    constexpr uint64_t kPresent = 1ULL << 63, kOfFile = 1ULL << 61, kExclusive = 1ULL << 56;
+    return (word & (kPresent | kOfFile | kExclusive)) == kPresent;
+}
+
+bool read_pagemap(int pagemap, uint64_t address, std::span<uint64_t> words) {
+    auto offset = static_cast<off_t>(address / kPage * sizeof(uint64_t));
+    return std::cmp_equal(pread(pagemap, words.data(), words.size_bytes(), offset), words.size_bytes());
+}
+
+void add_shared_pages(int pagemap, const Ranges& present, Ranges& shared) {
+    constexpr uint64_t kWordsPerRead = 4096;
+    std::vector<uint64_t> words;
+    for (auto [at, end] : present) {
+        while (at < end) {
+            words.resize(std::min(kWordsPerRead, (end - at) / kPage));
+            if (!read_pagemap(pagemap, at, words)) return;
+            for (auto word : words) {
+                if (is_shared_page(word)) append(shared, {at, at + kPage});
+                at += kPage;
+            }
+        }
+    }
+}
+
+// In pagemap the kernel's page of zeroes looks shared too. In this file it does not.
+bool has_relatives(HomePid pid) {
+    auto text = read_unless_locked(HomeTid(pid.value), "smaps_rollup");
+    auto bytes = [&](std::string_view name) -> uint64_t {
+        auto at = text.find(name);
+        return at == std::string::npos ? 0 : std::strtoull(&text[at + name.size()], nullptr, 10) << 10;
+    };
+    return bytes("\nAnonymous:") >= bytes("\nPss_Anon:") + kLeastFamilyBytes / 2;
+}
+
+}  // namespace
+
+// The kernel chooses these addresses at random in each exec.
+uint64_t lineage_of(HomePid pid) {
+    auto layout = parse_stat(read_unless_locked(HomeTid(pid.value), "stat"));
+    if (!layout || !layout->start_stack) return 0;
+    uint64_t mixed = 0;
+    for (auto address : {layout->start_stack, layout->start_brk, layout->end_code})
+        mixed = (std::rotl(mixed, 29) ^ address) * 0x9e3779b97f4a7c15;
+    return mixed | 1;
+}
+
+Ranges shared_pages(HomePid pid, const Ranges& ranges) {
+    auto pagemap = ranges.empty() ? UniqueFd() : pagemap_of(pid);
+    Ranges shared;
+    for (auto range : ranges) add_shared_pages(pagemap.get(), pages_in(pagemap.get(), range).value_or(Ranges()), shared);
+    return shared;
+}
+
+Family family_of(HomePid pid, std::span<const Room> rooms) {
+    constexpr uint64_t kLeastShareOneIn = 8;
+    if (rooms.empty() || !has_relatives(pid)) return {};
+    static const auto seed = new_digest_seed();
+    Family family{.lineage = lineage_of(pid), .seed = seed};
+    auto pagemap = pagemap_of(pid);
+    uint64_t bytes = 0;
+    for (const auto& room : rooms) {
+        Ranges present = pages_in(pagemap.get(), room.range).value_or(Ranges()), shared;
+        add_shared_pages(pagemap.get(), present, shared);
+        if (bytes_of(shared) <= bytes_of(present) / kLeastShareOneIn) continue;
+        family.rooms.push_back(room.range);
+        bytes += bytes_of(shared);
+    }
+    return family.lineage && bytes >= kLeastFamilyBytes ? family : Family();
+}
+
+SharingSample sample_sharing(HomePid pid, const Ranges& ranges) {
+    constexpr uint64_t kSamples = 64;
+    auto pagemap = pagemap_of(pid);
+    // A fixed stride could coincide with the program's own.
+    static std::minstd_rand random(static_cast<unsigned>(getpid()));
+    uint64_t mean_step = std::max<uint64_t>(1, bytes_of(ranges) / kPage / kSamples), offset = 0;
+    SharingSample sample;
+    for (auto [start, end] : ranges) {
+        for (; offset < end - start; offset += (mean_step / 2 + 1 + random() % mean_step) * kPage) {
+            uint64_t word = 0;
+            if (!read_pagemap(pagemap.get(), start + offset, {&word, 1})) return {};
+            sample.present += is_own_page(word), sample.shared += is_shared_page(word);
+        }
+        offset -= end - start;
+    }
+    return sample;
+}
+
+uint64_t estimate_shared_bytes(HomePid pid) {
+    uint64_t bytes = TaskStatus(pid).number("RssAnon").value_or(0) << 10;
+    if (bytes < kLeastFamilyBytes) return 0;
+    Ranges anonymous;
+    for (const auto& mapping : maps_of(pid))
+        if (!mapping.shared && !mapping.inode && mapping.prot && mapping.end <= kUserEnd)
+            append(anonymous, {mapping.start, mapping.end});
+    auto [present, shared] = sample_sharing(pid, anonymous);
+    return present ? bytes / present * shared : 0;
+}
+
+}  // namespace omx

@@ -1,0 +1,61 @@
+#include "loader/pages/staging.h"
+
+#include <sys/mman.h>
+#include <sys/syscall.h>
+
+#include "loader/pages/shared_parts.h"
+
+namespace omx {
+
+Ranges ranges_of(const Staging& staging) {
+    Ranges ranges;
+    for (const auto& staged : staging) ranges.push_back({staged.start, staged.end});
+    return ranges;
+}
+
+const StagedRange* find_staged(const Staging& staging, AddressRange range) {
+    auto found = std::ranges::upper_bound(staging, range.start, {}, &StagedRange::end);
+    return found != staging.end() && found->start < range.end ? &*found : nullptr;
+}
+
+// The gap on either side keeps the kernel from merging mappings.
+std::optional<StagedRange> stage(AddressRange range, bool no_reserve, AddressGaps& taken) {
+    constexpr uint64_t kHugePage = 2 << 20;
+    if (range.end - range.start > kStagingArea.end - kStagingArea.start) return std::nullopt;
+    uint64_t bytes = range.end - range.start + 3 * kHugePage;
+    auto free = taken.lowest(kStagingArea.start, kStagingArea.end, bytes);
+    if (!free) return std::nullopt;
+    taken.take(*free, *free + bytes);
+    return StagedRange{range.start, range.end, *free + kHugePage + (range.start - *free) % kHugePage, no_reserve};
+}
+
+bool write_staged(const Staging& staging, uint64_t address, View data,
+                  const std::function<bool(uint64_t, View)>& write) {
+    auto write_there = [&](const StagedRange& staged, uint64_t at, View part) {
+        return write(staged.at + (at - staged.start), part);
+    };
+    return fill_parts(staging, address, data, write_there, write);
+}
+
+Result<Unstaging> unstage(const Staging& staging, std::span<const Region> regions, const Ranges& valid) {
+    Unstaging plan;
+    for (const auto& region : regions) {
+        AddressRange whole{region.start, region.end};
+        const auto* staged = find_staged(staging, whole);
+        auto pieces = staged ? without(valid, {}, whole) : Ranges();
+        if (!staged || pieces.empty()) continue;
+        if (region.kind != RegionKind::anonymous || !staged->covers({region.start, pieces.back().end}))
+            return fail(fmt::format("the memory that has come for {:x} does not fit its mapping", region.start));
+        auto moved = staged->part({region.start, std::min(region.end, staged->end)});
+        plan.calls.push_back({SYS_mremap,
+                              {moved.at, moved.end - moved.start, region.end - region.start,
+                               MREMAP_MAYMOVE | MREMAP_FIXED, region.start}});
+        for (auto [start, end] : without({{moved.start, moved.end}}, pieces))
+            plan.calls.push_back({SYS_madvise, {start, end - start, MADV_DONTNEED}});
+        plan.regions.push_back(whole);
+    }
+    plan.calls.push_back({SYS_munmap, {kStagingArea.start, kStagingArea.end - kStagingArea.start}});
+    return plan;
+}
+
+}  // namespace omx

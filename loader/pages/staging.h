@@ -1,0 +1,52 @@
+// A stub or a deputy holds the pages of a family in a staging area, where no program has memory. A restore moves them
+// to their addresses with mremap, which keeps them shared and makes one mapping of each region (docs/families.md).
+#pragma once
+#include <array>
+#include <functional>
+#include <span>
+
+#include "loader/image/image.h"
+#include "loader/os/address_gaps.h"
+#include "loader/os/address_ranges.h"
+
+namespace omx {
+
+// It lies between the other areas of a deputy.
+constexpr AddressRange kStagingArea{0x600800000000, 0x60f800000000};
+
+struct MemoryCall {
+    uint64_t number = 0;
+    std::array<uint64_t, 6> args{};
+};
+
+// A range of the program's addresses. Its pages are in one readable and writable mapping, from `at` on.
+struct StagedRange {
+    uint64_t start = 0, end = 0, at = 0;
+    bool no_reserve = false;
+
+    [[nodiscard]] AddressRange place() const { return {at, at + (end - start)}; }
+    [[nodiscard]] bool covers(AddressRange range) const { return start <= range.start && range.end <= end; }
+    [[nodiscard]] StagedRange part(AddressRange range) const {
+        return {range.start, range.end, at + (range.start - start), no_reserve};
+    }
+};
+// The ranges ascend, and do not overlap.
+using Staging = std::vector<StagedRange>;
+
+Ranges ranges_of(const Staging&);
+// The first one that overlaps the range, or null.
+const StagedRange* find_staged(const Staging&, AddressRange);
+// Finds room in the staging area, and takes it. Huge pages keep their alignment there.
+std::optional<StagedRange> stage(AddressRange, bool no_reserve, AddressGaps& taken);
+// Writes to the staging area where that stands in for the address.
+bool write_staged(const Staging&, uint64_t address, View, const std::function<bool(uint64_t, View)>& write);
+
+struct Unstaging {
+    std::vector<MemoryCall> calls;  // The last one unmaps the staging area.
+    Ranges regions;                 // Those that are mapped afterwards, one by one.
+};
+// Moves each region that has `valid` staged pages to its place, with zeroes in all its other pages. Fails if a
+// region's valid pages are not all in the staged range in which it begins.
+Result<Unstaging> unstage(const Staging&, std::span<const Region>, const Ranges& valid);
+
+}  // namespace omx
