@@ -74,7 +74,8 @@ uint64_t lineage_of(HomePid pid) {
 Ranges shared_pages(HomePid pid, const Ranges& ranges) {
     auto pagemap = ranges.empty() ? UniqueFd() : pagemap_of(pid);
     Ranges shared;
-    for (auto range : ranges) add_shared_pages(pagemap.get(), pages_in(pagemap.get(), range).value_or(Ranges()), shared);
+    for (auto range : ranges)
+        add_shared_pages(pagemap.get(), pages_in(pagemap.get(), range).value_or(Ranges()), shared);
     return shared;
 }
 

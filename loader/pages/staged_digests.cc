@@ -38,7 +38,8 @@ bool StagedDigests::next(HeldFrame& frame) {
         if (digest == unknown_) {
             buffer_.resize(bytes);
             if (!is_read)
-                is_read = std::cmp_equal(pread(memory_.get(), buffer_.data(), bytes, static_cast<off_t>(run.at)), bytes);
+                is_read =
+                    std::cmp_equal(pread(memory_.get(), buffer_.data(), bytes, static_cast<off_t>(run.at)), bytes);
             // A page that cannot be read matches nothing, and so is sent.
             digest = *is_read ? known_->digest_of(View(buffer_).subspan(offset, kPage)) : PageDigest();
         }

@@ -208,7 +208,8 @@ void Balancer::begin(const PlannedMove& plan, Snapshot& snapshot, double now) {
     const auto& work = group.workload;
     float sign = work.site == kHomeSite ? -1 : 1;
     if (work.site == kHomeSite || plan.target == kHomeSite)
-        memory_.begin_move(number, work.domain, sign * std::max(0.0F, work.memory_bytes - work.shared_bytes), sign * work.growth);
+        memory_.begin_move(number, work.domain, sign * std::max(0.0F, work.memory_bytes - work.shared_bytes),
+                           sign * work.growth);
 }
 
 void Balancer::on_verdict(NodeId from, const ClaimVerdict& verdict, double now) {

@@ -86,7 +86,8 @@ std::optional<MoveReason> service_obstacle(const Workload& work, std::span<const
     return std::nullopt;
 }
 
-bool has_memory(const Workload& work, float taken, MemoryOutlook memory, float promised, Urgency urgency, bool has_fled) {
+bool has_memory(const Workload& work, float taken, MemoryOutlook memory, float promised, Urgency urgency,
+                bool has_fled) {
     memory.add(promised, 0);
     float bytes = work.memory_bytes + std::min(work.memory_bytes, work.growth * kRoomForS);
     bytes = std::max(bytes, work.reserved_bytes) - (work.memory_bytes - taken);
@@ -293,7 +294,8 @@ std::optional<MoveReason> obstacle_at(const Workload& work, std::span<const Site
         if (fit->job_bytes > 0 && work.memory_bytes * 1.25F > fit->job_bytes) return MoveReason::over_job_limit;
     }
     bool has_fled = work.fled != 0 && site.id == work.fled;
-    if (!has_memory(work, bytes_taken(work, sites, target), memory_at(work, sites, target), site.promised_bytes, urgency, has_fled))
+    if (!has_memory(work, bytes_taken(work, sites, target), memory_at(work, sites, target), site.promised_bytes,
+                    urgency, has_fled))
         return MoveReason::no_memory;
     return std::nullopt;
 }
@@ -345,8 +347,7 @@ void apply_move(const Workload& work, std::span<Site> sites, size_t target) {
         float bytes = sign < 0 ? bytes_freed(work, sites) : bytes_taken(work, sites, target);
         if (work.lineage) site.families[work.lineage] += static_cast<int>(sign);
         // What it frees is no room for another process before it has left.
-        if (sign < 0 && memory.low_in_s == 0)
-            memory.low_bytes = std::min(memory.low_bytes, memory.free_bytes) - bytes;
+        if (sign < 0 && memory.low_in_s == 0) memory.low_bytes = std::min(memory.low_bytes, memory.free_bytes) - bytes;
         memory.add(sign * bytes, sign * work.growth);
     }
     sites[target].promised_bytes += std::max(0.0F, work.reserved_bytes - work.memory_bytes);

@@ -56,7 +56,9 @@ struct Site {
     float link_limit = INFINITY;
     std::map<uint64_t, int> families;  // How many processes of each lineage share memory there.
 
-    [[nodiscard]] int members_of(uint64_t lineage) const { return families.contains(lineage) ? families.at(lineage) : 0; }
+    [[nodiscard]] int members_of(uint64_t lineage) const {
+        return families.contains(lineage) ? families.at(lineage) : 0;
+    }
 };
 constexpr size_t kHomeSite = 0;
 

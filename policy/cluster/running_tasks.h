@@ -35,7 +35,8 @@ public:
     };
 
     // A node of 0 is home. `has_room`: the task has waited for its memory, or has borrowed it.
-    void add(const TaskOwner&, const TaskRequest&, NodeId, const Service&, bool has_room, double now, bool has_base = false);
+    void add(const TaskOwner&, const TaskRequest&, NodeId, const Service&, bool has_room, double now,
+             bool has_base = false);
     // These do nothing with another job's task.
     void remove(ClientId job, int32_t pid);
     void note_asleep(ClientId job, int32_t pid);
@@ -83,8 +84,8 @@ private:
         float load = 1;
         float reserved_bytes = 0, peak_bytes = 0;
         float common_bytes = 0;  // What its family had on its machine before it.
-        float shown_bytes = 0;  // What its machine's last sample includes.
-        float next_bytes = 0;   // What any sample after `next_at` includes.
+        float shown_bytes = 0;   // What its machine's last sample includes.
+        float next_bytes = 0;    // What any sample after `next_at` includes.
         double began = 0, next_at = 0, seen = 0, active = 0, grew = 0;
         float expected_s = 0;
         bool is_stated = false, is_wide = false, is_parent = false, awaits_clock = false, is_stopped = false;

@@ -189,7 +189,8 @@ void TaskQueue::admit(Job& job, const Decision& decision, std::span<Site> sites,
     site.load++;
     if (target == kHomeSite) return;
     job.linked.insert(site.id);
-    site.promised_bytes += std::max(0.0F, decision.request.usual_bytes - (has_base ? decision.request.shared_bytes : 0));
+    site.promised_bytes +=
+        std::max(0.0F, decision.request.usual_bytes - (has_base ? decision.request.shared_bytes : 0));
     if (decision.request.lineage) site.families[decision.request.lineage]++;
     sites[kHomeSite].served += service;
 }

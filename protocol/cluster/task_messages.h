@@ -44,7 +44,7 @@ struct TaskRequest {
     bool is_wide = false;       // Its job may start more tasks than home has CPUs.
     bool has_begun = false;     // It runs at home already, and gets no verdict.
     bool is_suspended = false;  // A stop signal is pending for it, as after ^Z.
-    StagePipes pipes;            // Only if its need is that of its whole pipeline.
+    StagePipes pipes;           // Only if its need is that of its whole pipeline.
     PlacementRules rules;
     std::vector<CpuFeatures> suspects;
     StagePipes own_pipes;  // Those that it has not inherited.
@@ -94,7 +94,8 @@ struct ProcessDetail {
     StagePipes pipes;
     uint64_t lineage = 0;    // Equal for forks of one parent.
     float shared_bytes = 0;  // The part of its memory that it shares with them.
-    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped, pipes, lineage, shared_bytes)
+    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped, pipes, lineage,
+               shared_bytes)
 };
 
 // Supervisor to daemon, after each Report.

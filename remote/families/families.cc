@@ -105,7 +105,8 @@ Result<Unstaging> Families::unstaging(const GuestProcess& p, const Image& image,
 // A source is silent while it finds no difference. The time-out can only cost a second copy.
 bool Families::is_turn_taken(uint64_t lineage) const {
     return std::ranges::any_of(members_, [&](const auto& member) {
-        return member.family.lineage == lineage && (member.step == Step::receives || member.step == Step::has_received) &&
+        return member.family.lineage == lineage &&
+               (member.step == Step::receives || member.step == Step::has_received) &&
                Clock::now() - member.heard < kLongestSilentTurn;
     });
 }
@@ -170,7 +171,8 @@ std::optional<HomePid> Families::id_for_base() {
         return vacate(id), HomePid(id);
     }
     if (bases_.empty()) return std::nullopt;
-    auto id = std::ranges::min_element(bases_, {}, [](const auto& each) { return each.second.used; })->second.stub->id();
+    auto id =
+        std::ranges::min_element(bases_, {}, [](const auto& each) { return each.second.used; })->second.stub->id();
     return vacate(id.value), id;
 }
 

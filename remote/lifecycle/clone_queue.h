@@ -60,8 +60,9 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    CloneQueue(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families, GuestInjector& injector,
-               HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper, DescriptorCalls& descriptors,
+    CloneQueue(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families,
+               GuestInjector& injector, HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper,
+               DescriptorCalls& descriptors,
 
                GuestMappings& mappings, SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals,
                Restorer& restorer, GuestStops& stops, MigrationSource& source)

@@ -34,12 +34,12 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    Restorer(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families, const GuestRegistry& registry,
-             GuestClocks& clocks, Contents& contents, LazyFiles& lazy_files, SharedCopies& shared_copies,
-             GuestInjector& injector, HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper,
-             MetadataCache& metadata, ProgramStates& programs, GuestMappings& mappings, FastPath& fast_path,
-             SyscallForwarder& forwarder, SignalMasks& masks, CloneQueue& clones, MigrationSource& source,
-             MigrationDestination& destination)
+    Restorer(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families,
+             const GuestRegistry& registry, GuestClocks& clocks, Contents& contents, LazyFiles& lazy_files,
+             SharedCopies& shared_copies, GuestInjector& injector, HomeSession& session, OneWayCalls& one_way,
+             Timekeeper& timekeeper, MetadataCache& metadata, ProgramStates& programs, GuestMappings& mappings,
+             FastPath& fast_path, SyscallForwarder& forwarder, SignalMasks& masks, CloneQueue& clones,
+             MigrationSource& source, MigrationDestination& destination)
         : setup_(setup),
           loop_(loop),
           link_(link),

@@ -27,10 +27,10 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    MigrationDestination(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families, GuestClocks& clocks,
-                         Contents& contents, SharedCopies& shared_copies, PageKeeper& keeper, GuestInjector& injector,
-                         HomeSession& session, Timekeeper& timekeeper, GuestMappings& mappings, SignalMasks& masks,
-                         SignalDelivery& signals, Restorer& restorer)
+    MigrationDestination(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families,
+                         GuestClocks& clocks, Contents& contents, SharedCopies& shared_copies, PageKeeper& keeper,
+                         GuestInjector& injector, HomeSession& session, Timekeeper& timekeeper, GuestMappings& mappings,
+                         SignalMasks& masks, SignalDelivery& signals, Restorer& restorer)
         : setup_(setup),
           loop_(loop),
           link_(link),

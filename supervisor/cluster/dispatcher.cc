@@ -201,7 +201,6 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .run = run,
                        .usual_bytes = std::clamp(forecasts_.usual_bytes(*task), stated, run.memory_bytes),
                        .shared_bytes = task->is_fork ? anonymous_bytes(p.pid) : 0,
-                       .lineage = task->is_fork ? lineage_of(p.pid) : 0,
                        .cost_s = task->is_fork ? migration_cost_s(p.pid) : kExecCostS,
                        .is_known = forecast && !forecasts_.is_guess(*task),
                        .is_stated = stated > 0,
@@ -210,7 +209,8 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .pipes = pipes,
                        .rules = std::move(rules),
                        .suspects = p.cpu_needs.suspects(),
-                       .own_pipes = stage_pipes_of(p.pid, task->parent)};
+                       .own_pipes = stage_pipes_of(p.pid, task->parent),
+                       .lineage = task->is_fork ? lineage_of(p.pid) : 0};
 }
 
 // Returns whether it is held.

@@ -24,9 +24,9 @@ class SupervisorGroup;
 // At most one of `proposal` and `command` is set. An order without either places a task, and nobody hears of its end.
 struct MoveOrder {
     HomePid pid;
-    NodeSpec node;          // An empty address is home.
-    uint64_t proposal = 0;  // The balancer's number of the move.
-    uint64_t command = 0;   // The client of the control socket, which asks the next supervisor for the move itself.
+    NodeSpec node;             // An empty address is home.
+    uint64_t proposal = 0;     // The balancer's number of the move.
+    uint64_t command = 0;      // The client of the control socket, which asks the next supervisor for the move itself.
     bool is_new_fork = false;  // As in Company.
 };
 

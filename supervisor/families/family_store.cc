@@ -86,7 +86,8 @@ bool FamilyStore::lock() {
     return true;
 }
 
-void FamilyStore::append(View pages, std::span<const PageDigest> digests, std::span<Slot> slots, const MayGrow& may_grow) {
+void FamilyStore::append(View pages, std::span<const PageDigest> digests, std::span<Slot> slots,
+                         const MayGrow& may_grow) {
     Slot first = index_->count, count = std::min(static_cast<Slot>(slots.size()), index_->capacity - first);
     uint64_t bytes = count * kPage;
     if (!count || !may_grow(pages_fd(), bytes) ||

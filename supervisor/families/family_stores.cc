@@ -19,14 +19,17 @@ std::string identity_of(int file) {
 UniqueFd open_listed(pid_t owner, int number, const std::string& identity) {
     UniqueFd path(open(fmt::format("/proc/{}/fd/{}", owner, number).c_str(), O_PATH | O_CLOEXEC));
     struct stat facts{};
-    if (!path || identity_of(path.get()) != identity || !cached_stat(path.get(), facts) || facts.st_nlink > 0) return {};
+    if (!path || identity_of(path.get()) != identity || !cached_stat(path.get(), facts) || facts.st_nlink > 0)
+        return {};
     return UniqueFd(open(fmt::format("/proc/self/fd/{}", path.get()).c_str(), O_RDWR | O_NONBLOCK | O_CLOEXEC));
 }
 
 }  // namespace
 
 std::shared_ptr<FamilyStore> FamilyStores::find(uint64_t lineage, uint64_t shared_bytes) {
-    auto suits = [&](const FamilyStore& store) { return store.lineage() == lineage && store.has_room_for(shared_bytes); };
+    auto suits = [&](const FamilyStore& store) {
+        return store.lineage() == lineage && store.has_room_for(shared_bytes);
+    };
     for (const auto& each : stores_)
         if (auto store = each.lock(); store && suits(*store)) return store;
     for (const auto& row : group_.rows()) {

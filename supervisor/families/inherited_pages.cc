@@ -107,7 +107,8 @@ Staging InheritedPages::mapped(HomePid pid) const {
 Staging InheritedPages::staging_for(HomePid pid, std::span<const Room> rooms) const {
     Staging all = mapped(pid), used;
     for (auto [range, no_reserve] : rooms)
-        if (const auto* staged = find_staged(all, range); staged && staged->covers(range) && staged->no_reserve == no_reserve)
+        if (const auto* staged = find_staged(all, range);
+            staged && staged->covers(range) && staged->no_reserve == no_reserve)
             used.push_back(staged->part(range));
     return used;
 }

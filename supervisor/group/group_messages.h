@@ -83,7 +83,7 @@ struct Purpose {
         await_request,  // A command is about to ask for that move.
     };
     Kind kind = Kind::keep;
-    uint64_t proposal = 0;  // The balancer's move that this is a part of.
+    uint64_t proposal = 0;     // The balancer's move that this is a part of.
     bool is_new_fork = false;  // As in Company.
     // How it stood before a command asked for it. It stands so again if the move is refused.
     bool was_away = false, was_wanted_home = false, was_untraced = false;

@@ -33,10 +33,10 @@ public:
     using Process = DeputyProcess;
 
     IncomingMigration(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
-                      KeptFiles& kept, PageKeeper& keeper, ProcessTable& table, InheritedPages& inherited, const MigrationRegistry& registry,
-                      DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
-                      FileServer& file_server, Protections& protections, SyscallServer& syscalls, SignalRouter& signals,
-                      ThreadRestorer& restorer, Recovery& recovery)
+                      KeptFiles& kept, PageKeeper& keeper, ProcessTable& table, InheritedPages& inherited,
+                      const MigrationRegistry& registry, DeputyInjector& injector, JobReport& report,
+                      NodeSession& session, OldCopies& old_copies, FileServer& file_server, Protections& protections,
+                      SyscallServer& syscalls, SignalRouter& signals, ThreadRestorer& restorer, Recovery& recovery)
         : setup_(setup),
           loop_(loop),
           link_(link),

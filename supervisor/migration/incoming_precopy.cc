@@ -98,7 +98,8 @@ void IncomingMigration::make_rooms(Thread& t) {
     auto& p = *t.process;
     auto& ahead = p.coming_ahead;
     if (!ahead || ahead->told || !session_.is_up()) return;
-    if (!ahead->made && setup_.node_features.has(Feature::families)) ahead->filler.offer(t.tid, inherited_.staging_for(p.pid, ahead->rooms));
+    if (!ahead->made && setup_.node_features.has(Feature::families))
+        ahead->filler.offer(t.tid, inherited_.staging_for(p.pid, ahead->rooms));
     auto rooms = ahead->rooms;
     std::erase_if(rooms, [&](const Room& room) { return find_staged(ahead->filler.staging(), room.range); });
     if (!std::exchange(ahead->made, true)) {
@@ -128,7 +129,8 @@ void IncomingMigration::on_pages_ahead(const PagesFrame& pages) {
     memory.through(ending_thread(*p).tid);  // its main one may have ended
     if (!ahead.budget.allows(p->pid, pages.data.size()))
         ahead.trouble = kNoMemoryLeft;
-    else if (!write_staged(ahead.filler.staging(), pages.address, pages.data, [&](uint64_t at, View data) { return memory.fill(GuestAddr(at), data); }))
+    else if (!write_staged(ahead.filler.staging(), pages.address, pages.data,
+                           [&](uint64_t at, View data) { return memory.fill(GuestAddr(at), data); }))
         ahead.trouble = "its memory can't be written";
 }
 
@@ -139,9 +141,11 @@ Result<Unstaging> IncomingMigration::plan_rooms(Process& p, const std::vector<Ma
     auto ahead = std::move(p.coming_ahead);
     p.still_watched.reset();
     if (!h.in_place.empty() && !ahead->trouble.empty()) return fail(std::string(ahead->trouble));
-    // What may be outdated is compared afterwards: with the checkpoint, or by the node, which does that only for big regions.
+    // What may be outdated is compared afterwards: with the checkpoint, or by the node, which does that only for big
+    // regions.
     Ranges compared;
-    if (auto* guest = h.is_recovery ? protections_.find(p.pid) : nullptr; guest && guest->pages) compared = guest->pages->ranges();
+    if (auto* guest = h.is_recovery ? protections_.find(p.pid) : nullptr; guest && guest->pages)
+        compared = guest->pages->ranges();
     if (!h.is_recovery && !h.borrowed)
         for (auto& room : rooms_in(h.image->regions)) compared.push_back(room.range);
     auto staged = h.in_place.empty() ? inherited_.restore(p.pid, h.image->regions, compared)

@@ -32,8 +32,8 @@ public:
     using Process = DeputyProcess;
 
     OutgoingMigration(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, PageKeeper& keeper,
-                      ProcessTable& table, InheritedPages& inherited, const MigrationRegistry& registry, JobPolicy& policy,
-                      DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
+                      ProcessTable& table, InheritedPages& inherited, const MigrationRegistry& registry,
+                      JobPolicy& policy, DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
                       MigrationRequests& requests, FileServer& file_server, DeputyMappings& mappings,
                       SyscallServer& syscalls, SignalRouter& signals, Detacher& detacher, ThreadRestorer& restorer,
                       FirstCheckpoints& first_checkpoints)

@@ -97,7 +97,9 @@ void PageStore::set_written(uint64_t address, Slot slot) {
 
 Status PageStore::write(uint64_t address, View pages, const MayGrow& may_grow) {
     Status written;
-    auto shared = [&](AddressRange, uint64_t at, View part) { return (written = write_shared(at, part, may_grow)).has_value(); };
+    auto shared = [&](AddressRange, uint64_t at, View part) {
+        return (written = write_shared(at, part, may_grow)).has_value();
+    };
     auto own = [&](uint64_t at, View part) { return (written = write_own(at, part, may_grow)).has_value(); };
     fill_parts(to_share_, address, pages, shared, own);
     return written;

@@ -48,7 +48,8 @@ public:
     [[nodiscard]] uint64_t shared_bytes() const;
     [[nodiscard]] const std::shared_ptr<FamilyStore>& family() const { return family_; }
     [[nodiscard]] Ranges ranges() const;
-    // For committed pages, by the seed of the family's store. Those that are not in it get a digest that matches nothing.
+    // For committed pages, by the seed of the family's store. Those that are not in it get a digest that matches
+    // nothing.
     [[nodiscard]] std::vector<PageDigest> digests(AddressRange) const;
     [[nodiscard]] uint64_t file_bytes() const;
     [[nodiscard]] int fd() const { return file_.get(); }

@@ -216,7 +216,8 @@ void Protections::load(Process& p, Parcel& parcel) {
     auto& guest = begin_stay(p, mode);
     parcel.get(guest.exposed_by, guest.exposing_call, guest.obstacle, guest.pages, guest.schedule, guest.sharers,
                guest.secrecy);
-    if (auto family = guest.pages ? guest.pages->family() : nullptr; family && family->map_index()) families_.add(family);
+    if (auto family = guest.pages ? guest.pages->family() : nullptr; family && family->map_index())
+        families_.add(family);
     if (parcel.take<bool>()) {
         auto& [from, signals, undo, output] = guest.epoch.emplace(Checkpoint());
         parcel.get(from.body, from.files, from.cpu_time, from.monotonic, from.taken_at, from.has_pages, from.calls,

@@ -56,8 +56,8 @@ public:
         std::function<void()> on_schedule_change;
         std::function<void(View call)> run_one_way_call;
     };
-    Protections(const JobSetup& setup, Loop& loop, ProcessTable& table, FamilyStores& families, JobPolicy& policy, LateWrites& late_writes,
-                Hooks hooks)
+    Protections(const JobSetup& setup, Loop& loop, ProcessTable& table, FamilyStores& families, JobPolicy& policy,
+                LateWrites& late_writes, Hooks hooks)
         : setup_(setup),
           table_(table),
           families_(families),

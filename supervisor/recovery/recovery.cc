@@ -194,7 +194,8 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
     homecoming.monotonic = checkpoint.monotonic;
     if (checkpoint.has_pages) {
         const auto& pages = present(guest.pages);
-        homecoming.expected_bytes = pages.committed_bytes() - std::min(pages.shared_bytes(), inherited_.bytes_of(p.pid));
+        homecoming.expected_bytes =
+            pages.committed_bytes() - std::min(pages.shared_bytes(), inherited_.bytes_of(p.pid));
     }
     homecoming.signals = epoch.signals.all();
     auto& image = homecoming.image.emplace(checkpoint.image);

@@ -15,9 +15,9 @@ class Termination;
 class Recovery {
 public:
     using Process = DeputyProcess;
-    Recovery(const JobSetup& setup, ProcessTable& table, InheritedPages& inherited, OldCopies& old_copies, LateWrites& late_writes,
-             Protections& protections, FirstCheckpoints& first, SyscallServer& syscalls, Termination& termination,
-             IncomingMigration& incoming, std::function<void(const std::string&)> say)
+    Recovery(const JobSetup& setup, ProcessTable& table, InheritedPages& inherited, OldCopies& old_copies,
+             LateWrites& late_writes, Protections& protections, FirstCheckpoints& first, SyscallServer& syscalls,
+             Termination& termination, IncomingMigration& incoming, std::function<void(const std::string&)> say)
         : setup_(setup),
           table_(table),
           inherited_(inherited),

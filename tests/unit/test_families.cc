@@ -41,7 +41,8 @@ std::string letters_in(PageStore& store) {
 
 TEST_CASE("checkpoints store a family's page once, and keep what the family's store has no room for") {
     auto family = std::make_shared<FamilyStore>(FamilyStore::create(unnamed_file(), 1, 3 * kPage).value());
-    auto elsewhere = std::make_shared<FamilyStore>(UniqueFd(dup(family->pages_fd())), UniqueFd(dup(family->index_fd())));
+    auto elsewhere =
+        std::make_shared<FamilyStore>(UniqueFd(dup(family->pages_fd())), UniqueFd(dup(family->index_fd())));
     REQUIRE(elsewhere->map_index());
     auto first = checkpoint_of("abcx", family, 3), second = checkpoint_of("adcy", elsewhere, 3);
     CHECK(family->added_bytes() + elsewhere->added_bytes() == 4 * kPage);

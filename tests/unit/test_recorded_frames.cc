@@ -140,7 +140,8 @@ TEST_CASE("what version 31 has added is as it was recorded") {
                                                          route::Connect{kRecordedPid, {1, {2}}, {"node:7", {3}}},
                                                          route::Close{kRecordedPid}}));
     frames.check_bytes("direct-bytes", body_of<FromNode>({DirectBytes{1, 2}}));
-    frames.check("expect-family", ExpectFrame{kRecordedPid, {}, {{{4096, 8192}, true}}, {}, {}, {1, {2}, {{4096, 8192}}}});
+    frames.check("expect-family",
+                 ExpectFrame{kRecordedPid, {}, {{{4096, 8192}, true}}, {}, {}, {1, {2}, {{4096, 8192}}}});
     frames.check_bytes("end-wait", body_of<mapping::FromNode>({mapping::EndWait{1}}));
     frames.check_bytes("file-request",
                        to_bytes(files::FileRequest{files::Op::rename, {1, kData, 2, 3}, {4}, kData, {5, 6}, kData}));

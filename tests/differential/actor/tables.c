@@ -72,5 +72,10 @@ static long do_call_home(char** w) {
     return syscall(SYS_io_uring_setup, 0, NULL);
 }
 
-const Operation table_operations[] = {{"table-size", do_size}, {"table-write", do_write}, {"table-discard", do_discard},
-    {"table-trim", do_trim}, {"table-sum", do_sum}, {"call-home", do_call_home}, {NULL, NULL}};
+const Operation table_operations[] = {{"table-size", do_size},
+                                      {"table-write", do_write},
+                                      {"table-discard", do_discard},
+                                      {"table-trim", do_trim},
+                                      {"table-sum", do_sum},
+                                      {"call-home", do_call_home},
+                                      {NULL, NULL}};
