@@ -192,6 +192,17 @@ float mean_pressure(std::span<const Site> sites) {
     return load / capacity;
 }
 
+// The first fork on a node brings the pages that its relatives will find there, so all that are to follow share the
+// cost.
+float bytes_charged(const Workload& work, std::span<const Site> sites, size_t target) {
+    float own = std::max(0.0F, work.memory_bytes - work.shared_bytes);
+    float common = bytes_taken(work, sites, target) - own;
+    if (common <= 0) return own;
+    float room = sites[target].cpus * std::max(1.0F, mean_pressure(sites)) - sites[target].load;
+    return own +
+           common / std::max(1.0F, std::min(room, static_cast<float>(sites[work.site].members_of(work.lineage)) / 2));
+}
+
 int added_crossings(const Workload& work, size_t target) {
     return work.pipeline ? work.pipeline->added_crossings(work.stage, target) : 0;
 }
@@ -382,11 +393,8 @@ Assessment assess(const Workload& work, std::span<const Site> sites, size_t targ
     float here = slowdown(work, sites, work.site, from.load);
     float there = slowdown(work, sites, target, to.load + work.demand);
     float rate = target == kHomeSite ? from.bytes_per_s : to.bytes_per_s;
-    // The first fork on a node brings the pages that its relatives will find there, and these only compare them.
     constexpr float kComparedBytesPerS = 1e9F;
-    float own = std::max(0.0F, work.memory_bytes - work.shared_bytes);
-    float users = std::max(1.0F, std::min(to.cpus - to.load, static_cast<float>(from.members_of(work.lineage)) / 2));
-    float sent = own + (bytes_taken(work, sites, target) - own) / users;
+    float sent = bytes_charged(work, sites, target);
     Assessment result{.gain_s = std::max(0.0F, work.remaining_s * (1 - there / here)),
                       .cost_s = kFixedCostS + std::max(sent / rate, work.shared_bytes / kComparedBytesPerS)};
     result.reason = judge(work, sites, target, result);

@@ -63,7 +63,7 @@ void Protections::expose(Process& p, const std::string& why, std::string_view ca
     guest->schedule.on_exposed(now);
     // A task's first effect is mostly its result, and an interpreter needs a moment to exit after that.
     if (p.balanced && guest->epoch && !guest->epoch->checkpoint.has_pages) {
-        constexpr double kExitShare = 0.2, kLongestExitS = 0.04;
+        constexpr double kExitShare = 0.2, kLongestExitS = 0.2;
         double age = now - guest->epoch->checkpoint.taken_at;
         guest->schedule.on_effect(now + std::min(kExitShare * age, kLongestExitS));
     }
