@@ -1,10 +1,12 @@
 #include "loader/pages/family.h"
 
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <random>
+#include <sstream>
 
 #include "loader/image/image_check.h"
 #include "loader/os/process_locks.h"
@@ -59,6 +61,21 @@ bool has_relatives(HomePid pid) {
     return bytes("\nAnonymous:") >= bytes("\nPss_Anon:") + kLeastFamilyBytes / 2;
 }
 
+// Staged regions never merge again, so mremap would fail for a mapping that mprotect has split for a while. An
+// inaccessible neighbour does not count, because that is mostly the guard page of a thread's stack.
+Ranges split_mappings(HomePid pid) {
+    auto maps = maps_of(pid);
+    auto is_plain = [](const MapsEntry& each) { return !each.shared && !each.inode && each.prot; };
+    Ranges split;
+    for (size_t i = 1; i < maps.size(); i++) {
+        const auto &low = maps[i - 1], &high = maps[i];
+        if (low.end == high.start && is_plain(low) && is_plain(high) && low.prot != high.prot &&
+            low.path == high.path && !((low.prot | high.prot) & PROT_EXEC))
+            split.push_back({low.start, high.end});
+    }
+    return united({}, std::move(split));
+}
+
 }  // namespace
 
 // The kernel chooses these addresses at random in each exec.
@@ -79,14 +96,33 @@ Ranges shared_pages(HomePid pid, const Ranges& ranges) {
     return shared;
 }
 
+Ranges lazily_freed(HomePid pid) {
+    constexpr std::string_view kField = "LazyFree:";
+    std::istringstream lines(read_unless_locked(HomeTid(pid.value), "smaps"));
+    Ranges lazy;
+    AddressRange mapping{};
+    bool has_field = false;
+    for (std::string line; std::getline(lines, line);) {
+        char* rest = nullptr;
+        if (uint64_t start = std::strtoull(line.c_str(), &rest, 16); *rest == '-')
+            mapping = {start, std::strtoull(rest + 1, nullptr, 16)};
+        if (!line.starts_with(kField)) continue;
+        has_field = true;
+        if (std::strtoull(&line[kField.size()], nullptr, 10) > 0) append(lazy, mapping);
+    }
+    return has_field ? lazy : Ranges{{0, UINT64_MAX}};
+}
+
 Family family_of(HomePid pid, std::span<const Room> rooms) {
     constexpr uint64_t kLeastShareOneIn = 8;
     if (rooms.empty() || !has_relatives(pid)) return {};
     static const auto seed = new_digest_seed();
     Family family{.lineage = lineage_of(pid), .seed = seed};
     auto pagemap = pagemap_of(pid);
+    auto split = split_mappings(pid);
     uint64_t bytes = 0;
     for (const auto& room : rooms) {
+        if (overlaps(split, room.range)) continue;
         Ranges present = pages_in(pagemap.get(), room.range).value_or(Ranges()), shared;
         add_shared_pages(pagemap.get(), present, shared);
         if (bytes_of(shared) <= bytes_of(present) / kLeastShareOneIn) continue;

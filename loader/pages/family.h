@@ -12,6 +12,9 @@ namespace omx {
 uint64_t lineage_of(HomePid);
 // The anonymous pages in these ranges that another process has too.
 Ranges shared_pages(HomePid, const Ranges&);
+// The mappings with pages that the kernel may still discard after MADV_FREE. If that cannot be read, it is all
+// addresses.
+Ranges lazily_freed(HomePid);
 // Empty if the process shares too little for that to pay.
 Family family_of(HomePid, std::span<const Room>);
 

@@ -39,6 +39,7 @@ bool write_staged(const Staging& staging, uint64_t address, View data,
 
 Result<Unstaging> unstage(const Staging& staging, std::span<const Region> regions, const Ranges& valid) {
     Unstaging plan;
+    Ranges used;
     for (const auto& region : regions) {
         AddressRange whole{region.start, region.end};
         const auto* staged = find_staged(staging, whole);
@@ -53,8 +54,13 @@ Result<Unstaging> unstage(const Staging& staging, std::span<const Region> region
         for (auto [start, end] : without({{moved.start, moved.end}}, pieces))
             plan.calls.push_back({SYS_madvise, {start, end - start, MADV_DONTNEED}});
         plan.regions.push_back(whole);
+        used.push_back(moved.place());
     }
-    plan.calls.push_back({SYS_munmap, {kStagingArea.start, kStagingArea.end - kStagingArea.start}});
+    // The rest goes first, because it would count against the process's limits when a region grows.
+    std::vector<MemoryCall> unmapping;
+    for (auto [start, end] : without({kStagingArea}, united({}, std::move(used))))
+        unmapping.push_back({SYS_munmap, {start, end - start}});
+    plan.calls.insert(plan.calls.begin(), unmapping.begin(), unmapping.end());
     return plan;
 }
 

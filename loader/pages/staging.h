@@ -11,8 +11,8 @@
 
 namespace omx {
 
-// It lies between the other areas of a deputy.
-constexpr AddressRange kStagingArea{0x600800000000, 0x60f800000000};
+// Even with vm.mmap_rnd_bits = 32, the kernel puts programs below it and their mappings far above it.
+constexpr AddressRange kStagingArea{0x660000000000, 0x66f000000000};
 
 struct MemoryCall {
     uint64_t number = 0;
@@ -42,7 +42,7 @@ std::optional<StagedRange> stage(AddressRange, bool no_reserve, AddressGaps& tak
 bool write_staged(const Staging&, uint64_t address, View, const std::function<bool(uint64_t, View)>& write);
 
 struct Unstaging {
-    std::vector<MemoryCall> calls;  // The last one unmaps the staging area.
+    std::vector<MemoryCall> calls;  // They leave nothing in the staging area.
     Ranges regions;                 // Those that are mapped afterwards, one by one.
 };
 // Moves each region that has `valid` staged pages to its place, with zeroes in all its other pages. Fails if a

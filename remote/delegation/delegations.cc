@@ -3,6 +3,8 @@
 #include <fcntl.h>
 #include <sys/syscall.h>
 
+#include <set>
+
 #include "remote/base/debug.h"
 #include "remote/pieces/piece_reader.h"
 #include "remote/process/guest_registry.h"
@@ -352,10 +354,15 @@ void Delegations::give_back_all(Process& p) {
     table.changed = Clock::now();
 }
 
+// Each process that reads from the piece cache adds room for two files, or home would send a pool's input again.
 void Delegations::trim_buffers() {
     int64_t bytes = 0;
     for (const auto& [id, held] : delegations_) bytes += held.buffer.held_bytes();
     if (bytes <= kMaxBufferBytes) return;
+    std::set<HomePid> readers;
+    for (const auto& [id, held] : delegations_)
+        if (held.content) readers.insert(held.pid);
+    if (bytes <= kMaxBufferBytes + std::ssize(readers) * 2 * ReadBuffer::kMaxBytes) return;
     give_back(
         std::ranges::max_element(delegations_, {}, [](auto& each) { return each.second.buffer.held_bytes(); })->first);
 }

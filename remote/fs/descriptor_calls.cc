@@ -82,6 +82,13 @@ void withdraw(DescriptorTable& table, uint32_t nr, const CallArgs& args) {
     }
 }
 
+std::optional<int> flags_of_duplicated_input(const GuestProcess& p, uint32_t nr, const CallArgs& args) {
+    bool duplicates = nr == SYS_dup || (nr == SYS_fcntl && is_duplication(static_cast<uint32_t>(args[1])));
+    int fd = number_in(args[0]);
+    bool is_input = duplicates && has_own_table(p) && p.descriptors->descriptors_of_input(fd).size() == 1;
+    return is_input ? p.descriptors->file(fd)->flags : std::nullopt;
+}
+
 }  // namespace
 
 bool has_own_table(const GuestProcess& p) {
@@ -211,6 +218,9 @@ void DescriptorCalls::before_forwarding(Thread& t, uint32_t nr, const CallArgs& 
     auto& p = *t.process;
     auto& table = *p.descriptors;
     flights_.erase(t.tid);
+    if (nr == SYS_fcntl || nr == SYS_ioctl)
+        for (auto& [tid, flight] : flights_) flight.input_flags.reset();  // This call may change them.
+    auto input_flags = flags_of_duplicated_input(p, nr, args);
     withdraw(table, nr, args);
     bool forks = nr == SYS_clone && !(args[0] & CLONE_THREAD);
     // Another thread may change the table before home has copied it.
@@ -223,7 +233,7 @@ void DescriptorCalls::before_forwarding(Thread& t, uint32_t nr, const CallArgs& 
     if (!may_change_table(nr, args)) return;
     if (nr == SYS_prlimit64 || nr == SYS_setrlimit) return forget_limits();
     if (nr == SYS_close_range || nr == SYS_unshare) return table.forget_all();
-    Flight flight{table.suspend(), !others_change_table(t), !others_change_table(t, true)};
+    Flight flight{table.suspend(), !others_change_table(t), !others_change_table(t, true), input_flags};
     if (nr == SYS_close || nr == SYS_dup2 || nr == SYS_dup3) {
         int fd = number_in(args[nr != SYS_close]);
         table.forget(fd, fd);
@@ -244,7 +254,11 @@ OpenFile* DescriptorCalls::follow(Thread& t, const GuestCall& call, int result, 
     if (result < 0) return nullptr;
     if (replaces || call.nr == SYS_dup || call.nr == SYS_fcntl) {
         const auto* source = table.find(number_in(call.args[0]));
-        resume();
+        // Both descriptors are known again, so the file can still be read from the piece cache.
+        if (resume() && flight.input_flags && source && source->file.use_count() == 1) {
+            source->file->is_confined = source->file->was_duplicated = true;
+            source->file->flags = flight.input_flags;
+        }
         table.put(result, {.file = source ? source->file : nullptr});
         return nullptr;
     }

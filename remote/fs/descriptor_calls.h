@@ -35,6 +35,7 @@ private:
     struct Flight {
         DescriptorTable::Ticket ticket;
         bool is_alone = false, is_unreplaced = false;  // By the calls of other threads when it left.
+        std::optional<int> input_flags;  // It duplicates the only descriptor of a confined, read-only file.
     };
     std::optional<int64_t> duplicate(Thread&, const GuestCall&, std::optional<int> target, bool closes_on_exec);
     std::optional<int64_t> replace(Thread&, const GuestCall&);

@@ -177,14 +177,20 @@ void DelegationServer::grant(const Want& want, FileHolder holder, const HomeCall
     if (S_ISREG(file.st_mode)) {
         if ((!want.reads && !want.writes) || !is_ordinary_file(copy.get()) || shared_.find(file.st_dev, file.st_ino))
             return;
-        auto guarded = std::ranges::count_if(
-            entries_, [](auto& each) { return each.second.file && each.second.file->terms().is_guarded; });
+        // Each guard costs calls before every frame. A pool's readers of one big file save far more than that.
+        constexpr off_t kBigFileBytes = 1 << 20;
+        size_t guarded = 0, most_guarded = kMaxGuarded;
+        for (const auto& [id, other] : entries_) {
+            if (!other.file || !other.file->terms().is_guarded) continue;
+            guarded++;
+            if (other.id == entry.id && file.st_size > kBigFileBytes) most_guarded = 4 * kMaxGuarded;
+        }
         DelegatedFile::Wishes wishes{
             .reads = want.reads,
             .writes = want.writes && !has_size_limit(holder.pid) && !kept_.has_copy(file.st_dev, file.st_ino) &&
                       SharedFiles::may_write(copy.get()) && hooks_.allows_writes(holder.pid, holder.fd),
             .offset = want.reads && want.is_exclusive,
-            .guard = !opens(call.nr) && std::cmp_less(guarded, kMaxGuarded)};
+            .guard = !opens(call.nr) && guarded < most_guarded};
         entry.file = std::make_unique<DelegatedFile>(std::move(copy), file, wishes);
         if (!grant_file(grant, entry, want, call, result)) return;
     } else {

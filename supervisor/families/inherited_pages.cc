@@ -60,7 +60,8 @@ void InheritedPages::add(HomePid pid, Record record) {
 std::vector<SlotOp> InheritedPages::keep(HomePid pid, const Image& image, const Family& family) {
     constexpr size_t kMostHoles = 1024;
     if (!family || has_address_limit(pid)) return {};
-    auto shared = shared_pages(pid, family.rooms);
+    // Only a write makes such a page safe again, and a return would leave that out if the contents were equal.
+    auto shared = without(shared_pages(pid, family.rooms), lazily_freed(pid));
     std::vector<SlotOp> ops;
     Record record;
     AddressGaps taken;

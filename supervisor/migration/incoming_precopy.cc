@@ -18,7 +18,8 @@ namespace {
 // A room, or a rest of its process's memory. See start_clone, whose patience has an end.
 bool is_more_than_deputy(const MapsEntry& e) {
     bool deputys = e.start < OMX_BIG_BASE + OMX_BIG_SPAN && e.end > OMX_BLOB_BASE;
-    return !deputys && e.path != "[stack]" && !e.is_vdso() && !e.is_kernels_data();
+    bool is_staged = kStagingArea.start <= e.start && e.start < kStagingArea.end;
+    return !deputys && !is_staged && e.path != "[stack]" && !e.is_vdso() && !e.is_kernels_data();
 }
 
 bool is_room(const MapsEntry& e) {

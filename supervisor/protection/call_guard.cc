@@ -2,9 +2,12 @@
 
 #include <fcntl.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 
 #include "loader/os/automounts.h"
 #include "loader/os/local_files.h"
+#include "loader/os/mount_kinds.h"
+#include "loader/os/task_status.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
@@ -57,6 +60,18 @@ std::optional<HomeTid> accessed_by(const ActiveCall& active) {
 
 }  // namespace
 
+// A second run truncates whatever has the name by then. So nobody may know that name but a parent that only waits for
+// its child, as a compiler's driver does.
+bool CallGuard::is_file_of_waiting_parent(const Process& p, const struct stat& facts) {
+    if (facts.st_size > 0) return false;
+    const auto* parent = table_.process(HomePid(static_cast<pid_t>(TaskStatus(p.pid).number("PPid").value_or(0))));
+    if (!parent || parent->threads.size() != 1 || !temporary_files_.is_untouched(parent->pid, facts)) return false;
+    auto& state = parent->threads.begin()->second->call;
+    if (!state.has_guest_call()) return false;
+    const auto& call = state.active()->call;
+    return call.nr == SYS_wait4 && static_cast<pid_t>(call.guest[0]) == p.pid.value && !(call.guest[2] & WNOHANG);
+}
+
 // Opening a FIFO or a device is an effect, and so is creating a file. Under "auto" the result shows the former in time.
 bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const CallHead& head, View body) {
     auto flags = open_flags_of(head.nr, head.args).value_or(0);
@@ -80,6 +95,7 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     // A served path cannot be looked up, so there too only the result shows a FIFO or a device.
     if (!is_stated_locally(seen, facts, mounts)) return !may_create;
     if (!S_ISREG(facts.st_mode) && !S_ISDIR(facts.st_mode)) return false;
+    if ((flags & O_TRUNC) && !is_file_of_waiting_parent(p, facts)) return false;
     auto& undo = present(guest.epoch).undo;
     if (may_create && !undo.expect_existing(head.tid, seen, facts)) return false;
     return !(flags & O_TRUNC) || undo.expect_empty(protections_.context_of(p, guest), head.tid);
@@ -213,7 +229,13 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
     auto& p = *t.process;
     auto* guest = protections_.find(p.pid);
     if (!guest) return;
-    if (open_flags_of(call.nr, call.guest) && head.result >= 0) guest->sharers.note_open(static_cast<int>(head.result));
+    if (auto flags = open_flags_of(call.nr, call.guest); flags && head.result >= 0) {
+        guest->sharers.note_open(static_cast<int>(head.result));
+        struct stat facts{};
+        if ((*flags & O_CREAT) && (*flags & O_EXCL) &&
+            cached_stat(fmt::format("/proc/{}/fd/{}", t.tid.value, head.result), facts))
+            temporary_files_.add(p.pid, facts);
+    }
     if (!guest->epoch) return;
     if (head.result == 0 && call.nr == SYS_futex && class_of(call.nr, call.guest) == CallClass::waits)
         return expose_by(p, call.nr);

@@ -1,9 +1,10 @@
 // Decides for each call of a protected guest what keeps it protected: an entry in the undo log, held output, a reply
 // that is kept with the checkpoint, or a new checkpoint first. If nothing does, it marks the guest exposed before the
-// call runs. It owns only a buffer, and calls higher layers only through its hooks.
+// call runs. It owns a buffer and the list of temporary files, and calls higher layers only through its hooks.
 #pragma once
 #include "supervisor/calls/direct.h"
 #include "supervisor/protection/protections.h"
+#include "supervisor/protection/temporary_files.h"
 
 namespace omx {
 
@@ -46,6 +47,7 @@ private:
     bool is_harmless(Process&, Protection&, const CallHead&, CallClass, View body);
     bool may_overtake_output(Process&, Protection&, const CallHead&, CallClass);
     bool opens_plain_file(const Process&, Protection&, const CallHead&, View body);
+    bool is_file_of_waiting_parent(const Process&, const struct stat&);
     bool may_be_crossed(Process&, Protection&, const CallHead& write);
     std::optional<int64_t> hold(Process&, Protection&, const CallHead&, View body);
     bool may_carry(Process&, Protection&, const CallHead&);
@@ -56,6 +58,7 @@ private:
     Protections& protections_;
     Hooks hooks_;
     OwnArena arena_;
+    TemporaryFiles temporary_files_;
 };
 
 }  // namespace omx

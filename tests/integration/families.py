@@ -178,6 +178,31 @@ def case_a_deputy_gives_up_pages_that_it_has_alone(ctx):
     family.end()
 
 
+def case_a_fork_that_writes_lazily_freed_pages_again_keeps_them_at_home(ctx):
+    page_out = 21
+    family = Family(ctx)
+    parent = family.job.pid
+    family.value(parent, "rewrite() or table.madvise(mmap.MADV_FREE)")
+    fork = int(family.value(parent, "fork()"))
+    family.move(family.alpha.address, [fork])
+    family.digests[fork] = family.value(fork, "rewrite() or digest()")
+    family.move("home", [fork])
+    family.value(parent, "table.madvise(mmap.MADV_DONTNEED)")
+    family.value(fork, f"table.madvise({page_out})")
+    family.check("after memory was reclaimed")
+    family.end()
+
+
+def case_a_mapping_that_is_split_while_a_fork_moves_can_be_remapped(ctx):
+    family = Family(ctx)
+    fork = family.forks[0]
+    ctx.expect(family.value(fork, "protect_half(mmap.PROT_READ)") == "0", "mprotect fails")
+    family.move(family.alpha.address, [fork])
+    family.value(fork, "protect_half(mmap.PROT_READ | mmap.PROT_WRITE)")
+    family.check("on the node")
+    family.end()
+
+
 def case_a_fork_returns_from_a_node_without_families(ctx):
     family = Family(ctx)
     older = ctx.stage.node(["--without", "families"], name="gamma")

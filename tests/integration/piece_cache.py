@@ -30,6 +30,18 @@ def forks(file):
         if not os.fork(): os._exit(zlib.crc32(blocks(open(file.name, "rb", 0))) & 255)
     data = blocks(open(file.name, "rb", 0))
     return data * all(os.wait()[1] >> 8 == zlib.crc32(data) & 255 for _ in range(3))
+def pool(file):
+    ready, waits = os.pipe()
+    for _ in range(24):
+        if not os.fork():
+            own = open(file.name, "rb", 0)
+            checksum = zlib.crc32(whole(own))
+            os.close(waits)
+            os.read(ready, 1)
+            os._exit(checksum & 255)
+    os.close(waits)
+    data = whole(open(file.name, "rb", 0))
+    return data * all(os.wait()[1] >> 8 == zlib.crc32(data) & 255 for _ in range(24))
 print("ready", flush=True)
 for way, *path in map(str.split, sys.stdin):
     if path: file = open(*path, "rb", 0)
@@ -105,13 +117,13 @@ class Reader:
         self.begin(line)
         self.has_read(part)
 
-    def end(self):
+    def end(self, came_home=None):
         """Returns how many copies of the input home has sent."""
         said = self.job.communicate(timeout=self.ctx.stage.timeout_s)
         self.ctx.expect((self.job.returncode, said) == (0, (b"", b"")), f"status {self.job.returncode}: {said}")
         wait_until(self.ctx, lambda: self.stats.read_text().endswith("}\n"), "there are no statistics")
         stats = json.loads(self.stats.read_text())
-        self.ctx.expect(not stats["came_home"], f"the reader came home: {stats['came_home']}")
+        self.ctx.expect(stats["came_home"] == (came_home or {}), f"the reader came home: {stats['came_home']}")
         return stats["link"]["bytes_to_node"] / INPUT_BYTES
 
 
@@ -142,6 +154,20 @@ def case_a_big_input_crosses_the_link_once(ctx):
     lab.home.omxsup("checkpoint", reader.job.pid)
     reader.reads("blocks", slice(MIB, None))
     lab.expect_copies(0, reader.end(), "after a checkpoint")
+
+
+def case_a_pool_and_a_moved_reader_use_the_cache(ctx):
+    lab = Lab(ctx)
+    node = lab.node()
+    reader = Reader(lab, node)
+    reader.reads("pool input")
+    ctx.expect((sent := reader.end()) < 2, f"home has sent {sent:.2f} copies to 25 readers")
+    reader = Reader(lab, node)
+    for place in "home", node.address:
+        lab.home.omxsup("migrate", reader.job.pid, place)
+    reader.reads("duplicated input")
+    sent = reader.end(came_home={"asked": 1})
+    ctx.expect(sent < 0.7, f"home has sent {sent:.2f} copies, with the reader's own memory")
 
 
 def case_a_cached_input_that_changes_is_read_again(ctx):

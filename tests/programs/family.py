@@ -28,6 +28,16 @@ def allocate():
     extras.append(mmap.mmap(-1, 3 << 20, mmap.MAP_PRIVATE))
 
 
+def rewrite():
+    """It changes no byte, but ends the effect of MADV_FREE."""
+    table[::PAGE] = table[::PAGE]
+
+
+def protect_half(protection):
+    address = ctypes.addressof(ctypes.c_char.from_buffer(table))
+    return ctypes.CDLL(None).mprotect(ctypes.c_void_p(address), len(table) // 2, protection)
+
+
 def call_home():
     io_uring_setup = 425
     return ctypes.CDLL(None).syscall(io_uring_setup, 0, 0)

@@ -88,9 +88,11 @@ TEST_CASE("a region is unstaged as one mapping, or not at all") {
     Ranges valid{{kTable + 2 * kPage, kTable + 8 * kPage}};
     auto plan = unstage(staging, {&region, 1}, valid).value();
     using Arguments = decltype(MemoryCall::args);
-    CHECK(plan.calls.at(0).args ==
+    CHECK(plan.calls.at(0).args == Arguments{kStagingArea.start, kPage});
+    CHECK(plan.calls.at(1).number == SYS_munmap);
+    CHECK(plan.calls.at(2).args ==
           Arguments{kStagingArea.start + kPage, 7 * kPage, 19 * kPage, MREMAP_MAYMOVE | MREMAP_FIXED, region.start});
-    CHECK(plan.calls.at(1).args == Arguments{region.start, kPage, MADV_DONTNEED});
+    CHECK(plan.calls.at(3).args == Arguments{region.start, kPage, MADV_DONTNEED});
     CHECK(unstage(staging, {&region, 1}, {}).value().regions.empty());
     CHECK(!unstage(staging, {&region, 1}, {{region.start, region.end}}));
     region.start = kTable - kPage;

@@ -1,5 +1,6 @@
 // Operations on big private mappings, which forks inherit. The comment above each gives its words. Places and lengths
 // are in pages, and are cut down to what the table has.
+#define _GNU_SOURCE
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <unistd.h>
