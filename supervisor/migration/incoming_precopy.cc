@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "remote/process/guest_process_memory.h"
+#include "supervisor/base/job_setup.h"
 #include "supervisor/families/inherited_pages.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/process/deputy_injector.h"

@@ -129,9 +129,9 @@ TEST_CASE("what version 31 has added is as it was recorded") {
     Terms terms{Kind::stream, 1, 2, true, false, true, false, true, false, 3, 4, 5, 6};
     frames.check_bytes(
         "delegation-from-home",
-        body_of<FromHome>({Grant{1, kTid, 2, 3, terms, {4, 5}, 6, kData}, Data{1, 2, kData}, Written{1},
-                           Credit{1, 2, 3}, Recall{1}, Renewal(), PipeOffer{1, 2, 3, {{kRecordedPid, 4, true}}},
-                           PipeData{1, kData}, RecallPipe{1}}));
+        body_of<delegation::FromHome>(
+            {Grant{1, kTid, 2, 3, terms, {4, 5}, 6, kData}, Data{1, 2, kData}, Written{1}, Credit{1, 2, 3}, Recall{1},
+             Renewal(), PipeOffer{1, 2, 3, {{kRecordedPid, 4, true}}}, PipeData{1, kData}, RecallPipe{1}}));
     frames.check_bytes("mapping-from-node",
                        body_of<mapping::FromNode>({mapping::Fill{1, 2}, mapping::Stores{1, 2, kData.first(1), kData}}));
     frames.check_bytes("mapping-from-home",
