@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "protocol/base/present.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/families/inherited_pages.h"
@@ -19,8 +20,7 @@ namespace {
 // A room, or a rest of its process's memory. See start_clone, whose patience has an end.
 bool is_more_than_deputy(const MapsEntry& e) {
     bool deputys = e.start < OMX_BIG_BASE + OMX_BIG_SPAN && e.end > OMX_BLOB_BASE;
-    bool is_staged = kStagingArea.start <= e.start && e.start < kStagingArea.end;
-    return !deputys && !is_staged && e.path != "[stack]" && !e.is_vdso() && !e.is_kernels_data();
+    return !deputys && e.path != "[stack]" && !e.is_vdso() && !e.is_kernels_data();
 }
 
 bool is_room(const MapsEntry& e) {
@@ -146,12 +146,13 @@ Result<Unstaging> IncomingMigration::plan_rooms(Process& p, const std::vector<Ma
     // What may be outdated is compared afterwards: with the checkpoint, or by the node, which does that only for big
     // regions.
     Ranges compared;
+    const auto& regions = present(h.image).regions;
     if (auto* guest = h.is_recovery ? protections_.find(p.pid) : nullptr; guest && guest->pages)
         compared = guest->pages->ranges();
     if (!h.is_recovery && !h.borrowed)
-        for (auto& room : rooms_in(h.image->regions)) compared.push_back(room.range);
-    auto staged = h.in_place.empty() ? inherited_.restore(p.pid, h.image->regions, compared)
-                                     : unstage(ahead->filler.staging(), h.image->regions, h.in_place);
+        for (auto& room : rooms_in(regions)) compared.push_back(room.range);
+    auto staged = h.in_place.empty() ? inherited_.restore(p.pid, regions, compared)
+                                     : unstage(ahead->filler.staging(), regions, h.in_place);
     if (!staged) return staged;
     auto unstaged = without(h.in_place, staged->regions);
     auto ops = unmapping_all_but(unstaged, maps);
