@@ -34,6 +34,10 @@ bool sets_restorable_action(const Checkpoint& checkpoint, const CallHead& call) 
            (checkpoint.restorable_actions() & bit(static_cast<int>(call.args[0])));
 }
 
+HomePid child_awaited_by(const CallHead& call) {
+    return call.nr == SYS_wait4 && !(call.args[2] & WNOHANG) ? HomePid(static_cast<pid_t>(call.args[0])) : HomePid();
+}
+
 // The supervisor would find its own descriptors there.
 bool names_descriptor(std::string_view path) { return path.starts_with("/dev/std") || path.contains("/fd/"); }
 
@@ -65,11 +69,8 @@ std::optional<HomeTid> accessed_by(const ActiveCall& active) {
 bool CallGuard::is_file_of_waiting_parent(const Process& p, const struct stat& facts) {
     if (facts.st_size > 0) return false;
     const auto* parent = table_.process(HomePid(static_cast<pid_t>(TaskStatus(p.pid).number("PPid").value_or(0))));
-    if (!parent || parent->threads.size() != 1 || !temporary_files_.is_untouched(parent->pid, facts)) return false;
-    auto& state = parent->threads.begin()->second->call;
-    if (!state.has_guest_call()) return false;
-    const auto& call = state.active()->call;
-    return call.nr == SYS_wait4 && static_cast<pid_t>(call.guest[0]) == p.pid.value && !(call.guest[2] & WNOHANG);
+    return parent && parent->threads.size() == 1 && parent->state.is_remote() &&
+           temporary_files_.is_left_to(parent->pid, p.pid, facts);
 }
 
 // Opening a FIFO or a device is an effect, and so is creating a file. Under "auto" the result shows the former in time.
@@ -194,6 +195,7 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     auto& p = *t.process;
     auto* guest = protections_.find(p.pid);
     if (!guest || head.nr == SYS_exit) return {};
+    temporary_files_.note_wait(p.pid, child_awaited_by(head));
     auto kind = class_of(head.nr, head.args);
     guest->sharers.note_call(head);
     if (!guest->epoch) {
@@ -261,6 +263,8 @@ void CallGuard::on_reply(Thread& t, const ActiveCall& active, const ReplyHead& h
     if (!head.restart && head.result >= 0) expose_owner_of_memory(t, active);
     auto* guest = protections_.find(t.process->pid);
     if (guest) guest->secrecy.on_call(call.nr, call.guest);
+    // A checkpoint interrupts a wait, and the process then goes straight back to it.
+    if (call.nr == SYS_wait4 && !head.restart) temporary_files_.note_wait(t.process->pid, HomePid());
     if (!guest || !guest->epoch) return;
     // A second run would write to the other guest's memory again.
     if (call.nr == SYS_process_vm_writev && !head.restart && head.result >= 0) return expose_by(*t.process, call.nr);
