@@ -103,7 +103,7 @@ class Host:
     def plain_daemon(self, *options, **variables):
         return self._start_daemon(("--insecure", *options), variables)
 
-    def daemon(self, *options):
+    def daemon(self, *options, **variables):
         """A member of home's cluster. Home's daemon must be running, and admits it at its first start."""
         directory = f"/proc/{self.pid}/root/user"
         if not os.path.exists(directory):
@@ -111,7 +111,7 @@ class Host:
             self.cluster.stage.user.give(directory)
             options += "--token", self.cluster.omxsup("cluster", "token").strip()
         return self._start_daemon(("--join", HOME_ADDRESS, *options),
-                                  dict.fromkeys(("HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME"), "/user"))
+                                  dict.fromkeys(("HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME"), "/user") | variables)
 
     def spin(self):
         """Starts a process of one of the host's own users. It computes until `end_spinner`."""

@@ -3,11 +3,13 @@
 #include <sched.h>
 #include <sys/syscall.h>
 
+#include <bit>
 #include <cerrno>
 #include <cstdarg>
 
 #include "protocol/event/loop.h"
 #include "tests/holds/hold_points.h"
+#include "tests/holds/large_node.h"
 #include "tests/holds/real_calls.h"
 
 namespace omx {
@@ -144,7 +146,9 @@ long __wrap_syscall(long number, long first, long second, long third, long fourt
         __real_syscall(number, first, kSpared - 1, third);
         first = kSpared + 1;
     }
-    return __real_syscall(number, first, second, third, fourth, fifth, sixth);
+    const long result = __real_syscall(number, first, second, third, fourth, fifth, sixth);
+    if (number == SYS_sched_getaffinity && result > 0) add_pretended_cpus(*std::bit_cast<uint64_t*>(third));
+    return result;
 }
 
 int __wrap_unshare(int flags) {
