@@ -12,6 +12,7 @@ from .waiting import PATIENCE_S, Fault, await_true
 
 # poll, restart_syscall and ppoll; and the number of entries with which the actor polls at each gate.
 POLLING_CALLS = ("7", "219", "271")
+WAIT4 = "61"
 GATES = {"first": 11, "second": 12}
 
 PROGRAM = r'''
@@ -72,6 +73,10 @@ class Actor:
             raise Fault("death", f"{self.name} has ended")
         words = pathlib.Path(f"/proc/{self.pid}/syscall").read_text().split()
         return words[0] in POLLING_CALLS and int(words[2], 16) == GATES[gate]
+
+    def await_wait4(self):
+        path = pathlib.Path(f"/proc/{self.pid}/syscall")
+        await_true(lambda: path.read_text().split()[0] == WAIT4, f"{self.name} to wait for its child", 0.004)
 
     def await_gate(self, gate):
         await_true(lambda: self.is_at_gate(gate), f"{self.name} to reach its {gate} gate", 0.004)

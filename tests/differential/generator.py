@@ -66,6 +66,7 @@ class Generator:
             self.add_tripwires(self.tripping)
         if self.starting:
             self.add_short_task(self.starting)
+            self.add_compiler_pass(self.starting)
         if self.forking:
             self.steps += [step(f"exit {name}") for name in self.processes[1:]]
             self.steps += family_steps(self.forking, self.recover)
@@ -118,6 +119,16 @@ class Generator:
         self.steps += [do(name, "close 7"), do(OUTSIDER, f"write u/result a {chance.choice([0, 0, 100])} wct"),
                        step(f"unordered exec at-once protect, kill-guests {node}", (name, start)),
                        do(name, *actions(), "tell 7", "close 7"), do(OUTSIDER, "cat u/result")]
+
+    def add_compiler_pass(self, chance):
+        """A child fills the temporary file of its waiting parent, and is restarted from its image."""
+        name, node = CHILDREN[0], chance.choice(NODES)
+        writes = ["open 7 u/pass wct", *["put 7 s 50"] * chance.randrange(3), "tell 7"]
+        self.steps += [step(f"exit {name}"), step(f"move {node} {FIRST}"),
+                       do(FIRST, "close 7", "unlink u/pass", "temporary u/pass"),
+                       *[do(OUTSIDER, "write u/pass o 70 w")] * (chance.random() < 0.2), step(f"fork {name}"),
+                       step(f"awaited count-truncations {name}, protect, kill-guests {node}", (name, writes)),
+                       do(OUTSIDER, "cat u/pass"), *[step(f"fork {name}")] * (name in self.processes)]
 
     def beginning(self):
         self.processes = [FIRST]

@@ -29,7 +29,7 @@ EVENTS = ("event: move to a node", "event: move home", "event: checkpoint", "eve
           "event: source killed during a transfer", "event: base of a family")
 TRANSFERS = ("event: killed source of pages", "event: killed destination of pages", "link: compression")
 FROZEN_SERVER = "event: frozen file server"
-REQUIRED = (*SERVED, *UNDONE.values(), *EVENTS, *TRANSFERS)
+REQUIRED = (*SERVED, *UNDONE.values(), "undo: truncation", *EVENTS, *TRANSFERS)
 
 
 def count_served_calls(path, reached):

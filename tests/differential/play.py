@@ -221,6 +221,21 @@ class Play:
                 count_undone(turn.operations, self.reached)
         return pool_takes(flatten(results))
 
+    def step_awaited(self, *words_and_turns):
+        """As `unordered exec at-once`, for a child that exits afterwards. The first process waits for it meanwhile."""
+        *events_to_come, turns = words_and_turns
+        if not turns:
+            return []
+        name = turns[0].process
+        waiting = {(FIRST, 0): [f"wait @{name}"]}
+        self._send(waiting)
+        self.actors[FIRST].await_wait4()
+        results = self.step_unordered("exec", "at-once", *events_to_come, turns)
+        self.actors[name].send({0: [f"exit {EXIT_STATUS}"]})
+        results += flatten(self._receive(waiting)[1])
+        self.actors.pop(name).close()
+        return results
+
 
 def line_of(turn):
     return turn.process, turn.thread

@@ -76,6 +76,11 @@ static long do_cat(char** w) { return read_file(AT_FDCWD, w[0]); }
 static long do_tally(char** w) { return read_all(open(w[0], O_RDONLY), true); }
 // SLOT PATH FLAGS
 static long do_open(char** w) { return put_in_slot(w[0], open(w[1], flags_of(w[2]), 0644)); }
+// PATH. It makes an empty file as mkstemp does.
+static long do_temporary(char** w) {
+    int fd = open(w[0], O_RDWR | O_CREAT | O_EXCL, 0600);
+    return close_after(fd, fd < 0 ? -1 : 0);
+}
 // SLOT OTHER
 static long do_dup(char** w) { return put_in_slot(w[1], dup(descriptor(w[0]))); }
 // SLOT OTHER
@@ -278,6 +283,7 @@ static long do_locks(char** w) {
 const Operation file_operations[] = {{"cat", do_cat},
                                      {"tally", do_tally},
                                      {"open", do_open},
+                                     {"temporary", do_temporary},
                                      {"close", do_close},
                                      {"dup", do_dup},
                                      {"dup2", do_dup2},
