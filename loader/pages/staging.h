@@ -11,8 +11,8 @@
 
 namespace omx {
 
-// It lies between the other areas of a deputy. It has only 256 GiB, because a program with memory there cannot leave.
-constexpr AddressRange kStagingArea{0x600800000000, 0x604800000000};
+// Even with vm.mmap_rnd_bits = 32, the kernel puts programs below it and their mappings far above it.
+constexpr AddressRange kStagingArea{0x660000000000, 0x66f000000000};
 
 struct MemoryCall {
     uint64_t number = 0;

@@ -9,7 +9,9 @@
 
 /* A deputy has nothing else; but who leaves home while it runs, or comes home, must have nothing there. Above programs and
    their brk (which begin at two thirds of the address space), 30 TiB below the stack, and beyond where allocators put
-   heaps of their own choice: V8, for one, takes random places in the lower half. */
+   heaps of their own choice: V8, for one, takes random places in the lower half. With vm.mmap_rnd_bits = 32, programs
+   lie anywhere up to 0x655555555000, so the large areas are above that. The blob stays, because supervisors of every
+   release recognise a deputy by its address. */
 #define OMX_BLOB_BASE 0x600000000000
 #define OMX_BLOB_BYTES 0x1000
 #define OMX_SLOTS_BASE 0x600000010000     /* close to the blob: the same page tables serve both */
@@ -17,7 +19,7 @@
 #define OMX_SLOT_BYTES 0x10000
 #define OMX_WINDOW_BASE (OMX_SLOTS_BASE + OMX_SLOTS_SPAN)  /* remote memory */
 #define OMX_WINDOW_SPAN 0x40000000
-#define OMX_BIG_BASE 0x610000000000       /* temporary room for buffers that no slot holds (F23) */
+#define OMX_BIG_BASE 0x670000000000       /* temporary room for buffers that no slot holds (F23) */
 #define OMX_BIG_SPAN 0x010000000000
 #define OMX_BIG_OFFSET 0x000040000000     /* its offset in the memfd, behind all slots: a limit of file sizes counts for that, too */
 #define OMX_PAGE 0x1000

@@ -20,14 +20,19 @@ uint64_t round_to_pages(uint64_t n) { return (n + OMX_PAGE - 1) & ~uint64_t{OMX_
 
 SlotOp op(uint32_t nr, std::array<uint64_t, 6> args, uint32_t flags) { return SlotOp{nr, flags, args, 0}; }
 
-Status leave_room_for_deputy(const std::vector<Region>& regions) {
+bool is_in_deputy_area(AddressRange range) {
     constexpr std::pair<uint64_t, uint64_t> places[] = {
         {OMX_BLOB_BASE, OMX_BLOB_BYTES}, {OMX_SLOTS_BASE, OMX_SLOTS_SPAN + OMX_WINDOW_SPAN},
         {kStagingArea.start, kStagingArea.end - kStagingArea.start}, {OMX_BIG_BASE, OMX_BIG_SPAN}};
+    for (auto [start, bytes] : places)
+        if (range.start < start + bytes && start < range.end) return true;
+    return false;
+}
+
+Status leave_room_for_deputy(const std::vector<Region>& regions) {
     for (auto& g : regions)
-        for (auto [start, bytes] : places)
-            if (g.start < start + bytes && start < g.end)
-                return fail(fmt::format("memory at {:x} is where its deputy's is", g.start));
+        if (is_in_deputy_area({g.start, g.end}))
+            return fail(fmt::format("memory at {:x} is where its deputy's is", g.start));
     return {};
 }
 

@@ -94,6 +94,7 @@ using Errands = std::deque<std::function<Result<std::vector<SlotOp>>()>>;
 
 SlotOp op(uint32_t nr, std::array<uint64_t, 6> args, uint32_t flags = 0);
 
+bool is_in_deputy_area(AddressRange);
 // Whether a program with these could be in one address space with its deputy, which it is for a moment on each journey.
 Status leave_room_for_deputy(const std::vector<Region>&);
 // Both halves of a guest map something besides its own memory, and its limit counts that: who has little left could tell.

@@ -19,7 +19,7 @@ namespace omx {
 namespace {
 // A room, or a rest of its process's memory. See start_clone, whose patience has an end.
 bool is_more_than_deputy(const MapsEntry& e) {
-    bool deputys = e.start < OMX_BIG_BASE + OMX_BIG_SPAN && e.end > OMX_BLOB_BASE;
+    bool deputys = is_in_deputy_area({e.start, e.end});
     return !deputys && e.path != "[stack]" && !e.is_vdso() && !e.is_kernels_data();
 }
 

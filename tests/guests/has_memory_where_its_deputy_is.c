@@ -32,7 +32,7 @@ static void *reads(void *pipe) {
 
 int main(void) {
     guest_offer_a_move();
-    void *there = (void *)0x610000000000;
+    void *there = (void *)0x670000000000;
     IS(mmap(there, 4096, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, -1, 0) == there);
     int ends[2];
     TRY(pipe(ends));
