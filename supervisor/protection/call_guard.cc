@@ -4,6 +4,8 @@
 #include <sys/syscall.h>
 #include <sys/wait.h>
 
+#include <filesystem>
+
 #include "loader/os/automounts.h"
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
@@ -64,8 +66,8 @@ std::optional<HomeTid> accessed_by(const ActiveCall& active) {
 
 }  // namespace
 
-// A second run truncates whatever has the name by then. So nobody may know that name but a parent that only waits for
-// its child, as a compiler's driver does.
+// A second run truncates whatever has the name by then. So that must be a new file of a parent that only waits for its
+// child, as a compiler's driver does.
 bool CallGuard::is_file_of_waiting_parent(const Process& p, const struct stat& facts) {
     if (facts.st_size > 0) return false;
     const auto* parent = table_.process(HomePid(static_cast<pid_t>(TaskStatus(p.pid).number("PPid").value_or(0))));
@@ -87,9 +89,10 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     std::string_view path(std::bit_cast<const char*>(address));
     if (path == "/dev/null" || path == "/dev/urandom") return true;
     auto directory = head.nr == SYS_openat ? static_cast<int>(head.args[0]) : AT_FDCWD;
-    auto seen = path.starts_with('/')   ? std::string(path)
-                : directory == AT_FDCWD ? fmt::format("/proc/{}/cwd/{}", head.tid.value, path)
-                                        : fmt::format("/proc/{}/fd/{}/{}", head.tid.value, directory, path);
+    auto start = path.starts_with('/')   ? ""
+                 : directory == AT_FDCWD ? fmt::format("/proc/{}/cwd", head.tid.value)
+                                         : fmt::format("/proc/{}/fd/{}", head.tid.value, directory);
+    auto seen = (std::filesystem::path(start) / path).string();
     struct stat facts{};
     if (names_descriptor(path)) return false;
     MountView mounts(head.tid);
@@ -99,7 +102,10 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     if ((flags & O_TRUNC) && !is_file_of_waiting_parent(p, facts)) return false;
     auto& undo = present(guest.epoch).undo;
     if (may_create && !undo.expect_existing(head.tid, seen, facts)) return false;
-    return !(flags & O_TRUNC) || undo.expect_empty(protections_.context_of(p, guest), head.tid);
+    if (!(flags & O_TRUNC)) return true;
+    std::error_code is_absolute;
+    auto whole = std::filesystem::read_symlink(start, is_absolute) / path;
+    return undo.expect_empty(protections_.context_of(p, guest), head.tid, whole.string());
 }
 
 bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHead& head, CallClass kind) {

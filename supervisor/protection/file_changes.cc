@@ -141,7 +141,9 @@ Status FileChanges::check_sharers() const {
 
 std::optional<FileChanges::Intrusion> FileChanges::find_intrusion(bool is_at_rest) {
     for (auto& [id, file] : appended_) {
-        if (file.expected == file.original && !file.is_truncated) continue;
+        if (file.expected == file.original && file.truncated_as.empty()) continue;
+        if (!file.truncated_as.empty() && path_of_appended(file) != file.truncated_as)
+            return Intrusion{fmt::format("another process has moved or removed {}", file.truncated_as)};
         if (auto uses = file.watch->uses(); uses.is_opened || uses.is_met) return Intrusion{opened_by_others(file)};
         if (is_at_rest && file.is_written_by_others())
             return Intrusion{fmt::format("another process has written to {}", path_of_appended(file)), file.number};

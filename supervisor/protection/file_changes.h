@@ -27,7 +27,8 @@ struct AppendedFile {
     std::unique_ptr<PrivateFiles::Watch> watch;
     int number = -1;  // The descriptor through which the guest has written last.
     int64_t original = 0, expected = 0;
-    bool is_truncated = false;  // A second run would do that again, and erase what others have written.
+    // The path by which the guest has truncated it, if it has. A second run would do that to whatever is there by then.
+    std::string truncated_as;
 
     // It means nothing while a write of the guest is under way.
     [[nodiscard]] bool is_written_by_others() const;

@@ -213,8 +213,11 @@ bool UndoLog::expect_existing(HomeTid tid, const std::string& path, const struct
     return fstat(existing.path.get(), &held) == 0 && FileId{held.st_dev, held.st_ino} == existing.id;
 }
 
-bool UndoLog::expect_empty(const Context& context, HomeTid tid) {
+bool UndoLog::expect_empty(const Context& context, HomeTid tid, std::string path) {
     auto& existing = existing_.at(tid);
+    // Only then does the kernel's name for the file show each change in what the path leads to.
+    if (link_of_descriptor(existing.path.get()) != path) return existing_.erase(tid), false;
+    existing.truncated_as = std::move(path);
     auto is_empty = [&] {
         struct stat facts{};
         return fstat(existing.path.get(), &facts) == 0 && S_ISREG(facts.st_mode) && facts.st_size == 0 &&
@@ -249,7 +252,7 @@ bool UndoLog::complete_open(const Context& context, const CallHead& call, int nu
         if (!watch || !FileLease::take(copy.get(), F_WRLCK) || watch->uses().is_closed) return false;
         watch.reset();
         auto* emptied = changes_.track_size(copy.get(), descriptor.id, 0, context.private_files);
-        if (emptied) emptied->is_truncated = true;
+        if (emptied) emptied->truncated_as = std::move(existing.mapped().truncated_as);
         return emptied != nullptr;
     }
     if (auto* appended = changes_.find(descriptor.id)) {

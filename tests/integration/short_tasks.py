@@ -85,6 +85,18 @@ def case_a_truncation_is_not_repeated_over_what_another_process_has_written(ctx)
         ctx.expect(in_work(ctx, "result").read_bytes() == b"other", f"the other data is gone: {err!r}")
 
 
+def case_a_truncation_is_not_repeated_on_a_file_that_has_replaced_the_temporary_one(ctx):
+    with mortal_cluster(ctx, lab7=()) as site:
+        job, _ = start_task(ctx, site, "draft")
+        site.nodes["lab7"].freeze()
+        users_file(ctx, "new", b"valuable")
+        in_work(ctx, "new").replace(in_work(ctx, "result"))
+        site.nodes["lab7"].kill()
+        in_work(ctx, "go").touch()
+        err = job.communicate(timeout=ctx.stage.timeout_s)[1]
+        ctx.expect(in_work(ctx, "result").read_bytes() == b"valuable", f"the other data is gone: {err!r}")
+
+
 def case_the_node_answers_queries_about_limits_and_dev_null(ctx):
     code = """
 from os import fstat, isatty, lseek
