@@ -30,13 +30,15 @@ bool has_address_limit(HomePid pid) {
     return prlimit(pid.value, RLIMIT_AS, nullptr, &limit) < 0 || limit.rlim_cur != RLIM_INFINITY;
 }
 
+SlotOp unmap_staging_area() { return op(SYS_munmap, {kStagingArea.start, kStagingArea.end - kStagingArea.start}); }
+
 // A deputy that has most of them alone wastes memory. Deputies among themselves keep one copy while home can spare it.
 bool is_worth_keeping(HomePid pid, const Staging& staging, bool is_home_short) {
     Ranges places;
     for (const auto& staged : staging) places.push_back(staged.place());
     auto [present, shared] = sample_sharing(pid, places);
     if (present == 0) return true;  // They have not been moved yet.
-    if (2 * shared <= present) return false;
+    if (2 * shared <= present || has_address_limit(pid)) return false;
     if (!is_home_short) return true;
     HomePid parent(static_cast<pid_t>(TaskStatus(pid).number("PPid").value_or(0)));
     return 2 * sample_sharing(parent, ranges_of(staging)).shared > present;
@@ -89,6 +91,14 @@ std::vector<SlotOp> InheritedPages::keep(HomePid pid, const Image& image, const 
 uint64_t InheritedPages::bytes_of(HomePid pid) const {
     auto found = records_.find(pid);
     return found == records_.end() ? 0 : found->second.bytes;
+}
+
+// The pages may still be on their way to the staging area.
+std::vector<SlotOp> InheritedPages::give_up(Process& p) {
+    if (!records_.erase(p.pid)) return {};
+    p.emptying.push_back(unmap_staging_area());
+    p.state.ask(Next::watch_errands);
+    return {unmap_staging_area()};
 }
 
 // A step may have failed, and an aborted migration may have used a mapping up.
@@ -165,7 +175,7 @@ void InheritedPages::look() {
             !p->emptying.empty() ||
             is_worth_keeping(p->pid, each.second.staging, home.available < home.total / kShortBelowOneIn))
             return false;
-        p->emptying.push_back(op(SYS_munmap, {kStagingArea.start, kStagingArea.end - kStagingArea.start}));
+        p->emptying.push_back(unmap_staging_area());
         p->state.ask(Next::watch_errands);
         return true;
     });

@@ -23,6 +23,8 @@ public:
     // Returns what the deputy has to do before it unmaps the program's memory.
     std::vector<SlotOp> keep(HomePid, const Image&, const Family&);
     [[nodiscard]] uint64_t bytes_of(HomePid) const;
+    // Returns what the deputy has to do before it gets a limit of addresses. No migration may be under way.
+    std::vector<SlotOp> give_up(Process&);
     // The rooms of a pre-copy that need not be mapped.
     [[nodiscard]] Staging staging_for(HomePid, std::span<const Room>) const;
     // Without a pre-copy, regions get whatever pages the deputy has at their addresses, as far as `wanted` goes.

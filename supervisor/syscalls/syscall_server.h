@@ -37,6 +37,8 @@ public:
     struct Hooks {
         std::function<bool()> hear_children;
         std::function<void()> hear_group;
+        // Returns what the deputy has to unmap first.
+        std::function<std::vector<SlotOp>(DeputyProcess&)> before_address_limit;
     };
 
     SyscallServer(const JobSetup& setup, Link& link, JobStats& stats, KnownDescriptors& descriptors, Spinner& spinner,

@@ -178,6 +178,15 @@ def case_a_deputy_gives_up_pages_that_it_has_alone(ctx):
     family.end()
 
 
+def case_a_deputys_pages_do_not_count_against_a_later_limit(ctx):
+    family = Family(ctx)
+    fork = family.forks.pop()
+    family.move(family.alpha.address, [fork])
+    ctx.expect((got := family.value(fork, "write_under_limit(16)")) == "(16, 0)", f"it gives {got}")
+    family.script.is_at(fork, "alpha")
+    family.end()
+
+
 def case_a_fork_that_writes_lazily_freed_pages_again_keeps_them_at_home(ctx):
     page_out = 21
     family = Family(ctx)

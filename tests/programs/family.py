@@ -2,6 +2,8 @@
 import ctypes
 import mmap
 import os
+import pathlib
+import resource
 import sys
 import zlib
 
@@ -36,6 +38,15 @@ def rewrite():
 def protect_half(protection):
     address = ctypes.addressof(ctypes.c_char.from_buffer(table))
     return ctypes.CDLL(None).mprotect(ctypes.c_void_p(address), len(table) // 2, protection)
+
+
+def write_under_limit(mib):
+    """The limit leaves no room for the table, which is therefore given up."""
+    table.resize(PAGE)
+    size = int(pathlib.Path("/proc/self/statm").read_text().split()[0]) * PAGE
+    resource.setrlimit(resource.RLIMIT_AS, (size + (2 * mib << 20), resource.RLIM_INFINITY))
+    with open("written", "wb", 0) as file:
+        return file.write(bytes(mib << 20)) >> 20, os.system("true")
 
 
 def call_home():
