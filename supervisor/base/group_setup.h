@@ -25,6 +25,9 @@ struct PeerConnection {
 };
 
 // A node, and the terms on which a link to it is opened.
+// What a link to a node is sought for. A relative may share much memory with other processes.
+enum class Newcomer : uint8_t { new_program, migrant, relative };
+
 struct NodeSpec {
     std::string address;
     bool is_named_by_user = false;  // Only then may the link be plain although this machine has a key.

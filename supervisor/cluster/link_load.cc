@@ -23,8 +23,9 @@ void BusyShare::sample(double now, double cpu_s) {
 }
 
 // New programs come faster than the shares follow, so they go by the count. Forks and stages of a pipeline gain by
-// having one worker, so they fill one link after the other.
+// having one worker, so they fill one link after the other. Each worker would have a copy of a family's pages.
 std::optional<SupervisorId> choose_link(std::span<const LinkLoad> links, Newcomer newcomer) {
+    if (newcomer == Newcomer::relative && !links.empty()) return links.front().id;
     auto best = newcomer == Newcomer::migrant ? std::ranges::find_if_not(links, is_full) : links.end();
     if (best == links.end()) best = std::ranges::min_element(links, {}, &LinkLoad::guests);
     return best == links.end() ? std::nullopt : std::optional(best->id);

@@ -35,8 +35,7 @@ struct LinkLoad {
     float busy = 0;       // The larger BusyShare of its two ends.
 };
 
-enum class Newcomer : uint8_t { new_program, migrant };
-
+// The node's first link must come first.
 std::optional<SupervisorId> choose_link(std::span<const LinkLoad>, Newcomer);
 bool needs_further_link(std::span<const LinkLoad>);
 

@@ -8,6 +8,7 @@
 #include "supervisor/cluster/group_role.h"
 #include "supervisor/control/handover_lock.h"
 #include "supervisor/control/migration_requests.h"
+#include "supervisor/families/migrants.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/lifecycle/handovers.h"
 #include "supervisor/migration/incoming_migration.h"
@@ -114,7 +115,8 @@ void MoveOrders::begin(Running& order, Process& p) {
 void MoveOrders::find(Running& order) {
     order.step = Step::finding;
     order.node.allows_richer_cpus |= setup_.allows_richer_cpus;
-    order.request = group_.find_node(order.node);
+    const auto* p = table_.process(order.pid);
+    order.request = group_.find_node(order.node, p ? kind_of_migrant(*p) : Newcomer::migrant);
     has_news_ = true;
 }
 

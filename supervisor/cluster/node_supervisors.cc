@@ -59,7 +59,8 @@ std::optional<SupervisorId> NodeSupervisors::ready_for(const NodeSpec& node, New
             (row.allows_richer_cpus || !node.allows_richer_cpus))
             links.push_back({id, row.cpus, row.guests + row.arriving, row.busy});
     }
-    if (needs_further_link(links)) add_link(node);
+    std::ranges::stable_partition(links, [this](const auto& link) { return !further_.contains(link.id); });
+    if (newcomer != Newcomer::relative && needs_further_link(links)) add_link(node);
     return choose_link(links, newcomer);
 }
 
@@ -77,7 +78,7 @@ void NodeSupervisors::add_link(const NodeSpec& node) {
 
 void NodeSupervisors::on_find(SupervisorId from, const FindNode& find) {
     const auto& node = find.node;
-    if (auto ready = ready_for(node, Newcomer::migrant)) return group_.send(from, NodeFound{find.request, *ready});
+    if (auto ready = ready_for(node, find.newcomer)) return group_.send(from, NodeFound{find.request, *ready});
     auto is_on_its_way = [&](const auto& each) {
         const auto& other = each.second.node;
         return other.address == node.address && (other.allows_richer_cpus || !node.allows_richer_cpus);

@@ -8,6 +8,7 @@
 #include "supervisor/cluster/move_orders.h"
 #include "supervisor/cluster/node_supervisors.h"
 #include "supervisor/cluster/tasks.h"
+#include "supervisor/families/migrants.h"
 #include "supervisor/lifecycle/handovers.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
@@ -93,7 +94,7 @@ Destination TaskStarts::destination_of(Process& p) {
         return queue_.follow_verdict(p.pid), look_soon(), Destination();
     }
     NodeSpec node{.address = verdict->node, .own_user_only = verdict->own_user_only};
-    if (auto to = supervisors_.ready_for(node, forks_.contains(p.pid) ? Newcomer::migrant : Newcomer::new_program))
+    if (auto to = supervisors_.ready_for(node, forks_.contains(p.pid) ? kind_of_migrant(p) : Newcomer::new_program))
         return queue_.follow_verdict(p.pid), Destination{Destination::Kind::node, *to};
     p.why = "it waits for the link to " + verdict->node;
     if (!supervisors_.open_link(node, now)) queue_.ask(std::move(request));

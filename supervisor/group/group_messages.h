@@ -18,7 +18,8 @@ namespace omx {
 struct FindNode {
     uint64_t request = 0;
     NodeSpec node;
-    OMX_FIELDS(request, node)
+    Newcomer newcomer = Newcomer::migrant;
+    OMX_FIELDS(request, node, newcomer)
 };
 
 struct NodeFound {

@@ -112,8 +112,8 @@ void SupervisorGroup::on_door(SupervisorId id) {
     }
 }
 
-uint64_t SupervisorGroup::find_node(const NodeSpec& node) {
-    send(kLeader, FindNode{++last_find_, node});
+uint64_t SupervisorGroup::find_node(const NodeSpec& node, Newcomer newcomer) {
+    send(kLeader, FindNode{++last_find_, node, newcomer});
     return last_find_;
 }
 

@@ -45,7 +45,7 @@ public:
     [[nodiscard]] bool has_messages() const { return !inbox_.empty(); }
 
     // Returns the number that the NodeFound will have.
-    uint64_t find_node(const NodeSpec&);
+    uint64_t find_node(const NodeSpec&, Newcomer);
     // For the relay of that process. The connection ends at once if that supervisor is gone.
     Result<PeerConnection> connect(SupervisorId, HomePid);
     // The deputy of a relayed process is on its way to that supervisor, or no longer is.

@@ -16,6 +16,7 @@
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/barriers.h"
 #include "supervisor/control/migration_requests.h"
+#include "supervisor/families/migrants.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/group/supervisor_group.h"
 #include "supervisor/host/served_file.h"
@@ -71,7 +72,7 @@ std::string RelaySource::begin(Process& p, NodeSpec node) {
     if (auto may = may_leave(p.pid, true); !may) return may.error().what;
     node.allows_richer_cpus |= setup_.allows_richer_cpus;
     p.state.set_goal(Goal::other_node);
-    relays_[p.pid] = {.pid = p.pid, .request = group_.find_node(node)};
+    relays_[p.pid] = {.pid = p.pid, .request = group_.find_node(node, kind_of_migrant(p))};
     return {};
 }
 

@@ -45,6 +45,7 @@ TEST_CASE("links: new programs spread, and migrants stay together until their li
     CHECK(choose_link(links, Newcomer::migrant) == 1);
     links[0].busy = 0.8F;
     CHECK(choose_link(links, Newcomer::migrant) == 2);
+    CHECK(choose_link(links, Newcomer::relative) == 1);
     links[1].busy = 0.9F;
     CHECK(choose_link(links, Newcomer::migrant) == 2);
     CHECK_FALSE(choose_link({}, Newcomer::new_program));
