@@ -93,11 +93,17 @@ uint64_t InheritedPages::bytes_of(HomePid pid) const {
     return found == records_.end() ? 0 : found->second.bytes;
 }
 
-// The pages may still be on their way to the staging area.
+bool InheritedPages::are_under_limit(HomePid pid) const { return records_.contains(pid) && has_address_limit(pid); }
+
+// The pages may still be on their way to the staging area. The empty record stays until that is over.
 std::vector<SlotOp> InheritedPages::give_up(Process& p) {
-    if (!records_.erase(p.pid)) return {};
-    p.emptying.push_back(unmap_staging_area());
-    p.state.ask(Next::watch_errands);
+    auto found = records_.find(p.pid);
+    if (found == records_.end()) return {};
+    if (!std::exchange(found->second, {}).staging.empty()) {
+        p.emptying.push_back(unmap_staging_area());
+        p.state.ask(Next::watch_errands);
+    }
+    if (p.emptying.empty()) records_.erase(found);
     return {unmap_staging_area()};
 }
 

@@ -184,6 +184,7 @@ private:
     SyscallServer syscalls_{setup_, link_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
         scheduling_, metadata_, procfs_, mappings_, signals_, delegations_, late_writes_, guard_, one_way_failures_,
         {.hear_children = std::bind_front(&Job::hear_children, this), .hear_group = [this] { group_.hear(); },
+         .keeps_pages_under_limit = std::bind_front(&InheritedPages::are_under_limit, &inherited_),
          .before_address_limit = [this](DeputyProcess& p) { return first_checkpoints_.finish(p), inherited_.give_up(p); }}};
     SignalRouter signals_{loop_, link_, table_, injector_, session_, old_copies_, mappings_, protections_,
         syscalls_};

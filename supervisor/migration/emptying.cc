@@ -31,9 +31,12 @@ std::vector<SlotOp> emptying(std::vector<AddressRange> keep, const Image& image)
         if (shown > r.start && shown < r.end) ops.push_back(op(SYS_madvise, {r.start, shown - r.start, MADV_DONTNEED}));
     }
     constexpr uint64_t kPiece = 8 << 20;               // about a millisecond
-    for (auto& r : image.regions)
-        for (uint64_t at = r.start; r.kind != RegionKind::stack && r.end - r.start > kPiece && at < r.end; at += kPiece)
-            ops.push_back(op(SYS_munmap, {at, std::min(kPiece, r.end - at)}));
+    constexpr uint64_t kMostPieces = 1024;             // A huge mapping is mostly a reservation.
+    for (auto& r : image.regions) {
+        if (r.kind == RegionKind::stack || !r.prot || r.end - r.start <= kPiece) continue;
+        uint64_t piece = kPiece * (1 + (r.end - r.start) / kPiece / kMostPieces);
+        for (uint64_t at = r.start; at < r.end; at += piece) ops.push_back(op(SYS_munmap, {at, std::min(piece, r.end - at)}));
+    }
     constexpr int kMany = 1000;                        // likewise
     AddressRange many{};
     int count = 0;

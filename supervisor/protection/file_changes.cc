@@ -7,6 +7,7 @@
 #include <algorithm>
 
 #include "loader/os/cpu_usage.h"
+#include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
 #include "supervisor/host/file_lease.h"
@@ -25,6 +26,12 @@ std::string moved_by_others(const TrackedOffset& offset) {
 
 std::string opened_by_others(const AppendedFile& file) {
     return fmt::format("another process has opened {}", path_of_appended(file));
+}
+
+bool leads_to(const std::string& path, FileId id) {
+    MountView mounts;
+    struct stat facts{};
+    return stat_local_file(path, facts, mounts) && FileId{facts.st_dev, facts.st_ino} == id;
 }
 
 struct Truncation {
@@ -168,6 +175,11 @@ Status FileChanges::roll_back(const Borrow& borrow) {
         if (!truncations.emplace_back(prepare_truncation(file, id, borrow)).lease) return fail(opened_by_others(file));
     }
     if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
+    // A mount changes no name. Before Linux 6.10 this lookup raises an event, so it comes after the last check of
+    // those.
+    for (const auto& [id, file] : appended_)
+        if (!file.truncated_as.empty() && !leads_to(file.truncated_as, id))
+            return fail(fmt::format("{} is now another file", file.truncated_as));
     for (auto& truncation : truncations) OMX_TRY(carry_out(truncation));
     // A relative seek is atomic, and so shows a sharer that has come in between.
     for (const auto& offset : offsets_) {

@@ -68,6 +68,13 @@ bool limits_own_addresses(const DeputyThread& t, const CallHead& head) {
     return head.args[1] == RLIMIT_AS && head.args[2] != 0 && (!target.value || t.process->threads.contains(target));
 }
 
+// Another process may have set the limit, of which the kernel gives no notice.
+bool meets_address_limit(const DeputyThread& t, const CallHead& head, const CallOrigin& from, const SyscallServer::Hooks& hooks) {
+    auto& p = *t.process;
+    if (limits_own_addresses(t, head)) return true;
+    return !from.ours() && !p.homecoming && !p.coming_ahead && hooks.keeps_pages_under_limit(p.pid);
+}
+
 // What the deputy has left of the program's memory would count against the limit, and a migration may be using it.
 // Only the main thread unmaps it. Others do not wait, because that one may be in a call without end.
 bool must_wait_for_limit(DeputyThread& t, const SyscallServer::Hooks& hooks) {
@@ -202,7 +209,7 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
     if (is_denied(t.process->steering, head->nr, head->args)) return answer_without_deputy(*head, from, {.result = -EACCES});
     if (int error = late_writes_.error_before(t, *head)) return answer_without_deputy(*head, from, {.result = -error});
     if (auto result = failures_.result_of(*t.process, *head)) return answer_without_deputy(*head, from, {.result = *result});
-    if (limits_own_addresses(t, *head) && must_wait_for_limit(t, hooks_)) return postpone(*head, from, body);
+    if (meets_address_limit(t, *head, from, hooks_) && must_wait_for_limit(t, hooks_)) return postpone(*head, from, body);
     auto verdict = guard_.admit(t, *head, body);
     if (verdict.kind == CallGuard::Verdict::Kind::not_yet) return postpone(*head, from, body);
     if (verdict.kind == CallGuard::Verdict::Kind::done)
@@ -329,7 +336,8 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
     }
     delegations_.prepare_for_exports(t, active);
     std::vector<SlotOp>& ops = active.arena->before;
-    if (limits_own_addresses(t, head)) std::ranges::move(hooks_.before_address_limit(*t.process), std::back_inserter(ops));
+    if (meets_address_limit(t, head, from, hooks_))
+        std::ranges::move(hooks_.before_address_limit(*t.process), std::back_inserter(ops));
     if (t.told.waiting.size() + ops.size() + 1 + active.arena->after.size() > OMX_MAX_OPS)
         return answer_without_deputy(head, from, {.result = -ENOMEM});
     auto done = take_told(t);

@@ -37,6 +37,7 @@ public:
     struct Hooks {
         std::function<bool()> hear_children;
         std::function<void()> hear_group;
+        std::function<bool(HomePid)> keeps_pages_under_limit;
         // Returns what the deputy has to unmap first.
         std::function<std::vector<SlotOp>(DeputyProcess&)> before_address_limit;
     };

@@ -180,10 +180,12 @@ def case_a_deputy_gives_up_pages_that_it_has_alone(ctx):
 
 def case_a_deputys_pages_do_not_count_against_a_later_limit(ctx):
     family = Family(ctx)
-    fork = family.forks.pop()
-    family.move(family.alpha.address, [fork])
-    ctx.expect((got := family.value(fork, "write_under_limit(16)")) == "(16, 0)", f"it gives {got}")
-    family.script.is_at(fork, "alpha")
+    for fork, setter in zip(family.forks, (family.forks[0], family.job.pid)):
+        family.move(family.alpha.address, [fork])
+        size = int(family.value(fork, "size_without_table()")) + (TABLE_MIB << 20) // 2
+        family.value(setter, f"limit({fork}, {size})")
+        ctx.expect((got := family.value(fork, "spawn_and_write(16)")) == "(0, 16)", f"it gives {got}")
+        family.script.is_at(fork, "alpha")
     family.end()
 
 

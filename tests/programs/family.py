@@ -40,13 +40,18 @@ def protect_half(protection):
     return ctypes.CDLL(None).mprotect(ctypes.c_void_p(address), len(table) // 2, protection)
 
 
-def write_under_limit(mib):
-    """The limit leaves no room for the table, which is therefore given up."""
+def size_without_table():
     table.resize(PAGE)
-    size = int(pathlib.Path("/proc/self/statm").read_text().split()[0]) * PAGE
-    resource.setrlimit(resource.RLIMIT_AS, (size + (2 * mib << 20), resource.RLIM_INFINITY))
+    return int(pathlib.Path("/proc/self/statm").read_text().split()[0]) * PAGE
+
+
+def limit(pid, size):
+    resource.prlimit(pid, resource.RLIMIT_AS, (size, resource.RLIM_INFINITY))
+
+
+def spawn_and_write(mib):
     with open("written", "wb", 0) as file:
-        return file.write(bytes(mib << 20)) >> 20, os.system("true")
+        return os.system("true"), file.write(bytes(mib << 20)) >> 20
 
 
 def call_home():
