@@ -8,7 +8,8 @@ from harness.mortal_nodes import mortal_cluster
 from spreading import links_to
 
 TABLE_MIB = 64
-# For each line of input it grows by so many MiB and forks. In the end each child in turn adds to a file that all have cached before.
+# For each line of input it grows by so many MiB and forks.
+# In the end each child in turn adds to a file that all have cached before.
 PARENT = """
 import os, sys
 open("turns", "w").close()
