@@ -1,5 +1,6 @@
 """Cases of failures: the link, the node, the supervisor, memory, process numbers."""
 import contextlib
+import errno
 import itertools
 import os
 import random
@@ -11,6 +12,7 @@ import time
 
 from context import FAR_MODES, guest_of, read_line, supervisor_of, tracer_of
 from fake_node import FakeNode
+from harness.cluster import await_value
 from harness.frames import HELLO, REFUSE, REPLY, frame
 from harness import processes
 from hosts import as_user, node_on_another_host
@@ -132,7 +134,16 @@ class Cgroup:
         return ["sh", "-c", f'echo $$ > {self.path}/cgroup.procs && exec "$@"', "sh", *as_user(user)]
 
     def close(self):
-        os.rmdir(self.path)
+        """The group can be busy for a moment after its last process has ended."""
+        await_value(self._try_to_remove, bool, "the cgroup to become empty")
+
+    def _try_to_remove(self):
+        try:
+            os.rmdir(self.path)
+        except OSError as error:
+            if error.errno != errno.EBUSY:
+                raise
+        return not os.path.exists(self.path)
 
 
 @contextlib.contextmanager
