@@ -221,13 +221,14 @@ LoadMeter::Guests LoadMeter::measure_guests(const std::set<HomePid>& tree, doubl
     return guests;
 }
 
-// A CPU that was idle runs slowly at first, so the best figure so far is the true one.
+// A CPU that was idle runs slowly at first, so the best figure so far is the true one. A virtual machine can be a
+// quarter slower for seconds on end, so the pauses grow slowly.
 void LoadMeter::refresh_speed(double now) {
-    constexpr double kLongestPauseS = 60;
+    constexpr double kLongestPauseS = 60, kGrowth = 1.1;
     if (now < next_speed_) return;
     speed_ = std::max(speed_, measure_speed());
     next_speed_ = now + speed_pause_s_;
-    speed_pause_s_ = std::min(2 * speed_pause_s_, kLongestPauseS);
+    speed_pause_s_ = std::min(kGrowth * speed_pause_s_, kLongestPauseS);
 }
 
 }  // namespace omx
