@@ -54,7 +54,7 @@ loader_sources = [
   'image/cpu_needs.cc', 'image/hard_limits.cc', 'image/region_calls.cc', 'image/signal_vectors.cc', 'image/vector_state.cc',
   'procfs/core_limit.cc', 'procfs/maps.cc', 'procfs/proc_files.cc', 'procfs/warm_up.cc',
   'tracing/asleep.cc', 'tracing/breakpoint.cc', 'tracing/next_stop.cc', 'tracing/resumed_call.cc', 'tracing/tracee.cc',
-  'pages/checkpoint_digests.cc', 'pages/family.cc', 'pages/staged_digests.cc', 'pages/staging.cc',
+  'pages/checkpoint_digests.cc', 'pages/family.cc', 'pages/staged_digests.cc', 'pages/staging.cc', 'pages/write_tracker.cc',
   'pages/kept_pages.cc', 'pages/page_digests.cc', 'pages/page_source.cc', 'pages/precopy.cc', 'pages/room_filler.cc',
   'pages/send_pages.cc', 'pages/shared_parts.cc',
   'vdso/leave_vdsos.cc', 'vdso/node_vdso.cc', 'vdso/our_vdso.cc', 'vdso/rest_call.cc', 'vdso/vdso_detours.cc',

@@ -46,6 +46,8 @@ supervisor_sources = [
   'mm/remap.cc', 'mm/room_waits.cc', 'mm/shared_mappings.cc',
   'wide/initial_stack.cc', 'wide/wide_files.cc', 'wide/wide_programs.cc',
   'families/family_store.cc', 'families/family_stores.cc', 'families/inherited_pages.cc',
+  'repeats/file_calls.cc', 'repeats/progress_outputs.cc', 'repeats/repeats.cc',
+  'protection/locked_pages.cc', 'protection/repeat_rules.cc', 'recovery/unshared_memory.cc',
   'protection/call_classes.cc', 'protection/call_guard.cc', 'protection/carried_calls.cc', 'protection/checkpoint.cc',
   'protection/file_changes.cc', 'protection/held_output.cc', 'protection/machine_ledger.cc', 'protection/page_store.cc',
   'protection/file_sharers.cc', 'protection/private_files.cc', 'protection/protections.cc', 'protection/secrecy.cc', 'protection/undo_log.cc',

@@ -23,6 +23,17 @@ void CheckpointDigests::add(uint64_t address, std::span<const PageDigest> digest
 
 bool CheckpointDigests::visit(uint64_t address, View page) { return put(address, hash_.digest_of(page), true); }
 
+void CheckpointDigests::keep(AddressRange unchanged) {
+    uint64_t first = unchanged.start / kPage, end = unchanged.end / kPage;
+    for (auto each = chunks_.lower_bound(first / kChunkPages); each != chunks_.end(); ++each) {
+        uint64_t base = each->first * kChunkPages, mask = ~uint64_t{0};
+        if (base >= end) break;
+        if (end < base + kChunkPages) mask >>= base + kChunkPages - end;
+        if (first > base) mask &= ~uint64_t{0} << (first - base);
+        each->second.visited |= each->second.present & mask;
+    }
+}
+
 Ranges CheckpointDigests::finish_pass() {
     Ranges gone;
     for (auto& [number, chunk] : chunks_) {

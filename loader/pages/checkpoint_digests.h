@@ -18,6 +18,8 @@ public:
     void add(uint64_t address, std::span<const PageDigest>);
     // A step of a pass. True if the page is new or has changed.
     bool visit(uint64_t address, View page);
+    // Counts as a visit of each page in the range that the checkpoint has.
+    void keep(AddressRange unchanged);
     // Ends the pass, and returns the pages that it has not visited. They are forgotten.
     Ranges finish_pass();
 

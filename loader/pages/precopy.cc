@@ -3,6 +3,7 @@
 #include "loader/os/page_scan.h"
 #include "loader/pages/family.h"
 #include "loader/pages/send_pages.h"
+#include "loader/pages/write_tracker.h"
 #include "loader/procfs/smaps.h"
 #include "loader/os/task_status.h"
 #include <algorithm>
@@ -20,8 +21,6 @@ constexpr uint64_t kWorthIt = 8 << 20, kBigMapping = 1 << 20;      // bytes of p
 constexpr uint64_t kLittle = 4 << 20;              // takes some milliseconds
 constexpr int kMostRounds = 8;
 constexpr uint64_t kWorthMapping = 256 << 10;      // a hole: less is filled with zeroes
-// What linux/userfaultfd.h of Debian 12 lacks. 6.7: writers needn't wait for us.
-constexpr uint64_t kWritersGoOn = 1 << 15;
 constexpr uint64_t kThere = PageScan::kPresent | PageScan::kSwapped;
 
 // A disk writes into its memory by itself. "flags:	0140002", in octal.
@@ -50,12 +49,7 @@ bool may_have_room(const MapsEntry& e) {
 uint64_t anonymous_bytes(HomePid pid) { return TaskStatus(pid).number("RssAnon").value_or(0) << 10; }
 
 bool watches(int userfault, const std::vector<Room>& rooms) {
-    uffdio_api api{.api = UFFD_API, .features = kWritersGoOn, .ioctls = 0};
-    return ioctl(userfault, UFFDIO_API, &api) == 0 && std::ranges::all_of(rooms, [&](auto& room) {
-        uffdio_register watch{.range = {.start = room.range.start, .len = room.range.end - room.range.start},
-                              .mode = UFFDIO_REGISTER_MODE_WP, .ioctls = 0};
-        return ioctl(userfault, UFFDIO_REGISTER, &watch) == 0;
-    });
+    return enable_write_tracking(userfault) && std::ranges::all_of(rooms, [&](auto& room) { return track_writes(userfault, room.range); });
 }
 
 }  // namespace

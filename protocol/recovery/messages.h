@@ -9,6 +9,8 @@ namespace omx::checkpoint {
 // Home numbers the checkpoints of a link, from 1.
 using Number = uint64_t;
 constexpr uint64_t kNoLimit = ~uint64_t{0};
+// Both ends estimate a checkpoint's cost by these. The second is for pages that a guest writes beside a snapshot.
+constexpr uint64_t kHashedBytesPerUs = 2500, kCopiedBytesPerUs = 800;
 
 // ---- from home ----
 
@@ -33,7 +35,21 @@ struct Digests {
     OMX_FIELDS(pid, number, seed, address, digests)
 };
 
-using FromHome = std::variant<Request, Digests>;
+// With Feature::live_checkpoints: the node may send the pages from a snapshot. `longest_us` then bounds all the time
+// that the guest loses.
+struct LiveRequest {
+    Request request;
+    OMX_FIELDS(request)
+};
+
+// Home needs no more pages of that snapshot.
+struct Cancel {
+    HomePid pid;
+    Number number = 0;
+    OMX_FIELDS(pid, number)
+};
+
+using FromHome = std::variant<Request, Digests, LiveRequest, Cancel>;
 
 // ---- from the node ----
 
@@ -81,7 +97,22 @@ struct Shared {
     OMX_FIELDS(pid, number, pages)
 };
 
-using FromNode = std::variant<Declined, Pages, Dropped, End, Shared>;
+// The remaining pages come from a snapshot, so home may let the guest go on.
+struct SnapshotTaken {
+    HomePid pid;
+    Number number = 0;
+    uint64_t bytes_to_hash = 0;
+    OMX_FIELDS(pid, number, bytes_to_hash)
+};
+
+// No End will follow.
+struct SnapshotLost {
+    HomePid pid;
+    Number number = 0;
+    OMX_FIELDS(pid, number)
+};
+
+using FromNode = std::variant<Declined, Pages, Dropped, End, Shared, SnapshotTaken, SnapshotLost>;
 
 // ---- from a supervisor to a command ----
 
@@ -110,7 +141,7 @@ struct StatusFrame {
         Reader in(body);
         codec::get(in, status);
         bool is_sound =
-            in.ok() && status.mode <= RecoverMode::always && status.state <= ProtectionStatus::State::recovering;
+            in.ok() && status.mode <= RecoverMode::repeat && status.state <= ProtectionStatus::State::recovering;
         return is_sound ? std::optional(status) : std::nullopt;
     }
 };

@@ -7,12 +7,12 @@
 
 namespace omx {
 
-enum class RecoverMode : uint8_t { unset, off, automatic, always };
+enum class RecoverMode : uint8_t { unset, off, automatic, always, repeat };
 
-constexpr std::array<std::string_view, 4> kRecoverModes{"", "off", "auto", "always"};
+constexpr std::array<std::string_view, 5> kRecoverModes{"", "off", "auto", "always", "repeat"};
 
 constexpr std::string_view name(RecoverMode mode) {
-    return mode <= RecoverMode::always ? kRecoverModes.at(std::to_underlying(mode)) : "";
+    return mode <= RecoverMode::repeat ? kRecoverModes.at(std::to_underlying(mode)) : "";
 }
 
 constexpr RecoverMode recover_mode_named(std::string_view word) {

@@ -26,7 +26,7 @@ int32_t pid_at_home(HomePid guest) {
 std::vector<HomePid> guests_of(const HostedJob& job) {
     std::vector<HomePid> guests;
     for (auto worker : children_of(job.session)) std::ranges::copy(children_of(worker), std::back_inserter(guests));
-    std::erase_if(guests, is_base_stub);
+    std::erase_if(guests, is_base_or_snapshot);
     return guests;
 }
 

@@ -92,7 +92,7 @@ NodeState LoadMeter::measure(const std::vector<HomePid>& sessions, double now) {
     for (auto session : sessions) {
         for (auto worker : children_of(session)) {
             auto guests = children_of(worker);
-            std::erase_if(guests, is_base_stub);
+            std::erase_if(guests, is_base_or_snapshot);
             node.guests += static_cast<uint16_t>(guests.size());
             helpers.insert(worker);
             tree.insert(guests.begin(), guests.end());

@@ -221,6 +221,7 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     w.precopy = !foregoes(options, "precopy");
     w.rooms = !foregoes(options, "rooms");
     w.write_tracking = !foregoes(options, "write-tracking");
+    w.snapshots = !foregoes(options, "snapshots");
     auto lazily = lazy_mappings_work();
     if (!lazily) OMX_DEBUG("big files are fetched whole: {}", lazily.error().what);
     w.userfaultfd = lazily && !foregoes(options, "userfaultfd");

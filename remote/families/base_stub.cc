@@ -6,16 +6,11 @@
 #include "loader/stub/plan.h"
 #include "loader/tracing/next_stop.h"
 #include "loader/tracing/tracee.h"
+#include "remote/checkpoints/snapshots.h"
 #include "remote/process/stub.h"
 
 namespace omx {
 namespace {
-
-void kill_and_reap(pid_t pid) {
-    kill(pid, SIGKILL);
-    for (int status = 0; TEMP_FAILURE_RETRY(waitpid(pid, &status, __WALL)) > 0 && WIFSTOPPED(status);) {
-    }
-}
 
 // The filter stops a stub in front of each clone.
 bool await_clone(HomeTid tid) {
@@ -74,12 +69,12 @@ void end_stub(HomePid pid, std::shared_ptr<Listener>& listener, Loop& loop) {
     listener.reset();
 }
 
-bool is_base_stub(HomePid pid) {
+bool is_base_or_snapshot(HomePid pid) {
     if (read_proc_file(fmt::format("/proc/{}/comm", pid.value)) != "stub\n") return false;
     auto status = read_proc_file(fmt::format("/proc/{}/status", pid.value));
     auto line_end = status.find("\nNSpgid:");  // The line before it ends with the pid among the guests.
     return line_end != std::string::npos &&
-           std::strtol(&status[status.rfind('\t', line_end)], nullptr, 10) <= BaseStub::kLastId;
+           std::strtol(&status[status.rfind('\t', line_end)], nullptr, 10) <= Snapshots::kLastId;
 }
 
 }  // namespace omx

@@ -39,7 +39,7 @@ private:
 
 // Kills and reaps a stub, so that its pid is free, and stops watching the listener if that was its last user.
 void end_stub(HomePid, std::shared_ptr<Listener>&, Loop&);
-// For the daemon, which sees bases among the children of a worker.
-bool is_base_stub(HomePid);
+// For the daemon, which sees those among the children of a worker.
+bool is_base_or_snapshot(HomePid);
 
 }  // namespace omx

@@ -177,6 +177,7 @@ std::optional<HomePid> Families::id_for_base() {
 }
 
 void Families::vacate(pid_t id) {
+    hooks_.vacate(id);
     std::erase_if(bases_, [id](const auto& each) { return each.second.stub->id().value == id; });
 }
 

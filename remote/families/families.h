@@ -20,6 +20,8 @@ public:
         std::function<bool()> is_kernel_cloning;
         // The stub has been reaped, and no other could take its place.
         std::function<void(HomePid)> on_stub_lost;
+        // For the other processes that are no guests.
+        std::function<void(pid_t)> vacate;
     };
     Families(const WorkerSetup&, Loop&, Guests&, Hooks);
 

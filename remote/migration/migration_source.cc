@@ -541,6 +541,7 @@ void MigrationSource::on_ready(const ReadyFrame& ready) {
     // So does the child of a vfork: home may have dropped its copy long before the parent comes.
     if (!leaves_alone(h.reason) && !p->lender.value) leave_out_sent(h.own, h.regions, h.files, shared_sent_);
     if (h.home) h.home->compare_held(h.own);
+    if (auto begun = asks_for_checkpoint(h.reason) ? checkpoints_.begin_pass(*p) : Status(); !begun) return cannot_go_home(*p, begun.error().what);
     auto pages = PageSource::open(HomeTid(*p->threads.begin()), std::move(h.own));
     if (!pages) return cannot_go_home(*p, pages.error().what);
     // A dying thread clears its id in memory, which can still be read while other threads hold it.

@@ -12,6 +12,7 @@
 #include "loader/image/thread_state.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
+#include "remote/checkpoints/checkpoint_source.h"
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
 #include "remote/process/guest_injector.h"
@@ -30,6 +31,7 @@ void MigrationSource::begin_way_home(Process& p, const std::string& reason) {
                std::ranges::none_of(guests_.processes(), lends);
     auto other = may ? OtherSide::of(p.pid, setup_.features.has(Feature::families)) : OtherSide();
     if (other.rooms.empty()) return bring_home(p, reason, "");
+    checkpoints_.yield_to_precopy(p.pid);
     p.going_ahead = std::make_unique<GoingAhead>(reason, std::move(other));
     link_.send(FrameType::expect, 0, p.going_ahead->other.expect(p.pid, {}));
     look_who_goes_ahead();

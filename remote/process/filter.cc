@@ -6,6 +6,7 @@
 #include <memory>
 #include <seccomp.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
@@ -114,6 +115,11 @@ Result<FilterProgram> build_filter(bool folds_cpus, bool uses_stops) {
         if (!folds_cpus || (row.number != SYS_rseq && row.number != SYS_getcpu)) OMX_TRY(add_row(ctx.get(), row));
         else if (row.number == SYS_rseq)
             OMX_TRY(add_when(ctx.get(), row, SCMP_ACT_ALLOW, {.argument = 3, .mask = ~0ull << 32, .value = kOurOwnRseq}));
+    }
+    for (auto [nr, first] : {std::pair{SYS_userfaultfd, kUserfaultFlags}, {SYS_close, 0}, {SYS_prctl, PR_SET_NAME}}) {
+        When marked{.argument = 3, .mask = ~0ull, .value = kWorkersOwnCall};
+        if (first) marked.second = 0, marked.second_mask = ~0u, marked.second_value = first;
+        OMX_TRY(add_when(ctx.get(), *find_row(nr), SCMP_ACT_ALLOW, marked));
     }
     auto program = exported(ctx.get());
     if (program) let_ours_through(*program, uses_stops);

@@ -10,6 +10,11 @@
 
 namespace omx {
 
+// With this as its fourth argument a guest can make a userfaultfd for the worker and close it, and a snapshot can name
+// itself. The guest cannot use that userfaultfd, because its ioctls run at home.
+constexpr uint64_t kWorkersOwnCall = 0x9d3c'51e7'a0b4'68f2;
+constexpr uint32_t kUserfaultFlags = 02000001;  // O_CLOEXEC | UFFD_USER_MODE_ONLY
+
 using FilterProgram = std::vector<sock_filter>;
 
 // Makes the program by libseccomp, as a binary tree: its cost grows with the logarithm of the number of rows.

@@ -57,6 +57,11 @@ void discard(pid_t child) {
 
 }  // namespace
 
+void kill_and_reap(pid_t pid) {
+    kill(pid, SIGKILL);
+    for (int status = 0; TEMP_FAILURE_RETRY(waitpid(pid, &status, __WALL)) > 0 && WIFSTOPPED(status);) {}
+}
+
 Status choose_next_id(int ns_last_pid, pid_t number) {
     auto text = std::to_string(number - 1);
     if (pwrite(ns_last_pid, text.data(), text.size(), 0) != static_cast<ssize_t>(text.size()))

@@ -27,6 +27,8 @@ Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const
 
 // Makes `number` the next id that the kernel gives out in our pid namespace, unless it is taken.
 Status choose_next_id(int ns_last_pid, pid_t number);
+// For a child of the worker with one thread. Its pid is free afterwards.
+void kill_and_reap(pid_t);
 
 // At that stop: the listener, taken out of the stub by the number that it left in r10.
 Result<std::shared_ptr<Listener>> take_listener(HomePid pid, const user_regs_struct&, bool sync_wake_up, bool uses_stops);

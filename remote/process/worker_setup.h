@@ -31,7 +31,7 @@ struct WorkerSetup {
     unsigned patience_s = kPatienceSeconds;
     std::string lanes = "auto";  // When call sites are rewritten: auto, off, always.
     bool sync_wake_up = true, waitid = true, procmap_query = true, userfaultfd = true, lends_memory = true,
-         precopy = true, rooms = true, write_tracking = true, load = true,
+         precopy = true, rooms = true, write_tracking = true, snapshots = true, load = true,
          quiet_clones = true;  // Each is used only if the kernel has it.
     uint64_t lazy_above = 0;   // A larger file is mapped without being fetched as a whole.
     uint64_t lazy_bytes = UINT64_MAX;

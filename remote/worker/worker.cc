@@ -47,6 +47,7 @@ Status Worker::run() {
         destination_.take_early_expects();
         more |= destination_.fill_rooms();
         families_.tend();
+        more |= checkpoints_.send_from_snapshots();
         more |= source_.can_send_pages();
         one_way_.tell_in_time();
         setup_.tasks.publish(guests_.thread_count());
@@ -210,8 +211,8 @@ void Worker::on_side_door() {
     if (!taken.gone && taken.as == Joins::no_more) return session_.say_ending(taken.number);
     if (!taken.gone && taken.as == Joins::memory_verdict) {
         auto verdict = MemoryVerdict::unpacked(taken.number);
-        // Bases go first. The verdict is repeated if that is not enough.
-        return verdict.excess_bytes > 0 && families_.drop_bases() ? void() : limits_.on_verdict(verdict);
+        // Snapshots and bases go first. The verdict is repeated if that is not enough.
+        return verdict.excess_bytes > 0 && (snapshots_.drop_all() || families_.drop_bases()) ? void() : limits_.on_verdict(verdict);
     }
     if (!taken.socket) return;
     switch (taken.as) {
@@ -228,7 +229,7 @@ Status Worker::spin_for_reply() {
     const unsigned looks_per_turn = guests_.several() ? 3 : 16;      // others may call meanwhile
     Status fine;
     while (fine && !session_.is_over() && !source_.sends_memory() && !destination_.receives_memory() && !families_.is_busy() &&
-           (clock_asked_ || forwarder_.awaits_one_short_reply())) {
+           !snapshots_.has_any() && (clock_asked_ || forwarder_.awaits_one_short_reply())) {
         auto frames = link_.counters().frames_in;
         auto news = [&] {
             if (spinner_.somebody_ran() || ++looks_ % looks_per_turn == 0) {

@@ -102,8 +102,10 @@ private:
          .end_loans = std::bind_front(&Journals::end_loans, &journals_)}};
     Families families_{setup_, loop_, guests_,
         {.is_kernel_cloning = std::bind_front(&CloneQueue::kernel_is_cloning, &clones_),
-         .on_stub_lost = [this](HomePid pid) { stops_.on_wait(HomeTid(pid.value), SIGKILL, {}); }}};
-    CheckpointSource checkpoints_{link_, guests_, setup_.features, std::bind_front(&MigrationSource::on_come, &source_)};
+         .on_stub_lost = [this](HomePid pid) { stops_.on_wait(HomeTid(pid.value), SIGKILL, {}); },
+         .vacate = std::bind_front(&Snapshots::vacate, &snapshots_)}};
+    Snapshots snapshots_{setup_, std::bind_front(&CloneQueue::kernel_is_cloning, &clones_)};
+    CheckpointSource checkpoints_{setup_, link_, guests_, snapshots_, std::bind_front(&MigrationSource::on_come, &source_)};
     NodeProcfs procfs_{link_, guests_, session_,
         {.file_of = std::bind_front(&GuestMappings::file_of, &mappings_)}};
     CachedFiles cached_files_{contents_, std::bind_front(&OneWayCalls::tell_message, &one_way_)};

@@ -93,8 +93,8 @@ void add_patience_option(CLI::App& app, unsigned& seconds) {
 
 void add_recover_option(CLI::App& app, RecoverMode& mode) {
     app.add_option_function<std::string>("--recover", [&mode](const std::string& word) { mode = recover_mode_named(word); },
-                                         "Survive a node's death by checkpoints: auto (if balanced), always or off (otherwise)")
-        ->transform(CLI::IsMember({"auto", "always", "off"}, CLI::ignore_case).description(""))->type_name("MODE");
+                                         "Survive a node's death by checkpoints: auto (if balanced), always, repeat or off (otherwise)")
+        ->transform(CLI::IsMember({"auto", "always", "repeat", "off"}, CLI::ignore_case).description(""))->type_name("MODE");
 }
 
 void add_grace_option(CLI::App& app, unsigned& seconds) {

@@ -130,7 +130,7 @@ void ProcessDriver::on_homecoming(const HomecomingFrame& frame) {
 void ProcessDriver::on_stays(const ImageDone& why) {
     auto* p = table_.process(why.pid);
     if (!p) return;
-    if (checkpointer_.is_busy_with(why.pid) && !p->is_leaving_its_node()) {
+    if (checkpointer_.stops(why.pid) && !p->is_leaving_its_node()) {
         checkpointer_.on_refusal(*p, why.error);
         return p->state.ask(Next::pursue_goal);
     }

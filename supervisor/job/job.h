@@ -175,7 +175,7 @@ private:
     Protections protections_{setup_, loop_, table_, family_stores_, policy_, late_writes_,
         {.on_schedule_change = [this] { planner_.on_schedule_change(), reporter_.wake(); },
          .run_one_way_call = [this](View call) { syscalls_.on_call({}, call); }}};
-    CallGuard guard_{table_, protections_,
+    CallGuard guard_{setup_, table_, protections_,
         {.checkpoint_first = std::bind_front(&CheckpointPlanner::checkpoint_first, &planner_),
          .on_schedule_change = std::bind_front(&CheckpointPlanner::on_schedule_change, &planner_),
          .borrow_for_late_writes = std::bind_front(&DelegationServer::borrow_for_late_writes, &delegations_)}};
@@ -235,8 +235,8 @@ private:
     ProcessDriver driver_{link_, table_, session_, old_copies_, signals_, lifecycle_, termination_, deferred_stops_,
         stops_, detacher_, placement_, deferred_, outgoing_, incoming_, restorer_, checkpointer_,
         relay_};
-    FirstCheckpoints first_checkpoints_{setup_, link_, kept_, table_, protections_};
-    Checkpointer checkpointer_{link_, control_, kept_, table_, session_, protections_, syscalls_, incoming_};
+    FirstCheckpoints first_checkpoints_{setup_, link_, kept_, shared_, table_, protections_};
+    Checkpointer checkpointer_{setup_, link_, control_, kept_, shared_, table_, session_, protections_, syscalls_, incoming_};
     CheckpointPlanner planner_{setup_, loop_, link_, table_, report_, session_, protections_, first_checkpoints_,
         checkpointer_};
     Recovery recovery_{setup_, table_, inherited_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,

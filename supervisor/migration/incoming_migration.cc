@@ -367,7 +367,7 @@ Status IncomingMigration::plan_files(Process& p) {
         uint64_t bytes = 0;
         for (auto& g : h.image->regions)
             if (g.file == static_cast<int32_t>(i)) bytes = std::max(bytes, g.file_offset + (g.end - g.start));
-        auto fd = h.is_recovery ? recovery_.file_of(p.pid, i) : file_for(p, h.image->files[i], bytes);
+        auto fd = h.is_recovery && !is_anonymous_memory(h.image->files[i]) ? recovery_.file_of(p.pid, i) : file_for(p, h.image->files[i], bytes);
         if (!fd) return std::unexpected(fd.error());
         if (!room && !mapped_shared(*h.image, i)) *fd = -1;
         if (ServedFile::behind(*fd)) {

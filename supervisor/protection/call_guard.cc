@@ -56,6 +56,11 @@ bool is_stated_locally(const std::string& path, struct stat& facts, MountView& m
     return fstatat(directory.get(), &path[name], &facts, kFlags) == 0;
 }
 
+std::string exposure_by(uint32_t nr) {
+    auto call = nr == SYS_futex ? "an access to shared memory" : fmt::format("{}()", call_name(nr));
+    return fmt::format("it has made {} since its checkpoint", call);
+}
+
 // A thread of the process whose memory the call reads or writes.
 std::optional<HomeTid> accessed_by(const ActiveCall& active) {
     if (active.proc)
@@ -127,7 +132,23 @@ bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head,
     if (kind == CallClass::barrier || p.shares_descriptors || epoch.checkpoint.calls.has_far_reaching_call())
         return false;
     if (kind == CallClass::opens && !opens_plain_file(p, guest, head, body)) return false;
-    return epoch.undo.admit(protections_.context_of(p, guest), head, kind);
+    auto context = protections_.context_of(p, guest);
+    auto number = static_cast<int>(head.args[0]);
+    bool writes_file = kind == CallClass::writes && epoch.undo.file_behind(context, number);
+    return epoch.undo.admit(context, head, kind,
+                            writes_file ? repeats_.of_write(guest, context, number) : Repeat::never);
+}
+
+bool CallGuard::may_repeat(Process& p, Protection& guest, const CallHead& head, View body) {
+    auto due = guest.schedule.due_at();
+    if (p.shares_descriptors || !repeats_.admit(guest, protections_.context_of(p, guest), head, body)) return false;
+    if (guest.schedule.due_at() < due) hooks_.on_schedule_change();
+    return true;
+}
+
+// Even a write that may be repeated is better made once, as long as that costs little.
+static bool is_worth_a_checkpoint(Protection& guest, CallClass kind) {
+    return kind == CallClass::writes && guest.schedule.is_cheap() && present(guest.epoch).undo.repeats().is_empty();
 }
 
 // Whether a call of another thread is under way that may change what the descriptor is, or bring the node a content
@@ -171,16 +192,37 @@ std::optional<int64_t> CallGuard::hold(Process& p, Protection& guest, const Call
 
 // The call's effect stays at a rollback, so it must not build on anything that is taken back then.
 bool CallGuard::may_carry(Process& p, Protection& guest, const CallHead& head) {
-    auto& [checkpoint, signals, undo, output] = present(guest.epoch);
-    if (!output.is_empty() || !can_be_carried(head.nr, head.args)) return false;
+    auto& undo = present(guest.epoch).undo;
+    if (!present(guest.epoch).output.is_empty() || !can_be_carried(head.nr, head.args)) return false;
     if (undo.is_empty()) return true;
     return stays_with_its_descriptor(head.nr) &&
            !undo.concerns(protections_.context_of(p, guest), static_cast<int>(head.args[0]));
 }
 
-void CallGuard::expose_by(Process& p, uint32_t nr) {
-    auto call = nr == SYS_futex ? "an access to shared memory" : fmt::format("{}()", call_name(nr));
-    protections_.expose(p, fmt::format("it has made {} since its checkpoint", call), call_name(nr));
+// The newest checkpoint stands in this call. If the previous one cannot carry it too, the guest is exposed until the
+// last page of the newest has come.
+bool CallGuard::carries(Process& p, Protection& guest, const CallHead& head, View body, bool is_in_previous) {
+    auto& epoch = present(guest.epoch);
+    if (epoch.previous() && !(is_in_previous && may_carry(p, guest, head))) {
+        if (may_repeat(p, guest, head, body)) return true;
+        guest.exposed_by = exposure_by(head.nr);
+        guest.exposing_call = call_name(head.nr);
+        epoch.drop_previous();
+    }
+    if (!may_carry(p, guest, head)) return false;
+    epoch.for_each_point([&](RollbackPoint& point) { point.checkpoint.calls.start(head.tid); });
+    guest.misses = 0;
+    return true;
+}
+
+void CallGuard::expose_by(Process& p, const CallHead& head) {
+    auto* guest = protections_.find(p.pid);
+    expose_by(p, head.nr,
+              guest && guest->epoch && RepeatRules::is_file_effect(*guest, protections_.context_of(p, *guest), head));
+}
+
+void CallGuard::expose_by(Process& p, uint32_t nr, bool is_by_files) {
+    protections_.expose(p, exposure_by(nr), call_name(nr), is_by_files);
 }
 
 // A rollback would forget what has been written to that memory, and take back what has been read from it.
@@ -207,29 +249,33 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     if (!guest->epoch) {
         if (kind == CallClass::barrier || (open_flags_of(head.nr, head.args).value_or(0) & O_TRUNC))
             guest->schedule.on_effect(monotonic_seconds());
+        if (guest->mode == RecoverMode::repeat && file_call_of(head.nr, head.args) != FileCall::none)
+            guest->schedule.on_effect(monotonic_seconds());
         return {};
     }
     auto& checkpoint = guest->epoch->checkpoint;
     bool is_repeated = checkpoint.calls.is_repeated(head);
+    auto* previous = guest->epoch->previous();
+    bool is_in_previous = previous && previous->checkpoint.calls.is_repeated(head);
     bool is_behind_others = !guest->deferred.empty();
     if (!is_behind_others) {
         if (is_harmless(p, *guest, head, kind, body)) return {};
         // It must not come home for such a call, because the other guest's memory would stay on the node.
         if (is_only_checked_at_home(head.nr) && guest->epoch->output.is_empty()) return {};
-        if (is_repeated && may_carry(p, *guest, head)) {
-            checkpoint.calls.start(t.tid);
-            guest->misses = 0;
-            return {Verdict::Kind::run_in_deputy};
-        }
+        if (is_repeated && carries(p, *guest, head, body, is_in_previous)) return {Verdict::Kind::run_in_deputy};
         if (kind == CallClass::writes && guest->mode == RecoverMode::always)
             if (auto result = hold(p, *guest, head, body)) return {Verdict::Kind::done, *result};
     }
     bool only_waits = is_behind_others || !guest->epoch->output.is_empty();
     if (only_waits) guest->misses = 0;
     auto pid = p.pid;
+    bool tries_checkpoint = is_worth_a_checkpoint(*guest, kind);
+    if (!tries_checkpoint && may_repeat(p, *guest, head, body)) return {};
     if (hooks_.checkpoint_first(p, head.nr, only_waits || can_be_carried(head.nr, head.args)))
         return {Verdict::Kind::not_yet};
-    if (auto* still = table_.process(pid)) expose_by(*still, head.nr);
+    guest = protections_.find(pid);
+    if (tries_checkpoint && guest && guest->epoch && may_repeat(p, *guest, head, body)) return {};
+    if (auto* still = table_.process(pid)) expose_by(*still, head);
     return {is_behind_others ? Verdict::Kind::not_yet : Verdict::Kind::run};
 }
 
@@ -247,8 +293,8 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
     if (!guest->epoch) return;
     if (head.result == 0 && call.nr == SYS_futex && class_of(call.nr, call.guest) == CallClass::waits)
         return expose_by(p, call.nr);
-    auto& [checkpoint, signals, undo, output] = *guest->epoch;
-    if (!checkpoint.calls.is_running(t.tid)) {
+    auto& undo = guest->epoch->undo;
+    if (!guest->epoch->checkpoint.calls.is_running(t.tid)) {
         if (!undo.complete(protections_.context_of(p, *guest), t.tid, head.result)) expose_by(p, call.nr);
         return;
     }
@@ -257,11 +303,13 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
     KeptReply reply{.nr = call.nr, .args = call.guest, .restart = kept.restart};
     Writer writer(reply.body);
     encode_reply(call, kept, writer);
-    checkpoint.calls.finish(t.tid, std::move(reply));
     if (!stays_with_its_descriptor(call.nr)) undo.forget_descriptors();
-    // A handler that the image does not know would count as used up.
-    if (call.nr == SYS_rt_sigaction && head.result == 0)
-        checkpoint.image.handled |= bit(static_cast<int>(call.guest[0]));
+    guest->epoch->for_each_point([&](RollbackPoint& point) {
+        point.checkpoint.calls.finish(t.tid, reply);
+        // A handler that the image does not know would count as used up.
+        if (call.nr == SYS_rt_sigaction && head.result == 0)
+            point.checkpoint.image.handled |= bit(static_cast<int>(call.guest[0]));
+    });
 }
 
 void CallGuard::on_reply(Thread& t, const ActiveCall& active, const ReplyHead& head, bool reports_late_error) {
@@ -287,7 +335,7 @@ bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) 
     if (head.nr == SYS_openat) guest->sharers.note_open(static_cast<int>(head.args[5]));
     if (!guest->epoch || t.process->state.is_recovering() || head.nr == SYS_readlink) return false;
     auto& epoch = *guest->epoch;
-    epoch.checkpoint.calls.on_one_way_call(t.tid);
+    epoch.for_each_point([&](RollbackPoint& point) { point.checkpoint.calls.on_one_way_call(t.tid); });
     if (guest->deferred.empty()) {
         if (head.nr == SYS_exit && !is_in_image(epoch, t.tid)) return false;
         auto context = protections_.context_of(p, *guest);
@@ -298,13 +346,13 @@ bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) 
         // Only a file that has just been opened is moved this way, and the offset may change later than now.
         CallHead judged{HomeTid(), head.nr, head.args};
         if (head.nr != SYS_openat &&
-            is_harmless(p, *guest, judged, head.nr == SYS_lseek ? CallClass::sets_flags : kind, body))
+            (is_harmless(p, *guest, judged, head.nr == SYS_lseek ? CallClass::sets_flags : kind, body) ||
+             (head.nr == SYS_close && may_repeat(p, *guest, judged, body))))
             return epoch.undo.complete(context, judged.tid, static_cast<int>(head.args[head.nr == SYS_dup2 ? 1 : 5])),
                    false;
     }
     constexpr size_t kMostDeferred = 1 << 16;
-    if (guest->mode != RecoverMode::always || guest->deferred.size() == kMostDeferred)
-        return expose_by(p, head.nr), false;
+    if (guest->mode != RecoverMode::always || guest->deferred.size() == kMostDeferred) return expose_by(p, head), false;
     guest->deferred.emplace_back(body.begin(), body.end());
     guest->schedule.on_deferred_call(monotonic_seconds());
     hooks_.on_schedule_change();
@@ -314,8 +362,8 @@ bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) 
 void CallGuard::around_delegated(HomePid pid, const CallHead& head, const std::function<int64_t()>& make) {
     auto* guest = protections_.find(pid);
     auto* p = guest && guest->epoch ? table_.process(pid) : nullptr;
-    if (p && !is_harmless(*p, *guest, head, class_of(head.nr, head.args), {}))
-        expose_by(*std::exchange(p, nullptr), head.nr);
+    if (p && !is_harmless(*p, *guest, head, class_of(head.nr, head.args), {}) && !may_repeat(*p, *guest, head, {}))
+        expose_by(*std::exchange(p, nullptr), head);
     auto result = make();
     if (p && result < 0) return expose_by(*p, head.nr);
     if (p) present(guest->epoch).undo.complete(protections_.context_of(*p, *guest), head.tid, result);
@@ -326,14 +374,17 @@ bool CallGuard::allows_delegated_writes(HomePid pid, int number) {
     if (!guest || !guest->epoch) return true;
     auto* p = table_.process(pid);
     CallHead trial{HomeTid(), SYS_write, {static_cast<uint64_t>(number)}};
-    if (!p || number < 0 || guest->mode == RecoverMode::always ||
-        !is_harmless(*p, *guest, trial, CallClass::writes, {}))
+    if (!p || number < 0 || guest->mode == RecoverMode::always) return false;
+    bool repeats_already = !guest->epoch->undo.repeats().is_empty();
+    if (!is_harmless(*p, *guest, trial, CallClass::writes, {}) &&
+        !(repeats_already && may_repeat(*p, *guest, trial, {})))
         return false;
     return guest->epoch->undo.complete(protections_.context_of(*p, *guest), trial.tid, -1);
 }
 
 void CallGuard::on_handed_back(HomePid pid, const siginfo_t& info) {
-    if (auto* guest = protections_.find(pid); guest && guest->epoch) guest->epoch->signals.remove(info);
+    if (auto* guest = protections_.find(pid); guest && guest->epoch)
+        guest->epoch->for_each_point([&](RollbackPoint& point) { point.signals.remove(info); });
 }
 
 std::optional<RecoverMode> CallGuard::mode_of(HomePid pid) const {

@@ -1,9 +1,11 @@
 // Decides for each call of a protected guest what keeps it protected: an entry in the undo log, held output, a reply
-// that is kept with the checkpoint, or a new checkpoint first. If nothing does, it marks the guest exposed before the
-// call runs. It owns a buffer and the list of temporary files, and calls higher layers only through its hooks.
+// that is kept with the checkpoint, a new checkpoint first, or leave to make the call twice. If nothing does, it marks
+// the guest exposed before the call runs. It owns a buffer and the list of temporary files, and calls higher layers
+// only through its hooks.
 #pragma once
 #include "supervisor/calls/direct.h"
 #include "supervisor/protection/protections.h"
+#include "supervisor/protection/repeat_rules.h"
 #include "supervisor/protection/temporary_files.h"
 
 namespace omx {
@@ -24,8 +26,8 @@ public:
         Kind kind = Kind::run;
         int64_t result = 0;
     };
-    CallGuard(ProcessTable& table, Protections& protections, Hooks hooks)
-        : table_(table), protections_(protections), hooks_(std::move(hooks)) {}
+    CallGuard(const JobSetup& setup, ProcessTable& table, Protections& protections, Hooks hooks)
+        : table_(table), protections_(protections), hooks_(std::move(hooks)), repeats_(setup) {}
 
     // The thread may be gone afterwards.
     Verdict admit(Thread&, const CallHead&, View body);
@@ -51,12 +53,16 @@ private:
     bool may_be_crossed(Process&, Protection&, const CallHead& write);
     std::optional<int64_t> hold(Process&, Protection&, const CallHead&, View body);
     bool may_carry(Process&, Protection&, const CallHead&);
-    void expose_by(Process&, uint32_t nr);
+    bool carries(Process&, Protection&, const CallHead&, View body, bool is_in_previous);
+    bool may_repeat(Process&, Protection&, const CallHead&, View body);
+    void expose_by(Process&, uint32_t nr, bool is_by_files = false);
+    void expose_by(Process&, const CallHead&);
     void expose_owner_of_memory(const Thread& caller, const ActiveCall&);
 
     ProcessTable& table_;
     Protections& protections_;
     Hooks hooks_;
+    RepeatRules repeats_;
     OwnArena arena_;
     TemporaryFiles temporary_files_;
 };

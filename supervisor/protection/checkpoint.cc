@@ -5,26 +5,35 @@
 #include "protocol/base/monotonic.h"
 #include "supervisor/calls/slots.h"
 #include "supervisor/process/kept_files.h"
+#include "supervisor/protection/locked_pages.h"
 #include "supervisor/protection/secrecy.h"
 
 namespace omx {
+namespace {
+
+Ranges locked_ranges_of(const Image& image) {
+    Ranges locked;
+    for (const auto& region : image.regions)
+        if (region.traits & trait::locked) append(locked, {region.start, region.end});
+    return locked;
+}
 
 Status may_be_checkpointed(const Image& image, const KeptFiles& kept) {
     if (image.borrows) return fail("it runs in its parent's memory");
     // Programs lock memory or forbid dumps to keep secrets off the disk.
     OMX_TRY(check_dumpable(image.threads.empty() ? HomeTid(image.pid.value) : image.threads.front().tid));
-    auto is_locked = [](const auto& region) { return (region.traits & trait::locked) != 0; };
-    if (image.locks_future || std::ranges::any_of(image.regions, is_locked))
-        return std::unexpected(Error{"it has locked memory", kKeepsSecrets});
+    if (image.locks_future || bytes_of(locked_ranges_of(image)) > LockedPages::kMostBytes)
+        return std::unexpected(Error{"it has locked memory beyond 1 MiB", kKeepsSecrets});
     OMX_TRY(leave_room_for_deputy(image.regions));
     for (const auto& region : image.regions) {
-        if (region.kind == RegionKind::shared_anonymous) return fail("it has shared memory");
         if (region.kind != RegionKind::shared_file) continue;
         const auto& file = image.files.at(static_cast<size_t>(region.file));
         if (!is_remote(file) && kept.find(image.pid, file) < 0) return fail("it has a shared mapping that can change");
     }
     return {};
 }
+
+}  // namespace
 
 Result<Checkpoint> Checkpoint::of(Image image, Bytes body, const KeptFiles& kept) {
     OMX_TRY(may_be_checkpointed(image, kept));
@@ -36,9 +45,11 @@ Result<Checkpoint> Checkpoint::of(Image image, Bytes body, const KeptFiles& kept
 std::vector<uint32_t> Checkpoint::unmappable_files() const {
     std::vector<uint32_t> indices;
     for (uint32_t i = 0; i < files.size(); i++)
-        if (!files[i] && !is_remote(image.files[i])) indices.push_back(i);
+        if (!files[i] && !is_remote(image.files[i]) && !is_anonymous_memory(image.files[i])) indices.push_back(i);
     return indices;
 }
+
+Ranges Checkpoint::locked_ranges() const { return locked_ranges_of(image); }
 
 // After a rollback a signal can meet the former action. So these are only the signals that a program causes itself, and
 // SIGINT, which is meant to end it. An inherited blocked signal may be pending, and ignoring it would discard it.
@@ -64,6 +75,39 @@ Status Checkpoint::note_threads(const DeputyProcess& p) {
         waits[state.tid] = found->second->interrupted_wait;
     }
     return {};
+}
+
+Epoch Epoch::awaiting_pages(Checkpoint from, std::optional<Epoch> previous) {
+    Epoch epoch(std::move(from));
+    epoch.awaits_pages_ = true;
+    if (!previous) return epoch;
+    epoch.undo = std::move(previous->undo);
+    epoch.undo.cut();
+    epoch.previous_ = std::move(static_cast<RollbackPoint&>(*previous));
+    return epoch;
+}
+
+void Epoch::on_last_page() {
+    awaits_pages_ = false;
+    drop_previous();
+}
+
+void Epoch::drop_previous() {
+    if (std::exchange(previous_, std::nullopt)) undo.forget_before_cut();
+}
+
+bool Epoch::fall_back() {
+    if (!previous_) return !awaits_pages_;
+    static_cast<RollbackPoint&>(*this) = std::move(*previous_);
+    previous_.reset();
+    awaits_pages_ = false;
+    undo.remove_cut();
+    return true;
+}
+
+const Checkpoint* Epoch::restorable() const {
+    if (!awaits_pages_) return &checkpoint;
+    return previous_ ? &previous_->checkpoint : nullptr;
 }
 
 }  // namespace omx

@@ -1,6 +1,7 @@
 // A guest's last checkpoint, and all that has happened since. Its pages are in a PageStore.
 #pragma once
 #include "loader/image/image.h"
+#include "loader/os/address_ranges.h"
 #include "supervisor/process/deputies.h"
 #include "supervisor/protection/carried_calls.h"
 #include "supervisor/protection/held_output.h"
@@ -24,26 +25,59 @@ struct Checkpoint {
     std::map<HomeTid, InterruptedWait> waits;
 
     // An error says why a process with this image gets no checkpoint.
+    // Its shared memory must have passed adopt_unshared_memory.
     static Result<Checkpoint> of(Image, Bytes body, const KeptFiles&);
     // For the threads of the image, whose deputies have left their calls. An error says why it could not be restored.
     Status note_threads(const DeputyProcess&);
     // The files whose mappings are stored as pages.
     [[nodiscard]] std::vector<uint32_t> unmappable_files() const;
+    [[nodiscard]] Ranges locked_ranges() const;
     // The signals whose actions a rollback restores, so that the guest may change them and stay protected.
     [[nodiscard]] uint64_t restorable_actions() const;
 };
 
-Status may_be_checkpointed(const Image&, const KeptFiles&);
+// Such a key stands for shared memory that has no file.
+inline bool is_anonymous_memory(const FileKey& key) { return key.device == 0 && key.handle == 0; }
 
-// The time in which a guest is protected by one checkpoint.
-struct Epoch {
-    explicit Epoch(Checkpoint from)
+// A checkpoint, and the signals that a rollback to it delivers.
+struct RollbackPoint {
+    explicit RollbackPoint(Checkpoint from)
         : checkpoint(std::move(from)), signals(std::exchange(checkpoint.image.pending, {})) {}
 
     Checkpoint checkpoint;
     RetainedSignals signals;
+};
+
+// The time from a checkpoint to the next. The guest may run while the checkpoint's pages still come from a snapshot.
+// The previous checkpoint protects it meanwhile, if it had one.
+class Epoch : public RollbackPoint {
+public:
+    using RollbackPoint::RollbackPoint;
+    static Epoch awaiting_pages(Checkpoint, std::optional<Epoch> previous);
+
+    void on_last_page();
+    // The pages will not come. False if no rollback is possible then.
+    bool fall_back();
+    // The guest makes an effect that only the new checkpoint covers.
+    void drop_previous();
+
+    [[nodiscard]] bool awaits_pages() const { return awaits_pages_; }
+    // What a rollback would use now. Null if the guest is exposed.
+    [[nodiscard]] const Checkpoint* restorable() const;
+    RollbackPoint* previous() { return previous_ ? &*previous_ : nullptr; }
+    void for_each_point(const auto& visit) {
+        visit(static_cast<RollbackPoint&>(*this));
+        if (previous_) visit(*previous_);
+    }
+    // The previous checkpoint carries no call that this one does not.
+    [[nodiscard]] bool has_far_reaching_call() const { return checkpoint.calls.has_far_reaching_call(); }
+
     UndoLog undo;
     HeldOutput output;
+
+private:
+    bool awaits_pages_ = false;
+    std::optional<RollbackPoint> previous_;
 };
 
 }  // namespace omx

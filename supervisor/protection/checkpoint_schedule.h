@@ -17,12 +17,24 @@ public:
     // A checkpoint that has protected the guest only for a moment was wasted, so the next one waits longer.
     void on_exposed(double now) {
         bool was_wasted = has_paused_ && now - taken_ < std::max(10 * expected_, 0.1);
-        quiet_ = was_wasted ? std::min(2 * quiet_, kLongestQuiet) : kQuiet;
+        quiet_ = was_wasted ? std::min(2 * quiet_, kLongestQuiet) : shortest_quiet();
         purpose_ = CheckpointPurpose::exposed;
         latest_ = now + std::max(1.0, quiet_);
         due_ = now + quiet_;
     }
-    void on_effect(double now) { due_ = std::min(latest_, std::max(due_, now + kQuiet)); }
+    void on_effect(double now) { due_ = std::min(latest_, std::max(due_, now + std::min(quiet_, kQuiet))); }
+    // The guest stays protected, but a checkpoint would make its rollback exact again.
+    void on_repeat(double now, bool is_urgent) {
+        if (purpose_ != CheckpointPurpose::exposed && (is_urgent || (is_cheap() && has_paused_))) on_exposed(now);
+        if (purpose_ == CheckpointPurpose::exposed) on_effect(now);
+    }
+    void on_file_effect(double now) { last_file_effect_ = now; }
+    // A second run could not rename a file that was being written at the checkpoint, so that waits for up to a period.
+    bool waits_for_file(double now, bool is_rewriting) {
+        if (!is_rewriting && now > last_file_effect_ + kQuiet) return waits_since_.reset(), false;
+        if (!waits_since_) waits_since_ = now;
+        return now < *waits_since_ + kPeriod;
+    }
     // Signals merge while they are retained, so it is better to have one handled for good.
     void on_signal(double now) { advance(CheckpointPurpose::before_call, now + kQuiet); }
     void on_held_output(double now) {
@@ -49,6 +61,12 @@ public:
         taken_ = now;
         due_ = now + kPeriod;
         retry_ = backoff_ = 0;
+        waits_since_.reset();
+    }
+    // What the last checkpoint has cost the guest while it ran beside its snapshot.
+    void on_snapshot_cost(double now, double cost, CheckpointPurpose purpose, PausePool& pool) {
+        budget_.charge(purpose, cost, now, pool);
+        expected_ += cost;
     }
 
     // For each checkpoint: whether it has followed the last one closely, with a signal in between.
@@ -61,6 +79,7 @@ public:
     }
     [[nodiscard]] CheckpointPurpose purpose() const { return purpose_; }
     [[nodiscard]] double expected_pause() const { return expected_; }
+    [[nodiscard]] bool is_cheap() const { return expected_ < PauseBudget::kShortPause; }
     [[nodiscard]] bool has_failed(double now) const { return now < retry_; }
     [[nodiscard]] const PauseBudget& budget() const { return budget_; }
 
@@ -73,6 +92,10 @@ public:
     }
 
 private:
+    // A pool's worker is exposed for this time after each task, so it is no longer than a wasted checkpoint would be.
+    [[nodiscard]] double shortest_quiet() const {
+        return has_paused_ ? std::clamp(expected_ / 2, 0.002, kQuiet) : kQuiet;
+    }
     void advance(CheckpointPurpose purpose, double due) {
         if (purpose_ == CheckpointPurpose::periodic || purpose == CheckpointPurpose::forced) purpose_ = purpose;
         due_ = std::min(due_, due);
@@ -82,6 +105,8 @@ private:
     CheckpointPurpose purpose_ = CheckpointPurpose::periodic;
     double taken_, due_, latest_ = 0, quiet_ = kQuiet;
     double expected_ = 0.003, retry_ = 0, backoff_ = 0;
+    double last_file_effect_ = -kPeriod;
+    std::optional<double> waits_since_;
     unsigned storms_ = 0;
     bool has_paused_ = false, asks_node_ = false;
 };

@@ -18,6 +18,8 @@
 namespace omx {
 namespace {
 
+using Restore = TrackedOffset::Restore;
+
 std::string path_of_appended(const AppendedFile& file) { return link_of_descriptor(file.path.get()); }
 
 std::string moved_by_others(const TrackedOffset& offset) {
@@ -105,7 +107,9 @@ TrackedOffset* FileChanges::track_offset(UniqueFd file, std::optional<FileHolder
     };
     for (auto& known : offsets_) {
         auto one = holder_of(*added), other = holder_of(*known);
-        if (syscall(SYS_kcmp, one.pid.value, other.pid.value, KCMP_FILE, one.fd, other.fd) == 0) return known.get();
+        if (syscall(SYS_kcmp, one.pid.value, other.pid.value, KCMP_FILE, one.fd, other.fd) != 0) continue;
+        known->before_cut.is_used_since = true;
+        return known.get();
     }
     added->original = added->expected = added->actual();
     return added->original < 0 || offsets_.size() == kMostFiles ? nullptr
@@ -114,7 +118,9 @@ TrackedOffset* FileChanges::track_offset(UniqueFd file, std::optional<FileHolder
 
 AppendedFile* FileChanges::find(FileId id) {
     auto found = appended_.find(id);
-    return found == appended_.end() ? nullptr : &found->second;
+    if (found == appended_.end()) return nullptr;
+    found->second.before_cut.is_used_since = true;
+    return &found->second;
 }
 
 AppendedFile* FileChanges::track_size(int file, FileId id, int64_t size, PrivateFiles& private_files) {
@@ -127,12 +133,16 @@ AppendedFile* FileChanges::track_size(int file, FileId id, int64_t size, Private
 
 void FileChanges::rely_on(const std::vector<Sleeper>& sleepers, int file) {
     bool can_only_write = (fcntl(file, F_GETFL) & O_ACCMODE) == O_WRONLY;
+    struct stat facts{};
+    cached_stat(file, facts);
+    FileId id{facts.st_dev, facts.st_ino};
     for (const auto& sleeper : sleepers) {
         auto is_known = [&](const Sharer& known) {
-            return known.process.pid() == sleeper.pid() && known.can_only_write == can_only_write;
+            return known.process.pid() == sleeper.pid() && known.can_only_write == can_only_write && known.id == id &&
+                   !known.is_before_cut;
         };
         if (std::ranges::none_of(sharers_, is_known))
-            sharers_.push_back({sleeper, link_of_descriptor(file), can_only_write});
+            sharers_.push_back({sleeper, link_of_descriptor(file), id, can_only_write});
     }
 }
 
@@ -140,26 +150,99 @@ std::string FileChanges::Sharer::complaint() const {
     return fmt::format("another process ({}) shares {} with it, and has run", process.pid().value, path);
 }
 
-Status FileChanges::check_sharers() const {
-    for (const auto& sharer : sharers_)
-        if (sharer.process.has_run()) return fail(sharer.complaint());
-    return {};
+Status FileChanges::check_sharers() {
+    auto has_run = [](const Sharer& each) { return each.process.has_run(); };
+    auto sharer = std::ranges::find_if(sharers_, has_run);
+    if (sharer == sharers_.end()) return {};
+    auto complaint = sharer->complaint();
+    return try_to_keep(sharer->id) ? check_sharers() : fail(complaint);
+}
+
+// Progress goes on behind the supervisor's line. Any other file is best written again at the same offsets.
+bool FileChanges::keep(FileId id, Repeat repeat) {
+    auto* file = find(id);
+    if (repeat == Repeat::never || (file && file->repeat.value_or(repeat) != repeat)) return false;
+    if (file) file->is_kept = true;
+    bool has_strict_offset = false;
+    for (auto& offset : offsets_) {
+        if (offset->id != id) continue;
+        if (repeat == Repeat::progress && !offset->is_read)
+            offset->restore = Restore::never;
+        else if (offset->can_only_write)
+            offset->restore = std::max(offset->restore, Restore::if_undisturbed);
+        has_strict_offset |= offset->restore == Restore::must;
+    }
+    std::erase_if(sharers_, [&](auto& each) { return each.id == id && (each.can_only_write || !has_strict_offset); });
+    if (repeat == Repeat::progress) repeats_.add_progress();
+    if (repeat == Repeat::file && file) repeats_.add_file(path_of_appended(*file));
+    return true;
+}
+
+// For an intrusion. False if that changes nothing.
+bool FileChanges::try_to_keep(FileId id) {
+    auto* file = find(id);
+    return file && !file->is_kept && keep(id, file->repeat.value_or(Repeat::never));
+}
+
+std::optional<FileChanges::Intrusion> FileChanges::intrusion_on(AppendedFile& file, bool is_at_rest) {
+    bool is_changed = !file.is_kept && file.expected != file.before_cut.original.value_or(file.original);
+    if (!is_changed && !file.is_locked && file.truncated_as.empty()) return std::nullopt;
+    if (!file.truncated_as.empty() && path_of_appended(file) != file.truncated_as)
+        return Intrusion{fmt::format("another process has moved or removed {}", file.truncated_as)};
+    if (auto uses = file.watch->uses(); uses.is_opened || (uses.is_met && !file.is_kept))
+        return Intrusion{opened_by_others(file)};
+    if (is_at_rest && !file.is_kept && file.is_written_by_others())
+        return Intrusion{fmt::format("another process has written to {}", path_of_appended(file)), file.number};
+    return std::nullopt;
 }
 
 std::optional<FileChanges::Intrusion> FileChanges::find_intrusion(bool is_at_rest) {
-    for (auto& [id, file] : appended_) {
-        if (file.expected == file.original && file.truncated_as.empty()) continue;
-        if (!file.truncated_as.empty() && path_of_appended(file) != file.truncated_as)
-            return Intrusion{fmt::format("another process has moved or removed {}", file.truncated_as)};
-        if (auto uses = file.watch->uses(); uses.is_opened || uses.is_met) return Intrusion{opened_by_others(file)};
-        if (is_at_rest && file.is_written_by_others())
-            return Intrusion{fmt::format("another process has written to {}", path_of_appended(file)), file.number};
-    }
+    auto unless_kept = [&](FileId id, Intrusion found) -> std::optional<Intrusion> {
+        return try_to_keep(id) ? find_intrusion(is_at_rest) : std::move(found);
+    };
+    for (auto& [id, file] : appended_)
+        if (auto found = intrusion_on(file, is_at_rest)) return unless_kept(id, *found);
     for (const auto& offset : offsets_)
-        if (is_at_rest && offset->actual() != offset->expected) return Intrusion{moved_by_others(*offset)};
+        if (is_at_rest && offset->restore == Restore::must && offset->actual() != offset->expected)
+            return unless_kept(offset->id, {moved_by_others(*offset)});
     for (const auto& sharer : sharers_)
-        if (!sharer.can_only_write && sharer.process.has_run()) return Intrusion{sharer.complaint()};
+        if (!sharer.can_only_write && sharer.process.has_run()) return unless_kept(sharer.id, {sharer.complaint()});
     return std::nullopt;
+}
+
+void FileChanges::cut() {
+    std::erase_if(appended_, [](const auto& each) {
+        const auto& file = each.second;
+        return (file.is_kept || file.expected == file.original) && !file.is_locked && file.truncated_as.empty();
+    });
+    std::erase_if(offsets_, [](auto& each) {
+        return each->restore == Restore::never ||
+               (each->restore == Restore::if_undisturbed && each->actual() != each->expected);
+    });
+    auto mark = [](auto& record) { record.before_cut = {std::exchange(record.original, record.expected), false}; };
+    for (auto& [id, file] : appended_) mark(file);
+    for (auto& offset : offsets_) mark(*offset);
+    for (auto& sharer : sharers_) sharer.is_before_cut = true;
+    repeats_before_cut_ = std::exchange(repeats_, {});
+}
+
+void FileChanges::forget_before_cut() {
+    std::erase_if(appended_, [](const auto& each) { return !each.second.before_cut.is_used_since; });
+    std::erase_if(offsets_, [](const auto& each) { return !each->before_cut.is_used_since; });
+    std::erase_if(sharers_, [](const auto& each) { return each.is_before_cut; });
+    for (auto& [id, file] : appended_) file.before_cut = {};
+    for (auto& offset : offsets_) offset->before_cut = {};
+    repeats_before_cut_ = {};
+}
+
+void FileChanges::remove_cut() {
+    auto unmark = [](auto& record) {
+        record.original = std::exchange(record.before_cut, {}).original.value_or(record.original);
+    };
+    for (auto& [id, file] : appended_) unmark(file);
+    for (auto& offset : offsets_) unmark(*offset);
+    for (auto& sharer : sharers_) sharer.is_before_cut = false;
+    repeats_.merge(std::exchange(repeats_before_cut_, {}));
 }
 
 Status FileChanges::roll_back(const Borrow& borrow) {
@@ -171,8 +254,9 @@ Status FileChanges::roll_back(const Borrow& borrow) {
     if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
     std::vector<Truncation> truncations;
     for (auto& [id, file] : appended_) {
-        if (file.expected == file.original) continue;
-        if (!truncations.emplace_back(prepare_truncation(file, id, borrow)).lease) return fail(opened_by_others(file));
+        if (file.is_kept || file.expected == file.original) continue;
+        if (!truncations.emplace_back(prepare_truncation(file, id, borrow)).lease && !try_to_keep(id))
+            return fail(opened_by_others(file));
     }
     if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
     // A mount changes no name. Before Linux 6.10 this lookup raises an event, so it comes after the last check of
@@ -180,9 +264,13 @@ Status FileChanges::roll_back(const Borrow& borrow) {
     for (const auto& [id, file] : appended_)
         if (!file.truncated_as.empty() && !leads_to(file.truncated_as, id))
             return fail(fmt::format("{} is now another file", file.truncated_as));
-    for (auto& truncation : truncations) OMX_TRY(carry_out(truncation));
+    for (auto& truncation : truncations)
+        if (!truncation.file->is_kept) OMX_TRY(carry_out(truncation));
     // A relative seek is atomic, and so shows a sharer that has come in between.
     for (const auto& offset : offsets_) {
+        if (offset->restore == Restore::never ||
+            (offset->restore == Restore::if_undisturbed && offset->actual() != offset->expected))
+            continue;
         struct stat facts{};
         bool is_directory = cached_stat(offset->file.get(), facts) && S_ISDIR(facts.st_mode);
         auto now = is_directory ? offset->seek(offset->original, SEEK_SET)

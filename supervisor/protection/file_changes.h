@@ -1,6 +1,6 @@
 // The changes that a guest has made to regular files since its checkpoint, and that can be taken back: moved offsets
 // and appended bytes. Each is counted from the results of the guest's own calls, so any difference from what the kernel
-// shows is another process's doing, and forbids the rollback.
+// shows is another process's doing. That forbids the rollback, unless the change may be repeated instead.
 #pragma once
 #include "loader/procfs/maps.h"
 #include "protocol/base/result.h"
@@ -8,18 +8,31 @@
 #include "supervisor/delegation/holder_scan.h"
 #include "supervisor/protection/file_sharers.h"
 #include "supervisor/protection/private_files.h"
+#include "supervisor/repeats/repeats.h"
 
 namespace omx {
 
+// While a snapshot's pages arrive, a record serves that checkpoint and the previous one.
+struct BeforeCut {
+    std::optional<int64_t> original;
+    bool is_used_since = true;
+};
+
 struct TrackedOffset {
+    enum class Restore : uint8_t { must, if_undisturbed, never };
+
     UniqueFd file;
     int64_t original = 0, expected = 0;
     // For a served file, `file` has O_PATH, and this descriptor of the guest stands in. It stays open in the epoch.
     std::optional<FileHolder> served;
+    FileId id{};
+    bool can_only_write = false, is_read = false;
+    Restore restore = Restore::must;
+    BeforeCut before_cut;
 
     [[nodiscard]] int64_t actual() const;
     [[nodiscard]] int64_t seek(int64_t offset, int whence) const;
-    OMX_FIELDS(file, original, expected, served)
+    OMX_FIELDS(file, original, expected, served, id, can_only_write, is_read, restore)
 };
 
 struct AppendedFile {
@@ -29,6 +42,10 @@ struct AppendedFile {
     int64_t original = 0, expected = 0;
     // The path by which the guest has truncated it, if it has. A second run would do that to whatever is there by then.
     std::string truncated_as;
+    std::optional<Repeat> repeat;  // Of all writes so far.
+    bool is_kept = false;          // A rollback leaves the content alone.
+    bool is_locked = false;        // The guest has taken a lock on it, which nobody else may have met.
+    BeforeCut before_cut;
 
     // It means nothing while a write of the guest is under way.
     [[nodiscard]] bool is_written_by_others() const;
@@ -50,7 +67,15 @@ public:
     // They share the open file, so a change to it can be taken back only until one of them runs. If it is open only
     // for writing, events and offsets show what they do, except during one of the guest's own writes.
     void rely_on(const std::vector<Sleeper>&, int file);
-    [[nodiscard]] Status check_sharers() const;
+    Status check_sharers();
+    // What the guest has written to this file stays at a rollback. False if some of that must not be repeated.
+    bool keep(FileId, Repeat);
+    Repeats& repeats() { return repeats_; }
+
+    // As in UndoLog.
+    void cut();
+    void forget_before_cut();
+    void remove_cut();
 
     // What another process has done with a changed file. Writes and offsets count only while the guest is at rest.
     std::optional<Intrusion> find_intrusion(bool is_at_rest);
@@ -61,18 +86,23 @@ public:
     [[nodiscard]] bool has_appended() const { return !appended_.empty(); }
     [[nodiscard]] const auto& offsets() const { return offsets_; }
     // Appended files cannot pass to another supervisor, because their watches are this one's.
-    OMX_FIELDS(sharers_, offsets_)
+    OMX_FIELDS(sharers_, offsets_, repeats_)
 
 private:
     struct Sharer {
         Sleeper process;
         std::string path;
-        bool can_only_write = false;
+        FileId id{};
+        bool can_only_write = false, is_before_cut = false;
 
         [[nodiscard]] std::string complaint() const;
-        OMX_FIELDS(process, path, can_only_write)
+        OMX_FIELDS(process, path, id, can_only_write)
     };
 
+    bool try_to_keep(FileId);
+    static std::optional<Intrusion> intrusion_on(AppendedFile&, bool is_at_rest);
+
+    Repeats repeats_, repeats_before_cut_;
     std::vector<Sharer> sharers_;
     std::vector<std::unique_ptr<TrackedOffset>> offsets_;
     std::map<FileId, AppendedFile> appended_;

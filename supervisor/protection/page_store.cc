@@ -12,6 +12,7 @@
 #include "loader/os/local_files.h"
 #include "loader/pages/shared_parts.h"
 #include "supervisor/host/unnamed_file.h"
+#include "supervisor/protection/secrecy.h"
 
 namespace omx {
 namespace {
@@ -40,7 +41,7 @@ Status PageStore::reserve(uint64_t bytes, const MayGrow& may_grow) {
         std::max(pages - free_.size(), std::clamp<uint64_t>(slots_ / 8, kLeastGrowthPages, kMostGrowthPages));
     rlimit limit{};
     // Beyond this limit the supervisor would get SIGXFSZ.
-    if (slots_ + more >= kOfFamily || getrlimit(RLIMIT_FSIZE, &limit) < 0 || (slots_ + more) * kPage > limit.rlim_cur)
+    if (slots_ + more >= kLocked || getrlimit(RLIMIT_FSIZE, &limit) < 0 || (slots_ + more) * kPage > limit.rlim_cur)
         return fail("its checkpoint would exceed the limit of file size (ulimit -f)");
     OMX_TRY(may_grow(fd(), more * kPage));
     if (fallocate(fd(), 0, static_cast<off_t>(file_bytes()), static_cast<off_t>(more * kPage)) < 0 &&
@@ -101,8 +102,56 @@ Status PageStore::write(uint64_t address, View pages, const MayGrow& may_grow) {
         return (written = write_shared(at, part, may_grow)).has_value();
     };
     auto own = [&](uint64_t at, View part) { return (written = write_own(at, part, may_grow)).has_value(); };
-    fill_parts(to_share_, address, pages, shared, own);
+    auto locked = [&](AddressRange, uint64_t at, View part) { return (written = write_locked(at, part)).has_value(); };
+    auto unlocked = [&](uint64_t at, View part) { return fill_parts(to_share_, at, part, shared, own); };
+    fill_parts(to_lock_, address, pages, locked, unlocked);
     return written;
+}
+
+Status PageStore::write_locked(uint64_t address, View pages) {
+    for (size_t at = 0; at < pages.size(); at += kPage) {
+        auto slot = locked_.add(pages.subspan(at, kPage));
+        if (!slot) return std::unexpected(slot.error());
+        set_written(address + at, *slot | kLocked);
+    }
+    return {};
+}
+
+Status PageStore::keep_in_memory(Ranges locked) {
+    to_lock_ = std::move(locked);
+    bool has_moved = false;
+    std::array<std::byte, kPage> page{};
+    for (auto [start, end] : to_lock_) {
+        for (auto number = start / kPage; number < end / kPage; number++) {
+            auto chunk = committed_.find(number / kChunkPages);
+            auto* place = chunk == committed_.end() ? nullptr : &chunk->second.at(number % kChunkPages);
+            if (!place || !*place || (*place & (kOfFamily | kLocked))) continue;
+            OMX_TRY(read_slots(*place, page));
+            auto slot = locked_.add(page);
+            explicit_bzero(page.data(), page.size());
+            if (!slot) return std::unexpected(slot.error());
+            free_.push_back(std::exchange(*place, *slot | kLocked));
+            has_moved = true;
+        }
+    }
+    if (!has_moved) return {};
+    // Any free slot may hold an older version.
+    std::ranges::sort(free_, std::greater());
+    Ranges unused;
+    for (auto slot = free_.rbegin(); slot != free_.rend(); ++slot) append(unused, {(*slot - 1) * kPage, *slot * kPage});
+    for (auto [start, end] : unused)
+        if (fallocate(fd(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, static_cast<off_t>(start),
+                      static_cast<off_t>(end - start)) < 0)
+            return std::unexpected(Error{"it has locked memory that its checkpoint holds", kKeepsSecrets});
+    return {};
+}
+
+Status PageStore::read_slots(Slot first, std::span<std::byte> into) const {
+    Slot flag = first & kOfFamily ? kOfFamily : first & kLocked;
+    int file = flag == kOfFamily ? family_->pages_fd() : flag == kLocked ? locked_.fd() : fd();
+    auto bytes = pread(file, into.data(), into.size(), offset_of_slot(first & ~flag));
+    if (bytes != std::ssize(into)) return fail_errno("its checkpoint cannot be read", bytes < 0 ? errno : EIO);
+    return {};
 }
 
 Status PageStore::write_shared(uint64_t address, View pages, const MayGrow& may_grow) {
@@ -138,7 +187,7 @@ bool PageStore::drop(AddressRange range) {
 }
 
 void PageStore::release(Slot& slot) {
-    if (slot && !(slot & kOfFamily)) free_.push_back(slot);
+    if (slot && !(slot & kOfFamily)) slot& kLocked ? locked_.release(slot & ~kLocked) : free_.push_back(slot);
     slot = 0;
 }
 
@@ -175,7 +224,7 @@ void PageStore::commit(bool keeps_others) {
 void PageStore::count_pages() {
     shared_pages_ = 0;
     if (family_) for_each_committed([this](uint64_t, Slot slot) { shared_pages_ += slot / kOfFamily; });
-    committed_pages_ = slots_ - free_.size() + shared_pages_;
+    committed_pages_ = slots_ - free_.size() + shared_pages_ + locked_.page_count();
 }
 
 // Room may have been reserved for pages that have gone to the family's store.
@@ -190,6 +239,7 @@ void PageStore::abort() {
     release_all(written_);
     dropped_.clear();
     to_share_.clear();
+    to_lock_.clear();
     if (!shared_pages_) family_.reset();
     if (!std::ranges::is_sorted(free_, std::greater())) std::ranges::sort(free_, std::greater());
 }
@@ -203,9 +253,7 @@ Result<std::optional<PageStore::Run>> PageStore::read(uint64_t from) {
         uint64_t count = 1;
         while (first + count < kChunkPages && slots.at(first + count) == slots.at(first) + count) count++;
         buffer_.resize(count * kPage);
-        int file = slots.at(first) & kOfFamily ? family_->pages_fd() : fd();
-        auto bytes = pread(file, buffer_.data(), buffer_.size(), offset_of_slot(slots.at(first) & ~kOfFamily));
-        if (bytes != std::ssize(buffer_)) return fail_errno("its checkpoint cannot be read", bytes < 0 ? errno : EIO);
+        OMX_TRY(read_slots(slots.at(first), buffer_));
         return Run{base + first * kPage, buffer_};
     }
     return std::nullopt;

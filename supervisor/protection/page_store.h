@@ -1,5 +1,6 @@
 // The memory of one process's checkpoint, in a file without a name. An increment goes to unused parts of the file, so
-// the checkpoint stays whole until commit(), which cannot fail. Pages that the process shares are in a FamilyStore.
+// the checkpoint stays whole until commit(), which cannot fail. Pages that the process shares are in a FamilyStore,
+// and those that it has locked in LockedPages.
 #pragma once
 #include <functional>
 #include <map>
@@ -11,6 +12,7 @@
 #include "protocol/base/unique_fd.h"
 #include "protocol/cluster/codec.h"
 #include "supervisor/families/family_store.h"
+#include "supervisor/protection/locked_pages.h"
 
 namespace omx {
 
@@ -32,6 +34,9 @@ public:
     void share(std::shared_ptr<FamilyStore>, Ranges pages);
     // Replaces all pages by the shared ones of a relative. They are no checkpoint, but an increment can build on them.
     void start_from(const PageStore& relative);
+    // Until the next commit or abort, these pages are kept off the disk. What the file has of them is erased.
+    Status keep_in_memory(Ranges locked);
+    Status lock_again() { return locked_.lock(); }
     // Whole pages.
     Status write(uint64_t address, View pages, const MayGrow&);
     // False if more ranges are dropped than there are pages.
@@ -53,7 +58,7 @@ public:
     [[nodiscard]] std::vector<PageDigest> digests(AddressRange) const;
     [[nodiscard]] uint64_t file_bytes() const;
     [[nodiscard]] int fd() const { return file_.get(); }
-    OMX_FIELDS(file_, committed_, free_, slots_, committed_pages_, family_, shared_pages_)
+    OMX_FIELDS(file_, committed_, free_, slots_, committed_pages_, family_, shared_pages_, locked_)
 
 private:
     using Slot = uint32_t;  // The number of a page in the file, from 1. 0 stands for none.
@@ -61,7 +66,10 @@ private:
     using Index = std::map<uint64_t, std::array<Slot, kChunkPages>>;
 
     static constexpr Slot kOfFamily = Slot{1} << 31;  // A flag: the rest is a slot of the family's store.
+    static constexpr Slot kLocked = Slot{1} << 30;    // Without that one: the rest is a slot of `locked_`.
 
+    Status read_slots(Slot first, std::span<std::byte> into) const;
+    Status write_locked(uint64_t address, View pages);
     void set_written(uint64_t address, Slot);
     Status write_own(uint64_t address, View pages, const MayGrow&);
     Status write_shared(uint64_t address, View pages, const MayGrow&);
@@ -78,7 +86,8 @@ private:
     Slot slots_ = 0;
     uint64_t committed_pages_ = 0, shared_pages_ = 0;
     std::shared_ptr<FamilyStore> family_;
-    Ranges to_share_;
+    LockedPages locked_;
+    Ranges to_share_, to_lock_;
     Bytes buffer_;
 };
 

@@ -32,6 +32,7 @@ private:
 class PauseBudget {
 public:
     static constexpr double kShare = 0.018;
+    static constexpr double kShortPause = 0.05;
     // An exposed guest may borrow this share of its time, up to a limit. Its later checkpoints repay that.
     static constexpr double kLoanShare = 0.1, kMostLoan = 2;
     // Calls that come more often than this are a burst, for which one checkpoint at the end is enough.

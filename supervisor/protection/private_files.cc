@@ -62,7 +62,7 @@ void PrivateFiles::read_events() {
             std::memcpy(&event, &buffer.at(at), sizeof event);
             if (auto known = uses_.find(event.wd); known != uses_.end()) add_event(known->second, event.mask);
             if (!(event.mask & IN_Q_OVERFLOW)) continue;
-            for (auto& [number, uses] : uses_) uses.is_met = uses.is_closed = true;
+            for (auto& [number, uses] : uses_) uses.is_opened = uses.is_met = uses.is_closed = true;
         }
     }
 }

@@ -54,11 +54,12 @@ UndoLog::Context Protections::context_of(const Process& p, Protection& guest) {
     return {p.pid, p.pidfd.get(), private_files_, scan_, guest.sharers, guest.mode == RecoverMode::always};
 }
 
-void Protections::expose(Process& p, const std::string& why, std::string_view call) {
+void Protections::expose(Process& p, const std::string& why, std::string_view call, bool is_by_files) {
     auto* guest = find(p.pid);
     if (!guest) return;
     guest->exposed_by = why;
     guest->exposing_call = call;
+    guest->is_exposed_by_files = is_by_files;
     double now = monotonic_seconds();
     guest->schedule.on_exposed(now);
     // A task's first effect is mostly its result, and an interpreter needs a moment to exit after that.
@@ -69,6 +70,14 @@ void Protections::expose(Process& p, const std::string& why, std::string_view ca
     }
     hooks_.on_schedule_change();
     end_epoch(p);
+}
+
+void Protections::fall_back(Process& p) {
+    auto* guest = find(p.pid);
+    if (!guest || !guest->epoch || !guest->epoch->awaits_pages()) return;
+    present(guest->pages).abort();
+    if (!guest->epoch->fall_back())
+        expose(p, std::string(guest->exposed_by), std::string(guest->exposing_call), guest->is_exposed_by_files);
 }
 
 void Protections::discard(Process& p, const std::string& obstacle) {
@@ -89,7 +98,7 @@ void Protections::expose_intruded() {
             intruded.emplace_back(pid, what);
     }
     for (const auto& [pid, what] : intruded)
-        if (auto* p = table_.process(pid)) expose(*p, what);
+        if (auto* p = table_.process(pid)) expose(*p, what, {}, true);
 }
 
 void Protections::end_epoch(Process& p) {
@@ -116,9 +125,12 @@ void Protections::on_return(Process& p) {
 void Protections::retain(Process& p, HomeTid tid, const siginfo_t& info) {
     auto* guest = find(p.pid);
     if (!guest || !guest->epoch) return;
-    guest->epoch->checkpoint.calls.on_signal();
-    if (!guest->epoch->signals.add({info.si_code == SI_TKILL ? tid : HomeTid(), info}))
-        return expose(p, "it has got too many signals");
+    bool has_room = true;
+    guest->epoch->for_each_point([&](RollbackPoint& point) {
+        point.checkpoint.calls.on_signal();
+        has_room &= point.signals.add({info.si_code == SI_TKILL ? tid : HomeTid(), info});
+    });
+    if (!has_room) return expose(p, "it has got too many signals");
     if (info.si_code == SI_TIMER || info.si_code == SI_KERNEL) return;
     guest->schedule.on_signal(monotonic_seconds());
     hooks_.on_schedule_change();
@@ -129,7 +141,7 @@ bool Protections::covers_all() {
     for (const auto& [pid, p] : table_.processes()) {
         if (p->state.is_exiting() || p->state.is_guest_gone() || (!p->state.is_remote() && !p->departure)) continue;
         const auto* guest = find(pid);
-        if (p->state.is_remote() && !p->state.is_held_at_exec() ? !guest || !guest->epoch
+        if (p->state.is_remote() && !p->state.is_held_at_exec() ? !guest || !guest->is_protected()
                                                                 : mode_of(*p) == RecoverMode::off)
             return false;
         has_any = true;
@@ -145,11 +157,11 @@ checkpoint::ProtectionStatus Protections::status_of(Process& p) {
                                         .state = p.state.is_remote() && !p.state.is_held_at_exec() ? off : at_home,
                                         .recoveries = p.steering.recoveries};
     if (!guest || !p.state.is_remote()) return status;
-    status.state = p.state.is_recovering() ? recovering : guest->epoch ? is_protected : exposed;
+    status.state = p.state.is_recovering() ? recovering : guest->is_protected() ? is_protected : exposed;
     status.stored_bytes = guest->pages ? guest->pages->file_bytes() + guest->pages->shared_bytes() : 0;
-    if (guest->epoch) {
+    if (const auto* from = guest->epoch ? guest->epoch->restorable() : nullptr) {
         status.has_checkpoint = true;
-        status.age_ms = static_cast<uint64_t>((monotonic_seconds() - guest->epoch->checkpoint.taken_at) * 1000);
+        status.age_ms = static_cast<uint64_t>((monotonic_seconds() - from->taken_at) * 1000);
     } else if (!p.state.is_recovering()) {
         status.exposed_by = guest->exposed_by + (guest->obstacle.empty() ? "" : ", and " + guest->obstacle);
     }
@@ -200,14 +212,15 @@ void Protections::save(Process& p, Parcel& parcel) {
     const auto* guest = p.state.is_remote() ? find(p.pid) : nullptr;
     parcel.put(guest ? guest->mode : RecoverMode::off);
     if (!guest) return;
-    bool has_epoch = guest->epoch && guest->epoch->undo.can_be_saved();
+    bool has_epoch = guest->epoch && !guest->epoch->awaits_pages() && guest->epoch->undo.can_be_saved();
     parcel.put(guest->exposed_by, guest->exposing_call, guest->obstacle, guest->pages, guest->schedule, guest->sharers,
                guest->secrecy, has_epoch);
     if (!has_epoch) return;
-    const auto& [from, signals, undo, output] = present(guest->epoch);
+    const auto& epoch = present(guest->epoch);
+    const auto& from = epoch.checkpoint;
     parcel.put(encode_frame(from.image), from.files, from.cpu_time, from.monotonic, from.taken_at, from.has_pages,
-               from.calls, from.waits, signals);
-    undo.save(parcel);
+               from.calls, from.waits, epoch.signals);
+    epoch.undo.save(parcel);
 }
 
 void Protections::load(Process& p, Parcel& parcel) {
@@ -219,15 +232,17 @@ void Protections::load(Process& p, Parcel& parcel) {
     if (auto family = guest.pages ? guest.pages->family() : nullptr; family && family->map_index())
         families_.add(family);
     if (parcel.take<bool>()) {
-        auto& [from, signals, undo, output] = guest.epoch.emplace(Checkpoint());
+        auto& epoch = guest.epoch.emplace(Checkpoint());
+        auto& from = epoch.checkpoint;
         parcel.get(from.body, from.files, from.cpu_time, from.monotonic, from.taken_at, from.has_pages, from.calls,
-                   from.waits, signals);
-        undo.load(parcel);
+                   from.waits, epoch.signals);
+        epoch.undo.load(parcel);
         if (auto image = Image::decode(from.body))
             from.image = std::move(*image);
         else
             guest.epoch.reset();
     }
+    if (auto locked = guest.pages ? guest.pages->lock_again() : Status(); !locked) discard(p, locked.error().what);
     if (!guest.epoch && guest.exposed_by.empty()) expose(p, "it has moved to another node");
     count_stored_bytes();
     hooks_.on_schedule_change();

@@ -28,7 +28,7 @@ struct Protection {
     Protection(RecoverMode its_mode, double now) : mode(its_mode), schedule(now) {}
 
     RecoverMode mode;
-    std::optional<Epoch> epoch;  // Empty while the guest is exposed.
+    std::optional<Epoch> epoch;  // Empty from an effect that exposes the guest until its next checkpoint.
     std::string exposed_by, exposing_call;
     std::string obstacle;  // Why the last checkpoint has failed.
     std::optional<PageStore> pages;
@@ -40,7 +40,10 @@ struct Protection {
     std::deque<Bytes> deferred;
     unsigned misses = 0;        // Checkpoints that were taken for a call, and in which that call did not run.
     bool was_accessed = false;  // Another process has used its memory since the last checkpoint began.
+    bool is_exposed_by_files = false;
 
+    [[nodiscard]] bool is_protected() const { return epoch && epoch->restorable(); }
+    [[nodiscard]] bool would_repeat_help() const { return is_exposed_by_files && mode == RecoverMode::automatic; }
     [[nodiscard]] bool defers_exit_of(HomeTid) const;
     void begin_epoch(Checkpoint checkpoint) {
         epoch.emplace(std::move(checkpoint));
@@ -75,8 +78,10 @@ public:
     [[nodiscard]] const auto& all() const { return guests_; }
     UndoLog::Context context_of(const Process&, Protection&);
 
-    void expose(Process&, const std::string& why, std::string_view call = {});
+    void expose(Process&, const std::string& why, std::string_view call = {}, bool is_by_files = false);
     void expose_intruded();
+    // No more pages of its newest checkpoint will come. If some are missing, the previous one takes its place.
+    void fall_back(Process&);
     // Deletes its pages, which exposes it. Nothing may be writing or reading them.
     void discard(Process&, const std::string& obstacle);
     // Makes all that was held back, because there will be no rollback to the present checkpoint. The process may be

@@ -94,7 +94,7 @@ bool UndoLog::is_under_way(const std::function<bool(const Pending&)>& is_meant) 
     return std::ranges::any_of(pending_, [&](const auto& each) { return is_meant(each.second); });
 }
 
-bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind) {
+bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind, Repeat repeat) {
     using enum Descriptor::Kind;
     pending_.erase(call.tid);
     Pending pending{.call = call, .kind = kind};
@@ -128,7 +128,7 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
             break;
         case CallClass::writes:
             if (descriptor->kind == harmless_device) return true;
-            is_admitted = descriptor->kind == file && admit_write(context, pending, *descriptor);
+            is_admitted = descriptor->kind == file && admit_write(context, pending, *descriptor, repeat);
             break;
         default:
             break;
@@ -137,20 +137,21 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
     return is_admitted;
 }
 
-bool UndoLog::admit_close(const Context& context, int number) {
+bool UndoLog::admit_close(const Context& context, int number, bool is_repeated) {
     const auto& descriptor = known_.at(number);
     if (auto [may_hold_lock, lacks_numbers] = obstacles(context); may_hold_lock || lacks_numbers) return false;
     if (originals_.contains(number)) return true;
     // A copy would keep a reader from seeing the end of a pipe, a written file from being executed, or a lock held.
-    if (descriptor.kind == Descriptor::Kind::other || can_write(descriptor.flags)) return false;
+    if (descriptor.kind == Descriptor::Kind::other || (can_write(descriptor.flags) && !is_repeated)) return false;
     // The text that a reader of /proc is in the middle of belongs to the descriptor's number.
     if (descriptor.kind == Descriptor::Kind::proc_file) return false;
     auto info = descriptor_info(context.pid, number);
-    if (info.empty() || info.contains("lock:") || kept_files_ == FileChanges::kMostFiles ||
+    if (info.empty() || info.contains("lock:") || kept_files_ >= FileChanges::kMostFiles ||
         !can_spare_descriptor(WantedFor::copy))
         return false;
     auto copy = get_descriptor(context.pidfd, context.pid, number);
-    if (!copy) return false;
+    struct stat facts{};
+    if (!copy || (is_repeated && (!cached_stat(copy.get(), facts) || (facts.st_mode & S_IXUSR)))) return false;
     kept_files_++;
     originals_[number] = {std::move(copy), (flags_in(info) & O_CLOEXEC) != 0};
     return true;
@@ -168,17 +169,23 @@ bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& d
             served = {context.pid, number};
             copy = path_of_descriptor(HomeTid(context.pid.value), number);
         }
-        if (!copy || !rely_on_sharers(context, number, copy.get())) return false;
+        if (!copy || (!pending.is_repeated && !rely_on_sharers(context, number, copy.get()))) return false;
         descriptor.offset = changes_.track_offset(std::move(copy), served);
     }
     auto* offset = pending.offset = descriptor.offset;
-    if (!offset || pending.kind == CallClass::reads) return offset != nullptr;
+    if (!offset) return false;
+    offset->id = descriptor.id;
+    offset->can_only_write = (descriptor.flags & O_ACCMODE) == O_WRONLY;
+    if (pending.is_repeated) return true;
+    if (offset->restore != TrackedOffset::Restore::must) return false;
+    if (pending.kind == CallClass::reads) return offset->is_read = true;
     // The offset is read again after a seek or an append, which would hide another process's move.
     return !is_under_way([&](const Pending& other) { return other.offset == offset; }) &&
            offset->actual() == offset->expected;
 }
 
-bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& descriptor) {
+bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& descriptor, Repeat repeat) {
+    if (descriptor.is_rewritten) return false;
     const auto& call = pending.call;
     auto number = static_cast<int>(call.args[0]);
     if (!descriptor.is_new && job_may_have_file_server()) return false;  // A sharer may hold its offset's lock.
@@ -190,8 +197,11 @@ bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& 
         pending.position = is_positional ? static_cast<int64_t>(call.args[3]) : lseek(copy.get(), 0, SEEK_CUR);
     auto* appended = changes_.find(descriptor.id);
     if (pending.position != -1 && pending.position < (appended ? appended->original : facts.st_size)) return false;
-    if (!appended && (descriptor.is_new || rely_on_sharers(context, number, copy.get())))
-        appended = changes_.track_size(copy.get(), descriptor.id, facts.st_size, context.private_files);
+    if (appended && appended->is_kept) return false;
+    if (!descriptor.is_new && !descriptor.is_checked_for_sharers && !rely_on_sharers(context, number, copy.get()))
+        return false;
+    descriptor.is_checked_for_sharers = true;
+    if (!appended) appended = changes_.track_size(copy.get(), descriptor.id, facts.st_size, context.private_files);
     if (!appended) return false;
     bool is_alone = !is_under_way([&](const Pending& other) { return other.appended == appended; });
     if (is_alone && appended->is_written_by_others()) {
@@ -200,7 +210,115 @@ bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& 
     }
     appended->number = number;
     pending.appended = appended;
+    appended->repeat = appended->repeat.value_or(repeat) == repeat ? repeat : Repeat::never;
     return is_positional || admit_move(context, pending, descriptor);
+}
+
+bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repeat repeat) {
+    pending_.erase(call.tid), existing_.erase(call.tid);
+    auto kind = file_call_of(call.nr, call.args);
+    auto number = changed_descriptor(call);
+    auto* descriptor = kind >= FileCall::writes ? look_up(context, number) : nullptr;
+    if (repeat == Repeat::progress && kind == FileCall::writes)
+        return descriptor && changes_.keep(descriptor->id, repeat);
+    // A lock that is held meanwhile may be what keeps others away from this file.
+    for (const auto& [other_number, other] : known_)
+        if (other.is_locked && (!descriptor || other.id != descriptor->id)) return false;
+    if (kind == FileCall::opens) {
+        if (obstacles(context).may_hold_lock) return false;
+        pending_[call.tid] = {.call = call, .kind = CallClass::opens, .is_repeated = true};
+    }
+    if (kind < FileCall::writes) return true;
+    if (!descriptor || descriptor->kind != Descriptor::Kind::file) return false;
+    switch (kind) {
+        case FileCall::closes:
+            if (!admit_close(context, number, true)) return false;
+            return pending_[call.tid] = {.call = call, .kind = CallClass::closes}, true;
+        case FileCall::locks:
+            return admit_lock(context, number, *descriptor);
+        case FileCall::copies: {
+            const auto* source = look_up(context, copied_descriptor(call));
+            return source && source->is_new && descriptor->is_new && changes_.keep(descriptor->id, repeat);
+        }
+        case FileCall::writes:
+        case FileCall::seeks:
+            return admit_repeated_move(context, call, *descriptor);
+        default:
+            return kind != FileCall::resizes || changes_.keep(descriptor->id, repeat);
+    }
+}
+
+// An offset that serves only for writing is put back unless another process has moved it too, whose bytes would then be
+// overwritten. One from which the guest can read must be exact.
+bool UndoLog::admit_repeated_move(const Context& context, const CallHead& call, Descriptor& descriptor) {
+    bool can_only_write = (descriptor.flags & O_ACCMODE) == O_WRONLY, is_seek = call.nr == SYS_lseek;
+    Pending pending{.call = call,
+                    .kind = is_seek ? CallClass::seeks : CallClass::writes,
+                    .position = descriptor.flags & O_APPEND ? -1 : 0,
+                    .is_repeated = can_only_write};
+    bool needs_offset = call.nr != SYS_pwrite64 && call.nr != SYS_pwritev && !(can_only_write && pending.position < 0);
+    if (needs_offset && !admit_move(context, pending, descriptor)) return false;
+    if (!changes_.keep(descriptor.id, Repeat::file)) return false;
+    if (is_seek && pending.offset && pending.offset->actual() != pending.offset->expected) return false;
+    return pending_[call.tid] = pending, true;
+}
+
+// HDF5 locks each file that it creates. Closing the descriptor takes that back, if nobody else has opened the file.
+bool UndoLog::admit_lock(const Context& context, int number, Descriptor& descriptor) {
+    auto copy = descriptor.is_rewritten ? get_descriptor(context.pidfd, context.pid, number) : UniqueFd();
+    if (!copy || !FileLease::take(copy.get(), F_WRLCK)) return false;
+    auto* file = changes_.find(descriptor.id);
+    if (!file) file = changes_.track_size(copy.get(), descriptor.id, 0, context.private_files);
+    if (!file || !changes_.keep(descriptor.id, Repeat::file)) return false;
+    return file->is_locked = descriptor.is_locked = true;
+}
+
+bool UndoLog::complete_repeated_open(const Context& context, const CallHead& call, int number) {
+    originals_.try_emplace(number);
+    known_.erase(number);
+    auto* descriptor = look_up(context, number);
+    if (!descriptor || descriptor->kind != Descriptor::Kind::file) return false;
+    descriptor->is_new = true;
+    descriptor->is_rewritten = call.nr == SYS_creat || (call.args[call.nr == SYS_openat ? 2 : 1] & (O_TRUNC | O_EXCL));
+    explain_own_open(context, number);
+    return changes_.keep(descriptor->id, Repeat::file);
+}
+
+// A rollback needs the only open file for its lease, and truncates through it.
+bool UndoLog::explain_own_open(const Context& context, int number) {
+    const auto& descriptor = known_.at(number);
+    auto* appended = changes_.find(descriptor.id);
+    auto copy =
+        appended && can_write(descriptor.flags) ? get_descriptor(context.pidfd, context.pid, number) : UniqueFd();
+    auto lease = copy ? FileLease::take(copy.get(), F_WRLCK) : nullptr;
+    if (lease && !(appended->is_locked && appended->watch->uses().is_met)) appended->watch->explain_open();
+    return lease != nullptr;
+}
+
+bool UndoLog::is_rewriting() const {
+    return std::ranges::any_of(known_, [](const auto& each) { return each.second.is_rewritten; });
+}
+
+void UndoLog::cut() {
+    originals_before_cut_ = std::exchange(originals_, {});
+    known_.clear();
+    existing_.clear();
+    obstacles_.reset();
+    kept_files_ = 0;
+    changes_.cut();
+}
+
+void UndoLog::forget_before_cut() {
+    originals_before_cut_.clear();
+    changes_.forget_before_cut();
+}
+
+void UndoLog::remove_cut() {
+    for (auto& [number, original] : std::exchange(originals_before_cut_, {})) {
+        kept_files_ += static_cast<bool>(original.file);
+        originals_[number] = std::move(original);
+    }
+    changes_.remove_cut();
 }
 
 // An appended file is held already. Before Linux 6.10 even O_PATH would raise an event there.
@@ -255,12 +373,9 @@ bool UndoLog::complete_open(const Context& context, const CallHead& call, int nu
         if (emptied) emptied->truncated_as = std::move(existing.mapped().truncated_as);
         return emptied != nullptr;
     }
-    if (auto* appended = changes_.find(descriptor.id)) {
-        // A rollback needs the only open file for its lease, and truncates through it.
-        auto lease = can_write(descriptor.flags) ? FileLease::take(copy.get(), F_WRLCK) : nullptr;
-        if (lease) appended->watch->explain_open();
-        return lease != nullptr;
-    }
+    if (const auto* appended = changes_.find(descriptor.id))
+        return explain_own_open(context, number) || appended->is_kept ||
+               changes_.keep(descriptor.id, appended->repeat.value_or(Repeat::never));
     return descriptor.kind != Descriptor::Kind::other &&
            !is_consumed_by_reads(copy.get(), descriptor.kind == Descriptor::Kind::proc_file);
 }
@@ -268,11 +383,12 @@ bool UndoLog::complete_open(const Context& context, const CallHead& call, int nu
 bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result) {
     auto node = pending_.extract(tid);
     if (!node) return true;
-    const auto& [call, kind, offset, appended, position] = node.mapped();
+    const auto& [call, kind, offset, appended, position, is_repeated] = node.mapped();
     auto number = static_cast<int>(call.args[0]), made = static_cast<int>(result);
     if (kind == CallClass::closes) known_.erase(number);
     if (result < 0) return existing_.erase(tid), true;
-    if (kind == CallClass::opens) return complete_open(context, call, made);
+    if (kind == CallClass::opens)
+        return is_repeated ? complete_repeated_open(context, call, made) : complete_open(context, call, made);
     if (kind == CallClass::duplicates && made != number) {
         originals_.try_emplace(made);
         known_.erase(made);
@@ -300,13 +416,19 @@ void UndoLog::forget_descriptors() {
     obstacles_.reset();
 }
 
+std::optional<FileId> UndoLog::id_behind(const Context& context, int number) {
+    const auto* descriptor = look_up(context, number);
+    return descriptor ? std::optional(descriptor->id) : std::nullopt;
+}
+
 std::optional<FileId> UndoLog::file_behind(const Context& context, int number) {
     const auto* descriptor = look_up(context, number);
     return descriptor && descriptor->kind != Descriptor::Kind::other ? std::optional(descriptor->id) : std::nullopt;
 }
 
 bool UndoLog::concerns(const Context& context, int number) {
-    return originals_.contains(number) || (!changes_.is_empty() && file_behind(context, number));
+    return originals_.contains(number) || originals_before_cut_.contains(number) ||
+           (!changes_.is_empty() && file_behind(context, number));
 }
 
 std::string UndoLog::find_intrusion(const Context& context) {

@@ -5,6 +5,7 @@
 #include "protocol/syscalls/marshal.h"
 #include "supervisor/protection/call_classes.h"
 #include "supervisor/protection/file_changes.h"
+#include "supervisor/repeats/file_calls.h"
 
 namespace omx {
 
@@ -28,7 +29,13 @@ public:
     };
 
     // False if the call has an effect that cannot be taken back. The caller has judged the path of an open.
-    bool admit(const Context&, const CallHead&, CallClass);
+    // With `repeat`, a write is left in place if it later turns out that it cannot be taken back.
+    bool admit(const Context&, const CallHead&, CallClass, Repeat repeat = Repeat::never);
+    // For a call whose effect stays at a rollback. False if its descriptor or offset could not be restored.
+    bool admit_repeated(const Context&, const CallHead&, Repeat);
+    Repeats& repeats() { return changes_.repeats(); }
+    // Whether a file is still open that a repeated open has created or emptied.
+    [[nodiscard]] bool is_rewriting() const;
     // False if an open has turned out to be such an effect.
     bool complete(const Context&, HomeTid, int64_t result);
     // Before an open with O_CREAT, which must then find this very file. False if there is none.
@@ -40,11 +47,21 @@ public:
     // Another call has run, which may have changed any descriptor or taken a lock.
     void forget_descriptors();
 
+    // A new checkpoint stands here, but is not complete yet. The log then admits only what it can take back for both,
+    // until one of the other two methods says which checkpoint counts. No call may be under way.
+    void cut();
+    void forget_before_cut();
+    void remove_cut();
+    [[nodiscard]] bool is_at_rest() const { return pending_.empty(); }
+
+    std::optional<FileId> id_behind(const Context&, int number);
     // The regular file or directory behind a descriptor.
     std::optional<FileId> file_behind(const Context&, int number);
     // Whether a call on this descriptor would meet something that is to be taken back.
     bool concerns(const Context&, int number);
-    [[nodiscard]] bool is_empty() const { return originals_.empty() && changes_.is_empty() && pending_.empty(); }
+    [[nodiscard]] bool is_empty() const {
+        return originals_.empty() && originals_before_cut_.empty() && changes_.is_empty() && pending_.empty();
+    }
     [[nodiscard]] bool has_appended() const { return changes_.has_appended(); }
     // Empty if nobody else has used a changed file.
     std::string find_intrusion(const Context&);
@@ -62,7 +79,9 @@ private:
         Kind kind = Kind::other;
         int flags = 0;
         FileId id{};
-        bool is_new = false;  // Its open file has been made since the checkpoint.
+        bool is_new = false;        // Its open file has been made since the checkpoint.
+        bool is_rewritten = false;  // A second run creates or empties its file again.
+        bool is_locked = false, is_checked_for_sharers = false;
         TrackedOffset* offset = nullptr;
     };
     struct Pending {
@@ -71,6 +90,7 @@ private:
         TrackedOffset* offset = nullptr;
         AppendedFile* appended = nullptr;
         int64_t position = -1;  // Of a write. -1: at the end.
+        bool is_repeated = false;
     };
     struct Existing {
         FileId id{};
@@ -86,14 +106,18 @@ private:
     Descriptor* look_up(const Context&, int number);
     Obstacles obstacles(const Context&);
     bool rely_on_sharers(const Context&, int number, int copy);
-    bool admit_close(const Context&, int number);
+    bool admit_close(const Context&, int number, bool is_repeated = false);
     bool admit_move(const Context&, Pending&, Descriptor&);
-    bool admit_write(const Context&, Pending&, Descriptor&);
+    bool admit_write(const Context&, Pending&, Descriptor&, Repeat);
+    bool admit_repeated_move(const Context&, const CallHead&, Descriptor&);
+    bool admit_lock(const Context&, int number, Descriptor&);
+    bool explain_own_open(const Context&, int number);
+    bool complete_repeated_open(const Context&, const CallHead&, int number);
     bool complete_open(const Context&, const CallHead&, int number);
     [[nodiscard]] bool is_under_way(const std::function<bool(const Pending&)>&) const;
 
     std::map<int, Descriptor> known_;
-    std::map<int, Original> originals_;
+    std::map<int, Original> originals_, originals_before_cut_;
     std::map<HomeTid, Pending> pending_;
     std::map<HomeTid, Existing> existing_;
     FileChanges changes_;

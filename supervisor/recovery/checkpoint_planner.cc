@@ -67,6 +67,10 @@ double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
     if (guest.mode == RecoverMode::always && (holds_back || !guest.epoch)) {
         if (!keep_protected(p, guest) && guest.epoch)
             protections_.expose(p, "it can neither be checkpointed nor come home");
+    } else if (guest.epoch && guest.schedule.waits_for_file(now, guest.epoch->undo.is_rewriting())) {
+        return now + CheckpointSchedule::kQuiet;
+    } else if (checkpointer_.is_busy_with(p.pid) && !guest.epoch) {
+        return now + CheckpointSchedule::kQuiet / 4;  // It is exposed again, or the node may yet decline.
     } else if (!p.stopped) {
         start_within_budget(p, guest, purpose);
     }
@@ -140,7 +144,7 @@ bool CheckpointPlanner::checkpoint_first(Process& p, uint32_t nr, bool is_carria
         return send_home(p, fmt::format("no checkpoint can cover its call of {}()", call_name(nr)));
     }
     if (!is_carriable || guest.misses >= 2) return false;
-    if (checkpointer_.is_busy_with(p.pid)) return true;
+    if (checkpointer_.is_busy_with(p.pid)) return checkpointer_.stops(p.pid);
     if (p.balanced && would_be_wasted(guest, nr)) return false;
     if (!start_within_budget(p, guest, CheckpointPurpose::before_call)) return false;
     guest.misses++;

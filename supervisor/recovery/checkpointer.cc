@@ -6,12 +6,14 @@
 #include "loader/pages/family.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
+#include "supervisor/base/job_setup.h"
 #include "supervisor/control/control.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/recovery/unshared_memory.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/syscalls/left_calls.h"
 #include "supervisor/syscalls/syscall_server.h"
@@ -44,10 +46,8 @@ void Checkpointer::offer_family_pages(HomePid pid, Protection& guest) {
     Link::Together together(link_);
     for (auto [start, end] : pages.ranges()) {
         for (auto at = start; at < end; at += kBytesPerFrame) {
-            Bytes body;
-            codec::append<FromHome>(body, Digests{pid, guest.base, pages.family()->seed(), at,
-                                                  pages.digests({at, std::min(end, at + kBytesPerFrame)})});
-            link_.send(FrameType::checkpoint, 0, View(body));
+            send(Digests{pid, guest.base, pages.family()->seed(), at,
+                         pages.digests({at, std::min(end, at + kBytesPerFrame)})});
         }
     }
 }
@@ -61,13 +61,22 @@ void Checkpointer::start(Process& p, CheckpointPurpose purpose, std::optional<do
         attempt.booked_s = guest.schedule.expected_pause();
         protections_.ledger().book_link(attempt.began, attempt.booked_s);
     }
+    bool has_repeats = guest.epoch && !guest.epoch->undo.repeats().is_empty();
+    Request request{.pid = p.pid,
+                    .number = attempt.number,
+                    .base = guest.base,
+                    .longest_us = longest_s ? static_cast<uint64_t>(*longest_s * 1e6) : kNoLimit,
+                    .bytes_per_s = static_cast<uint64_t>(bytes_per_s_),
+                    .skips_idle_guest = purpose == CheckpointPurpose::periodic && !has_repeats};
+    // An effect has to wait for the last page, so a guest that is about to make one gains nothing from a snapshot.
+    attempt.may_be_live = setup_.node_features.has(Feature::live_checkpoints) && guest.mode != RecoverMode::always &&
+                          purpose != CheckpointPurpose::before_call;
+    send(attempt.may_be_live ? FromHome(LiveRequest{request}) : FromHome(request));
+}
+
+void Checkpointer::send(const FromHome& message) {
     Bytes body;
-    codec::append<FromHome>(body, Request{.pid = p.pid,
-                                          .number = attempt.number,
-                                          .base = guest.base,
-                                          .longest_us = longest_s ? static_cast<uint64_t>(*longest_s * 1e6) : kNoLimit,
-                                          .bytes_per_s = static_cast<uint64_t>(bytes_per_s_),
-                                          .skips_idle_guest = purpose == CheckpointPurpose::periodic});
+    codec::append(body, message);
     link_.send(FrameType::checkpoint, 0, View(body));
 }
 
@@ -92,11 +101,18 @@ void Checkpointer::give_up(Process& p, const std::string& why) {
         auto& guest = *protections_.find(p.pid);
         double now = monotonic_seconds();
         guest.obstacle = why;
-        guest.schedule.on_failed(now, now - attempt.began, attempt.purpose, protections_.pool());
+        guest.schedule.on_failed(now, attempt.resumed ? 0 : now - attempt.began, attempt.purpose, protections_.pool());
         if (guest.pages) guest.pages->abort();
+        if (attempt.may_be_live) send(Cancel{p.pid, attempt.number});
+        protections_.fall_back(p);
         answer(p.pid, {.step = MovedFrame::Step::failed, .text = why});
     }
     if (p.homecoming && p.homecoming->is_checkpoint()) incoming_.abort(p, why);
+}
+
+void Checkpointer::refuse(Process& p, const Error& why) {
+    protections_.find(p.pid)->secrecy.on_refusal(why);
+    give_up(p, why.what);
 }
 
 // ---- the image ----
@@ -111,11 +127,14 @@ void Checkpointer::on_image(Process& p, const HomecomingFrame& frame) {
     kept_.restore_sharing(*image);
     for (auto& [tid, t] : p.threads)
         if (t->stands) interrupt(*t);
+    // Such a node refuses to send the pages of a guest that shares memory with another.
+    bool is_alone = setup_.node_features.has(Feature::live_checkpoints);
+    if (auto adopted = adopt_unshared_memory(*image, shared_, table_, is_alone); !adopted)
+        return refuse(p, adopted.error());
     auto made = Checkpoint::of(std::move(*image), std::move(body), kept_);
-    if (!made) {
-        protections_.find(p.pid)->secrecy.on_refusal(made.error());
-        return give_up(p, made.error().what);
-    }
+    if (!made) return refuse(p, made.error());
+    attempt->second.regions = made->image.regions;
+    attempt->second.expected_bytes = p.homecoming->expected_bytes;
     made->monotonic = frame.monotonic;
     attempt->second.made = std::move(*made);
     leave_calls(p);
@@ -158,6 +177,8 @@ void Checkpointer::go_on(Process& p) {
     auto& guest = *protections_.find(pid);
     auto store = protections_.store_of(guest);
     if (!store) return give_up(p, store.error().what);
+    if (auto locked = (*store)->keep_in_memory(present(found->second.made).locked_ranges()); !locked)
+        return refuse(p, locked.error());
     // A refusal now saves the transfer.
     uint64_t growth =
         p.homecoming->expected_bytes - std::min(p.homecoming->expected_bytes, (*store)->committed_bytes());
@@ -179,9 +200,9 @@ void Checkpointer::on_frame(View body) {
 Checkpointer::Attempt* Checkpointer::receiving(HomePid pid, Number number) {
     auto found = attempts_.find(pid);
     const auto* p = table_.process(pid);
-    bool is_receiving = found != attempts_.end() && found->second.number == number && p && !p->state.is_guest_gone() &&
-                        p->homecoming && p->homecoming->is_checkpoint() &&
-                        p->homecoming->state.phase() == MigrationPhase::transferring;
+    if (found == attempts_.end() || found->second.number != number || !p || p->state.is_guest_gone()) return nullptr;
+    bool is_receiving = found->second.resumed || (p->homecoming && p->homecoming->is_checkpoint() &&
+                                                  p->homecoming->state.phase() == MigrationPhase::transferring);
     return is_receiving ? &found->second : nullptr;
 }
 
@@ -200,13 +221,12 @@ bool Checkpointer::take(const Pages& pages) {
     if (pages.address % kPage || pages.data.size() % kPage || pages.address > kUserEnd) return false;
     auto* attempt = receiving(pages.pid, pages.number);
     if (!attempt) return true;
-    if (!lies_in_memory(present(attempt->made).image.regions, pages.address, pages.address + pages.data.size()))
-        return false;
+    if (!lies_in_memory(attempt->regions, pages.address, pages.address + pages.data.size())) return false;
     auto& guest = *protections_.find(pages.pid);
     attempt->bytes += pages.data.size();
     if (auto written = present(guest.pages).write(pages.address, pages.data, protections_.disk_budget_of(guest));
         !written)
-        give_up(*table_.process(pages.pid), written.error().what);
+        refuse(*table_.process(pages.pid), written.error());
     return true;
 }
 
@@ -216,14 +236,15 @@ bool Checkpointer::take(const Dropped& dropped) {
 }
 
 bool Checkpointer::take(const Shared& shared) {
-    if (!receiving(shared.pid, shared.number)) return true;
+    const auto* attempt = receiving(shared.pid, shared.number);
+    if (!attempt) return true;
     Ranges pages;
     for (auto [start, end] : shared.pages) {
         if (start % kPage || end % kPage || start >= end || (!pages.empty() && start < pages.back().end)) return false;
         pages.push_back({start, end});
     }
     // The size of the family's index follows from this claim, and room for so much has been found on the disk.
-    if (bytes_of(pages) / 2 <= table_.process(shared.pid)->homecoming->expected_bytes)
+    if (bytes_of(pages) / 2 <= attempt->expected_bytes)
         protections_.share_pages(shared.pid, present(protections_.find(shared.pid)->pages), std::move(pages));
     return true;
 }
@@ -233,28 +254,81 @@ bool Checkpointer::take(const End& end) {
     if (!attempt) return true;
     if (end.base && end.base != protections_.find(end.pid)->base) return false;
     auto& p = *table_.process(end.pid);
-    // The node may have sent a page before it was written.
-    if (protections_.find(end.pid)->was_accessed)
-        give_up(p, std::string(kMemoryWasAccessed));
-    else if (auto noted = present(attempt->made).note_threads(p); !noted)
-        give_up(p, noted.error().what);
+    if (attempt->resumed)
+        commit_snapshot(p, end.base != 0);
+    else if (auto finished = finish_image(p, *attempt); !finished)
+        give_up(p, finished.error().what);
     else
         commit(p, end.base != 0);
     return true;
 }
 
-void Checkpointer::commit(Process& p, bool keeps_base) {
+Status Checkpointer::finish_image(Process& p, Attempt& attempt) {
+    // The node may have read a page before it was written.
+    if (protections_.find(p.pid)->was_accessed) return fail(std::string(kMemoryWasAccessed));
+    return present(attempt.made).note_threads(p);
+}
+
+bool Checkpointer::take(const SnapshotTaken& taken) {
+    auto* attempt = receiving(taken.pid, taken.number);
+    if (!attempt) return true;
+    if (!attempt->may_be_live || attempt->resumed) return false;
+    auto& p = *table_.process(taken.pid);
+    auto& guest = *protections_.find(p.pid);
+    // A call that goes on would belong to two checkpoints in different ways, so then the guest waits for the pages.
+    auto is_in_call = [](const auto& each) { return each.second->call.has_guest_call(); };
+    if (guest.epoch && (!guest.epoch->undo.is_at_rest() || std::ranges::any_of(p.threads, is_in_call))) return true;
+    if (auto finished = finish_image(p, *attempt); !finished) return give_up(p, finished.error().what), true;
+    protections_.expose_intruded();
+    double now = monotonic_seconds();
+    attempt->resumed = now;
+    attempt->hashed_bytes = std::min(taken.bytes_to_hash, attempt->expected_bytes);
+    guest.schedule.on_taken(now, now - attempt->began, attempt->purpose, protections_.pool());
+    guest.misses = 0;
+    guest.epoch = Epoch::awaiting_pages(std::move(present(attempt->made)), std::exchange(guest.epoch, std::nullopt));
+    incoming_.abort(p, "");
+    return true;
+}
+
+bool Checkpointer::take(const SnapshotLost& lost) {
+    if (receiving(lost.pid, lost.number)) give_up(*table_.process(lost.pid), "its node has given up its snapshot");
+    return true;
+}
+
+Checkpointer::Attempt Checkpointer::commit_pages(Process& p, bool keeps_base) {
     constexpr uint64_t kBytesToMeasure = 2 << 20;
+    // The time includes hashing what has not changed, so a small increment says nothing about the link.
+    if (const auto& under_way = attempts_.at(p.pid);
+        under_way.bytes >= std::max(kBytesToMeasure, under_way.expected_bytes / 2))
+        bytes_per_s_ = static_cast<double>(under_way.bytes) / (monotonic_seconds() - under_way.transfer_began);
+    auto attempt = close(p.pid);
+    auto& guest = *protections_.find(p.pid);
+    present(guest.pages).commit(keeps_base);
+    guest.base = attempt.number;
+    return attempt;
+}
+
+// If the guest has been exposed meanwhile, the pages still make its next checkpoint smaller.
+void Checkpointer::commit_snapshot(Process& p, bool keeps_base) {
+    auto attempt = commit_pages(p, keeps_base);
+    auto& guest = *protections_.find(p.pid);
+    uint64_t cost_us = attempt.hashed_bytes / kHashedBytesPerUs + attempt.bytes / kCopiedBytesPerUs;
+    guest.schedule.on_snapshot_cost(monotonic_seconds(), static_cast<double>(cost_us) / 1e6, attempt.purpose,
+                                    protections_.pool());
+    guest.obstacle.clear();
+    if (guest.epoch) guest.epoch->on_last_page(), guest.exposed_by = guest.exposing_call = {};
+    // A command that came later wants a newer checkpoint.
+    if (attempt.purpose != CheckpointPurpose::forced) return;
+    answer(p.pid, {.step = MovedFrame::Step::done,
+                   .bytes = attempt.bytes,
+                   .still_us = static_cast<uint64_t>((present(attempt.resumed) - attempt.began) * 1e6)});
+}
+
+void Checkpointer::commit(Process& p, bool keeps_base) {
     auto pid = p.pid;
     double now = monotonic_seconds();
-    // The time includes hashing what has not changed, so a small increment says nothing about the link.
-    if (const auto& under_way = attempts_.at(pid);
-        under_way.bytes >= std::max(kBytesToMeasure, p.homecoming->expected_bytes / 2))
-        bytes_per_s_ = static_cast<double>(under_way.bytes) / (now - under_way.transfer_began);
-    auto attempt = close(pid);
+    auto attempt = commit_pages(p, keeps_base);
     auto* guest = protections_.find(pid);
-    present(guest->pages).commit(keeps_base);
-    guest->base = attempt.number;
     guest->schedule.on_taken(now, now - attempt.began, attempt.purpose, protections_.pool());
     if (attempt.purpose != CheckpointPurpose::before_call && guest->mode != RecoverMode::always) guest->misses = 0;
     if (guest->epoch && (!guest->deferred.empty() || !guest->epoch->output.is_empty())) guest->misses = 0;
@@ -276,7 +350,7 @@ void Checkpointer::commit(Process& p, bool keeps_base) {
 void Checkpointer::join(MigrationRegistry& registry) {
     // A migration has taken the checkpoint's place, or has ended it.
     auto resume = [this](Process& p, Resumption how) {
-        if (attempts_.contains(p.pid)) {
+        if (how == Resumption::stayed_on_node ? stops(p.pid) : is_busy_with(p.pid)) {
             close(p.pid);
             if (auto* guest = protections_.find(p.pid); guest && guest->pages) guest->pages->abort();
         }
@@ -287,7 +361,11 @@ void Checkpointer::join(MigrationRegistry& registry) {
         answer(p.pid, {.step = MovedFrame::Step::failed,
                        .text = end == ProgramEnd::exec ? "it has executed another program" : "it has ended"});
     };
-    registry.add({.resume = resume, .forget = forget});
+    auto quiesce = [this](Process& p, const MigrationState&) {
+        if (is_busy_with(p.pid) && !stops(p.pid)) give_up(p, "it has begun to move");
+        return Status();
+    };
+    registry.add({.quiesce = quiesce, .resume = resume, .forget = forget});
 }
 
 }  // namespace omx

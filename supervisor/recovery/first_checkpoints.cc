@@ -8,6 +8,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/recovery/unshared_memory.h"
 
 namespace omx {
 namespace {
@@ -30,10 +31,16 @@ Status FirstCheckpoints::reserve(Process& p, Protection& guest, uint64_t shared_
     return store ? (*store)->reserve(bytes, protections_.disk_budget_of(guest)) : std::unexpected(store.error());
 }
 
+Result<Checkpoint> FirstCheckpoints::checkpoint_of(Image image, const Departure* departure) {
+    OMX_TRY(adopt_unshared_memory(image, shared_, table_, departure && departure->company->all.size() == 1));
+    return Checkpoint::of(std::move(image), {}, kept_);
+}
+
 Status FirstCheckpoints::may_leave(Process& p, const Image& image) {
     if (protections_.mode_of(p) != RecoverMode::always) return {};
-    auto may = setup_.node_features.has(Feature::checkpoints) ? may_be_checkpointed(image, kept_)
-                                                              : fail(std::string(kNodeTakesNoCheckpoints));
+    auto trial = setup_.node_features.has(Feature::checkpoints) ? checkpoint_of(image, p.departure.get())
+                                                                : fail(std::string(kNodeTakesNoCheckpoints));
+    auto may = trial ? Status() : std::unexpected(trial.error());
     if (may && p.departure) may = reserve(p, protections_.begin_stay(p, RecoverMode::always));
     return may ? may : fail(fmt::format("it must always be recoverable, and {}", may.error().what));
 }
@@ -68,11 +75,12 @@ void FirstCheckpoints::on_new_program(Process& p, const Image& image) {
 
 void FirstCheckpoints::on_departure(Process& p, Departure& departure) {
     if (!is_wanted_for(p)) return;
-    auto* guest = begin(p, Checkpoint::of(std::move(departure.capture.image), {}, kept_));
+    auto* guest = begin(p, checkpoint_of(std::move(departure.capture.image), &departure));
     if (!guest) return;
     present(guest->epoch).checkpoint.monotonic = departure.monotonic;
     auto shared = shared_pages(p.pid, departure.other.family.rooms);
     auto room = reserve(p, *guest, bytes_of(shared));
+    if (room) room = present(guest->pages).keep_in_memory(present(guest->epoch).checkpoint.locked_ranges());
     if (room) protections_.share_pages(p.pid, present(guest->pages), std::move(shared));
     auto source =
         room ? PageSource::open(HomeTid(p.pid.value), std::move(departure.all_own)) : std::unexpected(room.error());

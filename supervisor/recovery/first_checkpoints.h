@@ -8,12 +8,14 @@
 namespace omx {
 
 class KeptFiles;
+class SharedFiles;
 
 class FirstCheckpoints {
 public:
     using Process = DeputyProcess;
-    FirstCheckpoints(const JobSetup& setup, Link& link, KeptFiles& kept, ProcessTable& table, Protections& protections)
-        : setup_(setup), link_(link), kept_(kept), table_(table), protections_(protections) {}
+    FirstCheckpoints(const JobSetup& setup, Link& link, KeptFiles& kept, SharedFiles& shared, ProcessTable& table,
+                     Protections& protections)
+        : setup_(setup), link_(link), kept_(kept), shared_(shared), table_(table), protections_(protections) {}
 
     void join(MigrationRegistry&);
     bool is_wanted_for(Process& p) { return protections_.mode_of(p) != RecoverMode::off; }
@@ -36,6 +38,7 @@ private:
         DigestSeed seed = new_digest_seed();
         PageDigests hash{seed};
     };
+    Result<Checkpoint> checkpoint_of(Image, const Departure*);
     Protection* begin(Process&, Result<Checkpoint>);
     Status reserve(Process&, Protection&, uint64_t shared_bytes = 0);
     Result<bool> store(Protection&, HomePid, Storing&);
@@ -47,6 +50,7 @@ private:
     const JobSetup& setup_;
     Link& link_;
     KeptFiles& kept_;
+    SharedFiles& shared_;
     ProcessTable& table_;
     Protections& protections_;
 

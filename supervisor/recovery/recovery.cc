@@ -20,6 +20,7 @@
 #include "supervisor/process/process_table.h"
 #include "supervisor/recovery/descriptor_rollback.h"
 #include "supervisor/recovery/first_checkpoints.h"
+#include "supervisor/repeats/progress_outputs.h"
 #include "supervisor/session/old_copies.h"
 #include "supervisor/syscalls/left_calls.h"
 #include "supervisor/syscalls/syscall_server.h"
@@ -64,6 +65,7 @@ void plan_action_rollback(DeputyProcess& p, uint64_t signals) {
 
 bool Recovery::begin(Process& p, std::string what, std::string loss) {
     first_.finish(p);
+    protections_.fall_back(p);
     auto* guest = protections_.find(p.pid);
     if (p.state.is_recovering()) return true;
     if (!guest || !guest->epoch || p.may_begin(Operation::recover) != Permission::yes) return false;
@@ -187,6 +189,7 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
     auto& epoch = present(guest.epoch);
     auto originals = epoch.undo.roll_back(protections_.context_of(p, guest));
     if (!originals) return on_failure(p, originals.error().what);
+    rollback.repeats = std::move(epoch.undo.repeats());
     auto& checkpoint = rollback.checkpoint.emplace(std::move(epoch.checkpoint));
     auto& homecoming = p.begin_homecoming(MigrationKind::incoming);
     homecoming.is_recovery = true;
@@ -277,7 +280,10 @@ void Recovery::announce(Process& p, const Rollback& rollback) {
     auto from = fmt::format("its checkpoint of {:.{}f} s ago", age, age < 9.95 ? 1 : 0);
     p.steering.recoveries++;
     p.why = fmt::format("{}; it was restored from {}", rollback.what, from);
-    say_(fmt::format("{}; {} ({}) continues at home from {}", rollback.what, program, p.pid.value, from));
+    auto line = fmt::format("{}; {} ({}) continues at home from {}{}", rollback.what, program, p.pid.value, from,
+                            rollback.repeats.warning());
+    say_(line);
+    ProgressOutputs(setup_.messages.get(), setup_.command).repeat_line(rollback.repeats, p.pid, line);
     MoveEvent event{.pid = p.pid.value,
                     .program = p.program,
                     .from = setup_.node_name,

@@ -50,6 +50,7 @@ private:
     struct Rollback {
         std::string what, loss;
         std::optional<Checkpoint> checkpoint;  // From the moment at which files have been rolled back.
+        Repeats repeats;
         uint64_t filled_to = 0;
         bool waits_its_turn = false, has_begun_to_fill = false;
     };

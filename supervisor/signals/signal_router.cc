@@ -413,7 +413,8 @@ void SignalRouter::on_raise(const SignalFrame& f) {
     auto p = table_.process(f.pid);
     if (f.info.si_code != SI_TIMER) return session_.link_lost({"the node wants to raise a signal that is no timer's"});
     if (!p || !p->state.is_remote() || p->state.is_exiting()) return;
-    if (auto* guest = protections_.find(f.pid); guest && guest->epoch) guest->epoch->signals.note_cpu_timer(f.info);
+    if (auto* guest = protections_.find(f.pid); guest && guest->epoch)
+        guest->epoch->for_each_point([&](auto& point) { point.signals.note_cpu_timer(f.info); });
     int signal = f.info.si_signo;
     if (f.tid.value) syscall(SYS_rt_tgsigqueueinfo, f.pid.value, f.tid.value, signal, &f.info);
     else syscall(SYS_rt_sigqueueinfo, f.pid.value, signal, &f.info);

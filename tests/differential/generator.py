@@ -9,6 +9,7 @@ from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
 from .operations import Operations
 from .phases import Phase
 from .places import DIRECTORIES, PLACES, PROGRAMS, SIZES
+from .snapshots import checkpoint_steps
 from .transfers import slow_transfers
 
 USERS = ("nobody", "root")
@@ -36,6 +37,8 @@ class Generator:
         self.prelude = changing_ancestors(random.Random(f"ancestors {seed}")) if self.user != "root" else []
         if victim := {2: "source", 4: "destination"}.get(seed % 15):
             self.prelude[:0] = slow_transfers(random.Random(f"transfers {seed}"), victim)
+        if self.recover != "off" and seed % 4 == 3:
+            self.prelude[:0] = checkpoint_steps(random.Random(f"checkpoints {seed}"), self.recover)
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
         self.processes, self.steps = [FIRST], []
@@ -303,4 +306,8 @@ class Generator:
 
 
 def generate(seed):
+    # Other scenes could not be compared under "repeat".
+    if seed % 14 == 13 and seed > 26:
+        generator = Generator(seed)
+        return Job({**generator.job().settings, "recover": "repeat"}, tuple(checkpoint_steps(generator.chance, "repeat")))
     return Generator(seed).job()

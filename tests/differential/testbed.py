@@ -19,7 +19,8 @@ from .places import PLACES, Place
 from .play import Play
 from .waiting import PATIENCE_S, AllowedLoss, Fault, await_true
 
-NODE_OPTIONS = {"one": ("--piece-bytes=64M",), "two": ("--lanes=always", "--lazy-above=4M")}
+NODE_OPTIONS = {"one": ("--piece-bytes=64M",),
+                "two": ("--lanes=always", "--lazy-above=4M", "--without=write-tracking")}
 # The kind of a failure that is the job's own: its native results depend on the order of its unordered turns.
 AMBIGUOUS = "ambiguous"
 

@@ -10,6 +10,7 @@ import time
 from . import mover, processes
 
 RECOVERY_LINE = re.compile(rb"omxsup: [^\n]*; [^\n]* continues at home from its checkpoint of [\d.]+ s ago\n")
+REPEATED_OUTPUT = b"; its output since the checkpoint appears again"
 LOSS_OF_AN_EXPOSED_PROCESS = b"; no rollback is possible, because "
 
 

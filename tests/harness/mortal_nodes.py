@@ -35,6 +35,23 @@ class MortalNode:
     def fail(self, how):
         self.kill() if how == "killed" else self.host.cut(True)
 
+    def snapshots(self):
+        """The parked forks from which checkpoints are being sent."""
+        found = []
+        for pid in processes.descendants(self.daemon.pid):
+            with contextlib.suppress(OSError):
+                status = pathlib.Path(f"/proc/{pid}/status").read_text()
+                if status.startswith("Name:\tstub\n") and re.search(r"NSpid:.*\t[1-4]\d\n", status):
+                    found += [pid] * ("tracing stop" in status)
+        return found
+
+    def tracks_writes(self):
+        for pid in processes.descendants(self.daemon.pid):
+            with contextlib.suppress(OSError):
+                if re.search(r"VmFlags:.* uw", pathlib.Path(f"/proc/{pid}/smaps").read_text()):
+                    return True
+        return False
+
     def guest_count(self):
         names = (pathlib.Path(f"/proc/{pid}/comm") for pid in processes.descendants(self.daemon.pid))
         count = 0

@@ -4,9 +4,11 @@ import subprocess
 
 
 @contextlib.contextmanager
-def rate_limit(device, rate):
+def rate_limit(device, rate, host=None):
+    inside = ["nsenter", f"--net=/proc/{host.pid}/ns/net"] if host else []
+
     def change(verb, *words):
-        subprocess.run(["tc", "qdisc", verb, "dev", device, "root", *words], check=True)
+        subprocess.run([*inside, "tc", "qdisc", verb, "dev", device, "root", *words], check=True)
     change("add", "tbf", "rate", rate, "burst", "128k", "limit", "8m")
     try:
         yield

@@ -278,7 +278,8 @@ class Stage:
         while not has_ended and time.monotonic() < end:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 has_ended = process.wait(0.05) is not None
-            if killer.LOSS_OF_AN_EXPOSED_PROCESS in os.pread(err.fileno(), 1 << 20, 0):
+            said = os.pread(err.fileno(), 1 << 20, 0)
+            if killer.LOSS_OF_AN_EXPOSED_PROCESS in said or killer.REPEATED_OUTPUT in said:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait(self.timeout_s)

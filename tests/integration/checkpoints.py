@@ -100,12 +100,12 @@ def case_commands_show_a_checkpoint_and_a_recovery(ctx):
 
 def case_an_exposed_process_is_lost_with_the_reason(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
-        guest = Steps(ctx, site, "kept.append(mmap.mmap(-1, 4096)); os.mkdir('made')", "", options=["--grace=0"])
+        guest = Steps(ctx, site, "kept.append(mmap.mmap(-1, 1 << 25)); os.mkdir('made')", "", options=["--grace=0"])
         guest.next()
         wait_until(ctx, in_work(ctx, "made").exists, "it has not made its directory")
         ctx.expect("shared memory" in refusal(ctx, site, "checkpoint", guest.pid), "the obstacle is not named")
         why = guest.is_now("exposed")["exposed_by"]
-        ctx.expect(why == "it has made mkdir() since its checkpoint, and it has shared memory", why)
+        ctx.expect(why == "it has made mkdir() since its checkpoint, and it has shared memory beyond 16 MiB", why)
         shows(ctx, site, ["ps", "--long"], re.escape(f"(exposed: {why})"))
         shows(ctx, site, ["why", guest.pid], re.escape(f"would be lost with its node: {why}"))
         shows(ctx, site, ["top", "--once"], rf"{guest.pid} .* EXP ")
@@ -180,8 +180,8 @@ def case_the_policy_and_the_flag_choose_the_recovery(ctx):
 
 def case_what_cannot_be_protected_runs_at_home_under_always(ctx):
     with mortal_cluster(ctx, lab7=(), old=["--without=checkpoints"]) as site:
-        guest = Steps(ctx, site, "kept.append(mmap.mmap(-1, 4096)); os.mkdir('made')", "", options=["--recover=always"],
-                      node=None)
+        guest = Steps(ctx, site, "kept.append(mmap.mmap(-1, 1 << 25)); os.mkdir('made')", "",
+                      options=["--recover=always"], node=None)
         ctx.expect("always be recoverable" in refusal(ctx, site, "migrate", guest.pid, "old"), "it goes to an old node")
         site.send(guest.pid, "lab7")
         guest.next()
@@ -243,7 +243,7 @@ def keeps_its_secrets(ctx, secret, why, before=(), under=()):
 
 def case_a_process_that_begins_to_keep_secrets_loses_its_checkpoint(ctx):
     keeps_its_secrets(ctx, "libc.prctl(4, 0)", "not dumpable")
-    keeps_its_secrets(ctx, "page = ctypes.create_string_buffer(1); libc.mlock(page, 1)", "locked memory")
+    keeps_its_secrets(ctx, "keys = ctypes.create_string_buffer(2 << 20); libc.mlock(keys, 2 << 20)", "locked memory")
 
 
 def case_privilege_does_not_put_secrets_on_the_disk(ctx):

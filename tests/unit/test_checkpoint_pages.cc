@@ -51,7 +51,16 @@ TEST_CASE("increments that digests have chosen add up to the memory, and an abor
         store.abort();
         REQUIRE(content_of(store) == before);
 
+        // As with write tracking, some unchanged pages are not read. Others are locked.
+        Ranges unwritten;
+        for (auto [address, filler] : memory)
+            if (round % 2 && before.contains(address) && before[address] == filler)
+                append(unwritten, {address, address + kPage});
+        for (auto range : unwritten) digests.keep(range);
+        uint64_t locked = (1 + random() % 4) * kPage;
+        REQUIRE(store.keep_in_memory({{locked, locked + 2 * kPage}}));
         for (auto [address, filler] : memory) {
+            if (overlaps(unwritten, {address, address + kPage})) continue;
             bool has_changed = digests.visit(address, page_of(filler));
             REQUIRE(has_changed == (!before.contains(address) || before[address] != filler));
             if (has_changed) REQUIRE(store.write(address, page_of(filler), may_grow));

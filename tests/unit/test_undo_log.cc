@@ -168,3 +168,34 @@ TEST_CASE_FIXTURE(Deputy, "a sharer that is no ancestor forbids reads and writes
     kill(child, SIGKILL);
     waitpid(child, nullptr, 0);
 }
+
+TEST_CASE_FIXTURE(Deputy, "a log with a cut can be rolled back to either checkpoint") {
+    REQUIRE(writes(file.get()));
+    undo.cut();
+    REQUIRE(writes(file.get()));
+    uintmax_t expected = 3;
+    SUBCASE("the previous one") { undo.remove_cut(); }
+    SUBCASE("the new one") { undo.forget_before_cut(), expected = 6; }
+    REQUIRE(undo.roll_back(context));
+    CHECK(size() == expected);
+    CHECK(lseek(file.get(), 0, SEEK_CUR) == expected);
+}
+
+TEST_CASE_FIXTURE(Deputy, "a reader spoils what was appended before a cut, until that is forgotten") {
+    REQUIRE(writes(file.get()));
+    undo.cut();
+    CHECK(UniqueFd(open(path.c_str(), O_RDONLY | O_CLOEXEC)));
+    CHECK(!undo.find_intrusion(context).empty());
+    undo.forget_before_cut();
+    CHECK(undo.find_intrusion(context).empty());
+}
+
+TEST_CASE("the warning about repeated files is bounded, and covers those that it does not name") {
+    Repeats repeats;
+    CHECK(repeats.warning().empty());
+    for (int frame = 0; frame < 1000; frame++) repeats.add_file(fmt::format("/run/frame{:03}", frame));
+    CHECK(repeats.warning().ends_with("/run/frame019, and at least 236 more like /run/frame*"));
+    for (const char* path : {"/a/.git/index.lock", "/a/LOCK/", "/a/run.pid", "/sys/power/state", "pipe:[7]"})
+        CHECK(!may_be_changed_twice(path));
+    for (const char* path : {"/a/block7", "/locks/clock.dat", "/dev/shm/state"}) CHECK(may_be_changed_twice(path));
+}

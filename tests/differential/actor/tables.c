@@ -59,6 +59,31 @@ static long do_trim(char** w) {
     return 1;
 }
 
+// TABLE TABLE. They exchange their addresses, and no page is written.
+static long do_swap(char** w) {
+    Table *one = table_of(w), *other = table_of(w + 1);
+    size_t bytes = one->pages * kPageBytes;
+    if (!bytes || one->pages != other->pages) return 0;
+    void* places[] = {mmap(NULL, bytes, PROT_NONE, MAP_PRIVATE | MAP_ANON, -1, 0), one->words, other->words};
+    for (int i = 0; i < 3; i++)
+        if (mremap(places[(i + 1) % 3], bytes, bytes, MREMAP_MAYMOVE | MREMAP_FIXED, places[i]) == MAP_FAILED)
+            return -1;
+    return 1;
+}
+
+// KIND VALUE. It adds to a word in a page that is "shared" or "locked", and gives the sum.
+static long do_small(char** w) {
+    static long* pages[2];
+    int is_locked = w[0][0] == 'l';
+    if (!pages[is_locked]) {
+        void* at =
+            mmap(NULL, kPageBytes, PROT_READ | PROT_WRITE, (is_locked ? MAP_PRIVATE : MAP_SHARED) | MAP_ANON, -1, 0);
+        if (at == MAP_FAILED || (is_locked && mlock(at, kPageBytes) < 0)) return -1;
+        pages[is_locked] = at;
+    }
+    return *pages[is_locked] += number(w[1]);
+}
+
 // TABLE
 static long do_sum(char** w) {
     Table table = *table_of(w);
@@ -73,10 +98,7 @@ static long do_call_home(char** w) {
     return syscall(SYS_io_uring_setup, 0, NULL);
 }
 
-const Operation table_operations[] = {{"table-size", do_size},
-                                      {"table-write", do_write},
-                                      {"table-discard", do_discard},
-                                      {"table-trim", do_trim},
-                                      {"table-sum", do_sum},
-                                      {"call-home", do_call_home},
-                                      {NULL, NULL}};
+const Operation table_operations[] = {
+    {"table-size", do_size}, {"table-write", do_write},   {"table-discard", do_discard},
+    {"table-trim", do_trim}, {"table-swap", do_swap},     {"small", do_small},
+    {"table-sum", do_sum},   {"call-home", do_call_home}, {NULL, NULL}};

@@ -1,0 +1,74 @@
+#include "supervisor/protection/repeat_rules.h"
+
+#include <filesystem>
+
+#include "loader/os/local_files.h"
+#include "protocol/base/monotonic.h"
+#include "protocol/base/present.h"
+#include "supervisor/base/job_setup.h"
+
+namespace omx {
+
+ProgressOutputs RepeatRules::outputs() const { return {setup_.messages.get(), setup_.command}; }
+
+Repeat RepeatRules::of_write(Protection& guest, const UndoLog::Context& context, int number) const {
+    auto& undo = present(guest.epoch).undo;
+    auto id = guest.mode == RecoverMode::always ? std::nullopt : undo.id_behind(context, number);
+    if (!id) return Repeat::never;
+    bool is_file = undo.file_behind(context, number).has_value();
+    bool repeats_file = is_file && guest.mode == RecoverMode::repeat;
+    if ((number == STDERR_FILENO || repeats_file) && outputs().is_stderr(*id)) return Repeat::progress;
+    if (is_file) return repeats_file ? Repeat::file : Repeat::never;
+    auto copy = get_descriptor(context.pidfd, context.pid, number);
+    return copy && outputs().is_terminal(copy.get()) ? Repeat::progress : Repeat::never;
+}
+
+bool RepeatRules::is_file_effect(Protection& guest, const UndoLog::Context& context, const CallHead& call) {
+    auto kind = file_call_of(call.nr, call.args);
+    if (kind < FileCall::writes) return kind != FileCall::none;
+    return present(guest.epoch).undo.file_behind(context, changed_descriptor(call)).has_value();
+}
+
+bool RepeatRules::admit_progress(Protection& guest, const UndoLog::Context& context, const CallHead& call) const {
+    auto& undo = present(guest.epoch).undo;
+    if (!undo.admit_repeated(context, call, Repeat::progress)) return false;
+    auto copy = get_descriptor(context.pidfd, context.pid, changed_descriptor(call));
+    if (copy && outputs().is_terminal(copy.get()) && !outputs().is_terminal_of_stderr(copy.get()))
+        undo.repeats().add_terminal(std::move(copy));
+    return true;
+}
+
+std::vector<std::string> RepeatRules::paths_of(HomePid pid, const CallHead& head, View body) {
+    if (file_call_of(head.nr, head.args) >= FileCall::writes) {
+        std::error_code is_closed;
+        return {
+            std::filesystem::read_symlink(fmt::format("/proc/{}/fd/{}", pid.value, changed_descriptor(head)), is_closed)
+                .string()};
+    }
+    arena_.reset();
+    auto call = decode_call(body, arena_);
+    return call && !arena_.unusual ? paths_changed_by(*call) : std::vector<std::string>();
+}
+
+bool RepeatRules::admit(Protection& guest, const UndoLog::Context& context, const CallHead& call, View body) {
+    auto& epoch = present(guest.epoch);
+    auto& repeats = epoch.undo.repeats();
+    auto kind = file_call_of(call.nr, call.args);
+    if (kind == FileCall::writes && of_write(guest, context, changed_descriptor(call)) == Repeat::progress) {
+        if (!admit_progress(guest, context, call)) return false;
+        return guest.schedule.on_repeat(monotonic_seconds(), false), true;
+    }
+    if (guest.mode != RecoverMode::repeat || !is_file_effect(guest, context, call) || epoch.has_far_reaching_call())
+        return false;
+    auto paths = paths_of(context.pid, call, body);
+    if (paths.empty() || !std::ranges::all_of(paths, may_be_changed_twice)) return false;
+    // Home holds a closed file until the next checkpoint, and a second run would miss a name from before this one.
+    bool is_urgent = kind == FileCall::closes || (kind == FileCall::removes_name && !repeats.has_file(paths.front()));
+    if (!epoch.undo.admit_repeated(context, call, Repeat::file)) return false;
+    for (auto& path : paths) repeats.add_file(std::move(path));
+    guest.schedule.on_repeat(monotonic_seconds(), is_urgent);
+    guest.schedule.on_file_effect(monotonic_seconds());
+    return true;
+}
+
+}  // namespace omx

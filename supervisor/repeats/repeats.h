@@ -1,0 +1,39 @@
+// The effects that a rollback leaves in place, and that the process then makes a second time (docs/recovery.md).
+#pragma once
+#include <set>
+#include <string>
+
+#include "protocol/base/unique_fd.h"
+#include "protocol/cluster/codec.h"
+
+namespace omx {
+
+// Why an effect may be made twice.
+enum class Repeat : uint8_t { never, progress, file };
+
+class Repeats {
+public:
+    void add_progress() { has_progress_ = true; }
+    // The job's terminal, if that is not its stderr.
+    void add_terminal(UniqueFd terminal) { terminal_ = std::move(terminal); }
+    void add_file(std::string path);
+    void merge(Repeats other);
+
+    [[nodiscard]] bool is_empty() const { return !has_progress_ && files_.empty(); }
+    [[nodiscard]] bool has_progress() const { return has_progress_; }
+    [[nodiscard]] bool has_file(const std::string& path) const { return files_.contains(path); }
+    [[nodiscard]] int terminal() const { return terminal_.get(); }
+    // The end of the line about a recovery.
+    [[nodiscard]] std::string warning() const;
+    OMX_FIELDS(has_progress_, terminal_, files_, common_prefix_)
+
+private:
+    void narrow_prefix(const std::string& path);
+
+    bool has_progress_ = false;
+    UniqueFd terminal_;
+    std::set<std::string> files_;
+    std::string common_prefix_;  // Also of the files for which there was no room.
+};
+
+}  // namespace omx

@@ -1,0 +1,115 @@
+"""Effects that a recovered process may make twice: progress output, and files under "repeat" (docs/recovery.md).
+
+The node takes no checkpoints, so each guest has only the one with which it left, as a large one would.
+"""
+import contextlib
+import fcntl
+import os
+import re
+
+from checkpoints import STEPS
+from harness.killer import REPEATED_OUTPUT
+from harness.mortal_nodes import mortal_cluster
+from live_checkpoints import Marked
+from recovering import Screen, in_work
+
+NODE = ["--without=checkpoints"]
+
+
+@contextlib.contextmanager
+def after_effects(ctx, at_home, away, mode="repeat", policy=""):
+    """The node dies at the end of the block. The guest then has `out`, `err` and `status`."""
+    ctx.stage.fresh_work()
+    with mortal_cluster(ctx, lab7=NODE) as site:
+        site.write_policy(policy)
+        guest = Marked(ctx, site, "import fcntl, shutil\n" + at_home, away, "print('done')", node=None,
+                       options=["--grace=0", *[f"--recover={mode}"] * bool(mode)])
+        guest.run_step()
+        site.send(guest.pid, "lab7")
+        guest.run_step()
+        yield guest
+        shown = site.rows()[guest.pid]["protection"]
+        site.nodes["lab7"].kill()
+        guest.next()
+        guest.out, guest.err = guest.job.communicate(timeout=ctx.stage.timeout_s)
+        guest.status = guest.job.returncode
+        ctx.expect((shown, guest.status) in [("protected", 0), ("exposed", 125)], f"{away}: {shown}, {guest.err}")
+
+
+def outcome(ctx, *steps, **more):
+    with after_effects(ctx, *steps, **more) as guest:
+        return guest
+
+
+def named_files(guest):
+    names = re.search(r"; it may write these files again: (.*)", guest.err.decode())
+    return sorted(map(os.path.basename, names[1].split(", "))) if names else guest.err
+
+
+def case_progress_on_stderr_appears_again(ctx):
+    guest = outcome(ctx, "", "for n in range(3): os.write(2, b'%d ' % n)", mode=None)
+    ctx.expect(re.fullmatch(rb"0 1 2 omxsup: .* ago" + REPEATED_OUTPUT + rb"\n0 1 2 ", guest.err), guest.err)
+    ctx.expect(guest.out == b"done\n", guest.out)
+
+
+def case_other_output_is_not_repeated(ctx):
+    for at_home, away in [("", "print('result')"), ("os.dup2(2, 5)", "os.write(5, b'result')"),
+                          ("os.dup2(1, 2)", "os.write(2, b'result')"), ("", "open('frame', 'w').close()"),
+                          ("master, slave = os.openpty()", "os.write(slave, b'result')")]:
+        ctx.expect(outcome(ctx, at_home, away, mode=None).status == 125, f"{away} is repeated")
+
+
+def case_the_terminal_says_that_output_appears_again(ctx):
+    with mortal_cluster(ctx, lab7=NODE) as site:
+        screen = Screen(ctx, site, "/usr/bin/python3", "-uSc", "import os; print(os.getpid())" + STEPS,
+                        "os.write(1, b'step\\n')", "")
+        site.send(int(screen.read_line()), "lab7")
+        in_work(ctx, "1").touch()
+        screen.read_line()
+        site.nodes["lab7"].kill()
+        in_work(ctx, "2").touch()
+        shown = b"".join(screen.read_to_end()[1:])
+        screen.job.communicate(timeout=ctx.stage.timeout_s)
+        ctx.expect(re.fullmatch(rb"step\nomxsup: .*" + REPEATED_OUTPUT + rb"\nstep\n", shown), shown)
+        ctx.expect(screen.job.returncode == 0, "the job has failed")
+
+
+SNAPSHOTS = """os.makedirs('frames', exist_ok=True)
+with open('new', 'w') as state:
+    state.write('state'); state.flush(); os.fsync(state)
+os.replace('new', 'state'); shutil.copy('state', 'frames/copy')
+with open('data.h5', 'w+') as data:
+    fcntl.flock(data, fcntl.LOCK_EX | fcntl.LOCK_NB); data.write('data')
+os.pwrite(table, b'H', 0); os.write(table, b' row'); os.close(table)"""
+
+
+def case_repeat_writes_files_again_and_names_them(ctx):
+    guest = outcome(ctx, "table = os.open('table', os.O_RDWR | os.O_CREAT, 0o644); os.write(table, b'head')", SNAPSHOTS,
+                    mode=None, policy="recover = 'repeat'")
+    ctx.expect(named_files(guest) == ["copy", "data.h5", "frames", "new", "state", "table"], guest.err)
+    found = [in_work(ctx, name).read_text() for name in ("state", "frames/copy", "data.h5", "table")]
+    ctx.expect(found == ["state", "state", "data", "Head row"], found)
+
+
+def case_repeat_survives_a_look_at_the_log(ctx):
+    with after_effects(ctx, "log = open('log', 'wb', 0)", "log.write(b'line ')") as guest:
+        in_work(ctx, "log").read_text()
+    ctx.expect((named_files(guest), in_work(ctx, "log").read_text()) == (["log"], "line "), guest.err)
+
+
+def case_repeat_keeps_what_others_have_appended(ctx):
+    with after_effects(ctx, "log = open('log', 'ab', 0)", "log.write(b'line ')") as guest:
+        with open(in_work(ctx, "log"), "a") as log:
+            log.write("other ")
+    ctx.expect((named_files(guest), in_work(ctx, "log").read_text()) == (["log"], "line other line "), guest.err)
+
+
+def case_repeat_does_not_cover_messages_and_locks(ctx):
+    locked = "file = open('file', 'w'); fcntl.flock(file, fcntl.LOCK_EX)"
+    for at_home, away in [("", "print('result')"), (locked, "file.close()"), ("", "os.mkdir('results.lock')"),
+                          ("", "fcntl.lockf(open('file', 'w'), fcntl.LOCK_EX)"),
+                          ("", locked + "; open('guarded', 'w').close()")]:
+        ctx.expect(outcome(ctx, at_home, away).status == 125, f"{away} is repeated")
+    with after_effects(ctx, "", locked + "; file.close()") as guest, open(in_work(ctx, "file")) as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+    ctx.expect(guest.status == 125, "a lock that another process uses is taken again")
