@@ -66,6 +66,7 @@ supervisor_sources = [
   'migration/thread_restorer.cc', 'migration/timers.cc',
   'base/reasons.cc', 'state/permission.cc', 'state/process_state.cc', 'parcel/parcel.cc', 'process/deputies.cc',
   'syscalls/left_calls.cc', 'syscalls/task_calls.cc', 'signals/fatal_signals.cc', 'signals/home_threads.cc',
+  'relay/checkpoint_relay.cc', 'relay/relayed_files.cc', 'relay/spare_nodes.cc',
   'relay/deputy_handovers.cc', 'relay/relay_source.cc', 'relay/relay_target.cc', 'relay/relayed_image.cc',
   'driver/process_driver.cc',
   'requests/control_server.cc',

@@ -54,7 +54,8 @@ struct NodeStatus {
 struct MoveEvent {
     // In `to`. Then `reason` is the command line, and `error` the cause. Older releases show that as a failed move.
     static constexpr const char* kLost = "(lost)";
-    // In `to`. The process has been restored at home from a checkpoint.
+    // In `to`. The process has been restored from a checkpoint. Unless that was at home, the node's name follows, and
+    // release 0.3 shows it as a move.
     static constexpr const char* kRecovered = "(recovered)";
     int32_t pid = 0;
     std::string program, from, to, reason;
@@ -64,7 +65,7 @@ struct MoveEvent {
     OMX_FIELDS(pid, program, from, to, reason, error, unix_ms, uid)
 
     [[nodiscard]] bool is_loss() const { return to == kLost; }
-    [[nodiscard]] bool is_recovery() const { return to == kRecovered; }
+    [[nodiscard]] bool is_recovery() const { return to.starts_with(kRecovered); }
 };
 
 // Supervisor to daemon, for the metrics: its guests whose recovery is not off. It holds until the next one, or until

@@ -1,5 +1,7 @@
 // What the supervisors of one job say to each other. All of them run the same program, so the format has no version.
 #pragma once
+#include <sys/uio.h>
+
 #include "loader/image/cpu_needs.h"
 #include "supervisor/base/call_watch.h"
 #include "supervisor/base/group_setup.h"

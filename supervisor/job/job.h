@@ -54,6 +54,7 @@
 #include "supervisor/recovery/first_checkpoints.h"
 #include "supervisor/recovery/protection_reporter.h"
 #include "supervisor/recovery/recovery.h"
+#include "supervisor/relay/checkpoint_relay.h"
 #include "supervisor/relay/deputy_handovers.h"
 #include "supervisor/relay/relay_source.h"
 #include "supervisor/relay/relay_target.h"
@@ -229,6 +230,8 @@ private:
     RelaySource relay_{setup_, loop_, link_, group_, stats_, shared_, kept_, table_, policy_, injector_, session_,
         requests_, file_server_, protections_, detacher_, incoming_, deputy_handovers_,
         {.on_pages_retained = std::bind_front(&GroupRole::note_retained_pages, &role_)}};
+    CheckpointRelay checkpoint_relay_{setup_, loop_, group_, kept_, table_, policy_, injector_, file_server_,
+        protections_, detacher_, incoming_, recovery_, deputy_handovers_};
     RelayTarget arrivals_{setup_, loop_, link_, kept_, table_, registry_, session_, old_copies_, file_server_,
         syscalls_, signals_, termination_, deputy_handovers_,
         {.takes_guests = std::bind_front(&GroupRole::is_open, &role_)}};

@@ -20,7 +20,8 @@ bool home_has_room(HomePid pid, uint64_t bytes) {
 
 uint64_t awaited_bytes(const DeputyProcess& p) {
     const auto* h = p.homecoming.get();
-    return h && h->image && h->state.phase() == MigrationPhase::dumping && !h->may_stay() ? bytes_to_come(*h) : 0;
+    if (!h || h->goes_onward) return 0;
+    return h->image && h->state.phase() == MigrationPhase::dumping && !h->may_stay() ? bytes_to_come(*h) : 0;
 }
 
 Result<bool> RoomWaits::admits(const DeputyProcess& p) {
@@ -37,9 +38,11 @@ Result<bool> RoomWaits::admits(const DeputyProcess& p) {
         return fail(fmt::format("{}: it has waited {} s for {} MiB", kNoMemoryLeft, patience_.count(), bytes >> 20));
     auto& wait = waiting_.try_emplace(p.pid, retried_[p.pid]).first->second;
     if (wait.since != h.since) wait = {h.since};
-    if (waited > kAnnounceAfter && !std::exchange(wait.is_announced, true))
-        hooks_.say(fmt::format("{} must come home ({}), and waits for {} MiB of memory there", p.program, h.reason.text,
-                               bytes >> 20));
+    bool seeks_node = h.is_recovery && p.balanced && h.why_not_onward.empty();
+    if (waited > kAnnounceAfter && !seeks_node && !std::exchange(wait.is_announced, true))
+        hooks_.say(fmt::format("{} must come home ({}), and waits for {} MiB of memory there{}{}", p.program,
+                               h.reason.text, bytes >> 20,
+                               h.why_not_onward.empty() ? "" : "; it can't go to another node: ", h.why_not_onward));
     if (!next_try_.is_set()) next_try_.ring_in(kTryEvery);
     return false;
 }

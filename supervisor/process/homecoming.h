@@ -68,6 +68,8 @@ struct Homecoming {
     std::string call;
     Reason stays;                        // why
     bool is_recovery = false;            // The image is a checkpoint's, and no guest exists any more.
+    bool goes_onward = false;            // That checkpoint is on its way to another node, so home waits.
+    std::string why_not_onward;          // Empty until no node has been found for it.
     HomeTid dies;                        // this thread, as soon as all are home; 0: they go on
     // One that is home already has met a signal that ends the process, and it is in its core where all of them are.
     struct Deadly { HomeTid tid; int signal; };

@@ -15,6 +15,7 @@
 #include "supervisor/families/inherited_pages.h"
 #include "supervisor/lifecycle/termination.h"
 #include "supervisor/migration/incoming_migration.h"
+#include "supervisor/parcel/parcel.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
@@ -95,12 +96,16 @@ bool Recovery::intercepts(const Frame& frame) {
 
 bool Recovery::is_restoring() const {
     return std::ranges::any_of(rollbacks_, [this](const auto& each) {
-        const auto& homecoming = table_.process(each.first)->homecoming;
+        const auto* p = table_.process(each.first);
+        const auto* homecoming = p ? p->homecoming.get() : nullptr;
         return homecoming && homecoming->is_recovery && homecoming->state.phase() > MigrationPhase::dumping;
     });
 }
 
-bool Recovery::waits_its_turn(HomePid pid) { return rollbacks_.at(pid).waits_its_turn = is_restoring(); }
+bool Recovery::waits_its_turn(HomePid pid) {
+    if (table_.process(pid)->homecoming->goes_onward) return true;
+    return rollbacks_.at(pid).waits_its_turn = is_restoring();
+}
 
 bool Recovery::tend() {
     bool has_more = false;
@@ -108,7 +113,7 @@ bool Recovery::tend() {
     pids.reserve(rollbacks_.size());
     for (const auto& [pid, rollback] : rollbacks_) pids.push_back(pid);
     for (auto pid : pids)
-        if (auto found = rollbacks_.find(pid); found != rollbacks_.end())
+        if (auto found = rollbacks_.find(pid); found != rollbacks_.end() && table_.process(pid))
             has_more |= step(*table_.process(pid), found->second);
     return has_more;
 }
@@ -229,8 +234,10 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
     incoming_.make_room(p);
 }
 
+const Checkpoint& Recovery::checkpoint_of(HomePid pid) const { return present(rollbacks_.at(pid).checkpoint); }
+
 int Recovery::file_of(HomePid pid, size_t index) const {
-    const auto& file = present(rollbacks_.at(pid).checkpoint).files.at(index);
+    const auto& file = checkpoint_of(pid).files.at(index);
     return file ? file->get() : -1;
 }
 
@@ -273,21 +280,27 @@ void Recovery::on_failure(Process& p, std::string_view why) {
     termination_.end_with_line(p, is_killed ? "" : rollback.mapped().loss);
 }
 
-void Recovery::announce(Process& p, const Rollback& rollback) {
+Recovery::Announcement Recovery::announcement_of(const Rollback& rollback) const {
+    return {rollback.what, setup_.node_name, present(rollback.checkpoint).taken_at};
+}
+
+void Recovery::announce(Process& p, const Announcement& news, const Repeats& repeats) {
     std::string_view program(p.program);
     program.remove_prefix(program.rfind('/') + 1);
-    double age = monotonic_seconds() - present(rollback.checkpoint).taken_at;
+    double age = monotonic_seconds() - news.taken_at;
     auto from = fmt::format("its checkpoint of {:.{}f} s ago", age, age < 9.95 ? 1 : 0);
     p.steering.recoveries++;
-    p.why = fmt::format("{}; it was restored from {}", rollback.what, from);
-    auto line = fmt::format("{}; {} ({}) continues at home from {}{}", rollback.what, program, p.pid.value, from,
-                            rollback.repeats.warning());
+    bool is_away = p.state.is_remote();
+    auto place = is_away ? " on node " + setup_.node_name : "";
+    p.why = fmt::format("{}; it was restored{} from {}", news.what, place, from);
+    auto line = fmt::format("{}; {} ({}) continues{} from {}{}", news.what, program, p.pid.value,
+                            is_away ? place : " at home", from, repeats.warning());
     say_(line);
-    ProgressOutputs(setup_.messages.get(), setup_.command).repeat_line(rollback.repeats, p.pid, line);
+    ProgressOutputs(setup_.messages.get(), setup_.command).repeat_line(repeats, p.pid, line);
     MoveEvent event{.pid = p.pid.value,
                     .program = p.program,
-                    .from = setup_.node_name,
-                    .to = MoveEvent::kRecovered,
+                    .from = news.former_node,
+                    .to = MoveEvent::kRecovered + (is_away ? " " + setup_.node_name : ""),
                     .reason = p.why.text};
     std::ignore = tell_daemon({event}, setup_.daemon.empty() ? daemon_socket_name() : setup_.daemon);
 }
@@ -297,7 +310,7 @@ void Recovery::join(MigrationRegistry& registry) {
         if (auto rollback =
                 how == Resumption::came_home ? rollbacks_.extract(p.pid) : decltype(rollbacks_)::node_type()) {
             p.state.end_recovery();
-            announce(p, rollback.mapped());
+            announce(p, announcement_of(rollback.mapped()), rollback.mapped().repeats);
         }
     };
     // An exec that was under way has succeeded, so nothing of the old program is needed.
@@ -307,7 +320,16 @@ void Recovery::join(MigrationRegistry& registry) {
         p.is_now(false, rollback.mapped().what);
         p.state.end_recovery();
     };
-    registry.add({.resume = resume, .forget = forget});
+    auto save = [this](Process& p, Parcel& parcel) {
+        parcel.put(rollbacks_.contains(p.pid));
+        if (rollbacks_.contains(p.pid)) parcel.put(announcement_of(rollbacks_.at(p.pid)), rollbacks_.at(p.pid).repeats);
+    };
+    auto load = [this](Process& p, Parcel& parcel) {
+        if (!parcel.take<bool>()) return;
+        auto news = parcel.take<Announcement>();
+        announce(p, news, parcel.take<Repeats>());
+    };
+    registry.add({.resume = resume, .save = save, .load = load, .forget = forget});
 }
 
 }  // namespace omx

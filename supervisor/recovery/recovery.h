@@ -45,6 +45,8 @@ public:
     // -1: the pages of its mappings are stored.
     [[nodiscard]] int file_of(HomePid, size_t index) const;
     void on_failure(Process&, std::string_view why);
+    // For CheckpointRelay, once the process has been rolled back.
+    [[nodiscard]] const Checkpoint& checkpoint_of(HomePid) const;
 
 private:
     struct Rollback {
@@ -54,6 +56,12 @@ private:
         uint64_t filled_to = 0;
         bool waits_its_turn = false, has_begun_to_fill = false;
     };
+    // What the line says. It travels with a process that is restored on another node.
+    struct Announcement {
+        std::string what, former_node;
+        double taken_at = 0;
+        OMX_FIELDS(what, former_node, taken_at)
+    };
     enum class Calls : uint8_t { over, running, changed };
     [[nodiscard]] bool is_restoring() const;
     bool step(Process&, Rollback&);
@@ -61,7 +69,8 @@ private:
     bool end_newer_threads(Process&, const Checkpoint&);
     void roll_back(Process&, Rollback&);
     Result<bool> fill(Process&, Rollback&);
-    void announce(Process&, const Rollback&);
+    [[nodiscard]] Announcement announcement_of(const Rollback&) const;
+    void announce(Process&, const Announcement&, const Repeats&);
 
     const JobSetup& setup_;
     ProcessTable& table_;
@@ -75,7 +84,7 @@ private:
     IncomingMigration& incoming_;
     std::function<void(const std::string&)> say_;
 
-    std::map<HomePid, Rollback> rollbacks_;
+    std::map<HomePid, Rollback> rollbacks_;  // A process whose deputy is in transit is not in the table.
 };
 
 }  // namespace omx

@@ -1,10 +1,5 @@
 #include "supervisor/relay/relay_source.h"
 
-#include <fcntl.h>
-#include <sys/prctl.h>
-#include <sys/syscall.h>
-
-#include "loader/dump/original_files.h"
 #include "loader/image/hard_limits.h"
 #include "loader/image/remote_regions.h"
 #include "loader/os/mount_kinds.h"
@@ -14,12 +9,10 @@
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
-#include "supervisor/calls/barriers.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/families/migrants.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/group/supervisor_group.h"
-#include "supervisor/host/served_file.h"
 #include "supervisor/lifecycle/detacher.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
@@ -28,6 +21,7 @@
 #include "supervisor/process/process_table.h"
 #include "supervisor/protection/protections.h"
 #include "supervisor/relay/deputy_handovers.h"
+#include "supervisor/relay/relayed_files.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/syscalls/left_calls.h"
@@ -40,14 +34,6 @@ constexpr off_t kPrefetchedBytes = 128 << 20;  // Of a bigger file the node fetc
 constexpr size_t kPauseAboveBytes = 4 << 20, kResumeBelowBytes = 2 << 20, kMostQueuedBytes = 64 << 20;
 constexpr double kLongestStallS = 30;
 constexpr const char* kTargetStalls = "the next node does not take its memory";
-
-Status send_with_files(RelayChannel& channel, const std::vector<RelayedFile>& files, FrameType type, View body) {
-    Parcel parcel;
-    parcel.put(files);
-    OMX_TRY(parcel.send(channel.parcels()));
-    channel.link().send(type, 0, body);
-    return {};
-}
 
 void send_route(Link& link, const route::Message& message) {
     Bytes body;
@@ -169,17 +155,9 @@ void RelaySource::on_hello(Relay& relay, Process& p, View body) {
     std::vector<RelayedFile> files;
     for (int file : kept_.of(p.pid))
         if (struct stat facts{}; cached_stat(file, facts) && facts.st_size <= kPrefetchedBytes)
-            files.push_back({readable(p.pid, file)});
+            files.push_back({readable_file(p.pid, file, file_server_)});
     auto sent = send_with_files(*relay.channel, files, FrameType::expect, encode_frame(ExpectFrame{p.pid, {}, {}}));
     if (!sent) abort(p.pid, sent.error().what);
-}
-
-Parcel::SharedFile RelaySource::readable(HomePid pid, int kept_file) {
-    if (auto served = ServedFile::behind(kept_file)) return served->path();
-    auto file = is_path_only(kept_file)
-                    ? OriginalFiles(pid, HomeTid(pid.value)).readable(kept_file, file_server_.named_files())
-                    : UniqueFd(fcntl(kept_file, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
-    return file ? std::make_shared<UniqueFd>(std::move(file)) : nullptr;
 }
 
 // Without a peer link the pages pass through home.
@@ -282,13 +260,7 @@ void RelaySource::go_on(Process& p) {
     h.state.advance(MigrationPhase::mapping);
     h.lead = (*lead)->tid;
     incoming_.plan_actions(p);
-    // Yama lets the leader's descendants trace a process that has named the leader.
-    plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, static_cast<uint64_t>(group_.leader())}, OMX_OP_MAY_FAIL)});
-    plan_ops(h, asking_for_barriers());
-    h.work.emplace_back([&h, t = *lead] {
-        present(h.image).barriers = barriers_told(t->process->slots->slot(t->slot).ops);
-        return ask_for_actions(*t);
-    });
+    plan_questions(p, group_.leader());
     run_errands(*find(p.pid), p);
 }
 
@@ -315,7 +287,8 @@ Status RelaySource::send_image(Relay& relay, Process& p) {
     for (const auto& key : image->files) {
         auto& relayed = files.emplace_back();
         if (key.device == 0 || (is_remote(key) && relay.node.features.has(Feature::remote_memory))) continue;
-        if (int file = kept_.find(p.pid, key); file >= 0) relayed = {readable(p.pid, file), kept_.watch_of(p.pid, key)};
+        if (int file = kept_.find(p.pid, key); file >= 0)
+            relayed = {readable_file(p.pid, file, file_server_), kept_.watch_of(p.pid, key)};
         if (!relayed.file) return fail("a file that it maps can't be opened any more");
     }
     auto body = encode_frame(*image);

@@ -96,7 +96,6 @@ private:
     void on_prepared(Relay&);
     void pass_pages(Relay&, const Frame&);
     void pause(Relay&, bool is_paused);
-    Parcel::SharedFile readable(HomePid, int kept_file);
     void run_errands(Relay&, Process&);
     Status send_image(Relay&, Process&);
     void commit(Relay&, Process&);

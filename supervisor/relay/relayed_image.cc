@@ -1,5 +1,6 @@
 #include "supervisor/relay/relayed_image.h"
 
+#include <sys/prctl.h>
 #include <sys/syscall.h>
 
 #include "loader/dump/capture.h"
@@ -7,6 +8,8 @@
 #include "loader/os/scheduling.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/present.h"
+#include "supervisor/calls/barriers.h"
+#include "supervisor/migration/incoming_migration.h"
 #include "supervisor/migration/outgoing_migration.h"
 
 namespace omx {
@@ -61,6 +64,17 @@ Status may_pass_deputy(const DeputyProcess& p, bool has_company) {
         return fail("a thread of it is in a call that can't be interrupted");
     if (tracee::is_closed(HomeTid(p.pid.value))) return fail("no other supervisor could trace it");
     return may_leave(p.pid, true);
+}
+
+void plan_questions(DeputyProcess& p, pid_t leader) {
+    auto& h = *p.homecoming;
+    // Yama lets the leader's descendants trace a process that has named the leader.
+    plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, static_cast<uint64_t>(leader)}, OMX_OP_MAY_FAIL)});
+    plan_ops(h, asking_for_barriers());
+    h.work.emplace_back([&h, t = p.threads.at(h.lead).get()] {
+        present(h.image).barriers = barriers_told(t->process->slots->slot(t->slot).ops);
+        return ask_for_actions(*t);
+    });
 }
 
 Result<Image> image_for_next_node(DeputyProcess& p, RelayedState& state) {

@@ -27,6 +27,9 @@ struct RelayedState {
 // Why its deputy cannot pass to another supervisor. `has_company`: the job has other guests on its node.
 Status may_pass_deputy(const DeputyProcess&, bool has_company);
 
+// The last errands of the leading thread. `leader` is the job's first supervisor.
+void plan_questions(DeputyProcess&, pid_t leader);
+
 // The leading thread has just asked for the signal actions. The process does not change, because it may stay after all.
 Result<Image> image_for_next_node(DeputyProcess&, RelayedState&);
 

@@ -8,7 +8,8 @@ namespace {
 
 Json event_json(const MoveEvent& event) {
     bool is_loss = event.is_loss();
-    auto to = event.is_recovery() ? "home" : event.to;
+    auto to = event.to;
+    if (event.is_recovery()) to = to == MoveEvent::kRecovered ? "home" : to.substr(to.find(' ') + 1);
     return Json::object({{"time_ms", event.unix_ms},
                          {"pid", event.pid},
                          {"uid", event.uid},
