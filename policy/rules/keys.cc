@@ -20,7 +20,7 @@ constexpr PolicyKey kKeys[] = {
     {top, "allow-richer-cpus", flag, "true",
      "All jobs may use nodes whose CPU has more features, as with --allow-richer-cpus."},
     {top, "recover", choice, R"("always")", "How processes survive the death of their node, as with --recover.", 0, 0,
-     "auto, always, off"},
+     "auto, repeat, always, off"},
     {top, "checkpoint-directory", text, R"("/scratch")", "Checkpoints take room on this directory's disk (/var/tmp)."},
 
     {program, "match", list, R"(["python3*", "/opt/sim/*"])",
@@ -39,7 +39,7 @@ constexpr PolicyKey kKeys[] = {
     {program, "lost", choice, R"("kill")",
      "If one is lost with its node, it exits with status 125 (the default) or dies of SIGKILL.", 0, 0, "exit, kill"},
     {program, "recover", choice, R"("off")", "The same as at the top, for these programs only.", 0, 0,
-     "auto, always, off"},
+     "auto, repeat, always, off"},
     {program, "deny-paths", paths, R"(["~/.ssh"])",
      "They cannot read, write, create or remove files at or below these paths."},
     {program, "deny-calls", choices, R"(["network"])", "They cannot use the network, or execute other programs.", 0, 0,
