@@ -107,4 +107,9 @@ test('generated jobs with fixed seeds', python, args: differential + ['--seeds=0
 test('generated jobs with fresh seeds', python, args: differential + ['--minutes=5'], depends: omxsup,
   suite: ['soak', 'differential'], timeout: 1800)
 
+foreach job : 'quiet bar lines snapshots ffmpeg pool small-pool xargs make mclapply snakemake bwa'.split()
+  test('survival of ' + job, python, args: [files('survival/run'), '--binary', omxsup, job], is_parallel: false,
+    suite: ['soak', 'survival', 'alone'], timeout: 1800)
+endforeach
+
 subdir('simulator')

@@ -2,7 +2,7 @@
 # What ./dev needs, and how it gets it. With apt it installs what is missing; elsewhere it stops with a list.
 #
 # An entry is DEBIAN_PACKAGE:KIND:NAME. KIND says how to look for NAME without a package manager: as a program (with
-# alternatives separated by "|"), a header, a static library or a file.
+# alternatives separated by "|"), a header, a static library, a Python module or a file.
 
 # shellcheck disable=SC2034  # The lists are used by ./dev.
 build_requirements=(
@@ -31,6 +31,7 @@ test_requirements=(
     musl-tools:program:musl-gcc
     uidmap:program:newuidmap
 )
+soak_requirements=(ffmpeg:program:ffmpeg python3-numpy:module:numpy python3-tqdm:module:tqdm)
 vm_requirements=(
     qemu-system-x86:program:qemu-system-x86_64 qemu-utils:program:qemu-img mmdebstrap:program:mmdebstrap
     e2fsprogs:program:mke2fs systemd:program:systemctl dpkg:program:dpkg-deb git:program:git iproute2:program:ip
@@ -49,6 +50,8 @@ as_root() { if [ "$EUID" = 0 ]; then "$@"; else sudo "$@"; fi; }
 compiler() { ${CXX:-c++} "$@"; }
 
 has_file() { [ -e "$1" ]; }
+
+has_module() { /usr/bin/python3 -c "import $1" 2>/dev/null; }
 
 has_program() {
     local name
@@ -120,7 +123,8 @@ require_for() {
     case $1 in
         lint) require "${lint_requirements[@]}" ;;
         package) require "${build_requirements[@]}" "${package_requirements[@]}" ;;
-        test | soak) require "${build_requirements[@]}" "${test_requirements[@]}" ;;
+        soak) require "${build_requirements[@]}" "${test_requirements[@]}" "${soak_requirements[@]}" ;;
+        test) require "${build_requirements[@]}" "${test_requirements[@]}" ;;
         vm) require "${build_requirements[@]}" "${vm_requirements[@]}" ;;
         *) require "${build_requirements[@]}" ;;
     esac
