@@ -269,11 +269,13 @@ void Balancer::on_report(ClientId client, const Report& report, double now) {
     for (auto [record, node] : history_.update(client, report, now)) {
         const auto* peer = membership_.find(node);
         auto reason = "it came home: " + record->report.reason;
+        if (peer && !peer->load.leaving && peer->load.closure == Closure::open)
+            record->back_off(reason, kAfterReturnS, now);
+        // A recovery has an event of its own, which may arrive before or after this report.
+        if (reason.contains(MoveEvent::kWasRestored)) continue;
         hooks_.log(fmt::format("process {} ({}) of {} came home from {}: {}", record->report.pid,
                                base_name(record->report.program), owner_, view_.name_of(node), record->report.reason));
         hooks_.event({record->report.pid, record->report.program, view_.name_of(node), "home", record->report.reason});
-        if (peer && !peer->load.leaving && peer->load.closure == Closure::open)
-            record->back_off(reason, kAfterReturnS, now);
     }
 }
 

@@ -186,7 +186,7 @@ struct DaemonMessage {
     std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation, NodeCommand, NodeStatus,
                  MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded, DataTraffic, TrafficQuery,
                  SlotRequest, SlotGrant, TaskPlaced, MembersQuery, MemberList, ProtectionReport, DaemonGreeting,
-                 TaskNews, TaskVerdict, ReportDetails, HomeReason>
+                 TaskNews, TaskVerdict, ReportDetails, HomeReason, GuestNote>
         body;
 
     void encode(Writer&) const;

@@ -57,6 +57,8 @@ struct MoveEvent {
     // In `to`. The process has been restored from a checkpoint. Unless that was at home, the node's name follows, and
     // release 0.3 shows it as a move.
     static constexpr const char* kRecovered = "(recovered)";
+    // In the reason of such an event, and in that of the process's next reports. Release 0.3.0 says the same.
+    static constexpr const char* kWasRestored = "; it was restored from ";
     int32_t pid = 0;
     std::string program, from, to, reason;
     std::string error;  // Empty: the process has moved.
@@ -76,6 +78,23 @@ struct ProtectionReport {
     uint64_t stored_bytes = 0;
     std::vector<std::string> exposing_calls;  // One for each exposed guest. Empty if no call has exposed it.
     OMX_FIELDS(protected_count, oldest_s, stored_bytes, exposing_calls)
+};
+
+// From a supervisor to whoever reports its death: the job's leader, or the leader's daemon. A daemon before release 0.4
+// closes the connection.
+struct GuestNote {
+    int32_t pid = 0;
+    std::string node;  // Empty: the process would no longer die with this supervisor.
+    std::string program, command;
+    bool ends_job = false;  // Its policy has lost = "job".
+    OMX_FIELDS(pid, node, program, command, ends_job)
+
+    [[nodiscard]] MoveEvent as_loss() const {
+        return {pid, program, node, MoveEvent::kLost, command, supervisor_has_died(node)};
+    }
+    static std::string supervisor_has_died(const std::string& its_node) {
+        return "the supervisor for node " + its_node + " has died (killed, or out of memory at home?)";
+    }
 };
 
 // Answered by an EventList, and by another for each event while the connection lasts.

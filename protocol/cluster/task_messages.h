@@ -92,10 +92,11 @@ struct ProcessDetail {
     bool awaits_clock = false;                     // It sleeps for a set time, and so waits for no other process.
     bool is_stopped = false;
     StagePipes pipes;
-    uint64_t lineage = 0;    // Equal for forks of one parent.
-    float shared_bytes = 0;  // The part of its memory that it shares with them.
+    uint64_t lineage = 0;             // Equal for forks of one parent.
+    float shared_bytes = 0;           // The part of its memory that it shares with them.
+    bool is_hard_to_protect = false;  // It can get no checkpoint, or has mostly been exposed on nodes.
     OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped, pipes, lineage,
-               shared_bytes)
+               shared_bytes, is_hard_to_protect)
 };
 
 // Supervisor to daemon, after each Report.
