@@ -59,6 +59,7 @@ supervisor_sources = [
   'lifecycle/exec_placement.cc', 'lifecycle/lifecycle.cc', 'lifecycle/residents.cc', 'lifecycle/settles.cc',
   'lifecycle/handed_process.cc', 'lifecycle/handovers.cc', 'lifecycle/proc_readers.cc', 'lifecycle/usage_watch.cc',
   'lifecycle/libuv_rings.cc', 'lifecycle/losses.cc', 'lifecycle/program_start.cc', 'lifecycle/termination.cc', 'lifecycle/undo.cc',
+  'lifecycle/supervisor_deaths.cc', 'recovery/exposure_history.cc', 'recovery/exposure_watch.cc',
   'migration/borrowed.cc', 'migration/company.cc', 'migration/cores.cc',
   'migration/deferred_work.cc', 'migration/descriptor_inbox.cc', 'migration/emptying.cc', 'migration/incoming_migration.cc',
   'migration/incoming_precopy.cc', 'migration/outgoing_migration.cc', 'migration/pages.cc',

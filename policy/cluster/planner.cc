@@ -257,6 +257,14 @@ bool splits_pipeline(const Workload& work, std::span<const Site> sites, size_t t
            !has_room(sites[target], sites[target].load, 1);
 }
 
+// The cheapest moves for their gain go first: little memory, and a long life ahead. Among comparable ones, those leave
+// home first that would survive the death of their node.
+float precedence(const Workload& work) {
+    constexpr float kWeightOfRisk = 4;
+    float cost_s = kFixedCostS + work.memory_bytes / Site().bytes_per_s;
+    return work.remaining_s / cost_s / (work.is_hard_to_protect && work.site == kHomeSite ? kWeightOfRisk : 1);
+}
+
 void note_assumptions(PlannedMove& move, const Workload& work, const Site& from, const Site& to) {
     constexpr float kNoise = 0.03F;
     move.source_load = from.load;
@@ -402,12 +410,9 @@ Assessment assess(const Workload& work, std::span<const Site> sites, size_t targ
 }
 
 std::vector<PlannedMove> plan_moves(std::span<const Workload> workloads, std::span<Site> sites, size_t max_moves) {
-    // The cheapest moves for their gain go first: little memory, and a long life ahead.
     std::vector<size_t> order(workloads.size());
     std::iota(order.begin(), order.end(), 0);
-    std::ranges::stable_sort(order, std::greater(), [&](size_t i) {
-        return workloads[i].remaining_s / (kFixedCostS + workloads[i].memory_bytes / Site().bytes_per_s);
-    });
+    std::ranges::stable_sort(order, std::greater(), [&](size_t i) { return precedence(workloads[i]); });
     auto targets = shortlist(sites);
     float mean = mean_pressure(sites);
     bool has_faster_node = has_idle_faster_node(sites);

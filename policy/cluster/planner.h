@@ -87,7 +87,8 @@ struct Workload {
     std::shared_ptr<PipelineLayout> pipeline;    // Shared by its stages. Null: it is none.
     size_t stage = 0;
     uint64_t lineage = 0;
-    float shared_bytes = 0;  // The part of its memory that it has in common with the others of that lineage.
+    float shared_bytes = 0;           // The part of its memory that it has in common with the others of that lineage.
+    bool is_hard_to_protect = false;  // As in ProcessDetail.
 };
 
 // A family's common pages are on each machine once. So a fork may take and free less memory than it has.

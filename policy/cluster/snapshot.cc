@@ -41,6 +41,7 @@ void add(MigrationGroup& group, const ProcessRecord& record, const Site& site, d
     merge_rules(work.rules, report.rules);
     work.growth += std::max(0.0F, record.growth);
     work.is_evicted |= report.is_evicted;
+    work.is_hard_to_protect |= record.detail.is_hard_to_protect;
     work.allows_richer_cpus = report.allows_richer_cpus;
     work.suspects.insert(work.suspects.end(), report.suspects.begin(), report.suspects.end());
     work.domain = record.domain;

@@ -46,6 +46,11 @@ std::vector<const PolicySetting*> settings_for(const PolicyFile& layer, const Pr
     return settings;
 }
 
+WhenLost when_lost_named(std::string_view word) {
+    if (word == "job") return WhenLost::job;
+    return word == "kill" ? WhenLost::kill : WhenLost::exit;
+}
+
 void apply(const PolicySetting& setting, uint32_t uid, ProgramRules& rules) {
     const auto& key = setting.key;
     auto& placement = rules.placement;
@@ -57,7 +62,7 @@ void apply(const PolicySetting& setting, uint32_t uid, ProgramRules& rules) {
     if (key == "prefer-nodes") placement.preferred = setting.words;
     if (key == "bound") placement.bound = setting.words.at(0) == "cpu" ? Bound::cpu : Bound::io;
     if (key == "memory") placement.expected_bytes = static_cast<float>(setting.number);
-    if (key == "lost") rules.dies_when_lost = setting.words.at(0) == "kill";
+    if (key == "lost") rules.when_lost = when_lost_named(setting.words.at(0));
     if (key == "recover") rules.recover = recover_mode_named(setting.words.at(0));
     if (key == "wide") rules.is_wide = setting.number && rules.is_wide != false;
     if (key == "max-processes-away") placement.budgets.push_back({.id = budget_id(), .processes = setting.number});

@@ -20,10 +20,12 @@ struct Confinement {
     [[nodiscard]] uint64_t fingerprint() const;
 };
 
+enum class WhenLost : uint8_t { exit, kill, job };
+
 struct ProgramRules {
     PlacementRules placement;
     Confinement confinement;
-    bool dies_when_lost = false;
+    WhenLost when_lost = WhenLost::exit;
     RecoverMode recover = RecoverMode::unset;
     bool forbids_checkpoints = false;           // The administrator's "off" cannot be overridden.
     std::optional<bool> is_wide;                // Empty: as its parent is.

@@ -41,6 +41,8 @@ DaemonMessage ClientRights::restricted(uid_t user, DaemonMessage message) const 
         if (is_foreign(asked->pid)) asked->pid = 0;
     } else if (auto* query = std::get_if<WhyQuery>(&message.body)) {
         if (is_foreign(query->pid)) query->pid = 0;
+    } else if (auto* note = std::get_if<GuestNote>(&message.body)) {
+        if (owner_of_(note->pid) != user) note->node.clear();
     } else if (const auto* event = std::get_if<MoveEvent>(&message.body)) {
         // A lost process may have been reaped by now, and so may a recovered one.
         if (event->is_loss() || event->is_recovery() ? is_foreign(event->pid) : owner_of_(event->pid) != user)

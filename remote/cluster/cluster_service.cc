@@ -31,6 +31,8 @@ ClusterService::ClusterService(const NodeOptions& options, Loop& loop, Sessions 
                    member_.balancer().on_disconnect(client);
                    events_.forget(client);
                    protection_.erase(client);
+                   for (const auto& [pid, note] : guest_notes_.take(client))
+                       note_outcome(note.as_loss(), clients_.user_of(client));
                }),
       member_({new_node_id(), describe_this_node(options), fmt::format("user {}", geteuid())},
               hooks(describe_this_node(options))) {}
@@ -192,6 +194,8 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
         event->is_loss() || event->is_recovery() ? note_outcome(*event, user) : note_event(*event);
     } else if (const auto* protection = std::get_if<ProtectionReport>(&message.body)) {
         protection_[client] = *protection;
+    } else if (const auto* note = std::get_if<GuestNote>(&message.body)) {
+        guest_notes_.apply(client, *note);
     } else if (std::holds_alternative<EventsQuery>(message.body)) {
         events_.follow(client, is_owner ? std::nullopt : std::optional(user));
     } else if (std::holds_alternative<MembersQuery>(message.body)) {

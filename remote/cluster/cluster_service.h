@@ -1,6 +1,7 @@
 // The daemon's part in a cluster. It connects a ClusterMember to sockets, timers and measurements.
 #pragma once
 #include "policy/cluster/member.h"
+#include "protocol/cluster/guest_notes.h"
 #include "protocol/event/alarm.h"
 #include "remote/admin/metrics.h"
 #include "remote/cluster/discovery.h"
@@ -61,6 +62,7 @@ private:
     std::optional<Discovery> discovery_;
     Alarm next_tick_{loop_, [this] { tick(); }};
     std::map<ClientId, ProtectionReport> protection_;
+    GuestNotes guest_notes_;
 };
 
 }  // namespace omx

@@ -35,6 +35,7 @@ struct BalancedProcess {
     double link_s = 0;  // As LinkTimes counts it.
     bool is_in_call = false, is_stopped = false;
     ProgramRun descendants;  // Those that have ended.
+    bool was_mostly_exposed = false;
 };
 
 }  // namespace omx

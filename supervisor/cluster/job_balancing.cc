@@ -19,6 +19,7 @@
 #include "supervisor/parcel/parcel.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
+#include "supervisor/recovery/exposure_watch.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/session/node_session.h"
 
@@ -60,7 +61,7 @@ std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
                        p->moves, p->calls, evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu,
                        p->cpu_needs.suspects(), policy_.for_balancer(*p), p->steering.stays_with_sharers(),
                        tasks_.queued_as(pid), stats_.link_times.seconds_of(pid), is_in_call, p->stopped,
-                       task ? task->descendants : ProgramRun()});
+                       task ? task->descendants : ProgramRun(), exposures_.was_mostly_exposed(pid)});
     }
     return all;
 }

@@ -11,6 +11,7 @@ struct DeputyProcess;
 class Detacher;
 class Dispatcher;
 class Evictions;
+class ExposureWatch;
 class GroupRole;
 struct JobSetup;
 struct JobStats;
@@ -27,7 +28,7 @@ public:
     JobBalancing(JobSetup& setup, Loop& loop, Link& link, Control& control, JobStats& stats, Tasks& tasks,
                  ProcessTable& table, JobPolicy& policy, NodeSession& session, Detacher& detacher,
                  OutgoingMigration& outgoing, Evictions& evictions, GroupRole& role, MoveOrders& orders,
-                 Dispatcher& dispatcher)
+                 Dispatcher& dispatcher, const ExposureWatch& exposures)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -42,7 +43,8 @@ public:
           evictions_(evictions),
           role_(role),
           orders_(orders),
-          dispatcher_(dispatcher) {}
+          dispatcher_(dispatcher),
+          exposures_(exposures) {}
 
     void join(MigrationRegistry&);
     // It does nothing the second time.
@@ -81,6 +83,7 @@ private:
     GroupRole& role_;
     MoveOrders& orders_;
     Dispatcher& dispatcher_;
+    const ExposureWatch& exposures_;
 
     std::unique_ptr<BalancerClient> balancer_;
 };

@@ -9,6 +9,7 @@
 #include "loader/os/task_stat.h"
 #include "loader/pages/family.h"
 #include "loader/tracing/asleep.h"
+#include "supervisor/protection/secrecy.h"
 
 namespace omx {
 namespace {
@@ -35,6 +36,7 @@ void UsageSampler::update(std::vector<BalancedProcess> processes, uint64_t call_
         auto& entry = entries[process.pid] = known ? std::move(known.mapped()) : Entry();
         bool has_moved = process.node != entry.process.node || process.moves != entry.process.moves;
         if (has_moved || process.in_transit) entry.last.reset(), entry.report.measured = false;
+        if (process.program != entry.process.program) entry.secrets = {};
         calls += process.calls;
         entry.process = std::move(process);
         if (!entry.report.started) entry.report.started = TaskStat(entry.process.pid)[TaskStat::began];
@@ -56,6 +58,17 @@ void UsageSampler::sample_kinship(Entry& entry, double now) {
     auto pid = entry.process.pid;
     auto bytes = entry.report.memory_bytes < kBigBytes ? 0 : estimate_shared_bytes(pid);
     entry.kinship = {bytes ? lineage_of(pid) : 0, static_cast<float>(bytes), now + kAgainS};
+}
+
+// Only a candidate for a move is asked whether it is dumpable, and rarely, because that can cost a fork.
+void UsageSampler::sample_secrets(Entry& entry, uint64_t locked_kib, double now) {
+    constexpr uint64_t kMostLockedKib = 1024;
+    constexpr double kAgainS = 30;
+    auto& secrets = entry.secrets;
+    secrets.locks_much = locked_kib > kMostLockedKib;
+    if (entry.report.usage.demand <= kBusy || now < secrets.next_look) return;
+    secrets.is_dumpable = check_dumpable(HomeTid(entry.process.pid.value)).has_value();
+    secrets.next_look = now + kAgainS;
 }
 
 // It matters only for a task that holds memory. One that keeps waking polls for something.
@@ -113,6 +126,7 @@ void UsageSampler::sample_at_home(Entry& entry, double now) {
         report.usage.demand = std::min(report.usage.demand, static_cast<float>(report.threads));
     }
     last = counters;
+    sample_secrets(entry, status.number("VmLck").value_or(0), now);
 }
 
 ProcessUsage UsageSampler::usage_at_home(const Counters& from, const Counters& to) {
@@ -131,7 +145,7 @@ ProcessUsage UsageSampler::usage_at_home(const Counters& from, const Counters& t
 void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now, uint32_t traps) {
     auto found = entries_.find(pid);
     if (found == entries_.end() || found->second.process.node.empty() || text.empty()) return;
-    auto& [process, last, report, detail, shared, is_grouped, kinship] = found->second;
+    auto& [process, last, report, detail, shared, is_grouped, kinship, secrets] = found->second;
     TaskStat stat{std::string(text)};
     Counters counters{.time = now,
                       .user_s = seconds(stat[TaskStat::user]),
@@ -232,6 +246,8 @@ std::vector<ProcessDetail> UsageSampler::details() const {
         auto& detail = all.emplace_back(entry.detail);
         detail.pid = pid.value, detail.task = entry.process.task.value, detail.is_stopped |= entry.process.is_stopped;
         detail.lineage = entry.kinship.lineage, detail.shared_bytes = entry.kinship.shared_bytes;
+        detail.is_hard_to_protect =
+            entry.process.was_mostly_exposed || entry.secrets.locks_much || !entry.secrets.is_dumpable;
     }
     return all;
 }

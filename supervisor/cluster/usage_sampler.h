@@ -38,6 +38,11 @@ private:
         float shared_bytes = 0;
         double next_look = 0;
     };
+    // What would keep it from getting a checkpoint.
+    struct Secrets {
+        bool locks_much = false, is_dumpable = true;
+        double next_look = 0;
+    };
     struct Entry {
         BalancedProcess process;
         std::optional<Counters> last;
@@ -46,8 +51,10 @@ private:
         std::vector<SharedMapping> shared;
         bool is_grouped = false;
         Kinship kinship;
+        Secrets secrets;
     };
     static void sample_kinship(Entry&, double now);
+    static void sample_secrets(Entry&, uint64_t locked_kib, double now);
     static void sample_at_home(Entry&, double now);
     static bool awaits_clock(const Entry&, Counters& last);
     static ProcessUsage usage_at_home(const Counters& from, const Counters& to);

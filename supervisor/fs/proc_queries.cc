@@ -2,6 +2,7 @@
 
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
+#include "loader/os/task_stat.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
@@ -42,6 +43,16 @@ bool ProcQueries::ask(const ProcPath& path, bool is_self, OnText on_text) {
     if (!p.state.is_remote() && !p.remote_cpu.total() && p.usage.is_empty()) return false;
     on_text(compose(path, std::nullopt, is_self));
     return true;
+}
+
+void ProcQueries::ask_cpu_time(HomePid pid, std::function<void(double)> on_answer) {
+    auto on_text = [answer = std::move(on_answer)](std::optional<std::string> text) {
+        if (!text) return;
+        TaskStat stat(std::move(*text));
+        answer(static_cast<double>(stat[TaskStat::user] + stat[TaskStat::system]) /
+               static_cast<double>(sysconf(_SC_CLK_TCK)));
+    };
+    ask({.task = HomeTid(pid.value), .file = ProcFile::stat}, false, std::move(on_text));
 }
 
 std::optional<std::string> ProcQueries::compose(const ProcPath& path, std::optional<std::string_view> node,

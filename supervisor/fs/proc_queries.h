@@ -25,6 +25,8 @@ public:
 
     // Returns false if home's own file is right. Otherwise `on_text` is called, perhaps at once.
     bool ask(const ProcPath&, bool is_self, OnText);
+    // A guest's CPU time at home and on nodes. There is no call if its node does not answer.
+    void ask_cpu_time(HomePid, std::function<void(double seconds)>);
     // Returns false if that query to the node was not one of these.
     bool on_told(uint64_t query, const ProcTold&);
     void on_query(SupervisorId from, const ProcQuery&);

@@ -3,6 +3,7 @@
 #include <sys/uio.h>
 
 #include "loader/image/cpu_needs.h"
+#include "protocol/cluster/node_control.h"
 #include "supervisor/base/call_watch.h"
 #include "supervisor/base/group_setup.h"
 #include "supervisor/base/reasons.h"
@@ -153,9 +154,21 @@ struct Line {
     OMX_FIELDS(text)
 };
 
+// To the leader, which keeps the job's warnings few.
+struct ExposureWarning {
+    std::string text;
+    OMX_FIELDS(text)
+};
+
+// To all. A process is lost, and its policy has lost = "job".
+struct KillJob {
+    OMX_FIELDS()
+};
+
 struct GroupMessage {
-    using Body = std::variant<Notice, Answer, FindNode, NodeFound, Started, Handover, HandoverDone, MoveSettled,
-                              ChildEnded, TaskEnded, ProcQuery, ProcAnswer, Stay, Line>;
+    using Body =
+        std::variant<Notice, Answer, FindNode, NodeFound, Started, Handover, HandoverDone, MoveSettled, ChildEnded,
+                     TaskEnded, ProcQuery, ProcAnswer, Stay, Line, ExposureWarning, KillJob, GuestNote>;
     SupervisorId from = kLeader, to = kLeader;
     uint64_t question = 0;  // Not 0: the sender waits for an Answer.
     Body body;

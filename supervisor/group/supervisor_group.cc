@@ -142,6 +142,7 @@ void SupervisorGroup::on_channel_end(SupervisorId id) {
     loop_.unwatch_readable(channels_.at(id)->fd());
     channels_.erase(id);
     loop_.unwatch_readable(doors_.extract(id).mapped().get());
+    hooks_.on_end(id);
     if (is_leader() && table_) {
         if (!rows()[id].is_running()) accept({.from = id, .body = Started{.error = "its supervisor has ended"}});
         table_->release(id);

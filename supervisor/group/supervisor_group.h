@@ -21,6 +21,8 @@ public:
         std::function<std::optional<bool>(const GroupMessage&)> on_urgent;
         std::function<void(const GroupMessage&)> on_message;
         std::function<void(HomePid, PeerConnection)> on_connection;
+        // That supervisor has ended, in order or not, and its row is as it has left it. It runs like `on_urgent`.
+        std::function<void(SupervisorId)> on_end;
     };
     SupervisorGroup(GroupSetup, Loop&, Hooks);
     ~SupervisorGroup();

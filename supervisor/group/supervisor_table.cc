@@ -57,7 +57,7 @@ Result<SupervisorId> SupervisorTable::reserve() {
 void SupervisorTable::release(SupervisorId id) {
     auto& row = shared_->rows.at(id);
     row.pid = 0, row.processes = 0, row.cpus = 0, row.load = 0, row.others = 0, row.busy = 0, row.paused_until = 0;
-    row.guests = 0, row.is_listed = false;
+    row.guests = 0, row.is_listed = false, row.is_end_known = false;
     for (auto* text : {&row.name, &row.address, &row.numeric_address, &row.family_stores}) text->set("");
     row.state = SupervisorRow::State::free;
 }

@@ -31,6 +31,7 @@ struct SupervisorRow {
     std::atomic<float> others;  // The rest of that node's load. Only listed nodes tell it.
     std::atomic<float> busy;    // As in LinkLoad.
     std::atomic<bool> is_listed, has_remote_memory, allows_richer_cpus;
+    std::atomic<bool> is_end_known;    // It ends in order, or its death has been reported.
     std::atomic<double> paused_until;  // Its node has refused a program, and gets none until then.
     SharedText name, address, numeric_address;
     SharedText family_stores;  // See FamilyStores.

@@ -13,14 +13,15 @@ bool reader_awaits_end(int fd) {
     return !packed_file(fd) && fstat(fd, &status) == 0 && (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode));
 }
 
-CallerStderr::CallerStderr(Loop& loop, int fd, HomePid command) : loop_(loop) {
+CallerStderr::CallerStderr(Loop& loop, int fd, HomePid command, Loop::Handler before_closing) : loop_(loop) {
     if (!reader_awaits_end(fd)) return;
     command_.reset(static_cast<int>(syscall(SYS_pidfd_open, command.value, 0)));
     if (!command_) {
         if (errno == ESRCH) redirect_to_null(fd);
         return;
     }
-    loop_.watch_readable(command_.get(), [this, fd] {
+    loop_.watch_readable(command_.get(), [this, fd, last_words = std::move(before_closing)] {
+        last_words();
         redirect_to_null(fd);
         loop_.unwatch_readable(command_.get());
     });

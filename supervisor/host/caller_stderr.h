@@ -13,7 +13,7 @@ bool reader_awaits_end(int fd);
 class CallerStderr {
 public:
     // Does not own `fd`, and redirects it to /dev/null once `command` has exited.
-    CallerStderr(Loop& loop, int fd, HomePid command);
+    CallerStderr(Loop& loop, int fd, HomePid command, Loop::Handler before_closing);
     ~CallerStderr();
     CallerStderr(const CallerStderr&) = delete;
     CallerStderr& operator=(const CallerStderr&) = delete;

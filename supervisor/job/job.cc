@@ -25,12 +25,13 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
       control_(loop, [this](uint64_t client, const AskFrame& ask) { control_server_.on_ask(client, ask); },
                std::bind_front(&ControlServer::on_library, &control_server_)),
       group_(std::move(group), loop, {std::bind_front(&Job::on_urgent_message, this), std::bind_front(&Job::on_message, this),
-                                      std::bind_front(&RelayTarget::on_connection, &arrivals_)}) {
+                                      std::bind_front(&RelayTarget::on_connection, &arrivals_),
+                                      std::bind_front(&SupervisorDeaths::on_end, &deaths_)}) {
     // The order of their handlers: a migration lets go of what it holds before the services forget that.
     enlist(registry_, incoming_, outgoing_, deferred_, detacher_, relay_, signals_, procfs_, mappings_, late_writes_,
            metadata_, file_server_, kept_, shared_, old_copies_, injector_, scheduling_, programs_,
            usage_, dispatcher_, stays_, recovery_, checkpointer_, planner_, first_checkpoints_, protections_,
-           one_way_failures_, return_trips_, balancing_, role_, inherited_, checkpoint_relay_);
+           one_way_failures_, return_trips_, balancing_, role_, inherited_, checkpoint_relay_, deaths_, exposures_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us
@@ -60,7 +61,7 @@ Status Job::run() {
     open_for_bugs_by(unpack_output);
     follow_served_settings();
     const auto& flight_log = start_flight_log("supervisor");
-    CallerStderr caller_stderr(loop_, setup_.messages.get(), setup_.command);
+    CallerStderr caller_stderr(loop_, setup_.messages.get(), setup_.command, [this] { deaths_.look_for_deaths(); });
     OMX_TRY(loop_.watch_children([this] { driver_.on_children(); }));
     loop_.watch_readable(own_signals_.get(), [this] { on_own_signals(); });
     auto& file_threads = FileThreads::of_this_process();
@@ -90,6 +91,7 @@ Status Job::run() {
         syscalls_.stop_watching_all();
         driver_.answer_senders();
         bool more = tend_journeys();
+        losses_.tend();
         detacher_.let_debuggers_go_on();
         auto idle_since = Spinner::Clock::now();
         deferred_.go_on_emptying();
@@ -112,6 +114,7 @@ Status Job::run() {
         if (!spun) return std::unexpected(spun.error());
         in_burst = *spun;
     }
+    deaths_.sign_off();
     control_server_.tell_askers();
     stays_.write();
     report_.write_stats();  // unless the last one was held for that: it has been let go

@@ -35,7 +35,9 @@
 #include "supervisor/lifecycle/exec_placement.h"
 #include "supervisor/lifecycle/libuv_rings.h"
 #include "supervisor/lifecycle/lifecycle.h"
+#include "supervisor/lifecycle/losses.h"
 #include "supervisor/lifecycle/residents.h"
+#include "supervisor/lifecycle/supervisor_deaths.h"
 #include "supervisor/lifecycle/termination.h"
 #include "supervisor/migration/deferred_work.h"
 #include "supervisor/migration/incoming_migration.h"
@@ -51,6 +53,7 @@
 #include "supervisor/protection/call_guard.h"
 #include "supervisor/recovery/checkpoint_planner.h"
 #include "supervisor/recovery/checkpointer.h"
+#include "supervisor/recovery/exposure_watch.h"
 #include "supervisor/recovery/first_checkpoints.h"
 #include "supervisor/recovery/protection_reporter.h"
 #include "supervisor/recovery/recovery.h"
@@ -174,7 +177,7 @@ private:
     InheritedPages inherited_{loop_, table_};
     FamilyStores family_stores_{group_};
     Protections protections_{setup_, loop_, table_, family_stores_, policy_, late_writes_,
-        {.on_schedule_change = [this] { planner_.on_schedule_change(), reporter_.wake(); },
+        {.on_schedule_change = [this] { planner_.on_schedule_change(), reporter_.wake(), exposures_.wake(); },
          .run_one_way_call = [this](View call) { syscalls_.on_call({}, call); }}};
     CallGuard guard_{setup_, table_, protections_,
         {.checkpoint_first = std::bind_front(&CheckpointPlanner::checkpoint_first, &planner_),
@@ -195,11 +198,13 @@ private:
     ProgramStart programs_{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
         file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_, first_checkpoints_,
         std::bind_front(&Job::on_exec, this)};
+    Losses losses_{setup_, group_, residents_, table_, report_, policy_};
+    SupervisorDeaths deaths_{setup_, loop_, group_, table_, report_, losses_};
     Termination termination_{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,
         report_, session_, old_copies_, requests_, protections_, signals_, detacher_, outgoing_, restorer_, recovery_,
+        losses_,
         {.has_balancer = std::bind_front(&JobBalancing::has_balancer, &balancing_),
          .placed = std::bind_front(&ControlServer::placed, &control_server_),
-         .policy = [this]() -> const Policy& { return policy_.rules().policy; },
          .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_),
          .on_guest_ended = std::bind_front(&UsageWatch::on_exit, &usage_)}};
     DeferredStops deferred_stops_{table_, kept_, file_server_.lookups(), policy_,
@@ -245,6 +250,7 @@ private:
     Recovery recovery_{setup_, table_, inherited_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
         termination_, incoming_, std::bind_front(&JobReport::say_for_job, &report_)};
     ProtectionReporter reporter_{setup_, loop_, protections_};
+    ExposureWatch exposures_{setup_, loop_, group_, table_, report_, proc_queries_, protections_, exposure_thresholds()};
     ControlServer control_server_{setup_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
         procfs_, protections_, detacher_, outgoing_, incoming_, relay_, planner_, balancing_, orders_};
     Evictions evictions_{loop_, table_, report_};
@@ -258,12 +264,12 @@ private:
         {.ask = std::bind_front(&ControlServer::on_ask, &control_server_),
          .tell_balancer = std::bind_front(&JobBalancing::tell_balancer, &balancing_)}};
     ReturnTrips return_trips_{setup_, loop_, link_, stats_, table_, proc_queries_, outgoing_, role_, orders_};
-    StayLog stays_{setup_, loop_, group_, table_, report_, policy_};
+    StayLog stays_{setup_, loop_, group_, table_, report_, policy_, proc_queries_};
     TaskStarts starts_{setup_, loop_, group_, tasks_, table_, report_, handovers_, supervisors_, orders_, placement_, stays_,
         std::bind_front(&Dispatcher::renew_forecasts, &dispatcher_)};
     Dispatcher dispatcher_{setup_, group_, tasks_, table_, policy_, role_, orders_, starts_};
     JobBalancing balancing_{setup_, loop_, link_, control_, stats_, tasks_, table_, policy_, session_, detacher_, outgoing_,
-        evictions_, role_, orders_, dispatcher_};
+        evictions_, role_, orders_, dispatcher_, exposures_};
 };
 
 }  // namespace omx

@@ -9,6 +9,7 @@
 #include <csignal>
 
 #include "loader/os/task_status.h"
+#include "protocol/base/masks.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
@@ -41,7 +42,6 @@ bool is_no_deputy_yet(const DeputyProcess& p) {
 void Termination::end_job(const std::string& line, const std::string& line_of_each) {
     if (!session_.is_up()) return;
     session_.go_down(line_of_each);
-    if (!hooks_.has_balancer()) residents_.clear();
     if (!line.empty()) report_.say(line);
     std::vector<Process*> away, travelling;
     for (auto& [pid, p] : table_.processes()) {
@@ -54,6 +54,7 @@ void Termination::end_job(const std::string& line, const std::string& line_of_ea
         else
             restorer_.go_back(*p);  // if all of it is here
     for (auto p : away) lose_guest(*p);
+    if (!hooks_.has_balancer()) residents_.clear();
     shared_.forget_all();
 }
 
@@ -220,9 +221,11 @@ void Termination::end_with_line(Process& p, const std::string& line) {
     auto text =
         line.empty()
             ? ""
-            : report_loss(
-                  setup_, p,
-                  exposure.empty() ? line : fmt::format("{}; no rollback is possible, because {}", line, exposure));
+            : losses_.report(
+                  p, exposure.empty() ? line : fmt::format("{}; no rollback is possible, because {}", line, exposure));
+    auto rule = losses_.rule_for(&p);
+    // One that somebody has killed meanwhile is not lost.
+    if (rule == WhenLost::job && !(TaskStatus(p.pid).pending() & bit(SIGKILL))) losses_.kill_job();
     auto& t = ending_thread(p);
     if (!p.slots) {  // it never became a deputy
         write_message(setup_.messages.get(), text);
@@ -232,7 +235,7 @@ void Termination::end_with_line(Process& p, const std::string& line) {
     constexpr size_t kBehindOthers = 1024;  // what it is at now, a clone perhaps, may still write before that
     auto ops = remote_window::wake_for_lost_guest(p);
     ops.push_back(op(SYS_write, {2, own_data(t, text.data(), text.size(), kBehindOthers), text.size()}));
-    if (dies_when_lost(hooks_.policy(), p)) ops.push_back(op(SYS_kill, {static_cast<uint64_t>(p.pid.value), SIGKILL}));
+    if (rule == WhenLost::kill) ops.push_back(op(SYS_kill, {static_cast<uint64_t>(p.pid.value), SIGKILL}));
     ops.push_back(op(SYS_exit_group, {125}));
     injector_.run_now(p, std::move(ops));
 }

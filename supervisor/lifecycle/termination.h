@@ -13,6 +13,7 @@ class Detacher;
 class JobReport;
 struct JobSetup;
 struct JobStats;
+class Losses;
 class MigrationRegistry;
 class MigrationRequests;
 class NodeSession;
@@ -21,7 +22,6 @@ class OutgoingMigration;
 class ProcessTable;
 class Protections;
 class Recovery;
-struct Policy;
 class Residents;
 class SignalRouter;
 class ThreadRestorer;
@@ -33,7 +33,6 @@ public:
     struct Hooks {
         std::function<bool()> has_balancer;
         std::function<PlacedFrame(Process&)> placed;
-        std::function<const Policy&()> policy;
         std::function<void(HomePid)> revoke_delegations;
         // Its deputy has not exited yet.
         std::function<void(Process&)> on_guest_ended;
@@ -43,7 +42,7 @@ public:
                 SharedFiles& shared, ProcessTable& table, const MigrationRegistry& registry, DeputyInjector& injector,
                 JobReport& report, NodeSession& session, OldCopies& old_copies, MigrationRequests& requests,
                 Protections& protections, SignalRouter& signals, Detacher& detacher, OutgoingMigration& outgoing,
-                ThreadRestorer& restorer, Recovery& recovery, Hooks hooks)
+                ThreadRestorer& restorer, Recovery& recovery, Losses& losses, Hooks hooks)
         : setup_(setup),
           link_(link),
           control_(control),
@@ -63,6 +62,7 @@ public:
           outgoing_(outgoing),
           restorer_(restorer),
           recovery_(recovery),
+          losses_(losses),
           hooks_(std::move(hooks)) {}
 
     void end_job(const std::string& line, const std::string& line_of_each);
@@ -105,6 +105,7 @@ private:
     OutgoingMigration& outgoing_;
     ThreadRestorer& restorer_;
     Recovery& recovery_;
+    Losses& losses_;
     Hooks hooks_;
 };
 

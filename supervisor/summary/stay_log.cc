@@ -8,6 +8,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/cluster/program_usage.h"
+#include "supervisor/fs/proc_queries.h"
 #include "supervisor/group/supervisor_group.h"
 #include "supervisor/host/job_outputs.h"
 #include "supervisor/process/migration_registry.h"
@@ -24,13 +25,14 @@ constexpr std::chrono::milliseconds kQuestionPause{700};
 }  // namespace
 
 StayLog::StayLog(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table, JobReport& report,
-                 JobPolicy& policy)
+                 JobPolicy& policy, ProcQueries& queries)
     : setup_(setup),
       loop_(loop),
       group_(group),
       table_(table),
       report_(report),
       policy_(policy),
+      queries_(queries),
       summary_(monotonic_seconds(), setup.timeline_file.valid()) {}
 
 void StayLog::join(MigrationRegistry& registry) {
@@ -67,6 +69,7 @@ void StayLog::begin_stay(Process& p, bool follows_move) {
                     .calls = p.calls,
                     .node_cpus = setup_.node_cpus};
     if (!p.state.is_remote() && p.balanced && !next_question_.is_set()) next_question_.ring_in(kQuestionPause);
+    if (p.state.is_remote() && !next_sample_.is_set()) next_sample_.ring_in(kQuestionPause);
 }
 
 void StayLog::end(Process& p) {
@@ -75,7 +78,8 @@ void StayLog::end(Process& p) {
     votes_.erase(p.pid);
     auto& stay = entry.mapped();
     stay.ended = monotonic_seconds();
-    stay.cpu_s = std::max(0.0F, cpu_seconds_of(p) - stay.cpu_s);
+    auto seen = seen_cpu_s_.extract(p.pid);
+    stay.cpu_s = std::max({stay.cpu_s, cpu_seconds_of(p), seen ? seen.mapped() : 0}) - stay.cpu_s;
     stay.calls = p.calls - std::min(p.calls, stay.calls);
     if (stay.node.empty()) std::tie(stay.reason, stay.bottleneck) = reason_for(p, stay);
     group_.is_leader() ? summary_.add(stay) : group_.send(kLeader, std::move(stay));
@@ -123,6 +127,18 @@ void StayLog::ask_balancer() {
         if (cpu_seconds_of(*p) - stay.cpu_s < kLeastCpuS) continue;
         unanswered_++;
         daemon_->send({HomeReason{pid.value}});
+    }
+}
+
+// A node tells a guest's CPU time at the end of its stay, but not if it dies.
+void StayLog::ask_node() {
+    for (const auto& [pid, stay] : open_) {
+        if (stay.node.empty()) continue;
+        if (!next_sample_.is_set()) next_sample_.ring_in(kQuestionPause);
+        queries_.ask_cpu_time(pid, [this, guest = pid, began = stay.began](double seconds) {
+            if (auto open = open_.find(guest); open != open_.end() && open->second.began == began)
+                seen_cpu_s_[guest] = std::max(seen_cpu_s_[guest], static_cast<float>(seconds));
+        });
     }
 }
 

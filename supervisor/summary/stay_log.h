@@ -14,6 +14,7 @@ class JobPolicy;
 class JobReport;
 struct JobSetup;
 class MigrationRegistry;
+class ProcQueries;
 class ProcessTable;
 class SupervisorGroup;
 
@@ -22,7 +23,7 @@ public:
     using Process = DeputyProcess;
 
     StayLog(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table, JobReport& report,
-            JobPolicy& policy);
+            JobPolicy& policy, ProcQueries& queries);
 
     void join(MigrationRegistry&);
     // The process is new here, or has a new program.
@@ -44,6 +45,7 @@ private:
     void begin_stay(Process&, bool follows_move);
     std::pair<std::string, Bottleneck> reason_for(Process&, const Stay&);
     void ask_balancer();
+    void ask_node();
 
     const JobSetup& setup_;
     Loop& loop_;
@@ -51,14 +53,17 @@ private:
     ProcessTable& table_;
     JobReport& report_;
     JobPolicy& policy_;
+    ProcQueries& queries_;
 
-    std::unordered_map<HomePid, Stay> open_;  // Until a stay ends, it has the counts from before it.
-    std::unordered_map<HomePid, int> votes_;  // By how many answers the reason of an open stay leads.
+    std::unordered_map<HomePid, Stay> open_;         // Until a stay ends, it has the counts from before it.
+    std::unordered_map<HomePid, int> votes_;         // By how many answers the reason of an open stay leads.
+    std::unordered_map<HomePid, float> seen_cpu_s_;  // As its node has last told it.
     JobSummary summary_;
     bool is_written_ = false;
     std::optional<DaemonChannel> daemon_;
     size_t unanswered_ = 0;
     Alarm next_question_{loop_, [this] { ask_balancer(); }};
+    Alarm next_sample_{loop_, [this] { ask_node(); }};
 };
 
 }  // namespace omx

@@ -34,6 +34,17 @@ TEST_CASE_FIXTURE(TwoSites, "the planner weighs the time that a move saves again
     CHECK(reason() == MoveReason::too_costly);
 }
 
+TEST_CASE_FIXTURE(TwoSites, "the planner sends away first what can be protected") {
+    std::array workloads{Workload{.remaining_s = 200, .is_hard_to_protect = true}, kLongJob};
+    size_t expected = 0;
+    SUBCASE("among comparable processes") { expected = 1; }
+    SUBCASE("but not at any cost") { workloads[1].memory_bytes = 10 * node.bytes_per_s; }
+    SUBCASE("and the other leaves if only it can") { workloads[1].resident = true; }
+    auto moves = plan_moves(workloads, sites, 2);
+    REQUIRE(moves.size() == 1);
+    CHECK(moves[0].workload == expected);
+}
+
 TEST_CASE_FIXTURE(TwoSites, "the planner says why a process stays at home") {
     REQUIRE(reason() == MoveReason::faster);
     auto expected = MoveReason::faster;

@@ -35,6 +35,8 @@ TEST_CASE("a user of a system service reports and asks about no other user's pro
     CHECK(std::get<TaskNews>(rights.restricted(kAnna, {news}).body).requests.size() == 1);
     CHECK(std::get<ReportDetails>(rights.restricted(kAnna, {ReportDetails{{{1001, 1002}}}}).body).processes.empty());
     CHECK(std::get<HomeReason>(rights.restricted(kAnna, {HomeReason{1002}}).body).pid == 0);
+    CHECK(std::get<GuestNote>(rights.restricted(kAnna, {GuestNote{1001, "lab7"}}).body).node == "lab7");
+    CHECK(std::get<GuestNote>(rights.restricted(kAnna, {GuestNote{1002, "lab7"}}).body).node.empty());
     Report both{{{.pid = 1001, .group = 1002}, {.pid = 1002, .group = 1002}}};
     auto kept = std::get<Report>(rights.restricted(kAnna, {both}).body).processes;
     REQUIRE(kept.size() == 1);
