@@ -9,6 +9,7 @@
 #include "loader/os/task_stat.h"
 #include "loader/pages/family.h"
 #include "loader/tracing/asleep.h"
+#include "supervisor/protection/locked_pages.h"
 #include "supervisor/protection/secrecy.h"
 
 namespace omx {
@@ -62,10 +63,9 @@ void UsageSampler::sample_kinship(Entry& entry, double now) {
 
 // Only a candidate for a move is asked whether it is dumpable, and rarely, because that can cost a fork.
 void UsageSampler::sample_secrets(Entry& entry, uint64_t locked_kib, double now) {
-    constexpr uint64_t kMostLockedKib = 1024;
     constexpr double kAgainS = 30;
     auto& secrets = entry.secrets;
-    secrets.locks_much = locked_kib > kMostLockedKib;
+    secrets.locks_much = locked_kib > LockedPages::kMostBytes / 1024;
     if (entry.report.usage.demand <= kBusy || now < secrets.next_look) return;
     secrets.is_dumpable = check_dumpable(HomeTid(entry.process.pid.value)).has_value();
     secrets.next_look = now + kAgainS;

@@ -25,8 +25,11 @@ public:
     void on_effect(double now) { due_ = std::min(latest_, std::max(due_, now + std::min(quiet_, kQuiet))); }
     // The guest stays protected, but a checkpoint would make its rollback exact again.
     void on_repeat(double now, bool is_urgent) {
-        if (purpose_ != CheckpointPurpose::exposed && (is_urgent || (is_cheap() && has_paused_))) on_exposed(now);
-        if (purpose_ == CheckpointPurpose::exposed) on_effect(now);
+        using enum CheckpointPurpose;
+        if (purpose_ == exposed || (purpose_ == repeats && !is_urgent)) return on_effect(now);
+        if (!is_urgent && !is_cheap()) return;
+        on_exposed(now);
+        if (!is_urgent) purpose_ = repeats;
     }
     void on_file_effect(double now) { last_file_effect_ = now; }
     // A second run could not rename a file that was being written at the checkpoint, so that waits for up to a period.
@@ -45,6 +48,8 @@ public:
     // 0 stands for a guest that is idle or busy with something else.
     void on_declined(double now, double expected) {
         if (expected > 0) expected_ = expected;
+        if (purpose_ == CheckpointPurpose::repeats && !is_cheap())
+            purpose_ = CheckpointPurpose::periodic, due_ = taken_ + kPeriod;
         if (expected <= 0) due_ = now + (purpose_ == CheckpointPurpose::periodic ? kPeriod : 5 * kQuiet);
     }
     void on_failed(double now, double pause, CheckpointPurpose purpose, PausePool& pool) {
@@ -92,9 +97,9 @@ public:
     }
 
 private:
-    // A pool's worker is exposed for this time after each task, so it is no longer than a wasted checkpoint would be.
+    // A pool's worker is exposed for this time after each task, and a wasted checkpoint costs it little.
     [[nodiscard]] double shortest_quiet() const {
-        return has_paused_ ? std::clamp(expected_ / 2, 0.002, kQuiet) : kQuiet;
+        return has_paused_ ? std::clamp(expected_ / 4, 0.002, kQuiet) : kQuiet;
     }
     void advance(CheckpointPurpose purpose, double due) {
         if (purpose_ == CheckpointPurpose::periodic || purpose == CheckpointPurpose::forced) purpose_ = purpose;

@@ -8,6 +8,7 @@ namespace omx {
 enum class CheckpointPurpose : uint8_t {
     periodic,     // The guest is protected, and its checkpoint is old.
     before_call,  // The guest is about to be exposed.
+    repeats,      // A rollback would repeat an effect.
     exposed,
     forced,  // By "always" or by a command.
 };
@@ -32,7 +33,8 @@ private:
 class PauseBudget {
 public:
     static constexpr double kShare = 0.018;
-    static constexpr double kShortPause = 0.05;
+    // Short pauses that end an exposure may take more, since a pool's worker needs one for each task.
+    static constexpr double kShortPause = 0.05, kShareOfShortPauses = 0.05;
     // An exposed guest may borrow this share of its time, up to a limit. Its later checkpoints repay that.
     static constexpr double kLoanShare = 0.1, kMostLoan = 2;
     // Calls that come more often than this are a burst, for which one checkpoint at the end is enough.
@@ -51,9 +53,11 @@ public:
     }
 
     void charge(CheckpointPurpose purpose, double pause, double now, PausePool& pool) {
-        bool uses_pool = purpose == CheckpointPurpose::before_call || purpose == CheckpointPurpose::exposed;
+        bool uses_pool = purpose != CheckpointPurpose::periodic;
+        bool is_short = purpose == CheckpointPurpose::exposed && pause < kShortPause;
+        double cost = is_short ? pause * kShare / kShareOfShortPauses : pause;
         if (purpose != CheckpointPurpose::forced)
-            spent_ += pause - (uses_pool ? pool.take(pause - std::max(credit(now), 0.0)) : 0);
+            spent_ += cost - (uses_pool ? pool.take(cost - std::max(credit(now), 0.0)) : 0);
         paused_ += pause;
         last_ = now;
     }

@@ -114,7 +114,9 @@ bool CheckpointPlanner::keep_protected(Process& p, Protection& guest) {
     double now = monotonic_seconds();
     if (guest.schedule.has_failed(now) || !setup_.node_features.has(Feature::checkpoints))
         return send_home(p, guest.obstacle);
-    if (p.balanced && guest.schedule.budget().is_mostly_paused(now))
+    // If home has no room for it, slow is better than exposed.
+    bool may_come_home = !recalls_.contains(p.pid) || recalls_.at(p.pid).refusals < kMostRefusals;
+    if (p.balanced && may_come_home && guest.schedule.budget().is_mostly_paused(now))
         return send_home(p, "checkpoints take most of its time");
     if (guest.schedule.is_in_signal_storm()) return send_home(p, "it gets signals faster than checkpoints");
     first_.finish(p);

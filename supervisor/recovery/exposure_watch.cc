@@ -12,10 +12,8 @@
 namespace omx {
 namespace {
 
-bool would_repeat_help(const Protection&) { return false; }
-
 std::string_view remedy_for(const Protection& guest) {
-    if (would_repeat_help(guest)) return "; --recover=repeat protects it, if it may write its files again";
+    if (guest.would_repeat_help()) return "; --recover=repeat protects it, if it may write its files again";
     return guest.mode == RecoverMode::always ? "" : "; --recover=always protects it, or keeps it at home";
 }
 
@@ -33,7 +31,7 @@ void ExposureWatch::sample() {
     for (const auto& [pid, guest] : protections_.all()) {
         const auto* p = table_.process(pid);
         if (!p || !p->state.is_remote() || p->state.is_recovering() || p->state.is_exiting()) continue;
-        bool is_exposed = !guest->epoch;
+        bool is_exposed = !guest->is_protected();
         auto& history = histories_.try_emplace(pid, thresholds_).first->second;
         history.sample(is_exposed, now);
         if (is_exposed && history.take_turn_to_ask(now))

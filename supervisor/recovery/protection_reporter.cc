@@ -24,10 +24,10 @@ void ProtectionReporter::report() {
     ProtectionReport report;
     for (const auto& [pid, guest] : protections_.all()) {
         report.stored_bytes += guest->pages ? present(guest->pages).file_bytes() : 0;
-        if (guest->epoch) {
+        if (guest->is_protected()) {
             report.protected_count++;
             report.oldest_s =
-                std::max(report.oldest_s, static_cast<float>(now - present(guest->epoch).checkpoint.taken_at));
+                std::max(report.oldest_s, static_cast<float>(now - present(guest->epoch).restorable()->taken_at));
         } else if (!guest->exposed_by.empty()) {  // Otherwise it is being recovered.
             report.exposing_calls.push_back(guest->exposing_call);
         }

@@ -309,5 +309,6 @@ def generate(seed):
     # Other scenes could not be compared under "repeat".
     if seed % 14 == 13 and seed > 26:
         generator = Generator(seed)
-        return Job({**generator.job().settings, "recover": "repeat"}, tuple(checkpoint_steps(generator.chance, "repeat")))
+        settings = {**generator.job().settings, "recover": "repeat"}
+        return Job(settings, tuple(checkpoint_steps(generator.chance, "repeat")))
     return Generator(seed).job()

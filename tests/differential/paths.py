@@ -28,7 +28,7 @@ EVENTS = ("event: move to a node", "event: move home", "event: checkpoint", "eve
           "event: recovery", "event: return with a semaphore", "event: tripwires",
           "event: source killed during a transfer", "event: base of a family")
 TRANSFERS = ("event: killed source of pages", "event: killed destination of pages", "link: compression")
-CHECKPOINTS = ("checkpoint: digests alone", "checkpoint: rollback to a snapshot")
+CHECKPOINTS = ("checkpoint: digests alone", "checkpoint: rollback to a snapshot", "undo: files written again")
 FROZEN_SERVER = "event: frozen file server"
 REQUIRED = (*SERVED, *UNDONE.values(), "undo: truncation", *EVENTS, *TRANSFERS, *CHECKPOINTS)
 

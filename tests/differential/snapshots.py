@@ -27,7 +27,8 @@ def beside_a_snapshot(chance, node):
     def work():
         return chance.sample(["put 7 b 50", "30*put 7 c 20", "read 3 5000", f"seek 3 {chance.randrange(9999)}",
                               "close 4", "dup 3 5", "read 5 10", "open 6 u/input r", "read 6 10", change(chance)], 3)
-    turn = [*work(), f"ballast 24 {chance.randrange(1000)}", *(each for _ in range(5) for each in ["sleep 80", *work()])]
+    turn = [*work(), f"ballast 24 {chance.randrange(1000)}"]
+    turn += [each for _ in range(5) for each in ["sleep 80", *work()]]
     return [step(f"move {node} {FIRST}"),
             do(FIRST, "open 3 big r", "open 4 u/input r", f"open 7 u/beside {chance.choice(['wca', 'wct'])}"),
             step(f"unordered checkpoint hurried snapshot {node} {chance.choice(['unfinished', 'finished'])}",

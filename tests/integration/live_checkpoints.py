@@ -162,7 +162,8 @@ def case_locked_pages_are_recovered_and_stay_off_the_disk(ctx):
         return any(secret(factor) in link.read_bytes() for link in checkpoint_files(guest.pid, "/var/tmp"))
     writes = "for n in range(200): keys[{} + n] = n * {} % 251"
     with mortal_cluster(ctx, lab7=(), lab8=()) as site:
-        guest = Marked(ctx, site, "import ctypes; keys = mmap.mmap(-1, 16384, mmap.MAP_PRIVATE)\n" + writes.format(0, 7),
+        guest = Marked(ctx, site,
+                       "import ctypes; keys = mmap.mmap(-1, 16384, mmap.MAP_PRIVATE)\n" + writes.format(0, 7),
                        "ctypes.CDLL(None).mlock(ctypes.byref(ctypes.c_char.from_buffer(keys)), 16384)\n" +
                        writes.format(8192, 11),
                        "print(zlib.crc32(keys), [line for line in open('/proc/self/status') if 'VmLck' in line])",

@@ -125,3 +125,17 @@ TEST_CASE("only the very call that a checkpoint stands in is carried") {
         CHECK(calls.is_repeated(call));
     }
 }
+
+TEST_CASE("a worker with tasks of 0.3 s gets a checkpoint after each one, for hours") {
+    PausePool pool;
+    CheckpointSchedule schedule(0);
+    constexpr double kPause = 0.01, kTask = 0.3;
+    int missed = 0;
+    for (int task = 1; task < 50'000; task++) {
+        schedule.on_exposed(task * kTask);
+        double now = schedule.due_at();
+        missed += now > task * kTask + kPause || schedule.take_turn(schedule.purpose(), now, pool).value_or(0) < kPause;
+        schedule.on_taken(now + kPause, kPause, schedule.purpose(), pool);
+    }
+    CHECK(missed <= 1);
+}
