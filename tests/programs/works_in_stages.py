@@ -3,6 +3,7 @@
 Between its first line and `end` it does only what a rollback can take back. It then prints all that it has seen.
 """
 import hashlib
+import multiprocessing
 import os
 import select
 import signal
@@ -32,6 +33,7 @@ for number in signal.SIGUSR1, signal.SIGUSR2, signal.SIGHUP:
 signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR2, signal.SIGRTMIN})
 await_file("grow")
 memory = [bytearray([n % 251 + 1]) * MIB for n in range(int(sys.argv[1]))]
+count = multiprocessing.get_context("fork").Semaphore(5)
 log = os.open("log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
 kept, replaced = os.open("first", os.O_RDONLY), os.open("first", os.O_RDONLY)
 os.write(log, os.read(kept, 10))
@@ -44,6 +46,7 @@ print("ready", flush=True)
 await_file("work")
 has_read.wait()
 memory[0][0] += 1
+count.acquire()
 text = os.read(kept, 10) + os.read(replaced, 10)
 os.close(replaced)
 seen["number"] = os.open("second", os.O_RDONLY)
@@ -58,7 +61,7 @@ for thread in threads:
 signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR2})
 while signal.sigtimedwait({signal.SIGRTMIN}, 0):
     signals.append(int(signal.SIGRTMIN))
-digest = hashlib.md5()
+digest = hashlib.md5(b"%d" % count.get_value())
 for piece in memory:
     digest.update(piece)
 print(sorted(signals), sorted(seen.items()), os.read(kept, 10), os.listdir("/proc/self/fd"), digest.hexdigest())
