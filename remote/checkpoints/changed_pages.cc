@@ -38,6 +38,22 @@ UniqueFd new_userfault_of(GuestThread& t) {
     return std::move(ours).value_or(UniqueFd());
 }
 
+// New memory does not merge with tracked memory, so the worker has to see each mremap from now on.
+bool stop_at_mremap(GuestThread& t) {
+    auto& p = *t.process;
+    struct {
+        sock_fprog program;
+        std::array<sock_filter, 4> code;
+    } filter{{4, std::bit_cast<sock_filter*>(p.scratch + sizeof(sock_fprog))},
+             {{BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
+               BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_mremap, 0, 1), BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRACE),
+               BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)}}};
+    p.memory.through(t.tid);
+    return p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span(&filter, 1))) &&
+           make_call(t, p.system_call, SYS_seccomp,
+                     {SECCOMP_SET_MODE_FILTER, kAddedFilterFlags, p.scratch, kWorkersOwnCall}) == 0;
+}
+
 }  // namespace
 
 checkpoint::Number ChangedPages::compare_with(checkpoint::Number base) {
@@ -65,7 +81,12 @@ ChangedPages::Estimate ChangedPages::begin_pass(GuestThread& t, bool may_track) 
     auto& homing = *t.process->homing;
     number_ = 0;
     if (!digests_) digests_.emplace(new_digest_seed());
-    if (may_track && !std::exchange(has_tried_tracking_, true)) tracker_ = WriteTracker::of(new_userfault_of(t));
+    constexpr uint64_t kWorthTracking = 2 << 20;
+    uint64_t bytes = own_bytes_of(t.tid);
+    if (may_track && bytes > kWorthTracking && !std::exchange(has_tried_tracking_, true)) {
+        tracker_ = WriteTracker::of(new_userfault_of(t));
+        if (tracker_ && !stop_at_mremap(t)) tracker_.reset();
+    }
     auto unchanged = tracker_ ? tracker_->take_unchanged(t.tid, homing.regions) : Ranges();
     if (!std::exchange(is_tracked_, tracker_.has_value())) unchanged.clear();
     auto others = without({{0, kUserEnd}}, unchanged);
@@ -74,7 +95,7 @@ ChangedPages::Estimate ChangedPages::begin_pass(GuestThread& t, bool may_track) 
             range.start = start, range.end = end, homing.own.push_back(range);
     }
     for (auto range : unchanged) digests_->keep(range);
-    uint64_t bytes = own_bytes_of(t.tid), left = bytes - std::min(bytes, bytes_of(unchanged));
+    uint64_t left = bytes - std::min(bytes, bytes_of(unchanged));
     return {bytes, left, left};
 }
 

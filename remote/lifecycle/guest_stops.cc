@@ -74,6 +74,13 @@ void GuestStops::on_stop(Thread& t, int status) {
     signals_.on_delivery(t, signal);
 }
 
+// That would fail here. At home the pieces are one mapping again.
+static bool remaps_split_memory(GuestThread& t) {
+    auto& p = *t.process;
+    p.memory.through(t.tid);
+    return p.stage == GuestProcess::Stage::running && !p.landing && p.memory.is_split(t.at_stop.rdi, t.at_stop.rsi);
+}
+
 // Held by the filter before a call whose registers may have to be rewritten.
 void GuestStops::on_trace_stop(Thread& t) {
     if (!t.process->listener) return restorer_.on_stub_exec_stop(t);
@@ -81,6 +88,10 @@ void GuestStops::on_trace_stop(Thread& t) {
     auto nr = static_cast<uint32_t>(t.at_stop.orig_rax);
     OMX_DEBUG("{}: {} held", t.tid.value, call_name(nr));
     if (t.process->homing && !clones_.has_to_clone(t)) return note_held_wait(t), injector_.rerun_held_call(t);             // at home
+    if (nr == SYS_mremap && remaps_split_memory(t)) {
+        source_.bring_home(*t.process, "it remaps memory that write tracking has split", "mremap");
+        return injector_.rerun_held_call(t);
+    }
     if (remote_accesses_.on_held_call(t)) return;
     if (nr == SYS_rt_sigreturn) return signals_.on_sigreturn(t);
     if (nr == SYS_execve || nr == SYS_execveat) return restorer_.request_exec(t);

@@ -116,11 +116,10 @@ Result<FilterProgram> build_filter(bool folds_cpus, bool uses_stops) {
         else if (row.number == SYS_rseq)
             OMX_TRY(add_when(ctx.get(), row, SCMP_ACT_ALLOW, {.argument = 3, .mask = ~0ull << 32, .value = kOurOwnRseq}));
     }
-    for (auto [nr, first] : {std::pair{SYS_userfaultfd, kUserfaultFlags}, {SYS_close, 0}, {SYS_prctl, PR_SET_NAME}}) {
-        When marked{.argument = 3, .mask = ~0ull, .value = kWorkersOwnCall};
-        if (first) marked.second = 0, marked.second_mask = ~0u, marked.second_value = first;
-        OMX_TRY(add_when(ctx.get(), *find_row(nr), SCMP_ACT_ALLOW, marked));
-    }
+    struct OwnCall { uint32_t nr; uint8_t argument; uint32_t value; };
+    for (auto [nr, argument, value] : {OwnCall{SYS_userfaultfd, 0, kUserfaultFlags}, {SYS_close, 1, 0}, {SYS_prctl, 0, PR_SET_NAME},
+                                       {SYS_seccomp, 1, kAddedFilterFlags}})
+        OMX_TRY(add_when(ctx.get(), *find_row(nr), SCMP_ACT_ALLOW, {3, ~0ull, kWorkersOwnCall, argument, ~0u, value}));
     auto program = exported(ctx.get());
     if (program) let_ours_through(*program, uses_stops);
     return program;

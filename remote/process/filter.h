@@ -10,10 +10,11 @@
 
 namespace omx {
 
-// With this as its fourth argument a guest can make a userfaultfd for the worker and close it, and a snapshot can name
-// itself. The guest cannot use that userfaultfd, because its ioctls run at home.
+// With this as its fourth argument a guest can make a userfaultfd for the worker, close it and add a filter, and a snapshot can
+// name itself. The guest cannot use that userfaultfd, because its ioctls run at home.
 constexpr uint64_t kWorkersOwnCall = 0x9d3c'51e7'a0b4'68f2;
 constexpr uint32_t kUserfaultFlags = 02000001;  // O_CLOEXEC | UFFD_USER_MODE_ONLY
+constexpr uint32_t kAddedFilterFlags = 5;       // SECCOMP_FILTER_FLAG_TSYNC | SECCOMP_FILTER_FLAG_SPEC_ALLOW
 
 using FilterProgram = std::vector<sock_filter>;
 

@@ -67,6 +67,12 @@ size_t ProcessMemory::writable(GuestAddr at, size_t bytes) {
     return reached - at.value;
 }
 
+bool ProcessMemory::is_split(uint64_t at, uint64_t bytes) {
+    Mapping first{}, next{};
+    return mapping_at(at, first) && bytes > first.end - at && mapping_at(first.end, next) && !first.inode && !next.inode &&
+           first.writable == next.writable;
+}
+
 uint64_t ProcessMemory::remote_offset(uint64_t at, uint64_t bytes) {
     Mapping m{};
     return remote_file && mapping_at(at, m) && is_remote(m) && bytes <= m.end - at ? m.offset + (at - m.start) : 0;

@@ -20,6 +20,9 @@ public:
     size_t write(GuestAddr to, View in) override;
     size_t writable(GuestAddr at, size_t bytes) override;
 
+    // Whether these bytes begin in one anonymous mapping and go on in a like one.
+    bool is_split(uint64_t at, uint64_t bytes);
+
     // Writes even where the guest itself may not (private mappings), as a debugger does. All or nothing.
     bool write_forced(GuestAddr to, View in);
     // The same, of much that goes where nearly all of it may be written anyway, which is faster.

@@ -82,7 +82,9 @@ void Losses::kill_job() {
 void Losses::on_kill_job() {
     if (std::exchange(is_killing_job_, true)) return;
     if (group_.is_leader() || !group_.leader())
-        report_.say(R"(the job is killed, because it has lost a process and its policy has lost = "job")");
+        report_.say(
+            fmt::format(R"({} killed, because it has lost a process and its policy has lost = "job")",
+                        group_.is_leader() ? "the job is" : "the job's processes that still have a supervisor are"));
     // Guests follow in `tend`, so that those of a dead node are still named as lost.
     kill_processes(false);
 }

@@ -146,11 +146,6 @@ bool CallGuard::may_repeat(Process& p, Protection& guest, const CallHead& head, 
     return true;
 }
 
-// Even a write that may be repeated is better made once, as long as that costs little.
-static bool is_worth_a_checkpoint(Protection& guest, CallClass kind) {
-    return kind == CallClass::writes && guest.schedule.is_cheap() && present(guest.epoch).undo.repeats().is_empty();
-}
-
 // Whether a call of another thread is under way that may change what the descriptor is, or bring the node a content
 // that lacks the write.
 bool CallGuard::may_be_crossed(Process& p, Protection& guest, const CallHead& write) {
@@ -269,7 +264,7 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     bool only_waits = is_behind_others || !guest->epoch->output.is_empty();
     if (only_waits) guest->misses = 0;
     auto pid = p.pid;
-    bool tries_checkpoint = is_worth_a_checkpoint(*guest, kind);
+    bool tries_checkpoint = repeats_.prefers_checkpoint(*guest, pid, head, body);
     if (!tries_checkpoint && may_repeat(p, *guest, head, body)) return {};
     if (hooks_.checkpoint_first(p, head.nr, only_waits || can_be_carried(head.nr, head.args)))
         return {Verdict::Kind::not_yet};

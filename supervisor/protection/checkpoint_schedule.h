@@ -32,11 +32,11 @@ public:
         if (!is_urgent) purpose_ = repeats;
     }
     void on_file_effect(double now) { last_file_effect_ = now; }
-    // A second run could not rename a file that was being written at the checkpoint, so that waits for up to a period.
+    // A second run could not rename a file that was being written at the checkpoint, so that waits for a while.
     bool waits_for_file(double now, bool is_rewriting) {
         if (!is_rewriting && now > last_file_effect_ + kQuiet) return waits_since_.reset(), false;
         if (!waits_since_) waits_since_ = now;
-        return now < *waits_since_ + kPeriod;
+        return now < *waits_since_ + (purpose_ == CheckpointPurpose::periodic ? kPeriod : 0.2);
     }
     // Signals merge while they are retained, so it is better to have one handled for good.
     void on_signal(double now) { advance(CheckpointPurpose::before_call, now + kQuiet); }

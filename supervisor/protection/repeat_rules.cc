@@ -50,6 +50,19 @@ std::vector<std::string> RepeatRules::paths_of(HomePid pid, const CallHead& head
     return call && !arena_.unusual ? paths_changed_by(*call) : std::vector<std::string>();
 }
 
+// Even an effect that may be repeated is better made once, as long as that costs little. A checkpoint before an open
+// would only stand in the middle of a new file. A second run could not rename a file from before the checkpoint.
+bool RepeatRules::prefers_checkpoint(Protection& guest, HomePid pid, const CallHead& call, View body) {
+    auto& undo = present(guest.epoch).undo;
+    auto kind = file_call_of(call.nr, call.args);
+    if (kind == FileCall::renames && guest.mode == RecoverMode::repeat) {
+        auto paths = paths_of(pid, call, body);
+        return paths.empty() || !undo.names().is_rewritten(paths.front());
+    }
+    return kind != FileCall::opens && kind != FileCall::closes && guest.schedule.is_cheap() &&
+           undo.repeats().is_empty();
+}
+
 bool RepeatRules::admit(Protection& guest, const UndoLog::Context& context, const CallHead& call, View body) {
     auto& epoch = present(guest.epoch);
     auto& repeats = epoch.undo.repeats();
@@ -63,8 +76,13 @@ bool RepeatRules::admit(Protection& guest, const UndoLog::Context& context, cons
     auto paths = paths_of(context.pid, call, body);
     if (paths.empty() || !std::ranges::all_of(paths, may_be_changed_twice)) return false;
     // Home holds a closed file until the next checkpoint, and a second run would miss a name from before this one.
-    bool is_urgent = kind == FileCall::closes || (kind == FileCall::removes_name && !repeats.has_file(paths.front()));
-    if (!epoch.undo.admit_repeated(context, call, Repeat::file)) return false;
+    auto& names = epoch.undo.names();
+    bool is_urgent = kind == FileCall::closes || (kind == FileCall::removes_name && !repeats.has_file(paths.front())) ||
+                     (kind == FileCall::renames && !names.is_rewritten(paths.front()));
+    if (names.is_vacated(paths.back()) ||
+        (kind == FileCall::renames && !names.note_rename(paths.front(), paths.back())) ||
+        !epoch.undo.admit_repeated(context, call, Repeat::file, paths.front()))
+        return false;
     for (auto& path : paths) repeats.add_file(std::move(path));
     guest.schedule.on_repeat(monotonic_seconds(), is_urgent);
     guest.schedule.on_file_effect(monotonic_seconds());

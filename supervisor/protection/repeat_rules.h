@@ -13,6 +13,7 @@ public:
 
     // For a write to this descriptor.
     Repeat of_write(Protection&, const UndoLog::Context&, int number) const;
+    bool prefers_checkpoint(Protection&, HomePid, const CallHead&, View body);
     // True if the call may run, and has been noted in the undo log and the schedule.
     bool admit(Protection&, const UndoLog::Context&, const CallHead&, View body);
     // Whether "repeat" is meant for such a call.

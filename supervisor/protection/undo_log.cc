@@ -214,7 +214,7 @@ bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& 
     return is_positional || admit_move(context, pending, descriptor);
 }
 
-bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repeat repeat) {
+bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repeat repeat, const std::string& path) {
     pending_.erase(call.tid), existing_.erase(call.tid);
     auto kind = file_call_of(call.nr, call.args);
     auto number = changed_descriptor(call);
@@ -226,7 +226,7 @@ bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repea
         if (other.is_locked && (!descriptor || other.id != descriptor->id)) return false;
     if (kind == FileCall::opens) {
         if (obstacles(context).may_hold_lock) return false;
-        pending_[call.tid] = {.call = call, .kind = CallClass::opens, .is_repeated = true};
+        pending_[call.tid] = {.call = call, .kind = CallClass::opens, .is_repeated = true, .path = path};
     }
     if (kind < FileCall::writes) return true;
     if (!descriptor || descriptor->kind != Descriptor::Kind::file) return false;
@@ -273,13 +273,15 @@ bool UndoLog::admit_lock(const Context& context, int number, Descriptor& descrip
     return file->is_locked = descriptor.is_locked = true;
 }
 
-bool UndoLog::complete_repeated_open(const Context& context, const CallHead& call, int number) {
+bool UndoLog::complete_repeated_open(const Context& context, const Pending& open, int number) {
+    const auto& call = open.call;
     originals_.try_emplace(number);
     known_.erase(number);
     auto* descriptor = look_up(context, number);
     if (!descriptor || descriptor->kind != Descriptor::Kind::file) return false;
     descriptor->is_new = true;
     descriptor->is_rewritten = call.nr == SYS_creat || (call.args[call.nr == SYS_openat ? 2 : 1] & (O_TRUNC | O_EXCL));
+    if (descriptor->is_rewritten) names_.note_rewritten(open.path);
     explain_own_open(context, number);
     return changes_.keep(descriptor->id, Repeat::file);
 }
@@ -305,12 +307,12 @@ void UndoLog::cut() {
     existing_.clear();
     obstacles_.reset();
     kept_files_ = 0;
-    changes_.cut();
+    changes_.cut(), names_.cut();
 }
 
 void UndoLog::forget_before_cut() {
     originals_before_cut_.clear();
-    changes_.forget_before_cut();
+    changes_.forget_before_cut(), names_.forget_before_cut();
 }
 
 void UndoLog::remove_cut() {
@@ -318,7 +320,7 @@ void UndoLog::remove_cut() {
         kept_files_ += static_cast<bool>(original.file);
         originals_[number] = std::move(original);
     }
-    changes_.remove_cut();
+    changes_.remove_cut(), names_.remove_cut();
 }
 
 // An appended file is held already. Before Linux 6.10 even O_PATH would raise an event there.
@@ -383,12 +385,12 @@ bool UndoLog::complete_open(const Context& context, const CallHead& call, int nu
 bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result) {
     auto node = pending_.extract(tid);
     if (!node) return true;
-    const auto& [call, kind, offset, appended, position, is_repeated] = node.mapped();
+    const auto& [call, kind, offset, appended, position, is_repeated, path] = node.mapped();
     auto number = static_cast<int>(call.args[0]), made = static_cast<int>(result);
     if (kind == CallClass::closes) known_.erase(number);
     if (result < 0) return existing_.erase(tid), true;
     if (kind == CallClass::opens)
-        return is_repeated ? complete_repeated_open(context, call, made) : complete_open(context, call, made);
+        return is_repeated ? complete_repeated_open(context, node.mapped(), made) : complete_open(context, call, made);
     if (kind == CallClass::duplicates && made != number) {
         originals_.try_emplace(made);
         known_.erase(made);
@@ -450,12 +452,12 @@ Result<std::map<int, UndoLog::Original>> UndoLog::roll_back(const Context& conte
 
 // The former address of each tracked offset tells the next supervisor which descriptors refer to it.
 void UndoLog::save(Parcel& parcel) const {
-    parcel.put(known_, originals_, changes_, kept_files_);
+    parcel.put(known_, originals_, changes_, names_, kept_files_);
     for (const auto& offset : changes_.offsets()) parcel.put(std::bit_cast<uintptr_t>(offset.get()));
 }
 
 void UndoLog::load(Parcel& parcel) {
-    parcel.get(known_, originals_, changes_, kept_files_);
+    parcel.get(known_, originals_, changes_, names_, kept_files_);
     std::map<uintptr_t, TrackedOffset*> moved;
     for (const auto& offset : changes_.offsets()) moved[parcel.take<uintptr_t>()] = offset.get();
     for (auto& [number, descriptor] : known_) descriptor.offset = moved[std::bit_cast<uintptr_t>(descriptor.offset)];

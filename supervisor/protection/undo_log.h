@@ -6,6 +6,7 @@
 #include "supervisor/protection/call_classes.h"
 #include "supervisor/protection/file_changes.h"
 #include "supervisor/repeats/file_calls.h"
+#include "supervisor/repeats/name_history.h"
 
 namespace omx {
 
@@ -32,7 +33,8 @@ public:
     // With `repeat`, a write is left in place if it later turns out that it cannot be taken back.
     bool admit(const Context&, const CallHead&, CallClass, Repeat repeat = Repeat::never);
     // For a call whose effect stays at a rollback. False if its descriptor or offset could not be restored.
-    bool admit_repeated(const Context&, const CallHead&, Repeat);
+    bool admit_repeated(const Context&, const CallHead&, Repeat, const std::string& path = {});
+    NameHistory& names() { return names_; }
     Repeats& repeats() { return changes_.repeats(); }
     // Whether a file is still open that a repeated open has created or emptied.
     [[nodiscard]] bool is_rewriting() const;
@@ -91,6 +93,7 @@ private:
         AppendedFile* appended = nullptr;
         int64_t position = -1;  // Of a write. -1: at the end.
         bool is_repeated = false;
+        std::string path;  // Of a repeated open.
     };
     struct Existing {
         FileId id{};
@@ -112,7 +115,7 @@ private:
     bool admit_repeated_move(const Context&, const CallHead&, Descriptor&);
     bool admit_lock(const Context&, int number, Descriptor&);
     bool explain_own_open(const Context&, int number);
-    bool complete_repeated_open(const Context&, const CallHead&, int number);
+    bool complete_repeated_open(const Context&, const Pending&, int number);
     bool complete_open(const Context&, const CallHead&, int number);
     [[nodiscard]] bool is_under_way(const std::function<bool(const Pending&)>&) const;
 
@@ -121,6 +124,7 @@ private:
     std::map<HomeTid, Pending> pending_;
     std::map<HomeTid, Existing> existing_;
     FileChanges changes_;
+    NameHistory names_;
     std::optional<Obstacles> obstacles_;
     size_t kept_files_ = 0;
 };

@@ -38,8 +38,13 @@ Status adopt_unshared_memory(Image& image, SharedFiles& shared, const ProcessTab
         auto is_plain = [&](const Region& each) {
             return each.file != index || (each.kind == RegionKind::shared_file && !(each.traits & trait::locked));
         };
-        if (file && file->inode == key.inode && image.contents.empty() &&
-            std::ranges::all_of(image.regions, is_plain) && is_out_of_reach(*file, image.pid, table))
+        // mremap could reach a part that is not mapped.
+        auto is_whole = [&](const Region& each) {
+            return each.file == index && each.file_offset == 0 && each.end - each.start >= file->twin.size();
+        };
+        if (file && file->inode == key.inode && std::ranges::any_of(image.regions, is_whole) &&
+            image.contents.empty() && std::ranges::all_of(image.regions, is_plain) &&
+            is_out_of_reach(*file, image.pid, table))
             adopted[index] = file;
         index++;
     }

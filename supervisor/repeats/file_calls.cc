@@ -30,8 +30,8 @@ constexpr auto kFileCalls = [] {
         {SYS_utime, changes_name, 0}, {SYS_utimes, changes_name, 0}, {SYS_utimensat, changes_name, 1, -1, true},
         {SYS_truncate, changes_name, 0}, {SYS_setxattr, changes_name, 0},
         {SYS_unlink, removes_name, 0}, {SYS_unlinkat, removes_name, 1, -1, true}, {SYS_rmdir, removes_name, 0},
-        {SYS_rename, removes_name, 0, 1}, {SYS_renameat, removes_name, 1, 3, true},
-        {SYS_renameat2, removes_name, 1, 3, true},
+        {SYS_rename, renames, 0, 1}, {SYS_renameat, renames, 1, 3, true},
+        {SYS_renameat2, renames, 1, 3, true},
         {SYS_write, writes}, {SYS_writev, writes}, {SYS_pwrite64, writes}, {SYS_pwritev, writes}, {SYS_lseek, seeks},
         {SYS_sendfile, copies}, {SYS_copy_file_range, copies}, {SYS_ftruncate, resizes}, {SYS_fallocate, resizes},
         {SYS_fchmod, changes_attributes}, {SYS_fchown, changes_attributes}, {SYS_fsetxattr, changes_attributes},
@@ -49,14 +49,18 @@ FileCallRow row_of_file_call(uint32_t nr) {
 bool names_lock(std::string_view path) {
     std::string name(path.substr(path.rfind('/') + 1));
     std::ranges::transform(name, name.begin(), [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
-    for (auto at = name.find("lock"); at != std::string::npos; at = name.find("lock", at + 1))
-        if (at == 0 || (name[at - 1] != 'b' && name[at - 1] != 'c')) return true;  // Not "block" or "clock".
+    for (auto at = name.find("lock"); at != std::string::npos; at = name.find("lock", at + 1)) {
+        bool is_block_or_clock = at > 0 && (name[at - 1] == 'b' || name[at - 1] == 'c') &&
+                                 (at == 1 || !std::isalpha(static_cast<unsigned char>(name[at - 2])));
+        if (!is_block_or_clock) return true;
+    }
     return name.ends_with(".lck") || name.ends_with(".pid") || name.contains("mutex");
 }
 
 }  // namespace
 
 FileCall file_call_of(uint32_t nr, const CallArgs& args) {
+    if (nr == SYS_renameat2 && (args[4] & RENAME_EXCHANGE)) return FileCall::none;
     return nr == SYS_utimensat && !args[1] ? FileCall::changes_attributes : row_of_file_call(nr).kind;
 }
 
@@ -79,7 +83,8 @@ std::vector<std::string> paths_changed_by(const HomeCall& call) {
         std::error_code may_be_absolute;
         auto path = std::filesystem::read_symlink(fmt::format("/proc/{}/{}", call.tid.value, start), may_be_absolute) /
                     std::bit_cast<const char*>(call.deputy.at(at));
-        paths.push_back(path.lexically_normal().string());
+        path = path.lexically_normal();
+        paths.push_back((path.has_filename() ? path : path.parent_path()).string());
     }
     return paths;
 }
@@ -88,7 +93,7 @@ bool may_be_changed_twice(std::string_view path) {
     while (path.ends_with('/')) path.remove_suffix(1);
     bool is_kernels = path.starts_with("/proc/") || path.starts_with("/sys/") || path.starts_with("/memfd:") ||
                       (path.starts_with("/dev/") && !path.starts_with("/dev/shm/"));
-    return path.starts_with('/') && !is_kernels && !names_lock(path);
+    return path.starts_with('/') && !is_kernels && !names_lock(path) && !names_lock(path.substr(0, path.rfind('/')));
 }
 
 }  // namespace omx

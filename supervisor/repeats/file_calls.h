@@ -12,7 +12,8 @@ enum class FileCall : uint8_t {
     opens,
     changes_name,  // Or the attributes of a file that it names.
     removes_name,  // A second run fails unless it makes that name again.
-    writes,        // The following ones have a descriptor.
+    renames,
+    writes,  // The following ones have a descriptor.
     seeks,
     copies,
     resizes,

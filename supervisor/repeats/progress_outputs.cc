@@ -39,9 +39,14 @@ bool ProgressOutputs::is_stderr(FileId id) const {
 }
 
 bool ProgressOutputs::is_terminal(int fd) const {
-    constexpr int kControllingTerminal = 7;
+    constexpr int kSession = 6, kControllingTerminal = 7;
     auto device = terminal_device_of(fd);
-    return device && (device == terminal_device_of(messages_) || device == TaskStat(command_)[kControllingTerminal]);
+    if (!device || device == terminal_device_of(messages_)) return device != 0;
+    TaskStat command(command_);
+    if (device != command[kControllingTerminal]) return false;
+    // A session's leader gets as its controlling terminal any serial line that it opens first.
+    return std::cmp_not_equal(command[kSession], command_.value) ||
+           device == terminal_device_of(get_descriptor(HomeTid(command_.value), STDIN_FILENO).get());
 }
 
 bool ProgressOutputs::is_terminal_of_stderr(int fd) const {

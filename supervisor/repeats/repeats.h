@@ -20,6 +20,7 @@ public:
     void merge(Repeats other);
 
     [[nodiscard]] bool is_empty() const { return !has_progress_ && files_.empty(); }
+    [[nodiscard]] bool has_files() const { return !files_.empty(); }
     [[nodiscard]] bool has_progress() const { return has_progress_; }
     [[nodiscard]] bool has_file(const std::string& path) const { return files_.contains(path); }
     [[nodiscard]] int terminal() const { return terminal_.get(); }

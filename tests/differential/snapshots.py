@@ -23,14 +23,16 @@ def increments(chance, node):
                     do(FIRST, *SUMS, "small shared 0", "small locked 0")]
 
 
-def beside_a_snapshot(chance, node):
+def beside_a_snapshot(chance, node, recover):
+    flags = chance.choice(["wct", *["wca"] * (recover != "repeat")])  # There an append may rightly be made twice.
+
     def work():
         return chance.sample(["put 7 b 50", "30*put 7 c 20", "read 3 5000", f"seek 3 {chance.randrange(9999)}",
                               "close 4", "dup 3 5", "read 5 10", "open 6 u/input r", "read 6 10", change(chance)], 3)
     turn = [*work(), f"ballast 24 {chance.randrange(1000)}"]
     turn += [each for _ in range(5) for each in ["sleep 80", *work()]]
     return [step(f"move {node} {FIRST}"),
-            do(FIRST, "open 3 big r", "open 4 u/input r", f"open 7 u/beside {chance.choice(['wca', 'wct'])}"),
+            do(FIRST, "open 3 big r", "open 4 u/input r", f"open 7 u/beside {flags}"),
             step(f"unordered checkpoint hurried snapshot {node} {chance.choice(['unfinished', 'finished'])}",
                  (FIRST, turn)),
             do(FIRST, *SUMS, "sum-ballast", *(f"{name} {slot}" for slot in range(3, 8) for name in ("tell", "close"))),
@@ -56,7 +58,7 @@ def checkpoint_steps(chance, recover):
     steps = []
     for node in chance.sample(NODES, 2):
         steps += increments(chance, node)
-        steps += beside_a_snapshot(chance, node) * (recover != "always")
+        steps += beside_a_snapshot(chance, node, recover) * (recover != "always")
         steps += rewritten_files(chance, node) * (recover == "repeat")
         steps.append(do(FIRST, *(f"table-size {table} 0" for table in TABLES)))
     return steps + [step("restart")]

@@ -32,10 +32,10 @@ class Marked(Steps):
         self.site.nodes["lab7"].kill()
         self.site.await_row(self.pid, "the recovery", place="home", recoveries=1)
 
-    def expect_native_end(self):
+    def expect_native_end(self, recoveries=1):
         while self.done < len(self.steps):
             self.next()
-        out = finish(self.ctx, self.job)
+        out = finish(self.ctx, self.job, recoveries)
         native = native_output(self.ctx, ["/usr/bin/python3", "-uSc", STEPS, *self.steps])
         self.ctx.expect(out == native and out, f"it has printed {out}, but natively {native}")
         for number in range(1, self.done + 1):
@@ -179,3 +179,16 @@ def case_locked_pages_are_recovered_and_stay_off_the_disk(ctx):
         ctx.expect(int(status.partition("VmLck:")[2].split()[0]) >= 8, "home has not locked its copy")
         guest.recover()
         guest.expect_native_end()
+
+
+def case_a_tracked_mapping_with_a_replaced_part_can_grow(ctx):
+    replaces = ("import ctypes; middle = ctypes.addressof(ctypes.c_char.from_buffer(a, 1 << 20))\n"
+                "ctypes.CDLL(None).mmap(ctypes.c_long(middle), 1 << 20, 3, 0x32, -1, ctypes.c_long(0)); a[1 << 20] = 1")
+    with mortal_cluster(ctx, lab7=()) as site:
+        guest = Marked(ctx, site, TABLES + "fill(1)", replaces, "b.resize(32 << 20)", "a.resize(32 << 20)", SUMS)
+        guest.run_step()
+        guest.checkpoint()
+        guest.run_step()
+        guest.run_step()
+        ctx.expect(site.rows()[guest.pid]["place"] == "lab7", "an ordinary mremap has brought it home")
+        guest.expect_native_end(recoveries=0)

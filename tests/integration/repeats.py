@@ -77,7 +77,7 @@ def case_the_terminal_says_that_output_appears_again(ctx):
 SNAPSHOTS = """os.makedirs('frames', exist_ok=True)
 with open('new', 'w') as state:
     state.write('state'); state.flush(); os.fsync(state)
-os.replace('new', 'state'); shutil.copy('state', 'frames/copy')
+os.replace('new', 'state'); open('new', 'w').close(); shutil.copy('state', 'frames/copy')
 with open('data.h5', 'w+') as data:
     fcntl.flock(data, fcntl.LOCK_EX | fcntl.LOCK_NB); data.write('data')
 os.pwrite(table, b'H', 0); os.write(table, b' row'); os.close(table)"""
@@ -113,3 +113,14 @@ def case_repeat_does_not_cover_messages_and_locks(ctx):
     with after_effects(ctx, "", locked + "; file.close()") as guest, open(in_work(ctx, "file")) as file:
         fcntl.flock(file, fcntl.LOCK_EX)
     ctx.expect(guest.status == 125, "a lock that another process uses is taken again")
+
+
+def case_repeat_does_not_rename_a_new_file_over_old_data(ctx):
+    guest = outcome(ctx, "open('log', 'w').write('old')", "os.rename('log', 'log.1'); open('log', 'w').close()")
+    ctx.expect((guest.status, in_work(ctx, "log.1").read_text()) == (125, "old"), guest.err)
+
+
+def case_repeat_keeps_the_results_of_removed_inputs(ctx):
+    guest = outcome(ctx, "results = open('results', 'ab', 0); open('input', 'w').close()",
+                    "if os.path.exists('input'): results.write(b'row'); os.remove('input')")
+    ctx.expect((named_files(guest), in_work(ctx, "results").read_text()) == (["input", "results"], "row"), guest.err)

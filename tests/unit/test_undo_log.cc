@@ -195,7 +195,8 @@ TEST_CASE("the warning about repeated files is bounded, and covers those that it
     CHECK(repeats.warning().empty());
     for (int frame = 0; frame < 1000; frame++) repeats.add_file(fmt::format("/run/frame{:03}", frame));
     CHECK(repeats.warning().ends_with("/run/frame019, and at least 236 more like /run/frame*"));
-    for (const char* path : {"/a/.git/index.lock", "/a/LOCK/", "/a/run.pid", "/sys/power/state", "pipe:[7]"})
+    for (const char* path :
+         {"/a/.git/index.lock", "/a/LOCK/", "/a/run.pid", "/a/joblock", "/locks/a", "/sys/power/state", "pipe:[7]"})
         CHECK(!may_be_changed_twice(path));
-    for (const char* path : {"/a/block7", "/locks/clock.dat", "/dev/shm/state"}) CHECK(may_be_changed_twice(path));
+    for (const char* path : {"/a/block7", "/a/wall-clock.dat", "/dev/shm/state"}) CHECK(may_be_changed_twice(path));
 }
