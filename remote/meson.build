@@ -26,7 +26,7 @@ remote_sources = [
   'signals/actions.cc', 'signals/pending.cc', 'signals/signal_delivery.cc', 'signals/signal_masks.cc',
   'lifecycle/clone_queue.cc', 'lifecycle/execs.cc', 'lifecycle/guest_stops.cc', 'lifecycle/next_thread.cc',
   'lifecycle/quick_threads.cc', 'lifecycle/restorer.cc',
-  'checkpoints/changed_pages.cc', 'checkpoints/checkpoint_source.cc', 'checkpoints/snapshots.cc',
+  'checkpoints/changed_pages.cc', 'checkpoints/checkpoint_source.cc', 'checkpoints/snapshots.cc', 'checkpoints/split_remaps.cc',
   'families/base_stub.cc', 'families/families.cc', 'families/stub_layout.cc',
   'migration/cores.cc', 'migration/migration_destination.cc', 'migration/migration_source.cc',
   'migration/old_copies.cc', 'migration/onward.cc', 'migration/precopy.cc', 'migration/rooms.cc', 'migration/stays.cc',

@@ -74,13 +74,6 @@ void GuestStops::on_stop(Thread& t, int status) {
     signals_.on_delivery(t, signal);
 }
 
-// That would fail here. At home the pieces are one mapping again.
-static bool remaps_split_memory(GuestThread& t) {
-    auto& p = *t.process;
-    p.memory.through(t.tid);
-    return p.stage == GuestProcess::Stage::running && !p.landing && p.memory.is_split(t.at_stop.rdi, t.at_stop.rsi);
-}
-
 // Held by the filter before a call whose registers may have to be rewritten.
 void GuestStops::on_trace_stop(Thread& t) {
     if (!t.process->listener) return restorer_.on_stub_exec_stop(t);
@@ -88,8 +81,8 @@ void GuestStops::on_trace_stop(Thread& t) {
     auto nr = static_cast<uint32_t>(t.at_stop.orig_rax);
     OMX_DEBUG("{}: {} held", t.tid.value, call_name(nr));
     if (t.process->homing && !clones_.has_to_clone(t)) return note_held_wait(t), injector_.rerun_held_call(t);             // at home
-    if (nr == SYS_mremap && remaps_split_memory(t)) {
-        source_.bring_home(*t.process, "it remaps memory that write tracking has split", "mremap");
+    if (nr == SYS_mremap && split_remaps_.should_go_home(t)) {
+        source_.bring_home(*t.process, "it remaps memory that is in several pieces on its node", "");
         return injector_.rerun_held_call(t);
     }
     if (remote_accesses_.on_held_call(t)) return;
@@ -139,6 +132,7 @@ void GuestStops::on_process_end(Process& p, int status, const rusage& usage) {
         p.image_error = WIFSIGNALED(status) ? fmt::format("the stub was killed by signal {}", WTERMSIG(status))
                                             : fmt::format("the stub ended with status {}", WEXITSTATUS(status));
     registry_.forget(p, ProgramEnd::exit);
+    split_remaps_.forget(pid);
     auto& [own, childrens] = timekeeper_.keep_use_of_ended(p, usage);
     if (p.awaited) OMX_DEBUG("{}: wasn't needed", pid.value);
     else if (p.lost) link_.send(FrameType::lost, 0, LostFrame{pid, p.lost->first, p.lost->second});

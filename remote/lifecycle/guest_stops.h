@@ -1,6 +1,7 @@
 // Routes guests' ptrace stops and exits to the component that waits for them. It owns no state. It may call the
 // services and the other core components. A GuestThread or GuestProcess may be gone when on_wait returns.
 #pragma once
+#include "remote/checkpoints/split_remaps.h"
 #include "remote/process/guest.h"
 
 namespace omx {
@@ -65,6 +66,7 @@ private:
     CloneQueue& clones_;
     Restorer& restorer_;
     MigrationSource& source_;
+    SplitRemaps split_remaps_;
 };
 
 }  // namespace omx

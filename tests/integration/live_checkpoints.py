@@ -185,7 +185,9 @@ def case_a_tracked_mapping_with_a_replaced_part_can_grow(ctx):
     replaces = ("import ctypes; middle = ctypes.addressof(ctypes.c_char.from_buffer(a, 1 << 20))\n"
                 "ctypes.CDLL(None).mmap(ctypes.c_long(middle), 1 << 20, 3, 0x32, -1, ctypes.c_long(0)); a[1 << 20] = 1")
     with mortal_cluster(ctx, lab7=()) as site:
-        guest = Marked(ctx, site, TABLES + "fill(1)", replaces, "b.resize(32 << 20)", "a.resize(32 << 20)", SUMS)
+        guest = Marked(ctx, site, TABLES + "fill(1)", replaces,
+                       "b.resize(32 << 20); c.madvise(mmap.MADV_RANDOM, 4096)\n"
+                       "try: c.resize(32 << 20)\nexcept OSError: pass", "a.resize(32 << 20)", SUMS)
         guest.run_step()
         guest.checkpoint()
         guest.run_step()
