@@ -25,6 +25,7 @@ Result<TaskBoard> TaskBoard::make(size_t jobs, TaskLimits limits) {
     board.head_.reset(static_cast<BoardHead*>(at), [bytes](void* mapped) { munmap(mapped, bytes); });
     board.counts_ = reinterpret_cast<std::atomic<int32_t>*>(board.head_.get() + 1);
     board.set_limits(limits);
+    board.set_spare_bytes(INT64_MAX);
     return board;
 }
 

@@ -19,6 +19,7 @@ struct BoardHead {
     std::atomic<TaskLimits> limits;
     std::atomic<int32_t> all;
     std::atomic<bool> is_closed;
+    std::atomic<uint64_t> spare_bytes;
 };
 
 // One job's place on the board. Without one there are no limits.
@@ -29,6 +30,8 @@ public:
 
     // No process may arrive, but guests may still fork.
     [[nodiscard]] bool is_closed() const { return head_ && head_->is_closed; }
+    // What any job could take at the daemon's last sample without meeting a memory limit.
+    [[nodiscard]] uint64_t spare_bytes() const { return head_ ? head_->spare_bytes.load() : INT64_MAX; }
     void publish(size_t tasks) const;
     // Whether a job that has `tasks` may have `more`.
     [[nodiscard]] bool allows(size_t tasks, size_t more = 1) const;
@@ -48,6 +51,7 @@ public:
     [[nodiscard]] TaskQuota quota(size_t slot) const { return {*head_, counts_[slot]}; }
     [[nodiscard]] bool is_full() const { return head_->all >= head_->limits.load().node; }
     void set_limits(TaskLimits limits) { head_->limits = limits; }
+    void set_spare_bytes(uint64_t bytes) { head_->spare_bytes = bytes; }
     void set_closed(bool is_closed) { head_->is_closed = is_closed; }
 
 private:

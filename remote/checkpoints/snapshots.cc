@@ -51,7 +51,8 @@ bool is_in_snapshot(const Region& region) {
 bool Snapshots::has_room_for(HomePid guest, uint64_t bytes) const {
     auto others = std::ranges::count_if(guests_, [](const auto& each) { return each.second.value != 0; });
     return setup_.snapshots && monotonic_seconds() >= shortage_ends_ &&
-           memory_status(guest).available / static_cast<uint64_t>(2 + others) > bytes;
+           std::min(memory_status(guest).available, setup_.tasks.spare_bytes()) / static_cast<uint64_t>(2 + others) >
+               bytes;
 }
 
 std::optional<pid_t> Snapshots::free_id() const {

@@ -141,7 +141,12 @@ void GuestAccounts::sample() {
     }
     cgroups_->tighten();
     double wait_s = limiter_.update(usage, of_cgroup.value_or(sum), machine, now);
-    for (const auto& [session, job] : limiter_.jobs()) enforce(session, job, now);
+    uint64_t spare = limiter_.for_guests(machine).available;
+    for (const auto& [session, job] : limiter_.jobs()) {
+        enforce(session, job, now);
+        spare = std::min(spare, soft_limit(job.ceiling) - std::min(soft_limit(job.ceiling), job.bytes));
+    }
+    board_.set_spare_bytes(spare);
     wait_s = std::max(wait_s, kRestPerSample * static_cast<double>(std::clock() - cpu_before) / CLOCKS_PER_SEC);
     if (!usage.empty())
         next_sample_.ring_in(std::chrono::microseconds(static_cast<int64_t>(std::min(wait_s, 1.0) * 1e6)));

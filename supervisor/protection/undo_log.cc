@@ -290,8 +290,8 @@ bool UndoLog::complete_repeated_open(const Context& context, const Pending& open
 bool UndoLog::explain_own_open(const Context& context, int number) {
     const auto& descriptor = known_.at(number);
     auto* appended = changes_.find(descriptor.id);
-    auto copy =
-        appended && can_write(descriptor.flags) ? get_descriptor(context.pidfd, context.pid, number) : UniqueFd();
+    if (!appended || !can_write(descriptor.flags)) return false;
+    auto copy = get_descriptor(context.pidfd, context.pid, number);
     auto lease = copy ? FileLease::take(copy.get(), F_WRLCK) : nullptr;
     if (lease && !(appended->is_locked && appended->watch->uses().is_met)) appended->watch->explain_open();
     return lease != nullptr;

@@ -194,3 +194,18 @@ def case_a_tracked_mapping_with_a_replaced_part_can_grow(ctx):
         guest.run_step()
         ctx.expect(site.rows()[guest.pid]["place"] == "lab7", "an ordinary mremap has brought it home")
         guest.expect_native_end(recoveries=0)
+
+
+def case_no_snapshot_is_taken_near_a_memory_limit(ctx):
+    with mortal_cluster(ctx, lab7=["--job-memory=100M"]) as site:
+        guest = Marked(ctx, site, TABLES + "for table in tables: table[::4096] = b'x' * 4096",
+                       "while not os.path.exists('3'):\n"
+                       "    for table in tables: table[::4096] = os.urandom(4096)", "print('done')")
+        guest.run_step()
+        guest.next()
+        with rate_limit("eth0", "100mbit", site.nodes["lab7"].host):
+            command = site.cluster.start(ctx.stage.omxsup, "checkpoint", guest.pid)
+            wait_until(ctx, lambda: command.poll() is not None or site.nodes["lab7"].snapshots(), "no checkpoint")
+            ctx.expect(command.returncode == 0, "it has got a snapshot")
+        guest.recover()
+        guest.expect_native_end()
