@@ -155,6 +155,8 @@ bool CheckpointPlanner::checkpoint_first(Process& p, uint32_t nr, bool is_carria
 
 Status CheckpointPlanner::order(Process& p, uint64_t client) {
     if (!setup_.node_features.has(Feature::checkpoints)) return fail(std::string(kNodeTakesNoCheckpoints));
+    // That may wait for room without a time limit.
+    if (p.state.is_recovering()) return fail("it is being restored from its checkpoint");
     if (!protections_.find(p.pid)) {
         p.steering.recover = RecoverMode::automatic;
         if (protections_.mode_of(p) == RecoverMode::off)
