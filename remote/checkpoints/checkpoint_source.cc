@@ -98,7 +98,8 @@ bool CheckpointSource::take(const Request& request, bool may_be_live) {
 void CheckpointSource::send_shared(const Request& request) {
     if (estimate_shared_bytes(request.pid) == 0) return;
     Shared message{request.pid, request.number, {}};
-    for (auto [start, end] : shared_pages(request.pid, OtherSide::of(request.pid, true).family.rooms))
+    auto rooms = rooms_in(guests_.process(request.pid)->homing->regions);
+    for (auto [start, end] : shared_pages(request.pid, family_of(request.pid, rooms).rooms))
         if (message.pages.size() < Shared::kMaxRanges) message.pages.push_back({start, end});
     if (!message.pages.empty()) send(message, Link::Priority::bulk);
 }

@@ -29,9 +29,9 @@ void MigrationSource::begin_way_home(Process& p, const std::string& reason) {
     auto lends = [&](auto& other) { return other.second->lender == p.pid; };
     bool may = setup_.rooms && !asks_for_checkpoint(reason) && !p.homing && !p.frozen && !p.lender.value && !shares_all_memory(p) &&
                std::ranges::none_of(guests_.processes(), lends);
+    if (may) checkpoints_.yield_to_precopy(p.pid);                 // A mapping that is still tracked gets no room.
     auto other = may ? OtherSide::of(p.pid, setup_.features.has(Feature::families)) : OtherSide();
     if (other.rooms.empty()) return bring_home(p, reason, "");
-    checkpoints_.yield_to_precopy(p.pid);
     p.going_ahead = std::make_unique<GoingAhead>(reason, std::move(other));
     link_.send(FrameType::expect, 0, p.going_ahead->other.expect(p.pid, {}));
     look_who_goes_ahead();
