@@ -209,7 +209,7 @@ def thaw(play):
 
 
 def strike(play, node, blow):
-    """Returns when each guest of that node runs at home again. Only one that was not shown as protected may be lost."""
+    """Returns when each guest of that node runs elsewhere. Only one that was not shown as protected may be lost."""
     shown = {actor: row for actor, row in rows_of(play).items() if row["place"] == node}
     play.last_kill = time.monotonic()
     blow()

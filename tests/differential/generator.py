@@ -9,6 +9,7 @@ from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
 from .operations import Operations
 from .phases import Phase
 from .places import DIRECTORIES, PLACES, PROGRAMS, SIZES
+from .rollbacks import rollback_steps
 from .snapshots import checkpoint_steps
 from .transfers import slow_transfers
 
@@ -37,6 +38,8 @@ class Generator:
         self.prelude = changing_ancestors(random.Random(f"ancestors {seed}")) if self.user != "root" else []
         if victim := {2: "source", 4: "destination"}.get(seed % 15):
             self.prelude[:0] = slow_transfers(random.Random(f"transfers {seed}"), victim)
+        if self.recover == "auto" and seed % 4 == 3:
+            self.prelude[:0] = rollback_steps(random.Random(f"rollbacks {seed}"), self.file_system)
         if self.recover != "off" and seed % 4 == 3:
             self.prelude[:0] = checkpoint_steps(random.Random(f"checkpoints {seed}"), self.recover)
         self.threads = self.chance.randint(1, THREADS)
@@ -310,5 +313,6 @@ def generate(seed):
     if seed % 14 == 13 and seed > 26:
         generator = Generator(seed)
         settings = {**generator.job().settings, "recover": "repeat"}
-        return Job(settings, tuple(checkpoint_steps(generator.chance, "repeat")))
+        steps = checkpoint_steps(generator.chance, "repeat") + rollback_steps(generator.chance, generator.file_system)
+        return Job(settings, tuple(steps))
     return Generator(seed).job()

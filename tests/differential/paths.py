@@ -30,7 +30,9 @@ EVENTS = ("event: move to a node", "event: move home", "event: checkpoint", "eve
 TRANSFERS = ("event: killed source of pages", "event: killed destination of pages", "link: compression")
 CHECKPOINTS = ("checkpoint: digests alone", "checkpoint: rollback to a snapshot", "undo: files written again")
 FROZEN_SERVER = "event: frozen file server"
-REQUIRED = (*SERVED, *UNDONE.values(), "undo: truncation", *EVENTS, *TRANSFERS, *CHECKPOINTS)
+ONWARD_RECOVERY, NO_CGROUP = "event: recovery on another node", "skipped for lack of a cgroup: a home without room"
+REPEATED_PROGRESS = "undo: progress shown again"
+REQUIRED = (*SERVED, *UNDONE.values(), "undo: truncation", *EVENTS, *TRANSFERS, *CHECKPOINTS, REPEATED_PROGRESS)
 
 
 def count_served_calls(path, reached):
@@ -54,6 +56,7 @@ def report(counts_of_jobs, skipped_places, places):
     """Prints the counts, and returns the paths that were never reached."""
     reached = sum(counts_of_jobs, collections.Counter())
     wanted = [*REQUIRED, *[FROZEN_SERVER] * ("fuse" not in skipped_places),
+              *[ONWARD_RECOVERY] * (not reached[NO_CGROUP]),
               *(f"place: {name}" for name in places if name not in skipped_places)]
     for name in [*wanted, *sorted(reached.keys() - wanted)]:
         print(f"{reached[name]:9} in {sum(bool(counts[name]) for counts in counts_of_jobs):4} jobs: {name}")

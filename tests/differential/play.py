@@ -17,7 +17,9 @@ from .waiting import PATIENCE_S, Fault
 
 EXIT_STATUS = 7
 SEMAPHORE = f"differential-{os.getpid()}"
-RECOVERY_LINE = re.compile(r"^omxsup: .* continues at home from .*\n", re.M)
+# No two lines of progress are alike. Those just before the line that says so may follow it again, whole and in order.
+REPEATED_OUTPUT = re.compile(r"^((?:progress .*\n)+)(?=omxsup: .* its output since the checkpoint appears again.*\n\1)",
+                             re.M)
 
 
 class Play:
@@ -36,6 +38,7 @@ class Play:
         self.reached = collections.Counter()
         self.last_kill, self.frozen_mount = None, None
         self.stalled = []
+        self.recovery_places = {"at home"}
 
     def results(self, steps):
         """Yields the results of each step, and at last the exit status and the files that are left."""
@@ -104,7 +107,11 @@ class Play:
         results = [result for actor in reversed(self.members()) for result in self._end(actor.name)]
         complaints = self.testbed.await_supervisors([*self.place.helpers, self.actors[OUTSIDER].pid])
         count_served_calls(self.stats, self.reached)
-        return results + [("supervisors", complaints), ("stderr", RECOVERY_LINE.sub("", self.errors.read_text()))]
+        return results + [("supervisors", complaints), ("stderr", self._stderr_without_recoveries())]
+
+    def _stderr_without_recoveries(self):
+        text = REPEATED_OUTPUT.sub("", self.errors.read_text())
+        return re.sub(rf"^omxsup: .* continues ({'|'.join(self.recovery_places)}) from .*\n", "", text, flags=re.M)
 
     def _resolve(self, operation):
         """Without its process, @B names a pid that cannot exist. The programs to copy are in the tools' directory."""

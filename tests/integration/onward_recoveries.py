@@ -109,6 +109,25 @@ def case_an_ushered_process_that_waits_in_a_read_is_recovered_on_another_node(ct
         holder.do("grow 1").expect_whole(171)
 
 
+def case_a_recovery_under_always_goes_from_node_to_node_and_repeats_nothing(ctx):
+    """Nobody asks for a checkpoint, and each node dies just after the process has read a command and answered it."""
+    with cgroups(ctx, memory_mib=SMALL_HOME_MIB) as group, \
+            mortal_cluster(ctx, home_cgroups=group, lab7=(), lab8=(), lab9=()) as site:
+        holder, place = holders.Holder(ctx, site.run("--recover=always", *holders.command(ctx))).do("grow 0"), "lab7"
+        site.send(holder.pid, place)
+        site.cluster.omxsup("migrate", holder.do(f"grow {MIB}").pid, "balance")
+        for recoveries in 1, 2:
+            holder.do("grow 1")
+            site.nodes[place].kill()
+            found = CONTINUES.fullmatch(line := holder.next_message())
+            if not found or found[1] not in site.nodes or not line.endswith(" ago\n"):
+                raise RuntimeError(f"instead of an exact recovery on a node: {line!r}")
+            place = found[1]
+            site.await_row(holder.pid, "its arrival", place=place, recoveries=recoveries, protection="protected")
+        holder.expect_whole(MIB + 2)
+        ctx.expect(group.oom_kills() == 0, "home has run out of memory")
+
+
 def case_several_recoveries_go_to_other_nodes_from_their_first_checkpoints(ctx):
     """The images with which they have left home are all that protects them."""
     with cgroups(ctx, memory_mib=260) as group, mortal_cluster(ctx, home_cgroups=group, lab7=(), lab8=()) as site:

@@ -226,8 +226,17 @@ static long do_await(char** w) {
     return result < 0 ? -1 : (long)checksum(0, token, result);
 }
 
-const Operation process_operations[] = {
-    {"child", do_child},   {"program", do_program}, {"run", do_run},       {"spawn", do_spawn},     {"copy", do_copy},
-    {"thread", do_thread}, {"fork", do_fork},       {"wait", do_wait},     {"exit", do_exit},       {"sleep", do_sleep},
-    {"poke", do_poke},     {"mailbox", do_mailbox}, {"signal", do_signal}, {"signals", do_signals}, {"meet", do_meet},
-    {"post", do_post},     {"await", do_await},     {"action", do_action}, {"limit", do_limit},     {NULL, NULL}};
+// TITLE. Its repetitions are numbered.
+static long do_progress(char** w) {
+    char line[kTextBytes];
+    snprintf(line, sizeof line, "progress %s %u\n", w[0], repetition);
+    return write(STDERR_FILENO, line, strlen(line));
+}
+
+const Operation process_operations[] = {{"child", do_child},   {"program", do_program},   {"run", do_run},
+                                        {"spawn", do_spawn},   {"copy", do_copy},         {"thread", do_thread},
+                                        {"fork", do_fork},     {"wait", do_wait},         {"exit", do_exit},
+                                        {"sleep", do_sleep},   {"poke", do_poke},         {"mailbox", do_mailbox},
+                                        {"signal", do_signal}, {"signals", do_signals},   {"meet", do_meet},
+                                        {"post", do_post},     {"await", do_await},       {"action", do_action},
+                                        {"limit", do_limit},   {"progress", do_progress}, {NULL, NULL}};
