@@ -20,6 +20,9 @@
 namespace omx {
 namespace {
 
+// The undo log does not know which file the node has opened from its cache.
+constexpr FileId kAnyFile{};
+
 using Verdict = CallGuard::Verdict;
 
 bool is_in_image(const Epoch& epoch, HomeTid tid) {
@@ -120,7 +123,7 @@ bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHea
                       (kind == CallClass::reads_at && head.nr != SYS_mmap);
     if (!only_reads) return false;
     auto file = epoch.undo.file_behind(protections_.context_of(p, guest), static_cast<int>(head.args[0]));
-    return file && !epoch.output.has(*file);
+    return file && *file != kAnyFile && !epoch.output.has(*file);
 }
 
 bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head, CallClass kind, View body) {
@@ -165,7 +168,7 @@ bool CallGuard::may_be_crossed(Process& p, Protection& guest, const CallHead& wr
             case CallClass::seeks:
             case CallClass::writes: {
                 auto file = file_of(call.guest[call.nr == SYS_mmap ? 4 : 0]);
-                return file && file == file_of(write.args[0]);
+                return file && (*file == kAnyFile || file == file_of(write.args[0]));
             }
             default:
                 return call.nr == SYS_lseek;

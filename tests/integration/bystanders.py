@@ -328,24 +328,46 @@ def case_a_rollback_skips_no_record_of_a_shared_input(ctx):
 
 
 def case_an_open_that_crosses_a_held_write_reads_it(ctx):
-    """A long chain of links makes the open slow."""
+    """A long chain of links makes the open slow. A mount elsewhere makes Linux count each link twice, up to 40."""
     in_work(ctx, "d").mkdir()
-    for number in range(30):
+    for number in range(19):
         in_work(ctx, f"link{number}").symlink_to("d/../" * 800 + (f"link{number - 1}" if number else "log"))
     program = """
 import os, threading, time
 log, both, opened = os.open('log', os.O_WRONLY | os.O_CREAT), threading.Barrier(2), []
 def opener():
     while both.wait() is not None:
-        opened.append(os.open('link29', os.O_RDONLY))
+        opened.append(os.open('link18', os.O_RDONLY))
         both.wait()
+threading.excepthook = lambda failure: (os.write(2, str(failure).encode()), os._exit(1))
 threading.Thread(target=opener, daemon=True).start()
 for size in range(1, 41):
     both.wait()
-    time.sleep(size / 20_000)
+    time.sleep(size / 32_000)
     os.write(log, b'x')
     both.wait()
     assert len(os.pread(opened[0], 99, 0)) == size
     os.close(opened.pop())"""
+    with mortal_cluster(ctx, lab7=()) as site:
+        finish(ctx, site.run("--on=lab7", "--recover=always", "/usr/bin/python3", "-Sc", program), 0)
+
+
+def case_a_file_that_the_node_opens_has_a_held_write(ctx):
+    """The node opens a file by itself only if that has not changed for a second."""
+    program = """
+import os, time
+log = os.open('log', os.O_WRONLY | os.O_CREAT)
+looks = [lambda file: len(os.pread(file, 99, 0)), lambda file: len(os.read(file, 99)),
+         lambda file: os.lseek(file, 0, os.SEEK_END), lambda file: os.fstat(file).st_size]
+os.write(log, b'x')
+for size, look in enumerate(looks, 2):
+    os.fsync(log)
+    time.sleep(1.1)
+    for _ in range(5):
+        open('log', 'rb', 0).read()
+    file = os.open('log', os.O_RDONLY)
+    os.write(log, b'x')
+    assert look(file) == size, size
+    os.close(file)"""
     with mortal_cluster(ctx, lab7=()) as site:
         finish(ctx, site.run("--on=lab7", "--recover=always", "/usr/bin/python3", "-Sc", program), 0)
