@@ -8,6 +8,15 @@
 #include "supervisor/base/job_setup.h"
 
 namespace omx {
+namespace {
+
+bool may_use_lock(FileCall kind) { return kind == FileCall::claims_name || kind == FileCall::removes_name; }
+
+bool will_fail(FileCall kind, EntryKind found) {
+    return found != EntryKind::unknown && (found == EntryKind::missing) == (kind == FileCall::removes_name);
+}
+
+}  // namespace
 
 ProgressOutputs RepeatRules::outputs() const { return {setup_.messages.get(), setup_.command}; }
 
@@ -25,7 +34,7 @@ Repeat RepeatRules::of_write(Protection& guest, const UndoLog::Context& context,
 
 bool RepeatRules::is_file_effect(Protection& guest, const UndoLog::Context& context, const CallHead& call) {
     auto kind = file_call_of(call.nr, call.args);
-    if (kind < FileCall::writes) return kind != FileCall::none;
+    if (kind < FileCall::writes) return kind != FileCall::none && kind != FileCall::claims_name;
     return present(guest.epoch).undo.file_behind(context, changed_descriptor(call)).has_value();
 }
 
@@ -51,13 +60,16 @@ std::vector<std::string> RepeatRules::paths_of(HomePid pid, const CallHead& head
 }
 
 // Even an effect that may be repeated is better made once, as long as that costs little. A checkpoint before an open
-// would only stand in the middle of a new file. A second run could not rename a file from before the checkpoint.
+// would only stand in the middle of a new file. A second run could not claim or remove a name again, or rename a file
+// from before the checkpoint.
 bool RepeatRules::prefers_checkpoint(Protection& guest, HomePid pid, const CallHead& call, View body) {
     auto& undo = present(guest.epoch).undo;
     auto kind = file_call_of(call.nr, call.args);
-    if (kind == FileCall::renames && guest.mode == RecoverMode::repeat) {
+    if ((kind == FileCall::renames || may_use_lock(kind)) && guest.mode == RecoverMode::repeat) {
         auto paths = paths_of(pid, call, body);
-        return paths.empty() || !undo.names().is_rewritten(paths.front());
+        if (paths.empty()) return true;
+        if (kind == FileCall::renames) return !undo.names().is_rewritten(paths.front());
+        return !will_fail(kind, entry_kind_of(call.tid, paths.front()));
     }
     return kind != FileCall::opens && kind != FileCall::closes && guest.schedule.is_cheap() &&
            undo.repeats().is_empty();
@@ -71,16 +83,20 @@ bool RepeatRules::admit(Protection& guest, const UndoLog::Context& context, cons
         if (!admit_progress(guest, context, call)) return false;
         return guest.schedule.on_repeat(monotonic_seconds(), false), true;
     }
-    if (guest.mode != RecoverMode::repeat || !is_file_effect(guest, context, call) || epoch.has_far_reaching_call())
-        return false;
+    if (guest.mode != RecoverMode::repeat || epoch.has_far_reaching_call()) return false;
+    if (!may_use_lock(kind) && !is_file_effect(guest, context, call)) return false;
     auto paths = paths_of(context.pid, call, body);
     if (paths.empty() || !std::ranges::all_of(paths, may_be_changed_twice)) return false;
+    if (may_use_lock(kind)) {
+        auto found = entry_kind_of(call.tid, paths.front());
+        // A checkpoint that is on its way can carry the call, so it is not staked on a guess.
+        if (will_fail(kind, found) || (found == EntryKind::unknown && !epoch.previous()))
+            return epoch.undo.expect_failure(call), true;
+        if (found != EntryKind::data) return false;
+    }
     // Home holds a closed file until the next checkpoint, and a second run would miss a name from before this one.
-    auto& names = epoch.undo.names();
-    bool is_urgent = kind == FileCall::closes || (kind == FileCall::removes_name && !repeats.has_file(paths.front())) ||
-                     (kind == FileCall::renames && !names.is_rewritten(paths.front()));
-    if (names.is_vacated(paths.back()) ||
-        (kind == FileCall::renames && !names.note_rename(paths.front(), paths.back())) ||
+    bool is_urgent = kind == FileCall::closes || (kind == FileCall::removes_name && !repeats.has_file(paths.front()));
+    if ((kind == FileCall::renames && !epoch.undo.names().note_rename(paths.front(), paths.back())) ||
         !epoch.undo.admit_repeated(context, call, Repeat::file, paths.front()))
         return false;
     for (auto& path : paths) repeats.add_file(std::move(path));

@@ -280,7 +280,7 @@ bool UndoLog::complete_repeated_open(const Context& context, const Pending& open
     auto* descriptor = look_up(context, number);
     if (!descriptor || descriptor->kind != Descriptor::Kind::file) return false;
     descriptor->is_new = true;
-    descriptor->is_rewritten = call.nr == SYS_creat || (call.args[call.nr == SYS_openat ? 2 : 1] & (O_TRUNC | O_EXCL));
+    descriptor->is_rewritten = call.nr == SYS_creat || (call.args[call.nr == SYS_openat ? 2 : 1] & O_TRUNC);
     if (descriptor->is_rewritten) names_.note_rewritten(open.path);
     explain_own_open(context, number);
     return changes_.keep(descriptor->id, Repeat::file);
@@ -307,12 +307,13 @@ void UndoLog::cut() {
     existing_.clear();
     obstacles_.reset();
     kept_files_ = 0;
-    changes_.cut(), names_.cut();
+    names_ = {};
+    changes_.cut();
 }
 
 void UndoLog::forget_before_cut() {
     originals_before_cut_.clear();
-    changes_.forget_before_cut(), names_.forget_before_cut();
+    changes_.forget_before_cut();
 }
 
 void UndoLog::remove_cut() {
@@ -320,7 +321,7 @@ void UndoLog::remove_cut() {
         kept_files_ += static_cast<bool>(original.file);
         originals_[number] = std::move(original);
     }
-    changes_.remove_cut(), names_.remove_cut();
+    changes_.remove_cut();
 }
 
 // An appended file is held already. Before Linux 6.10 even O_PATH would raise an event there.
@@ -389,6 +390,7 @@ bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result) {
     auto number = static_cast<int>(call.args[0]), made = static_cast<int>(result);
     if (kind == CallClass::closes) known_.erase(number);
     if (result < 0) return existing_.erase(tid), true;
+    if (kind == CallClass::barrier) return false;
     if (kind == CallClass::opens)
         return is_repeated ? complete_repeated_open(context, node.mapped(), made) : complete_open(context, call, made);
     if (kind == CallClass::duplicates && made != number) {

@@ -34,6 +34,8 @@ public:
     bool admit(const Context&, const CallHead&, CallClass, Repeat repeat = Repeat::never);
     // For a call whose effect stays at a rollback. False if its descriptor or offset could not be restored.
     bool admit_repeated(const Context&, const CallHead&, Repeat, const std::string& path = {});
+    // For a call that has no effect if it fails. `complete` reports its success.
+    void expect_failure(const CallHead& call) { pending_[call.tid] = {.call = call, .kind = CallClass::barrier}; }
     NameHistory& names() { return names_; }
     Repeats& repeats() { return changes_.repeats(); }
     // Whether a file is still open that a repeated open has created or emptied.

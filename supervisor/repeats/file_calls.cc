@@ -6,6 +6,8 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "loader/os/local_files.h"
+
 namespace omx {
 namespace {
 
@@ -22,13 +24,15 @@ constexpr auto kFileCalls = [] {
     return std::to_array<FileCallRow>({
         // clang-format off
         {SYS_open, opens, 0}, {SYS_creat, opens, 0}, {SYS_openat, opens, 1, -1, true},
-        {SYS_mkdir, changes_name, 0}, {SYS_mkdirat, changes_name, 1, -1, true},
-        {SYS_link, changes_name, 1}, {SYS_linkat, changes_name, 3, -1, true},
-        {SYS_symlink, changes_name, 1}, {SYS_symlinkat, changes_name, 2, -1, true},
-        {SYS_chmod, changes_name, 0}, {SYS_fchmodat, changes_name, 1, -1, true},
-        {SYS_chown, changes_name, 0}, {SYS_lchown, changes_name, 0}, {SYS_fchownat, changes_name, 1, -1, true},
-        {SYS_utime, changes_name, 0}, {SYS_utimes, changes_name, 0}, {SYS_utimensat, changes_name, 1, -1, true},
-        {SYS_truncate, changes_name, 0}, {SYS_setxattr, changes_name, 0},
+        {SYS_mkdir, claims_name, 0}, {SYS_mkdirat, claims_name, 1, -1, true},
+        {SYS_link, claims_name, 1}, {SYS_linkat, claims_name, 3, -1, true},
+        {SYS_symlink, claims_name, 1}, {SYS_symlinkat, claims_name, 2, -1, true},
+        {SYS_chmod, changes_named_file, 0}, {SYS_fchmodat, changes_named_file, 1, -1, true},
+        {SYS_chown, changes_named_file, 0}, {SYS_lchown, changes_named_file, 0},
+        {SYS_fchownat, changes_named_file, 1, -1, true},
+        {SYS_utime, changes_named_file, 0}, {SYS_utimes, changes_named_file, 0},
+        {SYS_utimensat, changes_named_file, 1, -1, true},
+        {SYS_truncate, changes_named_file, 0}, {SYS_setxattr, changes_named_file, 0},
         {SYS_unlink, removes_name, 0}, {SYS_unlinkat, removes_name, 1, -1, true}, {SYS_rmdir, removes_name, 0},
         {SYS_rename, renames, 0, 1}, {SYS_renameat, renames, 1, 3, true},
         {SYS_renameat2, renames, 1, 3, true},
@@ -60,7 +64,8 @@ bool names_lock(std::string_view path) {
 }  // namespace
 
 FileCall file_call_of(uint32_t nr, const CallArgs& args) {
-    if (nr == SYS_renameat2 && (args[4] & RENAME_EXCHANGE)) return FileCall::none;
+    if (nr == SYS_renameat2 && static_cast<uint32_t>(args[4])) return FileCall::none;
+    if ((nr == SYS_open || nr == SYS_openat) && (args[nr == SYS_open ? 1 : 2] & O_EXCL)) return FileCall::claims_name;
     return nr == SYS_utimensat && !args[1] ? FileCall::changes_attributes : row_of_file_call(nr).kind;
 }
 
@@ -87,6 +92,19 @@ std::vector<std::string> paths_changed_by(const HomeCall& call) {
         paths.push_back((path.has_filename() ? path : path.parent_path()).string());
     }
     return paths;
+}
+
+EntryKind entry_kind_of(HomeTid tid, const std::string& path) {
+    constexpr uint64_t kMostLockBytes = 4096;
+    constexpr int kFlags = AT_SYMLINK_NOFOLLOW | AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT;
+    const std::filesystem::path seen = fmt::format("/proc/{}/root{}", tid.value, path);
+    MountView mounts(tid);
+    auto directory = find_local_file(seen.parent_path(), mounts);
+    struct statx facts{};
+    if (!directory || statx(directory.get(), seen.filename().c_str(), kFlags, STATX_BASIC_STATS, &facts) < 0)
+        return errno == ENOENT ? EntryKind::missing : EntryKind::unknown;
+    bool is_data = S_ISREG(facts.stx_mode) && facts.stx_nlink == 1 && facts.stx_size > kMostLockBytes;
+    return is_data ? EntryKind::data : EntryKind::may_be_lock;
 }
 
 bool may_be_changed_twice(std::string_view path) {

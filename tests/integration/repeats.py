@@ -84,9 +84,9 @@ os.pwrite(table, b'H', 0); os.write(table, b' row'); os.close(table)"""
 
 
 def case_repeat_writes_files_again_and_names_them(ctx):
-    guest = outcome(ctx, "table = os.open('table', os.O_RDWR | os.O_CREAT, 0o644); os.write(table, b'head')", SNAPSHOTS,
-                    mode=None, policy="recover = 'repeat'")
-    ctx.expect(named_files(guest) == ["copy", "data.h5", "frames", "new", "state", "table"], guest.err)
+    guest = outcome(ctx, "table = os.open('table', os.O_RDWR | os.O_CREAT, 0o644); os.write(table, b'head')\n"
+                    "os.mkdir('frames')", SNAPSHOTS, mode=None, policy="recover = 'repeat'")
+    ctx.expect(named_files(guest) == ["copy", "data.h5", "new", "state", "table"], guest.err)
     found = [in_work(ctx, name).read_text() for name in ("state", "frames/copy", "data.h5", "table")]
     ctx.expect(found == ["state", "state", "data", "Head row"], found)
 
@@ -106,7 +106,7 @@ def case_repeat_keeps_what_others_have_appended(ctx):
 
 def case_repeat_does_not_cover_messages_and_locks(ctx):
     locked = "file = open('file', 'w'); fcntl.flock(file, fcntl.LOCK_EX)"
-    for at_home, away in [("", "print('result')"), (locked, "file.close()"), ("", "os.mkdir('results.lock')"),
+    for at_home, away in [("", "print('result')"), (locked, "file.close()"), ("", "open('run.lock', 'w')"),
                           ("", "fcntl.lockf(open('file', 'w'), fcntl.LOCK_EX)"),
                           ("", locked + "; open('guarded', 'w').close()")]:
         ctx.expect(outcome(ctx, at_home, away).status == 125, f"{away} is repeated")
@@ -115,12 +115,24 @@ def case_repeat_does_not_cover_messages_and_locks(ctx):
     ctx.expect(guest.status == 125, "a lock that another process uses is taken again")
 
 
+LOCKS = [("os.mkdir('turn')", "os.rmdir('turn')"), ("open('turn', 'x').write('me')", "os.remove('turn')"),
+         ("os.link('data', 'turn')", "os.remove('turn')"), ("os.symlink('data', 'turn')", "os.remove('turn')"),
+         ("os.rename('data', 'turn')", "os.rename('turn', 'data')")]
+
+
+def case_repeat_does_not_take_or_release_a_lock_file_twice(ctx):
+    data = "open('data', 'w').write('x' * 5000); "
+    for take, release in LOCKS:
+        ctx.expect(outcome(ctx, data, take).status == 125, f"{take} is repeated")
+        ctx.expect(outcome(ctx, data + take, release).status == 125, f"the release after {take} is repeated")
+
+
 def case_repeat_does_not_rename_a_new_file_over_old_data(ctx):
     guest = outcome(ctx, "open('log', 'w').write('old')", "os.rename('log', 'log.1'); open('log', 'w').close()")
     ctx.expect((guest.status, in_work(ctx, "log.1").read_text()) == (125, "old"), guest.err)
 
 
 def case_repeat_keeps_the_results_of_removed_inputs(ctx):
-    guest = outcome(ctx, "results = open('results', 'ab', 0); open('input', 'w').close()",
+    guest = outcome(ctx, "results = open('results', 'ab', 0); open('input', 'w').write('x' * 5000)",
                     "if os.path.exists('input'): results.write(b'row'); os.remove('input')")
     ctx.expect((named_files(guest), in_work(ctx, "results").read_text()) == (["input", "results"], "row"), guest.err)
