@@ -50,11 +50,6 @@ int become_stub(void* argument) {
     return kNoExec;
 }
 
-void discard(pid_t child) {
-    kill(child, SIGKILL);
-    while (waitpid(child, nullptr, __WALL) < 0 && errno == EINTR) {}
-}
-
 }  // namespace
 
 void kill_and_reap(pid_t pid) {
@@ -87,7 +82,7 @@ Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const
     // Before 6.2 who shares memory with us can't be about to enter another time namespace.
     if (child < 0 && (!in_our_memory || errno == EINVAL)) child = make(0);
     if (child < 0) return fail_errno("this node can't make another process");
-    auto give_up = [&](std::string why) { discard(child); return fail(std::move(why)); };
+    auto give_up = [&](std::string why) { kill_and_reap(child); return fail(std::move(why)); };
     if (child != pid.value)
         return give_up(fmt::format("this node can't give a process the number {} (it is taken)", pid.value));
     if (!tracee::seize_guest(HomeTid(child))) return give_up(fmt::format("can't trace the stub: {}", strerror(errno)));
