@@ -2,6 +2,7 @@
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/os/local_files.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "protocol/syscalls/remote_memory.h"
 #include <algorithm>
@@ -98,11 +99,18 @@ bool Others::have_no_part_in(const MapsEntry& e, const ProcDir& process, int fil
     if (file >= 0 ? fstat(file, &st) < 0 || st.st_nlink > 0 : !other_names(process, e).empty()) return false;
     if (!open_) {
         open_.emplace();
-        for (auto pid : all_processes())
-            if (pid.value != getpid())
+        for (auto pid : all_processes()) {
+            if (pid.value == getpid()) continue;
+            auto its = find_unless_locked(HomeTid(pid.value), [pid] {
+                std::vector<FileId> ids;
                 for_each_open_file(fmt::format("/proc/{}", pid.value), [&](auto& opened, auto&) {
-                    open_->insert({opened.st_dev, opened.st_ino});
+                    ids.push_back({opened.st_dev, opened.st_ino});
                 });
+                return ids;
+            });
+            if (!its) return open_.reset(), false;
+            open_->insert(its->begin(), its->end());
+        }
     }
     return !open_->contains(e.id()) && !who_maps(e);
 }

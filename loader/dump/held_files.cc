@@ -10,6 +10,7 @@
 #include <memory>
 
 #include "loader/os/cpu_usage.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/text_scan.h"
 
 namespace omx {
@@ -27,6 +28,11 @@ std::multimap<std::string, int> descriptors_by_name(HomeTid tid) {
         if (length > 0) all.emplace(std::string(name.data(), static_cast<size_t>(length)), number);
     }
     return all;
+}
+
+std::multimap<std::string, int> descriptors_unless_locked(HomeTid tid) {
+    return find_unless_locked(tid, [tid] { return descriptors_by_name(tid); })
+        .value_or(std::multimap<std::string, int>());
 }
 
 Status holds_no_fanotify(HomePid pid) {

@@ -8,8 +8,10 @@
 #include <unistd.h>
 
 #include <array>
+#include <charconv>
 
 #include "loader/os/automounts.h"
+#include "loader/os/process_locks.h"
 #include "protocol/base/detached_thread.h"
 
 namespace omx {
@@ -53,6 +55,23 @@ bool is_on_procfs(const struct statx& facts) {
         return std::pair(root.stx_dev_major, root.stx_dev_minor);
     }();
     return std::pair(facts.stx_dev_major, facts.stx_dev_minor) == proc;
+}
+
+// Following a link of /proc/PID may need that process's lock. Lookups are frequent, so a thread is spent only where
+// waiting could be a deadlock.
+UniqueFd find_in_procfs(UniqueFd directory, const std::string& name, std::string_view whole_path) {
+    pid_t owner = 0;
+    if (take_name(whole_path) == "proc") {
+        auto digits = take_name(whole_path);
+        std::from_chars(digits.begin(), digits.end(), owner);
+    }
+    if (!owner || !has_seen_file_servers() || !job_may_have_file_server())
+        return UniqueFd(openat(directory.get(), name.c_str(), kPathOnly));
+    auto found = find_unless_locked(HomeTid(owner), [at = std::make_shared<UniqueFd>(std::move(directory)), name] {
+        UniqueFd file(openat(at->get(), name.c_str(), kPathOnly));
+        return std::pair(std::move(file), errno);
+    });
+    return found && found->first ? std::move(found->first) : refusal(found ? found->second : kServed);
 }
 
 }  // namespace
@@ -111,7 +130,8 @@ UniqueFd find_local_file(const std::string& path, MountView& mounts) {
             if (!at) return refusal(kServed);
             continue;
         }
-        UniqueFd next(openat(at.get(), name.c_str(), kPathOnly | (jumps ? 0 : O_NOFOLLOW)));
+        auto next = jumps ? find_in_procfs(std::exchange(at, {}), name, path)
+                          : UniqueFd(openat(at.get(), name.c_str(), kPathOnly | O_NOFOLLOW));
         if (!next || jumps || !cached_statx(next.get(), "", facts) || !S_ISLNK(facts.stx_mode)) {
             at = std::move(next);
             continue;

@@ -17,6 +17,7 @@
 
 #include "loader/os/automounts.h"
 #include "loader/os/cpu_usage.h"
+#include "loader/os/process_locks.h"
 #include "protocol/base/unique_fd.h"
 
 namespace omx {
@@ -207,9 +208,12 @@ MountKind MountView::of_descriptor(int fd) {
 bool MountView::may_reach_servers() {
     const auto& ours = own_mounts();
     auto is_in_our_namespace = [&](const char* link) {
-        struct statx facts{};
-        return cached_statx(AT_FDCWD, fmt::format("/proc/{}/{}", thread_.value, link).c_str(), facts) &&
-               (ours.by_id(facts.stx_mnt_id) || is_internal(device_in(facts)));
+        auto facts = find_unless_locked(thread_, [path = fmt::format("/proc/{}/{}", thread_.value, link)] {
+            struct statx found{};
+            cached_statx(AT_FDCWD, path.c_str(), found);
+            return found;
+        });
+        return facts && facts->stx_mask && (ours.by_id(facts->stx_mnt_id) || is_internal(device_in(*facts)));
     };
     bool may_reach = ours.has_servers() || !is_in_our_namespace("root") || !is_in_our_namespace("exe");
     has_seen_servers() |= may_reach;

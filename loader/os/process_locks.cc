@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <csignal>
+#include <filesystem>
 #include <future>
 #include <map>
 
@@ -79,6 +80,14 @@ std::optional<std::string> ask_on_thread(HomeTid about, std::function<std::strin
 
 std::string read_unless_locked(HomeTid tid, const std::string& name) {
     auto read = [path = fmt::format("/proc/{}/{}", tid.value, name)] { return read_proc_file(path); };
+    return ask_unless_locked(tid, std::move(read)).value_or("");
+}
+
+std::string read_link_unless_locked(HomeTid tid, const std::string& name) {
+    auto read = [path = fmt::format("/proc/{}/{}", tid.value, name)] {
+        std::error_code gone;
+        return std::filesystem::read_symlink(path, gone).string();
+    };
     return ask_unless_locked(tid, std::move(read)).value_or("");
 }
 

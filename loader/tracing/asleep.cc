@@ -1,6 +1,5 @@
 #include "loader/tracing/asleep.h"
 
-#include <fmt/core.h>
 #include <linux/futex.h>
 #include <sched.h>
 #include <sys/syscall.h>
@@ -9,7 +8,7 @@
 #include <fstream>
 #include <sstream>
 
-#include "loader/os/cpu_usage.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 
@@ -93,7 +92,7 @@ std::optional<uint64_t> sleeps_of(HomeTid tid) {
 }
 
 BlockedCall blocked_call(HomeTid tid) {
-    std::istringstream text(read_proc_file(fmt::format("/proc/{}/syscall", tid.value)));
+    std::istringstream text(read_unless_locked(tid, "syscall"));
     BlockedCall call;
     uint64_t stack = 0;
     text >> call.nr >> std::hex;

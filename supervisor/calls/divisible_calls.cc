@@ -2,6 +2,7 @@
 
 #include <sys/syscall.h>
 
+#include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "loader/tracing/asleep.h"
 #include "remote/process/guest_process_memory.h"
@@ -62,8 +63,10 @@ std::optional<msghdr> divisible_message(uint64_t nr, const CallArgs& args, Guest
 }
 
 Status may_interrupt_calls(HomePid pid) {
+    auto unanswered = unanswered_questions();
     for (auto tid : tasks_of(pid)) {
         auto call = blocked_call(tid);
+        if (unanswered_questions() != unanswered) return fail("it waits for a file server");
         if (is_indivisible(pid, tid, call))
             return fail(fmt::format("thread {} waits in {}, which a migration would cut short", tid.value,
                                     call_name(static_cast<uint32_t>(call.nr))));

@@ -2,7 +2,6 @@
 
 #include <sys/stat.h>
 
-#include <filesystem>
 #include <sstream>
 
 #include "loader/dump/held_files.h"
@@ -41,8 +40,7 @@ uint64_t shape_of_arguments(HomePid pid) {
 StagePipes pipes_of(HomePid pid) {
     auto pipe_at = [pid](int fd) -> uint64_t {
         constexpr std::string_view kPipe = "pipe:[";
-        std::error_code closed;
-        auto name = std::filesystem::read_symlink(fmt::format("/proc/{}/fd/{}", pid.value, fd), closed).string();
+        auto name = read_link_unless_locked(HomeTid(pid.value), fmt::format("fd/{}", fd));
         return name.starts_with(kPipe) ? std::strtoull(name.c_str() + kPipe.size(), nullptr, 10) : 0;
     };
     return {pipe_at(STDIN_FILENO), pipe_at(STDOUT_FILENO)};
@@ -74,7 +72,7 @@ double round_trips_for(HomePid pid, double reads, double writes) {
     constexpr double kFew = 100, kServedShare = 1.0 / 64;
     if (reads + writes < kFew) return reads + writes;
     bool reads_wait = false, writes_wait = false;
-    for (const auto& [name, fd] : descriptors_by_name(HomeTid(pid.value))) {
+    for (const auto& [name, fd] : descriptors_unless_locked(HomeTid(pid.value))) {
         bool is_device = name.starts_with("/dev/") && !name.starts_with("/dev/shm/") &&
                          !name.starts_with("/dev/pts/") && name != "/dev/null";
         struct stat link{};

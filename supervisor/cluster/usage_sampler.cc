@@ -67,7 +67,8 @@ void UsageSampler::sample_secrets(Entry& entry, uint64_t locked_kib, double now)
     auto& secrets = entry.secrets;
     secrets.locks_much = locked_kib > LockedPages::kMostBytes / 1024;
     if (entry.report.usage.demand <= kBusy || now < secrets.next_look) return;
-    secrets.is_dumpable = check_dumpable(HomeTid(entry.process.pid.value)).has_value();
+    HomeTid tid(entry.process.pid.value);
+    secrets.is_dumpable = find_unless_locked(tid, [tid] { return check_dumpable(tid).has_value(); }).value_or(true);
     secrets.next_look = now + kAgainS;
 }
 

@@ -2,6 +2,7 @@
 
 #include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "supervisor/process/kept_files.h"
 
@@ -24,13 +25,14 @@ std::optional<std::vector<FileHolder>> HolderScan::holders_of(int ours) {
     auto before = used_cpu_time();
     auto name = link_of_descriptor(ours);
     std::vector<FileHolder> holders;
+    auto unanswered = unanswered_questions();
     for (auto pid : all_processes()) {
         if (pid.value == getpid()) continue;
-        auto descriptors = descriptors_by_name(HomeTid(pid.value));
+        auto descriptors = descriptors_unless_locked(HomeTid(pid.value));
         for (auto [at, end] = descriptors.equal_range(name); at != end; ++at) holders.push_back({pid, at->second});
     }
     paid_at_ = std::max(paid_at_, now) + kTimePerScanTime * (used_cpu_time() - before);
-    if (name != link_of_descriptor(ours)) return std::nullopt;
+    if (name != link_of_descriptor(ours) || unanswered_questions() != unanswered) return std::nullopt;
     return holders;
 }
 

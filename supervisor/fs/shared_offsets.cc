@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "loader/dump/held_files.h"
+#include "loader/os/process_locks.h"
 #include "supervisor/process/process_table.h"
 
 namespace omx {
@@ -19,12 +20,14 @@ bool may_share_offset(HomePid pid, const cache::InheritedDescriptor& descriptor,
     if (lstat(link.c_str(), &mode) == 0 && (mode.st_mode & S_IWUSR)) return false;
     std::error_code error;
     auto name = std::filesystem::read_symlink(link, error);
+    auto unanswered = unanswered_questions();
     bool is_held = std::ranges::any_of(table.processes(), [&](const auto& other) {
         return other.first != pid && other.second->state.is_remote() &&
-               descriptors_by_name(HomeTid(other.first.value)).contains(name.native());
+               descriptors_unless_locked(HomeTid(other.first.value)).contains(name.native());
     });
     // The file may have been renamed during the search.
-    return is_held || error || name != std::filesystem::read_symlink(link, error);
+    return is_held || unanswered_questions() != unanswered || error ||
+           name != std::filesystem::read_symlink(link, error);
 }
 
 }  // namespace

@@ -111,11 +111,9 @@ bool ProgramTraits::may_read_processes(HomePid pid, const std::string& program) 
     if (is_interpreter(program)) return true;
     // It reads only the names of its ancestors there, and makes very many calls.
     if (file_name_of(program) == "git") return false;
-    auto directory = fmt::format("/proc/{}/", pid.value);
     if (traits_of_program(pid).reads_processes) return true;
     auto leads_to_proc = [&](const char* link) {
-        std::error_code gone;
-        return std::filesystem::read_symlink(directory + link, gone).native().starts_with("/proc");
+        return read_link_unless_locked(HomeTid(pid.value), link).starts_with("/proc");
     };
     return read_unless_locked(HomeTid(pid.value), "cmdline").contains("/proc") || leads_to_proc("cwd") ||
            leads_to_proc("fd/0");

@@ -7,6 +7,7 @@
 #include <map>
 
 #include "loader/os/local_files.h"
+#include "loader/os/process_locks.h"
 
 namespace omx {
 namespace {
@@ -19,7 +20,8 @@ std::map<ServedProgramKey, ServedProgram>& served_programs() {
 }
 
 UniqueFd program_file_of(HomePid pid) {
-    return UniqueFd(open(fmt::format("/proc/{}/exe", pid.value).c_str(), O_PATH | O_CLOEXEC));
+    auto find = [pid] { return UniqueFd(open(fmt::format("/proc/{}/exe", pid.value).c_str(), O_PATH | O_CLOEXEC)); };
+    return find_unless_locked(HomeTid(pid.value), find).value_or(UniqueFd());
 }
 
 std::optional<ServedProgramKey> key_of_program(int file) {

@@ -85,6 +85,17 @@ uint64_t lockable_bytes_of(HomePid pid) {
     auto process = ProcDir::open(pid);
     return process ? lockable_bytes(*process).value_or(0) : 0;
 }
+
+Status is_in_our_namespaces(HomePid pid) {
+    for (auto space : {"pid", "pid_for_children", "time", "time_for_children"}) {
+        std::error_code gone;
+        auto its = std::filesystem::read_symlink(fmt::format("/proc/{}/ns/{}", pid.value, space), gone);
+        if (gone == std::errc::permission_denied) return fail("it is non-dumpable");
+        if (its != std::filesystem::read_symlink(fmt::format("/proc/self/ns/{}", space), gone))
+            return fail(fmt::format("it is in a {} namespace of its own", std::string_view(space).substr(0, 4)));
+    }
+    return {};
+}
 }  // namespace
 
 Status may_leave(HomePid pid, bool is_deputy) {
@@ -97,14 +108,8 @@ Status may_leave(HomePid pid, bool is_deputy) {
     // The int3s of a new deputy would unblock it and let it through. A deputy's own int3 is pending for a moment, and never blocked.
     auto pending = status.mask("ShdPnd") | (status.mask("SigPnd") & (is_deputy ? status.mask("SigBlk") : ~uint64_t{0}));
     if (pending >> (SIGTRAP - 1) & 1) return fail("a SIGTRAP is pending");
-    for (auto space : {"pid", "pid_for_children", "time", "time_for_children"}) {
-        std::error_code gone;
-        auto its = std::filesystem::read_symlink(fmt::format("/proc/{}/ns/{}", pid.value, space), gone);
-        if (gone == std::errc::permission_denied) return fail("it is non-dumpable");
-        if (its != std::filesystem::read_symlink(fmt::format("/proc/self/ns/{}", space), gone))
-            return fail(fmt::format("it is in a {} namespace of its own", std::string_view(space).substr(0, 4)));
-    }
-    return {};
+    auto is_in_ours = find_unless_locked(HomeTid(pid.value), [pid] { return is_in_our_namespaces(pid); });
+    return is_in_ours ? *is_in_ours : fail("it waits for a file server");
 }
 
 // ---- its image ----

@@ -21,14 +21,15 @@
 namespace omx {
 
 bool has_descriptor_of(HomeTid tid, int fd) {
-    struct stat ours, theirs;
+    struct stat ours;
     if (fstat(fd, &ours) < 0) return false;
-    auto name = link_of_descriptor(fd);
-    return std::ranges::any_of(descriptors_by_name(tid), [&](auto& each) {
+    auto is_ours = [tid, ours, name = link_of_descriptor(fd)](auto& each) {
         if (ours.st_nlink > 0 ? each.first != name : !each.first.ends_with(" (deleted)")) return false;
+        struct stat theirs;
         return cached_stat(fmt::format("/proc/{}/fd/{}", tid.value, each.second), theirs) &&
                theirs.st_ino == ours.st_ino && theirs.st_dev == ours.st_dev;
-    });
+    };
+    return find_unless_locked(tid, [=] { return std::ranges::any_of(descriptors_by_name(tid), is_ours); }).value_or(false);
 }
 
 // A process may fork and exit while the others are read, so new processes are searched too. On a busy machine there are

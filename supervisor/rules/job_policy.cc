@@ -1,5 +1,6 @@
 #include "supervisor/rules/job_policy.h"
 
+#include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "policy/cluster/away_budgets.h"
 #include "protocol/base/monotonic.h"
@@ -40,7 +41,9 @@ bool take(AwayBudgets& budgets, const PlacementRules& rules, double bytes = 0) {
 }  // namespace
 
 std::string why_forbidden(const Policy& policy, HomePid pid, Steering steering, const NodeName& node) {
-    return why_not(rules_of_process(policy, pid, program_of(pid), steering).placement, node);
+    auto program = find_unless_locked(HomeTid(pid.value), [pid] { return program_of(pid); });
+    if (!program) return "it waits for a file server";
+    return why_not(rules_of_process(policy, pid, *program, steering).placement, node);
 }
 
 Status steer(Steering& steering, std::string_view order) {

@@ -144,11 +144,12 @@ class FileServer:
 
 
 def describe_waits(pid):
-    """Where each thread of a process waits in the kernel."""
+    """Where each thread of a process waits in the kernel. These files cannot be read during an exec."""
     lines = []
     for task in pathlib.Path(f"/proc/{pid}/task").glob("*"):
-        with contextlib.suppress(OSError):
-            wchan, call, stack = ((task / name).read_text() for name in ("wchan", "syscall", "stack"))
+        with contextlib.suppress(subprocess.SubprocessError):
+            wchan, call, stack = (subprocess.check_output(["cat", task / name], text=True, timeout=2)
+                                  for name in ("wchan", "syscall", "stack"))
             frames = (line.split()[1].partition("+")[0] for line in stack.splitlines())
             lines.append(f"thread {task.name} of {pid}: wchan={wchan} syscall={call.strip()}\n  {' < '.join(frames)}")
     return "\n".join(lines)

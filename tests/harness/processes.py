@@ -91,8 +91,9 @@ def _parents():
     for pid, inode in found:
         if _outsiders.get(pid) == inode:
             outside.add(pid)
-        elif stat := _read(pid, "stat"):
-            parents[pid] = int(stat.rpartition(")")[2].split()[1])
+        # `stat` would wait for another test's process that is held in an exec.
+        elif parent := _read(pid, "status").partition("\nPPid:")[2]:
+            parents[pid] = int(parent.split()[0])
     for pid, inode in found:
         is_root = pid <= 2 and parents.get(pid) == 0            # init and kthreadd
         if (is_root or parents.get(pid) in outside) and pid != _harness:

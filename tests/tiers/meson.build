@@ -71,7 +71,8 @@ soak_cases = '''
   a_chain_is_never_wrong_in_a_thousand_cuts_with_keys
 '''.split()
 
-# Cases that measure the load of the machine. They run after all others, one at a time, and as nobody.
+# Cases that measure the load of the machine, or hold a process in its exec, which disturbs every search of /proc.
+# They run after all others, one at a time, and as nobody.
 alone_cases = '''
   three_commands_balance_a_job the_demo_shows_a_job_spread programs_are_placed_when_they_start
   jobs_outlive_their_daemon_and_a_dead_node a_node_refuses_a_process_that_does_not_fit
@@ -83,6 +84,7 @@ alone_cases = '''
   separate_jobs_wait_for_memory_and_say_so a_job_keeps_its_queue_while_the_daemon_is_gone forks_wait_for_memory
   tasks_that_wait_for_each_other_all_begin a_guest_returns_for_its_calls_and_leaves_when_it_computes
   tasks_that_read_pipes_wait_for_memory an_ushered_process_that_waits_in_a_read_is_recovered_on_another_node
+  a_process_is_asked_to_move_while_it_waits_for_a_file_server
 '''.split()
 
 # Likewise, but only the soak runs them.
