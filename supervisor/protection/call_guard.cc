@@ -288,7 +288,12 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
             cached_stat(fmt::format("/proc/{}/fd/{}", t.tid.value, head.result), facts))
             temporary_files_.add(p.pid, facts);
     }
-    if (!guest->epoch) return;
+    if (!guest->epoch) {
+        // On a busy home, a store to remote memory can take longer than the pause that ends a burst.
+        if (call.nr == SYS_futex && class_of(call.nr, call.guest) == CallClass::barrier)
+            guest->schedule.on_effect(monotonic_seconds());
+        return;
+    }
     if (head.result == 0 && call.nr == SYS_futex && class_of(call.nr, call.guest) == CallClass::waits)
         return expose_by(p, call.nr);
     auto& undo = guest->epoch->undo;

@@ -22,6 +22,7 @@ public:
         latest_ = now + std::max(1.0, quiet_);
         due_ = now + quiet_;
     }
+    void expect_effects(double now) { advance(CheckpointPurpose::warm_up, now); }
     void on_effect(double now) { due_ = std::min(latest_, std::max(due_, now + std::min(quiet_, kQuiet))); }
     // The guest stays protected, but a checkpoint would make its rollback exact again.
     void on_repeat(double now, bool is_urgent) {
@@ -48,7 +49,8 @@ public:
     // 0 stands for a guest that is idle or busy with something else.
     void on_declined(double now, double expected) {
         if (expected > 0) expected_ = expected;
-        if (purpose_ == CheckpointPurpose::repeats && !is_cheap())
+        if ((purpose_ == CheckpointPurpose::repeats && !is_cheap()) ||
+            (purpose_ == CheckpointPurpose::warm_up && expected > 0))
             purpose_ = CheckpointPurpose::periodic, due_ = taken_ + kPeriod;
         if (expected <= 0) due_ = now + (purpose_ == CheckpointPurpose::periodic ? kPeriod : 5 * kQuiet);
     }
@@ -60,7 +62,7 @@ public:
     void on_taken(double now, double pause, CheckpointPurpose purpose, PausePool& pool) {
         budget_.charge(purpose, pause, now, pool);
         // The node knows better what the next one will take, and asking it costs little.
-        expected_ = pause;
+        if (purpose != CheckpointPurpose::warm_up) expected_ = pause;
         asks_node_ = has_paused_ = true;
         purpose_ = CheckpointPurpose::periodic;
         taken_ = now;
@@ -71,7 +73,7 @@ public:
     // What the last checkpoint has cost the guest while it ran beside its snapshot.
     void on_snapshot_cost(double now, double cost, CheckpointPurpose purpose, PausePool& pool) {
         budget_.charge(purpose, cost, now, pool);
-        expected_ += cost;
+        if (purpose != CheckpointPurpose::warm_up) expected_ += cost;
     }
 
     // For each checkpoint: whether it has followed the last one closely, with a signal in between.
@@ -102,7 +104,8 @@ private:
         return has_paused_ ? std::clamp(expected_ / 4, 0.002, kQuiet) : kQuiet;
     }
     void advance(CheckpointPurpose purpose, double due) {
-        if (purpose_ == CheckpointPurpose::periodic || purpose == CheckpointPurpose::forced) purpose_ = purpose;
+        using enum CheckpointPurpose;
+        if (purpose_ == periodic || purpose_ == warm_up || purpose == forced) purpose_ = purpose;
         due_ = std::min(due_, due);
     }
 

@@ -10,7 +10,8 @@ enum class CheckpointPurpose : uint8_t {
     before_call,  // The guest is about to be exposed.
     repeats,      // A rollback would repeat an effect.
     exposed,
-    forced,  // By "always" or by a command.
+    forced,   // By "always" or by a command.
+    warm_up,  // It reads all memory while the guest is protected, so that the one after its first effect is short.
 };
 
 // What a supervisor's guests have left unused. It protects short-lived ones, which have earned nothing yet.

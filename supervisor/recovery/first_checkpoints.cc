@@ -1,9 +1,11 @@
 #include "supervisor/recovery/first_checkpoints.h"
 
 #include "loader/image/image_check.h"
+#include "loader/image/remote_regions.h"
 #include "loader/os/task_status.h"
 #include "loader/pages/family.h"
 #include "protocol/base/masks.h"
+#include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/process/migration_registry.h"
@@ -11,6 +13,17 @@
 #include "supervisor/recovery/unshared_memory.h"
 
 namespace omx {
+namespace {
+
+// The semaphores of a pool are remote memory, and each use of one exposes the worker.
+bool is_large_worker(const Protection& guest) {
+    constexpr uint64_t kLargeBytes = 16 << 20;
+    const auto& pages = present(guest.pages);
+    return guest.epoch && guest.mode != RecoverMode::always && bytes_of(pages.ranges()) > kLargeBytes &&
+           std::ranges::any_of(guest.epoch->checkpoint.image.files, [](const FileKey& key) { return is_remote(key); });
+}
+
+}  // namespace
 namespace {
 
 // An image for a node differs from one for home in these.
@@ -128,6 +141,8 @@ bool FirstCheckpoints::step(Process& p) {
     if (is_done) {
         present(guest.pages).commit(false);
         guest.base = kFirstCheckpoint;
+        if (setup_.node_features.has(Feature::live_checkpoints) && is_large_worker(guest))
+            guest.schedule.expect_effects(monotonic_seconds());
     } else {
         give_up(p, guest, is_done.error().what);
     }
@@ -140,8 +155,9 @@ void FirstCheckpoints::end_storing(Process& p) {
 }
 
 bool FirstCheckpoints::store_some() {
-    if (!storing_.empty()) step(*table_.process(storing_.begin()->first));
-    return !storing_.empty();
+    if (storing_.empty()) return false;
+    step(*table_.process(storing_.begin()->first));
+    return true;
 }
 
 void FirstCheckpoints::finish(Process& p) {

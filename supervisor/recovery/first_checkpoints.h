@@ -25,7 +25,7 @@ public:
     // It takes the image.
     void on_departure(Process&, Departure&);
 
-    // In every turn of the loop. True: there is more to do.
+    // In every turn of the loop. False: there was nothing to do.
     bool store_some();
     [[nodiscard]] bool is_storing(HomePid pid) const { return storing_.contains(pid); }
     // Before anything changes the deputy's memory.

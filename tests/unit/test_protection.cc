@@ -90,6 +90,20 @@ TEST_CASE("a guest that is exposed again and again is not paused all the time") 
     CHECK(paused < 0.01 * 600);
 }
 
+TEST_CASE("a warm-up is tried once, and does not delay the checkpoint after it") {
+    PausePool pool;
+    CheckpointSchedule schedule(0);
+    schedule.expect_effects(0.1);
+    CHECK(schedule.due_at() == 0.1);
+    auto too_large = schedule;
+    too_large.on_declined(0.1, 2);
+    CHECK(too_large.due_at() == CheckpointSchedule::kPeriod);
+    schedule.on_taken(0.12, 0.02, CheckpointPurpose::warm_up, pool);
+    schedule.on_snapshot_cost(0.2, 0.08, CheckpointPurpose::warm_up, pool);
+    schedule.on_exposed(0.4);
+    CHECK(schedule.due_at() < 0.405);
+}
+
 TEST_CASE("retained signals merge as pending ones do, and are bounded") {
     RetainedSignals signals({signal_of(SIGUSR1)});
     for (int number : {SIGUSR1, SIGUSR2, 40, 40}) CHECK(signals.add(signal_of(number)));
