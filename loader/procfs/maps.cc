@@ -169,7 +169,9 @@ Result<std::vector<MapsEntry>> read_smaps(const ProcDir& process) {
     std::vector<MapsEntry> entries;
     std::string buffer(1 << 16, '\0');
     for (size_t used = 0;;) {
-        auto n = ::read(file->get(), buffer.data() + used, buffer.size() - used);
+        // The kernel walks a mapping's pages twice if its entry overflows the page in which a read is prepared.
+        constexpr size_t kReadBytes = 2816;
+        auto n = ::read(file->get(), buffer.data() + used, std::min(buffer.size() - used, kReadBytes));
         if (n < 0) return fail_errno("memory map");
         used += static_cast<size_t>(n);
         if (n > 0 && used < buffer.size() / 2) continue;           // a read gives a page at most
