@@ -35,7 +35,9 @@ bool GroupRole::has_work() const {
 }
 
 bool GroupRole::goes_on() {
-    if (!lent_.empty()) std::erase_if(lent_, [now = monotonic_seconds()](auto& each) { return each.second < now; });
+    std::erase_if(lent_, [this](const auto& each) {
+        return each.second.until < monotonic_seconds() || !group_.rows()[each.second.to].is_running();
+    });
     has_had_process_ |= !table_.processes().empty();
     close_idle_link();
     publish();
@@ -159,9 +161,9 @@ void GroupRole::pause() {
     if (!group_.rows().empty()) group_.rows()[group_.id()].paused_until = monotonic_seconds() + kRefusalPauseS;
 }
 
-void GroupRole::await_return(HomePid pid) {
+void GroupRole::await_return(HomePid pid, SupervisorId from) {
     constexpr std::chrono::seconds kLongestMove{60};
-    lent_[pid] = monotonic_seconds() + static_cast<double>(kLongestMove.count());
+    lent_[pid] = {from, monotonic_seconds() + static_cast<double>(kLongestMove.count())};
     next_look_.ring_in(kLongestMove + std::chrono::seconds(1));
 }
 

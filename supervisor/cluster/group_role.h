@@ -59,7 +59,7 @@ public:
     // The node has refused a program.
     void pause();
     // A process has been handed over, and comes back if its move is refused.
-    void await_return(HomePid);
+    void await_return(HomePid, SupervisorId from);
     void end_return(HomePid pid) { lent_.erase(pid); }
 
 private:
@@ -80,7 +80,11 @@ private:
     Hooks hooks_;
 
     bool has_described_node_ = false, retains_pages_ = false;
-    std::map<HomePid, double> lent_;
+    struct Loan {
+        SupervisorId to = kLeader;
+        double until = 0;
+    };
+    std::map<HomePid, Loan> lent_;
     double used_at_ = monotonic_seconds();
     bool has_had_process_ = false, is_winding_down_ = false, has_let_go_ = false;
     BusyShare own_share_, worker_share_;

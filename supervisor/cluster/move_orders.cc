@@ -152,7 +152,7 @@ void MoveOrders::gather(Running& order, Process& p) {
         handed.outcome = outcome_of(error.empty() ? "" : "it can't leave: " + error);
         has_news_ = true;
         if (!error.empty() || !handed.command) return;
-        role_.await_return(pid);
+        role_.await_return(pid, handed.target);
         control_.refuse(handed.command, kChangesSupervisor);
     });
     order.step = Step::handing_over;
