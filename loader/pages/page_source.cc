@@ -146,6 +146,7 @@ Result<size_t> PageSource::read(uint64_t address, size_t bytes) {
                process_vm_readv(tid_.value, &into, 1, &from, 1, 0) == static_cast<ssize_t>(bytes);
     if (all) return bytes;
     auto got = ::pread(memory_.get(), into.iov_base, bytes, static_cast<off_t>(address));
+    if (got < 0 && errno == EIO && skips_vanished_) return 0;
     // Behind the end of a file that is shared: nobody can have used it.
     if (got < 0 && errno == EIO && everything_) got = 0;
     if (got < 0 || (got < static_cast<ssize_t>(kPage) && !everything_))

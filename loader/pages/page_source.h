@@ -44,6 +44,8 @@ public:
     };
     // Is shown all that is read, in order, whether it is given or not.
     void show(std::function<void(Run)> to) { shown_to_ = std::move(to); }
+    // For the child of a vfork, whose parent's other threads may unmap memory meanwhile.
+    void skip_vanished_pages() { skips_vanished_ = true; }
     // Its failure takes the place of the end.
     void check_at_end(std::function<Status()> check) { final_check_ = std::move(check); }
     // The next run of at most `most_bytes`, without pages of zeroes at its ends, but for those of files. nullopt: that
@@ -71,6 +73,7 @@ private:
     bool everything_ = false, of_file_ = false;    // of the range that they are in
     std::shared_ptr<PageDigests> there_;           // likewise
     Run to_compare_;                               // in buffer_
+    bool skips_vanished_ = false;
     bool can_scan_ = true;             // PAGEMAP_SCAN, Linux 6.7
     // Aligned as its source is: on some CPUs a copy to a slightly greater offset in the page is much slower.
     struct alignas(4096) Page { std::array<std::byte, 4096> bytes; };

@@ -48,8 +48,16 @@ bool may_have_room(const MapsEntry& e) {
 
 uint64_t anonymous_bytes(HomePid pid) { return TaskStatus(pid).number("RssAnon").value_or(0) << 10; }
 
-bool watches(int userfault, const std::vector<Room>& rooms) {
-    return enable_write_tracking(userfault) && std::ranges::all_of(rooms, [&](auto& room) { return track_writes(userfault, room.range); });
+// A mapping may have grown since its room was chosen. Tracking a part would split it, and its next mremap would fail.
+bool watches(HomePid pid, int userfault, const std::vector<Room>& rooms) {
+    if (!enable_write_tracking(userfault)) return false;
+    auto mappings = maps_of(pid);
+    return std::ranges::all_of(rooms, [&](const Room& room) {
+        auto range = room.range;
+        for (auto& e : mappings)
+            if (e.start < range.end && e.end > range.start) range = {std::min(e.start, range.start), std::max(e.end, range.end)};
+        return track_writes(userfault, range);
+    });
 }
 
 }  // namespace
@@ -132,7 +140,7 @@ Result<Precopy> Precopy::stop_and_copy(HomePid pid, OtherSide other) {
 }
 
 Result<Precopy> Precopy::begin(HomePid pid, UniqueFd userfault, OtherSide other) {
-    if (reads_past_page_tables(pid) || !watches(userfault.get(), other.rooms)) userfault.reset();
+    if (reads_past_page_tables(pid) || !watches(pid, userfault.get(), other.rooms)) userfault.reset();
     if (!userfault && !other.digests) other.digests = std::make_shared<PageDigests>(other.seed);
     auto precopy = stop_and_copy(pid, std::move(other));
     if (precopy) precopy->userfault_ = std::move(userfault), precopy->has_rounds_ = true;

@@ -544,6 +544,7 @@ void MigrationSource::on_ready(const ReadyFrame& ready) {
     if (auto begun = asks_for_checkpoint(h.reason) ? checkpoints_.begin_pass(*p) : Status(); !begun) return cannot_go_home(*p, begun.error().what);
     auto pages = PageSource::open(HomeTid(*p->threads.begin()), std::move(h.own));
     if (!pages) return cannot_go_home(*p, pages.error().what);
+    if (p->lender.value) pages->skip_vanished_pages();
     // A dying thread clears its id in memory, which can still be read while other threads hold it.
     pages->check_at_end([threads = p->threads]() -> Status {
         uint64_t mask = 0;
