@@ -259,7 +259,7 @@ Status FileChanges::roll_back(const Borrow& borrow) {
             return fail(opened_by_others(file));
     }
     if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
-    // An effect that stays may build on an append, as the removal of an input does on its result.
+    // An effect that stays may build on an append, as emptying an input does on its result.
     for (auto& [id, file] : appended_)
         if (repeats_.has_files() && file.expected != file.original) try_to_keep(id);
     // A mount changes no name. Before Linux 6.10 this lookup raises an event, so it comes after the last check of

@@ -12,8 +12,9 @@ namespace {
 
 bool may_use_lock(FileCall kind) { return kind == FileCall::claims_name || kind == FileCall::removes_name; }
 
-bool will_fail(FileCall kind, EntryKind found) {
-    return found != EntryKind::unknown && (found == EntryKind::missing) == (kind == FileCall::removes_name);
+std::optional<bool> will_fail(const CallHead& call, const std::string& path) {
+    bool is_claim = file_call_of(call.nr, call.args) == FileCall::claims_name;
+    return name_exists(call.tid, path).transform([&](bool exists) { return exists == is_claim; });
 }
 
 }  // namespace
@@ -34,7 +35,7 @@ Repeat RepeatRules::of_write(Protection& guest, const UndoLog::Context& context,
 
 bool RepeatRules::is_file_effect(Protection& guest, const UndoLog::Context& context, const CallHead& call) {
     auto kind = file_call_of(call.nr, call.args);
-    if (kind < FileCall::writes) return kind != FileCall::none && kind != FileCall::claims_name;
+    if (kind < FileCall::writes) return kind != FileCall::none && !may_use_lock(kind);
     return present(guest.epoch).undo.file_behind(context, changed_descriptor(call)).has_value();
 }
 
@@ -69,7 +70,7 @@ bool RepeatRules::prefers_checkpoint(Protection& guest, HomePid pid, const CallH
         auto paths = paths_of(pid, call, body);
         if (paths.empty()) return true;
         if (kind == FileCall::renames) return !undo.names().is_rewritten(paths.front());
-        return !will_fail(kind, entry_kind_of(call.tid, paths.front()));
+        return !will_fail(call, paths.front()).value_or(false);
     }
     return kind != FileCall::opens && kind != FileCall::closes && guest.schedule.is_cheap() &&
            undo.repeats().is_empty();
@@ -88,19 +89,16 @@ bool RepeatRules::admit(Protection& guest, const UndoLog::Context& context, cons
     auto paths = paths_of(context.pid, call, body);
     if (paths.empty() || !std::ranges::all_of(paths, may_be_changed_twice)) return false;
     if (may_use_lock(kind)) {
-        auto found = entry_kind_of(call.tid, paths.front());
         // A checkpoint that is on its way can carry the call, so it is not staked on a guess.
-        if (will_fail(kind, found) || (found == EntryKind::unknown && !epoch.previous()))
-            return epoch.undo.expect_failure(call), true;
-        if (found != EntryKind::data) return false;
+        if (!will_fail(call, paths.front()).value_or(!epoch.previous())) return false;
+        return epoch.undo.expect_failure(call), true;
     }
-    // Home holds a closed file until the next checkpoint, and a second run would miss a name from before this one.
-    bool is_urgent = kind == FileCall::closes || (kind == FileCall::removes_name && !repeats.has_file(paths.front()));
     if ((kind == FileCall::renames && !epoch.undo.names().note_rename(paths.front(), paths.back())) ||
         !epoch.undo.admit_repeated(context, call, Repeat::file, paths.front()))
         return false;
     for (auto& path : paths) repeats.add_file(std::move(path));
-    guest.schedule.on_repeat(monotonic_seconds(), is_urgent);
+    // Home holds a closed file until the next checkpoint.
+    guest.schedule.on_repeat(monotonic_seconds(), kind == FileCall::closes);
     guest.schedule.on_file_effect(monotonic_seconds());
     return true;
 }

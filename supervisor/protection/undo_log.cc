@@ -221,11 +221,12 @@ bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repea
     auto* descriptor = kind >= FileCall::writes ? look_up(context, number) : nullptr;
     if (repeat == Repeat::progress && kind == FileCall::writes)
         return descriptor && changes_.keep(descriptor->id, repeat);
+    // A database in a transaction would read back the pages of its first run.
+    if (obstacles(context).may_hold_lock) return false;
     // A lock that is held meanwhile may be what keeps others away from this file.
     for (const auto& [other_number, other] : known_)
         if (other.is_locked && (!descriptor || other.id != descriptor->id)) return false;
     if (kind == FileCall::opens) {
-        if (obstacles(context).may_hold_lock) return false;
         pending_[call.tid] = {.call = call, .kind = CallClass::opens, .is_repeated = true, .path = path};
     }
     if (kind < FileCall::writes) return true;

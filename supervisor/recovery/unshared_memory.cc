@@ -2,6 +2,7 @@
 
 #include <random>
 
+#include "loader/os/process_locks.h"
 #include "supervisor/process/outsiders.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/process/shared_files.h"
@@ -15,11 +16,13 @@ bool is_out_of_reach(const SharedFiles::File& file, HomePid owner, const Process
     if (file.large_bytes || file.over || file.users != std::set{owner} || fstat(file.fd.get(), &facts) < 0 ||
         facts.st_nlink > 0)
         return false;
-    return std::ranges::none_of(table.processes(), [&](const auto& each) {
+    auto unanswered = unanswered_questions();
+    bool is_unheld = std::ranges::none_of(table.processes(), [&](const auto& each) {
         const auto& threads = each.second->threads;
         auto live = std::ranges::find_if(threads, [](const auto& thread) { return !thread.second->call.has_ended(); });
         return live != threads.end() && has_descriptor_of(live->first, file.fd.get());
     });
+    return is_unheld && unanswered_questions() == unanswered;
 }
 
 // Home joins the arriving memory that has one inode number, and this must be joined with none.

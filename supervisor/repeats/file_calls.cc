@@ -94,17 +94,14 @@ std::vector<std::string> paths_changed_by(const HomeCall& call) {
     return paths;
 }
 
-EntryKind entry_kind_of(HomeTid tid, const std::string& path) {
-    constexpr uint64_t kMostLockBytes = 4096;
+std::optional<bool> name_exists(HomeTid tid, const std::string& path) {
     constexpr int kFlags = AT_SYMLINK_NOFOLLOW | AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT;
     const std::filesystem::path seen = fmt::format("/proc/{}/root{}", tid.value, path);
     MountView mounts(tid);
     auto directory = find_local_file(seen.parent_path(), mounts);
     struct statx facts{};
-    if (!directory || statx(directory.get(), seen.filename().c_str(), kFlags, STATX_BASIC_STATS, &facts) < 0)
-        return errno == ENOENT ? EntryKind::missing : EntryKind::unknown;
-    bool is_data = S_ISREG(facts.stx_mode) && facts.stx_nlink == 1 && facts.stx_size > kMostLockBytes;
-    return is_data ? EntryKind::data : EntryKind::may_be_lock;
+    if (directory && statx(directory.get(), seen.filename().c_str(), kFlags, 0, &facts) == 0) return true;
+    return errno == ENOENT ? std::optional(false) : std::nullopt;
 }
 
 bool may_be_changed_twice(std::string_view path) {

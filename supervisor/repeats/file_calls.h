@@ -1,5 +1,6 @@
 // The calls whose only effect is on files, which recover = "repeat" lets a process make twice.
 #pragma once
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -12,7 +13,7 @@ enum class FileCall : uint8_t {
     opens,
     changes_named_file,
     claims_name,   // It fails if the name exists, so it may take a lock.
-    removes_name,  // It may release one.
+    removes_name,  // It may release one, or consume an input that a second run needs.
     renames,
     writes,  // The following ones have a descriptor.
     seeks,
@@ -31,9 +32,8 @@ int copied_descriptor(const CallHead&);
 // `call` has its strings in our memory. Empty if a path is bad.
 std::vector<std::string> paths_changed_by(const HomeCall& call);
 
-// What a path leads to, without following its last name. A lock file holds no more than a note on its owner.
-enum class EntryKind : uint8_t { unknown, missing, may_be_lock, data };
-EntryKind entry_kind_of(HomeTid, const std::string& path);
+// It does not follow the last name. Nothing if that cannot be told, as on a file server.
+std::optional<bool> name_exists(HomeTid, const std::string& path);
 
 // False for the kernel's interfaces, and for a name that programs give to a lock.
 bool may_be_changed_twice(std::string_view path);

@@ -22,7 +22,6 @@ public:
     [[nodiscard]] bool is_empty() const { return !has_progress_ && files_.empty(); }
     [[nodiscard]] bool has_files() const { return !files_.empty(); }
     [[nodiscard]] bool has_progress() const { return has_progress_; }
-    [[nodiscard]] bool has_file(const std::string& path) const { return files_.contains(path); }
     [[nodiscard]] int terminal() const { return terminal_.get(); }
     // The end of the line about a recovery.
     [[nodiscard]] std::string warning() const;

@@ -108,6 +108,8 @@ def case_repeat_does_not_cover_messages_and_locks(ctx):
     locked = "file = open('file', 'w'); fcntl.flock(file, fcntl.LOCK_EX)"
     for at_home, away in [("", "print('result')"), (locked, "file.close()"), ("", "open('run.lock', 'w')"),
                           ("", "fcntl.lockf(open('file', 'w'), fcntl.LOCK_EX)"),
+                          ("table = open('table', 'wb+', 0); table.write(b'old'); fcntl.lockf(table, fcntl.LOCK_EX)",
+                           "os.pwrite(table.fileno(), b'new', 0)"),
                           ("", locked + "; open('guarded', 'w').close()")]:
         ctx.expect(outcome(ctx, at_home, away).status == 125, f"{away} is repeated")
     with after_effects(ctx, "", locked + "; file.close()") as guest, open(in_work(ctx, "file")) as file:
@@ -133,6 +135,9 @@ def case_repeat_does_not_rename_a_new_file_over_old_data(ctx):
 
 
 def case_repeat_keeps_the_results_of_removed_inputs(ctx):
-    guest = outcome(ctx, "results = open('results', 'ab', 0); open('input', 'w').write('x' * 5000)",
-                    "if os.path.exists('input'): results.write(b'row'); os.remove('input')")
+    guest = outcome(ctx, "open('input', 'w').write('x' * 5000)",
+                    "open('results', 'w').write(open('input').read()); os.remove('input')")
+    ctx.expect((guest.status, in_work(ctx, "results").read_text()) == (125, "x" * 5000), guest.err)
+    guest = outcome(ctx, "results = open('results', 'ab', 0); open('input', 'w').write('x')",
+                    "if os.path.getsize('input'): results.write(b'row'); os.truncate('input', 0)")
     ctx.expect((named_files(guest), in_work(ctx, "results").read_text()) == (["input", "results"], "row"), guest.err)
