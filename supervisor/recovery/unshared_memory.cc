@@ -34,7 +34,7 @@ FileKey key_for_new_memory() {
 }  // namespace
 
 Status adopt_unshared_memory(Image& image, SharedFiles& shared, const ProcessTable& table, bool is_alone) {
-    constexpr uint64_t kMostSharedBytes = 16 << 20;  // Each checkpoint reads all of it, also where it has no pages.
+    constexpr uint64_t kMostSharedBytes = 512 << 10;  // Each checkpoint reads all of it, also where it has no pages.
     std::map<int32_t, const SharedFiles::File*> adopted;
     for (int32_t index = 0; const auto& key : image.files) {
         const auto* file = shared.find(key.handle);
@@ -57,7 +57,7 @@ Status adopt_unshared_memory(Image& image, SharedFiles& shared, const ProcessTab
         if (adopted.contains(region.file)) adopted_bytes += adopted.at(region.file)->twin.size();
     }
     if (bytes && !is_alone) return fail("it has shared memory");
-    if (bytes + adopted_bytes > kMostSharedBytes) return fail("it has shared memory beyond 16 MiB");
+    if (bytes + adopted_bytes > kMostSharedBytes) return fail("it has shared memory beyond 512 KiB");
     image.storage.reserve(image.storage.size() + adopted_bytes);  // The contents point into it.
     for (auto& region : image.regions) {
         if (auto found = adopted.find(region.file); found != adopted.end()) {
