@@ -105,7 +105,7 @@ def case_an_exposed_process_is_lost_with_the_reason(ctx):
         wait_until(ctx, in_work(ctx, "made").exists, "it has not made its directory")
         ctx.expect("shared memory" in refusal(ctx, site, "checkpoint", guest.pid), "the obstacle is not named")
         why = guest.is_now("exposed")["exposed_by"]
-        ctx.expect(why == "it has made mkdir() since its checkpoint, and it has shared memory beyond 16 MiB", why)
+        ctx.expect(why == "it has made mkdir() since its checkpoint, and it has shared memory beyond 512 KiB", why)
         shows(ctx, site, ["ps", "--long"], re.escape(f"(exposed: {why})"))
         shows(ctx, site, ["why", guest.pid], re.escape(f"would be lost with its node: {why}"))
         shows(ctx, site, ["top", "--once"], rf"{guest.pid} .* EXP ")
