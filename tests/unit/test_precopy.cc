@@ -325,3 +325,25 @@ TEST_CASE("the words of the page map tell of the same pages as its scan") {
         CHECK(bounds == std::vector<uint64_t>{1, 5, 7, 4000, 4001, kPages});
     }
 }
+
+TEST_CASE("a mapping that has outgrown its room is tracked as a whole") {
+    Memory memory;
+    auto precopy = precopy_of(memory, true, OtherSide{{{{memory.range.start, memory.range.end - kBytes / 2}, false}}});
+    auto holds_all = [&](const auto& each) { return each.start <= memory.range.start && each.end >= memory.range.end; };
+    CHECK(std::ranges::any_of(maps_of(HomeTid(self.value)), holds_all));
+}
+
+TEST_CASE("pages that vanish while they are read are skipped only on request") {
+    for (bool skips : {false, true}) {
+        Memory memory;
+        auto source = PageSource::open(HomeTid(self.value), {{memory.range.start, memory.range.start + 8 * kPage}});
+        REQUIRE(source);
+        if (skips) source->skip_vanished_pages();
+        auto run = source->next(kPage);
+        REQUIRE(munmap(memory.at + 4 * kPage, kPage) == 0);
+        size_t bytes = 0;
+        for (; run && *run; run = source->next(kPage)) bytes += (*run)->bytes.size();
+        CHECK(run.has_value() == skips);
+        CHECK(bytes == (skips ? 7 : 4) * kPage);
+    }
+}
