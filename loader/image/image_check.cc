@@ -115,8 +115,6 @@ Status check_auxv(const Bytes& auxv) {
     return {};
 }
 
-bool good_action(const SignalAction& a) { return a.handler <= 1 || user_address(a.handler); }
-
 bool good_timer(const CpuTimerState& t) {
     if (t.left_ns > kMostNs || t.interval_ns > kMostNs || t.number < 0) return false;
     switch (t.kind) {
@@ -137,11 +135,15 @@ Status check_rest(const Image& i) {
     for (const auto& t : i.cpu_timers)
         if (!good_timer(t)) return fail("image: bad timer of CPU time");
     for (const auto& a : i.actions)
-        if (!good_action(a) || !zero_or_user(a.restorer)) return fail("image: bad signal action");
+        if (!is_valid_action(a)) return fail("image: bad signal action");
     return {};
 }
 
 }  // namespace
+
+bool is_valid_action(const SignalAction& a) {
+    return (a.handler <= 1 || user_address(a.handler)) && zero_or_user(a.restorer);
+}
 
 Status check_image(const Image& i) {
     OMX_TRY(check_regions(i));

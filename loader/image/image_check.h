@@ -13,6 +13,7 @@ constexpr size_t kMaxFiles = 1 << 16;
 constexpr size_t kMaxContents = 1 << 20;
 constexpr uint64_t kMaxVdsoBytes = 1 << 16;
 
+bool is_valid_action(const SignalAction&);
 Status check_image(const Image&);
 
 }  // namespace omx

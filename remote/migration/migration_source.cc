@@ -383,6 +383,7 @@ Status MigrationSource::send_home(Process& p) {
     }
     image.borrows = guests_.process(p.lender) != nullptr;
     image.handled = TaskStatus(through).mask("SigCgt");
+    if (asks_for_checkpoint(p.homing->reason)) report_handlers(p, image);
     collect_pending(p, image);
     timekeeper_.collect_cpu_timers(p, image);
     auto locked = [](auto& g) { return g.traits & trait::locked; };     // munlockall, of which nobody tells, ends it

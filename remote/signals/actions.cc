@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "loader/image/image_check.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
 #include "remote/session/one_way_calls.h"
@@ -74,6 +75,13 @@ void note_handlers(GuestProcess& p, const Image& image) {
         if (has_handler(action)) p.handlers[signal] = {.action = action};
         signal++;
     }
+}
+
+// A rollback restores a handler from the checkpoint's image. The kernel accepts addresses that an image must not have.
+void report_handlers(const GuestProcess& p, Image& image) {
+    for (const auto& [signal, handler] : p.handlers)
+        if ((image.handled & bit(signal)) && is_valid_action(handler.action))
+            image.actions.at(static_cast<size_t>(signal - 1)) = handler.action;
 }
 
 // The thread stands in front of a handler that was for once (SA_RESETHAND), with its stack at `stack`. Home isn't told while another

@@ -57,6 +57,7 @@ private:
 
 void note_handler(GuestThread&, const CallArgs&);
 void note_handlers(GuestProcess&, const Image&);
+void report_handlers(const GuestProcess&, Image&);
 void note_pending_call(GuestThread&, const GuestCall&);
 uint64_t signals_missed_by(const GuestThread&, uint32_t nr, const CallArgs&);
 bool hands_back_first(GuestThread&, const GuestCall&);

@@ -34,9 +34,11 @@ std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs& args) {
     return nr == SYS_open || nr == SYS_openat ? std::optional(args[nr == SYS_openat ? 2 : 1]) : std::nullopt;
 }
 
-bool sets_restorable_action(const Checkpoint& checkpoint, const CallHead& call) {
-    return call.nr == SYS_rt_sigaction && call.args[0] >= 1 && call.args[0] <= checkpoint.image.actions.size() &&
-           (checkpoint.restorable_actions() & bit(static_cast<int>(call.args[0])));
+bool admit_action(Epoch& epoch, int signal) {
+    bool can_restore = true;
+    epoch.for_each_point([&](RollbackPoint& point) { can_restore &= point.checkpoint.actions.can_restore(signal); });
+    if (can_restore) epoch.for_each_point([&](RollbackPoint& point) { point.checkpoint.actions.add(signal); });
+    return can_restore;
 }
 
 HomePid child_awaited_by(const CallHead& call) {
@@ -131,7 +133,8 @@ bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head,
     if (kind == CallClass::unrelated || kind == CallClass::repeatable || kind == CallClass::makes_thread) return true;
     if (kind == CallClass::waits) return guest.mode != RecoverMode::always;
     auto& epoch = *guest.epoch;
-    if (sets_restorable_action(epoch.checkpoint, head)) return guest.mode != RecoverMode::always;
+    if (head.nr == SYS_rt_sigaction)
+        return guest.mode != RecoverMode::always && admit_action(epoch, static_cast<int>(head.args[0]));
     if (kind == CallClass::barrier || p.shares_descriptors || epoch.checkpoint.calls.has_far_reaching_call())
         return false;
     if (kind == CallClass::opens && !opens_plain_file(p, guest, head, body)) return false;

@@ -39,6 +39,7 @@ Result<Checkpoint> Checkpoint::of(Image image, Bytes body, const KeptFiles& kept
     OMX_TRY(may_be_checkpointed(image, kept));
     Checkpoint made{.body = std::move(body), .image = std::move(image), .taken_at = monotonic_seconds()};
     for (const auto& file : made.image.files) made.files.push_back(kept.share(made.image.pid, file));
+    made.actions = ActionChanges(made.image, false);
     return made;
 }
 
@@ -50,17 +51,6 @@ std::vector<uint32_t> Checkpoint::unmappable_files() const {
 }
 
 Ranges Checkpoint::locked_ranges() const { return locked_ranges_of(image); }
-
-// After a rollback a signal can meet the former action. So these are only the signals that a program causes itself, and
-// SIGINT, which is meant to end it. An inherited blocked signal may be pending, and ignoring it would discard it.
-uint64_t Checkpoint::restorable_actions() const {
-    constexpr int kCancelThread = 32, kSetIds = 33;  // glibc handles these from its first thread on.
-    if (has_pages || image.threads.empty()) return 0;
-    uint64_t signals = 0;
-    for (int signal : {SIGINT, SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV, SIGPIPE, SIGXFSZ, kCancelThread, kSetIds})
-        signals |= bit(signal);
-    return signals & ~image.threads.front().blocked;
-}
 
 Status Checkpoint::note_threads(const DeputyProcess& p) {
     cpu_time = p.remote_cpu;

@@ -3,6 +3,7 @@
 #include "loader/image/image.h"
 #include "loader/os/address_ranges.h"
 #include "supervisor/process/deputies.h"
+#include "supervisor/protection/action_changes.h"
 #include "supervisor/protection/carried_calls.h"
 #include "supervisor/protection/held_output.h"
 #include "supervisor/protection/retained_signals.h"
@@ -22,6 +23,7 @@ struct Checkpoint {
     double taken_at = 0;
     bool has_pages = true;  // A new program has all its memory in the image.
     CarriedCalls calls;
+    ActionChanges actions;
     std::map<HomeTid, InterruptedWait> waits;
 
     // An error says why a process with this image gets no checkpoint.
@@ -32,8 +34,6 @@ struct Checkpoint {
     // The files whose mappings are stored as pages.
     [[nodiscard]] std::vector<uint32_t> unmappable_files() const;
     [[nodiscard]] Ranges locked_ranges() const;
-    // The signals whose actions a rollback restores, so that the guest may change them and stay protected.
-    [[nodiscard]] uint64_t restorable_actions() const;
 };
 
 // Such a key stands for shared memory that has no file.

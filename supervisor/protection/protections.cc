@@ -125,11 +125,14 @@ void Protections::on_return(Process& p) {
 void Protections::retain(Process& p, HomeTid tid, const siginfo_t& info) {
     auto* guest = find(p.pid);
     if (!guest || !guest->epoch) return;
-    bool has_room = true;
+    bool has_room = true, has_new_action = false;
     guest->epoch->for_each_point([&](RollbackPoint& point) {
         point.checkpoint.calls.on_signal();
+        has_new_action |= point.checkpoint.has_pages && point.checkpoint.actions.contains(info.si_signo);
         has_room &= point.signals.add({info.si_code == SI_TKILL ? tid : HomeTid(), info});
     });
+    // A rollback would hand the signal to the former handler.
+    if (has_new_action) return expose(p, "it has got a signal whose action it has changed since its checkpoint");
     if (!has_room) return expose(p, "it has got too many signals");
     if (info.si_code == SI_TIMER || info.si_code == SI_KERNEL) return;
     guest->schedule.on_signal(monotonic_seconds());
@@ -219,7 +222,7 @@ void Protections::save(Process& p, Parcel& parcel) {
     const auto& epoch = present(guest->epoch);
     const auto& from = epoch.checkpoint;
     parcel.put(encode_frame(from.image), from.files, from.cpu_time, from.monotonic, from.taken_at, from.has_pages,
-               from.calls, from.waits, epoch.signals);
+               from.calls, from.actions, from.waits, epoch.signals);
     epoch.undo.save(parcel);
 }
 
@@ -235,7 +238,7 @@ void Protections::load(Process& p, Parcel& parcel) {
         auto& epoch = guest.epoch.emplace(Checkpoint());
         auto& from = epoch.checkpoint;
         parcel.get(from.body, from.files, from.cpu_time, from.monotonic, from.taken_at, from.has_pages, from.calls,
-                   from.waits, epoch.signals);
+                   from.actions, from.waits, epoch.signals);
         epoch.undo.load(parcel);
         if (auto image = Image::decode(from.body))
             from.image = std::move(*image);

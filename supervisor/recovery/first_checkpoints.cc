@@ -81,9 +81,12 @@ void FirstCheckpoints::on_new_program(Process& p, const Image& image) {
     if (!is_wanted_for(p)) return;
     auto body = encode_frame(image);
     auto copy = Image::decode(View(body));
-    if (auto* guest =
-            begin(p, copy ? Checkpoint::of(std::move(*copy), std::move(body), kept_) : std::unexpected(copy.error())))
-        present(guest->epoch).checkpoint.has_pages = false;
+    auto* guest =
+        begin(p, copy ? Checkpoint::of(std::move(*copy), std::move(body), kept_) : std::unexpected(copy.error()));
+    if (!guest) return;
+    auto& checkpoint = present(guest->epoch).checkpoint;
+    checkpoint.has_pages = false;
+    checkpoint.actions = ActionChanges(checkpoint.image, true);
 }
 
 void FirstCheckpoints::on_departure(Process& p, Departure& departure) {

@@ -49,12 +49,13 @@ Status copy_unmapped_files(Homecoming& homecoming, const Checkpoint& checkpoint)
     return {};
 }
 
-void plan_action_rollback(DeputyProcess& p, uint64_t signals) {
+void plan_action_rollback(DeputyProcess& p, const ActionChanges& changes) {
     auto& homecoming = *p.homecoming;
     auto& image = present(homecoming.image);
-    image.handled |= signals;  // Otherwise a present handler would count as used up, and be reset afterwards.
     for (uint64_t signal = 1; signal <= image.actions.size(); signal++) {
-        if (!(signals & bit(static_cast<int>(signal)))) continue;
+        if (!changes.contains(static_cast<int>(signal))) continue;
+        // Otherwise a present handler would count as used up, and be reset afterwards.
+        image.handled |= bit(static_cast<int>(signal));
         homecoming.work.emplace_back([&p, signal, action = image.actions.at(signal - 1)] {
             auto address = own_data(*p.threads.at(p.homecoming->lead), &action, sizeof action);
             return std::vector{op(SYS_rt_sigaction, {signal, address, 0, sizeof action.mask})};
@@ -229,7 +230,7 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
     }
     for (auto& signal : homecoming.signals)
         if (!homecoming.state_of(signal.tid)) signal.tid = HomeTid();
-    plan_action_rollback(p, checkpoint.restorable_actions());
+    plan_action_rollback(p, checkpoint.actions);
     plan_descriptor_rollback(p, std::move(*originals));
     incoming_.make_room(p);
 }

@@ -2,6 +2,7 @@
 import contextlib
 import pathlib
 import re
+import signal
 
 from harness.cgroups import Cgroups
 
@@ -19,14 +20,16 @@ def rollback(chance, name, node, blow, file_system):
     appends = ["put 7 b 50", "30*put 7 c 20"] * (file_system != "fuse")
     work = chance.sample([*appends, "read 3 5000", f"seek 3 {chance.randrange(9999)}", "close 4", "dup 3 5",
                           "open 6 u/input r"], 4)
+    action = f"action {signal.SIGFPE:d}"
+    work.insert(chance.randrange(5), f"{action} {chance.choice(['default', 'ignore'])}")
     turn = [f"ballast {COSTLY_MIB} {chance.randrange(1000)}"]
     for index, operation in enumerate(work):
         turn += [f"{chance.choice([1, 3, 30])}*progress {name}-{index}", operation]
     return [step(f"move {node} {FIRST}"),
             do(FIRST, f"ballast {TOO_BIG_MIB} {chance.randrange(1000)}", f"progress {name}-begun", "open 3 big r",
-               "open 4 u/input r", f"open 7 u/{name} wct"),
+               "open 4 u/input r", f"open 7 u/{name} wct", f"{action} handle"),
             step(f"unordered checkpoint at-once {blow} {node}", (FIRST, ["sum-ballast", *turn])),
-            do(FIRST, "sum-ballast", "ballast 1 0", f"progress {name}-ended",
+            do(FIRST, "sum-ballast", "ballast 1 0", f"progress {name}-ended", f"{action} default",
                *(f"{verb} {slot}" for slot in range(3, 8) for verb in ("tell", "close"))),
             do(OUTSIDER, f"cat u/{name}")]
 

@@ -64,6 +64,30 @@ def case_increments_hold_each_change_however_it_is_found(ctx):
             guest.expect_native_end()
 
 
+ACTION = """import ctypes, signal
+def action():
+    words = (ctypes.c_long * 4)()
+    ctypes.CDLL(None).syscall(13, signal.SIGINT, None, words, 8)
+    return list(words)
+signal.signal(signal.SIGINT, print); signal.siginterrupt(signal.SIGINT, False); first = action()
+"""
+
+
+def case_a_rollback_restores_a_handler(ctx):
+    """Python resets SIGINT at its exit. No checkpoint can precede that with so much changed memory."""
+    for has_later_checkpoint in False, True:
+        with mortal_cluster(ctx, lab7=()) as site:
+            guest = Marked(ctx, site, ACTION, "ballast = b'x' * (400 << 20)\n"
+                           "seen = action(); signal.signal(signal.SIGINT, signal.SIG_DFL)",
+                           "print(seen == first, action()[0])", node="lab7" if has_later_checkpoint else None)
+            guest.run_step()
+            guest.checkpoint() if has_later_checkpoint else site.send(guest.pid, "lab7")
+            guest.run_step()
+            ctx.expect(site.rows()[guest.pid]["protection"] == "protected", "the new action has exposed it")
+            guest.recover()
+            guest.expect_native_end()
+
+
 @contextlib.contextmanager
 def beside_a_snapshot(ctx, site):
     """The guest appends, reads, closes and changes its memory both before a slow checkpoint and during it."""

@@ -6,6 +6,7 @@ import contextlib
 import fcntl
 import os
 import re
+import signal
 
 from checkpoints import STEPS
 from harness.killer import REPEATED_OUTPUT
@@ -57,6 +58,15 @@ def case_other_output_is_not_repeated(ctx):
                           ("os.dup2(1, 2)", "os.write(2, b'result')"), ("", "open('frame', 'w').close()"),
                           ("master, slave = os.openpty()", "os.write(slave, b'result')")]:
         ctx.expect(outcome(ctx, at_home, away, mode=None).status == 125, f"{away} is repeated")
+
+
+def case_a_signal_for_a_new_action_does_not_reach_the_former_one(ctx):
+    """Its sender may have learnt of the new handler from output that may repeat."""
+    with after_effects(ctx, "import signal; signal.signal(signal.SIGINT, print)",
+                       "signal.signal(signal.SIGINT, lambda *_: None); os.write(2, b'ready')", mode=None) as guest:
+        guest.is_now("protected")
+        os.kill(guest.pid, signal.SIGINT)
+        guest.is_now("exposed")
 
 
 def case_the_terminal_says_that_output_appears_again(ctx):

@@ -3,6 +3,7 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/kernel_abi.h"
+#include "supervisor/protection/action_changes.h"
 #include "supervisor/protection/call_classes.h"
 #include "supervisor/protection/carried_calls.h"
 #include "supervisor/protection/checkpoint_schedule.h"
@@ -152,4 +153,17 @@ TEST_CASE("a worker with tasks of 0.3 s gets a checkpoint after each one, for ho
         schedule.on_taken(now + kPause, kPause, schedule.purpose(), pool);
     }
     CHECK(missed <= 1);
+}
+
+TEST_CASE("an action is restored only if the checkpoint knows it, and nothing else depends on it") {
+    Image image;
+    for (size_t signal : {SIGINT, SIGPIPE, SIGSEGV, SIGUSR1}) image.actions.at(signal - 1).handler = 0x400000;
+    image.threads.resize(2);
+    image.threads[1].blocked = bit(SIGPIPE);
+    image.threads[1].regs.orig_rax = SYS_rt_sigaction;
+    image.threads[1].regs.rdi = SIGSEGV;
+    ActionChanges changes(image, false);
+    CHECK(changes.can_restore(SIGINT));
+    for (int signal : {SIGPIPE, SIGSEGV, SIGUSR1, SIGFPE, 0, -1, 64 + SIGINT}) CHECK_FALSE(changes.can_restore(signal));
+    CHECK(ActionChanges(image, true).can_restore(SIGFPE));
 }
