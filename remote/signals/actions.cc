@@ -2,6 +2,7 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <cstring>
 
 #include "loader/image/image_check.h"
 #include "loader/os/task_status.h"
@@ -13,6 +14,22 @@ namespace omx {
 
 namespace {
 bool has_handler(const SignalAction& action) { return action.handler > 1; }          // neither SIG_DFL nor SIG_IGN
+
+// Stands in for the guest's memory, which may vanish between two reads. Home accepts no one-way call that would fail.
+class ActionCopy : public GuestMemory {
+public:
+    explicit ActionCopy(const SignalAction& action) : action_(action) {}
+    size_t read(GuestAddr, std::span<std::byte> out) override {
+        auto bytes = std::min(out.size(), sizeof action_);
+        std::memcpy(out.data(), &action_, bytes);
+        return bytes;
+    }
+    size_t write(GuestAddr, View) override { return 0; }
+    size_t writable(GuestAddr, size_t) override { return 0; }
+
+private:
+    SignalAction action_;
+};
 }  // namespace
 
 // Who spawns a program (posix_spawn) gives the child the default action for each of 62 signals, nearly all of which have it already:
@@ -40,15 +57,16 @@ bool SignalMasks::tells_action(Thread& t, const CallArgs& args) {
     if (!p.may_tell || !t.may_run_ahead() || !is_plain || !args[1] || p.frozen) return false;
     SignalAction action;
     p.memory.through(t.tid);
-    if (!read_object(p.memory, args[1], action) || !tell_action(t, signal, GuestAddr(args[1]))) return false;
+    if (!read_object(p.memory, args[1], action) || !tell_action(t, signal, action)) return false;
     note_handler(t, args);
     return true;
 }
 
-bool SignalMasks::tell_action(Thread& t, int signal, GuestAddr action, bool used_up) {
-    OneWayCall call{t.tid, SYS_rt_sigaction, {static_cast<uint64_t>(signal), action.value, 0, sizeof(uint64_t), 0, used_up}};
+bool SignalMasks::tell_action(Thread& t, int signal, const SignalAction& action, bool used_up) {
+    OneWayCall call{t.tid, SYS_rt_sigaction, {static_cast<uint64_t>(signal), kUserStart, 0, sizeof(uint64_t), 0, used_up}};
     Writer w(call.body);
-    if (!encode_call(t.tid, call.nr, call.args, t.process->memory, w)) return false;
+    ActionCopy copy(action);
+    if (!encode_call(t.tid, call.nr, call.args, copy, w)) return false;
     one_way_.tell_later(std::move(call));
     t.told++;
     return true;
@@ -84,9 +102,9 @@ void report_handlers(const GuestProcess& p, Image& image) {
             image.actions.at(static_cast<size_t>(signal - 1)) = handler.action;
 }
 
-// The thread stands in front of a handler that was for once (SA_RESETHAND), with its stack at `stack`. Home isn't told while another
+// The thread stands in front of a handler that was for once (SA_RESETHAND). Home isn't told while another
 // thread may be setting a new one: to take a signal for handled does less harm than to take it for deadly.
-void SignalMasks::use_up_handler(Thread& t, int signal, uint64_t stack) {
+void SignalMasks::use_up_handler(Thread& t, int signal) {
     auto& p = *t.process;
     auto used = p.handlers.at(signal);
     auto may_set_one = [&](pid_t tid) {
@@ -96,9 +114,7 @@ void SignalMasks::use_up_handler(Thread& t, int signal, uint64_t stack) {
     if (signal == SIGTRAP || std::ranges::any_of(p.threads, may_set_one) || TaskStatus(t.tid).mask("SigCgt") & bit(signal)) return;
     p.handlers.erase(signal);
     used.action.handler = 0;
-    GuestAddr at(stack - sizeof used.action);
-    p.memory.through(t.tid);
-    if (write_object(p.memory, at.value, used.action)) tell_action(t, signal, at, true);
+    tell_action(t, signal, used.action, true);
 }
 
 }  // namespace omx

@@ -373,7 +373,7 @@ void SignalDelivery::on_handler_entered(Thread& t, int signal) {
     auto known = t.process->handlers.find(signal);
     if (known != t.process->handlers.end() && tracee::registers(t.tid, regs)) {
         bool entered = known->second.action.handler == regs.rip;
-        if (entered && known->second.action.flags & SA_RESETHAND) masks_.use_up_handler(t, signal, regs.rsp);
+        if (entered && known->second.action.flags & SA_RESETHAND) masks_.use_up_handler(t, signal);
         else known->second.seen = entered;
     }
     masks_.weigh_gates(*t.process);

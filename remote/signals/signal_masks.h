@@ -28,7 +28,7 @@ public:
           clones_(clones) {}
 
     void join(GuestRegistry&);
-    void use_up_handler(Thread&, int signal, uint64_t stack);
+    void use_up_handler(Thread&, int signal);
     void on_more_signals(const MaskFrame&);
     bool asks_for_next_signal(Thread&);
     void on_next_signal(Thread&, const Reply&);
@@ -44,7 +44,7 @@ public:
 
 private:
     bool may_tell_masks(const Thread&) const;
-    bool tell_action(Thread&, int signal, GuestAddr action, bool used_up = false);
+    bool tell_action(Thread&, int signal, const SignalAction&, bool used_up = false);
 
     const WorkerSetup& setup_;
     Link& link_;
