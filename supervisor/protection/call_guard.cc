@@ -34,13 +34,6 @@ std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs& args) {
     return nr == SYS_open || nr == SYS_openat ? std::optional(args[nr == SYS_openat ? 2 : 1]) : std::nullopt;
 }
 
-bool admit_action(Epoch& epoch, int signal) {
-    bool can_restore = true;
-    epoch.for_each_point([&](RollbackPoint& point) { can_restore &= point.checkpoint.actions.can_restore(signal); });
-    if (can_restore) epoch.for_each_point([&](RollbackPoint& point) { point.checkpoint.actions.add(signal); });
-    return can_restore;
-}
-
 HomePid child_awaited_by(const CallHead& call) {
     return call.nr == SYS_wait4 && !(call.args[2] & WNOHANG) ? HomePid(static_cast<pid_t>(call.args[0])) : HomePid();
 }
@@ -128,13 +121,25 @@ bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHea
     return file && *file != kAnyFile && !epoch.output.has(*file);
 }
 
+bool CallGuard::admit_action(Protection& guest, int signal) const {
+    auto& epoch = present(guest.epoch);
+    bool can_restore = guest.mode != RecoverMode::always;
+    epoch.for_each_point([&](RollbackPoint& point) { can_restore &= point.checkpoint.actions.can_restore(signal); });
+    if (!can_restore) return false;
+    epoch.for_each_point([&](RollbackPoint& point) { point.checkpoint.actions.add(signal); });
+    if (!epoch.checkpoint.has_pages) return true;
+    // Until the next checkpoint, a rollback could let a signal meet the former handler.
+    guest.schedule.on_repeat(monotonic_seconds(), true);
+    hooks_.on_schedule_change();
+    return true;
+}
+
 bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head, CallClass kind, View body) {
     if (!may_overtake_output(p, guest, head, kind)) return false;
     if (kind == CallClass::unrelated || kind == CallClass::repeatable || kind == CallClass::makes_thread) return true;
     if (kind == CallClass::waits) return guest.mode != RecoverMode::always;
     auto& epoch = *guest.epoch;
-    if (head.nr == SYS_rt_sigaction)
-        return guest.mode != RecoverMode::always && admit_action(epoch, static_cast<int>(head.args[0]));
+    if (head.nr == SYS_rt_sigaction) return admit_action(guest, static_cast<int>(head.args[0]));
     if (kind == CallClass::barrier || p.shares_descriptors || epoch.checkpoint.calls.has_far_reaching_call())
         return false;
     if (kind == CallClass::opens && !opens_plain_file(p, guest, head, body)) return false;

@@ -46,6 +46,7 @@ public:
     bool allows_delegated_writes(HomePid, int number);
 
 private:
+    bool admit_action(Protection&, int signal) const;
     bool is_harmless(Process&, Protection&, const CallHead&, CallClass, View body);
     bool may_overtake_output(Process&, Protection&, const CallHead&, CallClass);
     bool opens_plain_file(const Process&, Protection&, const CallHead&, View body);

@@ -3,6 +3,7 @@ import contextlib
 import os
 import pathlib
 import signal
+import time
 
 from checkpoints import MIB, STEPS, Steps, checkpoint_files, refusal
 from context import supervisor_of, wait_until
@@ -74,9 +75,9 @@ signal.signal(signal.SIGINT, print); signal.siginterrupt(signal.SIGINT, False); 
 
 
 def case_a_rollback_restores_a_handler(ctx):
-    """Python resets SIGINT at its exit. No checkpoint can precede that with so much changed memory."""
+    """Python resets SIGINT at its exit. With so much changed memory, the next checkpoint takes long."""
     for has_later_checkpoint in False, True:
-        with mortal_cluster(ctx, lab7=()) as site:
+        with mortal_cluster(ctx, lab7=[] if has_later_checkpoint else ["--without=checkpoints"]) as site:
             guest = Marked(ctx, site, ACTION, "ballast = b'x' * (400 << 20)\n"
                            "seen = action(); signal.signal(signal.SIGINT, signal.SIG_DFL)",
                            "print(seen == first, action()[0])", node="lab7" if has_later_checkpoint else None)
@@ -86,6 +87,28 @@ def case_a_rollback_restores_a_handler(ctx):
             ctx.expect(site.rows()[guest.pid]["protection"] == "protected", "the new action has exposed it")
             guest.recover()
             guest.expect_native_end()
+
+
+def case_a_checkpoint_follows_a_new_handler(ctx):
+    with mortal_cluster(ctx, lab7=()) as site:
+        guest = Marked(ctx, site, ACTION, "got = []; signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])\n"
+                       "signal.signal(signal.SIGINT, lambda *_: got.append(1))",
+                       "signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGINT]); print(got)", node=None)
+
+        def taken_at():
+            return time.monotonic() - site.rows()[guest.pid]["checkpoint_age_ms"] / 1000
+        guest.run_step()
+        site.send(guest.pid, "lab7")
+        sent_at = time.monotonic()
+        await_value(taken_at, lambda at: time.monotonic() - at > 1, "its first checkpoint to be a second old")
+        guest.run_step()
+        newer = await_value(taken_at, lambda at: at > sent_at, "a newer checkpoint")
+        ctx.expect(newer - sent_at < 14, "only the periodic checkpoint has followed")
+        os.kill(guest.pid, signal.SIGINT)
+        guest.recover()
+        guest.next()
+        out = finish(ctx, guest.job, 1)
+        ctx.expect(out == b"[1]\n", f"the former handler has got the signal: {out}")
 
 
 @contextlib.contextmanager
