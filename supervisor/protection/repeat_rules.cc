@@ -28,15 +28,18 @@ Repeat RepeatRules::of_write(Protection& guest, const UndoLog::Context& context,
     bool is_file = undo.file_behind(context, number).has_value();
     bool repeats_file = is_file && guest.mode == RecoverMode::repeat;
     if ((number == STDERR_FILENO || repeats_file) && outputs().is_stderr(*id)) return Repeat::progress;
-    if (is_file) return repeats_file ? Repeat::file : Repeat::never;
+    if (is_file) return repeats_file && !undo.may_read_back(context, number) ? Repeat::file : Repeat::never;
     auto copy = get_descriptor(context.pidfd, context.pid, number);
     return copy && outputs().is_terminal(copy.get()) ? Repeat::progress : Repeat::never;
 }
 
 bool RepeatRules::is_file_effect(Protection& guest, const UndoLog::Context& context, const CallHead& call) {
     auto kind = file_call_of(call.nr, call.args);
-    if (kind < FileCall::writes) return kind != FileCall::none && !may_use_lock(kind);
-    return present(guest.epoch).undo.file_behind(context, changed_descriptor(call)).has_value();
+    auto& undo = present(guest.epoch).undo;
+    if (kind < FileCall::writes)
+        return kind != FileCall::none && !may_use_lock(kind) && !undo.may_read_back(context, -1);
+    auto number = changed_descriptor(call);
+    return undo.file_behind(context, number) && !undo.may_read_back(context, number);
 }
 
 bool RepeatRules::admit_progress(Protection& guest, const UndoLog::Context& context, const CallHead& call) const {

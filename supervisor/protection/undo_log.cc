@@ -50,7 +50,8 @@ UndoLog::Descriptor UndoLog::describe(int fd) {
     constexpr unsigned kNull = 3, kZero = 5, kRandom = 8, kUrandom = 9;
     struct stat facts{};
     if (!cached_stat(fd, facts)) return {};
-    Descriptor found{.flags = fcntl(fd, F_GETFL), .id = {facts.st_dev, facts.st_ino}};
+    Descriptor found{
+        .flags = fcntl(fd, F_GETFL), .id = {facts.st_dev, facts.st_ino}, .is_deleted = facts.st_nlink == 0};
     auto device = S_ISCHR(facts.st_mode) && major(facts.st_rdev) == 1 ? minor(facts.st_rdev) : 0;
     if (device == kNull || device == kZero || device == kRandom || device == kUrandom) found.kind = harmless_device;
     if (S_ISREG(facts.st_mode) || S_ISDIR(facts.st_mode)) found.kind = is_in_proc(facts) ? proc_file : file;
@@ -78,7 +79,9 @@ UndoLog::Obstacles UndoLog::obstacles(const Context& context) {
     auto directory = fmt::format("/proc/{}/fdinfo", context.pid.value);
     for (const auto& entry : std::filesystem::directory_iterator(directory, error)) {
         found.lacks_numbers |= std::stoul(entry.path().filename()) + kFreeNumbers >= limit.rlim_cur;
-        found.may_hold_lock |= read_proc_file(entry.path()).contains(" POSIX ");
+        auto info = read_proc_file(entry.path());
+        found.may_hold_lock |= info.contains(" POSIX ");
+        found.has_ofd_lock |= info.contains(" OFDLCK ");
     }
     found.may_hold_lock |= error || TaskStatus(context.pid).has_ended();
     return obstacles_.emplace(found);
@@ -139,7 +142,7 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
 
 bool UndoLog::admit_close(const Context& context, int number, bool is_repeated) {
     const auto& descriptor = known_.at(number);
-    if (auto [may_hold_lock, lacks_numbers] = obstacles(context); may_hold_lock || lacks_numbers) return false;
+    if (auto found = obstacles(context); found.may_hold_lock || found.lacks_numbers) return false;
     if (originals_.contains(number)) return true;
     // A copy would keep a reader from seeing the end of a pipe, a written file from being executed, or a lock held.
     if (descriptor.kind == Descriptor::Kind::other || (can_write(descriptor.flags) && !is_repeated)) return false;
@@ -214,6 +217,13 @@ bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& 
     return is_positional || admit_move(context, pending, descriptor);
 }
 
+// A database in a transaction holds a record lock, and a library's scratch file has no name.
+bool UndoLog::may_read_back(const Context& context, int number) {
+    if (auto found = obstacles(context); found.may_hold_lock || found.has_ofd_lock) return true;
+    const auto* descriptor = number < 0 ? nullptr : look_up(context, number);
+    return descriptor && descriptor->is_deleted && !descriptor->is_new;
+}
+
 bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repeat repeat, const std::string& path) {
     pending_.erase(call.tid), existing_.erase(call.tid);
     auto kind = file_call_of(call.nr, call.args);
@@ -221,8 +231,6 @@ bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repea
     auto* descriptor = kind >= FileCall::writes ? look_up(context, number) : nullptr;
     if (repeat == Repeat::progress && kind == FileCall::writes)
         return descriptor && changes_.keep(descriptor->id, repeat);
-    // A database in a transaction would read back the pages of its first run.
-    if (obstacles(context).may_hold_lock) return false;
     // A lock that is held meanwhile may be what keeps others away from this file.
     for (const auto& [other_number, other] : known_)
         if (other.is_locked && (!descriptor || other.id != descriptor->id)) return false;
@@ -244,8 +252,12 @@ bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repea
         case FileCall::writes:
         case FileCall::seeks:
             return admit_repeated_move(context, call, *descriptor);
+        case FileCall::resizes:
+            // That consumes an input, as a removal does.
+            if (call.nr == SYS_ftruncate && call.args[1] == 0 && !descriptor->is_rewritten) return false;
+            return changes_.keep(descriptor->id, repeat);
         default:
-            return kind != FileCall::resizes || changes_.keep(descriptor->id, repeat);
+            return true;
     }
 }
 

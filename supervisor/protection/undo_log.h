@@ -34,6 +34,8 @@ public:
     bool admit(const Context&, const CallHead&, CallClass, Repeat repeat = Repeat::never);
     // For a call whose effect stays at a rollback. False if its descriptor or offset could not be restored.
     bool admit_repeated(const Context&, const CallHead&, Repeat, const std::string& path = {});
+    // Whether a second run may read back what the first has written to this descriptor, or with -1 to any file.
+    bool may_read_back(const Context&, int number);
     // For a call that has no effect if it fails. `complete` reports its success.
     void expect_failure(const CallHead& call) { pending_[call.tid] = {.call = call, .kind = CallClass::barrier}; }
     NameHistory& names() { return names_; }
@@ -85,6 +87,7 @@ private:
         FileId id{};
         bool is_new = false;        // Its open file has been made since the checkpoint.
         bool is_rewritten = false;  // A second run creates or empties its file again.
+        bool is_deleted = false;
         bool is_locked = false, is_checked_for_sharers = false;
         TrackedOffset* offset = nullptr;
     };
@@ -106,6 +109,7 @@ private:
     // What would keep a descriptor from being closed or given back.
     struct Obstacles {
         bool may_hold_lock = false, lacks_numbers = false;
+        bool has_ofd_lock = false;  // It only keeps effects from being repeated.
     };
     static Descriptor describe(int file);
     Descriptor* look_up(const Context&, int number);

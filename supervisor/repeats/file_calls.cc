@@ -32,7 +32,7 @@ constexpr auto kFileCalls = [] {
         {SYS_fchownat, changes_named_file, 1, -1, true},
         {SYS_utime, changes_named_file, 0}, {SYS_utimes, changes_named_file, 0},
         {SYS_utimensat, changes_named_file, 1, -1, true},
-        {SYS_truncate, changes_named_file, 0}, {SYS_setxattr, changes_named_file, 0},
+        {SYS_setxattr, changes_named_file, 0},
         {SYS_unlink, removes_name, 0}, {SYS_unlinkat, removes_name, 1, -1, true}, {SYS_rmdir, removes_name, 0},
         {SYS_rename, renames, 0, 1}, {SYS_renameat, renames, 1, 3, true},
         {SYS_renameat2, renames, 1, 3, true},
@@ -61,11 +61,19 @@ bool names_lock(std::string_view path) {
     return name.ends_with(".lck") || name.ends_with(".pid") || name.contains("mutex");
 }
 
+// A second run could not open such a file for writing.
+bool makes_read_only(uint32_t nr, const CallArgs& args) {
+    if (nr == SYS_chmod || nr == SYS_fchmod || nr == SYS_creat) return !(args[1] & S_IWUSR);
+    if (nr == SYS_fchmodat || (nr == SYS_open && (args[1] & O_CREAT))) return !(args[2] & S_IWUSR);
+    return nr == SYS_openat && (args[2] & O_CREAT) && !(args[3] & S_IWUSR);
+}
+
 }  // namespace
 
 FileCall file_call_of(uint32_t nr, const CallArgs& args) {
     if (nr == SYS_renameat2 && static_cast<uint32_t>(args[4])) return FileCall::none;
     if ((nr == SYS_open || nr == SYS_openat) && (args[nr == SYS_open ? 1 : 2] & O_EXCL)) return FileCall::claims_name;
+    if (makes_read_only(nr, args)) return FileCall::none;
     return nr == SYS_utimensat && !args[1] ? FileCall::changes_attributes : row_of_file_call(nr).kind;
 }
 

@@ -139,6 +139,18 @@ def case_repeat_does_not_take_or_release_a_lock_file_twice(ctx):
         ctx.expect(outcome(ctx, data + take, release).status == 125, f"the release after {take} is repeated")
 
 
+def case_repeat_does_not_change_what_a_second_run_needs(ctx):
+    table = "table = os.open('table', os.O_RDWR | os.O_CREAT, 0o644); os.write(table, b'old'); "
+    update = "os.pwrite(table, b'new', 0)"
+    for at_home, away in [("os.remove('table')", update), ("fcntl.fcntl(table, fcntl.F_OFD_SETLK, bytes(32))", update),
+                          ("", "os.truncate('table', 0)"), ("", "os.ftruncate(table, 0)"),
+                          ("os.chmod('table', 0o444)", "shutil.copy('table', 'copy')")]:
+        ctx.expect(outcome(ctx, table + at_home, away).status == 125, f"{away} is repeated after {at_home!r}")
+    with after_effects(ctx, table + "fcntl.lockf(table, fcntl.LOCK_EX)", "os.write(table, b'row')") as guest:
+        in_work(ctx, "table").read_text()
+    ctx.expect(guest.status == 125, "an append under a lock is repeated")
+
+
 def case_repeat_does_not_rename_a_new_file_over_old_data(ctx):
     guest = outcome(ctx, "open('log', 'w').write('old')", "os.rename('log', 'log.1'); open('log', 'w').close()")
     ctx.expect((guest.status, in_work(ctx, "log.1").read_text()) == (125, "old"), guest.err)
@@ -149,5 +161,5 @@ def case_repeat_keeps_the_results_of_removed_inputs(ctx):
                     "open('results', 'w').write(open('input').read()); os.remove('input')")
     ctx.expect((guest.status, in_work(ctx, "results").read_text()) == (125, "x" * 5000), guest.err)
     guest = outcome(ctx, "results = open('results', 'ab', 0); open('input', 'w').write('x')",
-                    "if os.path.getsize('input'): results.write(b'row'); os.truncate('input', 0)")
+                    "if os.path.getsize('input'): results.write(b'row'); open('input', 'w').close()")
     ctx.expect((named_files(guest), in_work(ctx, "results").read_text()) == (["input", "results"], "row"), guest.err)
