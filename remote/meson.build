@@ -4,6 +4,7 @@ remote_sources = [
   'cache/file_cache.cc', 'cache/lazy_files.cc', 'cache/lazy_space.cc', 'cache/new_contents.cc',
   'cache/large_twin.cc', 'cache/shared_copies.cc', 'cache/small_files.cc',
   'calls/call_stops.cc', 'calls/forwarded_call.cc', 'calls/reliable_notifications.cc',
+  'pids/pid_namespace.cc',
   'peers/dialer.cc', 'peers/peer_links.cc',
   'process/filter.cc', 'process/guest.cc', 'process/guest_injector.cc', 'process/guest_process_memory.cc',
   'process/island_state.cc', 'process/listener.cc', 'process/mask_gates.cc', 'process/stop_signals.cc',

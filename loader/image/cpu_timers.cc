@@ -25,11 +25,12 @@ bool read_timer(TextScan& s, CpuTimerState& timer) {
 
 }  // namespace
 
-std::optional<CpuClock> cpu_clock(int32_t id, HomePid caller, HomeTid calling_thread) {
+std::optional<CpuClock> cpu_clock(int32_t id, HomePid caller, HomeTid calling_thread, const TaskFinder& find) {
     if (id == CLOCK_PROCESS_CPUTIME_ID) return CpuClock{.pid = caller, .tid = HomeTid()};
     if (id == CLOCK_THREAD_CPUTIME_ID) return CpuClock{.pid = caller, .tid = calling_thread};
     if (id >= 0 || (id & kCountsMask) == kBehindDescriptor) return std::nullopt;
     int32_t number = ~(id >> 3);
+    if (number && find) number = find(number).value;
     auto counts = static_cast<CpuClock::Counts>(id & kCountsMask);
     if (id & kOneThread) return CpuClock{caller, number ? HomeTid(number) : calling_thread, counts};
     return CpuClock{number ? HomePid(number) : caller, HomeTid(), counts};
@@ -40,14 +41,14 @@ int32_t id_of(const CpuClock& clock) {
     return static_cast<int32_t>(~number << 3 | (clock.tid.value ? kOneThread : 0) | static_cast<uint32_t>(clock.counts));
 }
 
-Result<std::vector<CpuTimerState>> parse_cpu_timers(std::string_view text, HomePid pid, size_t threads) {
+Result<std::vector<CpuTimerState>> parse_cpu_timers(std::string_view text, HomePid pid, size_t threads, const TaskFinder& find) {
     // The clock is told as it was named. Who has said "this thread's" is not.
     constexpr HomeTid kWhoMadeIt(-1);
     std::vector<CpuTimerState> timers;
     for (TextScan s(text); !s.rest().empty();) {
         CpuTimerState timer;
         if (!read_timer(s, timer)) return fail("its list of timers can't be read");
-        auto clock = cpu_clock(timer.clock, pid, threads == 1 ? HomeTid(pid.value) : kWhoMadeIt);
+        auto clock = cpu_clock(timer.clock, pid, threads == 1 ? HomeTid(pid.value) : kWhoMadeIt, find);
         if (!clock) continue;
         if (clock->pid != pid) return fail("it has a timer of another process's CPU time");
         if (clock->tid == kWhoMadeIt) return fail("it has a timer of one thread's CPU time, and the kernel doesn't tell of which");

@@ -2,6 +2,7 @@
 // clocks that they go by.
 #pragma once
 #include "loader/image/image.h"
+#include <functional>
 #include <optional>
 #include <sys/resource.h>
 
@@ -13,14 +14,16 @@ struct CpuClock {
     HomeTid tid;
     enum class Counts : uint8_t { user_and_system, user, precise } counts = Counts::precise;
 };
+// The task that a process means by an id, which may be that of a pid namespace of its own.
+using TaskFinder = std::function<HomeTid(pid_t)>;
 // nullopt: it is no CPU clock.
-std::optional<CpuClock> cpu_clock(int32_t id, HomePid caller, HomeTid calling_thread);
+std::optional<CpuClock> cpu_clock(int32_t id, HomePid caller, HomeTid calling_thread, const TaskFinder& = {});
 // The number that means it whoever asks.
 int32_t id_of(const CpuClock&);
 
 // Those that timer_create has made, as if none were set: what is left of them only the process can ask. Fails with the reason why
 // a node couldn't keep one. `threads`: how many it has.
-Result<std::vector<CpuTimerState>> parse_cpu_timers(std::string_view text, HomePid, size_t threads);
+Result<std::vector<CpuTimerState>> parse_cpu_timers(std::string_view text, HomePid, size_t threads, const TaskFinder& = {});
 
 // Adds what a limit of CPU time still allows a process that has used so much: each kernel counts from zero. Not where a timer
 // raises its signal already, as that of an earlier move does, which knows better.

@@ -175,6 +175,9 @@ void Image::encode(Writer& w) const {
         w.put(c.address);
         w.bytes(c.data);
     }
+    if (!inner) return;
+    w.put(inner.pid_namespace), w.put(inner.pid);
+    for (pid_t tid : inner_tids) w.put(tid);
 }
 
 Result<Image> Image::decode(View body) {
@@ -196,6 +199,10 @@ Result<Image> Image::decode(View body) {
     i.auxv.assign(auxv.begin(), auxv.end());
     get_actions(r, i.actions);
     get_lists(r, i);
+    if (!r.finished()) {
+        i.inner = {r.get<uint64_t>(), r.get<pid_t>()};
+        while (i.inner_tids.size() < i.threads.size()) i.inner_tids.push_back(r.get<pid_t>());
+    }
     if (!r.finished()) return fail("image: it does not end where its parts end");
     OMX_TRY(check_image(i));
     return i;

@@ -116,6 +116,9 @@ struct Image {
     std::string name;                        // comm, at most 15 bytes
     std::vector<PendingSignal> pending;
     std::vector<CpuTimerState> cpu_timers;
+    // On the way to a node, of a process in a pid namespace of its own: what it and each of `threads` are called there.
+    InnerPid inner;
+    std::vector<pid_t> inner_tids;
     Bytes storage;                           // backs `contents` on the capturing side
 
     void encode(Writer&) const;

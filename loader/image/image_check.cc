@@ -89,6 +89,7 @@ Status check_thread(const ThreadState& t) {
 Status check_threads(const Image& i) {
     if (i.threads.empty() || i.threads.size() > kMaxThreads) return fail("image: no thread, or too many");
     if (i.pid.value <= 0) return fail("image: bad process number");
+    if (!i.inner_tids.empty() && (!i.inner || i.inner.pid <= 0 || std::ranges::min(i.inner_tids) <= 0)) return fail("image: bad inner pid");
     for (const auto& t : i.threads) OMX_TRY(check_thread(t));
     for (const auto& s : i.pending)
         if (s.tid.value < 0 || s.info.si_signo < 1 || s.info.si_signo > 64) return fail("image: bad pending signal");

@@ -100,6 +100,13 @@ bool is_open_for_writing(HomeTid thread, int number) {
     return lstat(fmt::format("/proc/{}/fd/{}", thread.value, number).c_str(), &link) == 0 && (link.st_mode & S_IWUSR);
 }
 
+std::string link_of_descriptor(int fd) {
+    std::string path(PATH_MAX, '\0');
+    auto n = readlink(fmt::format("/proc/self/fd/{}", fd).c_str(), path.data(), path.size());
+    path.resize(n > 0 ? static_cast<size_t>(n) : 0);
+    return path;
+}
+
 UniqueFd path_of_descriptor(HomeTid thread, int number) {
     return UniqueFd(open(fmt::format("/proc/{}/fd/{}", thread.value, number).c_str(), kPathOnly));
 }

@@ -1,4 +1,5 @@
 #include "loader/os/task_status.h"
+#include "loader/os/text_scan.h"
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
 #include <algorithm>
@@ -33,6 +34,13 @@ std::optional<uint64_t> TaskStatus::value(std::string_view field, int base) cons
     uint64_t v = 0;
     if (std::from_chars(text.data(), text.data() + text.size(), v, base).ec != std::errc()) return std::nullopt;
     return v;
+}
+
+std::vector<pid_t> TaskStatus::ids() const {
+    std::vector<pid_t> all;
+    TextScan line(behind("NSpid"));
+    for (pid_t id = 0; (all.empty() || line.skip('\t')) && line.decimal(id);) all.push_back(id);
+    return all;
 }
 
 std::string_view TaskStatus::name() const {

@@ -23,6 +23,8 @@ public:
     // By the field's name, without the colon. Of several numbers the first.
     std::optional<uint64_t> number(std::string_view field) const { return value(field, 10); }
     uint64_t mask(std::string_view field) const { return value(field, 16).value_or(0); }
+    // Its id in our pid namespace, and then in each one down to its own.
+    std::vector<pid_t> ids() const;
     // Signals that wait for it, its process's included.
     uint64_t pending() const { return mask("SigPnd") | mask("ShdPnd"); }
     // A filter for its system calls beyond those that we have, too: a container's, or a service's, is everybody's in it.

@@ -69,6 +69,7 @@ _Noreturn static void enter(const struct omx_plan_header* plan, uint64_t vdso) {
 }
 
 _Noreturn __attribute__((used)) void omx_stub_main(const uint64_t* stack) {
+    while (stack[0] > 1) omx_call2(__NR_pause, 0, 0); /* With an argument it is the idle init of a pid namespace. */
     long error = await_plan();
     if (error) give_up(error);
 

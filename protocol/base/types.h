@@ -38,6 +38,8 @@ struct GuestFd : Strong<GuestFd, int32_t> { using Strong::Strong; };
 // Process and thread ids as home counts them. A guest has the same numbers in its worker's pid namespace.
 struct HomePid : Strong<HomePid, pid_t> { using Strong::Strong; };
 struct HomeTid : Strong<HomeTid, pid_t> { using Strong::Strong; };
+// An id beyond any pid_max. Unlike 0, it does not mean the caller.
+inline constexpr HomeTid kNoSuchTask{1 << 23};
 
 }  // namespace omx
 

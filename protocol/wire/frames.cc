@@ -337,10 +337,13 @@ void fields(auto& a, Of<ExpectFrame> auto& f) {
         range(a, "rooms", room.range, end), a.flag("no_reserve", room.no_reserve);
     });
     a(f.seed), a(f.former);
-    if (!a.has_optional_end(static_cast<bool>(f.family))) return a.require(f.rooms.size() <= kMostRooms, "rooms", "is more than can be");
-    a(f.family.lineage), a.require(f.family.lineage != 0, "lineage", "is 0"), a(f.family.seed);
+    bool has_more = a.has_optional_end(f.family || f.inner);
+    if (has_more) a(f.family.lineage);
+    a.require(f.family || f.rooms.size() <= kMostRooms, "rooms", "is more than can be");
     end = 0;
-    a.list("family", f.family.rooms, f.rooms.size(), [&](auto& room) { range(a, "family", room, end); });
+    if (f.family) a(f.family.seed), a.list("family", f.family.rooms, f.rooms.size(), [&](auto& room) { range(a, "family", room, end); });
+    if (!has_more || (f.family && !a.has_optional_end(static_cast<bool>(f.inner)))) return;
+    a(f.inner.pid_namespace), a(f.inner.pid), a.require(f.inner && f.inner.pid > 0, "inner", "is no pid");
 }
 void fields(auto& a, Of<HeldFrame> auto& f) {
     a.pid(f.pid), a(f.seed), a(f.address), a.require(f.address % kPage == 0, "address", "is no page's");

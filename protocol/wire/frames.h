@@ -445,6 +445,13 @@ struct Family {
     explicit operator bool() const { return lineage != 0; }
 };
 constexpr size_t kMostRoomsWithFamily = 4096;
+// Who a process is inside a pid namespace of its own (docs/containers.md). Only with Feature::containers.
+struct InnerPid {
+    uint64_t pid_namespace = 0;         // its inode at home
+    pid_t pid = 0;
+    explicit operator bool() const { return pid_namespace != 0; }
+    bool operator==(const InnerPid&) const = default;
+};
 struct ExpectFrame {
     HomePid pid;
     std::vector<FileKey> files;
@@ -452,6 +459,7 @@ struct ExpectFrame {
     DigestSeed seed{};
     SessionToken former{};      // of its last session on this node; zeroes: none
     Family family{};            // only with Feature::families
+    InnerPid inner{};
     void encode(Writer&) const;
     static Result<ExpectFrame> decode(View);
 };

@@ -8,25 +8,29 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
-#include "remote/families/base_stub.h"
+#include "remote/pids/pid_namespace.h"
 
 namespace omx {
 namespace {
 
-// The last of its pids is that in the job's namespace.
+// That is its id in the worker's namespace, which lies right below ours.
 int32_t pid_at_home(HomePid guest) {
-    auto status = read_proc_file(fmt::format("/proc/{}/status", guest.value));
-    auto line = status.find("\nNSpid:");
-    if (line == std::string::npos) return 0;
-    return static_cast<int32_t>(std::strtol(&status[status.rfind('\t', status.find('\n', line + 1))], nullptr, 10));
+    static const size_t level = TaskStatus(HomePid(getpid())).ids().size();
+    auto ids = TaskStatus(guest).ids();
+    return level < ids.size() ? ids[level] : 0;
 }
 
 }  // namespace
 
+bool is_helper_of_worker(HomePid child) {
+    return read_proc_file(fmt::format("/proc/{}/comm", child.value)) == "stub\n" &&
+           (pid_at_home(child) <= kLastHelperId || TaskStatus(child).number("TracerPid") == 0);
+}
+
 std::vector<HomePid> guests_of(const HostedJob& job) {
     std::vector<HomePid> guests;
     for (auto worker : children_of(job.session)) std::ranges::copy(children_of(worker), std::back_inserter(guests));
-    std::erase_if(guests, is_base_or_snapshot);
+    std::erase_if(guests, is_helper_of_worker);
     return guests;
 }
 

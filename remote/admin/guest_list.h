@@ -11,6 +11,8 @@ struct HostedJob {
     std::string command;
 };
 
+// Whether a child of a worker is a base, a snapshot, or the idle init of a container.
+bool is_helper_of_worker(HomePid);
 // By their pids on this machine.
 std::vector<HomePid> guests_of(const HostedJob&);
 GuestRow describe_guest(const HostedJob&, HomePid);

@@ -63,10 +63,11 @@ std::optional<pid_t> Snapshots::free_id() const {
 
 std::optional<HomeTid> Snapshots::take(GuestThread& t, std::span<const Region> regions) {
     auto& p = *t.process;
-    auto id = is_kernel_cloning_() ? std::nullopt : free_id();
+    // An init cannot fork a sibling.
+    auto id = is_kernel_cloning_() || p.container.is_init() ? std::nullopt : free_id();
     p.memory.through(t.tid);
     if (!id || !p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span("stub"))) ||
-        !choose_next_id(setup_.ns_last_pid.get(), *id))
+        !NewIds::of_helper(*id, p.container.here.get()).choose(setup_.ns_last_pid.get()))
         return std::nullopt;
     pid_t made = step_through_fork(t);
     if (made != *id || !take_stop(HomeTid(made)) || !park(HomeTid(made), p, regions)) {

@@ -19,7 +19,7 @@ bool is_in_snapshot(const Region&);
 class Snapshots {
 public:
     // Their pids among the guests follow those of the families' bases.
-    static constexpr pid_t kFirstId = 10, kLastId = 41;
+    static constexpr pid_t kFirstId = 10, kLastId = kLastHelperId;
 
     Snapshots(const WorkerSetup& setup, std::function<bool()> is_kernel_cloning)
         : setup_(setup), is_kernel_cloning_(std::move(is_kernel_cloning)) {}

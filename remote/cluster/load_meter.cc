@@ -8,7 +8,7 @@
 #include "loader/os/scheduling.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
-#include "remote/families/base_stub.h"
+#include "remote/admin/guest_list.h"
 
 namespace omx {
 namespace {
@@ -92,7 +92,7 @@ NodeState LoadMeter::measure(const std::vector<HomePid>& sessions, double now) {
     for (auto session : sessions) {
         for (auto worker : children_of(session)) {
             auto guests = children_of(worker);
-            std::erase_if(guests, is_base_or_snapshot);
+            std::erase_if(guests, is_helper_of_worker);
             node.guests += static_cast<uint16_t>(guests.size());
             helpers.insert(worker);
             tree.insert(guests.begin(), guests.end());

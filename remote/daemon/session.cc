@@ -150,7 +150,7 @@ Hello our_hello(const NodeOptions& options) {
     for (auto [name, feature] : {std::pair("write-behind", Feature::write_behind), {"read-ahead", Feature::read_ahead},
                                  {"local-pipes", Feature::local_pipes}, {"user-files", Feature::user_files}, {"pieces", Feature::pieces},
                                  {"large-mappings", Feature::large_mappings}, {"direct-access", Feature::exports},
-        {"remote-memory", Feature::remote_memory}, {"checkpoints", Feature::checkpoints},
+        {"remote-memory", Feature::remote_memory}, {"checkpoints", Feature::checkpoints}, {"containers", Feature::containers},
         {"peer-links", Feature::peer_links}, {"compression", Feature::compression}, {"families", Feature::families}})
         if (foregoes(options, name)) h.features.remove(feature);
     return h;

@@ -2,11 +2,9 @@
 
 #include <sys/wait.h>
 
-#include "loader/os/cpu_usage.h"
 #include "loader/stub/plan.h"
 #include "loader/tracing/next_stop.h"
 #include "loader/tracing/tracee.h"
-#include "remote/checkpoints/snapshots.h"
 #include "remote/process/stub.h"
 
 namespace omx {
@@ -21,8 +19,9 @@ bool await_clone(HomeTid tid) {
 }
 
 // Afterwards the parent runs, and the child is in its first stop.
-bool finish_clone(HomeTid parent, HomePid child, int ns_last_pid) {
-    std::ignore = choose_next_id(ns_last_pid, child.value);  // The id is checked below.
+bool finish_clone(HomeTid parent, const NewIds& ids, int ns_last_pid) {
+    const HomePid child(ids.outer);
+    const bool has_its_ids = ids.choose(ns_last_pid).has_value();
     auto status = tracee::resume_to_syscall_stop(parent) ? take_stop(parent) : std::nullopt;
     unsigned long made = 0;
     if (status && tracee::event_of(*status) == PTRACE_EVENT_FORK)
@@ -30,7 +29,7 @@ bool finish_clone(HomeTid parent, HomePid child, int ns_last_pid) {
     else  // The kernel must not restart it.
         tracee::request(PTRACE_POKEUSER, parent, offsetof(user_regs_struct, rax), -EAGAIN);
     tracee::resume(parent);
-    if (std::cmp_equal(made, child.value) && take_stop(HomeTid(child.value))) return true;
+    if (has_its_ids && std::cmp_equal(made, child.value) && take_stop(HomeTid(child.value))) return true;
     // A parent that is killed in its clone reports no child.
     kill_and_reap(made ? static_cast<pid_t>(made) : child.value);
     return false;
@@ -39,10 +38,11 @@ bool finish_clone(HomeTid parent, HomePid child, int ns_last_pid) {
 }  // namespace
 
 std::unique_ptr<BaseStub> BaseStub::fork_from(HomePid stub, uint64_t notification, std::shared_ptr<Listener> listener,
-                                              HomePid id, int ns_last_pid, Loop& loop) {
+                                              const NewIds& ids, int ns_last_pid, Loop& loop) {
+    const HomePid id(ids.outer);
     HomeTid parent(stub.value), child(id.value);
     if (!listener->answer(notification, OMX_FORK_BASE) || !await_clone(parent) ||
-        !finish_clone(parent, id, ns_last_pid))
+        !finish_clone(parent, ids, ns_last_pid))
         return nullptr;
     std::unique_ptr<BaseStub> base(new BaseStub(id, std::move(listener), loop));
     return tracee::resume(child) && await_clone(child) ? std::move(base) : nullptr;
@@ -50,10 +50,10 @@ std::unique_ptr<BaseStub> BaseStub::fork_from(HomePid stub, uint64_t notificatio
 
 BaseStub::~BaseStub() { end_stub(id_, listener_, loop_); }
 
-bool BaseStub::fork_member(HomePid pid, int ns_last_pid) {
-    bool is_made = finish_clone(HomeTid(id_.value), pid, ns_last_pid);
+bool BaseStub::fork_member(const NewIds& ids, int ns_last_pid) {
+    bool is_made = finish_clone(HomeTid(id_.value), ids, ns_last_pid);
     await_clone(HomeTid(id_.value));
-    if (is_made) tracee::resume(HomeTid(pid.value));
+    if (is_made) tracee::resume(HomeTid(ids.outer));
     return is_made;
 }
 
@@ -67,14 +67,6 @@ void end_stub(HomePid pid, std::shared_ptr<Listener>& listener, Loop& loop) {
     if (auto* stops = listener->stops()) stops->forget(HomeTid(pid.value));
     if (listener->over()) loop.unwatch_readable(listener->fd());
     listener.reset();
-}
-
-bool is_base_or_snapshot(HomePid pid) {
-    if (read_proc_file(fmt::format("/proc/{}/comm", pid.value)) != "stub\n") return false;
-    auto status = read_proc_file(fmt::format("/proc/{}/status", pid.value));
-    auto line_end = status.find("\nNSpgid:");  // The line before it ends with the pid among the guests.
-    return line_end != std::string::npos &&
-           std::strtol(&status[status.rfind('\t', line_end)], nullptr, 10) <= Snapshots::kLastId;
 }
 
 }  // namespace omx

@@ -4,6 +4,7 @@
 #include <memory>
 
 #include "protocol/event/loop.h"
+#include "remote/pids/pid_namespace.h"
 #include "remote/process/listener.h"
 
 namespace omx {
@@ -16,13 +17,13 @@ public:
     // Forks the stub that waits in this notification, which then asks for its plan again. Null if that fails. As in
     // `fork_member`, nothing else may be creating tasks in the namespace.
     static std::unique_ptr<BaseStub> fork_from(HomePid stub, uint64_t notification, std::shared_ptr<Listener>,
-                                               HomePid id, int ns_last_pid, Loop&);
+                                               const NewIds&, int ns_last_pid, Loop&);
     ~BaseStub();
     BaseStub(const BaseStub&) = delete;
     BaseStub& operator=(const BaseStub&) = delete;
 
     // The new stub runs, and asks for its plan through `listener`.
-    bool fork_member(HomePid, int ns_last_pid);
+    bool fork_member(const NewIds&, int ns_last_pid);
     // The kernel kills a base first when memory runs out.
     [[nodiscard]] bool is_alive() const;
     [[nodiscard]] HomePid id() const { return id_; }
@@ -39,7 +40,5 @@ private:
 
 // Kills and reaps a stub, so that its pid is free, and stops watching the listener if that was its last user.
 void end_stub(HomePid, std::shared_ptr<Listener>&, Loop&);
-// For the daemon, which sees those among the children of a worker.
-bool is_base_or_snapshot(HomePid);
 
 }  // namespace omx

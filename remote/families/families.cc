@@ -132,12 +132,13 @@ bool Families::begin_turn(Member& member, GuestProcess& p) {
     member.heard = Clock::now();
     std::erase_if(bases_, [](const auto& each) { return !each.second.stub->is_alive(); });
     auto found = bases_.find(member.family.lineage);
-    if (found == bases_.end()) return let_ask_again(p), true;
+    if (found == bases_.end() || found->second.pid_namespace != p.container.here) return let_ask_again(p), true;
     auto& base = found->second;
     p.wants_plan.reset();
     p.userfault.reset();
     end_stub(p.pid, p.listener, loop_);
-    if (!base.stub->fork_member(p.pid, setup_.ns_last_pid.get())) return bases_.erase(found), false;
+    if (!base.stub->fork_member({p.pid.value, p.container.here.get(), p.own_id()}, setup_.ns_last_pid.get()))
+        return bases_.erase(found), false;
     p.listener = base.stub->listener();
     p.memory.replaced(p.space);
     restoring_begins(p);
@@ -155,12 +156,16 @@ void Families::end_turn(Member& member, GuestProcess& p) {
     member.step = Step::done;
     auto lineage = member.family.lineage;
     uint64_t least_bytes = bases_.contains(lineage) ? bytes_of(member.family.rooms) / kLeastNewOneIn : 0;
-    if (member.received_bytes < std::max(kLeastNewBytes, least_bytes)) return let_ask_again(p);
+    // An init cannot fork a sibling.
+    if (p.container.is_init() || member.received_bytes < std::max(kLeastNewBytes, least_bytes)) return let_ask_again(p);
     bases_.erase(lineage);
     auto id = id_for_base();
     if (!id) return let_ask_again(p);
-    if (auto stub = BaseStub::fork_from(p.pid, take_notification(p), p.listener, *id, setup_.ns_last_pid.get(), loop_))
-        bases_[lineage] = {.stub = std::move(stub), .layout = member.layout, .used = Clock::now()};
+    if (auto stub =
+            BaseStub::fork_from(p.pid, take_notification(p), p.listener,
+                                NewIds::of_helper(id->value, p.container.here.get()), setup_.ns_last_pid.get(), loop_))
+        bases_[lineage] = {
+            .pid_namespace = p.container.here, .stub = std::move(stub), .layout = member.layout, .used = Clock::now()};
 }
 
 // ---- bases ----
@@ -168,17 +173,19 @@ void Families::end_turn(Member& member, GuestProcess& p) {
 std::optional<HomePid> Families::id_for_base() {
     for (pid_t id = BaseStub::kFirstId; id <= BaseStub::kLastId; id++) {
         if (kill(id, 0) == 0 || errno != ESRCH) continue;
-        return vacate(id), HomePid(id);
+        return vacate({id}), HomePid(id);
     }
     if (bases_.empty()) return std::nullopt;
     auto id =
         std::ranges::min_element(bases_, {}, [](const auto& each) { return each.second.used; })->second.stub->id();
-    return vacate(id.value), id;
+    return vacate({id.value}), id;
 }
 
-void Families::vacate(pid_t id) {
-    hooks_.vacate(id);
-    std::erase_if(bases_, [id](const auto& each) { return each.second.stub->id().value == id; });
+void Families::vacate(const NewIds& ids) {
+    for (pid_t id : {ids.outer, other_id_of_helper(ids.inner)}) {
+        hooks_.vacate(id);
+        std::erase_if(bases_, [id](const auto& each) { return each.second.stub->id().value == id; });
+    }
 }
 
 // A base whose pages the guests still have costs nothing.

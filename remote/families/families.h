@@ -42,13 +42,14 @@ public:
     void tend();
     [[nodiscard]] bool is_busy() const { return !members_.empty(); }
     // Must precede each choice of an id for a guest.
-    void vacate(pid_t);
+    void vacate(const NewIds&);
     // Returns false if there was none.
     bool drop_bases() { return !std::exchange(bases_, {}).empty(); }
 
 private:
     using Clock = std::chrono::steady_clock;
     struct Base {
+        std::shared_ptr<PidNamespace> pid_namespace;  // Its forks are in this one too.
         std::unique_ptr<BaseStub> stub;
         StubLayout layout;
         Clock::time_point used;

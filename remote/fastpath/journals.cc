@@ -62,7 +62,7 @@ void Journals::note_use(Borrower& borrower, int fd) {
 bool Journals::connect(Thread& t, const GuestCall& call) {
     auto& p = *t.process;
     if (is_retired_ || p.installed->contains(OMX_JOURNAL_FD)) return false;
-    auto journal = borrowers_.contains(p.pid) ? nullptr : Journal::make(file_, p.pid.value);
+    auto journal = borrowers_.contains(p.pid) ? nullptr : Journal::make(file_, p.own_id());
     if (journal) borrowers_[p.pid].journal = std::move(journal);
     if (!borrowers_.contains(p.pid) || !p.listener->install(call.notification, file_.fd(), OMX_JOURNAL_FD))
         return false;
@@ -153,8 +153,7 @@ void Journals::open(Thread& t, Borrower& borrower, const GuestCall& answered) {
         return;
     close(p.pid);
     borrower.has_lost_file |= p.installed->contains(OMX_JOURNAL_FD);
-    if (p.threads.size() == 1 && !borrower.knows_its_thread)
-        borrower.knows_its_thread = name_sole_thread(t, t.tid.value);
+    if (p.threads.size() == 1 && !borrower.knows_its_thread) borrower.knows_its_thread = name_sole_thread(t, t.own_id);
     omx_loans loans{};
     lend_names(p, loans);
     if (tick_.is_set() || tick_.ring_in(kTick)) {
@@ -180,7 +179,7 @@ void Journals::open(Thread& t, Borrower& borrower, const GuestCall& answered) {
 // ---- replaying ----
 
 bool Journals::replay(Process& p, Borrower& borrower, const omx_record& record, View written) {
-    auto* t = guests_.thread(HomeTid(record.tid));
+    auto* t = guests_.thread(guests_.meant_by(p, record.tid));
     if (!t || t->process != &p || !is_recorded(record.nr)) return false;
     OMX_DEBUG("{}: {} on {}, in its island", record.tid, call_name(record.nr), record.fd);
     const auto* file = p.descriptors->file(record.fd);

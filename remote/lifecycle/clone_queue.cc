@@ -15,6 +15,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "loader/os/task_status.h"
 #include "loader/tracing/next_stop.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
@@ -116,6 +117,8 @@ void CloneQueue::request_clone(Thread& t) {
     if (placement.place != Place::life) return forwarder_.go_home_for(t, 0, SYS_clone, asked, placement.why);
     // Where clone has its exit signal: clone3's alone.
     if (c->args.flags & CLONE_NEWTIME) return forwarder_.go_home_for(t, 0, SYS_clone, asked, kOwnNumbers);
+    if (!c->is_thread && t.process->container.is_init())
+        return forwarder_.go_home_for(t, 0, SYS_clone, asked, "the init of a pid namespace has its children at home");
     if (int error = cannot_tell_pidfd(t, c->args)) return injector_.skip_held_call(t, -error);
     if (c->args.set_tid_size)
         return forwarder_.go_home_for(t, 0, SYS_clone, asked, "set_tid chooses a number that home must agree with");
@@ -158,11 +161,10 @@ void CloneQueue::on_clone_reply(Thread& t, const Reply& reply) {
         return clone_over();
     }
     clone_->number = HomeTid(static_cast<pid_t>(reply.head.result));
-    if (clone_->flags & CLONE_PIDFD) {
-        Reader r(reply.attachment);
-        clone_->pidfd = r.get<int32_t>();
-        if (!r.finished()) return session_.link_ended({"home's answer to a clone lacks the child's descriptor", EPROTO});
-    }
+    Reader r(reply.attachment);
+    if (clone_->flags & CLONE_PIDFD) clone_->pidfd = r.get<int32_t>();
+    if (t.process->container) clone_->inner_id = r.get<pid_t>();
+    if (!r.finished()) return session_.link_ended({"home's answer to a clone lacks the child's descriptor or id", EPROTO});
     run_clone(t);
 }
 
@@ -173,6 +175,11 @@ void CloneQueue::run_clone(Thread& t) {
     c.waits_for_number = owner != nullptr;
     if (owner && owner->process->awaited) kill_guest(*owner->process);        // it never left home, and is no more
     if (c.waits_for_number) return;
+    NewIds ids{c.number.value, t.process->container.here.get(), c.inner_id};
+    families_.vacate(ids);
+    // The idle init of a container may have that id, and cannot make way.
+    bool is_taken = kill(ids.outer, 0) == 0 && TaskStatus(c.number).number("TracerPid") == 0;
+    if (is_taken || !ids.choose(setup_.ns_last_pid.get())) return give_up_clone(t, -EAGAIN);
     auto regs = t.at_stop;
     bool ready = c.is_thread ? true : rewrite_for_process(t, regs);
     if (!ready) return forwarder_.lose(*t.process, SYS_clone, {c.flags}, "the caller's stack is not writable");
@@ -184,9 +191,6 @@ void CloneQueue::run_clone(Thread& t) {
         if (c.blocks_all) t.mask = c.mask;
         masks_.weigh_gates(*t.process);                         // closes them: see there
     }
-    families_.vacate(c.number.value);
-    if (auto chosen = choose_next_id(setup_.ns_last_pid.get(), c.number.value); !chosen)
-        return forwarder_.lose(*t.process, SYS_clone, {c.flags}, chosen.error().what);
     c.running = true;
     disturb_clone(t);
     if (needs_no_stop(t, c)) return make_without_stop(t);
@@ -275,7 +279,8 @@ void CloneQueue::finish_clone_if_ready() {
     if (c.event_child != c.number) return wrong_number(*caller);
     auto& parent = *caller->process;
     auto& p = c.is_thread ? parent : guests_.add_process(HomePid(c.number.value));
-    auto& child = guests_.add_thread(p, c.number);
+    if (!c.is_thread && parent.container) p.container = {{parent.container.at_home.pid_namespace, c.inner_id}, parent.container.here};
+    auto& child = guests_.add_thread(p, c.number, c.inner_id);
     child.mask = caller->mask, child.mask_at_home = caller->mask_at_home;
     if (c.is_thread) child.made_by = caller->at_stop.rip;
     if (!c.is_thread) {
@@ -362,7 +367,11 @@ void CloneQueue::on_call_end_stop(Thread& t) {
         put_in_front_of_held_call(t);
         return injector_.resume(t);
     }
-    tracee::set_signal_mask(t.tid, clone_->mask);
+    give_up_clone(t, result);
+}
+
+void CloneQueue::give_up_clone(Thread& t, int64_t result) {
+    if (clone_->signals_wait) tracee::set_signal_mask(t.tid, clone_->mask);
     undo_home_clone();
     clone_.reset();
     // Home has allowed it, so the limit is the node's own, and the guest goes home. But home must have undone its half first, and

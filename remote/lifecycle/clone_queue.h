@@ -33,6 +33,7 @@ struct Clone {
     bool is_thread = false;
     abi::CloneArgs args{};          // Also for fork, vfork and clone.
     HomeTid number;                 // The id that home chose; 0 until it replies.
+    pid_t inner_id = 0;             // The same in its container.
     int32_t pidfd = -1;             // For CLONE_PIDFD.
     bool running = false;           // The node's kernel is making the clone.
     bool waits_for_number = false;  // An exiting guest still has that id.
@@ -120,6 +121,7 @@ private:
     void finish_clone_if_ready();
     void wrong_number(Thread& caller);
     void undo_home_clone();
+    void give_up_clone(Thread& caller, int64_t result);
     void undo_lost_clone(HomeTid caller, View reply);
     void clone_over();
 

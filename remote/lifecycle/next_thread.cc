@@ -24,6 +24,7 @@ constexpr unsigned kLongBurst = 4;
 
 // It has just been made.
 void CloneQueue::expect_next_thread(const Thread& maker, uint64_t flags) {
+    if (maker.process->container) return;            // There an unused thread would show as a gap in the ids.
     auto now = steady_clock::now();
     auto last = std::exchange(last_made_, {maker.tid, flags, now});
     bool again = last.maker == maker.tid && last.flags == flags && now - last.at < kBurst;

@@ -90,7 +90,7 @@ void CloneQueue::stopped_around_clone(Thread& caller, int status, const rusage& 
 void CloneQueue::thread_is_made(Thread& maker) {
     auto c = *std::exchange(clone_, std::nullopt);
     OMX_DEBUG("{}: made thread {}, without a stop", maker.tid.value, c.number.value);
-    auto& child = guests_.add_thread(*maker.process, c.number);
+    auto& child = guests_.add_thread(*maker.process, c.number, c.inner_id);
     child.mask = maker.mask, child.mask_at_home = maker.mask_at_home;
     child.made_by = maker.at_stop.rip;
     signals_.catch_up(*maker.process);

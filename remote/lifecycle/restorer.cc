@@ -87,6 +87,8 @@ void Restorer::take_in(std::unique_ptr<Restore> restore) {
     if (!image) return image_failed(r.pid, image.error().what);
     if (image->threads[0].tid.value != image->pid.value || (image->threads.size() > 1 && !r.arrives))
         return image_failed(r.pid, "a new program has one thread");
+    if (auto p = guests_.process(r.pid); p && p->container.at_home != image->inner)
+        return image_failed(r.pid, "its pid is still that of a process in another pid namespace");
     if (auto fits = setup_.cpu.convert_arriving(*image); !fits) return image_failed(r.pid, fits.error().what);
     if (r.arrives && setup_.tasks.is_closed()) return image_failed(r.pid, std::string(kClosed));
     if (r.arrives && !setup_.tasks.allows(guests_.thread_count(), image->threads.size() - (guests_.process(r.pid) ? 1 : 0)))
@@ -203,7 +205,7 @@ void Restorer::start_waiting_stubs() {
             if (auto p = guests_.process(pid); p && p->arrival) destination_.make_threads(*p);
             continue;
         }
-        if (auto started = start_stub(pid); !started) image_failed(pid, started.error().what);
+        if (auto started = start_stub(pid, it->second->image.inner); !started) image_failed(pid, started.error().what);
     }
 }
 
@@ -223,23 +225,30 @@ void Restorer::send_home_if_unwelcome(Process& p, bool is_exec) {
 }
 
 // To make a process takes about as long as to take an image. If this fails, it will be tried, and told, with the image.
-bool Restorer::make_room_for(HomePid pid) {
+bool Restorer::make_room_for(HomePid pid, InnerPid inner) {
     if (restores_.contains(pid) || guests_.process(pid) || !setup_.tasks.allows(guests_.thread_count())) return true;
     if (clones_.kernel_is_cloning()) return false;
-    if (auto started = start_stub(pid); !started) OMX_DEBUG("{}: no room yet: {}", pid.value, started.error().what);
+    if (auto started = start_stub(pid, inner); !started) OMX_DEBUG("{}: no room yet: {}", pid.value, started.error().what);
     else guests_.process(pid)->awaited = true;
     return true;
 }
 
-Status Restorer::start_stub(HomePid pid) {
+Status Restorer::start_stub(HomePid pid, InnerPid inner) {
     if (pid.value <= 1) return fail("a process whose number is 1 can't leave its home");
     OMX_TRY(clocks_.settle());
     if (!setup_.tasks.allows(guests_.thread_count())) surplus_ = pid;
     else if (surplus_ == pid) surplus_ = HomePid();
-    families_.vacate(pid.value);
-    auto birth = fork_stub(pid, setup_.ns_last_pid.get(), setup_.filter, setup_.uses_stops, setup_.lends_memory, setup_.guest_nice != 0);
+    Result<std::shared_ptr<PidNamespace>> space = inner.pid > 1 ? guests_.pid_namespace_for(inner) : nullptr;
+    if (inner.pid > 1 && !*space) space = PidNamespace::with_idle_init("/stub", pid, setup_.ns_last_pid.get());
+    if (!space) return std::unexpected(space.error());
+    NewIds ids{pid.value, space->get(), inner.pid};
+    families_.vacate(ids);
+    auto birth = fork_stub(ids, setup_.ns_last_pid.get(), setup_.filter, setup_.uses_stops, setup_.lends_memory, setup_.guest_nice != 0);
     if (!birth) return std::unexpected(birth.error());
+    if (inner.pid == 1) space = PidNamespace::of_init(pid.value, setup_.ns_last_pid.get());
+    if (!space) return kill_and_reap(pid.value), std::unexpected(space.error());
     auto& p = guests_.add_process(pid);
+    p.container = {inner, std::move(*space)};
     p.birth = std::move(*birth);
     p.memory.through(HomeTid(pid.value));
     if (!setup_.procmap_query) p.memory.never_query();
@@ -320,6 +329,7 @@ Status Restorer::hand_plan(Process& p, Restore& r, uint64_t notification) {
 namespace {
 std::unique_ptr<Arrival> arrival_of(Restore& r) {
     auto arrival = std::make_unique<Arrival>(std::move(r.image.threads), r.monotonic, std::move(r.image.cpu_timers));
+    arrival->inner_tids = std::move(r.image.inner_tids);
     for (auto& g : r.image.regions) {
         if (g.file >= 0 && r.lazy[static_cast<size_t>(g.file)])
             arrival->lazy.push_back({g.start, g.end, r.lazy[static_cast<size_t>(g.file)]});

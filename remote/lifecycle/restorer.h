@@ -71,7 +71,7 @@ public:
     void take_in(std::unique_ptr<Restore>);
     void start_waiting_stubs();
     // False: it is worth trying again in a moment.
-    bool make_room_for(HomePid);
+    bool make_room_for(HomePid, InnerPid);
     bool is_here(HomePid);
     void image_failed(HomePid, const std::string& why);
     void on_stub_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
@@ -93,7 +93,7 @@ private:
     void file_arrived(HomePid, uint64_t serial, size_t index, Result<SharedFd>);
     void image_complete(Restore&);
     bool has_room_for_stub();
-    Status start_stub(HomePid);
+    Status start_stub(HomePid, InnerPid);
     void send_home_if_unwelcome(Process&, bool is_exec);
     void hand_plan(Process&, uint64_t notification);
     Status hand_plan(Process&, Restore&, uint64_t notification);

@@ -4,6 +4,7 @@
 #include <csignal>
 
 #include "loader/os/task_status.h"
+#include "protocol/base/faults.h"
 #include "remote/base/debug.h"
 #include "remote/migration/migration_source.h"
 
@@ -13,7 +14,9 @@ namespace omx {
 bool MigrationSource::dies_at_home(Thread& t, const siginfo_t& info, bool from_home) {
     auto& p = *t.process;
     int signal = info.si_signo;
-    if (!leaves_core(signal) || !(from_home || p.core.allows()) || p.homing || p.killed) return false;
+    // An init dies of no signal but a fault, and of that only when it is not traced.
+    bool needs_home = p.container.is_init() ? !from_home && is_fault_or_breakpoint(info) : from_home || p.core.allows();
+    if (!leaves_core(signal) || !needs_home || p.homing || p.killed) return false;
     TaskStatus status(t.tid);
     bool is_default = !((status.mask("SigCgt") | status.mask("SigIgn")) >> (signal - 1) & 1);
     // In memory where others go on running nothing can be asked of it: it dies here, without a core.

@@ -53,7 +53,7 @@ static Status set_up_thread(GuestThread&, const ThreadState&);
 
 // What can't be fetched is asked for once more by its image, which says so then.
 void MigrationDestination::on_expect(const ExpectFrame& frame) {
-    if (!clocks_.may_settle() || (frame.family && !restorer_.make_room_for(frame.pid))) return expected_early_.push_back(frame);
+    if (!clocks_.may_settle() || (frame.family && !restorer_.make_room_for(frame.pid, frame.inner))) return expected_early_.push_back(frame);
     auto missing = std::make_shared<size_t>(frame.files.size() + 2);
     auto one_more = [this, missing, pid = frame.pid] {
         if (--*missing == 1) families_.on_files_present(pid);
@@ -62,7 +62,7 @@ void MigrationDestination::on_expect(const ExpectFrame& frame) {
     };
     for (auto& file : frame.files) contents_.want(file, [one_more](auto) { one_more(); });
     one_more();
-    restorer_.make_room_for(frame.pid);
+    restorer_.make_room_for(frame.pid, frame.inner);
     auto p = guests_.process(frame.pid);
     bool can_have_rooms = setup_.rooms && !frame.rooms.empty() && p && p->awaited && !p->rooms;
     if (!can_have_rooms) {
@@ -175,8 +175,10 @@ Status MigrationDestination::make_thread(Thread& leader, const ThreadState& s) {
                                CLONE_SETTLS | CLONE_PTRACE;
     auto& p = *leader.process;
     if (guests_.thread(s.tid)) return fail(fmt::format("the number {} is taken on this node", s.tid.value));
-    families_.vacate(s.tid.value);
-    OMX_TRY(choose_next_id(setup_.ns_last_pid.get(), s.tid.value));
+    NewIds ids{s.tid.value, p.container.here.get()};
+    if (p.container) ids.inner = p.arrival->inner_tids.at(static_cast<size_t>(&s - p.arrival->threads.data()));
+    families_.vacate(ids);
+    OMX_TRY(ids.choose(setup_.ns_last_pid.get()));
     user_regs_struct regs{};
     bool made = tracee::registers(leader.tid, regs);
     regs.rip = p.system_call + 2, regs.orig_rax = SYS_clone;
@@ -185,7 +187,7 @@ Status MigrationDestination::make_thread(Thread& leader, const ThreadState& s) {
     made = made && tracee::set_registers(leader.tid, regs) && run_to_held_call(leader.tid) && take_stop(s.tid) &&
            tracee::request(PTRACE_SETOPTIONS, s.tid, 0, tracee::kGuestOptions);
     if (!made) return fail(fmt::format("this node can't make a thread with the number {}", s.tid.value));
-    auto& t = guests_.add_thread(p, s.tid);
+    auto& t = guests_.add_thread(p, s.tid, ids.inner);
     t.mask = t.mask_at_home = s.blocked;
     setup_.scheduling->apply(t.tid, s.scheduling, p.folds_cpus);
     return set_up_thread(t, s);

@@ -75,7 +75,7 @@ void GuestMappings::follow_limit(Thread& t, const GuestCall& call) {
     bool any_process = call.nr == SYS_prlimit64;
     auto resource = static_cast<uint32_t>(call.args[any_process ? 1 : 0]);
     if (!wanted) return;
-    HomePid pid(any_process && call.args[0] ? static_cast<pid_t>(call.args[0]) : t.process->pid.value);
+    HomePid pid(any_process && call.args[0] ? guests_.meant_by(*t.process, static_cast<pid_t>(call.args[0])).value : t.process->pid.value);
     auto p = guests_.process(pid);
     if (p && resource == RLIMIT_CPU)                               // what was left of the old one says nothing now
         for (int signal : {SIGXCPU, SIGKILL}) p->cpu_timers.erase(limit_timer(signal));

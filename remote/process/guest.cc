@@ -23,12 +23,33 @@ GuestProcess& Guests::add_process(HomePid pid) {
     return *it->second;
 }
 
-GuestThread& Guests::add_thread(GuestProcess& p, HomeTid tid) {
-    auto t = std::make_unique<GuestThread>(GuestThread{.tid = tid, .process = &p});
+GuestThread& Guests::add_thread(GuestProcess& p, HomeTid tid, pid_t inner) {
+    pid_t own_id = tid.value == p.pid.value ? p.own_id() : p.container ? inner : tid.value;
+    auto t = std::make_unique<GuestThread>(GuestThread{.tid = tid, .process = &p, .own_id = own_id});
     p.threads.insert(tid.value);
     auto [it, added] = threads_.emplace(tid, std::move(t));
     OMX_CHECK(added, fmt::format("adding thread {} of guest {}", tid.value, p.pid.value));
     return *it->second;
+}
+
+HomeTid Guests::meant_by(const GuestProcess& p, pid_t id) const {
+    if (!p.container) return HomeTid(id);
+    if (id == p.own_id()) return HomeTid(p.pid.value);
+    for (auto& [tid, t] : threads_)
+        if (t->own_id == id && t->process->container.here == p.container.here) return tid;
+    return kNoSuchTask;
+}
+
+std::optional<CpuClock> Guests::clock_meant_by(const GuestThread& t, int32_t clock) const {
+    return cpu_clock(clock, t.process->pid, t.tid, [&](pid_t id) { return meant_by(*t.process, id); });
+}
+
+// A namespace ends with its init, which may leave at any time. And home gives the inode of one that has ended to the next,
+// while its killed guests may still be here.
+std::shared_ptr<PidNamespace> Guests::pid_namespace_for(InnerPid inner) const {
+    for (auto& [pid, p] : processes_)
+        if (p->container.at_home.pid_namespace == inner.pid_namespace && !p->container.is_init() && !p->killed) return p->container.here;
+    return nullptr;
 }
 
 void Guests::remove_thread(HomeTid tid) {

@@ -2,6 +2,7 @@
 // numbers they have here: see life.cc).
 #pragma once
 #include "loader/tracing/asleep.h"
+#include "loader/image/cpu_timers.h"
 #include "loader/image/image.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "loader/dump/proc_view.h"
@@ -80,6 +81,7 @@ struct RseqArea {
 struct GuestThread {
     HomeTid tid;
     GuestProcess* process = nullptr;
+    pid_t own_id = 0;                            // what gettid tells it
     ForwardedCall call{tid};
     std::optional<LongTransfer> transfer;        // of which that is a piece
     OvertakenWrite overtaken_write;
@@ -128,9 +130,19 @@ struct GuestThread {
 // Descriptor numbers at which file contents stand for mmap's sake. Shared like the descriptor table they are in.
 using InstalledFiles = std::set<int>;
 
+// Of a guest that has a pid namespace of its own at home, and so here.
+struct GuestContainer {
+    InnerPid at_home;
+    std::shared_ptr<PidNamespace> here;
+    explicit operator bool() const { return here != nullptr; }
+    bool is_init() const { return at_home.pid == 1; }
+};
+
 struct GuestProcess {
     enum class Stage : uint8_t { starting, restoring, running };
     HomePid pid;
+    GuestContainer container;
+    pid_t own_id() const { return container ? container.at_home.pid : pid.value; }
     Stage stage = Stage::starting;
     std::unique_ptr<StubBirth> birth;            // until it has memory of its own
     bool holds_pages_back = false;               // its next node is behind
@@ -219,7 +231,13 @@ public:
     GuestThread* thread(HomeTid);
     GuestProcess* process(HomePid);
     GuestProcess& add_process(HomePid);
-    GuestThread& add_thread(GuestProcess&, HomeTid);
+    // `inner` is its id in its container, unless it is the leader.
+    GuestThread& add_thread(GuestProcess&, HomeTid, pid_t inner = 0);
+    // The task that a guest means by an id. In a container that is kNoSuchTask unless it is here.
+    HomeTid meant_by(const GuestProcess&, pid_t id) const;
+    std::optional<CpuClock> clock_meant_by(const GuestThread&, int32_t clock) const;
+    // The one that other guests of that container are in, if any.
+    std::shared_ptr<PidNamespace> pid_namespace_for(InnerPid) const;
     void remove_thread(HomeTid);
     void remove_process(HomePid);                 // and all its threads
     // After an exec, whichever thread called it: it has the leader's number now, and nobody else is left.

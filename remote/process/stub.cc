@@ -57,15 +57,8 @@ void kill_and_reap(pid_t pid) {
     for (int status = 0; TEMP_FAILURE_RETRY(waitpid(pid, &status, __WALL)) > 0 && WIFSTOPPED(status);) {}
 }
 
-Status choose_next_id(int ns_last_pid, pid_t number) {
-    auto text = std::to_string(number - 1);
-    if (pwrite(ns_last_pid, text.data(), text.size(), 0) != static_cast<ssize_t>(text.size()))
-        return fail_errno("can't write ns_last_pid");
-    return {};
-}
-
 // To copy the worker's page tables, and then every page that either of the two writes, would take longer than all the rest.
-Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const FilterProgram& program, bool uses_stops,
+Result<std::unique_ptr<StubBirth>> fork_stub(const NewIds& ids, int ns_last_pid, const FilterProgram& program, bool uses_stops,
                                              bool in_our_memory, bool has_own_session) {
     int go[2];
     if (pipe2(go, O_CLOEXEC) < 0) return fail_errno("pipe");
@@ -74,17 +67,13 @@ Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const
     birth->go = reader.get(), birth->has_own_session = has_own_session;
     birth->flags = SECCOMP_FILTER_FLAG_NEW_LISTENER | (uses_stops ? 0 : abi::kSeccompWaitKillableRecv);
     birth->filter = {static_cast<unsigned short>(program.size()), const_cast<sock_filter*>(program.data())};
-    OMX_TRY(choose_next_id(ns_last_pid, pid.value));
-    auto make = [&](int sharing) {
-        return clone(become_stub, birth->stack.data() + birth->stack.size(), sharing | SIGCHLD, birth.get());
-    };
-    pid_t child = in_our_memory ? make(CLONE_VM) : -1;
-    // Before 6.2 who shares memory with us can't be about to enter another time namespace.
-    if (child < 0 && (!in_our_memory || errno == EINVAL)) child = make(0);
+    ProcessStart start{become_stub, birth.get(), birth->stack, in_our_memory};
+    OMX_TRY(ids.pid_namespace ? ids.pid_namespace->start_member(start, ids.outer, ids.inner) : ids.choose(ns_last_pid));
+    pid_t child = ids.pid_namespace ? ids.outer : start_process(start, ids.inner == 1 ? PidNamespace::kCloneFlags : 0);
     if (child < 0) return fail_errno("this node can't make another process");
     auto give_up = [&](std::string why) { kill_and_reap(child); return fail(std::move(why)); };
-    if (child != pid.value)
-        return give_up(fmt::format("this node can't give a process the number {} (it is taken)", pid.value));
+    if (child != ids.outer)
+        return give_up(fmt::format("this node can't give a process the number {} (it is taken)", ids.outer));
     if (!tracee::seize_guest(HomeTid(child))) return give_up(fmt::format("can't trace the stub: {}", strerror(errno)));
     if (write(writer.get(), "", 1) != 1) return give_up("can't start the stub");
     return birth;

@@ -1,6 +1,7 @@
 // The stub's process: from the worker's fork to its exec of /stub under the guests' filter.
 #pragma once
 #include "protocol/base/types.h"
+#include "remote/pids/pid_namespace.h"
 #include "remote/process/filter.h"
 #include "remote/process/listener.h"
 #include <array>
@@ -19,14 +20,13 @@ struct StubBirth {
     alignas(16) std::array<std::byte, 8192> stack;
 };
 
-// Makes the process that will be guest `pid`, traced, about to install the filter. It stops at its execve (TRACE).
+// Makes the process that will be that guest, traced, about to install the filter. It stops at its execve (TRACE).
 // `ns_last_pid` is the open /proc/sys/kernel/ns_last_pid. Nothing else may be making processes in this pid namespace.
+// With the inner id 1 it gets a new pid namespace.
 // The result and the filter must stay until it has exec'ed or is gone. `in_our_memory`: see docs/kernels.md.
-Result<std::unique_ptr<StubBirth>> fork_stub(HomePid pid, int ns_last_pid, const FilterProgram&,
+Result<std::unique_ptr<StubBirth>> fork_stub(const NewIds&, int ns_last_pid, const FilterProgram&,
                                              bool uses_stops, bool in_our_memory, bool has_own_session);
 
-// Makes `number` the next id that the kernel gives out in our pid namespace, unless it is taken.
-Status choose_next_id(int ns_last_pid, pid_t number);
 // For a child of the worker with one thread. Its pid is free afterwards.
 void kill_and_reap(pid_t);
 

@@ -43,7 +43,11 @@ namespace omx {
 namespace {
 
 // What pid 1 of this namespace sent, and nobody else does: guests' own kill goes home.
-bool ours(const siginfo_t& info) { return (info.si_code == SI_USER || info.si_code == SI_TKILL) && info.si_pid == 1; }
+// In a container we have no pid, like anybody else on this node.
+bool ours(const GuestProcess& p, const siginfo_t& info) {
+    if (info.si_code != SI_USER && info.si_code != SI_TKILL) return false;
+    return p.container ? info.si_pid == 0 && p.last_signal.contains(info.si_signo) && !is_for_node_only(p, info) : info.si_pid == 1;
+}
 
 bool is_of_timer(const siginfo_t& a, const siginfo_t& b) {
     return a.si_code == SI_TIMER && b.si_code == SI_TIMER && a.si_timerid == b.si_timerid;
@@ -222,7 +226,7 @@ void SignalDelivery::update_freeze(Process& p) {
 // What home said of a signal that we have sent, in place of what the kernel says.
 SignalSource real_siginfo(GuestProcess& p, HomeTid wanted, siginfo_t& info) {
     int signal = info.si_signo;
-    if (!ours(info)) return SignalSource::other;
+    if (!ours(p, info)) return SignalSource::other;
     auto it = std::ranges::find_if(p.signals, [&](auto& s) { return s.info.si_signo == signal && s.tid == wanted; });
     if (it == p.signals.end()) {
         info = p.last_signal[signal];
@@ -262,7 +266,8 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (source == SignalSource::told_before && info.si_code == SI_TIMER) return injector_.resume(t);
     bool from_home = source != SignalSource::other;
     if (!from_home && is_for_node_only(p, info)) {
-        if (is_stop_signal(signal)) link_.send(FrameType::ending, 0, View());
+        bool may_have_merged = p.container && p.last_signal.contains(signal);
+        if (is_stop_signal(signal) && !may_have_merged) link_.send(FrameType::ending, 0, View());
         return injector_.resume(t);
     }
     if (from_home) {

@@ -77,15 +77,15 @@ int64_t move_bytes(ProcessMemory& from, const std::vector<iovec>& there, Process
 
 }  // namespace
 
-GuestProcess* SyscallForwarder::guest_of(uint64_t number) {
-    auto thread = guests_.thread(HomeTid(static_cast<pid_t>(number)));
+GuestProcess* SyscallForwarder::guest_of(const Process& caller, uint64_t number) {
+    auto thread = guests_.thread(guests_.meant_by(caller, static_cast<pid_t>(number)));
     return thread ? thread->process : nullptr;
 }
 
 void SyscallForwarder::begin_memory_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args,
                                std::string_view why) {
     auto& p = *t.process;
-    auto owner = guest_of(args[0]);                      // where the first argument is a number
+    auto owner = guest_of(p, args[0]);                      // where the first argument is a number
     switch (nr) {
         case SYS_process_vm_readv: case SYS_process_vm_writev: {
             if (!owner) break;
@@ -109,7 +109,7 @@ void SyscallForwarder::begin_memory_call(Thread& t, uint64_t notification, uint3
             p.listener->proceed(notification);
             return;
         // Who is a guest here and who is at home have no memory in common: that is what home says, too.
-        case SYS_kcmp: forward(t, notification, nr, args, owner && guest_of(args[1])); return;
+        case SYS_kcmp: forward(t, notification, nr, args, owner && guest_of(p, args[1])); return;
         default: break;
     }
     go_home_for(t, notification, nr, args, why);
@@ -117,14 +117,14 @@ void SyscallForwarder::begin_memory_call(Thread& t, uint64_t notification, uint3
 
 // Home's kernel allows it. Its owner may have gone home meanwhile.
 void SyscallForwarder::finish_memory_copy(Thread& t, const GuestCall& call) {
-    auto owner = guest_of(call.args[0]);
+    auto owner = guest_of(*t.process, call.args[0]);
     // After a checkpoint or an aborted migration its memory is still here.
     if (owner && owner->homing) return interrupt_call(t, call, abi::kErestartNoIntr);
     if (!owner || owner->stage != Process::Stage::running)
         return go_home_for(t, call.notification, call.nr, call.args, "the memory of another process is at home");
     auto& mine = t.process->memory;
     auto& theirs = owner->memory;
-    mine.through(t.tid), theirs.through(HomeTid(static_cast<pid_t>(call.args[0])));
+    mine.through(t.tid), theirs.through(guests_.meant_by(*t.process, static_cast<pid_t>(call.args[0])));
     theirs.take_missing();
     auto v = vectors_of(mine, call.args);
     int64_t result = v.result ? *v.result

@@ -85,7 +85,7 @@ private:
     void finish_call(Thread&, const GuestCall&, const Reply&);
     void come_home(Thread&, const GuestCall&, View reason);
     bool answered_here(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
-    Process* guest_of(uint64_t number);
+    Process* guest_of(const Process& caller, uint64_t number);
     void begin_memory_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, std::string_view why);
     void finish_memory_copy(Thread&, const GuestCall&);
 

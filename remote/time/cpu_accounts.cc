@@ -63,7 +63,7 @@ void restoring_ends(GuestProcess& p) {
 // The deputy uses CPU time when it makes calls. As long as it has made none, home's part is what it was.
 bool Timekeeper::knows_cpu_clock(Thread& t, const CallArgs& args, GuestAddr to) {
     auto& p = *t.process;
-    auto clock = cpu_clock(static_cast<int32_t>(args[0]), p.pid, t.tid);
+    auto clock = guests_.clock_meant_by(t, static_cast<int32_t>(args[0]));
     bool known = clock && !clock->tid.value && clock->pid == p.pid && p.cpu.home_ns && p.cpu.home_at_call == p.cpu.calls
                  && clock->counts == CpuClock::Counts::precise;
     auto here = known ? used_here(*clock) : std::nullopt;
@@ -112,7 +112,7 @@ void Timekeeper::add_cpu_time(Thread& t, const GuestCall& call, int64_t result) 
 
 void Timekeeper::add_to_clock(Thread& t, const CallArgs& args) {
     auto& p = *t.process;
-    auto clock = cpu_clock(static_cast<int32_t>(args[0]), p.pid, t.tid);
+    auto clock = guests_.clock_meant_by(t, static_cast<int32_t>(args[0]));
     if (!clock) return;
     auto here = used_here(*clock);
     change_in<timespec>(p.memory, args[1], [&](timespec& time) {
@@ -125,7 +125,7 @@ void Timekeeper::add_to_clock(Thread& t, const CallArgs& args) {
 // A child that ended here has been waited for at home.
 void Timekeeper::add_use_of_child(Process& parent, HomePid child, uint64_t usage, bool reaped) {
     auto ended = ended_use_.find(child);
-    if (ended == ended_use_.end()) return;
+    if (ended == ended_use_.end() || parent.container) return;        // A home that sends containers adds this itself.
     auto use = ended->second.own;
     use.add(ended->second.children);
     change_in<rusage>(parent.memory, usage, [&](rusage& r) { add_to(r, use); });

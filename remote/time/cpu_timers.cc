@@ -106,14 +106,14 @@ CpuTimer& limit_timer_of(GuestProcess& p, int32_t signal) {
 void Timekeeper::keep_cpu_timer(Thread& t, const CallArgs& args) {
     auto& p = *t.process;
     int32_t id = 0;
-    auto clock = cpu_clock(static_cast<int32_t>(args[0]), p.pid, t.tid);
+    auto clock = guests_.clock_meant_by(t, static_cast<int32_t>(args[0]));
     if (!clock || !guests_.process(clock->pid) || !read_from(p.memory, args[2], id)) return;
     CpuTimer timer{.clock = *clock, .notify = {}, .thread = HomeTid()};
     timer.notify.sigev_notify = SIGEV_SIGNAL;
     timer.notify.sigev_signo = SIGALRM;
     timer.notify.sigev_value.sival_int = id;
     if (args[1] && !read_from(p.memory, args[1], timer.notify)) return;
-    if (timer.notify.sigev_notify & SIGEV_THREAD_ID) timer.thread = HomeTid(timer.notify._sigev_un._tid);
+    if (timer.notify.sigev_notify & SIGEV_THREAD_ID) timer.thread = guests_.meant_by(p, timer.notify._sigev_un._tid);
     OMX_DEBUG("{}: has CPU timer {}", p.pid.value, id);
     p.cpu_timers.insert_or_assign(id, timer);
 }

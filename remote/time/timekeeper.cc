@@ -93,7 +93,7 @@ void Timekeeper::timed_call_over(Thread& t) {
 
 // Of CPU time home has used its part, and making the guest has cost some that is not its own.
 std::optional<timespec> Timekeeper::for_this_kernel(Thread& t, clockid_t id, const timespec& moment) {
-    auto clock = cpu_clock(id, t.process->pid, t.tid);
+    auto clock = guests_.clock_meant_by(t, id);
     if (!clock) return clocks_.in_monotonic(id, moment);
     auto owner = guests_.process(clock->pid);
     if (!owner || moment.tv_sec < 0 || moment.tv_nsec < 0 || moment.tv_nsec >= kSecondNs) return std::nullopt;

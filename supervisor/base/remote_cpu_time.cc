@@ -89,7 +89,7 @@ std::vector<UsedFrame> RemoteCpuTime::as_reports(HomePid pid) const {
 }
 
 void RemoteCpuTime::add_to_answer(HomePid pid, HomeTid caller, uint64_t nr, const CallArgs& args, GuestMemory& memory,
-                                  Clocks clocks) const {
+                                  Clocks clocks, const TaskFinder& find) const {
     auto total = clocks == Clocks::all ? total_.value_or(CpuTimeUsed{}) : CpuTimeUsed{};
     auto which = static_cast<int32_t>(args[0]);
     if (nr == SYS_times) {
@@ -99,7 +99,7 @@ void RemoteCpuTime::add_to_answer(HomePid pid, HomeTid caller, uint64_t nr, cons
     } else if (nr == SYS_getrusage) {
         auto used = which == RUSAGE_THREAD ? of_thread(caller) : total;
         add_to_usage(memory, args[1], used.user_us, used.system_us);
-    } else if (auto clock = cpu_clock(which, pid, caller); clock && (clock->tid.value || clock->pid == pid)) {
+    } else if (auto clock = cpu_clock(which, pid, caller, find); clock && (clock->tid.value || clock->pid == pid)) {
         auto used = clock->tid.value ? of_thread(clock->tid) : total;
         add_to_clock(memory, args[1], used.user_us + (clock->counts == CpuClock::Counts::user ? 0 : used.system_us));
     }

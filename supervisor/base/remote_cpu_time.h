@@ -5,6 +5,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "loader/image/cpu_timers.h"
 #include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
 #include "protocol/wire/frames.h"
@@ -52,7 +53,8 @@ public:
     // A node adds the process's total by itself, but knows only the present stay of a thread.
     enum class Clocks { of_threads, all };
     // Corrects what a successful call has written to `memory`.
-    void add_to_answer(HomePid, HomeTid caller, uint64_t nr, const CallArgs&, GuestMemory& memory, Clocks) const;
+    void add_to_answer(HomePid, HomeTid caller, uint64_t nr, const CallArgs&, GuestMemory& memory, Clocks,
+                       const TaskFinder& = {}) const;
     OMX_FIELDS(total_, reported_total_, threads_, reported_threads_, was_read_)
 
 private:

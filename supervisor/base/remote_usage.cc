@@ -46,14 +46,15 @@ bool reads_usage(uint64_t nr) { return nr == SYS_wait4 || nr == SYS_waitid || nr
 
 bool is_reaped(HomePid pid) { return kill(pid.value, 0) < 0 && errno == ESRCH; }
 
-void RemoteUsage::add_child(HomePid pid, const NodeUsage& used, const IsGone& is_gone) {
+void RemoteUsage::add_child(HomePid pid, pid_t seen_id, const NodeUsage& used, const IsGone& is_gone) {
     // An entry of this id belongs to an earlier process, which has been waited for unseen.
-    bool is_reused = std::ranges::count(unwaited_, pid, &Child::pid) > 0;
+    bool is_reused = std::ranges::count(unwaited_, pid, &Child::pid) > 0 ||
+                     std::ranges::count(unwaited_, seen_id, &Child::seen_id) > 0;
     if (is_reused || unwaited_.size() >= next_sweep_) {
         children([&](HomePid each) { return each == pid || is_gone(each); });
         next_sweep_ = 2 * unwaited_.size() + 8;
     }
-    unwaited_.push_back({pid, used});
+    unwaited_.push_back({pid, seen_id, used});
 }
 
 std::vector<HomePid> RemoteUsage::unwaited_children() const {
@@ -67,8 +68,8 @@ const NodeUsage& RemoteUsage::children(const IsGone& is_gone) {
     return waited_;
 }
 
-void RemoteUsage::add_child_to_answer(HomePid pid, uint64_t address, bool is_reaped, GuestMemory& memory) {
-    auto child = std::ranges::find(unwaited_, pid, &Child::pid);
+void RemoteUsage::add_child_to_answer(pid_t seen_id, uint64_t address, bool is_reaped, GuestMemory& memory) {
+    auto child = std::ranges::find(unwaited_, seen_id, &Child::seen_id);
     if (child == unwaited_.end()) return;
     add_to_rusage(memory, address, child->used);
     if (!is_reaped) return;
@@ -84,11 +85,11 @@ void RemoteUsage::add_to_answer(uint64_t nr, const CallArgs& args, int64_t resul
     if (nr == SYS_wait4) {
         auto status = read_answer<int>(memory, args[1]).value_or(0);
         if (WIFEXITED(status) || WIFSIGNALED(status))
-            add_child_to_answer(HomePid(static_cast<pid_t>(result)), args[3], true, memory);
+            add_child_to_answer(static_cast<pid_t>(result), args[3], true, memory);
     } else if (nr == SYS_waitid) {
         auto info = read_answer<WaitInfo>(memory, args[2]).value_or(WaitInfo());
         if (info.code == CLD_EXITED || info.code == CLD_KILLED || info.code == CLD_DUMPED)
-            add_child_to_answer(HomePid(info.pid), args[4], !(args[3] & WNOWAIT), memory);
+            add_child_to_answer(info.pid, args[4], !(args[3] & WNOWAIT), memory);
     } else if (nr == SYS_getrusage) {
         bool is_of_children = static_cast<int32_t>(args[0]) == RUSAGE_CHILDREN;
         add_to_rusage(memory, args[1], is_of_children ? children(is_gone) : NodeUsage{.peak_kib = peak_kib_});

@@ -26,8 +26,8 @@ public:
     void note_peak(uint64_t kib) { peak_kib_ = std::max(peak_kib_, kib); }
     [[nodiscard]] uint64_t peak_kib() const { return peak_kib_; }
 
-    // The child is about to exit. It counts from when it has been waited for.
-    void add_child(HomePid, const NodeUsage&, const IsGone&);
+    // The child is about to exit. It counts from when it has been waited for, under the id that its parent sees.
+    void add_child(HomePid, pid_t seen_id, const NodeUsage&, const IsGone&);
     [[nodiscard]] std::vector<HomePid> unwaited_children() const;
     // Of those that have been waited for.
     const NodeUsage& children(const IsGone&);
@@ -41,9 +41,10 @@ public:
 private:
     struct Child {
         HomePid pid;
+        pid_t seen_id;
         NodeUsage used;
     };
-    void add_child_to_answer(HomePid, uint64_t address, bool is_reaped, GuestMemory&);
+    void add_child_to_answer(pid_t seen_id, uint64_t address, bool is_reaped, GuestMemory&);
 
     std::vector<Child> unwaited_;
     NodeUsage waited_;

@@ -45,7 +45,7 @@ struct ActiveCall {
     uint64_t written = 0;        // The part of a write that was done before a wake-up (long_writes.h).
     bool made_again = false;     // The guest has left the call in a migration, and will repeat it to get this reply.
     bool in_vain = false;        // The node has given back the thread that this clone creates.
-    bool has_made = false;       // For the clone of a process: the child exists.
+    HomeTid made;                // For a traced clone: the child, once it exists.
     std::chrono::steady_clock::time_point since;
     std::optional<std::chrono::nanoseconds> given;                 // The original time-out, once it has been shortened.
     std::optional<std::chrono::steady_clock::time_point> over_at;  // The end of a socket's time-out.

@@ -181,8 +181,8 @@ void DeputyCall::note_time_out(std::chrono::nanoseconds original) { current().gi
 void DeputyCall::add_output(const OutPiece& piece) { current().call.outs.push_back(piece); }
 void DeputyCall::repost() { current().guest_op = 0; }
 
-void DeputyCall::note_child() {
-    if (active_) active_->has_made = true;
+void DeputyCall::note_child(HomeTid child) {
+    if (active_) active_->made = child;
 }
 
 void DeputyCall::step_aside(const SlotOp& op, uint16_t restart) {

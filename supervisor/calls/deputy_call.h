@@ -72,7 +72,7 @@ public:
     void note_written(uint64_t bytes);
     void note_deadline(std::chrono::steady_clock::time_point);
     void note_time_out(std::chrono::nanoseconds original);
-    void note_child();
+    void note_child(HomeTid);
     // The reply also carries these bytes to the guest's memory.
     void add_output(const OutPiece&);
     // Only the guest's own operation is posted again.

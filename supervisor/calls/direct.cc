@@ -14,6 +14,7 @@
 
 #include "loader/os/mount_kinds.h"
 #include "loader/procfs/proc_files.h"
+#include "supervisor/containers/container_procfs.h"
 
 namespace omx {
 
@@ -140,18 +141,10 @@ bool may_run_directly(uint32_t nr, const CallArgs& args) {
     }
 }
 
-bool is_in_proc(const struct stat& st) {
-    static const dev_t proc = [] {
-        struct stat root;
-        return stat("/proc", &root) == 0 ? root.st_dev : 0;
-    }();
-    return st.st_dev == proc;
-}
-
 DescriptorKind kind_of(int fd) {
     struct stat st;
     if (!cached_stat(fd, st)) return DescriptorKind::other;  // O_PATH and the like: the kernel's words, from the deputy
-    if (S_ISREG(st.st_mode)) return is_in_proc(st) ? DescriptorKind::proc : DescriptorKind::regular;
+    if (S_ISREG(st.st_mode)) return is_in_proc(fd, st) ? DescriptorKind::proc : DescriptorKind::regular;
     // A write to a FIFO changes its times, and a device may be asked for its attributes.
     if (has_seen_file_servers() && MountView().of_descriptor(fd).is_served) return DescriptorKind::other;
     if (S_ISFIFO(st.st_mode)) return DescriptorKind::pipe;

@@ -47,8 +47,6 @@ private:
 bool has_our_rights(HomePid);
 // Whether such a call may be worth a look at its descriptor (args[0]) at all.
 bool may_run_directly(uint32_t nr, const CallArgs&);
-// Of the /proc that has our numbers; another one's are of a namespace that no job leaves home with.
-bool is_in_proc(const struct stat&);
 // What is behind a descriptor, as far as running calls on it goes.
 // `proc`: a file of /proc, which may be about a process that is away (home_procfs.cc).
 enum class DescriptorKind : uint8_t { regular, proc, harmless_device, pipe, other };

@@ -19,6 +19,7 @@
 #include "protocol/syscalls/trace.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
+#include "supervisor/containers/container_procfs.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/parcel/parcel.h"
 #include "supervisor/process/kept_files.h"
@@ -94,11 +95,6 @@ std::string read_whole(int file) {
     return read_all([&](char* to, size_t bytes, off_t at) { return pread(file, to, bytes, at); });
 }
 
-std::string text_unless_locked(int file, HomeTid subject) {
-    auto copy = std::make_shared<UniqueFd>(fcntl(file, F_DUPFD_CLOEXEC, 0));
-    return *copy ? ask_unless_locked(subject, [copy] { return read_whole(copy->get()); }).value_or("") : read_whole(file);
-}
-
 // In which a reader who is at that offset finds what the kernel would have gone on with. That is not the whole text from
 // there on: the kernel remembers the mapping that comes next, and those before it may have come or gone since they were read.
 std::string text_to_go_on_in(int file, size_t offset) {
@@ -130,6 +126,11 @@ bool is_shared_with_subject(const DeputyProcess& p, int number, HomeTid subject)
 
 }  // namespace
 
+std::string text_unless_locked(int file, HomeTid subject) {
+    auto copy = std::make_shared<UniqueFd>(fcntl(file, F_DUPFD_CLOEXEC, 0));
+    return *copy ? ask_unless_locked(subject, [copy] { return read_whole(copy->get()); }).value_or("") : read_whole(file);
+}
+
 // Of a process that leaves home in the middle of such a text: it will go on in that one.
 void HomeProcfs::keep_texts(Process& p) {
     auto& lead = *table_.thread(HomeTid(p.pid.value));
@@ -140,7 +141,7 @@ void HomeProcfs::keep_texts(Process& p) {
         auto number = std::stoi(entry.path().filename());
         auto file = borrow_descriptor(lead, number);
         struct stat st{};
-        if (!file || fstat(file->get(), &st) < 0) continue;
+        if (!file || fstat(file->get(), &st) < 0 || !(path = subject_of(file->get(), lead.tid, p.ids))) continue;
         auto offset = lseek(file->get(), 0, SEEK_CUR);
         if (offset <= 0 || is_shared_with_subject(p, number, path->task)) continue;
         if (p.watch.is_on() && proc_texts_.find(p.pid, number, st.st_ino)) continue;
@@ -180,7 +181,7 @@ std::vector<std::string> HomeProcfs::leave_texts_to_kernel(Thread& t) {
         auto [file, offset] = place_in(read, t.tid);
         if (!offset) continue;
         auto path = link_of_descriptor(file.get());
-        auto subject = parse_proc_path(path);
+        auto subject = subject_of(file.get(), t.tid, t.process->ids);
         auto now = text_unless_locked(file.get(), subject ? subject->task : t.tid);
         auto place = continuation(read.text, offset, now);
         if (offset < read.text.size() && read.text.substr(offset) != now.substr(std::min(place, now.size()))) changed.push_back(path);
@@ -205,7 +206,7 @@ bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& 
     bool flagged = head.nr == SYS_preadv2 && head.args[5];         // which no file of /proc takes
     if (head.nr == SYS_lseek || head.nr == SYS_fstat || head.nr == SYS_fcntl || flagged) return false;
     bool is_dead = t.process->state.is_guest_gone();
-    auto path = is_dead || session_.is_up() ? parse_proc_path(link_of_descriptor(file)) : std::nullopt;
+    auto path = is_dead || session_.is_up() ? subject_of(file, t.tid, t.process->ids) : std::nullopt;
     if (!path || (write && is_text(path->file)) || (!write && path->file == ProcFile::clear_refs)) return false;
     if (int mode = fcntl(file, F_GETFL); mode & O_PATH || (mode & O_ACCMODE) == (write ? O_RDONLY : O_WRONLY)) return false;
     uint64_t offset = offset_of(head.nr, head.args).value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
@@ -270,7 +271,7 @@ void HomeProcfs::on_proc_told(uint64_t id, const ProcTold& told) {
 std::string HomeProcfs::proc_text(const Thread& reader, const ProcCall& proc, std::optional<std::string_view> node) {
     auto home = text_unless_locked(proc.file.get(), proc.path.task);
     auto of = table_.thread(proc.path.task);
-    return of ? proc_text(*of, proc.path, home, node, &reader == of) : node ? std::string(*node) : home;
+    return of ? proc_text(*of, proc.path, home, node, &reader == of) : node ? with_ids_of(home, proc.path.file, std::string(*node)) : home;
 }
 
 std::string HomeProcfs::proc_text(const Thread& of, const ProcPath& path, std::string_view home, std::optional<std::string_view> node,

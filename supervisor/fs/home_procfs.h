@@ -75,4 +75,7 @@ private:
     ProcTexts proc_texts_;
 };
 
+// The whole text of an open file of /proc. It is empty if its subject holds its lock.
+std::string text_unless_locked(int file, HomeTid subject);
+
 }  // namespace omx

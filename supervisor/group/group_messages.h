@@ -115,8 +115,9 @@ struct MoveSettled {
 // To the supervisor of its parent, before that can wait for it.
 struct ChildEnded {
     HomePid pid, parent;
-    NodeUsage used;  // With its descendants.
-    OMX_FIELDS(pid, parent, used)
+    NodeUsage used;     // With its descendants.
+    pid_t seen_id = 0;  // What its parent calls it.
+    OMX_FIELDS(pid, parent, used, seen_id)
 };
 
 // To the supervisor of that process. Answered by a ProcAnswer.

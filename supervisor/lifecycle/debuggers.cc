@@ -65,7 +65,7 @@ bool Detacher::waits_to_debug(const Thread& t, const user_regs_struct& regs) {
     if ((begins_anew ? regs.orig_rax : regs.rax) != SYS_ptrace) return false;
     auto pid = t.process->pid;
     auto others = let_go_of_debugging_family(*t.process, regs.rdi == PTRACE_TRACEME);
-    HomePid target(static_cast<pid_t>(regs.rsi));
+    HomePid target(t.process->ids.find(static_cast<pid_t>(regs.rsi)).value);
     bool takes = regs.rdi == PTRACE_ATTACH || regs.rdi == PTRACE_SEIZE;
     if (takes && table_.process(target) && target != pid && std::ranges::find(others, target) == others.end()) {
         let_go_for_debugger(target, t.process->why);

@@ -29,6 +29,7 @@
 #include "supervisor/session/job_report.h"
 #include "supervisor/session/node_session.h"
 #include "supervisor/session/old_copies.h"
+#include "supervisor/signals/fatal_signals.h"
 #include "supervisor/signals/home_threads.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/left_calls.h"
@@ -93,6 +94,7 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
         if (t->long_write) return signals_.on_part_written(*t);
         return go_on_at_home(*t->process, tid);
     }
+    if (t->call.is_at_home() && must_fault_untraced(*t, info)) return detacher_.let_go(*t);
     signals_.on_signal(tid, info);
 }
 
@@ -172,7 +174,7 @@ bool DeputyStops::finishes_its_call(Thread& t) {
     auto& call = t.call.active()->call;
     bool leaves_futex = call.nr == SYS_futex && (t.call.active()->restart || t.process->slots->slot(t.slot).cancel);
     if ((!has_two_halves(call.nr, call.guest) && !leaves_futex) || t.process->state.is_in_exec()) return false;
-    if (call.nr == SYS_clone && !t.call.active()->child_slot && !t.call.active()->has_made) return take_back_clone(t), false;
+    if (call.nr == SYS_clone && !t.call.active()->child_slot && !t.call.active()->made.value) return take_back_clone(t), false;
     t.stops_when_ready = true;
     tracee::resume(t.tid);
     return true;

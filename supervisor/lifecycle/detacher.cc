@@ -95,7 +95,7 @@ bool Detacher::name_next_tracer(Thread& t) {
     auto tracer = std::strtoull(std::exchange(next->place, {}).c_str(), nullptr, 10);
     auto instruction = tracee::syscall_instruction_in(t.tid);
     int status = 0;
-    if (!instruction || TaskStatus(t.tid).has_filter_of_its_own()) return true;
+    if (!instruction || t.process->ids.is_nested() || TaskStatus(t.tid).has_filter_of_its_own()) return true;
     return injector_.call_in_place(t.tid, *instruction, SYS_prctl, {PR_SET_PTRACER, tracer}, status).has_value();
 }
 

@@ -182,6 +182,12 @@ Status Handovers::name_leader_as_tracer(Pending& pending) {
         HomeTid tid(pid.value);
         if (ptrace_scope() != 1) return fail("no other supervisor could trace it");
         auto& t = *table_.thread(tid);
+        if (t.process->ids.is_nested()) {
+            // It cannot see the leader, but Yama also admits the owner of its user namespace.
+            auto its = namespace_of(tid, "user");
+            if (its && its != namespace_of(HomeTid(getpid()), "user")) continue;
+            return fail("no other supervisor could trace it");
+        }
         if (t.call.state() == Thread::State::resting && WSTOPSIG(pending.stops[tid]) == SIGTRAP) {
             // The injected call would hide for how long the thread has waited.
             t.call.run_at_home();

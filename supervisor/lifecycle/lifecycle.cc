@@ -156,6 +156,7 @@ void Lifecycle::on_new_tracee(HomeTid child) {
         syscalls_.run_waiting(t);
     } else {
         auto p = &table_.replace_process(HomePid(child.value));
+        p->ids = parent->process->ids.for_child(p->pid);
         p->program = parent->process->program;
         p->balanced = parent->process->balanced;
         p->steering = parent->process->steering.for_child();
@@ -196,6 +197,9 @@ void Lifecycle::finish_clone_if_ready(Thread& parent) {
     if (!parent.call.is_idle() || !parent.call.active() || parent.call.active()->call.nr != SYS_clone) return;
     auto& slot = parent.process->slots->slot(parent.slot);
     int64_t result = slot.ops[parent.call.active()->guest_op].result;
+    auto inner_id = result > 0 && parent.process->ids.is_nested() ? static_cast<pid_t>(result) : 0;
+    if (inner_id) result = parent.call.active()->made.value;
+    if (inner_id && !result) return;              // It has been killed before the clone's event.
     if (result > 0) {
         HomeTid number(static_cast<pid_t>(result));
         if (parent.call.active()->made_untraced && parent.process->state.is_in_exec()) return;      // see finish_clones
@@ -219,6 +223,7 @@ void Lifecycle::finish_clone_if_ready(Thread& parent) {
         std::memcpy(&parent.pidfd_of_child, from, sizeof(int32_t));
         Writer(attachment).put(parent.pidfd_of_child);
     }
+    if (inner_id) Writer(attachment).put(inner_id);
     std::optional<Link::Together> together;
     if (parent.call.queued() && parent.call.active()->child_slot) together.emplace(link_);       // both have been asked for ahead
     syscalls_.reply(parent, {result, 0}, View(attachment));
@@ -287,7 +292,7 @@ void Lifecycle::take_memfd(Thread& t, const user_regs_struct& regs) {
     if (fd < 0) return give_up(fmt::format("a deputy can't make its slots: {}", strerror(static_cast<int>(-fd))));
     p.pidfd = UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, p.pid.value, 0)));
     if (!p.pidfd && errno == EMFILE) return give_up("its supervisor has no descriptor left (ulimit -Hn)");
-    UniqueFd memfd(is_aside ? open(fmt::format("/proc/{}/task/{}/fd/{}", p.pid.value, regs.r14, fd).c_str(), O_RDWR | O_CLOEXEC)
+    UniqueFd memfd(is_aside ? open(fmt::format("/proc/{}/task/{}/fd/{}", p.pid.value, p.ids.find(static_cast<pid_t>(regs.r14)).value, fd).c_str(), O_RDWR | O_CLOEXEC)
                             : static_cast<int>(syscall(SYS_pidfd_getfd, p.pidfd.get(), fd, 0)));
     // Killed meanwhile, its table is gone: its end is seen to elsewhere.
     if (!memfd && (errno == EBADF || errno == ESRCH || errno == ENOENT)) return tracee::resume(t.tid), void();
@@ -334,7 +339,7 @@ void Lifecycle::on_clone_event(HomeTid parent) {
     // What is made at home runs without this news, and may have ended long before it: its number would stay announced for ever.
     bool is_awaited = !t || !t->call.is_at_home();
     if (!table_.thread(made) && !ended_early_.erase(made) && is_awaited) announced_[made] = parent;
-    if (t) t->call.note_child();
+    if (t) t->call.note_child(made);
     if (t) go_on_at_home(*t->process, parent);
     else tracee::resume(parent);
     if (stopped_early_.contains(made)) on_new_tracee(made);

@@ -6,6 +6,7 @@
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/tracing/tracee.h"
+#include "supervisor/containers/container_procfs.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/fs/proc_queries.h"
 #include "supervisor/host/tracee_memory.h"
@@ -69,6 +70,7 @@ bool ProcReaders::on_call_entry(DeputyThread& t, const user_regs_struct& regs) {
     auto number = static_cast<int>(regs.rdi);
     auto path = proc_file_behind(t.tid, number);
     auto file = path ? get_descriptor(t.tid, number) : UniqueFd();
+    if (path) path = subject_of(file.get(), t.tid, t.process->ids);
     struct stat about{};
     if (!path || fstat(file.get(), &about) < 0) return false;
     auto offset = has_own_offset(regs) ? static_cast<off_t>(regs.r10) : lseek(file.get(), 0, SEEK_CUR);
@@ -80,7 +82,7 @@ bool ProcReaders::on_call_entry(DeputyThread& t, const user_regs_struct& regs) {
     }
     if (offset > 0) return false;
     auto serial = ++last_;
-    reads_[serial] = {pid, regs, std::move(file), about.st_ino};
+    reads_[serial] = {pid, regs, std::move(file), about.st_ino, *path};
     if (queries_.ask(*path, path->task == t.tid, std::bind_front(&ProcReaders::on_text, this, t.tid, serial)))
         return true;
     reads_.erase(serial);
@@ -94,6 +96,8 @@ void ProcReaders::on_text(HomeTid tid, uint64_t serial, std::optional<std::strin
     const auto& read = entry.mapped();
     // A process that is being detached could not finish our text.
     if (text && !t->process->state.is_to_detach()) {
+        if (t->process->ids.is_nested())
+            text = with_ids_of(text_unless_locked(read.file.get(), read.path.task), read.path.file, std::move(*text));
         const auto& kept =
             procfs_.texts().keep(read.pid, static_cast<int>(read.regs.rdi), read.inode, std::move(*text));
         answer_read(tid, read.regs, read.file.get(), kept, 0);

@@ -26,6 +26,7 @@ private:
         user_regs_struct regs{};
         UniqueFd file;  // It shares its offset with the reader's descriptor.
         ino_t inode = 0;
+        ProcPath path;
     };
     void on_text(HomeTid, uint64_t serial, std::optional<std::string>);
 

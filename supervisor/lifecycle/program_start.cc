@@ -169,8 +169,10 @@ void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool 
 
     // The node restores the image while the rest happens here. The process may be killed at any step.
     if (!is_at_call_end && !injector_.reach_call_stop(t.tid)) return;
-    if (!p.balanced && !first_checkpoints_.is_wanted_for(p)) return become_deputy(p, *image);
-    // Nobody has asked for this node, or the program is to survive it. So it must lose nothing if the node refuses it.
+    const bool needs_namespace = image->inner && !is_exec;
+    if (!p.balanced && !needs_namespace && !first_checkpoints_.is_wanted_for(p)) return become_deputy(p, *image);
+    // Nobody has asked for this node, it may have no pid namespace left, or the program is to survive it. So the
+    // program must lose nothing if the node refuses it.
     p.program = program_of(p.pid);
     if (!leaves) return detacher_.stay_home(p, {Hold::keep, "the link is gone"});
     p.state.hold_program({Hold::await_node, "its node has not taken it"});
@@ -224,9 +226,12 @@ void ProgramStart::become_deputy(Process& p, const Image& image) {
 Result<Image> ProgramStart::dump(Process& p, bool is_exec) {
     if (auto forbidden = policy_.why_not_to(p); !forbidden.empty()) return fail(forbidden);
     if (!session_.is_up() && !is_exec) return fail("the link is gone");
+    if (!is_exec) OMX_TRY(p.ids.may_leave());
+    OMX_TRY(p.ids.may_go_to(setup_.node_features));
     auto registrar = [&](UniqueFd file, auto&) { return file_server_.register_file(p.pid, std::move(file)); };
     auto image = capture_exec(p.pid, registrar, file_server_.lookups().found_for(p.pid));
     if (!image) return image;
+    OMX_TRY(p.ids.add_to(*image));
     OMX_TRY(leave_room_for_deputy(image->regions));
     OMX_TRY(leaves_room(*image));
     OMX_TRY(check_limits(image->limits, setup_.node_limits));

@@ -197,6 +197,7 @@ void Termination::end_like_guest(Process& p, int status) {
     p.state.begin_exit();
     if (WIFEXITED(status))
         return injector_.run_now(p, {op(SYS_exit_group, {static_cast<uint64_t>(WEXITSTATUS(status))})});
+    if (WTERMSIG(status) == SIGKILL && p.ids.is_init()) return void(kill(p.pid.value, SIGKILL));
     // Dying of a signal: its default action in a deputy whose mask lets it through. `ending` lets it pass.
     auto signal = static_cast<uint64_t>(WTERMSIG(status));
     auto& t = ending_thread(p);
@@ -206,11 +207,10 @@ void Termination::end_like_guest(Process& p, int status) {
     data.unblock = uint64_t{1} << (signal - 1);
     uint64_t at = own_data(t, &data, sizeof data);
     // No core: it would be the deputy's. The guest had no way home, or may leave none.
-    injector_.run_now(p,
-                      {op(SYS_prctl, {PR_SET_DUMPABLE, 0}), op(SYS_rt_sigaction, {signal, at, 0, 8}),
-                       op(SYS_rt_sigprocmask, {SIG_UNBLOCK, at + offsetof(decltype(data), unblock), 0, 8}),
-                       op(SYS_tgkill, {static_cast<uint64_t>(p.pid.value), static_cast<uint64_t>(t.tid.value), signal}),
-                       op(SYS_exit_group, {128 + signal})});
+    injector_.run_now(
+        p, {op(SYS_prctl, {PR_SET_DUMPABLE, 0}), op(SYS_rt_sigaction, {signal, at, 0, 8}),
+            op(SYS_rt_sigprocmask, {SIG_UNBLOCK, at + offsetof(decltype(data), unblock), 0, 8}),
+            op(SYS_tgkill, {p.ids.own_id(), p.ids.id_of(t.tid), signal}), op(SYS_exit_group, {128 + signal})});
 }
 
 // The process's memory is lost or can't go on: its deputy says so on its own stderr, and exits 125 or is killed.
@@ -227,7 +227,7 @@ void Termination::end_with_line(Process& p, const std::string& line) {
     // One that somebody has killed meanwhile is not lost.
     if (rule == WhenLost::job && !(TaskStatus(p.pid).pending() & bit(SIGKILL))) losses_.kill_job();
     auto& t = ending_thread(p);
-    if (!p.slots) {  // it never became a deputy
+    if (!p.slots || (rule == WhenLost::kill && p.ids.is_init())) {  // it never became a deputy, or cannot kill itself
         write_message(setup_.messages.get(), text);
         syscall(SYS_tgkill, p.pid.value, t.tid.value, SIGKILL);
         return;
@@ -235,7 +235,7 @@ void Termination::end_with_line(Process& p, const std::string& line) {
     constexpr size_t kBehindOthers = 1024;  // what it is at now, a clone perhaps, may still write before that
     auto ops = remote_window::wake_for_lost_guest(p);
     ops.push_back(op(SYS_write, {2, own_data(t, text.data(), text.size(), kBehindOthers), text.size()}));
-    if (rule == WhenLost::kill) ops.push_back(op(SYS_kill, {static_cast<uint64_t>(p.pid.value), SIGKILL}));
+    if (rule == WhenLost::kill) ops.push_back(op(SYS_kill, {p.ids.own_id(), SIGKILL}));
     ops.push_back(op(SYS_exit_group, {125}));
     injector_.run_now(p, std::move(ops));
 }

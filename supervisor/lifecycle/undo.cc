@@ -37,7 +37,7 @@ void Lifecycle::on_undo(const UndoFrame& frame) {
         child->state.on_guest_gone();
         return !child->state.holds_threads() ? termination_.end_like_guest(*child, 0) : termination_.release_held(*child);
     }
-    caller->process->undo = {.child = child->pid, .caller = caller->tid, .stopped = {}};
+    caller->process->undo = {.child = child->pid, .child_id = child->ids.own_id(), .caller = caller->tid, .stopped = {}};
     child->state.on_guest_gone(), child->state.begin_exit();
     child->undone_by = caller->process->pid;
     syscall(SYS_pidfd_send_signal, child->pidfd.get(), SIGKILL, nullptr, 0);
@@ -91,7 +91,8 @@ void Lifecycle::hold_waiting_threads(Process& p) {
         into.emplace_back(tid, status);
     }
     for (auto [tid, status] : ended) on_thread_ended(tid, status);
-    if (!sigchld_pending(p.pid)) signals_.unseen_children().insert(p.undo->child.value);       // else that one stands for both
+    if (!sigchld_pending(p.pid))                                 // else that one stands for both
+        signals_.unseen_children()[p.undo->child.value] = {p.pid, static_cast<pid_t>(p.undo->child_id)};
 }
 
 // It has died, and we have reaped it as its tracer: now it is its parent's.
@@ -99,7 +100,7 @@ void Lifecycle::reap_unseen(Process& p) {
     p.undo->reaping = true;
     auto caller = table_.thread(p.undo->caller);
     if (!caller || !caller->call.is_idle()) return undo_done(p);
-    auto child = static_cast<uint64_t>(p.undo->child.value);
+    auto child = p.undo->child_id;
     struct {
         uint64_t sigchld = uint64_t{1} << (SIGCHLD - 1);
         timespec at_once{};

@@ -123,7 +123,8 @@ void UsageWatch::on_exit(Process& p) {
     count_replaced_children(p);
     used.add(p.usage.children(is_reaped));
     if (used.is_empty()) return;
-    ChildEnded ended{p.pid, parent_process_of(p.pid), used};
+    ChildEnded ended{p.pid, parent_process_of(p.pid), used, p.pid.value};
+    if (p.ids.is_nested()) ended.seen_id = static_cast<pid_t>(PidView(ended.parent).id_of(HomeTid(p.pid.value)));
     if (!on_child_ended(ended)) pass_on(ended);
 }
 
@@ -145,7 +146,7 @@ bool UsageWatch::on_child_ended(const ChildEnded& ended) {
     if (parent->state.is_remote()) erase_on_node(ended.pid);
     // The kernel does not count the children of a parent that ignores their ends.
     if (TaskStatus(parent->pid).mask("SigIgn") & bit(SIGCHLD)) return true;
-    parent->usage.add_child(ended.pid, ended.used, is_reaped);
+    parent->usage.add_child(ended.pid, ended.seen_id, ended.used, is_reaped);
     if (parents_.insert(parent->pid).second) watch(*parent);
     return true;
 }

@@ -89,6 +89,8 @@ std::string OutgoingMigration::send_away(Process& p, bool is_new_fork) {
     for (auto pid : company->all)
         if (auto fits = table_.process(pid)->cpu_needs.check(setup_.node_cpu, setup_.hello.cpu); !fits) return fits.error().what;
     for (auto pid : company->all)
+        if (auto may = table_.process(pid)->ids.may_go_to(setup_.node_features); !may) return may.error().what;
+    for (auto pid : company->all)
         if (auto why = policy_.why_not_to(*table_.process(pid)); !why.empty()) return why;
     for (auto& [pid, other] : table_.processes())
         if (!other->state.is_remote() && std::ranges::find(company->all, pid) == company->all.end()) company->at_home.push_back(pid);
@@ -114,7 +116,9 @@ void OutgoingMigration::have_expected(Process& p) {
     auto& other = p.departure->other;
     if (!others_stand) other = OtherSide::of(p.pid, setup_.node_features.has(Feature::families));
     p.has_stub = true;
-    link_.send(FrameType::expect, 0, other.expect(p.pid, files_mapped_by(p.pid, registrar, file_server_.lookups().found_for(p.pid))));
+    auto expect = other.expect(p.pid, files_mapped_by(p.pid, registrar, file_server_.lookups().found_for(p.pid)));
+    if (setup_.node_features.has(Feature::containers)) expect.inner = p.ids.inner_pid();
+    link_.send(FrameType::expect, 0, expect);
 }
 
 // Who leaves with it, itself included, and hasn't ended meanwhile.

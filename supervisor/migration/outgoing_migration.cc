@@ -85,17 +85,6 @@ uint64_t lockable_bytes_of(HomePid pid) {
     auto process = ProcDir::open(pid);
     return process ? lockable_bytes(*process).value_or(0) : 0;
 }
-
-Status is_in_our_namespaces(HomePid pid) {
-    for (auto space : {"pid", "pid_for_children", "time", "time_for_children"}) {
-        std::error_code gone;
-        auto its = std::filesystem::read_symlink(fmt::format("/proc/{}/ns/{}", pid.value, space), gone);
-        if (gone == std::errc::permission_denied) return fail("it is non-dumpable");
-        if (its != std::filesystem::read_symlink(fmt::format("/proc/self/ns/{}", space), gone))
-            return fail(fmt::format("it is in a {} namespace of its own", std::string_view(space).substr(0, 4)));
-    }
-    return {};
-}
 }  // namespace
 
 Status may_leave(HomePid pid, bool is_deputy) {
@@ -108,8 +97,7 @@ Status may_leave(HomePid pid, bool is_deputy) {
     // The int3s of a new deputy would unblock it and let it through. A deputy's own int3 is pending for a moment, and never blocked.
     auto pending = status.mask("ShdPnd") | (status.mask("SigPnd") & (is_deputy ? status.mask("SigBlk") : ~uint64_t{0}));
     if (pending >> (SIGTRAP - 1) & 1) return fail("a SIGTRAP is pending");
-    auto is_in_ours = find_unless_locked(HomeTid(pid.value), [pid] { return is_in_our_namespaces(pid); });
-    return is_in_ours ? *is_in_ours : fail("it waits for a file server");
+    return PidView(pid).may_leave();
 }
 
 // ---- its image ----
@@ -247,10 +235,12 @@ uint32_t locks_future(HomePid pid) {
 Status OutgoingMigration::set_out(Process& p) {
     auto& d = *p.departure;
     OMX_TRY(may_leave(p.pid));
+    OMX_TRY(p.ids.may_go_to(setup_.node_features));
     OMX_TRY(is_alone(p));
     for (auto& [tid, t] : p.threads)
         if (tracee::intercepts_own_calls(tid)) return fail("it intercepts its own system calls (syscall user dispatch)");
     OMX_TRY(take_image(p));
+    OMX_TRY(p.ids.add_to(d.capture.image));
     if (!mappings_.remap_closed_files(p)) return {};               // killed meanwhile
     p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
     auto& lead = *table_.thread(HomeTid(p.pid.value));

@@ -200,7 +200,7 @@ void ThreadRestorer::go_back(Thread& t) {
             data.signals[signals] = signal.info;
             auto info = place(offsetof(decltype(data), signals) + signals++ * sizeof(siginfo_t));
             auto number = static_cast<uint64_t>(signal.info.si_signo);
-            auto pid = static_cast<uint64_t>(p.pid.value), tid = static_cast<uint64_t>(t.tid.value);
+            auto pid = p.ids.own_id(), tid = p.ids.id_of(t.tid);
             ops.push_back(for_all(t, signal) ? op(SYS_rt_sigqueueinfo, {tid, number, info})
                                               : op(SYS_rt_tgsigqueueinfo, {pid, tid, number, info}));
             if (!for_all(t, signal) && number >= kFirstRealTime) t.put_back[signal.info.si_signo]++;
@@ -243,7 +243,7 @@ bool ThreadRestorer::put_traps_back(Thread& t) {
             user_regs_struct regs;
             if (!queues(t, signal) || signal.info.si_signo != SIGTRAP || !offset || !tracee::registers(t.tid, regs)) continue;
             auto info = own_data(t, &signal.info, sizeof signal.info);
-            auto pid = static_cast<uint64_t>(t.process->pid.value), tid = static_cast<uint64_t>(t.tid.value);
+            auto pid = t.process->ids.own_id(), tid = t.process->ids.id_of(t.tid);
             regs.rip = h.vdso_at + *offset, regs.orig_rax = ~uint64_t{0};
             regs.rdi = tid, regs.rsi = SIGTRAP, regs.rdx = info, regs.rax = SYS_rt_sigqueueinfo;
             if (!for_all(t, signal))
@@ -266,8 +266,8 @@ bool ThreadRestorer::put_signals_in_order(Thread& t) {
         auto take = regs, queue = regs;
         take.rax = SYS_rt_sigtimedwait, take.rdi = own_data(t, &asked, sizeof asked), take.rsi = take.rdi + sizeof asked;
         take.rdx = take.rdi + offsetof(Asked, no_time), take.r10 = sizeof asked.set;
-        queue.rax = SYS_rt_tgsigqueueinfo, queue.rdi = static_cast<uint64_t>(t.process->pid.value);
-        queue.rsi = static_cast<uint64_t>(t.tid.value), queue.rdx = static_cast<uint64_t>(signal), queue.r10 = take.rsi;
+        queue.rax = SYS_rt_tgsigqueueinfo, queue.rdi = t.process->ids.own_id();
+        queue.rsi = t.process->ids.id_of(t.tid), queue.rdx = static_cast<uint64_t>(signal), queue.r10 = take.rsi;
         for (auto later = std::ranges::count(queued, signal, &siginfo_t::si_signo) - older; later > 0; later--)
             if (!injector_.make_call(t.tid, take) || !injector_.make_call(t.tid, queue)) return false;
     }

@@ -54,7 +54,7 @@ Setting setting_of(const CpuTimerState& timer) {
 Result<std::vector<CpuTimerState>> cpu_timers_of(const DeputyProcess& p) {
     auto process = ProcDir::open(p.pid);
     auto text = process ? process->read_text("timers") : std::unexpected(process.error());
-    auto timers = parse_cpu_timers(text.value_or(""), p.pid, p.threads.size());
+    auto timers = parse_cpu_timers(text.value_or(""), p.pid, p.threads.size(), p.ids.finder());
     if (!timers) return timers;
     for (auto& timer : *timers) {
         TaskStatus status(timer.thread.value ? timer.thread : HomeTid(p.pid.value));

@@ -31,7 +31,8 @@ std::optional<UniqueFd> remap_through_new_file(DeputyInjector& injector, DeputyT
     auto is_stack = [](auto& g) { return g.kind == RegionKind::stack && (g.prot & PROT_WRITE); };
     auto stack = std::ranges::find_if(regions, is_stack);
     auto offset = tracee::syscall_offset_in_vdso();
-    if (stack == regions.end() || !offset) return UniqueFd();
+    // In a container our pid may name another process.
+    if (stack == regions.end() || !offset || lead.process->ids.is_nested()) return UniqueFd();
     const HomeTid tid = lead.tid;
     const GuestAddr scratch(stack->end - OMX_PAGE);
     auto path = fmt::format("/proc/{}/fd/{}", getpid(), current);

@@ -38,7 +38,8 @@ void add_earlier_stays(DeputyThread& t, const HomeCall& call, int64_t result) {
     if (reads_usage(call.nr)) p.usage.add_to_answer(call.nr, call.deputy, result, memory, is_reaped);
     if (!reads_cpu_time(call.nr, call.guest)) return;
     p.remote_cpu.note_read();
-    p.remote_cpu.add_to_answer(p.pid, t.tid, call.nr, call.deputy, memory, RemoteCpuTime::Clocks::of_threads);
+    p.remote_cpu.add_to_answer(p.pid, t.tid, call.nr, call.deputy, memory, RemoteCpuTime::Clocks::of_threads,
+                               p.ids.finder());
 }
 
 void on_watched_call(DeputyThread& t, const user_regs_struct& regs) {
@@ -55,7 +56,8 @@ void on_watched_call(DeputyThread& t, const user_regs_struct& regs) {
     TraceeMemory memory(t.tid);
     if (reads_usage(regs.orig_rax)) p.usage.add_to_answer(regs.orig_rax, args, result, memory, is_reaped);
     if (reads_cpu_time(regs.orig_rax, args))
-        p.remote_cpu.add_to_answer(p.pid, t.tid, regs.orig_rax, args, memory, RemoteCpuTime::Clocks::all);
+        p.remote_cpu.add_to_answer(p.pid, t.tid, regs.orig_rax, args, memory, RemoteCpuTime::Clocks::all,
+                                   p.ids.finder());
 }
 
 }  // namespace omx

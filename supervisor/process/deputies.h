@@ -9,6 +9,7 @@
 #include "protocol/transport/link.h"
 #include "supervisor/base/call_watch.h"
 #include "supervisor/base/steering.h"
+#include "supervisor/containers/pid_view.h"
 #include "supervisor/process/departure.h"
 #include "supervisor/process/homecoming.h"
 #include "supervisor/calls/deputy_call.h"
@@ -88,6 +89,7 @@ struct DeputyProcess {
     DeputyProcess(HomePid its_pid, Agenda& agenda) : pid(its_pid), state(its_pid, agenda) {}
     HomePid pid;
     ProcessState state;
+    PidView ids{pid};
     std::string program;                      // for policy and stats
     std::optional<user_regs_struct> fresh;    // at its exec; it is watched for its first call
     CpuTimeUsed used;                         // on nodes, as of its last program's end there
@@ -126,6 +128,7 @@ struct DeputyProcess {
     // A child of it that is being taken back, because the node could not make its half: see undo.cc.
     struct Undo {
         HomePid child;
+        uint64_t child_id = 0;                             // as it sees that
         HomeTid caller;
         bool reaping = false;                              // the child has died; the caller's deputy is at work
         std::vector<std::pair<HomeTid, int>> stopped;      // threads that must not see it end, and their stops

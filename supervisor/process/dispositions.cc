@@ -27,6 +27,7 @@ Disposition disposition(DeputyProcess& p, int signal) {
     if ((actions.ignored | p.used_up) & bit) return Disposition::ignored;
     if (actions.handled & bit) return Disposition::handled;
     if (ignored_by_default(signal)) return Disposition::ignored;
+    if (signal != SIGSTOP && signal != SIGKILL && p.ids.is_init()) return Disposition::ignored;
     return stops_by_default(signal) ? Disposition::stops : Disposition::fatal;
 }
 

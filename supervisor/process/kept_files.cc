@@ -225,13 +225,6 @@ std::optional<HomePid> KeptFiles::sweep(uint64_t question, std::span<const MapsE
     return has_stale ? std::optional(its->first) : std::nullopt;
 }
 
-std::string link_of_descriptor(int fd) {
-    std::string path(PATH_MAX, '\0');
-    auto n = readlink(fmt::format("/proc/self/fd/{}", fd).c_str(), path.data(), path.size());
-    path.resize(n > 0 ? static_cast<size_t>(n) : 0);
-    return path;
-}
-
 void KeptFiles::join(MigrationRegistry& registry) {
     registry.add({
         .resume = [this](DeputyProcess& p, Resumption how) {

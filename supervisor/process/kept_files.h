@@ -4,6 +4,7 @@
 // That one is unmapped only the node's kernel hears. So the node is asked what a process still has, whenever that has mapped some more,
 // and while a big one that has been removed takes up room on its disk, or one that it had mapped shared has changed.
 #pragma once
+#include "loader/os/local_files.h"
 #include <functional>
 #include <map>
 #include <memory>
@@ -19,9 +20,6 @@
 namespace omx {
 
 class MigrationRegistry;
-
-// What a descriptor of ours is open on, as the kernel calls it.
-std::string link_of_descriptor(int fd);
 
 class KeptFiles {
 public:

@@ -85,16 +85,15 @@ std::string raised_by(int executable, HomePid pid, const std::optional<ServedPro
     return capable ? "file capabilities" : "";
 }
 
-// Why no program of this process can leave; empty: nothing is in the way. A guest asks its node for its numbers and the
+// Why no program of this process can leave; empty: nothing is in the way. A guest asks its node for the
 // time, and the deputy's own calls must not meet a filter that was made for another program.
 std::string bound_to_home(HomePid pid) {
-    auto space = [](HomePid of, const char* name) {
+    auto clocks_of = [](HomePid of) {
         struct stat facts;
-        return stat(fmt::format("/proc/{}/ns/{}", of.value, name).c_str(), &facts) == 0 ? facts.st_ino : 0;
+        return stat(fmt::format("/proc/{}/ns/time", of.value).c_str(), &facts) == 0 ? facts.st_ino : 0;
     };
-    static const std::array ours{std::pair("pid", space(HomePid(getpid()), "pid")), std::pair("time", space(HomePid(getpid()), "time"))};
-    for (auto& [name, number] : ours)
-        if (auto its = space(pid, name); its && number && its != number) return fmt::format("it is in a {} namespace of its own", name);
+    static const auto ours = clocks_of(HomePid(getpid()));
+    if (auto its = clocks_of(pid); its && ours && its != ours) return "it is in a time namespace of its own";
     if (TaskStatus(pid).has_filter_of_its_own()) return "it has a filter for its system calls";
     return {};
 }

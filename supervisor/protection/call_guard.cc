@@ -60,11 +60,11 @@ std::string exposure_by(uint32_t nr) {
 }
 
 // A thread of the process whose memory the call reads or writes.
-std::optional<HomeTid> accessed_by(const ActiveCall& active) {
+std::optional<HomeTid> accessed_by(const PidView& of_caller, const ActiveCall& active) {
     if (active.proc)
         return active.proc->path.file == ProcFile::mem ? std::optional(active.proc->path.task) : std::nullopt;
     if (active.call.nr != SYS_process_vm_readv && active.call.nr != SYS_process_vm_writev) return std::nullopt;
-    return HomeTid(static_cast<pid_t>(active.call.guest[0]));
+    return of_caller.find(static_cast<pid_t>(active.call.guest[0]));
 }
 
 }  // namespace
@@ -75,7 +75,8 @@ bool CallGuard::is_file_of_waiting_parent(const Process& p, const struct stat& f
     if (facts.st_size > 0) return false;
     const auto* parent = table_.process(HomePid(static_cast<pid_t>(TaskStatus(p.pid).number("PPid").value_or(0))));
     return parent && parent->threads.size() == 1 && parent->state.is_remote() &&
-           temporary_files_.is_left_to(parent->pid, p.pid, facts);
+           temporary_files_.is_left_to(parent->pid,
+                                       HomePid(static_cast<pid_t>(parent->ids.id_of(HomeTid(p.pid.value)))), facts);
 }
 
 // Opening a FIFO or a device is an effect, and so is creating a file. Under "auto" the result shows the former in time.
@@ -233,7 +234,7 @@ void CallGuard::expose_by(Process& p, uint32_t nr, bool is_by_files) {
 
 // A rollback would forget what has been written to that memory, and take back what has been read from it.
 void CallGuard::expose_owner_of_memory(const Thread& caller, const ActiveCall& active) {
-    auto task = accessed_by(active);
+    auto task = accessed_by(caller.process->ids, active);
     const auto* owner = task ? table_.thread(*task) : nullptr;
     auto* guest = owner ? protections_.find(owner->process->pid) : nullptr;
     if (!guest || owner->process->state.is_recovering()) return;

@@ -13,6 +13,7 @@
 #include "supervisor/base/spare_descriptors.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/calls/direct.h"
+#include "supervisor/containers/container_procfs.h"
 #include "supervisor/host/file_lease.h"
 #include "supervisor/parcel/parcel.h"
 #include "supervisor/process/kept_files.h"
@@ -45,7 +46,7 @@ bool is_consumed_by_reads(int file, bool is_in_proc) {
 
 }  // namespace
 
-UndoLog::Descriptor UndoLog::describe(int fd) {
+UndoLog::Descriptor UndoLog::describe(int fd, bool is_served) {
     using enum Descriptor::Kind;
     constexpr unsigned kNull = 3, kZero = 5, kRandom = 8, kUrandom = 9;
     struct stat facts{};
@@ -54,7 +55,8 @@ UndoLog::Descriptor UndoLog::describe(int fd) {
         .flags = fcntl(fd, F_GETFL), .id = {facts.st_dev, facts.st_ino}, .is_deleted = facts.st_nlink == 0};
     auto device = S_ISCHR(facts.st_mode) && major(facts.st_rdev) == 1 ? minor(facts.st_rdev) : 0;
     if (device == kNull || device == kZero || device == kRandom || device == kUrandom) found.kind = harmless_device;
-    if (S_ISREG(facts.st_mode) || S_ISDIR(facts.st_mode)) found.kind = is_in_proc(facts) ? proc_file : file;
+    if (S_ISREG(facts.st_mode) || S_ISDIR(facts.st_mode))
+        found.kind = !is_served && is_in_proc(fd, facts) ? proc_file : file;
     return found;
 }
 
@@ -63,7 +65,7 @@ UndoLog::Descriptor* UndoLog::look_up(const Context& context, int number) {
     auto copy = get_descriptor(context.pidfd, context.pid, number);
     if (copy) return &(known_[number] = describe(copy.get()));
     if (errno != kServed) return nullptr;
-    auto& served = known_[number] = describe(path_of_descriptor(HomeTid(context.pid.value), number).get());
+    auto& served = known_[number] = describe(path_of_descriptor(HomeTid(context.pid.value), number).get(), true);
     served.flags = flags_in(descriptor_info(context.pid, number));
     return &served;
 }

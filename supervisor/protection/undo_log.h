@@ -111,7 +111,7 @@ private:
         bool may_hold_lock = false, lacks_numbers = false;
         bool has_ofd_lock = false;  // It only keeps effects from being repeated.
     };
-    static Descriptor describe(int file);
+    static Descriptor describe(int file, bool is_served = false);
     Descriptor* look_up(const Context&, int number);
     Obstacles obstacles(const Context&);
     bool rely_on_sharers(const Context&, int number, int copy);

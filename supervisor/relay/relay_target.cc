@@ -105,6 +105,9 @@ Result<FileKey> RelayTarget::register_file(HomePid pid, const RelayedFile& relay
 Status RelayTarget::pass_expect(Arrival& arrival, View body, const std::vector<RelayedFile>& files) {
     auto expect = ExpectFrame::decode(body);
     if (!expect) return std::unexpected(expect.error());
+    const PidView ids(arrival.pid);
+    OMX_TRY(ids.may_go_to(setup_.node_features));
+    expect->inner = ids.inner_pid();
     expect->files.clear();
     if (!setup_.node_features.has(Feature::families)) expect->family = {};
     if (!expect->family && expect->rooms.size() > kMostRooms) expect->rooms.clear();
@@ -129,6 +132,7 @@ Status RelayTarget::pass_image(Arrival& arrival, View body, const std::vector<Re
         if (!named) return std::unexpected(named.error());
         key = *named;
     }
+    OMX_TRY(PidView(arrival.pid).add_to(*image));
     auto renamed = encode_frame(*image);
     frame->image = renamed;
     link_.send(FrameType::arrival, 0, *frame, kInOrder);

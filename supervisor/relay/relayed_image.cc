@@ -69,7 +69,8 @@ Status may_pass_deputy(const DeputyProcess& p, bool has_company) {
 void plan_questions(DeputyProcess& p, pid_t leader) {
     auto& h = *p.homecoming;
     // Yama lets the leader's descendants trace a process that has named the leader.
-    plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, static_cast<uint64_t>(leader)}, OMX_OP_MAY_FAIL)});
+    if (!p.ids.is_nested())
+        plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, static_cast<uint64_t>(leader)}, OMX_OP_MAY_FAIL)});
     plan_ops(h, asking_for_barriers());
     h.work.emplace_back([&h, t = p.threads.at(h.lead).get()] {
         present(h.image).barriers = barriers_told(t->process->slots->slot(t->slot).ops);

@@ -35,7 +35,7 @@ void SchedulingSync::follow_scheduling(Thread& caller, const HomeCall& call) {
     auto number = static_cast<pid_t>(call.guest[names_who ? 1 : 0]);
     if (!one)
         for (auto& [tid, t] : table_.threads()) follow(*t);
-    else if (auto t = number ? table_.thread(HomeTid(number)) : &caller)
+    else if (auto t = number ? table_.thread(caller.process->ids.find(number)) : &caller)
         follow(*t);
 }
 

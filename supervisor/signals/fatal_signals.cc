@@ -1,7 +1,10 @@
 #include "supervisor/signals/fatal_signals.h"
 
 #include "loader/procfs/proc_files.h"
+#include "loader/tracing/tracee.h"
+#include "protocol/base/faults.h"
 #include "protocol/base/present.h"
+#include "supervisor/process/dispositions.h"
 #include "supervisor/syscalls/left_calls.h"
 
 namespace omx {
@@ -28,6 +31,15 @@ bool dies_when_all_are_home(DeputyProcess& p, HomeTid tid, int signal) {
         return false;
     p.homecoming->deadly = {tid, signal};
     leave_calls(p);
+    return true;
+}
+
+bool must_fault_untraced(const DeputyThread& t, const siginfo_t& info) {
+    if (!is_fault_or_breakpoint(info) || !t.process->ids.is_init() ||
+        disposition(*t.process, info.si_signo) == Disposition::handled)
+        return false;
+    if (user_regs_struct regs{}; info.si_signo == SIGTRAP && tracee::registers(t.tid, regs))
+        regs.rip--, tracee::set_registers(t.tid, regs);
     return true;
 }
 

@@ -14,4 +14,8 @@ bool dies_when_all_are_home(DeputyProcess&, HomeTid, int signal);
 // Other processes will go on with memory that arrives with this one, so it is held at its exit until all has come.
 bool brings_shared_memory(const DeputyProcess&);
 
+// The kernel lets a traced init of a pid namespace survive its faults. If this is such a fault, the thread is left in
+// front of the instruction.
+bool must_fault_untraced(const DeputyThread&, const siginfo_t&);
+
 }  // namespace omx

@@ -206,7 +206,10 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     if (auto rest = t.call.is_at_home() ? answer_announcement(t, info) : std::nullopt) return go_on_at_home(p, tid, *rest);
     p.signalled_at = steady_clock::now();
     bool on_the_way = (p.homecoming || p.departure) && !t.call.is_at_home();
+    // The kernel drops this only for an init that is not traced.
+    bool spares_init = signal == SIGSTOP && info.si_pid != 0 && p.ids.is_init();
     if (!p.state.is_remote() && !on_the_way) {
+        if (spares_init) return wait_on_at_home(t), go_on_at_home(p, tid);
         if (signal == SIGCHLD && interrupts_nothing(t)) return t.interrupted_at = {}, go_on_at_home(p, tid, signal);
         auto meaning = disposition(p, signal);
         if (meaning == Disposition::handled && (!leave_checks_before_handler(t, info) || reads_clock_first(t, signal))) return;
@@ -222,7 +225,8 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         tracee::resume(tid);
         return;
     }
-    if (signal == SIGCHLD && info.si_code > 0 && unseen_.erase(info.si_pid)) {
+    auto is_that_child = [&](auto& unseen) { return unseen.second == std::pair(p.pid, info.si_pid); };
+    if (spares_init || (signal == SIGCHLD && info.si_code > 0 && std::erase_if(unseen_, is_that_child))) {
         wait_on(t, signal);
         tracee::resume(tid);
         return;
@@ -355,8 +359,8 @@ bool process_will_get_one(const DeputyProcess& p) {
 }  // namespace
 
 // Whether the call's signals are still to be seen at deputies of this job.
-bool SignalRouter::signal_on_its_way(const HomeCall& call) {
-    auto number = [&](int i) { return static_cast<pid_t>(call.guest[i]); };
+bool SignalRouter::signal_on_its_way(const PidView& of_sender, const HomeCall& call) {
+    auto number = [&](int i) { return of_sender.find(static_cast<pid_t>(call.guest[i])).value; };
     switch (call.nr) {
         case SYS_tkill:
         case SYS_tgkill:
@@ -379,7 +383,7 @@ std::vector<HomeTid> SignalRouter::senders_to_answer() {
     std::vector<HomeTid> done;
     for (auto tid : senders_) {
         auto t = table_.thread(tid);
-        if (!t || !t->call.holds_reply() || !signal_on_its_way(t->call.active()->call)) done.push_back(tid);
+        if (!t || !t->call.holds_reply() || !signal_on_its_way(t->process->ids, t->call.active()->call)) done.push_back(tid);
     }
     return done;
 }
@@ -543,7 +547,7 @@ bool SignalRouter::put_faults_back(Thread& t, const user_regs_struct& regs) {
         auto call = regs;
         call.rip = blob_address(omx_blob_called) - 2;
         call.rax = SYS_rt_tgsigqueueinfo, call.orig_rax = ~uint64_t{0};
-        call.rdi = static_cast<uint64_t>(t.process->pid.value), call.rsi = static_cast<uint64_t>(t.tid.value);
+        call.rdi = t.process->ids.own_id(), call.rsi = t.process->ids.id_of(t.tid);
         call.rdx = static_cast<uint64_t>(info.si_signo), call.r10 = place;
         if (!injector_.make_call(t.tid, call)) return false;
     }

@@ -49,8 +49,9 @@ public:
     std::vector<HomeTid> senders_to_answer();
     void answer_senders(const std::vector<HomeTid>&);
     bool has_senders() const { return !senders_.empty(); }
-    // Children of undone clones, whose SIGCHLD may still come and goes no further.
-    std::unordered_set<pid_t>& unseen_children() { return unseen_; }
+    // Children of undone clones, whose SIGCHLD may still come and goes no further. Each has its parent, and the id that
+    // this sees.
+    auto& unseen_children() { return unseen_; }
     void tell_of_signals(Process&, const std::vector<PendingSignal>&);
     bool is_ended_by_signals(Thread&, const CallHead&, const CallOrigin&);
     void on_signal_arrived(View body);
@@ -66,7 +67,7 @@ private:
     bool waits_on_at_socket(Thread&, std::chrono::nanoseconds longest);
     void end_socket_waits();
     bool rest_of_call(Thread&, user_regs_struct&);
-    bool signal_on_its_way(const HomeCall&);
+    bool signal_on_its_way(const PidView& of_sender, const HomeCall&);
     void answer_interrupted(Thread&);
 
     Loop& loop_;
@@ -81,7 +82,7 @@ private:
 
     Alarm socket_waits_look_{loop_, [this] { end_socket_waits(); }};
     std::unordered_map<HomePid, int> core_signals_;  // Sent to guests, which are to come home for their core dumps.
-    std::unordered_set<pid_t> unseen_;
+    std::unordered_map<pid_t, std::pair<HomePid, pid_t>> unseen_;
     std::vector<HomeTid> senders_;  // Threads whose reply waits until their signal has arrived.
 };
 

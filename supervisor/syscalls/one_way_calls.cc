@@ -107,8 +107,8 @@ void SyscallServer::on_handed_back(const SignalFrame& f) {
     if (!t || t->process->pid != f.pid || !t->process->state.is_remote()) return;
     if (t->told.waiting.size() >= kMostTold) return session_.link_lost({"too many signals handed back"});
     guard_.on_handed_back(f.pid, f.info);
-    auto number = [](int n) { return static_cast<uint64_t>(n); };
-    ToldCall call{.op = op(SYS_rt_tgsigqueueinfo, {number(f.pid.value), number(f.tid.value), number(f.info.si_signo)}), .pointer = 3};
+    auto& ids = t->process->ids;
+    ToldCall call{.op = op(SYS_rt_tgsigqueueinfo, {ids.own_id(), ids.id_of(f.tid), static_cast<uint64_t>(f.info.si_signo)}), .pointer = 3};
     std::memcpy(call.memory.emplace().data(), &f.info, sizeof(ToldCall::Memory));
     t->told.waiting.push_back(call);
     see_to_told(*t);

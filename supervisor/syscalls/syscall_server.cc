@@ -64,8 +64,8 @@ bool changes_identity(uint32_t nr, const CallArgs& args) {
 
 bool limits_own_addresses(const DeputyThread& t, const CallHead& head) {
     if (head.nr != SYS_prlimit64) return head.nr == SYS_setrlimit && head.args[0] == RLIMIT_AS;
-    HomeTid target(static_cast<pid_t>(head.args[0]));
-    return head.args[1] == RLIMIT_AS && head.args[2] != 0 && (!target.value || t.process->threads.contains(target));
+    auto target = static_cast<pid_t>(head.args[0]);
+    return head.args[1] == RLIMIT_AS && head.args[2] != 0 && (!target || t.process->threads.contains(t.process->ids.find(target)));
 }
 
 // Another process may have set the limit, of which the kernel gives no notice.

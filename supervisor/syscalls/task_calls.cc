@@ -38,7 +38,8 @@ static std::vector<SlotOp> clone_ops(DeputyThread& t, const CallHead& head, Acti
     auto ops = slots.growth_for(*active.child_slot);
     uint64_t flags_at_home = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD | CLONE_SYSVSEM;
     // Traced from its birth it would stop, and its maker twice. Until it is traced no signal may reach it.
-    active.made_untraced = !t.process->closed_to_us;
+    // In a container only that stop tells us its id.
+    active.made_untraced = !t.process->closed_to_us && !t.process->ids.is_nested();
     uint64_t at = own_place(t), mask = at + offsetof(ThreadClone, mask);
     if (active.made_untraced) {
         ThreadClone data;

@@ -173,7 +173,7 @@ std::shared_ptr<Tripwires> Tripwires::for_child(const DeputyProcess& child) cons
 
 void Tripwires::switch_on(const DeputyProcess& p, HomeTid through, uint64_t page) {
     TraceeMemory memory(through);
-    const Switches on{p.pid.value, p.remote_cpu.total() || p.usage.peak_kib() > 0};
+    const Switches on{static_cast<pid_t>(p.ids.own_id()), p.remote_cpu.total() || p.usage.peak_kib() > 0};
     if (write_object(memory, page + OMX_TRIPWIRE_SWITCHES, on)) page_ = page;
 }
 

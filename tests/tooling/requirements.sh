@@ -27,6 +27,7 @@ test_requirements=(
     tmux:program:tmux util-linux:program:setpriv vim-tiny:program:vi xz-utils:program:xz
     openssh-client:program:ssh openssh-server:program:sshd libnss-wrapper:library:libnss_wrapper.so
     zsh:program:zsh fish:program:fish fuse3:program:fusermount3 liblmdb0:library:liblmdb.so.0
+    bubblewrap:program:bwrap
     bindfs:program:bindfs e2fsprogs:program:mkfs.ext4 mount:program:mount squashfs-tools:program:mksquashfs
     musl-tools:program:musl-gcc
     uidmap:program:newuidmap

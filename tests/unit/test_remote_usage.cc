@@ -15,7 +15,7 @@ TEST_CASE("a child's usage on nodes is in the answer to its wait, and counts for
     auto none_is_gone = [](HomePid) { return false; };
     auto address_of = [](auto& object) { return reinterpret_cast<uint64_t>(&object); };
     RemoteUsage usage;
-    usage.add_child(HomePid(7), {2'500'000, 0, 900}, none_is_gone);
+    usage.add_child(HomePid(4711), 7, {2'500'000, 0, 900}, none_is_gone);
     CHECK(usage.children(none_is_gone).is_empty());
 
     int stopped = W_STOPCODE(SIGSTOP), exited = 0;
@@ -36,7 +36,7 @@ TEST_CASE("a child's usage on nodes is in the answer to its wait, and counts for
 TEST_CASE("children that are waited for unseen are counted, and their records do not pile up") {
     RemoteUsage usage;
     auto all_are_gone = [](HomePid) { return true; };
-    for (int pid = 1; pid <= 1000; pid++) usage.add_child(HomePid(pid), {1, 0, 0}, all_are_gone);
+    for (int pid = 1; pid <= 1000; pid++) usage.add_child(HomePid(pid), pid, {1, 0, 0}, all_are_gone);
     CHECK(usage.unwaited_children().size() < 20);
     CHECK(usage.children(all_are_gone).user_us == 1000);
 }
