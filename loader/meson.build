@@ -48,7 +48,7 @@ endforeach
 
 loader_sources = [
   'os/address_gaps.cc', 'os/address_ranges.cc', 'os/cpu.cc', 'os/cpu_usage.cc', 'os/dynamic_names.cc',
-  'os/automounts.cc', 'os/local_files.cc', 'os/mount_kinds.cc', 'os/process_locks.cc',
+  'os/automounts.cc', 'os/container_root.cc', 'os/local_files.cc', 'os/mount_kinds.cc', 'os/process_locks.cc',
   'os/memory_left.cc', 'os/scheduling.cc', 'os/task_stat.cc', 'os/task_status.cc', 'os/vdso_symbols.cc',
   'image/cpu_timers.cc', 'image/image.cc', 'image/remote_regions.cc', 'image/image_check.cc', 'image/protection_keys.cc', 'image/thread_state.cc',
   'image/cpu_needs.cc', 'image/hard_limits.cc', 'image/region_calls.cc', 'image/signal_vectors.cc', 'image/vector_state.cc',

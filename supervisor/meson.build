@@ -38,6 +38,7 @@ supervisor_sources = [
   'fs/file_server.cc', 'fs/home_procfs.cc', 'fs/known_names.cc', 'fs/locked_files.cc',
   'fs/metadata_server.cc', 'fs/prefetcher.cc', 'fs/proc_queries.cc', 'fs/proc_texts.cc', 'fs/mount_table.cc',
   'fs/polled_names.cc',
+  'views/container_opens.cc', 'views/container_view.cc', 'views/container_views.cc', 'views/id_map.cc', 'views/image_directory.cc',
   'containers/container_procfs.cc', 'containers/pid_view.cc',
   'fs/pinned_files.cc', 'fs/shared_offsets.cc', 'fs/snapshots.cc', 'fs/watched_files.cc',
   'delegation/delegated_file.cc', 'delegation/delegated_pipes.cc', 'delegation/delegation_server.cc',

@@ -102,7 +102,7 @@ endforeach
 
 # Generated jobs. The fixed seeds must reach every path that differential/paths.py lists.
 differential = [files('differential/run')] + run_arguments
-test('generated jobs with fixed seeds', python, args: differential + ['--seeds=0-27', '--all-paths'], depends: omxsup,
+test('generated jobs with fixed seeds', python, args: differential + ['--seeds=0-30', '--all-paths'], depends: omxsup,
   suite: 'differential', timeout: 1200, priority: 1)
 test('generated jobs with fresh seeds', python, args: differential + ['--minutes=5'], depends: omxsup,
   suite: ['soak', 'differential'], timeout: 1800)

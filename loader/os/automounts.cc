@@ -12,7 +12,9 @@
 #include <sstream>
 #include <vector>
 
+#include "loader/os/container_root.h"
 #include "loader/os/mount_kinds.h"
+#include "protocol/metadata/container_paths.h"
 
 namespace omx {
 
@@ -76,6 +78,16 @@ bool Automounts::manages(int directory, std::string_view name) const {
 
 // RESOLVE_CACHED fails wherever autofs would wait or call its daemon.
 MountedPath::MountedPath(const std::string& path, bool may_pass_autofs) {
+    if (!container_root_of(path).empty()) {
+        const auto* root = ContainerRoot::of(path);
+        // The directory above a local mount may be served.
+        for (size_t known : {path.rfind('/'), path.size()}) {
+            if (!root || start_) break;
+            start_ = root->find_local(std::string_view(path).substr(0, known));
+            if (start_) text_ = fmt::format("/proc/self/fd/{}/.{}", start_.get(), path.substr(known));
+        }
+        return;
+    }
     const std::string managed(may_pass_autofs ? own_automounts().managed_part(path) : "");
     if (managed.empty()) {
         text_ = path;

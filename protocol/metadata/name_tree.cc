@@ -1,4 +1,5 @@
 #include "protocol/metadata/name_tree.h"
+#include "protocol/metadata/container_paths.h"
 #include <algorithm>
 #include <climits>
 
@@ -61,6 +62,7 @@ NameTree::Found NameTree::find(Walk& walk, std::string_view path, std::string_vi
     if (wants_directory(path)) walk.rest.push_back(kFinalSlash);
     walk.rest.push_back(path);
     if (path.front() != '/') walk.rest.push_back(from);
+    size_t root_steps = container_root_of(walk.rest.back()).empty() ? 0 : 1;
     for (;;) {
         auto name = walk.next();
         if (name.empty()) return walk.arrived();
@@ -69,13 +71,13 @@ NameTree::Found NameTree::find(Walk& walk, std::string_view path, std::string_vi
         if ((name == "." || name == "..") && here.below.empty() && !here.has_all) return walk.ask_for(kAnyName);
         if (name == ".") continue;
         if (name == "..") {
-            if (!walk.way.empty()) walk.way.pop_back();
+            if (walk.way.size() > root_steps) walk.way.pop_back();
             continue;
         }
         auto found = here.below.find(name);
         bool is_last = walk.over();
         if (name.size() > NAME_MAX) return {};
-        if (found == here.below.end()) return here.has_all ? Found{.kind = NameKind::nothing} : walk.ask_for(name);
+        if (found == here.below.end()) return here.has_all && !is_container_name(name) ? Found{.kind = NameKind::nothing} : walk.ask_for(name);
         auto& n = found->second;
         switch (n.kind) {
             case NameKind::unknown: return walk.ask_for(name);
@@ -87,7 +89,7 @@ NameTree::Found NameTree::find(Walk& walk, std::string_view path, std::string_vi
             case NameKind::link:
                 if (is_last && !follows) return {.kind = NameKind::link, .target = n.target};
                 if (walk.links++ == kMostLinks || wants_directory(n.target)) return {};
-                if (n.target.front() == '/') walk.way.clear();
+                if (n.target.front() == '/') walk.way.resize(root_steps);
                 walk.rest.push_back(n.target);
         }
     }

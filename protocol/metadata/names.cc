@@ -14,7 +14,7 @@ constexpr uint8_t kFactsWithExtras = 2;
 bool is_whole_path(std::string_view path) { return path.starts_with('/') && path.size() <= kLongestPath; }
 
 bool is_name(std::string_view name) {
-    return !name.empty() && name.size() <= NAME_MAX && name != "." && name != ".." && !name.contains('/') && !name.contains('\0');
+    return !name.empty() && name.size() <= NAME_MAX && name != "." && name != ".." && !name.contains('/') && !name.substr(1).contains('\0');
 }
 
 bool may_have_facts(NameKind kind) { return kind == NameKind::directory || kind == NameKind::file; }

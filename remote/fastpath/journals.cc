@@ -34,10 +34,13 @@ bool is_query(uint32_t nr) {
                      {SYS_open, SYS_readlink, SYS_access, SYS_stat, SYS_lstat, SYS_fstat, SYS_newfstatat, SYS_ioctl});
 }
 
+// The journal file has the contents that all borrowers have read.
+bool may_read_all_files(const GuestProcess& p) { return p.may_tell && p.names_root.empty(); }
+
 // Memory that others can see would let them learn of a call before the worker does.
 bool may_borrow(GuestProcess& p) {
     return p.island.is_mapped && p.stage == GuestProcess::Stage::running && !p.killed && !p.arrival &&
-           has_own_table(p) && is_alone(p);
+           may_read_all_files(p) && has_own_table(p) && is_alone(p);
 }
 
 // This spares the island a call of gettid, which costs as much as all the rest.
@@ -96,7 +99,7 @@ void Journals::before_answer(Thread& t, const GuestCall& call) {
 
 // The worker may be in the middle of another thread's call, which relies on the journal being closed.
 void Journals::reopen(Thread& t, const GuestCall& answered) {
-    if (t.process->island.has_journal_file && !t.process->may_tell && !is_retired_) retire();
+    if (t.process->island.has_journal_file && !may_read_all_files(*t.process) && !is_retired_) retire();
     auto found = borrowers_.find(t.process->pid);
     if (found != borrowers_.end() && (t.tid == current_ || t.process->threads.size() == 1))
         open(t, found->second, answered);

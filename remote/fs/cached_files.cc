@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "protocol/metadata/container_paths.h"
+
 namespace omx {
 
 using enum CachedFile::State;
@@ -9,7 +11,7 @@ using enum CachedFile::State;
 namespace {
 
 constexpr uint64_t kMaxAheadFileBytes = 256 << 10, kCreditPerMiss = 64 << 10, kMaxCredit = 4 << 20;
-constexpr size_t kNeighbours = 128;
+constexpr size_t kNeighbours = 128, kMaxRememberedPaths = 8192;
 
 // A loader reads only the headers of a library, and maps the rest.
 bool is_library(const CachedFile& file) { return file.path.ends_with(".so") || file.path.contains(".so."); }
@@ -36,6 +38,10 @@ void CachedFiles::on_names(const NamesFrame& frame) {
                                                                         .traits = name.traits,
                                                                         .path = path,
                                                                         .content = name.entries});
+            const auto& file = pinned_[name.pin];
+            if ((name.pin & kImagePin) && is_worth_loading_ahead(*file) &&
+                read_in_images_.contains(inner_path_of(path)))
+                fetch(file, file->size(), {.pin = name.pin}, false);
         }
     for (auto pin : frame.retiring) invalidate(pin);
     if (std::exchange(retired_, frame.retired) != frame.retired) tell_(cache::Release{retired_});
@@ -136,6 +142,10 @@ void CachedFiles::load(const File& file, uint64_t end, const cache::FileReferenc
 void CachedFiles::note_use(CachedFile& file) {
     if (file.pin && file.traits.is_stamped_by_reads && !std::exchange(file.was_read, true))
         tell_(cache::NoteRead{file.pin});
+    if ((file.pin & kImagePin) && read_in_images_.size() < kMaxRememberedPaths) {
+        // A file that is fetched for that reason earns no credit.
+        if (!read_in_images_.emplace(inner_path_of(file.path)).second) return;
+    }
     if (file.state != fetched_ahead) return;
     file.state = present;
     credit_bytes_ = std::min(credit_bytes_ + 2 * file.size(), kMaxCredit);

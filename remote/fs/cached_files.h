@@ -4,6 +4,7 @@
 #include <deque>
 #include <functional>
 #include <map>
+#include <set>
 
 #include "protocol/metadata/messages.h"
 #include "remote/base/snapshot.h"
@@ -71,6 +72,8 @@ private:
     uint64_t last_fetch_ = 0, retired_ = 0;
     uint64_t credit_bytes_ = 0;  // What may still be fetched ahead.
     PinId ahead_until_ = 0;
+    // No key tells that two containers have one image, so its files are fetched for each. These have been read in any.
+    std::set<std::string, std::less<>> read_in_images_;
 };
 
 }  // namespace omx

@@ -6,6 +6,7 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/dirents.h"
+#include "protocol/metadata/container_paths.h"
 #include "protocol/metadata/process_facts.h"
 #include "protocol/syscalls/judges.h"
 #include "remote/base/debug.h"
@@ -34,6 +35,8 @@ bool is_plain_mapping(const CallArgs& args, const CachedFile& file) {
 
 bool is_dev_null(const OpenFile& file) { return file.cached && cache::is_dev_null(file.cached->facts); }
 
+bool is_in_image(const OpenFile& file) { return file.cached && (file.cached->pin & kImagePin); }
+
 bool is_empty_path(GuestThread& t, uint64_t address) {
     char first = 1;
     return read_object(t.process->memory, address, first) && first == 0;
@@ -52,6 +55,8 @@ CallOutcome FileCalls::open(Thread& t, const GuestCall& call, PinId pin) {
     auto cached = files_.find(pin);
     int flags = flags_of_open(call);
     if (!cached || (flags & ~kHarmless)) return {};
+    // Home lets the calls of other processes overtake those on an image, which a process that shares memory could tell.
+    if ((pin & kImagePin) && !is_alone(*t.process)) return {};
     if ((flags & O_DIRECTORY) && !cached->is_directory()) return CallOutcome::done(-ENOTDIR);
     auto fd = descriptors_.next_number(t);
     if (!fd) return {};
@@ -114,7 +119,7 @@ CallOutcome FileCalls::read(Thread& t, const GuestCall& call, OpenFile& file) {
     View data;
     if (from < end && !cached.has(end)) {
         // A loader reads a library's headers before it maps it.
-        if (end <= cache::kHeadBytes && cached.path.contains(".so") && has_mappable(file)) {
+        if (end <= cache::kHeadBytes && cached.path.contains(".so") && !is_in_image(file) && has_mappable(file)) {
             scratch_.resize(end - from);
             if (pread(file.mappable->get(), scratch_.data(), scratch_.size(), static_cast<off_t>(from)) !=
                 std::ssize(scratch_))
@@ -171,6 +176,7 @@ CallOutcome FileCalls::on_descriptor(Thread& t, const GuestCall& call) {
     auto& table = *t.process->descriptors;
     auto* file = table.file(descriptor_in(call));
     if (!file) return {};
+    if (is_in_image(*file) && !is_alone(*t.process)) return file->closes_safely = false, CallOutcome();
     const auto& args = call.args;
     switch (call.nr) {
         case SYS_fstat:
@@ -222,7 +228,7 @@ bool FileCalls::maps(Thread& t, const GuestCall& call) {
     // Another thread may put something else at that number before the kernel maps it.
     if (!file || file->type != S_IFREG || !file->offset || p.threads.size() > 1 || !is_current(t, *file)) return false;
     if (p.folds_cpus && (call.args[2] & PROT_EXEC)) return false;  // CpuNumbering has to see its code.
-    if (!is_plain_mapping(call.args, *file->cached) || !has_mappable(*file)) return false;
+    if (is_in_image(*file) || !is_plain_mapping(call.args, *file->cached) || !has_mappable(*file)) return false;
     if (!descriptor->is_installed) {
         if (!p.listener->install(call.notification, file->mappable->get(), fd)) return false;
         descriptor->is_installed = true;

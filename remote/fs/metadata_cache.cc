@@ -5,6 +5,7 @@
 
 #include <climits>
 
+#include "protocol/metadata/container_paths.h"
 #include "remote/fs/cached_files.h"
 #include "remote/process/guest_registry.h"
 
@@ -49,7 +50,9 @@ void MetadataCache::on_location(const cache::Location& location) {
     auto& p = *t->process;
     auto changes_view = [&](pid_t tid) { return changes_view_of_names(guests_.thread(HomeTid(tid))->call.current().nr); };
     if (std::ranges::any_of(p.threads, changes_view)) return;
-    auto path = location.moves == moves_ ? cache::as_text(location.path) : "";
+    auto [root, path] = ToldLocation::decode(cache::as_text(location.path));
+    if (location.moves != moves_) path.clear();
+    if (location.fd < 0 && std::exchange(p.names_root, root) != root) p.names_from.reset();
     if (location.fd < 0 && (!p.names_from || !path.empty())) p.names_from = path;
     if (location.fd < 0) return;
     if (!p.descriptors->find(location.fd) && p.threads.size() == 1 && p.descriptors.use_count() == 1)
@@ -64,7 +67,7 @@ void MetadataCache::on_location(const cache::Location& location) {
 std::string_view MetadataCache::start_of(Process& p, const NameQuestion& question) const {
     if (question.directory < 0) return *p.names_from;
     auto file = p.descriptors->file(question.directory);
-    return file && file->moves == moves_ ? file->path : std::string_view();
+    return file && file->moves == moves_ && container_root_of(file->path) == p.names_root ? file->path : std::string_view();
 }
 
 MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallArgs& args) {
@@ -74,11 +77,13 @@ MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallA
     auto given = [&](uint64_t to, View bytes, size_t result) {
         return p.memory.write(GuestAddr(to), bytes) == bytes.size() ? Lookup{static_cast<int64_t>(result)} : Lookup();
     };
-    if (auto bytes = p.names_from->size() + 1; nr == SYS_getcwd && bytes > 1 && bytes <= args[1] && guests_.may_use_names(t))
-        return given(args[0], std::as_bytes(std::span(p.names_from->c_str(), bytes)), bytes);
+    auto directory = inner_path_of(*p.names_from);
+    if (auto bytes = directory.size() + 1; nr == SYS_getcwd && bytes > 1 && bytes <= args[1] && guests_.may_use_names(t))
+        return given(args[0], std::as_bytes(std::span(directory.data(), bytes)), bytes);
     auto question = NameQuestion::of(nr, args);
     if (!question || !guests_.may_use_names(t)) return {};
     auto path = path_at(p.memory, question->path);
+    if (path.starts_with('/')) path.insert(0, p.names_root);
     auto found = names_.find(path, start_of(p, *question), question->follows);
     if (found.kind == NameKind::unknown) return {};
     uint16_t error = found.kind != NameKind::nothing ? 0 : found.through_file ? ENOTDIR : ENOENT;
@@ -86,7 +91,7 @@ MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallA
     bool facts_may_change = found.pin && (!pinned || pinned->traits.is_stamped_by_reads);
     if (const auto& from = *p.names_from; !path.starts_with('/') && question->directory < 0 && !from.empty())
         path = (from == "/" ? from : from + "/") + path;
-    if (!found.through_link && found.kind != NameKind::link) board_.put(path, error, facts_may_change ? nullptr : found.facts);
+    if (p.names_root.empty() && !found.through_link && found.kind != NameKind::link) board_.put(path, error, facts_may_change ? nullptr : found.facts);
     if (error) return {-int64_t{error}};
     switch (question->wants) {
         case NameQuestion::Wants::no_more: return {.pin = found.pin};

@@ -2,6 +2,7 @@
 
 #include <sys/syscall.h>
 
+#include "protocol/metadata/container_paths.h"
 #include "protocol/metadata/process_facts.h"
 #include "remote/fs/cached_files.h"
 #include "remote/fs/metadata_cache.h"
@@ -61,7 +62,9 @@ void ProgramStates::on_start(GuestProcess& p, const Image& image, bool is_exec, 
     take_descriptors(p, state, is_exec);
     p.knows = state.snapshot.moment;
     p.may_tell = state.told.may_tell;
-    if (state.told.uses_names) p.names_from = state.told.moves == metadata_.moves() ? state.directory : "";
+    auto location = ToldLocation::decode(state.directory);
+    p.names_root = location.root;
+    if (state.told.uses_names) p.names_from = state.told.moves == metadata_.moves() ? location.directory : "";
     if (state.told.has_no_pending_signal) leader.mask_changes.on_report(state.snapshot);
     if (p.may_tell)
         p.start_facts = {state.snapshot, {image.limits.stack_soft, image.limits.stack_hard}, state.told.memory};

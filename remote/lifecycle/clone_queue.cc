@@ -306,7 +306,7 @@ void CloneQueue::finish_clone_if_ready() {
         bool apart = !(c.args.flags & (CLONE_VM | CLONE_FILES));
         p.island = parent.island.of_child(), p.alone = apart;
         parent.may_share = p.may_share = true;
-        p.may_tell = parent.may_tell;
+        p.may_tell = parent.may_tell, p.names_root = parent.names_root;
         if (c.flags & CLONE_FS) parent.names_from.reset();           // each may change what the other sees
         if (!(c.flags & kNamespacesOfHome)) p.names_from = parent.names_from, p.ids = parent.ids;
         if (!apart && !(c.args.flags & CLONE_VFORK)) parent.alone = false;

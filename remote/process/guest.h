@@ -176,6 +176,7 @@ struct GuestProcess {
     std::optional<std::array<uint32_t, 4>> ids;
     // Where it is in home's file tree, or empty; and that its names are those that home tells of (metadata_cache.cc).
     std::optional<std::string> names_from;
+    std::string names_root;                      // of its container in that tree; empty: it has home's
     std::unique_ptr<Homing> homing;              // it is on its way home
     std::unique_ptr<RoomsAhead> rooms;           // while it is awaited
     std::unique_ptr<Arrival> arrival;            // it comes from there, and doesn't run yet

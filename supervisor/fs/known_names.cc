@@ -14,7 +14,9 @@
 #include <array>
 
 #include "protocol/base/dirents.h"
+#include "protocol/metadata/container_paths.h"
 #include "supervisor/fs/snapshots.h"
+#include "supervisor/views/plain_access.h"
 
 namespace omx {
 
@@ -25,7 +27,7 @@ constexpr size_t kMostDirectories = 4096, kMostNames = 1 << 16;
 constexpr uint64_t kMostBytesToList = 32 << 10, kBytesForAsk = 2048;          // a directory of 4 KiB may have 200 names
 constexpr size_t kMostEntriesBytes = 256 << 10;
 constexpr unsigned kAsksToList = 2, kMostChanges = 32;
-constexpr unsigned kStepsToFind = 64;
+constexpr unsigned kStepsToFind = 64, kMostUnanswered = 16;
 constexpr uint32_t kChanges = IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF;
 // Setting only one of its times raises these and no IN_ATTRIB.
 constexpr uint32_t kUses = IN_ACCESS | IN_MODIFY;
@@ -59,12 +61,15 @@ void KnownNames::forget() {
 std::optional<NamesFrame> KnownNames::take_news() {
     if (!has_news()) return std::nullopt;
     pins_.report(news_);
+    std::ranges::copy(std::exchange(ended_image_pins_, {}), std::back_inserter(news_.retiring));
     moves_told_ = news_.moves;
     return std::exchange(news_, {.moves = moves_told_});
 }
 
 const MountTable& KnownNames::mounts() {
-    if (!mounts_) mounts_ = read_mounts_();
+    if (mounts_) return *mounts_;
+    mounts_ = read_mounts_();
+    for (const auto& view : views_.all()) mounts_->add(*view);
     return *mounts_;
 }
 
@@ -80,14 +85,54 @@ NameTree::Found KnownNames::walk(std::string_view path, const std::string& from,
     last_asked_ = Clock::now();
     for (unsigned step = 0; step < kStepsToFind; step++) {
         auto found = tree_.find(path, from, follows);
+        if (is_wanted_from_image(found)) {
+            if (unanswered_.size() == kMostUnanswered) unanswered_.erase(unanswered_.begin());
+            unanswered_.push_back({std::string(path), from, follows});
+            return found;
+        }
         if (found.kind != NameKind::unknown || found.unknown.empty() || !look_at(found.unknown)) return found;
     }
     return {};
 }
 
+// The file threads are asked for what is missing.
+bool KnownNames::is_wanted_from_image(const NameTree::Found& found) {
+    const auto& path = found.kind == NameKind::unknown ? found.unknown : found.path;
+    auto view = found.facts ? nullptr : views_.at(path);
+    if (!view) return false;
+    auto [in, name] = found.kind == NameKind::directory ? std::pair(path, std::string()) : split_path(path);
+    auto d = in != "/" && view->image_at(in) ? entered(in) : nullptr;
+    if (d) d->image->want(name);
+    return d;
+}
+
+void KnownNames::on_image_news(const std::string& path, ImageDirectory::News news) {
+    // Python looks there right behind each source file.
+    const std::string compiled = "__pycache__";
+    auto has_compiled = std::ranges::count(news.names, compiled, &ToldName::name) > 0;
+    tell(path, std::move(news.names), news.itself.has_value());
+    if (news.itself) news.itself->name = split_path(path).second, tell(split_path(path).first, {std::move(*news.itself)});
+    const PlainAccess access;
+    for (const auto& question : std::exchange(unanswered_, {})) walk(question.path, question.from, question.follows);
+    if (has_compiled) walk(join_path(path, compiled), "", false);
+    if (on_late_news_) on_late_news_();
+}
+
+void KnownNames::on_view_end(const ContainerView& view) {
+    if (!in_use()) return;
+    take_back_directory(view.prefix());
+    news_.moves++;
+    std::ranges::copy(view.pins(), std::back_inserter(ended_image_pins_));
+}
+
 // Tells of one name, or of all in its directory. False: nothing can be said.
 bool KnownNames::look_at(const std::string& path) {
     auto [in, name] = split_path(path);
+    if (is_container_name(name)) {
+        if (!views_.at(path)) return false;
+        mounts_.reset();                                   // The ids of an ended container's mounts are used again.
+        return tell(in, {{.name = name, .kind = NameKind::directory}}), true;
+    }
     auto d = entered(in);
     if (!d || (d->mount.names != MountTraits::Names::all && !mounts().leads_to_cached_mount(path))) return false;
     auto asks_to_list = std::max<uint64_t>(kAsksToList, d->bytes / kBytesForAsk);       // to tell of all costs as much as some questions
@@ -120,7 +165,8 @@ bool KnownNames::start_polling(const std::string& path, const MountedPath& way, 
                                const Directory& parent) {
     auto mount = mounts().find(facts.stx_mnt_id);
     bool is_link = S_ISLNK(facts.stx_mode);
-    if (!mount || !mount->may_poll) return false;
+    // Polling would use privileges that a container of root's may lack.
+    if (!mount || !mount->may_poll || (geteuid() == 0 && views_.at(path))) return false;
     bool leads_on = is_link ? parent.mount.names == MountTraits::Names::all
                             : S_ISDIR(facts.stx_mode) && faccessat(AT_FDCWD, way.c_str(), X_OK, AT_EACCESS) == 0;
     if (!leads_on) return false;
@@ -150,6 +196,11 @@ KnownNames::Directory* KnownNames::entered(const std::string& path) {
     if (auto known = directories_.find(path); known != directories_.end())
         return known->second.check == Check::none ? nullptr : &known->second;
     if (!in_use() || !changes_.has_room()) return nullptr;
+    if (auto view = views_.at(path); view && view->image_at(path)) {
+        if (directories_.size() >= pins_.capacity()) return nullptr;         // Each takes a descriptor of the file threads.
+        auto image = std::make_shared<ImageDirectory>(view, path, std::bind_front(&KnownNames::on_image_news, this, path));
+        return &(directories_[path] = {.check = Check::needless, .image = std::move(image)});
+    }
     const MountedPath way(path);
     if (!way) return nullptr;
     struct statx facts;
@@ -183,7 +234,9 @@ KnownNames::Directory* KnownNames::watched(const std::string& path) {
 }
 
 bool KnownNames::is_watched(const std::string& directory) {
-    return (directory == "/" ? in_use() : walk(directory, "", false).path == directory) && watched(directory);
+    if (directory == "/" ? !in_use() : walk(directory, "", false).path != directory) return false;
+    auto d = entered(directory);
+    return d && d->image ? d->image->is_listed() : watched(directory) != nullptr;
 }
 
 uint64_t KnownNames::size_of(const std::string& directory) const {
@@ -280,6 +333,8 @@ void KnownNames::drop_facts(const std::string& path) {
 }
 
 void KnownNames::tell(const std::string& directory, std::vector<ToldName> names, bool is_all) {
+    for (auto& name : names)
+        if (auto view = name.facts && !views_.all().empty() ? views_.at(join_path(directory, name.name)) : nullptr) view->translate_owner(*name.facts);
     news_.told.push_back({directory, is_all, std::move(names)});
     tree_.tell(news_.told.back());
 }
@@ -288,6 +343,7 @@ void KnownNames::tell(const std::string& directory, std::vector<ToldName> names,
 
 // A job that has stopped asking gives its watches and pins back.
 void KnownNames::look() {
+    views_.look_at_mounts();
     if (directories_.empty()) return;
     auto now = Clock::now();
     if (files_.is_outdated() || now > last_asked_ + 30s) return forget();

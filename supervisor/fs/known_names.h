@@ -13,6 +13,8 @@
 #include "protocol/metadata/name_tree.h"
 #include "supervisor/fs/polled_names.h"
 #include "supervisor/fs/watched_files.h"
+#include "supervisor/views/container_views.h"
+#include "supervisor/views/image_directory.h"
 
 namespace omx {
 
@@ -51,11 +53,16 @@ public:
     // Since the last time, in order; nullopt: there is none.
     std::optional<NamesFrame> take_news();
     void forget();
+    // The containers whose names it tells too.
+    ContainerViews& views() { return views_; }
+    const ContainerViews& views() const { return views_; }
+    // It is called when the file threads have found names of an image.
+    void on_late_news(std::function<void()> call) { on_late_news_ = std::move(call); }
 
 private:
     using Clock = std::chrono::steady_clock;
     // How a change of a directory's names is noticed.
-    enum class Check : uint8_t { none, inotify, polling };
+    enum class Check : uint8_t { none, inotify, polling, needless };
     struct Directory {
         Check check = Check::none;
         int watch = -1;
@@ -70,8 +77,13 @@ private:
         PinId pin = 0;
         unsigned changed = 0;     // names in it, since it was listed
         bool keeps_links = true;  // else who follows one of them may be refused (fs.protected_symlinks)
+        std::shared_ptr<ImageDirectory> image{};
     };
+    struct Question { std::string path, from; bool follows; };
     bool begin();
+    bool is_wanted_from_image(const NameTree::Found&);
+    void on_image_news(const std::string& path, ImageDirectory::News);
+    void on_view_end(const ContainerView&);
     bool look_at(const std::string& path);
     static bool names_are_plain(const std::string& directory, const struct statx&);
     bool start_polling(const std::string& path, const MountedPath&, const struct statx&, const Directory& parent);
@@ -105,6 +117,10 @@ private:
     std::unordered_set<std::string> busy_;    // directories that aren't worth a list
     NamesFrame news_;
     uint64_t moves_told_ = 0;
+    ContainerViews views_{std::bind_front(&KnownNames::on_view_end, this)};
+    std::vector<Question> unanswered_;        // they have ended in an image, and go on when more of that is known
+    std::vector<PinId> ended_image_pins_;
+    std::function<void()> on_late_news_;
 };
 
 }  // namespace omx

@@ -11,10 +11,13 @@
 #include <sstream>
 
 #include "loader/dump/original_files.h"
+#include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
+#include "protocol/metadata/container_paths.h"
 #include "protocol/metadata/process_facts.h"
+#include "protocol/syscalls/judges.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
@@ -27,10 +30,14 @@
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/node_session.h"
+#include "supervisor/views/container_opens.h"
+#include "supervisor/views/plain_access.h"
 
 namespace omx {
 
 namespace {
+constexpr size_t kMostReadsOfImages = 1024;
+
 // Of the directory that a link in /proc leads to. Empty: that path leads elsewhere, or it is no directory.
 std::string path_behind(const std::string& link) {
     std::error_code gone;
@@ -75,10 +82,22 @@ Bytes memory_snapshot_of(HomePid pid) {
 
 bool MetadataServer::is_caching() const { return setup_.node_features.has(Feature::file_cache); }
 
-// What is answered on the node is not seen here; and files tell another identity of other owners than us.
+// What is answered on the node is not seen here.
 // Under any Landlock ruleset a deputy cannot open a pin, because that goes through our /proc/PID/fd.
+bool MetadataServer::may_be_cached(const Process& p) const {
+    return is_caching() && !setup_.trace_file && !p.shares_descriptors && !p.steering.confinement;
+}
+
+// Files tell another identity of other owners than us, unless its view translates them.
 bool MetadataServer::may_tell_ahead(const Process& p) const {
-    return is_caching() && !setup_.trace_file && !p.shares_descriptors && !p.identity_changed && !p.steering.confinement;
+    return may_be_cached(p) && (!p.identity_changed || (views_.may_open_files(p.pid) && has_numbers_for_passing(p.pid)));
+}
+
+// Null unless it is in a container whose files may be cached.
+ContainerViews::SharedView MetadataServer::examine_view(Process& p, HomeTid tid) {
+    if (!p.identity_changed || !direct_ || !may_be_cached(p) || !setup_.node_features.has(Feature::containers)) return nullptr;
+    if (!views_.of(p.pid)) p.names_from.reset();
+    return views_.examine(p.pid, tid);
 }
 
 void MetadataServer::send(const cache::FromHome& message) {
@@ -97,14 +116,21 @@ void MetadataServer::tell_along_path(std::string_view program) {
     while (here != path.end() && ++here != path.end()) known_names_.walk(*here + std::string(name), "", true);
 }
 
-// The path of that descriptor, or of the working directory if it is negative. The node is told it if every part is watched, and it lies there
-// still by then. Else it is empty.
+// Empty unless every part is watched, and the directory lies there still by then.
+std::string MetadataServer::watched_path_behind(const std::string& link, const ContainerView* view) {
+    auto find = [&] { return view ? view->path_behind(link) : path_behind(link); };
+    auto path = find();
+    return !path.empty() && known_names_.is_watched(path) && find() == path ? path : "";
+}
+
+// Tells the node the path of that descriptor, or of the working directory if it is negative. Empty: there is none to tell.
 std::string MetadataServer::locate(Thread& t, int directory) {
     auto& p = *t.process;
     if (directory < 0 && p.names_from && !p.names_from->empty()) return *p.names_from;
     auto link = directory < 0 ? fmt::format("/proc/{}/cwd", t.tid.value) : fmt::format("/proc/{}/fd/{}", t.tid.value, directory);
-    auto path = path_behind(link);
-    if (path.empty() || !known_names_.is_watched(path) || path_behind(link) != path) return "";
+    auto view = views_.of(p.pid);
+    auto path = view || !p.identity_changed ? watched_path_behind(link, view.get()) : "";
+    if (path.empty()) return "";
     if (directory < 0) p.names_from = path;
     send(cache::Location{t.tid, directory, known_names_.moves(), cache::as_view(path)});
     return path;
@@ -114,14 +140,22 @@ PinId MetadataServer::tell_of_names(Thread& t, int64_t result, const cache::Open
     auto& p = *t.process;
     auto& call = t.call.active()->call;
     auto question = NameQuestion::of(call.nr, call.deputy);
+    if (!question && call.nr != SYS_getcwd) return 0;
+    auto view = views_.of(p.pid);
+    ToldLocation location{view ? view->prefix() : ""};
+    std::optional<PlainAccess> access;
+    if (view) access.emplace();
     if (call.nr == SYS_getcwd && known_names_.in_use()) locate(t, -1);
     auto text = question ? in_slot(t, question->path, 1) : nullptr;                     // it ends by a NUL: see decode_call
     if (!text) return 0;
     std::string path(reinterpret_cast<const char*>(text));
+    if (path.starts_with('/')) path.insert(0, location.root);
     auto from = path.starts_with('/') || !known_names_.in_use() ? "" : locate(t, question->directory);
     auto found = known_names_.walk(path, from, question->follows);
     if (!known_names_.in_use()) return 0;
-    if (!p.names_from) p.names_from.emplace(), send(cache::Location{.tid = t.tid});
+    if (!p.names_from) p.names_from.emplace(), send(cache::Location{.tid = t.tid, .path = cache::as_view(location.encode())});
+    if (view) probe_if_due(t);
+    if (view && !found.path.empty() && view->image_at(found.path)) return found.pin;
     using enum NameQuestion::Wants;
     WatchedFiles::Wish wish{.pins = opened != nullptr, .permissions = question->wants == permission,
                             .allows_users_files = setup_.node_features.has(Feature::user_files)};
@@ -152,11 +186,14 @@ Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected)
     if ((call.nr == SYS_inotify_add_watch || call.nr == SYS_fanotify_mark) && !std::exchange(is_observed_, true)) forget_names();
     // Older kernels raise no event for chattr.
     if (call.nr == SYS_ioctl && result == 0 && effect_of_ioctl(call.guest) == Effect::sets_file_attributes) forget_names();
-    if (!may_tell_ahead(p)) return {};
+    // A process that is still setting up its container would be examined too early.
+    auto view = NameQuestion::of(call.nr, call.guest) ? examine_view(p, t.tid) : views_.of(p.pid);
+    if (!may_tell_ahead(p)) return view ? (tell_of_names(t, result, nullptr), Bytes()) : Bytes();
     if (direct_ && result == 0 && cache::is_memory_query(call.nr, call.guest)) return memory_snapshot_of(p.pid);
     bool opens = (call.nr == SYS_openat || call.nr == SYS_open) && result >= 0;
     auto flags = call.guest[call.nr == SYS_openat ? 2 : 1];
     auto copy = opens && !(flags & O_PATH) ? get_descriptor(p.pidfd.get(), t.tid, static_cast<int>(result)) : UniqueFd();
+    if (view && opens && !copy && opens_only_to_read(flags)) return describe_image_file(t, static_cast<int>(result));
     auto opened = copy && kind_of(copy.get()) != DescriptorKind::proc ? describe_opened(copy.get()) : std::nullopt;
     bool reads = opened && opened->is_plain && opens_only_to_read(flags);
     if (reads) note_access(*opened, copy.get());
@@ -168,26 +205,55 @@ Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected)
     opened->pin = pin;
     if (reads && !pin) add_traits(*opened, copy.get());
     opened->closes_safely &= reads || !is_protected;
+    bool has_extras = opened->is_plain && !pin && setup_.node_features.has(Feature::statx_extras);
+    auto extras = has_extras ? StatxExtras::of(copy.get(), opened->facts) : std::nullopt;
+    if (view) view->translate_owner(opened->facts);
     Bytes attachment;
     codec::append(attachment, *opened);
-    if (opened->is_plain && !pin && setup_.node_features.has(Feature::statx_extras))
-        if (auto extras = StatxExtras::of(copy.get(), opened->facts)) codec::append(attachment, *extras);
+    if (extras) codec::append(attachment, *extras);
     return attachment;
+}
+
+// The attachment for an open of a served file. It is empty unless the node has been told of that very file.
+Bytes MetadataServer::describe_image_file(Thread& t, int number) {
+    cache::Opened opened{.is_plain = true, .closes_safely = true, .pin = tell_of_names(t, number, nullptr)};
+    auto view = views_.with_pin(opened.pin);
+    if (!view || !cached_stat(fmt::format("/proc/{}/fd/{}", t.tid.value, number), opened.facts) ||
+        opened.facts.st_ino != view->pinned(opened.pin)->inode)
+        return {};
+    auto info = read_proc_file(fmt::format("/proc/{}/fdinfo/{}", t.tid.value, number));
+    Bytes attachment;
+    if (sscanf(info.c_str(), "pos: %*d flags: %o", reinterpret_cast<unsigned*>(&opened.flags)) != 1) return {};
+    opened.flags &= ~O_CLOEXEC;
+    codec::append(attachment, opened);
+    return attachment;
+}
+
+// Each thread has Landlock rules of its own, and other threads would meet the probe's descriptors.
+void MetadataServer::probe_if_due(Thread& t) {
+    auto flag = t.process->threads.size() == 1 ? views_.begin_probe(t.process->pid) : nullptr;
+    if (auto probe = flag ? probe_landlock(t, flag) : std::nullopt) t.told.waiting.push_back(std::move(*probe));
 }
 
 void MetadataServer::before_image(Process& p, bool is_protected) {
     if (!is_caching()) return;
     p.identity_changed |= !has_our_label(p.pid);
+    auto view = examine_view(p, HomeTid(p.pid.value));
+    std::optional<PlainAccess> access;
     cache::ProgramState state{.pid = p.pid, .may_tell = may_tell_ahead(p)};
     if (!state.may_tell) return send(state);
     state.uses_names = direct_ && known_names_.in_use();
     auto link = fmt::format("/proc/{}/cwd", p.pid.value);
-    auto directory = state.uses_names ? path_behind(link) : "";
-    if (directory.empty() || !known_names_.is_watched(directory) || path_behind(link) != directory) directory.clear();
+    if (view) access.emplace();
+    auto directory = ToldLocation{view ? view->prefix() : "", state.uses_names ? watched_path_behind(link, view.get()) : ""}.encode();
+    access.reset();
     state.moves = known_names_.moves();
     state.directory = cache::as_view(directory);
     add_descriptors(state, [this](uint64_t mount) { return known_names_.is_local(mount); });
-    for (auto& descriptor : state.descriptors) descriptor.closes_safely &= !is_protected;
+    for (auto& descriptor : state.descriptors) {
+        descriptor.closes_safely &= !is_protected;
+        if (view) view->translate_owner(descriptor.facts);
+    }
     if (is_protected) withhold_shared_offsets(state, table_);
     if (direct_) state.memory = memory_facts_of(p.pid);
     state.has_no_pending_signal = !is_protected && !TaskStatus(p.pid).pending();
@@ -199,11 +265,15 @@ void MetadataServer::before_image(Process& p, bool is_protected) {
 // The sixth argument is the number that the guest has got.
 bool MetadataServer::open_pinned(Thread& t, const CallHead& head) {
     constexpr uint64_t kKept = O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW | O_DIRECTORY;
+    auto number = static_cast<int>(head.args[5]);
+    if (auto view = head.args[0] & kImagePin ? views_.with_pin(head.args[0]) : nullptr)
+        return t.told.waiting.push_back(open_by_path(t, *view->pinned(head.args[0]), static_cast<int>(head.args[2] & kKept), number)), true;
     auto pin = pins_.find(head.args[0]);
     if (!pin) return false;
     known_names_.note_open(head.args[0]);
     // O_NOFOLLOW would refuse the link in /proc, unless something follows that.
     auto flags = head.args[2] & (head.args[2] & O_DIRECTORY ? kKept : kKept & ~uint64_t{O_NOFOLLOW});
+    if (views_.has_had_view(t.process->pid)) return t.told.waiting.push_back(open_by_passing(t, pin, static_cast<int>(flags), number)), true;
     ToldCall::Memory where{};
     snprintf(where.data(), where.size(), "/proc/%d/fd/%d%s", getpid(), pin->get(), flags & O_NOFOLLOW ? "/." : "");
     auto here = static_cast<uint64_t>(AT_FDCWD);
@@ -211,7 +281,7 @@ bool MetadataServer::open_pinned(Thread& t, const CallHead& head) {
     // Its owner may have taken the right to read it away just now. The guest has the content, and the number must be in use.
     snprintf(where.data(), where.size(), "/proc/%d/fd/%d", getpid(), pin->get());
     t.told.waiting.push_back({.op = op(SYS_openat, {here, 0, (flags & O_CLOEXEC) | O_PATH, 0}, OMX_OP_IF_FAILED), .memory = where,
-                              .opens = static_cast<int>(head.args[5]), .pin = std::move(pin)});
+                              .opens = number, .pin = std::move(pin)});
     return true;
 }
 
@@ -236,16 +306,30 @@ PinnedFiles::Pin MetadataServer::file_behind(const cache::FileReference& referen
 
 bool MetadataServer::apply(const cache::FetchContent& fetch) {
     if (fetch.bytes > cache::kMaxContentBytes) return false;
+    if (auto view = fetch.source.pin & kImagePin && reads_of_images_ < kMostReadsOfImages ? views_.with_pin(fetch.source.pin) : nullptr) {
+        reads_of_images_++;
+        read_image_file(*view, fetch.source.pin, fetch.bytes, [this, fetch](View data, int64_t ctime_ns) {
+            reads_of_images_--;
+            if (session_.is_up()) send_content(fetch, data, ctime_ns);
+        });
+        return true;
+    }
     auto file = file_behind(fetch.source);
     // Only an installed file is pinned without the right to read it.
     if (file && fetch.source.pin && is_path_only(file->get()))
         file = std::make_shared<UniqueFd>(open(fmt::format("/proc/self/fd/{}", file->get()).c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
-    cache::FileContent content{.file = fetch.file};
+    int64_t ctime_ns = 0;
     Bytes data;
     // The node compares ctimes to see whether this is the content of its snapshot.
     struct stat facts{};
     if (file && (fstat(file->get(), &facts) < 0 || !has_distinct_ctime(facts))) file.reset();
-    if (file && read_beginning(file->get(), fetch.bytes, content.ctime_ns, data)) content.data = data;
+    if (!file || !read_beginning(file->get(), fetch.bytes, ctime_ns, data)) data.clear();
+    send_content(fetch, data, ctime_ns);
+    return true;
+}
+
+void MetadataServer::send_content(const cache::FetchContent& fetch, View data, int64_t ctime_ns) {
+    cache::FileContent content{fetch.file, ctime_ns, data};
     stats_.round_trips += fetch.is_awaited;
     stats_.calls[SYS_read].bytes_in += content.data.size();
     if (auto t = fetch.is_awaited ? table_.thread(fetch.source.tid) : nullptr)
@@ -254,7 +338,6 @@ bool MetadataServer::apply(const cache::FetchContent& fetch) {
     sends_old_news_ = fetch.source.pin != 0;
     send(content);
     sends_old_news_ = false;
-    return true;
 }
 
 bool MetadataServer::apply(const cache::NoteRead& note) {
@@ -320,7 +403,20 @@ void MetadataServer::on_looked_up(uint32_t nr, uint64_t number) {
 }
 
 void MetadataServer::join(MigrationRegistry& registry) {
-    registry.add({.forget = [](Process& p, ProgramEnd) { p.names_from.reset(); }});
+    auto resume = [this](Process& p, Resumption how) {
+        if (how == Resumption::came_home || how == Resumption::left_home) views_.forget(p.pid);
+    };
+    auto inherit = [this](Process& parent, Process& child) {
+        auto flags = parent.threads.at(child.unborn_of)->call.active()->call.guest[0];
+        if (flags & CLONE_FS) views_.exclude(parent.pid);
+        views_.on_fork(parent.pid, child.pid);
+        if (flags & kNamespacesOfHome) before_identity_change(child);
+    };
+    auto forget = [this](Process& p, ProgramEnd end) {
+        p.names_from.reset();
+        end == ProgramEnd::exec && p.state.is_remote() ? views_.on_exec(p.pid) : views_.forget(p.pid);
+    };
+    registry.add({.resume = resume, .inherit = inherit, .forget = forget});
 }
 
 }  // namespace omx

@@ -32,6 +32,7 @@ public:
           session_(session),
           file_server_(file_server) {
         inotify_.run_in(loop);
+        known_names_.on_late_news([this] { watch_names(); });
     }
 
     void join(MigrationRegistry&);
@@ -41,6 +42,8 @@ public:
     // closes that have an effect must stay synchronous.
     Bytes before_reply(Thread&, int64_t result, bool is_protected);
     void before_image(Process&, bool is_protected);
+    // Its next call may change its root, its namespaces or its rights.
+    void before_identity_change(const Process& p) { views_.on_change(p.pid, p.threads.size() > 1); }
     // Queues the deputy's half of an open that the node has answered. False if there is no such pin.
     bool open_pinned(Thread&, const CallHead&);
     // While `keeps_pins` is set, an open of a pin may still be waiting for its turn.
@@ -54,7 +57,13 @@ private:
     [[nodiscard]] bool is_caching() const;
     // Returns the pin of the file that the call has opened, if any.
     PinId tell_of_names(Thread&, int64_t result, const cache::Opened*);
+    [[nodiscard]] bool may_be_cached(const Process&) const;
+    ContainerViews::SharedView examine_view(Process&, HomeTid);
+    std::string watched_path_behind(const std::string& link, const ContainerView*);
     std::string locate(Thread&, int directory);
+    Bytes describe_image_file(Thread&, int number);
+    void probe_if_due(Thread&);
+    void send_content(const cache::FetchContent&, View data, int64_t ctime_ns);
     void tell_along_path(std::string_view program);
     void watch_names();
     void send(const cache::FromHome&);
@@ -77,8 +86,10 @@ private:
     PinnedFiles pins_;
     Inotify inotify_{Inotify::Purpose::cache};
     KnownNames known_names_{pins_, inotify_};
+    ContainerViews& views_ = known_names_.views();
     Prefetcher prefetcher_{known_names_};
     uint64_t moves_told_ = 0;
+    size_t reads_of_images_ = 0;
     bool direct_ = may_run_calls_directly();
     bool is_observed_ = false;  // A guest has added an inotify watch, and would notice what the cache does with files.
     bool keeps_pins_ = false;

@@ -1,6 +1,7 @@
 #include "supervisor/fs/mount_table.h"
 #include "loader/os/automounts.h"
 #include "loader/os/local_files.h"
+#include "supervisor/views/container_view.h"
 
 #include <fcntl.h>
 #include <sys/sysmacros.h>
@@ -55,6 +56,16 @@ MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept
                        std::string_view start_directory) {
     std::stringstream text;
     text << lines.rdbuf();
+    read(text.str(), kept_paths, start_directory, nullptr);
+}
+
+void MountTable::add(const ContainerView& view) {
+    read(view.mountinfo(), std::vector<std::string>(view.identity().may_unmount, "/usr"), "/", &view);
+}
+
+void MountTable::read(const std::string& lines, const std::vector<std::string>& kept_paths,
+                      std::string_view start_directory, const ContainerView* view) {
+    std::istringstream text(lines);
     const MountKinds kinds(text.str(), true);
     const Automounts automounts(text.str());
     for (std::string line; std::getline(text, line);) {
@@ -71,23 +82,24 @@ MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept
         mount.system = file_system_named(type);
         bool is_autofs = automounts.is_autofs(mount.id);
         if (!fields || (!is_autofs && !is_local_storage(kinds.by_id(mount.id).value_or(MountKind())))) continue;
+        if (view && !view->is_local(mount.id)) continue;
         place = unescape_mount_path(place);
         if (is_autofs)
             mount.names = MountTraits::Names::automounts;
         else if (!mount.system.notifies || has("nosymfollow"))
             mount.names = MountTraits::Names::ways_to_mounts;
         else
-            cached_places_.insert(place);
+            cached_places_.insert(view ? view->prefix() + place : place);
         mount.passes_autofs = is_autofs || automounts.may_expire(mount.id);
         mount.may_poll = !automounts.may_expire(mount.id) || is_below(start_directory, place);
         using enum MountTraits::AccessTimes;
         mount.access_times = has("noatime") || has("ro") ? never : has("relatime") ? relative : always;
         mount.may_execute = !has("noexec");
-        if (type == "overlay" && root == "/") mount.upper_layer_born = birth_time(place, mount.id);
+        if (type == "overlay" && !view && root == "/") mount.upper_layer_born = birth_time(place, mount.id);
         auto is_held = [&](const std::string& path) { return is_below(path, place); };
         mount.may_pin = mount.may_poll && !is_below(place, "/media") && !is_below(place, "/run/media") &&
                         (kept_paths.empty() || std::ranges::any_of(kept_paths, is_held));
-        mounts_[mount.id] = mount;
+        mounts_.emplace(mount.id, mount);
     }
 }
 

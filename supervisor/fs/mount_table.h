@@ -14,6 +14,8 @@
 
 namespace omx {
 
+class ContainerView;
+
 struct MountTraits {
     enum class AccessTimes : uint8_t { never, relative, always };
     // Which of its names a node may know.
@@ -46,6 +48,8 @@ public:
     // Of the automounts, only those that hold `start_directory` do.
     MountTable(std::istream& lines, const std::vector<std::string>& kept_paths, std::string_view start_directory = "/");
     static MountTable of_this_process();
+    // Adds its local mounts. Their ids are unique among all namespaces.
+    void add(const ContainerView&);
 
     // Nothing if none of its names can be cached.
     [[nodiscard]] std::optional<MountTraits> find(uint64_t id) const;
@@ -53,6 +57,9 @@ public:
     [[nodiscard]] bool leads_to_cached_mount(const std::string& path) const;
 
 private:
+    void read(const std::string& lines, const std::vector<std::string>& kept_paths, std::string_view start_directory,
+              const ContainerView*);
+
     std::unordered_map<uint64_t, MountTraits> mounts_;
     std::set<std::string> cached_places_;
 };

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "protocol/base/dirents.h"
+#include "protocol/metadata/container_paths.h"
 
 namespace omx {
 namespace {
@@ -70,7 +71,7 @@ void Prefetcher::on_file(const std::string& path, const struct stat& facts, cons
     bool is_repeated = !asked_.insert(path).second;
     auto& directory = directories_[in];
     bool sends_all = !wish.permissions && ++directory.misses >= misses_to_send(in, directory);
-    if (is_repeated || sends_all || (wish.pins && (facts.st_uid != geteuid() || is_below(path, "/usr"))))
+    if (is_repeated || sends_all || (wish.pins && (facts.st_uid != geteuid() || is_below(inner_path_of(path), "/usr"))))
         names_.tell_files(in, std::span(&name, 1), wish);
     if (!sends_all) return;
     auto ahead = wish;

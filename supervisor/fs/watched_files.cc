@@ -8,6 +8,7 @@
 
 #include "loader/os/automounts.h"
 #include "protocol/base/present.h"
+#include "protocol/metadata/container_paths.h"
 #include "supervisor/fs/late_writer.h"
 #include "supervisor/host/file_lease.h"
 #include "supervisor/process/file_writers.h"
@@ -47,7 +48,8 @@ uint8_t permissions_for(const std::string& path) {
     uint8_t granted = 0;
     // W_OK also fails while a program runs, which raises no event.
     for (int mode : {R_OK, X_OK})
-        if (geteuid() == getuid() && getegid() == getgid() && access(path.c_str(), mode) == 0) granted |= mode;
+        if (geteuid() == getuid() && getegid() == getgid() && faccessat(AT_FDCWD, path.c_str(), mode, AT_EACCESS) == 0)
+            granted |= mode;
     return granted;
 }
 
@@ -59,7 +61,8 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
     if (lstat(way.c_str(), &facts) < 0 || !S_ISREG(facts.st_mode) || !has_distinct_ctime(facts)) return std::nullopt;
     bool is_used = !wish.neighbour_of;
     if ((!is_used && !is_worth_sending_ahead(facts, *wish.neighbour_of)) || !inotify_.has_room()) return std::nullopt;
-    bool is_image = mount.system.stamps == FileSystem::Stamps::immutable, is_systems = is_installed(path, facts);
+    bool is_image = mount.system.stamps == FileSystem::Stamps::immutable,
+         is_systems = is_installed(inner_path_of(path), facts);
     // Root's job can write installed files like any others, so it has to look for their writers.
     bool is_trusted = is_image || (is_systems && geteuid() != 0);
     // Each exec opens its program, and only a pin can show that this was not for writing.

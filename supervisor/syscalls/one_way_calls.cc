@@ -7,6 +7,7 @@
 
 #include "protocol/base/masks.h"
 #include "loader/os/local_files.h"
+#include "protocol/metadata/container_paths.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/calls/descriptors.h"
 #include "supervisor/fs/metadata_server.h"
@@ -30,7 +31,24 @@ bool is_at_told_calls(const DeputyThread* t) {
     auto& last = p.slots->slot(t->slot).ops[t->told.posted.size() - 1];
     return !p.stopped && !p.state.holds_threads() && !p.undo && std::atomic_ref(last.result).load() == kNotMade;
 }
+
+// Only in a container does a node answer calls on served files.
+bool may_wait_for_server(const DeputyThread& t, const CallHead& head) {
+    if (head.nr == SYS_openat) return head.args[0] & kImagePin;
+    bool replaces = head.nr == SYS_dup2 || head.nr == SYS_dup3;
+    if (!t.process->identity_changed || (head.nr != SYS_close && head.nr != SYS_lseek && !replaces)) return false;
+    auto is_served = [&](uint64_t number) { return !get_descriptor(t.process->pidfd.get(), t.tid, static_cast<int>(number)) && errno == kServed; };
+    auto copies_served_file = [&](const ToldCall& call) { return call.opens && is_served(call.op.args[0]); };
+    return is_served(head.args[replaces ? 1 : 0]) || std::ranges::any_of(t.told.waiting, copies_served_file) ||
+           std::ranges::any_of(t.told.posted, copies_served_file);
+}
 }  // namespace
+
+DeputyThread* thread_at_slow_calls(const DeputyProcess& p) {
+    if (!p.identity_changed) return nullptr;
+    auto found = std::ranges::find_if(p.threads, [](auto& each) { return each.second->told.may_wait() && !each.second->call.has_ended(); });
+    return found == p.threads.end() ? nullptr : found->second.get();
+}
 
 static void follow_in_file(DeputyThread&, const SlotOp&);
 
@@ -52,8 +70,12 @@ void queue_mask(DeputyThread& t, uint64_t mask) {
     t.reports_left = mask ? kMostReports : 0;
 }
 
-// Mostly a call comes right behind it and takes it along.
-void SyscallServer::on_told(Thread& t, const CallHead& head, View body) {
+// Mostly a call comes right behind it and takes it along. We must not wait for one that needs a file server. Until that is made, its
+// thread makes the one-way calls of its whole process, and all other calls of that process are queued.
+void SyscallServer::on_told(Thread& caller, const CallHead& head, View body) {
+    auto slow = head.nr == SYS_rt_sigprocmask ? nullptr : thread_at_slow_calls(*caller.process);
+    auto& t = slow ? *slow : caller;
+    t.told.are_slow = t.told.may_wait() || may_wait_for_server(t, head);
     auto& a = head.args;
     switch (head.nr) {
         case SYS_readlink: return metadata_.on_looked_up(static_cast<uint32_t>(a[1]), a[0]);
@@ -78,7 +100,7 @@ void SyscallServer::on_told(Thread& t, const CallHead& head, View body) {
             break;
         default: return session_.link_lost({"a call without a number"});
     }
-    if (t.told.waiting.size() > kMostTold) return session_.link_lost({"too much that a guest has done without waiting"});
+    if (t.told.waiting.size() > kMostTold * (slow ? t.process->threads.size() : 1)) return session_.link_lost({"too much that a guest has done without waiting"});
     auto& count = stats_.calls[head.nr];
     count.count++, count.told++;
     told_by_ = t.tid;
@@ -128,14 +150,16 @@ std::vector<SlotOp> take_told(DeputyThread& t, bool ends_at_first_number) {
     constexpr size_t kBehindOthers = OMX_PAGE / 2, kBytes = sizeof(ToldCall::Memory);
     constexpr size_t kAtOnce = (OMX_PAGE - kBehindOthers - sizeof(siginfo_t)) / kBytes;              // see put_faults_back
     static_assert(kAtOnce <= OMX_MAX_OPS);
-    auto& [waiting, posted] = t.told;
+    auto &waiting = t.told.waiting, &posted = t.told.posted;
     auto end = waiting.begin() + std::min<ptrdiff_t>(std::ssize(waiting), kAtOnce);
     if (end != waiting.end() && (end->op.flags & OMX_OP_IF_FAILED)) --end;
     if (auto opens = std::find_if(waiting.begin(), end, may_be_refused); ends_at_first_number && opens != end) end = opens + 1;
+    if (auto decides = std::find_if(waiting.begin(), end, [](auto& call) { return call.then != nullptr; }); decides != end) end = decides + 1;
     posted.assign(waiting.begin(), end);
     waiting.erase(waiting.begin(), end);
     std::vector<SlotOp> ops;
     for (auto& call : posted) {
+        if (call.prepare) call.prepare(call.op, own_place(t), {in_slot(t, own_place(t), ToldCall::kRoomBytes), ToldCall::kRoomBytes});
         if (call.memory) call.op.args[call.pointer] = own_data(t, call.memory->data(), kBytes, kBehindOthers + ops.size() * kBytes);
         if (call.op.nr == SYS_rt_sigprocmask) t.trap_blocked = Reader(std::as_bytes(std::span(*call.memory))).get<uint64_t>() & bit(SIGTRAP);
         ops.emplace_back(call.op).result = kNotMade;
@@ -153,6 +177,7 @@ void SyscallServer::see_to_told(Thread& t) {
 void SyscallServer::see_to_told() {
     auto tid = std::exchange(told_by_, {});
     if (auto t = table_.thread(tid)) see_to_told(*t);
+    if (auto t = table_.thread(tid); t && t->told.may_wait()) return;
     injector_.wait_for_deputy(tid, [](const Thread& t) {
         return !t.told.all_made() && t.call.is_posted() && !t.call.has_guest_call();
     });

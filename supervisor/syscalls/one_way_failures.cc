@@ -104,6 +104,8 @@ Status OneWayFailures::check(Thread& t) {
         auto result = made[i].result;
         if (result == kNotMade) {
             next.push_back(call);
+        } else if (call.then) {
+            add(call.then(result, View(in_slot(t, own_place(t), ToldCall::kRoomBytes), ToldCall::kRoomBytes)));
         } else if (call.op.nr == SYS_rt_tgsigqueueinfo && result == -EAGAIN) {
             add(on_refused_signal(p, call));
         } else if (!call.opens) {

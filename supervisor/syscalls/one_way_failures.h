@@ -58,6 +58,8 @@ private:
 constexpr int64_t kNotMade = INT64_MIN;
 
 // Whether its result decides how the calls behind it go on.
-inline bool may_be_refused(const ToldCall& call) { return call.opens || call.op.nr == SYS_rt_tgsigqueueinfo; }
+inline bool may_be_refused(const ToldCall& call) {
+    return call.opens || call.then || call.op.nr == SYS_rt_tgsigqueueinfo;
+}
 
 }  // namespace omx

@@ -95,12 +95,17 @@ bool stops_its_caller(uint32_t nr) {
 bool takes_told_along(const DeputyThread& t, uint32_t nr) {
     constexpr size_t kFew = 8;
     if (t.process->threads.size() > 1) return false;               // see see_to_told
-    if (std::ranges::any_of(t.told.waiting, may_be_refused)) return false;
+    if (t.told.may_wait() || std::ranges::any_of(t.told.waiting, may_be_refused)) return false;
     switch (nr) {
         case SYS_openat: case SYS_access: case SYS_newfstatat: case SYS_readlink: case SYS_faccessat2: case SYS_pipe: case SYS_pipe2:
         case SYS_close: case SYS_dup2: case SYS_wait4: case SYS_unlink: case SYS_getcwd: case SYS_statx: return t.told.waiting.size() <= kFew;
         default: return false;
     }
+}
+
+bool is_behind_slow_calls(const DeputyThread& t, uint32_t nr) {
+    auto slow = nr == SYS_exit ? nullptr : thread_at_slow_calls(*t.process);
+    return slow && slow != &t;
 }
 
 // Its deputy reports by a stop then, so that the migration gets the result before anything else can use the thread.
@@ -161,7 +166,7 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
         return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
     failures_.queue_placeholders(*t);
     if (!takes_told_along(*t, head->nr)) see_to_told(*t);
-    switch (t->call.admission(head->nr, t->process->undo || late_writes_.holds_up(*t, body))) {
+    switch (t->call.admission(head->nr, t->process->undo || late_writes_.holds_up(*t, body) || is_behind_slow_calls(*t, head->nr))) {
         case DeputyCall::Admission::start:
             start_call(*t, from, body);
             if (two_halves && t->call.is_posted()) interrupt(*t);
@@ -173,7 +178,7 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
         case DeputyCall::Admission::queue:
             if (may_keep(body.size())) t->call.queue(from, body);
     }
-    if (head->nr == SYS_exit) see_it_end(head->tid);               // only something of ours is in its way
+    if (head->nr == SYS_exit && !t->told.may_wait()) see_it_end(head->tid);               // only something of ours is in its way
 }
 
 bool SyscallServer::may_keep(size_t bytes) {
@@ -253,6 +258,7 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
     }
     // Who is spawned says once more who it is (posix_spawn's setresuid): mostly nothing has changed.
     if (changes_identity(head->nr, head->args)) {
+        metadata_.before_identity_change(*t.process);
         bool can_be_seen = t.process->threads.size() == 1 && head->nr != SYS_landlock_restrict_self;
         t.process->identity_unsure = !std::exchange(t.process->identity_changed, true) && can_be_seen;
     }
@@ -541,8 +547,16 @@ void SyscallServer::run_waiting(Thread& t) {
         return run_errand(t, {op(SYS_rt_sigprocmask, {SIG_SETMASK, own_data(t, &*mask, sizeof *mask), 0, 8})});
     }
     if (!t.told.waiting.empty()) return run_errand(t, take_told(t, failures_.may_lack_numbers(*t.process)));
+    if (std::exchange(t.told.are_slow, false) && t.process->threads.size() > 1) {
+        std::vector tids{t.tid};
+        for (auto& [tid, other] : t.process->threads)
+            if (other->call.queued() && tid != t.tid) tids.push_back(tid);
+        for (auto tid : tids)
+            if (auto each = table_.thread(tid); each && each->call.is_idle()) run_waiting(*each);
+        return;
+    }
     if (!t.call.queued()) return has_slow_work(t) ? t.process->state.ask(Next::use_idle_deputy, t.tid) : void();
-    if (late_writes_.holds_up(t, t.call.queued()->body)) return;
+    if (late_writes_.holds_up(t, t.call.queued()->body) || (!t.call.queued()->from.ours() && is_behind_slow_calls(t, 0))) return;
     auto [from, body] = t.call.take_queued();
     start_call(t, from, body);
 }

@@ -141,6 +141,8 @@ uint16_t restart_of_not_begun(const DeputyThread&, const HomeCall&, const FindOu
 uint16_t restart_of_not_begun(DeputyThread&, const HomeCall&);
 Sink sink_of_long_write(const DeputyThread&, uint32_t nr, const CallArgs&, size_t bytes);
 void queue_mask(DeputyThread&, uint64_t mask);
+// The one whose one-way calls may be waiting for a file server, if any.
+DeputyThread* thread_at_slow_calls(const DeputyProcess&);
 std::vector<SlotOp> take_told(DeputyThread&, bool ends_at_first_number = false);
 
 }  // namespace omx

@@ -6,6 +6,8 @@ import select
 import signal
 import subprocess
 
+from harness.containers import outer_pid
+
 from .jobs import THREADS
 from .places import PROGRAMS
 from .waiting import PATIENCE_S, Fault, await_true
@@ -45,8 +47,10 @@ class Actor:
             path.chmod(0o666)
             self.channels[channel] = os.open(path, os.O_RDWR)
 
-    def greet(self):
-        self.pid = int(self._read_line())
+    def greet(self, has_own_pids=False):
+        self.pid = self.own_pid = int(self._read_line())
+        if has_own_pids:
+            self.pid = outer_pid(self.own_pid, "actor")
         self.pidfd = os.pidfd_open(self.pid)
 
     def _read_line(self):

@@ -16,6 +16,7 @@ from .transfers import slow_transfers
 USERS = ("nobody", "root")
 MODES = ("auto", "off", "auto", "always", "auto")
 ROUNDS = 2
+CONTAINERS, FIRST_SEED_IN_A_CONTAINER = {2: "image", 4: "pids", 5: "pids", 9: "mounts"}, 28
 
 
 class Generator:
@@ -29,7 +30,9 @@ class Generator:
         self.recover = MODES[seed % len(MODES)]
         # Home waits for twelve seconds before it gives up a silent node, so few jobs have that event.
         self.has_outages = seed % 71 == 70
-        self.freezing = random.Random(f"freeze {seed}") if seed % 7 in (1, 4) else None
+        self.container = CONTAINERS.get(seed % 13) if seed >= FIRST_SEED_IN_A_CONTAINER else None
+        # A process in a container may mount nothing.
+        self.freezing = random.Random(f"freeze {seed}") if seed % 7 in (1, 4) and not self.container else None
         self.pooling = random.Random(f"pool {seed}") if seed % 3 == 0 and self.recover != "always" else None
         self.tripping = random.Random(f"tripwires {seed}") if seed % 4 == 1 else None
         self.reading = random.Random(f"big input {seed}") if seed % 12 == 0 or seed % 13 == 5 else None
@@ -53,6 +56,7 @@ class Generator:
                     "stats": self.pick(["yes"] * 7 + ["no"]), "files": self.pick(["new", "old", "mixed"]),
                     "age": str(self.pick([0, 0.03, 0.03, aged]))}
         settings["queue"] = "yes" if settings["files"] == "mixed" else "no"
+        settings["container"] = self.container or "none"
         scenes = [getattr(self, name) for name in sorted(dir(self)) if name.startswith("scene_")]
         scenes = self.chance.sample(scenes, len(scenes) // 2) + [self.scene_lines, self.scene_move] * 2
         # Most delegations are only for guests that are not protected.

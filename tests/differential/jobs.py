@@ -14,7 +14,7 @@ FIRST, CHILDREN, OUTSIDER = "A", "BCD", "X"
 THREADS = 3
 NODES = ("one", "two")
 DEFAULTS = {"place": "ext4", "user": "nobody", "recover": "auto", "stats": "yes", "files": "new", "age": "0.03",
-            "queue": "no"}
+            "queue": "no", "container": "none"}
 
 
 class Turn(NamedTuple):

@@ -32,7 +32,9 @@ CHECKPOINTS = ("checkpoint: digests alone", "checkpoint: rollback to a snapshot"
 FROZEN_SERVER = "event: frozen file server"
 ONWARD_RECOVERY, NO_CGROUP = "event: recovery on another node", "skipped for lack of a cgroup: a home without room"
 REPEATED_PROGRESS = "undo: progress shown again"
-REQUIRED = (*SERVED, *UNDONE.values(), "undo: truncation", *EVENTS, *TRANSFERS, *CHECKPOINTS, REPEATED_PROGRESS)
+IN_CONTAINERS = ("container: pids", "container: image", "container: opens of pinned files")
+REQUIRED = (*SERVED, *UNDONE.values(), "undo: truncation", *EVENTS, *TRANSFERS, *CHECKPOINTS, REPEATED_PROGRESS,
+            *IN_CONTAINERS)
 
 
 def count_served_calls(path, reached):

@@ -7,6 +7,7 @@ import re
 import subprocess
 
 from harness import processes
+from harness.containers import CONTAINERS, with_image
 from harness.outcome import files_below
 
 from . import events
@@ -78,6 +79,8 @@ class Play:
     def _start(self, name):
         self.actors[name] = Actor(self.control, name)
         words = [self.testbed.tools / "actor", self.control, name]
+        if name == FIRST:
+            words = self._container() + words
         if name == FIRST and not self.is_native:
             options = [f"--recover={self.settings['recover']}"] * (self.settings["recover"] != "auto")
             options += [f"--stats={self.stats}"] * (self.settings["stats"] == "yes")
@@ -87,7 +90,15 @@ class Play:
             words = [self.testbed.stage.omxsup, "run", "--grace=20", *options, "--", *words]
         with open(self.errors, "ab") as errors:
             self.processes[name] = self.testbed.start(words, self.place.work, errors)
-        self.actors[name].greet()
+        self._greet(name)
+
+    def _container(self):
+        kind = self.settings["container"]
+        has_image = kind == "image" and self.settings["place"] == "images"
+        return with_image(self.place.work / "image") if has_image else CONTAINERS.get(kind, [])
+
+    def _greet(self, name):
+        self.actors[name].greet(name != OUTSIDER and "--unshare-pid" in self._container())
 
     def _end(self, name):
         self.actors[name].send({0: [f"exit {EXIT_STATUS}"]})
@@ -113,17 +124,18 @@ class Play:
         text = REPEATED_OUTPUT.sub("", self.errors.read_text())
         return re.sub(rf"^omxsup: .* continues ({'|'.join(self.recovery_places)}) from .*\n", "", text, flags=re.M)
 
-    def _resolve(self, operation):
+    def _resolve(self, process, operation):
         """Without its process, @B names a pid that cannot exist. The programs to copy are in the tools' directory."""
         def pid_of(match):
-            return str(self.actors[match[1]].pid if match[1] in self.actors else 1 << 30)
+            actor = self.actors.get(match[1])
+            return str(1 << 30 if not actor else actor.pid if process == OUTSIDER else actor.own_pid)
         operation = operation.replace("$semaphore", SEMAPHORE)
         return re.sub(r"@([A-Z])", pid_of, operation).replace("$tools", str(self.testbed.tools))
 
     def _send(self, lines, flags="", rounds=1):
         """`lines` maps (process, thread) to operations. All of them run at the same time."""
         for process in dict.fromkeys(process for process, _ in lines):
-            self.actors[process].send({thread: list(map(self._resolve, operations))
+            self.actors[process].send({thread: [self._resolve(process, each) for each in operations]
                                        for (owner, thread), operations in lines.items() if owner == process},
                                       flags, rounds)
 
@@ -157,7 +169,7 @@ class Play:
             return []
         self.actors[name] = Actor(self.control, name)
         results = self._make(FIRST, [f"fork {name}"])
-        self.actors[name].greet()
+        self._greet(name)
         return results
 
     def step_exit(self, name):

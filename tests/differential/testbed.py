@@ -118,6 +118,9 @@ class Testbed:
             failure = Failure(len(job.steps) - 1, "violation", "\n".join(violations))
         if job.settings["place"] not in self.skipped_places:
             reached[f"place: {job.settings['place']}"] += 1
+        if (container := job.settings["container"]) != "none":
+            reached[f"container: {container}"] += 1
+            reached["container: opens of pinned files"] += reached["cache: opens of pinned files"]
         if not failure:
             return None
         for index, (one, other) in enumerate(zip(native[:failure.step + 1], self._natively(job, reverses=True))):

@@ -21,7 +21,7 @@ def tasks_on(node):
         with contextlib.suppress(OSError), open(f"/proc/{pid}/status") as status:
             numbers = next(line.split()[1:] for line in status if line.startswith("NSpid:"))
             if len(numbers) > 1:
-                found.setdefault(int(numbers[-1]), []).append(pid)
+                found.setdefault(int(numbers[1]), []).append(pid)
     return found
 
 

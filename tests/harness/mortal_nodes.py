@@ -41,7 +41,7 @@ class MortalNode:
         for pid in processes.descendants(self.daemon.pid):
             with contextlib.suppress(OSError):
                 status = pathlib.Path(f"/proc/{pid}/status").read_text()
-                if status.startswith("Name:\tstub\n") and re.search(r"NSpid:.*\t[1-4]\d\n", status):
+                if status.startswith("Name:\tstub\n") and re.search(r"NSpid:.*\t[1-4]\d(\t32\d+)?\n", status):
                     found += [pid] * ("tracing stop" in status)
         return found
 
