@@ -33,11 +33,13 @@ vdso = custom_target('vdso.so', input: ['vdso/vdso.c', 'vdso/note.S', 'vdso/wait
     '-Wl,-z,max-page-size=4096', '-Wl,-z,noseparate-code', '-Wl,-T,' + meson.current_source_dir() / 'vdso/vdso.ld',
     '-o', '@OUTPUT@', '@INPUT@'])
 
-# It is preloaded into programs with any version of glibc.
-wide = custom_target('wide.so', input: 'wide/wide.c', output: 'wide.so', depend_files: files('wide/wide.h'),
+# It is preloaded into programs with any version of glibc. Linking it with this machine's would bind it to that version.
+wide = custom_target('wide.so', output: 'wide.so',
+  input: ['wide/affinity.c', 'wide/counts.c', 'wide/hidden_function.c', 'wide/settings.c'],
+  depend_files: files('wide/library.h', 'wide/wide.h', 'stub/calls.h'),
   command: meson.get_compiler('c').cmd_array() + c_warnings + ['-std=c11', '-O2',
     '-fPIC', '-shared', '-s', '-fvisibility=hidden', '-fno-stack-protector', '-Wl,-z,noseparate-code',
-    '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])
+    '-nostdlib', '-Wl,-z,initfirst', '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])
 
 embed = executable('embed', 'embed.cc', native: true, build_by_default: false)
 blobs = []

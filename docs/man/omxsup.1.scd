@@ -49,6 +49,10 @@ and *policy check* exit with 1 if they find a fault.
 *OMXSUP_DAEMON*
 	The daemon's local socket, where one user runs several on a machine.
 
+*OMXSUP_CPUS*
+	Set by *--wide* to the number of CPUs that the job may use. A job that
+	inherits it is wide too.
+
 # FILES
 
 _~/.config/omxsup/_, _/etc/omxsup/_
@@ -56,7 +60,7 @@ _~/.config/omxsup/_, _/etc/omxsup/_
 
 _~/.cache/omxsup/_
 	What jobs have learnt about programs, which nodes hold pieces of big files,
-	and the files of *--wide*. It may be
+	and the library of *--wide*. It may be
 	deleted. If it is on a file server, _/var/tmp/omxsup-UID/_ is used instead.
 
 _/var/tmp/_

@@ -34,6 +34,7 @@ constexpr PolicyKey kKeys[] = {
     {program, "memory", size, R"("2G")", "Each of their processes needs so much memory, which is kept free for it.",
      1 << 20},
     {program, "wide", flag, "true", "Whether they and their descendants see the cluster's CPUs, as with --wide."},
+    {program, "sizes-pool", flag, "true", "Whether they count the cluster's CPUs under --wide, as nproc does."},
     {program, "max-processes-away", count, "16", "At most so many of them are away at once.", 0, kMostTasks},
     {program, "max-memory-away", size, R"("64G")", "Those that are away have at most so much memory together."},
     {program, "lost", choice, R"("kill")",

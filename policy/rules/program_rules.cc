@@ -65,6 +65,7 @@ void apply(const PolicySetting& setting, uint32_t uid, ProgramRules& rules) {
     if (key == "lost") rules.when_lost = when_lost_named(setting.words.at(0));
     if (key == "recover") rules.recover = recover_mode_named(setting.words.at(0));
     if (key == "wide") rules.is_wide = setting.number && rules.is_wide != false;
+    if (key == "sizes-pool") rules.sizes_pool = setting.number && rules.sizes_pool != false;
     if (key == "max-processes-away") placement.budgets.push_back({.id = budget_id(), .processes = setting.number});
     if (key == "max-memory-away") placement.budgets.push_back({.id = budget_id(), .bytes = setting.number});
     if (key == "deny-paths") std::ranges::copy(setting.words, std::back_inserter(rules.confinement.paths));

@@ -29,6 +29,7 @@ struct ProgramRules {
     RecoverMode recover = RecoverMode::unset;
     bool forbids_checkpoints = false;           // The administrator's "off" cannot be overridden.
     std::optional<bool> is_wide;                // Empty: as its parent is.
+    std::optional<bool> sizes_pool;             // Empty: as --wide's own list says.
     std::vector<const PolicySetting*> applied;  // They point into the policy.
 };
 

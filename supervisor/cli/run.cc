@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <random>
 
+#include "loader/os/scheduling.h"
 #include "loader/os/task_status.h"
 #include "policy/files/policy_files.h"
 #include "protocol/cluster/daemon_socket.h"
@@ -24,6 +25,7 @@
 #include "supervisor/rules/confinement.h"
 #include "supervisor/rules/ineffective_settings.h"
 #include "supervisor/ssh/tunnel.h"
+#include "supervisor/wide/cpus_variable.h"
 
 namespace omx {
 
@@ -150,6 +152,15 @@ int run_supervised(const RunOptions& o) {
     command.become();
 }
 
+// A supervisor raises the number. Without one it must be there all the same, or `make -j$OMXSUP_CPUS` has no limit.
+void pass_on_wide(Steering& steering) {
+    const char* inherited = getenv(kCpusVariable);
+    steering.is_wide |= inherited && *inherited;
+    if (!steering.is_wide) return;
+    auto own = scheduling_of(HomeTid());
+    setenv(kCpusVariable, std::to_string(own ? own->cpus.size() : 1).c_str(), 1);
+}
+
 Status check_outputs(const RunOptions& o) {
     OMX_TRY(check_output("--stats", o.stats));
     OMX_TRY(check_output("--trace", o.trace));
@@ -167,6 +178,7 @@ int run_main(const RunOptions& given) {
     if (may_leave && !loaded.policy.mistake.empty()) complain("the job stays at home until its policy is corrected", 0);
     if (may_leave) warn_of_ineffective_settings(loaded.policy);
     auto o = given;
+    pass_on_wide(o.rules.steering);
     o.rules.policy = std::move(loaded.policy);
     o.allows_richer_cpus |= o.rules.policy.allows_richer_cpus();
     return start_job(o);

@@ -19,6 +19,7 @@ struct ServedProgram {
     bool is_read = false;
     bool reads_usage = true, reads_processes = true;
     bool uses_libuv = false, holds_libuv = false;
+    bool sets_affinity = false;
     bool has_capabilities = false, is_on_nosuid_mount = false;
     SanitizerKind sanitizer = SanitizerKind::none;
 };

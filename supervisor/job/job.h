@@ -71,6 +71,7 @@
 #include "supervisor/summary/stay_log.h"
 #include "supervisor/syscalls/one_way_failures.h"
 #include "supervisor/syscalls/syscall_server.h"
+#include "supervisor/wide/escape_notices.h"
 #include "supervisor/wide/wide_programs.h"
 
 namespace omx {
@@ -173,7 +174,8 @@ private:
          .collect = std::bind_front(&SyscallServer::collect, &syscalls_),
          .reply = std::bind_front(&SyscallServer::reply, &syscalls_),
          .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_)}};
-    WidePrograms wide_{setup_, group_, report_, policy_};
+    WidePrograms wide_{setup_, group_, injector_, policy_};
+    EscapeNotices escapes_{setup_, report_};
     InheritedPages inherited_{loop_, table_};
     FamilyStores family_stores_{group_};
     Protections protections_{setup_, loop_, table_, family_stores_, policy_, late_writes_,
@@ -196,8 +198,8 @@ private:
         termination_, detacher_, outgoing_, restorer_,
         std::bind_front(&Job::on_fork_at_home, this)};
     ProgramStart programs_{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
-        file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_, first_checkpoints_,
-        std::bind_front(&Job::on_exec, this)};
+        file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_, escapes_,
+        first_checkpoints_, std::bind_front(&Job::on_exec, this)};
     Losses losses_{setup_, group_, residents_, table_, report_, policy_};
     SupervisorDeaths deaths_{setup_, loop_, group_, table_, report_, losses_};
     Termination termination_{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,

@@ -7,7 +7,7 @@ namespace omx {
 
 std::optional<bool> Job::on_urgent_message(const GroupMessage& message) {
     if (const auto* ended = std::get_if<TaskEnded>(&message.body)) return dispatcher_.on_task_ended(*ended), true;
-    if (const auto* line = std::get_if<Line>(&message.body)) return report_.say(line->text), true;
+    if (const auto* line = std::get_if<Line>(&message.body)) return escapes_.say(line->text), true;
     if (const auto* risk = std::get_if<ExposureWarning>(&message.body)) return exposures_.on_warning(*risk), true;
     if (const auto* note = std::get_if<GuestNote>(&message.body)) return deaths_.on_note(message.from, *note), true;
     if (std::holds_alternative<KillJob>(message.body)) return losses_.on_kill_job(), true;

@@ -30,6 +30,7 @@ ServedProgram read_served_program(HomePid pid) {
     add_privileges_and_sanitizer(file.get(), program);
     add_program_traits(file.get(), program);
     add_libuv(file.get(), program);
+    program.sets_affinity = sets_affinity(file.get());
     return program;
 }
 

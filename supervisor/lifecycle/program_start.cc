@@ -31,6 +31,7 @@
 #include "supervisor/session/old_copies.h"
 #include "supervisor/signals/signal_router.h"
 #include "supervisor/syscalls/syscall_server.h"
+#include "supervisor/wide/escape_notices.h"
 #include "supervisor/wide/wide_programs.h"
 
 namespace omx {
@@ -73,11 +74,12 @@ void ProgramStart::on_exec(HomeTid tid) {
 
     on_exec_(*p);
     auto judged = judge(*p, was_away);
-    const auto after = policy_.on_exec(*p, judged.hold == Hold::exec_again);
+    auto after = policy_.on_exec(*p, judged.hold == Hold::exec_again);
+    if (after != JobPolicy::AfterExec::gone) after = wide_.on_exec(*p, judged, after);
     if (after == JobPolicy::AfterExec::gone) return;
     const bool is_at_call_end = after == JobPolicy::AfterExec::at_call_end;
     p->raises_privileges = judged.raises_privileges;
-    if (judged.reason.empty()) wide_.on_exec(*p);
+    escapes_.on_exec(*p, judged);
     if (!judged.reason.empty() || judged.hold == Hold::hand_over)
         return stay_home(*p, std::move(judged), is_at_call_end);
     // With this early reply the guest makes room for the image while home still dumps it.

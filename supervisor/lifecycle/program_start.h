@@ -8,6 +8,7 @@ namespace omx {
 
 class DeputyInjector;
 class Detacher;
+class EscapeNotices;
 class ExecPlacement;
 class FileServer;
 class FirstCheckpoints;
@@ -33,7 +34,8 @@ public:
                  const MigrationRegistry& registry, JobPolicy& policy, DeputyInjector& injector, NodeSession& session,
                  OldCopies& old_copies, FileServer& file_server, MetadataServer& metadata, SyscallServer& syscalls,
                  Lifecycle& lifecycle, Termination& termination, Detacher& detacher, ExecPlacement& placement,
-                 WidePrograms& wide, FirstCheckpoints& first_checkpoints, std::function<void(Process&)> on_exec)
+                 WidePrograms& wide, EscapeNotices& escapes, FirstCheckpoints& first_checkpoints,
+                 std::function<void(Process&)> on_exec)
         : setup_(setup),
           link_(link),
           stats_(stats),
@@ -51,6 +53,7 @@ public:
           detacher_(detacher),
           placement_(placement),
           wide_(wide),
+          escapes_(escapes),
           first_checkpoints_(first_checkpoints),
           on_exec_(std::move(on_exec)) {}
 
@@ -89,6 +92,7 @@ private:
     Detacher& detacher_;
     ExecPlacement& placement_;
     WidePrograms& wide_;
+    EscapeNotices& escapes_;
     FirstCheckpoints& first_checkpoints_;
     std::function<void(Process&)> on_exec_;
 

@@ -109,6 +109,13 @@ SanitizerKind sanitizer_of(int executable) {
     return kind;
 }
 
+bool sets_affinity(int executable) {
+    constexpr std::string_view kInEachName = "_setaffinity";
+    return among_dynamic_names(executable, [&](std::string_view names) {
+        return memmem(names.data(), names.size(), kInEachName.data(), kInEachName.size()) != nullptr;
+    });
+}
+
 void add_privileges_and_sanitizer(int executable, ServedProgram& program) {
     program.has_capabilities = has_capabilities(executable);
     program.is_on_nosuid_mount = is_on_nosuid_mount(executable);

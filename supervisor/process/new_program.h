@@ -25,6 +25,8 @@ private:
 
 // By an ELF file's dynamic names.
 SanitizerKind sanitizer_of(int executable);
+// Whether it imports a function that pins a thread to CPUs.
+bool sets_affinity(int executable);
 
 // For a file thread.
 void add_privileges_and_sanitizer(int executable, ServedProgram&);

@@ -106,7 +106,6 @@ JobPolicy::AfterExec JobPolicy::on_exec(DeputyProcess& p, bool is_closed) {
     if (is_closed || !has_rules()) return AfterExec::at_event;
     p.program = program_of(p.pid);
     auto rules = rules_of(p);
-    steering.is_wide = rules.is_wide.value_or(steering.is_wide);
     const auto& wanted = rules.confinement;
     auto fingerprint = wanted.fingerprint();
     if (!fingerprint || fingerprint == steering.confinement) return AfterExec::at_event;

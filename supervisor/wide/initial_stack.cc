@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 namespace omx {
 
@@ -50,10 +51,31 @@ uint64_t InitialStack::auxiliary(uint64_t type) const {
     return 0;
 }
 
+// All of them move, because libuv takes the space from the first to the last for the title of the process.
+void InitialStack::set_argument(size_t index, std::string text) {
+    arguments_.at(index).text = std::move(text);
+    for (auto& argument : arguments_) argument.address = 0;
+    is_changed_ = true;
+}
+
+// Programs that set their title find its space by the first and the last of the kernel's entries, so those stay in
+// place.
 void InitialStack::set_variable(std::string_view name, std::string_view value) {
+    if (variable(name) == value) return;
+    remove_variable(name);
+    auto place = std::ranges::max_element(environment_, {}, &Text::address);
+    environment_.insert(place, {0, (std::string(name) + '=').append(value)});
+    is_changed_ = true;
+}
+
+void InitialStack::remove_variable(std::string_view name) {
     auto start = std::string(name) + '=';
-    auto found = std::ranges::find_if(environment_, [&](const Text& entry) { return entry.text.starts_with(start); });
-    (found == environment_.end() ? environment_.emplace_back() : *found) = Text{0, start.append(value)};
+    is_changed_ |= std::erase_if(environment_, [&](const Text& entry) { return entry.text.starts_with(start); }) > 0;
+}
+
+void InitialStack::append_variable(std::string_view name, std::string_view value) {
+    environment_.push_back({0, (std::string(name) + '=').append(value)});
+    is_changed_ = true;
 }
 
 std::optional<uint64_t> InitialStack::write(GuestMemory& memory) const {
@@ -65,10 +87,12 @@ std::optional<uint64_t> InitialStack::write(GuestMemory& memory) const {
     };
     std::vector<uint64_t> words{arguments_.size()};
     for (const auto* list : {&arguments_, &environment_}) {
-        for (const auto& [address, text] : *list) {
-            if (!address && !push(std::as_bytes(std::span(text.c_str(), text.size() + 1)), 1)) return std::nullopt;
-            words.push_back(address ? address : end);
-        }
+        std::string fresh;
+        for (const auto& [address, text] : *list)
+            if (!address) fresh.append(text).push_back('\0');
+        if (!push(std::as_bytes(std::span(fresh)), 1)) return std::nullopt;
+        for (uint64_t next = end; const auto& [address, text] : *list)
+            words.push_back(address ? address : std::exchange(next, next + text.size() + 1));
         words.push_back(0);
     }
     std::ranges::copy(auxiliary_, std::back_inserter(words));

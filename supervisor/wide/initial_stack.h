@@ -19,8 +19,12 @@ public:
     [[nodiscard]] std::optional<std::string> variable(std::string_view name) const;
     [[nodiscard]] uint64_t auxiliary(uint64_t type) const;
 
-    void set_argument(size_t index, std::string text) { arguments_.at(index) = {0, std::move(text)}; }
+    void set_argument(size_t index, std::string text);
     void set_variable(std::string_view name, std::string_view value);
+    void remove_variable(std::string_view name);
+    // As the last entry, even if there is one of that name.
+    void append_variable(std::string_view name, std::string_view value);
+    [[nodiscard]] bool is_changed() const { return is_changed_; }
     // Writes a changed copy below the original, which /proc goes on showing. Returns the new stack pointer.
     std::optional<uint64_t> write(GuestMemory&) const;
 
@@ -32,6 +36,7 @@ private:
     uint64_t stack_pointer_ = 0;
     std::vector<Text> arguments_, environment_;
     std::vector<uint64_t> auxiliary_;
+    bool is_changed_ = false;
 };
 
 }  // namespace omx

@@ -1,137 +1,125 @@
 #include "supervisor/wide/wide_programs.h"
 
-#include <fmt/ranges.h>
+#include <fcntl.h>
 #include <sched.h>
 #include <sys/auxv.h>
 
 #include <algorithm>
 
-#include "loader/os/local_files.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/os/scheduling.h"
+#include "loader/os/task_status.h"
 #include "loader/tracing/tracee.h"
 #include "loader/wide/wide.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/group/supervisor_group.h"
-#include "supervisor/rules/job_policy.h"
-#include "supervisor/rules/landlock.h"
-#include "supervisor/session/job_report.h"
-#include "supervisor/wide/initial_stack.h"
+#include "supervisor/wide/cpus_variable.h"
+#include "supervisor/wide/widening.h"
 
 namespace omx {
 namespace {
 
-// These ask the C library.
-constexpr std::array kAskLibrary{"nproc", "getconf", "ninja", "ninja-build", "cargo", "python"};
-// R and many scripts count the lines of /proc/cpuinfo with grep. GNU parallel is a Perl script.
-constexpr std::array kAskOtherwise{"grep", "perl"};
-
-std::string_view last_part(std::string_view path) { return path.substr(path.rfind('/') + 1); }
-
-size_t cpu_count_of(HomeTid tid) {
+unsigned cpu_count_of(HomeTid tid) {
     auto scheduling = scheduling_of(tid);
-    return scheduling ? scheduling->cpus.size() : 0;
+    return scheduling ? static_cast<unsigned>(scheduling->cpus.size()) : 0;
 }
 
-bool has_glibc(HomePid pid) {
-    return std::ranges::any_of(maps_of(pid), [](const MapsEntry& mapping) {
-        auto name = last_part(mapping.path);
-        return name.starts_with("ld-linux-x86-64") || name.starts_with("ld-2.");
-    });
+bool may_pin(HomePid pid) {
+    if (auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt) return served->sets_affinity;
+    UniqueFd executable(open(fmt::format("/proc/{}/exe", pid.value).c_str(), O_RDONLY | O_CLOEXEC));
+    return sets_affinity(executable.get());
 }
 
-bool is_gnu_parallel(const std::vector<std::string>& words) {
-    auto script = std::find_if(words.begin() + 1, words.end(), [](auto& word) { return !word.starts_with('-'); });
-    return script != words.end() && last_part(*script) == "parallel";
-}
-
-// With a second file, grep would print the names.
-bool counts_processors(const std::vector<std::string>& words) {
-    auto is_operand = [](const std::string& word) { return !word.starts_with('-'); };
-    return words.back() == "/proc/cpuinfo" && std::ranges::count_if(words, is_operand) == 3 &&
-           std::ranges::any_of(words, [](auto& word) { return word.contains("processor"); });
-}
-
-// A process also has the denials of its ancestors' programs, so every rule counts.
-bool may_deny(const Policy& policy, const std::string& path) {
-    auto covers = [&](const std::string& value) { return denies_path(value, path); };
-    for (const auto* layer : policy.layers())
-        for (const auto& rule : layer->programs)
-            if (std::ranges::any_of(rule.words("deny-paths"), covers)) return true;
-    return false;
+std::optional<InitialStack> changeable_stack_of(HomeTid tid, ProcessMemory& memory) {
+    constexpr uint64_t kCodeSegment64 = 0x33;
+    user_regs_struct regs{};
+    if (!tracee::registers(tid, regs) || regs.cs != kCodeSegment64) return std::nullopt;
+    auto stack = InitialStack::read(memory, regs.rsp);
+    if (stack && stack->auxiliary(AT_SECURE)) stack.reset();
+    return stack;
 }
 
 }  // namespace
 
-void WidePrograms::on_exec(DeputyProcess& p) {
-    constexpr uint64_t kCodeSegment64 = 0x33;
-    if (!p.steering.is_wide) return;
-    auto program = program_of(p.pid);
-    auto name = last_part(program);
-    name = name.substr(0, name.find_first_of("0123456789"));
-    if (!std::ranges::count(kAskLibrary, name) && !std::ranges::count(kAskOtherwise, name)) return;
+struct WidePrograms::Needs {
+    CpuQuery query;
+    bool sizes_pool, may_leave;
+    bool gets_variable;  // An environment that has been cleared stays so.
+};
+
+JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& judged, JobPolicy::AfterExec stop) {
+    if (judged.hold == Hold::exec_again || judged.hold == Hold::let_go) return stop;
     HomeTid tid(p.pid.value);
-    user_regs_struct regs{};
     ProcessMemory memory;
     memory.through(tid);
-    if (!tracee::registers(tid, regs) || regs.cs != kCodeSegment64) return;
-    auto stack = InitialStack::read(memory, regs.rsp);
-    if (!stack || stack->auxiliary(AT_SECURE) || !widen(p, name, *stack)) return;
-    regs.rsp = stack->write(memory).value_or(regs.rsp);
-    tracee::set_registers(tid, regs);
-}
+    auto stack = changeable_stack_of(tid, memory);
+    const bool was_wide = p.steering.is_wide;
+    const bool has_variable = stack && !stack->variable(kCpusVariable).value_or("").empty();
+    if (!was_wide && !has_variable && !policy_.rules().policy.has_program_rules()) return stop;
+    const ProgramName program{program_of(p.pid), std::string(TaskStatus(p.pid).name())};
+    const auto rules = rules_for(policy_.rules().policy, program, geteuid());
+    p.steering.is_wide = rules.is_wide.value_or(was_wide || has_variable);
+    if (!stack) return stop;
 
-// Returns whether it has changed the stack.
-bool WidePrograms::widen(DeputyProcess& p, std::string_view name, InitialStack& stack) {
-    auto words = stack.arguments();
-    if (words.empty() || (name == "perl" && !is_gnu_parallel(words)) || (name == "grep" && !counts_processors(words)))
-        return false;
-    auto cpus = cpus_for(p);
-    if (cpus == 0) return false;
-    if (name == "perl") {
-        if (stack.variable("PARALLEL_CPUINFO") || stack.variable("PARALLEL_LSCPU")) return false;
-        stack.set_variable("PARALLEL_CPUINFO",
-                           fmt::format("{}", fmt::join(std::vector<std::string_view>(cpus, "processor:0"), "\n")));
-        return true;
+    MemoryFiles files(injector_, p.pid, stop);
+    if (p.steering.is_wide) {
+        const auto query = cpu_query_of(program, stack->arguments());
+        const Needs needs{.query = query,
+                          .sizes_pool = rules.sizes_pool.value_or(query != CpuQuery::none),
+                          .may_leave = judged.reason.empty(),
+                          .gets_variable = has_variable || !was_wide};
+        widen(p, needs, *stack, files);
+    } else {
+        stack->remove_variable(kCpusVariable);
     }
-    if (name == "grep") {
-        auto path = reachable(p, files_.cpuinfo_path(cpus));
-        if (path) stack.set_argument(words.size() - 1, *path);
-        return path.has_value();
+    user_regs_struct regs{};
+    if (files.stop() != JobPolicy::AfterExec::gone && stack->is_changed() && tracee::registers(tid, regs)) {
+        regs.rsp = stack->write(memory).value_or(regs.rsp);
+        tracee::set_registers(tid, regs);
     }
-    auto path = has_glibc(p.pid) ? reachable(p, files_.preload_path()) : std::nullopt;
-    if (!path) return false;
-    auto others = stack.variable("LD_PRELOAD");
-    stack.set_variable("LD_PRELOAD", others ? fmt::format("{}:{}", *others, *path) : *path);
-    std::string_view variable = OMX_WIDE_VARIABLE;
-    stack.set_variable(variable.substr(0, variable.size() - 1), std::to_string(cpus));
-    return true;
+    return files.stop();
 }
 
-// The process may have another root or another user, or a policy that denies it the path.
-std::optional<std::string> WidePrograms::reachable(const DeputyProcess& p, const Result<std::string>& path) {
-    if (!path && !std::exchange(has_complained_, true)) report_.say("--wide has no effect: " + path.error().what);
-    struct stat ours{}, its{}, process{};
-    auto directory = fmt::format("/proc/{}", p.pid.value);
-    MountView mounts(HomeTid(p.pid.value));
-    bool is_same = path && stat(path->c_str(), &ours) == 0 &&
-                   stat_local_file(directory + "/root" + *path, its, mounts) && ours.st_dev == its.st_dev &&
-                   ours.st_ino == its.st_ino;
-    if (!is_same || stat(directory.c_str(), &process) < 0 || process.st_uid != geteuid()) return std::nullopt;
-    return p.steering.denies_paths && may_deny(policy_.rules().policy, *path) ? std::nullopt : std::optional(*path);
+void WidePrograms::widen(const DeputyProcess& p, const Needs& needs, InitialStack& stack, MemoryFiles& files) {
+    const auto [query, sizes_pool, may_leave, gets_variable] = needs;
+    // Other programs do not wait for the daemon again.
+    if (sizes_pool || next_listing_ == 0) list_nodes(p);
+    most_cpus_ = std::max(most_cpus_, cpus_of_job(p));
+    const auto cpus = may_leave ? cpus_by_last_list(p) : 0, own = cpu_count_of(HomeTid(p.pid.value));
+    if (gets_variable) stack.set_variable(kCpusVariable, std::to_string(cpus ? cpus : own));
+
+    Widening widening(p.pid, stack, p.steering.denies_paths ? nullptr : &library_, files);
+    if (sizes_pool && cpus && query == CpuQuery::none) return widening.preload(OMX_WIDE_ALL_BUT_THREAD_POOLS, cpus);
+    if (sizes_pool && cpus) return widening.answer(query, cpus);
+    // Another program may have counted for it. An interpreter may have its call in a library.
+    const bool pins = query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin(p.pid);
+    if (pins && most_cpus_ > cpu_count_of(HomeTid())) widening.preload(OMX_WIDE_NO_CODE, most_cpus_);
 }
 
-// 0: the program sees what it would see without --wide.
-unsigned WidePrograms::cpus_for(DeputyProcess& p) {
+unsigned WidePrograms::cpus_for(const DeputyProcess& p) {
+    list_nodes(p);
+    return cpus_by_last_list(p);
+}
+
+void WidePrograms::list_nodes(const DeputyProcess& p) {
     constexpr double kListingValidS = 10;
+    double now = monotonic_seconds();
+    if (!p.balanced || now < next_listing_) return;
+    nodes_ = nodes_of_cluster(setup_.daemon).value_or(std::vector<NodeRow>());
+    next_listing_ = now + kListingValidS;
+}
+
+unsigned WidePrograms::cpus_by_last_list(const DeputyProcess& p) {
     auto own = cpu_count_of(HomeTid(p.pid.value));
     // Somebody in the job has chosen its CPUs, as taskset does.
     if (own < cpu_count_of(HomeTid())) return 0;
+    auto cpus = cpus_of_job(p);
+    return cpus > own ? cpus : 0;
+}
+
+unsigned WidePrograms::cpus_of_job(const DeputyProcess& p) {
     size_t cpus = 0;
     if (p.balanced) {
-        if (double now = monotonic_seconds(); now >= next_listing_) {
-            nodes_ = nodes_of_cluster(setup_.daemon).value_or(std::vector<NodeRow>());
-            next_listing_ = now + kListingValidS;
-        }
         // The pool's processes may be other programs, so only the job's own choice of nodes counts.
         const auto& allowed = policy_.rules().nodes;
         for (const auto& node : nodes_) {
@@ -145,7 +133,7 @@ unsigned WidePrograms::cpus_for(DeputyProcess& p) {
     } else {
         cpus = setup_.node_cpus;
     }
-    return cpus > own ? static_cast<unsigned>(std::min<size_t>(cpus, CPU_SETSIZE)) : 0;
+    return static_cast<unsigned>(std::min<size_t>(cpus, CPU_SETSIZE));
 }
 
 }  // namespace omx

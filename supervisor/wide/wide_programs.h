@@ -1,40 +1,42 @@
-// Shows the cluster's CPUs to the programs of a job with --wide that size a pool of processes (docs/tasks.md). It
-// owns the last list of nodes, and may call the services.
+// Decides what each new program of a job with --wide sees of the cluster's CPUs (docs/tasks.md). It owns the last list
+// of nodes, and may call the services.
 #pragma once
 #include "protocol/cluster/daemon_messages.h"
-#include "supervisor/process/deputies.h"
-#include "supervisor/wide/wide_files.h"
+#include "supervisor/rules/job_policy.h"
+#include "supervisor/wide/library_file.h"
 
 namespace omx {
 
 class InitialStack;
-class JobPolicy;
-class JobReport;
-struct JobSetup;
+class MemoryFiles;
 class SupervisorGroup;
 
 class WidePrograms {
 public:
-    WidePrograms(const JobSetup& setup, SupervisorGroup& group, JobReport& report, JobPolicy& policy)
-        : setup_(setup), group_(group), report_(report), policy_(policy) {}
+    WidePrograms(const JobSetup& setup, SupervisorGroup& group, DeputyInjector& injector, JobPolicy& policy)
+        : setup_(setup), group_(group), injector_(injector), policy_(policy) {}
 
-    // The process is stopped behind its exec, and stays in the job.
-    void on_exec(DeputyProcess&);
+    // The process is stopped behind its exec, at `stop`. Returns where that has left it.
+    JobPolicy::AfterExec on_exec(DeputyProcess&, const Judgement&, JobPolicy::AfterExec stop);
+    // The CPUs that its program is to count. 0: it sees what it would see without --wide.
+    unsigned cpus_for(const DeputyProcess&);
 
 private:
-    unsigned cpus_for(DeputyProcess&);
-    bool widen(DeputyProcess&, std::string_view name, InitialStack&);
-    std::optional<std::string> reachable(const DeputyProcess&, const Result<std::string>& path);
+    struct Needs;
+    void widen(const DeputyProcess&, const Needs&, InitialStack&, MemoryFiles&);
+    void list_nodes(const DeputyProcess&);
+    unsigned cpus_by_last_list(const DeputyProcess&);
+    unsigned cpus_of_job(const DeputyProcess&);
 
     const JobSetup& setup_;
     SupervisorGroup& group_;
-    JobReport& report_;
+    DeputyInjector& injector_;
     JobPolicy& policy_;
 
-    WideFiles files_;
+    LibraryFile library_;
     std::vector<NodeRow> nodes_;
     double next_listing_ = 0;
-    bool has_complained_ = false;
+    unsigned most_cpus_ = 0;  // A script may have counted before a node left.
 };
 
 }  // namespace omx

@@ -1,5 +1,6 @@
 """What programs see of the cluster's CPUs, with --wide and without it."""
 import os
+import shlex
 import shutil
 
 from interface import Script
@@ -13,15 +14,27 @@ POOLS = {
     "getconf": "getconf _NPROCESSORS_ONLN",
     "python3": "/usr/bin/python3 -c 'import os; print(os.cpu_count())'",
     "grep": "grep -c ^processor /proc/cpuinfo",
+    "cat": "cat /proc/cpuinfo | grep -c ^processor",
     "parallel": "parallel --number-of-threads",
     "Rscript": "Rscript -e 'writeLines(format(parallel::detectCores()))'",
 }
 # A library that sizes its pool of threads.
 OPENMP = """/usr/bin/python3 -c 'import ctypes; print(ctypes.CDLL("libgomp.so.1").omp_get_max_threads())'"""
+PINS = """import os
+cpus = os.sched_getaffinity(0)
+for wanted in [{cpu} for cpu in cpus] + [cpus]:
+    os.sched_setaffinity(0, wanted)
+    assert os.sched_getaffinity(0) == wanted
+print(len(cpus))"""
 
 
 def answer(script, command, *options):
     return script.call("run", *options, "--", "sh", "-c", command, err=r"\A\Z")[0].strip()
+
+
+def prints(script, command, wanted, *options):
+    seen = answer(script, command, *options).split()
+    script.expect(seen == [str(word) for word in wanted], f"{command} with {options}: {seen}, not {wanted}")
 
 
 def case_wide_shows_the_cluster_to_pools_of_processes(ctx):
@@ -31,11 +44,15 @@ def case_wide_shows_the_cluster_to_pools_of_processes(ctx):
         native, narrow, wide = (answer(script, command, *options) for options in (["--home"], [], ["--wide"]))
         ctx.expect((narrow, wide) == (native, str(2 * OWN)), f"{command}: {native}, {narrow}, with --wide {wide}")
     for command in (OPENMP, "OMP_NUM_THREADS=3 nproc", f"taskset -c {min(os.sched_getaffinity(0))} nproc",
-                    "/usr/bin/python3 -c 'import os; print(sorted(os.environ)); os.system(\"env\")'",
+                    "cat /proc/cpuinfo >copy; grep -c ^processor copy",
+                    "unset OMXSUP_CPUS; /usr/bin/python3 -c 'import os; print(sorted(os.environ)); os.system(\"env\")'",
                     "LD_PRELOAD=libm.so.6 /usr/bin/python3 -c 'import os; print(os.environ[\"LD_PRELOAD\"])'"):
         native, wide = (answer(script, command, option) for option in ("--home", "--wide"))
         ctx.expect(wide == native, f"{command}: natively {native}, with --wide {wide}")
     ctx.expect(answer(script, "nproc", "--wide", "--nodes=nobody") == str(OWN), "a forbidden node counts")
+    workers = "PYTEST_XDIST_AUTO_NUM_WORKERS"
+    pytest = f"""/usr/bin/python3 -c 'import os; print(os.getenv("{workers}"))' pytest"""
+    prints(script, f"echo $OMXSUP_CPUS; {pytest}; {workers}=1 {pytest}", [2 * OWN, 2 * OWN, 1], "--wide")
 
 
 def case_wide_counts_the_nodes_that_a_job_names(ctx):
@@ -52,4 +69,74 @@ def case_the_policy_makes_programs_wide(ctx):
     seen = answer(script, f"nproc; bash -c 'nproc; {POOLS['getconf']}'").split()
     ctx.expect(seen == [str(OWN), str(2 * OWN), str(os.cpu_count())], f"they see {seen}")
     rule(ctx, "wide = true", f"deny-paths = ['{ctx.stage.environment()['XDG_CACHE_HOME']}']")
-    ctx.expect(answer(script, "nproc") == str(OWN), "a program was given a library that it may not read")
+    prints(script, "nproc; echo $OMXSUP_CPUS", [2 * OWN, 2 * OWN])
+    rule(ctx, "match = 'bash'", "wide = false")
+    prints(script, "bash -c 'nproc; echo $OMXSUP_CPUS'", [OWN], "--wide")
+
+
+def case_a_rule_changes_the_list_of_pools(ctx):
+    script = Script(ctx)
+    cluster_of_two(ctx, script)
+    rule(ctx, "match = ['pins_*', 'perl']", "sizes-pool = true", "[[program]]", "match = 'nproc'", "sizes-pool = false")
+    # Perl asks from one of its libraries.
+    command = (f"{ctx.guest('pins_to_each_cpu')}; nproc; "
+               f"perl -MPOSIX -e 'print sysconf({os.sysconf_names['SC_NPROCESSORS_ONLN']})'")
+    prints(script, command, [2 * OWN, OWN, 2 * OWN], "--wide")
+    prints(script, command, [os.cpu_count(), OWN, os.cpu_count()])
+
+
+def case_wide_lets_workers_pin_themselves(ctx):
+    script = Script(ctx)
+    cluster_of_two(ctx, script)
+    prints(script, f"/usr/bin/python3 -c '{PINS}'", [2 * OWN], "--wide")
+    prints(script, f"{ctx.guest('pins_to_each_cpu')} $(nproc)", [os.cpu_count()], "--wide")
+    last = f"taskset -c {2 * OWN - 1}"
+    prints(script, f"{last} {last} nproc; taskset -c 1023 true 2>/dev/null; echo $?",
+           [1 if OWN > 1 else 2, 1], "--wide")
+
+
+def case_wide_reaches_into_containers(ctx):
+    script = Script(ctx)
+    nodes = ",".join(script.node(name).address for name in ("alpha", "beta"))
+    if ctx.start(["unshare", "-rm", "true"]).wait():
+        ctx.skip("this user may not make namespaces")
+
+    def inside(hidden, command):
+        mounts = "".join(f"mount -t tmpfs -o ro none {path} && " for path in ("$XDG_CACHE_HOME", *hidden))
+        return f"until [ $(nproc) = {2 * OWN} ]; do :; done; unshare -rm sh -c {shlex.quote(mounts + command)}"
+
+    traces = """/usr/bin/python3 -c 'import os; print(*os.listdir("/proc/self/fd"), os.getenv("LD_PRELOAD"))'"""
+    prints(script, inside([], f"nproc; {POOLS['cat']}; taskset -c {2 * OWN - 1} {traces}"),
+           [2 * OWN, 2 * OWN, 0, 1, 2, 3, None], "--wide", "--on", nodes)
+    # There is no way to the library, and the dynamic loader must not complain of that.
+    prints(script, inside(["/proc"], "nproc"), [OWN], "--wide", "--on", nodes)
+
+
+def case_wide_is_not_forgotten(ctx):
+    script = Script(ctx)
+    prints(script, "echo $OMXSUP_CPUS", [OWN], "--wide")
+    cluster_of_two(ctx, script)
+    omxsup = ctx.stage.omxsup
+    prints(script, f"{omxsup} run nproc; {omxsup} run --home printenv OMXSUP_CPUS; env -i nproc; env -i env",
+           [2 * OWN, OWN, 2 * OWN], "--wide")
+    prints(script, f"for to in home balance; do {omxsup} migrate $$ $to >/dev/null; done; nproc", [2 * OWN], "--wide")
+    prints(script, "cp /usr/bin/nproc many-tools; ln -s many-tools nproc; ./nproc", [2 * OWN], "--wide")
+
+
+def case_work_that_escapes_the_job_is_named_once(ctx):
+    script = Script(ctx)
+    nodes = ",".join(script.node(name).address for name in ("alpha", "beta"))
+
+    def says(command, line):
+        script.call("run", "--wide", "--on", nodes, "sh", "-ec", command, err=rf"\A{line}\Z")
+
+    says("cp /bin/true docker; ./docker ps", "")
+    says("for i in 1 2 3 4; do ./docker run image & done; wait", r"omxsup: Docker.*apptainer.*\n")
+    prints(script, "./docker run image", [], "--on", nodes)
+    tmux = "env TMUX_TMPDIR=$PWD SHELL=/bin/sh tmux -f /dev/null -L"
+    answer(script, f"{tmux} old new -d cat", "--home")
+    try:
+        says(f"{tmux} old ls; {tmux} own new -d cat; {tmux} own new -d cat; {tmux} own kill-server", "")
+        says(f"{tmux} old new -d cat; {tmux} old new -d cat", r"omxsup: this tmux server .*tmux -L.*\n")
+    finally:
+        answer(script, f"{tmux} old kill-server", "--home")

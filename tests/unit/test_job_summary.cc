@@ -1,7 +1,6 @@
 #include <doctest/doctest.h>
 
 #include "supervisor/summary/timeline.h"
-#include "supervisor/wide/wide_files.h"
 
 using namespace omx;
 
@@ -43,9 +42,4 @@ TEST_CASE("the bottleneck is what tasks have waited for, or else what has kept m
     CHECK(summary.lines(10).back().starts_with("bottleneck: home's link"));
     summary.add_wait(Bottleneck::memory, 4);
     CHECK(summary.lines(10).back().starts_with("bottleneck: memory"));
-}
-
-TEST_CASE("a widened cpuinfo repeats the first processor") {
-    CHECK(widened_cpuinfo("processor\t: 0\nmodel\t: 1\n\nprocessor\t: 1\nmodel\t: 2\n\n", 3) ==
-          "processor\t: 0\nmodel\t: 1\n\nprocessor\t: 1\nmodel\t: 1\n\nprocessor\t: 2\nmodel\t: 1\n\n");
 }

@@ -1,0 +1,23 @@
+// The library of --wide as a file, which nodes can cache. It lies in the user's cache directory, or else in a private
+// temporary one.
+#pragma once
+#include <optional>
+#include <string>
+
+#include "protocol/base/types.h"
+
+namespace omx {
+
+class LibraryFile {
+public:
+    static std::string_view content();
+    // Makes the file if it is missing. Empty if there is no place for it, or this process might fail to load it.
+    std::optional<std::string> path_for(HomePid);
+
+private:
+    bool provide();
+
+    std::string path_;
+};
+
+}  // namespace omx
