@@ -184,6 +184,9 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
         case Place::home:
             if (is_libuvs_wish_for_a_ring(t.tid, nr, args, t.process->memory, contents_))
                 return void(t.process->listener->answer(notification, -ENOSYS));
+            // libseccomp tries this to see whether the call exists, and every kernel refuses the flags.
+            if (nr == SYS_seccomp && static_cast<uint32_t>(args[0]) == SECCOMP_SET_MODE_STRICT && static_cast<uint32_t>(args[1]))
+                return void(t.process->listener->answer(notification, -EINVAL));
             return go_home_for(t, notification, nr, args, placement.why);
         case Place::memory_of: return begin_memory_call(t, notification, nr, args, placement.why);
         case Place::deny: return lose(*t.process, nr, args, placement.why);

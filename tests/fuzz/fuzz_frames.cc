@@ -152,6 +152,7 @@ bool try_decoders(Random& random) {
             ExpectFrame f{pid(random), {{.handle = random(), .bytes = random() >> 1}, {}}, {}};
             if (random() % 2) f.rooms.push_back({{start, start + 4096 * (1 + random() % 100)}, random() % 2 == 0});
             if (!f.rooms.empty() && random() % 2) f.family = {random() | 1, {}, {f.rooms[0].range}};
+            if (random() % 2) f.inner = {random() | 1, pid(random).value};
             return try_body(f, random);
         }
         case 36: return try_body(UsedFrame{pid(random), {random(), random(), 0, random()}}, random);

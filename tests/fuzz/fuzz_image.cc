@@ -28,6 +28,7 @@ Image sample(Random& random) {
     std::memcpy(i.auxv.data(), &end, sizeof end);
     i.actions[random() % 64].handler = random() % 2;
     i.name = "fuzz";
+    if (random() % 2) i.inner = {4026532000, 2}, i.inner_tids = {2};
     i.files.push_back({.handle = 1, .bytes = 8192});
     i.storage.resize(8192);
     uint64_t at = 0x10000 + (random() % 1000) * 4096;

@@ -8,7 +8,7 @@ import subprocess
 
 from context import read_line, wait_until
 from delegations import let_age, stats_of, users_file, write_back
-from file_cache import can_pin_new_files, make_tree
+from file_cache import make_tree
 from harness import file_server, killer, processes
 from harness.containers import CONTAINERS, outer_pid, with_image
 from interface import Script
@@ -60,6 +60,7 @@ def case_a_container_keeps_its_pids_through_moves_and_a_recovery(ctx):
             script.is_at(job.pid, place)
             job.gives("ids()", ids)
             job.gives("(stat := cat('/proc/self/stat').split())[0], int(stat[23]) > 16000", (str(ids[0]), True))
+        job.gives("libc.syscall(317, 0, 1, 0)", -1)  # Apptainer's test for seccomp must not bring it home.
         script.call("checkpoint", job.pid)
         os.kill(*killer.tasks_on(alpha)[job.pid], signal.SIGKILL)
         ctx.expect(killer.RECOVERY_LINE.match(read_line(job.process.stderr.fileno(), 30)), "it was not recovered")
@@ -100,10 +101,14 @@ def case_imports_in_a_container_do_not_cost_a_round_trip_each(ctx):
     write_back(image.rglob("*.py*"))
     let_age(image / "__pycache__", 1.1)
     code = f"import sys; sys.path[0] = '{image}'; print(sum(__import__(str(n)).value for n in range({{}})))"
-    for container in [with_image(image), *[CONTAINERS["pids"]] * can_pin_new_files(ctx)]:
+
+    def cost(container):
         few, many = (stats_of(ctx, [*container, "/usr/bin/python3", "-SBc", code.format(imports)])["round_trips"]
                      for imports in (1, count))
-        ctx.expect(many - few < count, f"{container}: {few} round trips for one import, {many} for {count}")
+        return many - few
+    in_image, outside, in_mounts = map(cost, (with_image(image), [], CONTAINERS["pids"]))
+    ctx.expect(in_image < count, f"{count} imports from an image cost {in_image} round trips")
+    ctx.expect(in_mounts < outside + count, f"they cost {in_mounts} in a container, and {outside} outside")
 
 
 def case_a_containers_cache_shows_its_own_files_owners_and_mounts(ctx):
@@ -156,6 +161,7 @@ def case_an_image_whose_server_hangs_holds_up_only_its_user(ctx):
     with contextlib.closing(server):
         serving = ctx.start(server.words)
         wait_until(ctx, lambda: server.pid, "nothing is mounted")
+        ctx.run_beside(["ls", "-ld", "m"])  # The overlay takes the mode that the kernel has learnt by then.
         job = Contained(script, with_image(work / "m"), script.node("alpha"))
         job.gives("ids()", (2, 1, 3))
         job.always_gives("cat('m/file')", "source")

@@ -189,6 +189,13 @@ groups += {
   'all guests balanced': [movable, '', 'balanced', ['--users=nobody']],
 }
 
+# With their own pids, with an image, and with owners that differ from those outside.
+contained = ['files', 'forks', 'opens_again', 'signal_handlers', 'signals_interrupt', 'threads', 'uses_files_at_random']
+groups += {
+  'guests in a container': [contained, 'moved', 'remote,moved,onward,killed', []],
+  'guests that name ids in a container': [['cpu_clocks', 'memory_of_others', 'proc_of_others', 'proc_status'], 'remote', 'lanes', []],
+}
+
 foreach title, group : groups
   needed = programs
   foreach name : group[0]
@@ -196,6 +203,7 @@ foreach title, group : groups
   endforeach
   waits = title.contains('broken') or title in ['guests far', 'clocks skewed'] ? ['waiting'] : []
   arguments = [runner, 'guest'] + group[0] + ['--timeout=120'] + (title.endswith('plain') ? ['--plain'] : []) + run_arguments
+  arguments += title.endswith('in a container') ? ['--container=image'] : []
   if group[1] != ''
     test(title.replace('-', ' '), python, args: arguments + ['--modes=' + group[1], '--users=nobody'], depends: needed,
       suite: ['groups'] + waits, timeout: 600)
