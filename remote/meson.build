@@ -23,7 +23,7 @@ remote_sources = [
   'fastpath/call_sites.cc', 'fastpath/fast_path.cc', 'fastpath/journal.cc', 'fastpath/journal_file.cc',
   'fastpath/journals.cc', 'fastpath/site_rewriting.cc',
   'syscalls/libuv.cc', 'syscalls/long_transfers.cc', 'syscalls/memory_calls.cc', 'syscalls/overtaken_write.cc',
-  'syscalls/syscall_forwarder.cc',
+  'syscalls/busy_polls.cc', 'syscalls/syscall_forwarder.cc',
   'signals/actions.cc', 'signals/pending.cc', 'signals/signal_delivery.cc', 'signals/signal_masks.cc',
   'lifecycle/clone_queue.cc', 'lifecycle/execs.cc', 'lifecycle/guest_stops.cc', 'lifecycle/next_thread.cc',
   'lifecycle/quick_threads.cc', 'lifecycle/restorer.cc',

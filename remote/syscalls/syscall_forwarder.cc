@@ -128,6 +128,7 @@ void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
 void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto placement = place_of(nr, args);
     OMX_DEBUG("{}: {} {}", t.tid.value, call_name(nr), name(placement.place));
+    const bool finds_nothing = busy_polls_.finds_nothing(t, nr, args);
     if (nr == SYS_rt_sigsuspend && t.masked_call && GuestAddr(args[0]) == t.mask_address) {  // ours: become_sigsuspend
         t.process->listener->proceed(notification);
         return;
@@ -163,6 +164,11 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
     bool ends = nr == SYS_exit || nr == SYS_exit_group;
     if (placement.place != Place::local && !(ends && hides_from_signals(t))) masks_.tell_mask(t);
     if (placement.place == Place::forward && hands_back_first(t, call)) return;
+    if (finds_nothing) {
+        one_way_.count_lookups(nr);
+        t.process->listener->answer(notification, 0);
+        return;
+    }
     switch (placement.place) {
         case Place::local:
             if (row_is_noted(nr)) note_sleep(t, nr, args), t.process->knows = guests_.moments().advance();
@@ -287,6 +293,7 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     auto reply = apply_reply(body, call.nr, call.args, call.both ? static_cast<GuestMemory&>(unwritten) : memory);
     if (!reply) return session_.link_ended(reply.error());
     OMX_DEBUG("{}: {} = {} (restart {})", t->tid.value, call_name(call.nr), reply->head.result, reply->head.restart);
+    busy_polls_.on_reply(*t, reply->head);
     t->process->knows = guests_.moments().now();
     if (!reply->head.restart) t->told = 0, t->mask_changes.on_reply();
     if (reply->head.has_no_pending_signal && !t->process->homing) t->mask_changes.on_report({t->process->knows});
@@ -375,6 +382,7 @@ void SyscallForwarder::lose(Process& p, uint32_t nr, const CallArgs& args, std::
 void SyscallForwarder::join(GuestRegistry& registry) {
     registry.add({.forget = [this](Process& p, ProgramEnd) {
         for (pid_t tid : p.threads) call_over(*guests_.thread(HomeTid(tid)));
+        busy_polls_.forget(p.pid);
     }});
 }
 

@@ -3,6 +3,7 @@
 #pragma once
 #include "protocol/event/spin.h"
 #include "remote/process/guest.h"
+#include "remote/syscalls/busy_polls.h"
 
 namespace omx {
 
@@ -111,6 +112,7 @@ private:
     GuestStops& stops_;
     MigrationSource& source_;
 
+    BusyPolls busy_polls_{guests_};
     uint64_t last_call_ = 0;
     uint64_t calls_on_the_way_ = 0, long_calls_ = 0;  // Long calls count in both.
     std::chrono::steady_clock::time_point long_calls_noted_{};

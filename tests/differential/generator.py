@@ -4,6 +4,7 @@ import signal
 
 from .ancestors import changing_ancestors
 from .big_inputs import big_input
+from .busy_polls import busy_polls
 from .families import family_steps
 from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
 from .operations import Operations
@@ -45,6 +46,8 @@ class Generator:
             self.prelude[:0] = rollback_steps(random.Random(f"rollbacks {seed}"), self.file_system)
         if self.recover != "off" and seed % 4 == 3:
             self.prelude[:0] = checkpoint_steps(random.Random(f"checkpoints {seed}"), self.recover)
+        if seed % 6 == 1:
+            self.prelude += busy_polls(random.Random(f"polls {seed}"))
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
         self.processes, self.steps = [FIRST], []

@@ -16,6 +16,7 @@ SERVED = {
     "cache: mappings": ("mmap", "served_on_node"),
     "cache: offsets": ("lseek", "served_on_node"),
     "cache: asynchronous close": ("close", "told"),
+    "cache: empty polls": ("poll", "served_on_node"),
     "delegation: writes to files": ("pwrite64", "served_on_node"),
     "delegation: attributes of written files": ("fchmod", "served_on_node"),
     "delegation: read-ahead": ("preadv", "served_on_node"),
