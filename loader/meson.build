@@ -41,10 +41,17 @@ wide = custom_target('wide.so', output: 'wide.so',
     '-fPIC', '-shared', '-s', '-fvisibility=hidden', '-fno-stack-protector', '-Wl,-z,noseparate-code',
     '-nostdlib', '-Wl,-z,initfirst', '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])
 
+# It is not linked with the C library, so that its symbols ask for no version of that.
+ucx = custom_target('ucx_over_tcp.so', input: 'mpi/ucx_over_tcp.c', output: 'ucx_over_tcp.so',
+  depend_files: files('mpi/ucx_over_tcp.h'),
+  command: meson.get_compiler('c').cmd_array() + c_warnings + ['-std=c11', '-O2', '-U_FORTIFY_SOURCE', '-nostdlib',
+    '-fPIC', '-shared', '-s', '-fvisibility=hidden', '-fno-stack-protector', '-Wl,-z,noseparate-code',
+    '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])
+
 embed = executable('embed', 'embed.cc', native: true, build_by_default: false)
 blobs = []
 foreach name, object : {'stub_elf': stub, 'runner_code': runner, 'our_vdso': vdso, 'island_code': island,
-                       'wide_library': wide}
+                       'wide_library': wide, 'ucx_library': ucx}
   blobs += custom_target(name, input: object, output: name + '.cc', command: [embed, '@INPUT@', '@OUTPUT@', name])
 endforeach
 

@@ -11,6 +11,7 @@
 #include "supervisor/cluster/program_usage.h"
 #include "supervisor/cluster/tasks.h"
 #include "supervisor/group/supervisor_group.h"
+#include "supervisor/mpi/mpi_launch.h"
 #include "supervisor/parcel/parcel.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
@@ -173,6 +174,8 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
     constexpr float kLargeBytes = 32 * kMib;
     const auto* task = tasks_.find(p.pid);
     if (!task) return std::nullopt;
+    // The ranks of MPI must all run at once, and MPI_Init would bring each one home to try System V shared memory.
+    if (const auto* parent = table_.process(task->parent); parent && starts_ranks(parent->program)) return std::nullopt;
     auto forecast = forecasts_.of(*task);
     auto run = forecast.value_or(ProgramRun());
     bool is_short = forecast && run.cpu_s < ProgramHistory::kMinCpuS;
@@ -192,6 +195,7 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
     if (is_short) run.cpu_s = 0;
     run.memory_bytes = std::max(run.memory_bytes, stated);
     if (auto may = may_leave(p.pid); !may) rules.stays = may.error().what;
+    if (starts_ranks(p.program)) rules.stays = "the ranks of MPI begin at home";
     return TaskRequest{.pid = p.pid.value,
                        .started = TaskStat(p.pid)[TaskStat::began],
                        .parent = task->enclosing.value,

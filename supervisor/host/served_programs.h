@@ -20,6 +20,7 @@ struct ServedProgram {
     bool reads_usage = true, reads_processes = true;
     bool uses_libuv = false, holds_libuv = false;
     bool sets_affinity = false;
+    bool is_plain_mpich = false;
     bool has_capabilities = false, is_on_nosuid_mount = false;
     SanitizerKind sanitizer = SanitizerKind::none;
 };

@@ -27,6 +27,7 @@
 #include "supervisor/lifecycle/handovers.h"
 #include "supervisor/lifecycle/program_start.h"
 #include "supervisor/lifecycle/usage_watch.h"
+#include "supervisor/mpi/mpi_programs.h"
 #include "supervisor/pieces/piece_sender.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/fs/metadata_server.h"
@@ -178,6 +179,7 @@ private:
     EscapeNotices escapes_{setup_, report_};
     InheritedPages inherited_{loop_, table_};
     FamilyStores family_stores_{group_};
+    MpiPrograms mpi_{wide_};
     Protections protections_{setup_, loop_, table_, family_stores_, policy_, late_writes_,
         {.on_schedule_change = [this] { planner_.on_schedule_change(), reporter_.wake(), exposures_.wake(); },
          .run_one_way_call = [this](View call) { syscalls_.on_call({}, call); }}};
@@ -199,7 +201,7 @@ private:
         std::bind_front(&Job::on_fork_at_home, this)};
     ProgramStart programs_{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
         file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_, escapes_,
-        first_checkpoints_, std::bind_front(&Job::on_exec, this)};
+        first_checkpoints_, mpi_, std::bind_front(&Job::on_exec, this)};
     Losses losses_{setup_, group_, residents_, table_, report_, policy_};
     SupervisorDeaths deaths_{setup_, loop_, group_, table_, report_, losses_};
     Termination termination_{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,
@@ -209,7 +211,7 @@ private:
          .placed = std::bind_front(&ControlServer::placed, &control_server_),
          .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_),
          .on_guest_ended = std::bind_front(&UsageWatch::on_exit, &usage_)}};
-    DeferredStops deferred_stops_{table_, kept_, file_server_.lookups(), policy_,
+    DeferredStops deferred_stops_{table_, kept_, file_server_.lookups(), policy_, mpi_,
         std::bind_front(&ProcessDriver::on_status, &driver_)};
     DeputyStops stops_{link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
         signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, termination_,

@@ -13,6 +13,7 @@
 #include "supervisor/host/program_traits.h"
 #include "supervisor/host/served_programs.h"
 #include "supervisor/lifecycle/libuv_rings.h"
+#include "supervisor/mpi/mpi_programs.h"
 #include "supervisor/process/kept_files.h"
 #include "supervisor/process/new_program.h"
 #include "supervisor/process/process_table.h"
@@ -31,6 +32,7 @@ ServedProgram read_served_program(HomePid pid) {
     add_program_traits(file.get(), program);
     add_libuv(file.get(), program);
     program.sets_affinity = sets_affinity(file.get());
+    program.is_plain_mpich = is_plain_mpich_program(file.get());
     return program;
 }
 
@@ -60,6 +62,8 @@ bool DeferredStops::defers(HomeTid tid, int status) {
         held.awaited += has_seen_file_servers() && read_program(pid, held.number);
         held.for_policy = policy_.prepare_for_exec(*p, done);
         held.awaited += held.for_policy != nullptr;
+        held.for_mpi = mpi_.prepare_for_exec(*p, done);
+        held.awaited += held.for_mpi != nullptr;
     }
     if (!held.awaited) return false;
     held_[tid] = held;

@@ -12,13 +12,14 @@ namespace omx {
 class FileLookups;
 class JobPolicy;
 class KeptFiles;
+class MpiPrograms;
 class ProcessTable;
 
 class DeferredStops {
 public:
-    DeferredStops(ProcessTable& table, KeptFiles& kept, FileLookups& lookups, JobPolicy& policy,
+    DeferredStops(ProcessTable& table, KeptFiles& kept, FileLookups& lookups, JobPolicy& policy, MpiPrograms& mpi,
                   std::function<void(HomeTid, int)> on_stop)
-        : table_(table), kept_(kept), lookups_(lookups), policy_(policy), on_stop_(std::move(on_stop)) {}
+        : table_(table), kept_(kept), lookups_(lookups), policy_(policy), mpi_(mpi), on_stop_(std::move(on_stop)) {}
 
     // For each status that the loop's waitpid gives. True if it goes to `on_stop` later, or to a wait for that thread.
     bool defers(HomeTid, int status);
@@ -27,7 +28,7 @@ private:
     struct Held {
         uint64_t number = 0;
         unsigned awaited = 0;
-        std::shared_ptr<void> for_policy;
+        std::shared_ptr<void> for_policy, for_mpi;
     };
     bool read_program(HomePid, uint64_t number);
     [[nodiscard]] bool is_held(HomeTid, uint64_t number) const;
@@ -37,6 +38,7 @@ private:
     KeptFiles& kept_;
     FileLookups& lookups_;
     JobPolicy& policy_;
+    MpiPrograms& mpi_;
     std::function<void(HomeTid, int)> on_stop_;
     std::map<HomeTid, Held> held_;
     uint64_t last_number_ = 0;

@@ -21,6 +21,7 @@
 #include "supervisor/lifecycle/lifecycle.h"
 #include "supervisor/lifecycle/termination.h"
 #include "supervisor/migration/deferred_work.h"
+#include "supervisor/mpi/mpi_programs.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"
 #include "supervisor/process/process_table.h"
@@ -75,10 +76,12 @@ void ProgramStart::on_exec(HomeTid tid) {
     on_exec_(*p);
     auto judged = judge(*p, was_away);
     auto after = policy_.on_exec(*p, judged.hold == Hold::exec_again);
+    if (after != JobPolicy::AfterExec::gone && judged.reason.empty()) mpi_.preload_library(*p);
     if (after != JobPolicy::AfterExec::gone) after = wide_.on_exec(*p, judged, after);
     if (after == JobPolicy::AfterExec::gone) return;
     const bool is_at_call_end = after == JobPolicy::AfterExec::at_call_end;
     p->raises_privileges = judged.raises_privileges;
+    if (judged.reason.empty()) mpi_.set_up_launch(*p);
     escapes_.on_exec(*p, judged);
     if (!judged.reason.empty() || judged.hold == Hold::hand_over)
         return stay_home(*p, std::move(judged), is_at_call_end);

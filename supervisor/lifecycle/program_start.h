@@ -18,6 +18,7 @@ struct JobStats;
 class Lifecycle;
 class MetadataServer;
 class MigrationRegistry;
+class MpiPrograms;
 class NodeSession;
 class OldCopies;
 class ProcessTable;
@@ -34,7 +35,7 @@ public:
                  const MigrationRegistry& registry, JobPolicy& policy, DeputyInjector& injector, NodeSession& session,
                  OldCopies& old_copies, FileServer& file_server, MetadataServer& metadata, SyscallServer& syscalls,
                  Lifecycle& lifecycle, Termination& termination, Detacher& detacher, ExecPlacement& placement,
-                 WidePrograms& wide, EscapeNotices& escapes, FirstCheckpoints& first_checkpoints,
+                 WidePrograms& wide, EscapeNotices& escapes, FirstCheckpoints& first_checkpoints, MpiPrograms& mpi,
                  std::function<void(Process&)> on_exec)
         : setup_(setup),
           link_(link),
@@ -55,6 +56,7 @@ public:
           wide_(wide),
           escapes_(escapes),
           first_checkpoints_(first_checkpoints),
+          mpi_(mpi),
           on_exec_(std::move(on_exec)) {}
 
     void join(MigrationRegistry&);
@@ -94,6 +96,7 @@ private:
     WidePrograms& wide_;
     EscapeNotices& escapes_;
     FirstCheckpoints& first_checkpoints_;
+    MpiPrograms& mpi_;
     std::function<void(Process&)> on_exec_;
 
     std::unordered_map<HomePid, Image> offered_;  // Balanced programs that their node has not accepted yet.

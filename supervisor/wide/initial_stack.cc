@@ -1,8 +1,10 @@
 #include "supervisor/wide/initial_stack.h"
 
+#include <sys/auxv.h>
 #include <algorithm>
 #include <cstring>
 #include <utility>
+#include "loader/tracing/tracee.h"
 
 namespace omx {
 
@@ -97,6 +99,22 @@ std::optional<uint64_t> InitialStack::write(GuestMemory& memory) const {
     }
     std::ranges::copy(auxiliary_, std::back_inserter(words));
     return push(std::as_bytes(std::span(words)), kAlignment) ? std::optional(end) : std::nullopt;
+}
+
+std::optional<InitialStack> changeable_stack_of(HomeTid tid, GuestMemory& memory) {
+    constexpr uint64_t kCodeSegment64 = 0x33;
+    user_regs_struct regs{};
+    if (!tracee::registers(tid, regs) || regs.cs != kCodeSegment64) return std::nullopt;
+    auto stack = InitialStack::read(memory, regs.rsp);
+    if (stack && stack->auxiliary(AT_SECURE)) stack.reset();
+    return stack;
+}
+
+void install_stack(HomeTid tid, GuestMemory& memory, const InitialStack& stack) {
+    user_regs_struct regs{};
+    if (!stack.is_changed() || !tracee::registers(tid, regs)) return;
+    regs.rsp = stack.write(memory).value_or(regs.rsp);
+    tracee::set_registers(tid, regs);
 }
 
 }  // namespace omx

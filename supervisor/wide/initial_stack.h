@@ -39,4 +39,8 @@ private:
     bool is_changed_ = false;
 };
 
+// For a thread that is stopped behind its exec. A 32-bit or privileged program has none.
+std::optional<InitialStack> changeable_stack_of(HomeTid, GuestMemory&);
+void install_stack(HomeTid, GuestMemory&, const InitialStack&);
+
 }  // namespace omx

@@ -4,7 +4,6 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "loader/blobs.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
@@ -27,21 +26,18 @@ bool has_our_access(HomePid pid) {
 
 }  // namespace
 
-std::string_view LibraryFile::content() {
-    return {reinterpret_cast<const char*>(wide_library().data()), wide_library().size()};
-}
-
 bool LibraryFile::provide() {
     if (!path_.empty() && is_local_path(path_) && access(path_.c_str(), R_OK) == 0) return true;
     auto directories = temporary_cache_directories();
     directories.insert(directories.begin(), cache_directory());
     MountView mounts;
+    const auto content = text_of_library(content_);
     for (const auto& directory : directories) {
         // LD_PRELOAD gives these characters a meaning.
         if (directory.empty() || directory.find_first_of(" :$") != std::string::npos) continue;
         if (!make_private_directory(directory) || !may_run_code_from(find_local_file(directory, mounts))) continue;
-        auto path = fmt::format("{}/wide-{:016x}.so", directory, std::hash<std::string_view>()(content()));
-        if (read_proc_file(path) != content() && !replace_cached_file(path, content())) continue;
+        auto path = fmt::format("{}/{}{:016x}.so", directory, name_prefix_, std::hash<std::string_view>()(content));
+        if (read_proc_file(path) != content && !replace_cached_file(path, content)) continue;
         path_ = path;
         return true;
     }

@@ -2,14 +2,12 @@
 
 #include <fcntl.h>
 #include <sched.h>
-#include <sys/auxv.h>
 
 #include <algorithm>
 
 #include "loader/os/mount_kinds.h"
 #include "loader/os/scheduling.h"
 #include "loader/os/task_status.h"
-#include "loader/tracing/tracee.h"
 #include "loader/wide/wide.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/group/supervisor_group.h"
@@ -28,15 +26,6 @@ bool may_pin(HomePid pid) {
     if (auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt) return served->sets_affinity;
     UniqueFd executable(open(fmt::format("/proc/{}/exe", pid.value).c_str(), O_RDONLY | O_CLOEXEC));
     return sets_affinity(executable.get());
-}
-
-std::optional<InitialStack> changeable_stack_of(HomeTid tid, ProcessMemory& memory) {
-    constexpr uint64_t kCodeSegment64 = 0x33;
-    user_regs_struct regs{};
-    if (!tracee::registers(tid, regs) || regs.cs != kCodeSegment64) return std::nullopt;
-    auto stack = InitialStack::read(memory, regs.rsp);
-    if (stack && stack->auxiliary(AT_SECURE)) stack.reset();
-    return stack;
 }
 
 }  // namespace
@@ -72,11 +61,7 @@ JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& ju
     } else {
         stack->remove_variable(kCpusVariable);
     }
-    user_regs_struct regs{};
-    if (files.stop() != JobPolicy::AfterExec::gone && stack->is_changed() && tracee::registers(tid, regs)) {
-        regs.rsp = stack->write(memory).value_or(regs.rsp);
-        tracee::set_registers(tid, regs);
-    }
+    if (files.stop() != JobPolicy::AfterExec::gone) install_stack(tid, memory, *stack);
     return files.stop();
 }
 

@@ -1,6 +1,7 @@
 // Decides what each new program of a job with --wide sees of the cluster's CPUs (docs/tasks.md). It owns the last list
 // of nodes, and may call the services.
 #pragma once
+#include "loader/blobs.h"
 #include "protocol/cluster/daemon_messages.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/wide/library_file.h"
@@ -33,7 +34,7 @@ private:
     DeputyInjector& injector_;
     JobPolicy& policy_;
 
-    LibraryFile library_;
+    LibraryFile library_{"wide-", wide_library()};
     std::vector<NodeRow> nodes_;
     double next_listing_ = 0;
     unsigned most_cpus_ = 0;  // A script may have counted before a node left.

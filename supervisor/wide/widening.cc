@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "loader/blobs.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/wide/wide.h"
@@ -24,15 +25,15 @@ bool has_our_security_label(HomePid pid) {
     return label.contains("unconfined") || label == read_proc_file("/proc/self/attr/current");
 }
 
-// The tools of a system without glibc could not pin anything to the added CPUs, so its grep does not count them either.
-bool may_get_files(HomePid pid) { return has_glibc(pid) && has_our_security_label(pid); }
-
 bool writes_to_pipe(HomePid pid) {
     struct stat output{};
     return cached_stat(fmt::format("/proc/{}/fd/1", pid.value), output) && S_ISFIFO(output.st_mode);
 }
 
 }  // namespace
+
+// The tools of a system without glibc could not pin anything to the added CPUs, so its grep does not count them either.
+bool may_get_files(HomePid pid) { return has_glibc(pid) && has_our_security_label(pid); }
 
 void Widening::answer(CpuQuery query, unsigned cpus) {
     switch (query) {
@@ -86,7 +87,7 @@ void Widening::replace_cpuinfo(unsigned cpus) {
 void Widening::preload(unsigned audience, unsigned cpus) {
     if (!may_get_files(pid_) || stack_.variable("LD_TRACE_LOADED_OBJECTS")) return;
     auto path = library_ ? library_->path_for(pid_) : std::nullopt;
-    auto file = path ? MemoryFiles::File{.path = *path} : files_.give(LibraryFile::content());
+    auto file = path ? MemoryFiles::File{.path = *path} : files_.give(text_of_library(wide_library()));
     if (!file) return;
     auto others = stack_.variable("LD_PRELOAD");
     stack_.append_variable("LD_PRELOAD", others ? fmt::format("{}:{}", *others, file->path) : file->path);

@@ -29,4 +29,7 @@ private:
     MemoryFiles& files_;
 };
 
+// Whether a new program can use a library or another file of ours.
+bool may_get_files(HomePid);
+
 }  // namespace omx

@@ -30,6 +30,7 @@ test_requirements=(
     bubblewrap:program:bwrap
     bindfs:program:bindfs e2fsprogs:program:mkfs.ext4 mount:program:mount squashfs-tools:program:mksquashfs
     musl-tools:program:musl-gcc
+    openmpi-bin:program:mpirun libopenmpi-dev:program:mpicc mpich:program:mpirun libmpich-dev:program:mpicc
     uidmap:program:newuidmap
 )
 soak_requirements=(ffmpeg:program:ffmpeg python3-numpy:module:numpy python3-tqdm:module:tqdm)

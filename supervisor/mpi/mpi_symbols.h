@@ -1,0 +1,23 @@
+// Tells from a program's dynamic symbols how it uses MPI.
+#pragma once
+#include <map>
+
+#include "protocol/base/types.h"
+
+namespace omx {
+
+// Whether it makes windows or connects to other MPI jobs. Either may fail with another transport.
+bool needs_own_transport(int executable);
+// Whether it is linked with MPICH, and any transport will do.
+bool is_plain_mpich_program(int executable);
+
+// Remembers the second answer for each file, since it is asked at every exec.
+class PlainMpichPrograms {
+public:
+    bool includes(HomePid);
+
+private:
+    std::map<std::tuple<uint64_t, uint64_t, int64_t, int64_t>, bool> known_;  // By device, inode and ctime.
+};
+
+}  // namespace omx

@@ -1,0 +1,15 @@
+// Chooses the variables with which the ranks of an MPI launcher can leave home (docs/mpi.md).
+#pragma once
+#include "supervisor/mpi/mpi_launch.h"
+
+namespace omx {
+
+// MPICH's launcher passes it on to the ranks that are to get loader/mpi/ucx_over_tcp.c.
+constexpr const char* kMpichOverTcp = "OMXSUP_MPICH_OVER_TCP";
+
+using MpiVariables = std::map<std::string, std::string>;
+
+// More ranks than `home_cpus` are prepared to spread if `may_spread`. No variable overrides a choice of the user.
+MpiVariables variables_for(const MpiLaunch&, size_t home_cpus, bool may_spread);
+
+}  // namespace omx
