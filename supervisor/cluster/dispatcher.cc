@@ -11,6 +11,7 @@
 #include "supervisor/cluster/program_usage.h"
 #include "supervisor/cluster/tasks.h"
 #include "supervisor/group/supervisor_group.h"
+#include "supervisor/host/program_traits.h"
 #include "supervisor/mpi/mpi_launch.h"
 #include "supervisor/parcel/parcel.h"
 #include "supervisor/process/migration_registry.h"
@@ -176,6 +177,7 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
     if (!task) return std::nullopt;
     // The ranks of MPI must all run at once, and MPI_Init would bring each one home to try System V shared memory.
     if (const auto* parent = table_.process(task->parent); parent && starts_ranks(parent->program)) return std::nullopt;
+    if (sets_up_containers(p.program)) return std::nullopt;
     auto forecast = forecasts_.of(*task);
     auto run = forecast.value_or(ProgramRun());
     bool is_short = forecast && run.cpu_s < ProgramHistory::kMinCpuS;

@@ -86,6 +86,7 @@ NameTree::Found KnownNames::walk(std::string_view path, const std::string& from,
     for (unsigned step = 0; step < kStepsToFind; step++) {
         auto found = tree_.find(path, from, follows);
         if (is_wanted_from_image(found)) {
+            misses_in_images_++;
             if (unanswered_.size() == kMostUnanswered) unanswered_.erase(unanswered_.begin());
             unanswered_.push_back({std::string(path), from, follows});
             return found;

@@ -56,6 +56,8 @@ public:
     // The containers whose names it tells too.
     ContainerViews& views() { return views_; }
     const ContainerViews& views() const { return views_; }
+    // How many walks have ended at something in an image that is not known yet.
+    uint64_t misses_in_images() const { return misses_in_images_; }
     // It is called when the file threads have found names of an image.
     void on_late_news(std::function<void()> call) { on_late_news_ = std::move(call); }
 
@@ -119,6 +121,7 @@ private:
     uint64_t moves_told_ = 0;
     ContainerViews views_{std::bind_front(&KnownNames::on_view_end, this)};
     std::vector<Question> unanswered_;        // they have ended in an image, and go on when more of that is known
+    uint64_t misses_in_images_ = 0;
     std::vector<PinId> ended_image_pins_;
     std::function<void()> on_late_news_;
 };

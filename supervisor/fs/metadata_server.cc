@@ -214,6 +214,14 @@ Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected)
     return attachment;
 }
 
+bool MetadataServer::delays_reply(Thread& t, std::function<void()> go_on) {
+    auto view = views_.of(t.process->pid);
+    auto misses = known_names_.misses_in_images();
+    if (!view || !view->has_image() || !may_be_cached(*t.process)) return false;
+    tell_of_names(t, -EAGAIN, nullptr);
+    return known_names_.misses_in_images() != misses && view->scans().await(std::move(go_on));
+}
+
 // The attachment for an open of a served file. It is empty unless the node has been told of that very file.
 Bytes MetadataServer::describe_image_file(Thread& t, int number) {
     cache::Opened opened{.is_plain = true, .closes_safely = true, .pin = tell_of_names(t, number, nullptr)};

@@ -41,6 +41,9 @@ public:
     // Sends what the thread's next calls will need, and returns the attachment of the reply. For a protected process,
     // closes that have an effect must stay synchronous.
     Bytes before_reply(Thread&, int64_t result, bool is_protected);
+    // Whether that reply should wait for a scan of an image, which would otherwise cost more misses. `go_on` then
+    // follows.
+    bool delays_reply(Thread&, std::function<void()> go_on);
     void before_image(Process&, bool is_protected);
     // Its next call may change its root, its namespaces or its rights.
     void before_identity_change(const Process& p) { views_.on_change(p.pid, p.threads.size() > 1); }

@@ -74,6 +74,13 @@ bool is_interpreter(std::string_view path) {
     return std::ranges::count(kNames, name.substr(0, name.find_first_of("0123456789"))) > 0;
 }
 
+bool sets_up_containers(std::string_view path) {
+    constexpr std::array kPathEnds{
+        "/apptainer",  "/apptainer/bin/starter", "/singularity",   "/singularity/bin/starter",
+        "/squashfuse", "/squashfuse_ll",         "/fuse-overlayfs"};
+    return std::ranges::any_of(kPathEnds, [&](const char* end) { return path.ends_with(end); });
+}
+
 void add_program_traits(int executable, ServedProgram& program) {
     auto traits = read_traits(executable, false);
     program.reads_usage = traits.reads_usage;
@@ -111,6 +118,7 @@ bool ProgramTraits::may_read_processes(HomePid pid, const std::string& program) 
     if (is_interpreter(program)) return true;
     // It reads only the names of its ancestors there, and makes very many calls.
     if (file_name_of(program) == "git") return false;
+    if (sets_up_containers(program)) return false;
     if (traits_of_program(pid).reads_processes) return true;
     auto leads_to_proc = [&](const char* link) {
         return read_link_unless_locked(HomeTid(pid.value), link).starts_with("/proc");

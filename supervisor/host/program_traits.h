@@ -12,6 +12,8 @@ namespace omx {
 
 // What it does depends on a script.
 bool is_interpreter(std::string_view path);
+// Apptainer, or a FUSE server for an image. They only work with home's kernel.
+bool sets_up_containers(std::string_view path);
 
 // For a file thread.
 void add_program_traits(int executable, ServedProgram&);

@@ -4,6 +4,7 @@
 #include "loader/os/task_status.h"
 #include "remote/process/guest_process_memory.h"
 #include "supervisor/process/new_program.h"
+#include "supervisor/host/program_traits.h"
 
 #include <fcntl.h>
 #include <linux/capability.h>
@@ -176,7 +177,9 @@ Judgement judge_new_program(HomePid pid, bool privileged, LeakCheckers& leak_che
     auto how = raised_by(executable.get(), pid, served);
     if (!privileged && !how.empty())
         return {Hold::exec_again, fmt::format("it gets privileges ({}), which no traced process gets", how)};
-    if (traces_others(program_of(pid)))
+    auto program = program_of(pid);
+    if (sets_up_containers(program)) return {Hold::keep, "it sets up a container at home", !how.empty()};
+    if (traces_others(program))
         return {Hold::let_go, "it traces others, which no traced process's children let it"};
     if (served && !served->is_read) return {Hold::keep, "the server of its file has not let omxsup read it", !how.empty()};
     if (auto kind = served ? served->sanitizer : leak_checkers.in(executable.get()); kind != SanitizerKind::none) return judge_sanitizer(kind);

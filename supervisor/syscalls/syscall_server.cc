@@ -428,8 +428,23 @@ void SyscallServer::collect(Thread& t) {
         t.call.hold_reply(head);
         return signals_.hold_reply_of(t.tid);
     }
+    auto go_on = [this, tid = t.tid, id = active.from.id] {
+        auto held = table_.thread(tid);
+        if (!held || !held->call.holds_reply() || held->call.active()->from.id != id) return;
+        auto its = *held->call.release_reply();
+        // A migration takes the result from the slot.
+        if (!held->call.is_idle() || held->process->state.is_exiting() || held->process->homecoming) return;
+        reply_with_names(*held, its);
+        run_waiting(*held);
+    };
+    bool asks_for_name = t.process->identity_changed && !head.restart && NameQuestion::of(active.call.nr, active.call.guest);
+    if (asks_for_name && metadata_.delays_reply(t, go_on)) return t.call.hold_reply(head);
+    reply_with_names(t, head);
+}
+
+void SyscallServer::reply_with_names(Thread& t, ReplyHead head) {
     std::optional<Link::Together> together;
-    if (NameQuestion::of(active.call.nr, active.call.guest)) together.emplace(link_);
+    if (auto& call = t.call.active()->call; NameQuestion::of(call.nr, call.guest)) together.emplace(link_);
     auto ahead = head.restart ? Bytes() : metadata_.before_reply(t, head.result, guard_.mode_of(t.process->pid).has_value());
     reply(t, head, View(ahead));
 }

@@ -92,6 +92,7 @@ private:
     void run_errand(Thread&, const std::vector<SlotOp>&);
     bool may_keep(size_t bytes);
     void start_call(Thread&, const CallOrigin&, View body);
+    void reply_with_names(Thread&, ReplyHead);
     void start_plain_call(Thread&, const CallHead&, const CallOrigin&, View body);
     bool run_by_supervisor(Thread&, const CallHead&, const CallOrigin&, View body, bool is_allowed);
     Writer begin_reply();

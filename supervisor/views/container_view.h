@@ -9,6 +9,7 @@
 #include "loader/os/container_root.h"
 #include "protocol/metadata/names.h"
 #include "supervisor/views/id_map.h"
+#include "supervisor/views/scan_count.h"
 
 namespace omx {
 
@@ -49,6 +50,7 @@ public:
     // The root for the file threads, and the server whose threads work for the images.
     [[nodiscard]] const std::shared_ptr<ThreadsDescriptor>& threads_root() const { return threads_root_; }
     [[nodiscard]] dev_t server() const { return server_; }
+    ScanCount& scans() { return scans_; }
     // 0 if there are too many, or the path is too long for a deputy.
     PinId pin(ImageFile);
     [[nodiscard]] const ImageFile* pinned(PinId) const;
@@ -67,6 +69,7 @@ private:
     std::map<std::string, uint64_t, std::less<>> images_;  // By the place of every mount. It is 0 for the others.
     std::shared_ptr<ThreadsDescriptor> threads_root_;
     dev_t server_ = 0;
+    ScanCount scans_;
     PinId first_pin_ = 0;
     std::vector<ImageFile> pinned_;
 };

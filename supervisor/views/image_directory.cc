@@ -73,9 +73,9 @@ void ImageDirectory::Scan::list() {
     news.itself = std::move(itself);
 }
 
-// Examining a name costs a lookup, and a miss costs several round trips.
+// Examining a name costs a lookup, and a miss costs a round trip.
 void ImageDirectory::Scan::run(const std::vector<std::string>& wanted) {
-    constexpr size_t kNamesPerMiss = 64;
+    constexpr size_t kNamesPerMiss = 32;
     const PlainAccess access;
     if (!open) list();
     misses += wanted.size();
@@ -102,9 +102,11 @@ void ImageDirectory::start() {
                                             view_->image_at(path_), view_->server()});
     is_scanning_ = threads.run(
         view_->server(), [scan = scan_, wanted = std::exchange(wanted_, {})] { scan->run(wanted); },
-        [weak = weak_from_this()] {
+        [weak = weak_from_this(), view = view_] {
             if (auto self = weak.lock()) self->finish();
+            view->scans().end();
         });
+    if (is_scanning_) view_->scans().begin();
 }
 
 void ImageDirectory::finish() {
