@@ -83,8 +83,8 @@ class Run:
 
 
 class Trials:
-    def __init__(self, stage, job):
-        self.stage, self.job = stage, job
+    def __init__(self, stage, job, native_cpus=1):
+        self.stage, self.job, self.native_cpus = stage, job, native_cpus
         self.home_cpu, self.node_cpu = sorted(os.sched_getaffinity(0))[:2]
         self.at_home = ["taskset", "-c", str(self.home_cpu)]
         self.sent_by_command = 0
@@ -97,7 +97,8 @@ class Trials:
         self.native, self.native_s = self._natively(job)
 
     def _natively(self, job):
-        run = Run(self.stage, job, self.at_home)
+        cpus = ",".join(map(str, (self.home_cpu, self.node_cpu)[:self.native_cpus]))
+        run = Run(self.stage, job, ["taskset", "-c", cpus])
         if not run.ends_within(10 * PATIENCE_S) or run.process.returncode != 0:
             raise RuntimeError(f"{job.command} fails natively:\n{run.errors()[-2000:]}")
         return run.outcome(), run.age_s()
@@ -107,6 +108,18 @@ class Trials:
             if path not in self.inputs:
                 shutil.rmtree(path) if path.is_dir() else path.unlink()
 
+    def spread_once(self):
+        """Returns the seconds of an undisturbed run, and the lines of its summary."""
+        self._remove_results()
+        with Cluster(self.stage, home_cpu=self.home_cpu) as cluster:
+            MortalCluster(cluster, {NODE: ()}, self.node_cpu)
+            words = [*self.at_home, self.stage.omxsup, "run", "--summary", *self.job.options, "--"]
+            run = Run(self.stage, self.job, words, env=cluster.environment)
+            has_ended, seconds = run.ends_within(PATIENCE_S + 5 * self.native_s), run.age_s()
+            if differences := run.outcome().differences(self.native) if has_ended else ["it hangs"]:
+                raise RuntimeError("\n".join([*differences, run.errors()[-1000:]]))
+        return seconds, re.findall("omxsup: (.*)", run.errors())
+
     def kill_once(self, chance):
         self._remove_results()
         with Cluster(self.stage, home_cpu=self.home_cpu) as cluster:
@@ -115,8 +128,9 @@ class Trials:
             run = Run(self.stage, self.job, [*self.at_home, self.stage.omxsup, "run", *self.job.options, "--"],
                       env=cluster.environment)
             self._await_guest(site, run, 0 if self.job.is_one_process else BALANCER_PATIENCE_S)
-            # On two CPUs, a job of several processes ends in half its native time.
-            run.ends_within(chance.uniform(0, 0.8 if self.job.is_one_process else 0.35) * self.native_s)
+            # On two CPUs, a job of several processes ends in half its time on one.
+            one_cpu_s = self.native_s * self.native_cpus
+            run.ends_within(chance.uniform(0, 0.8 if self.job.is_one_process else 0.35) * one_cpu_s)
             self._await_guest(site, run, BALANCER_PATIENCE_S / 2)
             # Otherwise the worker could still tell home of its guests' ends.
             site.nodes[NODE].freeze()
