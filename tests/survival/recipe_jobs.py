@@ -1,11 +1,11 @@
-"""The jobs of docs/recipes.md. Each computes for 20 to 50 s, and prints its result or writes it to files out-*."""
+"""The jobs of docs/recipes.md. Each computes for 20 to 90 s, and prints its result or writes it to files out-*."""
 import os
 import shlex
 
 from .jobs import PYTHON, UNIT, Job
 
-TASKS = range(2, 18)
-WORK = {"work.py": "import sys\ndef task(n):\n    return sum(i * i % n for i in range(8_000_000))\n"
+TASKS, STEPS = range(2, 18), "8_000_000"
+WORK = {"work.py": f"import sys\ndef task(n):\n    return sum(i * i % n for i in range({STEPS}))\n"
                    "if __name__ == '__main__':\n    print(task(int(sys.argv[1])))\n"}
 UNITS = {f"unit{n}.c": UNIT.replace("N;", f"{n};") for n in range(32)}
 POOL = f"import multiprocessing, work\nwith multiprocessing.Pool() as pool:\n print(pool.map(work.task, {TASKS}, 1))\n"
@@ -70,6 +70,12 @@ def crates():
     return files | {"lib.rs": body, "Cargo.toml": '[workspace]\nmembers = ["crate-*"]\n'}
 
 
+def workflow(steps):
+    return recipe("snakemake -c$(nproc) --use-singularity --singularity-args=--pid",
+                  {"Snakefile": SNAKEFILE, "work.py": WORK["work.py"].replace(STEPS, steps)},
+                  "snakemake apptainer", IMAGE)
+
+
 def mpi(name):
     return recipe(f"mpirun.{name} -np $(nproc) ./ranks", {"ranks.c": RANKS}, f"mpirun.{name}",
                   f"mpicc.{name} -O1 ranks.c -o ranks")
@@ -90,8 +96,8 @@ RECIPES = {
     "pytest": recipe(f"{PYTHON} -m pytest -n auto >&2", WORK | {"test_work.py": PYTEST}, "pytest-3"),
     "r": recipe("Rscript main.R", {"main.R": R}, "Rscript"),
     "julia": recipe("julia -p auto main.jl", {"main.jl": JULIA}, "julia"),
-    "snakemake": recipe("snakemake -c$(nproc) --use-singularity --singularity-args=--pid",
-                        WORK | {"Snakefile": SNAKEFILE}, "snakemake apptainer", IMAGE),
+    "snakemake": workflow("32_000_000"),
+    "snakemake-short": workflow(STEPS),
     "openmpi": mpi("openmpi"),
     "mpich": mpi("mpich"),
     "povray": recipe("seq 12 | xargs -P$(nproc) -I% povray -D +WT1 +FB +KFF12 +SF% +EF% +Oout- scene.pov",
