@@ -1,8 +1,8 @@
 // The first process of a pid namespace: its ids, the signals that it survives, and the faults that it does not.
+#include "guest.h"
+
 #include <sched.h>
 #include <sys/resource.h>
-
-#include "guest.h"
 
 static void on_signal(int number, siginfo_t* info, void* context) {
     (void)context;
