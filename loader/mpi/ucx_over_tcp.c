@@ -5,12 +5,14 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
+#include <net/if.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include "loader/mpi/ucx_over_tcp.h"
@@ -89,10 +91,20 @@ static bool has_default_transports(const void* config) {
     return is_default && !getenv("UCX_TLS");
 }
 
+static bool is_loopback_up(void) {
+    struct ifreq request = {.ifr_name = "lo"};
+    int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) return false;
+    bool is_up = ioctl(fd, SIOCGIFFLAGS, &request) == 0 && (request.ifr_flags & IFF_UP);
+    close(fd);
+    return is_up;
+}
+
 static bool can_use_loopback(void) {
     unsigned major = 0, minor = 0, release = 0;
     REAL(ucp_get_version)(&major, &minor, &release);
-    return (major > 1 || minor >= 12) && access("/sys/class/net/lo", F_OK) == 0;
+    return (major > 1 || minor >= 12) && access("/sys/class/net/lo", F_OK) == 0 &&
+           (launcher_fd < 0 || is_loopback_up());
 }
 
 static bool is_in_mpi(const void* address) {

@@ -69,6 +69,8 @@ void Prefetcher::on_file(const std::string& path, const struct stat& facts, cons
     if (asked_.size() + directories_.size() >= kMostRemembered) forget();
     auto [in, name] = split_path(path);
     bool is_repeated = !asked_.insert(path).second;
+    if (in != last_.directory) last_elsewhere_ = last_;
+    last_ = {in, name};
     auto& directory = directories_[in];
     bool sends_all = !wish.permissions && ++directory.misses >= misses_to_send(in, directory);
     if (is_repeated || sends_all || (wish.pins && (facts.st_uid != geteuid() || is_below(inner_path_of(path), "/usr"))))
@@ -77,6 +79,14 @@ void Prefetcher::on_file(const std::string& path, const struct stat& facts, cons
     auto ahead = wish;
     ahead.neighbour_of = facts.st_mode;
     send_files(in, name, ahead);
+    if (directory.polled) send_along(last_elsewhere_);
+}
+
+// Python uses two directories in turns. If they were sent apart, the misses in each would use up the other's polls.
+void Prefetcher::send_along(const Miss& miss) {
+    const auto other = directories_[miss.directory];
+    if (other.sent && other.polled && other.misses * 4 >= misses_to_send(miss.directory, other))
+        send_files(miss.directory, miss.name, *other.sent);
 }
 
 void Prefetcher::on_directory(const std::string& path, bool descends) {

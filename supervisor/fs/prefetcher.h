@@ -27,6 +27,10 @@ private:
         bool is_opened = false, is_walked = false;
         std::optional<WatchedFiles::Wish> sent;  // How its files were.
     };
+    struct Miss {
+        std::string directory, name;
+    };
+    void send_along(const Miss&);
     [[nodiscard]] unsigned misses_to_send(const std::string& directory, const Directory&) const;
     // Both return how many files they have sent.
     size_t send_files(const std::string& directory, std::string_view first, const WatchedFiles::Wish&);
@@ -35,6 +39,7 @@ private:
     KnownNames& names_;
     std::unordered_map<std::string, Directory> directories_;
     std::unordered_set<std::string> asked_;
+    Miss last_, last_elsewhere_;
     size_t window_ = 0;    // Files that are sent ahead of a walk.
     unsigned streak_ = 0;  // Directories that have been opened below others whose files were sent.
 };

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <cstring>
 #include <ranges>
 
 namespace omx {
@@ -35,6 +36,18 @@ std::vector<std::string_view> lines_with_settings(std::string_view text) {
     return lines;
 }
 
+unsigned apparent_ranks_in(std::span<const std::string> words) {
+    constexpr std::array kNameHosts{"-H", "-host", "-hostfile", "-machinefile", "-rankfile", "-rf"};
+    unsigned ranks = 0;
+    for (size_t i = 0; i + 1 < words.size(); i++) {
+        std::string_view option = words[i], value = words[i + 1];
+        option.remove_prefix(option.starts_with("--") ? 1 : 0);
+        if (std::ranges::count(kNameHosts, option) || strcasestr(words[i].c_str(), "noover")) return 0;
+        if (!ranks && (option == "-n" || option == "-np")) std::from_chars(value.begin(), value.end(), ranks);
+    }
+    return ranks;
+}
+
 }  // namespace
 
 std::optional<Launcher> launcher_at(std::string_view program) {
@@ -53,6 +66,7 @@ MpiLaunch::MpiLaunch(Launcher launcher, Words arguments, Words environment) : la
     if (launcher == Launcher::orte_daemon) {
         ranks_ = std::ranges::count(arguments, "--singleton-died-pipe") ? 1 : 0;
     } else if (!arguments.empty()) {
+        apparent_ranks_ = apparent_ranks_in(arguments);
         for (auto words : std::views::split(arguments.subspan(1), std::views::single(std::string(":"))))
             is_understood_ &= add_program(words);
     }

@@ -39,6 +39,8 @@ public:
     [[nodiscard]] Launcher launcher() const { return launcher_; }
     // Empty unless it is certain that so many start, all on this machine, and that all settings are known.
     [[nodiscard]] std::optional<unsigned> local_ranks() const;
+    // What the command line seems to ask for, even if it is not understood. It is 0 if that limits the slots itself.
+    [[nodiscard]] unsigned apparent_ranks() const { return apparent_ranks_; }
     [[nodiscard]] const std::vector<std::string>& programs() const { return programs_; }
     [[nodiscard]] bool must_keep_transport() const { return must_keep_transport_; }
     // An MCA parameter is named without the prefix of its variable, an option with one dash, and any other variable
@@ -55,7 +57,7 @@ private:
     Launcher launcher_;
     std::map<std::string, Parameter> parameters_;
     std::vector<std::string> programs_;
-    unsigned ranks_ = 0;
+    unsigned ranks_ = 0, apparent_ranks_ = 0;
     bool is_understood_ = true, must_keep_transport_ = false;
 };
 

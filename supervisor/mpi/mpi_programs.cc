@@ -46,7 +46,7 @@ std::shared_ptr<void> MpiPrograms::prepare_for_exec(const DeputyProcess& p, std:
     auto launcher = launcher_at(program);
     if (!launcher) return nullptr;
     auto launch = std::make_shared<MpiLaunch>(*launcher, strings_of(p.pid, "cmdline"), strings_of(p.pid, "environ"));
-    if (!launch->local_ranks()) return nullptr;
+    if (!launch->local_ranks() && !launch->apparent_ranks()) return nullptr;
     auto read = [launch, program, pid = p.pid] { read_launch_files(pid, program, *launch); };
     auto finish = [this, launch, pid = p.pid, done = std::move(done)] {
         launches_[pid] = launch;
@@ -61,9 +61,13 @@ void MpiPrograms::set_up_launch(const DeputyProcess& p) {
     if (!launch) return;
     auto scheduling = scheduling_of(HomeTid(p.pid.value));
     if (!scheduling) return;
-    auto variables = variables_for(*launch, scheduling->cpus.size(), p.steering.is_wide && wide_.cpus_for(p) > 0);
+    const auto home_cpus = scheduling->cpus.size();
+    const bool may_spread = p.steering.is_wide && wide_.cpus_for(p) > 0;
     change_stack(p.pid, [&](InitialStack& stack) {
-        for (const auto& [name, value] : variables) stack.set_variable(name, value);
+        for (const auto& [name, value] : variables_for(*launch, home_cpus, may_spread)) stack.set_variable(name, value);
+        const auto words = stack.arguments();
+        if (auto index = may_spread ? binding_to_relax(*launch, words, home_cpus) : std::nullopt)
+            stack.set_argument(*index, words[*index] + ":overload-allowed");
     });
 }
 

@@ -1,5 +1,6 @@
 #include "supervisor/mpi/mpi_variables.h"
 
+#include <algorithm>
 #include <cstring>
 
 namespace omx {
@@ -19,16 +20,23 @@ bool forbids_oversubscription(const MpiLaunch& launch) {
     return launch.has_any({"-nooversubscribe", "rmaps_base_no_oversubscribe"});
 }
 
+bool has_mapping(const MpiLaunch& launch) {
+    return launch.has_any({"rmaps_base_mapping_policy", "rmaps_default_mapping_policy"});
+}
+
+MpiVariables oversubscription_for(const MpiLaunch& launch) {
+    if (forbids_oversubscription(launch) || launch.find("rmaps_base_oversubscribe")) return {};
+    if (launch.launcher() == Launcher::orte) return {{"OMPI_MCA_rmaps_base_oversubscribe", "1"}};
+    if (launch.launcher() != Launcher::prte || has_mapping(launch)) return {};
+    return {{"PRTE_MCA_rmaps_default_mapping_policy", ":oversubscribe"}};
+}
+
 void allow_more_ranks_than_cores(const MpiLaunch& launch, MpiVariables& variables) {
     const bool is_prte = launch.launcher() == Launcher::prte;
-    const bool has_mapping = launch.has_any({"rmaps_base_mapping_policy", "rmaps_default_mapping_policy"});
-    if (!forbids_oversubscription(launch) && !launch.find("rmaps_base_oversubscribe")) {
-        if (!is_prte) variables["OMPI_MCA_rmaps_base_oversubscribe"] = "1";
-        if (is_prte && !has_mapping) variables["PRTE_MCA_rmaps_default_mapping_policy"] = ":oversubscribe";
-    }
+    variables.merge(oversubscription_for(launch));
     // Open MPI chooses these two itself only if the ranks outnumber all cores, including those that the job lacks.
-    if (!has_mapping && !launch.has_any({"-map-by", "-bind-to", "hwloc_base_binding_policy", "hwloc_base_cpu_list",
-                                         "hwloc_default_binding_policy"}))
+    if (!has_mapping(launch) && !launch.has_any({"-map-by", "-bind-to", "hwloc_base_binding_policy",
+                                                 "hwloc_base_cpu_list", "hwloc_default_binding_policy"}))
         variables[is_prte ? "PRTE_MCA_hwloc_default_binding_policy" : "OMPI_MCA_hwloc_base_binding_policy"] = "none";
     if (!launch.find("mpi_yield_when_idle")) variables["OMPI_MCA_mpi_yield_when_idle"] = "1";
 }
@@ -59,6 +67,8 @@ MpiVariables variables_for_mpich(const MpiLaunch& launch) {
 
 MpiVariables variables_for(const MpiLaunch& launch, size_t home_cpus, bool may_spread) {
     const auto ranks = launch.local_ranks().value_or(0);
+    // It would refuse the number that --wide has told the user.
+    if (!ranks && may_spread && launch.apparent_ranks() > home_cpus) return oversubscription_for(launch);
     const bool spreads = may_spread && ranks > home_cpus;
     if (!spreads && ranks != 1) return {};
     if (launch.launcher() == Launcher::hydra) return variables_for_mpich(launch);
@@ -69,6 +79,17 @@ MpiVariables variables_for(const MpiLaunch& launch, size_t home_cpus, bool may_s
     if (!variables.empty()) choose_tcp_for_open_mpi(launch, variables);
     allow_more_ranks_than_cores(launch, variables);
     return variables;
+}
+
+std::optional<size_t> binding_to_relax(const MpiLaunch& launch, std::span<const std::string> words, size_t home_cpus) {
+    const auto* given = launch.find("-bind-to");
+    if (!given || launch.launcher() == Launcher::hydra || launch.apparent_ranks() <= home_cpus ||
+        given->value == "none" || given->value.contains(':'))
+        return std::nullopt;
+    auto word = std::ranges::find_if(words, [](const auto& each) { return each.contains("-bind-to"); });
+    if (word != words.end() && !word->contains('=')) ++word;
+    if (word == words.end() || !word->ends_with(given->value)) return std::nullopt;
+    return word - words.begin();
 }
 
 }  // namespace omx

@@ -28,6 +28,13 @@ bool may_pin(HomePid pid) {
     return sets_affinity(executable.get());
 }
 
+// R pins in a package, and OpenMP's library does if it is given the CPUs' numbers.
+bool may_pin_in_library(HomePid pid, const InitialStack& stack) {
+    return program_of(pid).ends_with("/exec/R") ||
+           std::ranges::any_of(std::array{"GOMP_CPU_AFFINITY", "OMP_PLACES"},
+                               [&](const char* name) { return stack.variable(name).has_value(); });
+}
+
 }  // namespace
 
 struct WidePrograms::Needs {
@@ -77,7 +84,8 @@ void WidePrograms::widen(const DeputyProcess& p, const Needs& needs, InitialStac
     if (sizes_pool && cpus && query == CpuQuery::none) return widening.preload(OMX_WIDE_ALL_BUT_THREAD_POOLS, cpus);
     if (sizes_pool && cpus) return widening.answer(query, cpus);
     // Another program may have counted for it. An interpreter may have its call in a library.
-    const bool pins = query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin(p.pid);
+    const bool pins =
+        query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin_in_library(p.pid, stack) || may_pin(p.pid);
     if (pins && most_cpus_ > cpu_count_of(HomeTid())) widening.preload(OMX_WIDE_NO_CODE, most_cpus_);
 }
 

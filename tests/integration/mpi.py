@@ -45,6 +45,8 @@ def case_programs_of_open_mpi_leave_home(ctx):
     mpi = Mpi(ctx, "openmpi")
     mpi.check("./ranks", 1, "apart")
     mpi.check("mpirun -np $(nproc) ./ranks", 2, "apart", "--wide")
+    many = os.cpu_count() + 1
+    mpi.check(f"mpirun --bind-to core -np {many} ./ranks", many, "apart", "--wide")
     mpi.check("mpirun --oversubscribe -np 2 ./ranks", 2, "shares")
     (mpi.work / ".openmpi").mkdir()
     (mpi.work / ".openmpi" / "mca-params.conf").write_text("btl = self,vader\n")
@@ -56,6 +58,7 @@ def case_programs_of_mpich_leave_home(ctx):
     mpi.check("./ranks", 1, "apart", LD_PRELOAD="libm.so.6")
     mpi.check("mpirun -np $(nproc) env ./ranks", 2, "apart", "--wide")
     mpi.check("mpirun -np 2 ./ranks", 2, "shares")
+    mpi.check("unshare -cn mpirun -np 2 ./ranks", 2, "shares", "--wide")
     mpi.check("./ranks", 1, "shares", UCX_TLS="self,sm")
     compile_ranks(ctx, "mpich", "-DWITH_WINDOW")
     mpi.check("mpirun -np 2 ./ranks", 2, "shares", "--wide")

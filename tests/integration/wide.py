@@ -2,6 +2,7 @@
 import os
 import shlex
 import shutil
+import subprocess
 
 from interface import Script
 from policy_rules import rule
@@ -93,6 +94,9 @@ def case_wide_lets_workers_pin_themselves(ctx):
     last = f"taskset -c {2 * OWN - 1}"
     prints(script, f"{last} {last} nproc; taskset -c 1023 true 2>/dev/null; echo $?",
            [1 if OWN > 1 else 2, 1], "--wide")
+    source = r'int main() { _Pragma("omp parallel num_threads(2)") __builtin_puts("pinned"); }'
+    subprocess.run(["cc", "-fopenmp", "-xc", "-", "-o", f"{ctx.stage.work}/omp"], input=source, text=True, check=True)
+    prints(script, f"GOMP_CPU_AFFINITY={2 * OWN - 1} ./omp", ["pinned"] * 2, "--wide")
 
 
 def case_wide_reaches_into_containers(ctx):

@@ -23,7 +23,7 @@ def test_task(n):
 R = """task <- compiler::cmpfun(function(n) { s <- 0; for (i in 1:1e7) s <- s + i %% n; s })
 print(unlist(parallel::mclapply(2:17, task, mc.cores = parallel::detectCores())))
 """
-JULIA = "println(pmap(n -> sum(i * i % n for i in 1:200_000_000), 2:17))\n"
+JULIA = "println(pmap(n -> sum(i * i % n for i in 1:50_000_000), 2:17))\n"
 SNAKEFILE = f"""rule all:
     input: expand("out-{{n}}", n={TASKS})
 rule task:

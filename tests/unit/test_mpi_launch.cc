@@ -39,15 +39,17 @@ TEST_CASE("an MPI job that fits at home or is not wide keeps its settings") {
     }
 }
 
-TEST_CASE("an MPI job with a host list is left alone") {
+TEST_CASE("an MPI job with a host list keeps its transport") {
     auto by_default = mpirun("-np 8 a");
     by_default.add_opaque_file("# No hosts.\n\n");
     CHECK(gets_tcp(by_default));
     by_default.add_opaque_file("node1 slots=8\n");
     for (const auto& launch :
-         {by_default, mpirun("-np 8 -H b,c a"), mpirun("--hostfile h -np 8 a"), mpirun("-np 8 a", {"SLURM_NODELIST=b"}),
-          mpirun("-f h -n 8 a", {}, Launcher::hydra), mpirun("-n 8 a", {"HYDRA_HOST_FILE=h"}, Launcher::hydra)})
+         {mpirun("-np 8 -H b,c a"), mpirun("--hostfile h -np 8 a"), mpirun("-f h -n 8 a", {}, Launcher::hydra),
+          mpirun("-n 8 a", {"HYDRA_HOST_FILE=h"}, Launcher::hydra)})
         CHECK(on_four_cpus(launch).empty());
+    for (const auto& launch : {by_default, mpirun("-np 8 a", {"SLURM_NODELIST=b"}), mpirun("--novel -np 8 a")})
+        CHECK(on_four_cpus(launch) == MpiVariables{{"OMPI_MCA_rmaps_base_oversubscribe", "1"}});
 }
 
 TEST_CASE("the user's MPI settings win") {
