@@ -14,10 +14,10 @@
 namespace omx {
 namespace {
 
-UniqueFd open_as_seen_by(HomePid pid, const std::string& path) {
+UniqueFd open_as_seen_by(HomePid pid, const std::string& path, mode_t needed = S_IRUSR) {
     auto ours = fmt::format("/proc/{}/{}/{}", pid.value, path.starts_with('/') ? "root" : "cwd", path);
     struct stat file{};
-    if (stat(ours.c_str(), &file) < 0 || !S_ISREG(file.st_mode)) return {};
+    if (stat(ours.c_str(), &file) < 0 || !S_ISREG(file.st_mode) || !(file.st_mode & needed)) return {};
     return UniqueFd(open(ours.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
 }
 
@@ -61,7 +61,7 @@ bool may_need_own_transport(HomePid pid, const MpiLaunch& launch, const std::str
                               value_in(launch, "-path"), program.contains('/') ? "" : value_in(launch, "PATH"));
     return std::ranges::any_of(std::views::split(search, ':'), [&](auto directory) {
         if (directory.empty()) return false;
-        auto file = open_as_seen_by(pid, std::filesystem::path(directory.begin(), directory.end()) / program);
+        auto file = open_as_seen_by(pid, std::filesystem::path(directory.begin(), directory.end()) / program, S_IXUSR);
         return file && needs_own_transport(file.get());
     });
 }

@@ -63,6 +63,8 @@ bool starts_ranks(std::string_view program) { return launcher_at(program) || pro
 
 MpiLaunch::MpiLaunch(Launcher launcher, Words arguments, Words environment) : launcher_(launcher) {
     for (const auto& variable : environment) assign(variable, Source::explicit_choice);
+    if (const auto* given = find(kMpichNoLocal); given && given->value == "1" && find(kMpichOverTcp))
+        parameters_.erase(kMpichNoLocal);
     if (launcher == Launcher::orte_daemon) {
         ranks_ = std::ranges::count(arguments, "--singleton-died-pipe") ? 1 : 0;
     } else if (!arguments.empty()) {
@@ -79,7 +81,10 @@ bool MpiLaunch::add_program(Words words) {
     if (!words.empty() && words[0] == "--") words = words.subspan(1);
     auto count = parameters_.extract("-n");
     if (words.empty() || !count) return false;
-    programs_.push_back(words[0]);
+    // If only some ranks of MPICH could load our library, they would hang at their end.
+    if (launcher_ == Launcher::hydra && !programs_.empty()) keep_transport();
+    constexpr size_t kMostWords = 16;
+    std::ranges::copy(words.first(std::min(words.size(), kMostWords)), std::back_inserter(programs_));
     std::string_view digits = count.mapped().value;
     uint16_t ranks = 0;
     bool is_number = std::from_chars(digits.begin(), digits.end(), ranks).ptr == digits.end();

@@ -37,6 +37,11 @@ void change_stack(HomePid pid, const std::function<void(InitialStack&)>& change)
     install_stack(tid, memory, *stack);
 }
 
+void remove_outer_settings(InitialStack& stack) {
+    if (stack.variable(kMpichOverTcp) && stack.variable(kMpichNoLocal) == "1") stack.remove_variable(kMpichNoLocal);
+    stack.remove_variable(kMpichOverTcp);
+}
+
 }  // namespace
 
 std::shared_ptr<void> MpiPrograms::prepare_for_exec(const DeputyProcess& p, std::function<void()> done) {
@@ -46,7 +51,6 @@ std::shared_ptr<void> MpiPrograms::prepare_for_exec(const DeputyProcess& p, std:
     auto launcher = launcher_at(program);
     if (!launcher) return nullptr;
     auto launch = std::make_shared<MpiLaunch>(*launcher, strings_of(p.pid, "cmdline"), strings_of(p.pid, "environ"));
-    if (!launch->local_ranks() && !launch->apparent_ranks()) return nullptr;
     auto read = [launch, program, pid = p.pid] { read_launch_files(pid, program, *launch); };
     auto finish = [this, launch, pid = p.pid, done = std::move(done)] {
         launches_[pid] = launch;
@@ -64,6 +68,7 @@ void MpiPrograms::set_up_launch(const DeputyProcess& p) {
     const auto home_cpus = scheduling->cpus.size();
     const bool may_spread = p.steering.is_wide && wide_.cpus_for(p) > 0;
     change_stack(p.pid, [&](InitialStack& stack) {
+        if (launch->launcher() == Launcher::hydra) remove_outer_settings(stack);
         for (const auto& [name, value] : variables_for(*launch, home_cpus, may_spread)) stack.set_variable(name, value);
         const auto words = stack.arguments();
         if (auto index = may_spread ? binding_to_relax(*launch, words, home_cpus) : std::nullopt)
@@ -77,6 +82,7 @@ void MpiPrograms::preload_library(const DeputyProcess& p) {
     if ((!is_mpich && !p.steering.is_wide) || p.steering.denies_paths) return;
     change_stack(p.pid, [&](InitialStack& stack) {
         bool needs_it = has_launcher(stack) ? stack.variable("PMI_FD") && stack.variable(kMpichOverTcp) : is_mpich;
+        needs_it &= !stack.variable("LD_TRACE_LOADED_OBJECTS");
         auto path = needs_it && may_get_files(p.pid) ? library_.path_for(p.pid) : std::nullopt;
         auto others = stack.variable("LD_PRELOAD");
         if (path) stack.set_variable("LD_PRELOAD", others ? fmt::format("{}:{}", *others, *path) : *path);

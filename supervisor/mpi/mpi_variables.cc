@@ -60,7 +60,7 @@ MpiVariables variables_for_mpich(const MpiLaunch& launch) {
             if (launch.find(prefix + name)) return {};
     // Intel MPI has a launcher of the same name.
     if (launch.must_keep_transport() || launch.has_any({"UCX_TLS", "UCX_NET_DEVICES", "I_MPI_ROOT"})) return {};
-    return {{"MPIR_CVAR_NOLOCAL", "1"}, {kMpichOverTcp, "1"}};
+    return {{kMpichNoLocal, "1"}, {kMpichOverTcp, "1"}};
 }
 
 }  // namespace

@@ -4,9 +4,6 @@
 
 namespace omx {
 
-// MPICH's launcher passes it on to the ranks that are to get loader/mpi/ucx_over_tcp.c.
-constexpr const char* kMpichOverTcp = "OMXSUP_MPICH_OVER_TCP";
-
 using MpiVariables = std::map<std::string, std::string>;
 
 // More ranks than `home_cpus` are prepared to spread if `may_spread`. No variable overrides a choice of the user.

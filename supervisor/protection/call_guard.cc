@@ -87,7 +87,7 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     if (!may_create && guest.mode != RecoverMode::always) return true;
     arena_.reset();
     auto call = decode_call(body, arena_);
-    if (!call || arena_.unusual || p.identity_changed) return false;
+    if (!call || arena_.unusual || (may_create && p.identity_changed)) return false;
     auto address = call->deputy[head.nr == SYS_openat ? 1 : 0];
     if (!address || address == arena_.bad_address().value) return false;
     std::string_view path(std::bit_cast<const char*>(address));
@@ -97,6 +97,7 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
                  : directory == AT_FDCWD ? fmt::format("/proc/{}/cwd", head.tid.value)
                                          : fmt::format("/proc/{}/fd/{}", head.tid.value, directory);
     auto seen = (std::filesystem::path(start) / path).string();
+    if (p.identity_changed && start.empty()) seen.insert(0, fmt::format("/proc/{}/root", head.tid.value));
     struct stat facts{};
     if (names_descriptor(path)) return false;
     MountView mounts(head.tid);

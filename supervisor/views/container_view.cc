@@ -48,6 +48,16 @@ std::optional<IdMap> id_map_of(HomeTid tid, const std::string& kind) {
     return map.is_empty() || is_ambiguous ? std::nullopt : std::optional(map);
 }
 
+// A script may mount something, run a program without privileges on it, and unmount it.
+bool has_ancestor_that_may_unmount(HomeTid tid, uint64_t mounts) {
+    while (tid.value > 0 && namespace_of(tid, "mnt") == mounts) {
+        const TaskStatus status(tid);
+        if (status.mask("CapPrm") >> CAP_SYS_ADMIN & 1) return true;
+        tid = HomeTid(static_cast<pid_t>(status.number("PPid").value_or(0)));
+    }
+    return false;
+}
+
 }  // namespace
 
 std::optional<ContainerView::Identity> ContainerView::Identity::of(HomeTid tid) {
@@ -60,7 +70,7 @@ std::optional<ContainerView::Identity> ContainerView::Identity::of(HomeTid tid) 
         !cached_statx(AT_FDCWD, fmt::format("/proc/{}/root", tid.value).c_str(), root))
         return std::nullopt;
     its.root_mount = root.stx_mnt_id, its.root_inode = root.stx_ino;
-    its.may_unmount = TaskStatus(tid).mask("CapPrm") >> CAP_SYS_ADMIN & 1;
+    its.may_unmount = has_ancestor_that_may_unmount(tid, its.mounts);
     return its;
 }
 

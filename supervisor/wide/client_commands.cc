@@ -56,8 +56,9 @@ std::optional<std::string> screen_session_for_work(CommandWords words, const std
 }
 
 bool gives_docker_work(CommandWords words) {
-    constexpr std::array kTakeValue{"-H", "--host",      "-c", "--context", "--config",
-                                    "-l", "--log-level", "-f", "--file",    "-p"};
+    constexpr std::array kTakeValue{
+        "-H",     "--host", "-c",        "--context",  "--config",      "-l", "--log-level", "-f",
+        "--file", "-p",     "--profile", "--env-file", "--project-name"};
     constexpr std::array kGroups{"docker", "container", "compose", "image", "buildx"};
     constexpr std::array kStartWork{"run", "exec", "start", "build", "up"};
     for (size_t i = 1; i < words.size(); i++) {

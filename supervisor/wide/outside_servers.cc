@@ -102,7 +102,8 @@ OutsideServer outside_server_of(HomePid pid, bool is_detached) {
     if (name == "tmux\n" && uses_outside_tmux(pid)) return tmux;
     if (name == "screen\n" && is_detached) return privileged_screen;
     if (name == "screen\n" && uses_outside_screen(pid)) return screen;
-    return name == "docker\n" && gives_docker_work(records_of(pid, "cmdline")) ? docker : none;
+    return (name == "docker\n" || name == "docker-compose\n") && gives_docker_work(records_of(pid, "cmdline")) ? docker
+                                                                                                               : none;
 }
 
 }  // namespace omx

@@ -26,10 +26,10 @@ def ids(): return os.getpid(), os.getppid(), pool.submit(threading.get_native_id
 
 
 class Contained(Evaluator):
-    def __init__(self, script, container, node):
+    def __init__(self, script, container, node, *options):
         self.script, self.ctx = script, script.ctx
         program = self.ctx.stage.reachable(SOURCE / "tests/programs/evaluates.py")
-        self.process = script.start("run", "--on", node.address, "--stats=stats", "--", *container,
+        self.process = script.start("run", "--on", node.address, "--stats=stats", *options, "--", *container,
                                     "/usr/bin/python3", program)
         self.pid = outer_pid(int(ask(self.ctx, self.process, "os.getpid()")), "python")
         self.does(HELPERS)
@@ -106,9 +106,10 @@ def case_imports_in_a_container_do_not_cost_a_round_trip_each(ctx):
         few, many = (stats_of(ctx, [*container, "/usr/bin/python3", "-SBc", code.format(imports)])["round_trips"]
                      for imports in (1, count))
         return many - few
-    in_image, outside, in_mounts = map(cost, (with_image(image), [], CONTAINERS["pids"]))
+    in_image, in_mounts = map(cost, (with_image(image), CONTAINERS["pids"]))
     ctx.expect(in_image < count, f"{count} imports from an image cost {in_image} round trips")
-    ctx.expect(in_mounts < outside + count, f"they cost {in_mounts} in a container, and {outside} outside")
+    # The user's own files are sent ahead only for a while. After that, three of an import's twelve calls reach home.
+    ctx.expect(in_mounts < 4 * count, f"{count} imports from a local mount cost {in_mounts} round trips")
 
 
 def case_a_containers_cache_shows_its_own_files_owners_and_mounts(ctx):
@@ -132,6 +133,24 @@ def case_a_containers_cache_shows_its_own_files_owners_and_mounts(ctx):
         subprocess.run(["nsenter", "--mount", f"--target={job.pid}", "mount", "-t", "tmpfs", "x", "/mnt"], check=True)
         job.always_gives("os.path.exists('/mnt/file')", False)
     job.has_opened_on_its_node()
+
+
+def case_a_script_can_unmount_what_its_unprivileged_guest_has_read(ctx):
+    steps = ("mount -t tmpfs x /mnt; echo -n text >/mnt/file; mkfifo go back; (<go; umount /mnt; echo -n $? >back) & "
+             'setpriv --inh-caps=-all --ambient-caps=-all "$@"; wait')
+    job = Contained(Script(ctx), ["unshare", "-cmpf", "--keep-caps", "sh", "-c", steps, "sh"], ctx.stage.node())
+    job.always_gives("cat('/mnt/file')", "text")
+    job.gives("open('go', 'w').close() or cat('back')", "0")
+    job.script.ends(job.process, 0, given=b"")
+
+
+def case_a_container_reads_files_on_its_node_under_recover_always(ctx):
+    script = Script(ctx)
+    path = users_file(ctx, "file", b"text")
+    job = Contained(script, CONTAINERS["pids"], script.node("alpha"), "--recover=always")
+    job.gives(f"cat('file') + cat('{path}')", "texttext")
+    script.is_at(job.pid, "alpha")
+    script.ends(job.process, 0, given=b"")
 
 
 def case_a_container_gets_no_cached_file_that_landlock_denies(ctx):

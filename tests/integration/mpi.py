@@ -59,9 +59,11 @@ def case_programs_of_mpich_leave_home(ctx):
     mpi.check("mpirun -np $(nproc) env ./ranks", 2, "apart", "--wide")
     mpi.check("mpirun -np 2 ./ranks", 2, "shares")
     mpi.check("unshare -cn mpirun -np 2 ./ranks", 2, "shares", "--wide")
+    mpi.check("mpirun -np 1 setpriv --nnp ./ranks : -np 1 ./ranks", 2, "shares", "--wide")
     mpi.check("./ranks", 1, "shares", UCX_TLS="self,sm")
     compile_ranks(ctx, "mpich", "-DWITH_WINDOW")
-    mpi.check("mpirun -np 2 ./ranks", 2, "shares", "--wide")
+    mpi.check("mpirun -np 2 nice ./ranks", 2, "shares", "--wide")
+    mpi.check("mpirun -np 1 sh -c 'mpirun -np 2 ./ranks'", 2, "shares")
 
 
 def case_mpi_ranks_that_compute_use_both_hosts(ctx):
