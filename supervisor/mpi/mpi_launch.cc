@@ -83,6 +83,9 @@ bool MpiLaunch::add_program(Words words) {
     if (words.empty() || !count) return false;
     // If only some ranks of MPICH could load our library, they would hang at their end.
     if (launcher_ == Launcher::hydra && !programs_.empty()) keep_transport();
+    if (words[0] == "env" || words[0].ends_with("/env"))
+        for (const auto& word : words)
+            if (word.contains('=') && !word.starts_with('-')) assign(word, Source::explicit_choice);
     constexpr size_t kMostWords = 16;
     std::ranges::copy(words.first(std::min(words.size(), kMostWords)), std::back_inserter(programs_));
     std::string_view digits = count.mapped().value;

@@ -87,11 +87,13 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     if (!may_create && guest.mode != RecoverMode::always) return true;
     arena_.reset();
     auto call = decode_call(body, arena_);
-    if (!call || arena_.unusual || (may_create && p.identity_changed)) return false;
+    if (!call || arena_.unusual) return false;
     auto address = call->deputy[head.nr == SYS_openat ? 1 : 0];
     if (!address || address == arena_.bad_address().value) return false;
     std::string_view path(std::bit_cast<const char*>(address));
     if (path == "/dev/null" || path == "/dev/urandom") return true;
+    // In a container an absolute link leads us to another file, which only the result shows.
+    if (p.identity_changed && ((flags & O_TRUNC) || (may_create && guest.mode == RecoverMode::always))) return false;
     auto directory = head.nr == SYS_openat ? static_cast<int>(head.args[0]) : AT_FDCWD;
     auto start = path.starts_with('/')   ? ""
                  : directory == AT_FDCWD ? fmt::format("/proc/{}/cwd", head.tid.value)

@@ -9,6 +9,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
+#include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "supervisor/host/file_lease.h"
 #include "supervisor/host/file_threads.h"
@@ -34,6 +35,20 @@ bool leads_to(const std::string& path, FileId id) {
     MountView mounts;
     struct stat facts{};
     return stat_local_file(path, facts, mounts) && FileId{facts.st_dev, facts.st_ino} == id;
+}
+
+int64_t listed_offset(FileHolder holder) {
+    constexpr std::string_view kLabel = "pos:";
+    auto info = read_proc_file(fmt::format("/proc/{}/fdinfo/{}", holder.pid.value, holder.fd));
+    return info.starts_with(kLabel) ? std::strtoll(&info[kLabel.size()], nullptr, 10) : -1;
+}
+
+// A sharer may hold the offset's lock while it waits for a page from a server of the job.
+bool may_seek_now(const TrackedOffset& offset) {
+    if (offset.served || !job_may_have_file_server()) return true;
+    auto copy = std::make_shared<UniqueFd>(fcntl(offset.file.get(), F_DUPFD_CLOEXEC, 0));
+    auto seek = [copy] { return lseek(std::exchange(*copy, {}).get(), 0, SEEK_CUR) < 0 ? "no" : "yes"; };
+    return ask_on_thread(HomeTid(getpid()), seek) == "yes";
 }
 
 struct Truncation {
@@ -76,12 +91,11 @@ bool AppendedFile::is_written_by_others() const {
     return watch->uses().is_written || fstat(path.get(), &facts) < 0 || facts.st_size != expected;
 }
 
-int64_t TrackedOffset::actual() const {
-    if (!served) return lseek(file.get(), 0, SEEK_CUR);
-    constexpr std::string_view kLabel = "pos:";
-    auto info = read_proc_file(fmt::format("/proc/{}/fdinfo/{}", served->pid.value, served->fd));
-    return info.starts_with(kLabel) ? std::strtoll(&info[kLabel.size()], nullptr, 10) : -1;
+int64_t offset_in(int file) {
+    return job_may_have_file_server() ? listed_offset({HomePid(getpid()), file}) : lseek(file, 0, SEEK_CUR);
 }
+
+int64_t TrackedOffset::actual() const { return served ? listed_offset(*served) : offset_in(file.get()); }
 
 // Such a seek asks no server, but the close of the copy does.
 int64_t TrackedOffset::seek(int64_t offset, int whence) const {
@@ -112,6 +126,8 @@ TrackedOffset* FileChanges::track_offset(UniqueFd file, std::optional<FileHolder
         return known.get();
     }
     added->original = added->expected = added->actual();
+    // /proc lists an offset even for a file that has none.
+    if (!may_seek_now(*added)) return nullptr;
     return added->original < 0 || offsets_.size() == kMostFiles ? nullptr
                                                                 : offsets_.emplace_back(std::move(added)).get();
 }
@@ -252,6 +268,8 @@ Status FileChanges::roll_back(const Borrow& borrow) {
     for (auto& sharer : sharers_)
         if (sharer.can_only_write) sharer.process = Sleeper(sharer.process.pid());
     if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
+    for (const auto& offset : offsets_)
+        if (offset->restore != Restore::never && !may_seek_now(*offset)) return fail(moved_by_others(*offset));
     std::vector<Truncation> truncations;
     for (auto& [id, file] : appended_) {
         if (file.is_kept || file.expected == file.original) continue;

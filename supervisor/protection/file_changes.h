@@ -18,6 +18,9 @@ struct BeforeCut {
     bool is_used_since = true;
 };
 
+// Of a local file. It never waits for a process that waits for a file server of the job.
+int64_t offset_in(int file);
+
 struct TrackedOffset {
     enum class Restore : uint8_t { must, if_undisturbed, never };
 

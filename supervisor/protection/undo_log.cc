@@ -8,6 +8,7 @@
 
 #include <filesystem>
 
+#include "loader/dump/original_files.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_status.h"
 #include "supervisor/base/spare_descriptors.h"
@@ -91,6 +92,8 @@ UndoLog::Obstacles UndoLog::obstacles(const Context& context) {
 
 bool UndoLog::rely_on_sharers(const Context& context, int number, int copy) {
     auto sleepers = context.sharers.find_sleepers({context.pid, number, copy, !context.must_be_certain}, context.scan);
+    // A sharer of a served file may sleep with the offset's lock, which a rollback cannot test there.
+    if (sleepers && !sleepers->empty() && is_path_only(copy) && job_may_have_file_server()) return false;
     if (sleepers) changes_.rely_on(*sleepers, copy);
     return sleepers.has_value();
 }
@@ -164,7 +167,9 @@ bool UndoLog::admit_close(const Context& context, int number, bool is_repeated) 
 
 bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& descriptor) {
     if (descriptor.is_new) return true;
-    if (descriptor.kind != Descriptor::Kind::file || job_may_have_file_server()) return false;
+    if (descriptor.kind != Descriptor::Kind::file) return false;
+    // At a rollback, a sharer could hold the offset's lock while it waits for a server that waits for us.
+    if (pending.is_repeated && job_may_have_file_server()) return false;
     if (!descriptor.offset) {
         auto number = static_cast<int>(pending.call.args[0]);
         auto copy = get_descriptor(context.pidfd, context.pid, number);
@@ -193,13 +198,12 @@ bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& 
     if (descriptor.is_rewritten) return false;
     const auto& call = pending.call;
     auto number = static_cast<int>(call.args[0]);
-    if (!descriptor.is_new && job_may_have_file_server()) return false;  // A sharer may hold its offset's lock.
     auto copy = context.must_be_certain ? UniqueFd() : get_descriptor(context.pidfd, context.pid, number);
     struct stat facts{};
     if (!copy || !cached_stat(copy.get(), facts) || !S_ISREG(facts.st_mode)) return false;
     bool is_positional = call.nr == SYS_pwrite64 || call.nr == SYS_pwritev;
     if (!(fcntl(copy.get(), F_GETFL) & O_APPEND))
-        pending.position = is_positional ? static_cast<int64_t>(call.args[3]) : lseek(copy.get(), 0, SEEK_CUR);
+        pending.position = is_positional ? static_cast<int64_t>(call.args[3]) : offset_in(copy.get());
     auto* appended = changes_.find(descriptor.id);
     if (pending.position != -1 && pending.position < (appended ? appended->original : facts.st_size)) return false;
     if (appended && appended->is_kept) return false;

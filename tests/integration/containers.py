@@ -68,6 +68,31 @@ def case_a_container_keeps_its_pids_through_moves_and_a_recovery(ctx):
         script.ends(job.process, 0, given=b"")
 
 
+def case_a_task_in_an_image_is_recovered_with_the_files_that_it_reads_and_appends_to(ctx):
+    script = Script(ctx)
+    node = script.node("alpha")
+    for name in "input", "log", "other":
+        users_file(ctx, name, b"12")
+    container = [*CONTAINERS["image"], "--bind", ".", "/mnt"]
+    job = Contained(script, container, node, "--recover=auto")
+    job.does("big = bytearray(os.urandom(64 << 20)); source, log = open('input', 'rb', 0), open('log', 'ab', 0)")
+    job.does("def wait(name):\n while not os.path.exists(name): libc.usleep(10000)")
+    job.process.stdin.write(b"[os.mkdir('ready'), wait('go'), big.reverse(), log.write(source.read(1)), "
+                            b"open('/mnt/other', 'ab', 0).write(b'3'), wait('stop')] and cat('log') + cat('other')\n")
+    job.process.stdin.flush()
+    work = pathlib.Path(ctx.stage.work)
+    wait_until(ctx, (work / "ready").exists, "it does not begin")
+    script.call("checkpoint", job.pid)
+    (work / "go").touch()
+    wait_until(ctx, lambda: (work / "other").stat().st_size == 3, "it does not append")
+    os.kill(*killer.tasks_on(node)[job.pid], signal.SIGKILL)
+    line = read_line(job.process.stderr.fileno(), 30)
+    ctx.expect(killer.RECOVERY_LINE.match(line), line)
+    (work / "stop").touch()
+    script.says(job.process, "121123")
+    script.ends(job.process, 0, given=b"")
+
+
 def case_containers_with_equal_pids_share_a_node_and_leave_nothing_there(ctx):
     script = Script(ctx)
     node = script.node("alpha")

@@ -54,6 +54,7 @@ TEST_CASE("an MPI job with a host list keeps its transport") {
 
 TEST_CASE("the user's MPI settings win") {
     CHECK_FALSE(gets_tcp(mpirun("--mca btl self,vader -np 8 a")));
+    CHECK_FALSE(gets_tcp(mpirun("-np 8 env OMPI_MCA_btl_tcp_if_exclude=docker0 a")));
     CHECK_FALSE(gets_tcp(mpirun("-x OMPI_MCA_pml=ucx -np 8 a")));
     CHECK_FALSE(gets_tcp(mpirun("-np 8 a", {"OMPI_MCA_btl_tcp_if_exclude=lo"})));
     CHECK(on_four_cpus(mpirun("-np 1 a", {"PMIX_MCA_gds=ds21"})).empty());
