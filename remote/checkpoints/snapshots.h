@@ -7,6 +7,7 @@
 #include <span>
 
 #include "loader/image/image.h"
+#include "remote/pids/pid_namespace.h"
 
 namespace omx {
 

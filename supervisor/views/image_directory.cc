@@ -35,7 +35,7 @@ std::optional<ToldName> ImageDirectory::Scan::examine(const std::string& name) c
     const UniqueFd file(openat(open->get(), name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
     struct statx place{};
     struct stat facts{};
-    if (!cached_statx(file.get(), "", place) || place.stx_mnt_id != mount || fstat(file.get(), &facts) < 0)
+    if (!file || !cached_statx(file.get(), "", place) || place.stx_mnt_id != mount || fstat(file.get(), &facts) < 0)
         return std::nullopt;
     if (S_ISLNK(facts.st_mode)) {
         std::array<char, PATH_MAX> target{};

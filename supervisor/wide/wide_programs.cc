@@ -30,9 +30,7 @@ bool may_pin(HomePid pid) {
 
 // R pins in a package, and OpenMP's library does if it is given the CPUs' numbers.
 bool may_pin_in_library(HomePid pid, const InitialStack& stack) {
-    return program_of(pid).ends_with("/exec/R") ||
-           std::ranges::any_of(std::array{"GOMP_CPU_AFFINITY", "OMP_PLACES"},
-                               [&](const char* name) { return stack.variable(name).has_value(); });
+    return program_of(pid).ends_with("/exec/R") || stack.variable("GOMP_CPU_AFFINITY");
 }
 
 }  // namespace
