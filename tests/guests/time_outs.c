@@ -61,9 +61,11 @@ static long by_semtimedop(void) {
 
 static long (*wait_in_handler)(void);
 static char said[200];
+static int lines[2];
 
 static void wait_and_note(const char *when, long (*wait)(void)) {
     long start = now_ms();
+    write(lines[1], &start, sizeof start);
     errno = 0;
     long result = wait();
     const char *error = result < 0 ? strerrorname_np(errno) : "no error";
@@ -83,7 +85,6 @@ static int reports[2];
 
 // A child waits, and is disturbed by these signals in turn.
 static void disturbed(const char *how, long (*wait)(void), void (*prepare)(long (*)(void)), int first, int second) {
-    int lines[2];
     pipe(lines);
     pid_t child = fork();
     if (child == 0) {
@@ -95,7 +96,10 @@ static void disturbed(const char *how, long (*wait)(void), void (*prepare)(long 
     close(lines[1]);
     pid_t disturber = fork();
     if (disturber == 0) {
-        guest_sleep_ms(DISTURBED_AFTER_MS);
+        long start = 0;       // On a busy machine the child may begin much later than this process.
+        read(lines[0], &start, sizeof start);
+        long left = start + DISTURBED_AFTER_MS - now_ms();
+        if (left > 0) guest_sleep_ms(left);
         kill(child, first);
         if (second) {
             guest_sleep_ms(50);
