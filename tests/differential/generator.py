@@ -46,7 +46,8 @@ class Generator:
             self.prelude[:0] = rollback_steps(random.Random(f"rollbacks {seed}"), self.file_system)
         if self.recover != "off" and seed % 4 == 3:
             self.prelude[:0] = checkpoint_steps(random.Random(f"checkpoints {seed}"), self.recover)
-        if seed % 6 == 1:
+        # The guest signals the outsider, which has no pid in a container with its own pids.
+        if seed % 6 == 1 and self.container in (None, "mounts"):
             self.prelude += busy_polls(random.Random(f"polls {seed}"))
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
