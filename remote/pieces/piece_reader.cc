@@ -1,4 +1,5 @@
 #include "remote/pieces/piece_reader.h"
+#include "protocol/base/present.h"
 
 namespace omx {
 
@@ -86,7 +87,7 @@ void PieceReader::on_cache() {
         return true;
     };
     hooks_.before_cached_data();
-    for (bool has_more = true; cache_ && has_more; has_more = cache_ && cache_->has_buffered_frame()) {
+    for (bool has_more = true; cache_ && has_more; has_more = cache_ && present(cache_).has_buffered_frame()) {
         auto received = cache_->receive();
         const auto frame = received.value_or(std::nullopt);
         if (!received || (frame && !codec::for_each<FromCache>(frame->body, on_message))) lose_cache();

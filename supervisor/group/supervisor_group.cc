@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 
 #include "loader/os/task_status.h"
+#include "protocol/base/present.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 
@@ -145,7 +146,7 @@ void SupervisorGroup::on_channel_end(SupervisorId id) {
     hooks_.on_end(id);
     if (is_leader() && table_) {
         if (!rows()[id].is_running()) accept({.from = id, .body = Started{.error = "its supervisor has ended"}});
-        table_->release(id);
+        present(table_).release(id);
     }
     std::erase_if(unconfirmed_, [&](const auto& each) {
         bool is_lost = !is_leader() || each.second.to == id;

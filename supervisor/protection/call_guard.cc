@@ -142,7 +142,7 @@ bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head,
     if (!may_overtake_output(p, guest, head, kind)) return false;
     if (kind == CallClass::unrelated || kind == CallClass::repeatable || kind == CallClass::makes_thread) return true;
     if (kind == CallClass::waits) return guest.mode != RecoverMode::always;
-    auto& epoch = *guest.epoch;
+    auto& epoch = present(guest.epoch);
     if (head.nr == SYS_rt_sigaction) return admit_action(guest, static_cast<int>(head.args[0]));
     if (kind == CallClass::barrier || p.shares_descriptors || epoch.checkpoint.calls.has_far_reaching_call())
         return false;

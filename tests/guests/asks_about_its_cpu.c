@@ -45,7 +45,7 @@ static void tell_avx2(int stands_in) {
     sigaddset(&faults, SIGSEGV);
     signal(SIGSEGV, on_fault);
     sigprocmask(SIG_BLOCK, &faults, NULL);
-    if (stands_in)
+    if (stands_in)  // NOLINT(bugprone-branch-clone): the instructions differ.
         __asm__ volatile(".byte 0xf4, 0xa2" : "+a"(a), "=b"(b), "+c"(c), "=d"(d));
     else
         __asm__ volatile("cpuid" : "+a"(a), "=b"(b), "+c"(c), "=d"(d));

@@ -6,7 +6,8 @@ static int from, to;
 
 static void copy(int most) {
     int record[words];
-    while (most-- > 0 && read(from, record, sizeof record) == sizeof record) write(to, record, sizeof record);
+    const ssize_t bytes = sizeof record;
+    while (most-- > 0 && read(from, record, bytes) == bytes) write(to, record, bytes);
 }
 
 static void* copy_some(void* unused) {

@@ -40,7 +40,7 @@ vm_requirements=(
     openssh-client:program:ssh
 )
 lint_requirements=(
-    'clang-format-19:program:clang-format-19|clang-format' 'clang-tidy-19:program:clang-tidy-19|clang-tidy'
+    'clang-format-19:program:clang-format-19|clang-format'
     flake8:program:flake8 mypy:program:mypy shellcheck:program:shellcheck git:program:git
 )
 
@@ -120,10 +120,17 @@ require() {
 # It is a package of its own in Debian 13, and before that only another name of binutils.
 has_program ld.gold || test_requirements+=(binutils-gold:program:ld.gold)
 
+# Not every system offers the fast release.
+require_clang_tidy() {
+    local version=19
+    [ -z "$(offered_version clang-tidy-22)" ] || version=22
+    require "clang-tidy-$version:program:clang-tidy-22|clang-tidy-19|clang-tidy"
+}
+
 # require_for COMMAND: gets all that this command of ./dev needs.
 require_for() {
     case $1 in
-        lint) require "${lint_requirements[@]}" ;;
+        lint) require "${lint_requirements[@]}" && require_clang_tidy ;;
         package) require "${build_requirements[@]}" "${package_requirements[@]}" ;;
         soak) require "${build_requirements[@]}" "${test_requirements[@]}" "${soak_requirements[@]}" ;;
         test) require "${build_requirements[@]}" "${test_requirements[@]}" ;;

@@ -7,7 +7,8 @@ import tempfile
 import unittest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-LINTERS = "clang-format-19", "clang-tidy-19", "flake8", "mypy", "shellcheck"
+TIDY = "clang-tidy-22" if shutil.which("clang-tidy-22") else "clang-tidy-19"
+LINTERS = "clang-format-19", TIDY, "flake8", "mypy", "shellcheck"
 
 
 class InDirectory(unittest.TestCase):
@@ -53,8 +54,8 @@ class Lint(InDirectory):
     def test_each_linter_rejects_its_mistake_and_nothing_else(self):
         mistakes = {
             ("clang-format-19", "policy/spaces.h"): "int  twice(int value);\n",
-            ("clang-tidy-19", "protocol/same.cc"): "bool same(int value) { return value == value; }\n",
-            ("clang-tidy-19", "tests/guests/same.c"): "int same(int value) { return value == value; }\n",
+            (TIDY, "protocol/same.cc"): "bool same(int value) { return value == value; }\n",
+            (TIDY, "tests/guests/same.c"): "int same(int value) { return value == value; }\n",
             ("flake8", "tests/unused.py"): "import os\n",
             ("mypy", "examples/untyped.py"): "def twice(value):\n    return 2 * value\n",
             ("shellcheck", "examples/no suffix"): "#!/bin/sh\nrm $1\n",
