@@ -37,12 +37,11 @@ std::vector<std::string_view> lines_with_settings(std::string_view text) {
 }
 
 unsigned apparent_ranks_in(std::span<const std::string> words) {
-    constexpr std::array kNameHosts{"-H", "-host", "-hostfile", "-machinefile", "-rankfile", "-rf"};
     unsigned ranks = 0;
     for (size_t i = 0; i + 1 < words.size(); i++) {
         std::string_view option = words[i], value = words[i + 1];
         option.remove_prefix(option.starts_with("--") ? 1 : 0);
-        if (std::ranges::count(kNameHosts, option) || strcasestr(words[i].c_str(), "noover")) return 0;
+        if (strcasestr(words[i].c_str(), "noover")) return 0;
         if (!ranks && (option == "-n" || option == "-np")) std::from_chars(value.begin(), value.end(), ranks);
     }
     return ranks;
