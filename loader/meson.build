@@ -33,10 +33,10 @@ vdso = custom_target('vdso.so', input: ['vdso/vdso.c', 'vdso/note.S', 'vdso/wait
     '-Wl,-z,max-page-size=4096', '-Wl,-z,noseparate-code', '-Wl,-T,' + meson.current_source_dir() / 'vdso/vdso.ld',
     '-o', '@OUTPUT@', '@INPUT@'])
 
-# It is preloaded into programs with any version of glibc. Linking it with this machine's would bind it to that version.
+# It is preloaded into programs with musl or any glibc. Linking it with this machine's would bind it to that version.
 wide = custom_target('wide.so', output: 'wide.so',
-  input: ['wide/affinity.c', 'wide/counts.c', 'wide/hidden_function.c', 'wide/settings.c'],
-  depend_files: files('wide/library.h', 'wide/wide.h', 'stub/calls.h'),
+  input: ['wide/affinity.c', 'wide/counts.c', 'wide/hidden_function.c', 'wide/python.c', 'wide/settings.c'],
+  depend_files: files('wide/library.h', 'wide/wide.h', 'wide/adapt_dask.py', 'wide/adapt_psutil.py', 'stub/calls.h'),
   command: meson.get_compiler('c').cmd_array() + c_warnings + ['-std=c11', '-O2',
     '-fPIC', '-shared', '-s', '-fvisibility=hidden', '-fno-stack-protector', '-Wl,-z,noseparate-code',
     '-nostdlib', '-Wl,-z,initfirst', '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])

@@ -16,7 +16,7 @@ supervisor_sources = [
   'host/cache_directory.cc', 'host/file_lease.cc', 'host/file_threads.cc', 'host/program_traits.cc', 'host/self_spawn.cc',
   'host/report_file.cc', 'host/unnamed_file.cc',
   'host/inotify.cc', 'host/task_origins.cc',
-  'host/late_messages.cc', 'host/served_file.cc', 'host/served_programs.cc', 'host/tracee_memory.cc', 'calls/served_pages.cc',
+  'host/late_messages.cc', 'host/served_file.cc', 'host/pinning_calls.cc', 'host/served_programs.cc', 'host/tracee_memory.cc', 'calls/served_pages.cc',
   'fs/file_lookups.cc', 'lifecycle/deferred_stops.cc',
   'calls/deputy_area.cc', 'calls/deputy_call.cc', 'calls/descriptors.cc', 'calls/direct.cc', 'calls/divisible_calls.cc',
   'calls/interrupted_calls.cc', 'calls/long_writes.cc', 'calls/missing_descriptors.cc',
@@ -47,7 +47,8 @@ supervisor_sources = [
   'mm/copy_guard.cc', 'mm/deputy_mappings.cc', 'mm/file_recalls.cc', 'mm/large_mappings.cc', 'mm/memory_checks.cc',
   'mm/remap.cc', 'mm/room_waits.cc', 'mm/shared_mappings.cc',
   'wide/client_commands.cc', 'wide/escape_notices.cc', 'wide/initial_stack.cc', 'wide/library_file.cc',
-  'wide/memory_files.cc', 'wide/outside_servers.cc', 'wide/pool_commands.cc', 'wide/wide_programs.cc', 'wide/widening.cc',
+  'wide/exec_additions.cc', 'wide/static_pinning.cc',
+  'wide/outside_servers.cc', 'wide/pool_commands.cc', 'wide/wide_programs.cc', 'wide/widening.cc',
   'families/family_store.cc', 'families/family_stores.cc', 'families/inherited_pages.cc',
   'mpi/launch_files.cc', 'mpi/mpi_launch.cc', 'mpi/mpi_programs.cc', 'mpi/mpi_symbols.cc', 'mpi/mpi_variables.cc',
   'repeats/file_calls.cc', 'repeats/progress_outputs.cc', 'repeats/repeats.cc',
@@ -103,7 +104,7 @@ units = []
 foreach folder, includes : folders
   units += configure_file(input: unity_template, output: 'all_' + folder + '.cc', configuration: {'includes': includes})
 endforeach
-supervisor_lib = static_library('supervisor', units, node_unit, version, 'calls/blob.S', 'tripwires/checks.S',
+supervisor_lib = static_library('supervisor', units, node_unit, version, 'calls/blob.S', 'tripwires/checks.S', 'wide/pinning.S',
   cpp_args: unity_arguments,
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])
 supervisor_dep = declare_dependency(link_with: supervisor_lib, dependencies: [remote_dep, loader_dep, policy_dep, protocol_dep])

@@ -52,6 +52,7 @@ static void remember_choice(size_t bytes, const cpu_set_t* set) {
 EXPORTED int sched_getaffinity(pid_t pid, size_t bytes, cpu_set_t* set) {
     if (read_affinity(pid, bytes, set) < 0) return -1;
     if (!is_shown_cluster(CALLER) || (!is_this_thread(pid) && pid != getpid())) return 0;
+    adapt_python_packages(CALLER);
     cpu_set_t real = in_usual_size(bytes, set);
     bool has_chosen = CPU_EQUAL(&real, &granted);
     if (!has_chosen && !CPU_EQUAL(&real, &settings.own)) return 0;

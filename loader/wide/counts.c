@@ -18,6 +18,7 @@ static PER_THREAD bool is_in_octaves_nproc;
 struct search {
     ElfW(Addr) address;
     const char* path;
+    unsigned objects;
 };
 
 static int match_object(struct dl_phdr_info* object, size_t size, void* data) {
@@ -26,18 +27,21 @@ static int match_object(struct dl_phdr_info* object, size_t size, void* data) {
     for (int i = 0; i < object->dlpi_phnum; i++) {
         const ElfW(Phdr)* part = &object->dlpi_phdr[i];
         if (part->p_type == PT_LOAD && search->address - object->dlpi_addr - part->p_vaddr < part->p_memsz)
-            search->path = object->dlpi_name;
+            search->path = search->objects ? object->dlpi_name : "";
     }
+    search->objects++;
     return search->path != NULL;
 }
 
-// The name is empty for the program itself.
+// The name is empty for the program itself, which comes first.
 static const char* file_name_at(void* address) {
-    struct search search = {(ElfW(Addr))address, NULL};
+    struct search search = {(ElfW(Addr))address, NULL, 0};
     if (!dl_iterate_phdr(match_object, &search)) return "generated code";
     const char* slash = strrchr(search.path, '/');
     return slash ? slash + 1 : search.path;
 }
+
+bool are_in_one_file(void* code, void* other_code) { return strcmp(file_name_at(code), file_name_at(other_code)) == 0; }
 
 static bool is_among(const char* name, const char* const* parts) {
     for (; *parts; parts++)
@@ -54,6 +58,8 @@ bool is_shown_cluster(void* caller) {
 
 static long sysconf_for(int name, void* caller) {
     bool counts_cpus = name == _SC_NPROCESSORS_ONLN || name == _SC_NPROCESSORS_CONF;
+    // psutil asks for the clock's rate when it is imported.
+    if (counts_cpus || name == _SC_CLK_TCK) adapt_python_packages(caller);
     long real = real_sysconf(name);
     return counts_cpus && real < settings.cpus && is_shown_cluster(caller) ? settings.cpus : real;
 }

@@ -44,6 +44,7 @@ static void choose_shown_cpus(void) {
 
 __attribute__((constructor)) static void take_settings(int count, char** arguments, char** environment) {
     (void)count, (void)arguments;
+    // musl passes no arguments, and glibc has not set `environ` yet.
     const char* text = remove_our_entries(environ ? environ : environment);
     if (!text) return;
     unsigned cpus = take_number(&text);

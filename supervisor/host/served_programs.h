@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "protocol/base/types.h"
+#include "supervisor/host/pinning_calls.h"
 
 namespace omx {
 
@@ -20,6 +21,7 @@ struct ServedProgram {
     bool reads_usage = true, reads_processes = true;
     bool uses_libuv = false, holds_libuv = false;
     bool sets_affinity = false;
+    FileOffsets pinning_calls;
     bool is_plain_mpich = false;
     bool has_capabilities = false, is_on_nosuid_mount = false;
     SanitizerKind sanitizer = SanitizerKind::none;

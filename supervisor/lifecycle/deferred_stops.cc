@@ -32,6 +32,7 @@ ServedProgram read_served_program(HomePid pid) {
     add_program_traits(file.get(), program);
     add_libuv(file.get(), program);
     program.sets_affinity = sets_affinity(file.get());
+    program.pinning_calls = pinning_calls_in(file.get());
     program.is_plain_mpich = is_plain_mpich_program(file.get());
     return program;
 }
@@ -73,16 +74,21 @@ bool DeferredStops::defers(HomeTid tid, int status) {
 
 bool DeferredStops::read_program(HomePid pid, uint64_t number) {
     struct stat file{};
-    if (auto known = served_program_of(pid); !known || known->is_read) return false;
+    const bool is_wide = table_.process(pid)->steering.is_wide;
+    auto known = served_program_of(pid);
+    if (!known || (known->is_read && (!is_wide || known->pinning_calls.empty()))) return false;
     if (!cached_stat(fmt::format("/proc/{}/exe", pid.value), file)) return false;
-    auto program = std::make_shared<ServedProgram>();
+    auto program = std::make_shared<ServedProgram>(*known);
+    auto read = [program, pid, is_wide] {
+        if (!program->is_read) *program = read_served_program(pid);
+        if (is_wide) copy_pages_of_pinning_calls(pid, program->pinning_calls);
+    };
     auto finish = [this, program, pid, number] {
         const HomeTid tid(pid.value);
         if (is_held(tid, number) && has_put_back_stop(tid)) remember_served_program(pid, *program);
         on_work_done(tid, number);
     };
-    return FileThreads::of_this_process().run(
-        file.st_dev, [program, pid] { *program = read_served_program(pid); }, finish);
+    return FileThreads::of_this_process().run(file.st_dev, read, finish);
 }
 
 bool DeferredStops::is_held(HomeTid tid, uint64_t number) const {

@@ -83,7 +83,7 @@ void MpiPrograms::preload_library(const DeputyProcess& p) {
     change_stack(p.pid, [&](InitialStack& stack) {
         bool needs_it = has_launcher(stack) ? stack.variable("PMI_FD") && stack.variable(kMpichOverTcp) : is_mpich;
         needs_it &= !stack.variable("LD_TRACE_LOADED_OBJECTS");
-        auto path = needs_it && may_get_files(p.pid) ? library_.path_for(p.pid) : std::nullopt;
+        auto path = needs_it && may_get_glibc_library(p.pid) ? library_.path_for(p.pid) : std::nullopt;
         auto others = stack.variable("LD_PRELOAD");
         if (path) stack.set_variable("LD_PRELOAD", others ? fmt::format("{}:{}", *others, *path) : *path);
     });

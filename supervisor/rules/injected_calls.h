@@ -17,13 +17,14 @@ public:
     InjectedCalls(const InjectedCalls&) = delete;
     InjectedCalls& operator=(const InjectedCalls&) = delete;
 
-    Result<int> make(const char* name, uint64_t nr, uint64_t first, uint64_t second = 0, uint64_t third = 0) {
+    Result<int> make(const char* name, uint64_t nr, uint64_t first, uint64_t second = 0, uint64_t third = 0,
+                     uint64_t fourth = 0) {
         auto call = before_;
         call.rip = instruction_, call.orig_rax = ~uint64_t{0};
-        call.rax = nr, call.rdi = first, call.rsi = second, call.rdx = third, call.r10 = call.r8 = 0;
+        call.rax = nr, call.rdi = first, call.rsi = second, call.rdx = third, call.r10 = fourth, call.r8 = call.r9 = 0;
         is_alive_ = is_alive_ && injector_.make_call(tid_, call) && tracee::registers(tid_, call);
-        int result = is_alive_ ? static_cast<int>(call.rax) : -ESRCH;
-        return result < 0 ? fail_errno(name, -result) : Result<int>(result);
+        auto result = is_alive_ ? static_cast<int64_t>(call.rax) : -ESRCH;
+        return result < 0 ? fail_errno(name, static_cast<int>(-result)) : Result<int>(static_cast<int>(result));
     }
     [[nodiscard]] bool is_alive() const { return is_alive_; }
     [[nodiscard]] uint64_t stack() const { return before_.rsp; }

@@ -1,5 +1,6 @@
 #include "supervisor/wide/wide_programs.h"
 
+#include <elf.h>
 #include <fcntl.h>
 #include <sched.h>
 
@@ -55,22 +56,22 @@ JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& ju
     p.steering.is_wide = rules.is_wide.value_or(was_wide || has_variable);
     if (!stack) return stop;
 
-    MemoryFiles files(injector_, p.pid, stop);
+    ExecAdditions additions(injector_, p.pid, stop);
     if (p.steering.is_wide) {
         const auto query = cpu_query_of(program, stack->arguments());
         const Needs needs{.query = query,
                           .sizes_pool = rules.sizes_pool.value_or(query != CpuQuery::none),
                           .may_leave = judged.reason.empty(),
                           .gets_variable = has_variable || !was_wide};
-        widen(p, needs, *stack, files);
+        widen(p, needs, *stack, additions);
     } else {
         stack->remove_variable(kCpusVariable);
     }
-    if (files.stop() != JobPolicy::AfterExec::gone) install_stack(tid, memory, *stack);
-    return files.stop();
+    if (additions.stop() != JobPolicy::AfterExec::gone) install_stack(tid, memory, *stack);
+    return additions.stop();
 }
 
-void WidePrograms::widen(const DeputyProcess& p, const Needs& needs, InitialStack& stack, MemoryFiles& files) {
+void WidePrograms::widen(const DeputyProcess& p, const Needs& needs, InitialStack& stack, ExecAdditions& additions) {
     const auto [query, sizes_pool, may_leave, gets_variable] = needs;
     // Other programs do not wait for the daemon again.
     if (sizes_pool || next_listing_ == 0) list_nodes(p);
@@ -78,13 +79,17 @@ void WidePrograms::widen(const DeputyProcess& p, const Needs& needs, InitialStac
     const auto cpus = may_leave ? cpus_by_last_list(p) : 0, own = cpu_count_of(HomeTid(p.pid.value));
     if (gets_variable) stack.set_variable(kCpusVariable, std::to_string(cpus ? cpus : own));
 
-    Widening widening(p.pid, stack, p.steering.denies_paths ? nullptr : &library_, files);
+    const bool has_added_cpus = most_cpus_ > cpu_count_of(HomeTid());
+    if (has_added_cpus && !stack.auxiliary(AT_BASE)) static_pinning_.allow(p.pid, most_cpus_, additions);
+    if (additions.stop() == JobPolicy::AfterExec::gone) return;
+
+    Widening widening(p.pid, stack, p.steering.denies_paths ? nullptr : &library_, additions);
     if (sizes_pool && cpus && query == CpuQuery::none) return widening.preload(OMX_WIDE_ALL_BUT_THREAD_POOLS, cpus);
     if (sizes_pool && cpus) return widening.answer(query, cpus);
     // Another program may have counted for it. An interpreter may have its call in a library.
     const bool pins =
         query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin_in_library(p.pid, stack) || may_pin(p.pid);
-    if (pins && most_cpus_ > cpu_count_of(HomeTid())) widening.preload(OMX_WIDE_NO_CODE, most_cpus_);
+    if (pins && has_added_cpus) widening.preload(OMX_WIDE_NO_CODE, most_cpus_);
 }
 
 unsigned WidePrograms::cpus_for(const DeputyProcess& p) {

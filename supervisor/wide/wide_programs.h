@@ -5,11 +5,12 @@
 #include "protocol/cluster/daemon_messages.h"
 #include "supervisor/rules/job_policy.h"
 #include "supervisor/wide/library_file.h"
+#include "supervisor/wide/static_pinning.h"
 
 namespace omx {
 
 class InitialStack;
-class MemoryFiles;
+class ExecAdditions;
 class SupervisorGroup;
 
 class WidePrograms {
@@ -24,7 +25,7 @@ public:
 
 private:
     struct Needs;
-    void widen(const DeputyProcess&, const Needs&, InitialStack&, MemoryFiles&);
+    void widen(const DeputyProcess&, const Needs&, InitialStack&, ExecAdditions&);
     void list_nodes(const DeputyProcess&);
     unsigned cpus_by_last_list(const DeputyProcess&);
     unsigned cpus_of_job(const DeputyProcess&);
@@ -35,6 +36,7 @@ private:
     JobPolicy& policy_;
 
     LibraryFile library_{"wide-", wide_library()};
+    StaticPinning static_pinning_;
     std::vector<NodeRow> nodes_;
     double next_listing_ = 0;
     unsigned most_cpus_ = 0;  // A script may have counted before a node left.

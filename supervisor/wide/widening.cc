@@ -1,8 +1,7 @@
 #include "supervisor/wide/widening.h"
 
+#include <elf.h>
 #include <fmt/ranges.h>
-
-#include <algorithm>
 
 #include "loader/blobs.h"
 #include "loader/os/cpu_usage.h"
@@ -12,11 +11,16 @@
 namespace omx {
 namespace {
 
-bool has_glibc(HomePid pid) {
-    return std::ranges::any_of(maps_of(pid), [](const MapsEntry& mapping) {
+enum class DynamicLibc : uint8_t { unknown, glibc, musl };
+
+DynamicLibc dynamic_libc_of(HomePid pid) {
+    for (const auto& mapping : maps_of(pid)) {
         auto name = file_name_of(mapping.path);
-        return name.starts_with("ld-linux-x86-64") || name.starts_with("ld-2.");
-    });
+        if (name.starts_with("ld-linux-x86-64") || name.starts_with("ld-2.")) return DynamicLibc::glibc;
+        if (name.starts_with("ld-musl-") || (name == "libc.so" && mapping.path.contains("musl")))
+            return DynamicLibc::musl;
+    }
+    return DynamicLibc::unknown;
 }
 
 // A profile of AppArmor or SELinux may deny it any file of ours.
@@ -32,8 +36,16 @@ bool writes_to_pipe(HomePid pid) {
 
 }  // namespace
 
-// The tools of a system without glibc could not pin anything to the added CPUs, so its grep does not count them either.
-bool may_get_files(HomePid pid) { return has_glibc(pid) && has_our_security_label(pid); }
+bool may_get_glibc_library(HomePid pid) {
+    return dynamic_libc_of(pid) == DynamicLibc::glibc && has_our_security_label(pid);
+}
+
+bool Widening::may_get_files() const {
+    const auto libc = dynamic_libc_of(pid_);
+    // musl heeds only the first LD_PRELOAD, and its loader as a command is ldd.
+    const bool suits_musl = libc == DynamicLibc::musl && !stack_.variable("LD_PRELOAD") && stack_.auxiliary(AT_BASE);
+    return (libc == DynamicLibc::glibc || suits_musl) && has_our_security_label(pid_);
+}
 
 void Widening::answer(CpuQuery query, unsigned cpus) {
     switch (query) {
@@ -79,15 +91,15 @@ void Widening::answer_julia(unsigned cpus) {
 }
 
 void Widening::replace_cpuinfo(unsigned cpus) {
-    if (!may_get_files(pid_)) return;
-    if (auto file = files_.give(widened_cpuinfo(read_proc_file("/proc/cpuinfo"), cpus)))
+    if (!may_get_files()) return;
+    if (auto file = additions_.give_file(widened_cpuinfo(read_proc_file("/proc/cpuinfo"), cpus)))
         stack_.set_argument(stack_.arguments().size() - 1, file->path);
 }
 
 void Widening::preload(unsigned audience, unsigned cpus) {
-    if (!may_get_files(pid_) || stack_.variable("LD_TRACE_LOADED_OBJECTS")) return;
+    if (!may_get_files() || stack_.variable("LD_TRACE_LOADED_OBJECTS")) return;
     auto path = library_ ? library_->path_for(pid_) : std::nullopt;
-    auto file = path ? MemoryFiles::File{.path = *path} : files_.give(text_of_library(wide_library()));
+    auto file = path ? ExecAdditions::File{.path = *path} : additions_.give_file(text_of_library(wide_library()));
     if (!file) return;
     auto others = stack_.variable("LD_PRELOAD");
     stack_.append_variable("LD_PRELOAD", others ? fmt::format("{}:{}", *others, file->path) : file->path);

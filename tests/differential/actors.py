@@ -19,7 +19,9 @@ GATES = {"first": 11, "second": 12}
 
 PROGRAM = r'''
 const char status[] = "status=0";
-__asm__(".text; .globl _start; _start: movzbl status+7, %edi; sub $'0', %edi; mov $231, %eax; syscall");
+// A wide job patches the call of sched_setaffinity, which must still refuse an empty set.
+__asm__(".text; .globl _start; _start: push $0; xor %edi, %edi; mov $8, %esi; mov %rsp, %rdx; mov $203, %eax; syscall;"
+        "movzbl status+7, %edi; lea 22-'0'(%rdi,%rax), %edi; mov $231, %eax; syscall");
 '''
 
 

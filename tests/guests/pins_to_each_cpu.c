@@ -18,12 +18,14 @@ int main(int count, char** words) {
     for (int cpu = 0; cpu < cpus; cpu++) {
         CPU_ZERO(&one);
         CPU_SET(cpu, &one);
+#ifdef __GLIBC__
         pthread_t thread;
         pthread_attr_t attributes;
         pthread_attr_init(&attributes);
         pthread_attr_setaffinity_np(&attributes, sizeof one, &one);
         if (pthread_create(&thread, &attributes, check_pinned, "attributes") != 0) return 1;
         pthread_join(thread, NULL);
+#endif
         if (pthread_setaffinity_np(pthread_self(), sizeof one, &one) != 0) return 2;
         check_pinned("pthread_setaffinity_np");
         sched_setaffinity(0, sizeof all, &all);

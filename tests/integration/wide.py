@@ -1,5 +1,7 @@
 """What programs see of the cluster's CPUs, with --wide and without it."""
+import json
 import os
+import pathlib
 import shlex
 import shutil
 import subprocess
@@ -7,7 +9,9 @@ import subprocess
 from interface import Script
 from policy_rules import rule
 from refused_moves import cluster_of_two
+from served_home import ServedHome
 
+TESTS = pathlib.Path(__file__).parent.parent
 OWN = len(os.sched_getaffinity(0))
 # Commands that size a pool of processes, by the program that each needs.
 POOLS = {
@@ -97,6 +101,49 @@ def case_wide_lets_workers_pin_themselves(ctx):
     source = r'int main() { _Pragma("omp parallel num_threads(2)") __builtin_puts("pinned"); }'
     subprocess.run(["cc", "-fopenmp", "-xc", "-", "-o", f"{ctx.stage.work}/omp"], input=source, text=True, check=True)
     prints(script, f"GOMP_CPU_AFFINITY={2 * OWN - 1} ./omp", ["pinned"] * 2, "--wide")
+
+
+def build_pinning_program(path, *compiler):
+    subprocess.run([*compiler, "-pthread", TESTS / "guests/pins_to_each_cpu.c", "-o", path], check=True)
+
+
+def case_wide_lets_static_and_musl_programs_pin_themselves(ctx):
+    script = Script(ctx)
+    cluster_of_two(ctx, script)
+    for compiler in ["cc", "-static"], ["cc", "-static-pie"], ["musl-gcc", "-static"], ["musl-gcc"]:
+        build_pinning_program(f"{ctx.stage.work}/pins", *compiler)
+        native = answer(script, "./pins", "--home")
+        prints(script, "./pins $(nproc); ./pins 1024 || echo refused", [native, "refused"], "--wide")
+        prints(script, f"until [ $(nproc) = {2 * OWN} ]; do :; done; ./pins $(nproc)", [native],
+               "--wide", "--on", "alpha,beta")
+    prints(script, "cp pins nproc; ./nproc", [2 * OWN], "--wide")
+    shows = f"taskset {1 << 2 * OWN - 1:x} grep Cpus_allowed_list /proc/self/status"
+    prints(script, f"busybox {shows}", answer(script, shows, "--wide").split(), "--wide")
+
+
+def case_wide_lets_a_served_static_program_pin_itself(ctx):
+    with ServedHome(ctx) as home:
+        cluster_of_two(ctx, home.script)
+        build_pinning_program(home.disk / "pins", "cc", "-static")
+        prints(home.script, f"{home.path}/pins $(nproc);" * 2, [os.cpu_count()] * 2, "--wide")
+
+
+def case_wide_gives_dask_more_workers_of_the_native_size(ctx):
+    script = Script(ctx)
+    os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
+    cluster_of_two(ctx, script)
+    shutil.copy(TESTS / "programs/dask_sizes.py", ctx.stage.work)
+    native, wide = (json.loads(script.call("run", option, "/usr/bin/python3", "dask_sizes.py")[0])
+                    for option in ("--home", "--wide"))
+    wanted = native | {"grow": [[2 * workers, *size] for workers, *size in native["grow"]]}
+    ctx.expect(wide == wanted, f"{wide}, not {wanted}")
+
+
+def case_wide_gives_psutil_figures_for_each_cpu(ctx):
+    script = Script(ctx)
+    cluster_of_two(ctx, script)
+    counts = "print(len(cpu_percent(percpu=True)), len(cpu_times(percpu=True)), cpu_count(), boot_time() > 0)"
+    prints(script, f"/usr/bin/python3 -c 'from psutil import *; {counts}'", [2 * OWN] * 3 + [True], "--wide")
 
 
 def case_wide_reaches_into_containers(ctx):

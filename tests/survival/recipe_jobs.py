@@ -12,7 +12,7 @@ POOL = f"import multiprocessing, work\nwith multiprocessing.Pool() as pool:\n pr
 JOBLIB = f"import joblib, work\nprint(joblib.Parallel(-1)(map(joblib.delayed(work.task), {TASKS})))\n"
 DASK = f"""import distributed, work
 if __name__ == "__main__":
-    with distributed.Client(threads_per_worker=1, memory_limit="2GB", dashboard_address=None) as client:
+    with distributed.Client(threads_per_worker=1, dashboard_address=None) as client:
         print(client.gather(client.map(work.task, {TASKS})))
 """
 PYTEST = f"""import pathlib, pytest, work

@@ -1,9 +1,10 @@
-#include "supervisor/wide/memory_files.h"
+#include "supervisor/wide/exec_additions.h"
 
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
+#include "loader/image/image_check.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
@@ -52,17 +53,32 @@ Result<int> make_memory_file(InjectedCalls& calls, HomeTid tid, std::string_view
 
 }  // namespace
 
-std::optional<MemoryFiles::File> MemoryFiles::give(std::string_view content) {
+Result<int> ExecAdditions::inject(const std::function<Result<int>(InjectedCalls&)>& make) {
     using enum JobPolicy::AfterExec;
     HomeTid tid(pid_.value);
     // A filter may kill it for a call that its program would never make.
-    if (stop_ == gone || TaskStatus(pid_).has_filter_of_its_own() || !has_proc_self(pid_)) return std::nullopt;
+    if (TaskStatus(pid_).has_filter_of_its_own()) return fail("it has a seccomp filter");
     if (stop_ == at_event) stop_ = injector_.reach_call_stop(tid) ? at_call_end : gone;
     auto instruction = stop_ == gone ? std::nullopt : tracee::syscall_instruction_in(tid);
-    if (!instruction) return std::nullopt;
+    if (!instruction) return fail("it can make no call");
     InjectedCalls calls(injector_, tid, *instruction);
-    auto descriptor = make_memory_file(calls, tid, content);
+    auto result = make(calls);
     if (!calls.is_alive()) stop_ = gone;
+    return result;
+}
+
+bool ExecAdditions::map_code_page(uint64_t address) {
+    constexpr uint64_t kFlags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE;
+    auto map = [=](InjectedCalls& calls) {
+        return calls.make("mmap", SYS_mmap, address, kPage, PROT_READ | PROT_EXEC, kFlags);
+    };
+    return inject(map).has_value();
+}
+
+std::optional<ExecAdditions::File> ExecAdditions::give_file(std::string_view content) {
+    if (stop_ == JobPolicy::AfterExec::gone || !has_proc_self(pid_)) return std::nullopt;
+    auto descriptor =
+        inject([&](InjectedCalls& calls) { return make_memory_file(calls, HomeTid(pid_.value), content); });
     if (!descriptor) return std::nullopt;
     // With the dot, a later dlopen of the same number does not match this path.
     return File{*descriptor, fmt::format("/proc/self/fd/./{}", *descriptor)};

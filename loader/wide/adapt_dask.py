@@ -1,0 +1,93 @@
+"""Gives Dask more worker processes, each with the threads and the memory limit that it would have without --wide.
+
+python.c runs this while dask.system counts the CPUs. It must work from Python 3.6 on, with any release of Dask.
+"""
+import functools
+import importlib.util
+import inspect
+import sys
+import types
+from typing import Any, Dict
+
+LOCAL_CLUSTER = "distributed.deploy.local"
+# These modules size threads by the count, or divide this machine's memory by it.
+SIZED_FOR_HOME = {"dask.threaded", "distributed.worker", "distributed.nanny", "distributed.worker_memory",
+                  "distributed.deploy.utils", LOCAL_CLUSTER}
+
+
+def added_options(local: Any, given: Dict[str, Any], home_cpus: int) -> Dict[str, Any]:
+    cpus = sys.modules["dask.system"].CPU_COUNT
+    processes, workers, threads = (given.get(name) for name in ("processes", "n_workers", "threads_per_worker"))
+    if processes is None:
+        processes = issubclass(given.get("worker_class") or local.Nanny, local.Nanny)
+    if not processes or cpus <= home_cpus or (workers is not None and workers * (threads or 1) <= home_cpus):
+        return {}
+    options = {}
+    if workers is None:
+        threads = threads or local.nprocesses_nthreads()[1]
+        options = {"n_workers": max(1, cpus // threads), "threads_per_worker": threads}
+    if "memory_limit" not in given:
+        workers_at_home = max(1, home_cpus // (threads or 1))
+        options["memory_limit"] = sys.modules["distributed.system"].MEMORY_LIMIT // workers_at_home
+    return options
+
+
+def widen_local_cluster(local: Any, home_cpus: int) -> None:
+    original = local.LocalCluster.__init__
+    names = list(inspect.signature(original).parameters)
+
+    @functools.wraps(original)
+    def initialise(*arguments: Any, **options: Any) -> None:
+        positional = dict(zip(names, arguments))
+        try:
+            for name, value in added_options(local, {**positional, **options}, home_cpus).items():
+                (positional if name in positional else options)[name] = value
+        except (AttributeError, KeyError, TypeError):
+            pass  # Dask reports a wrong argument itself, and an unknown release keeps this machine's size.
+        original(*positional.values(), *arguments[len(names):], **options)
+
+    local.LocalCluster.__init__ = initialise
+
+
+class LocalClusterHook:
+    """An import finder and loader that acts once, when LocalCluster's module is imported."""
+
+    def __init__(self, home_cpus: int) -> None:
+        self.home_cpus = home_cpus
+        self.loader: Any = None
+
+    def find_spec(self, name: str, path: Any = None, target: Any = None) -> Any:
+        if name != LOCAL_CLUSTER:
+            return None
+        # Another thread may be going through the old list.
+        sys.meta_path = [finder for finder in sys.meta_path if finder is not self]
+        spec: Any = importlib.util.find_spec(name)
+        if spec and hasattr(spec.loader, "exec_module"):
+            self.loader, spec.loader = spec.loader, self
+        return spec
+
+    def create_module(self, spec: Any) -> Any:
+        return self.loader.create_module(spec)
+
+    def exec_module(self, module: Any) -> None:
+        module.__loader__ = module.__spec__.loader = self.loader
+        self.loader.exec_module(module)
+        if hasattr(module, "LocalCluster"):
+            widen_local_cluster(module, self.home_cpus)
+
+
+def adapt(home_cpus: int, cpus: int) -> None:
+    class System(types.ModuleType):
+        def __getattribute__(self, name: str) -> Any:
+            value = super().__getattribute__(name)
+            if name == "CPU_COUNT" and sys._getframe(1).f_globals.get("__name__") in SIZED_FOR_HOME:
+                return min(value, home_cpus)
+            return value
+
+        # cloudpickle knows a module only by its exact type.
+        def __reduce__(self) -> Any:
+            return importlib.import_module, (self.__name__,)
+
+    if type(sys.modules.get("dask.system")) is types.ModuleType:
+        sys.modules["dask.system"].__class__ = System
+        sys.meta_path.insert(0, LocalClusterHook(home_cpus))

@@ -1,0 +1,30 @@
+"""Gives psutil figures for each CPU that the program counts. Those of the added CPUs repeat the real ones.
+
+python.c runs this at the top of psutil._pslinux, before psutil takes its first sample. It must work from Python 3.6 on.
+"""
+import io
+import sys
+from typing import Any
+
+
+def with_added_cpus(stat: bytes, cpus: int) -> bytes:
+    lines = stat.splitlines(True)
+    real = [line.partition(b" ")[2] for line in lines[1:] if line.startswith(b"cpu")]
+    added = [b"cpu%d %s" % (cpu, real[cpu % len(real)]) for cpu in range(len(real), cpus) if real]
+    end = 1 + len(real)
+    return b"".join(lines[:end] + added + lines[end:])
+
+
+def adapt(home_cpus: int, cpus: int) -> None:
+    module: Any = sys.modules.get("psutil._pslinux")
+    if not hasattr(module, "open_binary"):
+        return
+    original = module.open_binary
+
+    def open_binary(path: Any, **options: Any) -> Any:
+        if path != "/proc/stat":
+            return original(path, **options)
+        with original(path, **options) as file:
+            return io.BytesIO(with_added_cpus(file.read(), cpus))
+
+    module.open_binary = open_binary

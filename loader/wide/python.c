@@ -1,0 +1,94 @@
+// Adapts the Python packages that take the number of CPUs for a fact about one machine. An adapter runs when its
+// package first calls this library, so other programs never meet it.
+#include "loader/wide/library.h"
+
+#include <errno.h>
+#include <string.h>
+
+// These are the same in each CPython 3, and absent in other programs.
+#define PYTHON(name) __asm__(#name) __attribute__((weak))
+int is_initialised(void) PYTHON(Py_IsInitialized);
+int holds_interpreter_lock(void) PYTHON(PyGILState_Check);
+void* current_frame(void) PYTHON(PyEval_GetFrame);
+void* attribute(void* object, const char* name) PYTHON(PyObject_GetAttrString);
+void* new_dictionary(void) PYTHON(PyDict_New);
+void* item(void* dictionary, const char* key) PYTHON(PyDict_GetItemString);
+const char* text_of(void* string) PYTHON(PyUnicode_AsUTF8);
+void* run_source(const char* source, int start, void* globals, void* locals, void* flags) PYTHON(PyRun_StringFlags);
+void* call(void* function, const char* format, ...) PYTHON(PyObject_CallFunction);
+void release(void* object) PYTHON(Py_DecRef);
+void* pending_error(void) PYTHON(PyErr_Occurred);
+int error_matches(void* type) PYTHON(PyErr_ExceptionMatches);
+void clear_error(void) PYTHON(PyErr_Clear);
+void fetch_error(void** type, void** value, void** traceback) PYTHON(PyErr_Fetch);
+void restore_error(void* type, void* value, void* traceback) PYTHON(PyErr_Restore);
+int add_pending_call(int (*function)(void*), void* argument) PYTHON(Py_AddPendingCall);
+extern void* ordinary_exception PYTHON(PyExc_Exception);
+
+#define EMBEDDED(name)                                                                                             \
+    __asm__(".pushsection .rodata\n" #name ": .ascii \"__name__ = 'omxsup.wide'; \"\n.incbin \"loader/wide/" #name \
+            ".py\"\n.byte 0\n.popsection")
+EMBEDDED(adapt_dask);
+EMBEDDED(adapt_psutil);
+extern const char adapt_dask[] __attribute__((visibility("hidden")));
+extern const char adapt_psutil[] __attribute__((visibility("hidden")));
+
+static bool is_in_module(void* frame, const char* module) {
+    void* globals = frame ? attribute(frame, "f_globals") : NULL;
+    void* name = globals ? item(globals, "__name__") : NULL;
+    const char* text = name ? text_of(name) : NULL;
+    bool matches = text && strcmp(text, module) == 0;
+    release(globals);
+    clear_error();
+    return matches;
+}
+
+// os.process_cpu_count() adds a frame.
+static bool is_asked_by(const char* module) {
+    void* frame = current_frame();
+    if (!is_in_module(frame, "os")) return is_in_module(frame, module);
+    void* outer = attribute(frame, "f_back");
+    bool matches = is_in_module(outer, module);
+    release(outer);
+    return matches;
+}
+
+struct adapter {
+    const char *module, *source;
+    bool has_run;
+    void *error_type, *error, *traceback;
+};
+
+static int raise_again(void* data) {
+    struct adapter* adapter = data;
+    restore_error(adapter->error_type, adapter->error, adapter->traceback);
+    return -1;
+}
+
+static void run(struct adapter* adapter) {
+    enum { file_input = 257 };
+    adapter->has_run = true;
+    void* globals = new_dictionary();
+    void* result = globals ? run_source(adapter->source, file_input, globals, globals, NULL) : NULL;
+    if (result) release(call(item(globals, "adapt"), "iI", CPU_COUNT(&settings.own), settings.cpus));
+    // A ^C in that moment belongs to the program.
+    if (pending_error() && !error_matches(ordinary_exception)) {
+        fetch_error(&adapter->error_type, &adapter->error, &adapter->traceback);
+        add_pending_call(raise_again, adapter);
+    }
+    clear_error();
+    release(result);
+    release(globals);
+}
+
+void adapt_python_packages(void* caller) {
+    static struct adapter adapters[] = {{.module = "dask.system", .source = adapt_dask},
+                                        {.module = "psutil._pslinux", .source = adapt_psutil}};
+    if (!holds_interpreter_lock || !run_source || !is_shown_cluster(caller)) return;
+    if (!are_in_one_file(caller, __extension__(void*) run_source) || !is_initialised() || !holds_interpreter_lock())
+        return;
+    int saved_errno = errno;
+    for (size_t i = 0; i < sizeof adapters / sizeof *adapters; i++)
+        if (!adapters[i].has_run && !pending_error() && is_asked_by(adapters[i].module)) run(&adapters[i]);
+    errno = saved_errno;
+}
