@@ -88,6 +88,6 @@ def adapt(home_cpus: int, cpus: int) -> None:
         def __reduce__(self) -> Any:
             return importlib.import_module, (self.__name__,)
 
-    if type(sys.modules.get("dask.system")) is types.ModuleType:
+    if sys.modules["dask.system"].__class__ is types.ModuleType:
         sys.modules["dask.system"].__class__ = System
         sys.meta_path.insert(0, LocalClusterHook(home_cpus))

@@ -2,9 +2,9 @@
 // but the loop cannot wait for a served one. So that is read at its exec, before the process goes on.
 #pragma once
 #include <optional>
+#include <vector>
 
 #include "protocol/base/types.h"
-#include "supervisor/host/pinning_calls.h"
 
 namespace omx {
 
@@ -21,7 +21,7 @@ struct ServedProgram {
     bool reads_usage = true, reads_processes = true;
     bool uses_libuv = false, holds_libuv = false;
     bool sets_affinity = false;
-    FileOffsets pinning_calls;
+    std::vector<uint64_t> pinning_calls;
     bool is_plain_mpich = false;
     bool has_capabilities = false, is_on_nosuid_mount = false;
     SanitizerKind sanitizer = SanitizerKind::none;

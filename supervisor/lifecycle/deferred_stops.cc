@@ -18,6 +18,7 @@
 #include "supervisor/process/new_program.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/rules/job_policy.h"
+#include "supervisor/wide/pinning_calls.h"
 
 namespace omx {
 namespace {

@@ -3,7 +3,7 @@
 #pragma once
 #include <map>
 
-#include "supervisor/host/pinning_calls.h"
+#include "supervisor/wide/pinning_calls.h"
 
 namespace omx {
 

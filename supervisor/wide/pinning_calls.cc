@@ -1,4 +1,4 @@
-#include "supervisor/host/pinning_calls.h"
+#include "supervisor/wide/pinning_calls.h"
 
 #include <elf.h>
 #include <fcntl.h>
