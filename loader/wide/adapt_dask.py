@@ -3,8 +3,10 @@
 python.c runs this while dask.system counts the CPUs. It must work from Python 3.6 on, with any release of Dask.
 """
 import functools
+import importlib.machinery
 import importlib.util
 import inspect
+import resource
 import sys
 import types
 from typing import Any, Dict
@@ -12,7 +14,13 @@ from typing import Any, Dict
 LOCAL_CLUSTER = "distributed.deploy.local"
 # These modules size threads by the count, or divide this machine's memory by it.
 SIZED_FOR_HOME = {"dask.threaded", "distributed.worker", "distributed.nanny", "distributed.worker_memory",
-                  "distributed.deploy.utils", LOCAL_CLUSTER}
+                  "distributed.deploy.utils", "distributed.deploy.subprocess", "distributed.cli.dask_worker",
+                  LOCAL_CLUSTER}
+
+
+def workers_within_descriptor_limit() -> int:
+    spare, for_each_worker = 128, 12
+    return (resource.getrlimit(resource.RLIMIT_NOFILE)[0] - spare) // for_each_worker
 
 
 def added_options(local: Any, given: Dict[str, Any], home_cpus: int) -> Dict[str, Any]:
@@ -20,14 +28,17 @@ def added_options(local: Any, given: Dict[str, Any], home_cpus: int) -> Dict[str
     processes, workers, threads = (given.get(name) for name in ("processes", "n_workers", "threads_per_worker"))
     if processes is None:
         processes = issubclass(given.get("worker_class") or local.Nanny, local.Nanny)
-    if not processes or cpus <= home_cpus or (workers is not None and workers * (threads or 1) <= home_cpus):
+    if cpus <= home_cpus or (not processes if workers is None else workers * (threads or 1) <= home_cpus):
         return {}
     options = {}
     if workers is None:
         threads = threads or local.nprocesses_nthreads()[1]
-        options = {"n_workers": max(1, cpus // threads), "threads_per_worker": threads}
+        workers_at_home = max(1, home_cpus // threads)
+        workers = max(workers_at_home, min(cpus // threads, workers_within_descriptor_limit()))
+        options = {"n_workers": workers, "threads_per_worker": threads}
+    else:
+        workers_at_home = max(1, workers * home_cpus // cpus)
     if "memory_limit" not in given:
-        workers_at_home = max(1, home_cpus // (threads or 1))
         options["memory_limit"] = sys.modules["distributed.system"].MEMORY_LIMIT // workers_at_home
     return options
 
@@ -90,4 +101,4 @@ def adapt(home_cpus: int, cpus: int) -> None:
 
     if sys.modules["dask.system"].__class__ is types.ModuleType:
         sys.modules["dask.system"].__class__ = System
-        sys.meta_path.insert(0, LocalClusterHook(home_cpus))
+        sys.meta_path.insert(sys.meta_path.index(importlib.machinery.PathFinder), LocalClusterHook(home_cpus))

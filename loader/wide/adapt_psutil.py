@@ -4,7 +4,11 @@ python.c runs this at the top of psutil._pslinux, before psutil takes its first 
 """
 import io
 import sys
-from typing import Any
+
+# The program may not have imported typing, and may have a file of that name.
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
 
 
 def with_added_cpus(stat: bytes, cpus: int) -> bytes:
@@ -15,15 +19,28 @@ def with_added_cpus(stat: bytes, cpus: int) -> bytes:
     return b"".join(lines[:end] + added + lines[end:])
 
 
+def widen_frequencies(module: "Any", cpus: int) -> None:
+    original = getattr(module, "cpu_freq", None)
+
+    def cpu_freq() -> "Any":
+        real = original() if original else []
+        return real and [real[cpu % len(real)] for cpu in range(max(cpus, len(real)))]
+
+    if getattr(original, "__module__", None) == module.__name__:
+        module.cpu_freq = cpu_freq
+
+
 def adapt(home_cpus: int, cpus: int) -> None:
     module: Any = sys.modules.get("psutil._pslinux")
     if not hasattr(module, "open_binary"):
         return
     original = module.open_binary
 
-    def open_binary(path: Any, **options: Any) -> Any:
+    def open_binary(path: "Any", **options: "Any") -> "Any":
         if path != "/proc/stat":
             return original(path, **options)
+        # That function is defined only after the adapter has run.
+        widen_frequencies(module, cpus)
         with original(path, **options) as file:
             return io.BytesIO(with_added_cpus(file.read(), cpus))
 

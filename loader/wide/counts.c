@@ -61,7 +61,9 @@ static long sysconf_for(int name, void* caller) {
     // psutil asks for the clock's rate when it is imported.
     if (counts_cpus || name == _SC_CLK_TCK) adapt_python_packages(caller);
     long real = real_sysconf(name);
-    return counts_cpus && real < settings.cpus && is_shown_cluster(caller) ? settings.cpus : real;
+    return counts_cpus && real < settings.cpus && is_shown_cluster(caller) && !python_needs_real_count(caller)
+               ? settings.cpus
+               : real;
 }
 
 EXPORTED long sysconf(int name) { return sysconf_for(name, CALLER); }

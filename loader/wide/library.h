@@ -20,7 +20,8 @@ long real_sysconf(int name);
 // Whether the code at this address is to see the cluster's CPUs.
 bool is_shown_cluster(void* caller);
 bool are_in_one_file(void* code, void* other_code);
-// It does nothing unless `caller` is Python's interpreter.
+// These do nothing unless `caller` is Python's interpreter.
+bool python_needs_real_count(void* caller);
 void adapt_python_packages(void* caller);
 // The function that `caller` would have reached without this library, or NULL. `version` may be NULL.
 void* hidden_function(const char* name, const char* version, void* caller);

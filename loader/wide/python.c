@@ -43,13 +43,19 @@ static bool is_in_module(void* frame, const char* module) {
     return matches;
 }
 
-// os.process_cpu_count() adds a frame.
+static bool asks_for_its_caller(void* frame) {
+    return is_in_module(frame, "os") || is_in_module(frame, "psutil") || is_in_module(frame, "psutil._pslinux");
+}
+
 static bool is_asked_by(const char* module) {
-    void* frame = current_frame();
-    if (!is_in_module(frame, "os")) return is_in_module(frame, module);
-    void* outer = attribute(frame, "f_back");
-    bool matches = is_in_module(outer, module);
-    release(outer);
+    void *frame = current_frame(), *owned = NULL;
+    while (!is_in_module(frame, module) && asks_for_its_caller(frame)) {
+        frame = attribute(frame, "f_back");
+        release(owned);
+        owned = frame;
+    }
+    bool matches = is_in_module(frame, module);
+    release(owned);
     return matches;
 }
 
@@ -81,14 +87,23 @@ static void run(struct adapter* adapter) {
     release(globals);
 }
 
+static bool may_use_interpreter(void* caller) {
+    return holds_interpreter_lock && run_source && are_in_one_file(caller, __extension__(void*) run_source) &&
+           is_initialised() && holds_interpreter_lock() && !pending_error();
+}
+
+// Dask divides home's memory by the count for its blocks of CSV, on which results depend, and sizes Arrow's threads.
+bool python_needs_real_count(void* caller) {
+    return may_use_interpreter(caller) &&
+           (is_asked_by("dask.dataframe.io.csv") || is_asked_by("dask.dataframe.dask_expr.io.parquet"));
+}
+
 void adapt_python_packages(void* caller) {
     static struct adapter adapters[] = {{.module = "dask.system", .source = adapt_dask},
                                         {.module = "psutil._pslinux", .source = adapt_psutil}};
-    if (!holds_interpreter_lock || !run_source || !is_shown_cluster(caller)) return;
-    if (!are_in_one_file(caller, __extension__(void*) run_source) || !is_initialised() || !holds_interpreter_lock())
-        return;
+    if (!is_shown_cluster(caller) || !may_use_interpreter(caller)) return;
     int saved_errno = errno;
     for (size_t i = 0; i < sizeof adapters / sizeof *adapters; i++)
-        if (!adapters[i].has_run && !pending_error() && is_asked_by(adapters[i].module)) run(&adapters[i]);
+        if (!adapters[i].has_run && is_asked_by(adapters[i].module)) run(&adapters[i]);
     errno = saved_errno;
 }

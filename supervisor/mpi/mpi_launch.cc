@@ -9,12 +9,13 @@
 namespace omx {
 namespace {
 
-// The options that leave all ranks on this machine, by the number of their values.
+// The options that are understood, by the number of their values.
 constexpr std::array<std::string_view, 3> kOpenMpiOptions{
     " allow-run-as-root oversubscribe nooversubscribe use-hwthread-cpus q quiet v verbose tag-output timestamp-output"
     " merge-stderr-to-stdout display-map display-allocation report-bindings report-state-on-timeout get-stack-traces"
     " noprefix xml ",
-    " n np c x wd wdir path prefix stdin timeout output output-filename display report-pid bind-to map-by rank-by ",
+    " n np c x wd wdir path prefix stdin timeout output output-filename display report-pid bind-to map-by rank-by"
+    " H host ",
     " mca gmca omca pmixmca prtemca "};
 constexpr std::array<std::string_view, 3> kHydraOptions{
     " l prepend-rank v verbose print-all-exitcodes genvall envall disable-auto-cleanup ",
@@ -37,11 +38,14 @@ std::vector<std::string_view> lines_with_settings(std::string_view text) {
 }
 
 unsigned apparent_ranks_in(std::span<const std::string> words) {
+    constexpr std::array kNameHosts{"-H", "-host", "-hostfile", "-machinefile", "-rankfile", "-rf"};
     unsigned ranks = 0;
     for (size_t i = 0; i + 1 < words.size(); i++) {
         std::string_view option = words[i], value = words[i + 1];
         option.remove_prefix(option.starts_with("--") ? 1 : 0);
-        if (strcasestr(words[i].c_str(), "noover")) return 0;
+        const bool is_only_home = value.substr(0, value.find(':')) == "localhost" && !value.contains(',');
+        if ((std::ranges::count(kNameHosts, option) && !is_only_home) || strcasestr(words[i].c_str(), "noover"))
+            return 0;
         if (!ranks && (option == "-n" || option == "-np")) std::from_chars(value.begin(), value.end(), ranks);
     }
     return ranks;
@@ -135,7 +139,7 @@ void MpiLaunch::add_parameter_file(std::string_view text, Source source) {
 void MpiLaunch::add_opaque_file(std::string_view text) { is_understood_ &= lines_with_settings(text).empty(); }
 
 std::optional<unsigned> MpiLaunch::local_ranks() const {
-    bool has_hosts = has_any({"orte_default_hostfile", "prte_default_hostfile", "orte_default_dash_host",
+    bool has_hosts = has_any({"-H", "-host", "orte_default_hostfile", "prte_default_hostfile", "orte_default_dash_host",
                               "prte_default_dash_host", "orte_rankfile", "rmaps_rank_file_path", "HYDRA_HOST_FILE"});
     bool is_in_batch_job = has_any({"SLURM_NODELIST", "PBS_NODEFILE", "PE_HOSTFILE", "LSB_MCPU_HOSTS"});
     bool has_other_files = has_any({"mca_base_param_files", "mca_param_files", "mca_base_param_file_prefix",

@@ -44,7 +44,7 @@ public:
     [[nodiscard]] Launcher launcher() const { return launcher_; }
     // Empty unless it is certain that so many start, all on this machine, and that all settings are known.
     [[nodiscard]] std::optional<unsigned> local_ranks() const;
-    // What the command line seems to ask for, even if it is not understood. It is 0 if that forbids oversubscription.
+    // What the command line seems to ask for, even if it is not understood. It is 0 if that limits the slots itself.
     [[nodiscard]] unsigned apparent_ranks() const { return apparent_ranks_; }
     // The words that may name a program. The first may be a wrapper, such as nice.
     [[nodiscard]] const std::vector<std::string>& programs() const { return programs_; }

@@ -15,6 +15,8 @@
 namespace omx {
 namespace {
 
+constexpr std::string_view kCallNumber("\xcb\0\0\0", 4);
+
 // It is empty unless all of them can be read.
 template <class T>
 std::vector<T> records_at(int file, uint64_t offset, size_t count) {
@@ -47,6 +49,21 @@ bool embeds_program(std::string_view code) {
 
 }  // namespace
 
+std::string_view setup_of_pinning_call(std::string_view code) {
+    constexpr unsigned kMoveConstant = 0xb8, kRegisters = 8;
+    if (code.size() < kLongestPinningCall || !code.substr(1).starts_with(kCallNumber)) return {};
+    const unsigned holder = static_cast<uint8_t>(code[0]) - kMoveConstant;
+    if (holder >= kRegisters) return {};
+    size_t bytes = 1 + kCallNumber.size();
+    // An older glibc goes through another register, and may load the thread's id in between.
+    if (code[bytes] == '\x8b' && (code[bytes + 1] == '\xbf' || code[bytes + 1] == '\xbb')) bytes += 6;
+    if (holder != 0) {
+        if (code[bytes] != '\x89' || static_cast<uint8_t>(code[bytes + 1]) != (0xc0 | holder << 3)) return {};
+        bytes += 2;
+    }
+    return code.substr(0, code.substr(bytes).starts_with("\x0f\x05") ? bytes : 0);
+}
+
 FileOffsets pinning_calls_in(int executable) {
     // The C library is linked last, and its code is smaller than this.
     constexpr uint64_t kMostLibraryBytes = 2 << 20;
@@ -57,8 +74,8 @@ FileOffsets pinning_calls_in(int executable) {
     const std::string_view code(read.data(), read.size());
     if (embeds_program(code)) return {};
     FileOffsets calls;
-    for (auto at = code.find(kPinningCall); at != std::string_view::npos; at = code.find(kPinningCall, at + 1))
-        calls.push_back(start + at);
+    for (auto at = code.find(kCallNumber, 1); at != std::string_view::npos; at = code.find(kCallNumber, at + 1))
+        if (!setup_of_pinning_call(code.substr(at - 1)).empty()) calls.push_back(start + at - 1);
     return calls.size() <= kMostPinningCalls ? calls : FileOffsets();
 }
 
@@ -79,8 +96,8 @@ void copy_pages_of_pinning_calls(HomePid pid, const FileOffsets& calls) {
     if (calls.empty()) return;
     const UniqueFd memory(open(fmt::format("/proc/{}/mem", pid.value).c_str(), O_RDWR | O_CLOEXEC));
     for (auto address : code_addresses_of(pid, calls)) {
-        const auto code = records_at<char>(memory.get(), address, kPinningCall.size());
-        if (!std::ranges::equal(code, kPinningCall)) return;
+        const auto code = records_at<char>(memory.get(), address, kLongestPinningCall);
+        if (setup_of_pinning_call({code.data(), code.size()}).empty()) return;
         if (pwrite(memory.get(), code.data(), code.size(), static_cast<off_t>(address)) < 0) return;
     }
 }

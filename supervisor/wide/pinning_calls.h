@@ -7,12 +7,12 @@
 
 namespace omx {
 
-// mov $203, %eax; syscall
-constexpr std::string_view kPinningCall("\xb8\xcb\0\0\0\x0f\x05", 7);
-constexpr size_t kMostPinningCalls = 16;
+constexpr size_t kMostPinningCalls = 16, kLongestPinningCall = 16;
 
 using FileOffsets = std::vector<uint64_t>;
 
+// If the code begins with such a call, gives its instructions before `syscall`. They work at any address.
+std::string_view setup_of_pinning_call(std::string_view code);
 // A dynamic program has none, nor has a file without section headers.
 FileOffsets pinning_calls_in(int executable);
 // For a static program that is stopped behind its exec.

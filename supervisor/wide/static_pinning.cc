@@ -40,10 +40,10 @@ std::optional<uint64_t> free_page_below(HomePid pid, uint64_t address) {
     return gaps.highest(kLowestMapping, address / kPage * kPage, kPage);
 }
 
-bool may_replace_call(TraceeMemory& memory, uint64_t address) {
-    std::array<char, kPinningCall.size()> code{};
-    return !memory.is_served(GuestAddr(address), code.size()) && read_object(memory, address, code) &&
-           std::ranges::equal(code, kPinningCall);
+std::string replaceable_setup_at(TraceeMemory& memory, uint64_t address) {
+    std::array<char, kLongestPinningCall> code{};
+    if (memory.is_served(GuestAddr(address), code.size()) || !read_object(memory, address, code)) return {};
+    return std::string(setup_of_pinning_call({code.data(), code.size()}));
 }
 
 }  // namespace
@@ -61,7 +61,7 @@ FileOffsets StaticPinning::calls_of(HomePid pid) {
 }
 
 void StaticPinning::allow(HomePid pid, unsigned cpus, ExecAdditions& additions) {
-    constexpr uint16_t kLoadRcx = 0xb948;
+    constexpr uint16_t kLoadRcx = 0xb948, kCallBytes = 2;
     const auto calls = code_addresses_of(pid, calls_of(pid));
     const auto page = calls.empty() ? std::nullopt : free_page_below(pid, calls.front());
     cpu_set_t own;
@@ -72,10 +72,12 @@ void StaticPinning::allow(HomePid pid, unsigned cpus, ExecAdditions& additions) 
     std::map<uint64_t, Bytes> jumps;
     for (auto call : calls) {
         auto to_entry = encode_jump(call, *page + code.size());
+        const auto setup = replaceable_setup_at(memory, call);
+        std::ranges::copy(std::as_bytes(std::span(setup)), std::back_inserter(code));
         append_number(code, kLoadRcx);
-        append_number(code, call + kPinningCall.size());
+        append_number(code, call + setup.size() + kCallBytes);
         auto to_start = encode_jump(code.size(), 0);
-        if (!to_entry || !to_start || !may_replace_call(memory, call)) return;
+        if (!to_entry || !to_start || setup.empty()) return;
         std::ranges::copy(*to_start, std::back_inserter(code));
         jumps[call] = *to_entry;
     }

@@ -144,6 +144,9 @@ def case_wide_gives_psutil_figures_for_each_cpu(ctx):
     cluster_of_two(ctx, script)
     counts = "print(len(cpu_percent(percpu=True)), len(cpu_times(percpu=True)), cpu_count(), boot_time() > 0)"
     prints(script, f"/usr/bin/python3 -c 'from psutil import *; {counts}'", [2 * OWN] * 3 + [True], "--wide")
+    prints(script, "/usr/bin/python3 -c 'import psutil; print(len(psutil.cpu_freq(True)))'", [2 * OWN], "--wide")
+    as_dask = '__name__ = "dask.dataframe.io.csv"; import psutil; print(psutil.cpu_count())'
+    prints(script, f"/usr/bin/python3 -c '{as_dask}'", [os.cpu_count()], "--wide")
 
 
 def case_wide_reaches_into_containers(ctx):

@@ -2,6 +2,7 @@
 import asyncio
 import json
 import os
+import resource
 import sys
 
 import cloudpickle
@@ -28,6 +29,11 @@ def planned_size(*arguments, **options):
     return asyncio.run(plan())
 
 
+def size_with_few_descriptors():
+    resource.setrlimit(resource.RLIMIT_NOFILE, (100, 100))
+    return planned_size()
+
+
 if __name__ == "__main__":
     assert cloudpickle.loads(cloudpickle.dumps(dask.system)) is dask.system
     dask.threaded.get({"task": (abs, 1)}, "task")
@@ -35,4 +41,4 @@ if __name__ == "__main__":
         "grow": [running_size(), planned_size(None, None, 1, memory_limit="1GB"),
                  planned_size(n_workers=len(os.sched_getaffinity(0)))],
         "stay": [planned_size(n_workers=1), planned_size(processes=False), dask.threaded.default_pool._max_workers,
-                 len(sys.meta_path)]}))
+                 len(sys.meta_path), size_with_few_descriptors()]}))

@@ -45,11 +45,11 @@ TEST_CASE("an MPI job with a host list keeps its transport") {
     CHECK(gets_tcp(by_default));
     by_default.add_opaque_file("node1 slots=8\n");
     for (const auto& launch :
-         {mpirun("-np 4 -H b,c a"), mpirun("-np 8 -H b --nooversubscribe a"),
+         {mpirun("-np 8 -H b,c a"), mpirun("--hostfile h -np 8 a"), mpirun("-np 8 -H localhost --nooversubscribe a"),
           mpirun("-f h -n 8 a", {}, Launcher::hydra), mpirun("-n 8 a", {"HYDRA_HOST_FILE=h"}, Launcher::hydra)})
         CHECK(on_four_cpus(launch).empty());
-    for (const auto& launch : {by_default, mpirun("-np 8 -H localhost:4 a"), mpirun("--hostfile h -np 8 a"),
-                               mpirun("-np 8 a", {"SLURM_NODELIST=b"}), mpirun("--novel -np 8 a")})
+    for (const auto& launch : {by_default, mpirun("-np 8 -H localhost:4 a"), mpirun("-np 8 a", {"SLURM_NODELIST=b"}),
+                               mpirun("--novel -np 8 a")})
         CHECK(on_four_cpus(launch) == MpiVariables{{"OMPI_MCA_rmaps_base_oversubscribe", "1"}});
 }
 

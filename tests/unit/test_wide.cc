@@ -5,6 +5,7 @@
 #include <sstream>
 
 #include "supervisor/wide/client_commands.h"
+#include "supervisor/wide/pinning_calls.h"
 
 using namespace omx;
 
@@ -56,6 +57,18 @@ TEST_CASE("only Julia's own option for workers is replaced") {
     CHECK(julias_automatic_workers(words("julia --project --procs=auto")) == 2);
     for (const auto* line : {"julia run.jl -p auto", "julia -- -pauto", "julia -p 3 auto", "julia -p"})
         CHECK_MESSAGE(!julias_automatic_workers(words(line)), line);
+}
+
+TEST_CASE("a call of sched_setaffinity is known in the forms of old and new C libraries") {
+    auto setup_bytes = [](char move, const char* rest) {
+        return setup_of_pinning_call(std::string{move, '\xcb', 0, 0, 0} + rest + std::string(16, '\x90')).size();
+    };
+    CHECK(setup_bytes('\xb8', "\x0f\x05") == 5);
+    CHECK(setup_bytes('\xb9', "\x89\xc8\x0f\x05") == 7);
+    CHECK(setup_bytes('\xb9', "\x8b\xbf\xd0\x02\x01\x01\x89\xc8\x0f\x05") == 13);
+    CHECK(setup_bytes('\xb9', "\x0f\x05") == 0);
+    CHECK(setup_bytes('\xb9', "\x89\xd8\x0f\x05") == 0);
+    CHECK(setup_bytes('\xb8', "\xc3") == 0);
 }
 
 TEST_CASE("tmux's command line names its server") {
