@@ -99,6 +99,6 @@ def adapt(home_cpus: int, cpus: int) -> None:
         def __reduce__(self) -> Any:
             return importlib.import_module, (self.__name__,)
 
-    if sys.modules["dask.system"].__class__ is types.ModuleType:
+    if System.__base__ is sys.modules["dask.system"].__class__:
         sys.modules["dask.system"].__class__ = System
         sys.meta_path.insert(sys.meta_path.index(importlib.machinery.PathFinder), LocalClusterHook(home_cpus))
