@@ -14,6 +14,7 @@
 #include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
+#include "supervisor/containers/container_procfs.h"
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/process/process_table.h"
 
@@ -65,6 +66,14 @@ std::optional<HomeTid> accessed_by(const PidView& of_caller, const ActiveCall& a
         return active.proc->path.file == ProcFile::mem ? std::optional(active.proc->path.task) : std::nullopt;
     if (active.call.nr != SYS_process_vm_readv && active.call.nr != SYS_process_vm_writev) return std::nullopt;
     return of_caller.find(static_cast<pid_t>(active.call.guest[0]));
+}
+
+// Julia's compiler stores its code this way. That changes nothing at home, not even an offset.
+bool writes_own_memory(const DeputyProcess& p, const CallHead& call) {
+    if (call.nr != SYS_pwrite64) return false;
+    auto file = get_descriptor(p.pidfd.get(), p.pid, static_cast<int>(call.args[0]));
+    auto subject = file ? subject_of(file.get(), call.tid, p.ids) : std::nullopt;
+    return subject && subject->file == ProcFile::mem && p.threads.contains(subject->task);
 }
 
 }  // namespace
@@ -151,7 +160,8 @@ bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head,
     auto number = static_cast<int>(head.args[0]);
     bool writes_file = kind == CallClass::writes && epoch.undo.file_behind(context, number);
     return epoch.undo.admit(context, head, kind,
-                            writes_file ? repeats_.of_write(guest, context, number) : Repeat::never);
+                            writes_file ? repeats_.of_write(guest, context, number) : Repeat::never) ||
+           writes_own_memory(p, head);
 }
 
 bool CallGuard::may_repeat(Process& p, Protection& guest, const CallHead& head, View body) {
@@ -242,7 +252,10 @@ void CallGuard::expose_owner_of_memory(const Thread& caller, const ActiveCall& a
     auto* guest = owner ? protections_.find(owner->process->pid) : nullptr;
     if (!guest || owner->process->state.is_recovering()) return;
     if (owner->process == caller.process) {
-        if (active.proc && active.proc->write) expose_by(*owner->process, active.call.nr);
+        // A carried write is not made again, and the checkpoint's pages lack it.
+        bool is_carried = guest->epoch && guest->epoch->checkpoint.calls.is_running(caller.tid);
+        if (active.proc && active.proc->write && (is_carried || !active.proc->offset))
+            expose_by(*owner->process, active.call.nr);
         return;
     }
     guest->was_accessed = true;

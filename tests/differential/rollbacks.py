@@ -24,13 +24,13 @@ def rollback(chance, name, node, blow, file_system):
     work.insert(chance.randrange(5), f"{action} {chance.choice(['default', 'ignore'])}")
     turn = [f"ballast {COSTLY_MIB} {chance.randrange(1000)}"]
     for index, operation in enumerate(work):
-        turn += [f"{chance.choice([1, 3, 30])}*progress {name}-{index}", operation]
+        turn += [f"{chance.choice([1, 3, 30])}*progress {name}-{index}", operation, f"patch-ballast 2 {index}"]
     return [step(f"move {node} {FIRST}"),
             do(FIRST, f"ballast {TOO_BIG_MIB} {chance.randrange(1000)}", f"progress {name}-begun", "open 3 big r",
-               "open 4 u/input r", f"open 7 u/{name} wct", f"{action} handle"),
+               "open 4 u/input r", f"open 7 u/{name} wct", f"{action} handle", "open 2 /proc/self/mem w"),
             step(f"unordered checkpoint at-once {blow} {node}", (FIRST, ["sum-ballast", *turn])),
             do(FIRST, "sum-ballast", "ballast 1 0", f"progress {name}-ended", f"{action} default",
-               *(f"{verb} {slot}" for slot in range(3, 8) for verb in ("tell", "close"))),
+               *(f"{verb} {slot}" for slot in range(2, 8) for verb in ("tell", "close"))),
             do(OUTSIDER, f"cat u/{name}")]
 
 

@@ -275,6 +275,21 @@ def case_a_guest_is_exposed_by_a_write_through_proc(ctx):
     child_is_exposed_by(ctx, "os.pwrite(os.open(f'/proc/{child}/mem', os.O_RDWR), b'*', ctypes.addressof(box))")
 
 
+def case_a_guest_that_patches_its_own_code_is_recovered(ctx):
+    with mortal_cluster(ctx, lab7=()) as site:
+        for mode in "auto", "always":
+            job = site.run(f"--recover={mode}", "--grace=0", ctx.guest("patches_own_code"), mode)
+            next_line(ctx, job)
+            site.send(job.pid, "lab7")
+            for _ in range(10):
+                site.cluster.omxsup("checkpoint", job.pid)
+            site.nodes["lab7"].kill()
+            in_work(ctx, mode).touch()
+            ctx.expect((got := finish(ctx, job, 1)) == b"whole\n", got)
+            site.nodes["lab7"].start()
+            site.await_nodes()
+
+
 def case_a_guest_is_exposed_by_its_write_to_anothers_memory(ctx):
     with mortal_cluster(ctx, lab7=ONLY_FIRST) as site:
         family, child = start_family(ctx, site, BOX, "copy(libc.process_vm_writev, ctypes.c_long(42))", "")

@@ -1,6 +1,7 @@
 // Enough memory that a move takes a while. Some of it can be compressed, and some cannot.
 #include <stdint.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "actor.h"
 
@@ -28,4 +29,13 @@ static long do_sum_ballast(char** w) {
     return (long)(sum >> 1);
 }
 
-const Operation ballast_operations[] = {{"ballast", do_ballast}, {"sum-ballast", do_sum_ballast}, {NULL, NULL}};
+// SLOT INDEX: counts a word up through /proc/self/mem, which the slot has open.
+static long do_patch_ballast(char** w) {
+    if (!ballast_words) return 0;
+    const uint64_t* word = &ballast[(size_t)number(w[1]) % ballast_words];
+    const uint64_t next = *word + 1;
+    return pwrite(descriptor(w[0]), &next, sizeof next, (off_t)(uintptr_t)word);
+}
+
+const Operation ballast_operations[] = {
+    {"patch-ballast", do_patch_ballast}, {"ballast", do_ballast}, {"sum-ballast", do_sum_ballast}, {NULL, NULL}};
