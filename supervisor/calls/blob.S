@@ -255,6 +255,8 @@ done:
 report:
         int3                                    // supervisor: the call is done
 omx_blob_reported:
+        cmpl    $OMX_DONE, OMX_STATE(%r15)      // If another thread sets SIGTRAP to SIG_IGN, the report is discarded.
+        je      report
         jmp     wait
 
 // Where no descriptor number is free, a thread with a table of its own makes the memfd, maps it and exits. It is not traced, so it

@@ -27,7 +27,7 @@
 /* Slot::state */
 #define OMX_IDLE 0
 #define OMX_POSTED_WATCHED 1     /* the supervisor looks at `state` (and sleeps on it if `watcher` is set) */
-#define OMX_POSTED_ASYNC 2       /* it does not: when done, stop by int3; ptrace brings the news */
+#define OMX_POSTED_ASYNC 2       /* it does not: when done, stop by int3, until the supervisor has set OMX_IDLE */
 #define OMX_DONE 3
 
 /* byte offsets in the control page */

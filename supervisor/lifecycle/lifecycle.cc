@@ -245,6 +245,8 @@ bool Lifecycle::on_blob_trap(Thread& t) {
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return true;
     if (regs.rip == blob_address(omx_blob_reported)) {
+        if (uint32_t done = OMX_DONE; t.process->slots)
+            std::atomic_ref(t.process->slots->slot(t.slot).state).compare_exchange_strong(done, OMX_IDLE);
         unblock_after_call(t, t.tid);
         t.blocked_for_call = 0;
         note_trap(t);
