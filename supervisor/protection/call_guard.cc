@@ -153,8 +153,8 @@ bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head,
     if (kind == CallClass::waits) return guest.mode != RecoverMode::always;
     auto& epoch = present(guest.epoch);
     if (head.nr == SYS_rt_sigaction) return admit_action(guest, static_cast<int>(head.args[0]));
-    if (kind == CallClass::barrier || p.shares_descriptors || epoch.checkpoint.calls.has_far_reaching_call())
-        return false;
+    if (kind == CallClass::barrier || p.shares_descriptors) return false;
+    if (epoch.checkpoint.calls.has_far_reaching_call()) return writes_own_memory(p, head);
     if (kind == CallClass::opens && !opens_plain_file(p, guest, head, body)) return false;
     auto context = protections_.context_of(p, guest);
     auto number = static_cast<int>(head.args[0]);

@@ -1,6 +1,14 @@
 // Writes to read-only pages through /proc/self/mem, as Julia's compiler does, and checks each write. With an argument,
 // it goes on until that file exists.
+#define _GNU_SOURCE
+#include <sys/epoll.h>
+
 #include "guest.h"
+
+static void* run_event_loop(void* unused) {
+    for (int events = epoll_create1(0); events >= 0;) epoll_wait(events, &(struct epoll_event){0}, 1, -1);
+    return unused;
+}
 
 int main(int count, char** words) {
     enum { kPages = 2000, kPageWords = 512 };
@@ -8,6 +16,7 @@ int main(int count, char** words) {
         mmap(NULL, kPages * sizeof *pages, PROT_READ | PROT_EXEC, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     int memory = open("/proc/self/mem", O_RDWR);
     if (pages == MAP_FAILED || memory < 0) return 1;
+    pthread_create(&(pthread_t){0}, NULL, run_event_loop, NULL);
     SAY("ready\n");
     long round = 0;
     do {
