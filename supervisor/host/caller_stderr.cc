@@ -1,5 +1,6 @@
 #include "supervisor/host/caller_stderr.h"
 
+#include <poll.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
@@ -21,6 +22,8 @@ CallerStderr::CallerStderr(Loop& loop, int fd, HomePid command, Loop::Handler be
         return;
     }
     loop_.watch_readable(command_.get(), [this, fd, last_words = std::move(before_closing)] {
+        // The pidfd can also wake us when a thread's exec replaces the main thread.
+        if (pollfd end{.fd = command_.get(), .events = POLLIN}; poll(&end, 1, 0) == 0) return;
         last_words();
         redirect_to_null(fd);
         loop_.unwatch_readable(command_.get());

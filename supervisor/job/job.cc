@@ -265,9 +265,9 @@ void Job::on_program_at_home(Process& p) {
     stays_.begin(p);
 }
 
-void Job::on_program_ending(Process& p) {
-    balancing_.on_program_ending(p);
-    stays_.on_main_thread_ending(p);
+void Job::on_thread_ending(DeputyThread& t) {
+    if (t.tid.value == t.process->pid.value) balancing_.on_program_ending(*t.process);
+    stays_.on_thread_ending(t);
 }
 
 void Job::close_link() {

@@ -104,7 +104,7 @@ private:
     bool on_fork_at_home(HomePid parent, Process& child);
     void on_exec(Process&);
     void on_program_at_home(Process&);
-    void on_program_ending(Process&);
+    void on_thread_ending(DeputyThread&);
     void close_link();
     void route_proc_told(uint64_t id, const ProcTold&);
     template <class Component, class Message>
@@ -215,7 +215,7 @@ private:
         std::bind_front(&ProcessDriver::on_status, &driver_)};
     DeputyStops stops_{link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
         signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, termination_,
-        std::bind_front(&Job::on_program_ending, this)};
+        std::bind_front(&Job::on_thread_ending, this)};
     Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
         procfs_, termination_, outgoing_,
         {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_),

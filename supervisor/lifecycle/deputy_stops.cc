@@ -232,7 +232,7 @@ void DeputyStops::on_exit_event(HomeTid tid) {
         signals_.kill_guest_first(p, tid, 0);
         return;
     }
-    if (tid.value == p.pid.value) on_program_ending_(p);
+    on_thread_ending_(*t);
     if (tid.value == p.pid.value && !p.state.is_remote() && !p.state.is_in_exec()) usage_.on_exit(p);
     report_.write_stats_at_end_of(*t);
     t->call.end();

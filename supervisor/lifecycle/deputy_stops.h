@@ -35,7 +35,7 @@ public:
                 SignalRouter& signals, Lifecycle& lifecycle, ProgramStart& programs, Detacher& detacher,
                 Handovers& handovers, UsageWatch& usage, DeferredWork& deferred, OutgoingMigration& outgoing,
                 IncomingMigration& incoming, Termination& termination,
-                std::function<void(DeputyProcess&)> on_program_ending)
+                std::function<void(DeputyThread&)> on_thread_ending)
         : link_(link),
           descriptors_(descriptors),
           table_(table),
@@ -54,7 +54,7 @@ public:
           outgoing_(outgoing),
           incoming_(incoming),
           termination_(termination),
-          on_program_ending_(std::move(on_program_ending)) {}
+          on_thread_ending_(std::move(on_thread_ending)) {}
 
     void on_stop(HomeTid, int status);
     void on_event_stop(HomeTid, int status);
@@ -84,7 +84,7 @@ private:
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
     Termination& termination_;
-    std::function<void(DeputyProcess&)> on_program_ending_;
+    std::function<void(DeputyThread&)> on_thread_ending_;
 };
 
 }  // namespace omx

@@ -30,7 +30,10 @@ Residents::Resident* Residents::watch(HomePid pid) {
     UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
     pollfd ended{end.get(), POLLIN, 0};
     if (!end || poll(&ended, 1, 0) != 0) return nullptr;
-    loop_.watch_readable(end.get(), [this, pid] { remove(pid); });
+    loop_.watch_readable(end.get(), [this, pid, ended] {
+        // The pidfd can also wake us when a thread's exec replaces the main thread.
+        if (auto again = ended; poll(&again, 1, 0) != 0) remove(pid);
+    });
     return &residents_.emplace(pid, Resident{.end = std::move(end)}).first->second;
 }
 

@@ -22,6 +22,16 @@ namespace {
 
 constexpr std::chrono::milliseconds kQuestionPause{700};
 
+// Another thread's exec, as in Apptainer, also ends the main thread. It has the status 0 then.
+bool ends_its_process(const DeputyThread& t) {
+    const bool is_main = t.tid.value == t.process->pid.value;
+    user_regs_struct regs{};
+    unsigned long status = 0;
+    if (t.process->threads.size() == 1 || !tracee::registers(t.tid, regs)) return is_main;
+    if (regs.orig_rax == SYS_exit_group) return true;
+    return is_main && regs.orig_rax != SYS_exit && (!tracee::event_message(t.tid, status) || status != 0);
+}
+
 }  // namespace
 
 StayLog::StayLog(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table, JobReport& report,
@@ -147,10 +157,9 @@ void StayLog::flush() {
         if (open_.contains(pid)) end(*p);
 }
 
-void StayLog::on_main_thread_ending(Process& p) {
-    user_regs_struct regs{};
-    if (!setup_.logs_stays || p.state.is_in_exec()) return;
-    if (p.threads.size() > 1 && tracee::registers(HomeTid(p.pid.value), regs) && regs.orig_rax == SYS_exit) return;
+void StayLog::on_thread_ending(DeputyThread& t) {
+    auto& p = *t.process;
+    if (!setup_.logs_stays || p.state.is_in_exec() || !ends_its_process(t)) return;
     end(p);
     if (p.pid != setup_.command) return;
     flush();

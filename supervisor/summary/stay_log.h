@@ -37,7 +37,7 @@ public:
     void flush();
     void on_stay(const Stay& stay) { summary_.add(stay); }
     // If that ends the command, its caller may read the results right afterwards.
-    void on_main_thread_ending(Process&);
+    void on_thread_ending(DeputyThread&);
     // Only in the leader. It does nothing the second time.
     void write();
 

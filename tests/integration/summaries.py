@@ -2,6 +2,7 @@
 import json
 import os
 import re
+import shlex
 from xml.etree import ElementTree
 
 from interface import Script
@@ -42,6 +43,17 @@ def case_the_summary_and_the_timeline_tell_where_a_job_ran(ctx):
     ctx.expect(lines and 0.6 <= float(lines[1]) < 1.2 and all(30 < int(shares[at]) for at in ("home", "beta")), err)
     texts = "\n".join(ElementTree.parse(os.path.join(ctx.stage.work, "picture.svg")).getroot().itertext())
     ctx.expect(all(word in texts for word in ("home", "beta", "perl", name[:-1])), f"the picture says {texts}")
+
+
+def case_a_summary_comes_when_a_thread_exits_but_not_when_it_executes(ctx):
+    script = Script(ctx)
+    in_thread = "import os, sys, threading; threading.Thread(target=lambda: {}).start(); threading.Event().wait()"
+    for act in "os.execlp('sh', 'sh', '-c', sys.argv[1])", "os._exit(os.system(sys.argv[1]))":
+        for place in [], ["--local-node"]:
+            command = shlex.join([str(ctx.stage.omxsup), "run", "--summary", *place, "/usr/bin/python3", "-c",
+                                  in_thread.format(act), "echo work >&2"])
+            err = ctx.start(["sh", "-c", f"{command}; echo after >&2"]).communicate(timeout=ctx.stage.timeout_s)[1]
+            ctx.expect(re.fullmatch(rb"work\n(omxsup: .*\n)+after\n", err), err)
 
 
 def case_a_summary_needs_no_cluster_and_a_timeline_needs_a_file(ctx):
