@@ -39,16 +39,19 @@ std::vector<std::string_view> lines_with_settings(std::string_view text) {
 
 unsigned apparent_ranks_in(std::span<const std::string> words) {
     constexpr std::array kNameHosts{"-H", "-host", "-hostfile", "-machinefile", "-rankfile", "-rf"};
-    unsigned ranks = 0;
+    unsigned ranks = 0, slots = 0;
     for (size_t i = 0; i + 1 < words.size(); i++) {
         std::string_view option = words[i], value = words[i + 1];
         option.remove_prefix(option.starts_with("--") ? 1 : 0);
-        const bool is_only_home = value.substr(0, value.find(':')) == "localhost" && !value.contains(',');
-        if ((std::ranges::count(kNameHosts, option) && !is_only_home) || strcasestr(words[i].c_str(), "noover"))
-            return 0;
+        if (strcasestr(words[i].c_str(), "noover")) return 0;
+        if (std::ranges::count(kNameHosts, option)) {
+            const auto host = value.substr(0, value.find(':'));
+            if ((host != "localhost" && host != "127.0.0.1") || value.contains(',')) return 0;
+            if (host != value) std::from_chars(host.end() + 1, value.end(), slots);
+        }
         if (!ranks && (option == "-n" || option == "-np")) std::from_chars(value.begin(), value.end(), ranks);
     }
-    return ranks;
+    return ranks ? ranks : slots;
 }
 
 }  // namespace

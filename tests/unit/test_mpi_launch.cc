@@ -49,7 +49,7 @@ TEST_CASE("an MPI job with a host list keeps its transport") {
           mpirun("-f h -n 8 a", {}, Launcher::hydra), mpirun("-n 8 a", {"HYDRA_HOST_FILE=h"}, Launcher::hydra)})
         CHECK(on_four_cpus(launch).empty());
     for (const auto& launch : {by_default, mpirun("-np 8 -H localhost:4 a"), mpirun("-np 8 a", {"SLURM_NODELIST=b"}),
-                               mpirun("--novel -np 8 a")})
+                               mpirun("--novel -np 8 a"), mpirun("-H 127.0.0.1:8 a")})
         CHECK(on_four_cpus(launch) == MpiVariables{{"OMPI_MCA_rmaps_base_oversubscribe", "1"}});
 }
 
