@@ -7,7 +7,9 @@
 
 #include "loader/image/image_check.h"
 #include "loader/os/address_gaps.h"
+#include "loader/os/cpu_usage.h"
 #include "loader/os/mount_kinds.h"
+#include "loader/procfs/proc_files.h"
 #include "supervisor/host/served_programs.h"
 #include "supervisor/host/tracee_memory.h"
 #include "supervisor/tripwires/prologue.h"
@@ -32,12 +34,16 @@ Bytes pinning_code(const cpu_set_t& own, unsigned cpus) {
     return code;
 }
 
-// Above the program it could be in the way of the heap.
-std::optional<uint64_t> free_page_below(HomePid pid, uint64_t address) {
-    constexpr uint64_t kLowestMapping = 1 << 16;
+// Some programs take their first mapping for their own start, so the gap in front of the heap is preferred.
+std::optional<uint64_t> free_page_near(HomePid pid, uint64_t address) {
+    constexpr uint64_t kLowestMapping = 1 << 16, kReach = 1 << 30;
     AddressGaps gaps;
     for (const auto& mapping : maps_of(pid)) gaps.take(mapping.start, mapping.end);
-    return gaps.highest(kLowestMapping, address / kPage * kPage, kPage);
+    const auto page = address / kPage * kPage;
+    const auto heap =
+        parse_stat(read_proc_file(fmt::format("/proc/{}/stat", pid.value))).value_or(MmFields()).start_brk;
+    auto above = heap > page + kPage ? gaps.lowest(page, std::min(heap - kPage, page + kReach), kPage) : std::nullopt;
+    return above ? above : gaps.highest(kLowestMapping, page, kPage);
 }
 
 std::string replaceable_setup_at(TraceeMemory& memory, uint64_t address) {
@@ -63,7 +69,7 @@ FileOffsets StaticPinning::calls_of(HomePid pid) {
 void StaticPinning::allow(HomePid pid, unsigned cpus, ExecAdditions& additions) {
     constexpr uint16_t kLoadRcx = 0xb948, kCallBytes = 2;
     const auto calls = code_addresses_of(pid, calls_of(pid));
-    const auto page = calls.empty() ? std::nullopt : free_page_below(pid, calls.front());
+    const auto page = calls.empty() ? std::nullopt : free_page_near(pid, calls.front());
     cpu_set_t own;
     if (!page || sched_getaffinity(pid.value, sizeof own, &own) != 0 || CPU_COUNT(&own) == 0) return;
 
