@@ -6,7 +6,8 @@
 #include "guest.h"
 
 static void* run_event_loop(void* unused) {
-    for (int events = epoll_create1(0); events >= 0;) epoll_wait(events, &(struct epoll_event){0}, 1, -1);
+    int events = epoll_create1(0);
+    while (epoll_wait(events, &(struct epoll_event){0}, 1, -1) >= 0 || errno == EINTR) continue;
     return unused;
 }
 

@@ -46,7 +46,6 @@ def case_the_summary_and_the_timeline_tell_where_a_job_ran(ctx):
 
 
 def case_a_summary_comes_when_a_thread_exits_but_not_when_it_executes(ctx):
-    script = Script(ctx)
     in_thread = "import os, sys, threading; threading.Thread(target=lambda: {}).start(); threading.Event().wait()"
     for act in "os.execlp('sh', 'sh', '-c', sys.argv[1])", "os._exit(os.system(sys.argv[1]))":
         for place in [], ["--local-node"]:
