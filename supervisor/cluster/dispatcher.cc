@@ -93,6 +93,9 @@ void Dispatcher::on_exit(const Process& p, ProgramRun run) {
             auto at_home = run_at_home(p.pid, all_s);
             run = {run.cpu_s, run.calls + at_home.calls, at_home.bytes,
                    std::max(run.memory_bytes, at_home.memory_bytes)};
+        } else if (!p.state.is_remote() && setup_.task_memory_bytes) {
+            // A fast machine fills much memory in that time, and tasks that seem small would skip the queue.
+            run.memory_bytes = std::max(run.memory_bytes, run_at_home(p.pid, all_s).memory_bytes);
         }
         report(tasks_.on_exit(p.pid, run));
         // Its parent may start the next task as soon as it has exited.
