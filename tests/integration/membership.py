@@ -78,7 +78,7 @@ def case_a_lone_node_is_in_no_cluster_until_it_is_joined(ctx):
 def case_nodes_says_why_a_node_is_unusable(ctx):
     with cluster_of(ctx) as cluster:
         cluster.daemon("--name=here")
-        kinds = {"richer": ("+avx10,-cpuid_fault", "avx10"), "poorer": ("-xstate:sse", "xstate:sse")}
+        kinds = {"richer": ("+avx512er,-cpuid_fault", "avx512er"), "poorer": ("-xstate:sse", "xstate:sse")}
         for name, (features, _) in kinds.items():
             cluster.daemon("--listen=127.0.0.1:0", "--join=127.0.0.1", f"--name={name}\x1b[2J\udcff\"",
                            f"--test-cpu={features}", OMXSUP_DAEMON="@" + name)

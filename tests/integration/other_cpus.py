@@ -3,16 +3,16 @@ import json
 import os
 
 # Features that no CPU of these tests has, or that each has.
-MORE, LESS = "+amx_fp16,+avx10", "-avx2,-sse4_2"
+MORE, LESS = "+avx512pf,+avx512er", "-avx2,-sse4_2"
 
 
 def case_node_with_more_cpu_features_refuses(ctx):
     """A guest would take what it finds there, and could not come home. The line names features and remedy."""
     node = ctx.stage.node((f"--test-cpu=-cpuid_fault,{MORE}",))
     err = ctx.expect_failure([ctx.stage.omxsup, "run", "--on=" + node.address, "--", "true"], 125)
-    ctx.expect(b"(amx_fp16, avx10)" in err and b"Run from the newer machine" in err, f"it doesn't say which: {err!r}")
+    ctx.expect(b"(avx512pf, avx512er)" in err and b"Run from the newer machine" in err, f"it doesn't say which: {err!r}")
     status, out, _ = ctx.run([ctx.stage.omxsup, "doctor", node.address])
-    ctx.expect(status == 1 and b"amx_fp16, avx10" in out, f"doctor says {status} {out!r}")
+    ctx.expect(status == 1 and b"avx512pf, avx512er" in out, f"doctor says {status} {out!r}")
 
 
 def case_node_with_fewer_cpu_features_serves(ctx):

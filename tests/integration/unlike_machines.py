@@ -9,7 +9,7 @@ from harness import isolation
 from harness.cluster import Cluster, await_value
 from hosts import as_user
 
-RICHER = "--test-cpu=+amx_fp16,-cpuid_fault"
+RICHER = "--test-cpu=+avx512er,-cpuid_fault"
 RSEQ_LIBRARY = b'void abort_handler(void) { __asm__(".byte 0x0f, 0xb9, 0x3d; .long 0x53053053"); }'
 
 
