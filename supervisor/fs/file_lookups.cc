@@ -35,7 +35,7 @@ UniqueFd open_mapped_file(HomePid pid, const MapsEntry& mapping) {
 
 }  // namespace
 
-bool FileLookups::look_up(HomePid pid, std::function<void()> done) {
+bool FileLookups::look_up(HomePid pid, std::function<void()> done, bool holds_exec) {
     if (auto known = lookups_.find(pid); known != lookups_.end()) {
         if (known->second->awaited) known->second->done = std::move(done);
         return known->second->awaited > 0;
@@ -43,13 +43,13 @@ bool FileLookups::look_up(HomePid pid, std::function<void()> done) {
     MountView mounts{HomeTid(pid.value)};
     if (!mounts.may_reach_servers() && !has_seen_file_servers()) return false;
     auto lookup = std::make_shared<Lookup>();
+    (holds_exec ? lookup->release_exec : lookup->done) = std::move(done);
     std::set<FileId> seen;
     for (const auto& mapping : maps_of(pid))
         if (mapping.inode && mapping.path.starts_with('/') && seen.insert(mapping.id()).second &&
             needs_server(pid, mapping, mounts))
             lookup->awaited += start(lookup, pid, mapping);
     if (!lookup->awaited) return false;
-    lookup->done = std::move(done);
     lookups_[pid] = std::move(lookup);
     return true;
 }
@@ -61,9 +61,10 @@ bool FileLookups::start(const std::shared_ptr<Lookup>& lookup, HomePid pid, cons
         if (auto file = open_mapped_file(pid, mapping))
             *opened = std::make_shared<ThreadsDescriptor>(threads, mapping.id().device, std::move(file));
     };
-    auto finish = [&threads, opened, pid, id = mapping.id(), wanted = std::weak_ptr(lookup)] {
+    auto finish = [&threads, opened, pid, id = mapping.id(), wanted = std::weak_ptr(lookup),
+                   kept = lookup->release_exec ? lookup : nullptr]() mutable {
         auto open = std::move(*opened);
-        auto its = wanted.lock();
+        auto its = kept ? std::move(kept) : wanted.lock();
         if (!its) return;
         if (auto path = open ? threads.path_of(open->get()) : UniqueFd()) {
             auto mount = MountView(HomeTid(pid.value)).of_descriptor(path.get());
@@ -73,11 +74,16 @@ bool FileLookups::start(const std::shared_ptr<Lookup>& lookup, HomePid pid, cons
                 its->found[id] = {.path = file->path(), .is_served = true, .is_steady = file->has_no_local_writer()};
         }
         if (--its->awaited > 0) return;
-        auto done = std::move(its->done);
+        auto done = std::move(its->done), release_exec = std::move(its->release_exec);
         its.reset();
-        done();
+        if (done) done();
+        if (release_exec) release_exec();
     };
     return threads.run(mapping.id().device, work, finish);
+}
+
+void FileLookups::forget(HomePid pid) {
+    if (auto known = lookups_.extract(pid)) known.mapped()->done = nullptr;
 }
 
 const FoundFiles& FileLookups::found_for(HomePid pid) const {

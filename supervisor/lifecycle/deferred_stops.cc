@@ -60,7 +60,7 @@ bool DeferredStops::defers(HomeTid tid, int status) {
     if (event == PTRACE_EVENT_EXEC || (main && ends_with_main_thread(*p, *main))) kept_.forget(pid);
     held.awaited = FileThreads::of_this_process().after_recent_closes(done);
     if (event == PTRACE_EVENT_EXEC) {
-        held.awaited += lookups_.look_up(pid, done);
+        held.awaited += lookups_.look_up(pid, done, true);
         held.awaited += has_seen_file_servers() && read_program(pid, held.number);
         held.for_policy = policy_.prepare_for_exec(*p, done);
         held.awaited += held.for_policy != nullptr;
