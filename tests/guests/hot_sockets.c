@@ -45,6 +45,7 @@ int main(void) {
     every_ms(2);
     SAY("stream: %ld failed\n", exchange(stream[0], stream[1], rounds));
     SAY("datagram: %ld failed\n", exchange(datagram[0], datagram[1], rounds));
+    while (!alarms) pause();
     every_ms(0);
     SAY("alarms: %s\n", alarms > 0 ? "some" : "none");
     TRY(send(stream[0], (void *)8, 3, 0));
