@@ -8,6 +8,7 @@
 #include "loader/os/scheduling.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/monotonic.h"
 #include "remote/admin/guest_list.h"
 
 namespace omx {
@@ -21,25 +22,20 @@ constexpr float kFewPerCpu = 8, kLeastSpeed = 0.01F;
 // Looking at every thread takes long on a big machine, so it gets a fiftieth of one CPU at most.
 constexpr double kRestPerScan = 50;
 
-double own_cpu_seconds() {
-    timespec used{};
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-    return static_cast<double>(used.tv_sec) + static_cast<double>(used.tv_nsec) / 1e9;
-}
-
 // Rounds of dependent arithmetic in a nanosecond. The best of several runs leaves out interrupts. Independent chains
 // would run a third slower while the core's other hardware thread is busy, which a virtual machine cannot see.
+// A virtual machine's CPU clock can count too little, and one such run would stay the best for good.
 float measure_speed() {
     constexpr int kRuns = 8, kRounds = 100'000;
     double best = 1;
     for (int run = 0; run < kRuns; run++) {
-        double start = own_cpu_seconds();
+        double start = monotonic_seconds();
         uint64_t value = 1;
         for (int round = 0; round < kRounds; round++) {
             value = (value ^ value >> 29) * 0x9e3779b97f4a7c15;
             asm volatile("" : "+r"(value));
         }
-        best = std::min(best, own_cpu_seconds() - start);
+        best = std::min(best, monotonic_seconds() - start);
     }
     return static_cast<float>(std::clamp(kRounds / std::max(best * 1e9, 1.0), double{kLeastSpeed}, 100.0));
 }
@@ -133,12 +129,12 @@ NodeState LoadMeter::within_quota(NodeState node, float guests, const CpuSet& cp
     if (now >= next_quota_) quota_ = CpuQuota::find(own_cgroups()), next_quota_ = now + kQuotaLifeS;
     float spare = quota_ ? static_cast<float>(node.cpus) - quota_->cpus : 0;
     if (!quota_ || spare <= 0) return node;
-    if (double start = own_cpu_seconds(); now >= next_quota_scan_) {
+    if (double start = monotonic_seconds(); now >= next_quota_scan_) {
         auto pids = quota_->processes();
         rivals_for_quota_ = scan_runnable(pids, cpus, tree);
         std::erase_if(pids, [&](HomePid pid) { return !foreign.processes.contains(pid); });
         foreign_in_quota_ = scan_runnable(pids, cpus, {});
-        next_quota_scan_ = now + kRestPerScan * (own_cpu_seconds() - start);
+        next_quota_scan_ = now + kRestPerScan * (monotonic_seconds() - start);
     }
     node.cpus = static_cast<uint16_t>(std::ceil(quota_->cpus));
     node.speed = std::max(node.speed * quota_->cpus / static_cast<float>(node.cpus), kLeastSpeed);
@@ -191,9 +187,9 @@ float LoadMeter::count_others(const std::string& stat, const CpuSet& cpus, float
         if (others <= 0 || others > kCountingError * guests) return std::max(others, 0.0F);
     }
     if (now < next_scan_) return scanned_;
-    double start = own_cpu_seconds();
+    double start = monotonic_seconds();
     scanned_ = scan_runnable(all_processes(), cpus, tree);
-    next_scan_ = now + kRestPerScan * (own_cpu_seconds() - start);
+    next_scan_ = now + kRestPerScan * (monotonic_seconds() - start);
     return scanned_;
 }
 
