@@ -53,7 +53,8 @@ void follow_stay(ProcessRecord& record, const ProcessReport& report, double now)
         record.account = StayAccount::of_new_program(0);
         record.resident_until = std::max(record.resident_until, now + kStartUpS);
     } else if (report.measured) {
-        record.account.note_usage(usage, static_cast<float>(std::min(now - record.reported, kLongestIntervalS)));
+        record.account.note_usage(usage, report.threads,
+                                  static_cast<float>(std::min(now - record.reported, kLongestIntervalS)));
         record.service = {usage.bytes, service_s(usage.calls, usage.bytes)};
     }
 }

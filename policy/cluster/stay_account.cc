@@ -18,8 +18,9 @@ StayAccount StayAccount::of_new_program(float expected_s) {
     return account;
 }
 
-void StayAccount::note_usage(const ProcessUsage& usage, float seconds) {
+void StayAccount::note_usage(const ProcessUsage& usage, uint32_t threads, float seconds) {
     open_.seconds += last_interval_s_ = seconds;
+    open_.thread_s += static_cast<float>(threads) * seconds;
     open_.cpu_s += usage.cpu * seconds;
     open_.runnable_s += usage.demand * seconds;
     open_.calls += usage.calls * seconds;
@@ -31,7 +32,7 @@ void StayAccount::note_detail(const ProcessDetail& detail) {
     open_.link_s += detail.link_share * seconds;
     open_.traps += detail.traps * seconds;
     open_.cpu_s += detail.childrens_cpu * seconds;
-    open_.calls += detail.childrens_calls * seconds;
+    open_.childrens_calls += detail.childrens_calls * seconds;
 }
 
 bool StayAccount::is_starved() const { return starved_s_ >= kStarvationGraceS; }
@@ -42,9 +43,12 @@ void StayAccount::settle(const Site& home, const Site& node) {
     float share_at_home = 1 / time_per_task(home);
     float useful_s = std::max(0.0F, open.cpu_s - open.traps * kTrapInGuestS);
     float computing_s = useful_s / share_of(node);
+    // Probes between idle daemons can take many times as long as a call, but no thread waits for more than all its
+    // time.
+    float estimate_s = std::min(least_wait_s(open.calls, open.bytes, node), open.thread_s) +
+                       least_wait_s(open.childrens_calls, 0, node);
     // The estimate is a lower bound. It covers a thread that waits while another computes, and jobs of release 0.3.
-    float waiting_s = std::max(open.link_s - computing_s,
-                               least_wait_s(open.calls, open.bytes, node) + open.traps * kTrapS / share_of(node));
+    float waiting_s = std::max(open.link_s - computing_s, estimate_s + open.traps * kTrapS / share_of(node));
     starved_s_ +=
         open.runnable_s - 2 * (computing_s + waiting_s) - (open.runnable_s < open.seconds ? open.seconds / 2 : 0);
     waiting_s += std::max(0.0F, starved_s_ - kStarvationGraceS);
@@ -52,7 +56,8 @@ void StayAccount::settle(const Site& home, const Site& node) {
 
     // A node that is merely more crowded than home is no loss here, since the planner levels the loads.
     float gained_s = std::max(0.0F, useful_s * node.speed - computing_s * share_at_home);
-    float lost_s = waiting_s * share_at_home + service_s(open.calls, open.bytes) * (1 - share_at_home);
+    float lost_s =
+        waiting_s * share_at_home + service_s(open.calls + open.childrens_calls, open.bytes) * (1 - share_at_home);
     if (balance_s_ > 0) balance_s_ *= std::exp(-open.seconds / kGainFadesS);
     balance_s_ += gained_s - lost_s;
     total_s_ += gained_s - lost_s;

@@ -11,7 +11,7 @@ public:
     static StayAccount of_new_program(float expected_s);
 
     // The figures of one report, not smoothed.
-    void note_usage(const ProcessUsage&, float seconds);
+    void note_usage(const ProcessUsage&, uint32_t threads, float seconds);
     void note_detail(const ProcessDetail&);
     // Values what has been noted by the loads of both machines.
     void settle(const Site& home, const Site& node);
@@ -28,6 +28,7 @@ public:
 private:
     struct Amounts {
         float seconds = 0, cpu_s = 0, runnable_s = 0, link_s = 0, traps = 0, calls = 0, bytes = 0;
+        float thread_s = 0, childrens_calls = 0;
     };
     Amounts open_;
     float balance_s_ = 0, total_s_ = 0, starved_s_ = 0, last_interval_s_ = 0;

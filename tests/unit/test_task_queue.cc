@@ -67,7 +67,7 @@ struct QueueBench {
 
 float balance_after(StayAccount& account, int reports, ProcessUsage usage, ProcessDetail detail = {}) {
     for (; reports > 0; reports--) {
-        account.note_usage(usage, 0.4F);
+        account.note_usage(usage, 1, 0.4F);
         account.note_detail(detail);
         account.settle({.load = 1}, {.load = 1, .round_trip_s = 1e-4F});
     }
@@ -305,6 +305,15 @@ TEST_CASE("a guest's account holds its recent gains against its waiting") {
     SUBCASE("a start-up") {
         account = StayAccount::of_new_program(5);
         CHECK(balance_after(account, 1, {.cpu = 0.2F, .calls = 2000}, {.link_share = 1}) > 0);
+    }
+}
+
+TEST_CASE("a guest loses no more than the time of its threads, however slow its node's probes are") {
+    for (uint32_t threads : {1U, 4U}) {
+        StayAccount account;
+        account.note_usage({.calls = 6000}, threads, 0.5F);
+        account.settle({}, {.round_trip_s = 4e-3F});
+        CHECK(account.total_s() == doctest::Approx(-0.5 * threads));
     }
 }
 
