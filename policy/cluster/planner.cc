@@ -157,7 +157,10 @@ MoveReason judge(const Workload& work, std::span<const Site> sites, size_t targe
         bool has_faster_cpu = is_much_faster(to, from) && has_room(to, to.load, work.demand);
         if (!is_overloaded(from) && !goes_home && !has_faster_cpu) return MoveReason::not_overloaded;
         // The workers of a pool pause between its rounds.
-        float load_there = std::max(to.load, to.recent_load) + work.demand + (has_faster_cpu ? 0 : kHalfThread);
+        float load_there = std::max(to.load, to.recent_load) + work.demand;
+        // Loads cannot swap if it leaves a shared CPU for a free one, even a slower one.
+        bool gets_own_cpu = is_overloaded(from) && has_room(to, load_there, 0);
+        if (!has_faster_cpu && !gets_own_cpu) load_there += kHalfThread;
         if (slowdown(work, sites, target, load_there) >= here) return MoveReason::no_gain;
         // The processes that stay behind gain too, which is the margin for a wrong guess of the remaining time.
         if (numbers.gain_s <= numbers.cost_s) return MoveReason::too_costly;

@@ -66,6 +66,14 @@ TEST_CASE_FIXTURE(TwoSites, "the planner says why a process stays at home") {
     CHECK(reason() == expected);
 }
 
+TEST_CASE_FIXTURE(TwoSites, "the planner prefers all of a slower CPU to half of home's, and does not go back") {
+    node.speed = 0.7F;
+    CHECK(reason() == MoveReason::faster);
+    apply_move(work, sites, 1);
+    work.site = 1;
+    CHECK(!is_move(reason()));
+}
+
 TEST_CASE_FIXTURE(TwoSites, "the planner brings a guest home for a reason only") {
     work.site = 1;
     home.load = node.load = 1;
