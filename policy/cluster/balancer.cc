@@ -4,13 +4,15 @@
 #include <algorithm>
 #include <set>
 
+#include "protocol/cluster/wrong_supervisor.h"
+
 namespace omx {
 namespace {
 
 // Each move may open a link, and a node lets only so many connections wait.
 constexpr size_t kMaxMovesAtOnce = 48;
 constexpr double kWatchS = 1, kSettleS = 1.5;
-constexpr double kAfterFailureS = 5, kAfterReturnS = 10;
+constexpr double kAfterFailureS = 5, kAfterReturnS = 10, kAfterHandoverS = 0.5;
 constexpr float kLeaseS = 30, kLeasePerCost = 20;
 
 // Short commands look like more load than they are, because a shell and its child wait for the CPU together. The share
@@ -258,6 +260,9 @@ void Balancer::on_outcome(const MoveOutcome& outcome, double now) {
             if (move->reason != MoveReason::does_io) continue;
             record->close_account(total_s, now);
             if (auto kind = running_.kind_of(record->report.pid); kind && total_s < 0) queue_.note_loss(*kind, now);
+        } else if (is_from_wrong_supervisor(outcome.error)) {
+            // That is no setback, since its next supervisor is about to report it.
+            record->resident_until = std::max(record->resident_until, now + kAfterHandoverS);
         } else if (!outcome.node_fault) {
             record->back_off("its last move failed: " + outcome.error, kAfterFailureS, now);
             record->avoided = went_home ? 0 : node;

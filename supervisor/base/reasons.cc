@@ -42,7 +42,7 @@ Reason::Reason(Cause its_cause) : cause(its_cause) {
 }
 
 Reason Reason::from_peer(std::string text) {
-    if (text == kNotInThisJob || text == kChangesSupervisor) return {Cause::other_supervisor, std::move(text)};
+    if (is_from_wrong_supervisor(text)) return {Cause::other_supervisor, std::move(text)};
     for (auto [cause, standard] : kStandardTexts)
         if (text == standard) return cause;
     for (auto [cause, phrase] : kPeerPhrases)

@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "protocol/cluster/codec.h"
+#include "protocol/cluster/wrong_supervisor.h"
 
 namespace omx {
 
@@ -35,7 +36,7 @@ struct Reason {
     Reason(const char* words) : text(words) {}
     Reason(Cause its_cause, std::string words) : cause(its_cause), text(std::move(words)) {}
 
-    // Released nodes and supervisors send no cause, so certain phrases are part of the protocol. Only this reads them.
+    // Released nodes and supervisors send no cause, so certain phrases are part of the protocol.
     static Reason from_peer(std::string text);
     [[nodiscard]] Reason with_prefix(std::string_view prefix) const { return {cause, std::string(prefix) + text}; }
 
@@ -44,8 +45,6 @@ struct Reason {
     OMX_FIELDS(cause, text)
 };
 
-constexpr const char* kNotInThisJob = "it is no process of this job";
-constexpr const char* kChangesSupervisor = "it is passing to another supervisor; try again";
 constexpr std::string_view kLeaderless = "its main thread has ended";
 constexpr const char* kWithoutThatNode = ": the job goes on without that node";
 

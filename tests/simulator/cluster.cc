@@ -102,6 +102,12 @@ void Cluster::report(size_t node) {
 }
 
 void Cluster::propose(size_t node, const Proposal& proposal) {
+    if (!refusals.empty()) {
+        world_.clock.after(0, [this, node, outcome = MoveOutcome{.move = proposal.move, .error = refusals.front()}] {
+            member(node).balancer().on_outcome(outcome, world_.clock.now());
+        });
+        return refusals.pop_front();
+    }
     auto target = proposal.node.empty() ? node : by_address_.at(proposal.node);
     nodes_[node].supervisor.carry_out(proposal, target, [this, node](MoveOutcome outcome) {
         outcome.node_fault = blames_nodes && !outcome.error.empty();

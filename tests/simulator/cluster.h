@@ -26,9 +26,10 @@ public:
     [[nodiscard]] NodeId id_of(size_t node) const { return nodes_[node].id; }
 
     Network network;
-    double spikes = 0;          // The chance that a load sample catches one or two short-lived threads.
-    double dips = 0;            // The chance that it misses one thread of a job.
-    bool blames_nodes = false;  // A failed move is reported as the node's fault.
+    double spikes = 0;                 // The chance that a load sample catches one or two short-lived threads.
+    double dips = 0;                   // The chance that it misses one thread of a job.
+    bool blames_nodes = false;         // A failed move is reported as the node's fault.
+    std::deque<std::string> refusals;  // The answers to the next proposals.
     std::function<void(const std::string&)> log = [](const std::string&) {};
 
 private:

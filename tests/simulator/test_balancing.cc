@@ -1,6 +1,7 @@
 // Where jobs end up, and with how many moves. OMXSUP_SIMULATOR_LOG=1 shows each move.
 #include <doctest/doctest.h>
 
+#include "protocol/cluster/wrong_supervisor.h"
 #include "tests/simulator/scenario.h"
 
 using namespace omx;
@@ -38,6 +39,15 @@ TEST_CASE("32 jobs spread over 8 nodes with few moves, and stay") {
         moves.push_back(static_cast<double>(s.world.moves()));
     });
     CHECK(median(moves) <= 34);
+}
+
+TEST_CASE("a proposal that meets a handover between supervisors is soon repeated, unlike a failed move") {
+    for (std::string refusal : {kNotInThisJob, kChangesSupervisor, "it has a device open"})
+        for_two_nodes([&](Scenario& s) {
+            s.cluster.refusals.assign(4, refusal);
+            s.start(0, 2);
+            CHECK(reaches(s, {1, 1}, 10) == is_from_wrong_supervisor(refusal));
+        });
 }
 
 TEST_CASE("one idle node among 63 busy ones draws no herd") {
