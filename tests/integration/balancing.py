@@ -61,7 +61,12 @@ class TwoHosts:
         """Returns those that are away, then the others."""
         def has_spread(places):
             return (places.count("there"), places.count("home")) == (count, len(pids) - count)
-        places = await_value(lambda: self.cluster.places(pids), has_spread, f"{count} of {pids} away", patience_s)
+        try:
+            places = await_value(lambda: self.cluster.places(pids), has_spread, f"{count} of {pids} away", patience_s)
+        except RuntimeError as error:
+            reasons = (self.cluster.start(self.ctx.stage.omxsup, "why", pid).communicate() for pid in pids[:3])
+            report = (error, *(b"".join(said).decode() for said in reasons), self.cluster.omxsup("nodes"))
+            raise RuntimeError("\n".join(map(str, report)) + self.home.log()[-1500:]) from None
         return [[pid for pid, at in zip(pids, places) if at == place] for place in ("there", "home")]
 
     def stays_still(self, pids, seconds=STILL_S):
