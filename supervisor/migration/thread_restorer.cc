@@ -6,6 +6,7 @@
 #include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -309,6 +310,7 @@ void ThreadRestorer::leave_blob(Thread& t) {
     tracee::die_with_supervisor(tid, false);
     if (last) {
         requests_.tell_how_far(p.pid, h.bytes, h.stood_still());
+        for (auto held : h.held_at_trap) p.state.ask(Next::replay_stop, held, W_STOPCODE(SIGTRAP));
         p.end_homecoming();
         p.slots.reset();
         registry_.resume(p, Resumption::runs_at_home);

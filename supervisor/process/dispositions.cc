@@ -8,6 +8,14 @@
 namespace omx {
 
 namespace {
+// A deputy's int3 resets SIGTRAP's action for all threads, until mend_trap restores it. An exiting deputy resets it on purpose.
+void add_reset_trap_action(const DeputyProcess& p, DeputyProcess::Actions& actions) {
+    bool has_set_out = p.departure && p.departure->state.phase() > MigrationPhase::freezing;
+    bool has_deputies = p.state.is_remote() || p.homecoming || has_set_out;
+    if (!has_deputies || p.state.is_exiting() || !p.trap_action || (actions.ignored | actions.handled) & bit(SIGTRAP)) return;
+    (p.trap_action->handler == 1 ? actions.ignored : actions.handled) |= bit(SIGTRAP);
+}
+
 // As long as no deputy of it sets one, a process's actions stay as they were read last: to read them takes longer than
 // all else that a signal needs here. SIGTRAP's is changed by other ways, too (see mend_trap).
 DeputyProcess::Actions actions_of(DeputyProcess& p, int signal) {
@@ -16,6 +24,7 @@ DeputyProcess::Actions actions_of(DeputyProcess& p, int signal) {
     if (known && p.actions) return *p.actions;
     TaskStatus status(p.pid);
     DeputyProcess::Actions now{status.mask("SigIgn"), status.mask("SigCgt")};
+    if (signal == SIGTRAP) add_reset_trap_action(p, now);
     p.actions = known ? std::optional(now) : std::nullopt;
     return now;
 }

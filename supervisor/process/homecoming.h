@@ -74,6 +74,7 @@ struct Homecoming {
     // One that is home already has met a signal that ends the process, and it is in its core where all of them are.
     struct Deadly { HomeTid tid; int signal; };
     std::optional<Deadly> deadly;
+    std::vector<HomeTid> held_at_trap;   // See holds_trap_until_all_are_home.
     Bytes body;                          // what the image's views point into
     std::optional<Image> image;
     std::vector<PendingSignal> signals;  // that came here meanwhile

@@ -25,10 +25,20 @@ void leave_no_core(const DeputyProcess& p) {
     prlimit(p.pid.value, RLIMIT_CORE, &never, nullptr);
 }
 
-bool dies_when_all_are_home(DeputyProcess& p, HomeTid tid, int signal) {
+static bool is_about_to_be_home(const DeputyProcess& p) {
     auto stays_in_call = [](auto& t) { return t.second->call.runs_guest_call() && !may_be_left(*t.second); };
-    if (!p.homecoming || p.homecoming->deadly || !leaves_core(signal) || std::ranges::any_of(p.threads, stays_in_call))
-        return false;
+    return p.homecoming && !p.homecoming->deadly && std::ranges::none_of(p.threads, stays_in_call);
+}
+
+bool holds_trap_until_all_are_home(DeputyProcess& p, HomeTid tid, int signal) {
+    if (signal != SIGTRAP || !p.trap_action || !is_about_to_be_home(p)) return false;
+    p.homecoming->held_at_trap.push_back(tid);
+    leave_calls(p);
+    return true;
+}
+
+bool dies_when_all_are_home(DeputyProcess& p, HomeTid tid, int signal) {
+    if (!leaves_core(signal) || !is_about_to_be_home(p)) return false;
     p.homecoming->deadly = {tid, signal};
     leave_calls(p);
     return true;

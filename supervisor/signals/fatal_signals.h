@@ -11,6 +11,9 @@ bool may_leave_core(DeputyProcess&, int signal);
 void leave_no_core(const DeputyProcess&);
 // True if the signal waits until the other threads have left the parasite code.
 bool dies_when_all_are_home(DeputyProcess&, HomeTid, int signal);
+// The int3s of threads that are still deputies reset SIGTRAP's action for a moment. So a thread at home stays in its
+// stop for that signal, which is replayed when the last one has arrived.
+bool holds_trap_until_all_are_home(DeputyProcess&, HomeTid, int signal);
 // Other processes will go on with memory that arrives with this one, so it is held at its exit until all has come.
 bool brings_shared_memory(const DeputyProcess&);
 

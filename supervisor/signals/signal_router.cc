@@ -211,6 +211,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     if (!p.state.is_remote() && !on_the_way) {
         if (spares_init) return wait_on_at_home(t), go_on_at_home(p, tid);
         if (signal == SIGCHLD && interrupts_nothing(t)) return t.interrupted_at = {}, go_on_at_home(p, tid, signal);
+        if (holds_trap_until_all_are_home(p, tid, signal)) return;
         auto meaning = disposition(p, signal);
         if (meaning == Disposition::handled && (!leave_checks_before_handler(t, info) || reads_clock_first(t, signal))) return;
         if (meaning == Disposition::fatal && dies_when_all_are_home(p, tid, signal)) return;
