@@ -50,6 +50,9 @@ unsigned apparent_ranks_in(std::span<const std::string> words) {
             if (host != value) std::from_chars(host.end() + 1, value.end(), slots);
         }
         if (!ranks && (option == "-n" || option == "-np")) std::from_chars(value.begin(), value.end(), ranks);
+        if (option == "-N" || option == "-npernode") std::from_chars(value.begin(), value.end(), slots);
+        if (option == "-map-by" && value.starts_with("ppr:") && value.contains(":node"))
+            std::from_chars(value.begin() + std::strlen("ppr:"), value.end(), slots);
     }
     return ranks ? ranks : slots;
 }
@@ -74,16 +77,26 @@ MpiLaunch::MpiLaunch(Launcher launcher, Words arguments, Words environment) : la
     if (launcher == Launcher::orte_daemon) {
         ranks_ = std::ranges::count(arguments, "--singleton-died-pipe") ? 1 : 0;
     } else if (!arguments.empty()) {
-        apparent_ranks_ = apparent_ranks_in(arguments);
-        for (auto words : std::views::split(arguments.subspan(1), std::views::single(std::string(":"))))
-            is_understood_ &= add_program(words);
+        std::vector<std::string> options;
+        for (Words words : std::views::split(arguments.subspan(1), std::views::single(std::string(":")))) {
+            const auto program = take_options(words);
+            // Behind an unknown option, nothing tells where the program's own arguments begin.
+            std::ranges::copy(words.first(words.size() - (program ? program->size() : 0)), std::back_inserter(options));
+            is_understood_ &= program && add_program(*program);
+        }
+        apparent_ranks_ = apparent_ranks_in(options);
     }
 }
 
-// False if an option is unknown, or the number of ranks is left to the launcher.
-bool MpiLaunch::add_program(Words words) {
+// Returns the words behind the options, unless one of those is unknown.
+std::optional<MpiLaunch::Words> MpiLaunch::take_options(Words words) {
     while (!words.empty() && words[0].starts_with('-') && words[0] != "--")
-        if (!take_option(words)) return false;
+        if (!take_option(words)) return std::nullopt;
+    return words;
+}
+
+// False if the number of ranks is left to the launcher.
+bool MpiLaunch::add_program(Words words) {
     if (!words.empty() && words[0] == "--") words = words.subspan(1);
     auto count = parameters_.extract("-n");
     if (words.empty() || !count) return false;

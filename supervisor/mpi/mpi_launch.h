@@ -57,6 +57,7 @@ public:
 private:
     using Words = std::span<const std::string>;
     bool add_program(Words);
+    std::optional<Words> take_options(Words);
     bool take_option(Words&);
     void assign(std::string_view assignment, Source);
 

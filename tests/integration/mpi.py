@@ -48,6 +48,7 @@ def case_programs_of_open_mpi_leave_home(ctx):
     many = os.cpu_count() + 1
     mpi.check(f"mpirun --bind-to core -np {many} ./ranks", many, "apart", "--wide")
     mpi.check(f"mpirun --host localhost --bind-to core -np {many} ./ranks", many, "shares", "--wide")
+    mpi.check(f"mpirun -N {many} ./ranks", many, "shares", "--wide")
     mpi.check("mpirun --oversubscribe -np 2 ./ranks", 2, "shares")
     (mpi.work / ".openmpi").mkdir()
     (mpi.work / ".openmpi" / "mca-params.conf").write_text("btl = self,vader\n")

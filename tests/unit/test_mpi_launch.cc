@@ -53,6 +53,15 @@ TEST_CASE("an MPI job with a host list keeps its transport") {
         CHECK(on_four_cpus(launch) == MpiVariables{{"OMPI_MCA_rmaps_base_oversubscribe", "1"}});
 }
 
+TEST_CASE("ranks that are asked for by the machine may oversubscribe it, and a program's options are its own") {
+    for (const char* line : {"-N 8 a", "--npernode 8 a", "--map-by ppr:8:node a", "-np 8 --bind-to core a -H 3"}) {
+        CHECK_MESSAGE(mpirun(line).apparent_ranks() == 8, line);
+        CHECK_MESSAGE(on_four_cpus(mpirun(line)).contains("OMPI_MCA_rmaps_base_oversubscribe"), line);
+    }
+    for (const char* line : {"-N 4 a", "-N 8 -H b,c a", "--map-by ppr:8:core a", "a -np 8", "--map-by ppr: a"})
+        CHECK_MESSAGE(on_four_cpus(mpirun(line)).empty(), line);
+}
+
 TEST_CASE("the user's MPI settings win") {
     CHECK_FALSE(gets_tcp(mpirun("--mca btl self,vader -np 8 a")));
     CHECK_FALSE(gets_tcp(mpirun("-np 8 env OMPI_MCA_btl_tcp_if_exclude=docker0 a")));
