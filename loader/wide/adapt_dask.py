@@ -87,11 +87,16 @@ class LocalClusterHook:
             widen_local_cluster(module, self.home_cpus)
 
 
+def is_sized_for_home(variables: Dict[str, Any]) -> bool:
+    # Under `python -m`, only the spec has the module's name.
+    return getattr(variables.get("__spec__"), "name", variables.get("__name__")) in SIZED_FOR_HOME
+
+
 def adapt(home_cpus: int, cpus: int) -> None:
     class System(types.ModuleType):
         def __getattribute__(self, name: str) -> Any:
             value = super().__getattribute__(name)
-            if name == "CPU_COUNT" and sys._getframe(1).f_globals.get("__name__") in SIZED_FOR_HOME:
+            if name == "CPU_COUNT" and is_sized_for_home(sys._getframe(1).f_globals):
                 return min(value, home_cpus)
             return value
 

@@ -23,7 +23,12 @@ void clear_error(void) PYTHON(PyErr_Clear);
 void fetch_error(void** type, void** value, void** traceback) PYTHON(PyErr_Fetch);
 void restore_error(void* type, void* value, void* traceback) PYTHON(PyErr_Restore);
 int add_pending_call(int (*function)(void*), void* argument) PYTHON(Py_AddPendingCall);
-extern void* ordinary_exception PYTHON(PyExc_Exception);
+extern void* attribute_error PYTHON(PyExc_AttributeError);
+extern void* import_error PYTHON(PyExc_ImportError);
+extern void* lookup_error PYTHON(PyExc_LookupError);
+extern void* syntax_error PYTHON(PyExc_SyntaxError);
+extern void* type_error PYTHON(PyExc_TypeError);
+extern void* value_error PYTHON(PyExc_ValueError);
 
 #define EMBEDDED(name)                                                                                             \
     __asm__(".pushsection .rodata\n" #name ": .ascii \"__name__ = 'omxsup.wide'; \"\n.incbin \"loader/wide/" #name \
@@ -71,14 +76,22 @@ static int raise_again(void* data) {
     return -1;
 }
 
+// An adapter fails like this in a release of Python or of its package that it does not know.
+static bool is_adapters_error(void) {
+    void* types[] = {attribute_error, import_error, lookup_error, syntax_error, type_error, value_error};
+    for (size_t i = 0; i < sizeof types / sizeof *types; i++)
+        if (error_matches(types[i])) return true;
+    return false;
+}
+
 static void run(struct adapter* adapter) {
     enum { file_input = 257 };
     adapter->has_run = true;
     void* globals = new_dictionary();
     void* result = globals ? run_source(adapter->source, file_input, globals, globals, NULL) : NULL;
     if (result) release(call(item(globals, "adapt"), "iI", CPU_COUNT(&settings.own), settings.cpus));
-    // A ^C in that moment belongs to the program.
-    if (pending_error() && !error_matches(ordinary_exception)) {
+    // A ^C or a signal handler's time-out in that moment belongs to the program.
+    if (pending_error() && !is_adapters_error()) {
         fetch_error(&adapter->error_type, &adapter->error, &adapter->traceback);
         add_pending_call(raise_again, adapter);
     }
