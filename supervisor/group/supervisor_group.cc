@@ -57,9 +57,14 @@ Status SupervisorGroup::found() {
     auto table = SupervisorTable::create();
     if (!table) return std::unexpected(table.error());
     table_ = std::move(*table);
+    table_->raise_most_cpus(most_cpus_);
     // Yama lets the leader's descendants trace a process that has named the leader, so orphans must stay descendants.
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     return {};
+}
+
+uint32_t SupervisorGroup::raise_most_cpus(uint32_t cpus) {
+    return most_cpus_ = table_ ? table_->raise_most_cpus(cpus) : std::max(most_cpus_, cpus);
 }
 
 Result<GroupSetup> SupervisorGroup::add_member() {

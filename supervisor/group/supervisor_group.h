@@ -46,6 +46,9 @@ public:
     }
     [[nodiscard]] bool has_messages() const { return !inbox_.empty(); }
 
+    // Notes the job's present number of CPUs under --wide. Returns the largest that any of its supervisors has noted.
+    uint32_t raise_most_cpus(uint32_t);
+
     // Returns the number that the NodeFound will have.
     uint64_t find_node(const NodeSpec&, Newcomer);
     // For the relay of that process. The connection ends at once if that supervisor is gone.
@@ -90,6 +93,7 @@ private:
     std::map<HomePid, SupervisorId> transits_;
     uint64_t last_find_ = 0, question_ = 0;
     size_t answers_due_ = 0;
+    uint32_t most_cpus_ = 0;  // For the time before there is a table.
     bool is_all_yes_ = true, has_awaited_members_ = false;
 };
 

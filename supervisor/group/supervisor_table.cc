@@ -14,6 +14,7 @@ constexpr std::string_view kNoTable = "there is no memory for another supervisor
 struct SupervisorTable::Shared {
     std::atomic<uint64_t> reserved;
     std::atomic<bool> may_have_file_server;
+    std::atomic<uint32_t> most_cpus;
     std::array<SupervisorRow, kMaxRows> rows;
 };
 
@@ -60,6 +61,12 @@ void SupervisorTable::release(SupervisorId id) {
     row.guests = 0, row.is_listed = false, row.is_end_known = false;
     for (auto* text : {&row.name, &row.address, &row.numeric_address, &row.family_stores}) text->set("");
     row.state = SupervisorRow::State::free;
+}
+
+uint32_t SupervisorTable::raise_most_cpus(uint32_t cpus) {
+    uint32_t most = shared_->most_cpus;
+    while (most < cpus && !shared_->most_cpus.compare_exchange_weak(most, cpus)) continue;
+    return std::max(most, cpus);
 }
 
 std::span<SupervisorRow> SupervisorTable::rows() const {

@@ -54,6 +54,8 @@ public:
     // Returns a row in the state `starting`. A row is reused as late as possible, since messages name it.
     Result<SupervisorId> reserve();
     void release(SupervisorId);
+    // Returns the largest number that any supervisor has given so far.
+    uint32_t raise_most_cpus(uint32_t);
     // All that have ever been reserved.
     [[nodiscard]] std::span<SupervisorRow> rows() const;
     [[nodiscard]] int fd() const { return file_.get(); }

@@ -75,12 +75,13 @@ void WidePrograms::widen(const DeputyProcess& p, const Needs& needs, InitialStac
     const auto [query, sizes_pool, may_leave, gets_variable] = needs;
     // Other programs do not wait for the daemon again.
     if (sizes_pool || next_listing_ == 0) list_nodes(p);
-    most_cpus_ = std::max(most_cpus_, cpus_of_job(p));
+    // A script may have counted before a node left, and under another supervisor.
+    const auto most_cpus = group_.raise_most_cpus(cpus_of_job(p));
     const auto cpus = may_leave ? cpus_by_last_list(p) : 0, own = cpu_count_of(HomeTid(p.pid.value));
     if (gets_variable) stack.set_variable(kCpusVariable, std::to_string(cpus ? cpus : own));
 
-    const bool has_added_cpus = most_cpus_ > cpu_count_of(HomeTid());
-    if (has_added_cpus && !stack.auxiliary(AT_BASE)) static_pinning_.allow(p.pid, most_cpus_, additions);
+    const bool has_added_cpus = most_cpus > cpu_count_of(HomeTid());
+    if (has_added_cpus && !stack.auxiliary(AT_BASE)) static_pinning_.allow(p.pid, most_cpus, additions);
     if (additions.stop() == JobPolicy::AfterExec::gone) return;
 
     Widening widening(p.pid, stack, p.steering.denies_paths ? nullptr : &library_, additions);
@@ -89,7 +90,7 @@ void WidePrograms::widen(const DeputyProcess& p, const Needs& needs, InitialStac
     // Another program may have counted for it. An interpreter may have its call in a library.
     const bool pins =
         query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin_in_library(p.pid, stack) || may_pin(p.pid);
-    if (pins && has_added_cpus) widening.preload(OMX_WIDE_NO_CODE, most_cpus_);
+    if (pins && has_added_cpus) widening.preload(OMX_WIDE_NO_CODE, most_cpus);
 }
 
 unsigned WidePrograms::cpus_for(const DeputyProcess& p) {

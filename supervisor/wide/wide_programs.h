@@ -39,7 +39,6 @@ private:
     StaticPinning static_pinning_;
     std::vector<NodeRow> nodes_;
     double next_listing_ = 0;
-    unsigned most_cpus_ = 0;  // A script may have counted before a node left.
 };
 
 }  // namespace omx

@@ -103,6 +103,29 @@ def case_wide_lets_workers_pin_themselves(ctx):
     prints(script, f"GOMP_CPU_AFFINITY={2 * OWN - 1} ./omp", ["pinned"] * 2, "--wide")
 
 
+def case_a_wide_shell_may_pin_after_it_was_sent_to_one_node(ctx):
+    script = Script(ctx)
+    cluster_of_two(ctx, script)
+    job = script.start("run", "--wide", "sh", "-c", "n=$(nproc); echo $n; read line; taskset -c $((n - 1)) echo pinned")
+    script.says(job, str(2 * OWN))
+    script.call("migrate", job.pid, "beta")
+    script.ends(job, 0, r"\Apinned\n\Z", r"\A\Z", given=b"\n")
+
+
+def case_wide_passes_on_an_exception_that_interrupts_an_adapter(ctx):
+    script = Script(ctx)
+    cluster_of_two(ctx, script)
+    # The audit hook stands in for a signal handler, which raises at a random moment.
+    program = """import os, sys
+def interrupt(event, arguments):
+    if event == "import": raise TimeoutError
+sys.addaudithook(interrupt)
+try:
+    exec("os.cpu_count(); [0 for _ in range(999)]", {"__name__": "dask.system", "os": os})
+except TimeoutError: print("raised")"""
+    prints(script, f"/usr/bin/python3 -c '{program}'", ["raised"], "--wide")
+
+
 def build_pinning_program(path, *compiler):
     subprocess.run([*compiler, "-pthread", TESTS / "guests/pins_to_each_cpu.c", "-o", path], check=True)
 
