@@ -8,11 +8,13 @@
 namespace omx {
 
 namespace {
-// A deputy's int3 resets SIGTRAP's action for all threads, until mend_trap restores it. An exiting deputy resets it on purpose.
+// A deputy's int3 resets SIGTRAP's action for all threads, until mend_trap restores it. An exiting deputy resets it on
+// purpose.
 void add_reset_trap_action(const DeputyProcess& p, DeputyProcess::Actions& actions) {
     bool has_set_out = p.departure && p.departure->state.phase() > MigrationPhase::freezing;
     bool has_deputies = p.state.is_remote() || p.homecoming || has_set_out;
-    if (!has_deputies || p.state.is_exiting() || !p.trap_action || (actions.ignored | actions.handled) & bit(SIGTRAP)) return;
+    if (!has_deputies || p.state.is_exiting() || !p.trap_action || (actions.ignored | actions.handled) & bit(SIGTRAP))
+        return;
     (p.trap_action->handler == 1 ? actions.ignored : actions.handled) |= bit(SIGTRAP);
 }
 

@@ -1,5 +1,5 @@
-// One thread raises SIGTRAP, which is first ignored and then handled. Another blocks it and makes calls that wait at home.
-// Its deputy reports each by an int3, which resets that signal's action for a moment.
+// One thread raises SIGTRAP, which is first ignored and then handled. Another blocks it and makes calls that wait at
+// home. Its deputy reports each by an int3, which resets that signal's action for a moment.
 #define _GNU_SOURCE
 #include <stdatomic.h>
 
