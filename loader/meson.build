@@ -72,7 +72,7 @@ loader_sources = [
   'dump/mapped_files.cc', 'dump/original_files.cc', 'dump/own_pages.cc', 'dump/proc_view.cc',
   'restore/island_file.cc', 'restore/plan_writer.cc', 'restore/restore.cc', 'restore/signal_frame.cc',
 ]
-# Each folder is compiled as one unit (docs/architecture.md).
+# Each folder is compiled as one unit (docs/internals/architecture.md).
 folders = {}
 foreach source : loader_sources
   folder = source.split('/')[0]

@@ -7,7 +7,7 @@ policy_sources = [
   'rules/exports.cc', 'rules/hours.cc', 'rules/keys.cc', 'rules/node_rules.cc', 'rules/policy.cc', 'rules/program_rules.cc', 'rules/toml_reader.cc',
   'cluster/away_budgets.cc', 'files/policy_files.cc', 'files/accounts.cc', 'files/home_paths.cc', 'files/name_service.cc', 'files/policy_parser.cc',
 ]
-# Each folder is compiled as one unit (docs/architecture.md).
+# Each folder is compiled as one unit (docs/internals/architecture.md).
 folders = {}
 foreach source : policy_sources
   folder = source.split('/')[0]

@@ -27,7 +27,7 @@ protocol_sources += [
   'security/keys.cc', 'security/private_file.cc', 'security/tls_channel.cc', 'security/tls_context.cc',
   'security/voucher.cc',
 ]
-# Each folder is compiled as one unit (docs/architecture.md).
+# Each folder is compiled as one unit (docs/internals/architecture.md).
 folders = {}
 foreach source : protocol_sources
   folder = source.split('/')[0]

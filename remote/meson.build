@@ -47,7 +47,7 @@ remote_sources = [
   'daemon/listening.cc', 'daemon/piece_process.cc', 'daemon/start_conditions.cc',
   'daemon/gate.cc', 'daemon/gate_process.cc', 'daemon/newcomers.cc', 'daemon/node.cc', 'daemon/refusals.cc',
   'daemon/sandbox.cc', 'daemon/session.cc', 'daemon/ssh_node.cc', 'daemon/voucher_desk.cc']
-# Each folder is compiled as one unit (docs/architecture.md).
+# Each folder is compiled as one unit (docs/internals/architecture.md).
 folders = {}
 foreach source : remote_sources
   folder = source.split('/')[0]

@@ -94,7 +94,7 @@ supervisor_sources = [
   'tools/background_command.cc', 'tools/completion.cc', 'tools/ctl_command.cc', 'tools/events_command.cc',
   'tools/library_requests.cc', 'tools/lock_command.cc', 'tools/policy_command.cc', 'tools/screen.cc',
   'tools/add_command.cc', 'tools/checkpoint_command.cc', 'tools/order_commands.cc', 'tools/top_command.cc', 'tools/top_view.cc']
-# Each folder is compiled as one unit (docs/architecture.md).
+# Each folder is compiled as one unit (docs/internals/architecture.md).
 folders = {}
 foreach source : supervisor_sources
   folder = source.split('/')[0]

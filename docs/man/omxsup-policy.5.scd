@@ -25,7 +25,7 @@ keep their last good policy, and new jobs stay at home. If that file mentions
 *deny-paths* or *deny-calls*, new jobs do not start.
 
 *deny-paths* and *deny-calls* also hold for a job that stays at home. They are no
-complete sandbox. _docs/policy.md_ in _share/doc/omxsup_ says what they do not
+complete sandbox. _docs/reference/policy.md_ in _share/doc/omxsup_ says what they do not
 protect against.
 
 Users and groups that are not in _/etc/passwd_ or _/etc/group_ are looked up with

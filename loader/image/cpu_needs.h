@@ -1,4 +1,5 @@
-// Which CPUs a process may run on, and whether a node's CPU can serve a home at all. docs/cpus.md gives the reasons.
+// Which CPUs a process may run on, and whether a node's CPU can serve a home at all. docs/admin/cpus.md gives the
+// reasons.
 #pragma once
 #include <optional>
 #include <string>

@@ -1,4 +1,4 @@
-// The regions of an image that are remote memory (docs/remote-memory.md).
+// The regions of an image that are remote memory (docs/internals/remote-memory.md).
 #pragma once
 #include <linux/filter.h>
 

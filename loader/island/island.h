@@ -1,5 +1,5 @@
 /* The island: a few pages inside every guest, in which its hot file calls are answered without leaving the process.
- * The worker rewrites a hot call site (remote/fastpath/call_sites.h) to jump to a stub here. See docs/island.md.
+ * The worker rewrites a hot call site (remote/fastpath/call_sites.h) to jump to a stub here. See docs/internals/island.md.
  * Both ends are of one build: the layout may change freely. C11, C++ and assembler.
  *
  * Addresses are fixed and below 4 GiB, so that a site of eight bytes can name them; and below where any program is

@@ -1,4 +1,4 @@
-// Keeps MPICH's UCX from using shared memory (docs/mpi.md). Its supervisor has it preloaded.
+// Keeps MPICH's UCX from using shared memory (docs/reference/mpi.md). Its supervisor has it preloaded.
 //
 // Setting $UCX_TLS would not do, because MPI_Finalize can then hang. Over TCP a rank needs an answer from each peer to
 // disconnect, and a peer that is done already waits in the launcher's barrier, where it answers nothing.

@@ -5,7 +5,7 @@
 namespace omx {
 
 // `fd` must be an open file of our own, because the flag belongs to the open file. The kernel allows it only to the
-// file's owner and to root; for other users nothing changes (docs/limits.md).
+// file's owner and to root; for other users nothing changes (docs/guide/limits.md).
 inline void keep_access_time(int fd) { (void)fcntl(fd, F_SETFL, O_NONBLOCK | O_NOATIME); }
 
 }  // namespace omx

@@ -1,5 +1,5 @@
-// Lookups that pass an automounter's directories (docs/file-servers.md#automounters). An ordinary one may start a
-// mount, and waits while the automounter mounts or unmounts there. Only the thread that traces may use this.
+// Lookups that pass an automounter's directories (docs/internals/file-servers.md#automounters). An ordinary one may
+// start a mount, and waits while the automounter mounts or unmounts there. Only the thread that traces may use this.
 #pragma once
 #include <cstdint>
 #include <functional>

@@ -1,5 +1,5 @@
 // The ways in which the thread that traces reaches a job's files. None of them waits for a file server. Where one would
-// have to, it fails with the errno kServed (docs/file-servers.md).
+// have to, it fails with the errno kServed (docs/internals/file-servers.md).
 #pragma once
 #include <cerrno>
 #include <string>

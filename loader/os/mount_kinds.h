@@ -1,5 +1,5 @@
-// Tells whether a file is served, without asking its server (docs/file-servers.md). A served file lies on FUSE, on a
-// network file system, or on one that is not known to be local. Only the thread that traces may use this.
+// Tells whether a file is served, without asking its server (docs/internals/file-servers.md). A served file lies on
+// FUSE, on a network file system, or on one that is not known to be local. Only the thread that traces may use this.
 #pragma once
 #include <sys/stat.h>
 #include <atomic>

@@ -1,7 +1,7 @@
 // Questions about another process that need one of its locks: most files of /proc/PID, kcmp, and on newer kernels the
 // links of /proc/PID. A process holds those locks in execve and munmap while it waits for a file server. So once a
 // server has been seen, a thread of its own asks, and the caller gives up when that thread is stuck
-// (docs/file-servers.md).
+// (docs/internals/file-servers.md).
 #pragma once
 #include <functional>
 #include <memory>

@@ -1,5 +1,5 @@
-// Finds the memory that a process shares copy-on-write with its relatives (docs/families.md). All of this is a hint:
-// what two machines have in common is always established by digests.
+// Finds the memory that a process shares copy-on-write with its relatives (docs/internals/families.md). All of this is
+// a hint: what two machines have in common is always established by digests.
 #pragma once
 #include <span>
 

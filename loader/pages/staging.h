@@ -1,5 +1,6 @@
 // A stub or a deputy holds the pages of a family in a staging area, where no program has memory. A restore moves them
-// to their addresses with mremap, which keeps them shared and makes one mapping of each region (docs/families.md).
+// to their addresses with mremap, which keeps them shared and makes one mapping of each region
+// (docs/internals/families.md).
 #pragma once
 #include <array>
 #include <functional>

@@ -1,4 +1,4 @@
-// What the parts of the library of --wide share (docs/tasks.md).
+// What the parts of the library of --wide share (docs/internals/wide.md).
 #pragma once
 #define _GNU_SOURCE
 #include <sched.h>

@@ -1,4 +1,5 @@
-// Which process should move where. Pure functions of a snapshot; docs/cluster.md gives the reasons for the rules.
+// Which process should move where. Pure functions of a snapshot; docs/reference/cluster.md gives the reasons for the
+// rules.
 #pragma once
 #include <map>
 #include <memory>

@@ -38,7 +38,7 @@ private:
     uint64_t uses_ = 0;
 };
 
-// The file in which forecasts outlast a job (docs/tasks.md). Text of another version gives none.
+// The file in which forecasts outlast a job (docs/reference/tasks.md). Text of another version gives none.
 constexpr size_t kMaxForecastFileBytes = 2 << 20;
 std::string format_forecasts(const std::map<std::string, ProgramRun>&);
 std::map<std::string, ProgramRun> parse_forecasts(std::string_view);

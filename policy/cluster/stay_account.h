@@ -1,4 +1,4 @@
-// What a guest has gained and lost by being away, in CPU seconds of home. docs/cluster.md has the rule.
+// What a guest has gained and lost by being away, in CPU seconds of home. docs/reference/cluster.md has the rule.
 #pragma once
 #include "policy/cluster/planner.h"
 #include "protocol/cluster/daemon_messages.h"

@@ -1,4 +1,5 @@
-// Decides where and when the tasks of all jobs of one home begin. docs/tasks.md gives the reasons for the rules.
+// Decides where and when the tasks of all jobs of one home begin. docs/reference/tasks.md gives the reasons for the
+// rules.
 #pragma once
 #include <deque>
 #include <set>

@@ -1,5 +1,5 @@
 // Memory ushering: which processes should move because memory is short, or because their node evicts them. Pure
-// functions of a snapshot; docs/memory.md gives the reasons for the rules.
+// functions of a snapshot; docs/admin/memory.md gives the reasons for the rules.
 #pragma once
 #include "policy/cluster/planner.h"
 

@@ -1,4 +1,4 @@
-// Processes that are joined by pipes, and the machines that they run on (docs/cluster.md#pipelines).
+// Processes that are joined by pipes, and the machines that they run on (docs/reference/cluster.md).
 #pragma once
 #include <span>
 #include <vector>

@@ -29,7 +29,7 @@ const PolicyKey* find_policy_key(std::string_view name);
 // As in "under [node]".
 std::string_view where_is(PolicyTable);
 
-// The text of docs/policy-keys.md.
+// The text of docs/reference/policy-keys.md.
 std::string policy_reference();
 
 }  // namespace omx

@@ -1,4 +1,4 @@
-// What policy files say, after each value has been checked against its key (docs/policy.md).
+// What policy files say, after each value has been checked against its key (docs/reference/policy.md).
 #pragma once
 #include "protocol/cluster/codec.h"
 

@@ -1,5 +1,5 @@
 // A pool of tickets that all omxsup processes of a user share, so that together they stay within a part of one of the
-// kernel's allowances for that user (docs/allowances.md).
+// kernel's allowances for that user (docs/reference/allowances.md).
 //
 // A ticket is a bound abstract socket. The kernel frees the name however its holder ends, and no call can wait.
 #pragma once

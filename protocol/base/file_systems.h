@@ -1,5 +1,5 @@
 // What each type of file system guarantees. Every shortcut that depends on the type asks this table, and
-// docs/file-systems.md gives the source of each fact. A type that is not listed guarantees nothing.
+// docs/internals/file-systems.md gives the source of each fact. A type that is not listed guarantees nothing.
 #pragma once
 #include <sys/stat.h>
 

@@ -1,4 +1,4 @@
-// What daemons say to each other over UDP. docs/cluster.md describes the exchanges.
+// What daemons say to each other over UDP. docs/internals/balancer.md describes the exchanges.
 #pragma once
 #include "protocol/cluster/node_control.h"
 #include "protocol/cluster/udp_address.h"

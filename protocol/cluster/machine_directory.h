@@ -1,4 +1,5 @@
-// Where a user's keys and settings for this machine are. Several machines may share the home directory (docs/lab.md).
+// Where a user's keys and settings for this machine are. Several machines may share the home directory
+// (docs/admin/lab.md).
 #pragma once
 #include <filesystem>
 #include <string>

@@ -1,4 +1,4 @@
-// How users find their machine's system service: one node that all of them share (docs/security.md).
+// How users find their machine's system service: one node that all of them share (docs/admin/security.md).
 #pragma once
 #include <sys/types.h>
 

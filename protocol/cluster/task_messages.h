@@ -1,4 +1,4 @@
-// What a job and its daemon say about tasks (docs/tasks.md). A daemon before release 0.4 knows none of these.
+// What a job and its daemon say about tasks (docs/reference/tasks.md). A daemon before release 0.4 knows none of these.
 #pragma once
 #include "protocol/cluster/placement_rules.h"
 #include "protocol/wire/frames.h"

@@ -1,5 +1,5 @@
-// Decides whether a link compresses its next frame (docs/protocol.md, "Compression"). It compares the time that the
-// network takes for the bytes saved with the time that compressing takes. Times are in seconds.
+// Decides whether a link compresses its next frame (docs/internals/protocol.md, "Compression"). It compares the time
+// that the network takes for the bytes saved with the time that compressing takes. Times are in seconds.
 #pragma once
 #include <array>
 #include <cstddef>

@@ -1,4 +1,4 @@
-// The messages in a `mapping` frame (docs/shared-memory.md). A body is any number of them.
+// The messages in a `mapping` frame (docs/internals/shared-memory.md). A body is any number of them.
 #pragma once
 #include "protocol/cluster/codec.h"
 

@@ -1,4 +1,4 @@
-// The messages in a `delegation` frame (docs/delegations.md). A body is any number of them.
+// The messages in a `delegation` frame (docs/internals/delegations.md). A body is any number of them.
 #pragma once
 #include "protocol/base/types.h"
 #include "protocol/cluster/codec.h"

@@ -1,4 +1,5 @@
-// What a mount and a node's file server exchange in `files` frames (docs/mfs.md). Each request has one response.
+// What a mount and a node's file server exchange in `files` frames (docs/internals/mfs.md). Each request has one
+// response.
 #pragma once
 #include <sys/ioctl.h>
 #include <sys/stat.h>

@@ -1,5 +1,5 @@
-// How the file cache names the files of containers (docs/containers.md). Each container's tree hangs below home's root,
-// under a name that begins with a NUL, which no program can utter.
+// How the file cache names the files of containers (docs/internals/containers.md). Each container's tree hangs below
+// home's root, under a name that begins with a NUL, which no program can utter.
 #pragma once
 #include <cstdint>
 #include <string>

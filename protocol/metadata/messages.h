@@ -1,4 +1,5 @@
-// The file cache's messages besides `names` frames (docs/file-cache.md). A `cache` frame holds any number of them.
+// The file cache's messages besides `names` frames (docs/internals/file-cache.md). A `cache` frame holds any number of
+// them.
 #pragma once
 #include <sys/resource.h>
 #include <sys/sysinfo.h>

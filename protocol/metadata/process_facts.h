@@ -1,4 +1,4 @@
-// What lets a node answer the queries with which most programs begin (docs/file-cache.md#snapshots).
+// What lets a node answer the queries with which most programs begin (docs/internals/file-cache.md#snapshots).
 #pragma once
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>

@@ -1,5 +1,5 @@
-// The state machine of a migration, for both ends of a link (docs/architecture.md has the diagram). It owns the phase,
-// which changes only in advance(), and calls no component.
+// The state machine of a migration, for both ends of a link (docs/internals/architecture.md has the diagram). It owns
+// the phase, which changes only in advance(), and calls no component.
 #pragma once
 #include <cstdint>
 #include <string_view>

@@ -1,4 +1,4 @@
-// The messages in a `pieces` frame (docs/piece-cache.md). A body is any number of them.
+// The messages in a `pieces` frame (docs/internals/piece-cache.md). A body is any number of them.
 #pragma once
 #include "protocol/pieces/piece.h"
 #include "protocol/security/peer_ticket.h"

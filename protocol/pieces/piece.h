@@ -1,4 +1,4 @@
-// The unit in which big files are cached on a node and passed between nodes (docs/piece-cache.md).
+// The unit in which big files are cached on a node and passed between nodes (docs/internals/piece-cache.md).
 #pragma once
 #include "protocol/cluster/codec.h"
 #include "protocol/wire/frames.h"

@@ -1,5 +1,5 @@
 // The last events of a supervisor or worker, kept in memory for the case that something goes wrong. An event consists
-// of numbers alone, so a record never contains a user's data. docs/debugging.md lists the events.
+// of numbers alone, so a record never contains a user's data. docs/internals/debugging.md lists the events.
 #pragma once
 #include <sys/types.h>
 

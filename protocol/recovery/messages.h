@@ -1,4 +1,4 @@
-// The messages in a `checkpoint` frame (docs/recovery.md). A body is any number of them.
+// The messages in a `checkpoint` frame (docs/internals/checkpoints.md). A body is any number of them.
 #pragma once
 #include "protocol/cluster/codec.h"
 #include "protocol/recovery/recover_mode.h"

@@ -1,4 +1,4 @@
-// How far omxsup goes to let a process survive the death of its node (docs/recovery.md).
+// How far omxsup goes to let a process survive the death of its node (docs/reference/recovery.md).
 #pragma once
 #include <array>
 #include <cstdint>

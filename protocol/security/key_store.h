@@ -1,5 +1,5 @@
-// A user's keys and what the user knows of the cluster, as files in one directory (docs/security.md has the formats).
-// It caches nothing, so it sees what other processes write.
+// A user's keys and what the user knows of the cluster, as files in one directory (docs/admin/security.md has the
+// formats). It caches nothing, so it sees what other processes write.
 #pragma once
 #include <set>
 

@@ -1,4 +1,4 @@
-// What home gives two nodes so that they can open a peer link (docs/security.md, "Links between nodes").
+// What home gives two nodes so that they can open a peer link (docs/admin/security.md, "Links between nodes").
 #pragma once
 #include "protocol/cluster/codec.h"
 #include "protocol/security/keys.h"

@@ -1,5 +1,5 @@
-// Remote memory: small shared mappings that stay in the deputy while their process is away (docs/remote-memory.md).
-// An access to it travels as a futex call with marked arguments.
+// Remote memory: small shared mappings that stay in the deputy while their process is away
+// (docs/internals/remote-memory.md). An access to it travels as a futex call with marked arguments.
 #pragma once
 #include <linux/futex.h>
 

@@ -1,5 +1,5 @@
-// The one table: what happens to every x86-64 system call. See docs/adding-a-call.md.
-// Filter, encoder, decoder, trace, `omxsup syscalls`, docs/syscalls.md and the completeness test derive from it.
+// The one table: what happens to every x86-64 system call. See docs/internals/adding-a-call.md.
+// Filter, encoder, decoder, trace, `omxsup syscalls`, docs/reference/syscalls.md and the completeness test derive from it.
 #pragma once
 #include <array>
 #include <cstdint>
@@ -19,7 +19,7 @@ enum class Place : uint8_t {
     both,         // the deputy runs it first; if that succeeds the node's kernel runs it too (rt_sigaction, mask)
     life,         // both halves act together: clone, exec, exit, mmap of a file
     memory_of,    // acts on the memory of a pid: served where that guest is
-    home,         // runs only at home, so the guest migrates there (docs/limits.md)
+    home,         // runs only at home, so the guest migrates there (docs/guide/limits.md)
     deny,         // policy refuses
 };
 std::string_view name(Place);

@@ -1,6 +1,6 @@
 // The one ordered, authenticated connection between a supervisor and a worker.
 // Frames of priority `urgent` (calls, replies, signals) overtake queued `bulk` frames (file contents), never each
-// other. It can go on over another connection when the first one breaks (docs/rejoin.md).
+// other. It can go on over another connection when the first one breaks (docs/internals/rejoin.md).
 #pragma once
 #include "protocol/wire/frames.h"
 #include "protocol/event/loop.h"

@@ -1,4 +1,4 @@
-// Bodies of the frames. docs/protocol.md has the same as a page: change both together. What a body is made of is said
+// Bodies of the frames. docs/internals/protocol.md has the same as a page: change both together. What a body is made of is said
 // once, by fields(); encoders and decoders follow from it. A new frame: its fields(), and a line in the list at the end.
 // Encoders cut texts at their bound instead of failing; decoders refuse what is longer.
 #include "protocol/wire/frames.h"

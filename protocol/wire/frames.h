@@ -1,4 +1,4 @@
-// Every message of the link: one enum value, one struct, one row in docs/protocol.md.
+// Every message of the link: one enum value, one struct, one row in docs/internals/protocol.md.
 // Frame on the wire: FrameHeader, then `length` bytes of body. encode() gives the body only.
 // Whatever comes from the peer is checked, never asserted: decode() refuses trailing or missing bytes.
 #pragma once
@@ -89,7 +89,7 @@ enum class FrameType : uint16_t {
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is
     moved = 43,       // supervisor -> command: how far what was asked for is
-    library = 70,     // libomxsup -> supervisor: a request as text (docs/library.md)
+    library = 70,     // libomxsup -> supervisor: a request as text (docs/reference/library.md)
     daemon = 68,      // both ways between a daemon and its local clients (protocol/cluster/daemon_messages.h)
 };
 // The id of an `ending` frame from a node that goes on without guests.
@@ -437,7 +437,7 @@ struct Room {
 constexpr size_t kMostRooms = 160, kMostInPlace = 1 << 14;
 using DigestSeed = std::array<uint8_t, 16>;
 using PageDigest = std::array<uint64_t, 2>;    // see loader/pages/page_digests.h
-// What a process shares with other forks of its parent (docs/families.md).
+// What a process shares with other forks of its parent (docs/internals/families.md).
 struct Family {
     uint64_t lineage = 0;
     DigestSeed seed{};                  // for all digests of this migration; it lasts, so that a base is hashed once
@@ -445,7 +445,7 @@ struct Family {
     explicit operator bool() const { return lineage != 0; }
 };
 constexpr size_t kMostRoomsWithFamily = 4096;
-// Who a process is inside a pid namespace of its own (docs/containers.md). Only with Feature::containers.
+// Who a process is inside a pid namespace of its own (docs/internals/containers.md). Only with Feature::containers.
 struct InnerPid {
     uint64_t pid_namespace = 0;         // its inode at home
     pid_t pid = 0;

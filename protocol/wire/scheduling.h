@@ -1,5 +1,5 @@
 // How a kernel schedules a thread: its class, its nice value, the CPUs that it may use. Home's kernel keeps it of every
-// deputy; the node is told, for the guest (docs/forwarding.md).
+// deputy; the node is told, for the guest (docs/internals/forwarding.md).
 #pragma once
 #include "protocol/base/bytes.h"
 

@@ -1,4 +1,4 @@
-// Which version of the protocol two ends speak (docs/protocol.md, "Versions").
+// Which version of the protocol two ends speak (docs/internals/protocol.md, "Versions").
 #pragma once
 #include <algorithm>
 #include <cstdint>

@@ -1,4 +1,5 @@
-// Decides which changes of a thread's signal mask need no reply from home (docs/forwarding.md#actions-and-masks).
+// Decides which changes of a thread's signal mask need no reply from home
+// (docs/internals/forwarding.md#actions-and-masks).
 #pragma once
 #include <optional>
 

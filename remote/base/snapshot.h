@@ -1,5 +1,5 @@
 // A snapshot is a state of home that nothing invalidates. A process may use it while it cannot know of a later one: it
-// then sees what it would have seen had it run faster (docs/file-cache.md#snapshots).
+// then sees what it would have seen had it run faster (docs/internals/file-cache.md#snapshots).
 #pragma once
 #include <array>
 #include <chrono>

@@ -1,5 +1,6 @@
-// Holds trapped calls in ptrace stops, on kernels that can lose the answer to a seccomp notification (docs/kernels.md).
-// Only SIGKILL ends such a stop, so a call is answered exactly once. It owns the calls that are held.
+// Holds trapped calls in ptrace stops, on kernels that can lose the answer to a seccomp notification
+// (docs/admin/kernels.md). Only SIGKILL ends such a stop, so a call is answered exactly once. It owns the calls that
+// are held.
 #pragma once
 #include <linux/seccomp.h>
 

@@ -1,5 +1,6 @@
-// The state machine of one guest thread's forwarded call (docs/architecture.md has the diagram). It does no I/O and
-// knows no component. As at home, an event that the state does not allow is recorded as a violation and still applied.
+// The state machine of one guest thread's forwarded call (docs/internals/architecture.md has the diagram). It does no
+// I/O and knows no component. As at home, an event that the state does not allow is recorded as a violation and still
+// applied.
 #pragma once
 #include <chrono>
 #include <optional>

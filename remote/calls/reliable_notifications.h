@@ -1,4 +1,4 @@
-// Whether a kernel's seccomp notifications are answered exactly once (docs/kernels.md).
+// Whether a kernel's seccomp notifications are answered exactly once (docs/admin/kernels.md).
 #pragma once
 #include <string>
 

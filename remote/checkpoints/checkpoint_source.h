@@ -1,6 +1,6 @@
 // The node's share in a checkpoint: it judges whether that would be as cheap as home wants, and sends the pages that
-// have changed, from the frozen guest or from its snapshot (docs/recovery.md). It owns a record of each guest's last
-// checkpoint. Freezing and dumping are left to a migration, which it starts through its hook.
+// have changed, from the frozen guest or from its snapshot (docs/internals/checkpoints.md). It owns a record of each
+// guest's last checkpoint. Freezing and dumping are left to a migration, which it starts through its hook.
 #pragma once
 #include "remote/checkpoints/changed_pages.h"
 #include "remote/checkpoints/snapshots.h"

@@ -1,5 +1,5 @@
-// Parked forks of guests, which keep their memory as it was at a checkpoint (docs/recovery.md). It owns those
-// processes. They are no guests, never run the program's code, and may end at any time.
+// Parked forks of guests, which keep their memory as it was at a checkpoint (docs/internals/checkpoints.md). It owns
+// those processes. They are no guests, never run the program's code, and may end at any time.
 #pragma once
 #include <functional>
 #include <map>

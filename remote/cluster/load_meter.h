@@ -1,4 +1,4 @@
-// Measures the load on the CPUs that this daemon may use. docs/cluster.md explains the method.
+// Measures the load on the CPUs that this daemon may use. docs/internals/balancer.md explains the method.
 #pragma once
 #include <map>
 #include <set>

@@ -1,5 +1,5 @@
 // A process that reads or writes served files for the daemon or the gate, whose loops must not wait for a file server
-// (docs/lab.md). It is not a thread, because both of them fork.
+// (docs/admin/lab.md). It is not a thread, because both of them fork.
 #pragma once
 #include <deque>
 

@@ -10,7 +10,7 @@
 
 namespace omx {
 
-// What a node can do without, or refuses without (docs/kernels.md), as options to try that: --without=A,B.
+// What a node can do without, or refuses without (docs/admin/kernels.md), as options to try that: --without=A,B.
 inline const std::vector<std::string> kForegone{"killable-recv", "procmap-query", "sync-wake-up", "waitid", "cache", "userfaultfd",
                                                  "big-pages", "lent-memory", "precopy", "rooms", "write-tracking", "load",
                                                  "quiet-clones", "cgroups", "cpu-numbers", "write-behind", "read-ahead",
@@ -33,7 +33,7 @@ struct NodeOptions {
     std::string link = "auto";                 // auto, io_uring or epoll: how event loops wait
     uint64_t cache_bytes = 1024ull << 20;      // file contents kept for further guests
     uint64_t piece_bytes = UINT64_MAX;         // of the piece cache; NodeConfig replaces this default
-    uint64_t lazy_above = 128ull << 20;        // files bigger than that are mapped without being fetched (docs/design.md)
+    uint64_t lazy_above = 128ull << 20;        // files bigger than that are mapped without being fetched (docs/internals/design.md)
     uint64_t lazy_bytes = UINT64_MAX;          // of those, that one job may have here at once
     unsigned max_jobs = 256;                   // further ones are refused
     std::optional<unsigned> max_jobs_per_user; // of a cluster with keys; by default half of max_jobs for a system service

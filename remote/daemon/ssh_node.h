@@ -1,5 +1,5 @@
-// The far end of an ssh tunnel (docs/ssh.md). sshd runs it for each connection: it starts a node for one job, or finds
-// that node again, and then joins its own standard input and output to it.
+// The far end of an ssh tunnel (docs/reference/ssh.md). sshd runs it for each connection: it starts a node for one job,
+// or finds that node again, and then joins its own standard input and output to it.
 #pragma once
 #include <string_view>
 

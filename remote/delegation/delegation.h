@@ -32,7 +32,7 @@ struct CallOutcome {
     static CallOutcome wait() { return {Kind::wait}; }
 };
 
-// What a guest's island may do with a delegated descriptor (docs/island.md#the-journal).
+// What a guest's island may do with a delegated descriptor (docs/internals/island.md#the-journal).
 struct Loan {
     uint32_t may = 0;
     int64_t offset = 0, size = 0;

@@ -1,5 +1,6 @@
-// Owns the descriptors that home has delegated to this node (docs/delegations.md). It asks for them, routes calls on
-// them, and returns one before home sees a call that depends on it. It calls higher layers only through its hooks.
+// Owns the descriptors that home has delegated to this node (docs/internals/delegations.md). It asks for them, routes
+// calls on them, and returns one before home sees a call that depends on it. It calls higher layers only through its
+// hooks.
 #pragma once
 #include "remote/delegation/descriptor_history.h"
 #include "remote/delegation/direct_access.h"

@@ -1,5 +1,5 @@
 // Direct file system access (DFSA): a guest uses a file that this node exports, and the data stays here. Home's mount
-// still has the descriptor, with its flags and locks (docs/mfs.md).
+// still has the descriptor, with its flags and locks (docs/reference/mfs.md).
 #pragma once
 #include "remote/delegation/delegation.h"
 

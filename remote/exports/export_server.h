@@ -1,5 +1,5 @@
 // The file server: a process beside the daemon that serves the node's exports to mounts, and hands their open files to
-// workers (docs/mfs.md). Each connection has a thread, because disks and fsync block.
+// workers (docs/internals/mfs.md). Each connection has a thread, because disks and fsync block.
 #pragma once
 #include "protocol/security/hex.h"
 #include "remote/exports/export_tree.h"

@@ -1,5 +1,5 @@
 // Which mounts and workers use each open file of this node. A mount's page cache does not follow changes from
-// elsewhere, so this keeps others from making any (docs/mfs.md#mappings). Any thread may use it.
+// elsewhere, so this keeps others from making any (docs/reference/mfs.md#mappings). Any thread may use it.
 #pragma once
 #include <map>
 #include <mutex>

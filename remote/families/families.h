@@ -1,6 +1,6 @@
-// Lets arriving forks of one parent share their pages (docs/families.md). The members of a family take turns: each
-// one's stub is replaced by a fork of the family's base, and becomes the next base if it has received much. This owns
-// the bases and the turns. It calls higher layers only through its hooks.
+// Lets arriving forks of one parent share their pages (docs/internals/families.md). The members of a family take turns:
+// each one's stub is replaced by a fork of the family's base, and becomes the next base if it has received much. This
+// owns the bases and the turns. It calls higher layers only through its hooks.
 #pragma once
 #include <list>
 #include <map>

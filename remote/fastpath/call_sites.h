@@ -1,5 +1,5 @@
 // The system call sites of a guest that can be rewritten to go over its island, and the code that replaces them
-// (docs/island.md#rewriting-a-call-site).
+// (docs/internals/island.md#rewriting-a-call-site).
 #pragma once
 #include "protocol/base/types.h"
 #include "protocol/syscalls/guest_memory.h"

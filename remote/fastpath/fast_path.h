@@ -1,4 +1,4 @@
-// Decides when a guest's call site is rewritten (docs/island.md). It owns the island's code and the
+// Decides when a guest's call site is rewritten (docs/internals/island.md). It owns the island's code and the
 // pages that all islands read. It may call the services and the other core components.
 #pragma once
 #include "remote/process/guest.h"

@@ -1,5 +1,6 @@
-// Lends cached and delegated files to guests' islands, and replays what those have done (docs/island.md#the-journal).
-// Nothing that has been lent may change before its loan has ended. It may call the services and the core components.
+// Lends cached and delegated files to guests' islands, and replays what those have done
+// (docs/internals/island.md#the-journal). Nothing that has been lent may change before its loan has ended. It may call
+// the services and the core components.
 #pragma once
 #include "protocol/event/alarm.h"
 #include "remote/fastpath/journal.h"

@@ -1,5 +1,5 @@
 // Rewrites a guest's call sites and restores them. It moves stopped threads so that the program never sees one of them
-// on its island (docs/island.md).
+// on its island (docs/internals/island.md).
 #pragma once
 #include "remote/process/guest.h"
 

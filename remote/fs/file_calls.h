@@ -1,5 +1,5 @@
-// Answers opens, and calls on open files, from the node's file cache (docs/file-cache.md). It owns the calls that wait
-// for a content, or for another thread's read. It calls higher layers only through its hooks.
+// Answers opens, and calls on open files, from the node's file cache (docs/internals/file-cache.md). It owns the calls
+// that wait for a content, or for another thread's read. It calls higher layers only through its hooks.
 #pragma once
 #include <set>
 

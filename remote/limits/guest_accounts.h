@@ -1,5 +1,5 @@
-// Keeps a node's guests within its limits (docs/memory.md). It owns their cgroups and counts, samples their memory, and
-// tells a job's worker when that has to give some up.
+// Keeps a node's guests within its limits (docs/admin/memory.md). It owns their cgroups and counts, samples their
+// memory, and tells a job's worker when that has to give some up.
 #pragma once
 #include <functional>
 

@@ -1,5 +1,5 @@
-// Keeps guests off the CPU time that the machine's own users want, where cgroup weights cannot (docs/memory.md). It
-// owns the CPU limit and the freezer of the guests' cgroup.
+// Keeps guests off the CPU time that the machine's own users want, where cgroup weights cannot (docs/admin/memory.md).
+// It owns the CPU limit and the freezer of the guests' cgroup.
 #pragma once
 #include <filesystem>
 #include <optional>

@@ -1,4 +1,5 @@
-// Gives each user of a node one share of its CPU time (docs/memory.md). It owns which session belongs to which share.
+// Gives each user of a node one share of its CPU time (docs/admin/memory.md). It owns which session belongs to which
+// share.
 //
 // A session enters its cgroup before its user is known, and is never moved, because a move would block the daemon for
 // an RCU grace period. So shares have numbers rather than names, and one without jobs can go to any user.

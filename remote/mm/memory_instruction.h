@@ -1,4 +1,5 @@
-// Decodes and completes the x86-64 instructions that may touch remote memory. docs/remote-memory.md lists them.
+// Decodes and completes the x86-64 instructions that may touch remote memory. docs/internals/remote-memory.md lists
+// them.
 #pragma once
 #include <sys/user.h>
 

@@ -1,5 +1,5 @@
-// The node's half of remote memory (docs/remote-memory.md). A guest has an empty file in its place, so each access
-// raises SIGBUS, and a filter stops its futex calls. The thread stays stopped until home has done its part.
+// The node's half of remote memory (docs/internals/remote-memory.md). A guest has an empty file in its place, so each
+// access raises SIGBUS, and a filter stops its futex calls. The thread stays stopped until home has done its part.
 #pragma once
 #include "remote/cache/contents.h"
 #include "remote/mm/memory_instruction.h"

@@ -1,5 +1,6 @@
-// A pid namespace below the worker's, for the guests of one container (docs/containers.md). It owns the descriptors of
-// that namespace and its idle init. Nothing else may be creating tasks in the worker's namespace during these calls.
+// A pid namespace below the worker's, for the guests of one container (docs/internals/containers.md). It owns the
+// descriptors of that namespace and its idle init. Nothing else may be creating tasks in the worker's namespace during
+// these calls.
 #pragma once
 #include <sched.h>
 

@@ -1,4 +1,5 @@
-// Answers requests for pieces, and sees to it that only one worker fetches each (docs/piece-cache.md). It does no I/O.
+// Answers requests for pieces, and sees to it that only one worker fetches each (docs/internals/piece-cache.md). It
+// does no I/O.
 #pragma once
 #include <functional>
 

@@ -1,5 +1,5 @@
-// The worker's end of the piece cache (docs/piece-cache.md). It reads ranges of big files from the node's cache, and
-// from home where that tells it to. Without a cache it asks home for everything.
+// The worker's end of the piece cache (docs/internals/piece-cache.md). It reads ranges of big files from the node's
+// cache, and from home where that tells it to. Without a cache it asks home for everything.
 #pragma once
 #include <map>
 

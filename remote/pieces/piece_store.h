@@ -1,4 +1,4 @@
-// The pieces that a node holds, and the choice of those that give way (docs/piece-cache.md#memory).
+// The pieces that a node holds, and the choice of those that give way (docs/internals/piece-cache.md#memory).
 #pragma once
 #include <list>
 #include <map>

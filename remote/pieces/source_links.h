@@ -1,5 +1,5 @@
-// The piece cache's links to the nodes from which it pulls (docs/piece-cache.md#between-nodes). Every pull ends after a
-// few ticks without progress, because home can send the piece instead.
+// The piece cache's links to the nodes from which it pulls (docs/internals/piece-cache.md#between-nodes). Every pull
+// ends after a few ticks without progress, because home can send the piece instead.
 #pragma once
 #include "remote/peers/peer_link.h"
 #include "remote/pieces/piece_cache.h"

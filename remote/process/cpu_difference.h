@@ -1,4 +1,4 @@
-// How this node's CPU differs from a job's home's, and what hides that from the guests (docs/cpus.md).
+// How this node's CPU differs from a job's home's, and what hides that from the guests (docs/admin/cpus.md).
 #pragma once
 #include "loader/image/signal_vectors.h"
 #include "loader/os/cpu.h"

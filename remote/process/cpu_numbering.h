@@ -1,5 +1,5 @@
-// Lets guests run on CPUs whose numbers their home lacks, without seeing those numbers (docs/cpus.md). It owns what it
-// has found out about the code of mapped files.
+// Lets guests run on CPUs whose numbers their home lacks, without seeing those numbers (docs/admin/cpus.md). It owns
+// what it has found out about the code of mapped files.
 #pragma once
 #include <map>
 

@@ -1,4 +1,4 @@
-// What the worker knows of a guest's island (docs/island.md).
+// What the worker knows of a guest's island (docs/internals/island.md).
 #pragma once
 #include <cstdint>
 #include <map>

@@ -23,7 +23,7 @@ struct StubBirth {
 // Makes the process that will be that guest, traced, about to install the filter. It stops at its execve (TRACE).
 // `ns_last_pid` is the open /proc/sys/kernel/ns_last_pid. Nothing else may be making processes in this pid namespace.
 // With the inner id 1 it gets a new pid namespace.
-// The result and the filter must stay until it has exec'ed or is gone. `in_our_memory`: see docs/kernels.md.
+// The result and the filter must stay until it has exec'ed or is gone. `in_our_memory`: see docs/admin/kernels.md.
 Result<std::unique_ptr<StubBirth>> fork_stub(const NewIds&, int ns_last_pid, const FilterProgram&,
                                              bool uses_stops, bool in_our_memory, bool has_own_session);
 

@@ -1,5 +1,5 @@
-// Decides what guests do while their home is silent, and after it has slept (docs/rejoin.md). It owns whether they are
-// suspended for that.
+// Decides what guests do while their home is silent, and after it has slept (docs/internals/rejoin.md). It owns whether
+// they are suspended for that.
 #pragma once
 #include <functional>
 

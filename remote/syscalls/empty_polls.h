@@ -1,5 +1,5 @@
 // The polls in which one process spins, and which home has found empty. It decides for how long the node may repeat
-// that answer (docs/forwarding.md#busy-polling). It does no I/O and reads no clock.
+// that answer (docs/internals/forwarding.md#busy-polling). It does no I/O and reads no clock.
 #pragma once
 #include <algorithm>
 #include <chrono>

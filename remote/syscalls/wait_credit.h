@@ -1,5 +1,5 @@
 // Tells spinning that is a wait from polls between small pieces of work. A wait would pass at home too, so its traps
-// are no reason to return there (docs/cluster.md#when-a-guest-returns). It does no I/O and reads no clock.
+// are no reason to return there (docs/reference/cluster.md). It does no I/O and reads no clock.
 #pragma once
 #include <algorithm>
 #include <chrono>

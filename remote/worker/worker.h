@@ -1,5 +1,5 @@
 // The worker: pid 1 of the guests' namespace, and parent and tracer of all of them. It runs one event loop, owns the
-// components (docs/architecture.md) and routes the link's frames to them.
+// components (docs/internals/architecture.md) and routes the link's frames to them.
 #pragma once
 #include <sys/syscall.h>
 

@@ -1,5 +1,5 @@
-// The state machine of one deputy thread and its calls (docs/architecture.md has the diagram). It does no I/O and
-// knows no component: others act on the thread, tell it what has happened, and ask it what may happen next.
+// The state machine of one deputy thread and its calls (docs/internals/architecture.md has the diagram). It does no I/O
+// and knows no component: others act on the thread, tell it what has happened, and ask it what may happen next.
 //
 // An event that the state does not allow is recorded as a violation and still applied, unless the thread has ended. A
 // test stops at one, whereas an abort of the product would cost the user a job that might well have finished.

@@ -1,5 +1,5 @@
 // The changed pages of served files, for a process that comes home. To write one, the kernel first reads it from its
-// server. So they wait here until the deputy has made private copies (docs/file-servers.md).
+// server. So they wait here until the deputy has made private copies (docs/internals/file-servers.md).
 #pragma once
 #include <deque>
 #include <functional>

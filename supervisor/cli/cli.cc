@@ -238,7 +238,7 @@ CLI::App* add_doctor(CLI::App& app, Parsed& p) {
 CLI::App* add_syscalls(CLI::App& app, Parsed& p) {
     auto syscalls = app.add_subcommand("syscalls", "Print where each system call runs");
     auto json = syscalls->add_flag("--json", p.json, "Print JSON");
-    syscalls->add_flag("--markdown", p.markdown, "Print docs/syscalls.md")->excludes(json);
+    syscalls->add_flag("--markdown", p.markdown, "Print docs/reference/syscalls.md")->excludes(json);
     return syscalls;
 }
 

@@ -1,4 +1,5 @@
-// Whether programs of this machine's C library get their hot calls answered inside the guest (docs/island.md).
+// Whether programs of this machine's C library get their hot calls answered inside the guest
+// (docs/internals/island.md).
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>

@@ -1,5 +1,5 @@
-// How busy a job's links to one node are, and which of them gets the next process (docs/cluster.md#links). It does no
-// I/O.
+// How busy a job's links to one node are, and which of them gets the next process (docs/internals/balancer.md#links).
+// It does no I/O.
 #pragma once
 #include <optional>
 #include <span>

@@ -1,5 +1,5 @@
-// Sends a process back to its node after it has come home to share a named semaphore (docs/remote-memory.md), and
-// recalls it if that does not pay. It owns the list of those processes, and may call every component.
+// Sends a process back to its node after it has come home to share a named semaphore (docs/internals/remote-memory.md),
+// and recalls it if that does not pay. It owns the list of those processes, and may call every component.
 #pragma once
 #include <map>
 

@@ -1,5 +1,5 @@
 // The ids that one process sees. They differ from the supervisor's if it is in a pid namespace of its own
-// (docs/containers.md). It asks /proc when it is first used, and owns what it has learnt.
+// (docs/internals/containers.md). It asks /proc when it is first used, and owns what it has learnt.
 #pragma once
 #include <unordered_map>
 

@@ -1,5 +1,5 @@
 // Who may see and move a user's processes: he, root, and members of the groups that his policy file names
-// (docs/policy.md; $XDG_CONFIG_HOME/omxsup/policy.toml, ~/.config by default). It is read anew for whoever asks, so
+// (docs/reference/policy.md; $XDG_CONFIG_HOME/omxsup/policy.toml, ~/.config by default). It is read anew for whoever asks, so
 // that a change counts for jobs that run already.
 #pragma once
 #include "protocol/base/result.h"

@@ -1,5 +1,5 @@
 // Delegates descriptors to the node, carries out what the node has done with them, and recalls them
-// (docs/delegations.md). It owns a copy of each. It calls higher layers only through its hooks.
+// (docs/internals/delegations.md). It owns a copy of each. It calls higher layers only through its hooks.
 #pragma once
 #include "supervisor/calls/direct.h"
 #include "supervisor/delegation/delegated_file.h"

@@ -1,6 +1,6 @@
 // A deputy keeps the pages that its process shares with relatives at home, so that they are still shared after a return
-// or a recovery (docs/families.md). This owns the record of each deputy's staging area, and gives the pages up when
-// they begin to cost memory. It calls no higher layer.
+// or a recovery (docs/internals/families.md). This owns the record of each deputy's staging area, and gives the pages
+// up when they begin to cost memory. It calls no higher layer.
 #pragma once
 #include <unordered_map>
 

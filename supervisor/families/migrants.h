@@ -1,4 +1,4 @@
-// Tells the migrants whose family has to stay on one link to a node (docs/cluster.md#links).
+// Tells the migrants whose family has to stay on one link to a node (docs/internals/balancer.md#links).
 #pragma once
 #include "loader/pages/family.h"
 #include "supervisor/base/group_setup.h"

@@ -1,5 +1,5 @@
 // Finds the files that a process at home has mapped, where that takes a file server. The file threads do it before the
-// process is dumped, and this class keeps the results until then (docs/file-servers.md).
+// process is dumped, and this class keeps the results until then (docs/internals/file-servers.md).
 #pragma once
 #include <functional>
 #include <map>

@@ -1,5 +1,5 @@
-// Home's half of the file cache (docs/file-cache.md): it sends the node names, attributes and contents, and invalidates
-// them. It owns what the node has been told.
+// Home's half of the file cache (docs/internals/file-cache.md): it sends the node names, attributes and contents, and
+// invalidates them. It owns what the node has been told.
 #pragma once
 #include "protocol/metadata/messages.h"
 #include "supervisor/calls/direct.h"

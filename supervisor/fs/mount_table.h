@@ -1,4 +1,4 @@
-// What home's mounts allow a node to cache (docs/file-cache.md).
+// What home's mounts allow a node to cache (docs/internals/file-cache.md).
 #pragma once
 #include <sys/stat.h>
 

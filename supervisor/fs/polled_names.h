@@ -1,5 +1,6 @@
 // The directories and links that the node knows in directories that inotify cannot watch. Each is looked up again
-// before every frame, which also proves the right to search its directory (docs/file-cache.md#unwatched-ancestors).
+// before every frame, which also proves the right to search its directory
+// (docs/internals/file-cache.md#unwatched-ancestors).
 #pragma once
 #include <sys/stat.h>
 

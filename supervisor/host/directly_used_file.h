@@ -1,5 +1,5 @@
-// An open file of `omxsup mount` that a guest may use on the exporting node (docs/mfs.md). The file threads hold the
-// copy of its descriptor, and make each call on it that the mount has to answer.
+// An open file of `omxsup mount` that a guest may use on the exporting node (docs/reference/mfs.md). The file threads
+// hold the copy of its descriptor, and make each call on it that the mount has to answer.
 #pragma once
 #include <functional>
 #include <memory>

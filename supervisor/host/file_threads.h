@@ -1,5 +1,5 @@
-// The threads that make a supervisor's calls on served files (docs/file-servers.md). They share a descriptor table of
-// their own, so neither a fork nor the exit of the thread that traces has a served file to close.
+// The threads that make a supervisor's calls on served files (docs/internals/file-servers.md). They share a descriptor
+// table of their own, so neither a fork nor the exit of the thread that traces has a served file to close.
 #pragma once
 #include <sys/types.h>
 

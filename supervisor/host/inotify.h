@@ -1,5 +1,5 @@
 // An inotify instance whose existence and watches count against omxsup's half of the user's limits
-// (docs/allowances.md). Whoever uses it must be right without it.
+// (docs/reference/allowances.md). Whoever uses it must be right without it.
 #pragma once
 #include <optional>
 #include <string>

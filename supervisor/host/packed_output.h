@@ -1,5 +1,5 @@
-// Lets a supervisor hold a served output without having it open (docs/file-servers.md). The open file lies in an unread
-// message of a socket. That socket can be copied, passed on and closed without waiting for the file's server.
+// Lets a supervisor hold a served output without having it open (docs/internals/file-servers.md). The open file lies in
+// an unread message of a socket. That socket can be copied, passed on and closed without waiting for the file's server.
 #pragma once
 #include <optional>
 

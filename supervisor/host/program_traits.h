@@ -1,5 +1,5 @@
 // Tells from a program's files whether it can ask for figures that home's kernel lacks. Only such a program is watched
-// (docs/tripwires.md). It owns what it has read of each file.
+// (docs/internals/tripwires.md). It owns what it has read of each file.
 #pragma once
 #include <map>
 #include <string>

@@ -1,5 +1,6 @@
-// A served file that guests map (docs/file-servers.md). The file threads hold it open, so that its server keeps it as
-// for a mapping at home. The thread that traces has only an O_PATH descriptor, which stands for it everywhere.
+// A served file that guests map (docs/internals/file-servers.md). The file threads hold it open, so that its server
+// keeps it as for a mapping at home. The thread that traces has only an O_PATH descriptor, which stands for it
+// everywhere.
 #pragma once
 #include <functional>
 #include <memory>

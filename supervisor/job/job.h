@@ -1,5 +1,5 @@
 // A job as its supervisor runs it: one thread and one event loop over the link and the ptrace stops. It owns the
-// components (docs/architecture.md) and routes the link's frames to them.
+// components (docs/internals/architecture.md) and routes the link's frames to them.
 #pragma once
 #include "protocol/event/bell.h"
 #include "supervisor/base/job_setup.h"

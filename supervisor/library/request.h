@@ -1,4 +1,4 @@
-// Sends one request to the caller's supervisor, and reads the answer. docs/library.md has the format.
+// Sends one request to the caller's supervisor, and reads the answer. docs/reference/library.md has the format.
 #pragma once
 
 #pragma GCC visibility push(hidden)

@@ -1,5 +1,5 @@
 // Holds a process in its stop at an exec or at its exit while the file threads work for it. The rest of the supervisor
-// sees only an exec or an exit that takes longer (docs/file-servers.md). It owns the stops that are held.
+// sees only an exec or an exit that takes longer (docs/internals/file-servers.md). It owns the stops that are held.
 #pragma once
 #include <functional>
 #include <map>

@@ -1,5 +1,5 @@
-// What happens besides its end to a process that omxsup cannot keep alive (docs/rejoin.md): it is reported, and may end
-// its job. It owns whether the job is being killed, and may call the services.
+// What happens besides its end to a process that omxsup cannot keep alive (docs/internals/rejoin.md): it is reported,
+// and may end its job. It owns whether the job is being killed, and may call the services.
 #pragma once
 #include "policy/rules/program_rules.h"
 #include "protocol/cluster/node_control.h"

@@ -1,6 +1,6 @@
-// Reports the death of a supervisor, with which its deputies die (docs/rejoin.md). Each supervisor names its guests to
-// a witness beforehand: to the leader, or if it is the leader, to this machine's daemon. It owns those notes, and may
-// call the services.
+// Reports the death of a supervisor, with which its deputies die (docs/internals/rejoin.md). Each supervisor names its
+// guests to a witness beforehand: to the leader, or if it is the leader, to this machine's daemon. It owns those notes,
+// and may call the services.
 #pragma once
 #include <set>
 

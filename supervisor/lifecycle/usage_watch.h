@@ -1,6 +1,6 @@
-// Lets a job see what its processes have used on nodes (docs/forwarding.md). It passes an ended process's usage to its
-// parent, and chooses the processes at home whose calls have to be watched for that. It owns the reasons for watching,
-// and may call the services.
+// Lets a job see what its processes have used on nodes (docs/internals/forwarding.md). It passes an ended process's
+// usage to its parent, and chooses the processes at home whose calls have to be watched for that. It owns the reasons
+// for watching, and may call the services.
 #pragma once
 #include <set>
 

@@ -48,7 +48,7 @@ std::vector<HomePid> neighbours_of(HomePid pid) {
     return found;
 }
 
-// Known before it is stopped for nothing: that ends some waits, or has them begin anew (docs/limits-reference.md).
+// Known before it is stopped for nothing: that ends some waits, or has them begin anew (docs/reference/limits-reference.md).
 std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
     auto its = shared_mappings_of({pid});
     if (its.empty()) return {pid};

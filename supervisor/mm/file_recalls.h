@@ -1,5 +1,5 @@
-// Gets a shared file back from the node before a process at home can use it (docs/shared-memory.md). It owns the list
-// of processes that wait for that.
+// Gets a shared file back from the node before a process at home can use it (docs/internals/shared-memory.md). It owns
+// the list of processes that wait for that.
 #pragma once
 #include <functional>
 #include <map>

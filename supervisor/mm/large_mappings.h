@@ -1,5 +1,5 @@
-// Home's half of shared mappings above kMaxSharedBytes (docs/shared-memory.md). It sends their content, and applies
-// the guests' stores.
+// Home's half of shared mappings above kMaxSharedBytes (docs/internals/shared-memory.md). It sends their content, and
+// applies the guests' stores.
 #pragma once
 #include "protocol/delegation/mapping_messages.h"
 #include "supervisor/process/shared_files.h"

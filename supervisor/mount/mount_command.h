@@ -1,4 +1,4 @@
-// `omxsup mount`: the exports of all nodes under one directory (docs/mfs.md).
+// `omxsup mount`: the exports of all nodes under one directory (docs/reference/mfs.md).
 #pragma once
 #include <optional>
 #include <string>

@@ -1,5 +1,6 @@
-// Changes the environment of MPI launchers and programs at their exec, so that they can leave home (docs/mpi.md). It
-// owns what is known of the launches that are held at their exec, and may call the services.
+// Changes the environment of MPI launchers and programs at their exec, so that they can leave home
+// (docs/reference/mpi.md). It owns what is known of the launches that are held at their exec, and may call the
+// services.
 #pragma once
 #include "loader/blobs.h"
 #include "loader/mpi/ucx_over_tcp.h"

@@ -1,4 +1,4 @@
-// Chooses the variables with which the ranks of an MPI launcher can leave home (docs/mpi.md).
+// Chooses the variables with which the ranks of an MPI launcher can leave home (docs/reference/mpi.md).
 #pragma once
 #include "supervisor/mpi/mpi_launch.h"
 

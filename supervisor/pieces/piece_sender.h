@@ -1,5 +1,6 @@
-// Home's end of the piece cache (docs/piece-cache.md). It reads each piece that the node asks for, and answers with its
-// bytes, or with its digest and the nodes that have it. It owns the requests that wait for room on the link.
+// Home's end of the piece cache (docs/internals/piece-cache.md). It reads each piece that the node asks for, and
+// answers with its bytes, or with its digest and the nodes that have it. It owns the requests that wait for room on the
+// link.
 #pragma once
 #include <deque>
 #include <map>

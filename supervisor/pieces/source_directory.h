@@ -1,5 +1,5 @@
 // Which nodes have last asked for each piece. All of a user's supervisors share it through one file, without a lock:
-// it holds only hints, and a wrong one costs a round trip (docs/piece-cache.md#the-directory-of-sources).
+// it holds only hints, and a wrong one costs a round trip (docs/internals/piece-cache.md#the-directory-of-sources).
 #pragma once
 #include "protocol/base/unique_fd.h"
 #include "protocol/pieces/messages.h"

@@ -1,5 +1,5 @@
 // Keeps a process's CPU clocks from running backwards when it moves. At home that takes a stop at each call that reads
-// them (docs/tripwires.md).
+// them (docs/internals/tripwires.md).
 #include <cstring>
 
 #include "loader/image/thread_state.h"

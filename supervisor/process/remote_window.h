@@ -1,5 +1,5 @@
-// The operations by which a deputy keeps and serves remote memory (docs/remote-memory.md). All state is in the deputy,
-// so it follows a fork and a change of supervisor.
+// The operations by which a deputy keeps and serves remote memory (docs/internals/remote-memory.md). All state is in
+// the deputy, so it follows a fork and a change of supervisor.
 #pragma once
 #include "loader/image/remote_regions.h"
 #include "supervisor/process/deputies.h"

@@ -1,5 +1,5 @@
-// A file that guests map read-only or privately, and of which their node has a copy (docs/shared-memory.md). It tells
-// whether the file may have changed since.
+// A file that guests map read-only or privately, and of which their node has a copy (docs/internals/shared-memory.md).
+// It tells whether the file may have changed since.
 #pragma once
 #include <functional>
 #include <memory>

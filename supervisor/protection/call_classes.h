@@ -1,4 +1,4 @@
-// What a forwarded call means for a rollback, as far as its registers tell (docs/recovery.md).
+// What a forwarded call means for a rollback, as far as its registers tell (docs/internals/checkpoints.md).
 #pragma once
 #include "protocol/syscalls/table.h"
 

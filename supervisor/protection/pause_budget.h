@@ -1,4 +1,5 @@
-// How long checkpoints may pause a guest under recover = "auto" (docs/recovery.md). Times are seconds. It does no I/O.
+// How long checkpoints may pause a guest under recover = "auto" (docs/reference/recovery.md). Times are seconds. It
+// does no I/O.
 #pragma once
 #include <algorithm>
 #include <cstdint>

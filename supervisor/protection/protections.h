@@ -1,6 +1,6 @@
 // Knows of each guest whether it is protected: whether it could be rolled back to a checkpoint without anybody noticing
-// (docs/recovery.md). It owns a Protection for each guest whose recovery is not off. It calls higher layers only
-// through its hooks.
+// (docs/internals/checkpoints.md). It owns a Protection for each guest whose recovery is not off. It calls higher
+// layers only through its hooks.
 #pragma once
 #include <deque>
 

@@ -1,5 +1,5 @@
 // Judges which of a protected guest's effects may be made twice: its progress output, and under recover = "repeat"
-// what it does to files (docs/recovery.md). It owns a buffer.
+// what it does to files (docs/reference/recovery.md). It owns a buffer.
 #pragma once
 #include "supervisor/calls/direct.h"
 #include "supervisor/protection/protections.h"

@@ -1,4 +1,4 @@
-// Decides when a user is warned of an exposed process (docs/recovery.md). It does no I/O, and reads no clock.
+// Decides when a user is warned of an exposed process (docs/reference/recovery.md). It does no I/O, and reads no clock.
 #pragma once
 #include <optional>
 #include <string>

@@ -1,5 +1,6 @@
 // Restores a process whose guest is gone from its checkpoint, by a migration home that has the checkpoint as its source
-// (docs/recovery.md). It owns the recoveries under way. It may call the services and the other core components.
+// (docs/internals/checkpoints.md). It owns the recoveries under way. It may call the services and the other core
+// components.
 #pragma once
 #include "supervisor/protection/protections.h"
 

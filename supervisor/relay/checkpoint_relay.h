@@ -1,5 +1,5 @@
-// Restores a balanced process that does not fit at home on another node (docs/migration.md). To that node's RelayTarget
-// it is the source of a relay. It owns the one attempt under way, and may call the services and the core.
+// Restores a balanced process that does not fit at home on another node (docs/internals/migration.md). To that node's
+// RelayTarget it is the source of a relay. It owns the one attempt under way, and may call the services and the core.
 //
 // The recovery at home waits meanwhile. An attempt changes nothing that this needs, so it may fail at any step.
 #pragma once

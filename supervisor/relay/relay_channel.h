@@ -1,5 +1,5 @@
-// The private connection between the two supervisors of one relay (docs/migration.md). Frames go over a stream, under
-// the types that they have on the nodes' links. A parcel is sent before the frame that needs it.
+// The private connection between the two supervisors of one relay (docs/internals/migration.md). Frames go over a
+// stream, under the types that they have on the nodes' links. A parcel is sent before the frame that needs it.
 #pragma once
 #include "protocol/transport/link.h"
 #include "supervisor/base/group_setup.h"

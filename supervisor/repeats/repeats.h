@@ -1,4 +1,5 @@
-// The effects that a rollback leaves in place, and that the process then makes a second time (docs/recovery.md).
+// The effects that a rollback leaves in place, and that the process then makes a second time
+// (docs/reference/recovery.md).
 #pragma once
 #include <set>
 #include <string>

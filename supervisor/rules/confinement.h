@@ -1,4 +1,4 @@
-// Enforces `deny-paths` and `deny-calls` (docs/policy.md).
+// Enforces `deny-paths` and `deny-calls` (docs/reference/policy.md).
 #pragma once
 #include "policy/rules/program_rules.h"
 #include "protocol/base/result.h"

@@ -1,4 +1,4 @@
-// Opens the connection for a job's link, and decides whether it is encrypted (docs/security.md).
+// Opens the connection for a job's link, and decides whether it is encrypted (docs/admin/security.md).
 #pragma once
 #include "protocol/transport/link.h"
 

@@ -1,4 +1,4 @@
-// Connecting anew to a node when a link's connection has ended, without waiting for it (docs/rejoin.md).
+// Connecting anew to a node when a link's connection has ended, without waiting for it (docs/internals/rejoin.md).
 #pragma once
 #include <chrono>
 #include <functional>

@@ -1,5 +1,5 @@
-// Finds out within seconds that a node does not answer, which takes TCP minutes (docs/rejoin.md). It never gives the
-// link up. It owns the probes and their timer, and costs nothing while nobody wants to know.
+// Finds out within seconds that a node does not answer, which takes TCP minutes (docs/internals/rejoin.md). It never
+// gives the link up. It owns the probes and their timer, and costs nothing while nobody wants to know.
 #pragma once
 #include <chrono>
 #include <functional>

@@ -1,5 +1,5 @@
 // The user's policy and keys, as a supervisor may know them. Local files are read at each question. If any is served, a
-// file thread reads them each second, and the answers come from its last result (docs/file-servers.md).
+// file thread reads them each second, and the answers come from its last result (docs/internals/file-servers.md).
 #pragma once
 #include "policy/files/policy_files.h"
 #include "protocol/security/key_store.h"

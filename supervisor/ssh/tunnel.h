@@ -1,5 +1,5 @@
 // A tunnel is a process that makes an ssh host look like a node on a unix socket of this machine, for one job
-// (docs/ssh.md). It owns that socket and the ssh session, and starts another session when the job rejoins.
+// (docs/reference/ssh.md). It owns that socket and the ssh session, and starts another session when the job rejoins.
 #pragma once
 #include <string>
 #include <vector>

@@ -1,4 +1,4 @@
-// The one table that says whether an operation on a process may begin (docs/architecture.md).
+// The one table that says whether an operation on a process may begin (docs/internals/architecture.md).
 #pragma once
 #include "protocol/migration/process_activity.h"
 

@@ -1,6 +1,6 @@
 // The life of one process at home: what it is doing, how far its exit has got, and what has been requested for it
-// (docs/architecture.md has the diagram). It does no I/O and knows no component. Others tell it what has happened, and
-// ask it what may happen next.
+// (docs/internals/architecture.md has the diagram). It does no I/O and knows no component. Others tell it what has
+// happened, and ask it what may happen next.
 //
 // As in DeputyCall, a transition that the diagram lacks is recorded as a violation and still applied.
 #pragma once

@@ -1,6 +1,6 @@
 // Deals with one-way calls that fail at home, although the guest has gone on as if they had succeeded. That takes a
-// limit that another process has lowered, or a kernel that lacks files or memory (docs/forwarding.md). It owns what is
-// missing of each process's descriptors, and the limits that it has raised.
+// limit that another process has lowered, or a kernel that lacks files or memory (docs/internals/forwarding.md). It
+// owns what is missing of each process's descriptors, and the limits that it has raised.
 #pragma once
 #include <unordered_map>
 

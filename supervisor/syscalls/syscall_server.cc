@@ -49,7 +49,7 @@ namespace omx {
 using namespace std::chrono;
 
 namespace {
-// No process has this pid. libomxsup asks for its session, since a guest sees no tracer (docs/library.md).
+// No process has this pid. libomxsup asks for its session, since a guest sees no tracer (docs/reference/library.md).
 constexpr pid_t kAsksForSupervisor = -0x4f4d58;
 
 // After these the supervisor may no longer take its own right to act for the process's.

@@ -1,4 +1,4 @@
-// Carries out one request of libomxsup, in a mover. docs/library.md has the format.
+// Carries out one request of libomxsup, in a mover. docs/reference/library.md has the format.
 #pragma once
 #include "supervisor/cluster/mover.h"
 

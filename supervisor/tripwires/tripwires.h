@@ -1,5 +1,5 @@
-// Spares a watched process at home the stops at calls that ask for no usage (docs/tripwires.md). It belongs to one
-// program for one stay at home, and owns the switches in that program's memory.
+// Spares a watched process at home the stops at calls that ask for no usage (docs/internals/tripwires.md). It belongs
+// to one program for one stay at home, and owns the switches in that program's memory.
 #pragma once
 #include <set>
 

@@ -1,5 +1,5 @@
-// The files that the processes of one container see: its root, its mounts and its users (docs/containers.md). It holds
-// until one of its mounts changes. It owns a descriptor of that root, and the pins of its images.
+// The files that the processes of one container see: its root, its mounts and its users (docs/internals/containers.md).
+// It holds until one of its mounts changes. It owns a descriptor of that root, and the pins of its images.
 #pragma once
 #include <sys/stat.h>
 

@@ -1,5 +1,5 @@
-// Tells the user, once in a job, of work that a server outside the job will do (docs/tasks.md). It owns the notices
-// that have been given.
+// Tells the user, once in a job, of work that a server outside the job will do (docs/reference/tasks.md). It owns the
+// notices that have been given.
 #pragma once
 #include <set>
 

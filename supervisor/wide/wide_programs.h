@@ -1,5 +1,5 @@
-// Decides what each new program of a job with --wide sees of the cluster's CPUs (docs/tasks.md). It owns the last list
-// of nodes, and may call the services.
+// Decides what each new program of a job with --wide sees of the cluster's CPUs (docs/reference/tasks.md). It owns the
+// last list of nodes, and may call the services.
 #pragma once
 #include "loader/blobs.h"
 #include "protocol/cluster/daemon_messages.h"

@@ -8,7 +8,7 @@
 static volatile sig_atomic_t hits[65];
 static void handler(int signal) { hits[signal]++; }
 
-// The clock loses its time away whenever its thread comes home (docs/limits-reference.md): only its steps forward count.
+// The clock loses its time away whenever its thread comes home (docs/reference/limits-reference.md): only its steps forward count.
 static double used(void) {
     static double last, sum;
     struct timespec t;

@@ -1,5 +1,5 @@
 // A signal that ends a process meets one thread of it while another one executes a program. It ends all the same. Now and then
-// the exec takes that thread away before its tracer has heard of the signal (docs/limits-reference.md): that is made up for by another one.
+// the exec takes that thread away before its tracer has heard of the signal (docs/reference/limits-reference.md): that is made up for by another one.
 #include "guest.h"
 
 int main(int argc, char **argv) {

@@ -1,5 +1,5 @@
 // Signals come into a handler that blocks them and hasn't made any call yet. It sees them pending, and takes each once.
-// A move may change their order (docs/limits-reference.md), so it prints that only with "in-order". Standard input is then its signalfd.
+// A move may change their order (docs/reference/limits-reference.md), so it prints that only with "in-order". Standard input is then its signalfd.
 #include "guest.h"
 #include <sys/signalfd.h>
 

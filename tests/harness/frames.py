@@ -1,4 +1,4 @@
-"""Frames of the protocol (docs/protocol.md), as far as tests speak it by hand."""
+"""Frames of the protocol (docs/internals/protocol.md), as far as tests speak it by hand."""
 import struct
 
 PROTOCOL_VERSION = 31

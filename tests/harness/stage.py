@@ -26,7 +26,7 @@ MODES = {"native": None, "home": ["--home"], "balanced": [], "remote": ["--on"],
          "moved-and-broken": ["--on", "--grace=20"], "onward-and-broken": ["--on", "--grace=20"],
          "far": ["--on"], "moved-and-far": ["--on"]}
 # What a mode asks of its node. `lanes`: every call site is rewritten at its
-# first use (docs/island.md); otherwise only hot ones are. `lazy`: data files are mapped as big ones are, however
+# first use (docs/internals/island.md); otherwise only hot ones are. `lazy`: data files are mapped as big ones are, however
 # small. `recalled`: at random moments one of its processes is asked to come home. `moved`: likewise, and who is home has
 # to leave again. `onward`: it goes from node to node. `no-room`: as `recalled`, but home can't take in anybody who may as well stay. `travelling`: among home and two nodes. `disturbed`: signals that they ignore are sent to its processes all
 # the time. `spread`: each program begins on another one of two nodes. `broken`: its connections end at random moments

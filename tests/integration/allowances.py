@@ -1,4 +1,7 @@
-"""Jobs leave the user's other programs their allowances, and give back what they have taken (docs/allowances.md)."""
+"""Jobs leave the user's other programs their allowances, and give back what they have taken.
+
+See docs/reference/allowances.md.
+"""
 import contextlib
 import fcntl
 import os

@@ -1,4 +1,4 @@
-"""A rollback must harm no other process, and forget nothing that one has done (docs/recovery.md)."""
+"""A rollback must harm no other process, and forget nothing that one has done (docs/reference/recovery.md)."""
 import contextlib
 import fcntl
 import os

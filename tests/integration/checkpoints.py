@@ -1,4 +1,7 @@
-"""What users see of checkpoints, where those are stored, and what the policy says about them (docs/recovery.md)."""
+"""What users see of checkpoints, where those are stored, and what the policy says about them.
+
+See docs/reference/recovery.md.
+"""
 import json
 import os
 import pathlib

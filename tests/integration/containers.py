@@ -1,4 +1,7 @@
-"""Processes in containers keep their pids and their view of the files wherever they run (docs/containers.md)."""
+"""Processes in containers keep their pids and their view of the files wherever they run.
+
+See docs/reference/containers.md.
+"""
 import contextlib
 import json
 import os

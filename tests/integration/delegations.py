@@ -1,4 +1,4 @@
-"""What a node serves by itself (docs/delegations.md) while other processes at home use the same files."""
+"""What a node serves by itself (docs/internals/delegations.md) while other processes at home use the same files."""
 import fcntl
 import json
 import mmap

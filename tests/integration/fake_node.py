@@ -1,4 +1,4 @@
-"""A node that has no guests: what home does for a peer that says this and that. Speaks docs/protocol.md."""
+"""A node that has no guests: what home does for a peer that says this and that. Speaks docs/internals/protocol.md."""
 import errno
 import os
 import select

@@ -1,4 +1,4 @@
-"""The node's file cache keeps the promises of docs/file-cache.md, and saves the round trips that it is meant to."""
+"""The node's file cache keeps the promises of docs/internals/file-cache.md, and saves round trips."""
 import os
 import pathlib
 import random

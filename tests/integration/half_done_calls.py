@@ -252,7 +252,8 @@ def wake_in_vain(ctx, pid):
     wait_until_blocked(ctx, pid)
     for tid in blocked_threads(pid, BLOCKING):
         os.kill(tid, signal.SIGWINCH)
-        # At home, a thread on its way back to its call could take the next signal: see docs/limits-reference.md.
+        # At home, a thread on its way back to its call could take the next signal: see
+        # docs/reference/limits-reference.md.
         if place_of(ctx, pid) == "home":
             wait_until_blocked(ctx, pid)
 

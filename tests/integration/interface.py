@@ -44,7 +44,7 @@ FLAGS = {
     "policy": "",
     "checkpoint": "--json",
 }
-# These are not in --help, but docs/kernels.md and docs/debugging.md name them.
+# These are not in --help, but docs/admin/kernels.md and docs/internals/debugging.md name them.
 FALLBACKS = ("procmap-query,sync-wake-up,waitid,cache,userfaultfd,big-pages,lent-memory,write-tracking,precopy,rooms,"
              "quiet-clones")
 

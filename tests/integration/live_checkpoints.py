@@ -1,4 +1,4 @@
-"""Checkpoints that cost what has changed, and the small mappings that they include (docs/recovery.md)."""
+"""Checkpoints that cost what has changed, and the small mappings that they include (docs/reference/recovery.md)."""
 import contextlib
 import os
 import pathlib

@@ -1,4 +1,7 @@
-"""Nodes that are cut off or lost: signals act without them, and each lost process is named (docs/rejoin.md)."""
+"""Nodes that are cut off or lost: signals act without them, and each lost process is named.
+
+See docs/internals/rejoin.md.
+"""
 import contextlib
 import fcntl
 import json

@@ -1,4 +1,7 @@
-"""Offsets, locks, mappings and outages in `omxsup mount`: each gives the native result or an error (docs/mfs.md)."""
+"""Offsets, locks, mappings and outages in `omxsup mount`: each gives the native result or an error.
+
+See docs/reference/mfs.md.
+"""
 import fcntl
 import signal
 import subprocess

@@ -1,4 +1,4 @@
-"""A process whose checkpoint does not fit at home is restored on another node (docs/memory.md)."""
+"""A process whose checkpoint does not fit at home is restored on another node (docs/admin/memory.md)."""
 import contextlib
 import os
 import re

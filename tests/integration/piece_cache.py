@@ -1,4 +1,4 @@
-"""A big input crosses the link to a node once, and other nodes fetch it from there (docs/piece-cache.md)."""
+"""A big input crosses the link to a node once, and other nodes fetch it from there (docs/internals/piece-cache.md)."""
 import itertools
 import json
 import os

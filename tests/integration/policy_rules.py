@@ -174,7 +174,8 @@ def case_policy_commands_show_and_explain(ctx):
     said = json.loads(script.call("policy", "explain", "--json", "cat")[0])
     ctx.expect(said["may_leave"] and said["settings"] == [], said)
     page = script.call("policy", "keys")[0]
-    ctx.expect(page == (SOURCE / "docs/policy-keys.md").read_text(), "run: omxsup policy keys >docs/policy-keys.md")
+    ctx.expect(page == (SOURCE / "docs/reference/policy-keys.md").read_text(),
+               "run: omxsup policy keys >docs/reference/policy-keys.md")
     missing = set(FLAGS["node"].replace("--", "").split()) - set(re.findall(r"`([a-z-]+) =", page))
     ctx.expect(not missing, f"these flags of a node cannot stand in a file: {missing}")
 

@@ -1,4 +1,4 @@
-"""Cases of programs that stay at home from their exec on, and of those that are let go (docs/limits-reference.md)."""
+"""Cases of programs that stay at home from their exec on, and of those that are let go (docs/reference/limits-reference.md)."""
 import json
 import os
 import re

@@ -1,4 +1,4 @@
-"""Jobs that outlive their node, which is killed or cut off (docs/recovery.md)."""
+"""Jobs that outlive their node, which is killed or cut off (docs/reference/recovery.md)."""
 import contextlib
 import lzma
 import os

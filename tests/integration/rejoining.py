@@ -1,4 +1,4 @@
-"""Cases of links that break and go on (docs/rejoin.md). tests/run has a mode in which all guests live with that."""
+"""Cases of links that break and go on (docs/internals/rejoin.md). tests/run has a mode in which all guests live with that."""
 import os
 import pty
 import re

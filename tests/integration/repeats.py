@@ -1,4 +1,6 @@
-"""Effects that a recovered process may make twice: progress output, and files under "repeat" (docs/recovery.md).
+"""Effects that a recovered process may make twice: progress output, and files under "repeat".
+
+See docs/reference/recovery.md.
 
 The node takes no checkpoints, so each guest has only the one with which it left, as a large one would.
 """

@@ -1,4 +1,4 @@
-"""The node holds an offset only if nobody else can use it (docs/delegations.md#read-ahead)."""
+"""The node holds an offset only if nobody else can use it (docs/internals/delegations.md#read-ahead)."""
 from delegations import Guest, let_age, stats_of, users_file
 
 RECORDS = b"".join(b"%04d" % number for number in range(9999))

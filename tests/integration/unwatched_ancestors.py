@@ -1,4 +1,7 @@
-"""Names below a directory that inotify cannot watch are cached, and follow every change (docs/file-cache.md)."""
+"""Names below a directory that inotify cannot watch are cached, and follow every change.
+
+See docs/internals/file-cache.md.
+"""
 import errno
 import os
 import pathlib

@@ -1,4 +1,4 @@
-"""The jobs of docs/recipes.md. Each computes for up to 90 s, and prints its result or writes it to files out-*."""
+"""The jobs of docs/guide/recipes.md. Each computes for up to 90 s, and prints its result or writes files out-*."""
 import os
 import shlex
 

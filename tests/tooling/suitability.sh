@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Decides whether this system's own compiler and libraries can build omxsup. It uses requirements.sh.
 
-# An entry is DEBIAN_PACKAGE:NAME:VERSION, where NAME is a program or a module of pkg-config. docs/install.md repeats them.
+# An entry is DEBIAN_PACKAGE:NAME:VERSION, where NAME is a program or a module of pkg-config. docs/guide/install.md
+# repeats them.
 least_versions=(
     g++:c++:12 meson:meson:1.0 libssl-dev:libssl:3.0 libfuse3-dev:fuse3:3.14 liburing-dev:liburing:2.3
     libseccomp-dev:libseccomp:2.5 libfmt-dev:fmt:9 libcli11-dev:CLI11:2.1 libtomlplusplus-dev:tomlplusplus:3.3

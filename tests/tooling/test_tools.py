@@ -157,7 +157,7 @@ class Structure(InDirectory):
         self.append("remote/calls/forwarded_call.cc", "#include <unistd.h>\n")
         for number in range(36):
             self.write(f"remote/time/file{number}.cc", "")
-        self.append("docs/design.md", "See supervisor/gone.cc.\n")
+        self.append("docs/internals/design.md", "See supervisor/gone.cc.\n")
         said = self.call(sys.executable, ROOT / "tests/structure/run", "--root", self.directory, status=1)
         expected = ["ProcessState lets others", "woken.cc: includes supervisor/lifecycle", "supervisor: a cycle has",
                     "result.cc: includes protocol/transport/link.h", "ps.cc: includes supervisor/job/job.h",

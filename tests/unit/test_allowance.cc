@@ -1,4 +1,4 @@
-// omxsup stays within its part of a user's allowances, over all its processes (docs/allowances.md).
+// omxsup stays within its part of a user's allowances, over all its processes (docs/reference/allowances.md).
 #include <doctest/doctest.h>
 #include <fmt/core.h>
 #include <sys/inotify.h>

@@ -1,5 +1,5 @@
-// A stable version's frames must never change (docs/protocol.md, "Versions"). For a new version, keep this test and its
-// recording, and add another.
+// A stable version's frames must never change (docs/internals/protocol.md, "Versions"). For a new version, keep this
+// test and its recording, and add another.
 #include <doctest/doctest.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>

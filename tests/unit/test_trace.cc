@@ -61,12 +61,12 @@ TEST_CASE("results have errno's names") {
 }
 
 TEST_CASE("the page about system calls is what the table says") {
-    auto page = std::filesystem::path(__FILE__).parent_path() / "../../docs/syscalls.md";
+    auto page = std::filesystem::path(__FILE__).parent_path() / "../../docs/reference/syscalls.md";
     std::ifstream file(page);
     REQUIRE_MESSAGE(file.good(), page.string());
     std::stringstream text;
     text << file.rdbuf();
-    CHECK_MESSAGE(text.str() == syscalls_markdown(), "write it anew: omxsup syscalls --markdown > docs/syscalls.md");
+    CHECK_MESSAGE(text.str() == syscalls_markdown(), "write it anew: omxsup syscalls --markdown > docs/reference/syscalls.md");
 }
 
 TEST_CASE("the listing for programs and for people names every call") {

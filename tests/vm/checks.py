@@ -29,7 +29,7 @@ def check_the_machines_are_what_labs_have(lab):
 
 
 def check_the_tutorial(lab):
-    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/tutorial.md").read_text(), re.S)
+    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/guide/tutorial.md").read_text(), re.S)
     script = re.sub(r"\bthere\b", "vm2", "".join(blocks))
     script = script.replace("pid=$(", "until omxsup ps | grep -q ' vm2 '; do sleep 1; done\npid=$(", 1)
     said = lab.here.run(lab.account(), script + 'wait $!; echo "the job gave $?"')

@@ -1,4 +1,4 @@
-"""nfs_cache.py NODE PROGRAM: in a directory on NFS, checks what docs/file-servers.md promises. NODE mounts it too."""
+"""nfs_cache.py NODE PROGRAM: checks docs/internals/file-servers.md in a directory on NFS that NODE mounts too."""
 import json
 import os
 import pathlib

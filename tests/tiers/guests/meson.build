@@ -1,17 +1,17 @@
 # Which guests run in which modes, in ./dev test and in the soak. tests/README.md describes the modes.
 
-# At home a thread that is woken in vain isn't seen (docs/limits-reference.md).
+# At home a thread that is woken in vain isn't seen (docs/reference/limits-reference.md).
 only_away = ['waits_while_others_take_signals']
 delegating = ['large_shared_mappings', 'pipes_between_guests', 'shares_an_offset', 'uses_delegated_files_at_random']
 
 # Asked to come home in the middle, and to leave again, of those that have a middle. What the others notice stands in
-# docs/limits-reference.md: CPU time used away, /proc of oneself and of who is away, ignored signals where one is traced
-# (time_outs), signals that merged on their way (timer_overruns), policies of mappings (memory_policies), a terabyte of
-# shared memory that is looked through page by page (reserves_memory), a program that has just been written through a
-# shared mapping (shared_file_and_programs: one in some hundred runs), who attached a segment last (system_v_memory), the
-# lock of a file that only a mapping keeps open (mapping_keeps_its_file_open), which of several signals comes first
-# (uses_signals_at_random), and in clocks_here_and_there who of two is
-# away: it may be some microseconds ahead.
+# docs/reference/limits-reference.md: CPU time used away, /proc of oneself and of who is away, ignored signals where one
+# is traced (time_outs), signals that merged on their way (timer_overruns), policies of mappings (memory_policies), a
+# terabyte of shared memory that is looked through page by page (reserves_memory), a program that has just been written
+# through a shared mapping (shared_file_and_programs: one in some hundred runs), who attached a segment last
+# (system_v_memory), the lock of a file that only a mapping keeps open (mapping_keeps_its_file_open), which of several
+# signals comes first (uses_signals_at_random), and in clocks_here_and_there who of two is away: it may be some
+# microseconds ahead.
 notice_moves = only_away + ['clocks', 'clocks_agree', 'clocks_here_and_there', 'comes_home_with_its_time',
   'cpu_clocks', 'cpu_time_never_decreases',
   'cpu_timers', 'interval_timers', 'keeps_its_protection_keys', 'limits_of_memory', 'mapping_keeps_its_file_open', 'memory_of_others',
@@ -19,7 +19,7 @@ notice_moves = only_away + ['clocks', 'clocks_agree', 'clocks_here_and_there', '
   'proc_of_others', 'proc_status', 'reserves_memory', 'shared_file_and_programs',
   'sleeps_on_cpu_clocks', 'system_v_memory', 'time_outs', 'timer_overruns', 'traces_a_child', 'traces_beside_who_waits',
   'traces_its_family', 'traces_two_children', 'uses_signals_at_random']
-# A move can make a timer on an absolute CPU time end late (docs/limits-reference.md).
+# A move can make a timer on an absolute CPU time end late (docs/reference/limits-reference.md).
 notice_moves += 'timers_until'
 
 list_guests = '''cd "$0" && grep -lE 'gete?uid' *.c'''
@@ -66,7 +66,7 @@ endforeach
 # Title: the guests, the modes of ./dev test, the modes of the soak, and more options for the soak.
 groups = {}
 
-# A handful of them in each degraded way (docs/kernels.md).
+# A handful of them in each degraded way (docs/admin/kernels.md).
 some_guests = ['bad_pointers', 'buffers_at_guard_pages', 'exec_keeps', 'files', 'forks',
   'goes_on_without_its_main_thread', 'mapped_files', 'maps_a_library_file', 'pipes', 'signal_handlers', 'threads']
 foreach way : ['epoll', 'lazy', 'without-procmap-query', 'without-sync-wake-up', 'without-waitid', 'without-cache',
