@@ -93,6 +93,7 @@ supervisor_sources = [
   'cli/process_rows.cc', 'cli/protection_text.cc', 'cli/run.cc', 'cli/why_command.cc',
   'tools/background_command.cc', 'tools/completion.cc', 'tools/ctl_command.cc', 'tools/events_command.cc',
   'tools/library_requests.cc', 'tools/lock_command.cc', 'tools/policy_command.cc', 'tools/screen.cc',
+  'tools/cancel_command.cc', 'tools/jobs_command.cc',
   'tools/add_command.cc', 'tools/checkpoint_command.cc', 'tools/order_commands.cc', 'tools/top_command.cc', 'tools/top_view.cc']
 # Each folder is compiled as one unit (docs/internals/architecture.md).
 folders = {}

@@ -95,7 +95,9 @@ Result<UniqueFd> connect_to_daemon(const std::string& text) {
     auto socket = new_socket();
     if (!socket || connect(socket.get(), name->get(), name->size) < 0) {
         if (errno != ECONNREFUSED && errno != ENOENT) return fail_errno("can't reach the daemon at " + text);
-        return fail("this machine is in no cluster: start `omxsup node` here, or set $OMXSUP_DAEMON to its socket");
+        return fail(
+            "this machine is in no cluster: make one with `omxsup cluster init`, start a member's node with `omxsup "
+            "cluster start`, or set $OMXSUP_DAEMON to a node's socket");
     }
     if (!is_trusted(socket.get()) && peer_uid(socket.get()).value_or(0) != system_account())
         return fail(fmt::format("the daemon at {} belongs to another user", text));

@@ -21,6 +21,7 @@ struct RunOptions : JobOptions {
     std::optional<std::string> stats;     // a file, or "": to stderr at the end
     std::optional<std::string> trace;     // a file, or "": to stderr as it happens
     std::optional<std::string> timeline;  // A file.
+    std::string name;                     // By --name.
     bool prints_summary = false;
     bool logs_stays = false;           // For one of those two, which may be the leader's.
     uint64_t task_memory_bytes = 0;    // 0: not given.

@@ -2,6 +2,7 @@
 #include "protocol/base/stderr.h"
 #include "protocol/base/text.h"
 #include "protocol/base/words.h"
+#include "supervisor/cli/help_formatter.h"
 #include "supervisor/cli/member_address.h"
 #include "supervisor/host/version.h"
 #include <CLI/CLI.hpp>
@@ -30,6 +31,8 @@ struct Parsed {
     EventsOptions events;
     CheckpointOptions checkpoint;
     MountOptions mount;
+    JobsOptions jobs;
+    CancelOptions cancel;
     std::vector<std::string> nodes;      // each may be a list
     bool insecure = false, local_node = false, home = false, json = false, markdown = false;
     std::string stats, trace;            // empty: stderr
@@ -102,11 +105,28 @@ void add_grace_option(CLI::App& app, unsigned& seconds) {
         ->check(CLI::Range(0, 86400))->type_name("SECONDS");
 }
 
+// A number would be taken for a pid.
+std::string is_job_name(const std::string& name) {
+    constexpr size_t kMostBytes = 64;
+    if (name.empty() || name.starts_with('-')) return "a name is missing";
+    if (name.size() > kMostBytes) return fmt::format("a job's name may have {} bytes at most", kMostBytes);
+    if (printable(name) != name) return "a job's name must be UTF-8 without control characters";
+    if (name.find_first_not_of("0123456789") == std::string::npos)
+        return fmt::format("'{0}' would be taken for a pid; choose a name such as run{0}", name);
+    return "";
+}
+
+void add_name_option(CLI::App& app, std::string& name) {
+    app.add_option("--name", name, "A name for `omxsup jobs` and `omxsup cancel`")->check(is_job_name)->type_name("NAME");
+}
+
 CLI::App* add_run(CLI::App& app, Parsed& p) {
     auto run = app.add_subcommand("run", "Run COMMAND in the cluster, or where you say");
-    run->footer("omxsup run [OPTIONS] [--] COMMAND [ARG...]: COMMAND begins at the first word that is no option.\n"
-                "Without --on, --local-node and --home: the node named by $OMXSUP_ON if that is set, else wherever\n"
-                "the balancer likes if this machine's node is in a cluster, else home.");
+    run->footer("COMMAND begins at the first word that is no option.\n"
+                "Give at most one of --on, --local-node and --home. Without them the job runs on the nodes in $OMXSUP_ON\n"
+                "if that is set, else wherever the balancer likes if this machine is in a cluster, else at home.\n"
+                "--memory and --nodes are for the balancer.");
+    add_name_option(*run, p.run.name);
     auto on = run->add_option("--on,--to", p.nodes, "Node to run on, or several: USER@HOST or ssh://HOST (by ssh), HOST[:PORT], unix:PATH")
                   ->allow_extra_args(false)->type_name("ADDR[,ADDR...]");
     auto local = run->add_flag("--local-node", p.local_node, "Run on a node started on this machine for this job only");
@@ -154,6 +174,7 @@ CLI::App* add_attach(CLI::App& app, Parsed& p) {
                   ->type_name("ADDR");
     attach->add_flag("--local-node", p.local_node, "Run on a node started on this machine for this job only")
         ->excludes(to);
+    add_name_option(*attach, p.attach.job.name);
     attach->add_flag("--family", p.attach.family, "And all its descendants");
     add_recover_option(*attach, p.attach.job.rules.steering.recover);
     add_grace_option(*attach, p.attach.job.grace_s);
@@ -245,9 +266,26 @@ CLI::App* add_syscalls(CLI::App& app, Parsed& p) {
 CLI::App* add_ps(CLI::App& app, Parsed& p) {
     auto ps = app.add_subcommand("ps", "Show the processes of running jobs, and where each is");
     ps->add_flag("--json", p.ps.json, "Print JSON");
-    ps->add_flag("-l,--long", p.ps.wide, "Add the user, the state and the protection of each process");
+    ps->add_flag("-l,--long", p.ps.wide, "Add the user, state, job, command line and protection of each process");
     ps->add_flag("--guests", p.ps.guests, "Show who runs what on this machine's node instead");
     return ps;
+}
+
+CLI::App* add_jobs(CLI::App& app, Parsed& p) {
+    auto jobs = app.add_subcommand("jobs", "List your jobs, or show the summary of one");
+    auto job = jobs->add_option("JOB", p.jobs.job, "Its id, its name, or the pid of `omxsup run`")
+                   ->check([](const std::string& word) { return word.empty() ? "it is empty" : ""; });
+    jobs->add_flag("-a,--all", p.jobs.all, "Also list the jobs that have ended")->excludes(job);
+    jobs->add_flag("--json", p.jobs.json, "Print JSON");
+    return jobs;
+}
+
+CLI::App* add_cancel(CLI::App& app, Parsed& p) {
+    auto cancel = app.add_subcommand("cancel", "End all processes of a job, by SIGTERM and then SIGKILL");
+    cancel->add_option("JOB", p.cancel.jobs, "Its id, its name, or the pid of `omxsup run`")->required();
+    cancel->add_option("--kill-after", p.cancel.kill_after_s, "Send SIGKILL so long after SIGTERM (10); 0: at once")
+        ->check(CLI::Range(0, 86400))->type_name("SECONDS");
+    return cancel;
 }
 
 CLI::App* add_nodes(CLI::App& app, Parsed& p) {
@@ -481,16 +519,31 @@ std::string finish_attach(Parsed& p) {
     return "";
 }
 
+constexpr char kJobs[] = "Start and end jobs", kWatch[] = "See what runs where", kSteer[] = "Steer a process",
+               kCluster[] = "Set up and run a cluster", kCheck[] = "Check and look up";
+
 struct {
     std::string_view name;
     CLI::App* (*add)(CLI::App&, Parsed&);
-} constexpr kCommands[] = {{"run", add_run},           {"node", add_node},       {"doctor", add_doctor},
-                           {"syscalls", add_syscalls}, {"ps", add_ps},           {"migrate", add_migrate},
-                           {"detach", add_detach},     {"attach", add_attach},   {"nodes", add_nodes},
-                           {"why", add_why},           {"cluster", add_cluster}, {"top", add_top},
-                           {"ctl", add_ctl},           {"lock", add_lock},       {"unlock", add_unlock},
-                           {"events", add_events},     {"policy", add_policy},     {"mount", add_mount},
-                           {"checkpoint", add_checkpoint}};
+    const char* group;
+} constexpr kCommands[] = {
+    {"run", add_run, kJobs},          {"attach", add_attach, kJobs},      {"jobs", add_jobs, kJobs},
+    {"cancel", add_cancel, kJobs},    {"top", add_top, kWatch},           {"ps", add_ps, kWatch},
+    {"nodes", add_nodes, kWatch},     {"why", add_why, kWatch},           {"events", add_events, kWatch},
+    {"migrate", add_migrate, kSteer}, {"lock", add_lock, kSteer},         {"unlock", add_unlock, kSteer},
+    {"checkpoint", add_checkpoint, kSteer}, {"detach", add_detach, kSteer}, {"cluster", add_cluster, kCluster},
+    {"node", add_node, kCluster},     {"ctl", add_ctl, kCluster},         {"mount", add_mount, kCluster},
+    {"doctor", add_doctor, kCheck},   {"policy", add_policy, kCheck},     {"syscalls", add_syscalls, kCheck}};
+
+constexpr char kIntroduction[] = R"(omxsup: run programs on several Linux machines as if they were one
+
+Run a program on a machine that you reach by ssh:
+    omxsup run --on you@there -- ./simulate
+Make a cluster of this machine and two others:
+    omxsup cluster init && omxsup cluster add you@there you@far
+Spread a build over the cluster:
+    omxsup run --wide --summary -- sh -c 'make -j$(nproc)'
+)";
 
 std::unexpected<Finished> wrong(std::string what, std::string_view command = {}) {
     for (char& c : what) c = c == '\n' ? ' ' : c;      // one line, whatever CLI11 has to say
@@ -523,6 +576,8 @@ std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
         return std::move(p.node);
     }
     if (name == "nodes") return p.cluster;
+    if (name == "jobs") return std::move(p.jobs);
+    if (name == "cancel") return std::move(p.cancel);
     if (name == "top") return p.top;
     if (name == "mount") return p.mount;
     if (name == "events") return p.events;
@@ -614,6 +669,7 @@ std::vector<std::string> words_that_may_follow(std::span<char*> typed) {
             if (!option->get_group().empty()) words.push_back("--" + name);
     if (runs) words.emplace_back(":command");
     else if (at->get_option_no_throw("FILE")) words.emplace_back(":file");
+    else if (at->get_option_no_throw("JOB")) words.emplace_back(at->get_name() == "cancel" ? ":running-job" : ":job");
     else if (at->get_option_no_throw("PID") && !operands) words.emplace_back(":pid");
     else if (at->get_option_no_throw("PLACE")) words.insert(words.end(), {"home", "balance", ":place"});
     return words;
@@ -621,17 +677,19 @@ std::vector<std::string> words_that_may_follow(std::span<char*> typed) {
 
 std::expected<CommandLine, Finished> parse_command_line(int argc, char** argv) {
     auto words = words_of(argc, argv);
-    if (words.size() < 2) return wrong("a command is missing, such as run, node or ps");
+    if (words.size() < 2) return wrong("a command is missing, such as run, jobs or cluster");
     std::string_view first = words[1];
     bool one = is_command(first);
     if (!one && first != "--help" && first != "--version" && first != "-V") return wrong(unknown_command(first));
-    CLI::App app("omxsup: run a program on another Linux machine as if it ran here", "omxsup");
+    CLI::App app(kIntroduction, "omxsup");
+    app.formatter(std::make_shared<HelpFormatter>());
     app.set_version_flag("-V,--version", version_line());
     app.require_subcommand(1);
     Parsed p;
     // To describe every command is a good part of what a short one takes.
     for (auto& command : kCommands)
-        if (!one || command.name == first) command.add(app, p);
+        if (!one || command.name == first) command.add(app, p)->group(command.group);
+    if (!one) app.footer("`omxsup help COMMAND` lists the options of a command.");
     int ours = static_cast<int>(words.size());
     if (first == "run") {
         ours = find_command(*app.get_subcommand("run"), ours, words.data());

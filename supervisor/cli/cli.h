@@ -9,6 +9,7 @@
 #include "supervisor/cli/migrate.h"
 #include "supervisor/cli/run.h"
 #include "supervisor/mount/mount_command.h"
+#include "supervisor/tools/job_commands.h"
 #include "supervisor/tools/tools.h"
 #include <expected>
 #include <variant>
@@ -23,7 +24,7 @@ struct SyscallsOptions {
 using Invocation =
     std::variant<RunOptions, NodeOptions, DoctorOptions, SyscallsOptions, PsOptions, MoveOptions, AttachOptions,
                  NodesOptions, WhyOptions, ClusterOptions, PolicyOptions, TopOptions, CtlOptions, LockOptions, EventsOptions,
-                 MountOptions, CheckpointOptions>;
+                 MountOptions, CheckpointOptions, JobsOptions, CancelOptions>;
 
 struct CommandLine {
     Invocation invocation;
@@ -37,7 +38,7 @@ std::expected<CommandLine, Finished> parse_command_line(int argc, char** argv);
 
 // For shells: `omxsup --complete WORD...` prints what may follow those words.
 constexpr std::string_view kCompleteArgument = "--complete";
-// Subcommands and options, and at most one of :command, :pid, :place and :file.
+// Subcommands and options, and at most one of :command, :pid, :place, :job, :running-job and :file.
 std::vector<std::string> words_that_may_follow(std::span<char*> typed);
 
 }  // namespace omx

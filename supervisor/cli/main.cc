@@ -42,6 +42,8 @@ struct Dispatch {
     int operator()(const CheckpointOptions& o) const { return checkpoint_main(o); }
     int operator()(const LockOptions& o) const { return lock_main(o); }
     int operator()(const EventsOptions& o) const { return events_main(o); }
+    int operator()(const JobsOptions& o) const { return jobs_main(o); }
+    int operator()(const CancelOptions& o) const { return cancel_main(o); }
     int operator()(const MountOptions& o) const { return mount_main(o); }
 };
 

@@ -83,7 +83,7 @@ int run_without_node(const RunOptions& o) {
 // Empty if the job can be balanced. A process has one tracer, so under strace or gdb the command stays as it is.
 std::string_view why_not_balanced() {
     if (!connect_to_daemon(daemon_socket_name()))
-        return "this machine has no node in a cluster; start `omxsup node --join HOST`, or name a node with --on";
+        return "this machine has no node in a cluster; make one with `omxsup cluster init`, or name a node with --on";
     return is_traced() ? "it is traced already" : "";
 }
 

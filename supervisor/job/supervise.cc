@@ -81,12 +81,22 @@ Result<std::unique_ptr<Channel>> start_local_node(const RunOptions& o, int messa
     return plain_channel(std::move(ours), o.patience_s);
 }
 
+// Somebody who types a bare host name may mean ssh's.
+void suggest_ssh(const std::string& node, Error& error) {
+    auto address = Address::parse(node);
+    bool is_unreachable = error.code == ECONNREFUSED || error.code == EHOSTUNREACH || error.code == ETIMEDOUT;
+    if (is_unreachable && address && !address->is_unix && address->port == kDefaultPort && !address->host.contains(':'))
+        error.what += fmt::format("; to use it by ssh, write ssh://{}", printable(address->host));
+}
+
 Result<std::unique_ptr<Channel>> connect_node(const RunOptions& o, const NodeSpec& node, int messages) {
     if (o.where == RunOptions::Where::home) return plain_channel(UniqueFd());
     if (o.where == RunOptions::Where::local_node) return start_local_node(o, messages);
     if (node.own_user_only) OMX_TRY(reach_node(o.node, true));
     auto plain = node.is_named_by_user ? PlainLinks::if_unknown : PlainLinks::never;
-    return open_node_channel(o.node, {plain, kConnectMs, o.patience_s});
+    auto channel = open_node_channel(o.node, {plain, kConnectMs, o.patience_s});
+    if (!channel && node.is_named_by_user) suggest_ssh(o.node, channel.error());
+    return channel;
 }
 
 // All that was inherited goes: a supervisor that held the command's pipes open would change when readers see their end.

@@ -24,13 +24,14 @@ def entry(term: str, meaning: str) -> str:
 def command(*words: str) -> str:
     """Its section, and those of its subcommands."""
     summary, _, rest = said_by_omxsup(*words, "--help").partition("\n")
-    own, _, below = rest.partition("\nSubcommands:")
+    # The program's own help lists the commands in groups, and no option begins with a letter.
+    own, _, below = rest.partition("\nSubcommands:") if words else ("", "", rest)
     text = f"## omxsup {' '.join(words)}\n\n{escaped(summary)}.\n\n" if words else ""
-    for line in re.findall(r"^  (\S.*(?:\n {4,}.*)?)", own if words else "", re.MULTILINE):
+    for line in re.findall(r"^  (\S.*(?:\n {4,}.*)?)", own, re.MULTILINE):
         # The meaning begins in column 30, of the next line if the term is too long.
         term, meaning = line.split("\n") if "\n" in line else (line[:28], line[28:])
         if not term.startswith("-h,"):
-            text += entry(re.sub(r"[ :](Excludes:|\(Env:|REQUIRED|INT|TEXT).*", "", term).strip(), meaning.strip())
+            text += entry(term.strip(), meaning.strip())
     return text + "".join(command(*words, name) for name in re.findall(r"^  ([a-z]+) ", below, re.MULTILINE))
 
 
