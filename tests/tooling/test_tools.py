@@ -1,5 +1,6 @@
 """Tests of the lint, the structure test and the test driver, each on a checkout or build of its own."""
 import pathlib
+import runpy
 import shutil
 import subprocess
 import sys
@@ -128,6 +129,8 @@ class Structure(InDirectory):
         super().setUp()
         for folder in "protocol", "loader", "policy", "remote", "supervisor", "docs", "tests", "examples":
             shutil.copytree(ROOT / folder, self.directory / folder)
+        for path in filter(pathlib.Path.is_file, ROOT.glob("[!.]*")):
+            shutil.copy(path, self.directory)
 
     def append(self, name, text):
         self.write(name, (self.directory / name).read_text() + text)
@@ -158,6 +161,8 @@ class Structure(InDirectory):
         for number in range(36):
             self.write(f"remote/time/file{number}.cc", "")
         self.append("docs/internals/design.md", "See supervisor/gone.cc.\n")
+        self.append("docs/guide/faq.md", "See [a page](gone.md) and [a section](install.md#gone).\n")
+        self.write("docs/guide/unlisted.md", "# Unlisted\n")
         said = self.call(sys.executable, ROOT / "tests/structure/run", "--root", self.directory, status=1)
         expected = ["ProcessState lets others", "woken.cc: includes supervisor/lifecycle", "supervisor: a cycle has",
                     "result.cc: includes protocol/transport/link.h", "ps.cc: includes supervisor/job/job.h",
@@ -166,10 +171,30 @@ class Structure(InDirectory):
                     "FileServer has public =", "FileServer has a friend", "OldCopies has references =",
                     "Hub refers to components", "replaces the record", "replaces the state of a migration",
                     "remote/time: has", "design.md: names supervisor/gone.cc", "LargeMappings has callbacks =",
-                    "DeputyCall lets others write", "ForwardedCall lets others write", "must do no I/O"]
+                    "DeputyCall lets others write", "ForwardedCall lets others write", "must do no I/O",
+                    "gone.md, which does not exist", "install.md#gone, but that page has no such heading",
+                    "unlisted.md: is not in the index"]
         for finding in expected:
             self.assertIn(finding, said)
         self.assertIn(f" {len(expected)} violations", said)
+
+    def test_reads_links_as_github_does(self):
+        self.write("small/a.svg", "")
+        self.write("small/docs/b c.md", "\n".join([
+            "# `--wide`, ^C & [more](../a.svg)", "## Twice", "## Twice ##", "## `_exit` and _Größe_", "",
+            "Underlined", "---", '<a name="own"></a>', "````sh", "```", "# comment", "````"]))
+        good = ["../a.svg", "/a.svg", "..", "#index", ".#index", "<b c.md>", 'b%20c.md "title"', "https://a.invalid/b"]
+        good += [f"b%20c.md#{name}" for name in ("--wide-c--more", "twice", "twice-1", "_exit-and-größe", "underlined",
+                                                 "own")]
+        bad = ["b.md", "../..", "#twice", "b%20c.md#twice-2", "b%20c.md#comment"]
+        self.write("small/docs/README.md", "\n".join([
+            "# Index", *(f"[`text`]({target})" for target in good + bad),
+            "`[a](span)` ``[a](`span`)`` <!-- [a](comment) -->", "~~~", "[a](fence)", "~~~",
+            "[![a](image.svg)](outer.md) [two", "lines](wrapped.md)", "[label]: defined.md", '<img src="tag.svg">']))
+        findings = list(runpy.run_path(ROOT / "tests/structure/links.py")["broken_links"](self.directory / "small"))
+        self.assertEqual([finding.split()[3].rstrip(",") for finding in findings],
+                         bad + ["image.svg", "outer.md", "wrapped.md", "defined.md", "tag.svg"])
+        self.assertIn(f"docs/README.md:{len(good) + 2}: ", findings[0])
 
 
 if __name__ == "__main__":
