@@ -61,18 +61,14 @@ void JobSummary::add(const Stay& stay) {
             cpu_s_by_reason_.erase(
                 std::ranges::min_element(cpu_s_by_reason_, {}, [](auto& each) { return each.second; }));
     }
-    if (!keeps_stays_ || stay.ended - stay.began < shortest_kept_s_) return;
-    stays_.push_back(stay);
-    while (stays_.size() > kMaxStays) {
-        shortest_kept_s_ = std::max(1e-3, 2 * shortest_kept_s_);
-        auto is_short = [this](const Stay& each) { return each.ended - each.began < shortest_kept_s_; };
-        // Tasks of one length would all go at once.
-        if (std::cmp_greater(std::ranges::count_if(stays_, is_short), kMaxStays / 2)) {
-            shortest_kept_s_ /= 2;
-            std::erase_if(stays_, [is_odd = false](const Stay&) mutable { return is_odd = !is_odd; });
-        }
-        std::erase_if(stays_, is_short);
-    }
+    if (keeps_stays_) cpu_history_.add(stay);
+    if (stays_.size() == kMaxStays) has_all_stays_ = false, stays_ = std::vector<Stay>();
+    if (has_all_stays_) stays_.push_back(stay);
+}
+
+double JobSummary::cpus_of(const std::string& node) const {
+    auto found = cpus_by_node_.find(node);
+    return found == cpus_by_node_.end() ? 0 : found->second;
 }
 
 // What tasks have waited for tells more than why others were at home.

@@ -2,7 +2,7 @@
 #pragma once
 #include <map>
 
-#include "supervisor/base/stay.h"
+#include "supervisor/summary/cpu_history.h"
 
 namespace omx {
 
@@ -10,15 +10,20 @@ class JobSummary {
 public:
     static constexpr size_t kMaxStays = 20'000, kMaxReasons = 64;
 
-    JobSummary(double began, bool keeps_stays) : began_(began), keeps_stays_(keeps_stays) {}
+    JobSummary(double began, bool keeps_stays) : began_(began), keeps_stays_(keeps_stays), cpu_history_(began) {}
 
     void add(const Stay&);
     // For so long a task has waited in the queue. The waits of several do not add up.
     void add_wait(Bottleneck what, double seconds) { wait_s_[what] += seconds; }
     // The lines of --summary.
     [[nodiscard]] std::vector<std::string> lines(double now) const;
-    // If there were too many, only the longer ones.
+    // None if there were too many.
     [[nodiscard]] const std::vector<Stay>& stays() const { return stays_; }
+    [[nodiscard]] bool has_all_stays() const { return has_all_stays_; }
+    // It is empty unless stays are kept.
+    [[nodiscard]] const CpuHistory& cpu_history() const { return cpu_history_; }
+    // Those that a node's guests may use, or 0 if that is not known.
+    [[nodiscard]] double cpus_of(const std::string& node) const;
     [[nodiscard]] double began() const { return began_; }
 
 private:
@@ -31,7 +36,8 @@ private:
     std::map<std::string, double> cpus_by_node_;
     double calls_s_ = 0;
     std::vector<Stay> stays_;
-    double shortest_kept_s_ = 0;
+    bool has_all_stays_ = keeps_stays_;
+    CpuHistory cpu_history_;
 };
 
 // As in "0.25 s", "12.0 s" and "3 h 05 min".

@@ -1,4 +1,5 @@
-// Draws a job as SVG: a row for each machine, a bar for each stay of a process, and a line for each migration.
+// Draws a job as SVG, with a row for each machine. A row has a bar for each stay of a process or, where those would be
+// too small, the machine's busy CPUs over time.
 #pragma once
 #include "supervisor/summary/job_summary.h"
 

@@ -15,6 +15,7 @@ TEST_CASE("a summary names the machines by their shares, and the reason that kep
               "main reason for work at home (15 % of the job): it was locked",
               "bottleneck: processes that may not or cannot leave; `omxsup why PID` tells the reason for each"});
     CHECK(summary.stays().empty());
+    CHECK(summary.cpu_history().by_node().empty());
 }
 
 TEST_CASE("the timeline of a job with very many tasks has a bounded size, and the summary counts them all") {
@@ -23,10 +24,10 @@ TEST_CASE("the timeline of a job with very many tasks has a bounded size, and th
     for (int i = 0; i < kTasks; i++)
         summary.add(
             {HomePid(i), "cc1", i % 2 ? "lab1" : "", i * 0.01, i * 0.01 + 0.2, 0.25F, false, std::to_string(i)});
-    CHECK(summary.stays().size() <= JobSummary::kMaxStays);
-    CHECK(summary.stays().size() >= JobSummary::kMaxStays / 4);
+    CHECK(summary.stays().empty());
+    CHECK(!summary.has_all_stays());
     CHECK(summary.lines(1000).front().starts_with("6 h 56 min of CPU time"));
-    CHECK(timeline_svg(summary, "make", 1001).size() < 8 << 20);
+    CHECK(timeline_svg(summary, "make", 1001).size() < 64 << 10);
 }
 
 TEST_CASE("the bottleneck is what tasks have waited for, or else what has kept most work at home") {
