@@ -84,6 +84,7 @@ supervisor_sources = [
   'summary/stay_bars.cc', 'summary/stay_log.cc', 'summary/svg_text.cc', 'summary/timeline.cc',
   'summary/timeline_frame.cc',
   'control/job_inheritance.cc',
+  'accounting/job_identity.cc', 'accounting/job_tally.cc', 'history/job_history.cc', 'history/job_record.cc', 'summary/job_account.cc',
   'job/job.cc', 'job/job_group.cc', 'job/job_listens.cc', 'job/supervise.cc',
   'ssh/ssh_command.cc', 'ssh/ssh_session.cc', 'ssh/tunnel.cc',
   'admin/cluster_admin.cc', 'admin/enrolment.cc', 'admin/installed_program.cc', 'admin/node_service.cc',
@@ -95,7 +96,7 @@ supervisor_sources = [
   'cli/process_rows.cc', 'cli/protection_text.cc', 'cli/run.cc', 'cli/why_command.cc',
   'tools/background_command.cc', 'tools/completion.cc', 'tools/ctl_command.cc', 'tools/events_command.cc',
   'tools/library_requests.cc', 'tools/lock_command.cc', 'tools/policy_command.cc', 'tools/screen.cc',
-  'tools/cancel_command.cc', 'tools/jobs_command.cc',
+  'tools/cancel_command.cc', 'tools/jobs_command.cc', 'tools/job_processes.cc', 'tools/job_views.cc', 'tools/running_jobs.cc',
   'tools/add_command.cc', 'tools/checkpoint_command.cc', 'tools/order_commands.cc', 'tools/top_command.cc', 'tools/top_view.cc']
 # Each folder is compiled as one unit (docs/internals/architecture.md).
 folders = {}

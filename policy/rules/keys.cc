@@ -22,6 +22,7 @@ constexpr PolicyKey kKeys[] = {
     {top, "recover", choice, R"("always")", "How processes survive the death of their node, as with --recover.", 0, 0,
      "auto, repeat, always, off"},
     {top, "checkpoint-directory", text, R"("/scratch")", "Checkpoints take room on this directory's disk (/var/tmp)."},
+    {top, "job-history", flag, "false", "Whether ended jobs are recorded for `omxsup jobs --all` (true)."},
 
     {program, "match", list, R"(["python3*", "/opt/sim/*"])",
      "The programs that the rule is for, by name or path. The default is all."},

@@ -8,6 +8,7 @@
 #include "protocol/wire/frames.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/base/group_setup.h"
+#include "supervisor/accounting/job_identity.h"
 #include "supervisor/base/job_options.h"
 #include "supervisor/base/remote_cpu_time.h"
 #include "supervisor/base/steering.h"
@@ -52,6 +53,8 @@ struct JobSetup : JobOptions {
     bool prints_summary = false;
     UniqueFd timeline_file;
     uint64_t task_memory_bytes = 0;  // What each task needs, by --memory. Only the leader has it. 0: not given.
+    JobIdentity identity;
+    bool founds_job = false;  // It is the leader.
 };
 
 }  // namespace omx

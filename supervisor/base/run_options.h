@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "supervisor/accounting/job_identity.h"
 #include "supervisor/base/balancing.h"
 #include "supervisor/base/job_options.h"
 
@@ -22,6 +23,7 @@ struct RunOptions : JobOptions {
     std::optional<std::string> trace;     // a file, or "": to stderr as it happens
     std::optional<std::string> timeline;  // A file.
     std::string name;                     // By --name.
+    std::optional<JobIdentity> joins;     // For a job's further supervisors.
     bool prints_summary = false;
     bool logs_stays = false;           // For one of those two, which may be the leader's.
     uint64_t task_memory_bytes = 0;    // 0: not given.

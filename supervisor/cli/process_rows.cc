@@ -28,7 +28,7 @@ void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
         if (!silent.contains(supervisor) || !may_speak_for(silent[supervisor], pid)) return;
         PlacedFrame placed{.pid = pid, .program = printable(program_of(pid)), .place = "?"};
         placed.why = fmt::format("{}: {}", kNotAnswering, why_silent(supervisor));
-        PsRow row{.placed = std::move(placed), .state = kNotAnswering};
+        PsRow row{.placed = std::move(placed), .state = kNotAnswering, .supervisor = supervisor};
         // The supervisor tells this before it asks the node.
         row.protection = std::ranges::find(jobs, supervisor, &JobListing::supervisor)->protection_of(pid);
         rows.try_emplace(pid, std::move(row));
@@ -74,6 +74,44 @@ std::vector<pid_t> successors(const PsRows& rows, const std::vector<JobListing>&
     return found;
 }
 
+// For a job whose leader is stopped, or of a release before 0.4. Its oldest process stands for its command.
+JobIdentity guess_identity(pid_t leader, const std::set<pid_t>& supervisors, const PsRows& rows) {
+    std::optional<KnownProcess> oldest;
+    for (const auto& [pid, row] : rows)
+        if (auto each = supervisors.contains(row.supervisor) ? KnownProcess::of(pid) : std::nullopt)
+            if (!oldest || each->started < oldest->started) oldest = each;
+    if (!oldest) return {};
+    auto identity = JobIdentity::create("", command_line_at_home(oldest->pid), oldest->pid);
+    identity.id = fmt::format("sup-{}", leader);
+    auto age_ms = (std::max(ticks_since_boot(), oldest->started) - oldest->started) * 1000 / sysconf(_SC_CLK_TCK);
+    for (auto* time : {&identity.started_ms, &identity.monotonic_ms}) *time -= std::min(*time, age_ms);
+    return identity;
+}
+
+// A job's further supervisors are children of its leader, so one that tells its identity tells it for all.
+void name_jobs(std::vector<JobListing>& listings, PsRows& rows) {
+    std::map<pid_t, JobListing*> by_pid;
+    for (auto& listing : listings) by_pid[listing.supervisor] = &listing;
+    std::map<pid_t, std::set<pid_t>> groups;
+    if (std::ranges::any_of(listings, [](auto& each) { return each.job.identity.id.empty(); }))
+        for (auto& [pid, listing] : by_pid) {
+            auto parent = static_cast<pid_t>(TaskStatus(HomePid(pid)).number("PPid").value_or(0));
+            groups[by_pid.contains(parent) ? parent : pid].insert(pid);
+            if (auto users = listing->silent ? users_of(HomePid(pid)) : std::nullopt) listing->user = users->effective;
+        }
+    for (const auto& [leader, group] : groups) {
+        auto is_untold = [&](pid_t pid) { return by_pid.at(pid)->job.identity.id.empty(); };
+        auto told = std::ranges::find_if_not(group, is_untold);
+        auto identity = told == group.end() ? guess_identity(leader, group, rows) : by_pid.at(*told)->job.identity;
+        for (auto pid : group)
+            if (is_untold(pid)) by_pid.at(pid)->job.identity = identity;
+    }
+    for (auto& [pid, row] : rows) {
+        const auto& identity = by_pid.at(row.supervisor)->job.identity;
+        row.job = identity.id, row.job_name = identity.name;
+    }
+}
+
 }  // namespace
 
 // A traced process also stops briefly for each ptrace event, so only a stop that lasts counts.
@@ -90,7 +128,7 @@ void mark_stopped(PsRows& rows) {
     for (auto pid : stopped) rows[pid].state = kStopped;
 }
 
-PsRows collect_rows(Loop& loop, Listing listing) {
+Survey survey_jobs(Loop& loop, Listing listing, JobRequest request) {
     constexpr int kRounds = 4;  // New jobs may start without end.
     auto deadline = std::chrono::steady_clock::now() + kListingPatience;
     std::vector<JobListing> jobs;
@@ -102,9 +140,12 @@ PsRows collect_rows(Loop& loop, Listing listing) {
         // A process may leave even a single supervisor for a new one, and be back before that one is asked.
         if (listing == Listing::once || round > 0 || to_ask.size() > 1)
             std::ranges::copy(supervised_processes(), std::back_inserter(expected));
-        for (auto& job : list_jobs(to_ask, loop, deadline)) {
+        for (auto& job : list_jobs(to_ask, loop, deadline, request)) {
             for (const auto& placed : job.processes)
-                rows.try_emplace(placed.pid, PsRow{.placed = placed, .protection = job.protection_of(placed.pid)});
+                rows.try_emplace(placed.pid, PsRow{.placed = placed,
+                                                   .protection = job.protection_of(placed.pid),
+                                                   .supervisor = job.supervisor,
+                                                   .listed_at = job.answered_at});
             jobs.push_back(std::move(job));
         }
         to_ask = successors(rows, jobs, expected, deadline);
@@ -121,7 +162,15 @@ PsRows collect_rows(Loop& loop, Listing listing) {
         each->second.user = printable(accounts.name_of(users->real));
         ++each;
     }
-    return rows;
+    // A supervisor may have been asked twice.
+    std::set<pid_t> seen;
+    std::erase_if(jobs, [&](const JobListing& job) { return !seen.insert(job.supervisor).second; });
+    name_jobs(jobs, rows);
+    return {std::move(rows), std::move(jobs)};
+}
+
+void add_command_lines(PsRows& rows) {
+    for (auto& [pid, row] : rows) row.command = command_line_at_home(pid);
 }
 
 std::string as_clock(uint64_t ms) {
@@ -148,7 +197,8 @@ Json json_of(const PsRows& rows) {
                                   {"uid", row.uid},
                                   {"state", row.state},
                                   {"locked", p.locked}});
-        return with_protection(json, p, row.protection);
+        return with_protection(json, p, row.protection)
+            .add({{"command", row.command}, {"job", row.job}, {"job_name", row.job_name}});
     });
 }
 

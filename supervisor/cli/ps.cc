@@ -14,6 +14,10 @@
 namespace omx {
 namespace {
 
+std::string job_remark(const PsRow& row) {
+    return fmt::format("  (job {}{}{})  {}", row.job, row.job_name.empty() ? "" : " ", row.job_name, row.command);
+}
+
 void print_table(const PsRows& rows, bool wide) {
     size_t place = 5, user = 4, state = 5;
     for (const auto& [pid, row] : rows) {
@@ -32,7 +36,7 @@ void print_table(const PsRows& rows, bool wide) {
                    extra(row.user, row.state), p.place, place, as_clock(p.since_ms), p.moves, as_clock(p.cpu_ms),
                    static_cast<double>(p.resident_bytes) / (1 << 20), p.calls_s, p.program,
                    p.locked ? "  (locked)" : "", p.why.empty() ? "" : fmt::format("  ({})", p.why),
-                   wide ? protection_remarks(row.protection) : "");
+                   wide ? protection_remarks(row.protection) + job_remark(row) : "");
     }
 }
 
@@ -76,6 +80,7 @@ int ps_main(const PsOptions& options) {
     raise_limit_of_files();  // All supervisors are asked at once.
     auto rows = collect_rows(**loop);
     mark_stopped(rows);
+    if (options.json || options.wide) add_command_lines(rows);
     options.json ? fmt::print("{}", json_of(rows).lines()) : print_table(rows, options.wide);
     return 0;
 }

@@ -75,7 +75,8 @@ int refuse_unconfined(std::string_view why) {
 int run_without_node(const RunOptions& o) {
     if (!confines_programs(o.rules.policy)) {
         if (o.logs_stays && is_traced()) complain("there will be no summary or timeline: the command is traced already", 0);
-        return o.logs_stays && !is_traced() ? run_supervised(o) : run_at_home(o);
+        if (!o.name.empty() && is_traced()) complain("`omxsup jobs` will not know this job: the command is traced already", 0);
+        return (o.logs_stays || !o.name.empty()) && !is_traced() ? run_supervised(o) : run_at_home(o);
     }
     return is_traced() ? refuse_unconfined("it is traced already; start it without the tracer") : run_supervised(o);
 }

@@ -24,7 +24,8 @@ Result<SupervisorId> NodeSupervisors::start(const NodeSpec& node, bool is_listed
                       .logs_stays = setup_.logs_stays,
                       .is_wide = setup_.rules.steering.is_wide,
                       .recover = setup_.rules.steering.recover,
-                      .settings = served_settings_snapshot()};
+                      .settings = served_settings_snapshot(),
+                      .identity = setup_.identity};
     order.options.rules = policy_.rules();
     order.options.allows_richer_cpus |= node.allows_richer_cpus;
     order.node.trusts_other_users |= trusts_other_users();

@@ -26,8 +26,9 @@ struct MemberOrder {
     bool is_listed = false, logs_stays = false, is_wide = false;
     RecoverMode recover{};
     Bytes settings;
+    JobIdentity identity;
     OMX_FIELDS(options, node, command_line, daemon, command, id, leader, is_listed, logs_stays, is_wide, recover,
-               settings)
+               settings, identity)
 };
 
 class NodeSupervisors {

@@ -5,6 +5,8 @@
 #include <set>
 
 #include "loader/os/task_status.h"
+#include "protocol/base/monotonic.h"
+#include "protocol/security/hex.h"
 #include "supervisor/control/control_socket.h"
 
 namespace omx {
@@ -13,10 +15,12 @@ namespace {
 // One supervisor's answer, as it arrives.
 class ListRequest {
 public:
-    ListRequest(SupervisorPeer peer, JobListing& listing, Loop& loop)
+    ListRequest(SupervisorPeer peer, JobListing& listing, Loop& loop, JobRequest request)
         : peer_(std::move(peer)), listing_(listing), loop_(loop) {
         listing_.silent = true;
-        peer_.link->send(FrameType::ask, 0, AskFrame{.place = std::string(checkpoint::kAsksForStatus)});
+        listing_.user = peer_.user;
+        AskFrame ask{.pid = HomePid(std::to_underlying(request)), .place = std::string(checkpoint::kAsksForStatus)};
+        peer_.link->send(FrameType::ask, 0, ask);
         loop_.watch_readable(peer_.link->fd(), [this] { on_readable(); });
     }
     ~ListRequest() { loop_.unwatch_readable(peer_.link->fd()); }
@@ -37,8 +41,13 @@ private:
                 if (status && may_speak_for(peer_.user, status->pid)) listing_.protection[status->pid] = *status;
                 continue;
             }
+            if (frame && frame->type == FrameType::library) {
+                listing_.job = from_bytes<JobStatus>(frame->body).value_or(JobStatus());
+                continue;
+            }
             if (!frame || frame->type != FrameType::placed) {
                 listing_.silent = false;
+                listing_.answered_at = monotonic_seconds();
                 return loop_.unwatch_readable(peer_.link->fd());
             }
             auto row = PlacedFrame::decode(frame->body);
@@ -62,14 +71,14 @@ Result<SupervisorPeer> reach_supervisor(pid_t supervisor, Loop& loop) {
 }
 
 std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& loop,
-                                  std::chrono::steady_clock::time_point deadline) {
+                                  std::chrono::steady_clock::time_point deadline, JobRequest request) {
     using std::chrono::steady_clock;
     std::vector<JobListing> listings(supervisors.size());
     std::deque<ListRequest> requests;
     for (size_t i = 0; i < supervisors.size(); i++) {
         listings[i].supervisor = supervisors[i];
         if (auto peer = reach_supervisor(supervisors[i], loop))
-            requests.emplace_back(std::move(*peer), listings[i], loop);
+            requests.emplace_back(std::move(*peer), listings[i], loop, request);
         else
             listings[i].silent = peer.error().code == EAGAIN;
     }

@@ -3,6 +3,7 @@
 #include <map>
 #include "protocol/recovery/messages.h"
 #include "protocol/transport/link.h"
+#include "supervisor/control/job_status.h"
 
 namespace omx {
 
@@ -19,6 +20,9 @@ struct JobListing {
     std::vector<PlacedFrame> processes;                          // Only those that this supervisor may speak for.
     std::map<HomePid, checkpoint::ProtectionStatus> protection;  // None of untraced ones, or from release 0.2.0.
     bool silent = false;                                         // It has not finished its answer in time.
+    double answered_at = 0;
+    uid_t user = 0;
+    JobStatus job;  // Its id is empty if the supervisor has not told it.
 
     [[nodiscard]] std::optional<checkpoint::ProtectionStatus> protection_of(HomePid pid) const {
         auto found = protection.find(pid);
@@ -29,7 +33,8 @@ struct JobListing {
 // has exited or refuses.
 std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& loop,
                                   std::chrono::steady_clock::time_point deadline = std::chrono::steady_clock::now() +
-                                                                                   kListingPatience);
+                                                                                   kListingPatience,
+                                  JobRequest = JobRequest::none);
 
 // What the kernel shows of why a supervisor does not get on, and the remedy if there is one.
 std::string why_silent(pid_t supervisor);

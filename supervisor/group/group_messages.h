@@ -4,6 +4,7 @@
 
 #include "loader/image/cpu_needs.h"
 #include "protocol/cluster/node_control.h"
+#include "supervisor/accounting/job_tally.h"
 #include "supervisor/base/call_watch.h"
 #include "supervisor/base/group_setup.h"
 #include "supervisor/base/reasons.h"
@@ -169,7 +170,7 @@ struct KillJob {
 struct GroupMessage {
     using Body =
         std::variant<Notice, Answer, FindNode, NodeFound, Started, Handover, HandoverDone, MoveSettled, ChildEnded,
-                     TaskEnded, ProcQuery, ProcAnswer, Stay, Line, ExposureWarning, KillJob, GuestNote>;
+                     TaskEnded, ProcQuery, ProcAnswer, Stay, Line, ExposureWarning, KillJob, GuestNote, JobEvent>;
     SupervisorId from = kLeader, to = kLeader;
     uint64_t question = 0;  // Not 0: the sender waits for an Answer.
     Body body;

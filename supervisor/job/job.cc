@@ -22,7 +22,7 @@
 namespace omx {
 
 Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
-      control_(loop, [this](uint64_t client, const AskFrame& ask) { control_server_.on_ask(client, ask); },
+      control_(loop, [this](uint64_t client, const AskFrame& ask) { if (!account_.answers(client, ask)) control_server_.on_ask(client, ask); },
                std::bind_front(&ControlServer::on_library, &control_server_)),
       group_(std::move(group), loop, {std::bind_front(&Job::on_urgent_message, this), std::bind_front(&Job::on_message, this),
                                       std::bind_front(&RelayTarget::on_connection, &arrivals_),
@@ -45,6 +45,7 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
     for (auto& held : setup_.held) {
         auto& p = detacher_.take_on(held);
         p.balanced = !setup_.daemon.empty();
+        if (held.runs) stays_.begin(p);
         held.handover_lock.reset();
     }
     setup_.is_bound_to_node = setup_.daemon.empty();
@@ -118,6 +119,7 @@ Status Job::run() {
     control_server_.tell_askers();
     stays_.write();
     report_.write_stats();  // unless the last one was held for that: it has been let go
+    account_.record();
     if (flight_log.is_requested()) flight_log.save(-1);
     return {};
 }

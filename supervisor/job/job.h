@@ -69,6 +69,7 @@
 #include "supervisor/session/old_copies.h"
 #include "supervisor/session/scheduling_sync.h"
 #include "supervisor/signals/signal_router.h"
+#include "supervisor/summary/job_account.h"
 #include "supervisor/summary/stay_log.h"
 #include "supervisor/syscalls/one_way_failures.h"
 #include "supervisor/syscalls/syscall_server.h"
@@ -252,7 +253,8 @@ private:
     CheckpointPlanner planner_{setup_, loop_, link_, table_, report_, session_, protections_, first_checkpoints_,
         checkpointer_};
     Recovery recovery_{setup_, table_, inherited_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
-        termination_, incoming_, std::bind_front(&JobReport::say_for_job, &report_)};
+        termination_, incoming_,
+        [this](const std::string& line) { report_.say_for_job(line), report_.note({JobEvent::Kind::recovered}); }};
     ProtectionReporter reporter_{setup_, loop_, protections_};
     ExposureWatch exposures_{setup_, loop_, group_, table_, report_, proc_queries_, protections_, exposure_thresholds()};
     ControlServer control_server_{setup_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
@@ -269,6 +271,8 @@ private:
          .tell_balancer = std::bind_front(&JobBalancing::tell_balancer, &balancing_)}};
     ReturnTrips return_trips_{setup_, loop_, link_, stats_, table_, proc_queries_, outgoing_, role_, orders_};
     StayLog stays_{setup_, loop_, group_, table_, report_, policy_, proc_queries_};
+    JobAccount account_{setup_, control_, table_, report_, policy_, stays_,
+        std::bind_front(&Dispatcher::holds, &dispatcher_)};
     TaskStarts starts_{setup_, loop_, group_, tasks_, table_, report_, handovers_, supervisors_, orders_, placement_, stays_,
         std::bind_front(&Dispatcher::renew_forecasts, &dispatcher_)};
     Dispatcher dispatcher_{setup_, group_, tasks_, table_, policy_, role_, orders_, starts_};

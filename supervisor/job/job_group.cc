@@ -11,6 +11,7 @@ std::optional<bool> Job::on_urgent_message(const GroupMessage& message) {
     if (const auto* risk = std::get_if<ExposureWarning>(&message.body)) return exposures_.on_warning(*risk), true;
     if (const auto* note = std::get_if<GuestNote>(&message.body)) return deaths_.on_note(message.from, *note), true;
     if (std::holds_alternative<KillJob>(message.body)) return losses_.on_kill_job(), true;
+    if (const auto* event = std::get_if<JobEvent>(&message.body)) return report_.note(*event), true;
     if (const auto* stay = std::get_if<Stay>(&message.body)) return stays_.on_stay(*stay), true;
     if (const auto* done = std::get_if<HandoverDone>(&message.body)) return handovers_.on_done(*done), true;
     if (const auto* ended = std::get_if<ChildEnded>(&message.body))

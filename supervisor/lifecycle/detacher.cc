@@ -109,6 +109,7 @@ void Detacher::let_go(Thread& t) {
         report_.say(fmt::format("process {} is detached while it reads {}, and may get a torn line unless it begins that file again",
                                 t.process->pid.value, path));
     if (!name_next_tracer(t) || !enter_call_again(tid)) return;
+    if (auto process = KnownProcess::of(t.process->pid)) report_.note({JobEvent::Kind::untraced, 0, *process});
     tracee::detach(tid);
     termination_.forget(tid);
 }

@@ -347,8 +347,9 @@ void Lifecycle::on_clone_event(HomeTid parent) {
     if (stopped_early_.contains(made)) on_new_tracee(made);
 }
 
-void Lifecycle::on_thread_ended(HomeTid tid, int) {
+void Lifecycle::on_thread_ended(HomeTid tid, int status) {
     record_event(FlightEvent::stop_gone, tid.value);
+    if (tid.value == setup_.command.value) report_.note({JobEvent::Kind::command_ended, static_cast<uint64_t>(status)});
     auto t = table_.thread(tid);
     auto announced = announced_.extract(tid);
     auto maker = t ? t->made_by : announced ? announced.mapped() : HomeTid();

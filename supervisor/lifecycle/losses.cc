@@ -45,6 +45,7 @@ WhenLost Losses::rule_for(const DeputyProcess* p) {
 
 // Tells the daemon, and returns the words for the user.
 std::string Losses::announce(const MoveEvent& loss, bool ends_job) {
+    report_.note({JobEvent::Kind::lost});
     std::ignore = tell_daemon({loss}, setup_.daemon.empty() ? daemon_socket_name() : setup_.daemon);
     bool may_be_awaited = loss.pid != setup_.command.value || !children_of(setup_.command).empty();
     bool needs_advice = may_be_awaited && !ends_job && !is_killing_job_;
@@ -90,7 +91,7 @@ void Losses::on_kill_job() {
 }
 
 void Losses::tend() {
-    if (is_killing_job_) kill_processes(true);
+    if (is_killing_job_ || report_.tally().is_killed()) kill_processes(true);
 }
 
 void Losses::kill_processes(bool also_guests) {

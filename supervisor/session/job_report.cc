@@ -39,6 +39,10 @@ void JobReport::say_for_job(const std::string& line) {
     group_.send(kLeader, Line{line});
 }
 
+void JobReport::note(const JobEvent& event) {
+    if (tally_.add(event) && !group_.is_leader() && group_.leader()) group_.send(kLeader, event);
+}
+
 // Of a program's output nobody must find a word of ours, unless he sits there and reads.
 void JobReport::tell_person(const std::string& line) {
     if (isatty(setup_.messages.get())) say(line);

@@ -1,5 +1,6 @@
-// Writes the job's messages, call trace and statistics. It owns the statistics file.
+// Writes the job's messages, call trace and statistics. It owns the statistics file and the job's tally.
 #pragma once
+#include "supervisor/accounting/job_tally.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/stats_file.h"
 #include "supervisor/process/deputies.h"
@@ -25,6 +26,9 @@ public:
     // Through the leader, so that it also reaches a pipe.
     void say_for_job(const std::string& line);
     void add_former_link(const Link& link) { former_links_ += link.counters(); }
+    // It also tells the leader.
+    void note(const JobEvent&);
+    [[nodiscard]] const JobTally& tally() const { return tally_; }
 
 private:
     const JobSetup& setup_;
@@ -35,6 +39,7 @@ private:
 
     StatsFile stats_file_{setup_.stats_file.get(), setup_.messages.get()};
     LinkCounters former_links_;
+    JobTally tally_;
 };
 
 // Printable, and shortened to fit into a message.

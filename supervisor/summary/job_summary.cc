@@ -6,6 +6,8 @@
 
 #include <algorithm>
 
+#include "protocol/security/hex.h"
+
 namespace omx {
 namespace {
 
@@ -37,6 +39,28 @@ std::string_view advice_for(Bottleneck bottleneck) {
         default:
             return {};
     }
+}
+
+template <class Key>
+struct Amount {
+    Key key{};
+    float value = 0;
+    OMX_FIELDS(key, value)
+};
+
+struct Totals {
+    std::vector<Amount<std::string>> cpu_s_by_node, cpu_s_by_reason, cpus_by_node;
+    std::vector<Amount<Bottleneck>> cpu_s_by_bottleneck, wait_s;
+    float calls_s = 0;
+    OMX_FIELDS(cpu_s_by_node, cpu_s_by_reason, cpus_by_node, cpu_s_by_bottleneck, wait_s, calls_s)
+};
+
+template <class Key>
+std::vector<Amount<Key>> as_amounts(const std::map<Key, double>& all) {
+    std::vector<Amount<Key>> amounts;
+    amounts.reserve(all.size());
+    for (const auto& [key, value] : all) amounts.push_back({key, static_cast<float>(value)});
+    return amounts;
 }
 
 }  // namespace
@@ -104,6 +128,22 @@ std::vector<std::string> JobSummary::lines(double now) const {
                                     reasons.front().first));
     lines.push_back(fmt::format("bottleneck: {}", advice_for(bottleneck(elapsed_s))));
     return lines;
+}
+
+Bytes JobSummary::totals() const {
+    return to_bytes(Totals{as_amounts(cpu_s_by_node_), as_amounts(cpu_s_by_reason_), as_amounts(cpus_by_node_),
+                           as_amounts(cpu_s_by_bottleneck_), as_amounts(wait_s_), static_cast<float>(calls_s_)});
+}
+
+void JobSummary::add_totals(View bytes) {
+    auto other = from_bytes<Totals>(bytes).value_or(Totals());
+    for (const auto& [node, cpu_s] : other.cpu_s_by_node) cpu_s_by_node_[node] += cpu_s;
+    for (const auto& [reason, cpu_s] : other.cpu_s_by_reason) cpu_s_by_reason_[reason] += cpu_s;
+    for (const auto& [what, cpu_s] : other.cpu_s_by_bottleneck) cpu_s_by_bottleneck_[what] += cpu_s;
+    for (const auto& [what, seconds] : other.wait_s) wait_s_[what] += seconds;
+    for (const auto& [node, cpus] : other.cpus_by_node)
+        if (cpu_s_by_node_.contains(node)) cpus_by_node_[node] = cpus;
+    calls_s_ += other.calls_s;
 }
 
 }  // namespace omx

@@ -25,6 +25,11 @@ public:
     // Those that a node's guests may use, or 0 if that is not known.
     [[nodiscard]] double cpus_of(const std::string& node) const;
     [[nodiscard]] double began() const { return began_; }
+    // Home's name is empty.
+    [[nodiscard]] const std::map<std::string, double>& cpu_s_by_node() const { return cpu_s_by_node_; }
+    // All that `lines` needs, for another process. What is malformed adds nothing.
+    [[nodiscard]] Bytes totals() const;
+    void add_totals(View);
 
 private:
     [[nodiscard]] Bottleneck bottleneck(double elapsed_s) const;

@@ -8,6 +8,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/cluster/program_usage.h"
+#include "supervisor/control/job_status.h"
 #include "supervisor/fs/proc_queries.h"
 #include "supervisor/group/supervisor_group.h"
 #include "supervisor/host/job_outputs.h"
@@ -20,7 +21,14 @@
 namespace omx {
 namespace {
 
-constexpr std::chrono::milliseconds kQuestionPause{700};
+// A job that has asked for no summary pays for fewer questions.
+std::chrono::milliseconds balancer_pause(const JobSetup& setup) {
+    return std::chrono::milliseconds(setup.logs_stays ? 700 : 2000);
+}
+
+std::chrono::milliseconds node_pause(const JobSetup& setup) {
+    return std::chrono::milliseconds(setup.logs_stays ? 700 : 30'000);
+}
 
 // Another thread's exec, as in Apptainer, also ends the main thread. It has the status 0 then.
 bool ends_its_process(const DeputyThread& t) {
@@ -63,8 +71,7 @@ void StayLog::join(MigrationRegistry& registry) {
 }
 
 void StayLog::begin_stay(Process& p, bool follows_move) {
-    if (!setup_.logs_stays) return;
-    std::string program(TaskStatus(p.pid).name());
+    auto program = setup_.logs_stays ? std::string(TaskStatus(p.pid).name()) : "";
     auto node = p.state.is_remote() ? setup_.node_name : "";
     if (auto open = open_.find(p.pid);
         open != open_.end() && open->second.program == program && open->second.node == node)
@@ -78,21 +85,56 @@ void StayLog::begin_stay(Process& p, bool follows_move) {
                     .follows_move = follows_move,
                     .calls = p.calls,
                     .node_cpus = setup_.node_cpus};
-    if (!p.state.is_remote() && p.balanced && !next_question_.is_set()) next_question_.ring_in(kQuestionPause);
-    if (p.state.is_remote() && !next_sample_.is_set()) next_sample_.ring_in(kQuestionPause);
+    if (!p.state.is_remote() && p.balanced && !next_question_.is_set()) next_question_.ring_in(balancer_pause(setup_));
+    if (p.state.is_remote() && !next_sample_.is_set()) next_sample_.ring_in(node_pause(setup_));
 }
 
 void StayLog::end(Process& p) {
     auto entry = open_.extract(p.pid);
     if (!entry) return;
     votes_.erase(p.pid);
-    auto& stay = entry.mapped();
+    auto stay = up_to_now(p, std::move(entry.mapped()));
+    seen_cpu_s_.erase(p.pid);
+    note_peak(p, stay);
+    group_.is_leader() ? summary_.add(stay) : group_.send(kLeader, std::move(stay));
+}
+
+Stay StayLog::up_to_now(Process& p, Stay stay) {
     stay.ended = monotonic_seconds();
-    auto seen = seen_cpu_s_.extract(p.pid);
-    stay.cpu_s = std::max({stay.cpu_s, cpu_seconds_of(p), seen ? seen.mapped() : 0}) - stay.cpu_s;
+    auto seen = seen_cpu_s_.find(p.pid);
+    stay.cpu_s = std::max({stay.cpu_s, cpu_seconds_of(p), seen == seen_cpu_s_.end() ? 0 : seen->second}) - stay.cpu_s;
     stay.calls = p.calls - std::min(p.calls, stay.calls);
     if (stay.node.empty()) std::tie(stay.reason, stay.bottleneck) = reason_for(p, stay);
-    group_.is_leader() ? summary_.add(stay) : group_.send(kLeader, std::move(stay));
+    return stay;
+}
+
+// Most processes of a script are too short to have touched much memory, and are spared the look.
+void StayLog::note_peak(const Process& p, const Stay& stay) {
+    constexpr float kLeastCpuS = 0.003F;
+    bool looks = stay.node.empty() && (stay.cpu_s >= kLeastCpuS || !report_.tally().peak_bytes());
+    uint64_t at_home = 0;
+    for (auto each = p.threads.begin(); looks && !at_home && each != p.threads.end(); ++each)
+        at_home = TaskStatus(each->first).number("VmHWM").value_or(0);
+    report_.note({JobEvent::Kind::peak_memory, std::max(at_home, p.usage.peak_kib())});
+}
+
+void StayLog::describe(JobStatus& status) {
+    JobSummary so_far(0, false);
+    so_far.add_totals(summary_.totals());
+    for (const auto& [pid, stay] : open_) {
+        auto* p = table_.process(pid);
+        if (p && stay.node.empty()) so_far.add(up_to_now(*p, stay));
+        if (p && !stay.node.empty())
+            status.guests.push_back({pid, stay.cpu_s, p->calls - std::min(p->calls, stay.calls)});
+    }
+    status.totals = so_far.totals();
+    status.node_cpus = setup_.node_cpus;
+}
+
+const JobSummary& StayLog::close() {
+    group_.hear();
+    flush();
+    return summary_;
 }
 
 std::pair<std::string, Bottleneck> StayLog::reason_for(Process& p, const Stay& stay) {
@@ -132,7 +174,7 @@ void StayLog::ask_balancer() {
     for (const auto& [pid, stay] : open_) {
         const auto* p = table_.process(pid);
         if (!p || p->state.is_remote() || !p->balanced) continue;
-        if (!next_question_.is_set()) next_question_.ring_in(kQuestionPause);
+        if (!next_question_.is_set()) next_question_.ring_in(balancer_pause(setup_));
         if (!daemon_ || unanswered_ >= kMaxQuestions) return;
         if (cpu_seconds_of(*p) - stay.cpu_s < kLeastCpuS) continue;
         unanswered_++;
@@ -144,7 +186,7 @@ void StayLog::ask_balancer() {
 void StayLog::ask_node() {
     for (const auto& [pid, stay] : open_) {
         if (stay.node.empty()) continue;
-        if (!next_sample_.is_set()) next_sample_.ring_in(kQuestionPause);
+        if (!next_sample_.is_set()) next_sample_.ring_in(node_pause(setup_));
         queries_.ask_cpu_time(pid, [this, guest = pid, began = stay.began](double seconds) {
             if (auto open = open_.find(guest); open != open_.end() && open->second.began == began)
                 seen_cpu_s_[guest] = std::max(seen_cpu_s_[guest], static_cast<float>(seconds));
@@ -154,15 +196,15 @@ void StayLog::ask_node() {
 
 void StayLog::flush() {
     for (const auto& [pid, p] : table_.processes())
-        if (open_.contains(pid)) end(*p);
+        if (open_.contains(pid)) end(*p), begin(*p);
 }
 
 void StayLog::on_thread_ending(DeputyThread& t) {
     auto& p = *t.process;
-    if (!setup_.logs_stays || p.state.is_in_exec() || !ends_its_process(t)) return;
+    if (p.state.is_in_exec() || !ends_its_process(t)) return;
     end(p);
-    if (p.pid != setup_.command) return;
-    flush();
+    if (!setup_.logs_stays || p.pid != setup_.command) return;
+    if (!group_.is_leader()) flush();
     group_.ask_all(Notice::flush_stays);
     group_.is_leader() ? write() : void(group_.ask(std::array{kLeader}, Notice::write_summary));
 }

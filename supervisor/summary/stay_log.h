@@ -1,5 +1,5 @@
-// Notes where this supervisor's processes are, for --summary and --timeline, and does nothing without those. It owns
-// the stays that have not ended. The leader also owns the job's summary, and writes both. It may call the services.
+// Notes where this supervisor's processes are, for `omxsup jobs`, --summary and --timeline. It owns the stays that have
+// not ended. The leader also owns the job's summary, and writes the last two. It may call the services.
 #pragma once
 #include <unordered_map>
 
@@ -13,6 +13,7 @@ namespace omx {
 class JobPolicy;
 class JobReport;
 struct JobSetup;
+struct JobStatus;
 class MigrationRegistry;
 class ProcQueries;
 class ProcessTable;
@@ -40,9 +41,15 @@ public:
     void on_thread_ending(DeputyThread&);
     // Only in the leader. It does nothing the second time.
     void write();
+    // Adds what its processes have used so far.
+    void describe(JobStatus&);
+    // Only in the leader, at the job's end.
+    const JobSummary& close();
 
 private:
     void begin_stay(Process&, bool follows_move);
+    Stay up_to_now(Process&, Stay);
+    void note_peak(const Process&, const Stay&);
     std::pair<std::string, Bottleneck> reason_for(Process&, const Stay&);
     void ask_balancer();
     void ask_node();

@@ -1,11 +1,30 @@
 #include <algorithm>
+#include <set>
 
 #include "loader/os/task_status.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "remote/cluster/client_rights.h"
+#include "supervisor/history/job_history.h"
+#include "supervisor/tools/running_jobs.h"
 #include "supervisor/tools/tools.h"
 
 namespace omx {
+namespace {
+
+std::set<std::string> words_for_jobs(bool with_ended) {
+    constexpr size_t kLatestEnded = 20;
+    std::set<std::string> words;
+    if (auto loop = Loop::make(LoopKind::epoll))
+        for (const auto& job : running_jobs(**loop, JobRequest::identify))
+            words.insert({job.identity.id, job.uid == geteuid() ? job.identity.label() : job.identity.id});
+    auto history = JobHistory::of_user();
+    auto ended = with_ended && history ? history->read().jobs : std::vector<JobRecord>();
+    for (const auto& job : std::span(ended).last(std::min(ended.size(), kLatestEnded)))
+        words.insert({job.identity.id, job.identity.label()});
+    return words;
+}
+
+}  // namespace
 
 int complete_main(const std::vector<std::string>& words) {
     // A node chooses its name, which must not put syntax on a command line.
@@ -17,6 +36,9 @@ int complete_main(const std::vector<std::string>& words) {
         } else if (word == ":place") {
             for (const auto& node : nodes_of_cluster().value_or(std::vector<NodeRow>()))
                 if (!node.is_home && std::ranges::all_of(node.name, is_harmless)) fmt::print("{}\n", node.name);
+        } else if (word == ":job" || word == ":running-job") {
+            for (const auto& job : words_for_jobs(word == ":job"))
+                if (std::ranges::all_of(job, is_harmless)) fmt::print("{}\n", job);
         } else {
             fmt::print("{}\n", word);
         }

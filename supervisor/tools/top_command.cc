@@ -41,16 +41,6 @@ constexpr std::array kHelp{
     "q    quit",
 };
 
-// A deputy keeps the arguments of its guest.
-std::string command_line_at_home(HomePid pid) {
-    constexpr size_t kMostBytes = 400;
-    auto line = read_proc_file(fmt::format("/proc/{}/cmdline", pid.value)).substr(0, kMostBytes);
-    line.erase(line.find_last_not_of('\0') + 1);
-    line.erase(0, line.starts_with('/') ? line.rfind('/', line.find('\0')) + 1 : 0);
-    std::ranges::replace(line, '\0', ' ');
-    return printable(line);
-}
-
 // By number or name, with or without SIG, in any case. 0 if there is none.
 int signal_named(std::string text) {
     text = lower_case(text);
@@ -66,10 +56,9 @@ TopSample take_sample(Loop& loop) {
     TopSample sample{nodes_of_cluster().value_or(std::vector<NodeRow>()),
                      collect_rows(loop, Listing::repeated),
                      {},
-                     {},
                      monotonic_seconds()};
     mark_stopped(sample.processes);
-    for (const auto& [pid, row] : sample.processes) sample.commands[pid] = command_line_at_home(pid);
+    add_command_lines(sample.processes);
     sort_nodes(sample.nodes);
     if (auto status = command_node("status")) sample.status = std::move(*status);
     return sample;

@@ -114,10 +114,8 @@ std::string TopView::summary() const {
 }
 
 std::string TopView::command_of(const PsRow& row) const {
-    const auto& program = row.placed.program;
-    auto command = sample_.commands.find(row.placed.pid);
-    return command == sample_.commands.end() || command->second.empty() ? program.substr(program.rfind('/') + 1)
-                                                                        : command->second;
+    const auto& line = row.command.empty() ? row.placed.program : row.command;
+    return line.substr(line.starts_with('/') ? line.rfind('/', line.find(' ')) + 1 : 0);
 }
 
 // As wide as the longest name, within a fifth of the screen, and wider only to tell two names apart.

@@ -8,7 +8,6 @@ namespace omx {
 struct TopSample {
     std::vector<NodeRow> nodes;
     PsRows processes;
-    std::map<HomePid, std::string> commands;
     std::optional<NodeStatus> status;  // Of this machine's node.
     double time = 0;
 };

@@ -139,6 +139,7 @@ class Stage:
                 "OMXSUP_GUEST_NICE": "0",          # else the tests that run beside would starve the guests
                 "OMXSUP_EVENT_DIR": self.events,
                 "XDG_CACHE_HOME": os.path.join(self.directory, "cache"),      # The files in HOME are compared.
+                "XDG_STATE_HOME": os.path.join(self.directory, "state"),
                 "OMXSUP_DAEMON": os.path.join(self.directory, "daemon")} | self.keys
 
     def node(self, options=(), under=(), name="testnode"):
