@@ -26,7 +26,9 @@ omxsup run --on you@there -- ./simulate
 
 omxsup cluster init
 omxsup cluster add you@there you@far
-omxsup run -- ./sweep.sh
+omxsup run --name sweep -- ./sweep.sh &
+omxsup jobs
+omxsup cancel sweep
 omxsup run --wide --summary -- sh -c 'make -j$(nproc)'
 omxsup top
 ```
@@ -62,6 +64,9 @@ _~/.cache/omxsup/_
 	What jobs have learnt about programs, which nodes hold pieces of big files,
 	and the library of *--wide*. It may be
 	deleted. If it is on a file server, _/var/tmp/omxsup-UID/_ is used instead.
+
+_~/.local/state/omxsup/jobs/_
+	The records of the last 1000 ended jobs. They may be deleted.
 
 _/var/tmp/_
 	Checkpoints take room here, as files without a name.

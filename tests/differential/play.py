@@ -115,10 +115,18 @@ class Play:
 
     def _end_job(self):
         events.thaw(self)
+        pid = self.processes[FIRST].pid
         results = [result for actor in reversed(self.members()) for result in self._end(actor.name)]
         complaints = self.testbed.await_supervisors([*self.place.helpers, self.actors[OUTSIDER].pid])
         count_served_calls(self.stats, self.reached)
-        return results + [("supervisors", complaints), ("stderr", self._stderr_without_recoveries())]
+        return results + [("supervisors", complaints), ("stderr", self._stderr_without_recoveries()),
+                          ("recorded status and losses", (EXIT_STATUS, 0) if self.is_native else self._record_of(pid))]
+
+    def _record_of(self, pid):
+        """Only a command that has ended untraced may lack its status."""
+        record = self.testbed.cluster.json("jobs", pid)
+        is_excused = record["partial"] and record["exit_status"] is record["signal"] is None
+        return EXIT_STATUS if is_excused else record["exit_status"], record["lost"]
 
     def _stderr_without_recoveries(self):
         text = REPEATED_OUTPUT.sub("", self.errors.read_text())

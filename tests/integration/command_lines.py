@@ -1,10 +1,12 @@
 """Command lines as people type them: other spellings work, and a slip gets one line that names the remedy."""
 import os
 import pty
+import re
 import shlex
 
 from context import read_line
-from interface import Script
+from harness import isolation
+from interface import FLAGS, Script
 
 
 def case_help_and_version_have_several_spellings(ctx):
@@ -12,6 +14,21 @@ def case_help_and_version_have_several_spellings(ctx):
     for line, same_as in (("help", "--help"), ("help help", "--help"), ("help run", "run --help"),
                           ("-h node", "node --help"), ("-V", "--version"), ("version", "--version")):
         ctx.expect(script.call(*line.split()) == script.call(*same_as.split()), f"{line} differs from {same_as}")
+
+
+def case_help_and_refusals_lead_to_the_next_step(ctx):
+    script = Script(ctx)
+    text = script.call("--help")[0]
+    examples = re.findall(r"^    omxsup (\w+)", text[:text.index("Usage:")], re.MULTILINE)
+    groups = re.findall(r"^(.*):\n  [a-z]", text, re.MULTILINE)
+    ctx.expect(len(examples) == 3 and len(groups) > 3, f"the help has the examples {examples} and the groups {groups}")
+    for command in FLAGS:
+        text = script.call(command, "--help")[0]
+        ctx.expect(not re.search("Excludes:|REQUIRED|INT in", text), f"the help of {command} is {text}")
+    script.call("run", "--help", out=r"^Usage: omxsup run .* COMMAND \[ARG")
+    script.fails("nodes", naming="omxsup cluster init")
+    if isolation.is_private():
+        script.fails("run", "--on", "localhost", "true", naming="ssh://localhost")
 
 
 def case_slips_in_a_command_line_are_named(ctx):

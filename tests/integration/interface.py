@@ -21,7 +21,7 @@ POLICY_V1 = os.path.join(os.path.dirname(__file__), "..", "samples", "policy-v1.
 
 FLAGS = {
     "run": "--on --to --local-node --home --stats --trace --limit --grace --insecure --allow-richer-cpus "
-           "--lock --nodes --cpu-bound --io-bound --wide --summary --timeline --recover --memory",
+           "--lock --nodes --cpu-bound --io-bound --wide --summary --timeline --recover --memory --name",
     "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes "
             "--join --discover --export --cpus --max-jobs --max-jobs-per-user --token --system "
             "--max-memory --job-memory --max-processes --job-processes --guest-nice --metrics --log "
@@ -29,7 +29,7 @@ FLAGS = {
     "cluster": "",
     "nodes": "--json --cpus --allow-richer-cpus",
     "why": "--json",
-    "attach": "--to --on --local-node --family --grace --insecure --allow-richer-cpus --recover",
+    "attach": "--to --on --local-node --family --grace --insecure --allow-richer-cpus --recover --name",
     "doctor": "--json",
     "syscalls": "--json --markdown",
     "ps": "--json -l --long --guests",
@@ -43,6 +43,8 @@ FLAGS = {
     "events": "-f --follow --json",
     "policy": "",
     "checkpoint": "--json",
+    "jobs": "-a --all --json",
+    "cancel": "--kill-after",
 }
 # These are not in --help, but docs/admin/kernels.md and docs/internals/debugging.md name them.
 FALLBACKS = ("procmap-query,sync-wake-up,waitid,cache,userfaultfd,big-pages,lent-memory,write-tracking,precopy,rooms,"
@@ -57,7 +59,8 @@ SYSCALL = typed(str, "name place why") | typed(bool, "by_arguments may_block") |
 SUBCOMMAND = typed(str, "name place why")
 FINDING = typed(str, "what state detail remedy")
 PS_ROW = (typed(int, "pid since_ms moves cpu_ms resident_bytes calls calls_s uid checkpoint_bytes recoveries")
-          | typed(str, "place why program user state recover protection exposed_by") | {"locked": bool})
+          | typed(str, "place why program user state recover protection exposed_by command job job_name")
+          | {"locked": bool})
 NODE_ROW = (typed(str, "name address why") | typed(bool, "home usable") | typed(int, "cpus free_bytes guests age_ms")
             | typed(float, "speed load outside_load") | {"total_bytes": int})
 WHY = (typed(int, "pid calls_s memory_bytes") | typed(str, "program place why") | typed(float, "runnable cpu")
