@@ -103,8 +103,7 @@ class Stage:
 
     def make_keys(self):
         """Makes the user a member of a new cluster. Nodes then listen on loopback, and their links are encrypted."""
-        self.keys = {"XDG_CONFIG_HOME": os.path.join(self.directory, "config"),
-                     "XDG_STATE_HOME": os.path.join(self.directory, "state")}
+        self.keys = {"XDG_CONFIG_HOME": os.path.join(self.directory, "config")}
         words = [self.omxsup, "cluster", "init", "--no-start"]
         if self.start(words, cwd=self.directory, stdout=subprocess.DEVNULL).wait() != 0:
             raise RuntimeError("cluster init has failed")

@@ -264,7 +264,7 @@ def case_the_history_is_private_and_bounded(ctx):
 
 def case_the_history_can_be_turned_off(ctx):
     script = Script(ctx)
-    policy = pathlib.Path(ctx.stage.work, ".config/omxsup/policy.toml")
+    policy = pathlib.Path(ctx.stage.config_directory(), "policy.toml")
     ctx.run(["sh", "-c", f"mkdir -p {policy.parent}; echo 'job-history = false' >{policy}"])
     script.call("run", "--local-node", "true")
     ctx.expect(jobs_of(script, "--all", err="job-history = false") == [], "the job is listed")
