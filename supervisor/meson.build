@@ -88,7 +88,8 @@ supervisor_sources = [
   'job/job.cc', 'job/job_group.cc', 'job/job_listens.cc', 'job/supervise.cc',
   'ssh/ssh_command.cc', 'ssh/ssh_session.cc', 'ssh/tunnel.cc',
   'admin/cluster_admin.cc', 'admin/enrolment.cc', 'admin/installed_program.cc', 'admin/node_service.cc',
-  'admin/node_restart.cc', 'admin/replaced_node.cc',
+  'admin/node_restart.cc', 'admin/replaced_node.cc', 'admin/drain_watch.cc', 'admin/link_traffic.cc',
+  'admin/member_change.cc', 'admin/node_change.cc', 'admin/node_drain.cc', 'admin/ssh_dialogue.cc',
   'admin/node_trial.cc', 'admin/spawn.cc', 'admin/ssh_enrolment.cc', 'admin/system_setup.cc', 'admin/systemd_unit.cc',
   'mount/file_node.cc', 'mount/file_operations.cc', 'mount/inode_table.cc', 'mount/mount_command.cc',
   'mount/mounted_nodes.cc', 'mount/name_operations.cc', 'mount/mount_lease.cc', 'mount/retried_calls.cc',
@@ -97,6 +98,7 @@ supervisor_sources = [
   'tools/background_command.cc', 'tools/completion.cc', 'tools/ctl_command.cc', 'tools/events_command.cc',
   'tools/library_requests.cc', 'tools/lock_command.cc', 'tools/policy_command.cc', 'tools/screen.cc',
   'tools/cancel_command.cc', 'tools/jobs_command.cc', 'tools/job_processes.cc', 'tools/job_views.cc', 'tools/running_jobs.cc',
+  'tools/guests_command.cc', 'tools/logs_command.cc', 'tools/member_commands.cc', 'tools/order_main.cc', 'tools/stop_commands.cc',
   'tools/add_command.cc', 'tools/checkpoint_command.cc', 'tools/order_commands.cc', 'tools/top_command.cc', 'tools/top_view.cc']
 # Each folder is compiled as one unit (docs/internals/architecture.md).
 folders = {}

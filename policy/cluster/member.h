@@ -30,6 +30,8 @@ public:
     // `measured.outside` is all of the load but the guests'. Returns the time until the next tick.
     double tick(NodeState measured, const MemoryStatus& for_guests, double now);
     void receive(const Datagram&, const UdpAddress& from, double now);
+    // Adds this node's load and description.
+    void send(const UdpAddress&, Datagram::Body);
     // From now on it admits nobody, and says so.
     void leave(double now);
     void set_modes(NodeModes, Closure, double now);
@@ -40,8 +42,6 @@ public:
     [[nodiscard]] NodeList nodes(double now) const;
 
 private:
-    void send(const UdpAddress&, Datagram::Body);
-
     Setup setup_;
     Hooks hooks_;
     LoadLedger ledger_;

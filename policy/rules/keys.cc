@@ -50,6 +50,8 @@ constexpr PolicyKey kKeys[] = {
 
     {node, "allow", list, R"(["lab*", "1000@office"])", "Only these may send guests: HOST or USER@HOST."},
     {node, "deny", list, R"(["1001@*"])", "These may not send guests."},
+    {node, "expellers", list, R"(["alice", "1001"])",
+     "These users of a system service's machine may run `ctl expel`, `block` and `noblock`."},
     {node, "hours", hours, R"(["Mon-Fri 19:00-07:00", "Sat-Sun"])", "Takes guests only at these local times."},
     {node, "only-when-idle", flag, "true",
      "Takes guests only while its own users neither type at a terminal nor compute."},

@@ -51,6 +51,12 @@ bool admits(const Policy& policy, const Visitor& visitor, const UidOfName& uid_o
     });
 }
 
+bool may_expel(const Policy& policy, uint32_t uid, const std::string& user) {
+    return std::ranges::any_of(policy.admin.node.words("expellers"), [&](const std::string& pattern) {
+        return pattern == std::to_string(uid) || fnmatch(pattern.c_str(), user.c_str(), 0) == 0;
+    });
+}
+
 Closure closure_by(const Policy& policy, const NodeConditions& now) {
     auto is_now = [&](const std::string& text) {
         return parse_hours(text).value_or(Hours{0}).contains(now.weekday, now.minute);

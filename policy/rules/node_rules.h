@@ -24,6 +24,9 @@ using UidOfName = std::function<std::optional<uint32_t>(const std::string&)>;
 std::string undecided_denial(const Policy&, const Visitor&, const UidOfName&);
 bool admits(const Policy&, const Visitor&, const UidOfName& = {});
 
+// Whether the administrator's `expellers` names this user of the node's own machine.
+bool may_expel(const Policy&, uint32_t uid, const std::string& user);
+
 struct NodeConditions {
     int weekday = 0, minute = 0;
     double idle_s = 0;

@@ -92,6 +92,7 @@ struct NodesQuery {
 };
 
 constexpr const char* kNodeHasStopped = "it has been stopped";
+constexpr const char* kNodeIsRemoved = "it has been removed from the cluster; run `omxsup cluster leave` on it";
 
 struct NodeRow {
     std::string name;
@@ -107,12 +108,29 @@ struct NodeRow {
     std::string unusable;        // Empty: it can take guests from here.
     bool needs_consent = false;  // It is unusable only for jobs without --allow-richer-cpus.
     uint32_t total_mib = 0;
+    std::string version;  // Not sent, because older commands would refuse it. See `add_versions`.
     OMX_FIELDS(name, address, is_home, cpus, guests, free_mib, speed, load, outside, age_s, unusable, needs_consent,
                total_mib)
 };
 
 struct NodeList {
     std::vector<NodeRow> nodes;
+    OMX_FIELDS(nodes)
+};
+
+// Answered by a VersionList. A daemon before release 0.4 closes the connection.
+struct VersionsQuery {
+    OMX_FIELDS()
+};
+
+struct VersionRow {
+    std::string address, version;
+    OMX_FIELDS(address, version)
+};
+
+// It has only the nodes that have told their version.
+struct VersionList {
+    std::vector<VersionRow> nodes;
     OMX_FIELDS(nodes)
 };
 
@@ -186,7 +204,7 @@ struct DaemonMessage {
     std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation, NodeCommand, NodeStatus,
                  MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded, DataTraffic, TrafficQuery,
                  SlotRequest, SlotGrant, TaskPlaced, MembersQuery, MemberList, ProtectionReport, DaemonGreeting,
-                 TaskNews, TaskVerdict, ReportDetails, HomeReason, GuestNote>
+                 TaskNews, TaskVerdict, ReportDetails, HomeReason, GuestNote, VersionsQuery, VersionList>
         body;
 
     void encode(Writer&) const;

@@ -5,6 +5,7 @@
 
 #include <cstdlib>
 #include <filesystem>
+#include <map>
 
 #include "protocol/cluster/system_service.h"
 
@@ -156,6 +157,15 @@ Result<std::vector<NodeRow>> nodes_of_cluster(const std::string& name) {
     if (!answer) return std::unexpected(answer.error());
     if (auto* list = std::get_if<NodeList>(&answer->body)) return std::move(list->nodes);
     return fail("the daemon's answer is no list of nodes");
+}
+
+void add_versions(std::vector<NodeRow>& nodes) {
+    auto answer = ask_daemon({VersionsQuery{}});
+    const auto* list = answer ? std::get_if<VersionList>(&answer->body) : nullptr;
+    if (!list) return;
+    std::map<std::string, std::string> versions;
+    for (const auto& row : list->nodes) versions[row.address] = row.version;
+    for (auto& node : nodes) node.version = versions[node.address];
 }
 
 std::vector<MemberRow> members_of_cluster() {

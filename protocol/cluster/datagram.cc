@@ -22,6 +22,7 @@ bool is_plausible(const std::vector<GossipEntry>& entries) {
 bool is_plausible(const Datagram::Body& body) {
     if (const auto* gossip = std::get_if<Gossip>(&body)) return is_plausible(gossip->entries);
     if (const auto* reply = std::get_if<GossipReply>(&body)) return is_plausible(reply->entries);
+    if (const auto* note = std::get_if<VersionNote>(&body)) return note->version.size() <= kMaxVersionBytes;
     const auto* claim = std::get_if<Claim>(&body);
     return !claim || (claim->text.size() <= kMaxClaimTextBytes && claim->demand <= kMaxClaimDemand);
 }

@@ -13,6 +13,7 @@ constexpr size_t kMaxDatagramBytes = 1400;
 constexpr size_t kMaxGossipEntries = 20;
 constexpr size_t kMaxNodeNameBytes = 64;
 constexpr size_t kMaxClaimTextBytes = 250;
+constexpr size_t kMaxVersionBytes = 32;
 constexpr float kMaxClaimDemand = 1 << 15;
 
 // Drawn at random each time a daemon starts.
@@ -104,8 +105,15 @@ struct Settlement {
     OMX_FIELDS(move, moved)
 };
 
+// The sender's release, as in "0.4.0". A daemon before that release ignores the datagram.
+struct VersionNote {
+    std::string version;
+    bool asks = false;  // For the receiver's.
+    OMX_FIELDS(version, asks)
+};
+
 struct Datagram {
-    using Body = std::variant<Gossip, GossipProbe, GossipReply, Claim, ClaimVerdict, Settlement>;
+    using Body = std::variant<Gossip, GossipProbe, GossipReply, Claim, ClaimVerdict, Settlement, VersionNote>;
     NodeId sender = 0;
     NodeState load;
     NodeDescription description;

@@ -5,17 +5,18 @@
 namespace omx {
 
 // Why a node takes no guests.
-enum class Closure : uint8_t { open, blocked, send_only, hours, in_use, battery, quiet, no_sandbox };
+enum class Closure : uint8_t { open, blocked, send_only, hours, in_use, battery, quiet, no_sandbox, blocked_by_user };
 
 constexpr std::string_view describe(Closure closure) {
-    constexpr std::array<std::string_view, 8> kTexts{"",
+    constexpr std::array<std::string_view, 9> kTexts{"",
                                                      "its owner has blocked guests",
                                                      "it only sends jobs",
                                                      "it takes no guests at this hour",
                                                      "its owner is using it",
                                                      "it runs on battery",
                                                      "it does not tell its load",
-                                                     "it cannot make a sandbox for guests; run `omxsup doctor` there"};
+                                                     "it cannot make a sandbox for guests; run `omxsup doctor` there",
+                                                     "one of its users has blocked guests"};
     auto index = static_cast<size_t>(closure);
     return index < kTexts.size() ? kTexts[index] : "it takes no guests";
 }
@@ -28,7 +29,9 @@ struct NodeModes {
 
 // Answered by a NodeStatus.
 struct NodeCommand {
-    std::string verb;  // One of `omxsup ctl`, or "guests".
+    // Leaves the node blocked as if by a user, who may undo that.
+    static constexpr const char* kBlockAsUser = "block-as-user";
+    std::string verb;  // That, one of `omxsup ctl`, or "guests".
     OMX_FIELDS(verb)
 };
 

@@ -72,11 +72,12 @@ Result<int> send_admin_order(UniqueFd socket, const MemberIdentity& own, const S
     std::string pending;
     auto line = ask_gate(**channel, AdminRequest::make(order, cluster, *binding), pending);
     if (line && line->front() != kGateAccepts) return fail("refuses: " + printable(line->substr(1)));
-    while (line && (line = next_admin_line(**channel, pending, -1))) {
+    if (!line) return std::unexpected(line.error());
+    while ((line = next_admin_line(**channel, pending, -1))) {
         if (line->front() == kAdminStatus) return line->substr(1) == "0" ? 0 : 1;
         on_line(line->front(), printable(line->substr(1)));
     }
-    return std::unexpected(line.error());
+    return std::unexpected(Error{line.error().what, kOrderIsCutOff});
 }
 
 bool says_we_are_removed(UniqueFd socket, const MemberIdentity& own, const PublicKey& node) {

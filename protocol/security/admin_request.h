@@ -7,7 +7,12 @@
 namespace omx {
 
 struct AdminOrder {
-    static constexpr std::string_view kLogs = "logs";
+    static constexpr std::string_view kLogs = "logs", kFollowLog = "follow";
+    // Each line of its output is a GuestRow in hexadecimal.
+    static constexpr std::string_view kGuests = "guests";
+    // If these succeed, the connection ends with the node. The forced ones end guests that cannot leave.
+    static constexpr std::string_view kStop = "stop", kLeave = "leave", kForcedStop = "forcestop",
+                                      kForcedLeave = "forceleave";
     // It needs no signature. The gate accepts it if the caller is a member, and does nothing.
     static constexpr std::string_view kCheckMembership = "check-membership";
     std::string verb;  // One of those, or a verb of `omxsup ctl`.
@@ -29,6 +34,9 @@ struct AdminRequest {
 constexpr char kAdminOutput = '1', kAdminMessage = '2', kAdminStatus = '=';
 // The gate's reason for refusing a key that is revoked.
 constexpr std::string_view kCallerIsRemoved = "the caller has been removed from the cluster";
+
+// The code of an error if the node has accepted an order, and has then closed the connection.
+constexpr int kOrderIsCutOff = ECONNABORTED;
 
 using OnAdminLine = std::function<void(char kind, std::string_view text)>;
 

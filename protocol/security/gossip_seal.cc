@@ -70,10 +70,16 @@ void GossipSeal::seal(const UdpAddress& to, uint64_t run, Kind kind, View payloa
 }
 
 void GossipSeal::send(const UdpAddress& to, View payload) {
+    if (revocation_of(credential_)) return;
     if (routes_.size() >= kMaxPeers) routes_.clear();
     auto& route = routes_[to];
     route.last.assign(payload.begin(), payload.end());
     seal(to, route.run, Kind::payload, payload);
+}
+
+const Revocation* GossipSeal::revocation_of(const GossipCredential& credential) const {
+    auto found = std::ranges::find(revocations_, credential.admission.member, &Revocation::member);
+    return found == revocations_.end() ? nullptr : &*found;
 }
 
 std::optional<GossipSeal::Envelope> GossipSeal::verify(View bytes, double now) {
@@ -82,10 +88,13 @@ std::optional<GossipSeal::Envelope> GossipSeal::verify(View bytes, double now) {
     auto envelope = from_bytes<Envelope>(signed_part);
     if (!envelope || envelope->magic != kMagic || envelope->version != kVersion) return std::nullopt;
     const auto& credential = envelope->credential;
-    if (credential.key == credential_.key || is_revoked(revocations_, credential.admission.member)) return std::nullopt;
+    if (credential.key == credential_.key) return std::nullopt;
     auto sender = senders_.find(credential.key);
     bool is_known = sender != senders_.end() && sender->second.credential == to_bytes(credential);
-    if (!(is_known ? known_.spend(kKnownPerSecond, now) : unknown_.spend(kUnknownPerSecond, now))) return std::nullopt;
+    bool is_affordable = revocation_of(credential) ? removed_.spend(kRemovedPerSecond, now)
+                         : is_known                ? known_.spend(kKnownPerSecond, now)
+                                                   : unknown_.spend(kUnknownPerSecond, now);
+    if (!is_affordable) return std::nullopt;
     if (!is_known && !credential.is_from(cluster_)) return std::nullopt;
     if (!is_signed_by(credential.key, kSeals, signed_part, Reader(bytes.last(sizeof(Signature))).get<Signature>()))
         return std::nullopt;
@@ -94,13 +103,18 @@ std::optional<GossipSeal::Envelope> GossipSeal::verify(View bytes, double now) {
 
 std::optional<GossipSeal::Opened> GossipSeal::open_beacon(View bytes, double now) {
     auto envelope = verify(bytes, now);
-    if (!envelope || envelope->kind != Kind::payload) return std::nullopt;
+    if (!envelope || envelope->kind != Kind::payload || revocation_of(envelope->credential)) return std::nullopt;
     return Opened{std::move(envelope->payload), envelope->credential.admission.role};
 }
 
 std::optional<GossipSeal::Opened> GossipSeal::open(View bytes, const UdpAddress& from, double now) {
     auto envelope = verify(bytes, now);
     if (!envelope) return std::nullopt;
+    if (const auto* revocation = revocation_of(envelope->credential)) {
+        if (envelope->kind == Kind::payload)
+            seal(from, envelope->from_run, Kind::revocations, to_bytes(std::vector{*revocation}));
+        return std::nullopt;
+    }
     // Forgotten counters would let replays in, so forgetting them begins a new run.
     if (senders_.size() >= kMaxPeers) senders_.clear(), run_ = new_run();
     if (envelope->to_run != run_) {

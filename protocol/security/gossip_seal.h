@@ -25,6 +25,8 @@ public:
     static constexpr size_t kMaxBytes = 2048, kMaxPeers = 8192;
     // Signature checks a second, for senders that are known and for others.
     static constexpr double kKnownPerSecond = 2000, kUnknownPerSecond = 200;
+    // The same for removed members, which get their revocation as the only answer.
+    static constexpr double kRemovedPerSecond = 20;
 
     struct Hooks {
         std::function<void(const UdpAddress&, View)> send;
@@ -65,6 +67,8 @@ private:
     };
 
     void seal(const UdpAddress& to, uint64_t run, Kind, View payload);
+    [[nodiscard]] const Revocation* revocation_of(const GossipCredential&) const;
+    // It also passes the datagram of a removed member.
     std::optional<Envelope> verify(View, double now);
     void on_introduction(const Envelope&);
     void on_revocations(const Envelope&);
@@ -79,7 +83,7 @@ private:
     std::map<UdpAddress, Route> routes_;
     std::vector<Revocation> revocations_;
     uint64_t revocations_digest_ = 0;
-    Budget known_, unknown_;
+    Budget known_, unknown_, removed_;
 };
 
 }  // namespace omx

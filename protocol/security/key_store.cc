@@ -48,6 +48,18 @@ struct StoredLogin {
     OMX_FIELDS(member, place)
 };
 
+std::string_view without_ssh_scheme(std::string_view place) {
+    constexpr std::string_view kScheme = "ssh://";
+    return place.substr(place.starts_with(kScheme) ? kScheme.size() : 0);
+}
+
+// Of [USER@]HOST[:PORT]. An IPv6 address has brackets if a port follows.
+std::string_view host_of_login(std::string_view login) {
+    auto host = login.substr(login.rfind('@') + 1);
+    if (host.starts_with('[')) return host.substr(1, host.find(']') - 1);
+    return std::ranges::count(host, ':') == 1 ? host.substr(0, host.find(':')) : host;
+}
+
 Status store_lines(const PrivateFile& file, Lines wanted) {
     return file.update([&](Lines& lines) { return lines = std::move(wanted), Status(); });
 }
@@ -132,6 +144,12 @@ Result<JoinToken> JoinToken::parse(std::string_view text) {
 }
 
 KeyStore KeyStore::of_user() { return KeyStore(is_system_service() ? kSystemKeyDirectory : user_key_directory()); }
+
+KeyStore KeyStore::of_administrator() {
+    auto own = of_user();
+    auto account = geteuid() == 0 && !own.has_cluster_key() ? system_account() : std::nullopt;
+    return account ? KeyStore(kSystemKeyDirectory, *account) : own;
+}
 
 std::filesystem::file_time_type KeyStore::stamp() const {
     std::error_code missing;
@@ -280,6 +298,16 @@ std::string KeyStore::login_of(const PublicKey& member) const {
     auto logins = records_of<StoredLogin>(file("logins")).value_or(std::vector<StoredLogin>());
     auto found = std::ranges::find(logins, member, &StoredLogin::member);
     return found == logins.end() ? "" : found->place;
+}
+
+std::set<PublicKey> KeyStore::members_added_as(std::string_view alias) const {
+    std::set<PublicKey> members;
+    auto wanted = lower_case(without_ssh_scheme(alias));
+    for (const auto& login : records_of<StoredLogin>(file("logins")).value_or(std::vector<StoredLogin>())) {
+        auto place = lower_case(without_ssh_scheme(login.place));
+        if (wanted == place || wanted == host_of_login(place)) members.insert(login.member);
+    }
+    return members;
 }
 
 Status KeyStore::save_login(const PublicKey& member, const std::string& place) const {

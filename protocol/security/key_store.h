@@ -34,6 +34,8 @@ public:
         : directory_(std::move(directory)), owner_(owner) {}
     // The system's for the account of a system service, and else the user's own.
     static KeyStore of_user();
+    // The same, but root gets the system's unless it has a cluster key of its own.
+    static KeyStore of_administrator();
 
     [[nodiscard]] const std::filesystem::path& directory() const { return directory_; }
     // Changes whenever a file does.
@@ -67,6 +69,8 @@ public:
     Status forget_member(const PublicKey&) const;
     // How `cluster add` has reached a member by ssh. Empty if it has not.
     [[nodiscard]] std::string login_of(const PublicKey&) const;
+    // Those whose login is `alias`, or has that as its host. Removed members are among them.
+    [[nodiscard]] std::set<PublicKey> members_added_as(std::string_view alias) const;
     Status save_login(const PublicKey&, const std::string& place) const;
 
     // The words of the command line with which this machine's node was admitted.

@@ -9,7 +9,6 @@
 
 #include <array>
 #include <csignal>
-#include <fstream>
 
 #include "protocol/base/text.h"
 #include "protocol/cluster/machine_directory.h"
@@ -68,15 +67,6 @@ void LogFile::append(std::string_view text, std::time_t now) {
         if (is_full || !is_open) std::ignore = open();
         std::ignore = write(file_.get(), line.data(), line.size());
     }
-}
-
-std::string LogFile::read() const {
-    std::string text;
-    for (const auto& name : {path_.string() + ".1", path_.string()}) {
-        std::ifstream file(name);
-        for (std::string line; std::getline(file, line);) text += printable(line) + '\n';
-    }
-    return text;
 }
 
 Status LogWriter::start(const std::filesystem::path& path) {

@@ -23,8 +23,6 @@ public:
     Status open();
     // Keeps an incomplete line for the next call. A line that cannot be written is dropped.
     void append(std::string_view text, std::time_t now);
-    // Both files, the older one first.
-    [[nodiscard]] std::string read() const;
 
 private:
     std::filesystem::path path_;

@@ -77,11 +77,27 @@ Status NodeAdmin::allows(const Visitor& visitor) const {
                     refusal, pattern));
 }
 
-void NodeAdmin::on_command(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer) {
-    if (verb != "status" && !is_owner)
-        return answer({.error = "only root and the account that runs the node may do that"});
+Status NodeAdmin::permits(std::string_view verb, uid_t user) const {
+    if (verb == "status") return {};
+    if (verb != "expel" && verb != "block" && verb != "noblock")
+        return fail("only root and the account that runs the node may do that");
+    if (auto name = Accounts::users().name_of(user); !may_expel(config_.policy(), user, name))
+        return fail(
+            fmt::format("only root and the account that runs the node may do that; to let you, root can put "
+                        R"(expellers = ["{}"] under [node] in /etc/omxsup/policy.toml and run `omxsup ctl reload`)",
+                        name));
+    if (verb == "noblock" && by_owner() == Closure::blocked)
+        return fail("the administrator has blocked this node, so only root can open it again");
+    return {};
+}
+
+void NodeAdmin::on_command(std::string_view verb, uid_t user, std::function<void(NodeStatus)> answer) {
+    bool is_owner = user == geteuid() || user == 0;
+    if (auto permitted = is_owner ? Status() : permits(verb, user); !permitted)
+        return answer({.error = permitted.error().what});
+    if (verb == "status" || verb == "guests") return answer(status_after({}, verb));
     if (verb != "reload")
-        return answer(status_after(verb == "status" || verb == "guests" ? Status() : carry_out(verb), verb));
+        return answer(status_after(carry_out(verb, is_owner ? std::nullopt : std::optional(user)), verb));
     policy_files_.read([this, answer = std::move(answer)](const LoadedPolicy& files) {
         answer(status_after(reload(files), "reload"));
     });
@@ -100,15 +116,23 @@ NodeStatus NodeAdmin::status_after(const Status& done, std::string_view verb) co
     return status;
 }
 
-Status NodeAdmin::carry_out(std::string_view verb) {
-    const std::map<std::string_view, bool*> switches{{"block", &modes_.block}, {"expel", &modes_.block},
-                                                     {"stay", &modes_.stay},   {"lstay", &modes_.lstay},
-                                                     {"bring", &modes_.lstay}, {"quiet", &modes_.quiet}};
+Status NodeAdmin::carry_out(std::string_view verb, std::optional<uid_t> user) {
+    const std::map<std::string_view, bool*> switches{{"block", &modes_.block},
+                                                     {"expel", &modes_.block},
+                                                     {"stay", &modes_.stay},
+                                                     {"lstay", &modes_.lstay},
+                                                     {"bring", &modes_.lstay},
+                                                     {"quiet", &modes_.quiet},
+                                                     {NodeCommand::kBlockAsUser, &modes_.block}};
     bool is_off = verb.starts_with("no");
     auto found = switches.find(verb.substr(is_off ? 2 : 0));
     if (found == switches.end()) return fail(fmt::format("the node does not know '{}': restart it", verb));
+    if (found->second == &modes_.block) {
+        bool is_users = user ? by_owner() != Closure::blocked : verb == NodeCommand::kBlockAsUser;
+        block_ = is_users ? Closure::blocked_by_user : Closure::blocked;
+    }
     *found->second = !is_off;
-    node_log(fmt::format("ctl {}", verb));
+    node_log(user ? fmt::format("ctl {} by user {}", verb, *user) : fmt::format("ctl {}", verb));
     hooks_.publish(modes_, closure());
     if (verb == "expel")
         for (const auto& job : hooks_.jobs()) hooks_.expel(job.session);

@@ -36,19 +36,22 @@ public:
     // By the policy's `allow` and `deny` alone.
     [[nodiscard]] Status allows(const Visitor&) const;
     // Only the answer to `reload` may come later.
-    void on_command(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer);
+    void on_command(std::string_view verb, uid_t user, std::function<void(NodeStatus)> answer);
 
 private:
     Status reload(const LoadedPolicy&);
     [[nodiscard]] NodeStatus status_after(const Status& done, std::string_view verb) const;
-    Status carry_out(std::string_view verb);
-    [[nodiscard]] Closure by_owner() const { return modes_.block ? Closure::blocked : by_rules_; }
+    // For a user who is neither root nor the node's account.
+    [[nodiscard]] Status permits(std::string_view verb, uid_t user) const;
+    Status carry_out(std::string_view verb, std::optional<uid_t> user);
+    [[nodiscard]] Closure by_owner() const { return modes_.block ? block_ : by_rules_; }
     [[nodiscard]] Closure closure() const { return has_sandbox_ ? by_owner() : Closure::no_sandbox; }
 
     NodeConfig& config_;
     Hooks hooks_;
     PolicySource policy_files_;
     NodeModes modes_;
+    Closure block_ = Closure::blocked;  // Says whose the block is, while there is one.
     Closure by_rules_ = Closure::open;
     bool had_settings_ = false, has_sandbox_ = true;
     OwnerWatch owner_;

@@ -145,18 +145,30 @@ void ClusterService::set_modes(NodeModes modes, Closure closure) {
 
 void ClusterService::reconfigure() { member_.set_description(describe_this_node(options_)); }
 
+NodeList ClusterService::nodes() const {
+    auto list = member_.nodes(monotonic_seconds());
+    list.nodes.front().address = address_.text();
+    if (!keys_) return list;
+    bool is_removed = keys_->is_removed();
+    if (is_removed) list.nodes.front().unusable = kNodeIsRemoved;
+    std::erase_if(list.nodes, [&](const NodeRow& node) {
+        return !node.is_home && (is_removed || keys_->has_removed_member_at(node.address));
+    });
+    return list;
+}
+
 std::string ClusterService::metrics() {
-    auto list = meter_ ? member_.nodes(monotonic_seconds()) : NodeList();
+    auto list = meter_ ? nodes() : NodeList();
     NodeFigures figures{std::move(list.nodes), memory_().available, events_.moved(),
                         events_.failed(),      events_.recovered(), events_.lost()};
     for (const auto& [client, report] : protection_) figures.protection.push_back(report);
     std::string text;
-    command("status", true, [&](const NodeStatus& status) { text = metrics_text(status, figures); });
+    command("status", geteuid(), [&](const NodeStatus& status) { text = metrics_text(status, figures); });
     return text;
 }
 
-void ClusterService::command(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer) {
-    on_command_(verb, is_owner, [this, answer = std::move(answer)](NodeStatus status) {
+void ClusterService::command(std::string_view verb, uid_t user, std::function<void(NodeStatus)> answer) {
+    on_command_(verb, user, [this, answer = std::move(answer)](NodeStatus status) {
         status.moves = static_cast<uint32_t>(member_.balancer().moves_under_way());
         answer(std::move(status));
     });
@@ -182,14 +194,14 @@ void ClusterService::on_datagram(const Datagram& datagram, const UdpAddress& fro
     if (!meter_) activate();
     member_.membership().set_signing_time(socket_.signing_time());
     member_.receive(datagram, from, monotonic_seconds());
+    versions_.receive(datagram, from, monotonic_seconds());
 }
 
 void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
     auto user = clients_.user_of(client);
     bool is_owner = user == geteuid() || user == 0;
     if (const auto* order = std::get_if<NodeCommand>(&message.body)) {
-        command(order->verb, is_owner,
-                [this, client](NodeStatus status) { clients_.send(client, {std::move(status)}); });
+        command(order->verb, user, [this, client](NodeStatus status) { clients_.send(client, {std::move(status)}); });
     } else if (const auto* event = std::get_if<MoveEvent>(&message.body)) {
         event->is_loss() || event->is_recovery() ? note_outcome(*event, user) : note_event(*event);
     } else if (const auto* protection = std::get_if<ProtectionReport>(&message.body)) {
@@ -203,7 +215,9 @@ void ClusterService::on_message(ClientId client, const DaemonMessage& message) {
         if (keys_) list.members.front().address = address_.text();
         clients_.send(client, {std::move(list)});
     } else if (std::holds_alternative<NodesQuery>(message.body)) {
-        auto list = member_.nodes(monotonic_seconds());
+        clients_.send(client, {nodes()});
+    } else if (std::holds_alternative<VersionsQuery>(message.body)) {
+        auto list = versions_.list();
         list.nodes.front().address = address_.text();
         clients_.send(client, {std::move(list)});
     } else {

@@ -9,6 +9,7 @@
 #include "remote/cluster/load_meter.h"
 #include "remote/cluster/local_clients.h"
 #include "remote/cluster/member_keys.h"
+#include "remote/cluster/peer_versions.h"
 #include "remote/cluster/seed_resolver.h"
 #include "remote/daemon/node.h"
 
@@ -18,7 +19,7 @@ class ClusterService {
 public:
     using Sessions = std::function<std::vector<HomePid>()>;
     using MemoryForGuests = std::function<MemoryStatus()>;
-    using OnCommand = std::function<void(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer)>;
+    using OnCommand = std::function<void(std::string_view verb, uid_t user, std::function<void(NodeStatus)> answer)>;
     using OnLoad = std::function<void(const NodeState&)>;
     ClusterService(const NodeOptions&, Loop&, Sessions, MemoryForGuests, OnCommand, OnLoad);
 
@@ -38,8 +39,9 @@ private:
     Status open_sockets(int listener);
     void activate();
     void tick();
+    [[nodiscard]] NodeList nodes() const;
     void note_event(MoveEvent);
-    void command(std::string_view verb, bool is_owner, std::function<void(NodeStatus)> answer);
+    void command(std::string_view verb, uid_t user, std::function<void(NodeStatus)> answer);
     void on_datagram(const Datagram&, const UdpAddress& from);
     void tell_balancer(ClientId, const DaemonMessage&, double now);
     void on_message(ClientId, const DaemonMessage&);
@@ -56,6 +58,7 @@ private:
     LocalClients clients_;
     EventLog events_{std::bind_front(&LocalClients::send, &clients_)};
     ClusterMember member_;
+    PeerVersions versions_{options_.version, member_.membership(), std::bind_front(&ClusterMember::send, &member_)};
     std::optional<MemberKeys> keys_;
     std::optional<LoadMeter> meter_;  // It exists once the node is in a cluster.
     std::optional<SeedResolver> seeds_;

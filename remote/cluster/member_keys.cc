@@ -80,7 +80,13 @@ MemberList MemberKeys::members() const {
     return list;
 }
 
+bool MemberKeys::has_removed_member_at(const std::string& address) const {
+    auto met = last_met_at_.find(address);
+    return met != last_met_at_.end() && revoked_.contains(met->second);
+}
+
 void MemberKeys::on_met(const Admission& member, const UdpAddress& at) {
+    last_met_at_[at.text()] = member.member;
     if (member.member != own_.key) met_[member.member] = {member.member, member.name, at.text()};
     addresses_.insert(at.text());
     if (served_) return served_->add_member(member, at.text());
@@ -89,8 +95,13 @@ void MemberKeys::on_met(const Admission& member, const UdpAddress& at) {
 }
 
 void MemberKeys::on_revocations(std::span<const Revocation> revocations) {
-    for (const auto& revocation : revocations)
-        if (revoked_.insert(revocation.member).second) hooks_.revoked(revocation.member);
+    for (const auto& revocation : revocations) {
+        if (!revoked_.insert(revocation.member).second) continue;
+        if (revocation.member == own_.key)
+            node_log("this machine has been removed from its cluster; `omxsup cluster leave` deletes its keys");
+        else
+            hooks_.revoked(revocation.member);
+    }
 }
 
 }  // namespace omx

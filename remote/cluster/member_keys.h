@@ -32,6 +32,9 @@ public:
     Status refresh();
     // This machine comes first, without an address.
     [[nodiscard]] MemberList members() const;
+    [[nodiscard]] bool is_removed() const { return revoked_.contains(own_.key); }
+    // Whether the member that was last met there has been removed.
+    [[nodiscard]] bool has_removed_member_at(const std::string& address) const;
 
 private:
     Status take(const KeyReading&);
@@ -42,6 +45,7 @@ private:
     Hooks hooks_;
     MemberRow own_;
     std::map<PublicKey, MemberRow> met_;
+    std::map<std::string, PublicKey> last_met_at_;
     GossipSeal seal_;
     std::optional<std::filesystem::file_time_type> stamp_;
     std::set<PublicKey> revoked_;

@@ -56,8 +56,11 @@ struct CommandStream {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     dup2(output, STDOUT_FILENO);
     dup2(messages, STDERR_FILENO);
-    if (order.verb == AdminOrder::kLogs)
-        execl("/proc/self/exe", "omxsup", "cluster", "logs", nullptr);
+    constexpr std::array kOtherVerbs{AdminOrder::kLogs,       AdminOrder::kFollowLog, AdminOrder::kGuests,
+                                     AdminOrder::kStop,       AdminOrder::kLeave,     AdminOrder::kForcedStop,
+                                     AdminOrder::kForcedLeave};
+    if (std::ranges::count(kOtherVerbs, order.verb))
+        execl("/proc/self/exe", "omxsup", kOrderArgument, order.verb.c_str(), nullptr);
     else
         execl("/proc/self/exe", "omxsup", "ctl", order.verb.c_str(), order.json ? "--json" : nullptr, nullptr);
     _exit(1);

@@ -140,7 +140,7 @@ private:
         if (request->order.verb == AdminOrder::kCheckMembership) return send_line(channel, {&kGateAccepts, 1});
         if (!request->is_from(own_.cluster, *binding))
             return fail("only the holder of the cluster key may give orders");
-        if (request->order.verb != "status")
+        if (request->order.verb != "status" && request->order.verb != AdminOrder::kGuests)
             node_log(fmt::format("{} orders {}", admission->name, request->order.verb));
         return start_admin_order(channel, request->order);
     }

@@ -28,6 +28,7 @@ struct NodeOptions {
     bool discover = false;                     // find members by multicast
     std::string cpus;                          // the CPUs to lend, as in 0-3,8; empty: all that the daemon may use
     std::string name;                          // empty: the host's name
+    std::string version;                       // of this program, for `omxsup nodes`
     bool low_latency = false;                  // hold /dev/cpu_dma_latency at 0 so that idle CPUs wake fast
     bool insecure = false;                     // serve whoever connects, not only processes of our own user
     std::string link = "auto";                 // auto, io_uring or epoll: how event loops wait

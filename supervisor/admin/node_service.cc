@@ -12,6 +12,7 @@
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
 #include "remote/admin/log_file.h"
+#include "remote/admin/log_follower.h"
 #include "supervisor/admin/installed_program.h"
 #include "supervisor/admin/systemd_unit.h"
 
@@ -36,13 +37,18 @@ bool await_node(int process) {
     return true;
 }
 
-// `before` is what the log held before this attempt.
-std::unexpected<Error> start_failure(const fs::path& log, const std::string& before, std::string_view otherwise) {
+// The lines that the log gets from now on.
+LogFollower end_of_log(const fs::path& path) {
+    LogFollower log(path);
+    log.read();
+    return log;
+}
+
+std::unexpected<Error> start_failure(LogFollower& log, std::string_view otherwise) {
     constexpr std::string_view kMark = "omxsup: ";
-    auto text = LogFile(log).read();
+    auto text = log.read();
     auto at = text.rfind(kMark);
-    if (at == std::string::npos || (text.starts_with(before) && at < before.size()))
-        return fail(fmt::format("the node did not start; see {}", otherwise));
+    if (at == std::string::npos) return fail(fmt::format("the node did not start; see {}", otherwise));
     return fail("the node did not start: " + text.substr(at + kMark.size(), text.find('\n', at) - at - kMark.size()));
 }
 
@@ -56,14 +62,15 @@ void remove_unit(ServiceKind kind) {
 
 Result<std::string> start_under_systemd(ServiceKind kind, const std::string& text, const fs::path& log) {
     auto path = unit_path(kind);
-    auto unit = path.filename().string(), before = LogFile(log).read();
+    auto unit = path.filename().string();
+    auto news = end_of_log(log);
     bool is_system = kind == ServiceKind::system;
     std::error_code ignored;
     fs::create_directories(path.parent_path(), ignored);
     if (!(std::ofstream(path) << text << std::flush)) return fail_errno("can't write " + printable(path.string()));
     if (!systemctl(kind, {"daemon-reload"}) || !systemctl(kind, {"enable", "--now", unit}) || !await_node(-1)) {
         remove_unit(kind);
-        return start_failure(log, before, fmt::format("`journalctl {}-u {}`", is_system ? "" : "--user ", unit));
+        return start_failure(news, fmt::format("`journalctl {}-u {}`", is_system ? "" : "--user ", unit));
     }
     if (is_system) return "as the systemd service " + unit;
     bool lingers = succeeds({"loginctl", "--no-ask-password", "enable-linger"});
@@ -72,7 +79,7 @@ Result<std::string> start_under_systemd(ServiceKind kind, const std::string& tex
 }
 
 Result<std::string> start_detached(ServiceKind kind, const Words& command, const fs::path& log) {
-    auto before = LogFile(log).read();
+    auto news = end_of_log(log);
     // Root's environment is not for the service's account to read.
     std::array<char*, 1> empty{};
     auto pid = spawn(command, "/dev/null", kind == ServiceKind::system ? empty.data() : environ);
@@ -82,7 +89,7 @@ Result<std::string> start_detached(ServiceKind kind, const Words& command, const
         return fmt::format("detached, until the machine restarts; its log is {}", printable(log.string()));
     pollfd exited{process.get(), POLLIN, 0};
     if (syscall(SYS_pidfd_send_signal, process.get(), SIGKILL, nullptr, 0) == 0) poll(&exited, 1, -1);
-    return start_failure(log, before, "what `omxsup node` says");
+    return start_failure(news, "what `omxsup node` says");
 }
 
 }  // namespace
@@ -105,6 +112,27 @@ Result<std::string> start_node_service(ServiceKind kind, const Words& options) {
 Result<std::string> start_node_command(ServiceKind kind, const Words& command, const std::string& unit) {
     auto log = node_log_path(kind == ServiceKind::system);
     return unit.empty() ? start_detached(kind, command, log) : start_under_systemd(kind, unit, log);
+}
+
+Result<std::string> resume_node_service(ServiceKind kind) {
+    auto path = unit_path(kind);
+    if (std::error_code ignored; !fs::exists(path, ignored) || !systemctl(kind, {"show-environment"}))
+        return start_node_service(kind, present_node_options(kind));
+    bool is_system = kind == ServiceKind::system;
+    auto log = node_log_path(is_system);
+    auto unit = path.filename().string();
+    auto news = end_of_log(log);
+    if (systemctl(kind, {"start", unit}) && await_node(-1))
+        return fmt::format("as the systemd {}service {}", is_system ? "" : "user ", unit);
+    systemctl(kind, {"stop", unit});  // systemd would try again and again.
+    return start_failure(news, fmt::format("`journalctl {}-u {}`", is_system ? "" : "--user ", unit));
+}
+
+void remove_node_unit(ServiceKind kind) {
+    auto path = unit_path(kind);
+    if (std::error_code ignored; !fs::exists(path, ignored)) return;
+    systemctl(kind, {"disable", path.filename()});
+    unlink(path.c_str());
 }
 
 Status stop_node() {

@@ -18,6 +18,10 @@ bool node_is_running();
 Result<std::string> start_node_service(ServiceKind, const std::vector<std::string>& options);
 // The same for a whole command line. It runs detached if the text of the unit is empty.
 Result<std::string> start_node_command(ServiceKind, const std::vector<std::string>& command, const std::string& unit);
+// Starts a node that has been stopped, by its unit if it has one.
+Result<std::string> resume_node_service(ServiceKind);
+// The node goes on, but does not start at the next boot.
+void remove_node_unit(ServiceKind);
 // Returns when its guests have gone home and it has ended. A unit would start it again at the next boot.
 Status stop_node();
 // The same, and its unit is removed.

@@ -84,9 +84,9 @@ Result<std::string> try_out_node(const std::string& address) {
                    : fmt::format("{}; to let all jobs, put `allow-richer-cpus = true` at the top of {}", row.unusable,
                                  printable(user_policy_path()));
     // What the node's owner has chosen is no fault.
-    bool is_closed = std::ranges::any_of(
-        std::array{Closure::blocked, Closure::send_only, Closure::hours, Closure::in_use, Closure::battery},
-        [&](auto closure) { return output.contains(describe(closure)); });
+    bool is_closed = std::ranges::any_of(std::array{Closure::blocked, Closure::blocked_by_user, Closure::send_only,
+                                                    Closure::hours, Closure::in_use, Closure::battery},
+                                         [&](auto closure) { return output.contains(describe(closure)); });
     if (!has_run && !is_closed && Reason::from_peer(output).cause != Cause::not_admitted)
         return fail(last_message_in(output));
     return row.unusable.empty() ? last_message_in(output) : row.unusable;

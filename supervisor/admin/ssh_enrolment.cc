@@ -1,6 +1,5 @@
 #include "supervisor/admin/ssh_enrolment.h"
 
-#include <csignal>
 #include <iostream>
 #include <sstream>
 
@@ -11,15 +10,15 @@
 #include "remote/daemon/ssh_node.h"
 #include "supervisor/admin/enrolment.h"
 #include "supervisor/admin/installed_program.h"
+#include "supervisor/admin/node_drain.h"
 #include "supervisor/admin/node_restart.h"
 #include "supervisor/admin/system_setup.h"
-#include "supervisor/ssh/ssh_session.h"
 
 namespace omx {
 
 namespace {
 
-constexpr std::string_view kSystem = "system", kProgress = "progress: ", kStay = "stay";
+constexpr std::string_view kStay = "stay";
 
 // What the two ends say to each other, in this order. The last line is kStay, or else the far end undoes its work.
 struct Invite {
@@ -140,7 +139,7 @@ private:
         auto pid = daemon_pid(own_daemon_socket_name());
         if (!pid) return start_node_service(service_, options);
         if (restart == never || (restart == if_different && runs_this_program(*pid))) return "already";
-        return restart_node_service(service_, [](auto& line) { say_to_tunnel(std::string(kProgress) + line); });
+        return restart_node_service(service_, tell_progress_by_ssh);
     }
 
     ServiceKind service_;
@@ -151,9 +150,7 @@ private:
 
 template <class Answer>
 Result<Answer> next_answer(SshSession& ssh, const SshLogin& login, const OnProgress& on_progress) {
-    auto line = ssh.next_answer(login);
-    for (; line && line->starts_with(kProgress); line = ssh.next_answer(login))
-        on_progress(printable(line->substr(kProgress.size())));
+    auto line = next_ssh_answer(ssh, login, on_progress);
     if (!line) return std::unexpected(line.error());
     auto answer = from_hex<Answer>(*line);
     if (!answer) return fail("its answer makes no sense");
@@ -196,12 +193,10 @@ Result<AddedMachine> add_over_ssh(const KeyStore& store, const std::string& plac
     auto own = store.identity();
     auto revocations = own ? store.revocations() : std::unexpected(own.error());
     if (!revocations) return std::unexpected(revocations.error());
-    bool prompts = options.may_prompt && has_terminal();
-    SshLogin login{kSshAdmit, options.service == ServiceKind::system ? kSystem : "personal", -1,
-                   prompts && isatty(STDERR_FILENO) ? STDERR_FILENO : -1, prompts};
     SshSession ssh;
-    if (auto in = ssh.connect(place, {kPatienceSeconds, options.may_prompt}, login); !in)
-        return std::unexpected(Error{in.error().what, kLoginFailed});
+    auto logged_in = log_in_by_ssh(ssh, place, kSshAdmit, options.service, options.may_prompt);
+    if (!logged_in) return std::unexpected(logged_in.error());
+    const auto& login = *logged_in;
     OMX_TRY(
         ssh.send_line(to_hex(Invite{own->admission.member, machine_name(), options.role == MemberRole::node}), login));
     auto application = next_answer<Application>(ssh, login, options.on_progress);
@@ -215,6 +210,7 @@ Result<AddedMachine> add_over_ssh(const KeyStore& store, const std::string& plac
     // The far end needs a moment to undo its work.
     ssh.end(std::chrono::seconds(added ? 1 : 30));
     if (!added && is_new) std::ignore = store.forget_member(admission->member);
+    if (!added && added.error().code == kGuestsRemain) return added;
     if (!added) return std::unexpected(Error{added.error().what, kNodeFailed});
     if (Address::parse(added->address)) OMX_TRY(store.add_address(added->address));
     OMX_TRY(store.save_login(admission->member, place));
@@ -222,12 +218,7 @@ Result<AddedMachine> add_over_ssh(const KeyStore& store, const std::string& plac
 }
 
 int ssh_admit_main(std::string_view service) {
-    // A restart that has begun is finished, also if the connection breaks.
-    for (int ignored : {SIGPIPE, SIGHUP}) std::signal(ignored, SIG_IGN);
-    if (!say_to_tunnel(kSshReady)) return 1;
-    auto done = Applicant(service == kSystem ? ServiceKind::system : ServiceKind::personal).run();
-    if (!done) say_to_tunnel(std::string(kSshFailed) + done.error().what);
-    return done ? 0 : 1;
+    return serve_ssh_dialogue(service, [](ServiceKind kind) { return Applicant(kind).run(); });
 }
 
 }  // namespace omx

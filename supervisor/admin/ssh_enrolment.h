@@ -2,14 +2,12 @@
 // stay.
 #pragma once
 #include "protocol/security/key_store.h"
-#include "supervisor/admin/node_service.h"
+#include "supervisor/admin/ssh_dialogue.h"
 
 namespace omx {
 
 // The mode of the far end (remote/daemon/ssh_node.h).
 constexpr std::string_view kSshAdmit = "admit";
-// The code of an error if ssh did not get as far as starting omxsup.
-constexpr int kLoginFailed = EACCES;
 // The code of an error if the machine was asked to run a node, and that has not worked.
 constexpr int kNodeFailed = ECANCELED;
 

@@ -40,10 +40,16 @@ Status create_account() {
 Result<KeyStore> open_system_keys(IfAbsent if_absent) {
     if (geteuid() != 0 && !is_system_service()) return fail("--system needs root");
     if (!system_account() && if_absent == IfAbsent::create) OMX_TRY(create_account());
+    auto account = address_system_service();
+    if (!account) return std::unexpected(account.error());
+    return KeyStore(kSystemKeyDirectory, *account);
+}
+
+Result<uid_t> address_system_service() {
     auto account = system_account();
     if (!account) return fail("this machine has no system service; `omxsup cluster init --system` makes one");
     setenv("OMXSUP_DAEMON", daemon_socket_name_of(*account).c_str(), 1);
-    return KeyStore(kSystemKeyDirectory, *account);
+    return *account;
 }
 
 Status become_system_service() {

@@ -8,6 +8,8 @@ enum class IfAbsent { fail, create };
 
 // For root or the service's account. From then on, "this machine's node" is the system service.
 Result<KeyStore> open_system_keys(IfAbsent);
+// For any user, who gets no keys by it.
+Result<uid_t> address_system_service();
 // Root gives up its rights for those of the service's account.
 Status become_system_service();
 

@@ -20,6 +20,7 @@ struct Parsed {
     DoctorOptions doctor;
     SyscallsOptions syscalls;
     PsOptions ps;
+    NodeChoice guests_on;
     MoveOptions move;
     AttachOptions attach;
     NodesOptions cluster;
@@ -263,11 +264,20 @@ CLI::App* add_syscalls(CLI::App& app, Parsed& p) {
     return syscalls;
 }
 
+void add_node_choice(CLI::App& app, NodeChoice& where, std::string_view verb) {
+    auto node = app.add_option("--node", where.node, fmt::format("{} this member's node (needs the cluster key)", verb))->type_name("NAME")
+                    ->check([](const std::string& name) { return name.empty() ? "the name is empty" : ""; });
+    app.add_flag("--all", where.all, fmt::format("{} the nodes of all members (needs the cluster key)", verb))->excludes(node);
+    app.add_flag("--system", where.system, fmt::format("{} the system service that all users share", verb));
+}
+
 CLI::App* add_ps(CLI::App& app, Parsed& p) {
     auto ps = app.add_subcommand("ps", "Show the processes of running jobs, and where each is");
     ps->add_flag("--json", p.ps.json, "Print JSON");
     ps->add_flag("-l,--long", p.ps.wide, "Add the user, state, job, command line and protection of each process");
-    ps->add_flag("--guests", p.ps.guests, "Show who runs what on this machine's node instead");
+    auto guests = ps->add_flag("--guests")->description("Show who runs what on this machine's node instead");
+    add_node_choice(*ps, p.guests_on, "With --guests: show");
+    for (auto name : {"--node", "--all", "--system"}) ps->get_option(name)->needs(guests);
     return ps;
 }
 
@@ -299,7 +309,7 @@ CLI::App* add_nodes(CLI::App& app, Parsed& p) {
 CLI::App* add_cluster(CLI::App& app, Parsed& p) {
     using Action = ClusterOptions::Action;
     auto& o = p.members;
-    auto cluster = app.add_subcommand("cluster", "Make a cluster with keys, and add or remove its machines");
+    auto cluster = app.add_subcommand("cluster", "Make a cluster with keys, and add, stop or remove its machines");
     cluster->require_subcommand(0, 1);
     auto action = [&](const char* name, Action chosen, const char* what) {
         auto made = cluster->add_subcommand(name, what)->callback([&o, chosen] { o.action = chosen; });
@@ -316,8 +326,13 @@ CLI::App* add_cluster(CLI::App& app, Parsed& p) {
     add->add_flag("--force", o.force, "Admit a machine even if no guest of this one can run there");
     action("upgrade", Action::upgrade, "Over ssh: drain the nodes one by one, and restart them with this omxsup")
         ->add_option("MEMBER", o.machines, "Names or keys (default: all members)");
-    action("logs", Action::logs, "Show the log of a member's node")
-        ->add_option("MEMBER", o.machines, "Its name or key (default: this machine)")->expected(0, 1);
+    auto start = action("start", Action::start, "Start nodes that have been stopped; other machines' over ssh");
+    auto stop = action("stop", Action::stop, "Send the guests of nodes home, and stop those nodes");
+    for (auto changes : {start, stop})
+        changes->add_option("MEMBER", o.machines, "Names or keys (default: all members if the cluster key is here, else this machine)");
+    auto logs = action("logs", Action::logs, "Show the log of a member's node");
+    logs->add_option("MEMBER", o.machines, "Its name or key (default: this machine)")->expected(0, 1);
+    logs->add_flag("-f,--follow", o.follow, "Go on showing lines as they are written");
     auto token = action("token", Action::token, "Print a line that admits one machine within an hour");
     token->add_option("--name", o.name, "Its name in policies (default: it chooses a free one)")->check(is_node_name)
         ->check([](const std::string& name) { return name.empty() ? "the name is empty" : ""; });
@@ -329,6 +344,11 @@ CLI::App* add_cluster(CLI::App& app, Parsed& p) {
     remove->add_flag("--force", o.force, "Do not ask before guests are ended");
     action("leave", Action::leave, "Stop this machine's node and delete its keys")
         ->add_flag("--force", o.force, "Even if the cluster key is here");
+    auto destroy = action("destroy", Action::destroy, "Ask, and then stop all nodes and delete all members' keys");
+    destroy->add_flag("--force", o.force, "Do not ask");
+    for (auto stops : {stop, destroy})
+        stops->add_flag("--end-guests", o.end_guests, "End guests that cannot leave, such as those of a sleeping home");
+    cluster->footer("A MEMBER can also be given by the ssh alias with which it was added.");
     return cluster;
 }
 
@@ -408,9 +428,7 @@ CLI::App* add_ctl(CLI::App& app, Parsed& p) {
         {"reload", "Read the policy files again"}};
     auto ctl = app.add_subcommand("ctl", "Steer this machine's node, or other members'")->require_subcommand(0, 1);
     ctl->add_flag("--json", p.ctl.json, "Print the status as JSON");
-    auto node = ctl->add_option("--node", p.ctl.node, "Steer this member's node (needs the cluster key)")->type_name("NAME")
-                    ->check([](const std::string& name) { return name.empty() ? "the name is empty" : ""; });
-    ctl->add_flag("--all", p.ctl.all, "Steer the nodes of all members (needs the cluster key)")->excludes(node);
+    add_node_choice(*ctl, p.ctl.where, "Steer");
     for (auto [verb, what] : kVerbs) ctl->add_subcommand(verb, what)->fallthrough();
     return ctl;
 }
@@ -488,6 +506,7 @@ std::string finish_run(const CLI::App& run, Parsed& p) {
         p.run.rules.nodes = items_of(p.run.rules.nodes);
         for (auto& node : p.run.rules.nodes)
             if (auto mistake = mistake_in_node(node); !mistake.empty()) return "run: --nodes " + mistake;
+        for (auto& node : p.run.rules.nodes) node = node_name_for(node);
         bool asks_for_balancer = !p.run.rules.nodes.empty() || p.run.task_memory_bytes;
         const char* on = !asks_for_balancer ? std::getenv("OMXSUP_ON") : nullptr;
         p.nodes = split_list(on ? on : "");
@@ -588,12 +607,13 @@ std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
     if (name == "policy") return std::move(p.policy);
     if (name == "why") return p.why;
     if (name == "cluster") {
-        if (chosen.get_subcommands().empty()) return wrong("cluster: say init, add, token, list, remove, leave, logs or upgrade", name);
+        if (chosen.get_subcommands().empty()) return wrong("cluster: say init, add, upgrade, start, stop, logs, token, list, remove, leave or destroy", name);
         if (p.members.action == ClusterOptions::Action::add) p.members.machines = items_of(p.members.machines);
         return std::move(p.members);
     }
     p.doctor.node = address_of_place(p.doctor.node);
     if (name == "doctor") return std::move(p.doctor);
+    if (name == "ps" && chosen.count("--guests") != 0) return GuestsOptions{p.ps.json, p.guests_on};
     if (name == "ps") return p.ps;
     if (name == "migrate" && chosen.count("PLACE") + chosen.count("--to") == 0)
         return wrong("migrate: a PLACE is missing: home, balance or a node", name);
@@ -661,7 +681,8 @@ std::vector<std::string> words_that_may_follow(std::span<char*> typed) {
     }
     bool runs = at->get_name() == "run" || at->get_name() == "explain";
     if (runs && operands) return {":file"};
-    if (wants_value) return {wants_value->check_lname("on") || wants_value->check_lname("node") || wants_value->check_lname("nodes") ? ":place" : ":file"};
+    if (wants_value && wants_value->check_lname("node")) return {":member"};
+    if (wants_value) return {wants_value->check_lname("on") || wants_value->check_lname("nodes") ? ":place" : ":file"};
     std::vector<std::string> words;
     for (auto command : at->get_subcommands({})) words.push_back(command->get_name());
     for (auto option : at->get_options())
@@ -670,6 +691,7 @@ std::vector<std::string> words_that_may_follow(std::span<char*> typed) {
     if (runs) words.emplace_back(":command");
     else if (at->get_option_no_throw("FILE")) words.emplace_back(":file");
     else if (at->get_option_no_throw("JOB")) words.emplace_back(at->get_name() == "cancel" ? ":running-job" : ":job");
+    else if (at->get_option_no_throw("MEMBER")) words.emplace_back(":member");
     else if (at->get_option_no_throw("PID") && !operands) words.emplace_back(":pid");
     else if (at->get_option_no_throw("PLACE")) words.insert(words.end(), {"home", "balance", ":place"});
     return words;

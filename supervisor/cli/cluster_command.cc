@@ -9,9 +9,8 @@
 #include "protocol/security/hex.h"
 #include "protocol/transport/default_port.h"
 #include "supervisor/admin/enrolment.h"
-#include "supervisor/admin/node_service.h"
+#include "supervisor/admin/node_change.h"
 #include "supervisor/admin/system_setup.h"
-#include "supervisor/base/run_options.h"
 #include "supervisor/tools/member_commands.h"
 
 namespace omx {
@@ -21,8 +20,6 @@ namespace {
 MemberRole role_of(const ClusterOptions& o) { return o.submit_only ? MemberRole::submit : MemberRole::node; }
 
 ServiceKind service_of(const ClusterOptions& o) { return o.system ? ServiceKind::system : ServiceKind::personal; }
-
-int cluster_failure(std::string_view why) { return print_to_stderr("omxsup: {}\n", why), kExitOurFailure; }
 
 Result<std::string> start_first_node(const KeyStore& store, const ClusterOptions& o) {
     std::vector<std::string> options;
@@ -77,15 +74,18 @@ Status list(const KeyStore& store, const ClusterOptions& o) {
     for (const auto& member : *members) {
         std::string_view role = member.role == MemberRole::node ? "node" : "submit";
         bool is_removed = is_revoked(*revocations, member.member), is_home = member.member == own->admission.member;
+        auto login = printable(store.login_of(member.member));
+        auto remark = is_home ? " (this machine)" : login.empty() ? "" : fmt::format(" (added as {})", login);
         if (o.json)
             rows.append(Json::object({{"name", member.name},
                                       {"key", to_hex(member.member)},
                                       {"role", role},
                                       {"home", is_home},
-                                      {"removed", is_removed}}));
+                                      {"removed", is_removed},
+                                      {"login", login}}));
         else
             fmt::print("{:<{}}  {}  {}{}\n", member.name, width, fingerprint(member.member),
-                       is_removed ? "removed" : role, is_home ? " (this machine)" : "");
+                       is_removed ? "removed" : role, remark);
     }
     if (o.json) fmt::print("{}", rows.lines());
     return {};
@@ -106,9 +106,7 @@ Status leave(const KeyStore& store, const ClusterOptions& o) {
     if (node_is_running() && isatty(STDERR_FILENO))
         print_to_stderr("omxsup: stopping the node; its guests go home first\n");
     OMX_TRY(stop_node_service(service_of(o)));
-    OMX_TRY(store.remove_all());
-    // It must not fall back on the key of a machine with the same home directory.
-    if (!o.system && KeyStore::of_user().is_member()) OMX_TRY(store.claim());
+    OMX_TRY(delete_keys(store, service_of(o)));
     fmt::print("This machine has left the cluster, and its keys are deleted.\n");
     return {};
 }
@@ -135,6 +133,12 @@ Status run_action(const ClusterOptions& o) {
             return show_log(store, o);
         case ClusterOptions::Action::upgrade:
             return upgrade_members(store, o);
+        case ClusterOptions::Action::start:
+            return start_members(store, o);
+        case ClusterOptions::Action::stop:
+            return stop_members(store, o);
+        case ClusterOptions::Action::destroy:
+            return destroy_cluster(store, o);
         case ClusterOptions::Action::leave:
             return leave(store, o);
     }
@@ -143,10 +147,6 @@ Status run_action(const ClusterOptions& o) {
 
 }  // namespace
 
-int cluster_main(const ClusterOptions& o) {
-    auto done = run_action(o);
-    if (done) return 0;
-    return done.error().what.empty() ? kExitOurFailure : cluster_failure(done.error().what);
-}
+int cluster_main(const ClusterOptions& o) { return exit_status_of(run_action(o)); }
 
 }  // namespace omx

@@ -6,12 +6,12 @@
 namespace omx {
 
 struct ClusterOptions {
-    enum class Action { init, add, token, list, remove, leave, logs, upgrade };
+    enum class Action { init, add, token, list, remove, leave, logs, upgrade, start, stop, destroy };
     Action action = Action::list;
     std::vector<std::string> machines;  // Places to add, or the names of members.
     std::string name, listen;           // Of the first node, or the name that a token fixes.
     bool no_start = false, submit_only = false, json = false, force = false, system = false, restart = false,
-         drain = false;
+         drain = false, follow = false, end_guests = false;
 };
 
 // Returns 0, or 125 after a line that says why.

@@ -1,4 +1,6 @@
+#include "remote/daemon/admin_desk.h"
 #include "remote/daemon/own_limits.h"
+#include "supervisor/admin/member_change.h"
 #include "supervisor/admin/node_restart.h"
 #include "supervisor/admin/ssh_enrolment.h"
 #include "remote/daemon/ssh_node.h"
@@ -38,6 +40,7 @@ struct Dispatch {
     int operator()(const WhyOptions& o) const { return why_main(o); }
     int operator()(const PolicyOptions& o) const { return policy_main(o); }
     int operator()(const TopOptions& o) const { return top_main(o); }
+    int operator()(const GuestsOptions& o) const { return guests_main(o); }
     int operator()(const CtlOptions& o) const { return ctl_main(o); }
     int operator()(const CheckpointOptions& o) const { return checkpoint_main(o); }
     int operator()(const LockOptions& o) const { return lock_main(o); }
@@ -52,6 +55,8 @@ struct Dispatch {
 int main(int argc, char** argv) {
     if (argc == 2 && argv[1] == kMoverArgument) return mover_main(serve_library);
     if (argc == 2 && argv[1] == kMemberArgument) return member_main();
+    if (argc == 3 && std::string_view(argv[1]) == kOrderArgument) return order_main(argv[2]);
+    if (argc == 4 && argv[1] == kSshNodeArgument && argv[2] == kSshChange) return ssh_change_main(argv[3]);
     if (argc == 4 && argv[1] == kSshNodeArgument) return argv[2] == kSshAdmit ? ssh_admit_main(argv[3]) : ssh_node_main(argv[2], argv[3]);
     if (argc >= 2 && argv[1] == kCompleteArgument)
         return with_checked_stdout([&] { return complete_main(words_that_may_follow({argv + 2, argv + argc})); });

@@ -5,6 +5,7 @@
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/udp_address.h"
+#include "protocol/security/key_store.h"
 #include "protocol/transport/default_port.h"
 #include "protocol/transport/hosts.h"
 
@@ -34,6 +35,12 @@ std::string address_on_host(const std::string& host, const std::vector<MemberRow
     });
 }
 
+std::string address_of_alias(const std::string& alias, const std::vector<MemberRow>& members) {
+    if (members.empty()) return "";
+    auto added = KeyStore::of_administrator().members_added_as(alias);
+    return only_address(members, [&](auto& row) { return added.contains(row.key); });
+}
+
 }  // namespace
 
 std::string address_of_place(const std::string& place) {
@@ -43,8 +50,18 @@ std::string address_of_place(const std::string& place) {
     auto is_named = [&](auto& row) { return lower_case(row.name) == lower_case(place); };
     auto found = only_address(members, is_named);
     if (found.empty()) found = only_address(nodes_of_cluster().value_or(std::vector<NodeRow>()), is_named);
+    if (found.empty()) found = address_of_alias(place, members);
     if (auto address = Address::parse(usual); found.empty() && address) found = address_on_host(address->host, members);
     return found.empty() ? usual : found;
+}
+
+std::string node_name_for(const std::string& word) {
+    auto address = address_of_alias(word, members_of_cluster());
+    if (address.empty()) return word;
+    auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
+    if (std::ranges::any_of(nodes, [&](auto& node) { return lower_case(node.name) == lower_case(word); })) return word;
+    auto node = std::ranges::find(nodes, address, &NodeRow::address);
+    return node == nodes.end() ? word : node->name;
 }
 
 }  // namespace omx

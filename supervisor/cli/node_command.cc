@@ -14,6 +14,7 @@
 #include "supervisor/admin/system_setup.h"
 #include "supervisor/base/output.h"
 #include "supervisor/cli/cli.h"
+#include "supervisor/host/version.h"
 
 namespace omx {
 namespace {
@@ -96,7 +97,10 @@ int join_and_run_node(const NodeOptions& given) {
     const auto& token = o->token;
     auto joined = token ? join_with_token(store, o->join, *token, o->name, worth_storing(given.words)) : Status();
     auto options = joined ? with_stored_options(given, store) : std::unexpected(joined.error());
-    return options ? node_main(*options) : exit_status_after(options.error());
+    if (!options) return exit_status_after(options.error());
+    std::string_view version = version_line();
+    options->version = version.substr(version.find(' ') + 1);
+    return node_main(*options);
 }
 
 }  // namespace omx

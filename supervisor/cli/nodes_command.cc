@@ -12,15 +12,24 @@
 namespace omx {
 namespace {
 
+// One version is named once, in the heading. Several get a column.
 void print_table(const std::vector<NodeRow>& nodes) {
-    size_t name = 4, address = 7;
-    for (const auto& node : nodes)
+    size_t name = 4, address = 7, version = 7;
+    for (const auto& node : nodes) {
         name = std::max(name, node.name.size()), address = std::max(address, node.address.size());
-    fmt::print("{:<{}}  {:<{}}  CPUS  SPEED    LOAD  FREE MIB  GUESTS     AGE\n", "NAME", name, "ADDRESS", address);
+        version = std::max(version, node.version.size());
+    }
+    auto common = nodes.empty() ? "" : nodes.front().version;
+    bool is_mixed = common.empty() || std::ranges::any_of(nodes, [&](auto& node) { return node.version != common; });
+    fmt::print("{:<{}}  {:<{}}  CPUS  SPEED    LOAD  FREE MIB  GUESTS     AGE  {}\n", "NAME", name, "ADDRESS", address,
+               is_mixed ? "VERSION" : fmt::format("(all run version {})", common));
     for (const auto& node : nodes) {
         auto note = !node.unusable.empty() ? fmt::format("  (unusable: {})", node.unusable)
                     : node.is_home         ? "  (this machine)"
                                            : "";
+        if (is_mixed)
+            note = fmt::format("  {:<{}}{}", node.version.empty() ? "unknown" : node.version,
+                               note.empty() ? 0 : version, note);
         fmt::print("{:<{}}  {:<{}}  {:>4}  {:>5.2f}  {:>6.2f}  {:>8}  {:>6}  {:>4.1f} s{}\n", node.name, name,
                    node.address, address, node.cpus, node.speed, node.load, node.free_mib, node.guests, node.age_s,
                    note);
@@ -52,7 +61,8 @@ Json json_of(const std::vector<NodeRow>& nodes) {
                              {"age_ms", Json::rounded(node.age_s * 1000)},
                              {"usable", node.unusable.empty()},
                              {"why", node.unusable},
-                             {"total_bytes", uint64_t{node.total_mib} << 20}});
+                             {"total_bytes", uint64_t{node.total_mib} << 20},
+                             {"version", node.version}});
     });
 }
 
@@ -70,6 +80,7 @@ int nodes_main(const NodesOptions& options) {
         print_to_stderr("omxsup: {}\n", nodes.error().what);
         return kExitOurFailure;
     }
+    add_versions(*nodes);
     mark_unreachable(*nodes);
     sort_nodes(*nodes);
     options.json ? fmt::print("{}", json_of(*nodes).lines()) : print_table(*nodes);

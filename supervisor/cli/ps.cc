@@ -6,7 +6,6 @@
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
-#include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/output.h"
 #include "supervisor/cli/process_rows.h"
 #include "supervisor/cli/protection_text.h"
@@ -47,33 +46,9 @@ void warn_of_policy() {
         print_to_stderr("omxsup: {}\n", line);
 }
 
-Json guest_json(const GuestRow& row) {
-    return Json::object({{"pid", row.pid},
-                         {"home_pid", row.home_pid},
-                         {"owner", row.owner},
-                         {"cpu_ms", row.cpu_ms},
-                         {"resident_bytes", row.resident_bytes},
-                         {"program", row.program},
-                         {"command", row.command}});
-}
-
-int list_guests(bool as_json) {
-    auto status = command_node("guests");
-    if (!status) return exit_status_after(status.error());
-    if (as_json) return fmt::print("{}", Json::array(status->rows, guest_json).lines()), 0;
-    size_t owner = 5;
-    for (const auto& row : status->rows) owner = std::max(owner, row.owner.size());
-    fmt::print("    PID  {:<{}}  AT HOME       CPU      MIB  PROGRAM          JOB\n", "OWNER", owner);
-    for (const auto& row : status->rows)
-        fmt::print("{:>7}  {:<{}}  {:>7}  {:>8}  {:>7.1f}  {:<15}  {}\n", row.pid, row.owner, owner, row.home_pid,
-                   as_clock(row.cpu_ms), static_cast<double>(row.resident_bytes) / (1 << 20), row.program, row.command);
-    return 0;
-}
-
 }  // namespace
 
 int ps_main(const PsOptions& options) {
-    if (options.guests) return list_guests(options.json);
     auto loop = Loop::make(LoopKind::epoll);
     if (!loop) return exit_status_after(loop.error());
     warn_of_policy();

@@ -6,7 +6,6 @@ namespace omx {
 struct PsOptions {
     bool json = false;
     bool wide = false;  // --long
-    bool guests = false;
 };
 
 // Returns 0, also if a job does not answer, or 125 after one line that says why.

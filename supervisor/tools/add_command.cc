@@ -7,6 +7,7 @@
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/admin/cluster_admin.h"
 #include "supervisor/admin/installed_program.h"
+#include "supervisor/admin/node_drain.h"
 #include "supervisor/admin/node_restart.h"
 #include "supervisor/admin/node_trial.h"
 #include "supervisor/admin/ssh_enrolment.h"
@@ -16,11 +17,6 @@
 namespace omx {
 namespace {
 
-void say_now(const std::string& line) {
-    fmt::print("{}\n", line);
-    std::fflush(stdout);
-}
-
 AddOptions options_for(const KeyStore& store, const ClusterOptions& o) {
     std::signal(SIGPIPE, SIG_IGN);
     if (!o.system) bind_unit_to_this_machine();
@@ -28,10 +24,6 @@ AddOptions options_for(const KeyStore& store, const ClusterOptions& o) {
     auto own = nodes && !nodes->empty() ? Address::parse(nodes->front().address) : fail("");
     return {.service = o.system ? ServiceKind::system : ServiceKind::personal,
             .port = own ? own->port : store.port().value_or(kDefaultPort)};
-}
-
-OnProgress progress_of(const std::string& machine) {
-    return [name = printable(machine)](auto& line) { print_to_stderr("omxsup: {}: {}\n", name, line); };
 }
 
 Status add_one(const KeyStore& store, const std::string& machine, AddOptions options, bool forces) {
@@ -59,24 +51,18 @@ Result<std::string> upgrade_one(const KeyStore& store, const ClusterAdmin& admin
         auto pid = daemon_pid(own_daemon_socket_name());
         if (pid && runs_this_program(*pid)) return "already";
         auto runs = restart_node_service(options.service, progress_of(member.name));
-        return runs ? runs : std::unexpected(Error{runs.error().what, kNodeFailed});
+        return runs || runs.error().code == kGuestsRemain ? runs
+                                                          : std::unexpected(Error{runs.error().what, kNodeFailed});
     }
     options.member = member.member;
     options.restart = AddOptions::Restart::if_different;
     options.on_progress = progress_of(member.name);
-    std::vector<std::string> places{store.login_of(member.member)};
-    // For a member that a token or release 0.2.0 has admitted.
-    if (places.front().empty()) {
-        std::string scheme = options.service == ServiceKind::system ? "ssh://root@" : "ssh://";
-        places = {scheme + member.name};
-        if (auto address = Address::parse(admin.address_of(member)))
-            places.push_back(scheme + (address->host.contains(':') ? "[" + address->host + "]" : address->host));
-    }
+    auto places = admin.logins_of(member, options.service);
     auto added = add_over_ssh(store, places.front(), options);
     if (!added && added.error().code == kLoginFailed && places.size() > 1)
         added = add_over_ssh(store, places.back(), options);
     if (added) return added->runs;
-    if (added.error().code == kNodeFailed) return std::unexpected(added.error());
+    if (added.error().code == kNodeFailed || added.error().code == kGuestsRemain) return std::unexpected(added.error());
     return fail(added.error().what + "; to log in another way, run `omxsup cluster add --restart USER@HOST`");
 }
 
@@ -120,13 +106,9 @@ Status add_members(const KeyStore& store, const ClusterOptions& o) {
 Status upgrade_members(const KeyStore& store, const ClusterOptions& o) {
     auto admin = ClusterAdmin::open(store);
     if (!admin) return std::unexpected(admin.error());
-    auto members = o.machines.empty() ? admin->members() : std::vector<Admission>();
-    for (const auto& name : o.machines) {
-        auto member = admin->find(name);
-        if (!member) return std::unexpected(member.error());
-        members.push_back(*member);
-    }
-    std::ranges::stable_partition(members, [&](auto& member) { return admin->is_this_machine(member); });
+    auto chosen = admin->select(o.machines);
+    if (!chosen) return std::unexpected(chosen.error());
+    const auto& members = *chosen;
     auto options = options_for(store, o);
     size_t done = 0, failures = 0;
     for (const auto& member : members) {

@@ -3,6 +3,7 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "protocol/security/key_store.h"
 #include "remote/cluster/client_rights.h"
 #include "supervisor/history/job_history.h"
 #include "supervisor/tools/running_jobs.h"
@@ -24,6 +25,16 @@ std::set<std::string> words_for_jobs(bool with_ended) {
     return words;
 }
 
+// Unlike the nodes that gossip tells of, they include those that are stopped.
+std::set<std::string> names_of_members() {
+    auto store = KeyStore::of_administrator();
+    auto revocations = store.revocations().value_or(std::vector<Revocation>());
+    std::set<std::string> names;
+    for (const auto& member : store.members().value_or(std::vector<Admission>()))
+        if (!is_revoked(revocations, member.member)) names.insert(as_member_name(member.name));
+    return names;
+}
+
 }  // namespace
 
 int complete_main(const std::vector<std::string>& words) {
@@ -39,6 +50,8 @@ int complete_main(const std::vector<std::string>& words) {
         } else if (word == ":job" || word == ":running-job") {
             for (const auto& job : words_for_jobs(word == ":job"))
                 if (std::ranges::all_of(job, is_harmless)) fmt::print("{}\n", job);
+        } else if (word == ":member") {
+            for (const auto& name : names_of_members()) fmt::print("{}\n", name);
         } else {
             fmt::print("{}\n", word);
         }

@@ -4,9 +4,10 @@
 #include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "supervisor/admin/drain_watch.h"
+#include "supervisor/admin/system_setup.h"
 #include "supervisor/base/output.h"
 #include "supervisor/base/reasons.h"
-#include "supervisor/base/run_options.h"
 #include "supervisor/cli/process_rows.h"
 #include "supervisor/control/asking.h"
 #include "supervisor/control/control.h"
@@ -23,8 +24,13 @@ Result<NodeStatus> await_none(uint32_t NodeStatus::* count, std::string_view wha
         auto status = command_node("status");
         uint32_t left = status ? (*status).*count : 0;
         if (left == 0) return status;
-        if (looks % kLooksPerReport == 0 && std::exchange(said, left) != left)
-            print_to_stderr("omxsup: waiting for {}: {}\n", what, left);
+        if (looks % kLooksPerReport == 0 && std::exchange(said, left) != left) {
+            // Only the node's owner may learn whose they are.
+            auto rows = count == &NodeStatus::guests ? command_node("guests").value_or(NodeStatus()).rows
+                                                     : std::vector<GuestRow>();
+            print_to_stderr("omxsup: waiting for {}: {}\n", what,
+                            rows.empty() ? std::to_string(left) : guests_by_owner(rows));
+        }
         std::this_thread::sleep_for(std::chrono::milliseconds(50));
     }
 }
@@ -65,6 +71,7 @@ Status bring_all(bool is_silent) {
 }
 
 Result<NodeStatus> carry_out(const CtlOptions& options) {
+    if (options.where.system) OMX_TRY(address_system_service());
     auto status = command_node(options.verb);
     if (status && options.verb == "expel") return await_none(&NodeStatus::guests, "guests to leave");
     if (!status || options.verb != "bring") return status;
@@ -94,10 +101,7 @@ std::string summary_of(const NodeStatus& status) {
 }
 
 int ctl_main(const CtlOptions& options) {
-    if (options.all || !options.node.empty()) {
-        auto done = steer_members(options);
-        return done ? 0 : done.error().what.empty() ? kExitOurFailure : exit_status_after(done.error());
-    }
+    if (!options.where.is_local()) return exit_status_of(steer_members(options));
     auto status = carry_out(options);
     if (!status) return exit_status_after(status.error());
     if (options.json) return fmt::print("{}\n", json_of(*status).line()), 0;

@@ -1,16 +1,13 @@
-// The commands that give members' nodes orders: `omxsup ctl --node`, `cluster logs` and `cluster remove`.
+// The commands that give members' nodes orders: `omxsup ctl --node` and `cluster remove`.
 #include <csignal>
-#include <iostream>
 
 #include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
-#include "remote/admin/log_file.h"
 #include "supervisor/admin/cluster_admin.h"
 #include "supervisor/admin/node_service.h"
 #include "supervisor/admin/system_setup.h"
-#include "supervisor/base/output.h"
 #include "supervisor/tools/member_commands.h"
 
 namespace omx {
@@ -18,12 +15,11 @@ namespace {
 
 // Messages are shown as they come, since they tell of progress.
 Result<std::string> output_of_order(const ClusterAdmin& admin, const Admission& member, const AdminOrder& order) {
-    constexpr std::string_view kMark = "omxsup: ";
-    constexpr size_t kMostBytes = 4 * LogFile::kMaxBytes;
+    constexpr size_t kMostBytes = 16 << 20;
     std::string output;
     OMX_TRY(admin.order(member, order, [&](char kind, std::string_view line) {
         if (kind != kAdminOutput)
-            print_to_stderr("omxsup: {}: {}\n", member.name, line.substr(line.starts_with(kMark) ? kMark.size() : 0));
+            print_to_stderr("omxsup: {}: {}\n", member.name, line);
         else if (output.size() < kMostBytes)
             output.append(line).append("\n");
     }));
@@ -50,12 +46,6 @@ Status drain_member(const ClusterAdmin& admin, const Admission& member) {
     return {};
 }
 
-bool is_confirmed(const std::string& question) {
-    print_to_stderr("omxsup: {} [y/N] ", question);
-    std::string answer;
-    return std::getline(std::cin, answer) && (answer.starts_with('y') || answer.starts_with('Y'));
-}
-
 }  // namespace
 
 Status remove_member(const KeyStore& store, const ClusterOptions& o) {
@@ -65,7 +55,7 @@ Status remove_member(const KeyStore& store, const ClusterOptions& o) {
     if (!member) return std::unexpected(member.error());
     if (admin->is_this_machine(*member))
         return fail("that is this machine, which has the cluster key; see `omxsup cluster leave`");
-    bool asks = !o.force && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
+    bool asks = !o.force && can_ask();
     // The service's account may steer no user's processes.
     if (o.drain && o.system) {
         print_to_stderr(
@@ -89,45 +79,35 @@ Status remove_member(const KeyStore& store, const ClusterOptions& o) {
     return {};
 }
 
-Status show_log(const KeyStore& store, const ClusterOptions& o) {
-    if (o.machines.empty()) {
-        auto path = node_log_path(o.system || is_system_service());
-        auto text = LogFile(path).read();
-        if (text.empty())
-            return fail(fmt::format("there is no log in {}; a node that is started by hand writes one only with --log",
-                                    printable(path.native())));
-        return fmt::print("{}", text), Status();
-    }
-    auto admin = ClusterAdmin::open(store);
-    auto member = admin ? admin->find(o.machines.front()) : std::unexpected(admin.error());
-    if (member && admin->is_this_machine(*member)) return show_log(store, {.system = o.system});
-    auto text =
-        member ? output_of_order(*admin, *member, {std::string(AdminOrder::kLogs)}) : std::unexpected(member.error());
-    if (!text) return std::unexpected(text.error());
-    return fmt::print("{}", *text), Status();
+Result<std::vector<OrderOutcome>> order_members(const NodeChoice& where, const AdminOrder& order) {
+    bool is_system = where.system || KeyStore::of_administrator().directory() == kSystemKeyDirectory;
+    auto store = is_system ? open_system_keys(IfAbsent::fail) : KeyStore::of_user();
+    auto admin = store ? ClusterAdmin::open(*store) : std::unexpected(store.error());
+    if (!admin) return std::unexpected(admin.error());
+    auto members = admin->select(where.all ? std::vector<std::string>() : std::vector{where.node});
+    if (!members) return std::unexpected(members.error());
+    std::vector<OrderOutcome> outcomes(members->size());
+    for_each_at_once(members->size(), [&](size_t i) {
+        outcomes[i] = {(*members)[i].name, output_of_order(*admin, (*members)[i], order)};
+    });
+    for (const auto& [member, output] : outcomes)
+        if (!output && !output.error().what.empty()) print_to_stderr("omxsup: {}\n", output.error().what);
+    return outcomes;
 }
 
 Status steer_members(const CtlOptions& options) {
-    bool is_system = geteuid() == 0 && system_account() && !KeyStore::of_user().has_cluster_key();
-    auto store = is_system ? open_system_keys(IfAbsent::fail) : KeyStore::of_user();
-    auto admin = store ? ClusterAdmin::open(*store) : std::unexpected(store.error());
-    auto one = !admin ? std::unexpected(admin.error()) : options.all ? Admission() : admin->find(options.node);
-    if (!one) return std::unexpected(one.error());
-    auto members = options.all ? admin->members() : std::vector{*one};
-    std::vector<Result<std::string>> outputs(members.size());
-    for_each_at_once(members.size(),
-                     [&](size_t i) { outputs[i] = output_of_order(*admin, members[i], {options.verb, options.json}); });
+    auto outcomes = order_members(options.where, {options.verb, options.json});
+    if (!outcomes) return std::unexpected(outcomes.error());
+    bool prints_list = options.where.all && options.json;
     auto items = Json::array();
-    for (size_t i = 0; i < members.size(); i++) {
-        const auto& output = outputs[i];
-        if (!output && !output.error().what.empty()) print_to_stderr("omxsup: {}\n", output.error().what);
-        if (output && !(options.all && options.json)) fmt::print("{}", *output);
+    for (const auto& [member, output] : *outcomes) {
+        if (output && !prints_list) fmt::print("{}", *output);
         auto error = output || output.error().what.empty() ? "it has failed" : output.error().what;
         items.append(output ? Json::parse(output->substr(0, output->find('\n')))
-                            : Json::object({{"name", members[i].name}, {"error", error}}));
+                            : Json::object({{"name", member}, {"error", error}}));
     }
-    if (options.all && options.json) fmt::print("{}", items.lines());
-    return std::ranges::all_of(outputs, [](auto& output) { return output.has_value(); }) ? Status() : fail("");
+    if (prints_list) fmt::print("{}", items.lines());
+    return std::ranges::all_of(*outcomes, [](auto& each) { return each.output.has_value(); }) ? Status() : fail("");
 }
 
 }  // namespace omx

@@ -22,11 +22,27 @@ struct TopOptions {
 };
 int top_main(const TopOptions&);
 
+struct NodeChoice {
+    std::string node;  // A member, instead of this machine.
+    bool all = false, system = false;
+
+    [[nodiscard]] bool is_local() const { return node.empty() && !all; }
+};
+
+// `omxsup ps --guests`.
+struct GuestsOptions {
+    bool json = false;
+    NodeChoice where;
+};
+int guests_main(const GuestsOptions&);
+
+// What a node's gate runs for the holder of the cluster key.
+int order_main(const std::string& verb);
+
 struct CtlOptions {
     std::string verb = "status";
     bool json = false;
-    std::string node;  // A member, instead of this machine.
-    bool all = false;
+    NodeChoice where;
 };
 int ctl_main(const CtlOptions&);
 struct NodeStatus;
@@ -50,7 +66,7 @@ struct EventsOptions {
 };
 int events_main(const EventsOptions&);
 
-// Prints the words, with :pid and :place replaced by what there is.
+// Prints the words, with :pid, :place and :member replaced by what there is.
 int complete_main(const std::vector<std::string>& words);
 
 }  // namespace omx

@@ -201,7 +201,8 @@ private:
     double next_sample_ = 0;
 };
 
-void print_json(const TopSample& sample) {
+void print_json(TopSample sample) {
+    add_versions(sample.nodes);
     auto json = Json::object({{"node", sample.status ? json_of(*sample.status) : Json()},
                               {"nodes", json_of(sample.nodes)},
                               {"processes", json_of(sample.processes)}});

@@ -127,7 +127,8 @@ private:
                                          measure(), measure(), "text"},
                                    ClaimVerdict{some_move(), true},
                                    ClaimVerdict{some_move(), coin()},
-                                   Settlement{random_() % 4, coin()}};
+                                   Settlement{random_() % 4, coin()},
+                                   VersionNote{"0.4.0", coin()}};
         return bodies[random_() % std::size(bodies)];
     }
 

@@ -9,6 +9,7 @@
 #include "protocol/security/handshakes.h"
 #include "protocol/security/hex.h"
 #include "protocol/security/voucher.h"
+#include "supervisor/admin/member_change.h"
 
 using namespace omx;
 
@@ -72,6 +73,9 @@ void fuzz(double seconds, uint64_t seed) {
         if (auto changed = from_hex<AdminRequest>(damaged(to_hex(order), random)))
             require(to_bytes(*changed) == to_bytes(order) || !changed->is_from(cluster.public_key(), {5}),
                     "a changed order is accepted");
+        from_hex<SshChangeRequest>(damaged(to_hex(SshChangeRequest{}), random));
+        if (auto guest = from_hex<GuestRow>(damaged(to_hex(GuestRow{.owner = "ann@lab1", .command = "make"}), random)))
+            require(printable(guest->command) == guest->command, "a guest's command is unfit for a terminal");
         from_hex<JoinRequest>(damaged(to_hex(JoinRequest{{}, "name"}), random));
     }
 }

@@ -32,11 +32,11 @@ FLAGS = {
     "attach": "--to --on --local-node --family --grace --insecure --allow-richer-cpus --recover --name",
     "doctor": "--json",
     "syscalls": "--json --markdown",
-    "ps": "--json -l --long --guests",
+    "ps": "--json -l --long --guests --node --all --system",
     "migrate": "--to --on --insecure --allow-richer-cpus",
     "detach": "",
     "top": "--once --json --sort --filter",
-    "ctl": "--json --node --all",
+    "ctl": "--json --node --all --system",
     "lock": "",
     "unlock": "",
     "mount": "-f --foreground -u --unmount",
@@ -45,6 +45,11 @@ FLAGS = {
     "checkpoint": "--json",
     "jobs": "-a --all --json",
     "cancel": "--kill-after",
+}
+CLUSTER_FLAGS = {
+    "init": "--name --listen --no-start", "add": "--restart --force --submit-only", "upgrade": "", "start": "",
+    "stop": "--end-guests", "logs": "-f --follow", "token": "--name --submit-only", "list": "--json",
+    "remove": "--drain --force", "leave": "--force", "destroy": "--force --end-guests",
 }
 # These are not in --help, but docs/admin/kernels.md and docs/internals/debugging.md name them.
 FALLBACKS = ("procmap-query,sync-wake-up,waitid,cache,userfaultfd,big-pages,lent-memory,write-tracking,precopy,rooms,"
@@ -61,8 +66,10 @@ FINDING = typed(str, "what state detail remedy")
 PS_ROW = (typed(int, "pid since_ms moves cpu_ms resident_bytes calls calls_s uid checkpoint_bytes recoveries")
           | typed(str, "place why program user state recover protection exposed_by command job job_name")
           | {"locked": bool})
-NODE_ROW = (typed(str, "name address why") | typed(bool, "home usable") | typed(int, "cpus free_bytes guests age_ms")
-            | typed(float, "speed load outside_load") | {"total_bytes": int})
+NODE_ROW = (typed(str, "name address why version") | typed(bool, "home usable")
+            | typed(int, "cpus free_bytes total_bytes guests age_ms") | typed(float, "speed load outside_load"))
+GUEST_ROW = typed(int, "pid home_pid cpu_ms resident_bytes") | typed(str, "owner program command node")
+MEMBER_ROW = typed(str, "name key role login") | typed(bool, "home removed")
 WHY = (typed(int, "pid calls_s memory_bytes") | typed(str, "program place why") | typed(float, "runnable cpu")
        | typed(list, "moves_with passed_over") | {"balanced": bool})
 WHY_NODE = typed(str, "node why") | typed(float, "gain_s cost_s")
@@ -171,6 +178,21 @@ def case_interface_of_help_and_usage(ctx):
     for line in ("unknown", "run", "run --unknown true", "run --home --local-node true", "run --limit unknown=1 true",
                  "migrate 1", "detach one", "syscalls --json --markdown"):
         script.fails(*line.split())
+
+
+def case_interface_of_cluster_commands(ctx):
+    script = Script(ctx)
+    for command, known in CLUSTER_FLAGS.items():
+        spellings = re.findall(r"^  (-[a-z,-]+)", script.call("cluster", command, "--help")[0], re.MULTILINE)
+        flags = set(",".join(spellings).split(",")) - {"-h", "--help"}
+        ctx.expect(flags == {"--system", *known.split()}, f"cluster {command} has {flags}")
+    for line in "ps --all", "ps --node one", "ps --guests --all --node one", "cluster destroy", "cluster stop nobody":
+        script.fails(*line.split())
+    script.has(json.loads(script.call("cluster", "list", "--json")[0])[0], MEMBER_ROW)
+    job = script.job("--on", script.node("alpha").address)
+    for options in [], ["--all"]:
+        script.has(json.loads(script.call("ps", "--guests", "--json", *options)[0])[0], GUEST_ROW)
+    script.ends(job, 7, given=b"\n")
 
 
 def case_interface_of_syscalls(ctx):

@@ -51,6 +51,7 @@ busy_cases = '''
 # Cases that spend nearly all of their time waiting for a time-out.
 waiting_cases = '''
   an_idle_job_gives_its_large_pipes_back
+  a_sleeping_home_does_not_stall_an_upgrade a_stop_ends_the_guest_of_a_sleeping_home_only_with_consent
   a_node_keeps_the_guests_of_a_silent_home a_node_with_a_new_address_keeps_its_guests
   a_guest_that_must_come_home_waits_for_room a_guest_with_no_place_is_ended_with_the_reason
   a_node_that_is_slow_to_answer_is_reconnected open_files_and_locks_outlast_an_outage_of_the_mount

@@ -57,7 +57,8 @@ std::vector<Datagram> largest_datagrams() {
             largest(GossipReply{3, entries(kMaxGossipEntries)}),
             largest(Claim{4, true, kMaxClaimDemand, 2, 3, 4, true, 5, 6, std::string(kMaxClaimTextBytes, 't')}),
             largest(ClaimVerdict{5, true}),
-            largest(Settlement{6, true})};
+            largest(Settlement{6, true}),
+            largest(VersionNote{std::string(kMaxVersionBytes, '1'), true})};
 }
 
 std::vector<DaemonMessage> daemon_messages() {

@@ -114,3 +114,16 @@ TEST_CASE_FIXTURE(SealedNetwork, "revocations spread with any datagram, but only
     say(1, 2, "still a member");
     CHECK(daemons[2].heard == Heard{"before", "still a member"});
 }
+
+TEST_CASE_FIXTURE(SealedNetwork, "a removed member gets its own revocation and nothing else, and then falls silent") {
+    daemons[1].seal->add_revocations(
+        std::array{Revocation::make(cluster, PublicKey{9}), Revocation::make(cluster, daemons[3].member)});
+    say(3, 1, "still here");
+    CHECK(daemons[1].heard.empty());
+    CHECK(daemons[3].revocations == 1);
+    auto sent = record.size();
+    say(3, 2, "anybody?");
+    CHECK(record.size() == sent);
+    for (int replay = 0; replay < 1000; replay++) daemons[1].seal->open(record.front().bytes, {.port = 3}, now);
+    CHECK(static_cast<double>(queue.size()) <= GossipSeal::kRemovedPerSecond);
+}

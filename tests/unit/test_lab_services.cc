@@ -1,15 +1,22 @@
 // The parts that keep a node in order on a shared machine: its log, its unit, its CPU time, and a silent home.
 #include <doctest/doctest.h>
+#include <poll.h>
 #include <unistd.h>
 
 #include <fstream>
 
+#include "policy/rules/node_rules.h"
 #include "protocol/security/key_store.h"
+#include "protocol/transport/link.h"
 #include "remote/admin/log_file.h"
+#include "remote/admin/log_follower.h"
 #include "remote/calls/reliable_notifications.h"
+#include "remote/cluster/peer_versions.h"
 #include "remote/limits/cpu_quota.h"
 #include "remote/limits/guest_throttle.h"
 #include "remote/session/absent_home.h"
+#include "supervisor/admin/drain_watch.h"
+#include "supervisor/admin/link_traffic.h"
 #include "supervisor/admin/systemd_unit.h"
 #include "tests/unit/recording.h"
 
@@ -37,13 +44,105 @@ TEST_CASE("a log has time stamps, keeps the newest lines, and stays within two f
         log.append("half ", 0);
         log.append(fmt::format("of run {}\n", run), 40L * 86400);
     }
-    auto text = LogFile(path).read();
+    auto text = LogFollower(path).read();
     CHECK((text.starts_with("1970-02-") && text.contains(" half of run 0\n1970-02-") &&
            text.ends_with(" half of run 1\n")));
     LogFile log(path);
     for (int line = 0; line < 5000; line++) log.append(fmt::format("{:1000}\n", line), 0);
-    text = log.read();
+    text = LogFollower(path).read();
     CHECK((text.size() > LogFile::kMaxBytes && text.size() <= 2 * LogFile::kMaxBytes && text.ends_with(" 4999\n")));
+}
+
+TEST_CASE("a follower gets each line of a log once, across rotations") {
+    ScratchDirectory scratch;
+    auto path = scratch.path / "node.log";
+    LogFile log(path);
+    LogFollower follower(path);
+    CHECK(follower.read().empty());
+    int misses = 0;
+    for (int line = 0; line < 3000; line++) {
+        log.append(fmt::format("{:1000}\n", line), 0);
+        auto text = follower.await_more(-1) ? follower.read() : "";
+        misses += !text.ends_with(fmt::format(" {}\n", line)) || std::ranges::count(text, '\n') != 1;
+    }
+    CHECK(misses == 0);
+    std::ofstream(path) << "cut\x1b\nhalf";
+    CHECK(follower.read() == "cut?\n");
+    std::ofstream(path, std::ios::app) << " a line\n";
+    CHECK(follower.read() == "half a line\n");
+}
+
+TEST_CASE("a member is found by the host of its login") {
+    ScratchDirectory scratch;
+    KeyStore store(scratch.path);
+    uint8_t key = 0;
+    for (const char* place : {"ssh://ws2", "ann@Lab:2222", "ssh://root@[fd00::1]:22", "bob@lab"})
+        REQUIRE(store.save_login({++key}, place));
+    using Keys = std::set<PublicKey>;
+    for (const char* alias : {"ws2", "WS2", "ssh://ws2"}) CHECK(store.members_added_as(alias) == Keys{PublicKey{1}});
+    CHECK(store.members_added_as("lab") == Keys{PublicKey{2}, PublicKey{4}});
+    CHECK(store.members_added_as("bob@lab") == Keys{PublicKey{4}});
+    CHECK(store.members_added_as("fd00::1") == Keys{PublicKey{3}});
+    for (const char* other : {"", "ws", "ann", "2222"}) CHECK(store.members_added_as(other).empty());
+}
+
+TEST_CASE("a drain goes on while guests leave or their memory travels") {
+    constexpr double kQuietS = DrainWatch::kQuietS;
+    std::vector<GuestRow> guests{{.owner = "lap", .program = "make", .resident_bytes = 1 << 30},
+                                 {.owner = "lap", .program = "cc1"},
+                                 {.owner = "ann@desk", .program = "R"}};
+    CHECK(guests_by_owner(guests) == "1 of ann@desk (R), 2 of lap (make)");
+    DrainWatch watch;
+    CHECK_FALSE(watch.has_stalled(guests, 0, 1000));
+    CHECK(watch.has_stalled(guests, 5000, 1000 + kQuietS));
+    guests.pop_back();
+    CHECK_FALSE(watch.has_stalled(guests, 5000, 1000 + kQuietS));
+    CHECK_FALSE(watch.has_stalled(guests, 1 << 20, 1000 + 5 * kQuietS));
+    SUBCASE("a closed connection is no traffic") { CHECK(watch.has_stalled(guests, 0, 1000 + 6 * kQuietS)); }
+    SUBCASE("traffic that does not end is no migration") { CHECK(watch.has_stalled(guests, 1ULL << 40, 9000)); }
+}
+
+TEST_CASE("the traffic of a port is counted") {
+    auto address = Address::parse("127.0.0.1:0").value();
+    auto listener = listen_on(address).value();
+    address = bound_address(listener.get(), address);
+    auto client = connect_to(address, 5000).value();
+    UniqueFd server(accept4(listener.get(), nullptr, nullptr, SOCK_CLOEXEC));
+    auto before = bytes_through_port(address.port);
+    REQUIRE(write(client.get(), "1234567", 7) == 7);
+    pollfd readable{server.get(), POLLIN, 0};
+    REQUIRE(poll(&readable, 1, -1) == 1);
+    CHECK(bytes_through_port(address.port) == before + 7);
+}
+
+TEST_CASE("a daemon asks a peer for its version until it answers, ever more seldom") {
+    std::vector<VersionNote> sent;
+    Membership membership(1, 1, [](auto&, auto) {}, [](auto&) { return NodeFit(); });
+    PeerVersions versions("0.4.0", membership, [&](auto&, auto body) { sent.push_back(std::get<VersionNote>(body)); });
+    auto hear = [&](NodeId sender, Datagram::Body body, double now) {
+        Datagram datagram{.sender = sender, .body = std::move(body)};
+        membership.receive(datagram, {.port = 9}, now);
+        versions.receive(datagram, {.port = 9}, now);
+    };
+    for (int second = 0; second < 1000; second++) hear(2, GossipProbe{}, second);
+    CHECK(sent.size() == 10);
+    CHECK(versions.list().nodes.size() == 1);
+    sent.clear();
+    hear(3, VersionNote{"0.5.0", true}, 1000);
+    hear(3, GossipProbe{}, 5000);
+    CHECK((sent.size() == 1 && sent[0].version == "0.4.0" && !sent[0].asks));
+    CHECK(versions.list().nodes.at(1).version == "0.5.0");
+    hear(4, GossipProbe{}, 5001);
+    CHECK(versions.list().nodes.size() == 1);
+}
+
+TEST_CASE("only the administrator's policy names expellers") {
+    Policy policy;
+    policy.user.node.settings = {{.key = "expellers", .words = {"*"}}};
+    CHECK_FALSE(may_expel(policy, 1000, "ann"));
+    policy.admin.node.settings = {{.key = "expellers", .words = {"ann", "1001", "stud*"}}};
+    CHECK((may_expel(policy, 1000, "ann") && may_expel(policy, 1001, "bob") && may_expel(policy, 1002, "student")));
+    CHECK_FALSE(may_expel(policy, 1003, "anna"));
 }
 
 TEST_CASE("the stored login of a member is read as recorded, and replaced") {

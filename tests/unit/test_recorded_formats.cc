@@ -7,6 +7,7 @@
 #include "protocol/security/admin_request.h"
 #include "protocol/security/gossip_seal.h"
 #include "protocol/security/voucher.h"
+#include "supervisor/admin/member_change.h"
 #include "tests/unit/filled_message.h"
 #include "tests/unit/recording.h"
 
@@ -66,6 +67,14 @@ TEST_CASE("what members say to a gate is as it was recorded") {
     recording.check_bytes("voucher-request", to_bytes(filled_message<VoucherRequest>()));
     recording.check_bytes("voucher-answer", to_bytes(filled_message<VoucherAnswer>()));
     recording.check_bytes("order", to_bytes(AdminRequest::make({"expel", true}, fixed_key(1), {5})));
+    CHECK(recording.is_used_up());
+}
+
+TEST_CASE("what commands and members' machines exchange is as it was recorded") {
+    Recording recording("member-changes-v1.txt");
+    SshChangeRequest request{.member = {7}, .change = {NodeChange::Action::leave, StuckGuests::end}};
+    recording.check_bytes("ssh-request", to_bytes(request));
+    recording.check_bytes("guest", to_bytes(filled_message<GuestRow>()));
     CHECK(recording.is_used_up());
 }
 
