@@ -115,7 +115,7 @@ std::string job_in_full(const ShownJob& shown) {
                                user, job.home, identity.pid.value));
     add("State", fmt::format("{} {} {}{}", job.state, now ? "for" : "after",
                              as_duration(static_cast<double>(job.elapsed_ms) / 1000),
-                             job.wait_status ? "; the command ended with " + end_of_command(*job.wait_status) : ""));
+                             job.wait_status ? fmt::format(" ({})", end_of_command(*job.wait_status)) : ""));
     if (now) {
         add("Now", fmt::format("{} running, {} waiting, {:.1f} CPUs in use on {}", count_of_processes(now->running),
                                now->waiting, now->cpus, fmt::join(now->places, ", ")));
