@@ -10,7 +10,7 @@ subdir('tiers')
 # The tests run Debian's Python as a guest, and a version manager's wrapper would add a quarter of a second to each.
 python = find_program('/usr/bin/python3', 'python3')
 
-everything = [protocol_dep, loader_dep, policy_dep, remote_dep, supervisor_dep, cli_dep, threads_dep]
+everything = [protocol_dep, loader_dep, policy_dep, remote_dep, supervisor_dep, cli_dep, threads_dep, curses_dep, fuse_dep]
 
 # doctest's own code needs its header in another form than the precompiled one. The tests are not optimised, which saves
 # compile time; the libraries that they test are.
