@@ -70,7 +70,7 @@ void GossipSeal::seal(const UdpAddress& to, uint64_t run, Kind kind, View payloa
 }
 
 void GossipSeal::send(const UdpAddress& to, View payload) {
-    if (revocation_of(credential_)) return;
+    if (const auto* own = revocation_of(credential_); own && own->is_from(cluster_)) return;
     if (routes_.size() >= kMaxPeers) routes_.clear();
     auto& route = routes_[to];
     route.last.assign(payload.begin(), payload.end());

@@ -12,6 +12,7 @@
 #include "remote/admin/log_follower.h"
 #include "remote/calls/reliable_notifications.h"
 #include "remote/cluster/peer_versions.h"
+#include "remote/daemon/listening.h"
 #include "remote/limits/cpu_quota.h"
 #include "remote/limits/guest_throttle.h"
 #include "remote/session/absent_home.h"
