@@ -83,7 +83,7 @@ supervisor_sources = [
   'summary/cpu_chart.cc', 'summary/cpu_history.cc', 'summary/host_labels.cc', 'summary/job_summary.cc',
   'summary/stay_bars.cc', 'summary/stay_log.cc', 'summary/svg_text.cc', 'summary/timeline.cc',
   'summary/timeline_frame.cc',
-  'control/job_inheritance.cc',
+  'control/job_inheritance.cc', 'control/starting_jobs.cc',
   'accounting/job_identity.cc', 'accounting/job_tally.cc', 'history/job_history.cc', 'history/job_record.cc', 'summary/job_account.cc',
   'job/job.cc', 'job/job_group.cc', 'job/job_listens.cc', 'job/supervise.cc',
   'ssh/ssh_command.cc', 'ssh/ssh_session.cc', 'ssh/tunnel.cc',

@@ -6,6 +6,7 @@
 #include <sstream>
 
 #include "loader/os/process_locks.h"
+#include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
 
 namespace omx {
@@ -52,6 +53,13 @@ JobIdentity JobIdentity::create(std::string name, std::string command, HomePid p
             .monotonic_ms = monotonic_now_ms()};
 }
 
+JobIdentity JobIdentity::around(const KnownProcess& process) {
+    auto job = create("", command_line_at_home(process.pid), process.pid);
+    auto age = process.age_ms();
+    for (auto* time : {&job.started_ms, &job.monotonic_ms}) *time -= std::min(*time, age);
+    return job;
+}
+
 uint64_t JobIdentity::age_ms() const { return std::max(monotonic_now_ms(), monotonic_ms) - monotonic_ms; }
 
 std::string as_command_line(std::span<const std::string> words) {
@@ -66,9 +74,11 @@ std::string as_command_line(std::span<const std::string> words) {
     return printable(line.substr(0, end)) + "...";
 }
 
-// A deputy keeps the arguments of its guest.
+// A deputy keeps the arguments of its guest. A main thread that has exited does not show them.
 std::string command_line_at_home(HomePid pid) {
     auto text = read_unless_locked(HomeTid(pid.value), "cmdline");
+    for (auto tid : text.empty() ? tasks_of(pid) : std::vector<HomeTid>())
+        if (text.empty() && tid.value != pid.value) text = read_unless_locked(tid, "cmdline");
     text.erase(text.find_last_not_of('\0') + 1);
     std::istringstream stream(text);
     std::vector<std::string> words;

@@ -4,6 +4,7 @@
 
 #include "protocol/base/types.h"
 #include "protocol/cluster/codec.h"
+#include "supervisor/accounting/job_tally.h"
 
 namespace omx {
 
@@ -16,6 +17,8 @@ struct JobIdentity {
 
     // A job that begins now.
     static JobIdentity create(std::string name, std::string command, HomePid);
+    // For a job of which only its command's process is known.
+    static JobIdentity around(const KnownProcess&);
     [[nodiscard]] uint64_t age_ms() const;
     [[nodiscard]] const std::string& label() const { return name.empty() ? id : name; }
 };

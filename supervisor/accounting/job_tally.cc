@@ -29,6 +29,10 @@ uint64_t ticks_since_boot() {
     return static_cast<uint64_t>(now.tv_sec * per_second + now.tv_nsec * per_second / 1'000'000'000);
 }
 
+uint64_t KnownProcess::age_ms() const {
+    return (std::max(ticks_since_boot(), started) - started) * 1000 / static_cast<uint64_t>(sysconf(_SC_CLK_TCK));
+}
+
 bool JobTally::add(const JobEvent& event) {
     using enum JobEvent::Kind;
     switch (event.kind) {

@@ -15,6 +15,7 @@ struct KnownProcess {
     // Empty if it has ended.
     static std::optional<KnownProcess> of(HomePid);
     [[nodiscard]] bool is_alive() const { return of(pid) == *this; }
+    [[nodiscard]] uint64_t age_ms() const;
     bool operator==(const KnownProcess&) const = default;
 };
 
@@ -29,7 +30,7 @@ struct JobEvent {
         cancelled,
         killed,    // It is cancelled, and each process that a supervisor has or gets is to be killed.
         untraced,  // The process goes on without a supervisor, and is still the job's.
-        detached,  // A user has taken the process out of the job.
+        detached,  // A user has taken the process out of the job, or it is a child from before the job.
     };
     Kind kind{};
     uint64_t value = 0;

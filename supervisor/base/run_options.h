@@ -23,7 +23,8 @@ struct RunOptions : JobOptions {
     std::optional<std::string> trace;     // a file, or "": to stderr as it happens
     std::optional<std::string> timeline;  // A file.
     std::string name;                     // By --name.
-    std::optional<JobIdentity> joins;     // For a job's further supervisors.
+    std::optional<JobIdentity> identity;  // Empty: its supervisor makes one for `subject`.
+    bool is_trial = false;                // omxsup runs it for itself, so it gets no record.
     bool prints_summary = false;
     bool logs_stays = false;           // For one of those two, which may be the leader's.
     uint64_t task_memory_bytes = 0;    // 0: not given.

@@ -81,10 +81,8 @@ JobIdentity guess_identity(pid_t leader, const std::set<pid_t>& supervisors, con
         if (auto each = supervisors.contains(row.supervisor) ? KnownProcess::of(pid) : std::nullopt)
             if (!oldest || each->started < oldest->started) oldest = each;
     if (!oldest) return {};
-    auto identity = JobIdentity::create("", command_line_at_home(oldest->pid), oldest->pid);
+    auto identity = JobIdentity::around(*oldest);
     identity.id = fmt::format("sup-{}", leader);
-    auto age_ms = (std::max(ticks_since_boot(), oldest->started) - oldest->started) * 1000 / sysconf(_SC_CLK_TCK);
-    for (auto* time : {&identity.started_ms, &identity.monotonic_ms}) *time -= std::min(*time, age_ms);
     return identity;
 }
 

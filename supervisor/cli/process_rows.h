@@ -11,6 +11,7 @@ namespace omx {
 class Json;
 
 constexpr std::string_view kRunning = "running", kStopped = "stopped", kNotAnswering = "not answering";
+constexpr std::string_view kStarting = "starting";
 
 struct PsRow {
     PlacedFrame placed;

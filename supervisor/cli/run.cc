@@ -5,6 +5,7 @@
 // into a session of its own, is nobody's parent; it only traces.
 #include "supervisor/cli/run.h"
 
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -20,6 +21,8 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/base/stats_file.h"
+#include "supervisor/control/starting_jobs.h"
+#include "supervisor/history/job_history.h"
 #include "supervisor/host/report_file.h"
 #include "supervisor/job/supervise.h"
 #include "supervisor/rules/confinement.h"
@@ -168,9 +171,20 @@ Status check_outputs(const RunOptions& o) {
     return check_output("--timeline", o.timeline);
 }
 
+// Otherwise `omxsup jobs NAME` would tell of an earlier job.
+int record_failure(const RunOptions& o, const JobIdentity& identity, int status) {
+    JobTally tally;
+    tally.add({JobEvent::Kind::command_ended, static_cast<uint64_t>(W_EXITCODE(status, 0))});
+    if (auto history = JobHistory::of_user(); history && !o.is_trial && keeps_job_history(o.rules.policy))
+        std::ignore = history->add(JobRecord::of(identity, tally));
+    return status;
+}
+
 }  // namespace
 
 int run_main(const RunOptions& given) {
+    auto identity = JobIdentity::create(given.name, as_command_line(given.command), HomePid(getpid()));
+    auto sign = announce_start(identity);
     if (auto harmless = check_outputs(given); !harmless) return complain(harmless.error().what, kExitOurFailure);
     auto loaded = load_policy();
     if (loaded.has_unread_denials) return refuse_unconfined(loaded.mistake);
@@ -182,7 +196,8 @@ int run_main(const RunOptions& given) {
     pass_on_wide(o.rules.steering);
     o.rules.policy = std::move(loaded.policy);
     o.allows_richer_cpus |= o.rules.policy.allows_richer_cpus();
-    return start_job(o);
+    o.identity = identity;
+    return record_failure(o, identity, start_job(o));
 }
 
 }  // namespace omx

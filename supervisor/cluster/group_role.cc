@@ -1,5 +1,7 @@
 #include "supervisor/cluster/group_role.h"
 
+#include <sys/wait.h>
+
 #include <algorithm>
 
 #include "protocol/base/thread_time.h"
@@ -26,12 +28,20 @@ float threads_at_work(const DeputyProcess& p) {
     }));
 }
 
+// A child that is forked at home is in no table until its first stop, and its parent may have exited by then. With
+// __WCLONE the kernel counts all tracees, but none of this process's own children.
+bool traces_any_process() {
+    siginfo_t info{};
+    return waitid(P_ALL, 0, &info, WEXITED | WSTOPPED | WNOHANG | WNOWAIT | __WCLONE) == 0;
+}
+
 }  // namespace
 
 bool GroupRole::has_work() const {
     if (group_.has_unconfirmed()) return true;
     if (detacher_.may_end()) return false;
-    return !table_.processes().empty() || !residents_.empty() || !lent_.empty() || session_.silence().awaits_receipt();
+    return !table_.processes().empty() || !residents_.empty() || !lent_.empty() ||
+           session_.silence().awaits_receipt() || traces_any_process();
 }
 
 bool GroupRole::goes_on() {

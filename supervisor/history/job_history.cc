@@ -69,18 +69,19 @@ bool keeps_job_history(const Policy& policy) {
 
 Result<JobHistory> JobHistory::of_user() {
     const char *state = std::getenv("XDG_STATE_HOME"), *home = std::getenv("HOME");
-    if (state && *state == '/') return JobHistory(state, "omxsup/jobs");
-    if (home && *home == '/') return JobHistory(home, ".local/state/omxsup/jobs");
+    if (state && *state == '/') return JobHistory(state, "omxsup/jobs", true);
+    if (home && *home == '/') return JobHistory(home, ".local/state/omxsup/jobs", false);
     return fail("ended jobs are not recorded, because neither $XDG_STATE_HOME nor $HOME is set");
 }
 
 Status JobHistory::make_directory() const {
-    // A missing $XDG_STATE_HOME is made, but never inside another user's directory.
+    // A missing $XDG_STATE_HOME is made, but nothing inside another user's directory, as under sudo.
     auto existing = base_;
-    while (access(existing.c_str(), F_OK) != 0 && existing.has_relative_path()) existing = existing.parent_path();
+    while (may_make_base_ && access(existing.c_str(), F_OK) != 0 && existing.has_relative_path())
+        existing = existing.parent_path();
     struct stat about{};
     bool is_for_all = existing != base_ && stat(existing.c_str(), &about) == 0 && (about.st_mode & S_ISVTX);
-    if (!is_for_all && !is_own_directory(existing)) return fail(existing.string() + " belongs to another user");
+    if (!is_for_all && !is_own_directory(existing)) return fail(existing.string() + " is not a directory of yours");
     std::filesystem::path made;
     for (const auto& part : directory_) mkdir((made /= part).c_str(), S_IRWXU);
     return is_own_directory(directory_) ? Status() : fail(directory_.string() + " is not a directory of yours");
@@ -98,7 +99,7 @@ std::vector<std::string> JobHistory::file_names() const {
 Status JobHistory::add(const JobRecord& job) const {
     if (!is_own_directory(directory_)) OMX_TRY(make_directory());
     auto names = file_names();
-    for (size_t i = 0; i + most_jobs_ <= names.size(); i++) unlink((directory_ / names[i]).c_str());
+    for (size_t i = 0; i + kMaxJobs <= names.size(); i++) unlink((directory_ / names[i]).c_str());
     auto path =
         directory_ / fmt::format("{:0{}}-{}", job.identity.started_ms + job.elapsed_ms, kTimeDigits, job.identity.id);
     auto unfinished = path.string().append(kUnfinishedSuffix), failure = "can't write " + path.string();

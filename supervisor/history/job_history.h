@@ -22,9 +22,6 @@ public:
 
     // Below $XDG_STATE_HOME or ~/.local/state. It fails if neither is set.
     static Result<JobHistory> of_user();
-    // It writes only if `base` is the user's own, as it is not under sudo.
-    JobHistory(std::filesystem::path base, const std::filesystem::path& below, size_t most_jobs = kMaxJobs)
-        : base_(std::move(base)), directory_(base_ / below), most_jobs_(most_jobs) {}
 
     // Deletes the oldest jobs beyond the limit. After a failure no part of the record is left.
     Status add(const JobRecord&) const;
@@ -34,11 +31,13 @@ public:
     [[nodiscard]] Records read() const;
 
 private:
+    JobHistory(std::filesystem::path base, const char* below, bool may_make_base)
+        : base_(std::move(base)), directory_(base_ / below), may_make_base_(may_make_base) {}
     [[nodiscard]] Status make_directory() const;
     [[nodiscard]] std::vector<std::string> file_names() const;
 
     std::filesystem::path base_, directory_;
-    size_t most_jobs_;
+    bool may_make_base_;
 };
 
 }  // namespace omx

@@ -48,6 +48,7 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
         if (held.runs) stays_.begin(p);
         held.handover_lock.reset();
     }
+    account_.note_older_children();
     setup_.is_bound_to_node = setup_.daemon.empty();
     if (!setup_.daemon.empty()) balancing_.start_balancing(setup_.daemon);
 }

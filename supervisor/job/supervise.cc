@@ -195,7 +195,6 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
     auto held = is_waited_for ? hold(node->features) : std::vector<HeldProcess>();
     if (!held) return tell(held.error().what);
     auto command = held->empty() ? starter : held->front().pid;
-    auto command_line = o.subject.value ? command_line_at_home(o.subject) : as_command_line(o.command);
     JobSetup setup{.held = std::move(*held),
                    .node_name = node->host,
                    .node_address = o.node,
@@ -218,8 +217,9 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
                    .prints_summary = o.prints_summary,
                    .timeline_file = std::move(d.timeline),
                    .task_memory_bytes = o.task_memory_bytes,
-                   .identity = o.joins ? *o.joins : JobIdentity::create(o.name, std::move(command_line), command),
-                   .founds_job = !o.joins};
+                   .identity = o.identity ? *o.identity : JobIdentity::create(o.name, command_line_at_home(command), command),
+                   .founds_job = is_waited_for,
+                   .is_trial = o.is_trial};
     setup.options() = o;
     Job job(std::move(setup), std::move(group), **loop, link);
     if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more
@@ -354,7 +354,7 @@ int member_main() {
     become_supervisor({&d.stats, &d.trace, &d.messages, &d.tie, &d.timeline, &group.table, &group.door, &group.channel});
     inherit_served_settings(order->settings);
     trust_other_users(order->node.trusts_other_users);
-    RunOptions o{.where = RunOptions::Where::on, .node = order->node.address, .joins = order->identity, .logs_stays = order->logs_stays,
+    RunOptions o{.where = RunOptions::Where::on, .node = order->node.address, .identity = order->identity, .logs_stays = order->logs_stays,
                  .command = {order->command_line}, .balancing = {.daemon = order->daemon}};
     o.options() = order->options;
     o.rules.steering.is_wide = order->is_wide;

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
 #include "supervisor/base/job_setup.h"
@@ -67,6 +68,14 @@ JobAccount::JobAccount(const JobSetup& setup, Control& control, ProcessTable& ta
     if (setup.founds_job) command_.reset(static_cast<int>(syscall(SYS_pidfd_open, setup.identity.pid.value, 0)));
 }
 
+// An example is the `tee` of `omxsup run ... > >(tee log)`, which the job's SIGTERM handlers may still need.
+void JobAccount::note_older_children() {
+    for (const auto& held : setup_.held)
+        for (auto pid : children_of(held.pid))
+            if (auto child = table_.process(pid) ? std::nullopt : KnownProcess::of(pid))
+                report_.note({JobEvent::Kind::detached, 0, *child});
+}
+
 bool JobAccount::answers(uint64_t client, const AskFrame& ask) {
     // If the detach fails, the process is still listed, and that counts for more.
     if (auto process = ask.wish == Wish::detach && control_.is_owner(client) ? KnownProcess::of(ask.pid) : std::nullopt)
@@ -87,7 +96,7 @@ bool JobAccount::answers(uint64_t client, const AskFrame& ask) {
 
 void JobAccount::record() {
     auto history = JobHistory::of_user();
-    if (!setup_.founds_job || !history || !keeps_job_history(policy_.rules().policy)) return;
+    if (!setup_.founds_job || setup_.is_trial || !history || !keeps_job_history(policy_.rules().policy)) return;
     const auto& summary = stays_.close();
     auto job = JobRecord::of(setup_.identity, report_.tally());
     if (!job.wait_status && has_exited(command_)) {

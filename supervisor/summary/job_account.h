@@ -25,6 +25,8 @@ public:
     JobAccount(const JobSetup& setup, Control& control, ProcessTable& table, JobReport& report, JobPolicy& policy,
                StayLog& stays, std::function<bool(HomePid)> is_waiting);
 
+    // Before the job begins.
+    void note_older_children();
     // Returns false if the request still needs the answer of the ControlServer.
     bool answers(uint64_t client, const AskFrame&);
     // The supervisor is about to exit. Only the job's first one writes.

@@ -123,10 +123,17 @@ void StayLog::describe(JobStatus& status) {
     so_far.add_totals(summary_.totals());
     for (const auto& [pid, stay] : open_) {
         auto* p = table_.process(pid);
-        if (p && stay.node.empty()) so_far.add(up_to_now(*p, stay));
-        if (p && !stay.node.empty())
-            status.guests.push_back({pid, stay.cpu_s, p->calls - std::min(p->calls, stay.calls)});
+        if (!p) continue;
+        auto used = up_to_now(*p, stay);
+        note_peak(*p, used);
+        if (stay.node.empty()) {
+            so_far.add(used);
+        } else {
+            status.guests.push_back({pid, stay.cpu_s, used.calls});
+            ask_for_peak(pid);
+        }
     }
+    status.tally = report_.tally();
     status.totals = so_far.totals();
     status.node_cpus = setup_.node_cpus;
 }
@@ -187,11 +194,22 @@ void StayLog::ask_node() {
     for (const auto& [pid, stay] : open_) {
         if (stay.node.empty()) continue;
         if (!next_sample_.is_set()) next_sample_.ring_in(node_pause(setup_));
+        ask_for_peak(pid);
         queries_.ask_cpu_time(pid, [this, guest = pid, began = stay.began](double seconds) {
             if (auto open = open_.find(guest); open != open_.end() && open->second.began == began)
                 seen_cpu_s_[guest] = std::max(seen_cpu_s_[guest], static_cast<float>(seconds));
         });
     }
+}
+
+void StayLog::ask_for_peak(HomePid guest) {
+    queries_.ask(
+        {.task = HomeTid(guest.value), .file = ProcFile::status}, false, [this](std::optional<std::string> text) {
+            constexpr std::string_view kField = "\nVmHWM:";
+            if (auto at = text ? text->find(kField) : std::string::npos; text && at != std::string::npos)
+                report_.note(
+                    {JobEvent::Kind::peak_memory, std::strtoull(text->c_str() + at + kField.size(), nullptr, 10)});
+        });
 }
 
 void StayLog::flush() {

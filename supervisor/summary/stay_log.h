@@ -41,7 +41,7 @@ public:
     void on_thread_ending(DeputyThread&);
     // Only in the leader. It does nothing the second time.
     void write();
-    // Adds what its processes have used so far.
+    // Adds what its processes have used so far. The peaks of its guests come in time for the next question.
     void describe(JobStatus&);
     // Only in the leader, at the job's end.
     const JobSummary& close();
@@ -53,6 +53,7 @@ private:
     std::pair<std::string, Bottleneck> reason_for(Process&, const Stay&);
     void ask_balancer();
     void ask_node();
+    void ask_for_peak(HomePid);
 
     const JobSetup& setup_;
     Loop& loop_;

@@ -1,7 +1,9 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <charconv>
 #include <csignal>
+#include <thread>
 
 #include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
@@ -24,7 +26,8 @@ public:
     void tell_supervisors(JobRequest request) {
         std::vector<pid_t> all;
         for (const auto& job : jobs_)
-            for (const auto& each : job.supervisors) all.push_back(each.supervisor);
+            for (const auto& each : job.supervisors)
+                if (each.supervisor) all.push_back(each.supervisor);
         list_jobs(all, loop_, std::chrono::steady_clock::now() + kListingPatience, request);
     }
 
@@ -115,6 +118,15 @@ std::string why_not_running(const std::vector<RunningJob>& running, const std::s
     return fmt::format("job {} has ended already; `omxsup jobs {}` tells how", printable(word), job->identity.id);
 }
 
+// After `omxsup run ... &`, the shell's child may not have executed omxsup yet.
+bool is_new_process(const std::string& word) {
+    constexpr uint64_t kNewMs = 1000;
+    HomePid pid;
+    std::from_chars(word.data(), word.data() + word.size(), pid.value);
+    auto process = pid.value > 0 ? KnownProcess::of(pid) : std::nullopt;
+    return process && process->age_ms() < kNewMs;
+}
+
 // A slip in one word cancels nothing.
 Result<std::vector<RunningJob>> choose_jobs(const std::vector<RunningJob>& running,
                                             const std::vector<std::string>& words) {
@@ -140,8 +152,15 @@ int cancel_main(const CancelOptions& options) {
     constexpr double kKillPatienceS = 10;
     auto loop = Loop::make(LoopKind::epoll);
     if (!loop) return exit_status_after(loop.error());
-    auto asked = ticks_since_boot();
-    auto jobs = choose_jobs(running_jobs(**loop, JobRequest::identify), options.jobs);
+    uint64_t asked = 0;
+    Result<std::vector<RunningJob>> jobs;
+    for (bool may_ask_again = true; may_ask_again;) {
+        may_ask_again = std::ranges::any_of(options.jobs, is_new_process);
+        asked = ticks_since_boot();
+        jobs = choose_jobs(running_jobs(**loop, JobRequest::identify), options.jobs);
+        if (jobs) break;
+        if (may_ask_again) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    }
     if (!jobs) return exit_status_after(jobs.error());
     // A job may cancel itself, and its terminal or pipe may end with it.
     for (int signal : {SIGHUP, SIGPIPE}) std::signal(signal, SIG_IGN);

@@ -76,15 +76,16 @@ ShownJob shown_now(const RunningJob& job, const PsRows& earlier) {
     ShownJob shown{record_so_far(job), printable(Accounts::users().name_of(job.uid))};
     if (job.processes.empty()) return shown;
     shown.activity = activity_of(job, earlier);
-    bool is_stopped = std::ranges::all_of(job.processes, [](auto& each) { return each.second.state == kStopped; });
-    shown.record.state = !job.is_answering() ? kNotAnswering : is_stopped ? kStopped : kRunning;
+    auto state = job.processes.begin()->second.state;
+    bool is_common = std::ranges::all_of(job.processes, [&](auto& each) { return each.second.state == state; });
+    shown.record.state = !job.is_answering() ? kNotAnswering : is_common ? state : kRunning;
     return shown;
 }
 
-// The use of CPUs needs two listings.
+// The use of CPUs needs two listings, and so do the peaks of guests.
 std::vector<RunningJob> measure_jobs(Loop& loop, PsRows& earlier) {
     constexpr std::chrono::milliseconds kInterval{300};
-    auto jobs = running_jobs(loop, JobRequest::identify);
+    auto jobs = running_jobs(loop, JobRequest::describe);
     if (jobs.empty()) return jobs;
     for (auto& job : jobs) earlier.merge(job.processes);
     if (!earlier.empty() && std::ranges::all_of(jobs, &RunningJob::is_answering))

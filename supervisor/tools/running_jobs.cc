@@ -2,17 +2,41 @@
 
 #include <algorithm>
 
+#include "loader/os/cpu_usage.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/words.h"
+#include "supervisor/control/starting_jobs.h"
 
 namespace omx {
+namespace {
+
+using JobsById = std::map<std::pair<uid_t, std::string>, RunningJob>;
+
+// It gets the answer that a supervisor would give for an untraced command.
+void add_starting(const StartingJob& starting, JobsById& jobs) {
+    auto pid = starting.identity.pid;
+    auto process = KnownProcess::of(pid);
+    if (!process) return;
+    JobListing listing{.user = starting.user};
+    listing.job.tally.add({JobEvent::Kind::untraced, 0, *process});
+    for (auto each : children_of(pid))
+        if (auto child = KnownProcess::of(each)) listing.job.tally.add({JobEvent::Kind::detached, 0, *child});
+    PsRow row{.placed = {.pid = pid, .place = "home"}, .state = kStarting};
+    jobs[{starting.user, starting.identity.id}] = {starting.identity, starting.user, {listing}, {{pid, row}}};
+}
+
+}  // namespace
 
 bool RunningJob::is_answering() const { return std::ranges::none_of(supervisors, &JobListing::silent); }
 
 std::vector<RunningJob> running_jobs(Loop& loop, JobRequest request) {
     raise_limit_of_files();  // All supervisors are asked at once.
+    JobsById by_id;
+    // In this order, a job that begins meanwhile is not missed.
+    auto starting = starting_jobs();
     auto [rows, listings] = survey_jobs(loop, Listing::once, request);
-    std::map<std::pair<uid_t, std::string>, RunningJob> by_id;
+    for (const auto& job : starting)
+        if (!rows.contains(job.identity.pid) && (geteuid() == 0 || job.user == geteuid())) add_starting(job, by_id);
     std::map<pid_t, RunningJob*> by_supervisor;
     for (auto& listing : listings) {
         if (listing.job.identity.id.empty() || (geteuid() != 0 && listing.user != geteuid())) continue;

@@ -5,6 +5,7 @@ import pathlib
 import re
 import shutil
 import signal
+import socket
 import subprocess
 
 from context import read_line, state_of, supervisor_of, wait_until
@@ -205,6 +206,53 @@ def case_cancel_ends_untraced_processes_and_spares_detached_ones(ctx):
         os.kill(pid, signal.SIGKILL)
     for each in job, rescued, twin:
         script.ends(each, -signal.SIGTERM)
+
+
+def case_a_daemon_stays_in_its_job_when_its_parents_exit_at_once(ctx):
+    script = Script(ctx)
+    daemon = "import os, time\nos.fork() and os._exit(0)\n" + DAEMONIZES + "\nprint(os.getpid()); time.sleep(1000)"
+    # Whether a parent's exit or its child's first stop is seen first is a race.
+    for _ in range(20):
+        job = script.start("run", "--home", "--name=daemon", *PYTHON, daemon)
+        pids = pids_from(ctx, job, 1)
+        job.wait(ctx.stage.timeout_s)
+        script.call("cancel", "daemon")
+        expect_ended(ctx, pids)
+        script.ends(job, 0)
+
+
+def case_cancel_spares_a_child_that_is_older_than_the_job(ctx):
+    script = Script(ctx)
+    handler = "trap 'echo saved; exit 0' TERM; echo ready; sleep 1000 & wait"
+    job = script.start("run", "--local-node", "sh", "-c", handler, before=["bash", "-c", 'exec "$@" > >(cat)', "bash"])
+    script.says(job, "ready")
+    script.call("cancel", job.pid)
+    script.ends(job, 0, out="^saved$")
+
+
+def case_a_job_is_known_while_it_waits_for_its_node(ctx):
+    script = Script(ctx)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = "127.0.0.1:%d" % silent.getsockname()[1]
+        job = script.start("run", "--insecure", "--on", address, "--name=early one", "echo", "begun")
+        with silent.accept()[0]:
+            listed = [(each["pid"], each["name"], each["state"]) for each in jobs_of(script)]
+            ctx.expect(listed == [(job.pid, "early one", "starting")], f"the jobs are {listed}")
+            script.call("cancel", "early one")
+        script.ends(job, -signal.SIGTERM, out=r"\A\Z")
+    script.fails("run", "--on", address, "--name=refused", "true")
+    ctx.expect(jobs_of(script, "refused")["exit_status"] == 125, "a job that could not start has no record")
+    shell = ctx.start(["sh", "-c", '"$0" run --local-node sleep 1000 & "$0" cancel $!; wait $!', ctx.stage.omxsup])
+    script.ends(shell, 128 + signal.SIGTERM, out="is cancelled")
+
+
+def case_the_peak_of_a_running_job_outlasts_its_memory(ctx):
+    script = Script(ctx)
+    for place in "--home", "--local-node":
+        job = script.start("run", place, "--name=peak", *PYTHON, "b'x' * (99 << 20); print(); input()")
+        script.says(job, "")
+        wait_until(ctx, lambda: jobs_of(script, "peak")["peak_bytes"] > 99 << 20, f"the peak is missed with {place}")
+        script.ends(job, 0, given=b"\n")
 
 
 def case_a_job_can_cancel_itself(ctx):
