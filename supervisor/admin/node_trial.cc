@@ -77,7 +77,8 @@ Result<std::string> try_out_node(const std::string& address) {
     auto heard = await_gossip_from(address);
     if (!heard) return std::unexpected(heard.error());
     auto row = heard->value_or(NodeRow());
-    auto [has_run, output] = outcome_of({"/proc/self/exe", "run", "--allow-richer-cpus", "--on", address, "true"});
+    auto [has_run, output] =
+        outcome_of({"/proc/self/exe", "run", "--trial", "--allow-richer-cpus", "--on", address, "true"});
     if (row.needs_consent && has_run)
         return load_policy().policy.allows_richer_cpus()
                    ? ""

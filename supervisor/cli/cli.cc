@@ -162,6 +162,7 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
     add_patience_option(*run, p.run.patience_s);
     run->add_flag("--spread", p.run.spread)->group("");
     run->add_flag("--no-room", p.run.no_room)->group("");
+    run->add_flag("--trial", p.run.is_trial)->group("");
     return run;
 }
 
