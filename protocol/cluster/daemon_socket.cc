@@ -97,8 +97,8 @@ Result<UniqueFd> connect_to_daemon(const std::string& text) {
     if (!socket || connect(socket.get(), name->get(), name->size) < 0) {
         if (errno != ECONNREFUSED && errno != ENOENT) return fail_errno("can't reach the daemon at " + text);
         return fail(
-            "this machine is in no cluster: make one with `omxsup cluster init`, start a member's node with `omxsup "
-            "cluster start`, or set $OMXSUP_DAEMON to a node's socket");
+            "this machine is in no cluster, or its node is stopped: make a cluster with `omxsup cluster init`, start "
+            "the node with `omxsup cluster start`, or set $OMXSUP_DAEMON to its socket");
     }
     if (!is_trusted(socket.get()) && peer_uid(socket.get()).value_or(0) != system_account())
         return fail(fmt::format("the daemon at {} belongs to another user", text));

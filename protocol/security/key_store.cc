@@ -303,6 +303,9 @@ std::string KeyStore::login_of(const PublicKey& member) const {
 std::set<PublicKey> KeyStore::members_added_as(std::string_view alias) const {
     std::set<PublicKey> members;
     auto wanted = lower_case(without_ssh_scheme(alias));
+    // A name is never another's alias, even if its member is stopped or removed.
+    for (const auto& member : this->members().value_or(std::vector<Admission>()))
+        if (lower_case(member.name) == lower_case(alias)) return members;
     for (const auto& login : records_of<StoredLogin>(file("logins")).value_or(std::vector<StoredLogin>())) {
         auto place = lower_case(without_ssh_scheme(login.place));
         if (wanted == place || wanted == host_of_login(place)) members.insert(login.member);

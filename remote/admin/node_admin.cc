@@ -86,7 +86,7 @@ Status NodeAdmin::permits(std::string_view verb, uid_t user) const {
             fmt::format("only root and the account that runs the node may do that; to let you, root can put "
                         R"(expellers = ["{}"] under [node] in /etc/omxsup/policy.toml and run `omxsup ctl reload`)",
                         name));
-    if (verb == "noblock" && by_owner() == Closure::blocked)
+    if (verb == "noblock" && modes_.block && block_ == Closure::blocked)
         return fail("the administrator has blocked this node, so only root can open it again");
     return {};
 }
@@ -125,16 +125,22 @@ Status NodeAdmin::carry_out(std::string_view verb, std::optional<uid_t> user) {
                                                      {"quiet", &modes_.quiet},
                                                      {NodeCommand::kBlockAsUser, &modes_.block}};
     bool is_off = verb.starts_with("no");
-    auto found = switches.find(verb.substr(is_off ? 2 : 0));
-    if (found == switches.end()) return fail(fmt::format("the node does not know '{}': restart it", verb));
-    if (found->second == &modes_.block) {
-        bool is_users = user ? by_owner() != Closure::blocked : verb == NodeCommand::kBlockAsUser;
-        block_ = is_users ? Closure::blocked_by_user : Closure::blocked;
+    auto name = verb.substr(is_off ? 2 : 0);
+    auto found = switches.find(name);
+    if (name == "drain") {
+        drains_ = is_off ? std::max(drains_, 1U) - 1 : drains_ + 1;
+    } else if (found == switches.end()) {
+        return fail(fmt::format("the node does not know '{}': restart it", verb));
+    } else {
+        bool is_roots = user ? modes_.block && block_ == Closure::blocked : verb != NodeCommand::kBlockAsUser;
+        if (found->second == &modes_.block) block_ = is_roots ? Closure::blocked : Closure::blocked_by_user;
+        *found->second = !is_off;
     }
-    *found->second = !is_off;
+    // A command that was killed cannot end its drain.
+    if (verb == "noblock" && !user) drains_ = 0;
     node_log(user ? fmt::format("ctl {} by user {}", verb, *user) : fmt::format("ctl {}", verb));
     hooks_.publish(modes_, closure());
-    if (verb == "expel")
+    if (verb == "expel" || verb == "drain")
         for (const auto& job : hooks_.jobs()) hooks_.expel(job.session);
     return {};
 }

@@ -44,7 +44,7 @@ private:
     // For a user who is neither root nor the node's account.
     [[nodiscard]] Status permits(std::string_view verb, uid_t user) const;
     Status carry_out(std::string_view verb, std::optional<uid_t> user);
-    [[nodiscard]] Closure by_owner() const { return modes_.block ? block_ : by_rules_; }
+    [[nodiscard]] Closure by_owner() const { return modes_.block ? block_ : drains_ ? Closure::blocked : by_rules_; }
     [[nodiscard]] Closure closure() const { return has_sandbox_ ? by_owner() : Closure::no_sandbox; }
 
     NodeConfig& config_;
@@ -52,6 +52,7 @@ private:
     PolicySource policy_files_;
     NodeModes modes_;
     Closure block_ = Closure::blocked;  // Says whose the block is, while there is one.
+    unsigned drains_ = 0;  // Commands that empty the node to stop it. They leave the switches to their owners.
     Closure by_rules_ = Closure::open;
     bool had_settings_ = false, has_sandbox_ = true;
     OwnerWatch owner_;

@@ -29,15 +29,21 @@ std::optional<Result<std::string>> change_by_order(const ClusterAdmin& admin, co
         kOrderedChanges, [&](const OrderedChange& each) { return each.change.fields() == how.change.fields(); });
     if (ordered == kOrderedChanges.end()) return std::nullopt;
     std::string failure = "the command has failed there";
+    bool has_keys = true;
     auto done = admin.order(member, {std::string(ordered->verb)}, [&](char kind, std::string_view line) {
-        if (kind == kAdminOutput)
-            how.on_progress(std::string(line));
-        else
+        if (kind != kAdminOutput)
             failure = line;
+        else if (line == kKeysAreDeleted)
+            has_keys = false;
+        else if (!line.empty())
+            how.on_progress(std::string(line));
     });
     bool is_cut_off = !done && done.error().code == kOrderIsCutOff;
-    if (done || (is_cut_off && admin.is_down(member)))
-        return how.change.action == ChangeAction::stop ? kIsStopped : kHasLeft;
+    if (how.change.action == ChangeAction::stop && (done || (is_cut_off && admin.is_down(member)))) return kIsStopped;
+    if (!has_keys && how.service == ServiceKind::system)
+        return fmt::format("{}. If systemd starts its node, run `systemctl disable omxsup` there as root", kHasLeft);
+    if (!has_keys) return kHasLeft;
+    if (done) return fail(failure);
     if (done.error().what.empty()) return fail(failure);
     return std::nullopt;
 }

@@ -18,16 +18,21 @@ Result<std::string> start_own_node(const KeyStore& store, ServiceKind kind) {
     return runs ? "is started. Its node runs " + *runs : runs;
 }
 
-Result<std::string> stop_own_node(StuckGuests stuck, const OnProgress& on_progress) {
+Result<std::string> stop_own_node(NodeDrain& drain, StuckGuests stuck, const OnProgress& on_progress) {
     if (!node_is_running()) return kIsStoppedAlready;
-    OMX_TRY(drain_and_stop_node(stuck, on_progress, [] { return Status(); }));
+    OMX_TRY(drain.stop_node(stuck, on_progress, [] { return Status(); }));
     return kIsStopped;
 }
 
 // systemd may kill this process with the node, so the keys go first. The node may store what it hears until it ends.
-Result<std::string> end_membership(const KeyStore& store, ServiceKind kind, StuckGuests stuck,
+Result<std::string> end_membership(NodeDrain& drain, const KeyStore& store, ServiceKind kind, StuckGuests stuck,
                                    const OnProgress& on_progress) {
-    OMX_TRY(drain_and_stop_node(stuck, on_progress, [&] { return remove_node_unit(kind), delete_keys(store, kind); }));
+    auto leave = [&]() -> Status {
+        remove_node_unit(kind);
+        OMX_TRY(delete_keys(store, kind));
+        return on_progress(kKeysAreDeleted), Status();
+    };
+    OMX_TRY(drain.stop_node(stuck, on_progress, leave));
     OMX_TRY(delete_keys(store, kind));
     return kHasLeft;
 }
@@ -40,9 +45,10 @@ Result<std::string> change_node(const KeyStore& store, ServiceKind kind, NodeCha
         case NodeChange::Action::start:
             return start_own_node(store, kind);
         case NodeChange::Action::stop:
-            return keeping_switches([&] { return stop_own_node(change.stuck, on_progress); });
+            return keeping_switches([&](NodeDrain& drain) { return stop_own_node(drain, change.stuck, on_progress); });
         case NodeChange::Action::leave:
-            return keeping_switches([&] { return end_membership(store, kind, change.stuck, on_progress); });
+            return keeping_switches(
+                [&](NodeDrain& drain) { return end_membership(drain, store, kind, change.stuck, on_progress); });
     }
     return fail("the request makes no sense");
 }

@@ -16,6 +16,8 @@ struct NodeChange {
 constexpr const char* kIsStopped = "is stopped";
 constexpr const char* kIsStoppedAlready = "is stopped already";
 constexpr const char* kHasLeft = "has left the cluster";
+// The last progress of a machine that leaves. The end of its node may cut off any later word.
+constexpr const char* kKeysAreDeleted = "its keys are deleted";
 
 // Returns such a phrase.
 Result<std::string> change_node(const KeyStore&, ServiceKind, NodeChange, const OnProgress&);

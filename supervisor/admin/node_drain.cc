@@ -42,25 +42,6 @@ uint16_t port_of_own_node() {
     return nodes && !nodes->empty() ? Address::parse(nodes->front().address).value_or(Address()).port : 0;
 }
 
-// Returns the guests that do not leave. Guests are children of workers, so no event tells.
-Result<std::vector<GuestRow>> drain_node(const OnProgress& on_progress) {
-    constexpr unsigned kLooksPerReport = 20;
-    auto port = port_of_own_node();
-    DrainWatch watch;
-    auto status = command_node("expel");
-    for (unsigned looks = 1; status && status->guests > 0; looks++) {
-        if (Interruptions::has_come) return fail("its node is left as it is, because the command was interrupted");
-        std::this_thread::sleep_for(std::chrono::milliseconds(50));
-        status = command_node(looks % kLooksPerReport == 0 ? "guests" : "status");
-        if (!status || status->rows.empty()) continue;
-        if (watch.has_stalled(status->rows, bytes_through_port(port), monotonic_seconds())) return status->rows;
-        // A caller that has gone is noticed by this write, so it is repeated.
-        on_progress("waiting for guests to leave: " + guests_by_owner(status->rows));
-    }
-    if (!status) return std::unexpected(status.error());
-    return std::vector<GuestRow>();
-}
-
 // The second signal ends what is left. Without guests that is only the links of homes that do not answer.
 Status end_drained_node(bool ends_guests) {
     constexpr int kLinksEndMs = 10'000;
@@ -75,28 +56,53 @@ Status end_drained_node(bool ends_guests) {
     return {};
 }
 
-void set_node_switches(const NodeStatus& former) {
-    const auto& modes = former.modes;
-    const char* block = former.closure == Closure::blocked_by_user ? NodeCommand::kBlockAsUser : "block";
+}  // namespace
+
+Result<std::string> keeping_switches(const std::function<Result<std::string>(NodeDrain&)>& change) {
+    auto before = node_is_running() ? command_node("status") : NodeStatus();
+    if (!before) return std::unexpected(before.error());
+    const Interruptions interruptions;
+    NodeDrain drain(*before);
+    auto outcome = change(drain);
+    drain.reopen();
+    return outcome;
+}
+
+// Guests are children of workers, so no event tells when they have left.
+Result<std::vector<GuestRow>> NodeDrain::await_guests(const OnProgress& on_progress) {
+    constexpr unsigned kLooksPerReport = 20;
+    auto port = port_of_own_node();
+    DrainWatch watch;
+    auto status = command_node("drain");
+    is_draining_ = status.has_value();
+    // A node before release 0.4 has only the switch.
+    if (!is_draining_) status = command_node("expel");
+    for (unsigned looks = 1; status && status->guests > 0; looks++) {
+        if (Interruptions::has_come) return fail("its node is left as it is, because the command was interrupted");
+        std::this_thread::sleep_for(std::chrono::milliseconds(50));
+        status = command_node(looks % kLooksPerReport == 0 ? "guests" : "status");
+        if (!status || status->rows.empty()) continue;
+        if (watch.has_stalled(status->rows, bytes_through_port(port), monotonic_seconds())) return status->rows;
+        // A caller that has gone is noticed by this write, so it is repeated.
+        on_progress("waiting for guests to leave: " + guests_by_owner(status->rows));
+    }
+    if (!status) return std::unexpected(status.error());
+    return std::vector<GuestRow>();
+}
+
+void NodeDrain::reopen() const {
+    if (!node_is_running()) return;
+    if (is_draining_) return void(command_node("nodrain"));
+    const auto& modes = switches_.modes;
+    const char* block = switches_.closure == Closure::blocked_by_user ? NodeCommand::kBlockAsUser : "block";
     std::ignore = command_node(modes.block ? block : "noblock");
     for (auto [verb, is_set] : {std::pair("stay", modes.stay), {"lstay", modes.lstay}, {"quiet", modes.quiet}})
         if (is_set) std::ignore = command_node(verb);
 }
 
-}  // namespace
-
-Result<std::string> keeping_switches(const std::function<Result<std::string>()>& change) {
-    auto before = node_is_running() ? command_node("status") : NodeStatus();
-    if (!before) return std::unexpected(before.error());
-    const Interruptions interruptions;
-    auto outcome = change();
-    if (node_is_running()) set_node_switches(*before);
-    return outcome;
-}
-
-Status drain_and_stop_node(StuckGuests stuck, const OnProgress& on_progress,
-                           const std::function<Status()>& before_stop) {
-    auto left = node_is_running() ? drain_node(on_progress) : std::vector<GuestRow>();
+Status NodeDrain::stop_node(StuckGuests stuck, const OnProgress& on_progress,
+                            const std::function<Status()>& before_stop) {
+    auto left = node_is_running() ? await_guests(on_progress) : std::vector<GuestRow>();
     if (!left) return std::unexpected(left.error());
     if (!left->empty() && stuck == StuckGuests::keep)
         return std::unexpected(Error{fmt::format("its node keeps running for guests that do not leave: {}. Their home "
@@ -105,6 +111,8 @@ Status drain_and_stop_node(StuckGuests stuck, const OnProgress& on_progress,
                                      kGuestsRemain});
     if (!left->empty()) on_progress("ending guests that do not leave: " + guests_by_owner(*left));
     OMX_TRY(before_stop());
+    // The next node gets what was set meanwhile too.
+    if (std::exchange(is_draining_, false)) switches_ = command_node("status").value_or(switches_);
     return end_drained_node(!left->empty());
 }
 

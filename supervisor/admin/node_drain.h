@@ -1,5 +1,6 @@
 // Empties this machine's node before it is stopped, so that no process is lost.
 #pragma once
+#include "protocol/cluster/node_control.h"
 #include "supervisor/admin/node_service.h"
 
 namespace omx {
@@ -9,10 +10,24 @@ constexpr int kGuestsRemain = EBUSY;
 
 enum class StuckGuests : uint8_t { keep, end };
 
-// Afterwards whichever node runs has the switches that this one had. Signals only interrupt `drain_and_stop_node`.
-Result<std::string> keeping_switches(const std::function<Result<std::string>()>& change);
+class NodeDrain {
+public:
+    explicit NodeDrain(NodeStatus switches) : switches_(std::move(switches)) {}
 
-// It calls `before_stop` when the node is empty. A unit stays, and would start the node again at the next boot.
-Status drain_and_stop_node(StuckGuests, const OnProgress&, const std::function<Status()>& before_stop);
+    // It calls `before_stop` when the node is empty. A unit stays, and would start the node again at the next boot.
+    Status stop_node(StuckGuests, const OnProgress&, const std::function<Status()>& before_stop);
+    // Whichever node runs now has the switches that its owners have set.
+    void reopen() const;
+
+private:
+    // Returns the guests that do not leave.
+    Result<std::vector<GuestRow>> await_guests(const OnProgress&);
+
+    NodeStatus switches_;
+    bool is_draining_ = false;  // The node is closed for this drain, apart from its switches.
+};
+
+// Reopens the node after the change. Signals only interrupt the wait for guests.
+Result<std::string> keeping_switches(const std::function<Result<std::string>(NodeDrain&)>& change);
 
 }  // namespace omx

@@ -20,9 +20,10 @@ Status check_new_node(ServiceKind kind, Words words) {
                 printable(output.substr(0, output.find('\n'))));
 }
 
-Result<std::string> replace_node(ServiceKind kind, const Words& options, const OnProgress& on_progress) {
+Result<std::string> replace_node(NodeDrain& drain, ServiceKind kind, const Words& options,
+                                 const OnProgress& on_progress) {
     const ReplacedNode former(kind);
-    OMX_TRY(drain_and_stop_node(StuckGuests::keep, on_progress, [] { return Status(); }));
+    OMX_TRY(drain.stop_node(StuckGuests::keep, on_progress, [] { return Status(); }));
     auto stopped = stop_node_service(kind);
     auto runs = stopped ? start_node_service(kind, options) : std::unexpected(stopped.error());
     if (runs) return runs;
@@ -37,7 +38,7 @@ Result<std::string> replace_node(ServiceKind kind, const Words& options, const O
 Result<std::string> restart_node_service(ServiceKind kind, const OnProgress& on_progress) {
     auto options = present_node_options(kind);
     OMX_TRY(check_new_node(kind, options));
-    return keeping_switches([&] { return replace_node(kind, options, on_progress); });
+    return keeping_switches([&](NodeDrain& drain) { return replace_node(drain, kind, options, on_progress); });
 }
 
 }  // namespace omx

@@ -94,6 +94,8 @@ Finding protection_of(const Link& link, const std::string& address) {
 Finding examine_system_service(uid_t service) {
     auto answer = ask_for_voucher(service, {});
     if (!answer) return degraded(answer.error().what, "as root: systemctl start omxsup");
+    if (auto nodes = nodes_of_cluster(); nodes && !nodes->empty() && nodes->front().unusable == kNodeIsRemoved)
+        return missing("this machine has been removed from its cluster", "as root: omxsup cluster leave --system");
     return found(fmt::format("the system service {} vouches for you, in cluster {}", answer->voucher.machine.name,
                              fingerprint(answer->cluster)));
 }

@@ -60,6 +60,11 @@ public:
         bool starts = change_.action == NodeChange::Action::start;
         auto own = is_named && starts ? on_this_machine() : Status();
         bool has_changed_others = on_others(*admin, *others).size() == others->size();
+        if (is_named && !starts && !has_changed_others && node_is_running())
+            return fail(fmt::format(
+                "this machine's node keeps running, so that you can try again; `omxsup cluster stop{} {}` "
+                "stops it",
+                service_ == ServiceKind::system ? " --system" : "", store_.identity().value().admission.name));
         if (is_named && !starts) own = on_this_machine();
         return has_changed_others || !own ? own : fail("");
     }

@@ -208,6 +208,29 @@ def case_a_cluster_is_destroyed_only_with_consent(ctx):
         has_survived(ctx, job)
 
 
+def case_a_member_that_shuts_down_during_a_destroy_is_not_left_with_its_key(ctx):
+    head, far = two_members(ctx)
+    job = echo_on(ctx, with_stand_ins(ctx, head), "far")
+    with asleep(job):
+        destroy = ctx.start(head.words("cluster", "destroy", "--force"))
+        ctx.expect(b"waiting" in read_line(destroy.stderr.fileno(), ctx.stage.timeout_s), "it does not wait")
+        far.node.process.terminate()
+    out, err = destroy.communicate(timeout=ctx.stage.timeout_s)
+    await_exit(ctx, far)
+    has_key = (far.keys / "member.key").exists()
+    ctx.expect((destroy.returncode == 125) == (head.keys / "cluster.key").exists() == has_key, out + err)
+    if not has_key:
+        await_exit(ctx, head)
+    has_survived(ctx, job)
+
+
+def case_an_alias_never_stands_for_a_name(ctx):
+    with lab(ctx, "ws1", "node-ws1") as (head, *_):
+        head.omxsup("cluster", "stop", "ws1")
+        head.omxsup("cluster", "remove", "node-ws1")
+        ctx.expect(head.call("cluster", "remove", "node-ws1")[0] == 125, "a second member is removed")
+
+
 def case_a_sleeping_home_does_not_stall_an_upgrade(ctx):
     with lab(ctx, "ws1", "ws2") as (head, ws1, _):
         job = echo_on(ctx, head, "ws1")
@@ -219,7 +242,7 @@ def case_a_sleeping_home_does_not_stall_an_upgrade(ctx):
             out, err = upgrade.communicate(timeout=2 * ctx.stage.timeout_s)
         ctx.expect(upgrade.returncode == 125 and re.match(rb"\[2/2\] \S+ is upgraded", out), out + err)
         ctx.expect(re.search(rb"is not upgraded: .* 1 of head ", err) and err.count(b"waiting") == 1, err)
-        ctx.expect(not ws1.json("ctl")["block"], "the node stays closed")
+        ctx.expect(ws1.json("ctl")["accepts_guests"], "the node stays closed")
         has_survived(ctx, job)
 
 
@@ -232,11 +255,15 @@ def case_a_stop_ends_the_guest_of_a_sleeping_home_only_with_consent(ctx):
         ctx.expect(b"waiting" in read_line(interrupted.stderr.fileno(), ctx.stage.timeout_s), "it does not wait")
         interrupted.kill()
         interrupted.communicate()
-        await_value(lambda: not far.json("ctl")["block"], bool, "the node to open again")
-        status, _, err = head.call("cluster", "stop", "far")
-        ctx.expect(status == 125 and re.search("far is not stopped: .* 1 of head ", err), f"{status} {err}")
+        await_value(lambda: far.json("ctl")["accepts_guests"], bool, "the node to open again")
+        stop = ctx.start(head.words("cluster", "stop"))
+        ctx.expect(b"waiting" in read_line(stop.stderr.fileno(), ctx.stage.timeout_s), "it does not wait")
+        far.omxsup("ctl", "block")
+        err = stop.communicate(timeout=ctx.stage.timeout_s)[1]
+        ctx.expect(stop.returncode == 125 and re.search(b"far is not stopped: .* 1 of head ", err), err)
         after = far.json("ctl")
-        ctx.expect(after["guests"] == 1 and not after["block"], after)
+        ctx.expect(after["guests"] == 1 and after["block"], f"a block that was set meanwhile is gone: {after}")
+        ctx.expect(is_running(head), "the node that knows the members has stopped before them")
         status, out, err = head.call("cluster", "stop", "--end-guests", "far")
         ctx.expect((status, out) == (0, "far is stopped.\n") and "ending guests" in err, f"{status} {out} {err}")
         await_exit(ctx, far)
