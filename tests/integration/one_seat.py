@@ -234,11 +234,11 @@ def case_an_interrupted_upgrade_opens_the_node_again(ctx):
 
         def is_closed():
             with contextlib.suppress(RuntimeError):  # The upgrade restarts this machine's node too.
-                return cluster.json("ctl", "--node", "there")["block"]
+                return not cluster.json("ctl", "--node", "there")["accepts_guests"]
         await_value(is_closed, bool, "the node to close")
         upgrade.send_signal(signal.SIGINT)
         upgrade.communicate()
-        await_value(lambda: not cluster.json("ctl", "--node", "there")["block"], bool, "the node to open")
+        await_value(lambda: cluster.json("ctl", "--node", "there")["accepts_guests"], bool, "the node to open")
         os.kill(supervisor, signal.SIGCONT)
         has_survived(ctx, job)
 

@@ -41,19 +41,22 @@ def with_stand_ins(ctx, member, systemctl="#!/bin/sh\nexit 1\n"):
     return member
 
 
+def add_by_alias(ctx, head, alias):
+    other = Member(ctx.stage, alias)
+    other.keys.mkdir(0o700)
+    (other.keys / "policy.toml").write_text(f'[node]\nname = "node-{alias}"\nlisten = "127.0.0.1:0"\n')
+    for path in other.keys, other.keys / "policy.toml":
+        ctx.stage.user.give(path)
+    head.omxsup("cluster", "add", alias)
+    return other
+
+
 @contextlib.contextmanager
 def lab(ctx, *aliases):
     """Its nodes run in the background. That of the alias `ws1` calls itself `node-ws1`."""
     head = with_stand_ins(ctx, Member(ctx.stage, "head"))
     head.omxsup("cluster", "init", "--name=head", "--listen=127.0.0.1:0")
-    others = [Member(ctx.stage, alias) for alias in aliases]
-    for other in others:
-        other.keys.mkdir(0o700)
-        (other.keys / "policy.toml").write_text(f'[node]\nname = "node-{other.name}"\nlisten = "127.0.0.1:0"\n')
-        for path in other.keys, other.keys / "policy.toml":
-            ctx.stage.user.give(path)
-        head.omxsup("cluster", "add", other.name)
-    yield head, *others
+    yield head, *[add_by_alias(ctx, head, alias) for alias in aliases]
     if (head.keys / "cluster.key").exists():
         head.omxsup("cluster", "destroy", "--force")
 
@@ -225,10 +228,12 @@ def case_a_member_that_shuts_down_during_a_destroy_is_not_left_with_its_key(ctx)
 
 
 def case_an_alias_never_stands_for_a_name(ctx):
-    with lab(ctx, "ws1", "node-ws1") as (head, *_):
-        head.omxsup("cluster", "stop", "ws1")
-        head.omxsup("cluster", "remove", "node-ws1")
-        ctx.expect(head.call("cluster", "remove", "node-ws1")[0] == 125, "a second member is removed")
+    with lab(ctx, "ws1") as (head, _):
+        name = head.json("cluster", "list")[1]["name"]
+        add_by_alias(ctx, head, name)
+        head.omxsup("cluster", "stop", name)
+        head.omxsup("cluster", "remove", name)
+        ctx.expect(head.call("cluster", "remove", name)[0] == 125, "a second member is removed")
 
 
 def case_a_sleeping_home_does_not_stall_an_upgrade(ctx):
