@@ -26,8 +26,9 @@ std::string LogFollower::read() {
     std::string lines;
     read_to_end(lines);
     struct stat named{}, held{};
-    if (fstat(current.get(), &named) != 0) return lines;
-    bool is_same = fstat(file_.get(), &held) == 0 && held.st_ino == named.st_ino && held.st_dev == named.st_dev;
+    if (!current || fstat(current.get(), &named) != 0) return lines;
+    bool is_same =
+        file_ && fstat(file_.get(), &held) == 0 && held.st_ino == named.st_ino && held.st_dev == named.st_dev;
     if (is_same && held.st_size >= lseek(file_.get(), 0, SEEK_CUR)) return lines;
     if (!pending_.empty()) lines += printable(std::exchange(pending_, {})) + '\n';
     file_ = std::move(current);

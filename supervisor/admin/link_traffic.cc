@@ -57,7 +57,7 @@ uint64_t bytes_in_family(uint8_t family, uint16_t port) {
     } request{};
     request.header = {sizeof request, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST | NLM_F_DUMP, 0, 0};
     request.body = {family, IPPROTO_TCP, 1 << (INET_DIAG_INFO - 1), 0, 1 << TCP_ESTABLISHED, {}};
-    if (send(kernel.get(), &request, sizeof request, 0) < 0) return 0;
+    if (!kernel || send(kernel.get(), &request, sizeof request, 0) < 0) return 0;
     uint64_t sum = 0;
     std::array<std::byte, 1 << 15> answer{};
     for (ssize_t got = 0; (got = recv(kernel.get(), answer.data(), answer.size(), 0)) > 0;)

@@ -137,6 +137,7 @@ Result<std::vector<RunningJob>> choose_jobs(const std::vector<RunningJob>& runni
         std::erase_if(named, [](const RunningJob* job) { return job->processes.empty(); });
         if (named.empty()) return fail(why_not_running(running, word));
         std::vector<std::string> ids;
+        ids.reserve(named.size());
         for (const auto* job : named) ids.push_back(job->identity.id);
         if (named.size() > 1)
             return fail(fmt::format("{} jobs are called '{}'; give the ids of those to cancel: {}", named.size(),

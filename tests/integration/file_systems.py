@@ -1,4 +1,4 @@
-"""The cache relies only on a file system's guarantees (docs/internals/file-systems.md), and follows the job's changes."""
+"""The cache relies only on a file system's guarantees (docs/internals/file-systems.md), and follows changes."""
 import contextlib
 import ctypes
 import mmap

@@ -118,7 +118,7 @@ TEST_CASE("the traffic of a port is counted") {
 
 TEST_CASE("a daemon asks a peer for its version until it answers, ever more seldom") {
     std::vector<VersionNote> sent;
-    Membership membership(1, 1, [](auto&, auto) {}, [](auto&) { return NodeFit(); });
+    Membership membership(1, 1, [](auto&, const auto&) {}, [](auto&) { return NodeFit(); });
     PeerVersions versions("0.4.0", membership, [&](auto&, auto body) { sent.push_back(std::get<VersionNote>(body)); });
     auto hear = [&](NodeId sender, Datagram::Body body, double now) {
         Datagram datagram{.sender = sender, .body = std::move(body)};
