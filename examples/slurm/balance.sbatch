@@ -1,12 +1,16 @@
 #!/bin/bash
 #SBATCH --job-name=omxsup
 #SBATCH --ntasks-per-node=1
+#SBATCH --signal=B:TERM@300
+#SBATCH --requeue
+#SBATCH --open-mode=append
 #
 # Makes a cluster of the allocation's nodes, and runs a command on it:
 #
 #     sbatch --nodes=4 --exclusive balance.sbatch ./sweep.sh
 #
 # omxsup has to be on each node's PATH. The cluster has keys of its own, which end with the job.
+# Five minutes before the time limit the command is saved to a file, and the job is queued again to continue it.
 set -euo pipefail
 [ $# -gt 0 ] || { echo "usage: sbatch --nodes=N balance.sbatch COMMAND [ARG...]" >&2; exit 2; }
 users_config=${XDG_CONFIG_HOME:-$HOME/.config}
@@ -56,4 +60,28 @@ omxsup nodes >&2
 
 # Your rules for programs still hold, and the command finds its own configuration.
 ln -s "$users_config/omxsup/policy.toml" "$XDG_CONFIG_HOME/omxsup/"
-omxsup run -- env XDG_CONFIG_HOME="$users_config" "$@"
+
+# Slurm writes to the output file too, and a saved job's files must not change. So the job gets a pipe.
+save=omxsup-$SLURM_JOB_ID.omx
+exec {output}> >(trap '' TERM; cat)
+copier=$!
+if [ -e "$save" ]; then
+    start=(omxsup restore --truncate-outputs "$save")
+else
+    start=(omxsup run --save-to "$save" --save-every 30m -- env XDG_CONFIG_HOME="$users_config" "$@")
+fi
+"${start[@]}" >&"$output" 2>&1 {output}>&- &
+job=$!
+exec {output}>&-
+
+# On SIGTERM omxsup saves the job and kills it. The trap ends a wait, so that is repeated.
+is_time_up=
+trap 'is_time_up=yes; kill -TERM "$job"' TERM
+while status=0; wait "$job" || status=$?; kill -0 "$job" 2>/dev/null; do :; done
+wait "$copier" || true
+if [ -n "$is_time_up" ] && [ "$status" != 0 ] && [ -e "$save" ]; then
+    scontrol requeue "$SLURM_JOB_ID"
+elif [ "$status" = 0 ]; then
+    rm -f "$save"
+fi
+exit "$status"

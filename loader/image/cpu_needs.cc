@@ -16,14 +16,18 @@ std::string essentials_missing(const CpuFeatures& set, const CpuFeatures& node) 
     return names;
 }
 
-std::string features_exposed(const CpuFeatures& node, const CpuFeatures& home) {
+std::string used_features_beyond(const CpuFeatures& node, const CpuFeatures& home) {
     // No common library chooses code by these. Some are obsolete, and the others serve kernels or persistent memory.
     constexpr std::string_view kHarmless =
         "-sse4a,-mmxext,-misalignsse,-fxsr_opt,-3dnow,-3dnowext,-3dnowprefetch,-prefetchwt1,-tbm,-lwp,-mwaitx,-clzero,"
         "-rdpru,-mcommit,-mpx,-xstate:bndregs,-xstate:bndcsr,-rdpid,-clflushopt,-clwb,-movdiri,-movdir64b,-user_msr";
     auto selected = node;
     std::ignore = change_features(selected, kHarmless);
-    return has_feature(node, "cpuid_fault") ? "" : features_beyond(selected, home);
+    return features_beyond(selected, home);
+}
+
+std::string features_exposed(const CpuFeatures& node, const CpuFeatures& home) {
+    return has_feature(node, "cpuid_fault") ? "" : used_features_beyond(node, home);
 }
 
 // The dynamic linker saves all registers in a buffer that it has sized at the start. Only XSAVEC skips unused ones.

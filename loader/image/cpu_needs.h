@@ -12,6 +12,8 @@ namespace omx {
 
 // The features of `set` that `node` lacks, and whose absence would not always end in SIGILL. Empty if there are none.
 std::string essentials_missing(const CpuFeatures& set, const CpuFeatures& node);
+// The features of the first that the second lacks, and by which common libraries choose their code.
+std::string used_features_beyond(const CpuFeatures&, const CpuFeatures&);
 // The features beyond home's that a guest would see on that node and might use. Empty if there are none, or the node
 // hides them.
 std::string features_exposed(const CpuFeatures& node, const CpuFeatures& home);

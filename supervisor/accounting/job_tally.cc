@@ -51,6 +51,9 @@ bool JobTally::add(const JobEvent& event) {
         case killed:
             is_cancelled_ = true;
             return !std::exchange(is_killed_, true);
+        case saved:
+            is_killed_ = true;
+            return !std::exchange(is_saved_, true);
         case untraced:
             is_partial_ = true;
             return remember(untraced_, event.process);

@@ -31,6 +31,7 @@ struct JobEvent {
         killed,    // It is cancelled, and each process that a supervisor has or gets is to be killed.
         untraced,  // The process goes on without a supervisor, and is still the job's.
         detached,  // A user has taken the process out of the job, or it is a child from before the job.
+        saved,     // It is in a file, and its processes are to be killed.
     };
     Kind kind{};
     uint64_t value = 0;
@@ -51,6 +52,7 @@ public:
     [[nodiscard]] uint64_t lost() const { return lost_; }
     [[nodiscard]] bool is_cancelled() const { return is_cancelled_; }
     [[nodiscard]] bool is_killed() const { return is_killed_; }
+    [[nodiscard]] bool is_saved() const { return is_saved_; }
     // Whether some of the job has run where no supervisor could count it.
     [[nodiscard]] bool is_partial() const { return is_partial_; }
     // Some of these may have ended.
@@ -62,7 +64,7 @@ public:
 private:
     bool remember(std::vector<KnownProcess>&, const KnownProcess&);
 
-    bool has_status_ = false, is_cancelled_ = false, is_killed_ = false, is_partial_ = false;
+    bool has_status_ = false, is_cancelled_ = false, is_killed_ = false, is_saved_ = false, is_partial_ = false;
     int32_t status_ = 0;
     uint64_t peak_kib_ = 0, recovered_ = 0, lost_ = 0;
     std::vector<KnownProcess> untraced_, detached_;

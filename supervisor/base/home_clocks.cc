@@ -26,6 +26,15 @@ int64_t ahead_of_monotonic(clockid_t id) {
 
 }  // namespace
 
+JobClocks& job_clocks() {
+    static JobClocks clocks;
+    return clocks;
+}
+
+std::chrono::steady_clock::time_point when_job_reads(int64_t monotonic_ns) {
+    return std::chrono::steady_clock::time_point(std::chrono::nanoseconds(monotonic_ns - job_clocks().monotonic_ns));
+}
+
 ClockFrame home_clocks(int64_t asked) {
     ClockFrame c{.asked = asked};
     c.realtime = ahead_of_monotonic(CLOCK_REALTIME);
@@ -33,6 +42,8 @@ ClockFrame home_clocks(int64_t asked) {
     c.boottime = ahead_of_monotonic(CLOCK_BOOTTIME);
     c.raw = ahead_of_monotonic(CLOCK_MONOTONIC_RAW);
     c.monotonic = read_clock(CLOCK_MONOTONIC);           // last: it is what the way to the node is measured by
+    auto ahead = job_clocks().monotonic_ns;
+    c.monotonic += ahead, c.realtime -= ahead, c.tai -= ahead, c.boottime += job_clocks().boottime_ns - ahead;
     return c;
 }
 

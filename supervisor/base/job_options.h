@@ -10,6 +10,14 @@
 
 namespace omx {
 
+// Of --save-to. It belongs to one job, and does not follow a process into another.
+struct SaveSchedule {
+    std::string file;      // An absolute path. Empty: the job does not save itself.
+    uint32_t every_s = 0;  // 0: only when it is told to end.
+    bool includes_secrets = false, has_file = false;
+    OMX_FIELDS(file, every_s, includes_secrets, has_file)
+};
+
 struct JobOptions {
     std::string link = "auto";   // How the event loop waits: auto, io_uring or epoll.
     std::string lanes = "auto";  // For the embedded node.

@@ -55,7 +55,8 @@ struct JobSetup : JobOptions {
     uint64_t task_memory_bytes = 0;  // What each task needs, by --memory. Only the leader has it. 0: not given.
     JobIdentity identity;
     bool founds_job = false;  // It is the leader.
-    bool is_trial = false;
+    bool is_trial = false, is_only_for_save = false;
+    SaveSchedule saves;
 };
 
 }  // namespace omx

@@ -20,6 +20,7 @@ constexpr auto kStandardTexts = std::to_array<Phrase>({
     {Cause::reads_clock, "a signal's handler has interrupted it while it read a clock"},
     {Cause::began_here, "its program began here"},
     {Cause::about_to_begin, "it is about to begin"},
+    {Cause::saved, "it was called home to be saved"},
 });
 
 // A node also repeats them in the reasons of the processes that come along.

@@ -18,6 +18,7 @@ enum class Cause : uint8_t {
     reads_clock,
     began_here,
     about_to_begin,
+    saved,
     // These come from a peer.
     loads_code,
     too_many_processes,
@@ -46,6 +47,7 @@ struct Reason {
 };
 
 constexpr std::string_view kLeaderless = "its main thread has ended";
+constexpr const char* kIsBeingSaved = "its job is being saved";
 constexpr const char* kWithoutThatNode = ": the job goes on without that node";
 
 constexpr std::string_view why_without_node(bool where_defaulted) {

@@ -6,6 +6,7 @@
 
 #include "supervisor/accounting/job_identity.h"
 #include "supervisor/base/balancing.h"
+#include "supervisor/base/home_clocks.h"
 #include "supervisor/base/job_options.h"
 
 namespace omx {
@@ -25,6 +26,9 @@ struct RunOptions : JobOptions {
     std::string name;                     // By --name.
     std::optional<JobIdentity> identity;  // Empty: its supervisor makes one for `subject`.
     bool is_trial = false;                // omxsup runs it for itself, so it gets no record.
+    bool is_only_for_save = false;        // Its supervisor holds untraced processes for one save, and then exits.
+    SaveSchedule saves;
+    JobClocks clocks;
     bool prints_summary = false;
     bool logs_stays = false;           // For one of those two, which may be the leader's.
     uint64_t task_memory_bytes = 0;    // 0: not given.

@@ -34,6 +34,8 @@ struct Parsed {
     MountOptions mount;
     JobsOptions jobs;
     CancelOptions cancel;
+    SaveOptions save;
+    RestoreOptions restore;
     std::vector<std::string> nodes;      // each may be a list
     bool insecure = false, local_node = false, home = false, json = false, markdown = false;
     std::string stats, trace;            // empty: stderr
@@ -121,6 +123,47 @@ void add_name_option(CLI::App& app, std::string& name) {
     app.add_option("--name", name, "A name for `omxsup jobs` and `omxsup cancel`")->check(is_job_name)->type_name("NAME");
 }
 
+// Batch systems read a bare number as minutes and `sleep` as seconds, so the unit is needed.
+std::string to_seconds(std::string& text) {
+    constexpr double kDay = 86400;
+    const std::map<std::string, double> units{{"s", 1}, {"sec", 1}, {"m", 60}, {"min", 60}, {"h", 3600}, {"d", kDay}};
+    double number = 0;
+    std::string_view rest(std::from_chars(text.data(), text.data() + text.size(), number).ptr);
+    auto unit = units.find(lower_case(rest.substr(rest.starts_with(' '))));
+    double seconds = unit == units.end() ? 0 : number * unit->second;
+    if (!(seconds >= 1 && seconds <= 365 * kDay))
+        return fmt::format("'{}' is not a time between 1s and 365d with its unit, such as 90s, 30m or 1.5h", text);
+    text = std::to_string(std::lround(seconds));
+    return "";
+}
+
+void add_secrets_flag(CLI::App& app, bool& includes) {
+    app.add_flag("--save-secrets", includes, "Also write locked or non-dumpable memory to the file");
+}
+
+// Returns --save-to and --save-every.
+std::array<CLI::Option*, 2> add_save_options(CLI::App& app, SaveSchedule& saves) {
+    auto to = app.add_option("--save-to", saves.file, "Save the job there when it is told to end, as at a shutdown")
+                  ->check([](const std::string& file) { return file.empty() ? "give the name of a file" : ""; })->type_name("FILE");
+    auto every = app.add_option("--save-every", saves.every_s, "Also save it so often, such as 30m")
+                     ->transform(CLI::Validator(to_seconds, ""))->type_name("TIME");
+    add_secrets_flag(app, saves.includes_secrets);
+    return {to, every};
+}
+
+// Returns --on, --local-node and --home.
+std::array<CLI::Option*, 3> add_place_options(CLI::App& app, Parsed& p) {
+    auto on = app.add_option("--on,--to", p.nodes, "Node to run on, or several: USER@HOST or ssh://HOST (by ssh), HOST[:PORT], unix:PATH")
+                  ->allow_extra_args(false)->type_name("ADDR[,ADDR...]");
+    auto local = app.add_flag("--local-node", p.local_node, "Run on a node started on this machine for this job only");
+    auto home = app.add_flag("--home", p.home, "Run here, untouched");
+    on->excludes(local, home);
+    local->excludes(home);
+    app.add_option("--nodes", p.run.rules.nodes, "Let the balancer use only these nodes besides home; wildcards work")
+        ->allow_extra_args(false)->type_name("NAME[,NAME...]")->excludes(on, local, home);
+    return {on, local, home};
+}
+
 CLI::App* add_run(CLI::App& app, Parsed& p) {
     auto run = app.add_subcommand("run", "Run COMMAND in the cluster, or where you say");
     run->footer("COMMAND begins at the first word that is no option.\n"
@@ -128,12 +171,7 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
                 "if that is set, else wherever the balancer likes if this machine is in a cluster, else at home.\n"
                 "--memory and --nodes are for the balancer.");
     add_name_option(*run, p.run.name);
-    auto on = run->add_option("--on,--to", p.nodes, "Node to run on, or several: USER@HOST or ssh://HOST (by ssh), HOST[:PORT], unix:PATH")
-                  ->allow_extra_args(false)->type_name("ADDR[,ADDR...]");
-    auto local = run->add_flag("--local-node", p.local_node, "Run on a node started on this machine for this job only");
-    auto home = run->add_flag("--home", p.home, "Run here, untouched");
-    on->excludes(local, home);
-    local->excludes(home);
+    auto [on, local, home] = add_place_options(*run, p);
     auto report = [run](const char* option, std::string& file, const char* what) {
         run->add_option(option, file, what)->expected(0, 1)->type_name("[=FILE]");
     };
@@ -149,11 +187,11 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
     run->add_option("--memory", p.run.task_memory_bytes, "The memory that each task needs; a task waits until a machine has that much")
         ->transform(CLI::Validator(to_task_memory, ""))->type_name("SIZE")->excludes(on, local, home);
     run->add_flag("--lock", steering.locked, "Let nothing move by itself until `omxsup unlock`");
-    run->add_option("--nodes", p.run.rules.nodes, "Let the balancer use only these nodes besides home; wildcards work")
-        ->allow_extra_args(false)->type_name("NAME[,NAME...]")->excludes(on, local, home);
     auto cpu = run->add_flag_callback("--cpu-bound", [&] { steering.bound = Bound::cpu; }, "Tell the balancer that it will mostly compute");
     run->add_flag_callback("--io-bound", [&] { steering.bound = Bound::io; }, "Tell the balancer that it will mostly do I/O")->excludes(cpu);
     add_recover_option(*run, steering.recover);
+    auto [save_to, save_every] = add_save_options(*run, p.run.saves);
+    save_every->needs(save_to);
     add_grace_option(*run, p.run.grace_s);
     add_insecure_flag(*run, p);
     add_richer_cpus_flag(*run, p.run.allows_richer_cpus);
@@ -289,6 +327,32 @@ CLI::App* add_jobs(CLI::App& app, Parsed& p) {
     jobs->add_flag("-a,--all", p.jobs.all, "Also list the jobs that have ended")->excludes(job);
     jobs->add_flag("--json", p.jobs.json, "Print JSON");
     return jobs;
+}
+
+CLI::App* add_save(CLI::App& app, Parsed& p) {
+    auto save = app.add_subcommand("save", "Write a job to a file, from which `omxsup restore` continues it");
+    save->add_option("JOB", p.save.job, "Its id, its name, or the pid of its first process")->required();
+    save->add_option("FILE", p.save.file, "An earlier save there is replaced")->required();
+    save->add_flag("--exit", p.save.ends_job, "End the job when the file is on the disk");
+    add_secrets_flag(*save, p.save.includes_secrets);
+    return save;
+}
+
+CLI::App* add_restore(CLI::App& app, Parsed& p) {
+    auto restore = app.add_subcommand("restore", "Continue a saved job, and end with its status");
+    restore->footer("Whatever the job did after the save happens again.\n"
+                    "It is placed as by `omxsup run`. A job that had --save-to goes on saving itself, to FILE.");
+    restore->add_option("FILE", p.restore.file, "What `omxsup save` or `run --save-to` has written")->required();
+    restore->add_flag("--truncate-outputs", p.restore.truncates_outputs, "Cut outputs that have grown since the save, and keep the rest in NAME.cut");
+    auto info = restore->add_flag("--info", p.restore.is_info, "Only check the file and describe it");
+    restore->add_flag("--json", p.restore.json, "With --info, print JSON")->needs(info);
+    add_name_option(*restore, p.run.name);
+    add_place_options(*restore, p);
+    add_recover_option(*restore, p.run.rules.steering.recover);
+    auto [save_to, save_every] = add_save_options(*restore, p.run.saves);
+    restore->add_flag("--no-save", p.restore.stops_saving, "Do not go on saving")->excludes(save_to, save_every);
+    add_insecure_flag(*restore, p);
+    return restore;
 }
 
 CLI::App* add_cancel(CLI::App& app, Parsed& p) {
@@ -497,7 +561,7 @@ std::string set_nodes(std::vector<std::string> nodes, std::string_view source, R
     return "";
 }
 
-std::string finish_run(const CLI::App& run, Parsed& p) {
+std::string finish_place(const CLI::App& run, Parsed& p) {
     using Where = RunOptions::Where;
     if (p.local_node) {
         p.run.where = Where::local_node;
@@ -506,7 +570,7 @@ std::string finish_run(const CLI::App& run, Parsed& p) {
     } else if (!p.home) {
         p.run.rules.nodes = items_of(p.run.rules.nodes);
         for (auto& node : p.run.rules.nodes)
-            if (auto mistake = mistake_in_node(node); !mistake.empty()) return "run: --nodes " + mistake;
+            if (auto mistake = mistake_in_node(node); !mistake.empty()) return run.get_name() + ": --nodes " + mistake;
         for (auto& node : p.run.rules.nodes) node = node_name_for(node);
         bool asks_for_balancer = !p.run.rules.nodes.empty() || p.run.task_memory_bytes;
         const char* on = !asks_for_balancer ? std::getenv("OMXSUP_ON") : nullptr;
@@ -514,8 +578,11 @@ std::string finish_run(const CLI::App& run, Parsed& p) {
         p.run.where_defaulted = p.nodes.empty();
         p.run.where = p.run.where_defaulted ? Where::home : Where::on;
     }
-    if (p.run.where == Where::on)
-        if (auto mistake = set_nodes(items_of(p.nodes), run.count("--on") ? "--on" : "$OMXSUP_ON", p.run); !mistake.empty()) return mistake;
+    return p.run.where == Where::on ? set_nodes(items_of(p.nodes), run.count("--on") ? "--on" : "$OMXSUP_ON", p.run) : "";
+}
+
+std::string finish_run(const CLI::App& run, Parsed& p) {
+    if (auto mistake = finish_place(run, p); !mistake.empty()) return mistake;
     for (auto& word : items_of(p.limits))
         if (!set_limit(word, p.run.limits))
             return fmt::format("run: --limit {}: give deputies=N, files=N or queue-bytes=SIZE, as in queue-bytes=1G", word);
@@ -548,7 +615,8 @@ struct {
     const char* group;
 } constexpr kCommands[] = {
     {"run", add_run, kJobs},          {"attach", add_attach, kJobs},      {"jobs", add_jobs, kJobs},
-    {"cancel", add_cancel, kJobs},    {"top", add_top, kWatch},           {"ps", add_ps, kWatch},
+    {"cancel", add_cancel, kJobs},    {"save", add_save, kJobs},          {"restore", add_restore, kJobs},
+    {"top", add_top, kWatch},           {"ps", add_ps, kWatch},
     {"nodes", add_nodes, kWatch},     {"why", add_why, kWatch},           {"events", add_events, kWatch},
     {"migrate", add_migrate, kSteer}, {"lock", add_lock, kSteer},         {"unlock", add_unlock, kSteer},
     {"checkpoint", add_checkpoint, kSteer}, {"detach", add_detach, kSteer}, {"cluster", add_cluster, kCluster},
@@ -597,6 +665,12 @@ std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
     }
     if (name == "nodes") return p.cluster;
     if (name == "jobs") return std::move(p.jobs);
+    if (name == "save") return std::move(p.save);
+    if (name == "restore") {
+        if (auto mistake = finish_place(chosen, p); !mistake.empty()) return wrong(mistake, name);
+        p.restore.job = std::move(p.run);
+        return std::move(p.restore);
+    }
     if (name == "cancel") return std::move(p.cancel);
     if (name == "top") return p.top;
     if (name == "mount") return p.mount;
@@ -690,6 +764,7 @@ std::vector<std::string> words_that_may_follow(std::span<char*> typed) {
         for (auto& name : option->get_lnames())
             if (!option->get_group().empty()) words.push_back("--" + name);
     if (runs) words.emplace_back(":command");
+    else if (at->get_name() == "save" && !operands) words.emplace_back(":running-job");
     else if (at->get_option_no_throw("FILE")) words.emplace_back(":file");
     else if (at->get_option_no_throw("JOB")) words.emplace_back(at->get_name() == "cancel" ? ":running-job" : ":job");
     else if (at->get_option_no_throw("MEMBER")) words.emplace_back(":member");

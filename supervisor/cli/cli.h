@@ -9,6 +9,8 @@
 #include "supervisor/cli/migrate.h"
 #include "supervisor/cli/run.h"
 #include "supervisor/mount/mount_command.h"
+#include "supervisor/restore/restore_command.h"
+#include "supervisor/save/save_command.h"
 #include "supervisor/tools/job_commands.h"
 #include "supervisor/tools/tools.h"
 #include <expected>
@@ -24,7 +26,7 @@ struct SyscallsOptions {
 using Invocation =
     std::variant<RunOptions, NodeOptions, DoctorOptions, SyscallsOptions, PsOptions, MoveOptions, AttachOptions,
                  NodesOptions, WhyOptions, ClusterOptions, PolicyOptions, TopOptions, CtlOptions, LockOptions, EventsOptions,
-                 MountOptions, CheckpointOptions, JobsOptions, CancelOptions, GuestsOptions>;
+                 MountOptions, CheckpointOptions, JobsOptions, CancelOptions, GuestsOptions, SaveOptions, RestoreOptions>;
 
 struct CommandLine {
     Invocation invocation;

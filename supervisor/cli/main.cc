@@ -9,6 +9,7 @@
 #include "supervisor/cluster/mover.h"
 #include "supervisor/base/node_trust.h"
 #include "supervisor/base/output.h"
+#include "supervisor/freezer/freeze_requests.h"
 #include "supervisor/job/supervise.h"
 #include "supervisor/tools/library_requests.h"
 #include <cstdio>
@@ -47,6 +48,8 @@ struct Dispatch {
     int operator()(const EventsOptions& o) const { return events_main(o); }
     int operator()(const JobsOptions& o) const { return jobs_main(o); }
     int operator()(const CancelOptions& o) const { return cancel_main(o); }
+    int operator()(const SaveOptions& o) const { return save_main(o); }
+    int operator()(const RestoreOptions& o) const { return restore_main(o); }
     int operator()(const MountOptions& o) const { return mount_main(o); }
 };
 
@@ -55,6 +58,7 @@ struct Dispatch {
 int main(int argc, char** argv) {
     if (argc == 2 && argv[1] == kMoverArgument) return mover_main(serve_library);
     if (argc == 2 && argv[1] == kMemberArgument) return member_main();
+    if (argc == 2 && argv[1] == kSaverArgument) return saver_main();
     if (argc == 3 && std::string_view(argv[1]) == kOrderArgument) return order_main(argv[2]);
     if (argc == 4 && argv[1] == kSshNodeArgument && argv[2] == kSshChange) return ssh_change_main(argv[3]);
     if (argc == 4 && argv[1] == kSshNodeArgument) return argv[2] == kSshAdmit ? ssh_admit_main(argv[3]) : ssh_node_main(argv[2], argv[3]);

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <random>
 
 #include "loader/os/scheduling.h"
@@ -27,6 +28,7 @@
 #include "supervisor/job/supervise.h"
 #include "supervisor/rules/confinement.h"
 #include "supervisor/rules/ineffective_settings.h"
+#include "supervisor/savefile/save_writer.h"
 #include "supervisor/ssh/tunnel.h"
 #include "supervisor/wide/cpus_variable.h"
 
@@ -76,6 +78,8 @@ int refuse_unconfined(std::string_view why) {
 }
 
 int run_without_node(const RunOptions& o) {
+    if (!o.saves.file.empty())
+        return is_traced() ? complain("--save-to cannot save a command that is traced already", kExitOurFailure) : run_supervised(o);
     if (!confines_programs(o.rules.policy)) {
         if (o.logs_stays && is_traced()) complain("there will be no summary or timeline: the command is traced already", 0);
         if (!o.name.empty() && is_traced()) complain("`omxsup jobs` will not know this job: the command is traced already", 0);
@@ -102,24 +106,12 @@ int run_without_place(RunOptions o) {
     return run_without_node(o);
 }
 
-// The first starts one for each other node. Its own is chosen by chance, so that jobs do not all begin on the same.
-Result<HomePid> start_supervisors(RunOptions o, const TakeHold& hold) {
-    o.more_nodes.push_back(o.node);
-    std::ranges::shuffle(o.more_nodes, std::random_device());
-    for (;;) {
-        o.node = o.more_nodes.back();
-        o.more_nodes.pop_back();
-        auto held = start_supervisor(o, hold, SupervisorMemory::copy);
-        if (held || o.more_nodes.empty()) return held;
-        complain(held.error().what + kWithoutThatNode, 0);
-    }
-}
-
 bool names_ssh_place(const RunOptions& o) {
     return o.where == RunOptions::Where::on && (is_ssh_place(o.node) || std::ranges::any_of(o.more_nodes, is_ssh_place));
 }
 
-int run_through_tunnels(RunOptions o) {
+// False if none is left.
+bool use_tunnels(RunOptions& o) {
     o.more_nodes.push_back(o.node);
     auto addresses = open_tunnels(std::exchange(o.more_nodes, {}), o.patience_s);
     for (auto& address : addresses) {
@@ -127,14 +119,17 @@ int run_through_tunnels(RunOptions o) {
         if (address) o.more_nodes.push_back(*address);
         else complain(address.error().what + (was_last_hope ? "" : kWithoutThatNode), 0);
     }
-    if (o.more_nodes.empty()) return kExitOurFailure;
+    if (o.more_nodes.empty()) return false;
     o.node = o.more_nodes.back();
     o.more_nodes.pop_back();
-    return start_job(o);
+    return true;
 }
 
 int start_job(const RunOptions& o) {
-    if (names_ssh_place(o)) return run_through_tunnels(o);
+    if (names_ssh_place(o)) {
+        auto tunnelled = o;
+        return use_tunnels(tunnelled) ? start_job(tunnelled) : kExitOurFailure;
+    }
     if (o.where != RunOptions::Where::home || !o.balancing.daemon.empty()) return run_supervised(o);
     return o.where_defaulted ? run_without_place(o) : run_without_node(o);
 }
@@ -150,7 +145,7 @@ int run_supervised(const RunOptions& o) {
     };
     auto held = o.more_nodes.empty() ? start_supervisor(o, hold, SupervisorMemory::ours) : start_supervisors(o, hold);
     if (!held && at_home && confines_programs(o.rules.policy)) return refuse_unconfined(held.error().what);
-    if (!held && !open_output(o.timeline)) return complain(held.error().what, kExitOurFailure);
+    if (!held && (!o.saves.file.empty() || !open_output(o.timeline))) return complain(held.error().what, kExitOurFailure);
     if (!held && at_home) return complain(held.error().what + ": the command runs here, unbalanced", 0), run_at_home(o);
     if (!held) return complain(held.error().what, kExitOurFailure);
     command.become();
@@ -171,6 +166,17 @@ Status check_outputs(const RunOptions& o) {
     return check_output("--timeline", o.timeline);
 }
 
+// The supervisor has another working directory.
+Status prepare_saves(RunOptions& o) {
+    auto& file = o.saves.file;
+    if (file.empty()) return {};
+    if (confines_programs(o.rules.policy)) return fail("--save-to: a job that deny-paths or deny-calls confine cannot be saved");
+    if (auto usable = check_save_target(file); !usable) return fail(fmt::format("--save-to {}: {}", printable(file), usable.error().what));
+    std::error_code error;
+    file = std::filesystem::absolute(file, error);
+    return error ? fail("--save-to: the working directory is gone") : Status();
+}
+
 // Otherwise `omxsup jobs NAME` would tell of an earlier job.
 int record_failure(const RunOptions& o, const JobIdentity& identity, int status) {
     JobTally tally;
@@ -181,6 +187,31 @@ int record_failure(const RunOptions& o, const JobIdentity& identity, int status)
 }
 
 }  // namespace
+
+// The first starts one for each other node. Its own is chosen by chance, so that jobs do not all begin on the same.
+Result<HomePid> start_supervisors(RunOptions o, const TakeHold& hold) {
+    o.more_nodes.push_back(o.node);
+    std::ranges::shuffle(o.more_nodes, std::random_device());
+    for (;;) {
+        o.node = o.more_nodes.back();
+        o.more_nodes.pop_back();
+        auto held = start_supervisor(o, hold, SupervisorMemory::copy);
+        if (held || o.more_nodes.empty()) return held;
+        complain(held.error().what + kWithoutThatNode, 0);
+    }
+}
+
+Status prepare_to_resume(RunOptions& o) {
+    auto loaded = load_policy();
+    if (loaded.has_unread_denials || confines_programs(loaded.policy))
+        return fail("the policy's deny-paths and deny-calls cannot be enforced on a restored job");
+    if (!loaded.mistake.empty()) complain(loaded.mistake, 0);
+    o.rules.policy = std::move(loaded.policy);
+    o.allows_richer_cpus |= o.rules.policy.allows_richer_cpus();
+    OMX_TRY(prepare_saves(o));
+    if (o.where_defaulted && connect_to_daemon(daemon_socket_name())) o.balancing.daemon = daemon_socket_name();
+    return !names_ssh_place(o) || use_tunnels(o) ? Status() : fail("no node can be reached");
+}
 
 int run_main(const RunOptions& given) {
     auto identity = JobIdentity::create(given.name, as_command_line(given.command), HomePid(getpid()));
@@ -197,6 +228,7 @@ int run_main(const RunOptions& given) {
     o.rules.policy = std::move(loaded.policy);
     o.allows_richer_cpus |= o.rules.policy.allows_richer_cpus();
     o.identity = identity;
+    if (auto ready = prepare_saves(o); !ready) return complain(ready.error().what, kExitOurFailure);
     return record_failure(o, identity, start_job(o));
 }
 

@@ -25,7 +25,9 @@ Result<SupervisorId> NodeSupervisors::start(const NodeSpec& node, bool is_listed
                       .is_wide = setup_.rules.steering.is_wide,
                       .recover = setup_.rules.steering.recover,
                       .settings = served_settings_snapshot(),
-                      .identity = setup_.identity};
+                      .identity = setup_.identity,
+                      .saves = setup_.saves,
+                      .clocks = job_clocks()};
     order.options.rules = policy_.rules();
     order.options.allows_richer_cpus |= node.allows_richer_cpus;
     order.node.trusts_other_users |= trusts_other_users();

@@ -3,6 +3,7 @@
 #pragma once
 #include <map>
 
+#include "supervisor/base/home_clocks.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/cluster/link_load.h"
 #include "supervisor/group/supervisor_group.h"
@@ -27,8 +28,10 @@ struct MemberOrder {
     RecoverMode recover{};
     Bytes settings;
     JobIdentity identity;
+    SaveSchedule saves;
+    JobClocks clocks;
     OMX_FIELDS(options, node, command_line, daemon, command, id, leader, is_listed, logs_stays, is_wide, recover,
-               settings, identity)
+               settings, identity, saves, clocks)
 };
 
 class NodeSupervisors {

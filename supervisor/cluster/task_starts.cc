@@ -103,7 +103,7 @@ Destination TaskStarts::destination_of(Process& p) {
 
 void TaskStarts::go_on(HomePid pid) {
     auto* p = table_.process(pid);
-    if (!queue_.held().contains(pid)) return;
+    if (!queue_.held().contains(pid) || table_.keeps_all_at_home()) return;
     if (p && forks_.contains(pid)) return go_on_with_fork(*p);
     if (p && p->state.is_held_for(Hold::hand_over)) placement_.hand_over(*p);
     // It may have been let go or killed instead.

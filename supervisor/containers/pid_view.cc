@@ -5,6 +5,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
+#include "supervisor/base/home_clocks.h"
 
 namespace omx {
 namespace {
@@ -14,7 +15,9 @@ Status has_usual_namespaces(HomePid pid) {
     auto link = [&](pid_t of, const char* kind) {
         return std::filesystem::read_symlink(fmt::format("/proc/{}/ns/{}", of, kind), error);
     };
-    static const auto our_time = link(getpid(), "time");
+    static const auto our_time = job_clocks().time_namespace
+                                     ? std::filesystem::path(fmt::format("time:[{}]", job_clocks().time_namespace))
+                                     : link(getpid(), "time");
     auto its_pids = link(pid.value, "pid");
     if (error == std::errc::permission_denied) return fail("it is non-dumpable");
     if (link(pid.value, "pid_for_children") != its_pids) return fail("its children get a pid namespace of their own");

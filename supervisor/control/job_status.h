@@ -14,10 +14,16 @@ enum class JobRequest : uint8_t {
     describe,  // The same, with `totals` and `guests`.
     cancel,    // The job is recorded as cancelled. There is no list.
     kill,      // The same, and the supervisor kills each process that it has or gets.
+    // The steps of a save (supervisor/freezer/freeze_requests.h).
+    gather,
+    freeze,
+    dump,
+    end_saved,
 };
 
 inline JobRequest job_request_in(const AskFrame& ask) {
-    bool is_one = ask.wish == Wish::list && ask.pid.value > 0 && ask.pid.value <= std::to_underlying(JobRequest::kill);
+    bool is_one = ask.wish == Wish::list && ask.pid.value > 0 && 
+                  ask.pid.value <= std::to_underlying(JobRequest::end_saved);
     return is_one ? static_cast<JobRequest>(ask.pid.value) : JobRequest::none;
 }
 

@@ -22,7 +22,9 @@
 namespace omx {
 
 Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
-      control_(loop, [this](uint64_t client, const AskFrame& ask) { if (!account_.answers(client, ask)) control_server_.on_ask(client, ask); },
+      control_(loop, [this](uint64_t client, const AskFrame& ask) {
+                   if (!freezer_.answers(client, ask) && !account_.answers(client, ask)) control_server_.on_ask(client, ask);
+               },
                std::bind_front(&ControlServer::on_library, &control_server_)),
       group_(std::move(group), loop, {std::bind_front(&Job::on_urgent_message, this), std::bind_front(&Job::on_message, this),
                                       std::bind_front(&RelayTarget::on_connection, &arrivals_),
@@ -311,9 +313,13 @@ void Job::on_own_signals() {
             detacher_.let_go_who_is_home();
             continue;
         }
-        group_.send_to_all(Notice::end);
-        detacher_.on_asked_to_end();
+        if (!saves_.defers_end()) end_supervisors();
     }
+}
+
+void Job::end_supervisors() {
+    group_.send_to_all(Notice::end);
+    detacher_.on_asked_to_end();
 }
 
 }  // namespace omx

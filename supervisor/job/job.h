@@ -19,6 +19,8 @@
 #include "supervisor/driver/process_driver.h"
 #include "supervisor/families/family_stores.h"
 #include "supervisor/families/inherited_pages.h"
+#include "supervisor/freezer/automatic_saves.h"
+#include "supervisor/freezer/job_freezer.h"
 #include "supervisor/fs/file_server.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/fs/proc_queries.h"
@@ -95,6 +97,7 @@ private:
     void route(const Frame&);
     void check_limits(const Link&);
     void on_own_signals();
+    void end_supervisors();
     bool hear_children();                     // the same, mostly without a system call if there is none
     // True: the next turn of the loop must not wait.
     bool tend_journeys();
@@ -216,7 +219,9 @@ private:
         std::bind_front(&ProcessDriver::on_status, &driver_)};
     DeputyStops stops_{link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
         signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, termination_,
-        std::bind_front(&Job::on_thread_ending, this)};
+        {.on_thread_ending = std::bind_front(&Job::on_thread_ending, this),
+         .freezes = std::bind_front(&JobFreezer::on_event_stop, &freezer_),
+         .holds_back = std::bind_front(&AutomaticSaves::holds_back, &saves_)}};
     Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
         procfs_, termination_, outgoing_,
         {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_),
@@ -263,7 +268,7 @@ private:
     NodeSupervisors supervisors_{setup_, group_, policy_};
     GroupRole role_{setup_, loop_, link_, group_, tasks_, residents_, table_, session_, detacher_,
         {.is_link_busy = [this] { return relay_.is_busy() || arrivals_.is_busy() || old_copies_.has_old_copies() ||
-                                         !requests_.requests().empty(); },
+                                         !requests_.requests().empty() || table_.keeps_all_at_home(); },
          .close_link = std::bind_front(&Job::close_link, this)}};
     MoveOrders orders_{setup_, loop_, control_, group_, table_, session_, requests_, handovers_, detacher_, outgoing_,
         incoming_, role_,
@@ -278,6 +283,10 @@ private:
     Dispatcher dispatcher_{setup_, group_, tasks_, table_, policy_, role_, orders_, starts_};
     JobBalancing balancing_{setup_, loop_, link_, control_, stats_, tasks_, table_, policy_, session_, detacher_, outgoing_,
         evictions_, role_, orders_, dispatcher_, exposures_};
+    AutomaticSaves saves_{setup_, loop_, group_, table_, report_, std::bind_front(&Job::end_supervisors, this)};
+    JobFreezer freezer_{setup_, loop_, control_, group_, table_, injector_, report_, outgoing_, saves_,
+        {.is_queued = std::bind_front(&Dispatcher::holds, &dispatcher_),
+         .end_supervisor = std::bind_front(&Job::end_supervisors, this)}};
 };
 
 }  // namespace omx

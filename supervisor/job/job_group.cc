@@ -43,6 +43,8 @@ void Job::on_message(const GroupMessage& message) {
         proc_queries_.on_answer(*answer);
     else if (const auto* ended = std::get_if<ChildEnded>(&message.body))
         usage_.on_child_ended(*ended) || !group_.is_leader() ? void() : usage_.pass_on(*ended);
+    else if (const auto* notice = std::get_if<SaveNotice>(&message.body))
+        saves_.on_notice(*notice);
     else if (std::holds_alternative<Notice>(message.body))
         detacher_.on_asked_to_end();
 }

@@ -15,6 +15,7 @@ bool Job::tend_journeys() {
     bool has_news = group_.deliver();
     handovers_.tend();
     driver_.run();
+    has_news |= freezer_.tend();
     relay_.tend();
     control_server_.tell_askers();
     has_news |= orders_.tend();

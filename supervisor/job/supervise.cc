@@ -147,6 +147,7 @@ void become_supervisor(const std::vector<UniqueFd*>& kept) {
 // The first supervisor of a job has a `hold`, and a command waits for its word. Any other has a leader.
 void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, GroupSetup group, Descriptors d, HomePid starter) {
     bool is_waited_for = hold != nullptr;
+    job_clocks() = o.clocks;
     auto tell = [&](const std::string& sentence, bool is_nodes_fault = false) {
         auto text = is_waited_for ? (is_nodes_fault ? kBlamesNode + sentence : sentence) : fmt::format("omxsup: {}{}\n", sentence, kWithoutThatNode);
         if (is_waited_for || group.is_listed) write_message((is_waited_for ? d.word_write : d.messages).get(), text);
@@ -219,7 +220,9 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
                    .task_memory_bytes = o.task_memory_bytes,
                    .identity = o.identity ? *o.identity : JobIdentity::create(o.name, command_line_at_home(command), command),
                    .founds_job = is_waited_for,
-                   .is_trial = o.is_trial};
+                   .is_trial = o.is_trial,
+                   .is_only_for_save = o.is_only_for_save,
+                   .saves = o.saves};
     setup.options() = o;
     Job job(std::move(setup), std::move(group), **loop, link);
     if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more
@@ -357,6 +360,7 @@ int member_main() {
     RunOptions o{.where = RunOptions::Where::on, .node = order->node.address, .identity = order->identity, .logs_stays = order->logs_stays,
                  .command = {order->command_line}, .balancing = {.daemon = order->daemon}};
     o.options() = order->options;
+    o.saves = order->saves, o.clocks = order->clocks;
     o.rules.steering.is_wide = order->is_wide;
     o.rules.steering.recover = order->recover;
     supervise(o, order->node, {}, std::move(group), std::move(d), order->command);

@@ -95,6 +95,10 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
         return go_on_at_home(*t->process, tid);
     }
     if (t->call.is_at_home() && must_fault_untraced(*t, info)) return detacher_.let_go(*t);
+    if (hooks_.holds_back(*t, info)) {           // As for a signal that it ignores.
+        t->call.is_at_home() ? wait_on_at_home(*t) : signals_.wait_on(*t, info.si_signo);
+        return go_on_at_home(*t->process, tid);
+    }
     signals_.on_signal(tid, info);
 }
 
@@ -102,7 +106,7 @@ void DeputyStops::on_event_stop(HomeTid tid, int status) {
     auto t = table_.thread(tid);
     if (!t) return lifecycle_.on_first_stop(tid);
     usage_.on_event_stop(*t);
-    if (handovers_.on_event_stop(*t, status)) return;
+    if (handovers_.on_event_stop(*t, status) || hooks_.freezes(*t, status)) return;
     // A deputy that is being prepared has not mapped its slots. It is interrupted again when it is ready.
     if (!t->forced.empty() && t->call.state() != Thread::State::preparing) return run_forced(*t);
     if (may_be_let_go(*t->process)) {
@@ -232,7 +236,7 @@ void DeputyStops::on_exit_event(HomeTid tid) {
         signals_.kill_guest_first(p, tid, 0);
         return;
     }
-    on_thread_ending_(*t);
+    hooks_.on_thread_ending(*t);
     if (tid.value == p.pid.value && !p.state.is_remote() && !p.state.is_in_exec()) usage_.on_exit(p);
     report_.write_stats_at_end_of(*t);
     t->call.end();

@@ -29,13 +29,19 @@ class UsageWatch;
 class DeputyStops {
 public:
     using Thread = DeputyThread;
+    struct Hooks {
+        std::function<void(DeputyThread&)> on_thread_ending;
+        // For a save. They return true if the thread stays stopped, or the signal is not to be delivered now.
+        std::function<bool(DeputyThread&, int status)> freezes;
+        std::function<bool(const DeputyThread&, const siginfo_t&)> holds_back;
+    };
 
     DeputyStops(Link& link, KnownDescriptors& descriptors, ProcessTable& table, DeputyInjector& injector,
                 JobReport& report, NodeSession& session, OldCopies& old_copies, SyscallServer& syscalls,
                 SignalRouter& signals, Lifecycle& lifecycle, ProgramStart& programs, Detacher& detacher,
                 Handovers& handovers, UsageWatch& usage, DeferredWork& deferred, OutgoingMigration& outgoing,
                 IncomingMigration& incoming, Termination& termination,
-                std::function<void(DeputyThread&)> on_thread_ending)
+                Hooks hooks)
         : link_(link),
           descriptors_(descriptors),
           table_(table),
@@ -54,7 +60,7 @@ public:
           outgoing_(outgoing),
           incoming_(incoming),
           termination_(termination),
-          on_thread_ending_(std::move(on_thread_ending)) {}
+          hooks_(std::move(hooks)) {}
 
     void on_stop(HomeTid, int status);
     void on_event_stop(HomeTid, int status);
@@ -84,7 +90,7 @@ private:
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
     Termination& termination_;
-    std::function<void(DeputyThread&)> on_thread_ending_;
+    Hooks hooks_;
 };
 
 }  // namespace omx

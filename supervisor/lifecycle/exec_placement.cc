@@ -38,6 +38,7 @@ bool ExecPlacement::starts_here(Process& p, bool was_away) {
 
 void ExecPlacement::hand_over(Process& p) {
     auto pid = p.pid;
+    if (table_.keeps_all_at_home()) return p.state.hold_program({.hold = Hold::hand_over});
     p.state.release_program();
     p.is_now(false, Cause::about_to_begin);
     if (detacher_.is_asked_to_end() || p.state.is_to_detach())

@@ -62,6 +62,7 @@ Result<uint64_t> parking_site(const DeputyProcess& p) {
 Result<Handovers::Pending> Handovers::prepare(const std::vector<HomePid>& pids, SupervisorId to,
                                               const Purpose& purpose) {
     if (!group_.leader()) return fail("the first supervisor of its job has ended");
+    if (table_.keeps_all_at_home()) return fail(kIsBeingSaved);
     Pending pending{.pids = pids, .to = to, .purpose = purpose};
     for (auto pid : pids) {
         const auto* p = table_.process(pid);

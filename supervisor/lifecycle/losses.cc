@@ -31,6 +31,12 @@ bool is_stderr_of(const DeputyProcess& p, int fd) {
     });
 }
 
+std::string advice_about(const SaveSchedule& saves) {
+    auto file = printable(saves.file);
+    if (saves.has_file) return fmt::format("; `omxsup restore {}` continues the job from its last save", file);
+    return file.empty() ? "" : fmt::format("; the job has not been saved to {} yet", file);
+}
+
 }  // namespace
 
 WhenLost Losses::rule_for(const DeputyProcess* p) {
@@ -49,8 +55,8 @@ std::string Losses::announce(const MoveEvent& loss, bool ends_job) {
     std::ignore = tell_daemon({loss}, setup_.daemon.empty() ? daemon_socket_name() : setup_.daemon);
     bool may_be_awaited = loss.pid != setup_.command.value || !children_of(setup_.command).empty();
     bool needs_advice = may_be_awaited && !ends_job && !is_killing_job_;
-    return fmt::format("{}; process {} ({}) is lost, and its output files may be incomplete{}", printable(loss.error),
-                       loss.pid, loss.reason,
+    return fmt::format("{}; process {} ({}) is lost, and its output files may be incomplete{}{}", printable(loss.error),
+                       loss.pid, loss.reason, advice_about(setup_.saves),
                        needs_advice ? R"(; the policy lost = "job" ends a job that would wait for it)" : "");
 }
 

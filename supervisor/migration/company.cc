@@ -71,6 +71,7 @@ std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
 }
 
 std::string_view OutgoingMigration::why_not_now(Process& p) const {
+    if (table_.keeps_all_at_home()) return kIsBeingSaved;
     return session_.is_up() ? explain(may_stop_for(p, Operation::leave)) : "the link to its node is gone";
 }
 

@@ -109,7 +109,7 @@ static Result<std::vector<SlotOp>> make_slots(DeputyProcess&);
 Status OutgoingMigration::take_image(Process& p) {
     auto& d = *p.departure;
     d.monotonic = home_clocks(0).monotonic;
-    steady_clock::time_point moment{nanoseconds(d.monotonic)};     // from which the node counts what is left of sleeps
+    auto moment = when_job_reads(d.monotonic);     // from which the node counts what is left of sleeps
     auto registrar = [&](UniqueFd file, const std::string&) {
         auto key = file_server_.register_file(p.pid, std::move(file));
         if (key) d.files.push_back(key->handle);

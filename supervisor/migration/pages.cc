@@ -5,6 +5,7 @@
 
 #include "loader/dump/common_files.h"
 #include "remote/process/guest_process_memory.h"
+#include "supervisor/base/home_clocks.h"
 #include "supervisor/migration/incoming_migration.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/process_table.h"
@@ -83,7 +84,7 @@ void IncomingMigration::go_on_when_due(Process& p) {
     if (fills_served_pages(p)) return;
     timespec shown{};
     clock_gettime(CLOCK_MONOTONIC_COARSE, &shown);
-    int64_t early = p.homecoming->monotonic - (shown.tv_sec * kSecond + shown.tv_nsec);
+    int64_t early = p.homecoming->monotonic - job_clocks().monotonic_ns - (shown.tv_sec * kSecond + shown.tv_nsec);
     if (early <= 0 || early > kLongestHold) return memory_is_whole(p);
     if (!due_.ring_in(std::chrono::nanoseconds(early))) return memory_is_whole(p);
     early_.push_back(p.pid);

@@ -16,6 +16,7 @@
 #include "loader/image/thread_state.h"
 #include "protocol/base/masks.h"
 #include "remote/process/guest_process_memory.h"
+#include "supervisor/base/home_clocks.h"
 #include "supervisor/delegation/stream_output.h"
 #include "supervisor/migration/descriptor_inbox.h"
 #include "supervisor/process/migration_registry.h"
@@ -115,7 +116,7 @@ static void finish_call_at_home(DeputyThread& t, ThreadState& s) {
 void ThreadRestorer::note_sleeps(Process& p) {
     constexpr auto kMostAhead = seconds(1);
     auto now = steady_clock::now();
-    steady_clock::time_point shown{nanoseconds(p.homecoming->monotonic)};
+    auto shown = when_job_reads(p.homecoming->monotonic);
     auto since = shown > now && shown < now + kMostAhead ? shown : now;
     for (auto& s : p.homecoming->image->threads)
         if (auto t = table_.thread(s.tid); s.sleep_ns && t && t->process == &p) t->sleeps_until = since + nanoseconds(s.sleep_ns);

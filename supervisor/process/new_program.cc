@@ -3,6 +3,7 @@
 #include "loader/procfs/proc_files.h"
 #include "loader/os/task_status.h"
 #include "remote/process/guest_process_memory.h"
+#include "supervisor/base/home_clocks.h"
 #include "supervisor/process/new_program.h"
 #include "supervisor/host/program_traits.h"
 
@@ -93,7 +94,7 @@ std::string bound_to_home(HomePid pid) {
         struct stat facts;
         return stat(fmt::format("/proc/{}/ns/time", of.value).c_str(), &facts) == 0 ? facts.st_ino : 0;
     };
-    static const auto ours = clocks_of(HomePid(getpid()));
+    static const auto ours = job_clocks().time_namespace ? job_clocks().time_namespace : clocks_of(HomePid(getpid()));
     if (auto its = clocks_of(pid); its && ours && its != ours) return "it is in a time namespace of its own";
     if (TaskStatus(pid).has_filter_of_its_own()) return "it has a filter for its system calls";
     return {};

@@ -32,9 +32,13 @@ public:
     std::unique_ptr<Process> withdraw(Process&);
     Process& put_back(std::unique_ptr<Process>);
     Agenda& agenda() { return agenda_; }
+    // While the job is saved, no process begins a move, and new programs wait for their place.
+    void keep_all_at_home(bool keeps) { keeps_all_at_home_ = keeps; }
+    [[nodiscard]] bool keeps_all_at_home() const { return keeps_all_at_home_; }
 
 private:
     Agenda agenda_;
+    bool keeps_all_at_home_ = false;
     std::unordered_map<HomePid, std::unique_ptr<Process>> processes_;
     std::unordered_map<HomeTid, Thread*> threads_;
 };

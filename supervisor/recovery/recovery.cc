@@ -1,3 +1,4 @@
+#include "supervisor/base/home_clocks.h"
 #include "supervisor/recovery/recovery.h"
 
 #include <fcntl.h>
@@ -224,8 +225,7 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
         t->interrupted_wait = checkpoint.waits[state.tid];
         t->sleeps_until.reset();
         if (state.sleep_ns)
-            t->sleeps_until = std::chrono::steady_clock::time_point(
-                std::chrono::nanoseconds(static_cast<uint64_t>(checkpoint.monotonic) + state.sleep_ns));
+            t->sleeps_until = when_job_reads(checkpoint.monotonic) + std::chrono::nanoseconds(state.sleep_ns);
         for (const auto& info : std::exchange(t->met_on_its_way, {})) homecoming.signals.push_back({state.tid, info});
     }
     for (auto& signal : homecoming.signals)

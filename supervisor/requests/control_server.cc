@@ -78,6 +78,7 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::call_off) return call_off(client, ask.pid);
     auto p = table_.process(ask.pid);
     if (!p && !residents_.find(ask.pid)) return control_.refuse(client, kNotInThisJob);
+    if (table_.keeps_all_at_home() && ask.wish != Wish::whose && ask.wish != Wish::steer) return control_.refuse(client, kIsBeingSaved);
     // Its next supervisor would not hear of a change.
     if (p && !p->state.is_remote() && ask.wish != Wish::whose && (requests_.next_tracer_of(ask.pid) || p->state.is_handing_over()))
         return control_.refuse(client, kChangesSupervisor);

@@ -1,0 +1,60 @@
+// The saves of `run --save-to`: periodic ones, and one before a signal from outside ends the job
+// (docs/internals/saving.md#automatic-saves). It owns the signals that wait for a save, and in the leader the timer
+// and the saver's pipe. It may call the services.
+#pragma once
+#include <csignal>
+#include <set>
+
+#include "protocol/event/alarm.h"
+#include "supervisor/group/group_messages.h"
+
+namespace omx {
+
+struct DeputyThread;
+class JobReport;
+struct JobSetup;
+class ProcessTable;
+class SupervisorGroup;
+
+class AutomaticSaves {
+public:
+    AutomaticSaves(JobSetup&, Loop&, SupervisorGroup&, ProcessTable&, JobReport&, std::function<void()> end_supervisor);
+    ~AutomaticSaves();
+    AutomaticSaves(const AutomaticSaves&) = delete;
+    AutomaticSaves& operator=(const AutomaticSaves&) = delete;
+
+    // True if the signal must not be delivered now. It is sent again when the job has been saved.
+    bool holds_back(const DeputyThread&, const siginfo_t&);
+    // The same for a signal that tells the supervisor to exit.
+    bool defers_end();
+    void on_notice(SaveNotice);
+    // The saver finds the signals that were held back pending, and they are delivered after the save.
+    void on_frozen();
+    void on_thaw();
+    // Why a further save would replace a good one by that of a broken job, or empty.
+    [[nodiscard]] std::string_view why_over() const;
+
+private:
+    using Signal = std::pair<HomePid, int>;
+    [[nodiscard]] bool is_on() const;
+    [[nodiscard]] bool is_from_outside(const siginfo_t&) const;
+    void tell_leader(SaveNotice);
+    void start_saver();
+    void hear_saver();
+    void finish(const std::string& outcome);
+
+    JobSetup& setup_;
+    Loop& loop_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    JobReport& report_;
+    std::function<void()> end_supervisor_;
+
+    std::set<Signal> held_, passing_;
+    bool is_end_deferred_ = false, is_command_ending_ = false;
+    Alarm timer_;
+    UniqueFd saver_;
+    std::string outcome_, last_failure_;
+};
+
+}  // namespace omx

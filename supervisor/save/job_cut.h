@@ -1,0 +1,53 @@
+// Has all processes of a job stand still at home, by requests to their supervisors (docs/internals/saving.md#the-cut).
+// It owns the connections to those, and the job goes on when it is destroyed.
+#pragma once
+#include <map>
+
+#include "supervisor/freezer/freeze_requests.h"
+#include "supervisor/save/process_census.h"
+#include "supervisor/savefile/transfer_meter.h"
+#include "supervisor/tools/running_jobs.h"
+
+namespace omx {
+
+class JobCut {
+public:
+    // The job need have no supervisor. Its identity's pid is that of its root.
+    JobCut(Loop& loop, JobIdentity job, const FreezeTerms& terms, TransferMeter& meter)
+        : loop_(loop), job_(std::move(job)), terms_(terms), meter_(meter) {}
+    ~JobCut() { thaw(); }
+    JobCut(const JobCut&) = delete;
+    JobCut& operator=(const JobCut&) = delete;
+
+    // The error's code is EBUSY if another command is saving the job.
+    Status freeze();
+    // Fills in the job's root, its options, and its processes without memory and files.
+    Status dump(SavedJob&);
+    // Fails unless all processes have stood still since `freeze`.
+    Status check_frozen();
+    // Kills the processes.
+    Status end();
+    void thaw();
+
+private:
+    Status ask_all(JobRequest);
+    Status await_answer(pid_t supervisor, Link&);
+    std::vector<TreeMember> survey();
+    Status connect(pid_t supervisor);
+    Status supervise_untraced(const std::vector<TreeMember>&);
+
+    Loop& loop_;
+    JobIdentity job_;
+    FreezeTerms terms_;
+    TransferMeter& meter_;
+
+    HomePid root_;
+    std::map<pid_t, std::unique_ptr<Link>> links_;
+    std::vector<KnownProcess> own_supervisors_;
+    std::vector<TreeMember> tree_;
+    std::set<HomePid> held_;
+    std::map<pid_t, SavedProcess> dumps_;
+    SavedOptions options_;
+};
+
+}  // namespace omx

@@ -1,0 +1,25 @@
+// What the processes outside a job have open or mapped, as far as /proc shows it. omxsup's own do not count.
+#pragma once
+#include <map>
+#include <optional>
+
+#include "loader/procfs/maps.h"
+#include "supervisor/savefile/saved_job.h"
+
+namespace omx {
+
+class OutsideHolders {
+public:
+    explicit OutsideHolders(const std::vector<SavedProcess>& members);
+
+    // `link` is what /proc calls the file.
+    [[nodiscard]] std::optional<HomePid> holder_of(const std::string& link, uint64_t inode) const;
+    std::optional<HomePid> mapper_of(const MapsEntry&);
+
+private:
+    std::vector<HomePid> processes_;
+    std::multimap<std::string, std::pair<HomePid, int>> descriptors_;
+    std::optional<std::map<FileId, HomePid>> mappings_;
+};
+
+}  // namespace omx

@@ -1,0 +1,171 @@
+#include "supervisor/save/save_command.h"
+
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <charconv>
+#include <thread>
+
+#include "loader/os/cpu_usage.h"
+#include "loader/os/task_stat.h"
+#include "loader/os/task_status.h"
+#include "protocol/base/descriptor_limit.h"
+#include "protocol/base/masks.h"
+#include "protocol/security/hex.h"
+#include "supervisor/base/output.h"
+#include "supervisor/host/self_spawn.h"
+#include "supervisor/save/descriptor_dump.h"
+#include "supervisor/save/job_cut.h"
+#include "supervisor/save/memory_dump.h"
+#include "supervisor/savefile/tree_plan.h"
+
+namespace omx {
+namespace {
+
+// A pid that is in no job stands for that process and its descendants.
+Result<JobIdentity> job_to_save(Loop& loop, const std::string& word) {
+    auto running = running_jobs(loop, JobRequest::identify);
+    auto named = jobs_named(running, word);
+    std::vector<std::string> ids;
+    ids.reserve(named.size());
+    for (const auto* job : named) ids.push_back(job->identity.id);
+    if (named.size() > 1)
+        return fail(fmt::format("{} jobs are called '{}'; give the id of one: {}", ids.size(), printable(word), fmt::join(ids, " ")));
+    if (!named.empty() && named.front()->uid != geteuid()) return fail("that job is another user's; save it as that user");
+    if (!named.empty()) return named.front()->identity;
+    HomePid pid;
+    bool is_number = std::from_chars(word.data(), word.data() + word.size(), pid.value).ptr == word.data() + word.size();
+    for (const auto& job : running)
+        if (is_number && job.processes.contains(pid))
+            return fail(fmt::format("process {0} is only a part of job {1}; save that as `omxsup save {1} FILE`", word, job.identity.id));
+    if (!is_number || pid.value <= 0 || TaskStatus(pid).number("Tgid") != pid.value) return fail(no_such_job(running, word));
+    return JobIdentity::create("", command_line_at_home(pid), pid);
+}
+
+SavedMachine machine_as_seen_by(pid_t home_pid) {
+    auto its = clock_offsets_of(std::to_string(home_pid)), ours = clock_offsets_of("self");
+    return describe_machine(its[0] - ours[0], its[1] - ours[1]);
+}
+
+void note_terminal(SavedJob& job) {
+    constexpr int kGroupField = 5, kTerminalField = 7, kForegroundField = 8;
+    const auto& first = job.processes.front();
+    TaskStat stat{HomePid(first.home_pid)};
+    if (!stat[kTerminalField]) return;
+    job.outer_session = first.session;
+    for (const auto& process : job.processes)
+        if (TaskStat(HomePid(process.home_pid))[kGroupField] == stat[kForegroundField]) job.foreground = process.group;
+}
+
+// Such a signal counts as sent after the cut, or a job that is saved at a shutdown would end when it is restored.
+void drop_ending_signals(SavedProcess& process) {
+    auto image = Image::decode(process.image);
+    if (!image) return;
+    std::erase_if(image->pending, [](const PendingSignal& each) {
+        return each.tid == HomeTid() && (each.info.si_signo == SIGTERM || each.info.si_signo == SIGHUP) &&
+               (each.info.si_code == SI_KERNEL || each.info.si_code == SI_USER);
+    });
+    process.image = encode_frame(*image);
+}
+
+bool is_told_to_end(const SavedJob& job) {
+    TaskStatus root(HomePid(job.processes.front().home_pid));
+    auto ending = (bit(SIGTERM) | (bit(SIGHUP) & ~root.mask("SigCgt"))) & ~root.mask("SigIgn");
+    return job.root && (root.pending() & ending);
+}
+
+struct SaveOutcome {
+    size_t processes = 0;
+    uint64_t written_bytes = 0;
+};
+
+Status write_frozen(SavedJob& job, FileContents& files, const FreezeTerms& terms, SaveWriter& writer, TransferMeter& meter) {
+    OutsideHolders outside(job.processes);
+    note_terminal(job);
+    OMX_TRY(plan_tree(job));
+    OMX_TRY(dump_descriptors(job, files, outside));
+    std::vector<std::pair<SavedProcess*, MemoryDump>> memories;
+    uint64_t expected_bytes = 0;
+    for (auto& process : job.processes) {
+        if (process.is_zombie) continue;
+        if (terms.is_automatic) drop_ending_signals(process);
+        auto memory = MemoryDump::plan(process, files, outside, terms.includes_secrets);
+        if (!memory) return refusal_about(process.home_pid, memory.error().what);
+        memories.emplace_back(&process, std::move(*memory));
+        expected_bytes += TaskStatus(HomePid(process.home_pid)).number("RssAnon").value_or(0) << 10;
+    }
+    meter.begin("its files are read");
+    OMX_TRY(files.write(writer, meter));
+    meter.begin("its memory is written", expected_bytes);
+    for (auto& [process, memory] : memories) OMX_TRY(memory.write(*process, writer, meter));
+    return {};
+}
+
+Result<SaveOutcome> save_once(Loop& loop, const JobIdentity& identity, const SaveOptions& options, bool is_automatic) {
+    TransferMeter meter;
+    FreezeTerms terms{.saver = getpid(), .is_automatic = is_automatic, .includes_secrets = options.includes_secrets};
+    auto writer = SaveWriter::open(options.file, is_automatic ? identity.id : "");
+    if (!writer) return std::unexpected(writer.error());
+    SavedJob job{.id = identity.id, .name = identity.name, .command = identity.command};
+    FileContents files(job.objects);
+    JobCut cut(loop, identity, terms, meter);
+    OMX_TRY(cut.freeze());
+    OMX_TRY(cut.dump(job));
+    job.machine = machine_as_seen_by(job.processes.front().home_pid);
+    job.options.saves_itself &= is_automatic;
+    OMX_TRY(write_frozen(job, files, terms, **writer, meter));
+    OMX_TRY(cut.check_frozen());
+    // Its handlers might remove files that the save needs.
+    bool ends_job = options.ends_job || (is_automatic && is_told_to_end(job));
+    if (!ends_job) cut.thaw();
+    meter.begin("the file goes to the disk");
+    files.sync_outputs();
+    OMX_TRY(meter.add(0));
+    OMX_TRY((*writer)->commit(job));
+    if (auto ended = ends_job && !TransferMeter::is_interrupted() ? cut.end() : Status(); !ended)
+        return std::unexpected(Error{ended.error().what, EINPROGRESS});
+    return SaveOutcome{job.processes.size(), (*writer)->written_bytes()};
+}
+
+Result<SaveOutcome> save_job(Loop& loop, const JobIdentity& identity, const SaveOptions& options, bool is_automatic) {
+    raise_limit_of_files();
+    for (int signal : {SIGXFSZ, SIGPIPE}) std::signal(signal, SIG_IGN);
+    for (;;) {
+        auto outcome = save_once(loop, identity, options, is_automatic);
+        if (outcome || outcome.error().code != EBUSY) return outcome;
+        // Two savers that have each got some of the supervisors must not come back together.
+        std::this_thread::sleep_for(std::chrono::milliseconds(50 + getpid() % 97));
+    }
+}
+
+}  // namespace
+
+int save_main(const SaveOptions& options) {
+    auto loop = Loop::make(LoopKind::epoll);
+    auto job = loop ? job_to_save(**loop, options.job) : std::unexpected(loop.error());
+    if (!job) return exit_status_after(job.error());
+    TransferMeter::catch_interrupts();
+    auto outcome = save_job(**loop, *job, options, false);
+    if (!outcome && outcome.error().code == EINPROGRESS) return exit_status_after(outcome.error());
+    if (!outcome) return exit_status_after({fmt::format("job {} is not saved: {}", printable(options.job), outcome.error().what)});
+    bool has_ended = options.ends_job && !TransferMeter::is_interrupted();
+    fmt::print("job {} is saved in {} ({} process{}, {:.1f} MiB), and {}\n", printable(options.job), printable(options.file),
+               outcome->processes, outcome->processes == 1 ? "" : "es",
+               static_cast<double>(outcome->written_bytes) / (1 << 20), has_ended ? "has ended" : "runs on");
+    return 0;
+}
+
+int saver_main() {
+    // A shutdown signals every process.
+    for (int signal : {SIGTERM, SIGHUP, SIGINT}) std::signal(signal, SIG_IGN);
+    auto order = from_bytes<SaverOrder>(take_spawn_order());
+    auto report = take_spawn_descriptor(0);
+    auto loop = Loop::make(LoopKind::epoll);
+    if (!order || !loop) return 1;
+    auto job = job_to_save(**loop, order->job);
+    SaveOptions options{order->job, order->file.text(), false, order->includes_secrets};
+    auto outcome = job ? save_job(**loop, *job, options, true) : std::unexpected(job.error());
+    return write_text(report.get(), outcome ? kSaveSucceeded : outcome.error().what, "") && outcome ? 0 : 1;
+}
+
+}  // namespace omx

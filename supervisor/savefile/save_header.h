@@ -1,0 +1,24 @@
+// The first page of a save file (docs/internals/saving.md#the-file). All but its first sector is zeroes, so that a
+// disk replaces it as a whole or not at all.
+#pragma once
+#include "protocol/wire/frames.h"
+
+namespace omx {
+
+struct SaveHeader {
+    static constexpr uint32_t kVersion = 1;
+    static constexpr std::string_view kMagic{"omxsup save\n\0\0\0\0", 16};
+    static constexpr uint64_t kMostFileBytes = uint64_t{1} << 40, kMostManifestBytes = uint64_t{1} << 33;
+
+    bool is_being_updated = false;  // Then the file may be longer than `file_bytes`.
+    uint64_t file_bytes = 0, manifest_at = 0, manifest_bytes = 0;
+    PageDigest manifest_checksum{};  // With its padding to whole pages.
+
+    [[nodiscard]] Bytes encode() const;
+    // `page` is shorter if the file is.
+    static Result<SaveHeader> decode(View page, uint64_t real_file_bytes);
+};
+
+constexpr uint64_t whole_pages(uint64_t bytes) { return (bytes + 4095) / 4096 * 4096; }
+
+}  // namespace omx
